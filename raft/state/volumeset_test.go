@@ -173,9 +173,10 @@ func TestRecoveredVolumeSet(t *testing.T) {
 // A copy counts as up to date only while its holder could report otherwise.
 func TestCopiesTextWithWAL(t *testing.T) {
 	now := time.Unix(3600, 0)
+	contacts := []KeeperContact{{Node: "b", Heard: now.Add(-time.Minute)}}
 	for want, change := range map[string]func(*VolumeSet){
 		"b (up to date)": func(*VolumeSet) {},
-		"b (1m0s old)":   func(s *VolumeSet) { s.Contacts = []KeeperContact{{Node: "b", Heard: now.Add(-time.Minute)}} },
+		"b (1m0s old)":   func(s *VolumeSet) { s.Contacts = contacts },
 		"b (10m0s old)":  func(s *VolumeSet) { s.Status.Stopping = true },
 	} {
 		s := &VolumeSet{Keepers: []string{"b"}, Copies: []VolumeCopy{

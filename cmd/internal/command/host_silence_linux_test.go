@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // watchedPair returns both ends of a connection on the loopback device.
@@ -43,12 +45,17 @@ func silence(t *testing.T, conn *net.TCPConn) {
 	attach := func(fd uintptr) {
 		err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &drop)
 	}
-	if failed := raw.Control(attach); failed != nil || err != nil {
+	failed := raw.Control(attach)
+	if errors.Is(err, unix.EPERM) {
+		skiptest.Lacks(t, "this kernel lets only root filter a TCP socket")
+	} else if failed != nil || err != nil {
 		t.Fatal(failed, err)
 	}
 }
 
 func TestSilentMachineEndsConnection(t *testing.T) {
+	_, probe := watchedPair(t, time.Second)
+	silence(t, probe) // it may skip the test
 	for name, request := range map[string]string{"while it is awaited": "", "before the request arrives": "GET"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
