@@ -38,7 +38,11 @@ func TestCommandBeforeSnapshot(t *testing.T) {
 		}
 		var stream bytes.Buffer
 		h := headers[0]
-		err = snapshot.Restore(t.Context(), outside.Open(h.Set), h.ID, nil, snapshot.NewEncoder(&stream))
+		from, err := outside.Find(t.Context(), &h)
+		if err != nil {
+			return err
+		}
+		err = snapshot.Restore(t.Context(), from, h.ID, nil, snapshot.NewEncoder(&stream))
 		if !strings.Contains(stream.String(), "the dump\n") {
 			return lab.ErrOr(err)
 		}
