@@ -88,14 +88,14 @@ func (s *shop) try(args ...string) (string, error) {
 		append([]string{"-H", s.Nodes[0].Host}, args...)...)
 }
 
-// deploy begins to roll out a new version of the service web. Unless that is the first, it returns while its hook runs.
+// deploy begins to roll out a new version of the service web. Unless that is the first, it does not wait for the end.
 func (s *shop) deploy() {
 	s.t.Helper()
 	args := []string{"deploy", "-c", "integration/chaos/testdata/compose.yaml", "shop"}
 	if s.version++; s.version > 1 {
 		args = append(args, "--wait-timeout", "100ms")
 	}
-	if out, err := s.try(args...); !strings.Contains(out, "the deploy waits for the pre_start hooks") {
+	if out, err := s.try(args...); !strings.Contains(out, "goes on in the background") {
 		s.must(out, err)
 	}
 }
