@@ -48,6 +48,7 @@ var elsewhere = map[string]string{
 	"Return to a point in time":            "TestOperations in integration/copies",
 	"Stop all machines":                    "a message",
 	"Back up the state to a file":          "integration/recovery",
+	"Repair the only manager":              "integration/recovery",
 	"Replace a lost manager":               "integration/recovery",
 	"Recover from lost quorum":             "integration/recovery",
 	"Restore after all managers are lost":  "integration/recovery",
