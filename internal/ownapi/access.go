@@ -18,6 +18,8 @@ const (
 	RoleAdmin = "admin"
 	// RoleViewer may read the fields that internal/ownapi/allowlist lists.
 	RoleViewer = "viewer"
+	// RoleDeployer may deploy and operate the stacks of Rights.Scope, and sees nothing of the others.
+	RoleDeployer = "deployer"
 )
 
 // Rights are who a caller is, and what it may do. An admin always has Logs and Exec.
@@ -27,6 +29,8 @@ type Rights struct {
 	// Logs allows reading the logs of tasks, and Exec running commands in them.
 	Logs bool `json:"Logs"`
 	Exec bool `json:"Exec"`
+	// Scope is set for a deployer.
+	Scope *state.Scope `json:"Scope,omitempty"`
 }
 
 // Defaults and limits of an AccessRequest.

@@ -20,8 +20,12 @@ const MaxPeople = 200
 // Person is the holder of one certificate of the authority for people.
 type Person struct {
 	Name string `json:"Name"`
-	// Role is "admin" or "viewer". Any other role has no rights.
+	// Role is "admin", "viewer" or "deployer". Any other role has no rights.
 	Role string `json:"Role"`
+	// Scope is set for a deployer. It needs StackLevel.
+	Scope *Scope `json:"Scope,omitempty"`
+	// CreatedBy names the admin who added this user. It is empty for users that were added below StackLevel.
+	CreatedBy string `json:"CreatedBy,omitempty"`
 	// Logs and Exec allow a viewer to read the logs of tasks, and to run commands in them.
 	Logs bool `json:"Logs,omitempty"`
 	Exec bool `json:"Exec,omitempty"`

@@ -27,13 +27,18 @@ import (
 //	   keepers report their restarts and the holder's stop; a final snapshot saves the fork;
 //	   volumes in the swarm's backup, and a key for each set outside;
 //	   HabitPeers; HabitBinds, for which nodes report the sources of bind mounts;
-//	   snapshots that adapt to their cost, PostgreSQL's WAL between snapshots, restores to a point in time
+//	   snapshots that adapt to their cost, PostgreSQL's WAL between snapshots, restores to a point in time;
+//	   users who are limited to stacks, stopped stacks, the deploy of a task
 //
 // What a released level means never changes. Whatever 0.4 does not store waits for level 5: a field, a kind of object,
 // an action of a batch. Managers of 0.4 would preserve a new field, but decide as if it were not there. All changes
 // until the next release share the level; TestReleasedFields fails for one that does not wait. A new field in a
 // message, or a new meaning of a stored value, waits, too, if 0.4 would do something wrong with it.
 const Level = 5
+
+// StackLevel is the level from which users can be limited to stacks, stacks can be stopped, and tasks record their
+// deploy.
+const StackLevel = 5
 
 // ErrNewer refuses data of a level above this program's.
 var ErrNewer = errors.New("written by a newer meshswarm")

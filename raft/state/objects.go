@@ -245,6 +245,9 @@ type Service struct {
 	// Deploy is the number of the stack's deploy that gave the service its spec. Any other update resets it to 0,
 	// unless it only scales or restarts the service. It needs RunLevel.
 	Deploy int `json:"Deploy,omitempty"`
+	// Stopped is when the service's stack was stopped. While it is set, the service has no tasks, and keeps its spec.
+	// It needs StackLevel.
+	Stopped time.Time `json:"Stopped,omitzero"`
 	// SpecVersion numbers the versions of what the tasks follow: it grows by one whenever TaskSpecOf(Spec) or
 	// Spec.EndpointSpec changes. The Revision with this number holds the task spec.
 	SpecVersion uint64         `json:"SpecVersion"`
@@ -316,6 +319,8 @@ type Task struct {
 	// ServiceName is kept because a task may outlive its service while it stops.
 	ServiceName string `json:"ServiceName"`
 	SpecVersion uint64 `json:"SpecVersion"`
+	// Deploy is the service's Deploy at the time when the task was created. It needs StackLevel.
+	Deploy int `json:"Deploy,omitempty"`
 	// Slot numbers the tasks of replicated services and jobs, from 1. It is 0 for tasks of global ones: such a task
 	// belongs to its node, and has a NodeID from the start.
 	Slot   int    `json:"Slot"`
