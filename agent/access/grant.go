@@ -43,6 +43,6 @@ type (
 
 // RightsOf returns what a person may do.
 func RightsOf(p *state.Person) Rights {
-	admin := p.Role == Admin
-	return Rights{Name: p.Name, Role: p.Role, Logs: admin || p.Logs, Exec: admin || p.Exec}
+	operates := p.Role == Admin || p.Role == ownapi.RoleDeployer
+	return Rights{Name: p.Name, Role: p.Role, Logs: operates || p.Logs, Exec: operates || p.Exec, Scope: p.Scope}
 }

@@ -63,6 +63,8 @@ func (p *peopleServer) admit(w http.ResponseWriter, r *http.Request) error {
 	rights := access.RightsOf(person)
 	r = r.WithContext(context.WithValue(ctx, personKey{}, rights))
 	switch {
+	case rights.Role == ownapi.RoleDeployer && rights.Scope != nil:
+		return p.serveDeployer(w, r, rights, conns.answers)
 	case rights.Role != access.Admin:
 		return p.serveViewer(w, r, rights, rt.path, vars["path"], conns.answers)
 	case localSwarmPaths[rt.path] || rt.path == ownapi.PathDown: // a person does not choose which manager answers

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -139,15 +140,27 @@ func pattern(method, path string) *mux.Route {
 
 // match finds the route of a method and path (without version) and the values of its variables.
 func (s *Server) match(method, path string) (*route, map[string]string) {
-	request := &http.Request{Method: method, URL: &url.URL{Path: path}}
-	found := mux.RouteMatch{Vars: map[string]string{}}
-	for i, r := range s.routes {
-		fixed, _, _ := strings.Cut(r.path, "{")
-		if r.method == method && strings.HasPrefix(path, fixed) && r.pattern().Match(request, &found) {
-			return &s.routes[i], found.Vars
+	vars := map[string]string{}
+	for i := range s.routes {
+		if s.routes[i].matches(method, path, vars) {
+			return &s.routes[i], vars
 		}
 	}
-	return nil, found.Vars
+	return nil, vars
+}
+
+// matches reports whether a request is for the route, and if so adds the values of its variables to vars.
+func (r *route) matches(method, path string, vars map[string]string) bool {
+	fixed, _, _ := strings.Cut(r.path, "{")
+	if r.method != method || !strings.HasPrefix(path, fixed) {
+		return false
+	}
+	var found mux.RouteMatch
+	if !r.pattern().Match(&http.Request{Method: method, URL: &url.URL{Path: path}}, &found) {
+		return false
+	}
+	maps.Copy(vars, found.Vars)
+	return true
 }
 
 // versionPrefix is Docker's own pattern.

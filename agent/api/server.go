@@ -153,6 +153,8 @@ type Server struct {
 	// listening is closed when the socket takes connections.
 	listening chan struct{}
 	bodies    *semaphore.Weighted // bytes
+	// deployerRoutes are the routes that deployers may use.
+	deployerRoutes []deployerRoute
 }
 
 // New checks the configuration. It does not open anything.
@@ -226,6 +228,7 @@ func New(cfg Config) (*Server, error) {
 	s.audit.Dir = cfg.DataDir
 	s.eventBuffer = control.NewEventBuffer(cfg.Node.Cluster, cfg.Now())
 	s.routes = s.allRoutes()
+	s.deployerRoutes = s.allDeployerRoutes()
 	return s, nil
 }
 

@@ -66,6 +66,7 @@ var accessTable = []accessRow{
 	{"viewer", "GET /meshswarm/machine", `"Hostname":"node1"`, true},
 	{"viewer", "GET /meshswarm/runs", "", false},
 	{"viewer", "GET /meshswarm/stacks/shop/history", `"Outcome":"failed"`, true},
+	{"viewer", "GET /meshswarm/stacks/shop/history", `"User":"ada"`, true},
 	{"viewer", "GET /meshswarm/index", "", false},
 	{"viewer", "GET /meshswarm/sites", `"Problem":"the CA refuses ` + access.Hidden, true},
 	{"viewer", "GET /meshswarm/sites/authority", `"Cert":"PEM"`, false},
@@ -216,7 +217,7 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]person)
 	fc.apply(t, state.Op{Action: state.Create, Object: &state.Certificate{
 		Host: "shop.test", PrivateKey: []byte(hidden), Failure: &state.Failure{Text: "the CA refuses: " + hidden},
 	}})
-	fc.apply(t, state.Op{Action: state.Create, Object: &state.Deploy{Stack: "shop", Number: 1, User: hidden,
+	fc.apply(t, state.Op{Action: state.Create, Object: &state.Deploy{Stack: "shop", Number: 1, User: "ada",
 		Services: []state.DeployedService{{Spec: service.Spec}}, Outcome: state.DeployFailed, Error: hidden}})
 	node := fc.store.View().Node(testNode).Clone()
 	node.Spec.Labels, node.Description.Engine.Labels, node.Status.Message = team, team, hidden

@@ -22,7 +22,7 @@ const (
 	RoleDeployer = "deployer"
 )
 
-// Rights are who a caller is, and what it may do. An admin always has Logs and Exec.
+// Rights are who a caller is, and what it may do. Admins and deployers always have Logs and Exec.
 type Rights struct {
 	Name string `json:"Name"`
 	Role string `json:"Role"`
@@ -52,6 +52,8 @@ type AccessRequest struct {
 	Port uint16 `json:"Port,omitempty"`
 	// Hosts are names and IP addresses that the managers' certificates need besides their own.
 	Hosts []string `json:"Hosts,omitempty"`
+	// Force adds a deployer even if its stacks already have something that leads out of them.
+	Force bool `json:"Force,omitempty"`
 }
 
 // AccessGrant is what an access.File needs besides the key.
@@ -62,6 +64,8 @@ type AccessGrant struct {
 	Cert     string          `json:"Cert"`
 	Port     uint16          `json:"Port"`
 	Managers []AccessManager `json:"Managers"`
+	// Warnings lists what Force has accepted.
+	Warnings []string `json:"Warnings,omitempty"`
 }
 
 // AccessList has everybody who has access, in the order in which they got it. Managers is empty if nobody has.
@@ -93,8 +97,8 @@ func (r *AccessRequest) Check() error {
 	case len(r.Name) > maxName || !personName.MatchString(r.Name):
 		return fmt.Errorf("invalid name %.80q: write up to %d letters, digits and _.@+-, first a letter or digit",
 			r.Name, maxName)
-	case r.Role != RoleAdmin && r.Role != RoleViewer:
-		return fmt.Errorf("invalid role %.80q: write %s or %s", r.Role, RoleViewer, RoleAdmin)
+	case r.Role != RoleAdmin && r.Role != RoleViewer && r.Role != RoleDeployer:
+		return fmt.Errorf("invalid role %.80q: write %s, %s or %s", r.Role, RoleViewer, RoleDeployer, RoleAdmin)
 	case r.Validity < MinValidity || r.Validity > MaxValidity:
 		return errors.New("access lasts from a minute to ten years: write a time such as 8h or 720h")
 	case len(r.Hosts) > MaxHosts:
@@ -105,7 +109,7 @@ func (r *AccessRequest) Check() error {
 			return fmt.Errorf("invalid address %.80q: write a host name or an IP address", host)
 		}
 	}
-	return nil
+	return r.checkScope()
 }
 
 // Self returns what the caller may do.

@@ -17,6 +17,8 @@ type DeployRun struct {
 	Remove []string `json:"Remove,omitempty"`
 	// Unused are the steps that remove the secrets and configs which the stack no longer needs.
 	Unused []DeployStep `json:"Unused,omitempty"`
+	// Scope is set if a deployer has submitted the deploy, and limits each of its steps. It needs StackLevel.
+	Scope *Scope `json:"Scope,omitempty"`
 
 	// Steps are planned when the deploy leaves the queue. Next is the index of the first that is not done.
 	Steps []DeployStep `json:"Steps,omitempty"`

@@ -97,6 +97,8 @@ type Cluster struct {
 	Backups *Backups `json:"Backups,omitempty"`
 	// Records has the hosts with the option dns, by name.
 	Records map[string]HostRecords `json:"Records,omitempty"`
+	// Owners records the names that belong to the stacks of deployers. It needs StackLevel.
+	Owners []Owner `json:"Owners,omitempty"`
 }
 
 // RootRotation is the next CA. It signs all new certificates, and replaces the present CA when no node has a

@@ -49,6 +49,7 @@ var unreleased = map[string]string{
 	"volumeset Last.Until":            "it is copied from Change",
 	"cluster Access.People.Scope":     "agent/internal/control refuses it below StackLevel",
 	"cluster Access.People.CreatedBy": "agent/internal/control sets it from StackLevel",
+	"cluster Owners":                  "only stacks with a deployer get them",
 	"service Stopped":                 "agent/internal/control refuses it below StackLevel",
 	"task Deploy":                     "it is copied from the service",
 	"service Deploy":                  "only a Run sets it",

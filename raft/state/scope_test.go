@@ -19,3 +19,28 @@ func TestScopeHasStack(t *testing.T) {
 		t.Error("a missing scope covers a stack")
 	}
 }
+
+func TestViewWith(t *testing.T) {
+	s := New()
+	var ops []Op
+	for _, name := range []string{"shop", "blog"} {
+		service := &Service{ID: name + "-id"}
+		service.Spec.Name = name
+		task := &Task{ID: name + "-task", ServiceID: service.ID, NodeID: "node"}
+		ops = append(ops, Op{Action: Create, Object: service}, Op{Action: Create, Object: task})
+	}
+	if err := s.Apply(7, Batch{Ops: ops}); err != nil {
+		t.Fatal(err)
+	}
+	all := s.View()
+	v := all.With([]Object{all.Service("shop-id"), all.Task("shop-task")})
+	if v.Index() != 7 || v.ServiceByName("shop") != all.Service("shop-id") || len(v.TasksByNode("node")) != 1 {
+		t.Errorf("the view at index %d has %v and %v", v.Index(), v.Services(), v.Tasks())
+	}
+	if v.ServiceByName("blog") != nil || len(v.ByIDPrefix(KindTask, "blog", 0)) != 0 {
+		t.Error("the view has objects that it was not given")
+	}
+	if len(all.Services()) != 2 {
+		t.Error("the original view has changed")
+	}
+}

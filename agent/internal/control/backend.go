@@ -43,6 +43,8 @@ type Backend struct {
 	action *deploy.Action
 	// restoring is set in the copy that serves a stack's rollback, which runs no hooks.
 	restoring bool
+	// scope is set in the copy that serves a deployer (scope.go).
+	scope *state.Scope
 }
 
 var _ swarmrouter.Backend = (*Backend)(nil)

@@ -36,6 +36,8 @@ func checkNewPerson(v state.View, req *access.Request) error {
 	case v.Level() < 2:
 		return apierr.Unavailable("nobody can get access yet, because managers with an older meshswarm would forget " +
 			"it: install 0.2 or later on all nodes first (meshswarm node ls)")
+	case req.Scope != nil && v.Level() < state.StackLevel:
+		return apierr.Unavailable("a user who is limited to stacks %s", textGuardsLevel)
 	case a == nil:
 		return checkAccessPort(v, cmp.Or(req.Port, access.DefaultPort))
 	case slices.ContainsFunc(a.People, func(p state.Person) bool { return p.Name == req.Name }):
@@ -85,7 +87,7 @@ func grantAccess(c *state.Cluster, req *access.Request, now time.Time) (g access
 		return g, err
 	}
 	p := state.Person{
-		Name: req.Name, Role: req.Role, Logs: req.Logs, Exec: req.Exec, Hosts: req.Hosts,
+		Name: req.Name, Role: req.Role, Logs: req.Logs, Exec: req.Exec, Hosts: req.Hosts, Scope: req.Scope,
 		Created: now.UTC(), Expires: now.Add(req.Validity).UTC(),
 	}
 	var cert []byte

@@ -2,6 +2,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,10 +44,15 @@ type accessOptions struct {
 	output  string
 	port    uint64
 	addrs   opts.ListOpts
+	stacks  opts.ListOpts
+	domains opts.ListOpts
 }
 
 func addCommand(p *command.Program) *cli.Command {
-	o := accessOptions{addrs: opts.NewListOpts(nil), request: access.Request{Validity: access.DefaultValidity}}
+	o := accessOptions{
+		addrs: opts.NewListOpts(nil), stacks: opts.NewListOpts(nil), domains: opts.NewListOpts(nil),
+		request: access.Request{Validity: access.DefaultValidity},
+	}
 	return &cli.Command{
 		Name: "add", Usage: "Give a user access, and write the file that they need", ArgsUsage: "NAME",
 		Description: "The file contains a new key, which is generated here and never sent to the swarm. When you add " +
@@ -54,14 +60,20 @@ func addCommand(p *command.Program) *cli.Command {
 		Flags: []cli.Flag{
 			flags.List(&o.addrs, "addr", "Address at which the user reaches a manager, instead of the managers' "+
 				"own (host or host:port)"),
+			flags.List(&o.domains, "domain", "Host that a deployer may give to sites, such as shop.example.org or "+
+				"'*.preview.example.org'"),
 			flags.Bool(&o.request.Exec, "exec",
 				"Allow a viewer to run commands in tasks, and so to read their environment variables and secrets"),
 			flags.Duration(&o.request.Validity, "expiry", "Time after which the access expires"),
+			flags.Bool(&o.request.Force, "force",
+				"Add a deployer even if its stacks have something that leads out of them, such as a node's path"),
 			flags.Bool(&o.request.Logs, "logs", "Allow a viewer to read the logs of tasks"),
 			flags.String(&o.output, "output,o", "File to write (default: NAME.access)"),
 			flags.WithDefault(strconv.Itoa(access.DefaultPort),
 				flags.Uint(&o.port, "port", "TCP port on which the managers serve users; the first user sets it")),
-			flags.String(&o.request.Role, "role", `What the user may do ("viewer", "admin")`),
+			flags.String(&o.request.Role, "role", `What the user may do ("viewer", "deployer", "admin")`),
+			flags.List(&o.stacks, "stack", "Make the user a deployer of this stack, or of those that match a pattern "+
+				"such as 'preview-*'"),
 		},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			if err := o.complete(c.Args().First(), c.IsSet("port")); err != nil {
@@ -81,9 +93,16 @@ func addCommand(p *command.Program) *cli.Command {
 
 // complete checks the flags, and fills in what follows from them.
 func (o *accessOptions) complete(name string, hasPort bool) error {
+	if o.stacks.Len()+o.domains.Len() > 0 {
+		o.request.Role = cmp.Or(o.request.Role, ownapi.RoleDeployer)
+		o.request.Scope = &state.Scope{Stacks: o.stacks.GetSlice()}
+		for _, domain := range o.domains.GetSlice() {
+			o.request.Scope.Domains = append(o.request.Scope.Domains, strings.ToLower(domain))
+		}
+	}
 	switch {
 	case o.request.Role == "":
-		return errors.New("choose the user's role: --role viewer or --role admin")
+		return errors.New("choose the user's role: --role viewer or --role admin, or --stack STACK for a deployer")
 	case o.port > 65535 || hasPort && o.port == 0:
 		return fmt.Errorf("--port %d: write a number from 1 to 65535", o.port)
 	}

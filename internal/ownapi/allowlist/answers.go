@@ -24,7 +24,7 @@ const (
 	ContainerStats List = containerStats
 	Exec           List = `ID Running ExitCode`
 	Machine        List = `Hostname NoLeader`
-	Rights         List = `Name Role Logs Exec`
+	Rights         List = `Name Role Logs Exec Scope{Stacks Domains}`
 	Webhook        List = webhookFields
 	Peer           List = `ID Hostname Addr Relay RTT Direct Avoided NAT OwnNAT Pings Lost MTU Down Took Err:t`
 )
@@ -120,7 +120,7 @@ const (
 	siteFields = `Route Host URL ServiceID Service Port Redirect Source Issuer Expires State Problem:t Retry ClosedOn
 		Addresses DNSProblem:t AuthProblem:t Status MaxBody Wildcard`
 
-	deployFields = `Stack Number CreatedAt Restores Found Applied Outcome Safe
+	deployFields = `Stack Number CreatedAt User Restores Found Applied Outcome Safe
 		Run{Phase Began Previous Undone Changes{Name} Stayed{Name}}
 		Services{Once Spec{Name TaskTemplate{` + taskSpecFields + `}}}`
 

@@ -1,0 +1,143 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gorilla/mux"
+
+	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// deployerRoute is a route as deployers get it.
+type deployerRoute struct {
+	route
+	rule deployerRule
+}
+
+// allDeployerRoutes combines deployerRules with the router's routes.
+func (s *Server) allDeployerRoutes() (all []deployerRoute) {
+	rules := deployerRules()
+	for _, key := range slices.Sorted(maps.Keys(rules)) {
+		method, path, _ := strings.Cut(key, " ")
+		d := deployerRoute{rule: rules[key]}
+		if i := slices.IndexFunc(s.routes, func(r route) bool { return r.method == method && r.path == path }); i >= 0 {
+			d.route = s.routes[i]
+		} else {
+			d.route = route{method: method, path: path, servedBy: byNode, handler: pageNotFound}
+			d.pattern = sync.OnceValue(func() *mux.Route { return pattern(method, path) })
+		}
+		if d.rule.serve != nil {
+			d.handler = func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+				return d.rule.serve(s, ctx, w, r, vars)
+			}
+		}
+		all = append(all, d)
+	}
+	return all
+}
+
+// matchDeployer is match for a deployer. It returns nil if the route is for admins.
+func (s *Server) matchDeployer(method, path string) (*deployerRoute, map[string]string) {
+	rt, vars := s.match(method, path)
+	for i := range s.deployerRoutes {
+		d := &s.deployerRoutes[i]
+		if rt != nil && d.method == rt.method && d.path == rt.path {
+			return d, vars
+		}
+		if rt == nil && d.matches(method, path, vars) {
+			return d, vars
+		}
+	}
+	return nil, vars
+}
+
+// scopeOf returns the scope of the deployer who has sent a request; nil for any other caller.
+func scopeOf(r *http.Request) *state.Scope { return callerOf(r).Scope }
+
+// forAdmins refuses a deployer something.
+func forAdmins(who access.Rights, what string) error {
+	return apierr.Forbidden("%s may only deploy and operate %s, and %s is for admins", who.Name,
+		strings.Join(who.Scope.Stacks, ", "), what)
+}
+
+// serveDeployer serves the request of a deployer, or returns why it is refused. held has an item for each of the
+// user's requests and answers in memory.
+func (p *peopleServer) serveDeployer(
+	w http.ResponseWriter, r *http.Request, who access.Rights, held chan struct{},
+) error {
+	version, path := splitVersion(r.URL.Path)
+	d, vars := p.matchDeployer(r.Method, path)
+	if d == nil {
+		return forAdmins(who, "this")
+	}
+	if err := d.rule.admit(who, r); err != nil {
+		return err
+	}
+	if d.rule.asViewer {
+		return p.serveViewer(w, r, access.Rights{Name: who.Name, Role: access.Viewer}, d.path, "", held)
+	}
+	if !d.rule.streams && r.ContentLength != 0 {
+		select {
+		case held <- struct{}{}:
+			defer func() { <-held }()
+		case <-r.Context().Done():
+			return apierr.Unavailable("the request has ended")
+		}
+		if err := holdBody(w, r); err != nil {
+			return err
+		}
+	}
+	p.active.Add(1)
+	defer p.active.Done()
+	w, record := p.audited(w, r, path)
+	defer record()
+	p.serve(w, r, version, &d.route, vars)
+	return nil
+}
+
+// admit returns why a rule does not allow a request.
+func (rule deployerRule) admit(who access.Rights, r *http.Request) error {
+	if r.Header.Get("Upgrade") != "" && !rule.streams {
+		return forAdmins(who, "an upgrade of this connection")
+	}
+	query, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return apierr.Invalid("read the query: %w", err)
+	}
+	for name := range query {
+		if !slices.Contains(strings.Fields(rule.params), name) {
+			return forAdmins(who, "the parameter "+state.Clip(name, 80))
+		}
+	}
+	return nil
+}
+
+// holdBody reads a request's whole body now, so that a slow one holds nothing that other callers wait for.
+func holdBody(w http.ResponseWriter, r *http.Request) error {
+	rc := http.NewResponseController(w)
+	_ = rc.SetReadDeadline(time.Now().Add(viewerTimeout))
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxSwarmBody))
+	if err != nil {
+		return apierr.Invalid("read the request, which may have %d bytes: %w", maxSwarmBody, err)
+	}
+	_ = rc.SetReadDeadline(time.Time{})
+	setBody(r, body)
+	return nil
+}
+
+// setBody replaces a request's body. It is never a form, from which handlers would take further parameters.
+func setBody(r *http.Request, body []byte) {
+	r.Body, r.ContentLength, r.TransferEncoding = io.NopCloser(bytes.NewReader(body)), int64(len(body)), nil
+	r.Header.Set("Content-Type", "application/json")
+}
