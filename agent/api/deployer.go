@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"io"
 	"maps"
 	"net/http"
@@ -12,9 +13,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/docker/docker/api/server/httputils"
 	"github.com/gorilla/mux"
 
 	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -37,14 +40,57 @@ func (s *Server) allDeployerRoutes() (all []deployerRoute) {
 			d.route = route{method: method, path: path, servedBy: byNode, handler: pageNotFound}
 			d.pattern = sync.OnceValue(func() *mux.Route { return pattern(method, path) })
 		}
-		if d.rule.serve != nil {
-			d.handler = func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-				return d.rule.serve(s, ctx, w, r, vars)
-			}
-		}
+		d.handler = s.confine(d)
 		all = append(all, d)
 	}
 	return all
+}
+
+// confine returns the handler for deployers. The router's own handler sees the whole swarm, so a rule has to say why
+// that is safe.
+func (s *Server) confine(d deployerRoute) httputils.APIFunc {
+	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+		if d.rule.ofStack && !scopeOf(r).HasStack(vars["name"]) {
+			return forAdmins(callerOf(r), "stack "+state.Clip(vars["name"], 64))
+		}
+		if d.rule.serve != nil {
+			return d.rule.serve(s, ctx, w, r, vars)
+		}
+		for _, limited := range s.backendFor(r).Routes() {
+			if limited.Method() == d.method && limited.Path() == d.path {
+				return limited.Handler()(ctx, w, r, vars)
+			}
+		}
+		if d.rule.public || d.rule.ofStack {
+			return d.handler(ctx, w, r, vars)
+		}
+		return pageNotFound(ctx, w, r, vars)
+	}
+}
+
+// backendFor returns the backend as the caller of a request may use it.
+func (s *Server) backendFor(r *http.Request) *control.Backend { return s.backend.For(scopeOf(r)) }
+
+// deployerHeader has the rights of a deployer, as JSON, in a request that a manager forwards to the leader. All
+// managers know it, because deployers need state.StackLevel.
+const deployerHeader = "X-Meshswarm-Deployer"
+
+// nameDeployer adds the caller to a request for the leader, if that is a deployer.
+func nameDeployer(forwarded *http.Request, who access.Rights) {
+	if who.Scope != nil {
+		text, _ := json.Marshal(who) // plain data
+		forwarded.Header.Set(deployerHeader, string(text))
+	}
+}
+
+// forwardedDeployer returns a forwarded request with its deployer as the caller, and its route; nil if it has none.
+func (s *Server) forwardedDeployer(r *http.Request, path string) (*http.Request, *route) {
+	var who access.Rights
+	d, _ := s.matchDeployer(r.Method, path)
+	if json.Unmarshal([]byte(r.Header.Get(deployerHeader)), &who) != nil || who.Scope == nil || d == nil {
+		return r, nil
+	}
+	return r.WithContext(context.WithValue(r.Context(), personKey{}, who)), &d.route
 }
 
 // matchDeployer is match for a deployer. It returns nil if the route is for admins.
@@ -87,14 +133,18 @@ func (p *peopleServer) serveDeployer(
 	if d.rule.asViewer {
 		return p.serveViewer(w, r, access.Rights{Name: who.Name, Role: access.Viewer}, d.path, "", held)
 	}
-	if !d.rule.streams && r.ContentLength != 0 {
+	limit := int64(maxTaskBody)
+	if !d.rule.streams && !d.rule.inTask && r.ContentLength != 0 {
 		select {
 		case held <- struct{}{}:
 			defer func() { <-held }()
 		case <-r.Context().Done():
 			return apierr.Unavailable("the request has ended")
 		}
-		if err := holdBody(w, r); err != nil {
+		limit = maxSwarmBody
+	}
+	if !d.rule.streams && r.ContentLength != 0 {
+		if err := holdBody(w, r, limit); err != nil {
 			return err
 		}
 	}
@@ -108,7 +158,7 @@ func (p *peopleServer) serveDeployer(
 
 // admit returns why a rule does not allow a request.
 func (rule deployerRule) admit(who access.Rights, r *http.Request) error {
-	if r.Header.Get("Upgrade") != "" && !rule.streams {
+	if r.Header.Get("Upgrade") != "" && !rule.streams && !rule.inTask {
 		return forAdmins(who, "an upgrade of this connection")
 	}
 	query, err := url.ParseQuery(r.URL.RawQuery)
@@ -124,12 +174,12 @@ func (rule deployerRule) admit(who access.Rights, r *http.Request) error {
 }
 
 // holdBody reads a request's whole body now, so that a slow one holds nothing that other callers wait for.
-func holdBody(w http.ResponseWriter, r *http.Request) error {
+func holdBody(w http.ResponseWriter, r *http.Request, limit int64) error {
 	rc := http.NewResponseController(w)
 	_ = rc.SetReadDeadline(time.Now().Add(viewerTimeout))
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxSwarmBody))
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	if err != nil {
-		return apierr.Invalid("read the request, which may have %d bytes: %w", maxSwarmBody, err)
+		return apierr.Invalid("read the request, which may have %d bytes: %w", limit, err)
 	}
 	_ = rc.SetReadDeadline(time.Time{})
 	setBody(r, body)

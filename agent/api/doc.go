@@ -28,6 +28,8 @@
 //	                     lacks; engine_old_clients.go raises it; newer_fields.go translates or refuses newer fields
 //	remote users         people_server.go, people_request.go: their port, open while any user has access; viewer.go
 //	                     applies the rules of agent/access; audit.go logs changes
+//	deployers            deployer.go applies the rules of deployer_routes.go; deployer_swarm.go and deployer_nodes.go
+//	                     have the handlers that differ for them
 //
 // # Reaching into a task
 //

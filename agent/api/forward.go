@@ -190,6 +190,7 @@ func (f *forwarder) forward(
 			req.Header[k] = v
 		}
 	}
+	nameDeployer(req, callerOf(r))
 	answered := make(chan struct{})
 	go func() {
 		if deposed(asked, c, addr, answered, reads) {

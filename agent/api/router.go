@@ -54,6 +54,9 @@ var swarmRoots = map[string]bool{
 // publishing are the routes that may request a port that a container has just released.
 var publishing = map[string]bool{"/services/create": true, "/services/{id}/update": true, ownapi.PathSubmitDeploy: true}
 
+// recordsUser are the routes that store who has called them.
+var recordsUser = map[string]bool{ownapi.PathDeploy: true, ownapi.PathSubmitDeploy: true, ownapi.PathAddPerson: true}
+
 func (s *Server) allRoutes() []route {
 	var out []route
 	add := func(method, path string, p servedBy, h httputils.APIFunc) {
@@ -198,6 +201,9 @@ func (s *Server) serveForwarded(w http.ResponseWriter, r *http.Request) {
 	r = r.WithContext(context.WithValue(r.Context(), forwardedKey{}, true))
 	version, path := splitVersion(strings.TrimPrefix(r.URL.Path, ForwardPrefix))
 	rt, vars := s.match(r.Method, path)
+	if r.Header.Get(deployerHeader) != "" {
+		r, rt = s.forwardedDeployer(r, path)
+	}
 	if rt == nil || rt.servedBy == byNode {
 		rt = &route{path: "unknown", handler: pageNotFound}
 	}
@@ -228,7 +234,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 		if publishing[rt.path] {
 			handler = s.containers.afterExits(handler)
 		}
-		if (rt.path == ownapi.PathDeploy || rt.path == ownapi.PathSubmitDeploy) && !isForwarded(r.Context()) {
+		if recordsUser[rt.path] && !isForwarded(r.Context()) {
 			r.URL.RawQuery = url.Values{ownapi.ParamUser: {callerOf(r).Name}}.Encode()
 		}
 	case byEither:

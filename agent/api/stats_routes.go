@@ -47,20 +47,13 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 		return err
 	}
 	out := source.Stats()
-	out.Volumes, out.VolumeSets = state.ServiceVolumes(v), v.VolumeSets()
-	out.Paths, out.FailingDisks = state.ServicePaths(v), map[string]string{}
+	s.addServiceFacts(&out, v)
+	out.FailingDisks = map[string]string{}
 	for _, n := range v.Nodes() {
 		if n.Disk.Err != "" {
 			out.FailingDisks[n.ID] = n.Disk.Err
 		}
 	}
-	out.Rollbacks = map[string]string{}
-	for _, service := range v.Services() {
-		if service.RollbackCause != "" && service.UpdateStatus != nil {
-			out.Rollbacks[service.ID] = service.RollbackCause
-		}
-	}
-	out.LeftBehind, out.FailedDeploys = control.LeftBehind(v, s.cfg.Now()), control.FailedDeploys(v)
 	if c := v.Cluster(); c != nil && c.Backups != nil {
 		out.Backups = &c.Backups.BackupStatus
 	}
@@ -71,6 +64,18 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 		out.LostChanges = ownapi.LostChangesOf(c.Spec.Labels)
 	}
 	return httputils.WriteJSON(w, http.StatusOK, out)
+}
+
+// addServiceFacts adds what a view knows about its services.
+func (s *Server) addServiceFacts(out *ownapi.Stats, v state.View) {
+	out.Volumes, out.VolumeSets, out.Paths = state.ServiceVolumes(v), v.VolumeSets(), state.ServicePaths(v)
+	out.Rollbacks = map[string]string{}
+	for _, service := range v.Services() {
+		if service.RollbackCause != "" && service.UpdateStatus != nil {
+			out.Rollbacks[service.ID] = service.RollbackCause
+		}
+	}
+	out.LeftBehind, out.FailedDeploys = control.LeftBehind(v, s.cfg.Now()), control.FailedDeploys(v)
 }
 
 // serviceStats answers GET /meshswarm/stats/services/{id}.

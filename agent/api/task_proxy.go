@@ -57,7 +57,7 @@ var proxiedRequests = []string{
 
 // proxyTask serves a client of a manager: it finds the task, and passes the request to the task's node.
 func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
-	_, v, err := s.backend.View()
+	_, v, err := s.backendFor(r).View()
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.R
 	if err != nil {
 		return err
 	}
-	if callerOf(r).Role != access.Admin && !isStatsRequest(vars["path"]) {
+	if callerOf(r).Role == access.Viewer && !isStatsRequest(vars["path"]) {
 		if err := control.CheckViewer(t); err != nil {
 			return err
 		}

@@ -31,6 +31,8 @@ type Action struct {
 	Login string
 	// NoHooks is set for a spec that has run before.
 	NoHooks bool
+	// Undoes is set if the action takes back a change of a failed deploy.
+	Undoes bool
 	// Deploy is the number to record in the service.
 	Deploy int
 }
@@ -207,7 +209,7 @@ func (r *run) apply(step state.DeployStep, s *Service) {
 
 // act adds an action on a service.
 func (r *run) act(a Action, service string) {
-	a.Kind, a.Name = KindService, service
+	a.Kind, a.Name, a.Undoes = KindService, service, r.Phase == state.PhaseUndoing
 	if s := r.sw.Services[service]; s != nil {
 		a.ID, a.Version = s.ID, s.Version.Index
 	}

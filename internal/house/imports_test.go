@@ -47,15 +47,18 @@ agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery
 # The control plane.
 agent/access: internal/ownapi/allowlist internal/ownapi raft/state
 agent/api: agent/access agent/handover agent/image agent/internal/control agent/internal/control/apierr
+    agent/internal/control/scope
     agent/internal/control/validate agent/internal/node/listen agent/secretenv internal/health internal/ownapi
     raft/state sched
 agent/cfssl: raft/state secrets
 agent/discovery: agent/rpc raft/state
 agent/dispatch: agent/rpc raft/state sched/assign sched/volumeset secrets
 agent/internal/control: agent/access agent/internal/control/apierr agent/internal/control/validate
+    agent/internal/control/scope
     agent/internal/web/cert agent/internal/web/dnszone internal/backup internal/cron internal/deploy internal/ownapi
     raft/state sched sched/volumeset
 agent/internal/control/apierr:
+agent/internal/control/scope: internal/checkout internal/ownapi raft/state sched
 agent/internal/control/backups: agent/internal/control/apierr internal/backup raft/state secrets
 agent/internal/control/notify: internal/ownapi/allowlist internal/health internal/ownapi raft/state
 agent/internal/control/validate: agent/internal/control/apierr agent/secretenv internal/cron internal/database

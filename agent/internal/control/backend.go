@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -45,6 +46,8 @@ type Backend struct {
 	restoring bool
 	// scope is set in the copy that serves a deployer (scope.go).
 	scope *state.Scope
+	// engineVolumes lists the volumes of all nodes, in that copy.
+	engineVolumes func() []ownapi.SwarmVolume
 }
 
 var _ swarmrouter.Backend = (*Backend)(nil)
@@ -68,13 +71,13 @@ func (b *Backend) Manager() (Cluster, error) {
 	return nil, apierr.Unavailable(textWorker)
 }
 
-// View returns a snapshot of the manager's store.
+// View returns a snapshot of the manager's store, as far as the caller may see it.
 func (b *Backend) View() (Cluster, state.View, error) {
-	c, err := b.Manager()
+	c, v, err := b.wholeView()
 	if err != nil {
 		return nil, state.View{}, err
 	}
-	return c, c.Store().View(), nil
+	return c, b.visible(v), nil
 }
 
 // maxTries limits how often a change is decided again because the object has changed in the meantime.
@@ -87,11 +90,11 @@ func (b *Backend) transaction(decide func(c Cluster, v state.View) ([]state.Op, 
 	defer cancel()
 	var err error
 	for range maxTries {
-		c, v, merr := b.View()
+		c, v, merr := b.wholeView()
 		if merr != nil {
 			return merr
 		}
-		ops, derr := decide(c, v)
+		ops, derr := b.decide(c, v, decide)
 		if derr != nil || len(ops) == 0 {
 			return derr
 		}

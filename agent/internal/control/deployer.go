@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
@@ -113,7 +114,7 @@ func (d *deployer) step(ctx context.Context, c Cluster, stack string) (moved boo
 		return false, nil
 	}
 	for _, a := range result.Actions {
-		warnings, err := d.try(draft, a)
+		warnings, err := d.try(draft, a, result.Deploys[0].Run.Scope)
 		if err != nil {
 			return true, d.commit(ctx, c, nil, deploy.Refused(history, sw, a, err))
 		}
@@ -128,9 +129,13 @@ func (d *deployer) step(ctx context.Context, c Cluster, stack string) (moved boo
 	return true, err
 }
 
-// try makes an action on the draft.
-func (d *deployer) try(draft *draftCluster, a deploy.Action) (warnings []string, err error) {
-	b := *d.Backend
+// try makes an action on the draft. limit is the scope of the user who has submitted the deploy, if any. It does not
+// apply to an undo, which brings back what the deploy has taken from a service.
+func (d *deployer) try(draft *draftCluster, a deploy.Action, limit *state.Scope) (warnings []string, err error) {
+	if a.Undoes {
+		limit = nil
+	}
+	b := *d.For(limit)
 	b.Node, b.action, b.restoring, b.ResolveImage = draftNode{b.Node, draft}, &a, a.NoHooks, nil
 	switch {
 	case a.Kind != deploy.KindService:
@@ -227,8 +232,17 @@ type draftCluster struct {
 // Propose implements Cluster.
 func (c *draftCluster) Propose(ctx context.Context, b state.Batch) (uint64, error) {
 	index, err := c.trialCluster.Propose(ctx, b)
-	if err == nil {
-		c.ops = append(c.ops, b.Ops...)
+	if err != nil {
+		return index, err
 	}
-	return index, err
+	isCluster := func(op state.Op) bool { return op.Object.Kind() == state.KindCluster }
+	for _, op := range b.Ops {
+		// A second update would expect an index of the draft, which the real store never has.
+		if i := slices.IndexFunc(c.ops, isCluster); i >= 0 && isCluster(op) {
+			c.ops[i].Object = op.Object
+		} else {
+			c.ops = append(c.ops, op)
+		}
+	}
+	return index, nil
 }

@@ -61,7 +61,7 @@ func (b *Backend) submit(stack, user string, req ownapi.DeployRequest) (p ownapi
 			return nil, errNoRuns
 		}
 		d, history, sw := req.Deploy(stack), v.Deploys(stack), b.stackView(v, stack)
-		d.User = user
+		d.User, d.Run.Scope = user, b.scope
 		if size := deploy.Size(d, sw); size > deploy.MaxBytes {
 			return nil, apierr.Invalid("the deploy takes %d bytes, and the leader can keep %d", size, deploy.MaxBytes)
 		}
@@ -97,7 +97,7 @@ func (b *Backend) submit(stack, user string, req ownapi.DeployRequest) (p ownapi
 // repeats reports whether a request is the one that an unfinished deploy came from, as after a lost answer.
 func repeats(last, d *state.Deploy) bool {
 	options := func(d *state.Deploy) any {
-		return []any{d.Safe, d.Restores, d.Run.Prune, d.Run.Remove, d.Run.Listed}
+		return []any{d.Safe, d.Restores, d.Run.Prune, d.Run.Remove, d.Run.Listed, d.Run.Scope}
 	}
 	return state.SameJSON(options(last), options(d)) &&
 		deploy.SameServices(last.Services[:len(last.Run.Listed)], d.Services)

@@ -17,12 +17,14 @@
 //	                  volume_notes.go: warnings; service_data.go refuses updates that would hide data
 //	sites             service_sites.go, site_front.go and dns.go check them; web_list.go lists them with their
 //	                  certificates
+//	deployers         scope.go limits what they see, and scope_guard.go what they change; scope_images.go
 //	shared            lookup.go finds objects by ID or name; errors.go has Docker's texts; event_buffer.go turns
 //	                  commits into events
 //
 // Its subpackages:
 //
 //	validate  fills in the defaults of specs, and checks them
+//	scope     decides what a deployer sees and may deploy
 //	apierr    makes errors with an HTTP status
 //	notify    posts the swarm's problems to webhooks
 //	backups   keeps off-site backups of the swarm

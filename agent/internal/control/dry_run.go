@@ -25,7 +25,7 @@ func (b *Backend) DryRun(req ownapi.DryRunRequest) (ownapi.DryRunResponse, error
 	trial, branch := *b, cluster.Store().Branch()
 	trial.Node = trialNode{b.Node, &trialCluster{cluster, branch}}
 	for i, c := range req.Changes {
-		if req.Stack != "" && !catchUp(branch.View(), req.Stack, &c) {
+		if req.Stack != "" && !catchUp(b.visible(branch.View()), req.Stack, &c) {
 			continue
 		}
 		if err := trial.dryRun(c); err != nil {

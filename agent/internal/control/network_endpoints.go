@@ -179,7 +179,7 @@ func (b *Backend) UsedNetworks() map[string]bool {
 		}
 		return used
 	}
-	v := c.Store().View()
+	v := b.visible(c.Store().View())
 	for _, s := range v.Services() {
 		for _, a := range s.Spec.TaskTemplate.Networks {
 			used[a.Target] = visibleService(s) || used[a.Target]

@@ -18,7 +18,7 @@ import (
 func (b *Backend) Networks() []network.Inspect {
 	var out []network.Inspect
 	if c, ok := b.Node.Cluster(); ok {
-		v := c.Store().View()
+		v := b.visible(c.Store().View())
 		for _, n := range v.Networks() {
 			if visibleNetwork(n) {
 				out = append(out, toNetworkInspect(n))
@@ -36,7 +36,7 @@ func (b *Backend) Networks() []network.Inspect {
 // Network finds one of the swarm's networks, with its tasks on all nodes.
 func (b *Backend) Network(term string, verbose bool) (n network.Inspect, found bool, err error) {
 	if c, ok := b.Node.Cluster(); ok {
-		v := c.Store().View()
+		v := b.visible(c.Store().View())
 		sn, err := findNetwork(v, term)
 		if err != nil {
 			return n, false, ignoreNotFound(err)

@@ -168,7 +168,7 @@ func (r request) listSwarmVolumes() (any, error) {
 		return nil, err
 	}
 	out := swarmVolumes(r.Context(), r.cluster, nodes)
-	out.Volumes = withSets(r.view, out.Volumes, !f.Contains("node"))
+	out.Volumes = withSets(r.view, r.visibleVolumes(r.view, out.Volumes), !f.Contains("node"))
 	out.Volumes = slices.DeleteFunc(out.Volumes, func(x ownapi.SwarmVolume) bool {
 		return f.Contains("dangling") && (x.Away || (len(x.UsedBy) == 0) != dangling) ||
 			f.Contains("driver") &&

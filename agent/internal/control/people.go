@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -75,7 +76,7 @@ func checkAccessPort(v state.View, port uint16) error {
 }
 
 // grantAccess adds a person to c, and the authority before the first one.
-func grantAccess(c *state.Cluster, req *access.Request, now time.Time) (g access.Grant, err error) {
+func grantAccess(c *state.Cluster, req *access.Request, creator string, now time.Time) (g access.Grant, err error) {
 	if c.Access == nil {
 		c.Access = &state.Access{Port: cmp.Or(req.Port, access.DefaultPort)}
 		if c.Access.Cert, c.Access.Key, err = access.NewAuthority(now); err != nil {
@@ -88,7 +89,7 @@ func grantAccess(c *state.Cluster, req *access.Request, now time.Time) (g access
 	}
 	p := state.Person{
 		Name: req.Name, Role: req.Role, Logs: req.Logs, Exec: req.Exec, Hosts: req.Hosts, Scope: req.Scope,
-		Created: now.UTC(), Expires: now.Add(req.Validity).UTC(),
+		CreatedBy: creator, Created: now.UTC(), Expires: now.Add(req.Validity).UTC(),
 	}
 	var cert []byte
 	cert, p.Fingerprint, err = authority.Sign([]byte(req.CSR), p.Name, p.Created, p.Expires)
@@ -116,15 +117,26 @@ func (r request) addPerson() (any, error) {
 		return nil, apierr.Invalid("%w", err)
 	}
 	var grant access.Grant
+	engines := r.askEnginesOnce()
 	err := r.transaction(func(_ Cluster, v state.View) (ops []state.Op, err error) {
 		if err := checkNewPerson(v, &req); err != nil {
 			return nil, err
 		}
 		c := v.Cluster().Clone()
-		if grant, err = grantAccess(c, &req, r.Now().Truncate(time.Second)); err != nil {
+		var warnings []string
+		if req.Scope != nil {
+			if c.Owners, warnings, err = admitDeployer(v, req.Scope, req.Force, engines); err != nil {
+				return nil, err
+			}
+		}
+		creator := ""
+		if v.Level() >= state.StackLevel {
+			creator = state.Clip(r.URL.Query().Get(ownapi.ParamUser), 64)
+		}
+		if grant, err = grantAccess(c, &req, creator, r.Now().Truncate(time.Second)); err != nil {
 			return nil, err
 		}
-		grant.Managers = managersAt(v, grant.Port)
+		grant.Managers, grant.Warnings = managersAt(v, grant.Port), warnings
 		return []state.Op{updateOp(c, false)}, nil
 	})
 	return grant, err

@@ -57,6 +57,7 @@ func (b *Backend) Routes() []router.Route {
 	add(http.MethodGet, ownapi.PathDeploys, http.StatusOK, request.listDeploys)
 	add(http.MethodDelete, ownapi.PathDeploys, http.StatusNoContent, request.removeDeploys)
 	add(http.MethodPost, ownapi.PathSubmitDeploy, http.StatusAccepted, request.submitDeploy)
+	add(http.MethodPost, ownapi.PathCheckStack, http.StatusOK, request.checkStack)
 	add(http.MethodGet, ownapi.PathDeployProgress, http.StatusOK, request.deployProgress)
 	add(http.MethodPost, ownapi.PathDeploy, http.StatusCreated, request.createDeploy)
 	add(http.MethodPost, ownapi.PathEndDeploy, http.StatusNoContent, request.endDeploy)

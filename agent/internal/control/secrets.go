@@ -113,12 +113,16 @@ func (b *Backend) RemoveSecret(id string) error {
 // changes. It reveals no more than UpdateSecret does. With the fingerprint of an outside store, it compares that
 // instead. A difference is then a conflict, so that clients can tell it from the answer of an older manager.
 func (r request) compareSecret() (any, error) {
-	if c := r.view.Cluster(); c != nil && r.object != "" && r.object == c.Backups.StoreID() {
+	isSwarmStore := r.view.Cluster() != nil && r.object != "" && r.object == r.view.Cluster().Backups.StoreID()
+	if c := r.view.Cluster(); isSwarmStore && r.scope == nil {
 		return compareSwarmStore(c.Backups, r.URL.Query().Get("store"))
 	}
 	secret, err := findSecret(r.view, r.object)
 	if err != nil {
 		return nil, err
+	}
+	if r.scope != nil && !r.scope.HasStack(secret.Spec.Labels[state.LabelStack]) {
+		return nil, apierr.Forbidden("secret %s is not one of your stacks, so comparing it needs an admin", r.object)
 	}
 	if theirs := r.URL.Query().Get("store"); theirs != "" {
 		own, err := snapshot.ParseOutside(secret.Spec.Data)

@@ -70,7 +70,7 @@ func (b *Backend) UpdateService(
 		}
 		order = append(order, volumeWarnings(v, s, old)...)
 		order = slices.Concat(order, siteWarnings(v, s, old), keyWarnings(v, s), optionWarnings(v, s))
-		order = append(order, b.olderCommandWarning(s, old)...)
+		order = slices.Concat(order, b.olderCommandWarning(s, old), b.deployerWarnings(v, s))
 		if v.Level() >= state.DeployLevel {
 			s.KeepPorts(old, revisionsOf(v, old))
 		}

@@ -95,7 +95,7 @@ func (b *Backend) CreateService(
 		b.planHooks(s, nil, false)
 		s.Deploy = b.deployOf(s, nil)
 		notes = slices.Concat(volumeWarnings(v, s, nil), siteWarnings(v, s, nil), keyWarnings(v, s),
-			optionWarnings(v, s))
+			optionWarnings(v, s), b.deployerWarnings(v, s))
 		return []state.Op{
 			{Action: state.Create, Object: s},
 			{Action: state.Create, Object: s.Revision()},

@@ -96,7 +96,7 @@ func describeCertificate(s *ownapi.Site, c *state.Certificate, allClosed bool, n
 	}
 }
 
-func (r request) listSites() (any, error) { return ListSites(r.view, r.Now()), nil }
+func (r request) listSites() (any, error) { return r.visibleSites() }
 
 func (r request) siteAuthority() (any, error) {
 	if c := r.view.Cluster(); c != nil && c.SiteAuthority != nil {

@@ -1,0 +1,232 @@
+package scope
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// The ends of messages.
+const (
+	needsAdmin = "needs an admin"
+	notYours   = "does not belong to your stacks, so it needs an admin"
+	taken      = "is taken outside your stacks: choose another"
+)
+
+// use is one thing that a service's spec asks for.
+type use struct {
+	// key and item are as in ownapi.Denial.
+	key, item string
+	// what names it in messages, and why says why a deployer cannot add it. why is empty for a free use.
+	what, why string
+	// id is equal for uses that give the same access. If it is empty, a stack that has the use does not keep it.
+	id string
+	// shared is set if all services of the stack may have what one of them has.
+	shared bool
+	// leadsOut is set if it gives access to a node or to another stack.
+	leadsOut bool
+}
+
+// privilege returns a use that only an admin can give a service, and that leads out of its stack.
+func privilege(key, item, what string, value any) use {
+	return use{key: key, item: item, what: what, why: needsAdmin, id: identity(key, what, value), leadsOut: true}
+}
+
+// Checker checks specs against one state of the swarm. It is not safe for concurrent use.
+type Checker struct {
+	v     state.View
+	scope *state.Scope
+	// engines returns the volumes of all nodes. It is called only for a name that has no recorded owner.
+	engines func() []ownapi.SwarmVolume
+	// own are the services in the scope. ours has what they use, and others what all other services use.
+	own          []*swarm.ServiceSpec
+	ours, others *references
+	// planned has the objects that do not exist yet, and have a check of their own.
+	planned map[reference]bool
+	// owners has the stacks of the live records, once ownerOf has been called.
+	owners map[state.Owner]string
+}
+
+// NewChecker returns a checker for a deployer. v is the whole swarm. engines may be nil if only Exits is called.
+func NewChecker(v state.View, scope *state.Scope, engines func() []ownapi.SwarmVolume) *Checker {
+	return newChecker(v, scope, engines, claimedSpecs(v))
+}
+
+func newChecker(v state.View, scope *state.Scope, engines func() []ownapi.SwarmVolume,
+	specs []*swarm.ServiceSpec) *Checker {
+	if engines == nil {
+		engines = func() []ownapi.SwarmVolume { return nil }
+	}
+	c := &Checker{v: v, scope: scope, engines: engines, planned: map[reference]bool{}}
+	var others []*swarm.ServiceSpec
+	for _, spec := range specs {
+		if c.owns(spec.Labels) {
+			c.own = append(c.own, spec)
+		} else {
+			others = append(others, spec)
+		}
+	}
+	c.ours, c.others = referencesOf(v, c.own...), referencesOf(v, others...)
+	for _, s := range v.Services() {
+		if !s.PendingDelete && !c.owns(s.Spec.Labels) {
+			c.others.addPorts(s.Endpoint.Ports)
+		}
+	}
+	return c
+}
+
+// claimedSpecs returns the specs that services have, or can get without a further request: by the rollback of an
+// update, or by a deploy that the leader has accepted.
+func claimedSpecs(v state.View) (all []*swarm.ServiceSpec) {
+	for _, s := range v.Services() {
+		if s.PendingDelete {
+			continue
+		}
+		all = append(all, &s.Spec)
+		if s.PreviousSpec != nil && isUpdating(s) {
+			all = append(all, s.PreviousSpec)
+		}
+	}
+	for _, d := range v.Deploys("") {
+		if !d.Unfinished() {
+			continue
+		}
+		for i := range d.Services {
+			all = append(all, &d.Services[i].Spec)
+		}
+		for _, c := range d.Run.Changes {
+			if c.Before != nil {
+				all = append(all, c.Before)
+			}
+		}
+	}
+	return all
+}
+
+func isUpdating(s *state.Service) bool {
+	u := s.UpdateStatus
+	return u != nil && (u.State == swarm.UpdateStateUpdating || u.State == swarm.UpdateStatePaused)
+}
+
+// owns reports whether an object with these labels is in the scope.
+func (c *Checker) owns(labels map[string]string) bool {
+	return c.scope.HasStack(labels[state.LabelStack])
+}
+
+// uses takes a spec apart.
+func (c *Checker) uses(s *swarm.ServiceSpec) []use {
+	all := slices.Concat(fieldUses(s), labelUses(s), c.networkUses(s), c.portUses(s), c.siteUses(s), c.outsideUses(s))
+	if container := s.TaskTemplate.ContainerSpec; container != nil {
+		all = slices.Concat(all, kernelUses(container), c.mountUses(s), c.contentUses(s))
+	}
+	return all
+}
+
+// Service returns all that a deployer may not give a new or existing service. It leaves images to its caller.
+func (c *Checker) Service(s *swarm.ServiceSpec) (denials []ownapi.Denial) {
+	deny := func(key, item, message string) {
+		d := ownapi.Denial{Kind: state.KindService, Name: s.Name, Key: key, Item: item, Message: message}
+		if !slices.Contains(denials, d) {
+			denials = append(denials, d)
+		}
+	}
+	if why := c.checkStack(s.Labels); why != "" {
+		deny("deploy.labels", state.LabelStack, why)
+		return denials
+	}
+	if why := c.checkServiceName(s); why != "" {
+		deny("", "", "the name "+why)
+	}
+	var given map[string]bool
+	for _, u := range c.uses(s) {
+		if u.why == "" {
+			continue
+		}
+		if given == nil {
+			given = c.given(s)
+		}
+		if u.id == "" || !given[u.id] {
+			deny(u.key, u.item, state.Clip(u.what, 200)+" "+u.why)
+		}
+	}
+	return denials
+}
+
+// given returns the IDs of the uses that a service may keep. Only the present specs count: with earlier ones, a
+// rollback would bring back what an admin has taken away.
+func (c *Checker) given(s *swarm.ServiceSpec) map[string]bool {
+	ids := map[string]bool{}
+	for _, have := range c.v.Services() {
+		if have.PendingDelete || stackOf(&have.Spec) != stackOf(s) {
+			continue
+		}
+		for _, u := range c.uses(&have.Spec) {
+			if u.shared || have.Spec.Name == s.Name {
+				ids[u.id] = true
+			}
+		}
+	}
+	return ids
+}
+
+// Exits describes, for an admin, everything by which the stacks of the scope reach a node or another stack.
+func (c *Checker) Exits() (exits []string) {
+	for _, s := range c.own {
+		for _, u := range c.uses(s) {
+			if u.leadsOut {
+				exits = append(exits, fmt.Sprintf("service %s has %s", s.Name, state.Clip(u.what, 200)))
+			}
+		}
+	}
+	exits = slices.Concat(exits, c.lentObjects(), c.coveredSites())
+	slices.Sort(exits)
+	return slices.Compact(exits)
+}
+
+// Warnings tells an admin what a new or changed service gives the swarm's deployers. v has the service's earlier spec.
+func Warnings(v state.View, s *swarm.ServiceSpec) (warnings []string) {
+	people := deployers(v)
+	if len(people) == 0 {
+		return nil
+	}
+	specs := []*swarm.ServiceSpec{}
+	for _, have := range v.Services() {
+		if !have.PendingDelete {
+			specs = append(specs, &have.Spec)
+		}
+	}
+	for _, p := range people {
+		before := newChecker(v, p.Scope, nil, specs).Exits()
+		for _, exit := range newChecker(v, p.Scope, nil, append(slices.Clip(specs), s)).Exits() {
+			if !slices.Contains(before, exit) {
+				warnings = append(warnings, fmt.Sprintf("warning: deployer %s can now reach beyond its stacks: %s",
+					p.Name, exit))
+			}
+		}
+	}
+	return warnings
+}
+
+// deployers returns the users who have a scope.
+func deployers(v state.View) (people []state.Person) {
+	for _, p := range valueOf(v.Access()).People {
+		if p.Scope != nil {
+			people = append(people, p)
+		}
+	}
+	return people
+}
+
+func stackOf(s *swarm.ServiceSpec) string { return s.Labels[state.LabelStack] }
+
+// valueOf returns what a pointer points to, or the zero value.
+func valueOf[T any](p *T) (v T) {
+	if p != nil {
+		v = *p
+	}
+	return v
+}

@@ -1,0 +1,21 @@
+// Package scope decides what a deployer sees and may deploy. A deployer is a user who is limited to the stacks and
+// domains of a state.Scope.
+//
+//	view.go     the part of the store that a deployer sees
+//	checker.go  the checks of a service's spec, and what leads out of a stack
+//	fields.go   a decision for each field of that spec; labels.go has one for each label
+//	objects.go  new networks, secrets and configs
+//	shared.go   the networks, secrets, configs and ports that a service uses; sites.go: its sites
+//	volumes.go  its volumes; owners.go: who owns the names under which nodes keep data
+//
+// A spec is taken apart into uses. A use is free, or needs an admin. A deployer keeps the second kind for as long as
+// the stack has it: a privilege in the same service, and a shared object in any of its services. Whatever is not listed
+// needs an admin, so a new field or label is refused until somebody decides about it.
+//
+// An object belongs to the stack in its label state.LabelStack, and a volume to the stack in state.Cluster.Owners. A
+// name proves nothing: shop_eu_data may belong to shop or to shop_eu. New names have to begin with their stack's only
+// so that a deployer cannot occupy the names of others.
+//
+// The package changes nothing and does no I/O. Package control calls it within each decision. Messages are for the
+// deployer, so they never name anything outside the scope, except those of Exits and Record, which are for admins.
+package scope

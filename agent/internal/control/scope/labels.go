@@ -1,0 +1,88 @@
+package scope
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
+)
+
+// The labels with a meaning to meshswarm that a deployer may set, by the kind of object. Labels of users are free.
+var (
+	containerLabels = []string{
+		state.LabelRuntime, state.LabelOwner, state.LabelPreStart, state.LabelPostStart, state.LabelPreStop,
+		state.LabelSecretEnv, state.LabelSwap, state.LabelSwappiness,
+	}
+	serviceLabels = slices.Concat(containerLabels, []string{
+		state.LabelUpdateOrder, state.LabelProbe, state.LabelUpdateTimeout, state.LabelRebalance,
+		state.LabelSchedule, state.LabelManual, state.LabelRunTimeout,
+		state.LabelVolumeCopies, state.LabelVolumeEvery, state.LabelVolumeKeep, state.LabelVolumePause,
+		state.LabelVolumeBefore, state.LabelVolumeKeepers, state.LabelVolumeFailover, state.LabelVolumeMaxAge,
+		state.LabelVolumeBackup, state.LabelVolumeOutsideEvery, state.LabelVolumeOutsideKeep, state.LabelVolumeWAL,
+		state.LabelVolumeWait, state.LabelVolumePlacement, state.LabelSharedBinds,
+		state.LabelKeepUnnamed, state.LabelUnnamedGeneration, state.LabelReplaceVolume, state.LabelHabits,
+		state.LabelAliases, // they apply only in the stack's own networks
+		// The values of these have checks of their own.
+		state.LabelWeb, state.LabelVolumeOutside, sched.LabelLinkedVolumes, state.LabelBesidePaths,
+	})
+	volumeLabels  = []string{state.LabelProjectPath, state.LabelSeeded}
+	networkLabels = []string{state.LabelAddresses}
+	contentLabels = []string{state.LabelVersionOf, state.LabelProjectPath, checkout.LabelImage}
+)
+
+// reservedPrefixes begin the labels that meshswarm or an engine acts on. Podman reads those of io.containers.
+var reservedPrefixes = []string{
+	state.LabelPrefix, "meshswarm-", "com.docker.swarm.", "com.docker.volume.", "io.containers.", "io.podman.",
+}
+
+// unlistedLabels returns the reserved labels that are not in a list, sorted.
+func unlistedLabels(labels map[string]string, listed []string) (keys []string) {
+	for _, key := range slices.Sorted(maps.Keys(labels)) {
+		begins := func(prefix string) bool { return strings.HasPrefix(key, prefix) }
+		if slices.ContainsFunc(reservedPrefixes, begins) && !slices.Contains(listed, key) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// labelUses returns the labels of a service and its container that are not free.
+func labelUses(s *swarm.ServiceSpec) (uses []use) {
+	for _, key := range unlistedLabels(s.Labels, serviceLabels) {
+		if !strings.HasPrefix(key, state.LabelPublish) { // it only narrows a published port
+			uses = append(uses, privilege("deploy.labels", key, "the label "+key, s.Labels[key]))
+		}
+	}
+	paths, _ := state.BesidePaths(s.Labels)
+	for _, path := range paths { // all nodes would report whether they have it
+		uses = append(uses, use{key: "deploy.labels", item: state.LabelBesidePaths, what: "the node's path " + path,
+			why: needsAdmin, id: identity(state.LabelBesidePaths, path), shared: true})
+	}
+	return append(uses, innerLabelUses("labels", valueOf(s.TaskTemplate.ContainerSpec).Labels, containerLabels, s)...)
+}
+
+// innerLabelUses checks the labels of a service's container or volume, which must not claim another stack.
+func innerLabelUses(composeKey string, labels map[string]string, listed []string, s *swarm.ServiceSpec) (uses []use) {
+	keys := unlistedLabels(labels, listed)
+	if stack, has := labels[state.LabelStack]; has && stack != stackOf(s) {
+		keys = append(keys, state.LabelStack)
+	}
+	for _, key := range keys {
+		uses = append(uses, privilege(composeKey, key, "the label "+key+"="+labels[key], templateInputs(labels[key], s)))
+	}
+	return uses
+}
+
+// templateInputs returns the labels of a service if a text has a template that may read them. They are then part of
+// what an admin has allowed, because other labels would give the text another value.
+func templateInputs(text string, s *swarm.ServiceSpec) map[string]string {
+	if isTemplate(fixedPlaceholder.ReplaceAllString(text, "")) {
+		return s.Labels
+	}
+	return nil
+}

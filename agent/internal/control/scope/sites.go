@@ -1,0 +1,113 @@
+package scope
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const webKey = "x-web"
+
+// covers reports whether a domain is a host, or the wildcard for it. As in sites, a wildcard stands for one label.
+func covers(domain, host string) bool {
+	_, parent, _ := strings.Cut(host, ".")
+	return domain == host || domain == "*."+parent
+}
+
+func (c *Checker) hasDomain(host string) bool {
+	return slices.ContainsFunc(c.scope.Domains, func(domain string) bool { return covers(domain, host) })
+}
+
+// othersHosts returns the hosts of other stacks that a domain covers.
+func (c *Checker) othersHosts(domain string) (hosts []string) {
+	for r := range c.others.names {
+		if r.kind == kindHost && covers(domain, r.name) {
+			hosts = append(hosts, r.name)
+		}
+	}
+	return hosts
+}
+
+func (c *Checker) siteUses(s *swarm.ServiceSpec) (uses []use) {
+	for _, site := range state.SitesOf(s.Labels) {
+		uses = append(uses, c.hostUse(site))
+		for _, name := range site.Secrets() {
+			u := c.contentUse(s, findContent(c.v, state.KindSecret, "", name), webKey)
+			u.item, u.leadsOut = site.Host, false // no task can read it
+			uses = append(uses, u)
+		}
+		if site.AuthURL != "" && !c.isOwnAuthURL(site, stackOf(s)) {
+			uses = append(uses, use{key: webKey, item: site.Host, what: "an auth_url outside your stacks",
+				why: needsAdmin, id: identity("auth", site.AuthURL), shared: true})
+		}
+		if options := unlistedOptions(site); options != "" {
+			uses = append(uses, use{key: webKey, item: site.Host, what: "the option " + options + " of " + site.Route(),
+				why: needsAdmin, id: identity("options", site.Host, options), shared: true, leadsOut: true})
+		}
+	}
+	return uses
+}
+
+// hostUse returns the use of a site's host. Sites on one host share its cookies and its certificate.
+func (c *Checker) hostUse(site state.Site) use {
+	u := use{key: webKey, item: site.Host, what: "the domain " + site.Host, shared: true}
+	if !c.hasDomain(site.Host) {
+		u.why, u.id = "is not one of yours: an admin allows it with `meshswarm access add --domain`",
+			identity(kindHost, site.Host)
+	}
+	if len(c.othersHosts(site.Host)) == 0 {
+		return u
+	}
+	if u.why == "" {
+		u.why = taken
+	}
+	u.id, u.leadsOut = identity(kindHost, site.Route(), site.Cert, site.Key, site.DNS, site.HTTP), true
+	return u
+}
+
+// isOwnAuthURL reports whether only a site of the scope can answer an auth-url. Nodes would pass another site's answer
+// on to the client, past that site's own guards.
+func (c *Checker) isOwnAuthURL(site state.Site, stack string) bool {
+	host := authHost(site)
+	if c.others.has(kindHost, host) {
+		return false
+	}
+	if strings.Contains(host, ".") {
+		return c.hasDomain(host) || c.ours.has(kindHost, host)
+	}
+	for _, name := range authServices(stack, site) {
+		if s := c.v.ServiceByName(name); s != nil && !c.owns(s.Spec.Labels) {
+			return false
+		}
+	}
+	return true
+}
+
+// unlistedOptions returns the options of a site that affect other sites, or that nobody has decided on; "" if none.
+func unlistedOptions(s state.Site) string {
+	free := state.Site{
+		Host: s.Host, Path: s.Path, Port: s.Port, HTTP: s.HTTP, Strip: s.Strip, H2C: s.H2C, Log: s.Log,
+		Standby: s.Standby, Redirect: s.Redirect, Auth: s.Auth, Cert: s.Cert, Key: s.Key, TLS: s.TLS, Sticky: s.Sticky,
+		Timeout: s.Timeout, Compress: s.Compress, HSTS: s.HSTS, Headers: s.Headers, RequestHeaders: s.RequestHeaders,
+		Allow: s.Allow, AuthURL: s.AuthURL, AuthHeaders: s.AuthHeaders, DNS: s.DNS, Status: s.Status, MaxBody: s.MaxBody,
+	}
+	if free == s {
+		return ""
+	}
+	lacks, _ := free.Inherit(s)
+	return strings.Join(lacks, ", ")
+}
+
+// coveredSites describes the wildcard sites of others from which a deployer could take hosts.
+func (c *Checker) coveredSites() (texts []string) {
+	for _, domain := range c.scope.Domains {
+		if strings.HasPrefix(domain, "*.") && c.others.has(kindHost, domain) {
+			texts = append(texts, fmt.Sprintf("its sites can take hosts from the site %s of another stack", domain))
+		}
+	}
+	return texts
+}

@@ -1,0 +1,162 @@
+package scope
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
+)
+
+const volumesKey = "volumes"
+
+func (c *Checker) mountUses(s *swarm.ServiceSpec) (uses []use) {
+	for _, m := range s.TaskTemplate.ContainerSpec.Mounts {
+		switch m.Type {
+		case mount.TypeTmpfs:
+			uses = append(uses, tmpfsUses(m)...)
+		case mount.TypeVolume:
+			uses = append(uses, c.volumeUse(m, s))
+			for _, u := range innerLabelUses(volumesKey, valueOf(m.VolumeOptions).Labels, volumeLabels, s) {
+				u.item = m.Target
+				uses = append(uses, u)
+			}
+		case mount.TypeBind, "":
+			uses = append(uses, mountPrivilege(m, s, "the node's path "+m.Source))
+		default:
+			uses = append(uses, mountPrivilege(m, s, "the "+string(m.Type)+" volume "+m.Source))
+		}
+	}
+	return append(uses, c.linkedUses(s)...)
+}
+
+func tmpfsUses(m mount.Mount) (uses []use) {
+	for _, option := range valueOf(m.TmpfsOptions).Options {
+		if len(option) > 0 && !freeTmpfsOption.MatchString(option[0]) {
+			uses = append(uses, privilege("tmpfs", m.Target, "the tmpfs option "+option[0], option))
+		}
+	}
+	return uses
+}
+
+// mountPrivilege returns the use of a mount that stays allowed with the same source, target and options.
+func mountPrivilege(m mount.Mount, s *swarm.ServiceSpec, what string) use {
+	bind, volume := valueOf(m.BindOptions), valueOf(m.VolumeOptions)
+	bind.CreateMountpoint = false // it depends on the machine that deploys
+	driver := valueOf(volume.DriverConfig)
+	inputs := m.Source + m.Target
+	for _, value := range driver.Options {
+		inputs += value
+	}
+	return privilege(volumesKey, m.Target, what,
+		[]any{m.Source, m.Target, m.ReadOnly, bind, volume.Subpath, driver, templateInputs(inputs, s)})
+}
+
+// isPlain reports whether a mount has an ordinary volume on a node's own disk, under a fixed name or none.
+func isPlain(m mount.Mount) bool {
+	driver := valueOf(valueOf(m.VolumeOptions).DriverConfig)
+	isLocal := driver.Name == "" || driver.Name == "local"
+	return m.Type == mount.TypeVolume && isLocal && len(driver.Options) == 0 && !isTemplate(m.Source)
+}
+
+func (c *Checker) volumeUse(m mount.Mount, s *swarm.ServiceSpec) use {
+	switch {
+	case isTemplate(m.Source):
+		return mountPrivilege(m, s, "the template in the volume name "+m.Source)
+	case !isPlain(m):
+		return mountPrivilege(m, s, "the driver or driver_opts of volume "+m.Source)
+	case m.Source == "":
+		return use{}
+	}
+	u := use{key: volumesKey, item: m.Target, what: "the volume " + m.Source, why: c.checkVolume(m.Source, stackOf(s)),
+		id: identity(state.KindVolume, m.Source, m.ReadOnly, valueOf(m.VolumeOptions).Subpath), shared: true}
+	u.leadsOut = u.why != "" && c.isOthersVolume(m.Source)
+	return u
+}
+
+// linkedUses returns the volumes beside which a service runs.
+func (c *Checker) linkedUses(s *swarm.ServiceSpec) (uses []use) {
+	isSeparator := func(r rune) bool { return r == ',' || r == ' ' }
+	for _, name := range strings.FieldsFunc(s.Labels[sched.LabelLinkedVolumes], isSeparator) {
+		if !c.ours.has(state.KindVolume, name) {
+			uses = append(uses, use{key: "deploy.labels", item: sched.LabelLinkedVolumes, what: "the volume " + name,
+				why: c.checkVolume(name, stackOf(s)), id: identity(sched.LabelLinkedVolumes, name), shared: true})
+		}
+	}
+	return uses
+}
+
+// nodesName matches the names that nodes give to copies and forks of volumes, and to kept unnamed volumes.
+var nodesName = regexp.MustCompile(`\.(copy|fork|unnamed)-|-fork-[0-9]{8}`)
+
+// checkVolume returns why a stack cannot mount the volume with a name, or "".
+func (c *Checker) checkVolume(name, stack string) string {
+	if owner := c.ownerOf(state.KindVolume, name); c.scope.HasStack(owner) {
+		return ""
+	} else if owner != "" {
+		return notYours
+	}
+	if !hasPrefix(name, stack) {
+		return "does not belong to your stacks, and the name of a new one " + needsPrefix(stack)
+	}
+	if c.others.has(state.KindVolume, name) {
+		return notYours
+	}
+	exists := len(c.copies(name)) > 0 || isStored(c.v, name) || nodesName.MatchString(name)
+	if exists && !c.isLeftover(name) {
+		return notYours
+	}
+	return ""
+}
+
+// copies returns the volumes with a name on all nodes.
+func (c *Checker) copies(name string) (copies []ownapi.SwarmVolume) {
+	for _, v := range c.engines() {
+		if strings.EqualFold(v.Name, name) {
+			copies = append(copies, v)
+		}
+	}
+	return copies
+}
+
+// isLeftover reports whether a stack of the scope has created a volume before it had a deployer. The volume's label
+// says so, on each node that has it.
+func (c *Checker) isLeftover(name string) bool {
+	copies := c.copies(name)
+	for _, v := range copies {
+		if !c.owns(v.Labels) || hasDevice(v) {
+			return false
+		}
+	}
+	return len(copies) > 0
+}
+
+// hasDevice reports whether a volume may be something other than a directory of its own.
+func hasDevice(v ownapi.SwarmVolume) bool { return v.Driver != "local" || len(v.Options) > 0 }
+
+// isOthersVolume reports whether a volume is known to hold something that is not the scope's.
+func (c *Checker) isOthersVolume(name string) bool {
+	for _, v := range c.copies(name) {
+		if hasDevice(v) || (v.Labels[state.LabelStack] != "" && !c.owns(v.Labels)) {
+			return true
+		}
+	}
+	return c.ownerOf(state.KindVolume, name) != "" || c.others.has(state.KindVolume, name)
+}
+
+// mayAdoptUnnamed reports whether the unnamed volumes that a new service would get by its name are the scope's.
+func (c *Checker) mayAdoptUnnamed(service string) bool {
+	if owner := c.ownerOf(state.KindService, service); owner != "" {
+		return c.scope.HasStack(owner)
+	}
+	for _, name := range unnamedVolumes(c.v, service) {
+		if !c.isLeftover(name) {
+			return false
+		}
+	}
+	return true
+}
