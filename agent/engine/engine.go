@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/docker/docker/client"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
@@ -33,6 +34,9 @@ type Config struct {
 	// Outside connects the sandbox of a build's step to what is outside of the swarm, until ctx ends. Without it, steps
 	// have no network.
 	Outside func(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error
+	// Outer is set if this engine only builds for stacks, and another one runs the node's tasks. That engine has the base
+	// images with names, and gets the results.
+	Outer client.ImageAPIClient
 }
 
 // Engine runs containers. It connects its parts, and has their exported methods: Docker's routers take one backend.
@@ -115,6 +119,7 @@ func (e *Engine) assemble() {
 	}
 	e.builder = build.New(build.Config{
 		Images: store.steps(), Runner: runner, PullOptions: e.registrySettings.pullOptions, Dir: e.cfg.Dir, Logger: log,
+		Outer: e.cfg.Outer,
 	})
 }
 

@@ -138,6 +138,7 @@ internal/runner:
 internal/skiptest:
 internal/snapshot:
 internal/spelling:
+internal/stackimage:
 internal/vnet: netstack/packet
 internal/wakeup:
 mesh: mesh/relay
@@ -187,6 +188,7 @@ var leaves = map[string]string{
 	"internal/publicip":            "",
 	"internal/snapshot":            "",
 	"internal/spelling":            "",
+	"internal/stackimage":          "",
 	"internal/wakeup":              "",
 	"secrets/durable":              "",
 }

@@ -52,18 +52,9 @@ type loadedImage struct {
 // It returns the names of the images, or the ID of one without a name, which are not in the messages.
 func (s *Store) Load(ctx context.Context, r io.Reader, progress Progress) ([]string, error) {
 	progress = progress.serial()
-	plain, err := decompress(contextReader{ctx, r})
-	if err != nil {
-		return nil, fmt.Errorf("read the archive: %w", err)
-	}
-	defer plain.Close()
 	op := s.begin()
 	defer op.end()
-	a := &archive{s: s, op: op, files: map[string]ocispec.Descriptor{}, links: map[string]string{}}
-	if err := a.read(tar.NewReader(plain)); err != nil {
-		return nil, err
-	}
-	found, err := a.images()
+	found, err := op.readImages(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -89,6 +80,20 @@ func (s *Store) Load(ctx context.Context, r io.Reader, progress Progress) ([]str
 		}
 	}
 	return loaded, nil
+}
+
+// readImages stores the files of an archive, and returns its images, of which there is at least one.
+func (o *operation) readImages(ctx context.Context, r io.Reader) ([]loadedImage, error) {
+	plain, err := decompress(contextReader{ctx, r})
+	if err != nil {
+		return nil, fmt.Errorf("read the archive: %w", err)
+	}
+	defer plain.Close()
+	a := &archive{s: o.s, op: o, files: map[string]ocispec.Descriptor{}, links: map[string]string{}}
+	if err := a.read(tar.NewReader(plain)); err != nil {
+		return nil, err
+	}
+	return a.images()
 }
 
 func (l loadedImage) String() string {

@@ -95,6 +95,10 @@ func (s *Store) Pull(ctx context.Context, ref reference.Named, o PullOptions, pr
 			progress.status(short(l.Digest), "Already exists")
 		}
 	}
+	if o.stepKey != "" {
+		s.abandon(manifest)
+		return s.commitStep(e, o.stepKey)
+	}
 	image, err := s.commit(e, names, publish)
 	if err != nil {
 		return Image{}, err

@@ -87,15 +87,7 @@ func (s Steps) Extend(ctx context.Context, step Step) (Image, error) {
 		return Image{}, err
 	}
 	e.Step = true
-	return s.commit(e, nil, func(e *entry) {
-		if e.Used = time.Now(); step.Key == "" {
-			return
-		}
-		for _, other := range s.images {
-			other.Keys = slices.DeleteFunc(other.Keys, func(key string) bool { return key == step.Key })
-		}
-		e.Keys = append(e.Keys, step.Key)
-	})
+	return s.commit(e, nil, func(e *entry) { s.giveKey(e, step.Key) })
 }
 
 // lower holds an image, and returns its layers as they are stored, and their digests without compression.

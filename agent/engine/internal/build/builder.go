@@ -33,6 +33,8 @@ type Config struct {
 	Runner Runner
 	// PullOptions returns the settings for registries, without a login.
 	PullOptions func() (images.PullOptions, error)
+	// Outer is nil if the builder is a part of the node's engine.
+	Outer Outer
 	// Dir is a directory on the disk of the images, for files without a name.
 	Dir    string
 	Logger *slog.Logger

@@ -17,6 +17,8 @@
 //	request.go  the options of a request, and the parts of its body
 //	job.go      one build: base images, stages, the result
 //	step.go     the key and the layer of a step
+//	stack.go    a deployer's build: its tags, its cache and its base images
+//	outer.go    building for Docker or Podman: base images come from that engine, and the result goes there
 //	runner.go   what RUN needs of a runtime
 //	output.go   progress, and the output of commands
 package build

@@ -73,13 +73,10 @@ func (j *job) base(ctx context.Context, name string) (image images.Image, err er
 	if err != nil {
 		return image, fmt.Errorf("%.200q is neither a stage nor the name of an image: %w", name, err)
 	}
-	image, err = j.cfg.Images.Get(ref.String())
-	its := image.Config.Platform
-	suits := err == nil && (its.Architecture == "" || images.Machine(j.plan.Platform).Match(its))
-	// The image of another Compose service is a named context, and in no registry.
-	local := len(image.RepoDigests) == 0 && slices.Contains(slices.Collect(maps.Values(j.plan.Contexts)), name)
-	if named, ok := ref.(reference.Named); ok && (!suits || j.pull && !local) {
-		image, err = j.pullImage(ctx, named)
+	if j.stack != "" {
+		image, err = j.stackBase(ctx, name, ref)
+	} else {
+		image, err = j.anyBase(ctx, name, ref)
 	}
 	if err != nil {
 		return image, err
@@ -91,11 +88,34 @@ func (j *job) base(ctx context.Context, name string) (image images.Image, err er
 	return image, err
 }
 
-func (j *job) pullImage(ctx context.Context, ref reference.Named) (images.Image, error) {
-	o, err := j.cfg.PullOptions()
+// anyBase returns the store's image with a name or an ID, or else the registry's.
+func (j *job) anyBase(ctx context.Context, name string, ref reference.Reference) (images.Image, error) {
+	image, err := j.cfg.Images.Get(ref.String())
+	suits := err == nil && j.suits(image)
+	// The image of another Compose service is a named context, and in no registry.
+	local := len(image.RepoDigests) == 0 && slices.Contains(slices.Collect(maps.Values(j.plan.Contexts)), name)
+	mustPull := !suits || (j.pull && !local)
+	named, isNamed := ref.(reference.Named)
+	if !isNamed || !mustPull {
+		return image, err
+	}
+	o, err := j.pullOptions(named)
 	if err != nil {
 		return images.Image{}, err
 	}
+	j.out.print("Pulling " + reference.FamiliarString(named))
+	return j.cfg.Images.Pull(ctx, named, o, j.out.progress)
+}
+
+// suits reports whether this machine can run an image.
+func (j *job) suits(image images.Image) bool {
+	its := image.Config.Platform
+	return its.Architecture == "" || images.Machine(j.plan.Platform).Match(its)
+}
+
+// pullOptions returns the settings for an image's registry, with the request's login for it.
+func (j *job) pullOptions(ref reference.Named) (images.PullOptions, error) {
+	o, err := j.cfg.PullOptions()
 	host := reference.Domain(ref)
 	for server, login := range j.logins {
 		server = dockerregistry.ConvertToHostname(server)
@@ -103,8 +123,7 @@ func (j *job) pullImage(ctx context.Context, ref reference.Named) (images.Image,
 			o.Auth = login
 		}
 	}
-	j.out.print("Pulling " + reference.FamiliarString(ref))
-	return j.cfg.Images.Pull(ctx, ref, o, j.out.progress)
+	return o, err
 }
 
 // stage runs the steps of a stage.
@@ -163,8 +182,12 @@ func (j *job) publish(ctx context.Context, target *dockerfile.Stage) (digest.Dig
 		j.made[key] = true
 		image, err = j.cfg.Images.Extend(ctx, images.Step{Key: key, Parent: st.image.ID, Config: config})
 	}
-	if err = cmp.Or(err, context.Cause(ctx)); err == nil {
-		_, err = j.cfg.Images.Publish(ctx, image.ID, j.tags)
+	if err := cmp.Or(err, context.Cause(ctx)); err != nil {
+		return "", err
 	}
+	if j.cfg.Outer != nil {
+		return j.exportImage(ctx, image.ID)
+	}
+	_, err = j.cfg.Images.Publish(ctx, image.ID, j.tags)
 	return image.ID, err
 }

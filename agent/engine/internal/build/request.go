@@ -49,6 +49,8 @@ type request struct {
 	limits Limits
 	tags   []reference.Named
 	logins map[string]registry.AuthConfig
+	// stack is set for a deployer's build.
+	stack string
 	// classic: the client expects the last lines of Docker's first builder. quiet: only the image's ID.
 	classic, quiet bool
 	noCache, pull  bool
@@ -66,7 +68,7 @@ type request struct {
 // checkOptions refuses the options of a request that ask for something, and are not honoured.
 func checkOptions(form url.Values) error {
 	const honoured = "t dockerfile target buildargs labels nocache pull platform networkmode extrahosts shmsize " +
-		"ulimits memory cachefrom q version buildid rm forcerm" // no container is ever left
+		"ulimits memory cachefrom stack q version buildid rm forcerm" // no container is ever left
 	for _, key := range slices.Sorted(maps.Keys(form)) {
 		switch value := form.Get(key); {
 		case slices.Contains(strings.Fields(honoured), key), key == "memswap" && value == "-1":
@@ -101,7 +103,7 @@ func parseRequest(r *http.Request) (*request, error) {
 		limits:  Limits{NoNetwork: r.Form.Get("networkmode") == "none", ExtraHosts: r.Form["extrahosts"]},
 		classic: r.Form.Get("version") != "2", quiet: httputils.BoolValue(r, "q"),
 		noCache: httputils.BoolValue(r, "nocache"), pull: httputils.BoolValue(r, "pull"),
-		name: r.Form.Get("dockerfile"), secrets: map[string][]byte{},
+		name: r.Form.Get("dockerfile"), secrets: map[string][]byte{}, stack: r.Form.Get("stack"),
 	}
 	var args map[string]*string // nil: the client has no value for it
 	var cacheFrom []string
@@ -128,6 +130,9 @@ func parseRequest(r *http.Request) (*request, error) {
 			return nil, fmt.Errorf("%q cannot be the name of an image: %w", tag, err)
 		}
 		req.tags = append(req.tags, reference.TagNameOnly(ref))
+	}
+	if err := req.checkTags(); err != nil {
+		return nil, err
 	}
 	logins := base64.NewDecoder(base64.URLEncoding, strings.NewReader(r.Header.Get("X-Registry-Config")))
 	if err := json.NewDecoder(logins).Decode(&req.logins); err != nil && !errors.Is(err, io.EOF) {

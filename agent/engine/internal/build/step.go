@@ -65,7 +65,7 @@ func (j *job) step(ctx context.Context, parent images.Image, s dockerfile.Step, 
 	if err = cmp.Or(context.Cause(ctx), err); err != nil {
 		return parent, err
 	}
-	key := keyOf(slices.Concat(parent.Layers), what)
+	key := j.stepKey(parent, what)
 	// Two stages that begin alike share their steps even without the cache, or the next build would give another image.
 	if image, found := j.cfg.Images.Cached(key); found && (!j.noCache || j.made[key]) {
 		j.out.print(title + " (cached)")
@@ -227,7 +227,7 @@ func (in *inputs) run(ctx context.Context, parent digest.Digest, r *dockerfile.R
 	log := newCommandLog(in.secrets, in.out.print)
 	run := Run{
 		Image: parent, Args: r.Args, Env: slices.Concat(r.Env, r.Proxies), User: r.User, Dir: r.Dir, Limits: in.limits,
-		Output: log,
+		Stack: in.stack, Output: log,
 	}
 	run.NoNetwork = run.NoNetwork || r.NoNetwork
 	if r.Script != "" {
