@@ -36,7 +36,9 @@ type Image struct {
 }
 
 // Save writes the image in the format of `docker save`. It has no architecture, so that every engine loads it.
-func (i Image) Save(w io.Writer) error {
+func (i Image) Save(w io.Writer) error { return i.save(w) }
+
+func (i *Image) save(w io.Writer) error {
 	saved := tar.NewWriter(w)
 	// A layer has one header, the archive, and two blocks at its end. The archive consists of whole blocks.
 	if err := saved.WriteHeader(&tar.Header{Name: layerName, Mode: 0o644, Size: i.Size + 3*blockSize}); err != nil {
