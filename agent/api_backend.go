@@ -179,6 +179,7 @@ func (d *daemon) newAPI() (*api.Server, error) {
 		TCP:          listen.TCP{Addr: d.cfg.APIAddr, Certs: d.cfg.APICerts, WaitForAddr: d.wasMember},
 		Node:         d,
 		Engine:       d.engine,
+		StackBuilder: d.stackBuilder,
 		Member:       d.member,
 		NewToken:     manager.NewToken,
 		NewSpec:      manager.DefaultSpec,

@@ -106,7 +106,8 @@ func RemoveBuiltinEngine(ctx context.Context, dataDir string) error {
 		return err
 	}
 	_, err := engine.Remove(filepath.Join(dataDir, datadir.Engine), true)
-	return err
+	_, builderErr := engine.Remove(filepath.Join(dataDir, datadir.Build), true)
+	return errors.Join(err, builderErr)
 }
 
 func removeBuiltinContainers(ctx context.Context, dataDir string) error {

@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/stackimage"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -85,7 +86,8 @@ func (u *imageUpkeep) keepSecondCopies(ctx context.Context) error {
 	var logins map[string]string  // by image
 	u.secondCopies.HidesOrigin = u.executor.HidesOrigin
 	u.secondCopies.Pullable = func(ctx context.Context, name string) bool {
-		if !pullable[name] && !strings.HasPrefix(name, checkout.Repository+":") {
+		inNoRegistry := strings.HasPrefix(name, checkout.Repository+":") || stackimage.IsReserved(name)
+		if !pullable[name] && !inNoRegistry {
 			ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 			defer cancel()
 			_, err := u.engine.DistributionInspect(ctx, name, logins[name])
@@ -194,6 +196,9 @@ func needsImage(v state.View, keys []string) bool {
 	if slices.ContainsFunc(filesImages(v), func(name string) bool { return slices.Contains(keys, image.Key(name)) }) {
 		return true
 	}
+	if stacksNeed(v, keys) {
+		return true
+	}
 	has := func(t *swarm.TaskSpec) bool { return slices.Contains(keys, image.Key(imageOf(t))) }
 	return slices.ContainsFunc(v.Services(), func(s *state.Service) bool {
 		return has(&s.Spec.TaskTemplate) || s.PreviousSpec != nil && has(&s.PreviousSpec.TaskTemplate) ||
@@ -203,6 +208,24 @@ func needsImage(v state.View, keys []string) bool {
 				})
 			})
 	})
+}
+
+// stacksNeed reports whether a hook, or a deploy in the history, has a deployer's image with one of the keys. No
+// registry could bring that image back for a rollback.
+func stacksNeed(v state.View, keys []string) bool {
+	has := func(spec *swarm.ServiceSpec) bool {
+		names := []string{imageOf(&spec.TaskTemplate)}
+		for _, h := range state.PreStartHooks(spec) {
+			names = append(names, h.Image)
+		}
+		return slices.ContainsFunc(names, func(name string) bool {
+			return slices.Contains(keys, image.Key(name)) && stackimage.StackOf(name) != ""
+		})
+	}
+	inHistory := slices.ContainsFunc(v.Deploys(""), func(d *state.Deploy) bool {
+		return slices.ContainsFunc(d.Services, func(s state.DeployedService) bool { return has(&s.Spec) })
+	})
+	return inHistory || slices.ContainsFunc(v.Services(), func(s *state.Service) bool { return has(&s.Spec) })
 }
 
 // withImages adds to a manager's figures the images that lack their second copy, and the logins that are refused.

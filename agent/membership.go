@@ -35,6 +35,8 @@ type process struct {
 	engine *client.Client
 	// builtin is the engine that runs in this process; nil if the node uses another.
 	builtin *builtin
+	// stackBuilder builds for deployers.
+	stackBuilder *stackBuilder
 	// sockets are the listeners. takeover is nil unless this agent replaces another.
 	sockets  *handover.Sockets
 	takeover *takeover

@@ -25,6 +25,7 @@ func (m *membership) buildClient() (err error) {
 	if b := m.builtin; b != nil {
 		b.engine.UseProxy(proxy.URL, proxy.Without)
 	}
+	m.stackBuilder.useProxy(proxy.URL, proxy.Without)
 	m.askRegistry = engine.AskRegistries(m.settings.Logger, proxy.URL, proxy.Without)
 	m.dialer = &managerDialer{
 		settings: m.settings,

@@ -146,6 +146,9 @@ func newDaemon(cfg config.Config) (*daemon, error) {
 		return nil, fmt.Errorf("the engine's address is this node's own socket, %s: name the engine with "+
 			"--docker-host", s.Socket)
 	}
+	d.stackBuilder = &stackBuilder{
+		dataDir: d.cfg.DataDir, outer: d.engine, outerIsBuiltin: d.builtin != nil, log: d.cfg.Logger,
+	}
 	if cfg.Parent != nil {
 		d.upgrader = newUpgrader(d)
 	}
@@ -171,6 +174,7 @@ func (d *daemon) serve(ctx context.Context) (err error) {
 		g.Go(func() error { d.restartNoted(ctx); return nil })
 	}
 	g.Go(func() error { return d.api.Run(ctx) })
+	g.Go(func() error { return d.stackBuilder.run(ctx) })
 	g.Go(func() error { return serveMetrics(ctx, d.cfg, d.sockets, d.wasMember) })
 	g.Go(func() error { return d.runMemberships(ctx) })
 	g.Go(func() error { return gcpolicy.TrimWhileIdle(ctx, processorTime, sandbox.TrimMemory) })

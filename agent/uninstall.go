@@ -187,6 +187,9 @@ func Uninstall(ctx context.Context, dataDir string, volumes bool) (kept []string
 			}
 		}
 	}
+	if _, err := engine.Remove(filepath.Join(dataDir, datadir.Build), true); err != nil {
+		return nil, err
+	}
 	own, err := engine.Remove(filepath.Join(dataDir, datadir.Engine), volumes)
 	for _, name := range []string{filepath.Join(datadir.CSI, "volumes.json"), datadir.CSI, datadir.Plugins,
 		datadir.Snapshots, datadir.NoBoot, access.AuditFile, access.OldAuditFile} {

@@ -28,6 +28,7 @@ type deployerRoute struct {
 // allDeployerRoutes combines deployerRules with the router's routes.
 func (s *Server) allDeployerRoutes() (all []deployerRoute) {
 	rules := deployerRules()
+	maps.Copy(rules, deployerImageRules())
 	for _, key := range slices.Sorted(maps.Keys(rules)) {
 		method, path, _ := strings.Cut(key, " ")
 		d := deployerRoute{rule: rules[key]}

@@ -144,12 +144,15 @@ func standsIn(ctx context.Context, m Member, v state.View, tag string, d *ocispe
 }
 
 // storedLogins returns the logins of the services that run an image of the same repository.
-func storedLogins(v state.View, name string) (logins []string) {
+func storedLogins(v state.View, name string) []string { return loginsOf(v.Services(), name) }
+
+// loginsOf is storedLogins for some services.
+func loginsOf(services []*state.Service, name string) (logins []string) {
 	wanted, err := reference.ParseNormalizedNamed(name)
 	if err != nil {
 		return nil
 	}
-	for _, s := range v.Services() {
+	for _, s := range services {
 		c := s.Spec.TaskTemplate.ContainerSpec
 		if c == nil || s.PendingDelete || s.RegistryAuth == "" || slices.Contains(logins, s.RegistryAuth) {
 			continue

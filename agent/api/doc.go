@@ -28,6 +28,7 @@
 //	                     lacks; engine_old_clients.go raises it; newer_fields.go translates or refuses newer fields
 //	remote users         people_server.go, people_request.go: their port, open while any user has access; viewer.go
 //	                     applies the rules of agent/access; audit.go logs changes
+//	deployers' images    deployer_builds.go: building and loading; deployer_images.go: what they see and may name
 //
 // # Reaching into a task
 //

@@ -208,6 +208,9 @@ func (s *Server) fallback(path string) *route {
 	if swarmRoots[segments(path)[0]] {
 		return &route{path: "unknown", handler: pageNotFound}
 	}
+	if path == "/build/prune" {
+		return &route{path: "engine", handler: s.pruneBuilds}
+	}
 	return &route{path: "engine", handler: s.engine.proxy}
 }
 

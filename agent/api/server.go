@@ -58,6 +58,8 @@ type Config struct {
 	Local control.LocalNode
 	// Engine is the client of the node's container engine. Only its address and dialer are used.
 	Engine *client.Client
+	// StackBuilder builds for deployers. If it is nil, they cannot build.
+	StackBuilder StackBuilder
 	// Member returns the node as a member of its swarm, false while it is none.
 	Member func() (Member, bool)
 	// NewToken creates a join token for the CA with this certificate (PEM). If it is nil, tokens cannot be rotated.
@@ -205,6 +207,7 @@ func New(cfg Config) (*Server, error) {
 		Now:          cfg.Now,
 		HasNetwork:   s.engine.hasNetwork,
 		ResolveImage: s.resolveImage,
+		ConfirmImage: s.confirmImage,
 		NewSpec:      cfg.NewSpec,
 		NewToken:     cfg.NewToken,
 		NewUnlockKey: cfg.NewUnlockKey,

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/stackimage"
 )
 
 // Images copies images from other nodes (image.Exchange).
@@ -203,6 +204,9 @@ var errSilent = fmt.Errorf("the registry has said nothing for %v", registryTimeo
 func (e *Executor) pull(
 	ctx context.Context, ref string, want wantedImage, patience time.Duration, report func(string),
 ) (got engineImage, err error) {
+	if stackimage.IsReserved(ref) {
+		return got, errors.New("no registry has the images of deployers")
+	}
 	e.log.Info("pulling image", "image", ref)
 	arrived := func(string) {}
 	if e.cfg.Pulling != nil {

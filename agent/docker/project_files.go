@@ -48,6 +48,9 @@ func (c *controller) fetchProjectFiles(ctx context.Context, spec *swarm.Containe
 
 // fetchFilesImage returns the engine's ID for the image of a large archive. No registry has such an image.
 func (e *Executor) fetchFilesImage(ctx context.Context, name string) (id string, _ error) {
+	if image.DigestOf(name) == "" { // a name, or the beginning of an ID, could find the files of another stack
+		return "", fmt.Errorf("the name of their image, %.200q, has no ID: deploy the stack again", name)
+	}
 	if have, err := e.lookupImage(ctx, name); err != nil || have.id != "" {
 		return have.id, err
 	}

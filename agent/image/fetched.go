@@ -22,6 +22,7 @@ import (
 	dockerimage "github.com/docker/docker/api/types/image"
 
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/stackimage"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
@@ -33,6 +34,8 @@ const (
 	// latter covers the time between the removal of a stack and its next deployment.
 	keepUnneeded = 24 * time.Hour
 	keepIfTight  = time.Minute
+	// keepBuilt is how long a deployer's image stays on a full disk, too: its deploy may have more images to build.
+	keepBuilt = time.Hour
 )
 
 // Remover is an engine that can remove images (client.Client).
@@ -45,7 +48,7 @@ type Remover interface {
 }
 
 // Fetched is the record of the images that this node has pulled or copied, and that its engine did not have before.
-// Only these, and those with its Label, are ever removed. Its methods are safe for concurrent use.
+// Only these, those with its Label and those of deployers are ever removed. Its methods are safe for concurrent use.
 type Fetched struct {
 	Engine Remover
 	// Path is the file that has the record.
@@ -123,6 +126,25 @@ func (f *Fetched) claimLabelled(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list images: %w", err)
 	}
+	return f.claim(ctx, list)
+}
+
+// claimOfStacks adds the images that only deployers have named to the record, because they cannot remove images.
+func (f *Fetched) claimOfStacks(ctx context.Context) error {
+	list, err := f.Engine.ImageList(ctx, dockerimage.ListOptions{})
+	if err != nil {
+		return fmt.Errorf("list images: %w", err)
+	}
+	return f.claim(ctx, slices.DeleteFunc(list, func(s dockerimage.Summary) bool { return !onlyInStacks(s.RepoTags) }))
+}
+
+// onlyInStacks reports whether an image has names, and all of them belong to stacks.
+func onlyInStacks(tags []string) bool {
+	return len(tags) > 0 && !slices.ContainsFunc(tags, func(tag string) bool { return stackimage.StackOf(tag) == "" })
+}
+
+// claim adds images to the record.
+func (f *Fetched) claim(ctx context.Context, list []dockerimage.Summary) error {
 	known, err := f.update(nil)
 	if err != nil {
 		return err
@@ -179,7 +201,7 @@ func (f *Fetched) release(ctx context.Context, name string, at time.Time) {
 // is nearly full. Calls must not overlap.
 func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error {
 	f := x.cfg.Fetched
-	errs := []error{f.claimLabelled(ctx)}
+	errs := []error{f.claimLabelled(ctx), f.claimOfStacks(ctx)}
 	all, err := f.update(nil)
 	if err != nil {
 		return err
@@ -199,7 +221,9 @@ func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error
 			if !known {
 				since = now
 			}
-			if unneeded[id] = since; now.Sub(since) >= patience {
+			unneeded[id] = since
+			awaitsDeploy := onlyInStacks(i.RepoTags) && now.Sub(since) < keepBuilt
+			if now.Sub(since) >= patience && !awaitsDeploy {
 				err = x.remove(ctx, i, was.Name)
 			}
 		}

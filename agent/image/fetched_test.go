@@ -13,7 +13,8 @@ import (
 
 func (e *fakeEngine) ImageList(context.Context, dockerimage.ListOptions) (list []dockerimage.Summary, err error) {
 	for _, id := range e.all() {
-		list = append(list, dockerimage.Summary{ID: id})
+		i, _ := e.ImageInspect(context.Background(), id)
+		list = append(list, dockerimage.Summary{ID: id, RepoTags: i.RepoTags})
 	}
 	return list, nil
 }
@@ -100,6 +101,39 @@ func TestCollect(t *testing.T) {
 			}
 			if n[0].engine.has("shop:1") == "" {
 				t.Error("the manager's own image was removed")
+			}
+		})
+	}
+}
+
+// Deployers cannot remove their images, so the node does, but not before their deploy has had time to use them.
+func TestCollectImagesOfDeployers(t *testing.T) {
+	t.Parallel()
+	const own = "meshswarm.alt/shop/web:1"
+	id, data := built(t, "layer", own)
+	for name, tt := range map[string]struct {
+		tags, specs []string
+		removed     bool
+	}{
+		"nothing needs it":       {tags: []string{own}, removed: true},
+		"a spec has it":          {tags: []string{own}, specs: []string{own}},
+		"an admin has tagged it": {tags: []string{own, "web:1"}},
+		"an admin has shared it": {tags: []string{"shared.meshswarm.alt/web:1"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, n := newWorld(t, 1, 0)
+			w.mu.Lock()
+			w.specs = tt.specs
+			w.mu.Unlock()
+			n[0].engine.add(id, data, tt.tags...)
+			now := time.Now()
+			for _, after := range []time.Duration{0, keepIfTight, keepBuilt} {
+				if err := n[0].Collect(t.Context(), true, now.Add(after)); err != nil {
+					t.Fatal(err)
+				}
+				if gone := n[0].engine.has(id) == ""; gone != (tt.removed && after == keepBuilt) {
+					t.Errorf("after %v: removed is %t", after, gone)
+				}
 			}
 		})
 	}

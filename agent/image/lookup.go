@@ -14,6 +14,8 @@ import (
 	"github.com/docker/docker/client"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/meshswarm/meshswarm/internal/stackimage"
 )
 
 // Image is an image that an engine has.
@@ -81,8 +83,9 @@ func Lookup(ctx context.Context, engine Inspector, name string) (found Image, us
 			use = i.ID
 		}
 		created, _ := time.Parse(time.RFC3339Nano, i.Created) // an image need not say it
+		local := len(digestsOf(i.RepoDigests, name)) == 0 || stackimage.IsReserved(name)
 		return Image{
-			ID: i.ID, Size: i.Size, Local: len(digestsOf(i.RepoDigests, name)) == 0, Digests: i.RepoDigests,
+			ID: i.ID, Size: i.Size, Local: local, Digests: i.RepoDigests,
 			Architecture: i.Architecture, OS: i.Os, Variant: i.Variant,
 			Created: created, Tagged: i.Metadata.LastTagTime,
 		}, use, nil

@@ -24,6 +24,7 @@ func BuildCommand(p *command.Program) *cli.Command {
 	b := compose.Build{Secrets: map[string][]byte{}}
 	var args, labels, secrets []string
 	var quiet bool
+	var stack string
 	return &cli.Command{
 		Name: "build", Usage: "Build an image on the node, from a Dockerfile", ArgsUsage: "CONTEXT",
 		Description: "CONTEXT is the directory that COPY reads from. It is sent to the node, except for the files in " +
@@ -41,6 +42,7 @@ func BuildCommand(p *command.Program) *cli.Command {
 			flags.Bool(&quiet, "quiet,q", "Print only the image's ID"),
 			flags.List(opts.NewListOptsRef(&secrets, nil), "secret",
 				"Secret for RUN --mount=type=secret: id=ID,src=FILE or id=ID,env=VARIABLE"),
+			flags.String(&stack, "stack", "Stack whose deployers may use the image (default: a deployer's only stack)"),
 			flags.List(opts.NewListOptsRef(&b.Tags, nil), "tag,t", "Name of the image: NAME[:TAG]"),
 			flags.String(&b.Target, "target", "Stage to build (default: the last)"),
 		},
@@ -58,6 +60,20 @@ func BuildCommand(p *command.Program) *cli.Command {
 			engine, err := node.Info(c.Context)
 			if err != nil {
 				return err
+			}
+			scope := DeployerScope(c.Context, node)
+			if scope != nil {
+				engine = DeployersEngine(engine)
+			}
+			if stack, err = stackOfBuild(stack, scope); err != nil {
+				return err
+			}
+			if stack != "" {
+				own, err := InStack(&b, stack)
+				if err != nil {
+					return err
+				}
+				b = *own
 			}
 			build, err := NewBuild(&b, engine)
 			if err != nil {

@@ -35,7 +35,7 @@ func Command(p *command.Program) *cli.Command {
 			"one node.",
 		Subcommands: []*cli.Command{
 			BuildCommand(p), importCommand(p), inspectCommand(p), listCommand(p), loadCommand(p), pruneCommand(p),
-			pullCommand(p), pushCommand(p), removeCommand(p), saveCommand(p), tagCommand(p),
+			pullCommand(p), pushCommand(p), removeCommand(p), saveCommand(p), shareCommand(p), tagCommand(p),
 		},
 	}
 }

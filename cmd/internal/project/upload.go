@@ -12,8 +12,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/docker/docker/pkg/jsonmessage"
@@ -23,6 +25,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/internal/stackimage"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -113,6 +116,8 @@ func (e entry) copyTo(w io.Writer) error {
 // Upload is the image with the files of a path that are too large for a secret.
 type Upload struct {
 	Path string
+	// InStack is set for a deployer, whose image gets its name in the stack.
+	InStack bool
 
 	secret  string
 	large   checkout.Large
@@ -148,6 +153,9 @@ func (u Upload) resolve(
 	if err != nil {
 		return err
 	}
+	if image.Name, err = u.chooseName(ctx, node, stack.Name, image.Name); err != nil {
+		return err
+	}
 	found, err := node.ImageInspect(ctx, image.Name)
 	if errdefs.IsNotFound(err) {
 		if err := missing(image); err != nil {
@@ -167,6 +175,33 @@ func (u Upload) resolve(
 		}
 	}
 	return err
+}
+
+// chooseName returns the usual name of an image, or its name in the stack. If the stack has the same files under the
+// other one, it keeps that: a new name would be a new secret, which replaces the tasks.
+func (u Upload) chooseName(ctx context.Context, node *client.Client, stack, usual string) (string, error) {
+	own, err := stackimage.In(stack, usual)
+	if err != nil {
+		return "", err
+	}
+	name, other := usual, own
+	if u.InStack {
+		name, other = own, usual
+	}
+	ofStack := filters.NewArgs(filters.Arg("label", compose.LabelStack+"="+stack))
+	secrets, err := node.SecretList(ctx, swarm.SecretListOptions{Filters: ofStack})
+	if err != nil {
+		return "", err
+	}
+	for _, s := range secrets {
+		if !strings.HasPrefix(s.Spec.Labels[checkout.LabelImage], other+"@") {
+			continue
+		}
+		if _, err := node.ImageInspect(ctx, other); err == nil {
+			return other, nil
+		}
+	}
+	return name, nil
 }
 
 // image describes the image without reading any file again.

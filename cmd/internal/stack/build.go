@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/distribution/reference"
+	"github.com/docker/docker/api/types/system"
 	"github.com/docker/docker/client"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
@@ -22,6 +23,7 @@ import (
 // checkBuilds finds out which images the deploy builds, and notes that in o. It returns all problems of those builds,
 // each with its place in the files. It builds and changes nothing, and contacts no Git server.
 func checkBuilds(ctx context.Context, node *client.Client, stack *compose.Stack, o *Options) (err error) {
+	o.deployer = image.DeployerScope(ctx, node) != nil
 	if !o.build {
 		if o.unbuilt, err = findUnbuilt(ctx, node, stack, o); err != nil || len(o.unbuilt) == 0 {
 			return err
@@ -37,7 +39,7 @@ func checkBuilds(ctx context.Context, node *client.Client, stack *compose.Stack,
 	services, err := buildOrder(stack, o)
 	problems := []error{err}
 	for _, s := range services {
-		_, err := image.NewBuild(resolveContexts(stack, s), engine)
+		_, err := newBuild(stack, s, o, engine)
 		if joined, ok := err.(interface{ Unwrap() []error }); ok {
 			for _, err := range joined.Unwrap() {
 				problems = append(problems, buildError(s, err))
@@ -47,6 +49,27 @@ func checkBuilds(ctx context.Context, node *client.Client, stack *compose.Stack,
 		}
 	}
 	return errors.Join(problems...)
+}
+
+// newBuild prepares the build of a service. A deployer's image gets its names in the stack.
+func newBuild(stack *compose.Stack, s *compose.Service, o *Options, engine system.Info) (*image.Build, error) {
+	named, err := namedBuild(stack, s, o)
+	if err != nil {
+		return nil, err
+	}
+	if o.deployer {
+		engine = image.DeployersEngine(engine)
+	}
+	return image.NewBuild(named, engine)
+}
+
+// namedBuild returns a service's build with the names that its images have on the node.
+func namedBuild(stack *compose.Stack, s *compose.Service, o *Options) (*compose.Build, error) {
+	b := resolveContexts(stack, s)
+	if !o.deployer {
+		return b, nil
+	}
+	return image.InStack(b, stack.Name)
 }
 
 // refuseBuilds names the services that need a build, in a file that has come without its project.
@@ -125,12 +148,12 @@ func buildAll(ctx context.Context, p *command.Program, node *client.Client, stac
 		} else {
 			fmt.Fprintln(p.Out, "Building image", b.Build.Tag)
 			var build *image.Build
-			if build, err = image.NewBuild(resolveContexts(stack, s), engine); err == nil {
+			if build, err = newBuild(stack, s, o, engine); err == nil {
 				b.id, err = build.Run(ctx, p, node, o.Quiet)
 			}
 		}
 		if err == nil {
-			err = b.use(ctx, node)
+			err = b.use(ctx, node, stack, o)
 		}
 		if err != nil {
 			return buildError(s, err)
@@ -229,12 +252,16 @@ func (b *stackBuild) sameAs(other stackBuild) bool {
 
 // use gives the service its image under a unique name, so that it is updated if the image has changed, and only then.
 // Its tasks go to nodes of the image's architecture.
-func (b *stackBuild) use(ctx context.Context, node *client.Client) error {
-	name, err := uniqueTag(b.Build.Tag, b.id)
+func (b *stackBuild) use(ctx context.Context, node *client.Client, stack *compose.Stack, o *Options) error {
+	named, err := namedBuild(stack, b.Service, o)
 	if err != nil {
 		return err
 	}
-	for _, tag := range append([]string{name, b.Build.Tag}, b.Build.Tags...) {
+	name, err := uniqueTag(named.Tag, b.id)
+	if err != nil {
+		return err
+	}
+	for _, tag := range append([]string{name, named.Tag}, named.Tags...) {
 		if err := node.ImageTag(ctx, b.id, tag); err != nil {
 			return err
 		}

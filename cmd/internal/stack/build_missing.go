@@ -50,6 +50,10 @@ func findUnbuilt(ctx context.Context, node *client.Client, stack *compose.Stack,
 			if err != nil {
 				return nil, fmt.Errorf("%sservice %s: %w", at(s), s.Key, err)
 			}
+			if missing && o.deployer {
+				_, _, isBuilt := findInStack(ctx, node, stack.Name, s.Build.Tag)
+				missing = !isBuilt
+			}
 			if missing {
 				unbuilt[s.Key] = true
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/stackimage"
 )
 
 // chooseImage pins a service's image to the digest that the registry has now. If the registry gives no answer, or
@@ -54,7 +55,14 @@ func (plan *stackPlan) keepSameBuild(ctx context.Context, task *swarm.TaskSpec, 
 	if !user.Unchanged {
 		return nil
 	}
-	_, digest, pinned := strings.Cut(user.Has.ContainerSpec.Image, "@")
+	runs := user.Has.ContainerSpec.Image
+	byOtherKindOfUser := stackimage.IsReserved(runs) != stackimage.IsReserved(task.ContainerSpec.Image)
+	if byOtherKindOfUser && plan.isSameImage(ctx, task.ContainerSpec.Image, runs) {
+		task.Placement.Platforms = nil
+		service.TakeImage(task, user.Has)
+		return nil
+	}
+	_, digest, pinned := strings.Cut(runs, "@")
 	if !pinned {
 		return nil
 	}
@@ -78,6 +86,9 @@ func (plan *stackPlan) pinImage(ctx context.Context, task *swarm.TaskSpec, image
 	}
 	// `service update` may have given the service the tag before the files did.
 	user.Unchanged = user.Unchanged || user.Has != nil && service.IsPinnedTo(*user.Has, image)
+	if plan.chooseWithoutRegistry(ctx, task, tag, user) {
+		return nil
+	}
 	if tag.Err != nil && !errdefs.IsConflict(tag.Err) {
 		if user.Unchanged {
 			service.TakeImage(task, user.Has)

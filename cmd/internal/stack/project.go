@@ -86,6 +86,7 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 // uploadFiles gives the swarm the project's files that are too large for secrets.
 func uploadFiles(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
 	for _, u := range o.uploads {
+		u.InStack = o.deployer
 		send := u.Send
 		if o.DryRun {
 			send = u.Preview

@@ -54,6 +54,11 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		plan.labelBesidePaths(&s.Spec, old)
 		plan.chooseProbes(&s.Spec, old)
 	}
+	for i := range plan.stack.Services {
+		if err := plan.pinHooks(ctx, &plan.stack.Services[i]); err != nil {
+			return err
+		}
+	}
 	return plan.orderServices(ctx)
 }
 

@@ -197,6 +197,8 @@ type Options struct {
 	uploads []project.Upload
 	// unbuilt has the keys of the services that are built without --build, once checkBuilds has run.
 	unbuilt map[string]bool
+	// deployer is set if the user is limited to stacks, once checkBuilds has run.
+	deployer bool
 }
 
 func (o *Options) sourceFlags() []cli.Flag {

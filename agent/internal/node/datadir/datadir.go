@@ -25,6 +25,7 @@ const (
 	Seeds       = "seeds"     // agent/docker's
 	CSI         = "csi"       // agent/csi's, and the user's: sockets of CSI plugins
 	Engine      = "engine"    // the built-in engine's
+	Build       = "build"     // the engine that builds for deployers beside Docker or Podman
 	Snapshots   = "snapshots" // agent/internal/volume's
 	Disk        = "disk"      // agent/internal/volume/disk's
 	Programs    = "programs"  // agent/program's

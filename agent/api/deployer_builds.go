@@ -1,0 +1,192 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/server/httpstatus"
+	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/agent/image"
+	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/internal/stackimage"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// deployerBuildParams are the options that a deployer's build may have. The built-in builder ignores cachefrom.
+const deployerBuildParams = "t dockerfile target buildargs labels nocache pull platform networkmode extrahosts " +
+	"shmsize ulimits memory cachefrom q version rm forcerm"
+
+// deployerUlimits are the limits that a deployer's build may set. Others could take the machine from its tasks.
+var deployerUlimits = []string{"core", "fsize", "nofile", "nproc", "stack"}
+
+// buildForDeployer builds an image for the stack that the request's tags name. It always uses the built-in builder,
+// which keeps stacks apart (agent/engine/internal/build/stack.go). That gets a new request, without other headers.
+func (s *Server) buildForDeployer(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
+) error {
+	query := r.URL.Query()
+	stack, err := checkDeployerBuild(scopeOf(r), query)
+	if err != nil {
+		return err
+	}
+	if s.cfg.StackBuilder == nil {
+		return apierr.NotSupported("this node does not build for deployers")
+	}
+	builder, err := s.openEngine(s.cfg.StackBuilder.Open())
+	if err != nil {
+		return apierr.Unavailable("start this node's builder for deployers: %w", err)
+	}
+	defer builder.close()
+	query.Set("stack", stack)
+	out := r.Clone(ctx)
+	out.URL.RawQuery, out.Form, out.PostForm, out.Trailer = query.Encode(), nil, nil, nil
+	out.Header = http.Header{
+		"Content-Type":      {"application/x-tar"},
+		"X-Registry-Config": {r.Header.Get("X-Registry-Config")},
+	}
+	return builder.proxy(ctx, w, out, vars)
+}
+
+func (s *Server) openEngine(addr string, err error) (*engine, error) {
+	if err != nil {
+		return nil, err
+	}
+	c, err := client.NewClientWithOpts(client.WithHost(addr))
+	if err != nil {
+		return nil, err
+	}
+	return newEngine(c, s.log), nil
+}
+
+// checkDeployerBuild returns the stack of a build, or why the values of its options are refused.
+func checkDeployerBuild(scope *state.Scope, query url.Values) (stack string, _ error) {
+	for name, values := range query {
+		if len(values) > 1 && name != "t" && name != "extrahosts" {
+			return "", apierr.Invalid("the build option %.80q is given twice", name)
+		}
+	}
+	tags := query["t"]
+	if len(tags) == 0 {
+		return "", apierr.Forbidden("a deployer's image needs a name in its stack: use `meshswarm build --tag`")
+	}
+	stack = stackimage.StackOf(tags[0])
+	for _, tag := range tags {
+		if !scope.HasStack(stack) || stackimage.StackOf(tag) != stack {
+			return "", outsideOfStack(tag)
+		}
+	}
+	if mode := query.Get("networkmode"); !slices.Contains([]string{"", "default", "none"}, mode) {
+		return "", apierr.Forbidden("build.network: the network %.80q is for admins: write none, or remove it", mode)
+	}
+	var ulimits []container.Ulimit
+	if err := json.Unmarshal([]byte(cmp.Or(query.Get("ulimits"), "null")), &ulimits); err != nil {
+		return "", apierr.Invalid("read the build option ulimits: %w", err)
+	}
+	for _, u := range ulimits {
+		if !slices.Contains(deployerUlimits, u.Name) {
+			return "", apierr.Forbidden("build.ulimits: %.80q is for admins: a deployer may set %s", u.Name,
+				strings.Join(deployerUlimits, ", "))
+		}
+	}
+	return stack, nil
+}
+
+func outsideOfStack(name string) error {
+	return apierr.Forbidden("a deployer cannot name an image %.300q: its images are named meshswarm.alt/STACK/NAME, "+
+		"which `meshswarm build` and `meshswarm deploy` do by themselves", name)
+}
+
+// loadForDeployer loads the image with a project's files. The engine gets an image that this node has written, because
+// an archive can give images any name.
+func (s *Server) loadForDeployer(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string,
+) error {
+	defer linger(w, r)() // a client that is still sending must get the refusal
+	if err := s.loadFiles(ctx, r); err != nil {
+		return httputils.WriteJSON(w, httpstatus.FromError(err), &types.ErrorResponse{Message: err.Error()})
+	}
+	return httputils.WriteJSON(w, http.StatusOK, map[string]string{"stream": "Loaded the files\n"})
+}
+
+func (s *Server) loadFiles(ctx context.Context, r *http.Request) error {
+	cluster, manager := s.cfg.Node.Cluster()
+	if !manager {
+		return apierr.Unavailable("this node is not a manager")
+	}
+	swarmID := cluster.Store().View().Cluster().ID
+	version, err := s.engine.negotiate(ctx, "")
+	if err != nil {
+		return err
+	}
+	fromCopy, toEngine := io.Pipe()
+	answered := make(chan error, 1)
+	go func() {
+		err := s.engine.load(ctx, version, fromCopy)
+		fromCopy.Close()
+		answered <- err
+	}()
+	refusal := checkout.Copy(toEngine, r.Body, swarmID, func(name string) error {
+		if !scopeOf(r).HasStack(stackimage.StackOf(name)) || strings.Contains(name, "@") {
+			return outsideOfStack(name)
+		}
+		return nil
+	})
+	toEngine.CloseWithError(refusal)
+	failure := <-answered
+	switch {
+	case errors.Is(refusal, checkout.ErrOtherImage):
+		return apierr.Forbidden("loading images is for admins: build the image, or push it to a registry")
+	case refusal != nil && !errors.Is(refusal, io.ErrClosedPipe):
+		return refusal
+	}
+	return cmp.Or(failure, refusal)
+}
+
+// load has the engine load an archive of images.
+func (e *engine) load(ctx context.Context, version string, archive io.Reader) error {
+	resp, err := e.do(ctx, http.MethodPost, "/v"+version+"/images/load", url.Values{"quiet": {"1"}}, archive)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode >= http.StatusMultipleChoices {
+		body, _ := io.ReadAll(io.LimitReader(resp.Body, maxSwarmBody)) // a part of the message is enough
+		return &engineError{code: resp.StatusCode, body: body}
+	}
+	return image.ReadMessages(resp.Body, nil)
+}
+
+// StackBuilder is the built-in engine that builds for deployers. The node's engine gets the images.
+type StackBuilder interface {
+	// Open starts it unless it runs, and returns its address.
+	Open() (addr string, err error)
+	// HasOwnCache reports whether it has a cache beside that of the node's engine.
+	HasOwnCache() bool
+}
+
+// pruneBuilds answers an admin's `docker builder prune`, which also applies to the cache of deployers.
+func (s *Server) pruneBuilds(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+	if b := s.cfg.StackBuilder; r.Method == http.MethodPost && b != nil && b.HasOwnCache() {
+		builder, err := s.openEngine(b.Open())
+		if err == nil {
+			defer builder.close()
+			err = builder.doJSON(ctx, "", http.MethodPost, "/build/prune", r.URL.Query(), nil)
+		}
+		if err != nil { // Docker has filters that the built-in engine refuses
+			s.log.Warn("prune the build cache of deployers", "err", err)
+		}
+	}
+	return s.engine.proxy(ctx, w, r, vars)
+}

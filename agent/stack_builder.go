@@ -1,0 +1,120 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/docker/docker/client"
+	"golang.org/x/net/http/httpproxy"
+
+	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+)
+
+// stackBuilder builds for deployers on a node whose tasks run in another engine. It is a built-in engine that gets only
+// builds, and gives their images to that engine. It starts with the first build.
+type stackBuilder struct {
+	dataDir string
+	outer   *client.Client
+	// outerIsBuiltin is set if the node's own engine is the built-in one, which needs no second one.
+	outerIsBuiltin bool
+	log            *slog.Logger
+
+	mu      sync.Mutex
+	running *builtin
+	proxy   httpproxy.Config
+	closed  bool
+}
+
+func (s *stackBuilder) dir() string { return filepath.Join(s.dataDir, datadir.Build) }
+
+// HasOwnCache implements api.StackBuilder.
+func (s *stackBuilder) HasOwnCache() bool {
+	_, err := os.Stat(s.dir())
+	return err == nil && !s.outerIsBuiltin
+}
+
+// Open implements api.StackBuilder.
+func (s *stackBuilder) Open() (string, error) {
+	if s.outerIsBuiltin {
+		return s.outer.DaemonHost(), nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return "", errors.New("the node is stopping")
+	}
+	if s.running == nil {
+		if err := s.startLocked(); err != nil {
+			return "", err
+		}
+	}
+	return "unix://" + engine.SocketPath(s.dir()), nil
+}
+
+func (s *stackBuilder) startLocked() error {
+	dir := s.dir()
+	if len(dir) > maxEngineDir {
+		return fmt.Errorf("the path of its directory, %s, is %d bytes long, and may have %d, because there are "+
+			"sockets in it: give the node a shorter --data-dir", dir, len(dir), maxEngineDir)
+	}
+	if err := errors.Join(os.MkdirAll(dir, 0o700), engine.AllowConversion(dir)); err != nil {
+		return err
+	}
+	runtime := ""
+	for _, candidate := range []string{engine.NativeRuntime, "", engine.LandlockRuntime} { // "" is gVisor
+		if engine.Check(dir, candidate) == nil {
+			runtime = candidate
+			break
+		}
+	}
+	e, err := engine.New(engine.Config{
+		Dir: dir, Runtime: runtime, Logger: s.log, Outside: dataplane.ServeOutside, Outer: s.outer,
+	})
+	if err != nil {
+		return err
+	}
+	e.UseProxy(s.proxy.HTTPSProxy, s.proxy.NoProxy)
+	b := &builtin{engine: e, ended: make(chan error, 1)}
+	if err := b.start(); err != nil {
+		return err
+	}
+	s.running = b
+	return nil
+}
+
+// useProxy is engine.Engine.UseProxy.
+func (s *stackBuilder) useProxy(url, without string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.proxy = httpproxy.Config{HTTPSProxy: url, NoProxy: without}
+	if s.running != nil {
+		s.running.engine.UseProxy(url, without)
+	}
+}
+
+// run ends the engine when ctx ends. If there is a cache, it starts the engine after an hour, so that old entries
+// expire without a build.
+func (s *stackBuilder) run(ctx context.Context) error {
+	if s.HasOwnCache() && ctxtime.Sleep(ctx, time.Hour) == nil {
+		if _, err := s.Open(); err != nil {
+			s.log.Warn("start the builder for deployers, to prune its cache", "err", err)
+		}
+	}
+	<-ctx.Done()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closed = true
+	if s.running == nil {
+		return nil
+	}
+	return s.running.stop()
+}

@@ -1,0 +1,168 @@
+package stack
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/registry"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/stackimage"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// A deployer's images have names of their own (package stackimage), and the files keep the usual ones. This file
+// translates, and keeps the deploys of admins and deployers from undoing each other.
+
+// findInStack returns the image that a deployer has built under a name, with its name in the stack.
+func findInStack(
+	ctx context.Context, node *client.Client, stack, name string,
+) (own string, _ registry.DistributionInspect, found bool) {
+	own, err := stackimage.In(stack, name)
+	if err != nil {
+		return "", registry.DistributionInspect{}, false
+	}
+	image, err := node.DistributionInspect(ctx, own, "")
+	return own, image, err == nil
+}
+
+// chooseWithoutRegistry chooses the image for a tag that no registry has confirmed, if deployers are involved. It
+// reports whether it has.
+func (plan *stackPlan) chooseWithoutRegistry(
+	ctx context.Context, task *swarm.TaskSpec, tag *service.Tag, user service.TagUser,
+) bool {
+	if tag.Err == nil && tag.Found.Descriptor.Annotations[ownapi.AnnotationUnchecked] == "" {
+		return false
+	}
+	runs := ""
+	if user.Unchanged {
+		runs = user.Has.ContainerSpec.Image
+	}
+	runsOwn := stackimage.StackOf(runs) == plan.stack.Name
+	own, built, isBuilt := "", registry.DistributionInspect{}, false
+	if plan.o.deployer {
+		own, built, isBuilt = findInStack(ctx, plan.node, plan.stack.Name, tag.Name)
+	}
+	if !isBuilt {
+		// The service may run a build of the other kind of user, which the tag does not know.
+		runsOtherBuild := runsOwn || (plan.o.deployer && runs != "" && !strings.Contains(runs, "@"))
+		if !runsOtherBuild || (tag.Err == nil && plan.isNewer(ctx, tag.Found, runs)) {
+			return false
+		}
+		service.TakeImage(task, user.Has)
+		return true
+	}
+	id := built.Descriptor.Digest.String()
+	unique, _ := uniqueTag(own, id) // own is a valid tag
+	runsIt := runs == unique || runs == own+"@"+id
+	runsNewer := runs != "" && !runsOwn && !plan.isNewer(ctx, built, runs)
+	if runsIt || runsNewer || (runs != "" && plan.isSameImage(ctx, own, runs)) {
+		service.TakeImage(task, user.Has)
+		return true
+	}
+	task.ContainerSpec.Image = own + "@" + id
+	if len(task.Placement.Platforms) == 0 {
+		task.Placement.Platforms = service.Platforms(built.Platforms)
+	}
+	return true
+}
+
+// isNewer reports whether a manager's image is known to have been built after the one with a name.
+func (plan *stackPlan) isNewer(ctx context.Context, image registry.DistributionInspect, than string) bool {
+	other, err := plan.node.ImageInspect(ctx, than)
+	if err != nil {
+		return false
+	}
+	before, _ := time.Parse(time.RFC3339Nano, other.Created) // an image need not say it
+	created, _ := time.Parse(time.RFC3339Nano, image.Descriptor.Annotations[ocispec.AnnotationCreated])
+	return created.After(before)
+}
+
+// isSameImage reports whether two images on the node have the same files and settings. Admins and deployers share no
+// cache, so their builds of the same code differ at least in their times.
+func (plan *stackPlan) isSameImage(ctx context.Context, a, b string) bool {
+	first, err := plan.node.ImageInspect(ctx, a)
+	if err != nil {
+		return false
+	}
+	second, err := plan.node.ImageInspect(ctx, b)
+	return err == nil && slices.Equal(first.RootFS.Layers, second.RootFS.Layers) &&
+		reflect.DeepEqual(first.Config, second.Config)
+}
+
+// pinHooks gives the pre_start hooks of a deployer's stack exact images: by a tag alone, a node could find the image of
+// another stack. An admin's deploy keeps doing that once it has begun, because a change would replace the tasks.
+func (plan *stackPlan) pinHooks(ctx context.Context, s *compose.Service) error {
+	var had []string
+	have := plan.have.services[s.Spec.Name]
+	for _, h := range state.PreStartHooks(&have.Spec) {
+		had = append(had, h.Image)
+	}
+	wasPinned := slices.ContainsFunc(had, func(name string) bool {
+		return strings.Contains(name, "@") || stackimage.IsReserved(name)
+	})
+	if !plan.o.deployer && !wasPinned {
+		return nil
+	}
+	hooks, changed := state.PreStartHooks(&s.Spec), false
+	for i, h := range hooks {
+		if h.Image == "" || strings.Contains(h.Image, "@") {
+			continue
+		}
+		exact, err := plan.hookImage(ctx, h.Image, had)
+		if err != nil {
+			return fmt.Errorf("%sservice %s: pre_start: %w", at(s), s.Key, err)
+		}
+		changed = changed || exact != h.Image
+		hooks[i].Image = exact
+	}
+	if !changed {
+		return nil
+	}
+	var text strings.Builder
+	e := json.NewEncoder(&text)
+	e.SetEscapeHTML(false)
+	err := e.Encode(hooks)
+	s.Spec.Labels[state.LabelPreStart] = strings.TrimSpace(text.String())
+	return err
+}
+
+// hookImage returns the exact image for a hook's tag. had has the images of the service's present hooks.
+func (plan *stackPlan) hookImage(ctx context.Context, name string, had []string) (string, error) {
+	for _, s := range plan.stack.Services {
+		chosen := s.Spec.TaskTemplate.ContainerSpec.Image
+		isDeployersBuild := stackimage.IsReserved(chosen)
+		namesIt := fullName(s.Spec.Labels[compose.LabelImage]) == fullName(name)
+		if namesIt && (isDeployersBuild || !slices.Contains(had, name)) {
+			return chosen, nil
+		}
+	}
+	if slices.Contains(had, name) {
+		return name, nil // an admin has given the stack this tag
+	}
+	tag, err := plan.askRegistry(ctx, name)
+	if err != nil {
+		return "", err
+	}
+	if tag.Err == nil {
+		return name + "@" + tag.Found.Descriptor.Digest.String(), nil
+	}
+	own, built, isBuilt := findInStack(ctx, plan.node, plan.stack.Name, name)
+	if isBuilt {
+		return own + "@" + built.Descriptor.Digest.String(), nil
+	}
+	if i := slices.IndexFunc(had, func(old string) bool { return strings.HasPrefix(old, name+"@") }); i >= 0 {
+		return had[i], nil
+	}
+	return name, nil // the managers say why they refuse it
+}
