@@ -30,6 +30,7 @@
 //	                     applies the rules of agent/access; audit.go logs changes
 //	deployers            deployer.go applies the rules of deployer_routes.go; deployer_swarm.go and deployer_nodes.go
 //	                     have the handlers that differ for them
+//	deployers' images    deployer_builds.go: building and loading; deployer_images.go: what they see and may name
 //
 // # Reaching into a task
 //

@@ -141,6 +141,7 @@ internal/runner:
 internal/skiptest:
 internal/snapshot:
 internal/spelling:
+internal/stackimage:
 internal/vnet: netstack/packet
 internal/wakeup:
 mesh: mesh/relay
@@ -190,6 +191,7 @@ var leaves = map[string]string{
 	"internal/publicip":            "",
 	"internal/snapshot":            "",
 	"internal/spelling":            "",
+	"internal/stackimage":          "",
 	"internal/wakeup":              "",
 	"secrets/durable":              "",
 }
