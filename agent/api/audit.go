@@ -1,7 +1,10 @@
 package api
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
+	"io"
 	"net"
 	"net/http"
 	"regexp"
@@ -70,8 +73,16 @@ func (s *Server) audited(w http.ResponseWriter, r *http.Request, path string) (h
 		return w, func() {}
 	}
 	answer := &answerStart{statusRecorder: statusRecorder{ResponseWriter: w}}
+	var deploy bytes.Buffer
+	if e.Action == "stack deploy" { // the handler limits the body
+		r.Body = readCloser{io.TeeReader(r.Body, &deploy), r.Body}
+	}
 	return answer, func() {
 		e.Status = answer.code
+		var request struct{ Restores int }
+		if json.Unmarshal(deploy.Bytes(), &request) == nil && request.Restores != 0 {
+			e.Action = "stack rollback"
+		}
 		if m := createdObject.FindSubmatch(answer.start); m != nil && e.Object == "" && verb == "create" {
 			e.Object = s.nameOf(kind, string(m[1]))
 		}
@@ -82,7 +93,23 @@ func (s *Server) audited(w http.ResponseWriter, r *http.Request, path string) (h
 // changesNothing are the actions that only read, or belong to one that is recorded.
 var changesNothing = []string{
 	"dry-run", "auth", "session", "secret compare", "container wait", "container resize", "exec resize", "exec start",
-	"task resize", "task start", "task attach", "command start", "stack outcome", "node check",
+	"task resize", "task start", "task attach", "command start", "stack outcome", "stack check", "node check",
+}
+
+// verbs has the verbs that the last segment of a path does not tell, by the method, the kind and that segment.
+var verbs = map[string]string{
+	"POST stack submit":       "deploy",
+	"POST volume snapshot":    "snapshot read",
+	"POST volume snapshots":   "snapshot",
+	"DELETE volume snapshots": "snapshot remove",
+	"DELETE volume move":      "move cancel",
+	"GET task archive":        "copy from",
+	"PUT task archive":        "copy to",
+}
+
+type readCloser struct {
+	io.Reader
+	io.Closer
 }
 
 // createdObject matches the ID or name in the answer to a request that creates something.
@@ -96,7 +123,9 @@ func describeChange(r *http.Request, path string) (kind, verb, object string) {
 		kind = strings.TrimSuffix(kind, "s")
 	}
 	query := r.URL.Query()
-	switch {
+	switch named := verbs[r.Method+" "+kind+" "+segs[last]]; {
+	case named != "" && last > 1:
+		verb, object = named, segs[1]
 	case last == 0:
 	case kind == "task" && last > 2 && segs[2] == "port":
 		verb, object = "port-forward "+segs[last], segs[1]

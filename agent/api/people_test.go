@@ -349,6 +349,7 @@ func TestAudit(t *testing.T) {
 	_ = c.ContainerKill(t.Context(), "db", "")
 	_, _ = c.ContainerExecCreate(t.Context(), "db", container.ExecOptions{Cmd: []string{hidden}})
 	ada.do(t, "DELETE /v1.41/services/"+id, "")
+	ada.do(t, "POST /meshswarm/stacks/shop/submit", `{"Restores":1}`)
 
 	me := accountOfTest(t)
 	want := []string{
@@ -356,6 +357,7 @@ func TestAudit(t *testing.T) {
 		"ada access service rollback web 400", "ada access build  200",
 		"ada access task port-forward 5432 web.1.task1 0", "ada access image remove reg.example/web:1 200",
 		me + " socket container kill db 200", me + " socket container exec db 200", "ada access service remove web 200",
+		"ada access stack rollback shop 501",
 	}
 	var entries []access.Entry
 	var text string
@@ -391,12 +393,23 @@ func accountOfTest(t *testing.T) string {
 	return fmt.Sprint(os.Geteuid())
 }
 
-func TestAuditTellsProgramsApart(t *testing.T) {
-	for method, want := range map[string]string{"PUT": "node program upload n", "DELETE": "node program cleanup n"} {
-		const path = "/meshswarm/nodes/n/program"
-		kind, verb, object := describeChange(httptest.NewRequest(method, path, nil), path)
-		if got := kind + " " + verb + " " + object; got != want {
-			t.Errorf("%s: %q, want %q", method, got, want)
+func TestAuditNamesActions(t *testing.T) {
+	for request, want := range map[string]string{
+		"PUT /nodes/n/program":                              "node program upload: n",
+		"DELETE /nodes/n/program":                           "node program cleanup: n",
+		"POST /volumes/data/snapshot":                       "volume snapshot read: data",
+		"POST /volumes/data/snapshots":                      "volume snapshot: data",
+		"DELETE /volumes/data/snapshots":                    "volume snapshot remove: data",
+		"DELETE /volumes/data/move":                         "volume move cancel: data",
+		"DELETE /volumes/move":                              "volume remove: move",
+		"GET /tasks/t/engine/v1.41/containers/task/archive": "task copy from: t",
+		"PUT /tasks/t/engine/v1.41/containers/task/archive": "task copy to: t",
+		"POST /stacks/shop/submit":                          "stack deploy: shop",
+	} {
+		method, path, _ := strings.Cut(request, " ")
+		kind, verb, object := describeChange(httptest.NewRequest(method, path, nil), "/meshswarm"+path)
+		if got := kind + " " + verb + ": " + object; got != want {
+			t.Errorf("%s: %q, want %q", request, got, want)
 		}
 	}
 }

@@ -56,5 +56,11 @@ func TestReleasedAuditActions(t *testing.T) {
 			today[r.method+" "+r.path] = action
 		}
 	}
-	releasedtest.Check(t, "audit-actions", today, nil)
+	// These names were those of other actions. The upgrade guide lists them.
+	corrected := map[string][]string{
+		"volume snapshot":  {"volume snapshot read"},
+		"volume snapshots": {"volume snapshot"},
+		"volume remove":    {"volume snapshot remove", "volume move cancel"},
+	}
+	releasedtest.Check(t, "audit-actions", today, func(was, now string) bool { return slices.Contains(corrected[was], now) })
 }
