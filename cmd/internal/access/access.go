@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -28,7 +29,8 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-const personTable = "table {{.Name}}\t{{.Role}}\t{{.Logs}}\t{{.Exec}}\t{{.Created}}\t{{.Expires}}"
+const personTable = "table {{.Name}}\t{{.Role}}\t{{.Logs}}\t{{.Exec}}\t{{.Created}}\t{{.Expires}}\t" +
+	"{{.CreatedBy}}\t{{.Stacks}}\t{{.Domains}}"
 
 // Command is `access`.
 func Command(p *command.Program) *cli.Command {
@@ -79,7 +81,7 @@ func addCommand(p *command.Program) *cli.Command {
 			if err := o.complete(c.Args().First(), c.IsSet("port")); err != nil {
 				return command.UsageError(c.Command.HelpName, "%w", err)
 			}
-			f, err := o.grant(c.Context, node)
+			f, err := o.grant(c.Context, p, node)
 			if err != nil {
 				return err
 			}
@@ -130,7 +132,9 @@ func splitAddr(addr string, defaultPort uint16) (host, port string) {
 }
 
 // grant asks for the access and writes the file. It creates that first, so that nobody gets access without a file.
-func (o *accessOptions) grant(ctx context.Context, node *client.Client) (f *access.File, err error) {
+func (o *accessOptions) grant(
+	ctx context.Context, p *command.Program, node *client.Client,
+) (f *access.File, err error) {
 	key, csr, err := access.NewKey()
 	if err != nil {
 		return nil, err
@@ -154,6 +158,7 @@ func (o *accessOptions) grant(ctx context.Context, node *client.Client) (f *acce
 	if err != nil {
 		return nil, err
 	}
+	p.Warn(g.Warnings)
 	f = &access.File{Name: g.Person.Name, CA: []byte(g.CA), Cert: []byte(g.Cert), Key: key}
 	for _, addr := range o.addrs.GetSlice() {
 		host, port := splitAddr(addr, g.Port)
@@ -223,7 +228,8 @@ func listCommand(p *command.Program) *cli.Command {
 			}
 			header := &personRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
 				"ID": formatter.NameHeader, "Name": formatter.NameHeader, "Role": "ROLE", "Logs": "LOGS",
-				"Exec": "EXEC", "Created": "CREATED", "Expires": "EXPIRES",
+				"Exec": "EXEC", "Created": "CREATED", "Expires": "EXPIRES", "CreatedBy": "CREATED BY",
+				"Stacks": "STACKS", "Domains": "DOMAINS",
 			}}}
 			return output.Table(list.Formatter(p, personTable, ""), header, all.People,
 				func(person state.Person) formatter.SubContext { return &personRow{p: person} })
@@ -247,6 +253,10 @@ func (r *personRow) Logs() bool      { return access.RightsOf(&r.p).Logs }
 func (r *personRow) Exec() bool      { return access.RightsOf(&r.p).Exec }
 func (r *personRow) Created() string { return output.Ago(r.p.Created) }
 
+func (r *personRow) CreatedBy() string { return r.p.CreatedBy }
+func (r *personRow) Stacks() string    { return strings.Join(command.ValueOf(r.p.Scope).Stacks, ",") }
+func (r *personRow) Domains() string   { return strings.Join(command.ValueOf(r.p.Scope).Domains, ",") }
+
 func (r *personRow) Expires() string {
 	if time.Now().After(r.p.Expires) {
 		return "expired"
@@ -259,9 +269,38 @@ func removeCommand(p *command.Program) *cli.Command {
 		Name: "rm", Aliases: []string{"remove"}, Usage: "Revoke users' access, and close their open connections",
 		ArgsUsage: "NAME [NAME...]",
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
-			return p.ForEachName(c.Args().Slice(), func(name string) error {
-				return ownapi.New(node).RemovePerson(c.Context, name)
+			// Admins may remove themselves, and cannot ask afterwards.
+			all, err := ownapi.New(node).People(c.Context)
+			if err != nil {
+				return err
+			}
+			var removed []string
+			err = p.ForEachName(c.Args().Slice(), func(name string) error {
+				err := ownapi.New(node).RemovePerson(c.Context, name)
+				if err == nil {
+					removed = append(removed, name)
+				}
+				return err
 			})
+			p.Warn(createdWarnings(all.People, removed))
+			return err
 		}),
 	}
+}
+
+// createdWarnings names the users who keep the access that removed users have given them.
+func createdWarnings(people []state.Person, removed []string) (warnings []string) {
+	for _, creator := range removed {
+		var names, described []string
+		for _, p := range people {
+			if p.CreatedBy == creator && !slices.Contains(removed, p.Name) {
+				names, described = append(names, p.Name), append(described, p.Name+" ("+p.Role+")")
+			}
+		}
+		if len(names) > 0 {
+			warnings = append(warnings, fmt.Sprintf("warning: %s has added %s, whose access continues: to end it, run "+
+				"`meshswarm access rm %s`", creator, strings.Join(described, ", "), strings.Join(names, " ")))
+		}
+	}
+	return warnings
 }

@@ -39,11 +39,23 @@ type unreachableError struct{ text string }
 
 func (e *unreachableError) Error() string { return e.text }
 
-// Client returns a client for the node. It does not connect yet. Of several managers it uses the first that answers.
+// Client returns a client for the node. Of several managers it uses the first that answers. It does not connect yet,
+// except to ask whether the user of an access file may run a command that changes something.
 func (p *Program) Client() (*client.Client, error) {
 	if p.Manager != nil {
 		return p.Manager, nil
 	}
+	node, err := p.newClient()
+	if err != nil {
+		return nil, err
+	}
+	if err := p.checkRole(node); err != nil {
+		return nil, err
+	}
+	return node, nil
+}
+
+func (p *Program) newClient() (*client.Client, error) {
 	all, err := p.endpoints()
 	switch {
 	case err != nil:

@@ -30,6 +30,10 @@ type currentSwarm struct {
 	// ignored is set for a command about this machine's node, changes for one that may change a swarm.
 	ignored, changes bool
 	announce         sync.Once
+	// command is like "service ls". refusal is why the user may not run it, once checkRole has been done.
+	command   string
+	checkRole sync.Once
+	refusal   error
 }
 
 // The commands that never use the current swarm, because they are about one node; and the last words of those that
@@ -45,8 +49,9 @@ const (
 func (s *currentSwarm) classify(path string) cli.BeforeFunc {
 	return func(*cli.Context) error {
 		words := strings.Fields(path)[1:]
+		s.command = strings.Join(words, " ")
 		s.ignored = strings.Contains(nodeCommands, ","+words[0]+",") ||
-			strings.Contains(nodeCommands, ","+strings.Join(words, " ")+",")
+			strings.Contains(nodeCommands, ","+s.command+",")
 		s.changes = !strings.Contains(readingCommands, ","+words[len(words)-1]+",") && path != "meshswarm web ca"
 		return nil
 	}

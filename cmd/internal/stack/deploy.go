@@ -90,7 +90,11 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	if err := NeedsManager(ctx, node); err != nil {
 		return err
 	}
-	if obstacles = errors.Join(obstacles, checkBuilds(ctx, node, stack, o)); obstacles != nil {
+	obstacles = errors.Join(obstacles, checkBuilds(ctx, node, stack, o))
+	if err := checkRights(ctx, node, o.files); err != nil {
+		return errors.Join(obstacles, err)
+	}
+	if obstacles != nil {
 		return withRefusals(ctx, node, stack, *o, obstacles)
 	}
 	if err := buildImages(ctx, p, node, stack, o); err != nil {

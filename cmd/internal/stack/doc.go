@@ -8,7 +8,8 @@
 //	the plan            state.go and history.go read the swarm; plan.go, contents.go, networks.go and services.go
 //	                    compare the files with it
 //	parts of the plan   images.go, sites.go, publish.go, volumes.go, shared_volumes.go, unnamed_volumes.go
-//	checking first      check.go asks the managers for a dry run; network_room.go counts addresses
+//	checking first      check.go asks the managers for a dry run; network_room.go counts addresses;
+//	                    deployer.go asks what a deployer may not deploy
 //	the deploy          request.go describes it, submit.go sends it and follow.go watches it; report.go explains
 //	                    a failure
 //	without the leader  older_swarm.go takes the leader's steps in a swarm that still has nodes of 0.4

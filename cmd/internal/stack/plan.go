@@ -81,8 +81,8 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 			plan.removed, plan.whyRemoved = append(plan.removed, s), "it is not in the files"
 		}
 	}
-	for _, step := range []func(context.Context) error{plan.readHistory, plan.askLeader, plan.planNetworks,
-		plan.planContents, plan.planVolumes, plan.planServices, plan.checkNetworkRoom} {
+	for _, step := range []func(context.Context) error{plan.readHistory, plan.askLeader, plan.checkAdoptions,
+		plan.planNetworks, plan.planContents, plan.planVolumes, plan.planServices, plan.checkNetworkRoom} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}

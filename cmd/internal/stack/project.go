@@ -37,6 +37,7 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 		choose = p.Choose
 	}
 	from.Adapt = func(files *compose.Project) {
+		o.files = files
 		if !o.Sealed {
 			o.origin = origin(files)
 		}

@@ -195,6 +195,8 @@ type Options struct {
 	origin string
 	// uploads are the project's large files, once the files are read.
 	uploads []project.Upload
+	// files has the positions of what has been loaded.
+	files *compose.Project
 	// unbuilt has the keys of the services that are built without --build, once checkBuilds has run.
 	unbuilt map[string]bool
 	// deployer is set if the user is limited to stacks, once checkBuilds has run.

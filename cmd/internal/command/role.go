@@ -1,0 +1,56 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+// The commands that may change something, and are not only for admins. The managers decide what a user may do. These
+// lists only let a command say so before it has begun.
+var (
+	viewersCommands   = []string{"exec", "service exec", "stack history"}
+	deployersCommands = append(strings.Split("deploy,run,scale,build,image build,image tag,"+
+		"stack deploy,stack rm,stack rollback,stack start,stack stop,"+
+		"service create,service restart,service rm,service rollback,service run,service scale,service update,"+
+		"network create,network rm,secret create,secret rm,config create,config rm", ","), viewersCommands...)
+)
+
+// checkRole refuses a command that changes something, if the user of an access file may not run it.
+func (p *Program) checkRole(node *client.Client) error {
+	command, address := p.current.command, p.Address()
+	isAccessFile := !strings.Contains(address, "://") || (p.ContextName() != "" && strings.HasPrefix(address, "tcp://"))
+	if !p.current.changes || !isAccessFile || slices.Contains(viewersCommands, command) {
+		return nil
+	}
+	p.current.checkRole.Do(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
+		defer cancel()
+		who, err := ownapi.New(node).Self(ctx)
+		if unreachable, ok := errors.AsType[*unreachableError](err); ok {
+			p.current.refusal = unreachable
+		} else if err == nil { // the command's own requests report any other error
+			p.current.refusal = refusalOf(who, command)
+		}
+	})
+	return p.current.refusal
+}
+
+// refusalOf returns why a user may not run a command that changes something, or nil.
+func refusalOf(who ownapi.Rights, command string) error {
+	const advice = "and this is for admins: ask an admin to run `meshswarm %s`"
+	switch {
+	case who.Role == ownapi.RoleViewer:
+		return fmt.Errorf("%s is a viewer, "+advice, who.Name, command)
+	case who.Scope != nil && !slices.Contains(deployersCommands, command):
+		return fmt.Errorf("%s may only deploy and operate %s, "+advice, who.Name, strings.Join(who.Scope.Stacks, ", "),
+			command)
+	}
+	return nil
+}

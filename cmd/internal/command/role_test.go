@@ -1,0 +1,28 @@
+package command
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func TestRefusalOf(t *testing.T) {
+	admin, viewer := ownapi.Rights{Role: ownapi.RoleAdmin}, ownapi.Rights{Name: "vic", Role: ownapi.RoleViewer}
+	deployer := ownapi.Rights{Name: "ci", Role: ownapi.RoleDeployer, Scope: &state.Scope{Stacks: []string{"shop"}}}
+	for _, c := range []struct {
+		who           ownapi.Rights
+		command, want string
+	}{
+		{admin, "node rm", "<nil>"},
+		{viewer, "stack rm", "vic is a viewer, and this is for admins: ask an admin to run `meshswarm stack rm`"},
+		{deployer, "stack rm", "<nil>"},
+		{deployer, "join-token", "ci may only deploy and operate shop, and this is for admins"},
+	} {
+		if got := fmt.Sprint(refusalOf(c.who, c.command)); !strings.Contains(got, c.want) {
+			t.Errorf("%s, %s: %s", c.who.Role, c.command, got)
+		}
+	}
+}
