@@ -24,8 +24,8 @@ func newTaskBody(v source, t *state.Task) *taskBody {
 	b := &taskBody{task: t, revision: v.Revision(t.ServiceID, t.SpecVersion)}
 	if s := v.Service(t.ServiceID); s != nil {
 		b.labels, b.auth, b.former = s.Spec.Labels, s.RegistryAuth, s.FormerPorts[t.SpecVersion]
-		if t.Hook && b.revision != nil && registryOf(&b.revision.Spec) != registryOf(&s.Spec.TaskTemplate) {
-			b.auth = "" // another registry must not get the credentials
+		if b.auth != "" && b.revision != nil && registryOf(&b.revision.Spec) != registryOf(&s.Spec.TaskTemplate) {
+			b.auth = "" // the registry of a hook, or of an earlier spec, must not get the credentials
 		}
 	}
 	if !state.Terminal(t.Status.State) {
@@ -38,8 +38,12 @@ func newTaskBody(v source, t *state.Task) *taskBody {
 
 // registryOf returns the host in the name of a spec's image, or "" if it has none.
 func registryOf(spec *swarm.TaskSpec) string {
+	if spec.ContainerSpec == nil {
+		return ""
+	}
 	host, _, ok := strings.Cut(spec.ContainerSpec.Image, "/")
-	if !ok || host != "localhost" && !strings.ContainsAny(host, ".:") {
+	isHost := host == "localhost" || strings.ContainsAny(host, ".:") || host != strings.ToLower(host)
+	if !ok || !isHost {
 		return ""
 	}
 	return host
