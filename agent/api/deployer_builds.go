@@ -177,7 +177,9 @@ type StackBuilder interface {
 }
 
 // pruneBuilds answers an admin's `docker builder prune`, which also applies to the cache of deployers.
-func (s *Server) pruneBuilds(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+func (s *Server) pruneBuilds(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
+) error {
 	if b := s.cfg.StackBuilder; r.Method == http.MethodPost && b != nil && b.HasOwnCache() {
 		builder, err := s.openEngine(b.Open())
 		if err == nil {

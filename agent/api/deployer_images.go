@@ -26,7 +26,8 @@ import (
 // Sessions of BuildKit, and pulling, pushing, saving, importing and removing images are for admins.
 func deployerImageRules() map[string]deployerRule {
 	return map[string]deployerRule{
-		"POST /build":                      {params: deployerBuildParams, serve: (*Server).buildForDeployer, streams: true},
+		"POST /build": {params: deployerBuildParams, serve: (*Server).buildForDeployer, streams: true},
+
 		"POST /images/load":                {params: "quiet", serve: (*Server).loadForDeployer, streams: true},
 		"GET /images/json":                 {params: "all filters", serve: (*Server).listForDeployer},
 		"GET /images/{name...}/json":       {serve: (*Server).inspectForDeployer},
@@ -45,7 +46,9 @@ func visibleNames(scope *state.Scope, names []string) []string {
 func noSuchImage(name string) error { return apierr.NotFound("No such image: %.300s", name) }
 
 // listForDeployer lists the images of the deployer's stacks, and the shared ones.
-func (s *Server) listForDeployer(ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
+func (s *Server) listForDeployer(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string,
+) error {
 	f, err := filters.FromJSON(r.URL.Query().Get("filters"))
 	if err != nil {
 		return apierr.Invalid("read the filters: %w", err)
@@ -105,7 +108,9 @@ func (s *Server) findOwn(
 }
 
 // findVisible inspects an image that a deployer's stacks have, use or could use.
-func (s *Server) findVisible(ctx context.Context, scope *state.Scope, name string) (dockerimage.InspectResponse, error) {
+func (s *Server) findVisible(
+	ctx context.Context, scope *state.Scope, name string,
+) (dockerimage.InspectResponse, error) {
 	if cluster, manager := s.cfg.Node.Cluster(); manager {
 		used := control.ImagesOfStacks(cluster.Store().View(), scope.HasStack)
 		if slices.Contains(used, name) {
@@ -247,10 +252,4 @@ func (s *Server) describeByTag(ctx context.Context, name, wanted string) (none r
 		return none, noSuchImage(name)
 	}
 	return found, nil
-}
-
-// confirmImage is control.Backend.ConfirmImage.
-func (s *Server) confirmImage(ctx context.Context, stack, name, auth string) error {
-	_, err := s.resolveInStacks(ctx, func(other string) bool { return other == stack }, name, auth)
-	return err
 }

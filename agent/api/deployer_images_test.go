@@ -81,6 +81,13 @@ func (e *imageEngine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		_ = json.NewEncoder(w).Encode(dockerimage.InspectResponse{ID: id, RepoTags: engineImages[id]})
+	case strings.HasPrefix(name, "/distribution/other.example/"):
+		if login := r.Header.Get(registry.AuthHeader); login != "" {
+			e.mu.Lock()
+			defer e.mu.Unlock()
+			e.changes = append(e.changes, "login "+login)
+		}
+		fmt.Fprintf(w, `{"Descriptor":{"digest":%q}}`, idOf("7"))
 	case strings.HasPrefix(name, "/distribution/reg.example/public"):
 		fmt.Fprintf(w, `{"Descriptor":{"digest":%q}}`, idOf("6"))
 	case strings.HasPrefix(name, "/distribution/reg.example/private") &&
@@ -218,7 +225,8 @@ func TestDeployerSeesOnlyItsImages(t *testing.T) {
 		s.ci.want(t, "POST /images/meshswarm.alt/shop/web:1/tag?tag=1&repo="+target, 403, "cannot name an image")
 	}
 	s.ci.want(t, "POST /images/meshswarm.alt/shop/web:1/tag?repo=meshswarm.alt/preview-1/web", 404, "")
-	s.ci.want(t, "GET /distribution/reg.example/private:1/json", 200, idOf("5"), "X-Registry-Auth: "+authHeader("right"))
+	login := "X-Registry-Auth: " + authHeader("right")
+	s.ci.want(t, "GET /distribution/reg.example/private:1/json", 200, idOf("5"), login)
 
 	var list []dockerimage.Summary
 	_, answer := s.ci.do(t, "GET /images/json", "")

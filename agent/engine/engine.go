@@ -34,8 +34,8 @@ type Config struct {
 	// Outside connects the sandbox of a build's step to what is outside of the swarm, until ctx ends. Without it, steps
 	// have no network.
 	Outside func(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error
-	// Outer is set if this engine only builds for stacks, and another one runs the node's tasks. That engine has the base
-	// images with names, and gets the results.
+	// Outer is set if this engine only builds for stacks, and another one runs the node's tasks. That engine has the
+	// base images with names, and gets the results.
 	Outer client.ImageAPIClient
 }
 

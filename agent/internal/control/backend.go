@@ -28,9 +28,10 @@ type Backend struct {
 	HasNetwork func(name string) bool
 	// ResolveImage returns which image a name means, for an API version and the credentials of a registry.
 	ResolveImage func(ctx context.Context, version, name, auth string) (registry.DistributionInspect, error)
-	// ConfirmImage returns an error unless an image with a digest is a stack's own, is shared, or can be pulled with auth
-	// or a login of that stack.
-	ConfirmImage func(ctx context.Context, stack, name, auth string) error
+	// ResolveInStacks is ResolveImage with only the images and logins of some stacks. It confirms a name's digest.
+	ResolveInStacks func(
+		ctx context.Context, wanted func(stack string) bool, name, auth string,
+	) (registry.DistributionInspect, error)
 	// TestWebhook sends a webhook a message.
 	TestWebhook func(context.Context, state.View, state.Webhook) error
 	// The rest is described at the server's Config. Only NewSpec and Authority must be set.
@@ -51,6 +52,8 @@ type Backend struct {
 	scope *state.Scope
 	// engineVolumes lists the volumes of all nodes, in that copy.
 	engineVolumes func() []ownapi.SwarmVolume
+	// registries is set in that copy, too (scope_registries.go).
+	registries *registryChecks
 }
 
 var _ swarmrouter.Backend = (*Backend)(nil)

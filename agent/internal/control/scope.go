@@ -28,6 +28,7 @@ func (b *Backend) For(s *state.Scope) *Backend {
 	limited.scope = s
 	limited.HasNetwork = func(string) bool { return false }
 	limited.engineVolumes = b.askEnginesOnce()
+	limited.limitRegistries()
 	return &limited
 }
 

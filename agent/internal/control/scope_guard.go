@@ -38,6 +38,9 @@ func (b *Backend) guard(v state.View, ops []state.Op) ([]state.Op, error) {
 		}
 		denials = append(denials, g.denials(op)...)
 	}
+	if len(denials) == 0 {
+		denials = g.registryDenials(ops)
+	}
 	if len(denials) > 0 {
 		return nil, denialError(denials)
 	}

@@ -1,13 +1,11 @@
 package control
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/distribution/reference"
-	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/checkout"
@@ -21,15 +19,15 @@ import (
 //
 //   - the stack has it already, in a service or in its history;
 //   - it is a tag of the stack, or a shared one (package stackimage);
-//   - or it has a digest, and Backend.ConfirmImage finds that the stack could get it.
+//   - or it has a digest, and the stack could get it by that name (scope_registries.go).
 //
 // v is the whole swarm, so a message must not quote it.
 
 // namedImage is an image in an object's spec, with its Compose key.
-type namedImage struct{ key, name string }
+type namedImage struct{ key, image string }
 
 func (i namedImage) deny(format string, args ...any) ownapi.Denial {
-	message := fmt.Sprintf("the image %.300s ", i.name) + fmt.Sprintf(format, args...)
+	message := fmt.Sprintf("the image %.300s ", i.image) + fmt.Sprintf(format, args...)
 	return ownapi.Denial{Key: i.key, Message: message}
 }
 
@@ -74,7 +72,10 @@ func ImagesOfStacks(v state.View, wanted func(stack string) bool) (names []strin
 		}
 	}
 	for _, d := range slices.Backward(v.Deploys("")) {
-		for i := 0; wanted(d.Stack) && i < len(d.Services); i++ {
+		if !wanted(d.Stack) {
+			continue
+		}
+		for i := range d.Services {
 			images = append(images, imagesOfService(&d.Services[i].Spec)...)
 		}
 	}
@@ -84,7 +85,7 @@ func ImagesOfStacks(v state.View, wanted func(stack string) bool) (names []strin
 		}
 	}
 	for _, i := range images {
-		names = append(names, i.name)
+		names = append(names, i.image)
 	}
 	return names
 }
@@ -95,7 +96,7 @@ func newImages(v state.View, stack string, images []namedImage) []namedImage {
 		return nil
 	}
 	has := ImagesOfStacks(v, func(other string) bool { return other == stack })
-	return slices.DeleteFunc(images, func(i namedImage) bool { return slices.Contains(has, i.name) })
+	return slices.DeleteFunc(images, func(i namedImage) bool { return slices.Contains(has, i.image) })
 }
 
 // nodesRepositories are the names that nodes give images themselves.
@@ -104,16 +105,16 @@ var nodesRepositories = []string{"meshswarm/copy", "meshswarm/sandbox", checkout
 // formDenials returns the new images of a stack that are refused by the form of their names.
 func formDenials(stack string, images []namedImage) (denials []ownapi.Denial) {
 	for _, i := range images {
-		named, err := reference.ParseNormalizedNamed(i.name)
+		named, err := reference.ParseNormalizedNamed(i.image)
 		switch {
-		case err != nil || strings.HasPrefix(i.name, "sha256:"):
+		case err != nil || strings.HasPrefix(i.image, "sha256:"):
 			denials = append(denials, i.deny("is no name: only admins may run an image by its ID"))
-		case stackimage.StackOf(i.name) == stack, stackimage.IsShared(i.name):
-		case stackimage.IsReserved(i.name), slices.Contains(nodesRepositories, reference.FamiliarName(named)):
+		case stackimage.StackOf(i.image) == stack, stackimage.IsShared(i.image):
+		case stackimage.IsReserved(i.image), slices.Contains(nodesRepositories, reference.FamiliarName(named)):
 			denials = append(denials, i.deny("does not belong to stack %s", stack))
-		case !hasDigest(i.name):
+		case !hasDigest(i.image):
 			denials = append(denials, i.deny("has no digest, so it could be another stack's: let the command resolve "+
-				"it in a registry, build it, or have an admin run `meshswarm image share %.300s`", i.name))
+				"it in a registry, build it, or have an admin run `meshswarm image share %.300s`", i.image))
 		}
 	}
 	return denials
@@ -129,54 +130,4 @@ func imageDenials(v state.View, _ *state.Scope, spec *swarm.ServiceSpec) []ownap
 func filesImageDenials(v state.View, _ *state.Scope, spec *swarm.SecretSpec) []ownapi.Denial {
 	stack := spec.Labels[state.LabelStack]
 	return formDenials(stack, newImages(v, stack, imagesOfSecret(spec)))
-}
-
-// digestDenials returns the new images of a stack whose digests are not confirmed. It asks registries.
-func (b *Backend) digestDenials(
-	ctx context.Context, v state.View, stack, auth string, images []namedImage,
-) (denials []ownapi.Denial) {
-	for _, i := range newImages(v, stack, images) {
-		if !hasDigest(i.name) || len(formDenials(stack, []namedImage{i})) > 0 {
-			continue
-		}
-		if err := b.ConfirmImage(ctx, stack, i.name, auth); err != nil {
-			denials = append(denials, i.deny("is not one that stack %s has built or can pull (%v): if it is private, "+
-				"run `meshswarm login` and add --with-registry-auth", stack, err))
-		}
-	}
-	return denials
-}
-
-// loginDenials returns the images whose registries must not get a login that a service has stored for the spec had.
-// Nodes send it with each pull, and it may be an admin's. No deployer can read what Docker Hub receives.
-func loginDenials(login string, had, spec *swarm.ServiceSpec) (denials []ownapi.Denial) {
-	if login == "" {
-		return nil
-	}
-	known := []string{"docker.io"}
-	if decoded, err := registry.DecodeAuthConfig(login); err == nil {
-		address := strings.TrimPrefix(strings.TrimPrefix(decoded.ServerAddress, "https://"), "http://")
-		host, _, _ := strings.Cut(address, "/")
-		known = append(known, host)
-	}
-	for _, i := range imagesOfService(had) {
-		known = append(known, registryOf(i.name))
-	}
-	for _, i := range imagesOfService(spec) {
-		host := registryOf(i.name)
-		if !stackimage.IsReserved(i.name) && !slices.Contains(known, host) {
-			denials = append(denials, i.deny("is in another registry than the one whose login the service has stored: "+
-				"run `meshswarm login %s` and add --with-registry-auth, or remove the service first", host))
-		}
-	}
-	return denials
-}
-
-// registryOf returns the host of an image's registry, or "" for an ID.
-func registryOf(name string) string {
-	named, err := reference.ParseNormalizedNamed(name)
-	if err != nil {
-		return ""
-	}
-	return reference.Domain(named)
 }

@@ -35,6 +35,7 @@ func (b *Backend) UpdateService(
 	if err != nil {
 		return nil, err
 	}
+	b.noteLogin(auth)
 	spec, err = validate.Service(spec)
 	if err != nil {
 		return nil, err

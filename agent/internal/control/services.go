@@ -71,6 +71,7 @@ func (b *Backend) CreateService(
 	if err != nil {
 		return nil, err
 	}
+	b.noteLogin(auth)
 	spec, err = validate.Service(spec)
 	if err != nil {
 		return nil, err

@@ -36,6 +36,9 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 	if !pinned {
 		task.ContainerSpec.Image = reference.FamiliarString(reference.TagNameOnly(named))
 	}
+	if err := plan.checkPinned(ctx, s, "image", image); err != nil {
+		return err
+	}
 	builder := builderOf(plan.stack, s)
 	built := plan.o.builds(builder) // --dry-run: it would be
 	keepsBuild := builder != nil && builder.Build.Alone && user.Unchanged
@@ -89,6 +92,7 @@ func (plan *stackPlan) pinImage(ctx context.Context, task *swarm.TaskSpec, image
 	if plan.chooseWithoutRegistry(ctx, task, tag, user) {
 		return nil
 	}
+	plan.noteAnswer(tag)
 	if tag.Err != nil && !errdefs.IsConflict(tag.Err) {
 		if user.Unchanged {
 			service.TakeImage(task, user.Has)
@@ -134,12 +138,20 @@ func (plan *stackPlan) askRegistry(ctx context.Context, image string) (*service.
 	}
 	tag := service.LookUpTag(ctx, plan.p, plan.node, image, auth)
 	plan.registry[image] = tag
-	if tag.Err == nil {
-		service.NoteUnchecked(plan.p, image, tag.Found)
-	} else if !errdefs.IsConflict(tag.Err) {
-		plan.noteMissing(image, tag.Err)
-	}
 	return tag, ctx.Err()
+}
+
+// noteAnswer tells the user, once for each tag, if its registry has not confirmed it.
+func (plan *stackPlan) noteAnswer(tag *service.Tag) {
+	if slices.Contains(plan.noted, tag) {
+		return
+	}
+	plan.noted = append(plan.noted, tag)
+	if tag.Err == nil {
+		service.NoteUnchecked(plan.p, tag.Name, tag.Found)
+	} else if !errdefs.IsConflict(tag.Err) {
+		plan.noteMissing(tag.Name, tag.Err)
+	}
 }
 
 // noteMissing reports why a registry has not described an image.

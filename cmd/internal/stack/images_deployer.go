@@ -15,6 +15,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/stackimage"
@@ -100,6 +101,30 @@ func (plan *stackPlan) isSameImage(ctx context.Context, a, b string) bool {
 		reflect.DeepEqual(first.Config, second.Config)
 }
 
+// checkPinned refuses an image with a digest in a deployer's files, if the managers would. Their own refusal comes only
+// with the deploy, because a dry run has no logins.
+func (plan *stackPlan) checkPinned(ctx context.Context, s *compose.Service, key, name string) error {
+	if !plan.o.deployer || !strings.Contains(name, "@") {
+		return nil
+	}
+	tag, err := plan.askRegistry(ctx, name)
+	if err != nil || tag.Err == nil {
+		return err
+	}
+	uses := func(spec *swarm.ServiceSpec) bool {
+		inHook := slices.ContainsFunc(state.PreStartHooks(spec), func(h state.Hook) bool { return h.Image == name })
+		return inHook || command.ValueOf(spec.TaskTemplate.ContainerSpec).Image == name
+	}
+	if slices.ContainsFunc(plan.have.sortedServices(), func(have swarm.Service) bool { return uses(&have.Spec) }) {
+		return nil
+	}
+	if _, err := plan.node.ImageInspect(ctx, name); err == nil {
+		return nil // the stack has had it
+	}
+	return fmt.Errorf("%sservice %s: %s: the image %s is not one that stack %s has built or can pull: %w", at(s), s.Key,
+		key, name, plan.stack.Name, tag.Err)
+}
+
 // pinHooks gives the pre_start hooks of a deployer's stack exact images: by a tag alone, a node could find the image of
 // another stack. An admin's deploy keeps doing that once it has begun, because a change would replace the tasks.
 func (plan *stackPlan) pinHooks(ctx context.Context, s *compose.Service) error {
@@ -116,6 +141,9 @@ func (plan *stackPlan) pinHooks(ctx context.Context, s *compose.Service) error {
 	}
 	hooks, changed := state.PreStartHooks(&s.Spec), false
 	for i, h := range hooks {
+		if err := plan.checkPinned(ctx, s, "pre_start", h.Image); err != nil {
+			return err
+		}
 		if h.Image == "" || strings.Contains(h.Image, "@") {
 			continue
 		}

@@ -59,6 +59,8 @@ type stackPlan struct {
 	registry   map[string]*service.Tag
 	unanswered map[string]string
 	local      []string
+	// noted are the answers that the user has been told about.
+	noted []*service.Tag
 	// knownStats is the result of stats, once that was called.
 	knownStats *ownapi.Stats
 }

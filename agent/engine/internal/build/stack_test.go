@@ -179,7 +179,9 @@ func (o *outerNode) ImageSave(ctx context.Context, ids []string, _ ...client.Ima
 	return io.NopCloser(&saved), o.cfg.Images.Save(ctx, &saved, ids)
 }
 
-func (o *outerNode) ImageLoad(ctx context.Context, r io.Reader, _ ...client.ImageLoadOption) (image.LoadResponse, error) {
+func (o *outerNode) ImageLoad(
+	ctx context.Context, r io.Reader, _ ...client.ImageLoadOption,
+) (image.LoadResponse, error) {
 	o.loads++
 	_, err := o.cfg.Images.Load(ctx, r, nil)
 	return image.LoadResponse{Body: http.NoBody}, err
