@@ -120,6 +120,7 @@ func TestOwnClientRequests(t *testing.T) {
 		"GET /networks/n/resolve?name=db": func() { c.Resolve(ctx, "n", "db") },
 
 		"GET /stacks/s/progress?from=2&number=1": func() { c.DeployProgress(ctx, "s", 1, 2, false) },
+		"POST /stacks/s/check {}":                func() { c.CheckStack(ctx, "s", ownapi.StackCheck{}) },
 		`POST /stacks/s/submit {"Services":null,"Listed":null}`: func() {
 			c.SubmitDeploy(ctx, "s", ownapi.DeployRequest{})
 		},

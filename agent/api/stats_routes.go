@@ -54,9 +54,6 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 			out.FailingDisks[n.ID] = n.Disk.Err
 		}
 	}
-	if c := v.Cluster(); c != nil && c.Backups != nil {
-		out.Backups = &c.Backups.BackupStatus
-	}
 	out.BackupGaps = append(control.BackupGaps(v, s.cfg.Now()), out.BackupGaps...)
 	out.Webhooks = ownapi.WebhooksOf(v.Webhooks()...)
 	out.Overlaps = control.SwarmOverlaps(v)
@@ -76,6 +73,9 @@ func (s *Server) addServiceFacts(out *ownapi.Stats, v state.View) {
 		}
 	}
 	out.LeftBehind, out.FailedDeploys = control.LeftBehind(v, s.cfg.Now()), control.FailedDeploys(v)
+	if c := v.Cluster(); c != nil && c.Backups != nil {
+		out.Backups = &c.Backups.BackupStatus
+	}
 }
 
 // serviceStats answers GET /meshswarm/stats/services/{id}.

@@ -402,3 +402,18 @@ func FuzzExpansions(f *testing.F) {
 		}
 	})
 }
+
+func TestSingleFiles(t *testing.T) {
+	for _, c := range []struct{ engine, subpath, denial string }{
+		{"28.1.0", "app.conf", ""},
+		{"28.1.0", "..", "writable single file"},
+		{"20.10.24", "app.conf", "the writable single file ./app.conf needs an admin"},
+		{"5.4.2", "app.conf", "add :ro"},
+	} {
+		node := &state.Node{ID: "other"}
+		node.Description.Engine.EngineVersion = c.engine
+		s := specOf(t, "shop_web", "shop", fmt.Sprintf(`"Mounts":[{"Type":"volume","Source":"shop_conf","VolumeOptions":`+
+			`{"Subpath":%q,"Labels":{%q:"./app.conf",%q:"file"}}}]`, c.subpath, state.LabelProjectPath, state.LabelSeeded))
+		wantText(t, c.engine+" "+c.subpath, texts(NewChecker(testSwarm(t, node), shop, engines).Service(s)), c.denial)
+	}
+}

@@ -161,7 +161,7 @@ func (s *selection) node(n *state.Node) *state.Node {
 	return out
 }
 
-// cluster lists the fields that it keeps, so that a new one stays hidden. No route shows Backups or Owners.
+// cluster lists the fields that it keeps, so that a new one stays hidden. No route shows Backups.Store or Owners.
 func (s *selection) cluster() *state.Cluster {
 	c := s.v.Cluster()
 	out := &state.Cluster{
@@ -178,6 +178,7 @@ func (s *selection) cluster() *state.Cluster {
 	}
 	if c.Backups != nil {
 		out.Backups = &state.Backups{Store: c.Backups.Store, Volumes: c.Backups.Volumes}
+		out.Backups.Last = c.Backups.Last
 	}
 	if c.SiteAuthority != nil {
 		out.SiteAuthority = &state.SiteAuthority{Cert: c.SiteAuthority.Cert}

@@ -1,7 +1,10 @@
 package scope
 
 import (
+	"path/filepath"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/docker/docker/api/types/mount"
@@ -20,7 +23,7 @@ func (c *Checker) mountUses(s *swarm.ServiceSpec) (uses []use) {
 		case mount.TypeTmpfs:
 			uses = append(uses, tmpfsUses(m)...)
 		case mount.TypeVolume:
-			uses = append(uses, c.volumeUse(m, s))
+			uses = append(uses, c.volumeUse(m, s), c.singleFileUse(m))
 			for _, u := range innerLabelUses(volumesKey, valueOf(m.VolumeOptions).Labels, volumeLabels, s) {
 				u.item = m.Target
 				uses = append(uses, u)
@@ -75,6 +78,29 @@ func (c *Checker) volumeUse(m mount.Mount, s *swarm.ServiceSpec) use {
 	u := use{key: volumesKey, item: m.Target, what: "the volume " + m.Source, why: c.checkVolume(m.Source, stackOf(s)),
 		id: identity(state.KindVolume, m.Source, m.ReadOnly, valueOf(m.VolumeOptions).Subpath), shared: true}
 	u.leadsOut = u.why != "" && c.isOthersVolume(m.Source)
+	return u
+}
+
+// firstSubpathDocker is the first version of Docker that mounts a part of a volume itself. Podman's are all lower.
+const firstSubpathDocker = 26
+
+// singleFileUse returns the use of a volume's single file. For an engine without subpaths, the node binds the file's
+// path, and a task that had put a link there would get any path of the node.
+func (c *Checker) singleFileUse(m mount.Mount) use {
+	if !state.IsSeededFile(m) {
+		return use{}
+	}
+	lacksSubpaths := func(n *state.Node) bool {
+		major, _, _ := strings.Cut(n.Description.Engine.EngineVersion, ".")
+		number, err := strconv.Atoi(major)
+		return err == nil && number < firstSubpathDocker && state.RuntimeOf(&n.Description).Name == ""
+	}
+	if filepath.IsLocal(m.VolumeOptions.Subpath) && !slices.ContainsFunc(c.v.Nodes(), lacksSubpaths) {
+		return use{}
+	}
+	u := privilege(volumesKey, m.Target, "the writable single file "+state.ProjectPath(m),
+		[]string{m.Source, m.VolumeOptions.Subpath})
+	u.why += " while a node runs Podman, or Docker before 26: add :ro, or mount its directory"
 	return u
 }
 
