@@ -109,7 +109,7 @@ func testRecipes(t *testing.T, laptop, runner *lab.Host) {
 	if out, err := job(blocks[2][1], "SWARM_ACCESS"); err != nil {
 		t.Fatal(err, out)
 	}
-	wantText(t, laptop.Must(t, "meshswarm access log | grep ' ci '"), "stack submit", "shop")
+	wantText(t, laptop.Must(t, "meshswarm access log | grep ' ci '"), "stack deploy", "shop")
 	secrets := []string{"SWARM_KEY", "SWARM_KNOWN_HOSTS"}
 	out, err := job(blocks[4][1]+"ssh -n ada@node1 touch shell >/dev/null || true", secrets...)
 	if err != nil {

@@ -81,7 +81,8 @@ func (plan *stackPlan) refusalErrors(steps []planStep, refused []ownapi.Refusal)
 			r.Message += " in the node's engine; if Compose runs this project there, stop that with `docker compose " +
 				"down`, without --volumes"
 		}
-		errs = append(errs, fmt.Errorf("%s%s %s: %s", place, step.kind, step.name, r.Message))
+		object := step.kind + " " + step.name + ": "
+		errs = append(errs, errors.New(place+object+strings.TrimPrefix(r.Message, object)))
 	}
 	for _, old := range plan.have.sortedServices() {
 		if name := old.Spec.Name; plan.restores == nil && plan.service(name) == nil && !plan.removes(name) &&

@@ -147,6 +147,9 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 
 // withRefusals adds to a stack's errors what the managers would refuse, so that one run reports all.
 func withRefusals(ctx context.Context, node *client.Client, stack *compose.Stack, o Options, found error) error {
+	if o.deployer { // the managers refuse its images until they are resolved, and checkRights has the rest
+		return errors.Join(found, errors.New("nothing was changed"))
+	}
 	silent := &command.Program{Out: io.Discard, Err: io.Discard}
 	o.DryRun, o.Resolve = true, resolveNever
 	plan, err := planStack(ctx, silent, node, stack, &o)
