@@ -16,7 +16,9 @@ func TestDeployerBuilds(t *testing.T) {
 	n := startBuildNode(t, lab.NewSoleNode(t, &lab.Lab{Binary: lab.Binary(t)}), "--runtime", "builtin")
 	n.must(t, nil, "docker -H "+lab.EngineHost(t)+" save $BASE | m image load")
 	testDeployers(t, n)
-	testDeployersLogin(t, n)
+	if !skiptest.Once() {
+		testDeployersLogin(t, n)
+	}
 }
 
 // testDeployersLogin: the node has a private image, and another stack has a login for it. The deployer needs its own.
