@@ -54,7 +54,7 @@ func (s imageSwarm) send(t *testing.T, request string, body any, login string) s
 	return fmt.Sprint(code, " ", answer)
 }
 
-func deployOf(spec swarm.ServiceSpec, login string) ownapi.DeployRequest {
+func deployWithLogin(spec swarm.ServiceSpec, login string) ownapi.DeployRequest {
 	return ownapi.DeployRequest{
 		Services: []state.DeployedService{{Spec: spec}}, Listed: []state.ListedService{{Name: spec.Name, Login: login}},
 	}
@@ -75,7 +75,7 @@ func TestDeployerNamesImages(t *testing.T) {
 			return s.send(t, "POST /services/create", spec, login)
 		},
 		"deploy": func(stack, image, login string) string {
-			request := deployOf(withImage(stack, "web", image), login)
+			request := deployWithLogin(withImage(stack, "web", image), login)
 			return s.send(t, "POST "+ownapi.Path(ownapi.PathSubmitDeploy, stack), request, "")
 		},
 		"history": func(stack, image, _ string) string {
@@ -181,7 +181,7 @@ func TestDeployerKeepsLoginsInTheirRegistry(t *testing.T) {
 	}
 	refused("an update", update("", elsewhere, "", ""))
 	refused("an update that the manager resolves", update("/v1.29", "other.example/web:1", "", ""))
-	request := deployOf(withImage("shop", "web", elsewhere), "")
+	request := deployWithLogin(withImage("shop", "web", elsewhere), "")
 	refused("a deploy", s.send(t, "POST "+ownapi.Path(ownapi.PathSubmitDeploy, "shop"), request, ""))
 	if got := s.changed(); got != "" {
 		t.Errorf("the other registry has got a %s", got)

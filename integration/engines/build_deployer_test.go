@@ -110,8 +110,8 @@ func testDeployers(t *testing.T, n buildNode) {
 	n.warns(t, files, "m -H $EU deploy --wait shop_eu; m -H $EU service exec shop_eu_web busybox cat /keys",
 		"Sending ./large", "sesame")
 	for _, image := range []string{
-		"registry.invalid/tools:1", admins, "registry.invalid/base:1@" + admins, "meshswarm.alt/shop/registry.invalid/web:1",
-		"meshswarm.alt/shop_eu/registry.invalid/web:1@" + admins,
+		"registry.invalid/tools:1", admins, "registry.invalid/base:1@" + admins,
+		"meshswarm.alt/shop/registry.invalid/web:1", "meshswarm.alt/shop_eu/registry.invalid/web:1@" + admins,
 	} {
 		n.refuses(t, files, "IMAGE="+image+" m -H $EU deploy -c other.yaml shop_eu", "other.yaml:1: ")
 	}
