@@ -50,6 +50,7 @@ type board struct {
 	withoutMeshAddr map[string]struct{} // nodes without a mesh address
 	removedNodes    map[string]struct{} // nodes that do not exist and still have tasks that have not ended
 	blocked         map[string]struct{} // services whose endpoint could not be allocated
+	awaitingTurn    map[string]struct{} // services of stopped stacks that wait for others; checked in each pass
 	// These marks are set by changes, and cleared by the part that handles them:
 	dirty          map[string]struct{}   // services to reconcile
 	ending         map[string]struct{}   // services that may have leftovers to delete
@@ -109,6 +110,7 @@ func newBoard(v state.View, at time.Time) *board {
 		withoutMeshAddr:  set{},
 		removedNodes:     set{},
 		blocked:          set{},
+		awaitingTurn:     set{},
 		dirty:            set{},
 		ending:           set{},
 		historyGrown:     map[placeKey]struct{}{},

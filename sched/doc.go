@@ -32,6 +32,7 @@
 //	                      agent/task/ports.go watches them, and raft/state/readiness.go has those of old tasks
 //	jobs and hooks        runs.go with internal/cron: schedules; one_off.go; hooks.go: pre_start. The other hooks
 //	                      are in agent/docker/hooks.go
+//	stopped stacks        stopped.go; stopped_order.go: who stops and starts first
 //	secrets, configs      rotation.go
 //	addresses, ports      allocator.go, subnet.go, endpoint.go, hostport.go
 //	service explain       explain*.go, filter_reasons.go

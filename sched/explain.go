@@ -124,6 +124,9 @@ func Explain(v state.View, serviceID string, now time.Time) (*Explanation, error
 	b.sets.explain(e)
 	b.explainPorts(e, s, v.Nodes())
 	b.explainTasks(e, s, state.Unreached(v.Nodes()))
+	if !s.service.Stopped.IsZero() {
+		b.explainStopped(e, s)
+	}
 	return e, nil
 }
 

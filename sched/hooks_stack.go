@@ -44,10 +44,12 @@ func (b *board) deployInProgress(s *serviceInfo) *state.Deploy {
 	return nil
 }
 
-// tooEarly reports whether the failed hook of a new service gets another try, because what it needs may be starting.
+// tooEarly reports whether a failed hook gets another try, because what it needs may be starting. That is so for a new
+// service, and for one whose stack was stopped, unless it has waited until a dependency was healthy.
 func (h hooks) tooEarly(s *serviceInfo, gate state.PreStart, t *state.Task) bool {
 	b, began := h.b, s.service.UpdateStatus.StartedAt
-	if gate.Before != 0 || t.Status.State != swarm.TaskStateFailed || began == nil ||
+	mayBeEarly := gate.Before == 0 || (s.hasStoppedTasks() && !b.awaitsHealth(s))
+	if !mayBeEarly || t.Status.State != swarm.TaskStateFailed || began == nil ||
 		!b.past(*began).Add(updateTimeout(s.service)).After(b.now) {
 		return false
 	}
@@ -66,9 +68,9 @@ func (h hooks) tooEarly(s *serviceInfo, gate state.PreStart, t *state.Task) bool
 }
 
 // migrating reports whether the hooks of an update are in progress. Those of a new service do not count: they may
-// need the stack's other services.
+// need the stack's other services. Neither do those of a stopped one.
 func migrating(s *state.Service) bool {
-	return s.PreStart != nil && s.PreStart.Before != 0 && !s.PreStart.Failed
+	return s.PreStart != nil && s.PreStart.Before != 0 && !s.PreStart.Failed && s.Stopped.IsZero()
 }
 
 // awaitsStack reports whether an update whose hooks have succeeded has to wait for those of another service in its

@@ -26,6 +26,8 @@ func (o *orchestrator) run() {
 	if b.freed {
 		maps.Copy(b.dirty, b.blocked)
 	}
+	maps.Copy(b.dirty, b.awaitingTurn)
+	clear(b.awaitingTurn)
 	for _, id := range sorted(b.dirty) {
 		if s := b.services[id]; s != nil {
 			b.together()
@@ -84,6 +86,9 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 	if s.revision() == nil {
 		return
 	}
+	if !s.service.Stopped.IsZero() && o.whileStopped(s) {
+		return
+	}
 	for _, p := range o.places(s) { // first, because the scheduler would put a replacement beside its task
 		o.revisit(s, p)
 		o.stopSharers(s, p)
@@ -104,10 +109,12 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 	}
 	for _, p := range places {
 		o.restart(s, p)
+		o.resume(s, p)
 	}
 	o.b.assess(s)
 	switch {
 	case s.service.PreStart != nil && s.service.PreStart.Before == 0: // no spec may run yet
+	case s.awaitsHooks() && s.hasStoppedTasks(): // see resume
 	case m == state.ModeReplicated:
 		o.scale(s, places)
 	case m == state.ModeReplicatedJob:

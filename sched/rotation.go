@@ -128,7 +128,7 @@ const (
 // progress returns the progress of a service's update. A service without tasks to replace never starts one.
 func progress(v state.View, s *state.Service) updateStage {
 	switch {
-	case s.Mode().Job(), inState(s, swarm.UpdateStateCompleted):
+	case s.Mode().Job(), !s.Stopped.IsZero(), inState(s, swarm.UpdateStateCompleted):
 		return over
 	case s.UpdateStatus != nil && !inState(s, swarm.UpdateStateUpdating):
 		return failed

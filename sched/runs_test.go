@@ -27,7 +27,7 @@ func (s *scenario) runCommand(f []string) string {
 	case "year": // year SERVICE ZONE
 		return s.year(f[1], f[2])
 	default:
-		s.t.Fatalf("unknown command %q", f)
+		s.stackCommand(f)
 	}
 	return ""
 }

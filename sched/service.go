@@ -93,8 +93,8 @@ func (s *serviceInfo) currentTasks(p state.Place) []*state.Task {
 
 // lasting reports whether a place's last task represents it although it has ended.
 func (s *serviceInfo) lasting(t *state.Task) bool {
-	return t.Iteration == s.iteration() &&
-		(done(t) || (t.DesiredState == swarm.TaskStateShutdown || t.Unreachable) && !s.shouldRestart(t))
+	hasEnded := t.DesiredState == swarm.TaskStateShutdown || t.Unreachable
+	return t.Iteration == s.iteration() && (done(t) || (hasEnded && (t.Stopped || !s.shouldRestart(t))))
 }
 
 // goal returns the desired state of the service's tasks when nothing delays them.
@@ -297,6 +297,7 @@ func (b *board) setService(id string, s *state.Service) {
 // check.
 func sameOrders(a, b *state.Service) bool {
 	return a.Version == b.Version && a.SpecVersion == b.SpecVersion && a.PendingDelete == b.PendingDelete &&
+		a.StackState() == b.StackState() &&
 		a.Idle() == b.Idle() && equal(a.PreStart, b.PreStart) && (a.JobStatus == nil) == (b.JobStatus == nil) &&
 		(a.JobStatus == nil || a.JobStatus.JobIteration == b.JobStatus.JobIteration) &&
 		(a.Rebalance == nil) == (b.Rebalance == nil) &&

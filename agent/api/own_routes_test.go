@@ -124,6 +124,8 @@ func TestOwnClientRequests(t *testing.T) {
 			c.SubmitDeploy(ctx, "s", ownapi.DeployRequest{})
 		},
 
+		"POST /stacks/s/stop?force=1":             func() { c.StopStack(ctx, "s", true) },
+		"POST /stacks/s/start":                    func() { c.StartStack(ctx, "s") },
 		"GET /stacks/s/history":                   func() { c.Deploys(ctx, "s") },
 		"DELETE /stacks/s/history":                func() { c.RemoveDeploys(ctx, "s") },
 		`POST /stacks/s/deploy {"Services":null}`: func() { c.CreateDeploy(ctx, "s", ownapi.DeploySpec{}) },

@@ -103,6 +103,7 @@ POST /meshswarm/services/web/run  GET /meshswarm/networks/app/resolve
 POST /meshswarm/services/web/command  POST /meshswarm/commands/t/start  POST /meshswarm/commands/t/stop
 DELETE /meshswarm/commands/t
 DELETE /meshswarm/stacks/shop/history  POST /meshswarm/stacks/shop/deploy  POST /meshswarm/stacks/shop/outcome
+POST /meshswarm/stacks/shop/stop  POST /meshswarm/stacks/shop/start
 POST /meshswarm/stacks/shop/submit  GET /meshswarm/stacks/shop/progress
 POST /meshswarm/services/web/restore  PUT /meshswarm/tasks/t/engine/containers/task/archive
 GET /meshswarm/tasks/t/engine/containers/task/archive  POST /meshswarm/tasks/t/engine/containers/task/attach

@@ -35,6 +35,8 @@ type serviceRow struct {
 	Running, Desired, Completed  uint64
 	// RunningImages is shown instead of Image while tasks run other images.
 	RunningImages string `json:",omitempty"`
+	// StackState is the service's state.LabelStackState.
+	StackState string `json:",omitempty"`
 	// Replicas is what scale changes; nil if the service cannot be scaled.
 	Replicas *uint64
 	Updated  int64
@@ -142,7 +144,7 @@ func newServiceRow(s *swarm.Service) serviceRow {
 		Updated: millis(s.UpdatedAt), Update: s.UpdateStatus, Parallelism: 1, CanRollBack: s.PreviousSpec != nil,
 		PreviousImage: valueOf(valueOf(s.PreviousSpec).TaskTemplate.ContainerSpec).Image,
 		MemoryLimit:   valueOf(valueOf(task.Resources).Limits).MemoryBytes,
-		Labels:        s.Spec.Labels,
+		Labels:        s.Spec.Labels, StackState: s.Spec.Labels[state.LabelStackState],
 	}
 	if u := s.Spec.UpdateConfig; u != nil {
 		row.Parallelism, row.Order = u.Parallelism, u.Order

@@ -10,6 +10,7 @@
 //	the outcome   judge.go judges one service by its tasks (tasks.go); verify.go judges the deploy
 //	undoing       undo.go, with guards.go and data.go for what it must not take back; files.go for shared files
 //	the history   history.go
+//	stack stop    stopped.go has what a stop means for a deploy, and a deploy for a stopped stack
 //
 // A deploy never changes a service whose pre_start hook is running, and no deploy leaves the queue while one runs.
 //

@@ -35,9 +35,9 @@ func (p *planner) beforeHooks() (first []*listed, hooks []string) {
 		first = append(first, s)
 	}
 	// Compose starts all services at once, so files often lack the depends_on that a first migration needs.
-	if slices.ContainsFunc(migrating, func(s *listed) bool { return s.have.neverRan() }) {
+	if slices.ContainsFunc(migrating, func(s *listed) bool { return s.have.isDown() }) {
 		for _, s := range p.listed {
-			if s.have.neverRan() && p.supports(s, migrating) {
+			if s.have.isDown() && p.supports(s, migrating) {
 				visit(s)
 			}
 		}

@@ -58,6 +58,8 @@ func (r *run) judge(s *Service) verdict {
 		return verdict{failure: f}
 	}
 	switch {
+	case s.Stopped:
+		return verdict{detail: waitsToStart, failure: r.overdue(s, r.Moved, waitsToStart)}
 	case state.Scheduled(&s.Spec):
 		return verdict{ready: true, detail: "waits for its next run"}
 	case s.awaitsHook():
@@ -129,7 +131,7 @@ func hookState(s *Service) string {
 	return hookRunning
 }
 
-const hookRunning = "running"
+const hookRunning, waitsToStart = "running", "waits for its dependencies"
 
 // count returns the verdict on a service by its tasks alone.
 func (r *run) count(s *Service, since time.Time) verdict {

@@ -30,6 +30,8 @@ type Service struct {
 	Deploy               int
 	RollbackCause        string
 	Login, PreviousLogin string
+	// Stopped is set if its stack was stopped, until its turn to start has come.
+	Stopped bool
 	// KeepsFiles is set if a node keeps an unnamed volume with files for it.
 	KeepsFiles bool
 	// MergesFiles is set if the files that it has from a checkout are in a volume that tasks have changed. LacksFiles
@@ -65,7 +67,7 @@ func (sw *Swarm) hookRuns() bool {
 		if slices.ContainsFunc(s.Tasks, Task.runsHook) {
 			return true
 		}
-		if s.awaitsHook() {
+		if s.awaitsHook() && !s.Stopped {
 			due = true
 			stuck = stuck || s.hookIsStuck()
 		}

@@ -150,6 +150,9 @@ func lateFailure(d *state.Deploy, sw *Swarm) Result {
 			continue
 		}
 		s := sw.Services[c.Name]
+		if s.Stopped {
+			continue
+		}
 		f := r.count(s, c.At).failure
 		if f != nil && !state.Scheduled(&s.Spec) && !r.mayNeedOthers(s, f) {
 			f.NotUndone = "it had already succeeded"
@@ -203,7 +206,7 @@ func (v verdict) text(s *Service) string {
 	switch {
 	case v.failure != nil:
 		return "failed"
-	case state.Scheduled(&s.Spec), s.awaitsHook():
+	case s.Stopped, state.Scheduled(&s.Spec), s.awaitsHook():
 		return v.detail
 	case isJob && v.ready:
 		return "job complete"

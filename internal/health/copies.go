@@ -147,6 +147,7 @@ func (c *setCheck) copies() {
 		case c.HasFinal(id) && len(c.Users) == 0: // no further snapshot is due
 		case x.Err != "":
 			c.add(Warning, id, command, "cannot be copied to %s: %s", c.name(id), x.Err)
+		case c.HasFinal(id): // it has all writes, however old it is
 		case x.Snapshot == "":
 			severity := Info
 			if c.age(c.CreatedAt) > time.Hour && !slices.ContainsFunc(c.Places(),

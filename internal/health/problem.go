@@ -115,6 +115,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, shutdownProblems(nodes, stats)...)
 	found = append(found, damageProblems(nodes)...)
 	found = append(found, lossProblems(stats.LostChanges)...)
+	found = withoutStopped(found, services)
 	for i := range found {
 		p := &found[i]
 		p.Name, p.Text, p.Command = OneLine(p.Name), OneLine(p.Text), OneLine(p.Command)

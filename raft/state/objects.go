@@ -248,6 +248,9 @@ type Service struct {
 	// Stopped is when the service's stack was stopped. While it is set, the service has no tasks, and keeps its spec.
 	// It needs StackLevel.
 	Stopped time.Time `json:"Stopped,omitzero"`
+	// Starting is set beside Stopped once the stack has been started again. The leader clears both when the service's
+	// dependencies run. It needs StackLevel.
+	Starting bool `json:"Starting,omitempty"`
 	// SpecVersion numbers the versions of what the tasks follow: it grows by one whenever TaskSpecOf(Spec) or
 	// Spec.EndpointSpec changes. The Revision with this number holds the task spec.
 	SpecVersion uint64         `json:"SpecVersion"`
@@ -365,6 +368,9 @@ type Task struct {
 	// Unreachable is set while the task has lost its place because its node went down, and has not been told to stop:
 	// it gets the place back if the node returns before a replacement runs. It needs UnreachableLevel.
 	Unreachable bool `json:"Unreachable,omitempty"`
+	// Stopped is set when the leader ended the task because its stack was stopped. Its place gets a new task when the
+	// stack starts, whatever the restart policy says. It needs StackLevel.
+	Stopped bool `json:"Stopped,omitempty"`
 }
 
 // UnreachableLevel is the level from which the tasks of a node that is down are kept.

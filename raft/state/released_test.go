@@ -52,6 +52,8 @@ var unreleased = map[string]string{
 	"service Stopped":                 "agent/internal/control refuses it below StackLevel",
 	"task Deploy":                     "it is copied from the service",
 	"service Deploy":                  "only a Run sets it",
+	"service Starting":                "it comes with Stopped",
+	"task Stopped":                    "only the tasks of a stopped service get it",
 	"task Readiness.Probe":            "sched/probe.go sets it from RunLevel",
 }
 

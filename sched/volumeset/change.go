@@ -223,6 +223,8 @@ func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
 	ahead := time.Duration(min(max(s.Status.Size, 0)/restoreRate, 3600)) * time.Second
 	switch isLost := holder == nil || holder.Status.State == swarm.NodeStateDown; {
 	case s.Policy.Failover == 0 || !isLost:
+	case p.isStopped(s): // nothing needs the volumes, and the holder may return before anything does
+		problem(s, noFailover, "its stack is stopped")
 	case holder == nil || p.due(p.waitEnds(s).Add(-ahead)):
 		p.failOver(s)
 	default:

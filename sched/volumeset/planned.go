@@ -21,6 +21,13 @@ func (p *Planner) awaitsFinal(s *state.VolumeSet) bool {
 		slices.ContainsFunc(s.Places(), func(id string) bool { return !s.HasFinal(id) })
 }
 
+// isStopped reports whether all services of a set belong to stopped stacks.
+func (p *Planner) isStopped(s *state.VolumeSet) bool {
+	services := p.services(s)
+	return len(services) > 0 &&
+		!slices.ContainsFunc(services, func(o *state.Service) bool { return o.StackState() != state.StackStopped })
+}
+
 // lastManagerStops reports whether the swarm's only manager is stopping in order. No failover can happen without it, so
 // the holders are released from their leases. That is an ordinary change of terms: when the manager is back, a failover
 // is possible only after the holder has confirmed its lease again.

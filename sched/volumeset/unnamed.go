@@ -146,7 +146,20 @@ func (p *Planner) awaited(s *state.VolumeSet) bool {
 		return false
 	}
 	p.plan.Tasks = true
-	return slices.ContainsFunc(p.slotTasks(s), func(t *state.Task) bool { return t.NodeID == "" })
+	return p.awaitsStart(s) || slices.ContainsFunc(p.slotTasks(s), func(t *state.Task) bool { return t.NodeID == "" })
+}
+
+// awaitsStart reports whether the slot of an unnamed set has had no task since its stack was stopped.
+func (p *Planner) awaitsStart(s *state.VolumeSet) bool {
+	var last *state.Task
+	for _, service := range p.services(s) {
+		for _, t := range p.View.TasksByService(service.ID) {
+			if s.MovesWith(t) && (last == nil || t.Version.Index > last.Version.Index) {
+				last = t
+			}
+		}
+	}
+	return last != nil && last.Stopped && last.DesiredState == swarm.TaskStateShutdown
 }
 
 // namedVolumes returns the volumes that the slot of an unnamed set mounts by name.

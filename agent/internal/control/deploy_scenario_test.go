@@ -35,6 +35,7 @@ var updateScenarios = flag.Bool("update", false, "write the results into the sce
 //	wait [DURATION]                     wait for a time, or until all deploys have ended
 //	set SERVICE IMAGE, scale SERVICE N, unlabel SERVICE KEY, rm SERVICE    changes by hand
 //	bring SERVICE VERSION               give one service other files by hand
+//	stop [force], start, states         stop or start the stack, or print the tasks and labels that clients see
 //	elect                               replace the leader
 //	show, messages, status              print the history and the services, the last output, or the failed deploys
 //	files                               print which tasks have started with which version of the project's files
@@ -121,6 +122,12 @@ func (w *world) command(line string) (results []string) {
 		results = w.warnings
 	case "rm":
 		err = w.backend.RemoveService(words[1])
+	case "stop":
+		err = w.backend.stop(testStack, len(words) > 1)
+	case "start":
+		err = w.backend.start(testStack)
+	case "states":
+		results = w.showStates()
 	case "elect":
 		w.elect()
 	case "show":

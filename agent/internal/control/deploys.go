@@ -163,10 +163,11 @@ func checkEntry(stack string, services []state.DeployedService) error {
 	return nil
 }
 
-// appendDeploy numbers a deploy, and returns the ops that add it to a history and delete what is too old.
+// appendDeploy numbers a deploy, and returns the ops that add it to a history and delete what is too old. They also
+// start the stack if it is stopped.
 func (b *Backend) appendDeploy(v state.View, history []*state.Deploy, d *state.Deploy) []state.Op {
 	noteSecrets(v, d)
-	ops := orphanedDeploys(v, d.Stack, b.Now())
+	ops := append(orphanedDeploys(v, d.Stack, b.Now()), startOps(v, d.Stack)...)
 	d.Number = 1
 	if len(history) > 0 {
 		last := history[len(history)-1]
@@ -262,9 +263,13 @@ func (r request) deployProgress() (any, error) {
 }
 
 // FailedDeploys returns the last deploys that have failed, of the stacks in which no service has been changed since.
+// It leaves out stopped stacks.
 func FailedDeploys(v state.View) (failed []ownapi.FailedDeploy) {
 	changed := map[string]uint64{}
 	for _, s := range v.Services() {
+		if s.StackState() == state.StackStopped {
+			continue
+		}
 		stack := s.Spec.Labels[state.LabelStack]
 		changed[stack] = max(changed[stack], s.Version.Index)
 	}

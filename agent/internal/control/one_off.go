@@ -35,7 +35,7 @@ func (r request) createOneOff() (any, error) {
 		for _, t := range v.TasksByService(s.ID) {
 			if t.OneOff && !state.Terminal(t.Status.State) {
 				open++
-			} else if !t.Hook && t.Slot > 0 && shouldRun(t) && (slot == 0 || t.Slot < slot) {
+			} else if !t.Hook && t.Slot > 0 && hasSlot(t) && (slot == 0 || t.Slot < slot) {
 				slot = t.Slot
 			}
 		}
@@ -61,16 +61,24 @@ func (r request) createOneOff() (any, error) {
 	return ownapi.OneOff{TaskID: id}, err
 }
 
+// hasSlot reports whether a task should run, or keeps its slot while its stack is stopped.
+func hasSlot(t *state.Task) bool {
+	return shouldRun(t) || (t.Stopped && t.DesiredState == swarm.TaskStateShutdown)
+}
+
 func (r request) startOneOff() (any, error) {
 	return nil, r.changeOneOff(func(t *state.Task) { t.Attached = true })
 }
 
 func (r request) stopOneOff() (any, error) {
-	return nil, r.changeOneOff(func(t *state.Task) {
-		if t.DesiredState = swarm.TaskStateShutdown; state.Rank(t.Status.State) < state.Rank(swarm.TaskStateAssigned) {
-			t.Status.State, t.Status.Message = swarm.TaskStateShutdown, "shutdown before it was assigned"
-		}
-	})
+	return nil, r.changeOneOff(endOneOff)
+}
+
+func endOneOff(t *state.Task) {
+	t.DesiredState = swarm.TaskStateShutdown
+	if state.Rank(t.Status.State) < state.Rank(swarm.TaskStateAssigned) {
+		t.Status.State, t.Status.Message = swarm.TaskStateShutdown, "shutdown before it was assigned"
+	}
 }
 
 // removeOneOff has the scheduler delete the task of a command that has ended. Its node then removes the container,

@@ -60,6 +60,8 @@ func (b *Backend) Routes() []router.Route {
 	add(http.MethodGet, ownapi.PathDeployProgress, http.StatusOK, request.deployProgress)
 	add(http.MethodPost, ownapi.PathDeploy, http.StatusCreated, request.createDeploy)
 	add(http.MethodPost, ownapi.PathEndDeploy, http.StatusNoContent, request.endDeploy)
+	add(http.MethodPost, ownapi.PathStopStack, http.StatusNoContent, request.stopStack)
+	add(http.MethodPost, ownapi.PathStartStack, http.StatusNoContent, request.startStack)
 	add(http.MethodPost, ownapi.PathRestoreService, http.StatusOK, request.restoreService)
 	add(http.MethodPost, ownapi.PathServiceLogin, http.StatusNoContent, request.renewLogin)
 	add(http.MethodPost, ownapi.PathMoveIngress, http.StatusOK, request.moveIngress)

@@ -38,6 +38,9 @@ func (r request) startRun() (any, error) {
 			return nil, apierr.Conflict("job %s has a run in progress: see `meshswarm service logs --follow %[1]s`",
 				name)
 		}
+		if err := checkStarted(old); err != nil {
+			return nil, err
+		}
 		s := old.Clone()
 		s.StartRun(time.Time{}, r.Now())
 		run = s.Runs.Current

@@ -21,6 +21,9 @@ func checkRebalance(s *state.Service) error {
 	if m := state.ModeOf(s.Spec.Mode); m != state.ModeReplicated {
 		return apierr.Invalid("service %s is in %s mode: only replicated services can be rebalanced", name, m)
 	}
+	if err := checkStarted(s); err != nil {
+		return err
+	}
 	if s.Rebalance != nil {
 		return apierr.Conflict("service %s is being rebalanced already: %d tasks are to move", name,
 			len(s.Rebalance.Tasks))

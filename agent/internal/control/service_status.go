@@ -9,6 +9,9 @@ import (
 // finished reports whether a service has finished: all of its tasks have ended, and no new ones will start. The leader
 // shuts a task down, and creates its replacement according to the restart policy, in the same change.
 func finished(v state.View, s *state.Service) bool {
+	if !s.Stopped.IsZero() {
+		return false
+	}
 	newest := map[state.Place]*state.Task{}
 	for _, t := range v.TasksByService(s.ID) {
 		if !state.Terminal(t.Status.State) {
@@ -76,7 +79,7 @@ func serviceStatus(v state.View, s *state.Service) *swarm.ServiceStatus {
 			}
 		}
 	}
-	if s.Idle() {
+	if s.Idle() || s.StackState() == state.StackStopped {
 		st.DesiredTasks = 0
 	}
 	return st

@@ -30,11 +30,11 @@ func (b *Backend) GetServices(opts swarm.ServiceListOptions) ([]swarm.Service, e
 	out := []swarm.Service{}
 	for _, s := range v.Services() {
 		if !visibleService(s) || !matchPrefix(f, "name", s.Spec.Name) || !matchPrefix(f, "id", s.ID) ||
-			!matchLabels(f, "label", s.Spec.Labels) || !matchAny(f, "mode", string(state.ModeOf(s.Spec.Mode))) ||
+			!matchLabels(f, "label", shownLabels(s)) || !matchAny(f, "mode", string(state.ModeOf(s.Spec.Mode))) ||
 			!matchAny(f, "runtime", string(swarm.RuntimeContainer)) {
 			continue
 		}
-		svc := toService(s)
+		svc := shownService(s)
 		if opts.Status {
 			svc.ServiceStatus = serviceStatus(v, s)
 		}
@@ -53,7 +53,7 @@ func (b *Backend) GetService(id string, insertDefaults bool) (swarm.Service, err
 	if err != nil {
 		return swarm.Service{}, err
 	}
-	out := toService(s)
+	out := shownService(s)
 	if insertDefaults {
 		out.Spec = validate.WithDefaults(out.Spec)
 	}
@@ -96,6 +96,7 @@ func (b *Backend) CreateService(
 		s.Deploy = b.deployOf(s, nil)
 		notes = slices.Concat(volumeWarnings(v, s, nil), siteWarnings(v, s, nil), keyWarnings(v, s),
 			optionWarnings(v, s))
+		notes = append(notes, followStack(v, s, nil)...)
 		return []state.Op{
 			{Action: state.Create, Object: s},
 			{Action: state.Create, Object: s.Revision()},

@@ -64,6 +64,7 @@ export const worst = (list) => tones.find((tone) => list.includes(tone)) ?? 'idl
 export const toneRank = (tone) => tones.indexOf(tone);
 
 export function serviceTone(s) {
+  if (s.StackState) return s.StackState === 'starting' ? 'busy' : 'idle';
   const changes = s.Running < s.Desired || s.Update?.State === 'updating';
   const own = changes ? 'busy' : s.Running || s.Completed ? 'good' : 'idle';
   return worst([own, ...problemsOf(s.ID).filter((p) => p.Severity !== 'info').map(problemTone)]);

@@ -99,6 +99,7 @@ export const t = {
       updating: 'Updating', paused: 'Update paused', rollback_started: 'Rolling back',
       rollback_paused: 'Rollback paused',
     },
+    stack: { stopped: 'Stopped', starting: 'Starting' },
     stuck: (replicas, update) => `${replicas} running, ${update.toLowerCase()}`,
     progress: (done, all) => `${done} of ${n(all, 'task')} replaced`, old: 'old', new: 'new',
     morePlaces: (count) => `and ${count.toLocaleString('en')} more`, ended: 'Show ended tasks',

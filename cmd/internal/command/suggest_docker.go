@@ -24,8 +24,10 @@ var CommandHints = map[string]string{
 	"rollback": "`meshswarm stack rollback STACK` or `meshswarm service rollback SERVICE`",
 	"rm":       "`meshswarm service rm SERVICE` or `meshswarm stack rm STACK`",
 	"rmi":      "`meshswarm image rm IMAGE`",
-	"start":    "`meshswarm up --detach` for this machine's node, `meshswarm scale SERVICE=1` for a service",
-	"stop":     "`meshswarm down` for this machine's node, `meshswarm scale SERVICE=0` for a service",
+	"start": "`meshswarm up --detach` for this machine's node, `meshswarm stack start STACK` for a stack, " +
+		"`meshswarm scale SERVICE=1` for a service",
+	"stop": "`meshswarm down` for this machine's node, `meshswarm stack stop STACK` for a stack, " +
+		"`meshswarm scale SERVICE=0` for a service",
 
 	"history": "`meshswarm stack history STACK`, or `docker history` for an image",
 	"ls":      "`meshswarm service ls`, `meshswarm stack ls` or `meshswarm node ls`",
@@ -87,7 +89,8 @@ var CommandHints = map[string]string{
 	"compose rm":      "`meshswarm stack rm STACK`",
 	"compose run":     "`meshswarm run STACK_SERVICE COMMAND`",
 	"compose scale":   "`meshswarm scale STACK_SERVICE=NUMBER`",
-	"compose stop":    "`meshswarm stack rm STACK`",
+	"compose start":   "`meshswarm stack start STACK`",
+	"compose stop":    "`meshswarm stack stop STACK`",
 
 	"node activate": "`meshswarm node update --availability active NODE`",
 	"node drain":    "`meshswarm node update --availability drain NODE`",
@@ -100,10 +103,8 @@ var CommandHints = map[string]string{
 	"service stop":  "`meshswarm scale SERVICE=0`",
 	"stack logs":    "`meshswarm logs STACK`",
 	"stack restart": "`meshswarm service restart STACK_SERVICE`",
-	"stack start":   deployHint,
 	"stack update":  deployHint,
 	"stack status":  "`meshswarm stack services STACK` or `meshswarm status`",
-	"stack stop":    "`meshswarm stack rm STACK`, which keeps the volumes",
 	"swarm backup":  "`meshswarm backup FILE`",
 	"swarm status":  "`meshswarm status`",
 	"volume backup": "`meshswarm volume export VOLUME -o FILE` or `meshswarm volume snapshot VOLUME`",

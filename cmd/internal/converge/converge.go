@@ -121,6 +121,15 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 	if s.service, _, err = w.node.ServiceInspectWithRaw(ctx, w.Service, swarm.ServiceInspectOptions{}); err != nil {
 		return false, err
 	}
+	switch s.service.Spec.Labels[state.LabelStackState] {
+	case state.StackStopped:
+		w.show.Set("stack", "is stopped; the change applies when it starts")
+		return true, nil
+	case state.StackStarting:
+		w.show.Set("stack", "is starting; the service waits for its dependencies")
+		w.show.Flush()
+		return false, nil
+	}
 	s.status = w.currentUpdate(s.service.UpdateStatus)
 	hookFailed := s.updateIs(swarm.UpdateStatePaused) && deploy.HookFailed(s.status.Message)
 	if w.Scale && hookFailed && s.service.PreviousSpec != nil {

@@ -132,6 +132,10 @@ func (r *Row) Mode() string {
 func (r *Row) Replicas() string {
 	status := command.ValueOf(r.s.ServiceStatus)
 	text := fmt.Sprintf("%d/%d", status.RunningTasks, status.DesiredTasks)
+	if value := r.s.Spec.Labels[state.LabelStackState]; value != "" {
+		kept := command.ValueOf(command.ValueOf(r.s.Spec.Mode.Replicated).Replicas)
+		return fmt.Sprintf("%d/%d (%s)", status.RunningTasks, kept, value)
+	}
 	if state.Scheduled(&r.s.Spec) && status.DesiredTasks == 0 {
 		return text + " (idle)"
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Requests to the containers of tasks, on whatever node they run. The managers forward them.
@@ -76,6 +77,10 @@ func runningTasks(ctx context.Context, node *client.Client, name string) ([]runn
 		if place == "" || place == suffix || place == t.NodeID {
 			found = append(found, runningTask{t.ID, service.Spec.Name + "." + suffix})
 		}
+	}
+	if len(found) == 0 && service.Spec.Labels[state.LabelStackState] == state.StackStopped {
+		return nil, fmt.Errorf("stack %s is stopped: start it with `meshswarm stack start %[1]s`, or run a command in "+
+			"a new task with `meshswarm run %s COMMAND`", service.Spec.Labels[state.LabelStack], service.Spec.Name)
 	}
 	if len(found) == 0 {
 		return nil, fmt.Errorf("no task of %s is running: see `meshswarm service ps %s`", name, service.Spec.Name)

@@ -76,6 +76,9 @@ func (plan *stackPlan) orderServices(ctx context.Context) error {
 		return err
 	}
 	plan.wanted = d.Services
+	if len(plan.have.stopped) > 0 {
+		fmt.Fprintf(plan.p.Err, "note: stack %s is stopped, and a deploy or rollback starts it\n", plan.stack.Name)
+	}
 	for _, step := range d.Run.Steps {
 		have := plan.have.services[step.Name]
 		switch {
@@ -119,5 +122,5 @@ func (s *stackState) deployService(service swarm.Service) *deploy.Service {
 	if service.PreviousSpec != nil {
 		service.PreviousSpec = new(s.withNames(*service.PreviousSpec))
 	}
-	return &deploy.Service{Service: service}
+	return &deploy.Service{Service: service, Stopped: s.stopped[service.Spec.Name]}
 }

@@ -1,6 +1,7 @@
 package stack
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -32,7 +33,7 @@ func Command(p *command.Program) *cli.Command {
 		Name: "stack", Usage: "Manage stacks: services, networks, secrets and configs from Compose files",
 		Subcommands: []*cli.Command{
 			configCommand(p), DeployCommand(p, "deploy", "up"), historyCommand(p), listCommand(p), psCommand(p),
-			removeCommand(p), rollbackCommand(p), servicesCommand(p),
+			removeCommand(p), rollbackCommand(p), servicesCommand(p), startCommand(p), stopCommand(p),
 		},
 	}
 }
@@ -68,8 +69,14 @@ func listCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
-			return output.Table(list.Formatter(p, stackTable, ""), &stackRow{HeaderContext: formatter.HeaderContext{
-				Header: formatter.SubHeaderContext{"Name": formatter.NameHeader, "Services": "SERVICES"},
+			table := stackTable
+			if stackStateOf(services) != "" {
+				table += "\t{{.State}}"
+			}
+			return output.Table(list.Formatter(p, table, ""), &stackRow{HeaderContext: formatter.HeaderContext{
+				Header: formatter.SubHeaderContext{
+					"Name": formatter.NameHeader, "Services": "SERVICES", "State": "STATE",
+				},
 			}}, stacksOf(services), func(r stackRow) formatter.SubContext { return &r })
 		}),
 	}
@@ -77,13 +84,14 @@ func listCommand(p *command.Program) *cli.Command {
 
 // stacksOf counts the services of each stack.
 func stacksOf(services []swarm.Service) []stackRow {
-	count := map[string]int{}
+	byStack := map[string][]swarm.Service{}
 	for _, s := range services {
-		count[s.Spec.Labels[compose.LabelStack]]++
+		name := s.Spec.Labels[compose.LabelStack]
+		byStack[name] = append(byStack[name], s)
 	}
-	rows := make([]stackRow, 0, len(count))
-	for name, n := range count {
-		rows = append(rows, stackRow{name: name, services: n})
+	rows := make([]stackRow, 0, len(byStack))
+	for name, own := range byStack {
+		rows = append(rows, stackRow{name: name, services: len(own), state: cmp.Or(stackStateOf(own), "started")})
 	}
 	sort.Slice(rows, func(i, j int) bool { return sortorder.NaturalLess(rows[i].name, rows[j].name) })
 	return rows
@@ -92,14 +100,15 @@ func stacksOf(services []swarm.Service) []stackRow {
 // stackRow has the columns of stack ls; its methods are the fields of --format.
 type stackRow struct {
 	formatter.HeaderContext
-	name     string
-	services int
+	name, state string
+	services    int
 }
 
 // MarshalJSON implements json.Marshaler: an object of all columns.
 func (r *stackRow) MarshalJSON() ([]byte, error) { return formatter.MarshalJSON(r) }
 
 func (r *stackRow) Name() string     { return r.name }
+func (r *stackRow) State() string    { return r.state }
 func (r *stackRow) Services() string { return fmt.Sprint(r.services) }
 
 func servicesCommand(p *command.Program) *cli.Command {
@@ -146,6 +155,7 @@ func psCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
+			noteStopped(c.Context, p, node, name)
 			if len(tasks) == 0 {
 				return fmt.Errorf("nothing found in stack: %s", name)
 			}

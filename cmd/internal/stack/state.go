@@ -30,6 +30,7 @@ type stackState struct {
 	secrets  []swarm.Secret             // all of the swarm, without data
 	configs  []swarm.Secret             // all of the swarm
 	all      []swarm.Service            // all of the swarm
+	stopped  map[string]bool            // the stack's services that have not started since its stop, by name
 }
 
 func readStack(ctx context.Context, node *client.Client, name string) (*stackState, error) {
@@ -38,6 +39,7 @@ func readStack(ctx context.Context, node *client.Client, name string) (*stackSta
 		services: map[string]swarm.Service{},
 		networks: map[string]network.Summary{},
 		names:    map[string]string{},
+		stopped:  map[string]bool{},
 	}
 	services, err := node.ServiceList(ctx, swarm.ServiceListOptions{})
 	if err != nil {
@@ -46,6 +48,10 @@ func readStack(ctx context.Context, node *client.Client, name string) (*stackSta
 	s.all = services
 	for _, one := range services {
 		if one.Spec.Labels[compose.LabelStack] == name {
+			if one.Spec.Labels[state.LabelStackState] != "" {
+				s.stopped[one.Spec.Name] = true
+				delete(one.Spec.Labels, state.LabelStackState) // it is no part of the spec
+			}
 			s.services[one.Spec.Name] = one
 		}
 	}

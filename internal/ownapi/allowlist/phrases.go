@@ -55,6 +55,7 @@ rebalancing: # tasks? moves?|rebalance completed: # tasks? moved
 (update paused|update rolled back) due to failure of pre_start task @(, which had not finished after #)?
 waiting for pre_start(, whose task is [a-z]+)?|(post_start|pre_stop) failed|running post_start|waits for its next run
 not finished within its time limit of #|its task was stopped, or lost with its node|no node can run it
+its stack (is|was) stopped|(starts|stops) after (service @|deploy #)
 another task would (get no node|run on @)|# of # nodes may take a task
 the leader has not (made # of its tasks|looked for one) yet|waits for (an address|a node)
 ended, and is about to be replaced|ended \([a-z]+|and is not restarted|by its restart policy

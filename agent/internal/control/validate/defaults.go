@@ -2,6 +2,7 @@ package validate
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -24,6 +25,10 @@ func normalize(in swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 		s.Name = namesgenerator.GetRandomName(0)
 	}
 	s.Labels = Labels(s.Labels)
+	if _, shown := s.Labels[state.LabelStackState]; shown { // clients send back what they have read
+		s.Labels = maps.Clone(s.Labels)
+		delete(s.Labels, state.LabelStackState)
+	}
 	var err error
 	if s.Mode, err = modeDefaults(s.Mode); err != nil {
 		return s, err

@@ -78,7 +78,8 @@ export function NodeLink({ id }) {
 export const StackLink = ({ name }) => (name ? html`<a href=${to('stacks', name)}>${name}</a>` : '–');
 
 export const idleJob = (s) => s.Mode.endsWith('job') && !s.Desired;
-export const replicas = (s) => (idleJob(s) ? jobState(s) : t.service.running(s.Running, s.Desired));
+export const replicas = (s) => t.service.stack[s.StackState]
+  ?? (idleJob(s) ? jobState(s) : t.service.running(s.Running, s.Desired));
 const jobState = (s) => (s.Runs ? lastRun(s.Runs) : t.service.completed(s.Completed));
 
 /**

@@ -44,7 +44,7 @@ export function Service({ id, tab }) {
 
 // The words of the badge. A service whose update has stopped is not failing while all its replicas run.
 function summary(s, tone) {
-  if (idleJob(s)) return replicas(s);
+  if (s.StackState || idleJob(s)) return replicas(s);
   if (s.Update?.State?.endsWith('paused') && s.Running >= s.Desired) {
     return t.service.stuck(replicas(s), t.service.update[s.Update.State]);
   }

@@ -16,7 +16,9 @@ import { prepareDeploy } from './deploy.js';
 
 const tone = (stack) => swarm.worst(stack.Services.map(swarm.serviceTone));
 const total = (stack, value) => swarm.sum(stack.Services, value);
-const running = (stack) => t.service.running(total(stack, (s) => s.Running), total(stack, (s) => s.Desired));
+const stopped = (stack) => stack.Services.every((s) => s.StackState === 'stopped');
+const running = (stack) => (stopped(stack) ? t.service.stack.stopped
+  : t.service.running(total(stack, (s) => s.Running), total(stack, (s) => s.Desired)));
 const usage = (stack) => swarm.statsAnswer().Value && {
   CPU: total(stack, (s) => swarm.serviceStats(s.ID)?.CPU),
   Memory: total(stack, (s) => swarm.serviceStats(s.ID)?.Memory),
@@ -51,7 +53,7 @@ export function Stack({ id }) {
   const own = new Set(stack.Services.map((s) => s.ID));
   return html`
     <${Page} title=${id} above=${html`<a href=${to('stacks')}>${t.section.stacks}</a>`}
-      badge=${html`<${Badge} tone=${tone(stack)}>${running(stack)} ${t.tone[tone(stack)]}<//>`}
+      badge=${html`<${Badge} tone=${tone(stack)}>${running(stack)} ${!stopped(stack) && t.tone[tone(stack)]}<//>`}
       actions=${html`<${DeployLink} stack=${id} />
         <${Action} name="stack.remove" of=${stack} then=${() => go('stacks')} />`}>
       <${Problems} problems=${swarm.problems().filter((p) => own.has(p.ID))} linked />

@@ -1,0 +1,166 @@
+package control
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
+	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// A stop or a start is one change of all services of a stack, which leaves their specs and versions alone. The
+// scheduler does the rest (sched/stopped.go).
+
+func (r request) stopStack() (any, error) {
+	return nil, r.stop(r.object, httputils.BoolValue(r.Request, "force"))
+}
+
+func (r request) startStack() (any, error) { return nil, r.start(r.object) }
+
+func (b *Backend) stop(stack string, force bool) error {
+	return b.transaction(func(_ Cluster, v state.View) (ops []state.Op, _ error) {
+		services, err := findStack(v, stack)
+		if err != nil {
+			return nil, err
+		}
+		history, sw := v.Deploys(stack), b.stackView(v, stack)
+		if what := deploy.Busy(history, sw); what != "" && !force {
+			return nil, apierr.Conflict("%s of stack %s is in progress", what, stack)
+		}
+		for _, d := range deploy.Interrupt(history, sw) {
+			ops = append(ops, updateOp(d, false))
+		}
+		for _, old := range services {
+			if old.StackState() == state.StackStopped {
+				continue
+			}
+			if err := checkFilesStay(v, old); err != nil && !force {
+				return nil, err
+			}
+			s := old.Clone()
+			s.Stopped, s.Starting, s.Rebalance = b.Now(), false, nil
+			ops = append(ops, updateOp(s, false))
+			for _, t := range v.TasksByService(s.ID) {
+				if t.OneOff && shouldRun(t) {
+					t = t.Clone()
+					endOneOff(t)
+					ops = append(ops, updateOp(t, false))
+				}
+			}
+		}
+		return ops, nil
+	})
+}
+
+// checkFilesStay refuses to stop a service whose tasks have files in unnamed volumes that end with them.
+func checkFilesStay(v state.View, s *state.Service) error {
+	keepsAll := state.KeepsUnnamed(s.Spec.Labels) && s.Spec.Labels[state.LabelUnnamedGeneration] != ""
+	if keepsAll || s.Mode().Job() {
+		return nil
+	}
+	for _, t := range v.TasksByService(s.ID) {
+		n := v.Node(t.NodeID)
+		if n == nil || t.Hook || !shouldRun(t) {
+			continue
+		}
+		for _, p := range n.Paths {
+			if p.Kind == state.PathDropped && p.Service == s.Spec.Name {
+				return apierr.Invalid("service %s would lose its files in %s, because its next task gets a new "+
+					"unnamed volume: save them with `meshswarm cp %[1]s:%[2]s .` and mount a named volume there, or "+
+					"stop the stack with --force", s.Spec.Name, p.Path)
+			}
+		}
+	}
+	return nil
+}
+
+func (b *Backend) start(stack string) error {
+	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
+		if _, err := findStack(v, stack); err != nil {
+			return nil, err
+		}
+		return startOps(v, stack), nil
+	})
+}
+
+// startOps returns the changes that start a stack, or none if it is not stopped.
+func startOps(v state.View, stack string) (ops []state.Op) {
+	for _, old := range servicesOf(v, stack) {
+		if old.StackState() == state.StackStopped {
+			s := old.Clone()
+			s.Starting = true
+			ops = append(ops, updateOp(s, false))
+		}
+	}
+	return ops
+}
+
+// findStack returns the services of a stack that is to be stopped or started.
+func findStack(v state.View, stack string) ([]*state.Service, error) {
+	if v.Level() < state.StackLevel {
+		return nil, apierr.NotSupported("stopping a stack %s", textGuardsLevel)
+	}
+	services := servicesOf(v, stack)
+	if len(services) == 0 {
+		return nil, apierr.NotFound("nothing found in stack: %s", stack)
+	}
+	return services, nil
+}
+
+func servicesOf(v state.View, stack string) []*state.Service {
+	return slices.DeleteFunc(v.Services(), func(s *state.Service) bool {
+		return stack == "" || !visibleService(s) || s.Spec.Labels[state.LabelStack] != stack
+	})
+}
+
+// followStack stops a service that joins a stopped stack, and starts one that leaves it. old is nil for a new service.
+// It returns a warning if the service has no tasks for now.
+func followStack(v state.View, s, old *state.Service) []string {
+	stack := s.Spec.Labels[state.LabelStack]
+	if old == nil || old.Spec.Labels[state.LabelStack] != stack {
+		s.Starting = !s.Stopped.IsZero()
+		for _, o := range servicesOf(v, stack) {
+			if o.StackState() == state.StackStopped {
+				s.Stopped, s.Starting = o.Stopped, false
+			}
+		}
+	}
+	if s.StackState() != state.StackStopped {
+		return nil
+	}
+	return warnings("stack " + stack + " is stopped, so service " + s.Spec.Name + " gets no tasks until `meshswarm " +
+		"stack start " + stack + "`")
+}
+
+// checkStarted refuses a request that needs the tasks of a service.
+func checkStarted(s *state.Service) error {
+	stack := s.Spec.Labels[state.LabelStack]
+	switch s.StackState() {
+	case state.StackStopped:
+		return apierr.Conflict("stack %s is stopped: start it with `meshswarm stack start %[1]s`", stack)
+	case state.StackStarting:
+		return apierr.Conflict("stack %s is still starting: see `meshswarm service explain %s`", stack, s.Spec.Name)
+	}
+	return nil
+}
+
+// shownService is toService for clients, who find state.LabelStackState in it.
+func shownService(s *state.Service) swarm.Service {
+	out := toService(s)
+	out.Spec.Labels = shownLabels(s)
+	return out
+}
+
+func shownLabels(s *state.Service) map[string]string {
+	labels := validate.Labels(s.Spec.Labels)
+	if value := s.StackState(); value != "" {
+		labels = maps.Clone(labels)
+		labels[state.LabelStackState] = value
+	}
+	return labels
+}
