@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/control/notify"
+	"github.com/meshswarm/meshswarm/agent/internal/logstore"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
@@ -54,6 +55,7 @@ type membership struct {
 	member   *member
 	identity *currentIdentity
 	seal     *secrets.Sealer // the node's storage key
+	logStore *logstore.Store
 
 	// The network: membership_network.go.
 	dialer      *managerDialer
@@ -102,6 +104,7 @@ func build(p process, s config.Settings, self *member, end func(error)) (*member
 		return nil, fmt.Errorf("the node's storage key: %w", err)
 	}
 	m := &membership{process: p, settings: s, member: self, seal: seal, nodeID: self.identity.NodeID()}
+	m.logStore = logstore.New(logstore.Config{Dir: s.Path(datadir.Logs), Logger: s.Logger})
 	m.supervisor = m.newSupervisor()
 	m.identity = newCurrentIdentity(self.identity, s.Path(datadir.Certs), seal, m.supervisor,
 		func() { m.session.Reconnect() })

@@ -39,6 +39,7 @@ func (m *membership) run(ctx context.Context) (released bool, err error) {
 	run(m.executor.Run)
 	run(m.clusterVolumes.Run)
 	run(m.worker.Run)
+	run(m.logStore.Run)
 	run(m.orphans.Run)
 	run(m.disk.Run)
 	run(m.volumes.Run)
@@ -57,6 +58,7 @@ func (m *membership) run(ctx context.Context) (released bool, err error) {
 	run(m.session.run)
 	run(m.status.awaitReady)
 	err = g.Wait()
+	m.logStore.Close()
 	if released = errors.Is(context.Cause(ctx), dataplane.ErrHandover); !released {
 		m.close()
 	}

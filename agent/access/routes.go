@@ -3,6 +3,7 @@ package access
 import (
 	"sync"
 
+	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 )
 
@@ -18,6 +19,7 @@ var rules = sync.OnceValue(func() map[string]*Rule {
 	stream := func(list allowlist.List, params string) *Rule {
 		return &Rule{fields: list, params: params, Stream: true}
 	}
+	search := &Rule{needs: needsLogs, params: logs.Params, Stream: true}
 	ping, logs := &Rule{}, &Rule{needs: needsLogs, params: logParams, Stream: true}
 	events := stream(allowlist.Event, "since until filters")
 	events.keeps = visibleEvent
@@ -61,6 +63,9 @@ var rules = sync.OnceValue(func() map[string]*Rule {
 
 		"GET /services/{id}/logs": logs,
 		"GET /tasks/{id}/logs":    logs,
+
+		"GET /meshswarm/logs":               search,
+		"GET /meshswarm/stacks/{name}/logs": search,
 
 		"GET" + taskEngine + "_ping":                 ping,
 		"HEAD" + taskEngine + "_ping":                ping,

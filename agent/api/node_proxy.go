@@ -51,6 +51,8 @@ func (s *Server) nodeHandler(path string) nodeHandler {
 	switch path {
 	case ownapi.PathNodeLog:
 		return s.serveLog
+	case ownapi.PathNodeLogs:
+		return s.serveNodeLogs
 	case ownapi.PathNodeAudit:
 		return s.serveAudit
 	case ownapi.PathNodeProgram:

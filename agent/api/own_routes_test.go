@@ -28,7 +28,7 @@ func ownRoutes(s *Server) map[string]string {
 		}
 		role := access.Viewer
 		request := httptest.NewRequest(rt.method, "/", nil)
-		if _, err := access.Admit(access.Rights{Role: role}, request, rt.path, ""); err != nil {
+		if _, err := access.Admit(access.Rights{Role: role, Logs: true}, request, rt.path, ""); err != nil {
 			role = access.Admin
 		}
 		all[rt.method+" "+rt.path] = role
@@ -77,6 +77,8 @@ func TestOwnClientRequests(t *testing.T) {
 	const filter = "?filters=%7B%22name%22%3A%7B%22a%22%3Atrue%7D%7D"
 	for want, call := range map[string]func(){
 		"GET /machine":                      func() { c.Machine(ctx) },
+		"GET /logs?grep=a":                  func() { c.Logs(ctx, "", map[string][]string{"grep": {"a"}}) },
+		"GET /stacks/shop/logs?tail=1":      func() { c.Logs(ctx, "shop", map[string][]string{"tail": {"1"}}) },
 		"GET /engine":                       func() { c.Engine(ctx) },
 		"GET /peers?measure=1&node=n":       func() { c.Peers(ctx, ownapi.ProbeOptions{Node: "n", Measure: true}) },
 		"GET /authority":                    func() { c.Authority(ctx) },

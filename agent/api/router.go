@@ -99,6 +99,8 @@ func (s *Server) allRoutes() []route {
 	add(http.MethodGet, ownapi.PathServiceStats, byNode, s.serviceStats)
 	add(http.MethodGet, ownapi.PathNodeStats, byNode, s.nodeStats)
 	add(http.MethodGet, ownapi.PathMetrics, byNode, s.swarmMetrics)
+	add(http.MethodGet, ownapi.PathLogs, byNode, s.leader.caughtUp(s.searchLogs))
+	add(http.MethodGet, ownapi.PathStackLogs, byNode, s.leader.caughtUp(s.searchLogs))
 	onNode := func(method, path, ifDown, ifOld string) { add(method, path, byNode, s.onNode(path, ifDown, ifOld)) }
 	const ifDown, ifOld = "upgrade it when it is back", "be upgraded while it runs"
 	onNode(http.MethodGet, ownapi.PathNodeLog, `its log is the file "log" in its data directory`, "send its log")

@@ -28,6 +28,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
+	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -123,6 +124,8 @@ type Member struct {
 	VolumeArchive func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
 	// Check answers ownapi.PathNodeCheck.
 	Check func(context.Context, state.NodeCheck) (state.NodeFindings, error)
+	// Logs searches the logs on this node.
+	Logs func(context.Context, logs.Query, *logs.Writer) error
 	// Snapshots returns the repository of a volume set on this node or another.
 	Snapshots func(node, set string) (snapshot.Source, error)
 	// Resolve returns the tasks behind a name or an address in a network, and whether the network knows it.

@@ -48,7 +48,7 @@ agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery
 agent/access: internal/ownapi/allowlist internal/ownapi raft/state
 agent/api: agent/access agent/handover agent/image agent/internal/control agent/internal/control/apierr
     agent/internal/control/validate agent/internal/node/listen agent/secretenv internal/health internal/ownapi
-    raft/state sched
+    agent/internal/control/logsearch raft/state sched
 agent/cfssl: raft/state secrets
 agent/discovery: agent/rpc raft/state
 agent/dispatch: agent/rpc raft/state sched/assign sched/volumeset secrets
@@ -57,6 +57,7 @@ agent/internal/control: agent/access agent/internal/control/apierr agent/interna
     raft/state sched sched/volumeset
 agent/internal/control/apierr:
 agent/internal/control/backups: agent/internal/control/apierr internal/backup raft/state secrets
+agent/internal/control/logsearch: agent/internal/control agent/internal/control/apierr raft/state
 agent/internal/control/notify: internal/ownapi/allowlist internal/health internal/ownapi raft/state
 agent/internal/control/validate: agent/internal/control/apierr agent/secretenv internal/cron internal/database
     raft/state sched sched/volumeset
@@ -77,6 +78,7 @@ agent/docker: agent/image agent/internal/volume/seed agent/sandbox agent/secrete
 agent/handover:
 agent/image:
 agent/internal/binds:
+agent/internal/logstore:
 agent/internal/node/ctxhttp:
 agent/internal/node/datadir: raft raft/state secrets
 agent/internal/node/dataplane: agent/config agent/docker agent/handover agent/internal/node/datadir
@@ -129,6 +131,7 @@ internal/house:
 internal/ipv6only:
 internal/jsonfile:
 internal/keyheap:
+internal/logs:
 internal/ownapi: raft/state
 internal/ownapi/allowlist: internal/ownapi raft/state
 internal/pgwal:
@@ -168,6 +171,7 @@ integration/evil: agent/dispatch agent/rpc raft/state secrets
 // leaves are small rooms that import no other. The value is the folder whose rooms may import them, empty for all.
 var leaves = map[string]string{
 	"agent/internal/binds":         "agent",
+	"agent/internal/logstore":      "agent",
 	"agent/internal/node/ctxhttp":  "agent",
 	"agent/internal/node/fdpass":   "agent",
 	"agent/internal/node/meshport": "agent",
@@ -183,6 +187,7 @@ var leaves = map[string]string{
 	"internal/ipv6only":            "",
 	"internal/jsonfile":            "",
 	"internal/keyheap":             "",
+	"internal/logs":                "",
 	"internal/pgwal":               "",
 	"internal/publicip":            "",
 	"internal/snapshot":            "",

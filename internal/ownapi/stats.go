@@ -130,6 +130,8 @@ type NodeStats struct {
 	// ClockAhead is by how many seconds the node's clock is ahead of this manager's, or behind it if negative. It is
 	// absent while they differ by less than two minutes.
 	ClockAhead float64 `json:"ClockAhead,omitempty"`
+	// LogsNotKept is LogsDiskFull or LogsWriteFailed while the node cannot keep logs.
+	LogsNotKept string `json:"LogsNotKept,omitempty"`
 	// NoBoot is set if `node add` has found nothing on the machine that can start the node at boot.
 	NoBoot bool `json:"NoBoot,omitempty"`
 	// ShutdownRisk is ShutdownUnordered or ShutdownHasty if the node may not stop in order when its machine shuts down.

@@ -131,7 +131,7 @@ const (
 	usageFields = ` CPU Memory DiskRead DiskWrite BytesIn BytesOut` + tcpFields
 	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead NoBoot EngineError:t Ways{*}
 		Disks{Path:t Free Size FreeInodes Inodes ReadOnly} RefusedBalancer ShutdownRisk Tasks{` + usageFields + `}
-		TrafficBudget{Size Used Refusals Refusing}`
+		LogsNotKept TrafficBudget{Size Used Refusals Refusing}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
 		Backups{Last Err:t} BackupGaps{Cause Name Service} Rollbacks{*:t} LeftBehind{*}

@@ -28,6 +28,7 @@ const (
 	Snapshots   = "snapshots" // agent/internal/volume's
 	Disk        = "disk"      // agent/internal/volume/disk's
 	Programs    = "programs"  // agent/program's
+	Logs        = "logs"      // agent/internal/logstore's
 	Node        = "node.json"
 	Assignments = "assignments"
 	HTTPProxy   = "proxy"
@@ -90,7 +91,7 @@ func SaveSealed(dir, name string, s Sealer, v any) error {
 // Forget deletes everything that makes this directory a member of a swarm.
 func Forget(dir string) error {
 	var errs []error
-	for _, f := range []string{Certs, Raft, Tasks, Node, Assignments, MeshKey, Sandboxes,
+	for _, f := range []string{Certs, Raft, Tasks, Node, Assignments, MeshKey, Sandboxes, Logs,
 		FetchedImages, HTTPProxy, MeshTime, Reported, SecretEnv, SiteKeys} {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, f)))
 	}

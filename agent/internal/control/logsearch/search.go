@@ -1,0 +1,188 @@
+// Package logsearch is a manager's part of a search in the logs: it asks all nodes, and merges their answers by time.
+// The nodes select and filter the lines. A search has one goroutine for each node, and Run waits for them.
+package logsearch
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/logs"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// lookEvery is how often a search looks for changes of the nodes and services.
+	lookEvery = 500 * time.Millisecond
+	// maxNamed limits the nodes that a warning names.
+	maxNamed = 3
+)
+
+// Search is one request.
+type Search struct {
+	Query logs.Query
+	// View returns the present state of the swarm.
+	View func() state.View
+	// Ask returns a node's answer to a query. Reading it fails when ctx has ended.
+	Ask func(ctx context.Context, n *state.Node, q logs.Query) (io.ReadCloser, error)
+}
+
+func keepsLogs(n *state.Node) bool { return state.ProgramOf(n.Description).Level >= state.StackLevel }
+
+func isDown(n *state.Node) bool { return n == nil || n.Status.State == swarm.NodeStateDown }
+
+// Check refuses a search if a node of 0.4 has some of its tasks. Only Docker's route reads their logs.
+func (s *Search) Check() error {
+	v := s.View()
+	for _, t := range control.SearchedTasks(v, s.Query) {
+		if n := v.Node(t.NodeID); !isDown(n) && !keepsLogs(n) {
+			return apierr.NotSupported("node %s cannot search logs before it is upgraded to meshswarm 0.5", n.Name())
+		}
+	}
+	return nil
+}
+
+// Run writes the answer. A node that does not answer costs a warning, and is no error.
+func (s *Search) Run(ctx context.Context, out *logs.Writer) error {
+	began := time.Now()
+	if !s.Query.Until.IsZero() && s.Query.Until.Before(began) {
+		s.Query.Follow = false
+	}
+	v := s.View()
+	answers := map[string]*answer{}
+	var parts []logs.Part
+	var asking sync.WaitGroup
+	for _, n := range v.Nodes() {
+		if !isDown(n) && keepsLogs(n) {
+			a := &answer{node: n, since: began}
+			answers[n.ID], parts = a, append(parts, logs.Part{Lines: logs.ReaderFunc(a.nextExisting)})
+			asking.Go(func() { s.open(ctx, a, s.Query) })
+			defer a.close()
+		}
+	}
+	asking.Wait()
+	lines := logs.Last(logs.Merge(parts), s.Query.Tail)
+	if err := logs.Each(lines, out.Write); err != nil || ctx.Err() != nil {
+		return err
+	}
+	if err := out.WriteExisting(s.missing(v, answers)); err != nil || !s.Query.Follow {
+		return err
+	}
+	return (&follower{Search: s, out: out, answers: answers, began: began}).run(ctx)
+}
+
+// missing returns the one warning about the nodes whose lines are missing, or nothing.
+func (s *Search) missing(v state.View, answers map[string]*answer) logs.Reader {
+	var reasons []string
+	for _, n := range v.Nodes() {
+		switch a := answers[n.ID]; {
+		case isDown(n):
+			reasons = append(reasons, n.Name()+" is down")
+		case a == nil && s.Query.Kind != logs.Tasks && n.Status.State == swarm.NodeStateReady:
+			reasons = append(reasons, n.Name()+" needs an upgrade")
+		case a != nil && a.failed:
+			reasons = append(reasons, n.Name()+" does not answer")
+		}
+	}
+	slices.Sort(reasons)
+	if more := len(reasons) - maxNamed; more > 0 {
+		reasons = append(reasons[:maxNamed], fmt.Sprintf("and %d more", more))
+	}
+	if slices.ContainsFunc(control.SearchedTasks(v, s.Query), func(t *state.Task) bool {
+		inTime := s.Query.Overlaps(t.CreatedAt, t.UpdatedAt)
+		return inTime && v.Node(t.NodeID) == nil
+	}) {
+		reasons = append(reasons, "a node was removed")
+	}
+	if len(reasons) == 0 {
+		return logs.Slice()
+	}
+	return logs.Slice(logs.Warn("some logs may be missing: " + strings.Join(reasons, ", ")))
+}
+
+// answer is the stream of one node.
+type answer struct {
+	node *state.Node
+	// lines and stop are nil while no stream is open.
+	lines *logs.Decoder
+	stop  func()
+	// failed is set once a stream has failed.
+	failed bool
+
+	// since is the time from which a followed stream that breaks is asked for again. sent has how far each source has
+	// been passed on since then.
+	since time.Time
+	sent  map[logs.Source]*logs.Position
+}
+
+// open asks a node. The stream breaks off if the node goes down, because nothing else would end it then.
+func (s *Search) open(ctx context.Context, a *answer, q logs.Query) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for ctxtime.Sleep(ctx, lookEvery) == nil {
+			if isDown(s.View().Node(a.node.ID)) {
+				cancel()
+			}
+		}
+	})
+	body, err := s.Ask(ctx, a.node, q)
+	if err != nil {
+		cancel()
+		watching.Wait()
+		a.failed = true
+		return
+	}
+	watching.Go(func() {
+		<-ctx.Done()
+		_ = body.Close()
+	})
+	a.stop = func() {
+		cancel()
+		watching.Wait()
+	}
+	a.lines = logs.NewDecoder(body)
+	a.lines.Complete = func(source *logs.Source) { source.Node, source.NodeID = a.node.Name(), a.node.ID }
+}
+
+func (a *answer) close() {
+	if a.stop != nil {
+		a.stop()
+	}
+	a.lines, a.stop = nil, nil
+}
+
+// next returns the node's next line. After any error but io.EOF, the stream is closed.
+func (a *answer) next() (logs.Line, error) {
+	if a.lines == nil {
+		return logs.Line{}, io.ErrClosedPipe
+	}
+	l, err := a.lines.Next()
+	if err != nil && err != io.EOF {
+		a.close()
+		a.failed = true
+	}
+	if l.Stream == logs.Warning {
+		l = logs.Warn(a.node.Name() + ": " + string(l.Text))
+	}
+	return l, err
+}
+
+// nextExisting is next for the merge, which goes on without a node that fails.
+func (a *answer) nextExisting() (logs.Line, error) {
+	l, err := a.next()
+	if err != nil {
+		return l, io.EOF
+	}
+	a.note(l)
+	return l, nil
+}

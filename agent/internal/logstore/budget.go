@@ -1,0 +1,246 @@
+package logstore
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/logs"
+)
+
+const (
+	defaultSize = 1 << 30
+	// maxFiles limits the Store's memory and inodes: each file counts as this fraction of the budget at least.
+	maxFiles = 16384
+	// blockSize is the unit in which files take space.
+	blockSize = 4 << 10
+
+	// A segment holds this fraction of the budget's size and age.
+	segmentsPerSize = 256
+	segmentsPerAge  = 30
+	minSegment      = 16 << 10
+	maxSegment      = 4 << 20
+
+	// maxReserve is the free space below which nothing is written. On a small disk it is a twentieth.
+	maxReserve = 512 << 20
+	// On a disk that fills up, the Store shrinks to this fraction of its budget. The rest may explain what happened.
+	lastShare = 16
+
+	// separateVersions is how many of a service's versions have a share of their own. Earlier ones share one, so that
+	// frequent deploys do not take space from the latest versions.
+	separateVersions = 20
+)
+
+// ErrDiskFull is the error of a write to a disk that is nearly full.
+var ErrDiskFull = errors.New("the disk is nearly full")
+
+// disk is the space of a file system, in bytes.
+type disk struct{ size, free int64 }
+
+func diskOf(dir string) (disk, error) {
+	var st unix.Statfs_t
+	err := unix.Statfs(dir, &st)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = unix.Statfs(filepath.Dir(dir), &st)
+	}
+	return disk{size: int64(st.Blocks) * int64(st.Bsize), free: int64(st.Bavail) * int64(st.Bsize)}, err
+}
+
+func (d disk) reserve() int64 { return min(maxReserve, d.size/20) }
+
+func (s *Store) budget(d disk) int64 {
+	switch {
+	case s.cfg.Size != 0:
+		return max(s.cfg.Size, 0)
+	case d.size == 0: // some file systems do not tell
+		return defaultSize
+	}
+	return min(defaultSize, d.size/20)
+}
+
+// admit returns the size at which a segment ends, or why none may be written.
+func (s *Store) admit() (segmentSize int64, err error) {
+	d, err := s.cfg.space(s.cfg.Dir)
+	if err != nil {
+		return 0, err
+	}
+	if d.free < d.reserve() {
+		return 0, ErrDiskFull
+	}
+	return min(max(s.budget(d)/segmentsPerSize, minSegment), maxSegment), nil
+}
+
+// trim deletes the segments that are too old, and then those that exceed the budget.
+func (s *Store) trim() {
+	oldest := s.cfg.now().Add(-s.cfg.Age).UnixNano()
+	var expired []*segment
+	s.mu.Lock()
+	for _, seg := range s.segmentsLocked() {
+		if seg.Last < oldest && !seg.busy {
+			s.dropLocked(seg)
+			expired = append(expired, seg)
+		}
+	}
+	s.mu.Unlock()
+	for _, seg := range expired {
+		s.removeFile(seg)
+	}
+	s.trimIfFull()
+	if _, err := s.admit(); err == nil && errors.Is(s.Failure(), ErrDiskFull) {
+		s.noteResult(nil) // without waiting for the next line
+	}
+}
+
+// trimIfFull deletes segments until the rest fits the budget, and leaves twice the reserve free on the disk.
+func (s *Store) trimIfFull() {
+	d, err := s.cfg.space(s.cfg.Dir)
+	if err != nil {
+		return // the next write reports it
+	}
+	budget := s.budget(d)
+	w := weigher{least: max(blockSize, budget/maxFiles)}
+	s.mu.Lock()
+	used := w.sum(s.segmentsLocked())
+	s.mu.Unlock()
+	limit := budget
+	if d.size != 0 {
+		limit = min(budget, max(budget/lastShare, used+d.free-2*d.reserve()))
+	}
+	for used > limit {
+		victim := s.dropVictim(w, limit)
+		if victim == nil {
+			return
+		}
+		s.removeFile(victim)
+	}
+}
+
+// dropVictim takes one segment off the list if they exceed a limit. It returns nil if they do not, or if that segment
+// is being written: its writer trims next.
+func (s *Store) dropVictim(w weigher, limit int64) *segment {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := s.segmentsLocked()
+	if w.sum(all) <= limit {
+		return nil
+	}
+	victim := w.victim(all)
+	if victim.busy {
+		return nil
+	}
+	s.dropLocked(victim)
+	return victim
+}
+
+func (s *Store) segmentsLocked() (all []*segment) {
+	for _, sr := range s.series {
+		all = append(all, sr.segments...)
+	}
+	return all
+}
+
+func (s *Store) drop(seg *segment) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dropLocked(seg)
+}
+
+func (s *Store) dropLocked(seg *segment) {
+	sr := seg.series
+	sr.segments = slices.DeleteFunc(sr.segments, func(other *segment) bool { return other == seg })
+	s.forgetIfEmptyLocked(sr)
+}
+
+func (s *Store) removeFile(seg *segment) {
+	if err := os.Remove(s.path(seg.name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.cfg.Logger.Warn("delete old logs", "err", err)
+	}
+}
+
+// weigher counts segments against the budget.
+type weigher struct{ least int64 }
+
+func (w weigher) sum(segments []*segment) (total int64) {
+	for _, seg := range segments {
+		total += max(w.least, (seg.Size+blockSize-1)/blockSize*blockSize)
+	}
+	return total
+}
+
+// victim returns the segment to delete next: the oldest one of the largest version of the largest service. Logs can
+// therefore never displace smaller ones. A version's first crashes go only if they take more than the rest of it.
+func (w weigher) victim(all []*segment) *segment {
+	type service struct {
+		kind        logs.Kind
+		stack, name string
+	}
+	ofService := w.largest(groups(all, func(seg *segment) service {
+		s := &seg.series.Source
+		return service{s.Kind, s.Stack, s.Service}
+	}))
+	ofVersion := w.largest(versions(ofService))
+	var crashes, rest []*segment
+	for _, seg := range ofVersion {
+		if seg.Protected {
+			crashes = append(crashes, seg)
+		} else {
+			rest = append(rest, seg)
+		}
+	}
+	severalCrashes := len(groups(crashes, func(seg *segment) *series { return seg.series })) > 1
+	if len(rest) == 0 || (severalCrashes && w.sum(crashes) > w.sum(rest)) {
+		return slices.MinFunc(crashes, byAge)
+	}
+	return slices.MinFunc(rest, byAge)
+}
+
+// versions divides the segments of a service.
+func versions(ofService []*segment) [][]*segment {
+	type version struct {
+		serviceID string
+		number    uint64
+	}
+	all := groups(ofService, func(seg *segment) version {
+		return version{seg.series.Source.ServiceID, seg.series.Source.Version}
+	})
+	if len(all) <= separateVersions {
+		return all
+	}
+	for _, v := range all {
+		slices.SortFunc(v, byAge)
+	}
+	slices.SortFunc(all, func(a, b []*segment) int { return byAge(b[len(b)-1], a[len(a)-1]) })
+	earlier := slices.Concat(all[separateVersions:]...)
+	return append(all[:separateVersions], earlier)
+}
+
+func groups[K comparable](segments []*segment, key func(*segment) K) [][]*segment {
+	byKey := map[K][]*segment{}
+	for _, seg := range segments {
+		k := key(seg)
+		byKey[k] = append(byKey[k], seg)
+	}
+	return slices.Collect(maps.Values(byKey))
+}
+
+// largest returns the group that takes the most space; of equal ones, that with the oldest segment.
+func (w weigher) largest(groups [][]*segment) (found []*segment) {
+	most := int64(0)
+	for _, g := range groups {
+		size := w.sum(g)
+		if size > most || (size == most && byAge(slices.MinFunc(g, byAge), slices.MinFunc(found, byAge)) < 0) {
+			found, most = g, size
+		}
+	}
+	return found
+}
+
+func byAge(a, b *segment) int {
+	return cmp.Or(cmp.Compare(a.Last, b.Last), cmp.Compare(a.Number, b.Number))
+}

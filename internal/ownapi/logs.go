@@ -1,0 +1,32 @@
+package ownapi
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+)
+
+// The routes that search the logs on the nodes. internal/logs has their parameters and their stream.
+const (
+	PathLogs      = "/meshswarm/logs"
+	PathStackLogs = "/meshswarm/stacks/{name}/logs"
+	// PathNodeLogs is only served to managers, through the mesh. It takes the stack as the parameter "stack".
+	PathNodeLogs = PathNode + "/logs"
+)
+
+// The values of NodeStats.LogsNotKept.
+const (
+	LogsDiskFull    = "full"
+	LogsWriteFailed = "failed"
+)
+
+// Logs searches the logs of a stack, or with "" those of all services. The caller closes the stream. The status is 404
+// from a manager of 0.4, and 501 if a node of 0.4 has some of the tasks.
+func (c Client) Logs(ctx context.Context, stack string, query url.Values) (io.ReadCloser, error) {
+	path := PathLogs
+	if stack != "" {
+		path = Path(PathStackLogs, stack)
+	}
+	return c.Open(ctx, http.MethodGet, path+"?"+query.Encode(), nil)
+}
