@@ -50,8 +50,9 @@ func TestMerge(t *testing.T) {
 }
 
 func TestLast(t *testing.T) {
-	all := append(lines("1a 2b"), append([]Line{Warn("!")}, lines("3c")...)...)
-	for n, want := range map[int]string{0: "!", 2: "!bc", 9: "!abc"} {
+	all := append(lines("1a 2b 3_ 3c"), Warn("!"))
+	all[2].Stream = Gap
+	for n, want := range map[int]string{0: "!", 1: "!c", 2: "!b_c", 9: "!ab_c"} {
 		if got := texts(t, Last(Slice(all...), &n)); got != want {
 			t.Errorf("the last %d: got %q, want %q", n, got, want)
 		}

@@ -107,39 +107,64 @@ const (
 	lineCost = 64
 )
 
-// Last returns the last n lines of r, or all if n is nil. Warnings do not count. If the last lines take more than 32
-// MiB, earlier ones are returned, too.
+// Last returns the last n lines of r, or all if n is nil. Warnings and gaps do not count. If the last lines take more
+// than 32 MiB, earlier ones are returned, too.
 func Last(r Reader, n *int) Reader {
 	if n == nil {
 		return r
 	}
-	var held []Line
-	size, holding, ended := 0, true, false
-	return ReaderFunc(func() (Line, error) {
-		for holding {
-			l, err := r.Next()
-			if err == io.EOF {
-				holding, ended = false, true
-				break
-			}
-			if err != nil || l.Stream == Warning {
-				return l, err
-			}
-			l.Text = bytes.Clone(l.Text)
-			held, size = append(held, l), size+lineCost+len(l.Text)
-			if len(held) > *n {
-				held, size = held[1:], size-lineCost-len(held[0].Text)
-			}
-			holding = size <= maxHeld
+	return &lastLines{rest: r, limit: *n, holding: true}
+}
+
+type lastLines struct {
+	rest    Reader
+	limit   int
+	holding bool
+	held    []Line
+	// count and size are those of the held lines.
+	count, size int
+}
+
+func (t *lastLines) Next() (Line, error) {
+	for t.holding {
+		l, err := t.rest.Next()
+		if err == io.EOF {
+			t.holding, t.rest = false, Slice()
+			break
 		}
-		if len(held) > 0 {
-			l := held[0]
-			held = held[1:]
-			return l, nil
+		if err != nil || l.Stream == Warning {
+			return l, err
 		}
-		if ended {
-			return Line{}, io.EOF
-		}
-		return r.Next()
-	})
+		t.hold(l)
+	}
+	if len(t.held) == 0 {
+		return t.rest.Next()
+	}
+	return t.take(), nil
+}
+
+func (t *lastLines) hold(l Line) {
+	l.Text = bytes.Clone(l.Text)
+	t.held, t.size = append(t.held, l), t.size+lineCost+len(l.Text)
+	if l.Stream != Gap {
+		t.count++
+	}
+	for t.count > t.limit || t.beginsWithIdleGap() {
+		t.take()
+	}
+	t.holding = t.size <= maxHeld
+}
+
+// beginsWithIdleGap reports whether the first held line is a gap that is followed by all lines that are wanted.
+func (t *lastLines) beginsWithIdleGap() bool {
+	return t.count == t.limit && len(t.held) > 0 && t.held[0].Stream == Gap
+}
+
+func (t *lastLines) take() Line {
+	l := t.held[0]
+	t.held, t.size = t.held[1:], t.size-lineCost-len(l.Text)
+	if l.Stream != Gap {
+		t.count--
+	}
+	return l
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/logs"
 )
 
 // maxTail limits the times that skipToTail holds. A longer tail is found by reading from the start.
@@ -47,8 +49,10 @@ func (s *scanner) collect(last *lastTimes) (none bool) {
 		}
 		s.load(fr)
 		for l, ok := s.nextInFrame(); ok; l, ok = s.nextInFrame() {
-			last.add(l.Time.UnixNano())
 			none = false
+			if l.Stream != logs.Gap {
+				last.add(l.Time.UnixNano())
+			}
 		}
 	}
 	return none && !s.damaged
