@@ -201,6 +201,7 @@ func (o *orchestrator) removePlace(s *serviceInfo, p state.Place) {
 func (o *orchestrator) newTask(s *serviceInfo, p state.Place, desired swarm.TaskState, crashes uint32) *state.Task {
 	t := newTask(o.b, o.newID(), s, p, desired)
 	t.Crashes, t.SpecVersion = crashes, s.versionFor(p)
+	t.Deploy = o.b.deployOf(s, t.SpecVersion)
 	return t
 }
 
@@ -212,5 +213,6 @@ func newTask(b *board, id string, s *serviceInfo, p state.Place, desired swarm.T
 		Status: swarm.TaskStatus{Timestamp: b.now, State: swarm.TaskStateNew, Message: "created"},
 	}
 	t.CreatedAt = b.now // as the store will set it
+	t.Deploy = b.deployOf(s, t.SpecVersion)
 	return t
 }

@@ -55,7 +55,7 @@ func (u *updater) suspend(t *taskInfo) {
 		return
 	}
 	next := newTask(u.b, u.newID(), s, t.Place(), swarm.TaskStateReady)
-	next.SpecVersion = t.SpecVersion
+	next.SpecVersion, next.Deploy = t.SpecVersion, t.Deploy
 	u.b.put(next)
 }
 

@@ -63,5 +63,5 @@ func (r *run) restoreFiles(s *Service) {
 	spec.TaskTemplate.ForceUpdate++
 	r.say(state.DeployMessage{Text: "Undoing: restoring the files of service " + spec.Name})
 	r.recordChange(spec.Name, s).Restored = true
-	r.act(Action{Do: Update, Spec: spec, NoHooks: true}, spec.Name)
+	r.act(Action{Do: Update, Spec: spec, NoHooks: true, Deploy: s.Deploy}, spec.Name)
 }

@@ -226,6 +226,9 @@ func (r *run) recordChange(name string, s *Service) *state.ServiceChange {
 		if !c.Created && r.d.Safe { // also in a rollback, which a deploy may supersede
 			spec, login := s.Running()
 			c.Before, c.BeforeLogin = &spec, login
+			if !s.runsPreviousSpec() {
+				c.BeforeDeploy = s.Deploy
+			}
 			c.Ran = slices.ContainsFunc(s.Tasks, func(t Task) bool {
 				return t.runs() && r.sw.Now.Sub(t.Since) >= state.DefaultMonitor
 			})

@@ -111,10 +111,14 @@ func (s *Service) neverRan() bool {
 // Running returns the spec that the service's tasks are meant to run with, and its login. That is the previous spec
 // while an update waits for a hook, or is paused.
 func (s *Service) Running() (spec swarm.ServiceSpec, login string) {
-	if s.PreviousSpec != nil && (HookPending(s.UpdateStatus) || s.updateIs(swarm.UpdateStatePaused)) {
+	if s.runsPreviousSpec() {
 		return *s.PreviousSpec, s.PreviousLogin
 	}
 	return s.Spec, s.Login
+}
+
+func (s *Service) runsPreviousSpec() bool {
+	return s.PreviousSpec != nil && (HookPending(s.UpdateStatus) || s.updateIs(swarm.UpdateStatePaused))
 }
 
 // HookFailed reports whether the message of an update says that a pre_start hook has ended it.

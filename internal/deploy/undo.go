@@ -204,7 +204,7 @@ func (r *run) restore(c *state.ServiceChange, spec *swarm.ServiceSpec) {
 		}
 		return
 	}
-	a := Action{Do: Create, Spec: *spec, Login: c.BeforeLogin, NoHooks: true}
+	a := Action{Do: Create, Spec: *spec, Login: c.BeforeLogin, NoHooks: true, Deploy: c.BeforeDeploy}
 	if s != nil {
 		a.Do = Update
 	}

@@ -104,6 +104,8 @@ type ServiceChange struct {
 	// Before is the spec that ran before the first change, with its login. Both are deleted when the deploy ends.
 	Before      *swarm.ServiceSpec `json:"Before,omitempty"`
 	BeforeLogin string             `json:"BeforeLogin,omitempty"`
+	// BeforeDeploy is the service's Deploy before the first change. It gets that back with the spec.
+	BeforeDeploy int `json:"BeforeDeploy,omitempty"`
 	// Ran is set if a task had been running for some time before the first change.
 	Ran bool `json:"Ran,omitempty"`
 	// Restored is set when the change has been undone.

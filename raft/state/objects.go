@@ -319,7 +319,7 @@ type Task struct {
 	// ServiceName is kept because a task may outlive its service while it stops.
 	ServiceName string `json:"ServiceName"`
 	SpecVersion uint64 `json:"SpecVersion"`
-	// Deploy is the service's Deploy at the time when the task was created. It needs StackLevel.
+	// Deploy is the number of the stack's deploy that brought the task's version, or 0. It needs StackLevel.
 	Deploy int `json:"Deploy,omitempty"`
 	// Slot numbers the tasks of replicated services and jobs, from 1. It is 0 for tasks of global ones: such a task
 	// belongs to its node, and has a NodeID from the start.

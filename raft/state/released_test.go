@@ -50,7 +50,7 @@ var unreleased = map[string]string{
 	"cluster Access.People.Scope":     "agent/internal/control refuses it below StackLevel",
 	"cluster Access.People.CreatedBy": "agent/internal/control sets it from StackLevel",
 	"service Stopped":                 "agent/internal/control refuses it below StackLevel",
-	"task Deploy":                     "it is copied from the service",
+	"task Deploy":                     "sched/task_deploy.go sets it from StackLevel",
 	"service Deploy":                  "only a Run sets it",
 	"task Readiness.Probe":            "sched/probe.go sets it from RunLevel",
 }

@@ -37,6 +37,7 @@ var updateScenarios = flag.Bool("update", false, "write the results into the sce
 //	bring SERVICE VERSION               give one service other files by hand
 //	elect                               replace the leader
 //	show, messages, status              print the history and the services, the last output, or the failed deploys
+//	numbers                             print the deploy of each running task
 //	files                               print which tasks have started with which version of the project's files
 func TestDeployScenarios(t *testing.T) {
 	files, err := filepath.Glob("testdata/deploys/*.txt")
@@ -131,6 +132,13 @@ func (w *world) command(line string) (results []string) {
 				results = append(results, m.Text)
 			}
 		}
+	case "numbers":
+		for _, t := range w.store.View().Tasks() {
+			if t.Status.State == swarm.TaskStateRunning {
+				results = append(results, fmt.Sprintf("%s #%d", strings.TrimSuffix(t.Name(), "."+t.ID), t.Deploy))
+			}
+		}
+		slices.Sort(results)
 	case "files":
 		results = w.files.takeEvents()
 	case "bring":
