@@ -55,10 +55,16 @@ func (q Query) wants(l shim.Entry) bool {
 		(q.since.IsZero() || !l.Time.Before(q.since)) && (q.until.IsZero() || !l.Time.After(q.until))
 }
 
+// counts reports whether a line of a file is a wanted entry.
+func (q Query) counts(line []byte) bool {
+	l, ok := parseEntry(line)
+	return ok && q.wants(l)
+}
+
 // Read calls f for the wanted lines of the log in a container's directory, until f returns false. A query that follows
 // the log goes on until ended reports that nothing more will be written.
 func Read(ctx context.Context, dir string, q Query, ended func() bool, f func(shim.Entry) bool) error {
-	r := reader{path: filepath.Join(dir, shim.LogFile), buffer: make([]byte, logChunk)}
+	r := reader{path: filepath.Join(dir, shim.LogFile), buffer: make([]byte, logChunk), follows: q.follow}
 	defer func() { closeAll(r.files) }()
 	if err := r.openNewer(); err != nil {
 		return err

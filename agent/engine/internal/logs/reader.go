@@ -3,7 +3,6 @@ package logs
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
@@ -25,6 +24,8 @@ const (
 type reader struct {
 	path   string
 	buffer []byte
+	// follows is set if files that are begun later are read, too.
+	follows bool
 	// files are those that are not finished, the oldest first. at is the position in the first one.
 	files []*os.File
 	at    int64
@@ -65,7 +66,9 @@ func (r *reader) openNewer() error {
 				_ = f.Close()
 				continue
 			}
-			_ = syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) // tells the shim where this reader is
+			if r.follows { // the shim waits for it. Other readers open all their files at once.
+				_ = syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB)
+			}
 			found = slices.Insert(found, 0, f)
 		}
 		if after, _ := os.Stat(r.path); before == nil && after == nil || os.SameFile(before, after) {
@@ -101,8 +104,7 @@ func (r *reader) read(f func(shim.Entry) bool) (more bool, err error) {
 		}
 		r.at, r.mark = r.at+int64(len(data)), bytes.Clone(data[max(0, len(data)-logMark):])
 		for line := range bytes.Lines(data) {
-			var l shim.Entry
-			if json.Unmarshal(line, &l) == nil && !f(l) {
+			if l, ok := parseEntry(line); ok && !f(l) {
 				return false, nil
 			}
 		}
@@ -138,8 +140,7 @@ func (r *reader) seekTail(ctx context.Context, q Query) error {
 				if begin == 0 && start > 0 { // the next chunk has all of this entry
 					break
 				}
-				var l shim.Entry
-				if json.Unmarshal(data[begin:], &l) == nil && q.wants(l) {
+				if q.counts(data[begin:]) {
 					q.tail--
 				}
 				data = data[:begin]
