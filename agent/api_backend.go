@@ -87,7 +87,7 @@ func (d *daemon) member() (api.Member, bool) {
 		Stats:         m.jobs.stats,
 		VolumeArchive: m.disk.ServeArchive,
 		Check:         m.executor.Check,
-		Logs:          m.logStore.Search,
+		Logs:          m.taskLogs.Search,
 		Snapshots:     m.volumes.Source,
 		Overlaps:      m.status.overlaps,
 		Resolve:       dataplane.Resolve,

@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
 	"github.com/meshswarm/meshswarm/agent/internal/node/orphans"
+	"github.com/meshswarm/meshswarm/agent/internal/tasklog"
 	"github.com/meshswarm/meshswarm/agent/internal/volume"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
@@ -75,6 +76,7 @@ type membership struct {
 	volumes        *volume.Node
 	orphans        *orphans.Orphans
 	worker         *task.Worker
+	taskLogs       *tasklog.Collector
 
 	// The node and its leader.
 	authority authority
@@ -104,7 +106,9 @@ func build(p process, s config.Settings, self *member, end func(error)) (*member
 		return nil, fmt.Errorf("the node's storage key: %w", err)
 	}
 	m := &membership{process: p, settings: s, member: self, seal: seal, nodeID: self.identity.NodeID()}
-	m.logStore = logstore.New(logstore.Config{Dir: s.Path(datadir.Logs), Logger: s.Logger})
+	m.logStore = logstore.New(logstore.Config{
+		Dir: s.Path(datadir.Logs), Size: s.KeepLogsSize, Age: s.KeepLogsFor, Logger: s.Logger,
+	})
 	m.supervisor = m.newSupervisor()
 	m.identity = newCurrentIdentity(self.identity, s.Path(datadir.Certs), seal, m.supervisor,
 		func() { m.session.Reconnect() })
@@ -118,7 +122,7 @@ func build(p process, s config.Settings, self *member, end func(error)) (*member
 		}
 	}
 	m.recovery = m.newRecovery()
-	meter := nodeMeter{m.nodeID, s.DataDir, m.plane, m.worker, m.facts, s.ShutdownRisk}
+	meter := nodeMeter{m.nodeID, s.DataDir, m.plane, m.worker, m.facts, m.logStore, s.ShutdownRisk}
 	m.sampler = meter.newSampler(m.builtin != nil)
 	m.buildBackend(end)
 	m.buildManagerJobs()

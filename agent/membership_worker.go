@@ -37,6 +37,7 @@ func (m *membership) buildExecutor() (err error) {
 	if err != nil {
 		return err
 	}
+	m.taskLogs = m.newTaskLogs()
 	m.executor, err = docker.New(docker.Config{
 		Client:         m.engine,
 		NodeID:         m.nodeID,
@@ -58,6 +59,7 @@ func (m *membership) buildExecutor() (err error) {
 		VolumesChanged: func() { m.facts.VolumesChanged() },
 		Incomplete:     func() []string { return m.disk.Incomplete() },
 		Answered:       func(err error) { m.facts.Watch.Answered(err) },
+		BeforeRemoval:  m.taskLogs.BeforeRemoval,
 		Logger:         s.Logger,
 		Registry:       s.Registry,
 	})
@@ -98,7 +100,10 @@ func (m *membership) buildWorker() (err error) {
 			}
 			return givenUp
 		},
-		Report: func(id string, st swarm.TaskStatus) { m.session.Report(id, st) },
+		Report: func(id string, st swarm.TaskStatus) {
+			m.session.Report(id, st)
+			m.taskLogs.Changed(st)
+		},
 
 		Probe:          m.plane.Probe,
 		HasHealthCheck: m.executor.HasHealthCheck,

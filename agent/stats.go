@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/internal/logstore"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
 	"github.com/meshswarm/meshswarm/agent/stats"
@@ -23,6 +24,7 @@ type nodeMeter struct {
 	plane           *dataplane.Plane
 	worker          *task.Worker
 	facts           *facts.Facts
+	logs            *logstore.Store
 	shutdownRisk    func() string // may be nil
 }
 
@@ -75,6 +77,7 @@ func (m nodeMeter) describe(r *stats.Report) {
 		r.ShutdownRisk = m.shutdownRisk()
 	}
 	r.Disks = m.facts.Disks()
+	r.LogsNotKept = logsNotKept(m.logs)
 	r.EngineError, _ = m.facts.Watch.State()
 	r.Sites = m.plane.Web.Counts()
 	r.RefusedBalancer = m.plane.Web.RefusedBalancer()

@@ -34,6 +34,8 @@ const (
 	// DefaultEngineTimeout is longer than an engine's restart or upgrade usually takes.
 	DefaultEngineTimeout = 30 * time.Second
 	minEngineTimeout     = time.Second
+	minKeepLogsSize      = 1 << 20
+	minKeepLogsFor       = time.Hour
 	// DefaultMTU is what a packet inside the mesh may measure on an underlay of 1500 bytes: WireGuard over IPv6 takes
 	// 80.
 	DefaultMTU = 1420
@@ -93,6 +95,10 @@ type Flags struct {
 	EngineTimeout time.Duration `json:"EngineTimeout,omitempty"`
 	// ElectionTimeout is how long managers go without their leader before they elect another. The same on all managers.
 	ElectionTimeout time.Duration `json:"ElectionTimeout,omitempty"`
+
+	// KeepLogsSize is the budget for kept logs in bytes, negative for none, and KeepLogsFor their greatest age.
+	KeepLogsSize int64         `json:"KeepLogsSize,omitempty"`
+	KeepLogsFor  time.Duration `json:"KeepLogsFor,omitempty"`
 
 	// TaskDevice is the kind of network device that tasks get: "tun", "veth", or "" for the one that works here.
 	TaskDevice string `json:"TaskDevice,omitempty"`
@@ -226,6 +232,12 @@ func NewSettings(c Config) (Settings, error) {
 	s.EngineTimeout = cmp.Or(s.EngineTimeout, DefaultEngineTimeout)
 	if s.EngineTimeout < minEngineTimeout {
 		return s, fmt.Errorf("--engine-timeout %s: write a time of at least %s", s.EngineTimeout, minEngineTimeout)
+	}
+	if s.KeepLogsSize > 0 && s.KeepLogsSize < minKeepLogsSize {
+		return s, fmt.Errorf("--keep-logs-size %d: write a size of at least 1m, or 0 to keep no logs", s.KeepLogsSize)
+	}
+	if s.KeepLogsFor != 0 && s.KeepLogsFor < minKeepLogsFor {
+		return s, fmt.Errorf("--keep-logs-for %s: write a time of at least 1h", s.KeepLogsFor)
 	}
 	switch s.Runtime {
 	case "", RuntimeAuto, RuntimeDocker, RuntimeBuiltin:

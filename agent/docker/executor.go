@@ -80,6 +80,8 @@ type Config struct {
 	Pulling func(ctx context.Context, name string) (arrived func(id string))
 	// Answered gets the result of calls to the engine: nil, or why it does not answer. It must not block. Optional.
 	Answered func(err error)
+	// BeforeRemoval is called before Remove removes a container, which stays after an error. Optional.
+	BeforeRemoval func(context.Context, container.Summary) error
 	// VolumesChanged is called when the result of DataVolumes may have changed. It must not block. Optional.
 	VolumesChanged func()
 	// Incomplete returns the names of volumes that are being filled. They are not listed, and tasks wait for them.
@@ -257,6 +259,11 @@ func (e *Executor) Remove(ctx context.Context, taskID string) error {
 	for _, c := range list {
 		if err := e.rescueAdopted(ctx, c); err != nil {
 			return err
+		}
+		if e.cfg.BeforeRemoval != nil {
+			if err := e.cfg.BeforeRemoval(ctx, c); err != nil {
+				return task.Temporary(fmt.Errorf("keep the container's log: %w", err))
+			}
 		}
 		if err := e.removeContainer(ctx, c.ID); err != nil {
 			return err

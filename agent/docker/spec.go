@@ -17,6 +17,7 @@ import (
 	"github.com/docker/docker/api/types/versions"
 
 	"github.com/meshswarm/meshswarm/agent/internal/binds"
+	"github.com/meshswarm/meshswarm/agent/internal/tasklog"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -177,6 +178,7 @@ func (c *controller) labels(s *swarm.ContainerSpec) map[string]string {
 	if c.task.Task.Hook {
 		out[state.LabelHook] = c.task.Task.HookName()
 	}
+	out[tasklog.Label] = tasklog.Record(&c.task)
 	labelSeeds(out, c.task.Spec.ContainerSpec)
 	return out
 }

@@ -43,6 +43,8 @@ type Report struct {
 	MemoryTotal uint64 `json:"MemoryTotal"`
 	DiskFree    uint64 `json:"DiskFree"`
 	EngineError string `json:"EngineError,omitempty"`
+	// LogsNotKept is as in ownapi.NodeStats.
+	LogsNotKept string `json:"LogsNotKept,omitempty"`
 	// NoBoot is as in ownapi.NodeStats.
 	NoBoot bool `json:"NoBoot,omitempty"`
 	// ShutdownRisk is as in ownapi.NodeStats.

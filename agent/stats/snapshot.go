@@ -130,6 +130,9 @@ func (n *node) stats(id string, lastRTT float64) ownapi.NodeStats {
 		DiskFree: r.DiskFree, Disks: r.Disks, EngineError: r.EngineError, NoBoot: r.NoBoot,
 		TrafficBudget: r.TrafficBudget,
 	}
+	if r.LogsNotKept == ownapi.LogsDiskFull || r.LogsNotKept == ownapi.LogsWriteFailed {
+		stats.LogsNotKept = r.LogsNotKept
+	}
 	if r.ShutdownRisk == ownapi.ShutdownUnordered || r.ShutdownRisk == ownapi.ShutdownHasty {
 		stats.ShutdownRisk = r.ShutdownRisk
 	}

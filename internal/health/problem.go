@@ -112,6 +112,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, webhookProblems(stats)...)
 	found = append(found, clockProblems(nodes, stats.Nodes)...)
 	found = append(found, bootProblems(nodes, stats.Nodes)...)
+	found = append(found, logProblems(nodes, stats.Nodes)...)
 	found = append(found, shutdownProblems(nodes, stats)...)
 	found = append(found, damageProblems(nodes)...)
 	found = append(found, lossProblems(stats.LostChanges)...)

@@ -42,7 +42,7 @@ agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery
     agent/internal/node/dataplane agent/internal/node/facts agent/internal/node/host agent/internal/node/listen
     agent/internal/node/orphans agent/internal/volume agent/internal/volume/disk agent/internal/web/cert agent/manager
     agent/parent agent/program agent/rpc agent/sandbox agent/secretdriver agent/specs agent/stats agent/task
-    internal/backup internal/ownapi mesh mesh/relay netstack raft raft/state sched secrets
+    agent/internal/tasklog internal/backup internal/ownapi mesh mesh/relay netstack raft raft/state sched secrets
 
 # The control plane.
 agent/access: internal/ownapi/allowlist internal/ownapi raft/state
@@ -74,11 +74,12 @@ agent/config: agent/engine agent/internal/node/datadir agent/internal/node/host 
     agent/sandbox raft/state secrets
 agent/ctxtime:
 agent/docker: agent/image agent/internal/volume/seed agent/sandbox agent/secretenv agent/task internal/database
-    raft/state
+    agent/internal/tasklog raft/state
 agent/handover:
 agent/image:
 agent/internal/binds:
 agent/internal/logstore:
+agent/internal/tasklog: raft/state
 agent/internal/node/ctxhttp:
 agent/internal/node/datadir: raft raft/state secrets
 agent/internal/node/dataplane: agent/config agent/docker agent/handover agent/internal/node/datadir

@@ -174,7 +174,8 @@ func (w weigher) sum(segments []*segment) (total int64) {
 }
 
 // victim returns the segment to delete next: the oldest one of the largest version of the largest service. Logs can
-// therefore never displace smaller ones. A version's first crashes go only if they take more than the rest of it.
+// therefore never displace smaller ones. A version's earliest crash goes last, and the first crashes of its later loops
+// only if they take more than the rest of it.
 func (w weigher) victim(all []*segment) *segment {
 	type service struct {
 		kind        logs.Kind
@@ -193,11 +194,18 @@ func (w weigher) victim(all []*segment) *segment {
 			rest = append(rest, seg)
 		}
 	}
-	severalCrashes := len(groups(crashes, func(seg *segment) *series { return seg.series })) > 1
-	if len(rest) == 0 || (severalCrashes && w.sum(crashes) > w.sum(rest)) {
-		return slices.MinFunc(crashes, byAge)
+	if len(crashes) == 0 {
+		return slices.MinFunc(rest, byAge)
 	}
-	return slices.MinFunc(rest, byAge)
+	earliest := slices.MinFunc(crashes, byAge)
+	later := slices.DeleteFunc(crashes, func(seg *segment) bool { return seg.series == earliest.series })
+	switch {
+	case w.sum(later) > w.sum(rest):
+		return slices.MinFunc(later, byAge)
+	case len(rest) > 0:
+		return slices.MinFunc(rest, byAge)
+	}
+	return earliest
 }
 
 // versions divides the segments of a service.

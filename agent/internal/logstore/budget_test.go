@@ -63,8 +63,10 @@ func TestVictim(t *testing.T) {
 		"recent versions do not":    {manyDeploys[3:], separateVersions - 1},
 		"one large first crash":     {[]*segment{segmentOf(1, 1, 9, true), segmentOf(1, 2, 1, false)}, 1},
 		"nothing but a first crash": {[]*segment{segmentOf(1, 1, 9, true)}, 0},
-		"first crashes take more than half": {
-			[]*segment{segmentOf(1, 1, 2, true), segmentOf(1, 2, 2, true), segmentOf(1, 3, 3, false)}, 0},
+		"a later crash is small": {
+			[]*segment{segmentOf(1, 1, 2, true), segmentOf(1, 2, 2, true), segmentOf(1, 3, 3, false)}, 2},
+		"later crashes are large": {
+			[]*segment{segmentOf(1, 1, 2, true), segmentOf(1, 3, 4, true), segmentOf(1, 2, 3, false)}, 1},
 	} {
 		if got := (weigher{}).victim(tt.all); got != tt.all[tt.want] {
 			t.Errorf("%s: got %+v", name, got.extent)

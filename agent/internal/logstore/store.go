@@ -121,7 +121,7 @@ func (s *Store) beginWrite() (done func(), err error) {
 }
 
 // Keeps reports whether the Store is meant to keep anything.
-func (s *Store) Keeps() bool { return s.cfg.Size != Off }
+func (s *Store) Keeps() bool { return s.cfg.Size > Off }
 
 // Failure returns why the last write has failed, or nil if it has succeeded. ErrDiskFull is one such error.
 func (s *Store) Failure() error {

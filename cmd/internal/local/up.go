@@ -30,6 +30,8 @@ type UpOptions struct {
 	dataPathPort, subnetSize uint64
 	LabelList, ResourceList  opts.ListOpts
 
+	keepLogsFor, keepLogsSize string
+
 	LogLevel, tokenFile string
 	detach              bool
 	// readyFD is where a detached node reports the result of its start.
@@ -129,6 +131,9 @@ func (o *UpOptions) flags() []cli.Flag {
 			"Generic resource of this node: KIND=NUMBER, or KIND=NAME for each one that has a name"),
 		flags.String(&o.Hostname, "hostname", "Name of this node (default: the machine's)"),
 		flags.String(&o.Join, "join", "Join the swarm of the manager at HOST:PORT"),
+		flags.String(&o.keepLogsFor, "keep-logs-for", "How long this node keeps logs (default 30d)"),
+		flags.String(&o.keepLogsSize, "keep-logs-size",
+			"Disk space for the logs that this node keeps, or 0 for none (default: 1g, at most 5% of the disk)"),
 		flags.List(&o.LabelList, "label", "Engine label of this node (key=value)"),
 		flags.String(&o.ListenAddr, "listen-addr",
 			"Address of the control port (ip or ip:port; default: all addresses, port "+command.ControlPort+")"),
@@ -251,6 +256,9 @@ func (o *UpOptions) normalize(stdin io.Reader) error {
 		return fmt.Errorf("--availability %s: write active, pause or drain", o.Availability)
 	}
 	if _, err := parseLevel(o.LogLevel); err != nil {
+		return err
+	}
+	if err := o.parseKeepLogs(); err != nil {
 		return err
 	}
 	o.DataPathPort, o.SubnetSize = uint16(o.dataPathPort), int(o.subnetSize)
