@@ -75,7 +75,7 @@ func commands(runs nodeFunc) func(*command.Program) []*cli.Command {
 			swarm.JoinTokenCommand(p), swarm.Command(p), swarm.BackupCommand(p), here("restore"),
 			stack.DeployCommand(p, "deploy"), status.Command(p), service.PsAllCommand(p), dashboard.Command(p),
 			contexts.Command(p), proxy.Command(p),
-			access.Command(p), service.LogsCommand(p), service.ExecCommand(p), service.RunCommand(p),
+			access.Command(p), service.SearchLogsCommand(p), service.ExecCommand(p), service.RunCommand(p),
 			service.CopyCommand(p), service.ScaleCommand(p),
 			stack.Command(p), service.Command(p), node.Command(p), network.Command(p), volume.Command(p),
 			web.Command(p), image.BuildCommand(p), image.Command(p), image.LoginCommand(p), image.LogoutCommand(p),

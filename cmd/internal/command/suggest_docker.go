@@ -176,9 +176,9 @@ var deployHints = map[string]string{
 }
 
 var logsHints = map[string]string{
-	"--grep": "pipe the output into grep", "--lines": "--tail", "--no-log-prefix": "--raw",
+	"--grep": "`meshswarm logs` takes --grep", "--lines": "--tail", "--no-log-prefix": "--raw",
 	"--no-color": "leave it out, because meshswarm adds no colors to the log",
-	"--previous": "the log of a service includes its earlier tasks",
+	"--previous": "`meshswarm logs SERVICE` includes the earlier tasks",
 }
 
 const detachHint = "`meshswarm run SERVICE COMMAND` starts a task that keeps running if your connection drops"

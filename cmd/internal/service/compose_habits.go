@@ -111,11 +111,12 @@ func logsMeant(ctx context.Context, p *command.Program, node *client.Client, o *
 	errs := make([]error, len(names))
 	for i, name := range names {
 		all.Go(func() {
-			if errs[i] = logs(ctx, p, node, o, name); errs[i] != nil && ctx.Err() == nil {
+			errs[i] = serviceLogs(ctx, p, node, o, name)
+			if errs[i] != nil && ctx.Err() == nil {
 				fmt.Fprintf(p.Err, "%s: %s\n", name, p.DescribeError(errs[i]))
 			}
 		})
-		if !o.follow {
+		if !o.Follow {
 			all.Wait()
 		}
 	}

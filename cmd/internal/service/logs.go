@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -19,61 +18,73 @@ import (
 	"github.com/docker/cli/cli/command/idresolver"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
-	timetypes "github.com/docker/docker/api/types/time"
 	"github.com/docker/docker/client"
 	"github.com/docker/docker/pkg/stdcopy"
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/logview"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 type logsOptions struct {
-	noResolve, noTrunc, noTaskIDs    bool
-	follow, timestamps, details, raw bool
-	since, until, tail               string
+	logview.Filter
+	noResolve, noTrunc, noTaskIDs bool
+	timestamps, details, raw      bool
+	// oneStream prints the tasks' standard error on standard output, too.
+	oneStream bool
 }
 
-// LogsCommand is `logs` and `service logs`.
-func LogsCommand(p *command.Program) *cli.Command {
-	o := logsOptions{tail: "all"}
+func (o *logsOptions) formatFlags() []cli.Flag {
+	return []cli.Flag{
+		flags.Bool(&o.details, "details", "Include each line's attributes"),
+		flags.Bool(&o.noResolve, "no-resolve", "Print IDs instead of names"),
+		flags.Bool(&o.noTaskIDs, "no-task-ids", "Leave out the IDs of tasks"),
+		flags.Bool(&o.noTrunc, "no-trunc", "Do not truncate the output"),
+		flags.Bool(&o.raw, "raw", "Print the lines as they are, with all control codes"),
+		flags.Bool(&o.timestamps, "timestamps,t", "Print timestamps"),
+	}
+}
+
+// logsCommand is `service logs`.
+func logsCommand(p *command.Program) *cli.Command {
+	o := &logsOptions{}
+	searches := func(f cli.Flag) bool { return f.Names()[0] == "grep" || f.Names()[0] == "ignore-case" }
 	return &cli.Command{
 		Name: "logs", Usage: "Show the logs of a service or task", ArgsUsage: "SERVICE|TASK",
 		Description: "TASK is an ID, or a name that `ps` prints, such as web.1 or web.pre_start.\n" +
-			"`meshswarm logs` also accepts a stack, or a service's name in its Compose file.",
-		Flags: []cli.Flag{
-			flags.Bool(&o.details, "details", "Include each line's attributes"),
-			flags.Bool(&o.follow, "follow,f", "Keep printing new lines"),
-			flags.Bool(&o.noResolve, "no-resolve", "Print IDs instead of names"),
-			flags.Bool(&o.noTaskIDs, "no-task-ids", "Leave out the IDs of tasks"),
-			flags.Bool(&o.noTrunc, "no-trunc", "Do not truncate the output"),
-			flags.Bool(&o.raw, "raw", "Print the lines as they are, with all control codes"),
-			flags.String(&o.since, "since", `Start at a timestamp ("2026-05-01T12:00:00Z") or an age ("10m", "2d")`),
-			flags.String(&o.tail, "tail,n", "Number of lines to print from the end of the log"),
-			flags.Bool(&o.timestamps, "timestamps,t", "Print timestamps"),
-			flags.String(&o.until, "until", `End at a timestamp ("2026-05-01T12:00:00Z") or an age ("10m", "2d")`),
-		},
+			"This reads the tasks in the history. `meshswarm logs` also finds earlier ones, and searches whole stacks.",
+		Flags: sortFlags(o.formatFlags(), slices.DeleteFunc(o.Flags(), searches)),
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
-			name := c.Args().First()
-			err := logs(c.Context, p, node, &o, name)
-			if _, missing := errors.AsType[*noSuchServiceError](err); !missing {
-				return err
+			err := serviceLogs(c.Context, p, node, o, c.Args().First())
+			if _, missing := errors.AsType[*noSuchServiceError](err); missing {
+				return suggestLogSource(c.Context, node, c.Args().First(), err)
 			}
-			if !strings.HasSuffix(c.Command.HelpName, "service logs") { // that one is Docker's
-				if names := takeServices(c.Context, p, node, name); names != nil {
-					return logsMeant(c.Context, p, node, &o, names)
-				}
-			}
-			name, _, _ = strings.Cut(name, ".")
-			if hinted := suggestService(c.Context, node, name, err); hinted.Error() != err.Error() {
-				return hinted
-			}
-			return fmt.Errorf("%w%s", err, similarService(c.Context, node, name))
+			return err
 		}),
 	}
+}
+
+func sortFlags(lists ...[]cli.Flag) []cli.Flag {
+	all := slices.Concat(lists...)
+	slices.SortFunc(all, func(a, b cli.Flag) int { return strings.Compare(a.Names()[0], b.Names()[0]) })
+	return all
+}
+
+// suggestLogSource adds what the user may have meant to the error that no service or task has a name.
+func suggestLogSource(ctx context.Context, node *client.Client, name string, err error) error {
+	name, _, _ = strings.Cut(name, ".")
+	if _, _, missing := node.ServiceInspectWithRaw(ctx, name, swarm.ServiceInspectOptions{}); missing == nil {
+		return err // only the task is unknown
+	}
+	if hinted := suggestService(ctx, node, name, err); hinted.Error() != err.Error() {
+		return hinted
+	}
+	return fmt.Errorf("%w%s", err, similarService(ctx, node, name))
 }
 
 // logSource is a service or a task whose logs can be read.
@@ -99,10 +110,7 @@ func findLogSource(ctx context.Context, node *client.Client, name string) (logSo
 	if !errdefs.IsNotFound(err) {
 		return logSource{}, err
 	}
-	task, _, err := node.TaskInspectWithRaw(ctx, name)
-	if errdefs.IsNotFound(err) {
-		task, err = lastTaskNamed(ctx, node, name)
-	}
+	task, err := findLogTask(ctx, node, name)
 	if err != nil {
 		return logSource{}, err
 	}
@@ -111,6 +119,14 @@ func findLogSource(ctx context.Context, node *client.Client, name string) (logSo
 		tty:   command.ValueOf(task.Spec.ContainerSpec).TTY,
 		width: digits(task.Slot),
 	}, nil
+}
+
+func findLogTask(ctx context.Context, node *client.Client, name string) (swarm.Task, error) {
+	task, _, err := node.TaskInspectWithRaw(ctx, name)
+	if errdefs.IsNotFound(err) {
+		return lastTaskNamed(ctx, node, name)
+	}
+	return task, err
 }
 
 // lastTaskNamed returns the newest task with a name that `ps` prints, such as "web.1" or "web.pre_start". It prefers
@@ -134,7 +150,7 @@ func lastTaskNamed(ctx context.Context, node *client.Client, name string) (swarm
 		return swarm.Task{}, err
 	}
 	if tasks = slices.DeleteFunc(tasks, func(t swarm.Task) bool { return taskSuffix(&t) != suffix }); len(tasks) == 0 {
-		return swarm.Task{}, fmt.Errorf("%s: see `meshswarm service ps %s`", missing.text, serviceName)
+		return swarm.Task{}, &noSuchServiceError{missing.text + ": see `meshswarm service ps " + serviceName + "`"}
 	}
 	slices.SortFunc(tasks, func(a, b swarm.Task) int { return b.CreatedAt.Compare(a.CreatedAt) })
 	started := slices.IndexFunc(tasks, func(t swarm.Task) bool {
@@ -145,7 +161,7 @@ func lastTaskNamed(ctx context.Context, node *client.Client, name string) (swarm
 
 func digits(n int) int { return len(fmt.Sprint(n)) }
 
-func logs(ctx context.Context, p *command.Program, node *client.Client, o *logsOptions, name string) error {
+func serviceLogs(ctx context.Context, p *command.Program, node *client.Client, o *logsOptions, name string) error {
 	source, err := findLogSource(ctx, node, name)
 	if err != nil {
 		return err
@@ -164,11 +180,24 @@ func logs(ctx context.Context, p *command.Program, node *client.Client, o *logsO
 		return err
 	}
 	defer body.Close()
+	stdout, stderr := output.Allowing(p.Out, output.ColourCodes), output.Allowing(p.Err, output.ColourCodes)
+	if o.raw {
+		stdout, stderr = output.Unfiltered(p.Out), output.Unfiltered(p.Err)
+	}
+	if o.Grep != "" {
+		matcher := logs.NewMatcher(logs.Query{Grep: o.Grep, IgnoreCase: o.IgnoreCase})
+		filtered := &grepWriter{w: stdout, matcher: matcher, raw: o.raw}
+		defer filtered.flush()
+		stdout = filtered
+	}
+	if o.oneStream {
+		stderr = stdout
+	}
 	switch {
 	case source.tty:
-		_, err = io.Copy(output.Unfiltered(p.Out), body)
+		_, err = io.Copy(stdout, body)
 	case o.raw:
-		_, err = stdcopy.StdCopy(output.Unfiltered(p.Out), output.Unfiltered(p.Err), body)
+		_, err = stdcopy.StdCopy(stdout, stderr, body)
 	default:
 		names := &taskNames{
 			node:     node,
@@ -177,10 +206,9 @@ func logs(ctx context.Context, p *command.Program, node *client.Client, o *logsO
 			resolver: idresolver.New(node, o.noResolve),
 			cache:    map[logOrigin]string{},
 		}
-		_, err = stdcopy.StdCopy(&logWriter{ctx, o, names, output.Allowing(p.Out, output.ColourCodes)},
-			&logWriter{ctx, o, names, output.Allowing(p.Err, output.ColourCodes)}, body)
+		_, err = stdcopy.StdCopy(&logWriter{ctx, o, names, stdout}, &logWriter{ctx, o, names, stderr}, body)
 	}
-	if ctx.Err() != nil && o.follow {
+	if ctx.Err() != nil && o.Follow {
 		return nil
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {
@@ -205,39 +233,29 @@ func explainMissingLogs(err error) error {
 }
 
 // ErrLogBreaks is the error for a log that ends before its last line.
-var ErrLogBreaks = errors.New("the log ended early: the node stopped, was upgraded, or is no longer reachable")
+var ErrLogBreaks = logview.ErrBreaks
 
 // query is the query of the request for logs, with times relative to now. The details of a line say which task wrote
 // it.
 func (o *logsOptions) query(now time.Time) (url.Values, error) {
-	query := url.Values{"stdout": {"1"}, "stderr": {"1"}, "tail": {o.tail}}
-	for name, on := range map[string]bool{"timestamps": o.timestamps, "follow": o.follow,
+	query := url.Values{"stdout": {"1"}, "stderr": {"1"}, "tail": {o.Tail}}
+	for name, on := range map[string]bool{"timestamps": o.timestamps, "follow": o.Follow,
 		"details": o.details || !o.raw} {
 		if on {
 			query.Set(name, "1")
 		}
 	}
-	for name, text := range map[string]string{"since": o.since, "until": o.until} {
+	for name, text := range map[string]string{"since": o.Since, "until": o.Until} {
 		if text == "" {
 			continue
 		}
-		at, err := timetypes.GetTimestamp(daysAsHours(text), now)
+		at, err := logview.ParseTime(text, now)
 		if err != nil {
 			return nil, fmt.Errorf("invalid value for --%s: %w", name, err)
 		}
-		query.Set(name, at)
+		query.Set(name, fmt.Sprintf("%d.%09d", at.Unix(), at.Nanosecond()))
 	}
 	return query, nil
-}
-
-// daysAsHours rewrites a duration such as "2d" or "1d12h", because Go's durations have no unit for days.
-func daysAsHours(text string) string {
-	number, rest, ok := strings.Cut(text, "d")
-	days, err := strconv.ParseUint(number, 10, 16)
-	if !ok || err != nil {
-		return text
-	}
-	return fmt.Sprintf("%dh%s", 24*days, rest)
 }
 
 // logOrigin says which task wrote a line.
@@ -317,7 +335,7 @@ func (w *logWriter) Write(line []byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	fmt.Fprintf(&out, "%s    | ", name)
+	out.WriteString(name + logSeparator)
 	if w.o.details {
 		pairs := make([]string, 0, len(details))
 		for _, key := range slices.Sorted(maps.Keys(details)) {

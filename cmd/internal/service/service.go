@@ -20,7 +20,7 @@ func Command(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "service", Usage: "Create, change, show and delete services",
 		Subcommands: []*cli.Command{
-			createCommand(p), ExecCommand(p), explainCommand(p), inspectCommand(p), LogsCommand(p),
+			createCommand(p), ExecCommand(p), explainCommand(p), inspectCommand(p), logsCommand(p),
 			listCommand(p), portForwardCommand(p), psCommand(p), rebalanceCommand(p), restartCommand(p),
 			removeCommand(p), rollbackCommand(p), runCommand(p), ScaleCommand(p), statsCommand(p),
 			topCommand(p), updateCommand(p),
