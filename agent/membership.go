@@ -16,10 +16,12 @@ import (
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/control/notify"
+	"github.com/meshswarm/meshswarm/agent/internal/logstore"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
 	"github.com/meshswarm/meshswarm/agent/internal/node/orphans"
+	"github.com/meshswarm/meshswarm/agent/internal/tasklog"
 	"github.com/meshswarm/meshswarm/agent/internal/volume"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
@@ -56,6 +58,7 @@ type membership struct {
 	member   *member
 	identity *currentIdentity
 	seal     *secrets.Sealer // the node's storage key
+	logStore *logstore.Store
 
 	// The network: membership_network.go.
 	dialer      *managerDialer
@@ -75,6 +78,7 @@ type membership struct {
 	volumes        *volume.Node
 	orphans        *orphans.Orphans
 	worker         *task.Worker
+	taskLogs       *tasklog.Collector
 
 	// The node and its leader.
 	authority authority
@@ -104,6 +108,9 @@ func build(p process, s config.Settings, self *member, end func(error)) (*member
 		return nil, fmt.Errorf("the node's storage key: %w", err)
 	}
 	m := &membership{process: p, settings: s, member: self, seal: seal, nodeID: self.identity.NodeID()}
+	m.logStore = logstore.New(logstore.Config{
+		Dir: s.Path(datadir.Logs), Size: s.KeepLogsSize, Age: s.KeepLogsFor, Logger: s.Logger,
+	})
 	m.supervisor = m.newSupervisor()
 	m.identity = newCurrentIdentity(self.identity, s.Path(datadir.Certs), seal, m.supervisor,
 		func() { m.session.Reconnect() })
@@ -117,7 +124,7 @@ func build(p process, s config.Settings, self *member, end func(error)) (*member
 		}
 	}
 	m.recovery = m.newRecovery()
-	meter := nodeMeter{m.nodeID, s.DataDir, m.plane, m.worker, m.facts, s.ShutdownRisk}
+	meter := nodeMeter{m.nodeID, s.DataDir, m.plane, m.worker, m.facts, m.logStore, s.ShutdownRisk}
 	m.sampler = meter.newSampler(m.builtin != nil)
 	m.buildBackend(end)
 	m.buildManagerJobs()

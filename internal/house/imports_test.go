@@ -42,14 +42,14 @@ agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery
     agent/internal/node/dataplane agent/internal/node/facts agent/internal/node/host agent/internal/node/listen
     agent/internal/node/orphans agent/internal/volume agent/internal/volume/disk agent/internal/web/cert agent/manager
     agent/parent agent/program agent/rpc agent/sandbox agent/secretdriver agent/specs agent/stats agent/task
-    internal/backup internal/ownapi mesh mesh/relay netstack raft raft/state sched secrets
+    agent/internal/tasklog internal/backup internal/ownapi mesh mesh/relay netstack raft raft/state sched secrets
 
 # The control plane.
 agent/access: internal/ownapi/allowlist internal/ownapi raft/state
 agent/api: agent/access agent/handover agent/image agent/internal/control agent/internal/control/apierr
     agent/internal/control/scope
     agent/internal/control/validate agent/internal/node/listen agent/secretenv internal/health internal/ownapi
-    raft/state sched
+    agent/internal/control/logsearch raft/state sched
 agent/cfssl: raft/state secrets
 agent/discovery: agent/rpc raft/state
 agent/dispatch: agent/rpc raft/state sched/assign sched/volumeset secrets
@@ -60,6 +60,7 @@ agent/internal/control: agent/access agent/internal/control/apierr agent/interna
 agent/internal/control/apierr:
 agent/internal/control/scope: internal/checkout internal/ownapi raft/state sched
 agent/internal/control/backups: agent/internal/control/apierr internal/backup raft/state secrets
+agent/internal/control/logsearch: agent/internal/control agent/internal/control/apierr raft/state
 agent/internal/control/notify: internal/ownapi/allowlist internal/health internal/ownapi raft/state
 agent/internal/control/validate: agent/internal/control/apierr agent/secretenv internal/cron internal/database
     raft/state sched sched/volumeset
@@ -76,10 +77,12 @@ agent/config: agent/engine agent/internal/node/datadir agent/internal/node/host 
     agent/sandbox raft/state secrets
 agent/ctxtime:
 agent/docker: agent/image agent/internal/volume/seed agent/sandbox agent/secretenv agent/task internal/database
-    raft/state
+    agent/internal/tasklog raft/state
 agent/handover:
 agent/image:
 agent/internal/binds:
+agent/internal/logstore:
+agent/internal/tasklog: raft/state
 agent/internal/node/ctxhttp:
 agent/internal/node/datadir: raft raft/state secrets
 agent/internal/node/dataplane: agent/config agent/docker agent/handover agent/internal/node/datadir
@@ -132,6 +135,7 @@ internal/house:
 internal/ipv6only:
 internal/jsonfile:
 internal/keyheap:
+internal/logs:
 internal/ownapi: raft/state
 internal/ownapi/allowlist: internal/ownapi raft/state
 internal/pgwal:
@@ -172,6 +176,7 @@ integration/evil: agent/dispatch agent/rpc raft/state secrets
 // leaves are small rooms that import no other. The value is the folder whose rooms may import them, empty for all.
 var leaves = map[string]string{
 	"agent/internal/binds":         "agent",
+	"agent/internal/logstore":      "agent",
 	"agent/internal/node/ctxhttp":  "agent",
 	"agent/internal/node/fdpass":   "agent",
 	"agent/internal/node/meshport": "agent",
@@ -187,6 +192,7 @@ var leaves = map[string]string{
 	"internal/ipv6only":            "",
 	"internal/jsonfile":            "",
 	"internal/keyheap":             "",
+	"internal/logs":                "",
 	"internal/pgwal":               "",
 	"internal/publicip":            "",
 	"internal/snapshot":            "",

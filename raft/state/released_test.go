@@ -51,7 +51,7 @@ var unreleased = map[string]string{
 	"cluster Access.People.CreatedBy": "agent/internal/control sets it from StackLevel",
 	"cluster Owners":                  "only stacks with a deployer get them",
 	"service Stopped":                 "agent/internal/control refuses it below StackLevel",
-	"task Deploy":                     "it is copied from the service",
+	"task Deploy":                     "sched/task_deploy.go sets it from StackLevel",
 	"service Deploy":                  "only a Run sets it",
 	"service Starting":                "it comes with Stopped",
 	"task Stopped":                    "only the tasks of a stopped service get it",
