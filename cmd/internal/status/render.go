@@ -23,9 +23,6 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// maxProblems is how many problems status prints for people.
-const maxProblems = 12
-
 // statusLoad is what a node or service uses: processors, and bytes of memory.
 type statusLoad struct {
 	CPU    float64
@@ -192,14 +189,11 @@ func printProblems(w io.Writer, problems []health.Problem) {
 		return
 	}
 	fmt.Fprintln(w)
-	for _, p := range problems[:min(len(problems), maxProblems)] {
+	for _, p := range problems {
 		subject := p.Kind + " " + p.Name
 		if p.Kind == health.KindSwarm {
 			subject = "the swarm"
 		}
 		fmt.Fprintf(w, "%-8s %s %s\n%-8s → %s\n", p.Severity+":", subject, p.Text, "", p.Command)
-	}
-	if more := len(problems) - maxProblems; more > 0 {
-		fmt.Fprintf(w, "… and %d more: meshswarm status --format json\n", more)
 	}
 }

@@ -11,7 +11,18 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/health"
 )
+
+func TestAllProblemsArePrinted(t *testing.T) {
+	problems := make([]health.Problem, 40)
+	problems[39].Text = "is the last"
+	var out strings.Builder
+	printProblems(&out, problems)
+	if strings.Count(out.String(), "→") != 40 || !strings.Contains(out.String(), "is the last") {
+		t.Errorf("got:\n%s", &out)
+	}
+}
 
 func TestScreenFitsTheTerminal(t *testing.T) {
 	got := screen("a line that is too long\nb  \nc\nd\ne\n", 20, 4)
