@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -26,6 +27,22 @@ type site struct {
 	cause                                string
 	// severalClients: a node has had its errors from more than one client, or cannot tell.
 	severalClients bool
+
+	gatewayErrors, withoutTask ownapi.RecentFailures
+	stopped                    bool // its stack is
+}
+
+// addFailures adds a node's report, which is age old, to the sum of other nodes.
+func addFailures(sum *ownapi.RecentFailures, reported ownapi.RecentFailures, age time.Duration) {
+	if reported.Count == 0 {
+		return
+	}
+	isFirst := sum.Count == 0
+	if latest := max(reported.Age, 0) + age.Seconds(); isFirst || latest < sum.Age {
+		sum.Age, sum.Cause = latest, state.Clip(reported.Cause, 32)
+	}
+	sum.Count += reported.Count
+	sum.OneClient = reported.OneClient && (isFirst || sum.OneClient)
 }
 
 func combine(a, b ownapi.SiteCounts, op func(a, b uint64) uint64) ownapi.SiteCounts {
@@ -56,7 +73,7 @@ func (s *snapshot) addSites(last *snapshot) {
 	s.sites = map[string]*site{}
 	s.view.ServedSites(func(stored *state.Service, one state.Site) {
 		before := cmp.Or(last.sites[one.Route()], &site{})
-		s.sites[one.Route()] = &site{Site: one, service: stored.ID, total: before.total}
+		s.sites[one.Route()] = &site{Site: one, service: stored.ID, total: before.total, stopped: !stored.Stopped.IsZero()}
 	})
 	for id, n := range s.reports {
 		for route, share := range n.sites {
@@ -76,6 +93,8 @@ func (s *snapshot) addSites(last *snapshot) {
 				t.cause = max(t.cause, state.Clip(share.total.Cause, 32))
 				t.severalClients = t.severalClients || !share.total.OneClient
 			}
+			addFailures(&t.gatewayErrors, share.total.GatewayErrors, s.time.Sub(n.at))
+			addFailures(&t.withoutTask, share.total.WithoutTask, s.time.Sub(n.at))
 			t.latency += seconds(share.grown.Latency) * n.perSecond
 			if last.reports[id] != n {
 				t.total = combine(t.total, share.grown, func(a, b uint64) uint64 { return a + b })
@@ -96,6 +115,7 @@ func (s *snapshot) siteStats() (sites []ownapi.SiteStats, closed []ownapi.Closed
 		one := ownapi.SiteStats{
 			Route: route, ServiceID: t.service, URL: settings.URL(t.Site), Requests: t.requests, Errors: t.errors,
 			Abandoned: t.abandoned, HungTask: t.hung, Cause: t.cause, OneClient: t.errors > 0 && !t.severalClients,
+			GatewayErrors: t.gatewayErrors, WithoutTask: t.withoutTask, NeedsTask: t.Port != 0 && !t.stopped,
 		}
 		if t.hung != "" {
 			one.Cause = ownapi.CauseTimeout

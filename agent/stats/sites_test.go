@@ -3,6 +3,7 @@ package stats
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -24,7 +25,10 @@ func TestSiteStats(t *testing.T) {
 		s.step()
 	}
 	equal(t, "sites", s.Stats().Sites, []ownapi.SiteStats{
-		{Route: "a.test", ServiceID: "web", URL: "https://a.test", Requests: 10, Errors: 1, Latency: 0.02},
+		{
+			Route: "a.test", ServiceID: "web", URL: "https://a.test", Requests: 10, Errors: 1, Latency: 0.02,
+			NeedsTask: true,
+		},
 	})
 	equal(t, "ports", s.Stats().ClosedWebPorts,
 		[]ownapi.ClosedPort{{NodeID: "b", Port: 80, Error: "denied", Privileged: true}})
@@ -92,4 +96,23 @@ func TestFixedStatusIsNoFailure(t *testing.T) {
 	}
 	equal(t, "sites", s.Stats().Sites,
 		[]ownapi.SiteStats{{Route: "a.test", ServiceID: "web", URL: "https://a.test", Requests: 10}})
+}
+
+func TestRecentFailuresOfAllNodes(t *testing.T) {
+	s := newTestSwarm(t)
+	change(s, s.store.View().Service("web"), func(web *state.Service) {
+		web.Spec.Labels[state.LabelWeb], web.Stopped = "a.test:80", time.Now()
+	})
+	s.work(0)
+	for node, failures := range map[string]ownapi.RecentFailures{
+		"a": {Count: 2, Age: 90, Cause: ownapi.CauseTimeout},
+		"b": {Count: 3, Age: 20, Cause: ownapi.CauseRefused, OneClient: true},
+	} {
+		s.reports[node].Sites = []ownapi.SiteCounts{{Route: "a.test", GatewayErrors: failures}}
+	}
+	s.step()
+	equal(t, "the site of a stopped stack", s.Stats().Sites, []ownapi.SiteStats{{
+		Route: "a.test", ServiceID: "web", URL: "https://a.test",
+		GatewayErrors: ownapi.RecentFailures{Count: 5, Age: 20, Cause: ownapi.CauseRefused},
+	}})
 }

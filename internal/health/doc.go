@@ -10,6 +10,6 @@
 //	services  services.go, runs.go (jobs and hooks), options.go, figures.go (refused clients, failing sites)
 //	images    images.go, running_images.go
 //	volumes   copies.go (replication), volumes.go, data.go, writers.go
-//	sites     certificates.go, records.go, web_keys.go, web_ports.go
+//	sites     site_failures.go, certificates.go, records.go, web_keys.go, web_ports.go
 //	webhooks  webhooks.go
 package health

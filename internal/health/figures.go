@@ -58,48 +58,66 @@ var siteHints = map[string]string{
 		"option tls or h2c",
 	ownapi.CauseTimeout: "its tasks take longer than the site's timeout",
 	ownapi.CauseTask:    "its tasks answer with that error",
+	ownapi.CauseUnreachable: "no connection to a task has come about in time: check that the task's node is up, " +
+		"and not overloaded",
 }
 
-// failingSiteProblems finds the services that run, and yet have sites at which every request fails, or a task that
-// keeps exceeding a site's timeout. Requests that clients abandon say nothing about a service.
-func failingSiteProblems(services []swarm.Service, sites []ownapi.SiteStats) (found []Problem) {
-	failing, ofOneClient := map[string][]ownapi.SiteStats{}, map[string][]ownapi.SiteStats{}
-	timingOut := map[string]ownapi.SiteStats{}
+// failingSiteProblems finds the services whose sites fail. starting has the IDs of those that wait for new tasks.
+func failingSiteProblems(services []swarm.Service, sites []ownapi.SiteStats, starting map[string]bool) []Problem {
+	byService := map[string][]ownapi.SiteStats{}
 	for _, site := range sites {
-		id := site.ServiceID
-		if site.HungTask != "" && site.Cause == ownapi.CauseTimeout {
-			timingOut[id] = site
-		}
-		switch {
-		case site.Errors == 0, site.Errors < site.Requests, site.Cause == ownapi.CauseNode:
-		case site.OneClient && site.Cause != "": // a task refuses connections whatever the request is
-			ofOneClient[id] = append(ofOneClient[id], site)
-		default:
-			failing[id] = append(failing[id], site)
-		}
+		byService[site.ServiceID] = append(byService[site.ServiceID], site)
 	}
+	var found []Problem
 	for _, s := range services {
-		if s.ServiceStatus != nil && s.ServiceStatus.RunningTasks == 0 {
-			continue
+		var p Problem
+		switch {
+		case s.ServiceStatus == nil || s.ServiceStatus.RunningTasks > 0:
+			p = runningSiteProblem(s, byService[s.ID])
+		case !starting[s.ID]:
+			p = tasklessProblem(s, byService[s.ID])
 		}
-		p := Problem{Severity: Warning, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: "sites"}
-		switch slow := timingOut[s.ID]; {
-		case slow.HungTask != "":
-			p.Text = fmt.Sprintf("has a task that exceeds the timeout of %s: %.12s has answered none of its latest "+
-				"requests in time. Restart the service if the task is stuck, or else raise the timeout",
-				slow.Route, slow.HungTask)
-			p.Command = "meshswarm service logs --tail 50 " + s.Spec.Name
-		case failing[s.ID] != nil:
-			p.Text, p.Command = explainErrors("fails every request for ", s, failing[s.ID])
-		case ofOneClient[s.ID] != nil:
-			p.Severity = Info
-			p.Text, p.Command = explainErrors("fails one client's requests for ", s, ofOneClient[s.ID])
-		default:
-			continue
+		if p.Severity != "" {
+			p.Kind, p.ID, p.Name, p.Topic = KindService, s.ID, s.Spec.Name, "sites"
+			found = append(found, p)
 		}
-		found = append(found, p)
 	}
 	return found
+}
+
+// runningSiteProblem returns the worst problem of the sites of a service that runs, or a problem without a severity.
+// Requests that clients abandon say nothing about a service.
+func runningSiteProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
+	var failing, ofOneClient, early []ownapi.SiteStats
+	for _, site := range sites {
+		switch {
+		case site.HungTask != "" && site.Cause == ownapi.CauseTimeout:
+			text := fmt.Sprintf("has a task that exceeds the timeout of %s: %.12s has answered none of its latest "+
+				"requests in time. Restart the service if the task is stuck, or else raise the timeout",
+				site.Route, site.HungTask)
+			return Problem{Severity: Warning, Text: text, Command: "meshswarm service logs --tail 50 " + s.Spec.Name}
+		case site.Errors == 0, site.Errors < site.Requests, site.Cause == ownapi.CauseNode:
+		case site.Cause == ownapi.CauseNoTask, site.Cause == ownapi.CauseStarting:
+			early = append(early, site)
+		case site.OneClient && dependsOnRequest(site.Cause):
+			ofOneClient = append(ofOneClient, site)
+		default:
+			failing = append(failing, site)
+		}
+	}
+	switch occasional := occasionalProblem(s, sites); {
+	case failing != nil:
+		text, command := explainErrors("fails every request for ", s, failing)
+		return Problem{Severity: Warning, Text: text, Command: command}
+	case occasional.Severity != "":
+		return occasional
+	case ofOneClient != nil:
+		text, command := explainErrors("fails one client's requests for ", s, ofOneClient)
+		return Problem{Severity: Info, Text: text, Command: command}
+	case early != nil:
+		return startingProblem(s, early[0])
+	}
+	return Problem{}
 }
 
 // explainErrors returns the text and the command for a service whose sites fail some requests.

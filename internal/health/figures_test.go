@@ -51,7 +51,8 @@ func TestSiteProblemsNameTheCause(t *testing.T) {
 			{Route: "a.test", ServiceID: "s", HungTask: "t", Cause: ownapi.CauseTimeout}, failing("b.test", ""),
 		},
 	} {
-		if found := failingSiteProblems(services, sites); len(found) != 1 || !strings.Contains(found[0].Text, want) {
+		found := failingSiteProblems(services, sites, nil)
+		if len(found) != 1 || !strings.Contains(found[0].Text, want) {
 			t.Errorf("got %q, want %q", lines(found), want)
 		}
 	}
@@ -75,7 +76,7 @@ func TestClientsRaiseNoAlarm(t *testing.T) {
 	} {
 		c.site.Route, c.site.ServiceID, c.site.Requests = "a.test", "s", 1
 		got := ""
-		for _, p := range failingSiteProblems([]swarm.Service{{ID: "s"}}, []ownapi.SiteStats{c.site}) {
+		for _, p := range failingSiteProblems([]swarm.Service{{ID: "s"}}, []ownapi.SiteStats{c.site}, nil) {
 			got += p.Severity
 		}
 		if got != c.want {

@@ -23,6 +23,25 @@ type SiteStats struct {
 	Cause string `json:"Cause,omitempty"`
 	// OneClient is set if each node has had its latest Errors from a single client.
 	OneClient bool `json:"OneClient,omitempty"`
+	// GatewayErrors are the responses with status 502 or 504, except those of tasks that were still starting.
+	// WithoutTask are the requests that have found no task.
+	GatewayErrors RecentFailures `json:"GatewayErrors,omitzero"`
+	WithoutTask   RecentFailures `json:"WithoutTask,omitzero"`
+	// NeedsTask is set unless the site is a redirect, has a fixed status, or belongs to a stack that is stopped.
+	NeedsTask bool `json:"NeedsTask,omitempty"`
+}
+
+// FailureWindow is the time that RecentFailures covers.
+const FailureWindow = time.Hour
+
+// RecentFailures describes the requests of a site that have failed in some way. Nodes of 0.4 report none.
+type RecentFailures struct {
+	Count uint64 `json:"Count"`
+	// Age is the time since the latest one, in seconds, and Cause is why that has failed.
+	Age   float64 `json:"Age"`
+	Cause string  `json:"Cause,omitempty"`
+	// OneClient is set if each node has had them from a single client.
+	OneClient bool `json:"OneClient,omitempty"`
 }
 
 // Causes of a site's errors.
@@ -37,6 +56,13 @@ const (
 	CauseTask = "task"
 	// CauseNode: the node has answered without asking a task, for example because of a limit of its own.
 	CauseNode = "node"
+	// CauseNoTask: the service has no task that serves.
+	CauseNoTask = "no task"
+	// CauseRefused: the task refuses connections. CauseStarting: so does a new task that has not served yet.
+	// CauseUnreachable: no connection has come about in time, or no way leads to the task's node.
+	CauseRefused     = "refused"
+	CauseStarting    = "starting"
+	CauseUnreachable = "unreachable"
 )
 
 // LatencyBounds are the upper bounds of all but the last of SiteCounts.Buckets. They never change.
@@ -58,6 +84,9 @@ type SiteCounts struct {
 	Cause     string `json:"Cause,omitempty"`
 	OneClient bool   `json:"OneClient,omitempty"`
 	TimingOut string `json:"TimingOut,omitempty"`
+	// GatewayErrors and WithoutTask are as in SiteStats.
+	GatewayErrors RecentFailures `json:"GatewayErrors,omitzero"`
+	WithoutTask   RecentFailures `json:"WithoutTask,omitzero"`
 	// Hung is a task that a node of 0.4 suspects because clients have left. Managers ignore it.
 	Hung string `json:"Hung,omitempty"`
 }

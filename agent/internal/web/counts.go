@@ -16,6 +16,7 @@ type counters struct {
 	errors, abandoned, nanoseconds atomic.Uint64
 	buckets                        [len(ownapi.SiteCounts{}.Buckets)]atomic.Uint64
 	cause                          lastCause
+	gatewayErrors, withoutTask     recentFailures
 }
 
 // add counts a request whose response begins after latency. So a download or a stream does not count as slow.
@@ -104,7 +105,7 @@ func (e *exchange) cause() cause {
 	return cause{kind: e.causeKind(), from: e.visitor(), task: e.task, began: e.began}
 }
 
-// causeKind returns why a request gets a status of 500 or more, or "" if no task takes its connection.
+// causeKind returns why a request gets a status of 500 or more.
 func (e *exchange) causeKind() string {
 	_, handshake := errors.AsType[handshakeError](e.err)
 	_, unsent := errors.AsType[dialError](e.err)
@@ -121,8 +122,10 @@ func (e *exchange) causeKind() string {
 		return ownapi.CauseHandshake
 	case errors.Is(e.err, errTimeout):
 		return ownapi.CauseTimeout
-	case unsent || e.task == nil:
-		return ""
+	case errors.Is(e.err, errNoTask) || e.task == nil:
+		return ownapi.CauseNoTask
+	case unsent:
+		return e.dialCause()
 	}
 	return ownapi.CauseNoAnswer
 }
@@ -137,6 +140,8 @@ func (s *Server) Counts() (list []ownapi.SiteCounts) {
 			}
 			c.Cause, c.OneClient = site.counters.cause.load()
 			c.Abandoned = site.counters.abandoned.Load()
+			c.GatewayErrors = site.counters.gatewayErrors.load(time.Now())
+			c.WithoutTask = site.counters.withoutTask.load(time.Now())
 			for _, t := range site.pool.serving.Load().tasks {
 				if site.Timeout > 0 && t.keepsTimingOut(time.Now()) {
 					c.TimingOut = t.id

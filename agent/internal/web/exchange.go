@@ -42,6 +42,7 @@ type exchange struct {
 	task    *task
 	err     error
 	status  int
+	reason  string // why the status is 500 or more, as in ownapi.SiteCounts
 	written int64
 }
 
@@ -54,7 +55,7 @@ func (e *exchange) overloaded() bool {
 func (e *exchange) count(status int) {
 	if e.status == 0 && e.site != nil {
 		if status >= http.StatusInternalServerError {
-			e.site.counters.cause.Store(e.cause())
+			e.noteFailure(status)
 		}
 		e.site.counters.add(status, time.Since(e.began))
 	}

@@ -60,6 +60,9 @@ type standing struct {
 	timeouts               streak
 	answeredAt, timedOutAt time.Time
 
+	// served is set once the task has answered with a status below 500.
+	served bool
+
 	errors                   int // in a row
 	erringUntil, refuseUntil time.Time
 }
@@ -119,6 +122,12 @@ func (s *standing) keepsTimingOut(now time.Time) bool {
 	return s.timeouts.length >= errorStreak && s.timeouts.severalClients && now.Sub(s.timedOutAt) < 2*lastTrial
 }
 
+func (s *standing) hasServed() bool {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	return s.served
+}
+
 func (s *standing) trialDue(now time.Time) bool {
 	if s.triedAt.Before(s.since) {
 		return now.Sub(s.since) >= firstTrial
@@ -166,7 +175,7 @@ func (s *standing) answered(now time.Time, status int, more time.Duration) time.
 		s.since = time.Time{}
 	}
 	if status != 0 && status < http.StatusInternalServerError {
-		s.errors, s.erringUntil = 0, time.Time{}
+		s.errors, s.erringUntil, s.served = 0, time.Time{}, true
 	} else if s.errors++; s.errors >= errorStreak {
 		s.erringUntil = now.Add(avoidFor)
 	}

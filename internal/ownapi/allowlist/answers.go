@@ -90,6 +90,7 @@ const (
 		Contacts{Node Restart Orderly Heard}`
 
 	volumeFields = `Name Driver Scope CreatedAt Labels:l UsedBy NodeID Node Away Set{` + setFields + `}
+		UsageData{Size RefCount}
 		ClusterVolume{` + metaFields + `Spec{Group Availability AccessMode{Scope Sharing}} Info{CapacityBytes}
 			PublishStatus{NodeID State}}`
 	volumesFields = `Volumes{` + volumeFields + `} Warnings:t`
@@ -137,7 +138,8 @@ const (
 		Backups{Last Err:t} BackupGaps{Cause Name Service} Rollbacks{*:t} LeftBehind{*}
 		FailedDeploys{Stack Number Service Undone Stayed CanRollBack}
 		Webhooks{` + webhookFields + `} FailingDisks{*:t} MetricsError:t
-		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient}
+		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient NeedsTask
+			GatewayErrors{Count Age Cause OneClient} WithoutTask{Count Age Cause OneClient}}
 		ClosedWebPorts{NodeID Port Error:t Privileged}
 		LostChanges{Count Uncertain Since Repaired}
 		Overlaps{Network Ingress Subnet Node Route Hidden}

@@ -1,0 +1,107 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+// occasionalFrom is from how many gateway errors within ownapi.FailureWindow a site has a problem.
+const occasionalFrom = 3
+
+// occasionalHints explain gateway errors of a site that otherwise works. siteHints has the other causes.
+var occasionalHints = map[string]string{
+	ownapi.CauseRefused: "a task has refused connections: check whether its server restarts or is overloaded",
+	ownapi.CauseNoAnswer: "a task has closed the connection without a response: look for crashes and for workers " +
+		"that time out in its logs",
+	ownapi.CauseTimeout: "a task has taken longer than the site's timeout: speed up those pages, or raise the timeout",
+	ownapi.CauseTask:    "a task has answered with that error itself: check the service that it forwards to",
+}
+
+// failedRequests returns the command that lists the failed requests of a service.
+func failedRequests(s swarm.Service) string {
+	return "meshswarm web logs --status 5xx --since 1h " + s.Spec.Name
+}
+
+func isRecent(f ownapi.RecentFailures) bool { return f.Count > 0 && f.Age < recent.Seconds() }
+
+// dependsOnRequest reports whether a client can bring about a cause by what it asks for.
+func dependsOnRequest(cause string) bool {
+	return cause != "" && cause != ownapi.CauseRefused && cause != ownapi.CauseUnreachable
+}
+
+// occasionalProblem is about the site of a service that has had the most gateway errors. The problem has no severity
+// if there are too few, or if they have ended.
+func occasionalProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
+	var worst ownapi.SiteStats
+	for _, site := range sites {
+		if isRecent(site.GatewayErrors) && site.GatewayErrors.Count > worst.GatewayErrors.Count {
+			worst = site
+		}
+	}
+	failures := worst.GatewayErrors
+	if failures.Count < occasionalFrom {
+		return Problem{}
+	}
+	text := fmt.Sprintf("has failed %d requests for %s with status 502 or 504 in the last hour", failures.Count,
+		worst.Route)
+	p := Problem{Severity: Warning, Command: failedRequests(s)}
+	if failures.OneClient && dependsOnRequest(failures.Cause) {
+		p.Severity = Info
+		text += ", all from one client"
+	}
+	p.Text = because(text, cmp.Or(occasionalHints[failures.Cause], siteHints[failures.Cause]))
+	return p
+}
+
+// startingProblem is about a site whose latest requests have all arrived before its tasks were ready.
+func startingProblem(s swarm.Service, site ownapi.SiteStats) Problem {
+	text := "had no task for " + site.Route + " yet when its latest requests arrived"
+	if site.Cause == ownapi.CauseStarting {
+		text = "does not accept connections on the port of " + site.Route + " yet: its tasks have only just started"
+	}
+	return Problem{Severity: Info, Text: text, Command: "meshswarm service logs --tail 50 " + s.Spec.Name}
+}
+
+// tasklessProblem is about the sites of a service without a running task. The problem has no severity if the service
+// is stopped, or if it is scaled to 0 and nobody visits it.
+func tasklessProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
+	var worst *ownapi.SiteStats
+	for i, site := range sites {
+		if site.NeedsTask && (worst == nil || site.WithoutTask.Count > worst.WithoutTask.Count) {
+			worst = &sites[i]
+		}
+	}
+	if worst == nil {
+		return Problem{}
+	}
+	effect := worst.Route + " answers with status 503"
+	if n := worst.WithoutTask.Count; n > 1 {
+		effect += fmt.Sprintf(" (%d times in the last hour)", n)
+	}
+	mode := s.Spec.Mode.Replicated
+	scaledToZero := mode != nil && mode.Replicas != nil && *mode.Replicas == 0
+	switch {
+	case !scaledToZero:
+		return Problem{Severity: Warning, Command: failedRequests(s), Text: "has no running task, so " + effect +
+			": `meshswarm service explain " + s.Spec.Name + "` says why"}
+	case isRecent(worst.WithoutTask):
+		return Problem{Severity: Info, Command: failedRequests(s), Text: "is scaled to 0, so " + effect +
+			": scale it up, or remove the site"}
+	}
+	return Problem{}
+}
+
+// startingServices returns the IDs of the services whose only trouble with their tasks is that those are on their way.
+func startingServices(found []Problem) map[string]bool {
+	starting := map[string]bool{}
+	for _, p := range found {
+		if p.Kind == KindService && p.Topic == "" {
+			starting[p.ID] = p.Severity == Info
+		}
+	}
+	return starting
+}
