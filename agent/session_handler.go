@@ -46,6 +46,9 @@ func (h sessionHandler) Volumes(
 	switch req.Do {
 	case state.VolumesList:
 		out.Volumes, err = h.volumes.Volumes(ctx)
+		if err == nil && req.Sizes {
+			err = h.volumes.AddVolumeSizes(ctx, out.Volumes)
+		}
 	case state.VolumesCreate:
 		var v state.EngineVolume
 		v, err = h.volumes.CreateVolume(ctx,

@@ -112,6 +112,7 @@ type Executor struct {
 	noSysctls []string                              // see noteMissingSysctl
 
 	directories directories
+	sizes       sizeCache
 	// hiddenSources has a hiddenSource for each path that only the engine may look at.
 	hiddenSources sync.Map
 	// seeds has the records of volumes that started with files, and copies guards them.

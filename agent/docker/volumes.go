@@ -368,7 +368,9 @@ func (e *Executor) PruneVolumes(
 	if err != nil {
 		return nil, 0, err
 	}
-	sizes := e.volumeSizes(ctx)
+	measuring, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	sizes := e.volumeSizes(measuring)
 	for _, v := range list {
 		if v.Driver != "local" || len(used[v.Name]) > 0 || e.foreign(v) || !all && !anonymous(v) ||
 			slices.Contains(keep, v.Name) || v.Labels[LabelForkOf] != "" || !matches(v) {
@@ -387,15 +389,13 @@ func (e *Executor) PruneVolumes(
 
 // volumeSizes returns the sizes of volumes, if the engine knows them. They are only informative.
 func (e *Executor) volumeSizes(ctx context.Context) map[string]uint64 {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
 	sizes := map[string]uint64{}
 	usage, err := e.api.DiskUsage(ctx, types.DiskUsageOptions{Types: []types.DiskUsageObject{types.VolumeObject}})
 	if err != nil {
 		e.log.Debug("ask for the sizes of volumes", "err", err)
 	}
 	for _, v := range usage.Volumes {
-		if v.UsageData != nil && v.UsageData.Size > 0 {
+		if v.UsageData != nil && v.UsageData.Size >= 0 {
 			sizes[v.Name] = uint64(v.UsageData.Size)
 		}
 	}

@@ -83,7 +83,14 @@ func (s *Server) lookup(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "there is no such thing to look up", http.StatusNotFound)
 		return
 	}
-	whole := ask(r.Context(), ownClient(s.cfg.Commands, s.watcher.manager()), ownapi.Path(what.path, id))
+	own := ownClient(s.cfg.Commands, s.watcher.manager())
+	var whole answer
+	if what.path == ownapi.PathVolumes {
+		whole = ask(r.Context(), own, ownapi.Path(what.path, id, "size", "1"))
+	}
+	if whole.Value == nil { // a manager of 0.4 refuses a viewer the sizes
+		whole = ask(r.Context(), own, ownapi.Path(what.path, id))
+	}
 	_ = newSender(w).send(whole.reduced(what.list))
 }
 

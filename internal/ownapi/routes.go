@@ -219,17 +219,28 @@ func (c Client) Volumes(ctx context.Context, f filters.Args) (VolumeList, error)
 	return c.volumes(ctx, http.MethodGet, PathVolumes, f)
 }
 
+// VolumesWithSizes is Volumes with UsageData, as far as the nodes have measured it. Nodes of 0.4 measure nothing.
+func (c Client) VolumesWithSizes(ctx context.Context, f filters.Args) (VolumeList, error) {
+	list, err := c.volumes(ctx, http.MethodGet, PathVolumes, f, "size", "1")
+	if StatusOf(err) == http.StatusForbidden { // a manager of 0.4 refuses a viewer the parameter
+		return c.Volumes(ctx, f)
+	}
+	return list, err
+}
+
 // PruneVolumes removes unused volumes of all nodes, and lists them. The filters are all, label, label! and node.
 func (c Client) PruneVolumes(ctx context.Context, f filters.Args) (VolumeList, error) {
 	return c.volumes(ctx, http.MethodPost, PathPruneVolumes, f)
 }
 
-func (c Client) volumes(ctx context.Context, method, route string, f filters.Args) (VolumeList, error) {
+func (c Client) volumes(
+	ctx context.Context, method, route string, f filters.Args, query ...string,
+) (VolumeList, error) {
 	text, err := filters.ToJSON(f)
 	if err != nil {
 		return VolumeList{}, err
 	}
-	return call[VolumeList](ctx, c, method, Path(route, "", "filters", text), nil)
+	return call[VolumeList](ctx, c, method, Path(route, "", append(query, "filters", text)...), nil)
 }
 
 // CreateVolume creates a volume on a node.

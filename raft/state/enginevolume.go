@@ -27,6 +27,8 @@ const (
 // VolumeRequest lists or changes the volumes of a node's engine. Apart from tasks, managers have no other access to it.
 type VolumeRequest struct {
 	Do string `json:"Do"`
+	// Sizes asks for the UsageData of the volumes in a list. Nodes of 0.4 ignore it.
+	Sizes bool `json:"Sizes,omitempty"`
 	// Name is the volume to create or remove.
 	Name string `json:"Name,omitempty"`
 	// Force removes a volume even if its driver fails.

@@ -74,9 +74,8 @@ func sortVolumes(list []ownapi.SwarmVolume) {
 }
 
 // swarmVolumes lists the volumes of nodes. For nodes that do not answer, it lists what they last reported.
-func swarmVolumes(ctx context.Context, c Cluster, nodes []*state.Node) ownapi.VolumeList {
-	list := func(*state.Node) state.VolumeRequest { return state.VolumeRequest{Do: state.VolumesList} }
-	out, silent := queryNodes(ctx, c, nodes, list)
+func swarmVolumes(ctx context.Context, c Cluster, nodes []*state.Node, list state.VolumeRequest) ownapi.VolumeList {
+	out, silent := queryNodes(ctx, c, nodes, func(*state.Node) state.VolumeRequest { return list })
 	for _, n := range silent {
 		for _, v := range n.Volumes {
 			known := volume.Volume{Name: v.Name, Driver: "local", Scope: "local"}
@@ -167,7 +166,8 @@ func (r request) listSwarmVolumes() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := swarmVolumes(r.Context(), r.cluster, nodes)
+	list := state.VolumeRequest{Do: state.VolumesList, Sizes: httputils.BoolValue(r.Request, "size")}
+	out := swarmVolumes(r.Context(), r.cluster, nodes, list)
 	out.Volumes = withSets(r.view, out.Volumes, !f.Contains("node"))
 	out.Volumes = slices.DeleteFunc(out.Volumes, func(x ownapi.SwarmVolume) bool {
 		return f.Contains("dangling") && (x.Away || (len(x.UsedBy) == 0) != dangling) ||
@@ -244,7 +244,7 @@ func (r request) removeSwarmVolume() (any, error) {
 	}
 	name, force := r.object, httputils.BoolValue(r.Request, "force")
 	r.view = r.afterFinalSnapshot(name)
-	list := swarmVolumes(r.Context(), r.cluster, nodes)
+	list := swarmVolumes(r.Context(), r.cluster, nodes, state.VolumeRequest{Do: state.VolumesList})
 	list.Volumes = slices.DeleteFunc(list.Volumes, func(x ownapi.SwarmVolume) bool { return x.Name != name })
 	var on []string
 	for _, x := range list.Volumes {

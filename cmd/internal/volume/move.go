@@ -153,7 +153,10 @@ func nodeNames(ctx context.Context, node *client.Client) func(id string) string 
 // Size is that of the volume's whole set, at its last snapshot.
 func (r *volumeRow) Size() string {
 	if r.v.Set == nil || r.v.Set.Status.Size == 0 {
-		return ""
+		if r.v.UsageData == nil {
+			return ""
+		}
+		return units.BytesSize(float64(r.v.UsageData.Size))
 	}
 	size := units.BytesSize(float64(r.v.Set.Status.Size))
 	others := slices.DeleteFunc(slices.Clone(r.v.Set.Volumes), func(name string) bool { return name == r.v.Name })

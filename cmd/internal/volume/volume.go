@@ -24,7 +24,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/spelling"
 )
 
-const volumeTable = "table {{.Driver}}\t{{.Name}}\t{{.Node}}"
+const volumeTable = "table {{.Driver}}\t{{.Name}}\t{{.Node}}\t{{.Size}}"
 
 // Command is `volume`.
 func Command(p *command.Program) *cli.Command {
@@ -79,14 +79,18 @@ func listCommand(p *command.Program) *cli.Command {
 		Flags: append(list.Flags("Print only the names"),
 			flags.Bool(&cluster, "cluster", "Show only cluster volumes, with their own columns")),
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
-			got, err := ownapi.New(node).Volumes(c.Context, list.Filter.Value())
+			read := ownapi.New(node).VolumesWithSizes
+			if list.Quiet || cluster {
+				read = ownapi.New(node).Volumes
+			}
+			got, err := read(c.Context, list.Filter.Value())
 			warnOfNodes(p, got)
 			if err != nil {
 				return err
 			}
 			table, setting := volumeTable, "volumesFormat"
 			if slices.ContainsFunc(got.Volumes, func(v ownapi.SwarmVolume) bool { return v.Set != nil }) {
-				table += "\t{{.Size}}\t{{.Copies}}"
+				table += "\t{{.Copies}}"
 			}
 			stores := func(v ownapi.SwarmVolume) bool { return v.Set != nil && v.Set.Status.Stored > 0 }
 			if slices.ContainsFunc(got.Volumes, stores) {

@@ -72,18 +72,19 @@ function Copies({ set }) {
 }
 
 /**
- * Only the size of a whole set is known, so it names the other volumes that it includes.
- * @param {{Name: string, Set?: VolumeSet}} v
+ * A replicated volume has the size of its whole set, so it names the other volumes that this includes.
+ * @param {{Name: string, Set?: VolumeSet, UsageData?: {Size: number}}} v
  */
-function sizeOf({ Name, Set: set }) {
-  if (!set?.Status?.Size) return '';
+function sizeOf({ Name, Set: set, UsageData: usage }) {
+  if (!set?.Status?.Size) return bytes(usage?.Size);
   const others = set.Volumes.filter((name) => name !== Name).join(', ');
   return html`${bytes(set.Status.Size)} ${others && html`<small>${t.resources.with(others)}</small>`}`;
 }
 
+const sizeColumn = numberColumn(t.resources.size, (v) => v.Set?.Status?.Size || v.UsageData?.Size, bytes,
+  { show: sizeOf, width: 20 });
+
 const setColumns = [
-  numberColumn(t.resources.size, (/** @type {{Set?: VolumeSet}} */ v) => v.Set?.Status?.Size, bytes,
-    { show: sizeOf, width: 20 }),
   {
     title: t.resources.copies, width: 24,
     value: (/** @type {{Set?: VolumeSet}} */ v) => v.Set?.Copies?.length ?? 0,
@@ -109,6 +110,7 @@ export function Volumes() {
           show: (v) => html`<${NodeLink} id=${v.NodeID} /> ${v.Away && html`<small>${t.resources.away}</small>`}`,
         },
         { title: t.column.driver, value: (v) => v.Driver, width: 12, minor: true },
+        sizeColumn,
         ...(rows.some((v) => v.Set) ? setColumns : []),
         {
           ...usersColumn,
@@ -124,7 +126,7 @@ export function NodeVolumes({ id }) {
     <${Card} title=${t.section.volumes}>
       ${[error, ...(Value?.Warnings ?? [])].map((text) => text && html`<p class="error">${text}</p>`)}
       <${Table} name=${t.section.volumes} rows=${withUsers(rows, 'Volumes', 'Name')} filter=${false}
-        empty=${Value || error ? undefined : t.table.loading} columns=${[nameColumn, usersColumn]} />
+        empty=${Value || error ? undefined : t.table.loading} columns=${[nameColumn, sizeColumn, usersColumn]} />
     <//>`;
 }
 

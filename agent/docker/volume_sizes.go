@@ -1,0 +1,92 @@
+package docker
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/docker/docker/api/types/volume"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+const (
+	// The engine visits every file to find the sizes of its volumes. So the next walk waits sizeRestFactor times as long
+	// as the last one took, and at least minSizeRest. A walk may take sizeTimeout.
+	sizeRestFactor = 100
+	minSizeRest    = 30 * time.Second
+	sizeTimeout    = 10 * time.Minute
+	// sizePatience is how long a list waits for a walk. After that it has the sizes of the walk before.
+	sizePatience = 2 * time.Second
+)
+
+// measuredSizes are the sizes of the engine's volumes in bytes, by the engine's names. They are immutable.
+type measuredSizes struct {
+	bytes map[string]uint64
+	at    time.Time
+}
+
+// sizeCache has the latest sizes of volumes. It measures only while users ask. The zero value is ready.
+type sizeCache struct {
+	mu      sync.Mutex
+	last    measuredSizes
+	next    time.Time     // when another walk may begin
+	walking chan struct{} // closed when the latest walk has ended
+	busy    bool
+}
+
+// get returns the latest sizes. If a walk is due, it calls measure in a goroutine, which may outlive the call.
+func (c *sizeCache) get(ctx context.Context, measure func(context.Context) map[string]uint64) measuredSizes {
+	c.mu.Lock()
+	if !c.busy && !time.Now().Before(c.next) {
+		c.busy, c.walking = true, make(chan struct{})
+		go c.walk(context.WithoutCancel(ctx), measure)
+	}
+	walking := c.walking
+	c.mu.Unlock()
+	select {
+	case <-walking:
+	case <-time.After(sizePatience):
+	case <-ctx.Done():
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.last
+}
+
+func (c *sizeCache) walk(ctx context.Context, measure func(context.Context) map[string]uint64) {
+	ctx, cancel := context.WithTimeout(ctx, sizeTimeout)
+	defer cancel()
+	began := time.Now()
+	sizes := measure(ctx)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.last = measuredSizes{bytes: sizes, at: began}
+	c.busy, c.next = false, time.Now().Add(max(sizeRestFactor*time.Since(began), minSizeRest))
+	close(c.walking)
+}
+
+// AddVolumeSizes sets UsageData in a result of Volumes, for the volumes that the engine has measured.
+func (e *Executor) AddVolumeSizes(ctx context.Context, list []state.EngineVolume) error {
+	if len(list) == 0 {
+		return nil
+	}
+	sizes := e.sizes.get(ctx, e.volumeSizes)
+	inv, err := e.inventory(ctx)
+	if err != nil {
+		return err
+	}
+	for i := range list {
+		v, inEngine := &list[i], list[i].Name
+		if c := inv.named(v.Name); c != nil {
+			inEngine = c.Volume
+		}
+		size, measured := sizes.bytes[inEngine]
+		created, _ := time.Parse(time.RFC3339, v.CreatedAt)
+		// A newer volume only has the name of the one that was measured.
+		if measured && !created.After(sizes.at) {
+			v.UsageData = &volume.UsageData{Size: int64(size), RefCount: int64(len(v.UsedBy))}
+		}
+	}
+	return nil
+}
