@@ -24,6 +24,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/volume"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
+	"github.com/meshswarm/meshswarm/agent/internal/web/requestlog"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/agent/stats"
@@ -59,6 +60,7 @@ type membership struct {
 
 	// The network: membership_network.go.
 	dialer      *managerDialer
+	requests    *requestlog.Recorder
 	client      *rpc.Client
 	askRegistry api.AskRegistry
 	siteKeys    *cert.Keyring

@@ -11,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
 	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
+	"github.com/meshswarm/meshswarm/agent/internal/web/requestlog"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -43,6 +44,7 @@ func (m *membership) buildClient() (err error) {
 // buildNetwork constructs the data plane, and what finds managers through it.
 func (m *membership) buildNetwork() (err error) {
 	m.siteKeys = m.newKeyring()
+	m.requests = requestlog.New(m.logStore)
 	m.plane, err = dataplane.New(dataplane.Config{
 		Settings: m.settings,
 		NodeID:   m.nodeID,
@@ -55,6 +57,7 @@ func (m *membership) buildNetwork() (err error) {
 		},
 		Assigned:       func() { m.orphans.Look(); m.siteKeys.SetServing(cert.ServesHTTPS(m.assignments.Get())) },
 		WebKeys:        m.siteKeys,
+		RecordRequest:  m.requests.Add,
 		Tasks:          func(tasks map[string]state.AssignedTask) { m.worker.Assign(tasks) },
 		Fence:          func(a state.Assignments) { m.volumes.Assign(a) },
 		Fenced:         func(taskID string) bool { return m.volumes.Fence.Fenced(taskID) },

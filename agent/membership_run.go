@@ -28,6 +28,7 @@ func (m *membership) run(ctx context.Context) (released bool, err error) {
 	g, ctx := errgroup.WithContext(ctx)
 	run := func(fn func(context.Context) error) { g.Go(func() error { return fn(ctx) }) }
 	run(m.plane.Follow)
+	run(m.requests.Run)
 	run(m.managers.announcements.Run)
 	run(m.managers.gossip.Run)
 	run(m.images.Run)

@@ -41,6 +41,7 @@ agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery
     agent/internal/control/notify agent/internal/control/validate agent/internal/node/datadir
     agent/internal/node/dataplane agent/internal/node/facts agent/internal/node/host agent/internal/node/listen
     agent/internal/node/orphans agent/internal/volume agent/internal/volume/disk agent/internal/web/cert agent/manager
+    agent/internal/web/requestlog
     agent/parent agent/program agent/rpc agent/sandbox agent/secretdriver agent/specs agent/stats agent/task
     internal/backup internal/ownapi mesh mesh/relay netstack raft raft/state sched secrets
 
@@ -110,6 +111,7 @@ agent/internal/volume/seed:
 agent/internal/web: internal/ownapi raft/state
 agent/internal/web/cert: agent/internal/node/datadir agent/internal/web/dnszone agent/rpc raft/state secrets
 agent/internal/web/dnszone: raft/state
+agent/internal/web/requestlog:
 
 # The built-in engine.
 agent/engine: agent/engine/images agent/sandbox agent/secretenv internal/vnet netstack/packet raft/state

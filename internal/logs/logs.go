@@ -35,6 +35,8 @@ type Source struct {
 	Hook string `json:"Hook,omitempty"`
 	// Site is set for Requests.
 	Site string `json:"Site,omitempty"`
+	// Failed is set for the Requests with a status of 500 or more, which a site keeps apart from the rest.
+	Failed bool `json:"Failed,omitempty"`
 	// Node and NodeID are not recorded: the manager adds them.
 	Node   string `json:"Node,omitempty"`
 	NodeID string `json:"NodeID,omitempty"`

@@ -10,7 +10,7 @@ import (
 )
 
 // Params are the names of a query's parameters.
-const Params = "kind service task site deploy since until grep ignore-case tail follow"
+const Params = "kind service task site status deploy since until grep ignore-case tail follow"
 
 // MaxGrep is the length of the longest text to search for, in bytes.
 const MaxGrep = 1024
@@ -23,6 +23,8 @@ type Query struct {
 	// Service is a whole name or ID, and Task the beginning of an ID.
 	Service, Task, Site string
 	Deploy              int
+	// Status is that of Requests, such as "502" or "5xx".
+	Status string
 	// Since and Until are inclusive.
 	Since, Until time.Time
 	// Grep is a text that a line contains. IgnoreCase applies to the letters of ASCII.
@@ -44,6 +46,8 @@ func (q *Query) Selects(s *Source) bool {
 	case q.Service != "" && s.Service != q.Service && s.ServiceID != q.Service:
 		return false
 	case q.Site != "" && s.Site != q.Site:
+		return false
+	case !q.mayHaveStatus(s):
 		return false
 	case q.Deploy != 0 && s.Deploy != q.Deploy:
 		return false
@@ -69,6 +73,7 @@ func (q *Query) Values() url.Values {
 	set("service", q.Service, q.Service != "")
 	set("task", q.Task, q.Task != "")
 	set("site", q.Site, q.Site != "")
+	set("status", q.Status, q.Status != "")
 	set("deploy", strconv.Itoa(q.Deploy), q.Deploy != 0)
 	set("since", q.Since.UTC().Format(time.RFC3339Nano), !q.Since.IsZero())
 	set("until", q.Until.UTC().Format(time.RFC3339Nano), !q.Until.IsZero())
@@ -89,6 +94,13 @@ func ParseQuery(stack string, v url.Values) (q Query, err error) {
 	}
 	if q.Kind != Tasks && q.Kind != Requests {
 		return q, fmt.Errorf("kind: write %s, or leave it out for the output of tasks", Requests)
+	}
+	q.Status = v.Get("status")
+	if err := CheckStatus(q.Status); err != nil {
+		return q, fmt.Errorf("status: %w", err)
+	}
+	if q.Status != "" && q.Kind != Requests {
+		return q, fmt.Errorf("status: only the kind %s has one", Requests)
 	}
 	if len(q.Grep) > MaxGrep || strings.Contains(q.Grep, "\n") {
 		return q, fmt.Errorf("grep: write one line of at most %d bytes", MaxGrep)
@@ -162,6 +174,9 @@ func (m *Matcher) Index(folded []byte) int { return bytes.Index(folded, m.needle
 func (m *Matcher) Matches(l Line) bool {
 	if l.Stream == Warning {
 		return true
+	}
+	if !m.q.WantsStatus(l) {
+		return false
 	}
 	return m.q.Overlaps(l.Time, l.Time) && (l.Stream == Gap || m.Index(m.Fold(l.Text)) >= 0)
 }

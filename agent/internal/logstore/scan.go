@@ -161,7 +161,7 @@ func (s *scanner) nextInFrame() (logs.Line, bool) {
 			continue
 		}
 		hasText := l.Stream == logs.Gap || s.matcher.Index(folded[linePrefix:]) >= 0 // the hit may be in the time
-		if hasText && s.view.query.Overlaps(l.Time, l.Time) {
+		if hasText && s.view.query.Overlaps(l.Time, l.Time) && s.view.query.WantsStatus(l) {
 			l.Source = &s.span.segment.series.Source
 			return l, true
 		}

@@ -13,6 +13,7 @@
 //	options    options.go (headers, allow, status), auth.go, forward_auth.go, max_body.go, compress.go; only sites
 //	           that set them pay for them
 //	probes     probe.go sends a task the request that it has to answer in an update
+//	failures   counts.go and failures.go count them for `status`; record.go describes each one for `web logs`
 //	guards     are the options that refuse requests; paths.go keeps other spellings of a path from evading them
 //
 // A new option of a site is parsed in raft/state/site_options.go, checked against the swarm in
@@ -20,9 +21,10 @@
 //
 // Its subpackages:
 //
-//	cert     obtains, renews and distributes the certificates of sites
-//	dnszone  changes DNS zones with the swarm's credential, and maintains the address records of sites
-//	http1    is one HTTP/1.1 connection to a task, which the handler's goroutine drives itself
+//	cert        obtains, renews and distributes the certificates of sites
+//	dnszone     changes DNS zones with the swarm's credential, and maintains the address records of sites
+//	http1       is one HTTP/1.1 connection to a task, which the handler's goroutine drives itself
+//	requestlog  takes recorded requests to the node's store of logs
 //
 // In an upgrade the old agent's Server is retired: it gets no new clients, and asks existing ones to disconnect with
 // their next response. Streams continue until they end.

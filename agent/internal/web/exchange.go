@@ -118,6 +118,9 @@ func (e *exchange) finish() {
 	if e.status != http.StatusSwitchingProtocols {
 		e.setWriteDeadline(time.Now().Add(e.server.limits.stall)) // for what net/http still has in its buffer
 	}
+	if e.site != nil {
+		e.record()
+	}
 	if e.site != nil && e.site.Log {
 		e.logRequest()
 	}

@@ -31,6 +31,8 @@ type site struct {
 	users    map[string]string // hashes by name
 	counters *counters
 	options  *options // may be nil
+	// stack and serviceName are recorded with the site's requests.
+	stack, serviceName string
 }
 
 // Assign follows new assignments. When it returns, no new request goes to a task that does not serve in them.
@@ -42,7 +44,7 @@ func (s *Server) Assign(a state.Assignments) {
 	next.headerless = cmp.Or(last.headerless, newHeaderless())
 	for id, service := range a.Services {
 		if service.Web != nil {
-			next.addSites(id, service.Web, last)
+			next.addSites(id, &service, last)
 		}
 	}
 	endpoints := map[string][]state.Endpoint{}
@@ -97,10 +99,12 @@ func (s *Server) Assign(a state.Assignments) {
 	wakeup.Send(s.changed)
 }
 
-func (rs *routes) addSites(service string, web *state.AssignedWeb, last *routes) {
+func (rs *routes) addSites(service string, assigned *state.AssignedService, last *routes) {
+	web := assigned.Web
 	rs.settings = web.Settings
 	for i := range web.Sites {
 		s := &site{Site: &web.Sites[i], service: service, users: web.Users[web.Sites[i].Auth]}
+		s.stack, s.serviceName = assigned.Stack, assigned.Name
 		if old := last.find(s.Host, s.Path); old != nil && old.Route() == s.Route() {
 			s.counters, s.pool = old.counters, old.pool
 		} else {

@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/budget"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/gcpolicy"
+	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
 
@@ -54,6 +55,9 @@ type Config struct {
 	Keys Keys
 	// Budget limits the memory of connections and requests. The default suits a large machine.
 	Budget *budget.Budget
+	// Record takes the requests that have failed, and all of a site with the option log.
+	// It must not wait, and may be nil.
+	Record func(site logs.Source, r logs.Request)
 	Logger *slog.Logger
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/usage"
 	"github.com/meshswarm/meshswarm/agent/internal/web"
 	"github.com/meshswarm/meshswarm/internal/budget"
+	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/netstack"
@@ -45,6 +46,8 @@ type Config struct {
 	WaitForApplied func(ctx context.Context) error
 	// WebKeys has the certificates of sites. They are still needed after a handover.
 	WebKeys web.Keys
+	// RecordRequest is web.Config.Record.
+	RecordRequest func(site logs.Source, r logs.Request)
 }
 
 // Plane is a member's netstack, mesh and relay client, and what keeps them in line with its assignments. It ends with
@@ -89,6 +92,7 @@ func New(c Config) (*Plane, error) {
 		Distance:  p.Mesh.Distance,
 		Keys:      c.WebKeys,
 		Budget:    p.Budget,
+		Record:    c.RecordRequest,
 		Logger:    s.Logger.With("component", "web"),
 	})
 	p.Assignments = newAssignments(assignmentsConfig{
