@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// The engine visits every file to find the sizes of its volumes. So the next walk waits sizeRestFactor times as long
-	// as the last one took, and at least minSizeRest. A walk may take sizeTimeout.
+	// The engine visits every file to find the sizes of its volumes. So the next walk waits sizeRestFactor times as
+	// long as the last one took, and at least minSizeRest. A walk may take sizeTimeout.
 	sizeRestFactor = 100
 	minSizeRest    = 30 * time.Second
 	sizeTimeout    = 10 * time.Minute

@@ -4,12 +4,13 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 )
 
 func TestSizesAreMeasuredRarely(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		var cache sizeCache
 		var walks atomic.Uint64
 		expect := func(what string, walkTakes time.Duration, want uint64) {

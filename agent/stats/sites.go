@@ -73,7 +73,9 @@ func (s *snapshot) addSites(last *snapshot) {
 	s.sites = map[string]*site{}
 	s.view.ServedSites(func(stored *state.Service, one state.Site) {
 		before := cmp.Or(last.sites[one.Route()], &site{})
-		s.sites[one.Route()] = &site{Site: one, service: stored.ID, total: before.total, stopped: !stored.Stopped.IsZero()}
+		s.sites[one.Route()] = &site{
+			Site: one, service: stored.ID, total: before.total, stopped: !stored.Stopped.IsZero(),
+		}
 	})
 	for id, n := range s.reports {
 		for route, share := range n.sites {
