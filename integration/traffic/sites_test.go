@@ -106,6 +106,7 @@ func TestSites(t *testing.T) {
 	s.Docker(t, 1, "service", "create", "--detach", "--no-resolve-image", "--name", "none", "--replicas", "0",
 		"--label", "meshswarm.web=none.test:80,http", images.Site)
 	s.curl(t, 2, "503 Service Unavailable\n503 1.1", "http://none.test:8380/")
+	t.Run("recorded requests", s.recorded)
 	if out := s.On(t, 1, "service", "ps", "--quiet", "shop_app"); len(strings.Fields(out)) != 1 {
 		t.Errorf("the service has had these tasks:\n%s", out)
 	}

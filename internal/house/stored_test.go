@@ -24,6 +24,7 @@ var otherJSON = map[string]string{
 	"dashboard":              "between a page and the program that has served it",
 	"checkup.Line":           "output for users, which the scripts of the command line check",
 	"health.Problem":         "output for users, which the scripts of the command line check",
+	"web.requestJSON":        "output for users, which the scripts of the command line check",
 	"local.readyMessage":     "between two processes of the same program",
 	"copier":                 "between two processes of the same program",
 	"seed.request":           "between two processes of the same program",

@@ -133,6 +133,7 @@ func names(ctx context.Context, p *command.Program, kind string) (all []candidat
 	list, ok := map[string]func(context.Context, *client.Client) ([]candidate, error){
 		"SERVICE": serviceNames, "NODE": nodeNames, "NETWORK": networkNames, "VOLUME": volumeNames, "STACK": stackNames,
 		"secret": secretNames, "config": configNames, "notify": webhookNames, "HOST": hostNames,
+		"SITE": hostNames,
 	}[kind]
 	if !ok {
 		return nil

@@ -1,4 +1,4 @@
-// Package web has the commands that show the sites of a swarm and their certificates.
+// Package web has the commands that show the sites of a swarm, their certificates and their recorded requests.
 package web
 
 import (
@@ -28,8 +28,8 @@ const siteTable = "table {{.URL}}\t{{.Service}}\t{{.Certificate}}\t{{.Expires}}\
 // Command is `web`.
 func Command(p *command.Program) *cli.Command {
 	return &cli.Command{
-		Name: "web", Usage: "Show the sites and their certificates",
-		Subcommands: []*cli.Command{authorityCommand(p), listCommand(p), retryCommand(p)},
+		Name: "web", Usage: "Show the sites, their certificates and their failed requests",
+		Subcommands: []*cli.Command{authorityCommand(p), listCommand(p), logsCommand(p), retryCommand(p)},
 	}
 }
 
