@@ -11,6 +11,7 @@
 //   - A snapshot is tables of rows in JSON (snapshot.go). stream.go sends each page the rows that differ from the
 //     snapshot that it has. A slow page skips snapshots, so nothing waits for it.
 //   - lookup.go passes on the answers that only one view needs: history, volumes, the scheduler's explanation.
+//     search.go searches the logs and the requests that the nodes keep.
 //   - actions.go turns what the page asks for into a command line, which Config.Commands runs. Logs work the same way.
 //     terminal.go connects a WebSocket to a command in a task. Its terminal is emulated here (terminal_screen.go), and
 //     the page gets the rows that change (terminal_frame.go).

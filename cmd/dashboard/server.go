@@ -130,6 +130,7 @@ func (s *Server) routes(ctx context.Context, files assets) http.Handler {
 	mux.Handle("GET /api/stream", s.private(s.stream))
 	mux.Handle("GET /api/lookup/{what}", s.private(s.lookup))
 	mux.Handle("GET /api/logs", s.private(s.logs))
+	mux.Handle("GET /api/search", s.private(s.search))
 	mux.Handle("GET /api/terminal", s.private(s.terminal))
 	mux.Handle("POST /api/action", s.private(func(w http.ResponseWriter, r *http.Request) { s.act(ctx, w, r) }))
 	return mux

@@ -66,6 +66,8 @@ func (m *fakeManager) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusNotFound)
 	case int:
 		w.WriteHeader(answer)
+	case []byte:
+		_, _ = w.Write(answer)
 	default:
 		_ = json.NewEncoder(w).Encode(answer)
 	}

@@ -28,11 +28,13 @@ func TestDashboard(t *testing.T) {
 	}
 	l := lab.New(t, 3, 3)
 	l.DetectFailures(t)
+	l.UseWebPorts(t)
 	admin, viewer := filepath.Join(l.Dir, "ann.access"), filepath.Join(l.Dir, "vic.access")
 	l.On(t, 1, "access", "add", "--role", "admin", "--output", admin, "ann")
 	l.On(t, 1, "access", "add", "--role", "viewer", "--output", viewer, "vic")
 	setup, err := json.Marshal(map[string]string{
 		"chromium": chromium, "program": l.Binary, "lab": l.Dir, "admin": admin, "viewer": viewer,
+		"entry": lab.Addr(2) + ":" + lab.HTTPPort,
 	})
 	if err != nil {
 		t.Fatal(err)

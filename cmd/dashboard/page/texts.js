@@ -93,6 +93,7 @@ export const t = {
   },
   service: {
     tabs: 'Views of the service', overview: 'Overview', logs: 'Logs', terminal: 'Terminal', replicas: 'Replicas',
+    search: 'Search logs', requests: 'Failed requests',
     running: (running, desired) => `${running.toLocaleString('en')}/${desired.toLocaleString('en')}`,
     completed: (count) => `${count} completed`, places: (count) => `${n(count, 'task')} running`,
     update: {
@@ -115,6 +116,13 @@ export const t = {
     none: 'Nothing has been logged yet.', noMatch: 'No line matches.', again: (why) => `${why} Trying again…`,
     count: (count) => n(count, 'line'), save: 'Save', older: 'Show older lines',
   },
+  search: {
+    text: 'Text to find', since: 'Since', until: 'Until', button: 'Search', busy: 'Searching…',
+    count: (count, more) => (more ? `The last ${n(count, 'result')}. Set Until for earlier ones.` : n(count, 'result')),
+    task: ({ Service, Slot, Node }) => `${Service}${Slot ? `.${Slot}` : ''}@${Node}`,
+    deploy: (number) => `deploy ${number}`, time: 'Time', status: 'Status', request: 'Request', entry: 'Entry node',
+    milliseconds: (ms) => `${ms.toLocaleString('en')} ms`, noRequest: 'No failed request matches.',
+  },
   terminal: {
     task: 'Task', command: 'Command', open: 'Open terminal', close: 'Close terminal', reader: 'For a screen reader',
     none: 'This service has no running task.', screen: 'Screen of the terminal', input: 'Keys for the terminal',
@@ -125,7 +133,7 @@ export const t = {
     leader: 'leader', platform: 'Platform', engine: 'Engine', availability: 'Availability', disk: 'Free disk',
     reachability: 'As a manager', state: { drain: 'drained', pause: 'paused' },
   },
-  stacks: { none: 'No stacks yet.', deploy: 'Deploy a stack', again: 'Deploy again' },
+  stacks: { none: 'No stacks yet.', deploy: 'Deploy a stack', again: 'Deploy again', tabs: 'Views of the stack' },
   deploys: { title: 'Deploys', number: 'Deploy', user: 'User', outcome: 'Outcome', images: 'Images', notes: 'Notes' },
   deploy: {
     name: 'Name of the stack', nameHint: 'Optional if the file has a name.',

@@ -26,6 +26,13 @@ export const Card = ({ title, aside, children }) => html`
     ${children}
   </section>`;
 
+// The links to the views of one object. path is its address, and each name is a key of t.service.
+export const Tabs = ({ label, path, names, active }) => names.length > 1 && html`
+  <nav class="tabs" aria-label=${label}>
+    ${names.map((name) => html`
+      <a href=${to(...path, name)} aria-current=${name === active ? 'page' : undefined}>${t.service[name]}</a>`)}
+  </nav>`;
+
 export const Empty = ({ children }) => html`<p class="empty">${children}</p>`;
 
 // Tones differ in shape, too. With said, a screen reader gets the tone's word.

@@ -13,7 +13,7 @@ const lineHeight = 20; // as in parts.css
 // Wrapped lines differ in height, so all that are drawn are elements: the last ones, and older ones on request.
 const drawnAtOnce = 500;
 // Colours and other commands for terminals, and what changes the direction of text.
-const controls = /\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f\x7f\u202a-\u202e\u2066-\u2069]/g;
+export const controls = /\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f\x7f\u202a-\u202e\u2066-\u2069]/g;
 
 let lastID = 0;
 
@@ -144,7 +144,7 @@ function Lines({ lines, word, tasks, following, follow }) {
     </div>`;
 }
 
-function marked(text, word) {
+export function marked(text, word) {
   if (!word) return text;
   const pattern = new RegExp(`(${word.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')})`, 'i');
   return text.split(pattern).map((piece, i) => (i % 2 ? html`<mark>${piece}</mark>` : piece));

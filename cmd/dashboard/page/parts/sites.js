@@ -2,6 +2,7 @@
 import { html } from '../ui.js';
 import { t } from '../texts.js';
 import { rate, roundTrip } from '../format.js';
+import { to } from '../route.js';
 import * as swarm from '../model.js';
 import { Card, ServiceLink } from './basics.js';
 import { Table, numberColumn } from './table.js';
@@ -9,6 +10,16 @@ import { Table, numberColumn } from './table.js';
 /**
  * @typedef {{Route: string, ServiceID: string, URL: string, Requests: number, Errors: number, Latency: number}} Site
  */
+
+/**
+ * Links to the failed requests, for a user who may read them.
+ * @param {Site} site
+ */
+function errorRate({ Errors, ServiceID }) {
+  const text = html`<span class=${Errors ? 'error' : ''}>${rate(Errors)}</span>`;
+  if (!swarm.rights().Logs) return text;
+  return html`<a href=${to('services', ServiceID, 'requests')} title=${t.service.requests}>${text}</a>`;
+}
 
 const columns = () => [
   {
@@ -24,20 +35,23 @@ const columns = () => [
     show: (/** @type {Site} */ site) => html`<${ServiceLink} id=${site.ServiceID} />`,
   },
   numberColumn(t.sites.requests, (/** @type {Site} */ site) => site.Requests, rate, { minor: false }),
-  numberColumn(t.sites.errors, (/** @type {Site} */ site) => site.Errors,
-    (/** @type {number} */ n) => html`<span class=${n ? 'error' : ''}>${rate(n)}</span>`, { minor: false }),
+  numberColumn(t.sites.errors, (/** @type {Site} */ site) => site.Errors, rate, { minor: false, show: errorRate }),
   numberColumn(t.sites.latency, (/** @type {Site} */ site) => site.Latency, roundTrip),
 ];
+
+/** @param {(service: string) => boolean} of chooses services by their IDs */
+export function sitesOf(of) {
+  /** @type {Site[]} */
+  const all = swarm.statsAnswer().Value?.Sites ?? [];
+  return all.filter((site) => swarm.service(site.ServiceID) && of(site.ServiceID));
+}
 
 /**
  * Shows nothing if there are no sites.
  * @param {{of?: (service: string) => boolean}} props of chooses services by their IDs; without it, all.
  */
 export function Sites({ of = () => true }) {
-  /** @type {Site[]} */
-  const all = swarm.statsAnswer().Value?.Sites ?? [];
-  const rows = all.filter((site) => swarm.service(site.ServiceID) && of(site.ServiceID))
-    .map((site) => ({ ...site, ID: site.Route }));
+  const rows = sitesOf(of).map((site) => ({ ...site, ID: site.Route }));
   return rows.length > 0 && html`
     <${Card} title=${t.sites.title}>
       <${Table} name=${t.sites.title} rows=${rows} filter=${rows.length > 10} columns=${columns()} />

@@ -6,7 +6,7 @@ import { bytes, image } from '../format.js';
 import { useLookup } from '../session.js';
 import { store } from '../store.js';
 import * as swarm from '../model.js';
-import { Ago, Badge, Card, Facts, Page, StackLink, idleJob, labelList, replicas } from '../parts/basics.js';
+import { Ago, Badge, Card, Facts, Page, StackLink, Tabs, idleJob, labelList, replicas } from '../parts/basics.js';
 import { History } from '../parts/charts.js';
 import { Action } from '../parts/confirm.js';
 import { TaskTable, portLinks } from '../parts/lists.js';
@@ -14,7 +14,8 @@ import { Logs } from '../parts/logs.js';
 import { Problems } from '../parts/problems.js';
 import { Replicas } from '../parts/replicas.js';
 import { Runs } from '../parts/runs.js';
-import { Sites } from '../parts/sites.js';
+import { FailedRequests, LogSearch } from '../parts/search.js';
+import { Sites, sitesOf } from '../parts/sites.js';
 import { Terminal } from '../parts/terminal.js';
 import { Traffic } from '../parts/traffic.js';
 
@@ -22,7 +23,11 @@ export function Service({ id, tab }) {
   const s = swarm.service(id);
   if (!s) return html`<${Page} title=${t.frame.removed} />`;
   const { Logs: mayRead, Exec: mayExec } = swarm.rights();
-  const tabs = [['overview', Summary], mayRead && ['logs', Logs], mayExec && ['terminal', Terminal]].filter(Boolean);
+  const hasSites = sitesOf((service) => service === id).length > 0;
+  const tabs = [
+    ['overview', Summary], mayRead && ['logs', Logs], mayRead && ['search', LogSearch],
+    mayRead && hasSites && ['requests', FailedRequests], mayExec && ['terminal', Terminal],
+  ].filter(Boolean);
   const [active, view] = tabs.find(([name]) => name === tab) ?? tabs[0];
   const tone = swarm.serviceTone(s);
   return html`
@@ -31,13 +36,7 @@ export function Service({ id, tab }) {
         ${s.Stack && html` / <${StackLink} name=${s.Stack} />`}`}
       badge=${html`<${Badge} tone=${tone}>${summary(s, tone)}<//>`}>
       <${Problems} problems=${swarm.problemsOf(id)} />
-      ${tabs.length > 1 && html`
-        <nav class="tabs" aria-label=${t.service.tabs}>
-          ${tabs.map(([name]) => html`
-            <a href=${to('services', id, name)} aria-current=${name === active ? 'page' : undefined}>
-              ${t.service[name]}
-            </a>`)}
-        </nav>`}
+      <${Tabs} label=${t.service.tabs} path=${['services', id]} names=${tabs.map(([name]) => name)} active=${active} />
       <${view} service=${s} />
     <//>`;
 }

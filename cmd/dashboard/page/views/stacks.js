@@ -4,13 +4,14 @@ import { t } from '../texts.js';
 import { go, to } from '../route.js';
 import { count } from '../format.js';
 import * as swarm from '../model.js';
-import { Badge, Card, Dot, Page, StackLink } from '../parts/basics.js';
+import { Badge, Card, Dot, Page, StackLink, Tabs } from '../parts/basics.js';
 import { Action } from '../parts/confirm.js';
 import { Deploys } from '../parts/deploys.js';
 import { ServiceTable, usageColumns } from '../parts/lists.js';
 import { Problems } from '../parts/problems.js';
 import { Table, numberColumn } from '../parts/table.js';
-import { Sites } from '../parts/sites.js';
+import { FailedRequests, LogSearch } from '../parts/search.js';
+import { Sites, sitesOf } from '../parts/sites.js';
 import { Traffic } from '../parts/traffic.js';
 import { prepareDeploy } from './deploy.js';
 
@@ -45,19 +46,29 @@ export const Stacks = () => html`
     <//>
   <//>`;
 
-export function Stack({ id }) {
+export function Stack({ id, tab }) {
   const stack = swarm.stacks().find((one) => one.Name === id);
   if (!stack) return html`<${Page} title=${t.frame.removed} />`;
   const own = new Set(stack.Services.map((s) => s.ID));
+  const mayRead = swarm.rights().Logs;
+  const hasSites = sitesOf((service) => own.has(service)).length > 0;
+  const tabs = [
+    ['overview', Summary], mayRead && ['search', LogSearch], mayRead && hasSites && ['requests', FailedRequests],
+  ].filter(Boolean);
+  const [active, view] = tabs.find(([name]) => name === tab) ?? tabs[0];
   return html`
     <${Page} title=${id} above=${html`<a href=${to('stacks')}>${t.section.stacks}</a>`}
       badge=${html`<${Badge} tone=${tone(stack)}>${running(stack)} ${t.tone[tone(stack)]}<//>`}
       actions=${html`<${DeployLink} stack=${id} />
         <${Action} name="stack.remove" of=${stack} then=${() => go('stacks')} />`}>
       <${Problems} problems=${swarm.problems().filter((p) => own.has(p.ID))} linked />
-      <${Card} title=${t.section.services}><${ServiceTable} services=${stack.Services} /><//>
-      <${Sites} of=${(id) => own.has(id)} />
-      <${Deploys} stack=${stack} />
-      <${Traffic} pairs=${swarm.traffic().filter((pair) => own.has(pair.From) || own.has(pair.To))} />
+      <${Tabs} label=${t.stacks.tabs} path=${['stacks', id]} names=${tabs.map(([name]) => name)} active=${active} />
+      <${view} stack=${stack} own=${own} />
     <//>`;
 }
+
+const Summary = ({ stack, own }) => html`
+  <${Card} title=${t.section.services}><${ServiceTable} services=${stack.Services} /><//>
+  <${Sites} of=${(id) => own.has(id)} />
+  <${Deploys} stack=${stack} />
+  <${Traffic} pairs=${swarm.traffic().filter((pair) => own.has(pair.From) || own.has(pair.To))} />`;

@@ -1,10 +1,12 @@
-// The steps of TestDashboard. The argument is JSON with the paths of chromium, program, lab, admin and viewer.
+// The steps of TestDashboard. The argument is JSON with the paths of chromium, program, lab, admin and viewer,
+// and with entry, the address of a node's HTTP port.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { inspect, open, startBrowser, startDashboard } from './harness.js';
 import { checkRenderer } from './renderer.js';
+import { useSearch } from './search.js';
 import { useTerminal } from './terminal.js';
 
 const setup = JSON.parse(process.argv[2]);
@@ -32,6 +34,7 @@ services:
     image: ${image}
     command: [sh, -c, 'echo no database >&2; exit 3']
     deploy: {restart_policy: {delay: 1h}}
+    x-web: broken.test:80,http
 secrets:
   key: {environment: KEY}
 `;
@@ -104,6 +107,11 @@ const steps = {
     await inspect(page, 'failing service');
     await follow('Logs');
     await see('no database');
+  },
+
+  async 'search the kept logs and the failed requests'() {
+    await visit('Stacks', 'shop');
+    await useSearch(page, setup.entry, (name) => inspect(page, name));
   },
 
   async 'scale, and search the log of all tasks'() {
@@ -266,7 +274,7 @@ const steps = {
     assert.match((await asViewer('node', 'inspect', '--pretty', 'node2')).stdout, /Hostname:\s+node2/);
     const checks = JSON.parse((await asViewer('doctor', '--format', 'json').catch((failed) => failed)).stdout);
     assert.deepEqual(checks.filter((c) => c.State === 'broken' && ['node', 'managers', 'mesh'].includes(c.Check)), []);
-    assert.equal(await main().getByText(/^(Scale|Remove|Logs|Terminal)$/).count(), 0);
+    assert.equal(await main().getByText(/^(Scale|Remove|Logs|Search logs|Terminal)$/).count(), 0);
     assert.equal(await page.getByRole('link', { name: 'Webhooks' }).count(), 0);
     await run('access', 'rm', 'vic');
     await see(/refuse this access.*has been removed/, page.getByRole('alert'));

@@ -1,0 +1,146 @@
+// Searches what the nodes keep of a stack or a service: the logs of its tasks, and the failed requests of its sites.
+import { html, useEffect, useRef, useState } from '../ui.js';
+import { t } from '../texts.js';
+import { stamp } from '../format.js';
+import { messages } from '../session.js';
+import { Card, Empty } from './basics.js';
+import { controls, marked } from './logs.js';
+import { Table, numberColumn } from './table.js';
+
+/**
+ * @typedef {object} Request
+ * @property {number} Status
+ * @property {string} Method
+ * @property {string} Host
+ * @property {string} Path
+ * @property {number} Duration in nanoseconds
+ * @property {string} Task
+ * @property {string} Reason
+ */
+/**
+ * @typedef {{Time: number, Service: string, Node: string, Slot: number, Deploy: number, Text: string, Gap?: boolean,
+ *   Request?: Request}} Line
+ */
+/** @typedef {{Lines?: Line[], Warnings?: string[], More?: boolean, Error?: string}} Found */
+/** @typedef {{stack?: {Name: string}, service?: {Name: string, Stack: string}}} Subject */
+/** @typedef {{text: string, since: string, until: string}} Form its times are local */
+
+const day = 24 * 3600e3;
+
+/**
+ * Returns the parameters of a search. A service is named, so that one that was created again finds its earlier logs.
+ * @param {Subject} subject
+ * @param {Form} form
+ * @param {Record<string, string>} fixed
+ */
+function queryOf({ stack, service }, { text, since, until }, fixed) {
+  const query = new URLSearchParams({ ...fixed, stack: stack?.Name ?? service?.Stack ?? '', 'ignore-case': '1' });
+  if (service) query.set('service', service.Name);
+  if (text) query.set('grep', text);
+  if (since) query.set('since', new Date(since).toISOString());
+  if (until) query.set('until', new Date(until).toISOString());
+  return String(query);
+}
+
+/**
+ * Searches at once, and again whenever the query changes or the form is sent. The result is undefined meanwhile.
+ * @param {string} query
+ * @param {Form} sent
+ */
+function useFound(query, sent) {
+  const [found, setFound] = useState(/** @type {Found | undefined} */ (undefined));
+  useEffect(() => {
+    const stop = new AbortController();
+    setFound(undefined);
+    (async () => {
+      for await (const [answer] of messages(`search?${query}`, { signal: stop.signal })) setFound(answer);
+    })().catch((error) => stop.signal.aborted || setFound({ Error: error.message }));
+    return () => stop.abort();
+  }, [query, sent]);
+  return found;
+}
+
+/**
+ * @param {{subject: Subject, fixed: Record<string, string>, none: string,
+ *   view: (props: {lines: Line[], text: string}) => unknown}} props
+ */
+function Search({ subject, fixed, none, view }) {
+  const yesterday = stamp(Date.now() - day).slice(0, 16).replace(' ', 'T');
+  const [form, setForm] = useState({ text: '', since: yesterday, until: '' });
+  const [sent, setSent] = useState(form);
+  const found = useFound(queryOf(subject, sent, fixed), sent);
+  const lines = found?.Lines ?? [];
+  const edit = (/** @type {keyof Form} */ name) => (/** @type {{target: HTMLInputElement}} */ event) =>
+    setForm({ ...form, [name]: event.target.value });
+  const send = (/** @type {Event} */ event) => {
+    event.preventDefault();
+    setSent({ ...form });
+  };
+  return html`
+    <${Card}>
+      <form class="tools" onSubmit=${send}>
+        <input type="search" placeholder=${t.search.text} aria-label=${t.search.text} value=${form.text}
+          onInput=${edit('text')} />
+        <label class="time">
+          ${t.search.since}<input type="datetime-local" value=${form.since} onInput=${edit('since')} />
+        </label>
+        <label class="time">
+          ${t.search.until}<input type="datetime-local" value=${form.until} onInput=${edit('until')} />
+        </label>
+        <button type="submit">${t.search.button}</button>
+        <span class="muted end" role="status">${found ? t.search.count(lines.length, found.More) : t.search.busy}</span>
+      </form>
+      ${[found?.Error, ...(found?.Warnings ?? [])].map((text) => text && html`<p class="error">${text}</p>`)}
+      ${lines.length > 0 && html`<${view} lines=${lines} text=${sent.text} />`}
+      ${found && !found.Error && !lines.length && html`<${Empty}>${none}<//>`}
+    <//>`;
+}
+
+/** @param {{lines: Line[], text: string}} props */
+function LogLines({ lines, text }) {
+  const frame = useRef(/** @type {HTMLElement | null} */ (null));
+  useEffect(() => frame.current?.scrollTo(0, frame.current.scrollHeight), [lines]);
+  const services = [...new Set(lines.map((line) => line.Service))].sort();
+  return html`
+    <div class="log" ref=${frame} role="group" aria-label=${t.logs.lines} tabindex="0">
+      <div>
+        ${lines.map((line) => html`
+          <div>
+            <span class="muted">${stamp(line.Time)} </span>
+            <span class="hue${services.indexOf(line.Service) % 4}">${t.search.task(line)} </span>
+            ${line.Deploy > 0 && html`<span class="muted">${t.search.deploy(line.Deploy)} </span>`}
+            <span class=${line.Gap ? 'error' : ''}>${marked(line.Text.replace(controls, ''), text)}</span>
+          </div>`)}
+      </div>
+    </div>`;
+}
+
+/** @typedef {Request & Line} Row */
+
+const requestColumns = [
+  { title: t.search.time, value: (/** @type {Row} */ r) => stamp(r.Time), width: 17 },
+  { title: t.search.status, value: (/** @type {Row} */ r) => String(r.Status), width: 8 },
+  { title: t.search.request, value: (/** @type {Row} */ r) => `${r.Method} ${r.Host}${r.Path}` },
+  { title: t.column.reason, value: (/** @type {Row} */ r) => r.Reason, width: 12 },
+  { title: t.logs.task, value: (/** @type {Row} */ r) => r.Task.slice(0, 12), width: 13, minor: true },
+  { title: t.search.entry, value: (/** @type {Row} */ r) => r.Node, width: 11, minor: true },
+  numberColumn(t.column.duration, (/** @type {Row} */ r) => r.Duration / 1e6, t.search.milliseconds),
+];
+
+/** @param {{lines: Line[]}} props */
+function RequestTable({ lines }) {
+  const rows = lines.flatMap((line, ID) => (line.Request ? { ...line, ...line.Request, ID } : [])).reverse();
+  const gaps = lines.filter((line) => !line.Request).slice(-3);
+  return html`
+    ${gaps.map((line) => html`<p class="error">${stamp(line.Time)} ${line.Node}: ${line.Text}</p>`)}
+    <${Table} name=${t.service.requests} rows=${rows} filter=${false} columns=${requestColumns} />`;
+}
+
+/** @param {Subject} subject */
+export const LogSearch = (subject) =>
+  html`<${Search} subject=${subject} fixed=${{}} none=${t.logs.noMatch} view=${LogLines} />`;
+
+/** @param {Subject} subject */
+export const FailedRequests = (subject) => html`
+  <${Search} subject=${subject} fixed=${{ kind: 'requests', status: '5xx' }} none=${t.search.noRequest}
+    view=${RequestTable} />`;
