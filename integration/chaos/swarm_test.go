@@ -144,6 +144,9 @@ func (s *shop) watchStatus() {
 
 // present reports whether a problem is about now. The others name earlier faults for some minutes, as they should.
 func present(p health.Problem) bool {
+	if strings.Contains(p.Text, "with status 502 or 504 in the last hour") {
+		return false
+	}
 	return p.Severity != health.Info && !strings.Contains(p.Text, "in the last 10 minutes") &&
 		!strings.HasPrefix(p.Text, "accepts no new tasks: went down") && !strings.Contains(p.Text, "since a failover")
 }
