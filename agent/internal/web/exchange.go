@@ -42,6 +42,7 @@ type exchange struct {
 	task    *task
 	err     error
 	status  int
+	reason  string // why the status is 500 or more, as in ownapi.SiteCounts
 	written int64
 }
 
@@ -54,7 +55,7 @@ func (e *exchange) overloaded() bool {
 func (e *exchange) count(status int) {
 	if e.status == 0 && e.site != nil {
 		if status >= http.StatusInternalServerError {
-			e.site.counters.cause.Store(e.cause())
+			e.noteFailure(status)
 		}
 		e.site.counters.add(status, time.Since(e.began))
 	}
@@ -116,6 +117,9 @@ func (e *exchange) finish() {
 	}
 	if e.status != http.StatusSwitchingProtocols {
 		e.setWriteDeadline(time.Now().Add(e.server.limits.stall)) // for what net/http still has in its buffer
+	}
+	if e.site != nil {
+		e.record()
 	}
 	if e.site != nil && e.site.Log {
 		e.logRequest()
