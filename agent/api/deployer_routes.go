@@ -2,8 +2,10 @@ package api
 
 import (
 	"context"
+	"maps"
 	"net/http"
 
+	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -32,13 +34,12 @@ const maxTaskBody = 64 << 10
 // deployerRules returns the rules by method and path, which is a pattern as in the router.
 func deployerRules() map[string]deployerRule {
 	list, update := deployerRule{params: "filters"}, deployerRule{params: "version"}
-	logs := deployerRule{params: "follow stdout stderr since until timestamps tail details"}
+	taskLogs := deployerRule{params: "follow stdout stderr since until timestamps tail details"}
 	networks := deployerRule{params: "filters", serve: (*Server).listOwnNetworks}
 	task := deployerRule{
 		params: "stream one-shot stdin stdout stderr h w", inTask: true, serve: (*Server).proxyOwnTask,
 	}
-	ofStack := deployerRule{ofStack: true}
-	return map[string]deployerRule{
+	rules := map[string]deployerRule{
 		"GET /_ping":                {public: true},
 		"HEAD /_ping":               {public: true},
 		"GET /version":              {asViewer: true},
@@ -54,7 +55,7 @@ func deployerRules() map[string]deployerRule {
 
 		"GET /services":                     {params: "filters status"},
 		"GET /services/{id}":                {params: "insertDefaults"},
-		"GET /services/{id}/logs":           logs,
+		"GET /services/{id}/logs":           taskLogs,
 		"POST /services/create":             {},
 		"POST /services/{id}/update":        {params: "version registryAuthFrom rollback"},
 		"DELETE /services/{id}":             {},
@@ -65,7 +66,7 @@ func deployerRules() map[string]deployerRule {
 
 		"GET /tasks":                      list,
 		"GET /tasks/{id}":                 {},
-		"GET /tasks/{id}/logs":            logs,
+		"GET /tasks/{id}/logs":            taskLogs,
 		"GET " + ownapi.PathTask:          task,
 		"HEAD " + ownapi.PathTask:         task,
 		"POST " + ownapi.PathTask:         task,
@@ -94,12 +95,20 @@ func deployerRules() map[string]deployerRule {
 
 		"GET /volumes":              {params: "filters", serve: (*Server).listOwnClusterVolumes},
 		"GET /volumes/{name}":       {serve: (*Server).inspectOwnVolume},
-		"GET " + ownapi.PathVolumes: list,
+		"GET " + ownapi.PathVolumes: {params: "filters size"},
 
 		"GET " + ownapi.PathSites:         {},
 		"GET " + ownapi.PathSiteAuthority: {},
 		"GET " + ownapi.PathStats:         {serve: (*Server).getOwnStats},
+	}
+	maps.Copy(rules, deployerStackRules())
+	return rules
+}
 
+// deployerStackRules returns the rules for whole stacks.
+func deployerStackRules() map[string]deployerRule {
+	ofStack := deployerRule{ofStack: true}
+	return map[string]deployerRule{
 		"POST " + ownapi.PathDryRun:        {serve: (*Server).dryRunOwn},
 		"POST " + ownapi.PathCheckStack:    ofStack,
 		"POST " + ownapi.PathSubmitDeploy:  ofStack,
@@ -108,5 +117,8 @@ func deployerRules() map[string]deployerRule {
 		"DELETE " + ownapi.PathDeploys:     ofStack,
 		"POST " + ownapi.PathDeploy:        ofStack,
 		"POST " + ownapi.PathEndDeploy:     ofStack,
+		"POST " + ownapi.PathStopStack:     {ofStack: true, params: "force"},
+		"POST " + ownapi.PathStartStack:    ofStack,
+		"GET " + ownapi.PathStackLogs:      {ofStack: true, params: logs.Params},
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
@@ -21,6 +22,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/polltest"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -74,8 +76,9 @@ func (s stacksStats) Stats() ownapi.Stats {
 // echoCheck finds all that it is asked for, and a directory of shop_eu.
 func echoCheck(_ context.Context, check state.NodeCheck) (state.NodeFindings, error) {
 	found := state.NodeFindings{
-		Paths: map[string]state.PathInfo{}, ImageUsers: map[string]string{}, ChangedFiles: map[string]map[string]string{},
-		Directories: []state.DataPath{{Service: "shop_eu_web"}},
+		Paths: map[string]state.PathInfo{}, ImageUsers: map[string]string{},
+		ChangedFiles: map[string]map[string]string{},
+		Directories:  []state.DataPath{{Service: "shop_eu_web"}},
 	}
 	for _, path := range check.Paths {
 		found.Paths[path] = state.PathInfo{Exists: true}
@@ -87,6 +90,21 @@ func echoCheck(_ context.Context, check state.NodeCheck) (state.NodeFindings, er
 		found.ChangedFiles[name] = map[string]string{}
 	}
 	return found, nil
+}
+
+// searchStacks has a line of each stack.
+func searchStacks(_ context.Context, q logs.Query, out *logs.Writer) error {
+	for _, stack := range []string{"shop", "shop_eu"} {
+		source := &logs.Source{Kind: q.Kind, Stack: stack}
+		if !q.Selects(source) {
+			continue
+		}
+		line := logs.Line{Source: source, Time: time.Now(), Stream: logs.Stdout, Text: []byte("line of " + stack)}
+		if err := out.Write(line); err != nil {
+			return err
+		}
+	}
+	return out.WriteExisting(logs.Slice())
 }
 
 func inStack(name, stack string) swarm.Annotations {
@@ -130,12 +148,16 @@ func startStacks(t *testing.T) stacks {
 	sw.admin = admin
 	sw.server, _ = start(t, Config{Node: n, Engine: startEngine(t, viewerEngine(sw.asked)), Member: memberWith(Member{
 		Forward: &toServer{url: forward.URL}, Dialer: fakeDialer{task: "shop-task"}, Check: echoCheck,
+		Logs:  searchStacks,
 		Stats: func() StatsSource { return stacksStats{store: follower.store} },
 	})})
 	cluster := sw.leader.store.View().Cluster().Clone()
 	cluster.Level, cluster.Spec.Labels = state.StackLevel, map[string]string{"team": hidden}
 	cluster.SiteAuthority = &state.SiteAuthority{Cert: []byte("PEM"), Key: []byte(hidden)}
 	sw.leader.change(t, cluster)
+	worker := sw.leader.store.View().Node(testWorker).Clone()
+	state.SetProgram(&worker.Description, state.Program{Version: "0.5.0", Level: state.Level})
+	sw.leader.change(t, worker)
 	sw.leader.onLogs(func(context.Context, string, string, container.LogsOptions) (io.ReadCloser, bool, error) {
 		return io.NopCloser(bytes.NewReader(engineLog("out:hello"))), false, nil
 	})
@@ -206,7 +228,8 @@ func (sw stacks) words(stack string, form nameForm) *strings.Replacer {
 		}
 	}
 	pairs := []string{
-		"<stack>", stack, "<volume>", stack + "_data", "<image>", shopImage, "<version>", fmt.Sprint(versions["service"]),
+		"<stack>", stack, "<volume>", stack + "_data", "<image>", shopImage,
+		"<version>", fmt.Sprint(versions["service"]),
 		"<secret version>", fmt.Sprint(versions["secret"]), "<config version>", fmt.Sprint(versions["config"]),
 	}
 	for word, name := range names {
@@ -232,7 +255,8 @@ func (sw stacks) updatePath(name string) string {
 // update updates a service as the admin, and returns the warnings.
 func (sw stacks) update(t *testing.T, s swarm.ServiceSpec) string {
 	t.Helper()
-	done, err := sw.admin.ServiceUpdate(t.Context(), s.Name, sw.service(s.Name).Version, s, swarm.ServiceUpdateOptions{})
+	done, err := sw.admin.ServiceUpdate(t.Context(), s.Name, sw.service(s.Name).Version, s,
+		swarm.ServiceUpdateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -305,7 +329,8 @@ func TestDeployerKeepsOnlyWhatIsGiven(t *testing.T) {
 	sw := startStacks(t)
 	plain, bound := stackSpec("shop", "web"), stackSpec("shop", "web", mountAt(mount.TypeBind, "/run/a.sock"))
 	const exit = "service shop_web has the node's path /run/a.sock"
-	if warnings := sw.update(t, bound); !strings.Contains(warnings, "deployer ci can now reach beyond its stacks: "+exit) {
+	warnings := sw.update(t, bound)
+	if !strings.Contains(warnings, "deployer ci can now reach beyond its stacks: "+exit) {
 		t.Errorf("the admin's warnings: %s", warnings)
 	}
 	second := access.Request{Rights: deployerOf("shop")}
@@ -320,7 +345,8 @@ func TestDeployerKeepsOnlyWhatIsGiven(t *testing.T) {
 	bound.TaskTemplate.ForceUpdate++
 	wantAnswer(t, "an update", 200, "")(sw.send(t, sw.updatePath("shop_web"), bound))
 	sw.update(t, plain)
-	wantAnswer(t, "a rollback", 403, "the node's path")(sw.send(t, sw.updatePath("shop_web")+"&rollback=previous", plain))
+	wantAnswer(t, "a rollback", 403, "the node's path")(
+		sw.send(t, sw.updatePath("shop_web")+"&rollback=previous", plain))
 	wantAnswer(t, "the same spec", 200, "")(sw.send(t, sw.updatePath("shop_web"), plain))
 	if previous := sw.service("shop_web").PreviousSpec; previous != nil {
 		t.Errorf("a failing update would bring back %+v", previous.TaskTemplate.ContainerSpec)
@@ -329,7 +355,8 @@ func TestDeployerKeepsOnlyWhatIsGiven(t *testing.T) {
 	lent := stackSpec("shop_eu", "web")
 	lent.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: "shop_net"}}
 	sw.update(t, lent)
-	wantAnswer(t, "a network in use", 409, "something outside your stacks")(sw.send(t, "DELETE /networks/shop_net", nil))
+	wantAnswer(t, "a network in use", 409, "something outside your stacks")(
+		sw.send(t, "DELETE /networks/shop_net", nil))
 }
 
 // TestDeployerStepsAreChecked: the leader carries out a deploy with the rights of the user who has submitted it.
@@ -378,7 +405,9 @@ func TestOverlappingNames(t *testing.T) {
 
 	// The admin's service arrives between the deployer's decision and its commit.
 	sw.leader.mu.Lock()
-	sw.leader.before = func() { create(t, sw.admin, stackSpec("shop_uk", "db", mountAt(mount.TypeVolume, "shop_uk_data"))) }
+	sw.leader.before = func() {
+		create(t, sw.admin, stackSpec("shop_uk", "db", mountAt(mount.TypeVolume, "shop_uk_data")))
+	}
 	sw.leader.mu.Unlock()
 	wantAnswer(t, "a race", 403, "does not belong")(
 		sw.send(t, "POST /services/create", stackSpec("shop", "c", mountAt(mount.TypeVolume, "shop_uk_data"))))

@@ -147,10 +147,11 @@ func (s *Server) getOwnStats(_ context.Context, w http.ResponseWriter, r *http.R
 		return err
 	}
 	all, isOwn := source.Stats(), func(serviceID string) bool { return v.Service(serviceID) != nil }
+	isOwnTraffic := func(x ownapi.Traffic) bool { return isOwn(x.To) && (x.From == "" || isOwn(x.From)) }
 	out := ownapi.Stats{
 		Time: all.Time, Interval: all.Interval, Nodes: []ownapi.NodeStats{}, ClosedWebPorts: all.ClosedWebPorts,
 		Services: keep(all.Services, func(x ownapi.ServiceStats) bool { return isOwn(x.ID) }),
-		Traffic:  keep(all.Traffic, func(x ownapi.Traffic) bool { return isOwn(x.To) && (x.From == "" || isOwn(x.From)) }),
+		Traffic:  keep(all.Traffic, isOwnTraffic),
 		Sites:    keep(all.Sites, func(x ownapi.SiteStats) bool { return isOwn(x.ServiceID) }),
 
 		RefusedLogins: keep(all.RefusedLogins, func(x ownapi.RefusedLogin) bool { return isOwn(x.ServiceID) }),

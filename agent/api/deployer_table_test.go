@@ -48,7 +48,7 @@ var deployerTable = []deployerRow{
 	{"GET /networks/", "", 200, "shop_net"},
 	{"GET /networks/ingress?verbose=1", "", 200, "ingress"},
 	{"GET /volumes", "", 200, `"Volumes":[]`},
-	{"GET /meshswarm/volumes", "", 200, "shop_data"},
+	{"GET /meshswarm/volumes?size=1", "", 200, "shop_data"},
 	{"GET /meshswarm/runs", "", 200, "Schedule"},
 	{"GET /meshswarm/sites", "", 200, "shop.test"},
 	{"GET /meshswarm/sites/authority", "", 200, "PEM"},
@@ -72,6 +72,8 @@ var deployerTable = []deployerRow{
 	{"POST /meshswarm/secrets/<secret>/compare", "shop", 200, `"Same":true`},
 	{"GET /meshswarm/stacks/<stack>/history", "", 200, `"Number":1`},
 	{"GET /meshswarm/stacks/<stack>/progress?number=0", "", 200, ""},
+	{"GET /meshswarm/stacks/<stack>/logs?grep=a", "", 200, "line of shop"},
+	{"GET /meshswarm/stacks/<stack>/logs?kind=requests", "", 200, "line of shop"},
 	{"POST /meshswarm/stacks/<stack>/check", `{"Services":[` + newSpec + `]}`, 200, "[]"},
 
 	{"POST /meshswarm/services/<job>/run", "", 200, "Iteration"},
@@ -92,6 +94,8 @@ var deployerTable = []deployerRow{
 		`"shop_eu_web"}},{"Do":"remove","Kind":"service","ID":"shop_eu_web"}]}`, 200, `"Change":0`},
 	{"POST /meshswarm/stacks/<stack>/deploy", `{"Services":[{"Spec":` + webSpec + `}]}`, 201, `"Number":2`},
 	{"POST /meshswarm/stacks/<stack>/outcome", `{"Number":2,"Applied":true}`, 204, ""},
+	{"POST /meshswarm/stacks/<stack>/stop?force=1", "", 204, ""},
+	{"POST /meshswarm/stacks/<stack>/start", "", 204, ""},
 	{"DELETE /secrets/<secret>", "", 204, ""},
 	{"DELETE /configs/<config>", "", 204, ""},
 	{"DELETE /networks/<network>", "", 204, ""},
@@ -129,6 +133,7 @@ GET /meshswarm/tasks/<task>/engine/containers/task/json  POST /meshswarm/tasks/<
 GET /meshswarm/tasks/<task>/engine/containers/task/top?ps_args=ax
 GET /meshswarm/tasks/<task>/engine/v1.41/exec/e1/../../containers/task/json
 GET /networks/../containers/json  GET /volumes/..%2Fcontainers%2Fjson  GET /system/df  GET /plugins
+GET /meshswarm/logs  GET /meshswarm/stacks/shop/logs?stack=shop_eu
 GET /services/<service>?new=1  POST /meshswarm/stacks/shop/submit?user=ada
 `
 

@@ -62,5 +62,6 @@ func TestReleasedAuditActions(t *testing.T) {
 		"volume snapshots": {"volume snapshot"},
 		"volume remove":    {"volume snapshot remove", "volume move cancel"},
 	}
-	releasedtest.Check(t, "audit-actions", today, func(was, now string) bool { return slices.Contains(corrected[was], now) })
+	releasedtest.Check(t, "audit-actions", today,
+		func(was, now string) bool { return slices.Contains(corrected[was], now) })
 }

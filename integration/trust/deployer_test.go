@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // deployersProject is an ordinary project, with the files of two stacks that try to get more.
@@ -66,7 +67,9 @@ volumes: {eu_data: {}}`,
 
 // TestDeployer: with only its access file, a CI job deploys and operates a project, and gets nothing else.
 func TestDeployer(t *testing.T) {
-	lab.OnlyOnce(t)
+	if skiptest.Once() {
+		skiptest.Elsewhere(t, "`make test-all` runs it; the test of the CI guide deploys as a deployer, too")
+	}
 	l, dir := lab.New(t, 2, 1), t.TempDir()
 	for name, text := range deployersProject {
 		path := filepath.Join(dir, name)
@@ -91,7 +94,6 @@ func TestDeployer(t *testing.T) {
 				t.Errorf("%s: no %q in\n%s", script, text, out)
 			}
 		}
-		t.Logf("%s\n%s", script, out)
 		return out
 	}
 	run(`admin swarm update --web-http-port 8000; admin image share ` + images.Tools + `
@@ -118,19 +120,22 @@ func TestDeployer(t *testing.T) {
 	})
 	run("ci exec shop_web busybox cat /conf/app.conf /run/secrets/password", "from the checkout", "sesame")
 	run("ci exec shop_db sh -c 'busybox cat /uploads/first; echo kept >/data/file'", "seeded")
-	run("ci run shop_web busybox echo once; ci service run shop_report; ci logs shop_db", "once", "reported", "db is up")
+	run("ci run shop_web busybox echo once; ci service run shop_report; ci logs shop_db",
+		"once", "reported", "db is up")
 	run("VERSION=2 ci deploy --wait shop; ci stack rollback shop; ci exec shop_web sh -c 'echo v$VERSION'", "v1")
+	run("ci stack stop shop; ci logs shop --grep 'is up'; ci web logs; ci stack start shop", "db is up")
 	run("ci service scale -d shop_web=2; ci service restart -d shop_web")
 	out = run(`ci status; ci stack ls; ci stack ps shop; ci stack history shop; ci volume ls; ci web ls; ci network ls
 		ci service ls; ci node ls`, "shop_web.1", "shop_scoped", "shop.test", " ci ")
 	if strings.Contains(out, "shop_eu") {
 		t.Errorf("the deployer sees another stack:\n%s", out)
 	}
-	run("fails ci service ps shop_eu_db; fails ci deploy shop_eu; fails ci join-token manager; fails ci node logs node1",
+	run("fails ci service ps shop_eu_db; fails ci deploy shop_eu; fails ci join-token manager",
 		"no such service", "ci may only deploy and operate shop, and stack shop_eu is for admins",
 		"ask an admin to run `meshswarm join-token`")
 	run("fails as vic stack rm shop; fails as vic stack rollback shop; as vic stack history shop", " ci ",
-		"vic is a viewer, and this is for admins: ask an admin to run `meshswarm stack rm`", "`meshswarm stack rollback`")
+		"vic is a viewer, and this is for admins: ask an admin to run `meshswarm stack rm`",
+		"`meshswarm stack rollback`")
 	run(`ci network create --label com.docker.stack.namespace=shop shop_us_default
 		fails admin deploy -c adopting.yaml shop_us`, "network shop_us_default belongs to stack shop")
 

@@ -38,6 +38,8 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "deploy-spec", goldentest.JSON[DeploySpec]())
 	goldentest.Check(t, "deploy-end", goldentest.JSON[DeployEnd]())
 	goldentest.Check(t, "deploy-request", goldentest.JSON[DeployRequest]())
+	goldentest.Check(t, "stack-check", goldentest.JSON[StackCheck]())
+	goldentest.Check(t, "denial", goldentest.JSON[Denial]())
 	goldentest.Check(t, "deploy-progress", goldentest.JSON[DeployProgress]())
 	goldentest.Check(t, "one-off-spec", goldentest.JSON[OneOffSpec]())
 	goldentest.Check(t, "one-off", goldentest.JSON[OneOff]())

@@ -32,6 +32,8 @@ func (b *Backend) For(s *state.Scope) *Backend {
 	return &limited
 }
 
+var listVolumes = state.VolumeRequest{Do: state.VolumesList}
+
 // askEnginesOnce returns a function that lists the volumes of all nodes, and asks them at its first call.
 func (b *Backend) askEnginesOnce() func() []ownapi.SwarmVolume {
 	return sync.OnceValue(func() []ownapi.SwarmVolume {
@@ -39,7 +41,7 @@ func (b *Backend) askEnginesOnce() func() []ownapi.SwarmVolume {
 		if err != nil {
 			return nil // a node that is no manager commits nothing either
 		}
-		return swarmVolumes(context.Background(), c, v.Nodes()).Volumes
+		return swarmVolumes(context.Background(), c, v.Nodes(), listVolumes).Volumes
 	})
 }
 
@@ -167,7 +169,7 @@ func (b *Backend) SwarmVolumes(ctx context.Context) ([]ownapi.SwarmVolume, error
 	if err != nil {
 		return nil, err
 	}
-	return b.visibleVolumes(v, swarmVolumes(ctx, c, v.Nodes()).Volumes), nil
+	return b.visibleVolumes(v, swarmVolumes(ctx, c, v.Nodes(), listVolumes).Volumes), nil
 }
 
 // visibleSites returns the sites of the services that the caller sees. Their certificates may come from other sites.

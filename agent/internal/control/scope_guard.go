@@ -178,7 +178,11 @@ func recordAdminsOwners(v state.View, ops []state.Op) ([]state.Op, error) {
 	if !scope.IsActive(v) {
 		return ops, nil
 	}
-	claims, err := scope.AdminClaims(v, newSpecs(v, ops)...)
+	specs := newSpecs(v, ops)
+	if len(specs) == 0 {
+		return ops, nil
+	}
+	claims, err := scope.AdminClaims(v, specs...)
 	if err != nil {
 		return nil, apierr.Conflict("%w", err)
 	}

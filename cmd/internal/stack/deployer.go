@@ -36,7 +36,8 @@ func checkRights(ctx context.Context, node *client.Client, files *compose.Projec
 	}
 	for _, s := range files.Secrets {
 		if !s.External {
-			check.Secrets = append(check.Secrets, swarm.SecretSpec{Annotations: s.Spec.Annotations, Driver: s.Spec.Driver})
+			check.Secrets = append(check.Secrets,
+				swarm.SecretSpec{Annotations: s.Spec.Annotations, Driver: s.Spec.Driver})
 		}
 	}
 	for _, c := range files.Configs {

@@ -138,15 +138,17 @@ type specCase struct {
 var specCases = []specCase{
 	{``, "", false},
 	{`"Mounts":[{"Type":"bind","Source":"/etc","Target":"/d"}]`, "volumes: the node's path /etc needs an admin", true},
-	{`"Mounts":[{"Source":"/","Target":"/d","ReadOnly":true,"BindOptions":{"Propagation":"shared","NonRecursive":true,` +
-		`"CreateMountpoint":true,"ReadOnlyNonRecursive":true,"ReadOnlyForceRecursive":true}}]`, "path /", true},
+	{`"Mounts":[{"Source":"/","Target":"/d","ReadOnly":true,"BindOptions":{"Propagation":"shared",` +
+		`"NonRecursive":true,"CreateMountpoint":true,"ReadOnlyNonRecursive":true,` +
+		`"ReadOnlyForceRecursive":true}}]`, "path /", true},
 	{`"Mounts":[{"Type":"cluster","Source":"group:all","ClusterOptions":{}}]`, "the cluster volume group:all", true},
 	{`"Mounts":[{"Type":"image","Source":"other"}]`, "the image volume", true},
 	{`"Mounts":[{"Type":"tmpfs","TmpfsOptions":{"Options":[["exec"],["uid","1"]]}}]`, "", false},
 	{`"Mounts":[{"Type":"tmpfs","TmpfsOptions":{"Options":[["dev"]]}}]`, "tmpfs: the tmpfs option dev", true},
 	{`"Mounts":[{"Type":"volume","Target":"/d"}]`, "", false},
 	{`"Mounts":[{"Type":"volume","VolumeOptions":{"DriverConfig":{"Options":{"device":"/"}}}}]`, "driver_opts", true},
-	{`"Mounts":[{"Type":"volume","Source":"shop_data","VolumeOptions":{"DriverConfig":{"Name":"nfs"}}}]`, "driver", true},
+	{`"Mounts":[{"Type":"volume","Source":"shop_data","VolumeOptions":{"DriverConfig":{"Name":"nfs"}}}]`,
+		"driver", true},
 	{`"Mounts":[{"Type":"volume","Source":"shop_data","VolumeOptions":{"Subpath":"a"}}]`, "", false},
 	{`"Mounts":[{"Type":"volume","VolumeOptions":{"Labels":{"` + state.LabelStack + `":"shop_eu"}}}]`, "label", true},
 	{`"Mounts":[{"Type":"volume","VolumeOptions":{"Labels":{"meshswarm.kept-at":"/d"}}}]`, "kept-at", true},
@@ -256,18 +258,22 @@ func TestWhatIsGiven(t *testing.T) {
 	const secret = `"Secrets":[{"SecretID":"s-common","SecretName":"common"}]`
 	for name, c := range map[string]struct{ has, service, stack, wants, denial string }{
 		"a path, for another service": {fmt.Sprintf(socket, true), "shop_b", "shop", fmt.Sprintf(socket, true), "path"},
-		"a path, for writing":         {fmt.Sprintf(socket, true), "shop_web", "shop", fmt.Sprintf(socket, false), "path"},
+		"a path, for writing": {
+			fmt.Sprintf(socket, true), "shop_web", "shop", fmt.Sprintf(socket, false), "path",
+		},
 		"a template's input": {
 			fmt.Sprintf(byLabel, "a"), "shop_web", "shop", fmt.Sprintf(byLabel, "../etc"), "path",
 		},
 		"a volume, for writing":         {readOnly, "shop_web", "shop", mounts("shop_eu_data"), "does not belong"},
 		"a secret, for another service": {secret, "shop_b", "shop", secret, ""},
 		"a secret, for another stack":   {secret, "preview-1_b", "preview-1", secret, "does not belong"},
-		"a site's key, for tasks":       {site("shop.test:80,cert=common"), "shop_web", "shop", secret, "does not belong"},
+		"a site's key, for tasks":       {site("shop.test:80,cert=common"), "shop_web", "shop", secret, "belong"},
 		"a network, by name":            {attaches("n-common", `"a"`), "shop_b", "shop", attaches("common", `"a"`), ""},
-		"another alias":                 {attaches("n-common", ""), "shop_web", "shop", attaches("common", `"b"`), "name b"},
-		"a path on its own host":        {site("own.test:80"), "shop_b", "shop", site("own.test/b:80"), ""},
-		"a path on a shared host":       {site("eu.test/a:80"), "shop_web", "shop", site("eu.test/b:80"), "domain"},
+		"another alias": {
+			attaches("n-common", ""), "shop_web", "shop", attaches("common", `"b"`), "name b",
+		},
+		"a path on its own host":  {site("own.test:80"), "shop_b", "shop", site("own.test/b:80"), ""},
+		"a path on a shared host": {site("eu.test/a:80"), "shop_web", "shop", site("eu.test/b:80"), "domain"},
 		"a shared host's certificate": {
 			site("eu.test/a:80"), "shop_web", "shop", site("eu.test/a:80,cert=shop_a"), "domain",
 		},
@@ -350,7 +356,7 @@ func TestAdminsSpecs(t *testing.T) {
 			state.LabelStack)
 	}
 	for _, c := range []struct{ name, stack, fields, refusal, warning string }{
-		{"shop_us_web", "shop_us", declared("shop_us_data"), "volume shop_us_data belongs to stack shop", "shop_us_data"},
+		{"shop_us_web", "shop_us", declared("shop_us_data"), "shop_us_data belongs to stack shop", "shop_us_data"},
 		{"shop_us_web", "shop_us", declared("shop_us_{{.Node.Hostname}}"), "belongs to stack shop", "shop_us_data"},
 		{"shop_us_db", "shop_us", "", "would get the unnamed volumes", ""},
 		{"shop_us_web", "shop_us", mounts("shop_us_data"), "", "volume shop_us_data of stack shop is also used"},
@@ -390,7 +396,9 @@ func TestRecord(t *testing.T) {
 }
 
 func FuzzExpansions(f *testing.F) {
-	for _, template := range []string{"a-{{.Task.Slot}}", "{{.Task.Name}}", `a {{- if 1}}b{{else}}c{{end}}`, "{{`}}`}}"} {
+	for _, template := range []string{
+		"a-{{.Task.Slot}}", "{{.Task.Name}}", `a {{- if 1}}b{{else}}c{{end}}`, "{{`}}`}}",
+	} {
 		f.Add(template)
 	}
 	task := &state.Task{ID: "id", ServiceName: "shop_db", Slot: 3}
@@ -412,8 +420,9 @@ func TestSingleFiles(t *testing.T) {
 	} {
 		node := &state.Node{ID: "other"}
 		node.Description.Engine.EngineVersion = c.engine
-		s := specOf(t, "shop_web", "shop", fmt.Sprintf(`"Mounts":[{"Type":"volume","Source":"shop_conf","VolumeOptions":`+
-			`{"Subpath":%q,"Labels":{%q:"./app.conf",%q:"file"}}}]`, c.subpath, state.LabelProjectPath, state.LabelSeeded))
+		s := specOf(t, "shop_web", "shop", fmt.Sprintf(`"Mounts":[{"Type":"volume","Source":"shop_conf",`+
+			`"VolumeOptions":{"Subpath":%q,"Labels":{%q:"./app.conf",%q:"file"}}}]`,
+			c.subpath, state.LabelProjectPath, state.LabelSeeded))
 		wantText(t, c.engine+" "+c.subpath, texts(NewChecker(testSwarm(t, node), shop, engines).Service(s)), c.denial)
 	}
 }

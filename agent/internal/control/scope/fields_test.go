@@ -62,7 +62,8 @@ func TestEachField(t *testing.T) {
 			isAdmins = isAdmins || strings.HasPrefix(path+".", prefix+".")
 		}
 		name := path[strings.LastIndexByte(path, '.')+1:]
-		hasCase := slices.ContainsFunc(specCases, func(c specCase) bool { return strings.Contains(c.fields, `"`+name+`"`) })
+		hasCase := slices.ContainsFunc(specCases,
+			func(c specCase) bool { return strings.Contains(c.fields, `"`+name+`"`) })
 		switch denied := len(fieldUses(&spec)) > 0; {
 		case slices.Contains(strings.Fields(checkedFields), path):
 			if !hasCase {
@@ -113,8 +114,8 @@ func TestOtherFields(t *testing.T) {
 			WorkingDir Cmd Detach`},
 		{ownapi.DeployRequest{}, `Services Listed Origin Restores Safe Prune Remove Unused`},
 		{state.NodeCheck{}, `Paths Tasks Images Volumes`},
-		{state.Site{}, `Host Path Port HTTP Strip H2C Log Standby Redirect Auth Cert Key TLS Sticky Timeout Compress HSTS
-			Headers RequestHeaders Allow AuthURL AuthHeaders Default DNS Status MaxBody`},
+		{state.Site{}, `Host Path Port HTTP Strip H2C Log Standby Redirect Auth Cert Key TLS Sticky Timeout Compress
+			HSTS Headers RequestHeaders Allow AuthURL AuthHeaders Default DNS Status MaxBody`},
 	} {
 		for _, field := range reflect.VisibleFields(reflect.TypeOf(c.value)) {
 			if !field.Anonymous && !slices.Contains(strings.Fields(c.decided), field.Name) {

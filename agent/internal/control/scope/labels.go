@@ -73,7 +73,8 @@ func innerLabelUses(composeKey string, labels map[string]string, listed []string
 		keys = append(keys, state.LabelStack)
 	}
 	for _, key := range keys {
-		uses = append(uses, privilege(composeKey, key, "the label "+key+"="+labels[key], templateInputs(labels[key], s)))
+		value := labels[key]
+		uses = append(uses, privilege(composeKey, key, "the label "+key+"="+value, templateInputs(value, s)))
 	}
 	return uses
 }

@@ -34,8 +34,9 @@ func unnamedVolumes(v state.View, service string) (names []string) {
 			}
 		}
 	}
+	isService := func(u state.VolumeUser) bool { return u.Service == service }
 	for _, set := range v.VolumeSets() {
-		if set.Unnamed && slices.ContainsFunc(set.Users, func(u state.VolumeUser) bool { return u.Service == service }) {
+		if set.Unnamed && slices.ContainsFunc(set.Users, isService) {
 			names = append(names, set.Volumes...)
 		}
 	}

@@ -93,7 +93,8 @@ func unlistedOptions(s state.Site) string {
 		Host: s.Host, Path: s.Path, Port: s.Port, HTTP: s.HTTP, Strip: s.Strip, H2C: s.H2C, Log: s.Log,
 		Standby: s.Standby, Redirect: s.Redirect, Auth: s.Auth, Cert: s.Cert, Key: s.Key, TLS: s.TLS, Sticky: s.Sticky,
 		Timeout: s.Timeout, Compress: s.Compress, HSTS: s.HSTS, Headers: s.Headers, RequestHeaders: s.RequestHeaders,
-		Allow: s.Allow, AuthURL: s.AuthURL, AuthHeaders: s.AuthHeaders, DNS: s.DNS, Status: s.Status, MaxBody: s.MaxBody,
+		Allow: s.Allow, AuthURL: s.AuthURL, AuthHeaders: s.AuthHeaders, DNS: s.DNS, Status: s.Status,
+		MaxBody: s.MaxBody,
 	}
 	if free == s {
 		return ""
