@@ -83,7 +83,7 @@ func (o *objects) tables(old map[string]bool) snapshot {
 	return snapshot{
 		"nodes": tableOf(o.nodes, func(n *swarm.Node) (string, any) {
 			row := newNodeRow(n)
-			row.Data = health.DataOn(n.ID, o.stats.Volumes, o.stats.VolumeSets...)
+			row.Data = health.DataOfNode(n, o.stats)
 			return n.ID, row
 		}),
 		"services": tableOf(o.services, func(s *swarm.Service) (string, any) {

@@ -101,6 +101,16 @@ func DataOn(nodeID string, uses []state.ServiceVolume, sets ...*state.VolumeSet)
 		}
 		copied, out = append(copied, s.Volumes...), append(out, OneLine("volume "+s.Name()+" "+text))
 	}
+	return append(out, uncopiedOn(nodeID, uses, copied, func(volume string) string {
+		return "tasks will wait for the node; `meshswarm volume move " + volume +
+			" --to NODE` moves it while this node is up"
+	})...)
+}
+
+// uncopiedOn is the part of DataOn for the volumes that are not among copied. waiting says what becomes of the tasks
+// that wait for one.
+func uncopiedOn(nodeID string, uses []state.ServiceVolume, copied []string,
+	waiting func(volume string) string) (out []string) {
 	type group struct {
 		volume string
 		waits  bool
@@ -121,8 +131,7 @@ func DataOn(nodeID string, uses []state.ServiceVolume, sets ...*state.VolumeSet)
 	for _, g := range order {
 		then := "tasks on other nodes will start without it"
 		if g.waits {
-			then = "tasks will wait for the node; `meshswarm volume move " + g.volume +
-				" --to NODE` moves it while this node is up"
+			then = waiting(g.volume)
 		}
 		out = append(out, OneLine(fmt.Sprintf("volume %s holds data of %s that exists only on this node: %s", g.volume,
 			strings.Join(services[g], ", "), then)))

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -96,6 +98,9 @@ func (p *Planner) announceWait(s *state.VolumeSet) {
 	var why []string
 	for _, n := range p.keepers(s) {
 		no := p.awaitsHolder(s, n.ID)
+		if n.Status.State == swarm.NodeStateDown {
+			no = unavailable(n)
+		}
 		if no != "" {
 			why = append(why, n.Name()+" "+no)
 		} else if n.Answers() {

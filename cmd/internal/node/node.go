@@ -268,8 +268,7 @@ func dataOn(ctx context.Context, node *client.Client, name string, draining bool
 	if err != nil {
 		return nil
 	}
-	data := health.DataOn(n.ID, stats.Volumes, stats.VolumeSets...)
-	for _, text := range append(data, health.PathsOn(n.ID, stats.Paths)...) {
+	for _, text := range health.DataOfNode(&n, stats) {
 		if volume, _, moves := strings.Cut(text, " has copies: a drain moves it"); moves && draining {
 			warnings = append(warnings, "note: "+name+": "+volume+" is replicated, so the drain moves it")
 		} else {

@@ -1,0 +1,42 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// DataOfNode is DataOn and PathsOn together. For a node that is down it suggests neither a drain nor a move, because
+// both read from that node.
+func DataOfNode(n *swarm.Node, stats ownapi.Stats) (out []string) {
+	if n.Status.State != swarm.NodeStateDown {
+		return append(DataOn(n.ID, stats.Volumes, stats.VolumeSets...), PathsOn(n.ID, stats.Paths)...)
+	}
+	var copied []string
+	for _, s := range stats.VolumeSets {
+		hasCopy := slices.ContainsFunc(s.Places(), func(id string) bool { return s.Copy(id).Snapshot != "" })
+		if s.Holder == n.ID && len(s.Volumes) > 0 && hasCopy {
+			copied = append(copied, s.Volumes...)
+			out = append(out, OneLine(fmt.Sprintf("volume %s has copies: `meshswarm volume restore %s` restores it "+
+				"from the last one", s.Name(), s.Volumes[0])))
+		}
+	}
+	out = append(out, uncopiedOn(n.ID, stats.Volumes, copied, func(string) string {
+		return "tasks will wait until the machine returns, or you restore the volume from a backup"
+	})...)
+	for _, p := range stats.Paths {
+		switch {
+		case p.NodeID != n.ID || slices.Contains(copied, p.Volume):
+		case p.Kind == state.PathKept:
+			out = append(out, OneLine(fmt.Sprintf("volume %s holds the files of %s in %s, and exists only on this node",
+				p.Volume, p.Service, p.Path)))
+		default:
+			out = append(out, PathsOn(n.ID, []state.NodePath{p})...)
+		}
+	}
+	return out
+}
