@@ -30,8 +30,8 @@
 //	                      seeded_*.go: who stops before the files in a volume are updated
 //	readiness             readiness.go: the ports that a new task must open, and the automatic update order;
 //	                      agent/task/ports.go watches them, and raft/state/readiness.go has those of old tasks
-//	jobs and hooks        runs.go with internal/cron: schedules; one_off.go; hooks.go: pre_start. The other hooks
-//	                      are in agent/docker/hooks.go
+//	jobs and hooks        runs.go with internal/cron: schedules; one_off.go, temporary.go; hooks.go: pre_start. The
+//	                      other hooks are in agent/docker/hooks.go
 //	stopped stacks        stopped.go; stopped_order.go: who stops and starts first
 //	secrets, configs      rotation.go
 //	addresses, ports      allocator.go, subnet.go, endpoint.go, hostport.go

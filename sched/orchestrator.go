@@ -32,6 +32,8 @@ func (o *orchestrator) run() {
 		if s := b.services[id]; s != nil {
 			b.together()
 			o.reconcile(s)
+			b.together()
+			o.expire(s)
 		}
 	}
 	clear(b.dirty)

@@ -23,7 +23,7 @@ func TestDeploys(t *testing.T) {
 	l.UseWebPorts(t)
 	working := scenarios{
 		"never listens": testNeverListens, "routes move": testRoutesMove, "hooks and history": testHooksAndHistory,
-		"README": testREADME,
+		"README": testREADME, "stop and start": testStopAndStart,
 	}
 	for _, c := range updates {
 		working["update/"+c.name] = c.run

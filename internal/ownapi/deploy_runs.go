@@ -33,6 +33,8 @@ type DeployRequest struct {
 	Prune    bool                    `json:"Prune,omitempty"`
 	Remove   []string                `json:"Remove,omitempty"`
 	Unused   []state.DeployStep      `json:"Unused,omitempty"`
+	// Partial is set if the user has named the services. The others of a stopped stack then stay stopped.
+	Partial bool `json:"Partial,omitempty"`
 }
 
 // Deploy returns the request as a deploy in the queue of a stack.

@@ -31,6 +31,7 @@ var updateScenarios = flag.Bool("update", false, "write the results into the sce
 //
 //	deploy [unsafe] [prune]: SERVICES   submit a deploy (see parseServices), and wait until all have ended
 //	submit [unsafe] [prune]: SERVICES   only submit it
+//	deploy partial: SERVICES            a deploy of named services
 //	deploy rollback: SERVICES           the request of a rollback to the first deploy
 //	wait [DURATION]                     wait for a time, or until all deploys have ended
 //	set SERVICE IMAGE, scale SERVICE N, unlabel SERVICE KEY, rm SERVICE    changes by hand

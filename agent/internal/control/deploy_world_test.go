@@ -325,6 +325,8 @@ func setOption(entry *state.DeployedService, listed *state.ListedService, word s
 		s.Mode = swarm.ServiceMode{Global: &swarm.GlobalService{}}
 	case "job":
 		s.Mode, entry.Once = swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{}}, true
+	case "temporary":
+		s.Labels[state.LabelTemporary] = "true"
 	case "built":
 		listed.Built = true
 	case "once":
@@ -351,6 +353,7 @@ func (w *world) submit(services string, options ...string) (ownapi.DeployProgres
 	r, err := parseServices(services)
 	w.must(err)
 	r.Safe, r.Prune = !slices.Contains(options, "unsafe"), slices.Contains(options, "prune")
+	r.Partial = slices.Contains(options, "partial")
 	if slices.Contains(options, "rollback") {
 		r.Restores = 1
 	}

@@ -70,8 +70,10 @@ func (b *Backend) submit(stack, user string, req ownapi.DeployRequest) (p ownapi
 		if err := deploy.Plan(planned, sw); err != nil {
 			return nil, apierr.Invalid("%w", err)
 		}
+		starts := startOps(startedBy(v, stack, req))
 		if len(history) > 0 {
 			switch last := history[len(history)-1]; {
+			case len(starts) > 0:
 			case last.Unfinished() && last.Outcome == "" && repeats(last, d):
 				p = deploy.Progress(last, nil, 0)
 				return nil, nil
@@ -86,7 +88,7 @@ func (b *Backend) submit(stack, user string, req ownapi.DeployRequest) (p ownapi
 			noteSecrets(v, found)
 			history, ops = append(history, found), append(ops, state.Op{Action: state.Create, Object: found})
 		}
-		ops = append(ops, b.appendDeploy(v, history, d)...)
+		ops = slices.Concat(ops, b.appendDeploy(v, history, d), starts)
 		p = deploy.Progress(d, nil, 0)
 		return ops, nil
 	})
@@ -163,11 +165,10 @@ func checkEntry(stack string, services []state.DeployedService) error {
 	return nil
 }
 
-// appendDeploy numbers a deploy, and returns the ops that add it to a history and delete what is too old. They also
-// start the stack if it is stopped.
+// appendDeploy numbers a deploy, and returns the ops that add it to a history and delete what is too old.
 func (b *Backend) appendDeploy(v state.View, history []*state.Deploy, d *state.Deploy) []state.Op {
 	noteSecrets(v, d)
-	ops := append(orphanedDeploys(v, d.Stack, b.Now()), startOps(v, d.Stack)...)
+	ops := orphanedDeploys(v, d.Stack, b.Now())
 	d.Number = 1
 	if len(history) > 0 {
 		last := history[len(history)-1]

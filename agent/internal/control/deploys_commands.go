@@ -167,7 +167,7 @@ func (r request) createDeploy() (any, error) {
 		if len(history) > 0 {
 			d.Safe = history[len(history)-1].Safe
 		}
-		ops := r.appendDeploy(v, history, d)
+		ops := append(r.appendDeploy(v, history, d), startOps(servicesOf(v, d.Stack))...)
 		made.Number = d.Number
 		return ops, nil
 	})

@@ -23,13 +23,17 @@ func (r request) createOneOff() (any, error) {
 	if err := httputils.ReadJSON(r.Request, &spec); err != nil {
 		return nil, err
 	}
-	if len(spec.Command)+len(spec.Entrypoint) == 0 || spec.Timeout < 0 || spec.Timeout > 1000*time.Hour {
-		return nil, apierr.Invalid("a one-off command needs a command line, and a time limit of at most 1000h")
+	if spec.Timeout < 0 || spec.Timeout > 1000*time.Hour {
+		return nil, apierr.Invalid("a one-off command needs a time limit of at most 1000h")
 	}
 	id := state.NewID()
 	err := change(r.Backend, FindService, r.object, func(v state.View, s *state.Service) ([]state.Op, error) {
 		if v.Level() < state.DeployLevel {
 			return nil, apierr.NotSupported("a one-off command %s", validate.NeedsUpgrade)
+		}
+		// Otherwise it would be a second server beside the service's tasks.
+		if len(spec.Command)+len(spec.Entrypoint) == 0 && s.Spec.Labels[state.LabelTemporary] == "" {
+			return nil, apierr.Invalid("a one-off command needs a command line")
 		}
 		slot, open := 0, 0
 		for _, t := range v.TasksByService(s.ID) {

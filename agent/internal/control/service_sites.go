@@ -134,8 +134,8 @@ func checkRoutes(v state.View, s *state.Service, sites []state.Site) error {
 		}
 		for _, site := range claimedSites(other) {
 			if own, ok := routes[site.Route()]; ok && !own.Standby && !site.Standby {
-				return apierr.Conflict("service %s cannot have the site %s, because service %s has it: remove it "+
-					"with `meshswarm service update --web-rm %[2]s %[3]s`", s.Spec.Name, site.Route(), other.Spec.Name)
+				return apierr.Conflict("service %s cannot have the site %s, because service %s has it: %s",
+					s.Spec.Name, site.Route(), other.Spec.Name, takenSiteRemedy(s, other, site))
 			}
 			if err := sameCert(site, other.Spec.Name); err != nil {
 				return err
@@ -143,6 +143,16 @@ func checkRoutes(v state.View, s *state.Service, sites []state.Site) error {
 		}
 	}
 	return nil
+}
+
+// takenSiteRemedy says what to do about a site that another service has. If that belongs to another stack, this one is
+// probably a copy of it, which must not take its site.
+func takenSiteRemedy(s, other *state.Service, site state.Site) string {
+	stack, theirs := s.Spec.Labels[state.LabelStack], other.Spec.Labels[state.LabelStack]
+	if stack != "" && theirs != "" && stack != theirs {
+		return "give stack " + stack + " another domain, for example with `x-web: ${DOMAIN}:PORT` and --env-file"
+	}
+	return "remove it with `meshswarm service update --web-rm " + site.Route() + " " + other.Spec.Name + "`"
 }
 
 // checkWebPorts refuses web ports that something else has. s is a service that is not stored like that yet, or nil.

@@ -65,6 +65,10 @@ func TestCheckSites(t *testing.T) {
 	} {
 		wantRefusal(t, sites, checkSites(v, siteService("next", sites), true), want)
 	}
+	production, staging := siteService("shop_web", "shop.test:80"), siteService("staging_web", "shop.test:80")
+	production.Spec.Labels[state.LabelStack], staging.Spec.Labels[state.LabelStack] = "shop", "staging"
+	wantRefusal(t, "a copy", checkSites(siteView(t, 3, production), staging, true), "give stack staging another domain")
+	wantRefusal(t, "no stack", checkSites(v, staging, true), "--web-rm shop.test shop`")
 	wantRefusal(t, "its own route", checkSites(v, siteService("shop", "shop.test:81"), false), "")
 	wantRefusal(t, "level 2", checkSites(siteView(t, 2), siteService("a", "a.test:80"), false), "upgrade all nodes")
 	wantRefusal(t, "removal", contentInUse(v, v.SecretByName("plain")), "service: shop")

@@ -71,7 +71,7 @@ func (b *Backend) UpdateService(
 		order = append(order, volumeWarnings(v, s, old)...)
 		order = slices.Concat(order, siteWarnings(v, s, old), keyWarnings(v, s), optionWarnings(v, s))
 		order = append(order, b.olderCommandWarning(s, old)...)
-		order = append(order, followStack(v, s, old)...)
+		order = append(order, b.followStack(v, s, old)...)
 		if v.Level() >= state.DeployLevel {
 			s.KeepPorts(old, revisionsOf(v, old))
 		}

@@ -96,7 +96,7 @@ func (b *Backend) CreateService(
 		s.Deploy = b.deployOf(s, nil)
 		notes = slices.Concat(volumeWarnings(v, s, nil), siteWarnings(v, s, nil), keyWarnings(v, s),
 			optionWarnings(v, s))
-		notes = append(notes, followStack(v, s, nil)...)
+		notes = append(notes, b.followStack(v, s, nil)...)
 		return []state.Op{
 			{Action: state.Create, Object: s},
 			{Action: state.Create, Object: s.Revision()},

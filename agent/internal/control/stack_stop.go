@@ -10,6 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -81,16 +82,22 @@ func checkFilesStay(v state.View, s *state.Service) error {
 
 func (b *Backend) start(stack string) error {
 	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		if _, err := findStack(v, stack); err != nil {
-			return nil, err
-		}
-		return startOps(v, stack), nil
+		services, err := findStack(v, stack)
+		return startOps(services), err
 	})
 }
 
-// startOps returns the changes that start a stack, or none if it is not stopped.
-func startOps(v state.View, stack string) (ops []state.Op) {
-	for _, old := range servicesOf(v, stack) {
+// startedBy returns the services that a deploy starts: all of its stack, unless it is a partial one.
+func startedBy(v state.View, stack string, req ownapi.DeployRequest) []*state.Service {
+	return slices.DeleteFunc(servicesOf(v, stack), func(s *state.Service) bool {
+		isListed := slices.ContainsFunc(req.Listed, func(l state.ListedService) bool { return l.Name == s.Spec.Name })
+		return req.Partial && !isListed
+	})
+}
+
+// startOps returns the changes that start those of the services that are stopped.
+func startOps(services []*state.Service) (ops []state.Op) {
+	for _, old := range services {
 		if old.StackState() == state.StackStopped {
 			s := old.Clone()
 			s.Starting = true
@@ -119,8 +126,11 @@ func servicesOf(v state.View, stack string) []*state.Service {
 }
 
 // followStack stops a service that joins a stopped stack, and starts one that leaves it. old is nil for a new service.
-// It returns a warning if the service has no tasks for now.
-func followStack(v state.View, s, old *state.Service) []string {
+// It returns a warning if the service has no tasks for now. What a deploy changes has been started with the deploy.
+func (b *Backend) followStack(v state.View, s, old *state.Service) []string {
+	if b.action != nil || s.Spec.Labels[state.LabelTemporary] != "" {
+		return nil
+	}
 	stack := s.Spec.Labels[state.LabelStack]
 	if old == nil || old.Spec.Labels[state.LabelStack] != stack {
 		s.Starting = !s.Stopped.IsZero()

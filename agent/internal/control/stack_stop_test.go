@@ -85,6 +85,21 @@ func TestStopWaitsForItsLevel(t *testing.T) {
 	}
 }
 
+func TestDeployIgnoresTemporaryService(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		r, err := parseServices("tool=app:1 replicas=0 temporary")
+		w.must(err)
+		_, err = w.backend.CreateService(r.Services[0].Spec, "", false)
+		w.must(err)
+		w.command("deploy: db=pg:1")
+		w.command("deploy prune: db=pg:2")
+		if h := w.history(); len(h) != 2 || len(h[0].Services) != 1 || w.store.View().ServiceByName("tool") == nil {
+			t.Errorf("the deploys have recorded or pruned it: %q", w.command("show"))
+		}
+	})
+}
+
 func TestNewServiceJoinsStoppedStack(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -26,7 +26,7 @@ func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
 	}
 	for _, s := range v.Services() {
 		switch {
-		case s.Spec.Labels[state.LabelStack] != stack:
+		case s.Spec.Labels[state.LabelStack] != stack, s.Spec.Labels[state.LabelTemporary] != "":
 		case visibleService(s):
 			shown := tasks.deployService(s)
 			shown.KeepsFiles = slices.ContainsFunc(kept[s.Spec.Name], func(p state.DataPath) bool {

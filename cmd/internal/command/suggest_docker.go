@@ -97,12 +97,17 @@ var CommandHints = map[string]string{
 	"node join":     "`meshswarm node add ssh://USER@HOST`",
 	"node label":    "`meshswarm node update --label-add KEY=VALUE NODE`",
 	"node pause":    "`meshswarm node update --availability pause NODE`",
+	"node reboot":   rebootHint,
+	"node restart":  rebootHint,
 	"node replace": "`meshswarm node add ssh://USER@NEW`, `meshswarm volume move VOLUME --to NEW` for each volume, " +
 		"and then `meshswarm node rm ssh://USER@OLD`",
 	"service start": "`meshswarm scale SERVICE=1`",
 	"service stop":  "`meshswarm scale SERVICE=0`",
-	"stack logs":    "`meshswarm logs STACK`",
-	"stack restart": "`meshswarm service restart STACK_SERVICE`",
+	"stack inspect": "`meshswarm stack services STACK`, `meshswarm stack history STACK`, or `meshswarm service " +
+		"inspect --pretty STACK_SERVICE`",
+	"stack logs": "`meshswarm logs STACK`",
+	"stack restart": "`meshswarm service restart STACK_SERVICE`, or `meshswarm stack stop STACK` and `meshswarm " +
+		"stack start STACK`",
 	"stack update":  deployHint,
 	"stack status":  "`meshswarm stack services STACK` or `meshswarm status`",
 	"swarm backup":  "`meshswarm backup FILE`",
@@ -115,7 +120,9 @@ var CommandHints = map[string]string{
 
 const (
 	deployHint = "`meshswarm deploy --compose-file compose.yaml STACK`"
-	sitesHint  = "`meshswarm web ls`, which lists the sites and their certificates"
+	rebootHint = "`meshswarm node update --availability drain --wait NODE`, then `sudo reboot` on its machine, and " +
+		"`meshswarm node update --availability active NODE`"
+	sitesHint = "`meshswarm web ls`, which lists the sites and their certificates"
 )
 
 // synonyms maps the verbs of other tools to subcommands. A command offers the first one that it has.

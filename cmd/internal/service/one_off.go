@@ -37,29 +37,31 @@ const (
 )
 
 // RunCommand is `meshswarm run`.
-func RunCommand(p *command.Program) *cli.Command {
+func RunCommand(p *command.Program, profiles Profiles) *cli.Command {
 	o := ExecOptions{Interactive: true, Env: opts.NewListOpts(opts.ValidateEnv)}
 	o.Terminal = func(ctx context.Context, resize ResizeFunc) (func(), error) { return rawTerminal(ctx, p, resize) }
 	spec := ownapi.OneOffSpec{Timeout: state.DefaultOneOffTimeout}
 	var entrypoint string
-	var noTTY, removes bool
+	var noTTY, noDeps, removes bool
 	return &cli.Command{
-		Name: "run", Usage: "Run a command once, in a new task of a service", ArgsUsage: "SERVICE COMMAND [ARG...]",
+		Name: "run", Usage: "Run a command once, in a new task of a service", ArgsUsage: "SERVICE [COMMAND] [ARG...]",
 		Description: "The task uses the service's image, environment, secrets, networks and volumes, but receives no " +
 			"traffic.\n" +
 			"It has a terminal if this command has one. It exits with the command's exit code, and then deletes the " +
-			"task and its output.",
-		Flags: []cli.Flag{
+			"task and its output.\n" +
+			"A service of an inactive profile is read from the Compose files, and runs its own command by default.",
+		Flags: append(profiles.Flags(),
 			flags.String(&entrypoint, "entrypoint", "Program to run instead of the entrypoint"),
 			flags.List(&o.Env, "env,e", "Environment variable (NAME=VALUE)"),
 			flags.Bool(&o.Interactive, "interactive,i", "Pass standard input to the command"),
+			flags.Bool(&noDeps, "no-deps", "Run even if dependencies are not deployed; `run` never starts them"),
 			flags.Bool(&noTTY, "no-tty,T", "Run without a terminal"),
 			flags.Bool(&removes, "rm", "Accepted as in Compose; ended tasks are always cleaned up"),
 			flags.Duration(&spec.Timeout, "timeout", "How long the command may run"),
 			flags.Bool(&o.Tty, "tty,t", "Run with a terminal, even if this command has none"),
 			flags.String(&spec.User, "user,u", "User to run as (USER[:GROUP], names or numbers)"),
 			flags.String(&spec.WorkingDir, "workdir,w", "Working directory of the command"),
-		},
+		),
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) (err error) {
 			if spec.Command = c.Args().Tail(); len(spec.Command) > 0 && spec.Command[0] == "--" {
 				spec.Command = spec.Command[1:]
@@ -67,20 +69,27 @@ func RunCommand(p *command.Program) *cli.Command {
 			if spec.Entrypoint, err = shlex.Split(entrypoint); err != nil {
 				return fmt.Errorf("--entrypoint: %w", err)
 			}
-			s, _, err := node.ServiceInspectWithRaw(c.Context, c.Args().First(), swarm.ServiceInspectOptions{})
-			if errdefs.IsNotFound(err) {
-				return suggestService(c.Context, node, c.Args().First(), fmt.Errorf("no such service: %s; to run an "+
-					"image, use `meshswarm service create IMAGE`", c.Args().First()))
-			} else if err != nil {
+			s, err := findRunnable(c.Context, node, profiles, c.Args().First(), noDeps)
+			if err != nil {
 				return err
 			}
-			if len(spec.Command)+len(spec.Entrypoint) == 0 {
+			if s.Remove != nil {
+				useOwnCommand(&spec, s.Service)
+			} else if len(spec.Command)+len(spec.Entrypoint) == 0 {
 				return command.UsageError(c.Command.HelpName, "name the command to run, as in `meshswarm run %s sh`; "+
 					"`meshswarm service run` runs a job's own command", s.Spec.Name)
 			}
 			o.Tty = !noTTY && (o.Tty || output.IsTerminal(p.In) && output.IsTerminal(p.Out))
 			spec.TTY, spec.Environment = o.Tty, o.Env.GetSlice()
-			return runOneOff(c.Context, p, node, s, spec, &o)
+			if s.Spec.Labels[state.LabelStackState] == state.StackStopped && !noDeps {
+				fmt.Fprintf(p.Err, "note: service %s is stopped with its stack, and this command starts no other\n",
+					s.Spec.Name)
+			}
+			err = runOneOff(c.Context, p, node, s.Service, spec, &o)
+			if s.Remove != nil && !errors.Is(err, errOutputKept) { // otherwise the leader removes it later
+				s.Remove(c.Context)
+			}
+			return err
 		}),
 	}
 }
@@ -245,7 +254,7 @@ func resultOf(t swarm.Task) error {
 	case t.Status.Err == fmt.Sprintf("%s (%d)", exitError, code):
 		return &command.StatusError{Code: code}
 	case t.Status.State == swarm.TaskStateShutdown && t.Status.Err == "":
-		t.Status.Err = "its service was removed, its volume has moved, or it could not start in time"
+		t.Status.Err = "its service was removed or stopped, its volume has moved, or it could not start in time"
 	}
 	return &command.StatusError{Code: max(code, 1),
 		Err: fmt.Errorf("the command has not completed: %s", strings.TrimPrefix(t.Status.Err, "task: "))}

@@ -72,7 +72,7 @@ func buildImages(ctx context.Context, p *command.Program, node *client.Client, s
 	for i := range stack.Services {
 		s := &stack.Services[i]
 		switch {
-		case s.Build == nil:
+		case s.Build == nil, o.leavesOut(s):
 		case !o.builds(s):
 			kept = append(kept, s.Key)
 		case o.DryRun:

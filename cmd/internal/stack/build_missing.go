@@ -16,7 +16,10 @@ import (
 
 // builds reports whether the deploy builds the image of a service, or would if it were not a dry run. s may be nil.
 func (o *Options) builds(s *compose.Service) bool {
-	return s != nil && s.Build != nil && (o.build || o.unbuilt[s.Key])
+	if s == nil || o.leavesOut(s) {
+		return false
+	}
+	return s.Build != nil && (o.build || o.unbuilt[s.Key])
 }
 
 // findUnbuilt returns the keys of the services that have a build section, and no image yet.

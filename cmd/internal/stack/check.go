@@ -83,8 +83,9 @@ func (plan *stackPlan) refusalErrors(steps []planStep, refused []ownapi.Refusal)
 		}
 		errs = append(errs, fmt.Errorf("%s%s %s: %s", place, step.kind, step.name, r.Message))
 	}
+	listsAll := plan.restores == nil && plan.o.chosen == nil
 	for _, old := range plan.have.sortedServices() {
-		if name := old.Spec.Name; plan.restores == nil && plan.service(name) == nil && !plan.removes(name) &&
+		if name := old.Spec.Name; listsAll && plan.service(name) == nil && !plan.removes(name) &&
 			slices.ContainsFunc(refused, func(r ownapi.Refusal) bool { return strings.Contains(r.Message, name) }) {
 			errs = append(errs, fmt.Errorf("service %s is no longer in the files: with --prune, the deploy removes "+
 				"it, and moves its sites without downtime", name))

@@ -22,8 +22,10 @@ import (
 func DeployCommand(p *command.Program, name string, aliases ...string) *cli.Command {
 	o, detach := Options{Resolve: ResolveAlways}, true
 	return &cli.Command{
-		Name: name, Aliases: aliases, Usage: "Create or change a stack, from Compose files", ArgsUsage: "[STACK]",
+		Name: name, Aliases: aliases, Usage: "Create or change a stack, from Compose files",
+		ArgsUsage: "[STACK] [SERVICE...]",
 		Description: `STACK defaults to the name in the Compose file (name: …), or on a terminal to the directory's.
+With SERVICE it deploys only those services and their dependencies, and leaves the others as they are.
 Without --compose-file it reads the files in COMPOSE_FILE, or the Compose file here and its override.
 Services are created in the order of depends_on, each when its dependencies meet their conditions.
 Services with pre_start come first, and the others only when those hooks have succeeded.
@@ -53,8 +55,9 @@ Elsewhere it returns when all services have their specs, unless --wait or --deta
 						c.Command.HelpName)
 				}
 			}
-			if err := command.MaxArgs(c, 1); err != nil {
-				return err
+			o.only = c.Args().Tail()
+			if o.Prune && len(o.only) > 0 {
+				return command.UsageError(c.Command.HelpName, "--prune needs the whole stack: leave out the services")
 			}
 			if !slices.Contains([]string{ResolveAlways, resolveChanged, resolveNever}, o.Resolve) {
 				return command.UsageError(c.Command.HelpName, "invalid option %s for flag --resolve-image: write "+
@@ -90,12 +93,19 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	if err := NeedsManager(ctx, node); err != nil {
 		return err
 	}
+	if len(o.only) > 0 {
+		var err error
+		if o.chosen, err = withDependencies(stack, o.only); err != nil {
+			return err
+		}
+	}
 	if obstacles = errors.Join(obstacles, checkBuilds(ctx, node, stack, o)); obstacles != nil {
 		return withRefusals(ctx, node, stack, *o, obstacles)
 	}
 	if err := buildImages(ctx, p, node, stack, o); err != nil {
 		return err
 	}
+	o.keepChosen(stack)
 	if err := uploadFiles(ctx, p, node, stack, o); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package stack
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -12,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // The kinds of steps.
@@ -76,6 +78,9 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 	if plan.have, err = readStack(ctx, node, stack.Name); err != nil {
 		return nil, err
 	}
+	maps.DeleteFunc(plan.have.services, func(_ string, s swarm.Service) bool {
+		return s.Spec.Labels[state.LabelTemporary] != ""
+	})
 	for _, s := range plan.have.sortedServices() {
 		if o.Prune && plan.service(s.Spec.Name) == nil {
 			plan.removed, plan.whyRemoved = append(plan.removed, s), "it is not in the files"

@@ -17,6 +17,7 @@ import (
 // request returns the deploy of the plan's stack as the leader gets it, without logins. It shares no spec.
 func (plan *stackPlan) request() ownapi.DeployRequest {
 	r := ownapi.DeployRequest{Origin: plan.o.origin, Safe: plan.safe, Prune: plan.o.Prune}
+	r.Partial = plan.o.chosen != nil
 	for _, s := range plan.stack.Services {
 		listed := state.ListedService{Name: s.Spec.Name, Built: s.Build != nil}
 		for _, d := range s.After {
@@ -76,7 +77,7 @@ func (plan *stackPlan) orderServices(ctx context.Context) error {
 		return err
 	}
 	plan.wanted = d.Services
-	if len(plan.have.stopped) > 0 {
+	if len(plan.have.stopped) > 0 && plan.o.chosen == nil {
 		fmt.Fprintf(plan.p.Err, "note: stack %s is stopped, and a deploy or rollback starts it\n", plan.stack.Name)
 	}
 	for _, step := range d.Run.Steps {

@@ -1,7 +1,6 @@
 package stack
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -70,7 +69,7 @@ func listCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			table := stackTable
-			if stackStateOf(services) != "" {
+			if stateOf(services) != stackStarted {
 				table += "\t{{.State}}"
 			}
 			return output.Table(list.Formatter(p, table, ""), &stackRow{HeaderContext: formatter.HeaderContext{
@@ -91,7 +90,7 @@ func stacksOf(services []swarm.Service) []stackRow {
 	}
 	rows := make([]stackRow, 0, len(byStack))
 	for name, own := range byStack {
-		rows = append(rows, stackRow{name: name, services: len(own), state: cmp.Or(stackStateOf(own), "started")})
+		rows = append(rows, stackRow{name: name, services: len(own), state: stateOf(own)})
 	}
 	sort.Slice(rows, func(i, j int) bool { return sortorder.NaturalLess(rows[i].name, rows[j].name) })
 	return rows
@@ -207,6 +206,9 @@ type Options struct {
 	uploads []project.Upload
 	// unbuilt has the keys of the services that are built without --build, once checkBuilds has run.
 	unbuilt map[string]bool
+	// only names the services to deploy, or none for all. chosen has their keys, with those of their dependencies.
+	only   []string
+	chosen map[string]bool
 }
 
 func (o *Options) sourceFlags() []cli.Flag {

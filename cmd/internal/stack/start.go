@@ -38,7 +38,7 @@ func (w *switching) start(ctx context.Context) error {
 	if err := ownapi.New(w.node).StartStack(ctx, w.stack); err != nil {
 		return w.explain(ctx, err)
 	}
-	if stackStateOf(services) == "" {
+	if stateOf(services) == stackStarted {
 		fmt.Fprintf(w.p.Err, "note: stack %s is not stopped\n", w.stack)
 	}
 	if w.detach {

@@ -209,23 +209,40 @@ func (w *switching) read(ctx context.Context) ([]swarm.Service, []swarm.Task, er
 	if err != nil {
 		return nil, nil, err
 	}
+	services = slices.DeleteFunc(services, func(s swarm.Service) bool {
+		return s.Spec.Labels[state.LabelTemporary] != ""
+	})
 	slices.SortFunc(services, func(a, b swarm.Service) int { return strings.Compare(a.Spec.Name, b.Spec.Name) })
 	tasks, err := w.node.TaskList(ctx, swarm.TaskListOptions{Filters: ofStack(w.stack)})
 	return services, tasks, err
 }
 
-// stackStateOf returns the state.LabelStackState of a stack with these services, or "" if it is not stopped.
-func stackStateOf(services []swarm.Service) (value string) {
+// The states of a stack besides the values of state.LabelStackState. A deploy of named services starts only those.
+const stackStarted, stackPartlyStopped = "started", "partly stopped"
+
+// stateOf returns the state of a stack with these services.
+func stateOf(services []swarm.Service) string {
+	count := map[string]int{}
 	for _, s := range services {
-		value = cmp.Or(value, s.Spec.Labels[state.LabelStackState])
+		if s.Spec.Labels[state.LabelTemporary] == "" {
+			count[s.Spec.Labels[state.LabelStackState]]++
+		}
 	}
-	return value
+	switch {
+	case count[state.StackStopped] > 0 && len(count) > 1:
+		return stackPartlyStopped
+	case count[state.StackStopped] > 0:
+		return state.StackStopped
+	case count[state.StackStarting] > 0:
+		return state.StackStarting
+	}
+	return stackStarted
 }
 
 // noteStopped tells the user if a stack is stopped. Without the list of its services, there is no note.
 func noteStopped(ctx context.Context, p *command.Program, node *client.Client, stack string) {
 	services, _ := node.ServiceList(ctx, swarm.ServiceListOptions{Filters: ofStack(stack)})
-	if stackStateOf(services) == state.StackStopped {
-		fmt.Fprintf(p.Err, "note: stack %s is stopped; `meshswarm stack start %[1]s` starts it\n", stack)
+	if is := stateOf(services); is == state.StackStopped || is == stackPartlyStopped {
+		fmt.Fprintf(p.Err, "note: stack %s is %s; `meshswarm stack start %[1]s` starts it\n", stack, is)
 	}
 }

@@ -82,6 +82,9 @@ func BackupCommand(p *command.Program) *cli.Command {
 			if err := checkReplaceable(path); err != nil {
 				return err
 			}
+			if err := checkNotStack(c.Context, p, node, path); err != nil {
+				return err
+			}
 			key, err := newKey(c.Context, p, node, from, nil)
 			if err != nil {
 				return err

@@ -32,8 +32,8 @@ func Command(p *command.Program) *cli.Command {
 		Name: "volume", Usage: "Manage the volumes of all nodes",
 		Description: "A volume is on one node; a cluster volume follows its tasks. `docker volume` with this node's " +
 			"socket shows the volumes of this node's engine only.",
-		Subcommands: []*cli.Command{createCommand(p), exportCommand(p), filesCommand(p), importCommand(p),
-			inspectCommand(p), listCommand(p), moveCommand(p),
+		Subcommands: []*cli.Command{copyCommand(p), createCommand(p), exportCommand(p), filesCommand(p),
+			importCommand(p), inspectCommand(p), listCommand(p), moveCommand(p),
 			pruneCommand(p),
 			removeCommand(p), withAll(p, restoreCommand(p)), snapshotCommand(p), snapshotsCommand(p),
 			updateCommand(p)},

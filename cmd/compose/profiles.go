@@ -1,0 +1,21 @@
+package compose
+
+import "context"
+
+// InactiveServices returns the services that Load leaves out because none of their profiles is enabled: their profiles,
+// by their keys. It needs no name for the stack.
+func InactiveServices(ctx context.Context, from Source) (map[string][]string, error) {
+	from.Stack = "stack"
+	l, err := readFiles(from)
+	if err != nil {
+		return nil, err
+	}
+	if err := l.merge(ctx); err != nil {
+		return nil, err
+	}
+	profiles := map[string][]string{}
+	for key, s := range l.project.DisabledServices {
+		profiles[key] = s.Profiles
+	}
+	return profiles, nil
+}
