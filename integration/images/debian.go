@@ -145,8 +145,9 @@ var (
 
 func makePostgres(ctx context.Context, b *Builder, tarPath string) error {
 	return b.makeDebian(ctx, "postgres", tarPath, debian{
-		packages: []string{"busybox", "postgresql"}, shell: true, programs: postgresPrograms, keep: postgresFiles,
-		add: map[string]string{"/data/": "", "/tmp/": ""},
+		packages: []string{"busybox", "postgresql"}, shell: true, keep: postgresFiles,
+		programs: slices.Concat(postgresPrograms, []string{"/usr/lib/postgresql/*/bin/pg_dump"}),
+		add:      map[string]string{"/data/": "", "/tmp/": ""},
 	})
 }
 

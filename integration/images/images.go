@@ -76,7 +76,7 @@ var recipes = []recipe{
 		`HEALTHCHECK --interval=1s --timeout=30s --retries=5 CMD ["/usr/bin/redis-cli","ping"]`,
 	}},
 	{name: Tools, file: "tools.tar", make: makeTools, changes: []string{`CMD ["sh"]`}},
-	{name: Postgres, file: "postgres.tar", make: makePostgres, changes: []string{`CMD ["postgres"]`, `EXPOSE 5432`}},
+	{name: Postgres, file: "postgres-2.tar", make: makePostgres, changes: []string{`CMD ["postgres"]`, `EXPOSE 5432`}},
 	{name: Databases, file: "databases-2.tar", make: makeDatabases, changes: []string{`CMD ["sh"]`}},
 	{name: NewestPostgres, file: "postgres-newest.tar", make: makeNewestPostgres, rare: true, changes: baseChanges},
 	{name: Terminal, file: "terminal.tar", make: makeTerminal, changes: []string{`CMD ["sh"]`, `ENV LANG=C.UTF-8`}},
