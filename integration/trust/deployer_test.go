@@ -41,6 +41,7 @@ services:
     command: [sh, -c, "echo db is up; exec busybox sleep 1000"]
     volumes: ["scoped:/data", "./uploads:/uploads"]
     x-copies: 1
+  tool: {image: ` + images.Tools + `, profiles: [tools], command: [busybox, echo, from a profile], secrets: [password]}
 jobs:
   report:
     image: ` + images.Tools + `
@@ -122,6 +123,7 @@ func TestDeployer(t *testing.T) {
 	run("ci exec shop_db sh -c 'busybox cat /uploads/first; echo kept >/data/file'", "seeded")
 	run("ci run shop_web busybox echo once; ci service run shop_report; ci logs shop_db",
 		"once", "reported", "db is up")
+	run("ci run shop_tool", "from a profile")
 	run("VERSION=2 ci deploy --wait shop; ci stack rollback shop; ci exec shop_web sh -c 'echo v$VERSION'", "v1")
 	run("ci stack stop shop; ci logs shop --grep 'is up'; ci web logs; ci stack start shop", "db is up")
 	run("ci service scale -d shop_web=2; ci service restart -d shop_web")

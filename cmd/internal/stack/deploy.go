@@ -100,7 +100,7 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 		}
 	}
 	obstacles = errors.Join(obstacles, checkBuilds(ctx, node, stack, o))
-	if err := checkRights(ctx, node, o.files); err != nil {
+	if err := checkRights(ctx, node, o); err != nil {
 		return errors.Join(obstacles, err)
 	}
 	if obstacles != nil {

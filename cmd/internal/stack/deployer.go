@@ -12,7 +12,6 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/secret"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -21,13 +20,16 @@ import (
 // What a deploy does differently if the user is a deployer, or if another stack has one.
 
 // checkRights returns everything in the files that the user may not deploy, each with its key and line.
-func checkRights(ctx context.Context, node *client.Client, files *compose.Project) error {
-	if files == nil || image.DeployerScope(ctx, node) == nil {
+func checkRights(ctx context.Context, node *client.Client, o *Options) error {
+	if !o.deployer {
 		return nil
 	}
+	files := o.files
 	var check ownapi.StackCheck
 	for _, s := range files.Services {
-		check.Services = append(check.Services, s.Spec)
+		if o.chosen == nil || o.chosen[s.Key] {
+			check.Services = append(check.Services, s.Spec)
+		}
 	}
 	for _, n := range files.Networks {
 		if !n.External {

@@ -26,6 +26,7 @@ var (
 		state.LabelVolumeBackup, state.LabelVolumeOutsideEvery, state.LabelVolumeOutsideKeep, state.LabelVolumeWAL,
 		state.LabelVolumeWait, state.LabelVolumePlacement, state.LabelSharedBinds,
 		state.LabelKeepUnnamed, state.LabelUnnamedGeneration, state.LabelReplaceVolume, state.LabelHabits,
+		state.LabelTemporary,
 		state.LabelAliases, // they apply only in the stack's own networks
 		// The values of these have checks of their own.
 		state.LabelWeb, state.LabelVolumeOutside, sched.LabelLinkedVolumes, state.LabelBesidePaths,
