@@ -107,6 +107,7 @@ func testDeployers(t *testing.T, n buildNode) {
 		m -H $SHOP stack rollback shop 1`)
 	keys("admin")
 
+	n.warns(t, files, "m -H $EU deploy --build --dry-run shop_eu", "as an image", "Nothing was changed")
 	n.warns(t, files, "m -H $EU deploy --wait shop_eu; m -H $EU service exec shop_eu_web busybox cat /keys",
 		"Sending ./large", "sesame")
 	for _, image := range []string{

@@ -166,7 +166,10 @@ func (u Upload) resolve(
 	if err != nil && !errdefs.IsNotFound(err) {
 		return err
 	}
-	u.large.Image = image.Name + "@" + found.ID
+	u.large.Image = image.Name
+	if found.ID != "" { // a dry run has not sent the image
+		u.large.Image += "@" + found.ID
+	}
 	data, err := json.Marshal(u.large)
 	for i, s := range stack.Secrets {
 		if s.Spec.Name == u.secret {

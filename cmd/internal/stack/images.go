@@ -48,8 +48,10 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 	}
 	if user.Unchanged {
 		service.TakeImage(task, user.Has)
+	} else if built && plan.o.deployer { // the managers would refuse the name in the files
+		task.ContainerSpec.Image, err = stackimage.In(plan.stack.Name, image)
 	}
-	return nil
+	return err
 }
 
 // keepSameBuild undoes the new name of a built image if the service is pinned to that very image, as the name alone
