@@ -8,9 +8,11 @@ import (
 	"log/slog"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
@@ -41,6 +43,7 @@ const (
 
 // Engine is the part of Docker's client that a Collector uses.
 type Engine interface {
+	ServerVersion(context.Context) (types.Version, error)
 	ContainerList(context.Context, container.ListOptions) ([]container.Summary, error)
 	ContainerInspect(ctx context.Context, id string) (container.InspectResponse, error)
 	ContainerLogs(ctx context.Context, id string, o container.LogsOptions) (io.ReadCloser, error)
@@ -62,6 +65,8 @@ type Collector struct {
 	cfg      Config
 	changed  chan struct{}
 	removals chan struct{}
+	// podman is nil until the engine has said what it is.
+	podman atomic.Pointer[bool]
 
 	mu   sync.Mutex
 	logs map[string]*taskLog // by container
@@ -160,7 +165,7 @@ func (c *Collector) copy(ctx context.Context, t listed) error {
 	began := time.Now()
 	t.due, t.triedEnded = began.Add(maxInterval), t.ended
 	t.copied.Store(-1)
-	r, err := c.read(ctx, t.taskLog, request{from: c.cfg.Store.Position(t.id), expected: t.lines + t.lines/4})
+	r, err := c.read(ctx, t, request{from: c.cfg.Store.Position(t.id), expected: t.lines + t.lines/4})
 	if err != nil {
 		return err
 	}

@@ -63,14 +63,25 @@ func expect(t *testing.T, c *Collector, q logs.Query, want string) {
 
 // TestNoLineIsLostOrRepeated copies in the middle of lines with the same time, across rotations and restarts.
 func TestNoLineIsLostOrRepeated(t *testing.T) {
-	n := newNode(t)
+	for _, engine := range []string{"Docker", "Podman"} {
+		t.Run(engine, func(t *testing.T) {
+			n := newNode(t)
+			n.podman = engine == "Podman"
+			testNoLineIsLost(t, n)
+		})
+	}
+}
+
+func testNoLineIsLost(t *testing.T, n *node) {
 	c, web, last := n.start(0), n.run(state.Task{ID: "t1"}), 0
 	for i, count := range []int{2, 1, 0, 300, 31, 1, 5000, 2} {
 		n.write(web, last+1, last+count)
 		last += count
 		expect(t, c, logs.Query{Stack: "shop"}, fmt.Sprint("1-", last))
 		copyAll(t, c)
-		web.lines = web.lines[max(0, len(web.lines)-50):]
+		if !n.podman { // its last second has more lines
+			web.lines = web.lines[max(0, len(web.lines)-50):]
+		}
 		if i%2 == 0 {
 			c = n.start(0)
 		}
@@ -238,8 +249,14 @@ func TestRun(t *testing.T) {
 }
 
 func TestFollow(t *testing.T) {
+	testFollow(t, "Docker")
+	testFollow(t, "Podman")
+}
+
+func testFollow(t *testing.T, engine string) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t)
+		n.podman = engine == "Podman"
 		c, web := n.start(0), n.run(state.Task{ID: "t1"})
 		n.write(web, 1, 101)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -278,14 +295,18 @@ func TestFrames(t *testing.T) {
 		want []string
 	}{
 		"streams":       {false, frame(1, stamp+"a\n") + frame(2, stamp+"\n"), []string{"o a", "e "}},
-		"several lines": {false, frame(1, stamp+"a\nb\nc") + frame(1, "d e\n"), []string{"o a", "o b", "O c", "o d e"}},
+		"several lines": {false, frame(1, stamp+"a\nb\nc") + frame(1, "d e\n"), []string{"o a", "o b", "o cd e"}},
+		"interleaved":   {false, frame(1, stamp+"a") + frame(2, "b\n") + frame(1, "c\n"), []string{"O a", "e b", "o c"}},
+		"unfinished":    {false, frame(1, stamp+"a\nb") + frame(1, "c"), []string{"o a"}},
 		"a long line":   {false, frame(2, stamp+long+"y\n"), []string{"E " + long, "e y"}},
 		"a terminal":    {true, stamp + "a\r\n" + stamp + "$ ", []string{"o a\r", "O $ "}},
 		"an error":      {false, frame(3, "no disk\n"), []string{"no disk"}},
 		"cut off":       {false, frame(1, stamp+"a\n")[:12], []string{"unexpected EOF"}},
 	} {
 		var got []string
-		err := logs.Each(newFrames(strings.NewReader(tt.log), tt.tty, time.Time{}), func(l logs.Line) error {
+		f := newFrames(strings.NewReader(tt.log), tt.tty, time.Time{})
+		f.complete = name != "unfinished"
+		err := logs.Each(f, func(l logs.Line) error {
 			got = append(got, fmt.Sprintf("%c %s", l.Letter(), l.Text))
 			if l.Time.UnixMilli() != 1777629600500 {
 				t.Errorf("%s: the time is %v", name, l.Time)

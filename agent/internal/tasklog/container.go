@@ -4,12 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/go-units"
@@ -92,8 +94,8 @@ type listed struct {
 
 // format is how an engine keeps a log.
 type format struct {
-	tty    bool
-	driver string
+	podman, tty bool
+	driver      string
 	// size is that of one of its files, or 0 if it is not known.
 	size int64
 }
@@ -108,13 +110,32 @@ func (c *Collector) formatOf(ctx context.Context, t *taskLog) (*format, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &format{tty: found.Config != nil && found.Config.Tty}
+	podman, err := c.isPodman(ctx)
+	if err != nil {
+		return nil, err
+	}
+	f := &format{podman: podman, tty: found.Config != nil && found.Config.Tty}
 	if found.ContainerJSONBase != nil && found.HostConfig != nil {
 		f.driver = found.HostConfig.LogConfig.Type
 		f.size, _ = units.RAMInBytes(found.HostConfig.LogConfig.Config["max-size"])
 	}
 	t.format.Store(f)
 	return f, nil
+}
+
+func (c *Collector) isPodman(ctx context.Context) (bool, error) {
+	if known := c.podman.Load(); known != nil {
+		return *known, nil
+	}
+	version, err := c.cfg.Engine.ServerVersion(ctx)
+	if err != nil {
+		return false, err
+	}
+	podman := slices.ContainsFunc(version.Components, func(part types.ComponentVersion) bool {
+		return strings.HasPrefix(part.Name, "Podman")
+	})
+	c.podman.Store(&podman)
+	return podman, nil
 }
 
 // list returns the logs of the node's containers.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/pkg/stdcopy"
@@ -34,6 +35,8 @@ type node struct {
 	// sent counts the lines that the engine has sent. away makes it fail.
 	sent int
 	away bool
+	// podman makes it leave out the fractions of times.
+	podman bool
 	// beforeLogs is called once, at the next request for a log.
 	beforeLogs func()
 }
@@ -95,6 +98,13 @@ func (n *node) remove(c *Collector, gone *fakeContainer) {
 	})
 }
 
+func (n *node) ServerVersion(context.Context) (v types.Version, err error) {
+	if n.podman {
+		v.Components = []types.ComponentVersion{{Name: "Podman Engine"}}
+	}
+	return v, nil
+}
+
 func (n *node) ContainerList(context.Context, container.ListOptions) (all []container.Summary, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -133,8 +143,8 @@ func (n *node) ContainerLogs(ctx context.Context, id string, o container.LogsOpt
 		return nil, errors.Join(err, ctx.Err())
 	case c.driver != "":
 		return nil, cerrdefs.ErrNotImplemented
-	case o.Details:
-		n.t.Error("the details of a log were requested")
+	case o.Details, n.podman && (o.Tail != "all" || o.Follow):
+		n.t.Errorf("the request has %+v", o)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -144,7 +154,14 @@ func (n *node) ContainerLogs(ctx context.Context, id string, o container.LogsOpt
 	}
 	n.sent += len(lines)
 	var body bytes.Buffer
+	since, _ := strconv.ParseInt(o.Since, 10, 64)
 	for _, l := range lines {
+		if !l.Time.After(time.Unix(since, 0)) {
+			continue
+		}
+		if n.podman {
+			l.Time = l.Time.Truncate(time.Second)
+		}
 		stream := map[logs.Stream]stdcopy.StdType{logs.Stdout: stdcopy.Stdout, logs.Stderr: stdcopy.Stderr}[l.Stream]
 		fmt.Fprintf(stdcopy.NewStdWriter(&body, stream), "%s %s\n", l.Time.Format(time.RFC3339Nano), l.Text)
 	}

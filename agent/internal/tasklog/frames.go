@@ -30,6 +30,12 @@ var errFrame = errors.New("damaged log stream")
 type frames struct {
 	in  *bufio.Reader
 	tty bool
+	// complete is set if nothing more can be written. Otherwise an unfinished last line is left for the next read.
+	complete bool
+	// joined is the text of a line that came in pieces, and held the piece after it.
+	joined []byte
+	held   []logs.Line
+
 	// line has the time and the stream of the last record, and rest what has not been returned of it.
 	line   logs.Line
 	rest   []byte
@@ -38,11 +44,43 @@ type frames struct {
 
 // newFrames returns a reader. A record without a time gets that of its predecessor, or the given one.
 func newFrames(r io.Reader, tty bool, begin time.Time) *frames {
-	return &frames{in: bufio.NewReaderSize(r, readBuffer), tty: tty, line: logs.Line{Time: begin, Stream: logs.Stdout}}
+	first := logs.Line{Time: begin, Stream: logs.Stdout}
+	return &frames{in: bufio.NewReaderSize(r, readBuffer), tty: tty, line: first}
 }
 
-// Next implements logs.Reader.
+// Next implements logs.Reader. It joins the pieces of a line, because a search would miss a text that spans two.
+// Engines divide long lines, and Podman also short ones.
 func (f *frames) Next() (logs.Line, error) {
+	l, err := f.piece()
+	if err != nil || !l.Partial {
+		return l, err
+	}
+	f.joined = append(f.joined[:0], l.Text...)
+	for l.Partial {
+		next, err := f.piece()
+		if err == io.EOF && f.complete {
+			break
+		}
+		if err != nil {
+			return logs.Line{}, err
+		}
+		if next.Stream != l.Stream || len(f.joined)+len(next.Text) > logs.MaxText {
+			f.held = append(f.held, next)
+			break
+		}
+		f.joined, l.Partial = append(f.joined, next.Text...), next.Partial
+	}
+	l.Text = f.joined
+	return l, nil
+}
+
+// piece returns a line, or as much of it as one record has.
+func (f *frames) piece() (logs.Line, error) {
+	if len(f.held) > 0 {
+		l := f.held[0]
+		f.held = f.held[:0]
+		return l, nil
+	}
 	for len(f.rest) == 0 {
 		record, err := f.record()
 		if err != nil {

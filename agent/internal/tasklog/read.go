@@ -21,6 +21,8 @@ const (
 	maxTail  = 1 << 19
 	shortLog = 200
 	allLines = -1
+	// maxPieces is how many of an engine's lines one line can take.
+	maxPieces = logs.MaxText / (16 << 10)
 )
 
 const gapText = "the container engine dropped them before they could be kept"
@@ -31,8 +33,9 @@ type request struct {
 	from     logs.Position
 	expected int
 	// since and last allow the reader to begin later: before that time, or that many lines from the end.
-	since  time.Time
-	last   int
+	since time.Time
+	last  int
+	// follow asks for new lines, too. The caller has to read again if they end before the container does.
 	follow bool
 }
 
@@ -49,20 +52,26 @@ type reader struct {
 }
 
 // read opens a log. The error is errUnreadable, or the engine's. The caller closes the reader.
-func (c *Collector) read(ctx context.Context, t *taskLog, req request) (*reader, error) {
-	f, err := c.formatOf(ctx, t)
+func (c *Collector) read(ctx context.Context, t listed, req request) (*reader, error) {
+	f, err := c.formatOf(ctx, t.taskLog)
 	if err != nil {
 		return nil, err
 	}
 	if f.driver == "none" {
 		return nil, errUnreadable
 	}
-	tail := minTail + int(req.from.Same) + max(req.expected, req.last)
+	o := container.LogsOptions{ShowStdout: true, ShowStderr: true, Timestamps: true, Follow: req.follow}
+	tail := minTail + int(req.from.Same) + max(req.expected, maxPieces*req.last)
 	if req.from.Lines <= shortLog && req.since.IsZero() && req.last == 0 {
 		tail = allLines
 	}
+	// Podman 4 garbles the pieces of lines in a tail, and takes minutes for a long one. It drops lines of a followed log
+	// when the container ends. Its times have no fractions.
+	if f.podman {
+		tail, o.Follow = allLines, false
+		o.Since = strconv.FormatInt(max(req.from.Time.Unix()-1, 1), 10)
+	}
 	for ; ; tail *= growth {
-		o := container.LogsOptions{ShowStdout: true, ShowStderr: true, Timestamps: true, Follow: req.follow}
 		o.Tail = strconv.Itoa(tail)
 		if tail == allLines || tail > maxTail {
 			tail, o.Tail = allLines, "all"
@@ -76,6 +85,7 @@ func (c *Collector) read(ctx context.Context, t *taskLog, req request) (*reader,
 		}
 		r := &reader{position: req.from, source: &t.Source, body: body, skip: req.from.Skipper(),
 			frames: newFrames(body, f.tty, t.created)}
+		r.frames.complete = t.ended
 		found, err := r.seek(req, tail == allLines)
 		if found {
 			return r, nil

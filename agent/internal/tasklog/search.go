@@ -122,7 +122,7 @@ func (u *unkept) begin(ctx context.Context) {
 	}
 	var err error
 	u.matcher = logs.NewMatcher(q)
-	u.engine, err = u.search.read(ctx, u.log.taskLog, req)
+	u.engine, err = u.search.read(ctx, u.log, req)
 	if cerrdefs.IsNotFound(err) { // it has been copied and removed since the list
 		u.instead, u.cursor.finished = logs.Merge(u.search.view.Later(u.log.id).Parts(ctx)), true
 	} else if err != nil {
@@ -190,7 +190,8 @@ func (s *search) forgetAllBut(containers []listed) {
 // followLog writes a container's new lines until it ends. The errors are those of w.
 func (s *search) followLog(ctx context.Context, t listed, cur *cursor, w *logs.Writer) error {
 	defer cur.busy.Store(false)
-	r, err := s.read(ctx, t.taskLog, request{from: cur.position, follow: !t.ended})
+	began := time.Now()
+	r, err := s.read(ctx, t, request{from: cur.position, follow: !t.ended})
 	if err != nil {
 		cur.finished = errors.Is(err, errUnreadable)
 		return nil
@@ -200,6 +201,9 @@ func (s *search) followLog(ctx context.Context, t listed, cur *cursor, w *logs.W
 		l, err := r.Next()
 		if err != nil {
 			cur.position, cur.finished = r.position, t.ended && err == io.EOF
+			if t.format.Load().podman { // it reads its whole file each time
+				_ = ctxtime.Sleep(ctx, time.Since(began))
+			}
 			return nil
 		}
 		if !matcher.Matches(l) {
