@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
@@ -18,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/meshswarm/meshswarm/agent/internal/logstore"
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -222,7 +222,7 @@ func TestFirstCrashOutlivesItsLoop(t *testing.T) {
 
 // TestRun: the lines of a running task are kept before its engine drops them, also when it becomes louder.
 func TestRun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		n := newNode(t)
 		c, web, last := n.start(0), n.run(state.Task{ID: "t1"}), 0
 		ctx, cancel := context.WithCancel(t.Context())
@@ -254,7 +254,7 @@ func TestFollow(t *testing.T) {
 }
 
 func testFollow(t *testing.T, engine string) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		n := newNode(t)
 		n.podman = engine == "Podman"
 		c, web := n.start(0), n.run(state.Task{ID: "t1"})
@@ -296,7 +296,7 @@ func TestFrames(t *testing.T) {
 	}{
 		"streams":       {false, frame(1, stamp+"a\n") + frame(2, stamp+"\n"), []string{"o a", "e "}},
 		"several lines": {false, frame(1, stamp+"a\nb\nc") + frame(1, "d e\n"), []string{"o a", "o b", "o cd e"}},
-		"interleaved":   {false, frame(1, stamp+"a") + frame(2, "b\n") + frame(1, "c\n"), []string{"O a", "e b", "o c"}},
+		"interleaved":   {false, frame(1, stamp+"a") + frame(2, "b\n") + frame(1, "c"), []string{"O a", "e b", "O c"}},
 		"unfinished":    {false, frame(1, stamp+"a\nb") + frame(1, "c"), []string{"o a"}},
 		"a long line":   {false, frame(2, stamp+long+"y\n"), []string{"E " + long, "e y"}},
 		"a terminal":    {true, stamp + "a\r\n" + stamp + "$ ", []string{"o a\r", "O $ "}},

@@ -65,8 +65,8 @@ func (c *Collector) read(ctx context.Context, t listed, req request) (*reader, e
 	if req.from.Lines <= shortLog && req.since.IsZero() && req.last == 0 {
 		tail = allLines
 	}
-	// Podman 4 garbles the pieces of lines in a tail, and takes minutes for a long one. It drops lines of a followed log
-	// when the container ends. Its times have no fractions.
+	// Podman 4 garbles the pieces of lines in a tail, and takes minutes for a long one. It drops lines of a followed
+	// log when the container ends. Its times have no fractions.
 	if f.podman {
 		tail, o.Follow = allLines, false
 		o.Since = strconv.FormatInt(max(req.from.Time.Unix()-1, 1), 10)

@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -176,9 +177,16 @@ var deployHints = map[string]string{
 }
 
 var logsHints = map[string]string{
-	"--grep": "`meshswarm logs` takes --grep", "--lines": "--tail", "--no-log-prefix": "--raw",
+	"--lines": "--tail", "--no-log-prefix": "--raw",
 	"--no-color": "leave it out, because meshswarm adds no colors to the log",
 	"--previous": "`meshswarm logs SERVICE` includes the earlier tasks",
+}
+
+// serviceLogsHints are for Docker's command, which cannot search.
+func serviceLogsHints() map[string]string {
+	hints := maps.Clone(logsHints)
+	hints["--grep"] = "`meshswarm logs` takes --grep"
+	return hints
 }
 
 const detachHint = "`meshswarm run SERVICE COMMAND` starts a task that keeps running if your connection drops"
@@ -203,7 +211,7 @@ var FlagHints = map[string]map[string]string{
 	"meshswarm stack config": {"-f": "-c FILE", "--file": "-c FILE"},
 	"meshswarm config":       {"-f": configHint, "--file": configHint, "--services": configHint},
 	"meshswarm logs":         logsHints,
-	"meshswarm service logs": logsHints,
+	"meshswarm service logs": serviceLogsHints(),
 	"meshswarm exec":         execHints,
 	"meshswarm service exec": execHints,
 	"meshswarm ps":           {"-A": "`meshswarm ps` already covers all stacks, and --all adds ended tasks"},

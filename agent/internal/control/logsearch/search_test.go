@@ -14,6 +14,7 @@ import (
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
@@ -182,7 +183,7 @@ func TestMergeAndWarning(t *testing.T) {
 			}
 		}, want: "1|2|3|4" + missing + "n0 is down, n1 is down, n2 is down, and 2 more"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Test(t, func(t *testing.T) {
 			s := newSwarm(t, "a", "b")
 			for i := range 4 {
 				s.write("ab"[i%2:][:1], fmt.Sprint(i+1))
@@ -217,7 +218,7 @@ func TestOldNode(t *testing.T) {
 
 // TestFollow: a node restarts between lines with the same time, another joins, and the service is removed.
 func TestFollow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
 		s := newSwarm(t, "a")
 		s.write("a", "old", "1")
 		got := s.search(logs.Query{Service: "shop_web", Tail: new(1), Follow: true}, func() {
