@@ -13,7 +13,7 @@ MODULES := . dist integration/bench sched/swarmkitbench internal/house/testdata/
 # detector. Nothing here needs a debugger's tables.
 export GOFLAGS := $(filter-out -trimpath -gcflags=%,$(shell go env GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
 
-.PHONY: help setup build laptop dist images engine demo check test stress test-ci test-all test-long lint audit sim chaos upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-memory bench-builds clean
+.PHONY: help setup build laptop dist images engine demo check test stress test-ci test-all test-long lint audit sim chaos upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-memory bench-builds bench-logs clean
 
 help:
 	@echo "make demo    start three nodes, deploy the example, show failures and recovery; needs no container engine"
@@ -42,6 +42,7 @@ help:
 	@echo "make bench-engines  the built-in engine beside Docker, as root; the result goes into docs/reference/measurements.md"
 	@echo "make bench-relay    a path through a manager beside the direct one, as root; the result goes there, too"
 	@echo "make bench-builds   builds beside \`docker build\`, as root; it prints a table"
+	@echo "make bench-logs     search 1 GB of kept logs beside \`zstdcat | grep\`, and what keeping costs a task; it prints tables"
 	@echo "make bench-sites    sites beside Caddy, nginx and Traefik, as root; the result goes there, too"
 	@echo "make bench-memory   what slow downloads cost, and a manager in 512 MiB under ten times its budget; as root"
 	@echo "make clean   remove bin"
@@ -160,6 +161,10 @@ bench-engines: build
 bench-builds: build
 	scripts/setup.sh && scripts/tools.sh && sh integration/builds/testdata/debian.sh bin/images/debian
 	CGO_ENABLED=0 go test ./integration/builds -run - -bench Builds -benchtime 1x -timeout 15m -v -args $(BENCH)
+
+bench-logs: engine
+	CGO_ENABLED=0 MESHSWARM_TEST_ENGINE=$${MESHSWARM_TEST_ENGINE:-unix:///tmp/meshswarm-engine-$$(id -u)/node/engine/engine.sock} \
+		go test ./integration/services -run - -bench Logs -benchtime 1x -timeout 60m -v -args $(BENCH)
 
 bench-relay: build
 	scripts/setup.sh && scripts/tools.sh && go run ./integration/images/load $(patsubst %,meshswarm-example/%:1,load probe)

@@ -30,7 +30,7 @@ func (l *Lab) Containers(t *testing.T, service string, flags ...string) []string
 }
 
 // LoadArchive gives the first node images of an engine.
-func (l *Lab) LoadArchive(t *testing.T, engine string, names ...string) {
+func (l *Lab) LoadArchive(t testing.TB, engine string, names ...string) {
 	t.Helper()
 	archive := filepath.Join(t.TempDir(), "images.tar")
 	must(t, "docker", dockerAt(engine), append([]string{"save", "--output", archive}, names...)...)
