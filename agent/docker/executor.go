@@ -80,7 +80,7 @@ type Config struct {
 	Pulling func(ctx context.Context, name string) (arrived func(id string))
 	// Answered gets the result of calls to the engine: nil, or why it does not answer. It must not block. Optional.
 	Answered func(err error)
-	// BeforeRemoval is called before Remove removes a container, which stays after an error. Optional.
+	// BeforeRemoval is called before a task's container is removed, which stays after an error. Optional.
 	BeforeRemoval func(context.Context, container.Summary) error
 	// VolumesChanged is called when the result of DataVolumes may have changed. It must not block. Optional.
 	VolumesChanged func()
@@ -261,10 +261,8 @@ func (e *Executor) Remove(ctx context.Context, taskID string) error {
 		if err := e.rescueAdopted(ctx, c); err != nil {
 			return err
 		}
-		if e.cfg.BeforeRemoval != nil {
-			if err := e.cfg.BeforeRemoval(ctx, c); err != nil {
-				return task.Temporary(fmt.Errorf("keep the container's log: %w", err))
-			}
+		if err := e.keepLog(ctx, c); err != nil {
+			return err
 		}
 		if err := e.removeContainer(ctx, c.ID); err != nil {
 			return err

@@ -16,6 +16,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/pkg/stdcopy"
 
+	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -50,6 +51,17 @@ func (e *Executor) Container(ctx context.Context, taskID string) (string, error)
 		}
 	}
 	return "", fmt.Errorf("task %s: this node has no container of it: %w", taskID, fs.ErrNotExist)
+}
+
+// keepLog lets the node copy the rest of a container's log. The container has to stay after an error.
+func (e *Executor) keepLog(ctx context.Context, c container.Summary) error {
+	if e.cfg.BeforeRemoval == nil {
+		return nil
+	}
+	if err := e.cfg.BeforeRemoval(ctx, c); err != nil {
+		return task.Temporary(fmt.Errorf("keep the container's log: %w", err))
+	}
+	return nil
 }
 
 // lastLine returns the last output of a container that has ended, "" if there is none or the engine does not return it.

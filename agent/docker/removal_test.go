@@ -1,8 +1,20 @@
 package docker
 
 import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
 	"net/http"
+	"sync/atomic"
 	"testing"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/volume"
+
+	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // TestRemovalUnderWay: if the engine is already removing a container, removeContainer waits until it is gone.
@@ -39,6 +51,39 @@ func TestRemovalWhileTheProcessExits(t *testing.T) {
 		})}
 		if err := e.removeContainer(t.Context(), "one"); (err == nil) != succeeds {
 			t.Errorf("after %d failures: %v", failures, err)
+		}
+	}
+}
+
+// A move, a restore and `volume rm --force` remove the containers of a volume right after their tasks have ended.
+func TestLogIsKeptBeforeItsVolumeIsFreed(t *testing.T) {
+	answer := func(v any) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(v) }
+	}
+	ended := container.Summary{
+		ID: "one", State: container.StateExited, Mounts: []container.MountPoint{{Type: mount.TypeVolume, Name: "data"}},
+		Labels: map[string]string{
+			state.LabelSwarm: "swarm", state.LabelNode: "node", state.LabelTask: "t1",
+			"com.docker.swarm.service.name": "db",
+		},
+	}
+	for _, failure := range []error{nil, errors.New("interrupted")} {
+		var removed atomic.Bool
+		kept := false
+		e := &Executor{log: slog.New(slog.DiscardHandler), seeds: seed.Store{Dir: t.TempDir()}}
+		e.api = podmanAPI(t, map[string]http.HandlerFunc{
+			"GET volumes":           answer(volume.ListResponse{Volumes: []*volume.Volume{{Name: "data"}}}),
+			"GET containers/json":   answer([]container.Summary{ended}),
+			"DELETE containers/one": func(http.ResponseWriter, *http.Request) { removed.Store(true) },
+		})
+		e.cfg = Config{SwarmID: "swarm", NodeID: "node"}
+		e.cfg.BeforeRemoval = func(_ context.Context, c container.Summary) error {
+			kept = c.ID == "one" && !removed.Load()
+			return failure
+		}
+		err := e.freeVolume(t.Context(), "data", true)
+		if !errors.Is(err, failure) || !kept || removed.Load() != (failure == nil) {
+			t.Errorf("with %v: %v, kept %t, removed %t", failure, err, kept, removed.Load())
 		}
 	}
 }

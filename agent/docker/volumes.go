@@ -198,6 +198,7 @@ type volumeUser struct {
 	service   string // "" if it is not a task of this node
 	slot      int
 	labels    map[string]string // nil if it is not a task of this node
+	summary   container.Summary
 }
 
 func (u volumeUser) String() string {
@@ -227,7 +228,7 @@ func (e *Executor) engineVolumes(ctx context.Context) ([]*volume.Volume, map[str
 	}
 	used := map[string][]volumeUser{}
 	for _, c := range containers {
-		u := volumeUser{container: c.ID, running: c.State == container.StateRunning}
+		u := volumeUser{container: c.ID, running: c.State == container.StateRunning, summary: c}
 		u.works = (u.running || c.State == container.StatePaused) && !strings.Contains(c.Image, SandboxRepository)
 		if len(c.Names) > 0 {
 			u.container = strings.TrimPrefix(c.Names[0], "/")
@@ -346,6 +347,11 @@ func (e *Executor) freeVolume(ctx context.Context, name string, force bool) erro
 		return fmt.Errorf("no such volume: %s", name)
 	case slices.ContainsFunc(used[name], func(u volumeUser) bool { return !force || u.running || u.service == "" }):
 		return fmt.Errorf("volume %s is in use by %s", name, usersText(used[name]))
+	}
+	for _, u := range used[name] {
+		if err := e.keepLog(ctx, u.summary); err != nil {
+			return err
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
