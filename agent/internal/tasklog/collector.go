@@ -249,7 +249,7 @@ func (c *Collector) BeforeRemoval(ctx context.Context, summary container.Summary
 		c.logFailure(ctx, t, err)
 	}
 	c.protectIfFirstCrash(t.taskLog, c.cfg.Statuses())
-	t.removed = true
+	t.removed = t.ended // one that runs writes more if its removal fails
 	return nil
 }
 

@@ -150,6 +150,18 @@ func TestRemovalWaitsForTheNextAgent(t *testing.T) {
 	}
 }
 
+func TestRemovalOfARunningContainerFails(t *testing.T) {
+	n := newNode(t)
+	c, web := n.start(0), n.run(state.Task{ID: "t1"})
+	n.write(web, 1, 2)
+	if err := c.BeforeRemoval(t.Context(), web.Summary); err != nil {
+		t.Fatal(err)
+	}
+	n.write(web, 3, 4)
+	n.remove(c, web)
+	expect(t, c, logs.Query{}, "1-4")
+}
+
 func TestWhichLogsAreKept(t *testing.T) {
 	n := newNode(t)
 	c := n.start(0)
