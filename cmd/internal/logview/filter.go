@@ -52,6 +52,11 @@ func (f *Filter) Query(now time.Time) (q logs.Query, err error) {
 	if q.Until, err = ParseTime(f.Until, now); err != nil {
 		return q, fmt.Errorf("invalid value for --until: %w", err)
 	}
+	// In the morning, "23:00" means last night to a user. With --follow, the command waits for that time.
+	if _, isTimeOfDay := parseTimeOfDay(f.Since, now); isTimeOfDay && q.Since.After(now) && !f.Follow {
+		return q, fmt.Errorf(`--since %s is later today: for the day before, write --since "yesterday %s"`, f.Since,
+			strings.TrimPrefix(f.Since, "today "))
+	}
 	if _, isDay := daysBack[f.Until]; isDay && !q.Until.After(q.Since) {
 		return q, fmt.Errorf("--until %s is the midnight at which that day begins, which is not after --since: for "+
 			"all of yesterday, write --since yesterday --until today", f.Until)

@@ -54,6 +54,7 @@ func TestQueryRefuses(t *testing.T) {
 		"--since":       {Since: "soon"},
 		"--until":       {Until: "soon"},
 		"--until today": {Since: "yesterday", Until: "yesterday"},
+		"yesterday 23":  {Since: "23:00"},
 		"--tail":        {Tail: "-1"},
 		"--grep":        {Grep: "a\nb"},
 	} {
