@@ -6,8 +6,9 @@ import { mayChange, problemTone, rights } from '../model.js';
 import { Badge, Card } from './basics.js';
 
 const few = 6;
+const readsLogs = (command) => /^meshswarm (service|web) logs /.test(command);
 const mayRun = (command) =>
-  (/^meshswarm node logs /.test(command) ? mayChange() : !/^meshswarm service logs /.test(command) || rights().Logs);
+  (/^meshswarm node logs /.test(command) ? mayChange() : !readsLogs(command) || rights().Logs);
 
 // On an object's own page, its name is no link.
 export function Problems({ problems, linked }) {
