@@ -58,7 +58,7 @@ var siteHints = map[string]string{
 		"option tls or h2c",
 	ownapi.CauseTimeout: "its tasks take longer than the site's timeout",
 	ownapi.CauseTask:    "its tasks answer with that error",
-	ownapi.CauseUnreachable: "no connection to a task has come about in time: check that the task's node is up, " +
+	ownapi.CauseUnreachable: "no task has accepted a connection in time: check that the task's node is up, " +
 		"and not overloaded",
 }
 

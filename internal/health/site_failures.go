@@ -9,7 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// occasionalFrom is from how many gateway errors within ownapi.FailureWindow a site has a problem.
+// occasionalFrom is the number of gateway errors within ownapi.FailureWindow that counts as a problem.
 const occasionalFrom = 3
 
 // occasionalHints explain gateway errors of a site that otherwise works. siteHints has the other causes.
