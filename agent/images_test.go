@@ -28,7 +28,7 @@ func TestNeedsImage(t *testing.T) {
 	files := swarm.Annotations{Name: "files", Labels: map[string]string{checkout.LabelImage: "files:1"}}
 	objects = append(objects, &state.Secret{ID: "f", Spec: swarm.SecretSpec{Annotations: files}})
 	objects = append(objects, &state.Deploy{Stack: "shop", Number: 1, Services: []state.DeployedService{
-		{Spec: spec("meshswarm.alt/shop/web:1")}, {Spec: spec("web:0")},
+		{Spec: spec("meshswarm.alt/shop/web.alt:1")}, {Spec: spec("web:0")},
 	}})
 	store := state.New()
 	var batch state.Batch
@@ -40,7 +40,7 @@ func TestNeedsImage(t *testing.T) {
 	}
 	for key, want := range map[string]bool{
 		"web:latest": true, "web:3": true, "web:2": true, "web:1": false, "files:1": true, "files:2": false,
-		"meshswarm.alt/shop/web:1": true, "meshswarm.alt/shop/web:2": false, "web:0": false,
+		"meshswarm.alt/shop/web.alt:1": true, "meshswarm.alt/shop/web.alt:2": false, "web:0": false,
 	} {
 		if got := needsImage(store.View(), []string{"other:1", key}); got != want {
 			t.Errorf("%s: needed is %t", key, got)

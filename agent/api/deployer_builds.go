@@ -104,8 +104,8 @@ func checkDeployerBuild(scope *state.Scope, query url.Values) (stack string, _ e
 }
 
 func outsideOfStack(name string) error {
-	return apierr.Forbidden("a deployer cannot name an image %.300q: its images are named meshswarm.alt/STACK/NAME, "+
-		"which `meshswarm build` and `meshswarm deploy` do by themselves", name)
+	return apierr.Forbidden("a deployer cannot name an image %.300q: its images are named "+
+		"meshswarm.alt/STACK/NAME.alt, which `meshswarm build` and `meshswarm deploy` do by themselves", name)
 }
 
 // loadForDeployer loads the image with a project's files. The engine gets an image that this node has written, because

@@ -70,7 +70,7 @@ func TestDeployerNamesImages(t *testing.T) {
 			return s.send(t, "POST /services/create", withImage(stack, "web", image), login)
 		},
 		"hook": func(stack, image, login string) string {
-			spec := withImage(stack, "web", "shared.meshswarm.alt/base:1")
+			spec := withImage(stack, "web", "shared.meshswarm.alt/base.alt:1")
 			spec.Labels[state.LabelPreStart] = fmt.Sprintf(`[{"image":%q}]`, image)
 			return s.send(t, "POST /services/create", spec, login)
 		},
@@ -88,8 +88,8 @@ func TestDeployerNamesImages(t *testing.T) {
 		image, login string
 		allowed      bool
 	}{
-		{image: "meshswarm.alt/STACK/web:1", allowed: true},
-		{image: "shared.meshswarm.alt/base:1", allowed: true},
+		{image: "meshswarm.alt/STACK/web.alt:1", allowed: true},
+		{image: "shared.meshswarm.alt/base.alt:1", allowed: true},
 		{image: "base:1@" + idOf("4"), allowed: true},
 		{image: "reg.example/public:1@" + idOf("6"), allowed: true},
 		{image: "reg.example/private:1@" + idOf("5"), login: authHeader("right"), allowed: true},
@@ -101,11 +101,13 @@ func TestDeployerNamesImages(t *testing.T) {
 		{image: "shop/web:1"},
 		{image: "shop/web:1@" + idOf("3")},
 		{image: "base:1@" + idOf("3")},
-		{image: "shared.meshswarm.alt/base:1@" + idOf("3")},
-		{image: "meshswarm.alt/STACK/web:1@" + idOf("2")},
-		{image: "meshswarm.alt/STACK_eu/web:1"},
-		{image: "meshswarm.alt/shop/web:1"},
+		{image: "shared.meshswarm.alt/base.alt:1@" + idOf("3")},
+		{image: "meshswarm.alt/STACK/web.alt:1@" + idOf("2")},
+		{image: "meshswarm.alt/STACK_eu/web.alt:1"},
+		{image: "meshswarm.alt/shop/web.alt:1"},
+		{image: "meshswarm.alt/STACK/postgres:15"},
 		{image: "meshswarm/sandbox:1@" + idOf("6")},
+		{image: "reg.example/public/meshswarm/copy:1@" + idOf("6")},
 		{image: idOf("3")},
 		{image: strings.Repeat("3", 64)},
 		{image: "3333"},
@@ -143,11 +145,11 @@ func TestDeployerNamesFiles(t *testing.T) {
 	s := newImageSwarm(t)
 	secrets := 0
 	for image, allowed := range map[string]bool{
-		"meshswarm.alt/shop/web:1@" + idOf("1"):    true,
-		"meshswarm.alt/shop/web:1@" + idOf("2"):    false,
-		"meshswarm.alt/shop_eu/web:1@" + idOf("2"): false,
-		"meshswarm/files:1@" + idOf("3"):           false,
-		idOf("3"):                                  false,
+		"meshswarm.alt/shop/web.alt:1@" + idOf("1"):    true,
+		"meshswarm.alt/shop/web.alt:1@" + idOf("2"):    false,
+		"meshswarm.alt/shop_eu/web.alt:1@" + idOf("2"): false,
+		"meshswarm/files:1@" + idOf("3"):               false,
+		idOf("3"):                                      false,
 	} {
 		for _, labelled := range []bool{false, true} {
 			secrets++

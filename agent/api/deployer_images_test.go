@@ -35,10 +35,10 @@ type imageEngine struct {
 
 // engineImages has the names of the engine's images, by ID.
 var engineImages = map[string][]string{
-	idOf("1"): {"meshswarm.alt/shop/web:1", "copy-of/admin:1"},
-	idOf("2"): {"meshswarm.alt/shop_eu/web:1"},
+	idOf("1"): {"meshswarm.alt/shop/web.alt:1", "copy-of/admin:1"},
+	idOf("2"): {"meshswarm.alt/shop_eu/web.alt:1"},
 	idOf("3"): {"shop/web:1"},
-	idOf("4"): {"base:1", "shared.meshswarm.alt/base:1"},
+	idOf("4"): {"base:1", "shared.meshswarm.alt/base.alt:1"},
 	idOf("5"): {"reg.example/private:1"},
 }
 
@@ -142,9 +142,9 @@ func newImageSwarm(t *testing.T) imageSwarm {
 func TestDeployerBuildOptions(t *testing.T) {
 	t.Parallel()
 	s := newImageSwarm(t)
-	const own = "POST /v1.47/build?t=meshswarm.alt/shop/web:1"
+	const own = "POST /v1.47/build?t=meshswarm.alt/shop/web.alt:1"
 	for _, option := range []string{
-		"t=meshswarm.alt/shop/b", "dockerfile=D", "target=a", "buildargs={}", "labels={}", "nocache=1", "pull=1",
+		"t=meshswarm.alt/shop/b.alt", "dockerfile=D", "target=a", "buildargs={}", "labels={}", "nocache=1", "pull=1",
 		"platform=linux/amd64", "networkmode=none", "extrahosts=a:10.0.0.1", "shmsize=1", "memory=1", "q=1",
 		`ulimits=[{"Name":"nofile"}]`, `cachefrom=["x"]`, "version=2", "rm=0", "forcerm=1",
 	} {
@@ -155,7 +155,8 @@ func TestDeployerBuildOptions(t *testing.T) {
 		}
 	}
 	for _, option := range []string{
-		"t=postgres:15", "t=meshswarm.alt/shop_eu/web", "t=meshswarm.alt/preview-1/web", "t=shared.meshswarm.alt/web",
+		"t=postgres:15", "t=meshswarm.alt/shop_eu/web.alt", "t=meshswarm.alt/preview-1/web.alt",
+		"t=shared.meshswarm.alt/web.alt",
 		"stack=shop_eu", "networkmode=host", "networkmode=container:x", "networkmode=none&networkmode=host",
 		`ulimits=[{"Name":"rtprio"}]`, "ulimits=x", "remote=http://127.0.0.1/", "session=x", "buildid=x", "outputs=[]",
 		"cgroupparent=/", "securityopt=x", "isolation=x", "squash=1", "memswap=-1", "cpushares=1", "cpusetcpus=0",
@@ -166,11 +167,11 @@ func TestDeployerBuildOptions(t *testing.T) {
 		}
 	}
 	for _, request := range []string{
-		"POST /build", "POST /build?t=shop/web:1", "POST /build?t=meshswarm.alt/shop_eu/web", "POST /build/prune",
+		"POST /build", "POST /build?t=shop/web:1", "POST /build?t=meshswarm.alt/shop_eu/web.alt", "POST /build/prune",
 		"POST /build/cancel", "POST /session", "POST /grpc", "POST /images/create?fromImage=postgres", "POST /commit",
-		"POST /images/prune", "GET /images/search?term=x", "GET /images/get?names=meshswarm.alt/shop/web:1",
-		"GET /images/meshswarm.alt/shop/web:1/get", "GET /images/meshswarm.alt/shop/web:1/history",
-		"POST /images/meshswarm.alt/shop/web/push", "DELETE /images/meshswarm.alt/shop/web:1",
+		"POST /images/prune", "GET /images/search?term=x", "GET /images/get?names=meshswarm.alt/shop/web.alt:1",
+		"GET /images/meshswarm.alt/shop/web.alt:1/get", "GET /images/meshswarm.alt/shop/web.alt:1/history",
+		"POST /images/meshswarm.alt/shop/web.alt/push", "DELETE /images/meshswarm.alt/shop/web.alt:1",
 		`GET /images/json?filters={"since":{"shop/web:1":true}}`, "POST /images/load",
 	} {
 		s.ci.want(t, request, 403, "")
@@ -178,23 +179,23 @@ func TestDeployerBuildOptions(t *testing.T) {
 	if got := s.changed(); got != "" {
 		t.Errorf("a refused request has reached the engine: %s", got)
 	}
-	s.ci.want(t, "POST /build?t=meshswarm.alt/preview-1/web", 200, "")
+	s.ci.want(t, "POST /build?t=meshswarm.alt/preview-1/web.alt", 200, "")
 }
 
 func TestDeployerSeesOnlyItsImages(t *testing.T) {
 	t.Parallel()
 	s := newImageSwarm(t)
 	for _, c := range []struct{ name, inspects, resolves, tags string }{
-		{name: "meshswarm.alt/shop/web:1", inspects: "1", resolves: "1", tags: "1"},
-		{name: "meshswarm.alt/shop/web:1@" + idOf("1"), inspects: "1", resolves: "1", tags: "1"},
+		{name: "meshswarm.alt/shop/web.alt:1", inspects: "1", resolves: "1", tags: "1"},
+		{name: "meshswarm.alt/shop/web.alt:1@" + idOf("1"), inspects: "1", resolves: "1", tags: "1"},
 		{name: idOf("1"), inspects: "1", tags: "1"},
 		{name: "base:1", inspects: "4", resolves: "4"},
 		{name: "base:1@" + idOf("4"), resolves: "4"},
-		{name: "shared.meshswarm.alt/base:1", inspects: "4", resolves: "4"},
+		{name: "shared.meshswarm.alt/base.alt:1", inspects: "4", resolves: "4"},
 		{name: "reg.example/public:1", resolves: "6"},
-		{name: "meshswarm.alt/shop/web:1@" + idOf("2")},
-		{name: "meshswarm.alt/shop_eu/web:1"},
-		{name: "meshswarm.alt/shop/../shop_eu/web:1"},
+		{name: "meshswarm.alt/shop/web.alt:1@" + idOf("2")},
+		{name: "meshswarm.alt/shop_eu/web.alt:1"},
+		{name: "meshswarm.alt/shop/../shop_eu/web.alt:1"},
 		{name: "shop/web:1"},
 		{name: "copy-of/admin:1"},
 		{name: "base:1@" + idOf("3")},
@@ -216,15 +217,17 @@ func TestDeployerSeesOnlyItsImages(t *testing.T) {
 				t.Errorf("%s shows another name: %s", request, answer)
 			}
 		}
-		code, answer := s.ci.do(t, "POST /images/"+c.name+"/tag?repo=meshswarm.alt/shop/new&tag=1", "")
+		code, answer := s.ci.do(t, "POST /images/"+c.name+"/tag?repo=meshswarm.alt/shop/new.alt&tag=1", "")
 		if got := s.changed(); (got != "") != (c.tags != "") || !strings.Contains(got, strings.Repeat(c.tags, 64)) {
 			t.Errorf("tag %s: %d %s; the engine has got %q", c.name, code, answer, got)
 		}
 	}
-	for _, target := range []string{"postgres", "meshswarm.alt/shop_eu/web", "shared.meshswarm.alt/web"} {
-		s.ci.want(t, "POST /images/meshswarm.alt/shop/web:1/tag?tag=1&repo="+target, 403, "cannot name an image")
+	for _, target := range []string{
+		"postgres", "meshswarm.alt/shop/postgres", "meshswarm.alt/shop_eu/web.alt", "shared.meshswarm.alt/web.alt",
+	} {
+		s.ci.want(t, "POST /images/meshswarm.alt/shop/web.alt:1/tag?tag=1&repo="+target, 403, "cannot name an image")
 	}
-	s.ci.want(t, "POST /images/meshswarm.alt/shop/web:1/tag?repo=meshswarm.alt/preview-1/web", 404, "")
+	s.ci.want(t, "POST /images/meshswarm.alt/shop/web.alt:1/tag?repo=meshswarm.alt/preview-1/web.alt", 404, "")
 	login := "X-Registry-Auth: " + authHeader("right")
 	s.ci.want(t, "GET /distribution/reg.example/private:1/json", 200, idOf("5"), login)
 
@@ -233,7 +236,7 @@ func TestDeployerSeesOnlyItsImages(t *testing.T) {
 	if err := json.Unmarshal([]byte(answer), &list); err != nil || len(list) != 2 {
 		t.Fatalf("%v: %s", err, answer)
 	}
-	const want = "[meshswarm.alt/shop/web:1] [shared.meshswarm.alt/base:1]"
+	const want = "[meshswarm.alt/shop/web.alt:1] [shared.meshswarm.alt/base.alt:1]"
 	if got := fmt.Sprint(list[0].RepoTags, list[1].RepoTags); got != want {
 		t.Errorf("the list has %s", got)
 	}
@@ -243,8 +246,8 @@ func TestDeployerLoadsOnlyFiles(t *testing.T) {
 	t.Parallel()
 	s := newImageSwarm(t)
 	for name, code := range map[string]int{
-		"meshswarm.alt/shop/meshswarm/files:1": 200, "meshswarm.alt/shop_eu/meshswarm/files:1": 403,
-		"meshswarm/files:1": 403, "postgres:15": 403, "meshswarm.alt/shop/files@" + idOf("3"): 403,
+		"meshswarm.alt/shop/meshswarm/files.alt:1": 200, "meshswarm.alt/shop_eu/meshswarm/files.alt:1": 403,
+		"meshswarm/files:1": 403, "postgres:15": 403, "meshswarm.alt/shop/files.alt@" + idOf("3"): 403,
 	} {
 		var saved bytes.Buffer
 		files := checkout.Image{Name: name, SwarmID: "made-up", Size: 1024, Write: func(w io.Writer) error {

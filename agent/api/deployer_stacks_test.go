@@ -28,7 +28,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-const shopImage = "meshswarm.alt/shop/web:1"
+const shopImage = "meshswarm.alt/shop/web.alt:1"
 
 var someLogin = base64.URLEncoding.EncodeToString([]byte(`{"username":"ci","password":"x"}`))
 

@@ -109,7 +109,7 @@ func TestCollect(t *testing.T) {
 // Deployers cannot remove their images, so the node does, but not before their deploy has had time to use them.
 func TestCollectImagesOfDeployers(t *testing.T) {
 	t.Parallel()
-	const own = "meshswarm.alt/shop/web:1"
+	const own = "meshswarm.alt/shop/web.alt:1"
 	id, data := built(t, "layer", own)
 	for name, tt := range map[string]struct {
 		tags, specs []string
@@ -118,7 +118,7 @@ func TestCollectImagesOfDeployers(t *testing.T) {
 		"nothing needs it":       {tags: []string{own}, removed: true},
 		"a spec has it":          {tags: []string{own}, specs: []string{own}},
 		"an admin has tagged it": {tags: []string{own, "web:1"}},
-		"an admin has shared it": {tags: []string{"shared.meshswarm.alt/web:1"}},
+		"an admin has shared it": {tags: []string{"shared.meshswarm.alt/web.alt:1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, n := newWorld(t, 1, 0)

@@ -81,7 +81,7 @@ func testDeployers(t *testing.T, n buildNode) {
 	n.refuses(t, files, "m -H $SHOP build -t web plain", "meshswarm image share registry.invalid/base:1")
 	n.must(t, files, `m image share registry.invalid/base:1
 		m -H $EU build --secret id=key,env=TOKEN -t registry.invalid/web:1 app`)
-	n.refuses(t, files, "echo FROM meshswarm.alt/shop_eu/registry.invalid/web:1 | m -H $SHOP build -t web -",
+	n.refuses(t, files, "echo FROM meshswarm.alt/shop_eu/registry.invalid/web.alt:1 | m -H $SHOP build -t web -",
 		"Dockerfile:1: stack shop has no image")
 
 	tasks := func(service string) string { return n.Do(t, "service", "ps", "--quiet", service) }
@@ -112,7 +112,7 @@ func testDeployers(t *testing.T, n buildNode) {
 		"Sending ./large", "sesame")
 	for _, image := range []string{
 		"registry.invalid/tools:1", admins, "registry.invalid/base:1@" + admins,
-		"meshswarm.alt/shop/registry.invalid/web:1", "meshswarm.alt/shop_eu/registry.invalid/web:1@" + admins,
+		"meshswarm.alt/shop/registry.invalid/web.alt:1", "meshswarm.alt/shop_eu/registry.invalid/web.alt:1@" + admins,
 	} {
 		n.refuses(t, files, "IMAGE="+image+" m -H $EU deploy -c other.yaml shop_eu", "other.yaml:1: ")
 	}

@@ -2,8 +2,8 @@
 //
 // An engine has one list of names for all its clients, so the name is where the owner of an image is recorded:
 //
-//	meshswarm.alt/STACK/NAME:TAG     built or uploaded for one stack
-//	shared.meshswarm.alt/NAME:TAG    shared with all deployers by an admin
+//	meshswarm.alt/STACK/NAME.alt:TAG     built or uploaded for one stack
+//	shared.meshswarm.alt/NAME.alt:TAG    shared with all deployers by an admin
 //
 // No registry can have these names, because the DNS never contains the domain "alt" (RFC 9476), and nodes do not try to
 // pull them. The API lets a deployer write only the names of its own stacks.
@@ -23,6 +23,9 @@ const (
 	sharedHost = "shared." + stacksHost
 	// encoded begins the segment of a stack whose name cannot be one, such as "Shop". Other segments have no dot.
 	encoded = "x."
+	// ending ends each repository. Podman takes a name without a registry for any image whose name ends with it, so
+	// meshswarm.alt/shop/web would be run in place of an admin's web, and would get the images that are tagged web.
+	ending = ".alt"
 )
 
 var (
@@ -37,8 +40,8 @@ func segment(stack string) string {
 	return encoded + hex.EncodeToString([]byte(stack))
 }
 
-// In returns the name that an image has in a stack: meshswarm.alt/shop/web:1 for web:1. A name that is in the stack
-// already is returned with its tag.
+// In returns the name that an image has in a stack: meshswarm.alt/shop/web.alt:1 for web:1. A name that is in the
+// stack already is returned with its tag.
 func In(stack, name string) (string, error) {
 	return below(stacksHost+"/"+segment(stack)+"/", name)
 }
@@ -54,10 +57,14 @@ func below(prefix, name string) (string, error) {
 	if _, pinned := named.(reference.Digested); pinned {
 		return "", fmt.Errorf("%s has a digest: name the image by its tag", name)
 	}
-	full := reference.FamiliarString(reference.TagNameOnly(named))
-	if strings.HasPrefix(full, prefix) {
-		return full, nil
+	repository, tag := reference.FamiliarName(named), "latest"
+	if tagged, hasTag := named.(reference.Tagged); hasTag {
+		tag = tagged.Tag()
 	}
+	if strings.HasPrefix(repository, prefix) {
+		return strings.TrimSuffix(repository, ending) + ending + ":" + tag, nil
+	}
+	full := repository + ending + ":" + tag
 	if IsReserved(name) {
 		return "", fmt.Errorf("%s is a reserved name outside of %s", name, prefix)
 	}
@@ -74,7 +81,7 @@ func below(prefix, name string) (string, error) {
 // StackOf returns the stack that a name belongs to, or "". The name may have a digest.
 func StackOf(name string) string {
 	named, err := reference.ParseNormalizedNamed(name)
-	if err != nil || reference.Domain(named) != stacksHost {
+	if err != nil || reference.Domain(named) != stacksHost || !strings.HasSuffix(named.Name(), ending) {
 		return ""
 	}
 	first, _, found := strings.Cut(reference.Path(named), "/")

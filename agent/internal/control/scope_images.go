@@ -102,6 +102,13 @@ func newImages(v state.View, stack string, images []namedImage) []namedImage {
 // nodesRepositories are the names that nodes give images themselves.
 var nodesRepositories = []string{"meshswarm/copy", "meshswarm/sandbox", checkout.Repository}
 
+// endsLikeNodes reports whether Podman, which also finds images by the ends of their names, could take an image for one
+// of nodesRepositories.
+func endsLikeNodes(named reference.Named) bool {
+	endsWith := func(repository string) bool { return strings.HasSuffix(named.Name(), "/"+repository) }
+	return slices.ContainsFunc(nodesRepositories, endsWith)
+}
+
 // formDenials returns the new images of a stack that are refused by the form of their names.
 func formDenials(stack string, images []namedImage) (denials []ownapi.Denial) {
 	for _, i := range images {
@@ -110,7 +117,7 @@ func formDenials(stack string, images []namedImage) (denials []ownapi.Denial) {
 		case err != nil || strings.HasPrefix(i.image, "sha256:"):
 			denials = append(denials, i.deny("is no name: only admins may run an image by its ID"))
 		case stackimage.StackOf(i.image) == stack, stackimage.IsShared(i.image):
-		case stackimage.IsReserved(i.image), slices.Contains(nodesRepositories, reference.FamiliarName(named)):
+		case stackimage.IsReserved(i.image), endsLikeNodes(named):
 			denials = append(denials, i.deny("does not belong to stack %s", stack))
 		case !hasDigest(i.image):
 			denials = append(denials, i.deny("has no digest, so it could be another stack's: let the command resolve "+

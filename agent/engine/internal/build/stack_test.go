@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	forShop   = "stack=shop&t=meshswarm.alt/shop/web:1"
-	forShopEU = "stack=shop_eu&t=meshswarm.alt/shop_eu/web:1"
+	forShop   = "stack=shop&t=meshswarm.alt/shop/web.alt:1"
+	forShopEU = "stack=shop_eu&t=meshswarm.alt/shop_eu/web.alt:1"
 )
 
 // privateRegistry returns the address of a registry that wants the password "p", and the login for it as an option.
@@ -49,13 +49,13 @@ func (n *node) withFile(query, file string) string {
 func TestStackTags(t *testing.T) {
 	n := newNode(t)
 	for tags, allowed := range map[string]bool{
-		"&t=meshswarm.alt/shop/web":    true,
-		"":                             false,
-		"&t=postgres:15":               false,
-		"&t=shop/web":                  false,
-		"&t=meshswarm.alt/shop_eu/web": false,
-		"&t=shared.meshswarm.alt/web":  false,
-		"&t=meshswarm.alt/shop/web&t=meshswarm.alt/x/web": false,
+		"&t=meshswarm.alt/shop/web.alt":    true,
+		"":                                 false,
+		"&t=postgres:15":                   false,
+		"&t=shop/web":                      false,
+		"&t=meshswarm.alt/shop_eu/web.alt": false,
+		"&t=shared.meshswarm.alt/web.alt":  false,
+		"&t=meshswarm.alt/shop/web.alt&t=meshswarm.alt/x/web.alt": false,
 	} {
 		if r := n.try("stack=shop"+tags, "Dockerfile=FROM scratch\nUSER 1"); (r.id != "") != allowed {
 			t.Errorf("%q: %+v", tags, r)
@@ -67,10 +67,10 @@ func TestStackFindsOnlyItsImages(t *testing.T) {
 	n := newNode(t)
 	host, _ := privateRegistry(t)
 	admins := n.withFile("t="+host+"/admins", "admins")
-	n.withFile("stack=shop_eu&t=meshswarm.alt/shop_eu/"+strings.Replace(host, ":", "_", 1)+"/eu", "eu")
-	n.withFile("stack=shop_eu&t=meshswarm.alt/shop_eu/base", "eu")
-	n.withFile("stack=shop&t=meshswarm.alt/shop/base", "own")
-	n.withFile("t=shared.meshswarm.alt/tools:1", "shared")
+	n.withFile("stack=shop_eu&t=meshswarm.alt/shop_eu/"+strings.Replace(host, ":", "_", 1)+"/eu.alt", "eu")
+	n.withFile("stack=shop_eu&t=meshswarm.alt/shop_eu/base.alt", "eu")
+	n.withFile("stack=shop&t=meshswarm.alt/shop/base.alt", "own")
+	n.withFile("t=shared.meshswarm.alt/tools.alt:1", "shared")
 	ways := map[string]func(name string) []string{
 		"FROM": func(name string) []string { return []string{"Dockerfile=FROM " + name} },
 		"ARG":  func(name string) []string { return []string{"Dockerfile=ARG B=" + name + "\nFROM $B"} },
@@ -87,13 +87,13 @@ func TestStackFindsOnlyItsImages(t *testing.T) {
 		"context": func(name string) []string { return []string{"Dockerfile=FROM c", "image:c|ref=" + name} },
 	}
 	for name, allowed := range map[string]bool{
-		"base": true, "meshswarm.alt/shop/base": true, "tools:1": true, "docker.io/library/tools:1": true,
-		"shared.meshswarm.alt/tools:1": true,
+		"base": true, "meshswarm.alt/shop/base.alt": true, "tools:1": true, "docker.io/library/tools:1": true,
+		"shared.meshswarm.alt/tools.alt:1": true,
 
 		host + "/admins": false, host + "/eu": false, host + "/admins@" + admins: false,
 		admins: false, strings.TrimPrefix(admins, "sha256:"): false,
-		"meshswarm.alt/shop_eu/base": false, "MESHSWARM.alt/shop_eu/base": false,
-		"meshswarm.alt/shop/base@" + admins: false, "shared.meshswarm.alt/tools@" + admins: false,
+		"meshswarm.alt/shop_eu/base.alt": false, "MESHSWARM.alt/shop_eu/base.alt": false,
+		"meshswarm.alt/shop/base.alt@" + admins: false, "shared.meshswarm.alt/tools.alt@" + admins: false,
 	} {
 		for way, entries := range ways {
 			if r := n.try(forShop, entries(name)...); (r.id != "") != allowed {
@@ -109,7 +109,7 @@ func TestStackFindsOnlyItsImages(t *testing.T) {
 
 func TestStackIsNotItsOwnBase(t *testing.T) {
 	n := newNode(t)
-	n.withFile("t=shared.meshswarm.alt/web:1", "base")
+	n.withFile("t=shared.meshswarm.alt/web.alt:1", "base")
 	const file = "Dockerfile=FROM web:1\nRUN write a"
 	same(t, "the second build", n.must(forShop, file).id, n.must(forShop, file).id)
 }
@@ -194,17 +194,17 @@ func (o *outerNode) ImageTag(_ context.Context, id, name string) error {
 func TestBuildForOuterEngine(t *testing.T) {
 	n, outer := newNode(t), &outerNode{node: newNode(t)}
 	n.cfg.Outer = outer
-	outer.withFile("t=shared.meshswarm.alt/base:1", "first")
+	outer.withFile("t=shared.meshswarm.alt/base.alt:1", "first")
 	const file = "Dockerfile=FROM base:1\nRUN write a"
 	same(t, "the second build", n.must(forShop, file).id, n.must(forShop, file).id)
 	same(t, "saves and loads", []int{outer.saves, outer.loads}, []int{1, 1})
-	same(t, "files", outer.files("meshswarm.alt/shop/web:1"), []string{"a", "first"})
+	same(t, "files", outer.files("meshswarm.alt/shop/web.alt:1"), []string{"a", "first"})
 	same(t, "images that are no cache", len(n.cfg.Images.List()), 0)
 
-	outer.withFile("t=shared.meshswarm.alt/base:1", "second")
+	outer.withFile("t=shared.meshswarm.alt/base.alt:1", "second")
 	n.must(forShop, file)
-	same(t, "files", outer.files("meshswarm.alt/shop/web:1"), []string{"a", "second"})
-	if r := n.try(forShopEU, "Dockerfile=FROM meshswarm.alt/shop/web:1"); r.id != "" {
+	same(t, "files", outer.files("meshswarm.alt/shop/web.alt:1"), []string{"a", "second"})
+	if r := n.try(forShopEU, "Dockerfile=FROM meshswarm.alt/shop/web.alt:1"); r.id != "" {
 		t.Error("another stack has got the image")
 	}
 }
