@@ -9,6 +9,8 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
@@ -149,4 +151,10 @@ func (sb *taskSandbox) createContentVolume(ctx context.Context, m *mount.Mount) 
 	})
 	m.VolumeOptions = &mount.VolumeOptions{NoCopy: o.NoCopy}
 	return wrap("make the volume for secrets and configs", err)
+}
+
+// withValues returns the variables that have a value. For NAME, and even for NAME*, Podman would give the task the
+// variables of its own process on the node.
+func withValues(env []string) []string {
+	return slices.DeleteFunc(slices.Clone(env), func(v string) bool { return !strings.Contains(v, "=") })
 }

@@ -101,3 +101,10 @@ func TestPodmanVolumes(t *testing.T) {
 		t.Errorf("removed %v", removed)
 	}
 }
+
+func TestPodmanGetsOnlyVariablesWithValues(t *testing.T) {
+	got := withValues([]string{"A=1", "HTTPS_PROXY", "*", "AWS_*", "EMPTY="})
+	if want := []string{"A=1", "EMPTY="}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
