@@ -204,6 +204,6 @@ func recordOwners(v state.View, ops []state.Op, claims []state.Owner) ([]state.O
 		return nil, apierr.Conflict("%w", err)
 	}
 	c := v.Cluster().Clone()
-	c.Owners = owners
+	c.Owners = scope.WithoutDevices(v, owners, newSpecs(v, ops))
 	return append(ops, updateOp(c, false)), nil
 }

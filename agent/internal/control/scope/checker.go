@@ -201,7 +201,8 @@ func Warnings(v state.View, s *swarm.ServiceSpec) (warnings []string) {
 	}
 	for _, p := range people {
 		before := newChecker(v, p.Scope, nil, specs).Exits()
-		for _, exit := range newChecker(v, p.Scope, nil, append(slices.Clip(specs), s)).Exits() {
+		after := newChecker(v, p.Scope, nil, append(slices.Clip(specs), s))
+		for _, exit := range append(after.Exits(), after.reachedByAuthURL(s)...) {
 			if !slices.Contains(before, exit) {
 				warnings = append(warnings, fmt.Sprintf("warning: deployer %s can now reach beyond its stacks: %s",
 					p.Name, exit))

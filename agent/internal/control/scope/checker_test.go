@@ -200,6 +200,7 @@ var specCases = []specCase{
 	{`"Secrets":[{"SecretName":"shop_eu_a"}]`, "secrets: the secret shop_eu_a does not belong", true},
 	{`"Secrets":[{"SecretID":"s-shop_eu_a","SecretName":"shop_a"}]`, "does not belong", true},
 	{`"Configs":[{"ConfigID":"c-shop_eu_a","ConfigName":"shop_a"}]`, "configs: the config", true},
+	{`"Secrets":[{"SecretID":"s-shop_a","SecretName":"shop_eu_a"}]`, "the secret shop_eu_a does not belong", false},
 	{`"Configs":[{"ConfigName":"common"}]`, "does not belong", false},
 
 	{port(0), "", false},
@@ -250,11 +251,17 @@ func TestSpecs(t *testing.T) {
 	}
 }
 
+// device makes the stack's own volume a path of the node.
+const device = `"Mounts":[{"Type":"volume","Source":"shop_data","ReadOnly":true,` +
+	`"VolumeOptions":{"DriverConfig":{"Options":{"device":"/"}}}}]`
+
 func TestWhatIsGiven(t *testing.T) {
 	const socket = `"Mounts":[{"Type":"bind","Source":"/run/a.sock","Target":"/s","ReadOnly":%t}]`
 	const byLabel = `"Labels":{"dir":%q},"TaskTemplate":{"ContainerSpec":{"Mounts":[{"Type":"bind",` +
 		`"Source":"/srv/{{.Service.Labels.dir}}"}]}}`
 	const readOnly = `"Mounts":[{"Type":"volume","Source":"shop_eu_data","ReadOnly":true}]`
+	const seeded = `"Mounts":[{"Type":"volume","Source":"shop_eu_data","ReadOnly":true,"VolumeOptions":{"Labels":{"` +
+		state.LabelProjectPath + `":"./d","` + state.LabelSeeded + `":"true"}}}]`
 	const secret = `"Secrets":[{"SecretID":"s-common","SecretName":"common"}]`
 	for name, c := range map[string]struct{ has, service, stack, wants, denial string }{
 		"a path, for another service": {fmt.Sprintf(socket, true), "shop_b", "shop", fmt.Sprintf(socket, true), "path"},
@@ -265,6 +272,8 @@ func TestWhatIsGiven(t *testing.T) {
 			fmt.Sprintf(byLabel, "a"), "shop_web", "shop", fmt.Sprintf(byLabel, "../etc"), "path",
 		},
 		"a volume, for writing":         {readOnly, "shop_web", "shop", mounts("shop_eu_data"), "does not belong"},
+		"a volume, with a seed":         {readOnly, "shop_web", "shop", seeded, "does not belong"},
+		"a device, by its name":         {device, "shop_b", "shop", mounts("shop_data"), "has a driver"},
 		"a secret, for another service": {secret, "shop_b", "shop", secret, ""},
 		"a secret, for another stack":   {secret, "preview-1_b", "preview-1", secret, "does not belong"},
 		"a site's key, for tasks":       {site("shop.test:80,cert=common"), "shop_web", "shop", secret, "belong"},
@@ -365,8 +374,11 @@ func TestAdminsSpecs(t *testing.T) {
 		{"shop_web", "shop", attaches("host", ""), "", "service shop_web has the node's network host"},
 		{"shop_web", "shop", mounts("shop_data"), "", ""},
 		{"blog_web", "blog", attaches("host", ""), "", ""},
+		{"blog_api", "blog", site("api.test:80"), "", "its site shop.test can lead to service blog_api"},
+		{"blog_api", "blog", "", "", ""},
 	} {
-		v, s := testSwarm(t), specOf(t, c.name, c.stack, c.fields)
+		asks := specOf(t, "shop_asks", "shop", site("shop.test:80,auth-url=http://blog_api:80/private"))
+		v, s := testSwarm(t, &state.Service{ID: "asks", Spec: *asks}), specOf(t, c.name, c.stack, c.fields)
 		_, err := AdminClaims(v, s)
 		wantText(t, c.name+" "+c.fields, strings.TrimPrefix(fmt.Sprint(err), "<nil>"), c.refusal)
 		wantText(t, c.name+" "+c.fields, strings.Join(Warnings(v, s), "\n"), c.warning)
@@ -386,6 +398,10 @@ func TestRecord(t *testing.T) {
 		shop_gone_data=shop shop_b=shop`)
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %v, %v\nwant %v", got, err, want)
+	}
+	left := WithoutDevices(v, owners, []*swarm.ServiceSpec{specOf(t, "shop_web", "shop", device)})
+	if !slices.Equal(left, owners[1:]) {
+		t.Errorf("after shop_data has become a device: %v", left)
 	}
 	for i := range maxOwners {
 		claims = append(claims, state.Owner{Kind: state.KindVolume, Name: fmt.Sprint(i)})

@@ -104,6 +104,15 @@ func Record(v state.View, claims []state.Owner) ([]state.Owner, error) {
 	return owners, nil
 }
 
+// WithoutDevices removes the records of the volumes to which specs give a driver or options. Nodes keep these with the
+// volume, so its owner would still reach the device after an admin has taken the mount away.
+func WithoutDevices(v state.View, owners []state.Owner, specs []*swarm.ServiceSpec) []state.Owner {
+	used := referencesOf(v, specs...)
+	return slices.DeleteFunc(slices.Clone(owners), func(o state.Owner) bool {
+		return o.Kind == state.KindVolume && used.has(kindDevice, o.Name)
+	})
+}
+
 // IsActive reports whether a swarm has deployers, or names that their stacks own.
 func IsActive(v state.View) bool {
 	return v.Cluster() != nil && (len(v.Cluster().Owners) > 0 || len(deployers(v)) > 0)

@@ -13,8 +13,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The kinds of references that are no objects of the store.
-const kindHost, kindPort state.Kind = "host", "port"
+// The kinds of references that are no objects of the store. A device is a volume with a driver or options.
+const kindHost, kindPort, kindDevice state.Kind = "host", "port", "device"
 
 // reference names something that a service uses. The name is in lower case, because most names ignore case.
 type reference struct {
@@ -82,8 +82,11 @@ func (r *references) addContainer(v state.View, s *swarm.ServiceSpec) {
 		case m.Type != mount.TypeVolume:
 		case isTemplate(m.Source):
 			r.templates = append(r.templates, expansions(m.Source, s.Name))
+		case isPlain(m):
+			r.add(state.KindVolume, m.Source)
 		default:
 			r.add(state.KindVolume, m.Source)
+			r.add(kindDevice, m.Source)
 		}
 	}
 }
@@ -160,6 +163,14 @@ type contentRef struct {
 	id, name string
 	// object is nil if it does not exist.
 	object state.Content
+}
+
+// isMisnamed reports whether the ID is that of an object which does not have the name, and never had it.
+func (r contentRef) isMisnamed() bool {
+	if r.object == nil || r.id == "" {
+		return false
+	}
+	return !slices.Contains([]string{"", r.object.Annotations().Name, r.object.Line().Name}, r.name)
 }
 
 func contentsOf(v state.View, s *swarm.ServiceSpec) (all []contentRef) {

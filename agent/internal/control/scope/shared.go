@@ -76,6 +76,9 @@ func (c *Checker) contentUse(s *swarm.ServiceSpec, ref contentRef, key string) u
 		u.id = identity(key, ref.object.Key())
 		u.leadsOut = a.Labels[state.LabelStack] != "" || c.IsLent(ref.kind, a.Name)
 	}
+	if ref.isMisnamed() { // in a stack's history, an admin's rollback would go by the name
+		u.why, u.id = notYours, identity(key, ref.id, ref.name)
+	}
 	return u
 }
 

@@ -87,6 +87,26 @@ func (c *Checker) isOwnAuthURL(site state.Site, stack string) bool {
 	return true
 }
 
+// reachedByAuthURL describes the sites of the scope whose auth-url begins to lead to a service of another stack, when
+// that gets the spec s. The URL was allowed because no such service existed.
+func (c *Checker) reachedByAuthURL(s *swarm.ServiceSpec) (texts []string) {
+	old := c.v.ServiceByName(s.Name)
+	hadSites := old != nil && len(state.SitesOf(old.Spec.Labels)) > 0
+	if hadSites || c.owns(s.Labels) || len(state.SitesOf(s.Labels)) == 0 {
+		return nil
+	}
+	isNamed := func(name string) bool { return strings.EqualFold(name, s.Name) }
+	for _, own := range c.own {
+		for _, site := range state.SitesOf(own.Labels) {
+			if slices.ContainsFunc(authServices(stackOf(own), site), isNamed) {
+				texts = append(texts, fmt.Sprintf("the auth_url of its site %s can lead to service %s, past the "+
+					"guards of that service's sites", site.Route(), s.Name))
+			}
+		}
+	}
+	return texts
+}
+
 // unlistedOptions returns the options of a site that affect other sites, or that nobody has decided on; "" if none.
 func unlistedOptions(s state.Site) string {
 	free := state.Site{

@@ -56,8 +56,11 @@ func mountPrivilege(m mount.Mount, s *swarm.ServiceSpec, what string) use {
 		inputs += value
 	}
 	return privilege(volumesKey, m.Target, what,
-		[]any{m.Source, m.Target, m.ReadOnly, bind, volume.Subpath, driver, templateInputs(inputs, s)})
+		[]any{m.Source, m.Target, m.ReadOnly, bind, volume.Subpath, driver, projectUse(m), templateInputs(inputs, s)})
 }
+
+// projectUse returns the labels for which a node writes a project's files into a volume, even for a read-only mount.
+func projectUse(m mount.Mount) []any { return []any{state.ProjectPath(m), state.IsSeeded(m)} }
 
 // isPlain reports whether a mount has an ordinary volume on a node's own disk, under a fixed name or none.
 func isPlain(m mount.Mount) bool {
@@ -76,7 +79,8 @@ func (c *Checker) volumeUse(m mount.Mount, s *swarm.ServiceSpec) use {
 		return use{}
 	}
 	u := use{key: volumesKey, item: m.Target, what: "the volume " + m.Source, why: c.checkVolume(m.Source, stackOf(s)),
-		id: identity(state.KindVolume, m.Source, m.ReadOnly, valueOf(m.VolumeOptions).Subpath), shared: true}
+		id:     identity(state.KindVolume, m.Source, m.ReadOnly, valueOf(m.VolumeOptions).Subpath, projectUse(m)),
+		shared: true}
 	u.leadsOut = u.why != "" && c.isOthersVolume(m.Source)
 	return u
 }
@@ -121,6 +125,9 @@ var nodesName = regexp.MustCompile(`\.(copy|fork|unnamed)-|-fork-[0-9]{8}`)
 
 // checkVolume returns why a stack cannot mount the volume with a name, or "".
 func (c *Checker) checkVolume(name, stack string) string {
+	if c.ours.has(kindDevice, name) {
+		return "has a driver or driver_opts, so mounting it in another way " + needsAdmin
+	}
 	if owner := c.ownerOf(state.KindVolume, name); c.scope.HasStack(owner) {
 		return ""
 	} else if owner != "" {
