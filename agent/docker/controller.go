@@ -179,9 +179,6 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	} else {
 		mountEtcFiles(host, append(c.sandbox.etcMounts(spec, content), content...), info.Info)
 	}
-	if info.Podman {
-		cfg.Env = withValues(cfg.Env)
-	}
 	if info.Podman && own == "" {
 		cfg.Hostname = c.sandbox.hostname(spec) // Docker uses the sandbox's, and accepts no other
 	}

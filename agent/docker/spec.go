@@ -290,6 +290,9 @@ func (c *controller) expand(ctx context.Context) (*swarm.ContainerSpec, error) {
 	}
 	effective, _ := c.e.effectiveSpec(&c.task, info)
 	spec := *effective.ContainerSpec
+	if info.Podman {
+		spec.Env = withValues(spec.Env)
+	}
 	p, err := c.placeholders(ctx)
 	if err != nil {
 		return nil, err
