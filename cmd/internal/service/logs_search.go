@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,10 +73,18 @@ func (s *logSearch) run(ctx context.Context, name string) error {
 	if s.o.raw {
 		out = output.Unfiltered(s.p.Out)
 	}
-	printer := logview.Printer{Out: out, Err: s.p.Err, Format: lines.append}
+	found := false
+	printer := logview.Printer{Out: out, Err: s.p.Err, Format: func(to []byte, l logs.Line) []byte {
+		found = true
+		return lines.append(to, l)
+	}}
 	err := printer.Print(ctx, ownapi.New(s.node), s.query)
 	if logview.NeedsUpgrade(err) {
 		return s.useDockersRoute(ctx, "a node runs a meshswarm before 0.5")
+	}
+	if err == nil && !found && s.query.Deploy != 0 {
+		fmt.Fprintf(s.p.Err, "note: found no line of deploy %d: a service that a deploy leaves unchanged keeps its "+
+			"earlier number\n", s.query.Deploy)
 	}
 	if lines.open != nil && !s.o.raw {
 		fmt.Fprintln(out)
@@ -116,12 +125,16 @@ func (s *logSearch) resolve(ctx context.Context, name string) error {
 	if meant := takeServices(ctx, s.p, s.node, name); meant != nil {
 		return s.resolveService(ctx, meant[0])
 	}
+	warnings := ""
 	for _, q := range removedCandidates(name) {
-		if s.hasLines(ctx, q) {
+		found, warned := s.hasLines(ctx, q)
+		if found {
 			s.query.Stack, s.query.Service, s.query.Task = q.Stack, q.Service, q.Task
 			return nil
 		}
+		warnings = cmp.Or(warnings, warned)
 	}
+	fmt.Fprint(s.p.Err, warnings) // a node that is down may have the logs of a removed stack
 	return suggestLogSource(ctx, s.node, name, err)
 }
 
@@ -177,13 +190,14 @@ func removedCandidates(name string) []logs.Query {
 	return candidates
 }
 
-// hasLines reports whether any node has a line for a query.
-func (s *logSearch) hasLines(ctx context.Context, q logs.Query) (found bool) {
+// hasLines reports whether any node has a line for a query, and returns the warnings about nodes that it could not ask.
+func (s *logSearch) hasLines(ctx context.Context, q logs.Query) (found bool, warnings string) {
 	q.Tail = new(1)
-	printer := logview.Printer{Out: io.Discard, Err: io.Discard, Format: func(to []byte, _ logs.Line) []byte {
+	var warned strings.Builder
+	printer := logview.Printer{Out: io.Discard, Err: &warned, Format: func(to []byte, _ logs.Line) []byte {
 		found = true
 		return to
 	}}
 	_ = printer.Print(ctx, ownapi.New(s.node), q) // then the caller's error stands
-	return found
+	return found, warned.String()
 }

@@ -97,16 +97,23 @@ func (s *Search) missing(v state.View, answers map[string]*answer) logs.Reader {
 	if more := len(reasons) - maxNamed; more > 0 {
 		reasons = append(reasons[:maxNamed], fmt.Sprintf("and %d more", more))
 	}
-	if slices.ContainsFunc(control.SearchedTasks(v, s.Query), func(t *state.Task) bool {
-		inTime := s.Query.Overlaps(t.CreatedAt, t.UpdatedAt)
-		return inTime && v.Node(t.NodeID) == nil
-	}) {
+	if s.lacksRemovedNode(v) {
 		reasons = append(reasons, "a node was removed")
 	}
 	if len(reasons) == 0 {
 		return logs.Slice()
 	}
 	return logs.Slice(logs.Warn("some logs may be missing: " + strings.Join(reasons, ", ")))
+}
+
+// lacksRemovedNode reports whether the searched services had a task on a node that has been removed. The store has
+// forgotten the tasks of most earlier deploys, so a task of any deploy counts.
+func (s *Search) lacksRemovedNode(v state.View) bool {
+	q := s.Query
+	q.Deploy = 0
+	return slices.ContainsFunc(control.SearchedTasks(v, q), func(t *state.Task) bool {
+		return q.Overlaps(t.CreatedAt, t.UpdatedAt) && v.Node(t.NodeID) == nil
+	})
 }
 
 // answer is the stream of one node.

@@ -203,6 +203,17 @@ func TestMergeAndWarning(t *testing.T) {
 	}
 }
 
+func TestRemovedNodeAndForgottenDeploy(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		s := newSwarm(t, "a")
+		s.addTask("gone")
+		got := s.search(logs.Query{Stack: "shop", Deploy: 3}, func() {})
+		if want := "some logs may be missing: a node was removed"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
 func TestOldNode(t *testing.T) {
 	s := newSwarm(t)
 	s.addNode("old", 4)
