@@ -337,6 +337,7 @@ func TestDeployerKeepsOnlyWhatIsGiven(t *testing.T) {
 	second.Name = "second"
 	_, code, answer := askForAccess(t, socketOf(sw.admin), second)
 	wantAnswer(t, "another deployer", 409, exit)(code, answer)
+	wantAnswer(t, "the remedy for a project's file", 409, "x-mount: send")(code, answer)
 	second.Force = true
 	_, code, answer = askForAccess(t, socketOf(sw.admin), second)
 	wantAnswer(t, "with force", 201, exit)(code, answer)

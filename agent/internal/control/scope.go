@@ -186,6 +186,10 @@ func OwnSites(v state.View, all []ownapi.Site) []ownapi.Site {
 	return slices.DeleteFunc(slices.Clone(all), func(s ownapi.Site) bool { return v.Service(s.ServiceID) == nil })
 }
 
+// sendProjectPaths is for an admin who has deployed on a node, where a project's paths remain bind mounts.
+const sendProjectPaths = "If a path belongs to the project, give its mount `x-mount: send`, or `x-mount: copy` for a " +
+	"writable one, and deploy again"
+
 // admitDeployer returns the owners to record for a new deployer, and what leads out of its stacks. Without force, that
 // is an error.
 func admitDeployer(
@@ -194,8 +198,12 @@ func admitDeployer(
 	checker := scope.NewChecker(v, s, engines)
 	exits := checker.Exits()
 	if len(exits) > 0 && !force {
-		return nil, nil, apierr.Conflict("the deployer could reach beyond %s:\n  %s\nRemove that, or accept it with "+
-			"--force", strings.Join(s.Stacks, ", "), strings.Join(exits, "\n  "))
+		remedy := "Remove that, or accept it with --force"
+		if checker.MountsNodePath() {
+			remedy += "\n" + sendProjectPaths
+		}
+		return nil, nil, apierr.Conflict("the deployer could reach beyond %s:\n  %s\n%s", strings.Join(s.Stacks, ", "),
+			strings.Join(exits, "\n  "), remedy)
 	}
 	for _, exit := range exits {
 		warnings = append(warnings, "warning: the deployer can reach beyond its stacks: "+exit)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -185,6 +186,15 @@ func (c *Checker) Exits() (exits []string) {
 	exits = slices.Concat(exits, c.lentObjects(), c.coveredSites())
 	slices.Sort(exits)
 	return slices.Compact(exits)
+}
+
+// MountsNodePath reports whether a service of the scope's stacks has a bind mount.
+func (c *Checker) MountsNodePath() bool {
+	isBind := func(m mount.Mount) bool { return m.Type == mount.TypeBind }
+	return slices.ContainsFunc(c.own, func(s *swarm.ServiceSpec) bool {
+		container := s.TaskTemplate.ContainerSpec
+		return container != nil && slices.ContainsFunc(container.Mounts, isBind)
+	})
 }
 
 // Warnings tells an admin what a new or changed service gives the swarm's deployers. v has the service's earlier spec.
