@@ -46,8 +46,9 @@ func occasionalProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
 	if failures.Count < occasionalFrom {
 		return Problem{}
 	}
-	text := fmt.Sprintf("has failed %d requests for %s with status 502 or 504 in the last hour", failures.Count,
-		worst.Route)
+	// The counts are in the nodes' memory, and begin again when a node restarts or the site changes.
+	text := fmt.Sprintf("has failed at least %d requests for %s with status 502 or 504 in the last hour",
+		failures.Count, worst.Route)
 	p := Problem{Severity: Warning, Command: failedRequests(s)}
 	if failures.OneClient && dependsOnRequest(failures.Cause) {
 		p.Severity = Info

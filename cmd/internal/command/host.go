@@ -131,10 +131,17 @@ func (p *Program) Address() string {
 	if info, err := os.Stat(host); err == nil && info.Mode().IsRegular() {
 		return host
 	}
-	if strings.HasPrefix(host, "/") || strings.HasPrefix(host, ".") {
+	isPath := strings.HasPrefix(host, "/") || strings.HasPrefix(host, ".")
+	if isPath && !isMissingAccessFile(host) {
 		return "unix://" + host
 	}
 	return host
+}
+
+// isMissingAccessFile reports whether a path is named as `access add` names its files, and does not exist.
+func isMissingAccessFile(path string) bool {
+	_, err := os.Stat(path)
+	return strings.HasSuffix(path, ".access") && errors.Is(err, os.ErrNotExist)
 }
 
 // NamesNode reports whether the user has said which node to talk to.

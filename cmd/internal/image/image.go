@@ -185,7 +185,7 @@ func loadCommand(p *command.Program) *cli.Command {
 
 // suggestImport adds a hint to what the built-in engine and Docker say about an archive that is no saved image.
 func suggestImport(err error) error {
-	for _, text := range []string{"the archive has no image", "/json: no such file"} {
+	for _, text := range []string{"the archive has no image", "the archive has a link", "/json: no such file"} {
 		if err != nil && strings.Contains(err.Error(), text) {
 			return fmt.Errorf("%w\nIf the archive is a root file system, use `meshswarm image import`", err)
 		}

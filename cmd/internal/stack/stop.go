@@ -107,13 +107,14 @@ func (w *switching) requestStop(ctx context.Context, force bool) error {
 		if ownapi.StatusOf(err) != http.StatusConflict {
 			return w.explain(ctx, err)
 		}
+		reason := strings.TrimPrefix(err.Error(), "Error response from daemon: ")
 		if !told {
 			told = true
-			fmt.Fprintf(w.p.Err, "note: waiting, because %v; --force interrupts it\n", err)
+			fmt.Fprintf(w.p.Err, "note: waiting, because %s; --force interrupts it\n", reason)
 		}
 		// Each try is an entry in the audit log.
 		if ctxtime.Sleep(ctx, ctxtime.Backoff{First: converge.Poll, Max: 5 * time.Second}.Pause(pause)) != nil {
-			return fmt.Errorf("%w: nothing was stopped, because %w", context.Cause(ctx), err)
+			return fmt.Errorf("%w: nothing was stopped, because %s", context.Cause(ctx), reason)
 		}
 	}
 }
