@@ -39,6 +39,9 @@ func openImages(rt *runtimes, sandboxes string, log *slog.Logger) (s *imageStore
 	return s, err
 }
 
+// ImageStore returns the images of an engine, for what Docker's API lacks: reading single layers.
+func ImageStore(e *Engine) *images.Store { return e.images.Store }
+
 func (s *imageStore) steps() images.Steps { return images.Steps{Store: s.Store} }
 
 // startedOn reports whether a container's last start was on a folder of the store. The folder's name in the store

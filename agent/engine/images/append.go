@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -17,27 +18,39 @@ import (
 // A build needs a root file system for each step. So a new one begins as that of some of its lower layers: the other
 // layers' data are appended, and only the folders and inodes are written again.
 
-// resume gives a new tree as many of an image's lower layers as the store has a root file system for, and returns their
-// number. It takes the file of a step that nothing uses, and copies any other.
-func (s *Store) resume(t *tree, e *entry) (layers int, err error) {
-	for i, stem := range slices.Backward(e.stems) {
-		root := filepath.Join(s.dir, rootsDir, filepath.Base(stem)+rootsSuffix)
-		if !exists(root) {
-			continue
+// resume gives a new tree as many of an image's lower layers as the store has a root file system or a checkpoint for,
+// and returns their number.
+func (s *Store) resume(t *tree, stems []string) (layers int, err error) {
+	checkpointRoots := sync.OnceValue(s.checkpointRoots)
+	for i, stem := range slices.Backward(stems) {
+		err := s.resumeRoot(t, filepath.Join(s.dir, rootsDir, filepath.Base(stem)+rootsSuffix))
+		if errors.Is(err, fs.ErrNotExist) {
+			if root := checkpointRoots()[chainOf(stem)]; root != "" {
+				err = s.resumeCheckpoint(t, root, chainOf(stem))
+			}
 		}
-		taken, err := s.takeRoot(root, t.out.f)
-		if !taken {
-			err = s.copyRoot(root, t.out.f)
+		if !errors.Is(err, fs.ErrNotExist) { // else there is none, or it was removed meanwhile
+			return i + 1, err
 		}
-		if errors.Is(err, fs.ErrNotExist) { // removed meanwhile
-			continue
-		}
-		if err != nil {
-			return 0, err
-		}
-		return i + 1, t.resume()
 	}
 	return 0, nil
+}
+
+// resumeRoot gives a new tree the files of a root file system. It takes the file of a step that nothing uses, and
+// copies any other.
+func (s *Store) resumeRoot(t *tree, root string) error {
+	if !exists(root) {
+		return fs.ErrNotExist
+	}
+	taken, err := s.takeRoot(root, t.out.f)
+	if !taken {
+		err = s.copyRoot(root, t.out.f)
+	}
+	if err != nil {
+		return err
+	}
+	t.out.checkpoints = readCheckpoints(t.out.f, root)
+	return t.resume()
 }
 
 // takeRoot moves a root file system to the path and the descriptor of another file, if only unused steps have it.
@@ -104,6 +117,12 @@ func (t *tree) readRoot() error {
 		return err
 	}
 	end, start := int64(binary.LittleEndian.Uint32(sb[36:])), int64(binary.LittleEndian.Uint32(sb[40:]))
+	return t.readInodes(start, end)
+}
+
+// readInodes is readRoot for a file that ends with these blocks of inodes.
+func (t *tree) readInodes(start, end int64) error {
+	f := t.out.f
 	if size, err := f.Seek(0, io.SeekEnd); err != nil || start >= end || end*blockSize != size {
 		return errDamagedRoot
 	}

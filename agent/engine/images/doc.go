@@ -47,6 +47,7 @@
 //	client.go     what a name means in a registry, and the manifests that need no second download
 //	source.go     mirrors; registry.go: requests to a registry; transport.go: their TLS, retries and limits
 //	load.go       reading archives of images; save.go: writing them; import.go: archives of files
+//	checkpoint.go a root file system from that of a similar image; single_layers.go: layers for other nodes
 //	layer.go      decompressing layers; tree.go: merging them; erofs.go: the root file system's format
 //	shared.go     unpacked layers; stack.go: what each one has; split.go: their archives; owners.go: work as root
 //	check.go      finding damage; repair.go: replacing what is damaged

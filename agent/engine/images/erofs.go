@@ -63,7 +63,8 @@ type erofsWriter struct {
 	next int64 // the next free block
 	buf  []byte
 	// written counts the bytes since the last look at the disk's room.
-	written int
+	written     int
+	checkpoints []checkpoint
 }
 
 // newEROFS writes to f, which is empty. It calls room before each larger piece with its size.
@@ -211,7 +212,7 @@ func walk(dir, parent *inode, visit func(i, parent *inode) error) error {
 func (w *erofsWriter) finish(root *inode, files []*inode) error {
 	count, end := w.arrange(root)
 	for _, i := range files {
-		if i.place < 0 && i.size > 0 { // replaced or removed by a later layer
+		if i.place < 0 && i.size > 0 && !w.inCheckpoint(i.block) { // replaced or removed by a later layer
 			_ = unix.Fallocate(int(w.f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE,
 				int64(i.block)*blockSize, int64((i.size+blockSize-1)/blockSize)*blockSize) // else it only takes space
 		}

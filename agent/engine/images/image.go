@@ -2,6 +2,7 @@ package images
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -104,6 +105,8 @@ func (e *entry) describe() {
 type layerReady struct {
 	wait     func(layer int) error
 	unpacked func(layer int, bytes int64, all bool)
+	// stored is how many of the lowest layers do not arrive, because another image has them.
+	stored int
 	// step: the last layer is that of a build, and another may follow.
 	step bool
 }
@@ -120,14 +123,20 @@ func (s *Store) prepare(ctx context.Context, e *entry, m ocispec.Manifest, r lay
 func (s *Store) makeRoot(ctx context.Context, e *entry, m ocispec.Manifest, r layerReady) error {
 	_, err := s.once(ctx, e.root, func(*job) {}, func(*job) error {
 		return s.produce(e.root, func(f *os.File) error {
-			t, done := newTree(newEROFS(f, s.room)), 0
-			if r.unpacked == nil { // else the layers are arriving, and somebody watches each
-				var err error
-				if done, err = s.resume(t, e); err != nil {
-					return err
-				}
+			t, stored := newTree(newEROFS(f, s.room)), e.stems
+			if r.unpacked != nil { // layers are arriving, and each of those is verified
+				stored = stored[:r.stored]
+			}
+			done, err := s.resume(t, stored)
+			if err != nil {
+				return err
 			}
 			for i := done; i < len(m.Layers); i++ {
+				if needsCheckpoint(m.Layers, i) {
+					if err := t.addCheckpoint(e.stems[i-1]); err != nil {
+						return err
+					}
+				}
 				if err := s.readLayer(ctx, e, m, i, r, func(r io.Reader) error { return t.apply(ctx, r) }); err != nil {
 					return err
 				}
@@ -139,7 +148,7 @@ func (s *Store) makeRoot(ctx context.Context, e *entry, m ocispec.Manifest, r la
 				s.log.Warn("programs of an image run without their file capabilities, which gVisor does not read",
 					"image", e.ID, "files", t.capable)
 			}
-			return t.out.finish(t.root, t.files)
+			return errors.Join(t.out.finish(t.root, t.files), t.out.writeCheckpoints(e.root))
 		})
 	})
 	return err

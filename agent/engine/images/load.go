@@ -40,6 +40,8 @@ type archive struct {
 	op    *operation
 	files map[string]ocispec.Descriptor // by path
 	links map[string]string
+	// stored has the number of an image's lowest layers that come from the store, by its manifest.
+	stored map[digest.Digest]int
 }
 
 // loadedImage is an image of an archive.
@@ -49,7 +51,8 @@ type loadedImage struct {
 }
 
 // Load reads an archive of docker save (old or new form) or with an OCI layout, plain or compressed with gzip or zstd.
-// It returns the names of the images, or the ID of one without a name, which are not in the messages.
+// It returns the names of the images, or the ID of one without a name, which are not in the messages. The lowest layers
+// in manifest.json may be missing or empty, if an image of the store begins with them.
 func (s *Store) Load(ctx context.Context, r io.Reader, progress Progress) ([]string, error) {
 	progress = progress.serial()
 	plain, err := decompress(contextReader{ctx, r})
@@ -59,17 +62,20 @@ func (s *Store) Load(ctx context.Context, r io.Reader, progress Progress) ([]str
 	defer plain.Close()
 	op := s.begin()
 	defer op.end()
-	a := &archive{s: s, op: op, files: map[string]ocispec.Descriptor{}, links: map[string]string{}}
+	a := &archive{
+		s: s, op: op, files: map[string]ocispec.Descriptor{}, links: map[string]string{},
+		stored: map[digest.Digest]int{},
+	}
 	if err := a.read(tar.NewReader(plain)); err != nil {
 		return nil, err
 	}
-	found, err := a.images()
+	found, err := a.images(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var entries []*entry
 	for _, f := range found { // none is added if one of them is damaged
-		e, err := op.unpackLoaded(ctx, f, progress)
+		e, err := op.unpackLoaded(ctx, f, a.stored[f.manifest], progress)
 		if err != nil {
 			return nil, fmt.Errorf("load the image %s: %w", f, err)
 		}
@@ -98,7 +104,7 @@ func (l loadedImage) String() string {
 	return l.manifest.String()
 }
 
-func (o *operation) unpackLoaded(ctx context.Context, l loadedImage, progress Progress) (*entry, error) {
+func (o *operation) unpackLoaded(ctx context.Context, l loadedImage, lower int, progress Progress) (*entry, error) {
 	m, err := o.s.manifest(l.manifest)
 	if err != nil {
 		return nil, err
@@ -118,7 +124,7 @@ func (o *operation) unpackLoaded(ctx context.Context, l loadedImage, progress Pr
 		return nil, err
 	}
 	o.holdImage(e)
-	err = o.s.prepare(ctx, e, m, layerReady{unpacked: func(i int, n int64, all bool) {
+	err = o.s.prepare(ctx, e, m, layerReady{stored: lower, unpacked: func(i int, n int64, all bool) {
 		if all {
 			progress.bytes(short(e.Layers[i]), "Loading layer", n, n)
 		}
@@ -193,7 +199,7 @@ func (a *archive) document(name string, v any) (bool, error) {
 
 // images returns the archive's images for this machine. The OCI index comes first, because it has the manifests by
 // which registries know them; manifest.json is all there is in old archives.
-func (a *archive) images() ([]loadedImage, error) {
+func (a *archive) images(ctx context.Context) ([]loadedImage, error) {
 	var found []loadedImage
 	var index ocispec.Index
 	_, err := a.document(ocispec.ImageIndexFile, &index)
@@ -214,7 +220,7 @@ func (a *archive) images() ([]loadedImage, error) {
 		return nil, err
 	}
 	for _, one := range saved {
-		manifest, err := a.describe(one, found)
+		manifest, err := a.describe(ctx, one, found)
 		if err != nil {
 			if len(found) > 0 { // containerd's store lists signatures here
 				continue
@@ -309,7 +315,7 @@ func (a *archive) resolve(d ocispec.Descriptor, depth int) (manifest digest.Dige
 }
 
 // describe returns the manifest of an image in manifest.json: one that was found already, or a new one.
-func (a *archive) describe(one savedImage, found []loadedImage) (digest.Digest, error) {
+func (a *archive) describe(ctx context.Context, one savedImage, found []loadedImage) (digest.Digest, error) {
 	config, ok := a.file(one.Config)
 	if !ok {
 		return "", invalid("the archive lacks the configuration %.200q of %q", one.Config, one.RepoTags)
@@ -319,16 +325,24 @@ func (a *archive) describe(one savedImage, found []loadedImage) (digest.Digest, 
 			return f.manifest, nil
 		}
 	}
-	var layers []ocispec.Descriptor
-	for _, l := range one.Layers {
-		d, ok := a.file(l)
-		if !ok {
-			return "", invalid("the archive lacks the layer %.200q of %q", l,
-				one.RepoTags)
+	layers, omitted := make([]ocispec.Descriptor, len(one.Layers)), 0
+	for i, l := range one.Layers {
+		layers[i], _ = a.file(l)
+		if layers[i].Size == 0 { // missing, or an empty file in its place
+			omitted = i + 1
 		}
-		layers = append(layers, d)
 	}
-	return a.op.describe(config, layers)
+	var stored []ocispec.Descriptor
+	if omitted > 0 {
+		stored = a.op.storedLayers(ctx, config, len(layers), omitted)
+		copy(layers, stored)
+	}
+	if i := slices.IndexFunc(layers, func(d ocispec.Descriptor) bool { return d.Digest == "" }); i >= 0 {
+		return "", invalid("the archive lacks the layer %.200q of %q", one.Layers[i], one.RepoTags)
+	}
+	manifest, err := a.op.describe(config, layers)
+	a.stored[manifest] = len(stored)
+	return manifest, err
 }
 
 // describe stores a new manifest.

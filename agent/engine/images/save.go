@@ -179,10 +179,7 @@ func (p *packer) layers(e *entry) (digest.Digest, ocispec.Manifest, error) {
 
 // folder writes the archive of an unpacked layer once, and returns its size.
 func (p *packer) folder(d digest.Digest, dir string) (size int64, err error) {
-	pieces, err := readPieces(dir)
-	for _, p := range pieces {
-		size += p.before + p.size
-	}
+	size, err = archiveSize(dir)
 	if err != nil || p.written[d] {
 		return size, err
 	}

@@ -63,6 +63,8 @@ type Store struct {
 	indexStale bool
 	// outdated: a container has kept an image's earlier form, or a damaged layer, from being removed.
 	outdated bool
+	// layerSizes has the uncompressed sizes of compressed layers, by the digest of their content.
+	layerSizes map[digest.Digest]int64
 	// building has the layers of a running build's last step, so that the next need not read their lists again.
 	building atomic.Pointer[stack]
 }

@@ -1,0 +1,189 @@
+package images
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"golang.org/x/sys/unix"
+)
+
+// The next version of an image usually differs in its last, small layers. So a root file system also has the list of
+// its files as it was after each large layer: a checkpoint. The file up to there is the root file system of those lower
+// layers, and the next version begins with a copy of that part.
+
+const (
+	// minCheckpoint is the size of the smallest layer that gets a checkpoint.
+	minCheckpoint  = 4 << 20
+	maxCheckpoints = 16
+)
+
+// chainID is the name of a list of layers, in binary.
+type chainID [32]byte
+
+// chainOf returns the chain in the name of a layer's folder or of a root file system.
+func chainOf(path string) (id chainID) {
+	name, _, _ := strings.Cut(filepath.Base(path), ".")
+	_, _ = hex.Decode(id[:], []byte(name)) // the store has made the name; an image without layers gets zeros
+	return id
+}
+
+// checkpoint is the blocks with the inodes of some lower layers. End is 0 in an unused entry.
+type checkpoint struct {
+	Chain      chainID
+	Start, End uint32
+}
+
+// checkpointTable is at the beginning of a root file system, in the bytes that EROFS leaves to boot loaders.
+type checkpointTable struct {
+	// Owner is the file's own chain. Version 0.4 copies the table into the files that it derives, where it is wrong.
+	Owner chainID
+	List  [maxCheckpoints]checkpoint
+}
+
+// readCheckpoints returns the checkpoints of the root file system that had this path, the lowest first.
+func readCheckpoints(f *os.File, root string) []checkpoint {
+	var table checkpointTable
+	err := binary.Read(io.NewSectionReader(f, 0, superBlockOffset), binary.LittleEndian, &table)
+	if err != nil || table.Owner != chainOf(root) {
+		return nil
+	}
+	return slices.DeleteFunc(table.List[:], func(c checkpoint) bool { return c.End == 0 })
+}
+
+func (w *erofsWriter) writeCheckpoints(root string) error {
+	table := checkpointTable{Owner: chainOf(root)}
+	copy(table.List[:], w.checkpoints)
+	return binary.Write(io.NewOffsetWriter(w.f, 0), binary.LittleEndian, &table)
+}
+
+// inCheckpoint reports whether a checkpoint needs a block, even if a later layer has replaced its file.
+func (w *erofsWriter) inCheckpoint(block uint32) bool {
+	return len(w.checkpoints) > 0 && block < w.checkpoints[len(w.checkpoints)-1].End
+}
+
+// needsCheckpoint reports whether the layer before next is larger than all that follow it.
+func needsCheckpoint(layers []ocispec.Descriptor, next int) bool {
+	if next == 0 {
+		return false
+	}
+	var rest int64
+	for _, l := range layers[next:] {
+		rest += l.Size
+	}
+	return layers[next-1].Size >= max(minCheckpoint, rest)
+}
+
+// addCheckpoint writes the list of the files so far, which are those of the layers up to a stem.
+func (t *tree) addCheckpoint(stem string) error {
+	chain, w := chainOf(stem), t.out
+	known := slices.ContainsFunc(w.checkpoints, func(c checkpoint) bool { return c.Chain == chain })
+	if known || len(w.checkpoints) == maxCheckpoints {
+		return nil
+	}
+	if err := w.finish(t.root, t.files); err != nil {
+		return err
+	}
+	end := w.next
+	t.files, t.size, t.memory = nil, 0, newBudget()
+	if err := t.readRoot(); err != nil { // finish has used up the tree
+		return err
+	}
+	w.checkpoints = append(w.checkpoints, checkpoint{Chain: chain, Start: uint32(w.next), End: uint32(end)})
+	w.next = end
+	return nil
+}
+
+// checkpointRoots returns the path of a root file system for each chain that has a checkpoint.
+func (s *Store) checkpointRoots() map[chainID]string {
+	found := map[chainID]string{}
+	for stem := range s.contents(rootsDir) {
+		root := stem + rootsSuffix
+		f, err := os.Open(root)
+		if err != nil {
+			continue
+		}
+		list := readCheckpoints(f, root)
+		f.Close()
+		if len(list) == 0 || s.isDamagedRoot(root) {
+			continue
+		}
+		for _, c := range list {
+			found[c.Chain] = root
+		}
+	}
+	return found
+}
+
+func (s *Store) isDamagedRoot(root string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range s.images {
+		if e.root == root && e.damaged {
+			return true
+		}
+	}
+	return false
+}
+
+// resumeCheckpoint gives a new tree the files of a checkpoint in another root file system.
+func (s *Store) resumeCheckpoint(t *tree, root string, chain chainID) error {
+	op := s.begin()
+	defer op.end()
+	op.hold(root) // against takeRoot
+	from, err := os.Open(root)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	list := readCheckpoints(from, root)
+	i := slices.IndexFunc(list, func(c checkpoint) bool { return c.Chain == chain })
+	if i < 0 { // the file has been made again
+		return os.ErrNotExist
+	}
+	size := int64(list[i].End) * blockSize
+	if err := s.room(size); err != nil {
+		return err
+	}
+	if err := copySparse(t.out.f, from, size); err != nil {
+		return err
+	}
+	if err := t.readInodes(int64(list[i].Start), int64(list[i].End)); err != nil {
+		return err
+	}
+	t.out.checkpoints, t.out.next = list[:i+1], int64(list[i].End)
+	return nil
+}
+
+// copySparse copies the beginning of a file with its holes. The kernel shares the blocks where the file system can.
+func copySparse(to, from *os.File, size int64) error {
+	for at := int64(0); at < size; {
+		start, err := from.Seek(at, unix.SEEK_DATA)
+		if err != nil {
+			return errors.Join(errDamagedRoot, err) // a checkpoint ends with its inodes, and not with a hole
+		}
+		end, err := from.Seek(start, unix.SEEK_HOLE)
+		if err != nil {
+			return err
+		}
+		at = min(end, size)
+		if start >= at {
+			break
+		}
+		_, fromErr := from.Seek(start, io.SeekStart)
+		_, toErr := to.Seek(start, io.SeekStart)
+		if err := errors.Join(fromErr, toErr); err != nil {
+			return err
+		}
+		if _, err := io.CopyN(to, from, at-start); err != nil {
+			return err
+		}
+	}
+	return to.Truncate(size)
+}
