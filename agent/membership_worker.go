@@ -9,6 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/csi"
 	"github.com/meshswarm/meshswarm/agent/docker"
+	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
@@ -128,8 +129,14 @@ func (m *membership) newImageExchange() (*image.Exchange, error) {
 		Path:   m.settings.Path(datadir.FetchedImages),
 		Label:  checkout.LabelSwarm + "=" + m.member.identity.SwarmID(),
 	}
+	var layers image.LayerStore
+	if m.builtin != nil {
+		layers = engine.ImageStore(m.builtin.engine)
+	}
 	return image.New(image.Config{
 		Engine:   m.engine,
+		Layers:   layers,
+		Dir:      m.settings.Path(datadir.Layers),
 		Listen:   meshport.Listener(m.plane.Stack, meshport.Images),
 		Dial:     m.plane.Stack.DialPeer,
 		Peers:    func() []image.Peer { return imagePeers(m.assignments.Get(), m.nodeID) },

@@ -23,18 +23,23 @@ import (
 const (
 	// requestTimeout bounds a small request to another node.
 	requestTimeout = 5 * time.Second
-	// taskUnknownPause is how often a node asks again while the managers do not know its new task.
-	taskUnknownPause = 250 * time.Millisecond
 	// maxWorkers bounds how many workers are asked for an image.
 	maxWorkers = 64
 	// maxRequests is how many requests are made at a time.
 	maxRequests = 16
-	// busyWait is how long a node waits if all sources are busy. The pause is random, up to twice as long.
-	busyWait = time.Second
-	// maxTries is how often a source is tried.
+	// returnTime is how long a node waits for a source after an interruption: it may be restarting.
+	returnTime = time.Minute
+	// maxTries is how often a source is tried without progress.
 	maxTries = 2
 	// maxAnswer bounds small answers, in bytes.
 	maxAnswer = 64 << 10
+)
+
+var (
+	// taskUnknownPause is how soon a node asks again while the managers do not know its new task.
+	taskUnknownPause = ctxtime.Backoff{First: 10 * time.Millisecond, Max: 250 * time.Millisecond}
+	// sourcesPause is how soon a node tries its sources again. The pause is random, up to twice as long.
+	sourcesPause = ctxtime.Backoff{First: 50 * time.Millisecond, Max: time.Second}
 )
 
 // ErrNowhere: none of the nodes that were asked has the image.
@@ -47,12 +52,12 @@ var errTaskUnknown = errors.New("no task of this node is known to need it")
 func (x *Exchange) Find(ctx context.Context, name string) (Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	for {
+	for round := 0; ; round++ {
 		found, err := x.findOnce(ctx, name)
 		if !errors.Is(err, errTaskUnknown) {
 			return found, err
 		}
-		if ctxtime.Sleep(ctx, taskUnknownPause) != nil {
+		if ctxtime.Sleep(ctx, taskUnknownPause.Pause(round)) != nil {
 			return Image{}, ErrNowhere
 		}
 	}
@@ -113,26 +118,29 @@ func (x *Exchange) request(ctx context.Context, method string, node netip.Addr, 
 
 // Copy copies the image with an ID from another node to this node's engine, unless the engine has it, and returns the
 // engine's ID for it. After that, Lookup finds it by the name in the service. Copy calls report with its progress.
+// Calls for the same image share one transfer.
 func (x *Exchange) Copy(ctx context.Context, id, name string, report func(string)) (own string, err error) {
 	if !validID(id) {
 		return "", fmt.Errorf("%q is not the full ID of an image", id)
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, copyTimeout, fmt.Errorf("the copy took more than %v", copyTimeout))
 	defer cancel()
-	select {
-	case x.downloads <- struct{}{}:
-		defer func() { <-x.downloads }()
-	case <-ctx.Done():
-		return "", context.Cause(ctx)
+	turn, err := x.copying.take(ctx, id, report)
+	if err != nil {
+		return "", err
 	}
+	defer turn.release()
 	found, _, err := Lookup(ctx, x.cfg.Engine, id)
 	if err != nil {
 		return "", err
 	}
-	arrived := func(string) {}
-	if own = found.ID; own == "" {
+	var arrived func(id string)
+	own = found.ID
+	if own != "" {
+		arrived = x.naming(ctx, own)
+	} else {
 		arrived = x.Fetching(ctx, name)
-		if own, err = x.copy(ctx, id, report); err != nil {
+		if own, err = x.copy(ctx, id, turn.reporting(report)); err != nil {
 			x.copies.WithLabelValues("in", "failed").Inc()
 			return "", err
 		}
@@ -145,20 +153,29 @@ func (x *Exchange) Copy(ctx context.Context, id, name string, report func(string
 	return own, nil
 }
 
-// copy tries the sources in turn, and waits while all are busy.
+// copy tries the sources in turn. It waits while all are busy, and for a while if they are gone after an interruption.
 func (x *Exchange) copy(ctx context.Context, id string, report func(string)) (own string, err error) {
+	select {
+	case x.downloads <- struct{}{}:
+		defer func() { <-x.downloads }()
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
 	tries := map[netip.Addr]int{}
 	var last error
-	for {
+	var interrupted time.Time
+	for round := 0; ; round++ {
 		sources := x.sources(ctx, id)
 		busy := false
 		for i := 0; i < len(sources); i++ {
-			if tries[sources[i]] >= maxTries {
+			from := sources[i]
+			if tries[from.addr] >= maxTries {
 				continue
 			}
-			own, err := x.copyFrom(ctx, sources[i], id, report)
+			own, err := x.copyFrom(ctx, from, id, report)
 			var wait *busyError
 			var ill *engineError
+			var partial *interruptedError
 			switch {
 			case err == nil:
 				return own, nil
@@ -167,32 +184,49 @@ func (x *Exchange) copy(ctx context.Context, id string, report func(string)) (ow
 			case errors.As(err, &ill): // it would fail with every source
 				return "", err
 			case errors.As(err, &wait):
-				busy = true
-				for _, a := range wait.others {
-					if _, known := x.peer(a); known && !slices.Contains(sources, a) {
-						sources = append(sources, a)
-					}
-				}
+				busy, sources = true, x.withHolders(sources, wait.others)
+				continue
+			case errors.As(err, &partial):
+				interrupted = time.Now()
 			default:
-				tries[sources[i]]++
-				last = err
-				x.log.Warn("copying an image from another node", "image", id, "addr", sources[i], "err", err)
+				tries[from.addr]++
 			}
+			last = err
+			x.log.Warn("copying an image from another node", "image", id, "addr", from.addr, "err", err)
 		}
-		if !busy && !slices.ContainsFunc(sources, func(a netip.Addr) bool { return tries[a] < maxTries }) {
+		switch {
+		case busy:
+			report("waiting for a node that has the image and is not busy giving it to others")
+		case len(sources) == 0 && time.Since(interrupted) < returnTime:
+			report("waiting for a node that has the image, to resume the copy")
+		case !slices.ContainsFunc(sources, func(h holder) bool { return tries[h.addr] < maxTries }):
 			return "", cmp.Or(last, ErrNowhere)
 		}
-		if busy {
-			report("waiting for a node that has the image and is not busy giving it to others")
-		}
-		if err := ctxtime.Sleep(ctx, busyWait+rand.N(busyWait)); err != nil {
+		pause := sourcesPause.Pause(round)
+		if err := ctxtime.Sleep(ctx, pause+rand.N(pause)); err != nil {
 			return "", err
 		}
 	}
 }
 
+// withHolders adds the nodes that a busy source has named.
+func (x *Exchange) withHolders(sources []holder, others []netip.Addr) []holder {
+	for _, a := range others {
+		listed := slices.ContainsFunc(sources, func(h holder) bool { return h.addr == a })
+		if _, known := x.peer(a); known && !listed {
+			sources = append(sources, x.holderAt(a))
+		}
+	}
+	return sources
+}
+
+func (x *Exchange) holderAt(addr netip.Addr) holder {
+	p, _ := x.peer(addr)
+	return holder{addr: addr, name: cmp.Or(p.Hostname, addr.String())}
+}
+
 // sources returns the nodes that have an image: managers, or some workers if no manager has it.
-func (x *Exchange) sources(ctx context.Context, id string) []netip.Addr {
+func (x *Exchange) sources(ctx context.Context, id string) []holder {
 	var managers, others []netip.Addr
 	for _, p := range x.cfg.Peers() {
 		if p.Manager {
@@ -210,23 +244,31 @@ func (x *Exchange) sources(ctx context.Context, id string) []netip.Addr {
 	return nil
 }
 
-func (x *Exchange) holders(ctx context.Context, nodes []netip.Addr, id string) []netip.Addr {
+// holders returns those of the nodes that have an image, beginning with the ones that serve single layers.
+func (x *Exchange) holders(ctx context.Context, nodes []netip.Addr, id string) []holder {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	has := make([]bool, len(nodes))
+	has, hasLayers := make([]bool, len(nodes)), make([]bool, len(nodes))
 	each(len(nodes), func(i int) {
 		if resp, err := x.request(ctx, http.MethodHead, nodes[i], pathImages+id); err == nil {
 			resp.Body.Close()
-			has[i] = resp.StatusCode == http.StatusOK
+			has[i], hasLayers[i] = resp.StatusCode == http.StatusOK, resp.Header.Get(headerLayers) != ""
 		}
 	})
-	var out []netip.Addr
+	var newer, older []holder
 	for i, a := range nodes {
-		if has[i] {
-			out = append(out, a)
+		if !has[i] {
+			continue
+		}
+		h := x.holderAt(a)
+		h.archivesOnly = !hasLayers[i]
+		if h.archivesOnly {
+			older = append(older, h)
+		} else {
+			newer = append(newer, h)
 		}
 	}
-	return out
+	return append(newer, older...)
 }
 
 // each calls do n times, several at a time, and waits for all calls.
@@ -240,10 +282,10 @@ func each(n int, do func(i int)) {
 }
 
 // sizeOf returns the size of an image in the source's answer.
-func sizeOf(resp *http.Response) (int64, error) {
-	size, err := strconv.ParseInt(resp.Header.Get(headerSize), 10, 64)
+func sizeOf(h http.Header) (int64, error) {
+	size, err := strconv.ParseInt(h.Get(headerSize), 10, 64)
 	if err != nil || size < 0 || size > maxSize {
-		return 0, fmt.Errorf("the image would have %q bytes", resp.Header.Get(headerSize))
+		return 0, fmt.Errorf("the image would have %q bytes", h.Get(headerSize))
 	}
 	return size, nil
 }

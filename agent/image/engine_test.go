@@ -139,9 +139,11 @@ type fakeEngine struct {
 	containerd bool
 	// podman: each name has a digest here, too: that of a manifest.
 	podman bool
-	mu     sync.Mutex
-	images map[string][]byte // by ID
-	tags   map[string]string // name → ID
+	// readsAll: the engine does not skip the layers of an archive that it has.
+	readsAll bool
+	mu       sync.Mutex
+	images   map[string][]byte // by ID
+	tags     map[string]string // name → ID
 	// digests are those in registries, by ID.
 	digests map[string][]string
 	// size is the reported size of each image; zero: the length of its archive.
@@ -207,6 +209,7 @@ func (e *fakeEngine) ImageInspect(
 		Architecture: "amd64",
 		Os:           "linux",
 	}
+	r.RootFS.Layers, _ = layersIn(e.images[id], id)
 	for t, of := range e.tags {
 		if of == id {
 			r.RepoTags = append(r.RepoTags, t)
@@ -285,12 +288,12 @@ func (e *fakeEngine) ImageLoad(
 	}
 	for _, m := range images {
 		config := files[m.Config]
-		if !strings.Contains(config, hashOf(files[m.Layers[0]])) {
-			return answer(errors.New("invalid diffID for layer 0"))
+		if data, err = e.completed(m, files); err != nil {
+			return answer(err)
 		}
 		loaded = "sha256:" + hashOf(config)
 		if e.containerd {
-			loaded = "sha256:" + hashOf("a manifest for "+config)
+			loaded = "sha256:" + hashOf(files["made"])
 		}
 		e.add(loaded, data, m.RepoTags...)
 	}

@@ -40,6 +40,10 @@ type Peer struct {
 // Config is what an Exchange needs.
 type Config struct {
 	Engine Engine
+	// Layers is set if the engine can read single layers. Any other engine saves the whole image for that.
+	Layers LayerStore
+	// Dir is the directory for layers on their way. Without it, the node sends and receives only whole archives.
+	Dir string
 	// Listen opens the listener that other nodes reach (netstack.ListenPeers).
 	Listen func() (net.Listener, error)
 	// Dial connects to another node (netstack.DialPeer).
@@ -67,6 +71,11 @@ type Exchange struct {
 	uploads   chan struct{} // slots for copies to other nodes
 	keeping   chan struct{} // the slot for a second copy
 
+	copying   claims // the images that are being copied to this node, by ID
+	staging   staging
+	saved     savedImages
+	inspected inspections
+
 	mu sync.Mutex
 	// recipients are the nodes that have recently got an image from here, by the image's ID.
 	recipients map[string][]netip.Addr
@@ -91,6 +100,7 @@ func New(cfg Config) (*Exchange, error) {
 		cfg: cfg, log: cfg.Logger.With("component", "image"),
 		downloads: make(chan struct{}, maxDownloads), uploads: make(chan struct{}, maxUploads),
 		keeping:    make(chan struct{}, 1),
+		staging:    staging{dir: cfg.Dir, free: freeSpace},
 		recipients: map[string][]netip.Addr{}, uploadsTo: map[netip.Addr]int{},
 		copies: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "meshswarm_image_copies_total",
@@ -120,6 +130,7 @@ func New(cfg Config) (*Exchange, error) {
 
 // Run serves the requests of other nodes until ctx ends.
 func (x *Exchange) Run(ctx context.Context) error {
+	defer x.saved.dropUnused()
 	errorLog := slog.NewLogLogger(x.log.Handler(), slog.LevelDebug)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return meshport.Serve(ctx, Port, x.cfg.Listen, x.routes(), errorLog) })

@@ -28,6 +28,8 @@ type world struct {
 	ports map[netip.Addr]int
 	runs  map[string]bool // "node name": that node has a task of the image
 	specs []string        // the images of services
+	// archivesOnly makes the nodes that start from now on behave like those of 0.4.
+	archivesOnly bool
 }
 
 type node struct {
@@ -35,6 +37,7 @@ type node struct {
 	engine *fakeEngine
 	addr   netip.Addr
 	stop   func()
+	link   link
 }
 
 func newWorld(t *testing.T, managers, workers int) (*world, []*node) {
@@ -61,13 +64,22 @@ func (w *world) start(i int) *node {
 	if err != nil {
 		w.t.Fatal(err)
 	}
+	w.mu.Lock()
 	w.ports[self.Addr] = ln.Addr().(*net.TCPAddr).Port
+	w.mu.Unlock()
 	n := &node{engine: newFakeEngine(), addr: self.Addr}
 	c := Config{
 		Engine: n.engine, Listen: func() (net.Listener, error) { return ln, nil },
 		Dial: func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 			d := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(self.Addr, 0))}
-			return d.DialContext(ctx, "tcp", netip.AddrPortFrom(to.Addr(), uint16(w.ports[to.Addr()])).String())
+			w.mu.Lock()
+			port := uint16(w.ports[to.Addr()])
+			w.mu.Unlock()
+			conn, err := d.DialContext(ctx, "tcp", netip.AddrPortFrom(to.Addr(), port).String())
+			if err != nil {
+				return nil, err
+			}
+			return linkConn{conn, &n.link}, nil
 		},
 		Peers: func() (out []Peer) {
 			for _, p := range w.peers {
@@ -77,6 +89,9 @@ func (w *world) start(i int) *node {
 			}
 			return out
 		},
+	}
+	if !w.archivesOnly {
+		c.Dir = filepath.Join(w.t.TempDir(), "layers")
 	}
 	c.Fetched = &Fetched{Engine: n.engine, Path: filepath.Join(w.t.TempDir(), "fetched")}
 	c.Needs = func(keys []string) (needed, known bool) {

@@ -113,6 +113,35 @@ func (x *Exchange) Fetching(ctx context.Context, name string) (arrived func(id s
 	}
 }
 
+// naming is called before an image gets the name of a further service, and the result afterwards. Otherwise Collect
+// would take that name for a user's, and never remove the image.
+func (x *Exchange) naming(ctx context.Context, id string) (named func(id string)) {
+	unchanged := func(string) {}
+	f := x.cfg.Fetched
+	if f == nil {
+		return unchanged
+	}
+	all, _ := f.update(nil) // Collect reports errors of the record
+	was, ours := all[id]
+	if i, err := f.Engine.ImageInspect(ctx, id); !ours || err != nil || was.adopted(i) {
+		return unchanged
+	}
+	return func(string) {
+		i, err := f.Engine.ImageInspect(ctx, id)
+		if err == nil && was.adopted(i) {
+			_, err = f.update(func(all map[string]fetchedImage) {
+				if was, ours := all[id]; ours {
+					was.Tags, was.Tagged = i.RepoTags, i.Metadata.LastTagTime
+					all[id] = was
+				}
+			})
+		}
+		if err != nil {
+			x.log.Warn("record a name of an image that was fetched; it will not be removed", "image", id, "err", err)
+		}
+	}
+}
+
 // claimLabelled adds the images with the Label to the record.
 func (f *Fetched) claimLabelled(ctx context.Context) error {
 	if f.Label == "" {
@@ -175,8 +204,8 @@ func (f *Fetched) release(ctx context.Context, name string, at time.Time) {
 	}
 }
 
-// Collect removes the fetched images that no service and no container has needed for a while. tight says that the disk
-// is nearly full. Calls must not overlap.
+// Collect removes the fetched images that no service and no container has needed for a while, and the layers of copies
+// that were not resumed. tight says that the disk is nearly full. Calls must not overlap.
 func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error {
 	f := x.cfg.Fetched
 	errs := []error{f.claimLabelled(ctx)}
@@ -184,10 +213,11 @@ func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error
 	if err != nil {
 		return err
 	}
-	patience, unneeded := keepUnneeded, map[string]time.Time{}
+	patience, stagedPatience, unneeded := keepUnneeded, keepStaged, map[string]time.Time{}
 	if tight {
-		patience = keepIfTight
+		patience, stagedPatience = keepIfTight, keepIfTight
 	}
+	errs = append(errs, x.staging.prune(now.Add(-stagedPatience)))
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		was := all[id]
 		i, err := f.Engine.ImageInspect(ctx, id)

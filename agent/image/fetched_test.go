@@ -50,6 +50,11 @@ func TestCollect(t *testing.T) {
 		}
 	}
 	labelled := func(_ *world, n []*node) { n[1].cfg.Fetched.Label = "all=of-them" }
+	copiedAgain := func(w *world, n []*node) {
+		if _, err := n[1].Copy(w.t.Context(), id, "worker:1", silent); err != nil {
+			w.t.Error(err)
+		}
+	}
 	loaded := func(ago time.Duration) func(*world, []*node) {
 		return func(_ *world, n []*node) {
 			n[1].engine.events <- events.Message{
@@ -72,6 +77,7 @@ func TestCollect(t *testing.T) {
 		"it has the label":          {hadIt: true, then: labelled, removed: true},
 		"a user has loaded it too":  {then: loaded(0)},
 		"the copy's event is late":  {then: loaded(time.Hour), removed: true},
+		"two services had it":       {then: copiedAgain, removed: true},
 		"a user has tagged it":      {then: func(_ *world, n []*node) { n[1].engine.add(id, data, "mine:1") }},
 		"somebody has a container":  {then: func(_ *world, n []*node) { n[1].engine.inUse = id }},
 		"the manager does not tell": {then: func(_ *world, n []*node) { n[0].stop() }},

@@ -140,7 +140,7 @@ func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, no
 		if p.ID == s.Self {
 			err = x.keep(ctx, found.ID, name)
 		} else {
-			err = x.askToKeep(ctx, p, found.ID, name)
+			err = x.askToCopy(ctx, p, pathKeep, found.ID, name)
 		}
 		if err == nil {
 			return true
@@ -173,17 +173,17 @@ func (x *Exchange) holderIDs(ctx context.Context, nodes []Peer, id string) (ids 
 	}
 	has := x.holders(ctx, addrs, id)
 	for _, p := range nodes {
-		if slices.Contains(has, p.Addr) {
+		if slices.ContainsFunc(has, func(h holder) bool { return h.addr == p.Addr }) {
 			ids = append(ids, p.ID)
 		}
 	}
 	return ids
 }
 
-func (x *Exchange) askToKeep(ctx context.Context, p Peer, id, name string) error {
+func (x *Exchange) askToCopy(ctx context.Context, p Peer, path, id, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
-	resp, err := x.request(ctx, http.MethodPost, p.Addr, pathKeep+"?"+url.Values{"id": {id}, "name": {name}}.Encode())
+	resp, err := x.request(ctx, http.MethodPost, p.Addr, path+"?"+url.Values{"id": {id}, "name": {name}}.Encode())
 	if err != nil {
 		return err
 	}
@@ -200,18 +200,20 @@ func (x *Exchange) askToKeep(ctx context.Context, p Peer, id, name string) error
 	return nil
 }
 
-// serveKeep copies an image to this node for a manager. The header is sent at once, the result when the copy has ended.
-func (x *Exchange) serveKeep(w http.ResponseWriter, r *http.Request) {
-	if from, known := x.caller(r); !known || !from.Manager {
-		http.Error(w, "only managers may ask a node to keep an image", http.StatusForbidden)
-		return
+// serveCopy copies an image to this node for a manager. The header is sent at once, the result when the copy has ended.
+func (x *Exchange) serveCopy(fetch func(ctx context.Context, id, name string) error) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if from, known := x.caller(r); !known || !from.Manager {
+			http.Error(w, "only managers may ask a node to keep an image", http.StatusForbidden)
+			return
+		}
+		_ = http.NewResponseController(w).Flush()
+		answer := kept
+		if err := fetch(r.Context(), r.FormValue("id"), r.FormValue("name")); err != nil {
+			answer = err.Error()
+		}
+		_, _ = io.WriteString(w, answer)
 	}
-	_ = http.NewResponseController(w).Flush()
-	answer := kept
-	if err := x.keep(r.Context(), r.FormValue("id"), r.FormValue("name")); err != nil {
-		answer = err.Error()
-	}
-	_, _ = io.WriteString(w, answer)
 }
 
 // keep copies an image unless this node has it. It makes one copy at a time, because all managers ask for the same.

@@ -132,13 +132,13 @@ func TestOnlyManagersAskToKeep(t *testing.T) {
 	w, n := newWorld(t, 1, 1)
 	id, data := built(t, "layer")
 	n[1].engine.add(id, data)
-	err := n[1].askToKeep(t.Context(), w.peers[0], id, id)
+	err := n[1].askToCopy(t.Context(), w.peers[0], pathKeep, id, id)
 	if err == nil || !strings.Contains(err.Error(), "only managers may ask") || n[0].engine.has(id) != "" {
 		t.Errorf("a worker was not refused for its role: %v", err)
 	}
 	id, data = built(t, "another layer")
 	n[0].engine.add(id, data)
-	if err := n[0].askToKeep(t.Context(), w.peers[1], id, id); err != nil || n[1].engine.has(id) == "" {
+	if err := n[0].askToCopy(t.Context(), w.peers[1], pathKeep, id, id); err != nil || n[1].engine.has(id) == "" {
 		t.Errorf("the same request from a manager made no copy: %v", err)
 	}
 }

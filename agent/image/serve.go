@@ -34,7 +34,12 @@ func (x *Exchange) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+pathFind, x.serveFind)
 	mux.HandleFunc("GET "+pathImages+"{id}", x.serveImage) // and HEAD
-	mux.HandleFunc("POST "+pathKeep, x.serveKeep)
+	if x.cfg.Dir != "" {
+		mux.HandleFunc("GET "+pathContents+"{id}", x.serveContents)
+		mux.HandleFunc("GET "+pathLayers+"{id}", x.serveLayers)
+	}
+	mux.HandleFunc("POST "+pathKeep, x.serveCopy(x.keep))
+	mux.HandleFunc("POST "+pathPrefetch, x.serveCopy(x.prefetch))
 	mux.HandleFunc("GET "+pathNeeded, x.serveNeeded)
 	return mux
 }
@@ -68,43 +73,68 @@ func (x *Exchange) serveFind(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveImage sends an image to a node that knows its ID.
-func (x *Exchange) serveImage(w http.ResponseWriter, r *http.Request) {
+// requested returns the caller and the image of a request, if the caller is a node that knows the image's full ID.
+// Otherwise it answers the request, with the status missing if the engine does not have the image.
+func (x *Exchange) requested(w http.ResponseWriter, r *http.Request, missing int) (from Peer, found Image, ok bool) {
 	id := r.PathValue("id")
 	from, known := x.caller(r)
 	if !known || !validID(id) {
 		http.Error(w, "only nodes of the swarm get images, and by their full ID", http.StatusForbidden)
-		return
+		return from, found, false
 	}
 	found, _, err := Lookup(r.Context(), x.cfg.Engine, id)
 	switch {
 	case err != nil:
 		http.Error(w, err.Error(), http.StatusBadGateway)
-		return
 	case found.ID != id:
-		http.Error(w, "the engine does not have it", http.StatusNotFound)
+		http.Error(w, "the engine does not have it", missing)
+	}
+	return from, found, found.ID == id
+}
+
+// admit takes a slot for a copy to a node. Without one, it answers with the nodes that have the image already.
+func (x *Exchange) admit(w http.ResponseWriter, from Peer, id string) bool {
+	if x.startUpload(from.Addr) {
+		return true
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(http.StatusServiceUnavailable)
+	_ = json.NewEncoder(w).Encode(x.others(id, from.Addr))
+	return false
+}
+
+// serveImage sends the whole archive of an image to a node that knows its ID.
+func (x *Exchange) serveImage(w http.ResponseWriter, r *http.Request) {
+	from, found, ok := x.requested(w, r, http.StatusNotFound)
+	if !ok {
 		return
 	}
 	if r.Method == http.MethodHead {
 		w.Header().Set(headerSize, strconv.FormatInt(found.Size, 10))
+		if x.cfg.Dir != "" {
+			w.Header().Set(headerLayers, "1")
+		}
 		return
 	}
-	if !x.startUpload(from.Addr) {
-		w.Header().Set("Content-Type", "application/json")
-		w.WriteHeader(http.StatusServiceUnavailable)
-		_ = json.NewEncoder(w).Encode(x.others(id, from.Addr))
+	if !x.admit(w, from, found.ID) {
 		return
 	}
 	defer x.endUpload(from.Addr)
 	w.Header().Set(headerSize, strconv.FormatInt(x.archiveSize(r.Context(), found), 10))
-	x.log.Info("giving an image to another node", "image", id, "peer", from.Hostname)
-	if err := x.save(r.Context(), w, id); err != nil {
+	x.log.Info("giving an image to another node", "image", found.ID, "peer", from.Hostname)
+	x.finishUpload(from, found.ID, x.save(r.Context(), w, found.ID))
+}
+
+// finishUpload records the result of a copy to another node. After an error it aborts the answer, so that the other
+// node notices that it is incomplete.
+func (x *Exchange) finishUpload(to Peer, id string, err error) {
+	if err != nil {
 		x.copies.WithLabelValues("out", "failed").Inc()
-		x.log.Warn("giving an image to another node", "image", id, "peer", from.Hostname, "err", err)
-		panic(http.ErrAbortHandler) // so that the other node notices that the archive is incomplete
+		x.log.Warn("giving an image to another node", "image", id, "peer", to.Hostname, "err", err)
+		panic(http.ErrAbortHandler)
 	}
 	x.copies.WithLabelValues("out", "ok").Inc()
-	x.addRecipient(id, from.Addr)
+	x.addRecipient(id, to.Addr)
 }
 
 // archiveSize returns the approximate size of the image's archive. An engine with containerd's store saves an image for

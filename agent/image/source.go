@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -43,19 +44,65 @@ func (e *engineError) Unwrap() error { return e.err }
 
 var errSilent = errors.New("the node has gone silent")
 
+// errNoRoute: the node does not know the request, or in the case of an archive the image.
+var errNoRoute = errors.New("it answers 404 Not Found")
+
+// holder is a node that has an image.
+type holder struct {
+	addr netip.Addr
+	name string
+	// archivesOnly: the node is known to serve no single layers.
+	archivesOnly bool
+}
+
 // copyFrom copies an image from one node, and returns its ID in this node's engine.
-func (x *Exchange) copyFrom(
-	ctx context.Context, node netip.Addr, id string, report func(string),
+func (x *Exchange) copyFrom(ctx context.Context, from holder, id string, report func(string)) (own string, err error) {
+	whole := x.cfg.Dir == "" || from.archivesOnly
+	if !whole {
+		own, err = x.copyLayers(ctx, from, id, report)
+		_, refused := errors.AsType[*refusalError](err)
+		_, noRoom := errors.AsType[*diskError](err)
+		if refused || noRoom {
+			x.log.Warn("copying a whole image instead of its new layers", "image", id, "peer", from.name, "err", err)
+		}
+		whole = refused || noRoom || errors.Is(err, errNoRoute)
+	}
+	if whole {
+		own, err = x.copyArchive(ctx, from, id, report)
+	}
+	if err != nil {
+		return "", fmt.Errorf("copy from %s: %w", from.name, err)
+	}
+	return own, nil
+}
+
+// copyArchive passes the whole archive of an image from another node to the engine.
+func (x *Exchange) copyArchive(
+	ctx context.Context, from holder, id string, report func(string),
 ) (own string, err error) {
+	tell := func(src *source) { report(archiveProgress(from, src)) }
+	err = x.download(ctx, from, pathImages+id, tell, func(ctx context.Context, src *source) error {
+		size, err := sizeOf(src.header)
+		if err != nil {
+			return err
+		}
+		x.log.Info("copying an image from another node", "image", id, "peer", from.name, "size", size)
+		own, err = x.load(ctx, id, func(w io.Writer) (string, error) { return repack(w, src, id) })
+		return err
+	})
+	return own, err
+}
+
+// download makes a request, and calls use with the answer. Meanwhile it calls tell from time to time, and ends use's
+// context if the node is silent.
+func (x *Exchange) download(
+	ctx context.Context, from holder, path string, tell func(*source), use func(context.Context, *source) error,
+) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	name := node.String()
-	if p, ok := x.peer(node); ok && p.Hostname != "" {
-		name = p.Hostname
-	}
-	resp, err := x.request(ctx, http.MethodGet, node, pathImages+id)
+	resp, err := x.request(ctx, http.MethodGet, from.addr, path)
 	if err != nil {
-		return "", fmt.Errorf("copy from %s: %w", name, err)
+		return err
 	}
 	defer resp.Body.Close()
 	switch resp.StatusCode {
@@ -63,56 +110,53 @@ func (x *Exchange) copyFrom(
 	case http.StatusServiceUnavailable:
 		busy := &busyError{}
 		_ = json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(&busy.others)
-		return "", busy
+		return busy
+	case http.StatusNotFound:
+		return errNoRoute
 	default:
-		return "", fmt.Errorf("copy from %s: it answers %s", name, resp.Status)
+		return fmt.Errorf("it answers %s", resp.Status)
 	}
-	size, err := sizeOf(resp)
-	if err != nil {
-		return "", fmt.Errorf("copy from %s: %w", name, err)
-	}
-	x.log.Info("copying an image from another node", "image", id, "peer", name, "size", size)
-	src := &source{r: resp.Body}
-	watched := make(chan struct{})
-	go func() {
-		defer close(watched)
-		src.watch(ctx, cancel, func(n int64, all bool) { report(progress(name, n, size, all)) })
-	}()
-	own, err = x.load(ctx, src, id)
+	src := &source{r: resp.Body, header: resp.Header}
+	var watching sync.WaitGroup
+	watching.Go(func() { src.watch(ctx, cancel, tell) })
+	err = use(ctx, src)
 	if cause := context.Cause(ctx); err != nil && errors.Is(cause, errSilent) {
 		err = cause
 	}
 	cancel(nil)
-	<-watched
-	if err != nil {
-		return "", fmt.Errorf("copy from %s: %w", name, err)
-	}
-	return own, nil
+	watching.Wait()
+	return err
 }
 
-func progress(from string, n, size int64, all bool) string {
+func archiveProgress(from holder, src *source) string {
+	size, _ := sizeOf(src.header) // an invalid size ends the copy
+	n, total := src.n.Load(), units.HumanSize(float64(size))
 	switch {
-	case all:
-		return fmt.Sprintf("unpacking the image, which came from %s", from)
+	case src.ended.Load():
+		return unpacking(from)
 	case n == 0:
-		return fmt.Sprintf("%s prepares the image (%s)", from, units.HumanSize(float64(size)))
+		return fmt.Sprintf("%s prepares the image (%s)", from.name, total)
 	}
-	percent := min(99, 100*n/max(size, 1))
-	return fmt.Sprintf("copying the image from %s: %d%% of %s", from, percent, units.HumanSize(float64(size)))
+	return fmt.Sprintf("copying the image from %s: %d%% of %s", from.name, min(99, 100*n/max(size, 1)), total)
 }
+
+func unpacking(from holder) string { return "unpacking the image, which came from " + from.name }
 
 // loadedID is the prefix of an engine's message about a loaded image without a name.
 const loadedID = "Loaded image ID: "
 
-// load loads the archive into the engine, and finds the image there. If the engine has another kind of store than the
-// source's, the image has another ID: that of its configuration, or of a manifest that the engine has created.
-func (x *Exchange) load(ctx context.Context, src *source, id string) (own string, err error) {
+// load loads an archive into the engine, and finds the image there. If the engine has another kind of store than the
+// source's, the image has another ID: that of its configuration, which write returns, or of a manifest that the engine
+// has created.
+func (x *Exchange) load(
+	ctx context.Context, id string, write func(io.Writer) (config string, err error),
+) (own string, err error) {
 	r, w := io.Pipe()
 	packed := make(chan error, 1)
 	var config, loaded string
 	go func() {
 		var err error
-		config, err = repack(w, src, id)
+		config, err = write(w)
 		w.CloseWithError(err)
 		packed <- err
 	}()
@@ -150,9 +194,10 @@ var errStopped = errors.New("the engine stopped reading")
 
 // source reads from another node, with a limit, and counts the bytes.
 type source struct {
-	r     io.Reader
-	n     atomic.Int64
-	ended atomic.Bool
+	r      io.Reader
+	header http.Header
+	n      atomic.Int64
+	ended  atomic.Bool
 }
 
 func (s *source) Read(b []byte) (int, error) {
@@ -167,9 +212,9 @@ func (s *source) Read(b []byte) (int, error) {
 }
 
 // watch reports the progress, and cancels the copy if the source is silent.
-func (s *source) watch(ctx context.Context, cancel context.CancelCauseFunc, report func(n int64, all bool)) {
+func (s *source) watch(ctx context.Context, cancel context.CancelCauseFunc, report func(*source)) {
 	last, moved := int64(0), time.Now()
-	report(s.n.Load(), s.ended.Load())
+	report(s)
 	for now := range ctxtime.Ticks(ctx, progressEvery) {
 		limit := silentTimeout
 		switch n := s.n.Load(); {
@@ -182,6 +227,6 @@ func (s *source) watch(ctx context.Context, cancel context.CancelCauseFunc, repo
 			cancel(errSilent)
 			return
 		}
-		report(s.n.Load(), s.ended.Load())
+		report(s)
 	}
 }

@@ -33,8 +33,7 @@ func TestCopyBetweenStores(t *testing.T) {
 			from: inContainerd, id: oci, data: ociData, ref: "shop:1", want: configs[runtime.GOARCH],
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			_, n := newWorld(t, 1, 1)
+		inBothWays(t, name, func(t *testing.T, n []*node) {
 			for i, set := range []func(*fakeEngine){tt.from, tt.to} {
 				if set != nil {
 					set(n[i].engine)
@@ -55,6 +54,18 @@ func TestCopyBetweenStores(t *testing.T) {
 				n[0].engine.saves != 1 {
 				t.Errorf("the second time: %s, %v, after %d transfers", again, err, n[0].engine.saves)
 			}
+		})
+	}
+}
+
+// inBothWays runs a test with a manager and a worker that exchange layers, and again with a manager of 0.4.
+func inBothWays(t *testing.T, name string, test func(*testing.T, []*node)) {
+	for way, archivesOnly := range map[string]bool{"layers": false, "archive": true} {
+		t.Run(name+"/"+way, func(t *testing.T) {
+			w, n := newWorld(t, 1, 1)
+			w.archivesOnly = archivesOnly
+			n[0] = w.start(0)
+			test(t, n)
 		})
 	}
 }

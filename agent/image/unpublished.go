@@ -67,6 +67,11 @@ func (u *Unpublished) look(
 	if err != nil { // second copies go to managers first, so an image that only a worker has is on its way
 		return origin{expires: now.Add(originRetry)}
 	}
-	onlyHere := found.Local || u.HidesOrigin(ctx) && !pullable(ctx, name)
-	return origin{onlyHere: onlyHere, expires: now.Add(recheck)}
+	return origin{onlyHere: u.isOnlyHere(ctx, found, name, pullable), expires: now.Add(recheck)}
+}
+
+func (u *Unpublished) isOnlyHere(
+	ctx context.Context, found Image, name string, pullable func(context.Context, string) bool,
+) bool {
+	return found.Local || (u.HidesOrigin(ctx) && !pullable(ctx, name))
 }

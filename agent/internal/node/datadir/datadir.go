@@ -28,6 +28,7 @@ const (
 	Snapshots   = "snapshots" // agent/internal/volume's
 	Disk        = "disk"      // agent/internal/volume/disk's
 	Programs    = "programs"  // agent/program's
+	Layers      = "layers"    // agent/image's
 	Node        = "node.json"
 	Assignments = "assignments"
 	HTTPProxy   = "proxy"
@@ -91,7 +92,7 @@ func SaveSealed(dir, name string, s Sealer, v any) error {
 func Forget(dir string) error {
 	var errs []error
 	for _, f := range []string{Certs, Raft, Tasks, Node, Assignments, MeshKey, Sandboxes,
-		FetchedImages, HTTPProxy, MeshTime, Reported, SecretEnv, SiteKeys} {
+		FetchedImages, Layers, HTTPProxy, MeshTime, Reported, SecretEnv, SiteKeys} {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, f)))
 	}
 	for _, f := range raft.SiblingDirs(filepath.Join(dir, Raft)) {

@@ -1,0 +1,224 @@
+package image
+
+import (
+	"archive/tar"
+	"bufio"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"sync"
+	"time"
+)
+
+// keepSaved is how long the archive of an image waits for the next node that needs layers of it.
+const keepSaved = time.Minute
+
+// LayerStore has the images of an engine that can read single layers: the built-in one.
+type LayerStore interface {
+	// Layers returns the configuration of an image, and the size of each layer's uncompressed archive.
+	Layers(ctx context.Context, id string) (config []byte, sizes []int64, err error)
+	// WriteLayer writes the uncompressed archive of one of an image's layers.
+	WriteLayer(ctx context.Context, w io.Writer, id, diffID string) error
+}
+
+// opened is an image of this node's engine whose layers can be read.
+type opened struct {
+	*outline
+	// write writes a layer of the outline from an offset on.
+	write func(ctx context.Context, w io.Writer, l layer, offset int64) error
+	close func()
+}
+
+// open opens an image of this node's engine.
+func (x *Exchange) open(ctx context.Context, found Image) (*opened, error) {
+	store := x.cfg.Layers
+	if store == nil {
+		return x.openSaved(ctx, found)
+	}
+	config, sizes, err := store.Layers(ctx, found.ID)
+	if err != nil {
+		return nil, err
+	}
+	var d document
+	if json.Unmarshal(config, &d) != nil || d.RootFS == nil || len(d.RootFS.DiffIDs) != len(sizes) {
+		return nil, errors.New("the image's configuration does not list its layers")
+	}
+	c := contents{Documents: [][]byte{config}, Sizes: map[string]int64{}}
+	for i, diffID := range d.RootFS.DiffIDs {
+		c.Sizes[diffID.String()] = sizes[i]
+	}
+	o, err := outlineOf(found.ID, c)
+	if err != nil {
+		return nil, err
+	}
+	write := func(ctx context.Context, w io.Writer, l layer, offset int64) error {
+		return store.WriteLayer(ctx, &skipper{w: w, left: offset}, found.ID, l.diffID)
+	}
+	return &opened{outline: o, write: write, close: func() {}}, nil
+}
+
+// skipper drops the first bytes that are written to it.
+type skipper struct {
+	w    io.Writer
+	left int64
+}
+
+func (s *skipper) Write(b []byte) (int, error) {
+	skipped := int(min(s.left, int64(len(b))))
+	s.left -= int64(skipped)
+	n, err := s.w.Write(b[skipped:])
+	return skipped + n, err
+}
+
+// savedImage has the files of an image's archive in one file without a name. Docker's API has no other way to read a
+// layer, or even the configuration.
+type savedImage struct {
+	*outline
+	file    *os.File
+	offsets map[string]int64 // by digest
+
+	// savedImages.mu guards these.
+	users  int
+	expiry *time.Timer
+}
+
+// savedImages are the archives that are in use, and those that were a moment ago.
+type savedImages struct {
+	making claims
+
+	mu   sync.Mutex
+	byID map[string]*savedImage
+}
+
+// openSaved saves an image once for all nodes that need it at about the same time.
+func (x *Exchange) openSaved(ctx context.Context, found Image) (*opened, error) {
+	turn, err := x.saved.making.take(ctx, found.ID, func(string) {})
+	if err != nil {
+		return nil, err
+	}
+	defer turn.release()
+	s := x.saved.use(found.ID)
+	if s == nil {
+		x.saved.dropUnused()
+		if s, err = x.saveToFile(ctx, found); err != nil {
+			return nil, err
+		}
+		x.saved.add(s)
+	}
+	write := func(_ context.Context, w io.Writer, l layer, offset int64) error {
+		_, err := io.Copy(w, io.NewSectionReader(s.file, s.offsets[l.digest]+offset, l.size-offset))
+		return err
+	}
+	return &opened{outline: s.outline, write: write, close: func() { x.saved.release(s) }}, nil
+}
+
+func (all *savedImages) use(id string) *savedImage {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	s := all.byID[id]
+	if s != nil {
+		s.users++
+	}
+	return s
+}
+
+func (all *savedImages) add(s *savedImage) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.byID == nil {
+		all.byID = map[string]*savedImage{}
+	}
+	s.users, s.expiry = 1, time.AfterFunc(keepSaved, all.dropUnused)
+	all.byID[s.id] = s
+}
+
+func (all *savedImages) release(s *savedImage) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	s.users--
+	s.expiry.Reset(keepSaved)
+}
+
+// dropUnused gives the disk the space of the archives that nobody reads.
+func (all *savedImages) dropUnused() {
+	var unused []*savedImage
+	all.mu.Lock()
+	for id, s := range all.byID {
+		if s.users == 0 {
+			s.expiry.Stop()
+			delete(all.byID, id)
+			unused = append(unused, s)
+		}
+	}
+	all.mu.Unlock()
+	for _, s := range unused {
+		s.file.Close()
+	}
+}
+
+func (x *Exchange) saveToFile(ctx context.Context, found Image) (_ *savedImage, err error) {
+	if err := x.staging.makeRoom(x.archiveSize(ctx, found)); err != nil {
+		return nil, err
+	}
+	f, err := os.CreateTemp(x.cfg.Dir, "")
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			f.Close()
+		}
+	}()
+	_ = os.Remove(f.Name()) // else staging.prune does
+	archive, err := x.cfg.Engine.ImageSave(ctx, []string{found.ID})
+	if err != nil {
+		return nil, err
+	}
+	defer archive.Close()
+	s := &savedImage{file: f, offsets: map[string]int64{}}
+	c, err := s.read(tar.NewReader(archive))
+	if err != nil {
+		return nil, fmt.Errorf("save the image: %w", err)
+	}
+	s.outline, err = outlineOf(found.ID, c)
+	return s, err
+}
+
+// read stores the files of an archive. It goes by their hashes, because each engine has other names for them.
+func (s *savedImage) read(in *tar.Reader) (contents, error) {
+	c := contents{Sizes: map[string]int64{}}
+	var offset, documentsSize int64
+	for range maxEntries {
+		h, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			return c, nil
+		}
+		if err != nil {
+			return c, err
+		}
+		if h.Typeflag != tar.TypeReg {
+			continue
+		}
+		sum, content := sha256.New(), bufio.NewReaderSize(in, copyBuffer)
+		first, _ := content.Peek(1)
+		isDocument := string(first) == "{" && documentsSize+h.Size <= maxDocument
+		if _, err := io.Copy(io.MultiWriter(s.file, sum), content); err != nil {
+			return c, err
+		}
+		if isDocument {
+			data := make([]byte, h.Size)
+			if _, err := s.file.ReadAt(data, offset); err != nil {
+				return c, err
+			}
+			c.Documents, documentsSize = append(c.Documents, data), documentsSize+h.Size
+		}
+		digest := fmt.Sprintf("sha256:%x", sum.Sum(nil))
+		s.offsets[digest], c.Sizes[digest] = offset, h.Size
+		offset += h.Size
+	}
+	return c, fmt.Errorf("its archive has more than %d files", maxEntries)
+}

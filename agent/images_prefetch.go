@@ -1,0 +1,99 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// minPrefetchPause is the shortest time between two looks for updates.
+const minPrefetchPause = 20 * time.Millisecond
+
+// serviceUpdate is the update of a service to a version of its spec.
+type serviceUpdate struct {
+	serviceID string
+	version   uint64
+}
+
+// prefetchImages has the nodes of a service copy its new image as soon as an update begins, while this node is a
+// manager. Otherwise each node would begin only when the update reaches it.
+func (u *imageUpkeep) prefetchImages(ctx context.Context) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	begun := map[serviceUpdate]context.CancelFunc{}
+	for ctx.Err() == nil {
+		c := u.cluster()
+		if c == nil {
+			_ = ctxtime.Sleep(ctx, roleLook)
+			continue
+		}
+		v, start, current := c.Store().View(), time.Now(), map[serviceUpdate]context.CancelFunc{}
+		for _, s := range v.Services() {
+			if !isUpdating(s) {
+				continue
+			}
+			update := serviceUpdate{s.ID, s.SpecVersion}
+			current[update] = begun[update]
+			delete(begun, update)
+			if current[update] == nil {
+				fetching, cancel := context.WithCancel(ctx)
+				current[update] = cancel
+				running.Go(func() { u.prefetch(fetching, v, s) })
+			}
+		}
+		for _, cancel := range begun {
+			cancel()
+		}
+		begun = current
+		_ = ctxtime.Sleep(ctx, max(minPrefetchPause, 20*time.Since(start))) // a large swarm changes all the time
+		next, cancel := context.WithTimeout(ctx, roleLook)
+		_ = c.Store().WaitIndex(next, v.Index()+1)
+		cancel()
+	}
+	return nil
+}
+
+// isUpdating reports whether a service's tasks are being replaced, or will be after its pre_start hooks.
+func isUpdating(s *state.Service) bool {
+	inProgress := s.UpdateStatus != nil && s.UpdateStatus.State == swarm.UpdateStateUpdating
+	return !s.PendingDelete && (inProgress || s.PreStart != nil)
+}
+
+func (u *imageUpkeep) prefetch(ctx context.Context, v state.View, s *state.Service) {
+	nodes := outdatedNodes(v, s)
+	if len(nodes) == 0 {
+		return
+	}
+	u.unpublished.Prefetch(ctx, imageOf(&s.Spec.TaskTemplate), nodes, func(ctx context.Context, name string) bool {
+		_, err := u.engine.DistributionInspect(ctx, name, s.RegistryAuth)
+		return err == nil
+	})
+}
+
+// outdatedNodes returns the nodes that run a service with another image than that of its spec, in the order of its
+// update. After a change of the placement there are none: a node must not learn the ID of an image that it may not run.
+func outdatedNodes(v state.View, s *state.Service) (nodeIDs []string) {
+	next := &s.Spec.TaskTemplate
+	tasks := slices.SortedFunc(slices.Values(v.TasksByService(s.ID)), func(a, b *state.Task) int {
+		return cmp.Or(cmp.Compare(a.Slot, b.Slot), cmp.Compare(a.NodeID, b.NodeID))
+	})
+	for _, t := range tasks {
+		old := v.Revision(s.ID, t.SpecVersion)
+		runs := t.DesiredState == swarm.TaskStateRunning && t.Status.State == swarm.TaskStateRunning
+		if !runs || old == nil || slices.Contains(nodeIDs, t.NodeID) {
+			continue
+		}
+		if imageOf(&old.Spec) != imageOf(next) && reflect.DeepEqual(old.Spec.Placement, next.Placement) {
+			nodeIDs = append(nodeIDs, t.NodeID)
+		}
+	}
+	return nodeIDs
+}
