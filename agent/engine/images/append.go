@@ -19,65 +19,58 @@ import (
 // layers' data are appended, and only the folders and inodes are written again.
 
 // resume gives a new tree as many of an image's lower layers as the store has a root file system or a checkpoint for,
-// and returns their number.
+// and returns their number. It takes a file that nothing uses, and copies one only if there is none.
 func (s *Store) resume(t *tree, stems []string) (layers int, err error) {
 	checkpointRoots := sync.OnceValue(s.checkpointRoots)
 	for i, stem := range slices.Backward(stems) {
-		err := s.resumeRoot(t, filepath.Join(s.dir, rootsDir, filepath.Base(stem)+rootsSuffix))
-		if errors.Is(err, fs.ErrNotExist) {
-			if root := checkpointRoots()[chainOf(stem)]; root != "" {
-				err = s.resumeCheckpoint(t, root, chainOf(stem))
-			}
+		root, chain := filepath.Join(s.dir, rootsDir, filepath.Base(stem)+rootsSuffix), chainOf(stem)
+		ways := []func() error{
+			func() error { return t.resumeAfter(s.takeRoot(root, t.out.f), root) },
+			func() error { return s.recycleRoot(t, checkpointRoots()[chain], chain) },
+			func() error { return t.resumeAfter(s.copyRoot(root, t.out.f), root) },
+			func() error { return s.copyCheckpoint(t, checkpointRoots()[chain], chain) },
 		}
-		if !errors.Is(err, fs.ErrNotExist) { // else there is none, or it was removed meanwhile
-			return i + 1, err
+		for _, way := range ways {
+			if err := way(); !errors.Is(err, fs.ErrNotExist) {
+				return i + 1, err
+			}
 		}
 	}
 	return 0, nil
 }
 
-// resumeRoot gives a new tree the files of a root file system. It takes the file of a step that nothing uses, and
-// copies any other.
-func (s *Store) resumeRoot(t *tree, root string) error {
-	if !exists(root) {
-		return fs.ErrNotExist
-	}
-	taken, err := s.takeRoot(root, t.out.f)
-	if !taken {
-		err = s.copyRoot(root, t.out.f)
-	}
-	if err != nil {
-		return err
-	}
-	t.out.checkpoints = readCheckpoints(t.out.f, root)
-	return t.resume()
-}
-
 // takeRoot moves a root file system to the path and the descriptor of another file, if only unused steps have it.
-func (s *Store) takeRoot(root string, to *os.File) (taken bool, err error) {
+// Otherwise it returns fs.ErrNotExist.
+func (s *Store) takeRoot(root string, to *os.File) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, e := range s.images {
 		if e.root == root && (!e.hidden() || len(s.using[id]) > 0) {
-			return false, nil
+			return fs.ErrNotExist
 		}
 	}
 	if s.held[root] > 0 {
-		return false, nil
+		return fs.ErrNotExist
 	}
 	from, err := os.OpenFile(root, os.O_RDWR, 0)
 	if err != nil {
-		return true, err
+		return err
 	}
 	defer from.Close()
+	return moveRoot(from, to)
+}
+
+// moveRoot gives a root file system the path and the descriptor of another file.
+func moveRoot(from, to *os.File) error {
+	root := from.Name()
 	if err := os.Rename(root, to.Name()); err != nil {
-		return true, err
+		return err
 	}
 	// Until this is on the disk, a crash could bring back the old name with the new content.
 	if err := durable.SyncDir(filepath.Dir(root)); err != nil {
-		return true, err
+		return err
 	}
-	return true, unix.Dup3(int(from.Fd()), int(to.Fd()), unix.O_CLOEXEC)
+	return unix.Dup3(int(from.Fd()), int(to.Fd()), unix.O_CLOEXEC)
 }
 
 func (s *Store) copyRoot(root string, to *os.File) error {
@@ -102,8 +95,13 @@ func (s *Store) copyRoot(root string, to *os.File) error {
 
 var errDamagedRoot = errors.New("the root file system of a lower image is damaged: remove that image")
 
-// resume makes the tree what it was before the mount points were added and its file was finished.
-func (t *tree) resume() error {
+// resumeAfter makes the tree what it was before the mount points were added and its file was finished, unless that file
+// could not be had from root.
+func (t *tree) resumeAfter(err error, root string) error {
+	if err != nil {
+		return err
+	}
+	t.out.checkpoints = readCheckpoints(t.out.f, root)
 	if err := t.readRoot(); err != nil {
 		return err
 	}

@@ -3,7 +3,6 @@ package images
 import (
 	"encoding/binary"
 	"encoding/hex"
-	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -11,12 +10,11 @@ import (
 	"strings"
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
-	"golang.org/x/sys/unix"
 )
 
 // The next version of an image usually differs in its last, small layers. So a root file system also has the list of
 // its files as it was after each large layer: a checkpoint. The file up to there is the root file system of those lower
-// layers, and the next version begins with a copy of that part.
+// layers, and the next version begins with that part (recycle.go).
 
 const (
 	// minCheckpoint is the size of the smallest layer that gets a checkpoint.
@@ -98,92 +96,4 @@ func (t *tree) addCheckpoint(stem string) error {
 	w.checkpoints = append(w.checkpoints, checkpoint{Chain: chain, Start: uint32(w.next), End: uint32(end)})
 	w.next = end
 	return nil
-}
-
-// checkpointRoots returns the path of a root file system for each chain that has a checkpoint.
-func (s *Store) checkpointRoots() map[chainID]string {
-	found := map[chainID]string{}
-	for stem := range s.contents(rootsDir) {
-		root := stem + rootsSuffix
-		f, err := os.Open(root)
-		if err != nil {
-			continue
-		}
-		list := readCheckpoints(f, root)
-		f.Close()
-		if len(list) == 0 || s.isDamagedRoot(root) {
-			continue
-		}
-		for _, c := range list {
-			found[c.Chain] = root
-		}
-	}
-	return found
-}
-
-func (s *Store) isDamagedRoot(root string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, e := range s.images {
-		if e.root == root && e.damaged {
-			return true
-		}
-	}
-	return false
-}
-
-// resumeCheckpoint gives a new tree the files of a checkpoint in another root file system.
-func (s *Store) resumeCheckpoint(t *tree, root string, chain chainID) error {
-	op := s.begin()
-	defer op.end()
-	op.hold(root) // against takeRoot
-	from, err := os.Open(root)
-	if err != nil {
-		return err
-	}
-	defer from.Close()
-	list := readCheckpoints(from, root)
-	i := slices.IndexFunc(list, func(c checkpoint) bool { return c.Chain == chain })
-	if i < 0 { // the file has been made again
-		return os.ErrNotExist
-	}
-	size := int64(list[i].End) * blockSize
-	if err := s.room(size); err != nil {
-		return err
-	}
-	if err := copySparse(t.out.f, from, size); err != nil {
-		return err
-	}
-	if err := t.readInodes(int64(list[i].Start), int64(list[i].End)); err != nil {
-		return err
-	}
-	t.out.checkpoints, t.out.next = list[:i+1], int64(list[i].End)
-	return nil
-}
-
-// copySparse copies the beginning of a file with its holes. The kernel shares the blocks where the file system can.
-func copySparse(to, from *os.File, size int64) error {
-	for at := int64(0); at < size; {
-		start, err := from.Seek(at, unix.SEEK_DATA)
-		if err != nil {
-			return errors.Join(errDamagedRoot, err) // a checkpoint ends with its inodes, and not with a hole
-		}
-		end, err := from.Seek(start, unix.SEEK_HOLE)
-		if err != nil {
-			return err
-		}
-		at = min(end, size)
-		if start >= at {
-			break
-		}
-		_, fromErr := from.Seek(start, io.SeekStart)
-		_, toErr := to.Seek(start, io.SeekStart)
-		if err := errors.Join(fromErr, toErr); err != nil {
-			return err
-		}
-		if _, err := io.CopyN(to, from, at-start); err != nil {
-			return err
-		}
-	}
-	return to.Truncate(size)
 }

@@ -47,7 +47,8 @@
 //	client.go     what a name means in a registry, and the manifests that need no second download
 //	source.go     mirrors; registry.go: requests to a registry; transport.go: their TLS, retries and limits
 //	load.go       reading archives of images; save.go: writing them; import.go: archives of files
-//	checkpoint.go a root file system from that of a similar image; single_layers.go: layers for other nodes
+//	              single_layers.go: layers for other nodes, and archives without the lower ones
+//	checkpoint.go the lower layers in a root file system; recycle.go: the next version of the image begins with them
 //	layer.go      decompressing layers; tree.go: merging them; erofs.go: the root file system's format
 //	shared.go     unpacked layers; stack.go: what each one has; split.go: their archives; owners.go: work as root
 //	check.go      finding damage; repair.go: replacing what is damaged

@@ -2,6 +2,7 @@ package images
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -11,10 +12,16 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/docker/docker/pkg/jsonmessage"
 	"github.com/google/go-cmp/cmp"
 	"github.com/opencontainers/go-digest"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // loadUpper loads an archive in which the lowest layers of an image are empty. It returns how many layers were read.
@@ -94,6 +101,7 @@ func TestLoadOfUpperLayers(t *testing.T) {
 
 // Whatever the layers do, an image that begins at a checkpoint has the same files as one that does not.
 func TestCheckpoints(t *testing.T) {
+	set(t, &openingTime, 0)
 	s, r := open(t), rand.New(rand.NewPCG(1, 2))
 	valid := func(below ...[]file) []file {
 		for {
@@ -112,6 +120,47 @@ func TestCheckpoints(t *testing.T) {
 			t.Fatalf("version %d: %d layers were read: %v", i, read, err)
 		}
 		checkImage(t, s, image, base, top)
+	}
+}
+
+// A new version takes the root file system of one that nobody has open or is about to open. That one gets a file again
+// when it is needed.
+func TestRecycling(t *testing.T) {
+	s, base := open(t), []file{text("large", noise(minCheckpoint)), text("app", "none")}
+	var versions []builtImage
+	top := func(i int) []file { return []file{text("app", fmt.Sprint("version ", i))} }
+	next := func() (roots int) {
+		i := len(versions)
+		versions = append(versions, built(t, runtime.GOARCH, base, top(i)))
+		if _, err := loadUpper(t, s, versions[i], min(i, 1)); err != nil {
+			t.Fatal(err)
+		}
+		return len(s.contents(rootsDir))
+	}
+	next()
+	running, err := os.Open(rootOf(t, s, versions[0].id()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer running.Close()
+	if _, err := unix.FcntlInt(running.Fd(), unix.F_SETLEASE, unix.F_RDLCK); errors.Is(err, unix.EINVAL) {
+		skiptest.Lacks(t, "the file system has no leases")
+	}
+	_, _ = unix.FcntlInt(running.Fd(), unix.F_SETLEASE, unix.F_UNLCK)
+	set(t, &openingTime, 0)
+	if roots := next(); roots != 2 {
+		t.Errorf("%d root file systems, although the first is open", roots)
+	}
+	if roots := next(); roots != 2 || !exists(running.Name()) {
+		t.Errorf("%d root file systems, although the second was idle", roots)
+	}
+	set(t, &openingTime, time.Hour)
+	if roots := next(); roots != 3 {
+		t.Errorf("%d root file systems, although the third is about to be opened", roots)
+	}
+	set(t, &openingTime, 0)
+	for i, image := range versions {
+		checkImage(t, s, image, base, top(i))
 	}
 }
 
@@ -156,4 +205,47 @@ func TestSingleLayers(t *testing.T) {
 			t.Error("the layer of another image was written")
 		}
 	})
+}
+
+// BenchmarkNextVersion loads an image of 350 MB in 14,000 files, and then versions of it with another last layer.
+func BenchmarkNextVersion(b *testing.B) {
+	var base []file
+	content := strings.Repeat(noise(500), 50)
+	for i := range 14_000 {
+		base = append(base, text(fmt.Sprintf("usr/%d/%d", i/10, i), content))
+	}
+	image := built(b, runtime.GOARCH, base, one)
+	image.layers[0] = archived(b, base...) // as it comes from another node
+	defer func(usual time.Duration) { openingTime = usual }(openingTime)
+	openingTime = 0
+	for form, sharing := range map[string]*Sharing{"erofs": nil, "shared": unused(userns.Available())} {
+		b.Run(form, func(b *testing.B) {
+			s := open(b)
+			s.sharing = sharing
+			if err := os.Mkdir(filepath.Join(s.dir, layersDir), 0o700); err != nil {
+				b.Fatal(err)
+			}
+			start := time.Now()
+			_, err := loadUpper(b, s, image, 0)
+			whole := time.Since(start)
+			for i := 0; err == nil && b.Loop(); i++ {
+				_, err = loadUpper(b, s, withLastLayer(b, image, text("app", fmt.Sprint(i))), 1)
+			}
+			if err != nil {
+				b.Fatal(err)
+			}
+			b.ReportMetric(whole.Seconds(), "s/whole")
+		})
+	}
+}
+
+// withLastLayer returns an image of two layers with another second one.
+func withLastLayer(t testing.TB, image builtImage, files ...file) builtImage {
+	var config ocispec.Image
+	if err := json.Unmarshal(image.config, &config); err != nil {
+		t.Fatal(err)
+	}
+	layer := archived(t, files...)
+	config.RootFS.DiffIDs[1] = digest.FromBytes(layer)
+	return builtImage{config: encoded(t, config), layers: [][]byte{image.layers[0], layer}}
 }

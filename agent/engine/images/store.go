@@ -14,6 +14,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/distribution/reference"
 	"github.com/opencontainers/go-digest"
@@ -80,6 +81,8 @@ type entry struct {
 	top   string
 	// damaged is the result of the last check. Store.mu guards it.
 	damaged bool
+	// rootAsked is when the path of the root file system may last have been given out. Store.mu guards it.
+	rootAsked time.Time
 	cached
 }
 
@@ -209,7 +212,7 @@ func (s *Store) read(manifest digest.Digest) (*entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	e.Manifest = manifest
+	e.Manifest, e.rootAsked = manifest, time.Now()
 	e.files = []string{s.blob(manifest), s.blob(m.Config.Digest), e.root}
 	for _, l := range m.Layers {
 		e.files = append(e.files, s.blob(l.Digest))
@@ -340,7 +343,7 @@ func (s *Store) List() []Image {
 
 // RootFS returns the path of the image's root file system: one EROFS file, which gVisor mounts read-only and all
 // containers of the image share. It is made when the image arrives; for a step, and in a store from OpenShared, at
-// the first call.
+// the first call. The caller opens it at once: a later version of the image may take a file that nobody has open.
 func (s *Store) RootFS(id digest.Digest) (string, error) {
 	if s.sharing != nil {
 		_, _ = s.convert(context.Background(), id) // first, because it removes that file; gVisor can do without it
@@ -351,6 +354,9 @@ func (s *Store) RootFS(id digest.Digest) (string, error) {
 func (s *Store) rootFS(ctx context.Context, id digest.Digest) (string, error) {
 	s.mu.Lock()
 	e := s.images[id]
+	if e != nil {
+		e.rootAsked = time.Now()
+	}
 	s.mu.Unlock()
 	if e == nil {
 		return "", noSuchImage(id.String())
@@ -374,7 +380,7 @@ func (s *Store) rootFS(ctx context.Context, id digest.Digest) (string, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e.Size = cmp.Or(e.Size, info.Size())
+	e.Size, e.rootAsked = cmp.Or(e.Size, info.Size()), time.Now()
 	return e.root, nil
 }
 
