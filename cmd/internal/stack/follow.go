@@ -31,8 +31,9 @@ const (
 // longSilence is how long a node may fail to answer before the user is told.
 const longSilence = 5 * time.Second
 
-// asking is how the pause between two looks at a deploy grows while nothing happens.
-var asking = ctxtime.Backoff{First: 10 * time.Millisecond, Max: converge.Poll}
+// asking is how the pause between two looks at a deploy grows while nothing happens. It is longer, up to converge.Poll,
+// if a look takes long: the stack is large then, or the node far away or busy.
+var asking = ctxtime.Backoff{First: 10 * time.Millisecond, Max: 50 * time.Millisecond}
 
 // progressFunc returns the state of a deploy, with its messages from an index on.
 type progressFunc func(ctx context.Context, from int, services bool) (ownapi.DeployProgress, error)
@@ -60,11 +61,15 @@ func (plan *stackPlan) follow(ctx context.Context, first ownapi.DeployProgress, 
 	}
 	f := &follower{stackPlan: plan}
 	f.show(first)
+	var took time.Duration
 	for quiet, heard := 0, time.Now(); !f.hasSeenEnough(); quiet++ {
-		if ctxtime.Sleep(watch, asking.Pause(quiet)) != nil {
+		if ctxtime.Sleep(watch, max(asking.Pause(quiet), min(10*took, converge.Poll))) != nil {
 			return f.leave(context.Cause(watch))
 		}
-		switch p, err := progress(watch, f.told, plan.o.until == untilOutcome); {
+		asked := time.Now()
+		p, err := progress(watch, f.told, plan.o.until == untilOutcome)
+		took = time.Since(asked)
+		switch {
 		case watch.Err() != nil:
 		case plan.leaderRuns && converge.Hiccup(err, heard):
 			f.noteSilence(heard)
