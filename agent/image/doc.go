@@ -7,14 +7,20 @@
 //	GET /v1/find?name=shop:1       which image does the name refer to? Only managers answer, and only their answers
 //	                               count: the ID, which is a hash of the content. A worker gets an answer for the
 //	                               images of its tasks.
-//	GET /v1/images/sha256:…        the image, in the format of the engine's save: one stream, a layer after
-//	                               another. Every node that has it answers.
+//	GET /v1/contents/sha256:…      the image's configuration and manifests, and the sizes of its layers. Every node
+//	                               that has the image answers this request and the next two.
+//	GET /v1/layers/sha256:…?layer=DIGEST@OFFSET
+//	                               the rest of some of that image's layers, in one zstd stream.
+//	GET /v1/images/sha256:…        the whole image, in the format of the engine's save. It is for nodes of 0.4,
+//	                               and for disks without room for single layers.
 //	POST /v1/keep?id=…&name=…      a manager asks the node to copy an image that only one node has.
+//	POST /v1/prefetch?id=…&name=…  the same for the image of an update that has not reached the node yet.
 //	GET /v1/needed?key=…           does a service need the image with one of these digests or names? Managers answer.
 //
 // So a node can get an image if it knows the full ID, and it learns the IDs of the images that its tasks run or that it
-// keeps. It does not matter which node sends the image: repack passes on exactly that one image, without names, and the
-// engine verifies each layer that it loads.
+// keeps. It does not matter which node sends the image. The receiver follows the hashes from the ID, verifies each
+// layer, and writes the engine's archive itself. Of a whole archive, repack passes on exactly that one image, without
+// names, and the engine verifies the layers.
 //
 // The ID is the hash of the image's configuration, or of its manifest if the engine has containerd's store. An engine
 // of the other kind gives the copy an ID of its own. In that case the requested ID becomes a tag (Tag), by which Lookup
@@ -22,7 +28,8 @@
 //
 // Copy asks managers first, then other nodes. A node sends a few copies at a time. Nodes that have to wait learn which
 // nodes already have a copy, so that an image spreads as a tree. A source that is silent or ends early is replaced by
-// the next. The engine adds an image only after its last byte, so nothing remains of an interrupted copy.
+// the next, which goes on at the same byte: layers wait in a directory until all have arrived. One copy at a time works
+// on an image or a layer, and the others wait for its result.
 //
 // Not here: pulling from registries, and sharing one transfer between all tasks that wait for an image
 // (agent/docker/image_fetch.go). A failed pull ends the task, and sched/backoff.go decides when the next task tries
@@ -30,8 +37,12 @@
 //
 //	exchange.go      the node's part in the exchange
 //	lookup.go        images of an engine, and Docker's distribution endpoint without a registry
-//	copy.go          finding sources; source.go: one transfer from a source; repack.go: its archive
-//	serve.go         answering other nodes
+//	copy.go          finding sources; source.go: one transfer from a source; repack.go: a whole archive
+//	contents.go      the verified list of an image's layers; receive_layers.go: downloading the missing ones
+//	staging.go       layers on the disk; claims.go: who works on which; assemble.go: the archive for the engine
+//	own_layers.go    the layers that the engine has; opened.go: reading them
+//	serve.go         answering other nodes; serve_layers.go: with single layers
+//	prefetch.go      copying an update's image to all of its nodes at once
 //	second_copy.go   keeping images that no registry has on two nodes
 //	logins.go        images that need a login: a manager's copy, and noticing when the login has expired
 //	fetched.go       the record of what this node has fetched, and removing what no service needs

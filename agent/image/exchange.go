@@ -66,6 +66,8 @@ type Exchange struct {
 	log    *slog.Logger
 	http   *http.Client
 	copies *prometheus.CounterVec
+	// received counts the bytes of images from other nodes, as they are sent.
+	received prometheus.Counter
 
 	downloads chan struct{} // slots for copies to this node
 	uploads   chan struct{} // slots for copies to other nodes
@@ -106,6 +108,10 @@ func New(cfg Config) (*Exchange, error) {
 			Name: "meshswarm_image_copies_total",
 			Help: "Images copied between nodes, by direction (in, out) and result.",
 		}, []string{"direction", "result"}),
+		received: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "meshswarm_image_received_bytes_total",
+			Help: "Bytes of images received from other nodes, after compression.",
+		}),
 	}
 	x.http = &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
@@ -121,7 +127,7 @@ func New(cfg Config) (*Exchange, error) {
 		MaxResponseHeaderBytes: 16 << 10,
 	}}
 	if cfg.Registry != nil {
-		if err := cfg.Registry.Register(x.copies); err != nil {
+		if err := errors.Join(cfg.Registry.Register(x.copies), cfg.Registry.Register(x.received)); err != nil {
 			return nil, err
 		}
 	}

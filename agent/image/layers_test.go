@@ -60,12 +60,12 @@ func TestOnlyMissingLayers(t *testing.T) {
 		from, to  func(*node)
 		sent, had format
 	}{
-		"classic":                         {sent: layered, had: layered},
-		"built-in":                        {from: withStore, to: withStore, sent: layered, had: layered},
-		"containerd":                      {from: containerd, to: containerd, sent: layeredOCI, had: layeredOCI},
-		"containerd to classic":           {from: containerd, sent: layeredOCI, had: layered},
-		"classic to containerd":           {to: containerd, sent: layered, had: layeredOCI},
-		"an engine that reads all layers": {to: func(n *node) { n.engine.readsAll = true }, sent: layered, had: layered},
+		"classic":               {sent: layered, had: layered},
+		"built-in":              {from: withStore, to: withStore, sent: layered, had: layered},
+		"containerd":            {from: containerd, to: containerd, sent: layeredOCI, had: layeredOCI},
+		"containerd to classic": {from: containerd, sent: layeredOCI, had: layered},
+		"classic to containerd": {to: containerd, sent: layered, had: layeredOCI},
+		"it reads all layers":   {to: func(n *node) { n.engine.readsAll = true }, sent: layered, had: layered},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, n := newWorld(t, 1, 1)

@@ -28,7 +28,7 @@ const (
 	// maxSize is the size of the largest image that is copied.
 	maxSize = 256 << 30
 	// progressEvery is how often the progress is reported.
-	progressEvery = 5 * time.Second
+	progressEvery = time.Second
 )
 
 // busyError: the node is sending images to others. These have the image already.
@@ -125,6 +125,7 @@ func (x *Exchange) download(
 	}
 	cancel(nil)
 	watching.Wait()
+	x.received.Add(float64(src.n.Load()))
 	return err
 }
 

@@ -46,7 +46,7 @@ func freeSpace(dir string) (int64, error) {
 	return int64(s.Bavail) * int64(s.Bsize), err
 }
 
-// makeRoom creates the directory, and checks that its disk can hold some bytes twice: the engine keeps a temporary copy.
+// makeRoom creates the directory, and checks that its disk can hold some bytes twice: the engine makes a copy.
 func (s *staging) makeRoom(size int64) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return &diskError{err}

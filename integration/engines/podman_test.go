@@ -18,14 +18,14 @@ import (
 )
 
 // startPodman serves Podman's API for the account that runs the tests, and returns its address.
-func startPodman(t *testing.T) string {
+func startPodman(t *testing.T, flags ...string) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "msw")
 	if err != nil {
 		t.Fatal(err)
 	}
 	host := "unix://" + filepath.Join(dir, "podman.sock")
-	args := []string{"system", "service", "--time", "0", host}
+	args := append(flags, "system", "service", "--time", "0", host)
 	if _, err := exec.LookPath("runc"); err == nil { // crun refuses machines with both versions of control groups
 		args = append([]string{"--runtime", "runc"}, args...)
 	}

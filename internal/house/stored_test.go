@@ -19,6 +19,7 @@ var otherJSON = map[string]string{
 	"api.containerSummary":   "Docker's API",
 	"image.Message":          "Docker's API",
 	"image.descriptor":       "the format of images",
+	"image.document":         "the format of images",
 	"images.manifestOrIndex": "the format of images",
 	"engine.runtimeStats":    "the output of OCI runtimes",
 	"dashboard":              "between a page and the program that has served it",
