@@ -41,7 +41,7 @@ help:
 	@echo "make bench-managers  kill the leader of three managers 50 times; the result goes into docs/reference/measurements.md"
 	@echo "make bench-engines  the built-in engine beside Docker, as root; the result goes into docs/reference/measurements.md"
 	@echo "make bench-relay    a path through a manager beside the direct one, as root; the result goes there, too"
-	@echo "make bench-builds   builds beside \`docker build\`, as root; it prints a table"
+	@echo "make bench-builds   builds beside \`docker build\`, and an edit beside Compose, as root; it prints tables"
 	@echo "make bench-sites    sites beside Caddy, nginx and Traefik, as root; the result goes there, too"
 	@echo "make bench-memory   what slow downloads cost, and a manager in 512 MiB under ten times its budget; as root"
 	@echo "make clean   remove bin"
@@ -159,7 +159,8 @@ bench-engines: build
 
 bench-builds: build
 	scripts/setup.sh && scripts/tools.sh && sh integration/builds/testdata/debian.sh bin/images/debian
-	CGO_ENABLED=0 go test ./integration/builds -run - -bench Builds -benchtime 1x -timeout 15m -v -args $(BENCH)
+	scripts/tools.sh docker-compose && go run ./integration/images/load -make meshswarm-example/shell:1
+	CGO_ENABLED=0 go test ./integration/builds -run - -bench 'Builds|Edit' -benchtime 1x -timeout 40m -v -args $(BENCH)
 
 bench-relay: build
 	scripts/setup.sh && scripts/tools.sh && go run ./integration/images/load $(patsubst %,meshswarm-example/%:1,load probe)

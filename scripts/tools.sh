@@ -2,7 +2,7 @@
 # Installs what `make test-all` needs, as root on a Debian-like machine. It first says what that is, starts no service,
 # and enables none at boot. With --list it only says so. `make demo` and `make test` need none of this.
 #
-#     scripts/tools.sh [--list] [PROGRAM:PACKAGE…]    the pairs replace the list below
+#     scripts/tools.sh [--list] [PROGRAM:PACKAGE…] [GO-PROGRAM…]    they replace the lists below
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -26,10 +26,11 @@ needs=(
   mmdebstrap:mmdebstrap mount:mount                                                # clean systems
 )
 # Programs in Go that Debian 12 lacks, each with its package in conda-forge and its module.
-declare -A conda=([rclone]='rclone>=1.65' [oauth2-proxy]='oauth2-proxy>=7.15')
+declare -A conda=([rclone]='rclone>=1.65' [oauth2-proxy]='oauth2-proxy>=7.15' [docker-compose]='docker-compose=2.29')
 declare -A module=(
   [rclone]=github.com/rclone/rclone@v1.68.2                      # the S3 server for snapshots
   [oauth2-proxy]=github.com/oauth2-proxy/oauth2-proxy/v7@v7.15.6 # a login in front of a site
+  [docker-compose]=github.com/docker/compose/v2/cmd@v2.29.7      # only for benchmarks
 )
 PATH=$PATH:/usr/sbin
 
@@ -39,7 +40,14 @@ list=
 [ "${1:-}" != --list ] || { list=1 && shift; }
 packages=() modules=() programs=()
 if [ $# != 0 ]; then
-  needs=("$@")
+  needs=()
+  for wanted in "$@"; do
+    if [[ $wanted == *:* ]]; then
+      needs+=("$wanted")
+    elif ! command -v "$wanted" >/dev/null; then
+      programs+=("$wanted")
+    fi
+  done
 else
   [[ $(rclone serve s3 --help 2>/dev/null) == *--auth-key* ]] || programs+=(rclone)
   command -v oauth2-proxy >/dev/null || programs+=(oauth2-proxy)
@@ -107,6 +115,7 @@ for program in "${programs[@]}"; do
     micromamba create -y -q -p "$scratch/$program" --override-channels -c conda-forge "${conda[$program]}" >/dev/null
   else
     CGO_ENABLED=0 GOBIN=$scratch/$program/bin go install "${module[$program]}"
+    [ ! -e "$scratch/$program/bin/cmd" ] || mv "$scratch/$program/bin/"{cmd,"$program"} # named after its package
   fi
   install "$scratch/$program/bin/$program" /usr/local/bin/
 done

@@ -25,5 +25,6 @@
 // that apt installs are made by testdata/server.sh. Docker keeps its build cache, as after any build.
 //
 // TestNode has the scenarios: the cache, refusals, failures, secrets, limits and isolation. `make bench-builds` runs
-// BenchmarkBuilds, which compares with `docker build`, on a real Debian with real packages.
+// BenchmarkBuilds, which compares with `docker build`, on a real Debian with real packages. It also runs
+// BenchmarkEdit, which compares the time from an edit to the new page with Compose; its flag -trace keeps the logs.
 package builds
