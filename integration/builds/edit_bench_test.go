@@ -1,6 +1,7 @@
 package builds
 
 import (
+	"context"
 	"crypto/rand"
 	"flag"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/skiptest"
@@ -115,7 +117,8 @@ func startDockerd(b *testing.B, m *lab.Machines, i int) string {
 		"--containerd-namespace", filepath.Base(dir))
 	check(b, cmd.Start())
 	b.Cleanup(func() {
-		m.Kill(i) // the node would miss its engine
+		m.Kill(i) // the node is removed while its engine answers
+		check(b, agent.Purge(context.Background(), filepath.Join(m.Nodes[i-1].Dir, "d"), host))
 		check(b, cmd.Process.Signal(syscall.SIGTERM))
 		_ = cmd.Wait() // its exit code does not matter
 		_ = syscall.Unmount(dir+"/exec/netns/default", syscall.MNT_DETACH)
