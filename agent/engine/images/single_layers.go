@@ -144,10 +144,17 @@ func (o *operation) storedLayers(
 		}
 	}
 	o.s.mu.Unlock()
+	reading := o.s.begin() // it also holds the other image's root file system, which the new one may want to recycle
+	defer reading.end()
 	for _, id := range others {
-		if stored, _, err := o.lower(ctx, id); err == nil {
-			return stored[:count]
+		stored, _, err := reading.lower(ctx, id)
+		if err != nil {
+			continue
 		}
+		for i, l := range stored[:count] {
+			o.hold(o.s.blob(l.Digest), wanted.stems[i])
+		}
+		return stored[:count]
 	}
 	return nil
 }
