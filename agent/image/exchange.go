@@ -40,6 +40,10 @@ type Peer struct {
 // Config is what an Exchange needs.
 type Config struct {
 	Engine Engine
+	// Layers is set if the engine can read single layers. Any other engine saves the whole image for that.
+	Layers LayerStore
+	// Dir is the directory for layers on their way. Without it, the node sends and receives only whole archives.
+	Dir string
 	// Listen opens the listener that other nodes reach (netstack.ListenPeers).
 	Listen func() (net.Listener, error)
 	// Dial connects to another node (netstack.DialPeer).
@@ -62,10 +66,17 @@ type Exchange struct {
 	log    *slog.Logger
 	http   *http.Client
 	copies *prometheus.CounterVec
+	// received counts the bytes of images from other nodes, as they are sent.
+	received prometheus.Counter
 
 	downloads chan struct{} // slots for copies to this node
 	uploads   chan struct{} // slots for copies to other nodes
 	keeping   chan struct{} // the slot for a second copy
+
+	copying   claims // the images that are being copied to this node, by ID
+	staging   staging
+	saved     savedImages
+	inspected inspections
 
 	mu sync.Mutex
 	// recipients are the nodes that have recently got an image from here, by the image's ID.
@@ -91,11 +102,16 @@ func New(cfg Config) (*Exchange, error) {
 		cfg: cfg, log: cfg.Logger.With("component", "image"),
 		downloads: make(chan struct{}, maxDownloads), uploads: make(chan struct{}, maxUploads),
 		keeping:    make(chan struct{}, 1),
+		staging:    staging{dir: cfg.Dir, free: freeSpace},
 		recipients: map[string][]netip.Addr{}, uploadsTo: map[netip.Addr]int{},
 		copies: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "meshswarm_image_copies_total",
 			Help: "Images copied between nodes, by direction (in, out) and result.",
 		}, []string{"direction", "result"}),
+		received: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "meshswarm_image_received_bytes_total",
+			Help: "Bytes of images received from other nodes, after compression.",
+		}),
 	}
 	x.http = &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
@@ -111,7 +127,7 @@ func New(cfg Config) (*Exchange, error) {
 		MaxResponseHeaderBytes: 16 << 10,
 	}}
 	if cfg.Registry != nil {
-		if err := cfg.Registry.Register(x.copies); err != nil {
+		if err := errors.Join(cfg.Registry.Register(x.copies), cfg.Registry.Register(x.received)); err != nil {
 			return nil, err
 		}
 	}
@@ -120,6 +136,7 @@ func New(cfg Config) (*Exchange, error) {
 
 // Run serves the requests of other nodes until ctx ends.
 func (x *Exchange) Run(ctx context.Context) error {
+	defer x.saved.dropUnused()
 	errorLog := slog.NewLogLogger(x.log.Handler(), slog.LevelDebug)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return meshport.Serve(ctx, Port, x.cfg.Listen, x.routes(), errorLog) })

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -17,54 +18,59 @@ import (
 // A build needs a root file system for each step. So a new one begins as that of some of its lower layers: the other
 // layers' data are appended, and only the folders and inodes are written again.
 
-// resume gives a new tree as many of an image's lower layers as the store has a root file system for, and returns their
-// number. It takes the file of a step that nothing uses, and copies any other.
-func (s *Store) resume(t *tree, e *entry) (layers int, err error) {
-	for i, stem := range slices.Backward(e.stems) {
-		root := filepath.Join(s.dir, rootsDir, filepath.Base(stem)+rootsSuffix)
-		if !exists(root) {
-			continue
+// resume gives a new tree as many of an image's lower layers as the store has a root file system or a checkpoint for,
+// and returns their number. It takes a file that nothing uses, and copies one only if there is none.
+func (s *Store) resume(t *tree, stems []string) (layers int, err error) {
+	checkpointRoots := sync.OnceValue(s.checkpointRoots)
+	for i, stem := range slices.Backward(stems) {
+		root, chain := filepath.Join(s.dir, rootsDir, filepath.Base(stem)+rootsSuffix), chainOf(stem)
+		ways := []func() error{
+			func() error { return t.resumeAfter(s.takeRoot(root, t.out.f), root) },
+			func() error { return s.recycleRoot(t, checkpointRoots()[chain], chain) },
+			func() error { return t.resumeAfter(s.copyRoot(root, t.out.f), root) },
+			func() error { return s.copyCheckpoint(t, checkpointRoots()[chain], chain) },
 		}
-		taken, err := s.takeRoot(root, t.out.f)
-		if !taken {
-			err = s.copyRoot(root, t.out.f)
+		for _, way := range ways {
+			if err := way(); !errors.Is(err, fs.ErrNotExist) {
+				return i + 1, err
+			}
 		}
-		if errors.Is(err, fs.ErrNotExist) { // removed meanwhile
-			continue
-		}
-		if err != nil {
-			return 0, err
-		}
-		return i + 1, t.resume()
 	}
 	return 0, nil
 }
 
 // takeRoot moves a root file system to the path and the descriptor of another file, if only unused steps have it.
-func (s *Store) takeRoot(root string, to *os.File) (taken bool, err error) {
+// Otherwise it returns fs.ErrNotExist.
+func (s *Store) takeRoot(root string, to *os.File) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, e := range s.images {
 		if e.root == root && (!e.hidden() || len(s.using[id]) > 0) {
-			return false, nil
+			return fs.ErrNotExist
 		}
 	}
 	if s.held[root] > 0 {
-		return false, nil
+		return fs.ErrNotExist
 	}
 	from, err := os.OpenFile(root, os.O_RDWR, 0)
 	if err != nil {
-		return true, err
+		return err
 	}
 	defer from.Close()
+	return moveRoot(from, to)
+}
+
+// moveRoot gives a root file system the path and the descriptor of another file.
+func moveRoot(from, to *os.File) error {
+	root := from.Name()
 	if err := os.Rename(root, to.Name()); err != nil {
-		return true, err
+		return err
 	}
 	// Until this is on the disk, a crash could bring back the old name with the new content.
 	if err := durable.SyncDir(filepath.Dir(root)); err != nil {
-		return true, err
+		return err
 	}
-	return true, unix.Dup3(int(from.Fd()), int(to.Fd()), unix.O_CLOEXEC)
+	return unix.Dup3(int(from.Fd()), int(to.Fd()), unix.O_CLOEXEC)
 }
 
 func (s *Store) copyRoot(root string, to *os.File) error {
@@ -89,8 +95,13 @@ func (s *Store) copyRoot(root string, to *os.File) error {
 
 var errDamagedRoot = errors.New("the root file system of a lower image is damaged: remove that image")
 
-// resume makes the tree what it was before the mount points were added and its file was finished.
-func (t *tree) resume() error {
+// resumeAfter makes the tree what it was before the mount points were added and its file was finished, unless that file
+// could not be had from root.
+func (t *tree) resumeAfter(err error, root string) error {
+	if err != nil {
+		return err
+	}
+	t.out.checkpoints = readCheckpoints(t.out.f, root)
 	if err := t.readRoot(); err != nil {
 		return err
 	}
@@ -104,6 +115,12 @@ func (t *tree) readRoot() error {
 		return err
 	}
 	end, start := int64(binary.LittleEndian.Uint32(sb[36:])), int64(binary.LittleEndian.Uint32(sb[40:]))
+	return t.readInodes(start, end)
+}
+
+// readInodes is readRoot for a file that ends with these blocks of inodes.
+func (t *tree) readInodes(start, end int64) error {
+	f := t.out.f
 	if size, err := f.Seek(0, io.SeekEnd); err != nil || start >= end || end*blockSize != size {
 		return errDamagedRoot
 	}

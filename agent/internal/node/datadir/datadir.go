@@ -30,6 +30,7 @@ const (
 	Disk        = "disk"      // agent/internal/volume/disk's
 	Programs    = "programs"  // agent/program's
 	Logs        = "logs"      // agent/internal/logstore's
+	Layers      = "layers"    // agent/image's
 	Node        = "node.json"
 	Assignments = "assignments"
 	HTTPProxy   = "proxy"
@@ -93,7 +94,7 @@ func SaveSealed(dir, name string, s Sealer, v any) error {
 func Forget(dir string) error {
 	var errs []error
 	for _, f := range []string{Certs, Raft, Tasks, Node, Assignments, MeshKey, Sandboxes, Logs,
-		FetchedImages, HTTPProxy, MeshTime, Reported, SecretEnv, SiteKeys} {
+		FetchedImages, Layers, HTTPProxy, MeshTime, Reported, SecretEnv, SiteKeys} {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, f)))
 	}
 	for _, f := range raft.SiblingDirs(filepath.Join(dir, Raft)) {
