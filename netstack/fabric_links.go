@@ -25,6 +25,7 @@ var ErrClosed = errors.New("netstack is closed")
 func (f *fabric) attach(cfg LinkConfig) (*Link, error) {
 	cfg.Addrs = slices.Clone(cfg.Addrs)
 	l := &Link{f: f, queue: &sendQueue{port: f.mesh}, done: make(chan struct{})}
+	l.pressure = backpressure{turnEnded: make(chan struct{}, 1), patience: readerPatience}
 	dev, err := openDevice(&cfg, l.rest)
 	if err != nil {
 		return nil, fmt.Errorf("attach task %s to network %s: %w", cfg.TaskID, cfg.NetworkID, err)

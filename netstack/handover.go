@@ -176,6 +176,7 @@ func (n *Netstack) stackToTask(hdr packet.VnetHeader, parts [][]byte, size int) 
 		return false
 	}
 	n.fabric.metrics.fromStack.Add(uint64(size))
+	to.awaitReader(parts[0])
 	to.writeParts(hdr, parts, size)
 	return true
 }

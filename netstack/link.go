@@ -67,6 +67,8 @@ type Link struct {
 	queue *sendQueue    // used by the reader only
 	done  chan struct{} // closed when the reader has ended
 
+	pressure backpressure
+
 	// The network in tabs, cached by the reader.
 	tabs *tables
 	net  *network
@@ -98,6 +100,7 @@ func (l *Link) run(ctx context.Context) {
 	defer l.rest()
 	for {
 		err := l.dev.readPacket(&p.Packet)
+		l.pressure.countRead()
 		switch {
 		case err == nil && l.fenced():
 		case err == nil:
@@ -130,6 +133,7 @@ func (l *Link) run(ctx context.Context) {
 func (l *Link) rest() {
 	l.queue.idle()
 	l.meter.flush()
+	l.pressure.endTurn()
 }
 
 // ended reports that the device has failed. It is silent if the device is closed, or gone together with the task's

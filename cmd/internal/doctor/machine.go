@@ -162,11 +162,12 @@ func checkBuffers(context.Context) []finding {
 	const check, want = "UDP buffers", 4 << 20
 	n, ok := kernelNumber("net/core/rmem_max")
 	if command.IsRoot() || !ok || n >= want {
-		return oneFinding(check, stateOK, "", "large enough for the mesh")
+		return oneFinding(check, stateOK, "", "large enough for the mesh and the tasks' devices")
 	}
 	return oneFinding(check, stateLimited,
 		onHost(fmt.Sprintf("sudo sysctl net.core.rmem_max=%d net.core.wmem_max=%d", want, want)),
-		"%s: fast connections between nodes lose packets when the machine is busy", units.BytesSize(float64(n)))
+		"%s: fast connections between nodes lose packets when the machine is busy, and so do bursts from tasks "+
+			"with veth devices", units.BytesSize(float64(n)))
 }
 
 func (d *doctor) checkFiles(context.Context) []finding {

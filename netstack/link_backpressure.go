@@ -1,0 +1,95 @@
+package netstack
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"gvisor.dev/gvisor/pkg/tcpip/header"
+
+	"github.com/meshswarm/meshswarm/internal/wakeup"
+	"github.com/meshswarm/meshswarm/netstack/packet"
+)
+
+const (
+	// writesAhead is how many TCP segments the stack may send to a task before the link's reader has had its turn. The
+	// answers to that many fit into the 416 KiB that a packet socket has on most distributions.
+	writesAhead = 16
+	// readsInTurn is after how many packets the turn of a reader ends that always finds more.
+	readsInTurn = 16 * writesAhead
+	// readerPatience is how long the stack waits for that turn.
+	readerPatience = 20 * time.Millisecond
+)
+
+// backpressure keeps the stack from overflowing the queue in which a task's packets wait for the link's reader.
+//
+// The kernel drops what does not fit into that queue, and never slows the task down. Each SYN, request or
+// acknowledgement of the stack makes the task send more. In a burst hundreds of goroutines send those, and the reader
+// is only one among them. So they wait while the reader is behind.
+type backpressure struct {
+	written   atomic.Int32  // segments since the end of the reader's last turn
+	read      int           // packets in this turn; only the reader uses it
+	turnEnded chan struct{} // capacity 1
+	patience  time.Duration // readerPatience; tests extend it
+	// first is held by the writer that waits for the reader. The others line up behind it, so a turn wakes few.
+	first sync.Mutex
+}
+
+// countRead is called by the reader for each packet.
+func (b *backpressure) countRead() {
+	b.read++
+	if b.read == readsInTurn {
+		b.endTurn()
+	}
+}
+
+// endTurn is called by the reader.
+func (b *backpressure) endTurn() {
+	b.read = 0
+	b.written.Store(0)
+	wakeup.Send(b.turnEnded)
+}
+
+// awaitReader is called before the stack sends a packet to the task.
+func (l *Link) awaitReader(ip []byte) {
+	b := &l.pressure
+	if !asksForMore(ip) || b.written.Add(1) <= writesAhead {
+		return
+	}
+	b.first.Lock()
+	defer b.first.Unlock()
+	select {
+	case <-b.turnEnded: // an earlier turn
+	default:
+	}
+	if b.written.Add(1) <= writesAhead {
+		return
+	}
+	if l.dev.hasInput() {
+		select {
+		case <-b.turnEnded:
+		case <-time.After(b.patience):
+		}
+	}
+	b.written.Store(1)
+}
+
+// asksForMore reports whether a packet of the stack is a TCP segment other than a reset. The reader never sends those
+// itself, so it cannot wait for its own turn.
+func asksForMore(ip []byte) bool {
+	proto, l4 := ip[9], int(ip[0]&15)*4
+	if ip[0]>>4 == 6 {
+		proto, l4 = ip[6], header.IPv6MinimumSize
+	}
+	return proto == unix.IPPROTO_TCP && len(ip) >= l4+header.TCPMinimumSize && ip[l4+13]&packet.RST == 0
+}
+
+// hasInput reports whether packets wait for the reader.
+func (d *device) hasInput() (waiting bool) {
+	_ = d.raw.Control(func(fd uintptr) {
+		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+		waiting = n > 0
+	})
+	return waiting
+}
