@@ -164,3 +164,20 @@ func TestPublishOnlyBackendRefuses(t *testing.T) {
 		})
 	}
 }
+
+// A client whose dials get no answer waits beyond its usual time, but only while the port's backends accept others.
+func TestPublishWaitsForBusyBackend(t *testing.T) {
+	limits := defaultDialLimits
+	start := time.Now()
+	for name, tc := range map[string]struct{ accepted, want time.Duration }{
+		"the last client was accepted earlier": {-time.Second, limits.total},
+		"one was accepted meanwhile":           {8 * time.Second, 8*time.Second + limits.total},
+		"there is no end to them":              {busyDialTimeout, busyDialTimeout},
+	} {
+		var p publishedPort
+		p.accepted.Store(new(start.Add(tc.accepted)))
+		if got := p.dialDeadline(start, &limits).Sub(start); got != tc.want {
+			t.Errorf("%s: the client waits %v, want %v", name, got, tc.want)
+		}
+	}
+}

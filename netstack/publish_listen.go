@@ -38,6 +38,8 @@ type publishedPort struct {
 	key   portKey
 	pick  picker
 	table atomic.Pointer[portTable]
+	// accepted is when a backend has last accepted a client.
+	accepted atomic.Pointer[time.Time]
 
 	open []publishedListener // guarded by publisher.mu
 }

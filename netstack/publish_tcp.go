@@ -19,6 +19,9 @@ import (
 const (
 	// publishDialTimeout is how long a client waits for a backend in all.
 	publishDialTimeout = 10 * time.Second
+	// busyDialTimeout takes its place while the backends accept other clients. In a burst their backlogs are full, and
+	// the kernel ignores further connections until they have caught up.
+	busyDialTimeout = time.Minute
 	// taskDialTimeout is how long one task may take to accept.
 	taskDialTimeout = 2 * time.Second
 	// peerDialTimeout is how long a node may take to accept, peerAnswerTimeout how long its task may take then.
@@ -138,24 +141,25 @@ func (p *publisher) join(key backendKey, c *taskConn, done func()) {
 // leaves the tables.
 func (p *publishedPort) connect(client caller) (duplex, PortBackend, error) {
 	limits := &p.pub.run.proxy.limits
-	ctx, cancel := context.WithTimeout(p.pub.run.ctx, limits.total)
-	defer cancel()
 	start := time.Now()
 	for {
 		table := p.table.Load()
 		errs := []error{errors.New("no backend is serving")}
 		notYet, late := false, false
 		for _, b := range p.pick.order(table.serving, &p.pub.avoid) {
-			if ctx.Err() != nil {
-				return nil, PortBackend{}, errors.Join(append(errs, context.Cause(ctx))...)
-			}
 			now := p.table.Load()
 			if now != table && !slices.Contains(now.serving, b) {
 				continue
 			}
-			began := time.Now()
+			began, deadline := time.Now(), p.dialDeadline(start, limits)
+			if !began.Before(deadline) {
+				return nil, PortBackend{}, errors.Join(append(errs, context.DeadlineExceeded)...)
+			}
+			ctx, cancel := context.WithDeadline(p.pub.run.ctx, deadline)
 			c, err := p.pub.dialAny(ctx, b, client, b.Target)
+			cancel()
 			if err == nil {
+				p.accepted.Store(new(time.Now()))
 				now.traffic.addHandshake(time.Since(began))
 				return c, b, nil
 			}
@@ -169,11 +173,20 @@ func (p *publishedPort) connect(client caller) (duplex, PortBackend, error) {
 		}
 		switch {
 		case p.table.Load() != table:
-		case (late || notYet && time.Since(start) < limits.lag) && ctxtime.Sleep(ctx, retryPause) == nil:
+		case (late || notYet && time.Since(start) < limits.lag) && ctxtime.Sleep(p.pub.run.ctx, retryPause) == nil:
 		default:
 			return nil, PortBackend{}, errors.Join(errs...)
 		}
 	}
+}
+
+// dialDeadline returns until when a client that has come at start can wait for a backend, as things stand.
+func (p *publishedPort) dialDeadline(start time.Time, limits *dialLimits) time.Time {
+	wait := limits.total
+	if last := p.accepted.Load(); last != nil && last.After(start) {
+		wait = min(last.Sub(start)+limits.total, busyDialTimeout)
+	}
+	return start.Add(wait)
 }
 
 // dialAny connects to a backend. For a client with an IPv6 address it first tries the backend's, where the task sees

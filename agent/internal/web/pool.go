@@ -15,6 +15,9 @@ import (
 const (
 	// dialPatience is how long a request waits for a connection to any task.
 	dialPatience = 10 * time.Second
+	// busyPatience takes its place while the tasks answer other requests. In a burst their backlogs are full, and the
+	// kernel ignores further connections until they have caught up.
+	busyPatience = time.Minute
 	// startupTime is how long after a change of the tasks a request that all of them refuse is tried again, every
 	// retryPause. Without a health check a task serves before it listens, and its node may learn of it later.
 	startupTime = 3 * time.Second
@@ -35,6 +38,26 @@ type pool struct {
 	balancer
 	held    atomic.Int32
 	serving atomic.Pointer[serving]
+	// answered is when a task has last answered a request, in nanoseconds since processStart.
+	answered atomic.Int64
+}
+
+// processStart is the base for times that do not change with the clock.
+var processStart = time.Now()
+
+// mayDialAgain reports whether a request that has been dialling since a time goes on after an error.
+func (p *pool) mayDialAgain(since time.Time, err error) bool {
+	waited := time.Since(since)
+	if waited < dialPatience {
+		return true
+	}
+	silence := time.Since(processStart) - time.Duration(p.answered.Load())
+	return timedOut(err) && silence < dialPatience && waited < busyPatience
+}
+
+func timedOut(err error) bool {
+	timeout, ok := errors.AsType[net.Error](err)
+	return ok && timeout.Timeout()
 }
 
 // serving are the tasks that get new requests.
@@ -122,10 +145,9 @@ func (s *site) roundTrip(r *http.Request, sticky *affinity) (resp *http.Response
 		_, unsent := errors.AsType[dialError](err)
 		_, stale := errors.AsType[staleError](err)
 		switch {
-		case unsent && !consumed(r) && time.Since(dialling) < dialPatience:
+		case unsent && !consumed(r) && p.mayDialAgain(dialling, err):
 			t.refuse(time.Now())
-			timeout, ok := errors.AsType[net.Error](err)
-			late = late || ok && timeout.Timeout() // a busy node is late, and a dead one leaves the assignments
+			late = late || timedOut(err) // a busy node is late, and a dead one leaves the assignments
 		case !unsent && repeatable(r) && resends < maxResends:
 			resends, fresh = resends+1, true
 		default:
@@ -158,6 +180,7 @@ func (s *site) try(t *task, r *http.Request, fresh bool, began time.Time) (*http
 	}
 	now := time.Now()
 	if err == nil {
+		s.pool.answered.Store(int64(now.Sub(processStart)))
 		s.pool.note(t, resp.StatusCode, began, now)
 		return resp, nil
 	}
