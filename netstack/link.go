@@ -67,7 +67,8 @@ type Link struct {
 	queue *sendQueue    // used by the reader only
 	done  chan struct{} // closed when the reader has ended
 
-	pressure backpressure
+	pressure   backpressure
+	handshakes handshakeTurns
 
 	// The network in tabs, cached by the reader.
 	tabs *tables

@@ -53,6 +53,8 @@ type proxy struct {
 	// toTask and isTask are those of stackLink.
 	toTask func(packet.VnetHeader, [][]byte, int) bool
 	isTask func(netip.Addr) bool
+	// link returns the link that has an address, or nil.
+	link func(netip.Addr) *Link
 
 	applyMu    sync.Mutex // one apply at a time, and none while run begins or ends
 	handedOver bool       // apply does nothing any more
@@ -80,6 +82,7 @@ func newProxy(cfg Config, tables func() *tables) (*proxy, error) {
 		dns:       make(map[*taskDNS]struct{}),
 		listeners: make(map[uint16]*peerListener),
 		begun:     make(chan struct{}),
+		link:      func(netip.Addr) *Link { return nil },
 	}
 	p.setBegun = sync.OnceFunc(func() { close(p.begun) })
 	if p.outside == nil {

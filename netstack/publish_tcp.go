@@ -227,6 +227,13 @@ func (p *publisher) dialTask(ctx context.Context, client, task netip.AddrPort) (
 	if !src.Addr().IsValid() {
 		return nil, fmt.Errorf("dial task %s: its network has no gateway", task)
 	}
+	if l := p.run.proxy.link(task.Addr()); l != nil {
+		end, err := l.handshakes.begin(ctx, task.Port(), p.run.proxy.limits.task/2) // the rest is for the handshake
+		if err != nil {
+			return nil, fmt.Errorf("dial task %s: wait for other handshakes: %w", task, err)
+		}
+		defer end()
+	}
 	c, err := p.run.ip.dialTCP(ctx, src, task)
 	if t := p.run.proxy.tables(); errors.Is(err, errRefused) && t.Fallbacks[task.Addr()].IsValid() {
 		// The task would answer the client's own address through another network.

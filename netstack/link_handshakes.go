@@ -1,0 +1,43 @@
+package netstack
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+const (
+	// maxHandshakes is how many handshakes the stack has under way with one port of a task. More than the listener's
+	// backlog would make its kernel use SYN cookies, with which a late or lost segment ends in a reset.
+	maxHandshakes = 32
+	// handshakeTurn is how long a handshake counts. A SYN that a full backlog has dropped must not hold up the others
+	// until it is repeated.
+	handshakeTurn = 200 * time.Millisecond
+)
+
+// handshakeTurns lets the stack's connections to a task begin in turns. The zero value is ready.
+type handshakeTurns struct {
+	byPort sync.Map // of chan struct{}, with the capacity maxHandshakes
+}
+
+// begin waits for a turn, at most for limit. The caller calls end when its handshake has ended.
+func (h *handshakeTurns) begin(ctx context.Context, port uint16, limit time.Duration) (end func(), err error) {
+	known, ok := h.byPort.Load(port)
+	if !ok {
+		known, _ = h.byPort.LoadOrStore(port, make(chan struct{}, maxHandshakes))
+	}
+	turns := known.(chan struct{})
+	select {
+	case turns <- struct{}{}:
+	case <-time.After(limit):
+		return nil, context.DeadlineExceeded
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	over := time.AfterFunc(handshakeTurn, func() { <-turns })
+	return func() {
+		if over.Stop() {
+			<-turns
+		}
+	}, nil
+}
