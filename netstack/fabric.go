@@ -35,6 +35,8 @@ type fabric struct {
 	pairs   pairTable
 	retries atomic.Int64 // clients that are being sent to another backend
 
+	socketFiles socketFiles
+
 	// local has the link of each address of a local task. It is copied on write, under mu.
 	local atomic.Pointer[map[netip.Addr]*Link]
 

@@ -26,6 +26,7 @@ func (f *fabric) attach(cfg LinkConfig) (*Link, error) {
 	cfg.Addrs = slices.Clone(cfg.Addrs)
 	l := &Link{f: f, queue: &sendQueue{port: f.mesh}, done: make(chan struct{})}
 	l.pressure = backpressure{turnEnded: make(chan struct{}, 1), patience: readerPatience}
+	l.kernel = kernelLink{asking: make(chan struct{}, 1), spare: map[int][]int{}}
 	dev, err := openDevice(&cfg, l.rest)
 	if err != nil {
 		return nil, fmt.Errorf("attach task %s to network %s: %w", cfg.TaskID, cfg.NetworkID, err)
@@ -99,6 +100,7 @@ func (f *fabric) detach(l *Link) error {
 	if !ok {
 		return nil
 	}
+	l.closeKernel()
 	err := l.dev.close()
 	if started {
 		<-l.done

@@ -67,6 +67,7 @@ func newFabricMetrics(f *fabric) *fabricMetrics {
 	register(r, "meshswarm_netstack_failed_links", "Tasks' networks that ended because their device could not be read.",
 		nil, &m.failedLinks)
 	r.MustRegister(
+		supportCollector{f},
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "meshswarm_netstack_flows_count", Help: "Flows to VIPs."},
 			func() float64 { return float64(f.flows.count.Load()) }),
 		prometheus.NewGaugeFunc(

@@ -73,8 +73,9 @@ func (n *Netstack) HandOver(conn *net.UnixConn) (h Handover, earlier []*net.Unix
 	last := n.successor.Swap(next)
 	if last != nil {
 		_ = last.conn.Close()
-		next.moved, next.dnsEnded = last.moved, last.dnsEnded
+		next.moved, next.dnsEnded, next.probes = last.moved, last.dnsEnded, last.probes
 	} else {
+		next.probes = n.startProbes()
 		n.proxy.applyMu.Lock()
 		n.proxy.handedOver = true
 		n.proxy.applyMu.Unlock()
@@ -88,7 +89,7 @@ func (n *Netstack) HandOver(conn *net.UnixConn) (h Handover, earlier []*net.Unix
 		close(next.ended)
 	}
 	h = next.moved
-	h.Staying = [][]Tuple{r.tuples()}
+	h.Staying = [][]Tuple{append(r.tuples(), next.probes.tuples()...)}
 	for _, p := range n.predecessors {
 		if !p.ended.Load() {
 			h.Staying, earlier = append(h.Staying, p.tuples()), append(earlier, p.conn)
@@ -181,8 +182,9 @@ func (n *Netstack) stackToTask(hdr packet.VnetHeader, parts [][]byte, size int) 
 	return true
 }
 
-// tuples returns the connections of the stack.
-func (r *proxyRun) tuples() (list []Tuple) {
+// tuples returns the connections of the stack, and those of kernel sockets.
+func (r *proxyRun) tuples() []Tuple {
+	list := r.kernel.list()
 	for _, ep := range r.ip.RegisteredEndpoints() {
 		socket, ok := ep.(interface{ Info() tcpip.EndpointInfo })
 		if !ok {

@@ -85,7 +85,8 @@ func (p *packetPipe) read(deliver func([]packet.Packet), gone func(netip.Addr)) 
 type successor struct {
 	packetPipe
 	// moved are the flows that it has got.
-	moved Handover
+	moved  Handover
+	probes linkProbes
 	// ended is closed when it has gone, dnsEnded when this process answers no more queries.
 	ended    chan struct{}
 	dnsEnded <-chan struct{}
@@ -96,7 +97,13 @@ func (s *successor) run(r *proxyRun) {
 	defer close(s.ended)
 	// Only the reading ends with Run: the resets of the last connections still have to leave.
 	defer context.AfterFunc(r.ctx, func() { _ = s.conn.SetReadDeadline(time.Unix(1, 0)) })()
-	_ = s.read(r.proxy.inject, func(task netip.Addr) {
+	deliver := func(one []packet.Packet) {
+		if !s.probes.receive(&one[0]) {
+			r.proxy.inject(one)
+		}
+	}
+	_ = s.read(deliver, func(task netip.Addr) {
+		s.probes.taskGone(task)
 		r.publish.flows.retain(func(k backendKey) bool { return k.task != task })
 		r.publish.peer.flows.retain(func(k taskPort) bool { return k.addr.Addr() != task })
 		r.egress.flows.retain(func(a netip.Addr) bool { return a != task })

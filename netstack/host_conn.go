@@ -160,6 +160,9 @@ var untouched [streamBatch]byte
 
 // take implements duplex.
 func (c *hostConn) take(src duplex, n int) (int, error) {
+	if task, ok := src.(*kernelConn); ok {
+		return task.give(c, n)
+	}
 	from, ok := src.(*stackConn)
 	if !ok {
 		return copyAvailable(c, src, n)
@@ -194,10 +197,15 @@ func (w *socketWriter) send(fd uintptr) bool {
 	defer w.mu.Unlock()
 	w.fd = fd
 	w.done, w.readErr = w.from.readTo(w)
-	if w.err != nil && w.err != unix.EAGAIN && w.err != unix.EPIPE { // EPIPE: the data had ended before the reset
-		w.failure = w.err
-	}
+	w.noteLocked(w.err)
 	return w.done > 0 || w.err != unix.EAGAIN
+}
+
+// noteLocked takes the result of a write.
+func (w *socketWriter) noteLocked(err error) {
+	if err != nil && err != unix.EAGAIN && err != unix.EPIPE { // EPIPE: the data had ended before the reset
+		w.failure = err
+	}
 }
 
 // Write implements io.Writer.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/tasksocket"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -45,6 +46,8 @@ type LinkConfig struct {
 	// Flows are the task's connections to VIPs that are older than this process. They are restored before the first
 	// packet is read, or when SetTables brings the network.
 	Flows []FlowKey
+	// Sockets are those of the task's namespace, for sites and host-mode ports. Without them, those use the stack.
+	Sockets tasksocket.Source
 }
 
 // FlowKey identifies a connection of a task to a VIP.
@@ -69,6 +72,7 @@ type Link struct {
 
 	pressure   backpressure
 	handshakes handshakeTurns
+	kernel     kernelLink
 
 	// The network in tabs, cached by the reader.
 	tabs *tables
@@ -155,9 +159,12 @@ func isTemporary(err error) bool {
 	return errors.Is(err, syscall.ENETDOWN) || errors.Is(err, syscall.ENOBUFS) || errors.Is(err, syscall.ENOMEM)
 }
 
-// fenced reports whether the link is cut, and then counts a packet as dropped.
+// isFenced reports whether the link is cut.
+func (l *Link) isFenced() bool { return l.f.cfg.Fenced != nil && l.f.cfg.Fenced(l.cfg.TaskID) }
+
+// fenced is isFenced for a packet, which it then counts as dropped.
 func (l *Link) fenced() bool {
-	if l.f.cfg.Fenced == nil || !l.f.cfg.Fenced(l.cfg.TaskID) {
+	if !l.isFenced() {
 		return false
 	}
 	l.f.drop(dropFenced)

@@ -37,6 +37,13 @@ func (w *idleWatch) record(ip []byte) {
 	}
 }
 
+// recordTCP is called for data to the task that bypasses its link.
+func (w *idleWatch) recordTCP() {
+	if w.waiting.Load() != 0 {
+		w.tcp.Store(int64(time.Since(processStart)))
+	}
+}
+
 func (w *idleWatch) recordTime(ip []byte) {
 	proto, port := packet.DstPort(ip)
 	switch {

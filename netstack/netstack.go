@@ -49,8 +49,9 @@ type Config struct {
 	// Reachable reports whether another node, given its mesh address, answers at present. New flows to VIPs and
 	// published ports prefer such nodes. nil means that all do.
 	Reachable func(node netip.Addr) bool
-	// Fenced reports whether a task's links are cut at this moment. It is called for each packet from or to a task, so
-	// a process that was stopped passes none on what it knew before. nil means that none are.
+	// Fenced reports whether a task's links are cut at this moment. It is called for each packet from or to a task,
+	// and each piece of data of a kernel socket, so a process that was stopped passes none on what it knew before. nil
+	// means that none are.
 	Fenced func(taskID string) bool
 	// Sockets provides the sockets of published ports.
 	Sockets Sockets
@@ -96,6 +97,7 @@ func New(cfg Config) (*Netstack, error) {
 	n.proxy.toTask = n.stackToTask
 	n.proxy.isTask = func(a netip.Addr) bool { return n.fabric.link(a) != nil }
 	n.fabric = newFabric(cfg, n.tabs.Load, n.proxy)
+	n.fabric.socketFiles.limit = socketFileLimit()
 	n.proxy.link = n.fabric.link
 	return n, nil
 }

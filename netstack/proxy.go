@@ -48,7 +48,7 @@ type proxy struct {
 	setBegun func()
 	// inherited is what another process has handed over, until run has used it; it is nil in all other cases.
 	inherited atomic.Pointer[Handover]
-	// inUse is ipStack.inUse.
+	// inUse reports whether an earlier process has a connection; nil if there is no such process.
 	inUse func(Tuple) bool
 	// toTask and isTask are those of stackLink.
 	toTask func(packet.VnetHeader, [][]byte, int) bool
@@ -197,6 +197,7 @@ type proxyRun struct {
 	ctx      context.Context // ends with run; for dials that no caller waits for
 	cancel   context.CancelFunc
 	ip       *ipStack
+	kernel   *kernelConns
 	publish  *publisher
 	egress   *egress
 	gateways *gatewayDNS
@@ -216,8 +217,8 @@ func newProxyRun(ctx context.Context, p *proxy, out func([]packet.Packet)) (*pro
 	if err != nil {
 		return nil, fmt.Errorf("start the IP stack: %w", err)
 	}
-	r := &proxyRun{proxy: p, out: out, ip: ip}
-	ip.inUse = p.inUse
+	r := &proxyRun{proxy: p, out: out, ip: ip, kernel: newKernelConns(p, ip.buffers)}
+	ip.inUse = func(t Tuple) bool { return r.kernel.has(t) || (p.inUse != nil && p.inUse(t)) }
 	r.ctx, r.cancel = context.WithCancel(ctx)
 	r.gateways = newGatewayDNS(r)
 	r.publish = newPublisher(r)
@@ -259,6 +260,7 @@ func (r *proxyRun) close() {
 	r.egress.close()
 	r.gateways.close()
 	r.peers.close()
+	r.kernel.close()
 	r.abortFlows()
 	r.poller.close()
 	r.ip.close()

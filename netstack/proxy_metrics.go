@@ -11,6 +11,7 @@ type proxyMetrics struct {
 	published *prometheus.CounterVec // by protocol and result
 	egress    *prometheus.CounterVec // by protocol and result
 	conns     *prometheus.GaugeVec   // by kind
+	nearDials *prometheus.CounterVec // by path
 }
 
 func newProxyMetrics(reg prometheus.Registerer) *proxyMetrics {
@@ -29,6 +30,10 @@ func newProxyMetrics(reg prometheus.Registerer) *proxyMetrics {
 			Name: "meshswarm_netstack_egress_total",
 			Help: "Connections of tasks to the outside by result: ok, failed, denied, limit.",
 		}, []string{"protocol", "result"}),
+		nearDials: f.NewCounterVec(prometheus.CounterOpts{
+			Name: "meshswarm_netstack_local_connections_total",
+			Help: "Connections of sites and host-mode ports to tasks of this node, by path: kernel, stack.",
+		}, []string{"path"}),
 		conns: f.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "meshswarm_netstack_proxied_flows_count",
 			Help: "Flows that end in this node now, by kind: published, peer, egress.",

@@ -38,7 +38,7 @@ func (n *Netstack) DialTask(ctx context.Context, node netip.Addr, task netip.Add
 	if r == nil {
 		return nil, errors.New("the node's network does not run")
 	}
-	c, err := r.publish.dial(ctx, PortBackend{Node: node}, caller{addr: noClient}, task)
+	c, err := r.publish.dial(ctx, PortBackend{Node: node}, caller{addr: noClient, near: true}, task)
 	if err != nil {
 		return nil, err
 	}

@@ -53,6 +53,8 @@ type caller struct {
 	conn *hostConn
 	// traffic counts that data.
 	traffic *counters
+	// near is set for sites and host-mode ports, which bypass the routing mesh: see dialNear.
+	near bool
 }
 
 // serve joins a client with a backend. It dials the backend before it consumes anything of the client. If there is
@@ -88,7 +90,7 @@ func (p *publishedPort) serve(client duplex) {
 		return
 	}
 	conn, _ := client.(*hostConn)
-	task, b, err := p.connect(caller{from, conn, traffic})
+	task, b, err := p.connect(caller{addr: from, conn: conn, traffic: traffic, near: p.table.Load().host})
 	pub.halfOpen.Release(from.Addr())
 	if errors.Is(err, budget.ErrExhausted) { // on the task's node
 		result.WithLabelValues("tcp", "limit").Inc()
@@ -211,7 +213,13 @@ func (p *publisher) dial(ctx context.Context, b PortBackend, client caller, task
 	if b.Node.IsValid() {
 		return p.dialPeer(ctx, b.Node, client, task)
 	}
-	c, err := p.dialTask(ctx, client.addr, task)
+	var c duplex
+	var err error
+	if client.near {
+		c, err = p.dialNear(ctx, client.addr, task)
+	} else {
+		c, err = p.dialTask(ctx, client.addr, task)
+	}
 	if err != nil {
 		p.avoid.add(task.Addr())
 		return nil, err
@@ -219,7 +227,7 @@ func (p *publisher) dial(ctx context.Context, b PortBackend, client caller, task
 	return c, nil
 }
 
-// dialTask connects to a task of this node, with the client's address as the source.
+// dialTask connects to a task of this node through the stack, with the client's address as the source.
 func (p *publisher) dialTask(ctx context.Context, client, task netip.AddrPort) (*stackConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.run.proxy.limits.task)
 	defer cancel()
@@ -233,6 +241,7 @@ func (p *publisher) dialTask(ctx context.Context, client, task netip.AddrPort) (
 			return nil, fmt.Errorf("dial task %s: wait for other handshakes: %w", task, err)
 		}
 		defer end()
+		src = l.apartFromKernel(src)
 	}
 	c, err := p.run.ip.dialTCP(ctx, src, task)
 	if t := p.run.proxy.tables(); errors.Is(err, errRefused) && t.Fallbacks[task.Addr()].IsValid() {
@@ -338,6 +347,9 @@ func (c *taskConn) linger(seen uint64, patience time.Duration) {
 
 // hasEnded reports whether the peer has ended its direction or reset the connection. There may be unread data.
 func hasEnded(d duplex) bool {
+	if c, ok := d.(*kernelConn); ok {
+		return c.hasEnded()
+	}
 	s, ok := d.(*stackConn)
 	if !ok {
 		return false

@@ -20,7 +20,7 @@ const streamBatch = 4 * 63 << 10
 var chunks = sync.Pool{New: func() any { b := make([]byte, chunkSize); return &b }}
 
 // duplex is one side of a splice. Data goes straight between its buffers and those of the other side, of which one is
-// in the stack.
+// in the stack or a kernelConn.
 type duplex interface {
 	net.Conn
 	CloseWrite() error

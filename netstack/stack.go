@@ -43,7 +43,7 @@ type ipStack struct {
 	link    *stackLink
 	buffers *stackBuffers
 	windows *shrunkWindows
-	// inUse reports whether the stack of an earlier process has a connection; nil if there is no such process.
+	// inUse, which may be nil, reports whether a kernel socket or an earlier process has a connection.
 	inUse func(Tuple) bool
 	// closing is set before close aborts the endpoints.
 	closing atomic.Bool

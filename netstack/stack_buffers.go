@@ -28,10 +28,16 @@ type stackBuffers struct {
 	crowded atomic.Bool  // a crowd of readers had stalled at the last search
 
 	mu                  sync.Mutex
-	grown               map[*connBuffers]struct{}
+	grown               map[grownBuffer]struct{}
 	reclaimed, searched tcpip.MonotonicTime
 	// shortest has each node's shortest handshake. A single one says little, because a busy node answers late.
 	shortest map[netip.Addr]handshake
+}
+
+// grownBuffer is what has taken memory of the budget: connBuffers, or a socketBuffer.
+type grownBuffer interface {
+	stalled(now tcpip.MonotonicTime) bool
+	shrinkIfIdle()
 }
 
 type handshake struct {
@@ -42,7 +48,7 @@ type handshake struct {
 func newStackBuffers(b *budget.Budget, clock tcpip.Clock) *stackBuffers {
 	return &stackBuffers{
 		budget: b, clock: clock, reclaimed: clock.NowMonotonic(),
-		grown: map[*connBuffers]struct{}{}, shortest: map[netip.Addr]handshake{},
+		grown: map[grownBuffer]struct{}{}, shortest: map[netip.Addr]handshake{},
 	}
 }
 
@@ -58,7 +64,7 @@ func (s *stackBuffers) isNear(node netip.Addr, rtt time.Duration) bool {
 }
 
 // grownEvery returns the buffers that have grown, unless last is less than an interval ago.
-func (s *stackBuffers) grownEvery(interval time.Duration, last *tcpip.MonotonicTime) (grown []*connBuffers, due bool) {
+func (s *stackBuffers) grownEvery(interval time.Duration, last *tcpip.MonotonicTime) (grown []grownBuffer, due bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.clock.NowMonotonic()

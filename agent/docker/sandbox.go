@@ -96,6 +96,7 @@ func (sb *taskSandbox) create(ctx context.Context, spec *swarm.ContainerSpec) er
 		return fmt.Errorf("make the sandbox's directory: %w", err)
 	}
 	s := sandbox.Spec{Kind: sb.e.cfg.Kind, Devices: devices, BesideEngine: len(LocalNetworks(&sb.task.Spec)) > 0}
+	s.TaskSockets = sb.taskSockets(spec)
 	if s.Changes = sb.isAttachment; sb.joined != nil {
 		sb.joinSpec(&s)
 	}
@@ -425,6 +426,7 @@ func lowPorts() map[string]string {
 // netSysctls returns the sysctls of the network namespace, with IPv6 enabled only if the task has IPv6 addresses.
 func netSysctls(all map[string]string, s sandbox.Spec) map[string]string {
 	out := lowPorts()
+	addSocketSysctls(out, s)
 	if _, err := os.Stat("/proc/sys/net/ipv6"); err == nil {
 		off := "1"
 		if s.HasIPv6() {

@@ -122,6 +122,8 @@ func holdsInGVisor(name, value string) bool {
 		return true
 	case "net.ipv6.conf.all.disable_ipv6", "net.ipv6.conf.default.disable_ipv6": // only IPv6 networks give addresses
 		return true
+	case "net.ipv4.tcp_fwmark_accept", "net.ipv4.fwmark_reflect", "net.ipv6.fwmark_reflect": // no packet has a mark
+		return true
 	case "net.core.somaxconn":
 		n, err := strconv.Atoi(value)
 		return err == nil && n <= 1024

@@ -150,6 +150,7 @@ func receiveFiles(c *net.UnixConn, dir, want string) (*Handover, error) {
 		return nil, err
 	}
 	h.dir = dir
+	h.TaskSockets = taskSocketSource(h.TaskSockets.Support, fds[1], dir)
 	return h, nil
 }
 
@@ -212,6 +213,7 @@ func newHandover(data []byte, fds []int) (*Handover, error) {
 		}
 	}
 	h := &Handover{Devices: devices, Warnings: r.Warnings, Servers: r.Servers}
+	h.TaskSockets.Support = r.TaskSockets
 	h.DNSUDP = os.NewFile(uintptr(fds[0]), "dns-udp")
 	h.DNSTCP = os.NewFile(uintptr(fds[1]), "dns-tcp")
 	for i := range h.Devices {

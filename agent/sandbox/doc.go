@@ -5,7 +5,7 @@
 // a veth pair with a packet socket where TUN is not available. It sets addresses, routes and MTU, opens the DNS sockets
 // at 127.0.0.11:53, and drops all capabilities. Then it serves requests on a unix socket in that directory, only from
 // the user who owns it: for the descriptors (RequestHandover), the TCP sockets (Sockets, Listeners), the state of the
-// connections (ReadTraffic), or a connection to a port of the task (Connect).
+// connections (ReadTraffic), a connection to a port of the task (Connect), or unconnected sockets (Handover).
 //
 // So the node needs no privileges and never enters a namespace. A restarted node gets the same descriptors again: the
 // task's interfaces and connections continue meanwhile.
@@ -23,6 +23,7 @@
 //	setup.go, tun.go, veth.go, offload.go, dns.go    the setup
 //	resolv.go                                        the name servers of a container that the sandbox joins
 //	pairs.go, pairs_dns.go, pairs_task.go            socket pairs in place of a namespace, and their other end
+//	task_sockets.go                                  the node's own sockets in the namespace
 //	capabilities.go                                  dropping privileges
 //	server.go, sockets.go, traffic.go, connect.go    serving requests
 //	protocol.go, client.go, handover.go              the messages, and the node's side

@@ -62,6 +62,7 @@ func TestGolden(t *testing.T) {
 		"traffic":        wantTraffic,
 		"connect":        wantConnect,
 		"remove":         wantRemove,
+		"unconnected":    wantUnconnected,
 		"/run/meshswarm": MountPoint,
 		"sandbox.sock":   SocketFile,
 		"error":          ErrorFile,

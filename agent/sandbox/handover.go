@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/netip"
 	"os"
+
+	"github.com/meshswarm/meshswarm/internal/tasksocket"
 )
 
 // Handover is what the node gets from a sandbox. The caller owns the files. They share their open file descriptions
@@ -21,6 +23,8 @@ type Handover struct {
 	Warnings []string
 	// Servers are the name servers that Spec.ResolvConf had. Dial reaches them.
 	Servers []netip.AddrPort
+	// TaskSockets provides sockets in the namespace. It also works after Close.
+	TaskSockets tasksocket.Source
 
 	dir string
 }

@@ -45,6 +45,11 @@ func fatal(err error) {
 // task is executed in new namespaces. It starts the sandbox there, and then executes commands from its standard input,
 // with one line for each command and each answer.
 func task(dir string) error {
+	if os.Getenv(sysctlsEnv) != "" {
+		if err := setSocketSysctls(); err != nil {
+			return err
+		}
+	}
 	c := exec.Command("/proc/self/exe", "sandbox", dir)
 	c.Stderr = os.Stderr
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

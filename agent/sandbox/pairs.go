@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/tasksocket"
 )
 
 // PairsArg, before the folder in the arguments of Main, makes a sandbox that keeps socket pairs, and needs neither a
@@ -20,7 +22,7 @@ func (k *serverState) makePairs(spec Spec) error {
 	if spec.Joins || spec.BesideEngine {
 		return errors.New("without namespaces, a container gets its networks only when it starts")
 	}
-	k.Reply.Version = protocolVersion
+	k.Reply.Version, k.Reply.TaskSockets = protocolVersion, tasksocket.NoNamespace
 	for _, d := range spec.Devices {
 		k.Reply.Devices = append(k.Reply.Devices, deviceReply{DeviceSpec: d, Kind: KindPair})
 	}

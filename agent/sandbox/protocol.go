@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+
+	"github.com/meshswarm/meshswarm/internal/tasksocket"
 )
 
 // The protocol uses a SOCK_SEQPACKET unix socket: one request packet, one or more reply packets, close. DESIGN.md has
@@ -29,6 +31,8 @@ const (
 	wantConnect   = "connect"
 	wantRemove    = "remove"
 	wantEnds      = "ends"
+
+	wantUnconnected = "unconnected"
 )
 
 type request struct {
@@ -41,6 +45,8 @@ type request struct {
 	UDP    bool           `json:"udp,omitempty"`
 	// Network is for a remove request.
 	Network string `json:"network,omitempty"`
+	// IPv6 is for a request for unconnected sockets.
+	IPv6 bool `json:"ipv6,omitempty"`
 }
 
 type reply struct {
@@ -53,6 +59,8 @@ type reply struct {
 	Listeners []netip.AddrPort `json:"listeners,omitempty"`
 	// Servers are the name servers that Spec.ResolvConf had.
 	Servers []netip.AddrPort `json:"servers,omitempty"`
+	// TaskSockets says whether the namespace is prepared for the node's sockets, or why not.
+	TaskSockets tasksocket.Support `json:"taskSockets,omitempty"`
 	// More: another reply packet follows.
 	More bool `json:"more,omitempty"`
 }

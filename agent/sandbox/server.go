@@ -200,7 +200,7 @@ func (k *serverState) answer(fd int) {
 		}
 		send(fd, reply{Version: protocolVersion})
 	case q.Want == wantSockets:
-		sendSockets(fd, kernelSockets)
+		sendSockets(fd, k.withoutNodeEnds(kernelSockets))
 	case q.Want == wantListeners:
 		send(fd, reply{Version: protocolVersion, Listeners: listeners()})
 	case q.Want == wantTraffic:
@@ -212,6 +212,8 @@ func (k *serverState) answer(fd int) {
 		send(fd, reply{Version: protocolVersion, Traffic: &t})
 	case q.Want == wantConnect:
 		sendConnection(fd, q)
+	case q.Want == wantUnconnected:
+		sendUnconnected(fd, q)
 	default:
 		send(fd, reply{Version: protocolVersion, Error: fmt.Sprintf("unknown request %q", q.Want)})
 	}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/tasksocket"
 )
 
 // Policy routing: device i has table tableBase+i, for packets from its own addresses, at priority rulePriority.
@@ -35,6 +37,7 @@ type setup struct {
 	changes        bool // Spec.Changes
 	resolvConf     int  // its descriptor, or 0
 	servers        []netip.AddrPort
+	taskSockets    tasksocket.Support
 }
 
 func (s *setup) run(spec Spec) error {
@@ -64,6 +67,7 @@ func (s *setup) run(spec Spec) error {
 			s.closePackets() // a veth pair ends with its namespace, so each has its own
 		}
 	}
+	s.allowTaskSockets(spec)
 	addr := DNSAddr
 	if spec.BesideEngine {
 		addr = SecondDNSAddr
@@ -228,7 +232,7 @@ func (s *setup) files() []int {
 }
 
 func (s *setup) reply() reply {
-	r := reply{Version: protocolVersion, Warnings: s.warnings, Servers: s.servers}
+	r := reply{Version: protocolVersion, Warnings: s.warnings, Servers: s.servers, TaskSockets: s.taskSockets}
 	for _, d := range s.devices {
 		dr := deviceReply{DeviceSpec: d.DeviceSpec, Kind: d.kind}
 		if d.mac != nil {

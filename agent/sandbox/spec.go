@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/tasksocket"
 )
 
 // Kind is the kind of a device. It decides how packets are framed on the descriptor.
@@ -64,6 +65,8 @@ type Spec struct {
 	Joins bool `json:"Joins,omitempty"`
 	// ResolvConf is the path of that container's resolv.conf, if it has to be changed to name SecondDNSAddr.
 	ResolvConf string `json:"ResolvConf,omitempty"`
+	// TaskSockets says whether the sandbox should prepare the namespace for the node's sockets, or why not.
+	TaskSockets tasksocket.Support `json:"TaskSockets,omitempty"`
 }
 
 // DeviceSpec describes one network interface of the task.

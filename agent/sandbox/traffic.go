@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/tasksocket"
 )
 
 // answerTime is how long a task may take to begin its answer. After that, the client's last data does not count as a
@@ -79,7 +81,7 @@ func traffic() (Traffic, error) {
 
 // count adds a connection.
 func (t *Traffic) count(s diagSocket, incoming bool) {
-	if s.remote.Addr().IsLoopback() || !s.remote.Addr().IsValid() {
+	if s.remote.Addr().IsLoopback() || !s.remote.Addr().IsValid() || s.nodeEnd {
 		return
 	}
 	if s.state == stateFinWait1 || s.state == stateLastAck || s.state == stateClosing {
@@ -115,6 +117,7 @@ type diagSocket struct {
 	lastAck            uint32 // the same for the client's last segment, with or without data
 	timed              bool   // lastSent and lastRecv are known
 	fresh              bool   // the task has sent no data yet
+	nodeEnd            bool   // it is the node's end of a connection to the task
 }
 
 // diagAll lists the namespace's TCP sockets in some states.
@@ -203,6 +206,7 @@ func parseDiagSocket(b []byte) (s diagSocket, ok bool) {
 	remote, _ := netip.AddrFromSlice(b[24 : 24+width])
 	s.local = netip.AddrPortFrom(local.Unmap(), binary.BigEndian.Uint16(b[4:]))
 	s.remote = netip.AddrPortFrom(remote.Unmap(), binary.BigEndian.Uint16(b[6:]))
+	s.nodeEnd = binary.NativeEndian.Uint32(b[40:]) == tasksocket.Loopback
 	s.unsent = binary.NativeEndian.Uint32(b[60:])
 	for b = b[diagMessageLen:]; len(b) >= 4; {
 		size := int(binary.NativeEndian.Uint16(b))

@@ -187,6 +187,7 @@ var leaves = map[string]string{
 	"internal/publicip":            "",
 	"internal/snapshot":            "",
 	"internal/spelling":            "",
+	"internal/tasksocket":          "",
 	"internal/wakeup":              "",
 	"secrets/durable":              "",
 }

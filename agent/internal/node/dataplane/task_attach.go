@@ -93,6 +93,7 @@ func (a *TaskAttacher) connect(
 	for i := range h.Devices {
 		d := &h.Devices[i]
 		c := linkConfig(t.Task.ID, *d, flows)
+		c.Sockets = h.TaskSockets
 		d.File = nil // the link's from here on
 		link, err := a.plane.Stack.Attach(c)
 		if err != nil {

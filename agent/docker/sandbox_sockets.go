@@ -1,0 +1,41 @@
+package docker
+
+import (
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/internal/tasksocket"
+)
+
+// taskSockets decides whether the node may reach the task through sockets in its namespace. The sandbox finds out
+// whether that works. A service can get a site without new tasks, so its present sites and ports do not count.
+func (sb *taskSandbox) taskSockets(spec *swarm.ContainerSpec) tasksocket.Support {
+	switch {
+	case sb.isAttachment:
+		return tasksocket.Standalone
+	case slices.ContainsFunc(spec.CapabilityAdd, grantsNetAdmin):
+		return tasksocket.NetAdmin
+	}
+	return tasksocket.Available
+}
+
+func grantsNetAdmin(capability string) bool {
+	name := strings.TrimPrefix(strings.ToUpper(capability), "CAP_")
+	return name == "NET_ADMIN" || name == "ALL"
+}
+
+// addSocketSysctls adds the sysctls for those sockets, as far as the kernel has them.
+func addSocketSysctls(sysctls map[string]string, s sandbox.Spec) {
+	if s.TaskSockets != tasksocket.Available {
+		return
+	}
+	for _, name := range tasksocket.Sysctls(s.HasIPv6()) {
+		if _, err := os.Stat(tasksocket.SysctlPath(name)); err == nil {
+			sysctls[name] = "1"
+		}
+	}
+}

@@ -1,0 +1,185 @@
+package netstack
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/tasksocket"
+)
+
+const (
+	// sandboxPatience is how long a connection waits for sockets of the task's sandbox, which may be busy with another
+	// request. After a failure the sandbox is left alone for sandboxPause. The stack connects meanwhile.
+	sandboxPatience, sandboxPause = time.Second, 5 * time.Second
+	// socketFileShare: sockets in the tasks' namespaces take one part in so many of the descriptors that this process
+	// may open. The stack needs none, so the rest is left for clients.
+	socketFileShare = 4
+)
+
+// kernelLink is what a link has for kernel sockets in its task's namespace.
+type kernelLink struct {
+	// used is set once the task has had such a connection.
+	used atomic.Bool
+	// severed is set if the link was fenced when it was closed. What its task has sent last must then never arrive.
+	severed atomic.Bool
+	// probe is set once another process has taken the link over.
+	probe atomic.Pointer[linkProbe]
+	// asking is held while the sandbox is asked. It has the capacity 1.
+	asking chan struct{}
+
+	mu       sync.Mutex
+	spare    map[int][]int // unconnected sockets by family
+	failedAt time.Time
+	closed   bool
+}
+
+// takesKernelConns reports whether the next connection to the task can be a kernel socket. Where the fabric would drop
+// the SYN, the stack gets to send it.
+func (l *Link) takesKernelConns(t *tables) bool {
+	available := l.cfg.Sockets.Support == tasksocket.Available
+	handedOver := l.kernel.probe.Load() != nil
+	routed := t.networks[l.cfg.NetworkID] != nil && !l.isFenced()
+	return available && routed && !handedOver
+}
+
+// spareSocket returns an unconnected socket, which counts in fabric.socketFiles until the caller releases it.
+func (l *Link) spareSocket(ctx context.Context, family int) (int, error) {
+	k := &l.kernel
+	if fd, ok := k.takeSpare(family); ok {
+		return fd, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, sandboxPatience)
+	defer cancel()
+	select {
+	case k.asking <- struct{}{}:
+		defer func() { <-k.asking }()
+	case <-ctx.Done():
+		return -1, errNoKernelPath
+	}
+	for {
+		if fd, ok := k.takeSpare(family); ok {
+			return fd, nil
+		}
+		if !l.askSandbox(ctx, family) {
+			return -1, errNoKernelPath
+		}
+	}
+}
+
+func (k *kernelLink) takeSpare(family int) (fd int, ok bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	spare := k.spare[family]
+	if len(spare) == 0 {
+		return -1, false
+	}
+	k.spare[family] = spare[:len(spare)-1]
+	return spare[len(spare)-1], true
+}
+
+// askSandbox adds spare sockets, and reports whether it has.
+func (l *Link) askSandbox(ctx context.Context, family int) bool {
+	k := &l.kernel
+	k.mu.Lock()
+	paused := k.closed || time.Since(k.failedAt) < sandboxPause
+	k.mu.Unlock()
+	if paused || l.f.socketFiles.isUsedUp() {
+		return false
+	}
+	// The caller's time may be nearly over, which would say nothing about the sandbox.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sandboxPatience)
+	defer cancel()
+	sockets, err := l.cfg.Sockets.Open(ctx, family)
+	if err != nil {
+		l.f.cfg.Logger.Debug("get sockets in a task's namespace", "component", "netstack", "task", l.cfg.TaskID,
+			"err", err)
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if err != nil || k.closed {
+		k.failedAt = time.Now()
+		closeSockets(sockets)
+		return false
+	}
+	l.f.socketFiles.used.Add(int64(len(sockets)))
+	k.spare[family] = append(k.spare[family], sockets...)
+	return true
+}
+
+// closeKernel is called when the link is closed. Spare sockets would keep the namespace alive. Connections stay, so
+// that the task's last data can be read.
+func (l *Link) closeKernel() {
+	k := &l.kernel
+	k.severed.Store(l.isFenced())
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, spare := range k.spare {
+		closeSockets(spare)
+		l.f.socketFiles.release(len(spare))
+	}
+	k.spare, k.closed = nil, true
+}
+
+func closeSockets(fds []int) {
+	for _, fd := range fds {
+		_ = unix.Close(fd)
+	}
+}
+
+// socketFiles counts the descriptors of the sockets in all tasks' namespaces. The last batch may exceed the limit.
+type socketFiles struct {
+	limit int64
+	used  atomic.Int64
+}
+
+func socketFileLimit() int64 {
+	var open unix.Rlimit
+	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &open) // without a limit, the stack makes all connections
+	return int64(open.Cur / socketFileShare)
+}
+
+func (s *socketFiles) isUsedUp() bool { return s.used.Load() >= s.limit }
+func (s *socketFiles) release(n int)  { s.used.Add(-int64(n)) }
+
+// apartFromKernel gives the stack's connection from a gateway a port that no kernel socket has, if the task has had
+// any. The task's end of a closed one would answer the stack's SYN inside the namespace, which costs a second.
+func (l *Link) apartFromKernel(src netip.AddrPort) netip.AddrPort {
+	if src.Port() != 0 || !l.kernel.used.Load() {
+		return src
+	}
+	return netip.AddrPortFrom(src.Addr(), uint16(firstPort+rand.IntN(firstEphemeralPort-firstPort)))
+}
+
+// supportCollector reports how many tasks have each tasksocket.Support.
+type supportCollector struct{ f *fabric }
+
+var supportDesc = prometheus.NewDesc("meshswarm_netstack_tasks_count",
+	"Local tasks by whether sites and host-mode ports reach them through kernel sockets: available, or why not.",
+	[]string{"kernel_sockets"}, nil)
+
+// Describe implements prometheus.Collector.
+func (supportCollector) Describe(to chan<- *prometheus.Desc) { to <- supportDesc }
+
+// Collect implements prometheus.Collector.
+func (c supportCollector) Collect(to chan<- prometheus.Metric) {
+	counts, seen := map[tasksocket.Support]int{tasksocket.Available: 0}, map[string]bool{}
+	c.f.mu.Lock()
+	for l := range c.f.attached {
+		if !seen[l.cfg.TaskID] {
+			seen[l.cfg.TaskID] = true
+			counts[cmp.Or(l.cfg.Sockets.Support, tasksocket.OldSandbox)]++
+		}
+	}
+	c.f.mu.Unlock()
+	for support, n := range counts {
+		to <- prometheus.MustNewConstMetric(supportDesc, prometheus.GaugeValue, float64(n), string(support))
+	}
+}
