@@ -6,14 +6,10 @@ import (
 	"time"
 )
 
-const (
-	// maxHandshakes is how many handshakes the stack has under way with one port of a task. More than the listener's
-	// backlog would make its kernel use SYN cookies, with which a late or lost segment ends in a reset.
-	maxHandshakes = 32
-	// handshakeTurn is how long a handshake counts. A SYN that a full backlog has dropped must not hold up the others
-	// until it is repeated.
-	handshakeTurn = 200 * time.Millisecond
-)
+// maxHandshakes is how many handshakes the stack has under way with one port of a task. More than the listener's
+// backlog would make its kernel use SYN cookies. If a busy node then repeats a SYN before it has read the answer, the
+// task's second answer differs from the first, and the connection is reset.
+const maxHandshakes = 32
 
 // handshakeTurns lets the stack's connections to a task begin in turns. The zero value is ready.
 type handshakeTurns struct {
@@ -29,15 +25,10 @@ func (h *handshakeTurns) begin(ctx context.Context, port uint16, limit time.Dura
 	turns := known.(chan struct{})
 	select {
 	case turns <- struct{}{}:
+		return func() { <-turns }, nil
 	case <-time.After(limit):
 		return nil, context.DeadlineExceeded
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	over := time.AfterFunc(handshakeTurn, func() { <-turns })
-	return func() {
-		if over.Stop() {
-			<-turns
-		}
-	}, nil
 }

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -29,7 +29,7 @@ func TestBurstWaitsForBusyTask(t *testing.T) {
 		"the burst is too large":           {30, 21, 3 * time.Second, busyPatience + dialTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Test(t, func(t *testing.T) {
 				backlog, began := make(chan struct{}, 1), time.Now()
 				backlog <- struct{}{}
 				dial := func(context.Context, netip.Addr, netip.AddrPort) (net.Conn, error) {
