@@ -73,7 +73,8 @@ func TestTaskSockets(t *testing.T) {
 	if err := unix.Bind(fds[0], &unix.SockaddrInet4{Addr: [4]byte{192, 0, 2, 1}, Port: 80}); err != nil {
 		t.Fatal(err)
 	}
-	if err := unix.Connect(fds[0], &unix.SockaddrInet4{Addr: [4]byte{10, 0, 16, 5}, Port: 80}); err != unix.EINPROGRESS {
+	to := &unix.SockaddrInet4{Addr: [4]byte{10, 0, 16, 5}, Port: 80}
+	if err := unix.Connect(fds[0], to); err != unix.EINPROGRESS {
 		t.Fatal(err)
 	}
 	c, err := net.FileConn(file)

@@ -138,6 +138,7 @@ internal/runner:
 internal/skiptest:
 internal/snapshot:
 internal/spelling:
+internal/tasksocket:
 internal/vnet: netstack/packet
 internal/wakeup:
 mesh: mesh/relay
