@@ -3,6 +3,7 @@ package network
 import (
 	"bufio"
 	"net"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -20,13 +21,15 @@ func TestClientAddress(t *testing.T) {
 	token := strings.TrimSpace(l.On(t, 1, "join-token", "-q", "worker"))
 	n := lab.NewSoleNode(t, l)
 	n.Up(t, "--join", lab.Addr(1)+":2377", "--token", token, "--listen-addr", "127.0.0.75", "--publish-addr", host,
-		"--hostname", "gate", "--docker-host", l.Engine)
+		"--hostname", "gate", "--docker-host", l.Engine, "--metrics-addr", gateMetrics)
 	l.Deploy(t, "--name", "far", "--constraint", "node.hostname==node1", "--publish", "8121:8080",
 		"--publish", "7121:7000/udp", images.Probe)
 	l.Deploy(t, "--name", "near", "--constraint", "node.hostname==gate", "--publish", "8122:8080",
 		"--publish", "7122:7000/udp",
 		"--publish", "published=8123,target=8080,mode=host",
 		"--publish", "published=7123,target=7000,protocol=udp,mode=host", images.Probe)
+	l.Deploy(t, "--name", "admin", "--constraint", "node.hostname==gate", "--cap-add", "NET_ADMIN",
+		"--publish", "published=8124,target=8080,mode=host", images.Probe)
 
 	for name, tt := range map[string]struct {
 		network, from, to string
@@ -35,6 +38,7 @@ func TestClientAddress(t *testing.T) {
 		"task on another node":           {"tcp", host, host + ":8121", true},
 		"task on this node":              {"tcp", host, host + ":8122", true},
 		"host mode":                      {"tcp", host, host + ":8123", true},
+		"host mode through the stack":    {"tcp", host, host + ":8124", true},
 		"UDP to a task on another node":  {"udp", host, host + ":7121", true},
 		"UDP to a task on this node":     {"udp", host, host + ":7122", true},
 		"UDP in host mode":               {"udp", host, host + ":7123", true},
@@ -58,6 +62,27 @@ func TestClientAddress(t *testing.T) {
 				t.Errorf("the task saw %s, want the gateway of the ingress network", seen)
 			}
 		})
+	}
+	wantBothPaths(t)
+}
+
+const gateMetrics = "127.0.0.75:9464"
+
+// wantBothPaths checks that the host-mode ports have used a kernel socket, where the engine allows it, and the stack.
+func wantBothPaths(t *testing.T) {
+	transport := &http.Transport{DisableKeepAlives: true}
+	metrics, err := lab.FetchWith(transport, "http://"+gateMetrics+"/metrics", time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := []string{`{path="stack"}`, `{path="kernel"}`, `{kernel_sockets="available"} 1`, `="net_admin"} 1`}
+	if strings.Contains(metrics, `="not_permitted"}`) || strings.Contains(metrics, `="no_namespace"}`) {
+		want = want[:1]
+	}
+	for _, text := range want {
+		if !strings.Contains(metrics, text) {
+			t.Errorf("the node's metrics have no %s", text)
+		}
 	}
 }
 

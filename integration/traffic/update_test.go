@@ -23,14 +23,21 @@ func TestUpdateLosesNothing(t *testing.T) {
 	l.On(t, 1, "network", "create", "app")
 	l.UseWebPorts(t)
 	l.Deploy(t, lab.Unwatched, "--name", "client", "--network", "app", images.Probe)
-	for name, signal := range map[string]string{"graceful": "SIGTERM", "at-once": "SIGKILL"} {
+	for name, flags := range map[string][]string{
+		"graceful": {"--stop-signal=SIGTERM"},
+		"at-once":  {"--stop-signal=SIGKILL"},
+		"stack":    {"--stop-signal=SIGKILL", "--cap-add=NET_ADMIN"}, // the site gets no kernel sockets
+	} {
+		if name == "stack" && skiptest.Once() {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			if name == "graceful" { // the easier case
 				skiptest.Long(t)
 			}
-			l.Deploy(t, lab.Unwatched, "--name", "web", "--replicas", "2", "--network", "app", "--publish", "8301:8080",
-				"--env", "REDIS=", "--web", "web.test:8080",
-				"--stop-signal", signal, "--update-delay", "0s", images.Web)
+			l.Deploy(t, append(flags, lab.Unwatched, "--name", "web", "--replicas", "2", "--network", "app",
+				"--publish", "8301:8080", "--env", "REDIS=", "--web", "web.test:8080", "--update-delay", "0s",
+				images.Web)...)
 			stopSite := l.LoadSite(t, lab.Offered(), "web.test", "/name")
 			stop := l.LoadService(t, "web", 8080, 8301)
 			for _, change := range [][]string{

@@ -53,7 +53,7 @@ func (h *handover) load(t *testing.T) (stop func() load.Report) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
-	var ports []string
+	ports := []string{fmt.Sprintf("http://%s:%d/", lab.Addr(1), handoverHostWeb)}
 	for i := 1; i <= h.Nodes; i++ {
 		ports = append(ports, fmt.Sprintf("http://%s:%d/", lab.Addr(i), handoverWeb))
 		wg.Go(func() { h.askSocket(ctx, t, i) })
@@ -163,6 +163,8 @@ func (h *handover) keepConnections(t *testing.T) (stop func()) {
 		keep("tcp", i/3+1, handoverWeb, download)
 		keep("udp", i/3+1, handoverEcho, converseByUDP)
 	}
+	keep("tcp", 1, handoverHostEcho, converse)
+	keep("tcp", 1, handoverHostWeb, download)
 	return func() {
 		cancel()
 		wg.Wait()

@@ -32,6 +32,9 @@ const (
 const (
 	handoverWeb  = 8321
 	handoverEcho = 8322
+	// These are in host mode, and so use kernel sockets where the task allows them.
+	handoverHostWeb  = 8323
+	handoverHostEcho = 8324
 )
 
 // handover is a swarm whose nodes run an installed copy of a program.
@@ -104,6 +107,10 @@ func (h *handover) upgradeUnderLoad(t *testing.T, then func()) {
 	h.Deploy(t, lab.Unwatched, "--name", "web", "--replicas", "2", "--network", "app",
 		"--publish", fmt.Sprint(handoverWeb, ":8080"), "--publish", fmt.Sprint(handoverEcho, ":7000"),
 		"--publish", fmt.Sprint(handoverEcho, ":7000/udp"), images.Probe)
+	h.Deploy(t, lab.Unwatched, "--name", "near", "--constraint", "node.hostname==node1",
+		"--publish", fmt.Sprint("mode=host,target=8080,published=", handoverHostWeb),
+		"--publish", fmt.Sprint("mode=host,target=7000,published=", handoverHostEcho), images.Probe)
+	lab.AnswerOf(t, fmt.Sprintf("http://%s:%d/", lab.Addr(1), handoverHostWeb))
 	for i := 1; i <= h.Nodes; i++ {
 		lab.AnswerOf(t, fmt.Sprintf("http://%s:%d/", lab.Addr(i), handoverWeb))
 	}
@@ -229,7 +236,7 @@ func (h *handover) unchanged(t *testing.T) string {
 		text += fmt.Sprintln("socket", info.Sys().(*syscall.Stat_t).Ino, info.ModTime())
 	}
 	const task = "{{.ID}} {{.Node}} {{.DesiredState}} {{.Error}}"
-	return text + h.On(t, 1, "service", "ps", "--format", task, "web", "hold")
+	return text + h.On(t, 1, "service", "ps", "--format", task, "web", "hold", "near")
 }
 
 // failOnSecondNode kills the new agent of the second node of an upgrade, after it has taken over. Both nodes go back.
