@@ -40,7 +40,6 @@ func (k *kernelConns) add(l *Link, socket *hostConn, task netip.AddrPort) (*kern
 	}
 	c.buffer.init(k.buffers, socket)
 	c.acknowledgeBeforeWaiting()
-	l.kernel.used.Store(true)
 	l.meter.task.addConnection()
 	k.mu.Lock()
 	k.open[c] = struct{}{}
@@ -106,8 +105,7 @@ type kernelConn struct {
 	buffer socketBuffer
 
 	reading sync.Mutex
-	// owesAck is set if data was read, and nothing was sent since. sentEnd is set by CloseWrite.
-	owesAck, sentEnd atomic.Bool
+	owesAck atomic.Bool // data was read, and nothing was sent since
 }
 
 // acknowledgeBeforeWaiting makes a reader that finds no more data send the acknowledgement that the kernel would delay
@@ -232,41 +230,6 @@ func (c *kernelConn) countWritten(n int) {
 
 // sleep implements sleeper.
 func (c *kernelConn) sleep(p *poller, ready func()) { c.socket.sleep(p, ready) }
-
-// CloseWrite implements duplex.
-func (c *kernelConn) CloseWrite() error {
-	if err := c.awaitPassage(c.socket.whileOpen); err != nil {
-		return err
-	}
-	c.sentEnd.Store(true)
-	return c.socket.CloseWrite()
-}
-
-// Close implements net.Conn. If the task has closed first and has all data, it gets a reset. Its end would otherwise
-// stay for a minute, and delay the connections with the same ports that come through its link, as after a rollback.
-func (c *kernelConn) Close() error {
-	defer c.all.remove(c)
-	if c.sentEnd.Load() || !c.hasEnded() || c.unacknowledged() > 0 {
-		_ = c.socket.SetLinger(-1)
-	}
-	return c.socket.Close()
-}
-
-func (c *kernelConn) abort() {
-	c.socket.abort()
-	c.all.remove(c)
-}
-
-// hasEnded reports whether the task has ended its direction or reset the connection.
-func (c *kernelConn) hasEnded() (ended bool) {
-	_ = c.socket.raw.Control(func(fd uintptr) {
-		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		ended = err == nil && !slices.Contains(receivingStates, info.State)
-	})
-	return ended
-}
-
-var receivingStates = []uint8{unix.BPF_TCP_ESTABLISHED, unix.BPF_TCP_FIN_WAIT1, unix.BPF_TCP_FIN_WAIT2}
 
 // fencePoll is the time between two looks at a fence that is closed.
 const fencePoll = 50 * time.Millisecond

@@ -80,13 +80,18 @@ func kernelPortCollision(t *testing.T, w *nearWorld) {
 
 // An end in TIME_WAIT would answer the SYNs of the stack inside the namespace, also after a rollback.
 func kernelLeavesNoTimeWait(t *testing.T, w *nearWorld) {
-	site := w.dialSite()
-	_ = w.accept().Close()
-	if _, err := site.Read(make([]byte, 1)); err != io.EOF {
-		t.Fatal(err)
+	for _, p := range append(w.connectBoth(), nearPair{w.dial(outwardAddr6, hostPort), w.accept()}) {
+		_ = p.task.CloseWrite()
+		if _, err := p.client.Read(make([]byte, 1)); err != io.EOF {
+			t.Fatal(err)
+		}
+		_, _ = p.client.Write([]byte("bye"))
+		_ = p.client.Close()
+		if got, err := io.ReadAll(p.task); string(got) != "bye" || err != nil {
+			t.Errorf("the task has read %q, %v", got, err)
+		}
 	}
-	_ = site.Close()
-	polltest.Until(t, "the task has only its listener", func() bool {
+	polltest.Within(t, 30*time.Second, "the task has only its listener", func() bool {
 		var table []byte
 		w.task.in(func() { table, _ = os.ReadFile("/proc/thread-self/net/tcp6") })
 		return strings.Count(string(table), "\n") == 2

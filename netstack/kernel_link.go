@@ -3,8 +3,6 @@ package netstack
 import (
 	"cmp"
 	"context"
-	"math/rand/v2"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,8 +24,6 @@ const (
 
 // kernelLink is what a link has for kernel sockets in its task's namespace.
 type kernelLink struct {
-	// used is set once the task has had such a connection.
-	used atomic.Bool
 	// severed is set if the link was fenced when it was closed. What its task has sent last must then never arrive.
 	severed atomic.Bool
 	// probe is set once another process has taken the link over.
@@ -148,15 +144,6 @@ func socketFileLimit() int64 {
 
 func (s *socketFiles) isUsedUp() bool { return s.used.Load() >= s.limit }
 func (s *socketFiles) release(n int)  { s.used.Add(-int64(n)) }
-
-// apartFromKernel gives the stack's connection from a gateway a port that no kernel socket has, if the task has had
-// any. The task's end of a closed one would answer the stack's SYN inside the namespace, which costs a second.
-func (l *Link) apartFromKernel(src netip.AddrPort) netip.AddrPort {
-	if src.Port() != 0 || !l.kernel.used.Load() {
-		return src
-	}
-	return netip.AddrPortFrom(src.Addr(), uint16(firstPort+rand.IntN(firstEphemeralPort-firstPort)))
-}
 
 // supportCollector reports how many tasks have each tasksocket.Support.
 type supportCollector struct{ f *fabric }

@@ -241,7 +241,6 @@ func (p *publisher) dialTask(ctx context.Context, client, task netip.AddrPort) (
 			return nil, fmt.Errorf("dial task %s: wait for other handshakes: %w", task, err)
 		}
 		defer end()
-		src = l.apartFromKernel(src)
 	}
 	c, err := p.run.ip.dialTCP(ctx, src, task)
 	if t := p.run.proxy.tables(); errors.Is(err, errRefused) && t.Fallbacks[task.Addr()].IsValid() {
