@@ -167,11 +167,11 @@ bench-relay: build
 		-args -results docs/reference/measurements.md
 
 bench-sites: build
-	scripts/tools.sh wrk:wrk nginx:nginx knotd:knot
+	scripts/tools.sh wrk:wrk h2load:nghttp2-client nginx:nginx knotd:knot
 	[ -x bin/proxies/bin/traefik ] || ! command -v micromamba >/dev/null || micromamba create -y -p $(CURDIR)/bin/proxies -c conda-forge traefik caddy
 	go run ./integration/images/load $(patsubst %,meshswarm-example/%:1,nginx probe site tools)
 	PATH="$(CURDIR)/bin/proxies/bin:$$PATH" CGO_ENABLED=0 go test ./integration/traffic -run - -bench Sites \
-		-benchtime 5x -timeout 30m -v -args -results docs/reference/measurements.md
+		-benchtime 5x -timeout 45m -v -args -results docs/reference/measurements.md
 
 bench-memory: build
 	go run ./integration/images/load meshswarm-example/site:1

@@ -22,6 +22,8 @@ import (
 type options struct {
 	rounds, lineRounds int
 	each, lineEach     time.Duration
+	// longEach replaces each for the rows whose goals are too close for short rounds.
+	longEach time.Duration
 	// lineWarm is added to the round trips for which a stream on a line is not counted.
 	lineWarm time.Duration
 	// settle is how long a node's memory must not fall before it is counted.
@@ -101,6 +103,7 @@ func parse(args []string) (options, error) {
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.IntVar(&o.rounds, "rounds", 5, "how often each way is measured")
 	f.DurationVar(&o.each, "for", 800*time.Millisecond, "how long each time")
+	f.DurationVar(&o.longEach, "long-for", 8*time.Second, "like -for, for host-mode ports and Docker's bridge")
 	f.IntVar(&o.lineRounds, "line-rounds", 3, "like -rounds, for the rows with goals on lines")
 	f.DurationVar(&o.lineEach, "line-for", 4*time.Second, "like -for, on lines")
 	f.DurationVar(&o.settle, "settle", 2*time.Second,
@@ -121,7 +124,7 @@ func parse(args []string) (options, error) {
 		return o, fmt.Errorf("unknown argument %q", f.Arg(0))
 	}
 	if o.short {
-		o.rounds, o.each = 1, 300*time.Millisecond
+		o.rounds, o.each, o.longEach = 1, 300*time.Millisecond, 300*time.Millisecond
 		o.lineRounds, o.lineEach, o.lineWarm = 1, 500*time.Millisecond, 0
 	}
 	if min(o.rounds, o.lineRounds, o.lanes) < 1 {

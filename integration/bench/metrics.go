@@ -29,6 +29,9 @@ func row(id, title, unit string, claims ...report.Claim) []harness.Row {
 	return []harness.Row{{ID: id, Title: title, Unit: unit, Claims: claims}}
 }
 
+// longRows are the metrics, by their first row, that are measured for options.longEach.
+var longRows = []string{"vip", "vip-p50", "host-in", "host-out"}
+
 // latency returns the two rows of an Echo.
 func latency(id, title string, p50, p99 report.Claim) []harness.Row {
 	return []harness.Row{
@@ -39,16 +42,16 @@ func latency(id, title string, p50, p99 report.Claim) []harness.Row {
 
 // onNode returns the metrics whose packets stay on a host.
 func onNode() []metric[*wired] {
-	veth := func(w *wired) []harness.Way { return w.ways((*pair).nearVIP, w.veth()) }
+	bridge := func(w *wired) []harness.Way { return w.ways((*pair).nearVIP, w.bridge()) }
 	return []metric[*wired]{
-		{loads.Spec{Kind: loads.Upload}, veth,
-			row("vip", "task → VIP → task, same node, 1 stream", "Gbit/s", ratio(peers.VethName, 0.55, 0.9))},
+		{loads.Spec{Kind: loads.Upload}, bridge,
+			row("vip", "task → VIP → task, same node, 1 stream", "Gbit/s", ratio(peers.BridgeName, 0.75, 0.9))},
 		{loads.Spec{Kind: loads.Connect, Streams: 8},
 			func(w *wired) []harness.Way { return w.ways((*pair).nearVIP, w.dnat()) },
 			row("connect", "new connections through a VIP, same node", "1/s", ratio(peers.DNATName, 0.5, 0.9))},
-		{loads.Spec{Kind: loads.Echo}, veth,
-			latency("vip", "1 byte there and back through a VIP, same node", added(peers.VethName, 40, 20),
-				added(peers.VethName, 200, 80))},
+		{loads.Spec{Kind: loads.Echo}, bridge,
+			latency("vip", "1 byte there and back through a VIP, same node", added(peers.BridgeName, 40, 20),
+				added(peers.BridgeName, 200, 80))},
 		{loads.Spec{Kind: loads.DNS, Streams: 16, Name: "near"},
 			func(w *wired) []harness.Way { return w.ways((*pair).dns, w.coredns()) },
 			row("dns", "service DNS, questions from inside a task", "1/s",
@@ -76,6 +79,9 @@ func overWire() []metric[*wired] {
 	out := func(w *wired) []harness.Way {
 		return w.ways((*pair).nearPort, unstalled(w.pasta().In), w.kit().In, w.slirp().In, w.tap().In)
 	}
+	hostIn := func(w *wired) []harness.Way { return w.ways((*pair).hostPort, w.pasta().In, w.kit().In) }
+	hostOut := func(w *wired) []harness.Way { return w.ways((*pair).hostPort, unstalled(w.pasta().In), w.kit().In) }
+	hostMode := ratio(peers.PastaName, 1.2, 1.5)
 	egress := func(w *wired) []harness.Way {
 		return w.ways((*pair).outside, unstalled(w.pasta().Out), w.slirp().Out, w.tap().Out)
 	}
@@ -90,6 +96,8 @@ func overWire() []metric[*wired] {
 			row("mesh16", "task → VIP → task, two nodes, 16 streams", "Gbit/s", tunnel...)},
 		{up, in, row("published-in", "published port → local task, to the task", "Gbit/s", published...)},
 		{down, out, row("published-out", "published port → local task, from the task", "Gbit/s", published...)},
+		{up, hostIn, row("host-in", "host-mode port, to the task", "Gbit/s", hostMode)},
+		{down, hostOut, row("host-out", "host-mode port, from the task", "Gbit/s", hostMode)},
 		{up, far, row("published-far-in", "port of node one → task on node two, to the task", "Gbit/s",
 			ratio(tasksName, 0.7, 0.95))},
 		{down, far, row("published-far-out", "port of node one → task on node two, from the task", "Gbit/s",

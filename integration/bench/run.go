@@ -114,8 +114,14 @@ func (r *runner) wires(ctx context.Context) (err error) {
 		}
 		for _, m := range s.metrics {
 			r.say("%s/%s", s.id, m.rows[0].ID)
-			got, err := bed.Run(ctx, harness.Trial{Load: m.load, Ways: m.ways(w), Rows: m.rows},
-				harness.Pace{Rounds: r.rounds, For: r.each, Log: r.say})
+			pace := harness.Pace{Rounds: r.rounds, For: r.each, Log: r.say}
+			if slices.Contains(longRows, m.rows[0].ID) {
+				pace.For = max(r.each, r.longEach)
+				for i := range m.rows {
+					m.rows[i].Title += fmt.Sprintf(", rounds of %v", pace.For)
+				}
+			}
+			got, err := bed.Run(ctx, harness.Trial{Load: m.load, Ways: m.ways(w), Rows: m.rows}, pace)
 			if err != nil {
 				r.add(report.Section{ID: s.id, Title: s.title, Note: s.note, Rows: rows})
 				return err
@@ -133,7 +139,7 @@ func (r *runner) calibrate(ctx context.Context, bed *harness.Bed, w *wired) (err
 	each, over := 50*time.Millisecond, []harness.Way(nil)
 	if h := w.pairs[0].hosts; r.only.String() == "" {
 		r.say("calibrating")
-		each, over = min(r.each, time.Second), []harness.Way{h.Loopback(), w.veth(), h.Wire()}
+		each, over = min(r.each, time.Second), []harness.Way{h.Loopback(), h.Veth(ctx), h.Wire()}
 	}
 	if err := w.offloads(ctx, false); err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 const (
 	portNear = 8001
 	portFar  = 8002
+	portHost = 8003 // of the near one, in host mode
 )
 
 // The names of the ways through a swarm.
@@ -80,7 +81,7 @@ func (p *pair) tasks(ctx context.Context) error {
 	var starting errgroup.Group
 	start := func(t *subject.Task, name, node string, ports map[uint32]uint32) {
 		starting.Go(func() (err error) {
-			*t, err = p.swarm.Run(ctx, name, node, ports)
+			*t, err = p.swarm.Run(ctx, name, node, ports, portHost)
 			return err
 		})
 	}
@@ -88,7 +89,7 @@ func (p *pair) tasks(ctx context.Context) error {
 	start(&p.far, "far", "two", map[uint32]uint32{portFar: loads.Port})
 	servers := map[string]*subject.Task{"far": &p.far}
 	if p.hosts.Line == nil {
-		start(&p.near, "near", "one", map[uint32]uint32{portNear: loads.Port})
+		start(&p.near, "near", "one", map[uint32]uint32{portNear: loads.Port, portHost: loads.Port})
 		start(&p.spare, "spare", "two", nil)
 		servers["near"] = &p.near
 	}
@@ -123,6 +124,7 @@ func (p *pair) way(client harness.Space, ip string, port int) harness.Way {
 func (p *pair) nearVIP() harness.Way  { return p.way(p.client.Space, p.near.VIP, loads.Port) }
 func (p *pair) farVIP() harness.Way   { return p.way(p.client.Space, p.far.VIP, loads.Port) }
 func (p *pair) nearPort() harness.Way { return p.way(p.hosts.Two, peers.AddrOne, portNear) }
+func (p *pair) hostPort() harness.Way { return p.way(p.hosts.Two, peers.AddrOne, portHost) }
 func (p *pair) outside() harness.Way  { return p.way(p.client.Space, peers.AddrTwo, loads.Port) }
 
 // farPort leads through node one's port to the task on node two. The client is a process of host one itself, so that
@@ -158,8 +160,8 @@ func named(name string, w harness.Way) harness.Way {
 // wired has the pairs with a wire, and the peers on the first pair's hosts. Each peer starts when it is first needed.
 type wired struct {
 	pairs
-	veth, vxlan, dnat, wireguard, coredns func() harness.Way
-	pasta, slirp, tap, kit                func() peers.Rootless
+	bridge, vxlan, dnat, wireguard, coredns func() harness.Way
+	pasta, slirp, tap, kit                  func() peers.Rootless
 }
 
 // withPeers adds the peers. dir has those that are built and not packaged.
@@ -167,7 +169,7 @@ func withPeers(ctx context.Context, all pairs, dir string) *wired {
 	h, in := all[0].hosts, func(name string) string { return filepath.Join(dir, name) }
 	return &wired{
 		pairs:     all,
-		veth:      sync.OnceValue(func() harness.Way { return h.Veth(ctx) }),
+		bridge:    sync.OnceValue(func() harness.Way { return h.Bridge(ctx, subject.ImageName) }),
 		vxlan:     sync.OnceValue(func() harness.Way { return h.VXLAN(ctx) }),
 		dnat:      sync.OnceValue(func() harness.Way { return h.DNAT(ctx) }),
 		wireguard: sync.OnceValue(func() harness.Way { return h.WireGuard(ctx, in("wireguard-go")) }),

@@ -52,7 +52,10 @@ const (
 events { worker_connections 4096; }
 http { access_log off; keepalive_requests 1000000; %s }
 `
-	nginxBack  = `server { listen 8080; location / { default_type text/plain; return 200 "hello\n"; } }`
+	nginxBack = `server {
+  listen 8080; location / { default_type text/plain; return 200 "hello\n"; }
+  location ~ /file$ { root DIR; try_files /file =404; }
+}`
 	nginxProxy = `upstream back { server 127.0.0.1:8080; keepalive 200; keepalive_requests 1000000; }
 server {
   listen 8347 ssl; ssl_certificate DIR/cert.pem; ssl_certificate_key DIR/cert.pem; ssl_protocols TLSv1.3;
@@ -87,7 +90,9 @@ var peerFiles = map[string]string{
 	"proxy.conf":      fmt.Sprintf(nginxFile, "auto", "proxy", nginxProxy),
 	"Caddyfile":       fmt.Sprintf(caddyFile, 443, "1.web"),
 	"Caddyfile.local": fmt.Sprintf(caddyFile, 8346, "127.0.0.1"),
+	"Caddyfile.away":  fmt.Sprintf(caddyFile, 8348, lab.MachineAddr(2)),
 	"traefik.yaml":    traefikFile,
+	"file":            strings.Repeat("x", burstSize),
 }
 
 // BenchmarkSites compares sites with other proxies, and measures their memory. `make bench-sites` runs it.
@@ -151,26 +156,14 @@ func reportProxies(b *testing.B, proxies []*proxy, memory string) {
 		table += fmt.Sprintf("| %s | %.0f | %.2f | %.1f | %.0f |\n", p.name, lab.Median(p.rate), times(p),
 			lab.Median(p.p99), lab.Median(p.cpu))
 	}
-	fmt.Println(table + memory)
-	if *lab.ResultsFile != "" {
-		if err := lab.PutSection(*lab.ResultsFile, "Sites compared with other proxies", table+memory); err != nil {
-			b.Fatal(err)
-		}
-	}
+	putResults(b, "Sites compared with other proxies", table+memory)
 }
 
 // onHost runs a program of peerDirectory until the end of the benchmark, and returns its process ID.
 func onHost(b *testing.B, dir, name string, args ...string) int {
 	cmd := exec.Command(filepath.Join(dir, name), args...)
 	cmd.Env = []string{"HOME=" + dir}
-	if err := cmd.Start(); err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() {
-		if cmd.Process.Signal(unix.SIGTERM) == nil {
-			_ = cmd.Wait()
-		}
-	})
+	runUntilCleanup(b, cmd)
 	return cmd.Process.Pid
 }
 
@@ -202,7 +195,7 @@ type proxy struct {
 func (p *proxy) measure(b *testing.B) {
 	before := p.processorTime(b)
 	out, err := lab.Command("wrk", nil, "--threads", "1", "--connections", "64", "--latency",
-		"--timeout", "20s", "--duration", fmt.Sprint(int(benchFor.Seconds())), p.url)
+		"--timeout", "20s", "--duration", benchSeconds(), p.url)
 	_, rest, ok := strings.Cut(out, " 99% ")
 	if err != nil || !ok || strings.Contains(out, "Non-2xx") || strings.Contains(out, "Socket errors") {
 		b.Fatalf("%s: %v\n%s", p.name, err, out)

@@ -9,6 +9,7 @@ import (
 // The names of the ways, as claims use them.
 const (
 	VethName    = "kernel veth"
+	BridgeName  = "Docker's bridge"
 	WireName    = "the wire itself"
 	TCPName     = "kernel TCP"
 	VXLANName   = "kernel VXLAN, clear text"

@@ -15,8 +15,8 @@ var networkOptions = dockernet.CreateOptions{Driver: "overlay"}
 
 func ofService(id string) filters.Args { return filters.NewArgs(filters.Arg("service", id)) }
 
-// imageName is the image of all tasks. It contains the benchmark's program, which waits.
-const imageName = "meshswarm-bench:1"
+// ImageName is the image of all tasks. It contains the benchmark's program, which waits.
+const ImageName = "meshswarm-bench:1"
 
 // LoadImage loads the tasks' image into the engine of DOCKER_HOST, or the machine's.
 func LoadImage(ctx context.Context) error {
@@ -33,7 +33,7 @@ func LoadImage(ctx context.Context) error {
 		return err
 	}
 	defer engine.Close()
-	answer, err := engine.ImageImport(ctx, image.ImportSource{Source: root, SourceName: "-"}, imageName,
+	answer, err := engine.ImageImport(ctx, image.ImportSource{Source: root, SourceName: "-"}, ImageName,
 		image.ImportOptions{Changes: []string{`CMD ["/bench","wait"]`}})
 	if err != nil {
 		return err

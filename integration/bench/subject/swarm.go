@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -144,13 +145,14 @@ type Task struct {
 }
 
 // Run creates a service with one task on a node and published TCP ports (published port: the task's port), and waits
-// until the task runs. No program listens in the task yet.
-func (s *Swarm) Run(ctx context.Context, name, node string, ports map[uint32]uint32) (Task, error) {
+// until the task runs. The ports among inHostMode bypass the routing mesh. No program listens in the task yet.
+func (s *Swarm) Run(ctx context.Context, name, node string, ports map[uint32]uint32,
+	inHostMode ...uint32) (Task, error) {
 	grace, one := time.Duration(0), uint64(1)
 	spec := swarm.ServiceSpec{
 		Annotations: swarm.Annotations{Name: name},
 		TaskTemplate: swarm.TaskSpec{
-			ContainerSpec: &swarm.ContainerSpec{Image: imageName, StopGracePeriod: &grace},
+			ContainerSpec: &swarm.ContainerSpec{Image: ImageName, StopGracePeriod: &grace},
 			Networks:      []swarm.NetworkAttachmentConfig{{Target: network}},
 			Placement:     &swarm.Placement{Constraints: []string{"node.hostname==" + node}},
 		},
@@ -158,9 +160,12 @@ func (s *Swarm) Run(ctx context.Context, name, node string, ports map[uint32]uin
 		EndpointSpec: &swarm.EndpointSpec{},
 	}
 	for published, target := range ports {
+		mode := swarm.PortConfigPublishModeIngress
+		if slices.Contains(inHostMode, published) {
+			mode = swarm.PortConfigPublishModeHost
+		}
 		spec.EndpointSpec.Ports = append(spec.EndpointSpec.Ports, swarm.PortConfig{
-			Protocol: swarm.PortConfigProtocolTCP, PublishedPort: published, TargetPort: target,
-			PublishMode: swarm.PortConfigPublishModeIngress,
+			Protocol: swarm.PortConfigProtocolTCP, PublishedPort: published, TargetPort: target, PublishMode: mode,
 		})
 	}
 	made, err := s.api.ServiceCreate(ctx, spec, swarm.ServiceCreateOptions{})
