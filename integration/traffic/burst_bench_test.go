@@ -14,7 +14,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -58,10 +57,7 @@ func BenchmarkSitesBurst(b *testing.B) {
 		awaitOnMachine(b, r.m, r.url)
 	}
 	for range 2 * runtime.NumCPU() {
-		// Linux shares the processors by session, so in this one the loops would only slow the clients down.
-		loop := exec.Command("sh", "-c", "while kill -0 $PPID; do :; done")
-		loop.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-		runUntilCleanup(b, loop)
+		runUntilCleanup(b, exec.Command("sh", "-c", "while :; do :; done"))
 	}
 	for b.Loop() {
 		for _, r := range rows {

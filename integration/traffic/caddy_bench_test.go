@@ -5,12 +5,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -131,14 +131,23 @@ func onMachine(b *testing.B, m *lab.Machines, i int, dir, name string, args ...s
 	runUntilCleanup(b, cmd)
 }
 
+// runUntilCleanup gives a program its own session, as the node and its tasks have: Linux shares the processors by
+// session. The program also ends if the benchmark is interrupted.
 func runUntilCleanup(b *testing.B, cmd *exec.Cmd) {
-	if err := cmd.Start(); err != nil {
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGTERM}
+	started, ended := make(chan error), make(chan struct{})
+	go func() {
+		defer close(ended)
+		runtime.LockOSThread() // the signal comes when this thread ends
+		started <- cmd.Start()
+		_ = cmd.Wait()
+	}()
+	if err := <-started; err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() {
-		if cmd.Process.Signal(unix.SIGTERM) == nil {
-			_ = cmd.Wait()
-		}
+		_ = cmd.Process.Signal(syscall.SIGTERM)
+		<-ended
 	})
 }
 

@@ -31,11 +31,11 @@ const (
 )
 
 // floodedService creates a service on a node, with a site and a published port.
-func floodedService(b *testing.B, l *lab.Lab, node int) *tls.Config {
+func floodedService(b *testing.B, l *lab.Lab, node int, flags ...string) *tls.Config {
 	l.UseWebPorts(b)
-	l.On(b, 1, "service", "create", lab.Unwatched, "--name", "flooded", "--stop-grace-period", "0s",
+	l.On(b, 1, slices.Concat([]string{"service", "create", lab.Unwatched, "--name", "flooded", "--stop-grace-period=0s",
 		"--constraint", fmt.Sprint("node.hostname==node", node), "--publish", floodPort+":8080",
-		"--web", "flood.test:8080", images.Site)
+		"--web", "flood.test:8080"}, flags, []string{images.Site})...)
 	_, secure := l.SiteCA(b)
 	awaitSite(b, floodSite+"/who")
 	return secure
@@ -52,15 +52,17 @@ func BenchmarkSlowDownloads(b *testing.B) {
 	for _, tc := range []struct {
 		name, url string
 		http2     bool
-		node      int // of the task
+		node      int      // of the task
+		flags     []string // of its service
 	}{
-		{"HTTP2 local", floodSite, true, 1}, {"HTTP2 remote", floodSite, true, 2},
-		{"HTTP1 local", floodSite, false, 1}, {"HTTP1 remote", floodSite, false, 2},
-		{"port local", floodPublished, false, 1}, {"port remote", floodPublished, false, 2},
+		{"HTTP2 local", floodSite, true, 1, nil}, {"HTTP2 remote", floodSite, true, 2, nil},
+		{"HTTP1 local", floodSite, false, 1, nil}, {"HTTP1 remote", floodSite, false, 2, nil},
+		{"HTTP1 local, stack", floodSite, false, 1, []string{"--cap-add=NET_ADMIN"}},
+		{"port local", floodPublished, false, 1, nil}, {"port remote", floodPublished, false, 2, nil},
 	} {
 		b.Run(tc.name, func(b *testing.B) {
 			l := lab.New(b, tc.node, 1)
-			secure, agents := floodedService(b, l, tc.node), l.Agents(b)
+			secure, agents := floodedService(b, l, tc.node, tc.flags...), l.Agents(b)
 			var before []int
 			for _, pid := range agents {
 				before = append(before, agentKiB(b, pid, "RssAnon:"))
