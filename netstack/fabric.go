@@ -35,6 +35,8 @@ type fabric struct {
 	pairs   pairTable
 	retries atomic.Int64 // clients that are being sent to another backend
 
+	socketFiles socketFiles
+
 	// local has the link of each address of a local task. It is copied on write, under mu.
 	local atomic.Pointer[map[netip.Addr]*Link]
 
@@ -198,6 +200,7 @@ func (f *fabric) fromStack(pkts []packet.Packet) {
 		}
 		dst := packet.Dst(p.IP)
 		if to := f.link(dst); to != nil {
+			to.awaitReader(p.IP)
 			f.stackToLink(to, p)
 		} else if t.inMesh(dst) && dst != t.Self {
 			q := pkt{Packet: p.Take()}

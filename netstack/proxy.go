@@ -48,11 +48,13 @@ type proxy struct {
 	setBegun func()
 	// inherited is what another process has handed over, until run has used it; it is nil in all other cases.
 	inherited atomic.Pointer[Handover]
-	// inUse is ipStack.inUse.
+	// inUse reports whether an earlier process has a connection; nil if there is no such process.
 	inUse func(Tuple) bool
 	// toTask and isTask are those of stackLink.
 	toTask func(packet.VnetHeader, [][]byte, int) bool
 	isTask func(netip.Addr) bool
+	// link returns the link that has an address, or nil.
+	link func(netip.Addr) *Link
 
 	applyMu    sync.Mutex // one apply at a time, and none while run begins or ends
 	handedOver bool       // apply does nothing any more
@@ -80,6 +82,7 @@ func newProxy(cfg Config, tables func() *tables) (*proxy, error) {
 		dns:       make(map[*taskDNS]struct{}),
 		listeners: make(map[uint16]*peerListener),
 		begun:     make(chan struct{}),
+		link:      func(netip.Addr) *Link { return nil },
 	}
 	p.setBegun = sync.OnceFunc(func() { close(p.begun) })
 	if p.outside == nil {
@@ -194,6 +197,7 @@ type proxyRun struct {
 	ctx      context.Context // ends with run; for dials that no caller waits for
 	cancel   context.CancelFunc
 	ip       *ipStack
+	kernel   *kernelConns
 	publish  *publisher
 	egress   *egress
 	gateways *gatewayDNS
@@ -213,8 +217,8 @@ func newProxyRun(ctx context.Context, p *proxy, out func([]packet.Packet)) (*pro
 	if err != nil {
 		return nil, fmt.Errorf("start the IP stack: %w", err)
 	}
-	r := &proxyRun{proxy: p, out: out, ip: ip}
-	ip.inUse = p.inUse
+	r := &proxyRun{proxy: p, out: out, ip: ip, kernel: newKernelConns(p, ip.buffers)}
+	ip.inUse = func(t Tuple) bool { return r.kernel.has(t) || (p.inUse != nil && p.inUse(t)) }
 	r.ctx, r.cancel = context.WithCancel(ctx)
 	r.gateways = newGatewayDNS(r)
 	r.publish = newPublisher(r)
@@ -256,6 +260,7 @@ func (r *proxyRun) close() {
 	r.egress.close()
 	r.gateways.close()
 	r.peers.close()
+	r.kernel.close()
 	r.abortFlows()
 	r.poller.close()
 	r.ip.close()

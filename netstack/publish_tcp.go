@@ -19,6 +19,9 @@ import (
 const (
 	// publishDialTimeout is how long a client waits for a backend in all.
 	publishDialTimeout = 10 * time.Second
+	// busyDialTimeout takes its place while the backends accept other clients. In a burst their backlogs are full, and
+	// the kernel ignores further connections until they have caught up.
+	busyDialTimeout = time.Minute
 	// taskDialTimeout is how long one task may take to accept.
 	taskDialTimeout = 2 * time.Second
 	// peerDialTimeout is how long a node may take to accept, peerAnswerTimeout how long its task may take then.
@@ -50,6 +53,8 @@ type caller struct {
 	conn *hostConn
 	// traffic counts that data.
 	traffic *counters
+	// near is set for sites and host-mode ports, which bypass the routing mesh: see dialNear.
+	near bool
 }
 
 // serve joins a client with a backend. It dials the backend before it consumes anything of the client. If there is
@@ -85,7 +90,7 @@ func (p *publishedPort) serve(client duplex) {
 		return
 	}
 	conn, _ := client.(*hostConn)
-	task, b, err := p.connect(caller{from, conn, traffic})
+	task, b, err := p.connect(caller{addr: from, conn: conn, traffic: traffic, near: p.table.Load().host})
 	pub.halfOpen.Release(from.Addr())
 	if errors.Is(err, budget.ErrExhausted) { // on the task's node
 		result.WithLabelValues("tcp", "limit").Inc()
@@ -138,24 +143,25 @@ func (p *publisher) join(key backendKey, c *taskConn, done func()) {
 // leaves the tables.
 func (p *publishedPort) connect(client caller) (duplex, PortBackend, error) {
 	limits := &p.pub.run.proxy.limits
-	ctx, cancel := context.WithTimeout(p.pub.run.ctx, limits.total)
-	defer cancel()
 	start := time.Now()
 	for {
 		table := p.table.Load()
 		errs := []error{errors.New("no backend is serving")}
 		notYet, late := false, false
 		for _, b := range p.pick.order(table.serving, &p.pub.avoid) {
-			if ctx.Err() != nil {
-				return nil, PortBackend{}, errors.Join(append(errs, context.Cause(ctx))...)
-			}
 			now := p.table.Load()
 			if now != table && !slices.Contains(now.serving, b) {
 				continue
 			}
-			began := time.Now()
+			began, deadline := time.Now(), p.dialDeadline(start, limits)
+			if !began.Before(deadline) {
+				return nil, PortBackend{}, errors.Join(append(errs, context.DeadlineExceeded)...)
+			}
+			ctx, cancel := context.WithDeadline(p.pub.run.ctx, deadline)
 			c, err := p.pub.dialAny(ctx, b, client, b.Target)
+			cancel()
 			if err == nil {
+				p.accepted.Store(new(time.Now()))
 				now.traffic.addHandshake(time.Since(began))
 				return c, b, nil
 			}
@@ -169,11 +175,20 @@ func (p *publishedPort) connect(client caller) (duplex, PortBackend, error) {
 		}
 		switch {
 		case p.table.Load() != table:
-		case (late || notYet && time.Since(start) < limits.lag) && ctxtime.Sleep(ctx, retryPause) == nil:
+		case (late || notYet && time.Since(start) < limits.lag) && ctxtime.Sleep(p.pub.run.ctx, retryPause) == nil:
 		default:
 			return nil, PortBackend{}, errors.Join(errs...)
 		}
 	}
+}
+
+// dialDeadline returns until when a client that has come at start can wait for a backend, as things stand.
+func (p *publishedPort) dialDeadline(start time.Time, limits *dialLimits) time.Time {
+	wait := limits.total
+	if last := p.accepted.Load(); last != nil && last.After(start) {
+		wait = min(last.Sub(start)+limits.total, busyDialTimeout)
+	}
+	return start.Add(wait)
 }
 
 // dialAny connects to a backend. For a client with an IPv6 address it first tries the backend's, where the task sees
@@ -198,7 +213,13 @@ func (p *publisher) dial(ctx context.Context, b PortBackend, client caller, task
 	if b.Node.IsValid() {
 		return p.dialPeer(ctx, b.Node, client, task)
 	}
-	c, err := p.dialTask(ctx, client.addr, task)
+	var c duplex
+	var err error
+	if client.near {
+		c, err = p.dialNear(ctx, client.addr, task)
+	} else {
+		c, err = p.dialTask(ctx, client.addr, task)
+	}
 	if err != nil {
 		p.avoid.add(task.Addr())
 		return nil, err
@@ -206,13 +227,20 @@ func (p *publisher) dial(ctx context.Context, b PortBackend, client caller, task
 	return c, nil
 }
 
-// dialTask connects to a task of this node, with the client's address as the source.
+// dialTask connects to a task of this node through the stack, with the client's address as the source.
 func (p *publisher) dialTask(ctx context.Context, client, task netip.AddrPort) (*stackConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.run.proxy.limits.task)
 	defer cancel()
 	src := sourceFor(p.run.proxy.tables(), client, task.Addr())
 	if !src.Addr().IsValid() {
 		return nil, fmt.Errorf("dial task %s: its network has no gateway", task)
+	}
+	if l := p.run.proxy.link(task.Addr()); l != nil {
+		end, err := l.handshakes.begin(ctx, task.Port(), p.run.proxy.limits.task/2) // the rest is for the handshake
+		if err != nil {
+			return nil, fmt.Errorf("dial task %s: wait for other handshakes: %w", task, err)
+		}
+		defer end()
 	}
 	c, err := p.run.ip.dialTCP(ctx, src, task)
 	if t := p.run.proxy.tables(); errors.Is(err, errRefused) && t.Fallbacks[task.Addr()].IsValid() {
@@ -318,6 +346,9 @@ func (c *taskConn) linger(seen uint64, patience time.Duration) {
 
 // hasEnded reports whether the peer has ended its direction or reset the connection. There may be unread data.
 func hasEnded(d duplex) bool {
+	if c, ok := d.(*kernelConn); ok {
+		return c.hasEnded()
+	}
 	s, ok := d.(*stackConn)
 	if !ok {
 		return false

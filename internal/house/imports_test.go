@@ -148,6 +148,7 @@ internal/skiptest:
 internal/snapshot:
 internal/spelling:
 internal/stackimage:
+internal/tasksocket:
 internal/vnet: netstack/packet
 internal/wakeup:
 mesh: mesh/relay
@@ -200,6 +201,7 @@ var leaves = map[string]string{
 	"internal/snapshot":            "",
 	"internal/spelling":            "",
 	"internal/stackimage":          "",
+	"internal/tasksocket":          "",
 	"internal/wakeup":              "",
 	"secrets/durable":              "",
 }
