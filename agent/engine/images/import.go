@@ -50,7 +50,7 @@ func (s *Store) Import(
 	if err != nil {
 		return Image{}, fmt.Errorf("import: %w", err)
 	}
-	e, err := op.unpackLoaded(ctx, loadedImage{manifest: manifest}, 0, Progress(nil).serial())
+	e, err := op.unpackLoaded(ctx, loadedImage{manifest: manifest}, Progress(nil).serial())
 	if err != nil {
 		return Image{}, fmt.Errorf("import: %w", err)
 	}
