@@ -34,7 +34,7 @@ const (
 func floodedService(b *testing.B, l *lab.Lab, node int, flags ...string) *tls.Config {
 	l.UseWebPorts(b)
 	l.On(b, 1, slices.Concat([]string{"service", "create", lab.Unwatched, "--name", "flooded", "--stop-grace-period=0s",
-		"--constraint", fmt.Sprint("node.hostname==node", node), "--publish", floodPort+":8080",
+		"--constraint", fmt.Sprint("node.hostname==node", node), "--publish", floodPort + ":8080",
 		"--web", "flood.test:8080"}, flags, []string{images.Site})...)
 	_, secure := l.SiteCA(b)
 	awaitSite(b, floodSite+"/who")
