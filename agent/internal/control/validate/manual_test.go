@@ -22,6 +22,7 @@ const repository = "../../../.."
 var notLabels = []string{
 	"meshswarm.sock",                                                   // a file
 	"meshswarm.terminal",                                               // a WebSocket protocol
+	"meshswarm.alt",                                                    // the host in the names of stacks' images
 	"meshswarm.rename-from",                                            // an option of the volume driver
 	"meshswarm.tagged", "meshswarm.unchecked", "meshswarm.gofer.owner", // annotations
 }
