@@ -53,9 +53,6 @@ type PullOptions struct {
 	Mirrors []string
 	// Proxy has the HTTP proxies through which registries are reached. Nil: those of the environment.
 	Proxy *httpproxy.Config
-
-	// stepKey is the key of Steps.PullStep.
-	stepKey string
 }
 
 // configured reads the configuration of an image.

@@ -56,6 +56,13 @@ type pull struct {
 // Pull gets an image from its registry. A name without tag and digest means latest. It is only asked for what the store
 // does not have, or has with damage.
 func (s *Store) Pull(ctx context.Context, ref reference.Named, o PullOptions, progress Progress) (Image, error) {
+	return s.pullAs(ctx, "", ref, o, progress)
+}
+
+// pullAs is Pull. With a stepKey, the image gets no name, and goes into the build cache under that key.
+func (s *Store) pullAs(
+	ctx context.Context, stepKey string, ref reference.Named, o PullOptions, progress Progress,
+) (Image, error) {
 	ref = exact(ref)
 	progress = progress.serial()
 	repo, data, err := s.client.resolve(ctx, ref, o, false)
@@ -95,9 +102,9 @@ func (s *Store) Pull(ctx context.Context, ref reference.Named, o PullOptions, pr
 			progress.status(short(l.Digest), "Already exists")
 		}
 	}
-	if o.stepKey != "" {
+	if stepKey != "" {
 		s.abandon(manifest)
-		return s.commitStep(e, o.stepKey)
+		return s.commitStep(e, stepKey)
 	}
 	image, err := s.commit(e, names, publish)
 	if err != nil {

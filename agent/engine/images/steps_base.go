@@ -13,8 +13,7 @@ import (
 func (s Steps) PullStep(
 	ctx context.Context, key string, ref reference.Named, o PullOptions, progress Progress,
 ) (Image, error) {
-	o.stepKey = key
-	return s.Pull(ctx, ref, o, progress)
+	return s.pullAs(ctx, key, ref, o, progress)
 }
 
 // LoadStep is PullStep for an archive with one image. It ignores the names in the archive.
