@@ -40,9 +40,6 @@ func testDeployersLogin(t *testing.T, n buildNode) {
 
 // TestDeployerBuildsOnDocker: the same holds where Docker runs the tasks.
 func TestDeployerBuildsOnDocker(t *testing.T) {
-	if skiptest.Once() {
-		skiptest.Elsewhere(t, "`make test-all` repeats the builds of deployers on Docker")
-	}
 	e := newEngine(t)
 	e.load(t, images.Tools)
 	n := startBuildNode(t, lab.NewSoleNode(t, &lab.Lab{Binary: lab.Binary(t)}), "--docker-host", e.host())

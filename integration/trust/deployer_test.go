@@ -10,7 +10,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
 )
 
 // deployersProject is an ordinary project, with the files of two stacks that try to get more.
@@ -68,9 +67,6 @@ volumes: {eu_data: {}}`,
 
 // TestDeployer: with only its access file, a CI job deploys and operates a project, and gets nothing else.
 func TestDeployer(t *testing.T) {
-	if skiptest.Once() {
-		skiptest.Elsewhere(t, "`make test-all` runs it; the test of the CI guide deploys as a deployer, too")
-	}
 	l, dir := lab.New(t, 2, 1), t.TempDir()
 	for name, text := range deployersProject {
 		path := filepath.Join(dir, name)
