@@ -78,7 +78,7 @@ func (u *imageUpkeep) prefetch(ctx context.Context, v state.View, s *state.Servi
 	})
 }
 
-// outdatedNodes returns the nodes that run a service with another image than that of its spec, in the order of its
+// outdatedNodes returns the nodes that still run an earlier image of a service, in the order of the service's
 // update. After a change of the placement there are none: a node must not learn the ID of an image that it may not run.
 func outdatedNodes(v state.View, s *state.Service) (nodeIDs []string) {
 	next := &s.Spec.TaskTemplate

@@ -172,7 +172,7 @@ func (e *engine) load(ctx context.Context, version string, archive io.Reader) er
 type StackBuilder interface {
 	// Open starts it unless it runs, and returns its address.
 	Open() (addr string, err error)
-	// HasOwnCache reports whether it has a cache beside that of the node's engine.
+	// HasOwnCache reports whether the builder's cache is separate from the engine's.
 	HasOwnCache() bool
 }
 

@@ -18,7 +18,7 @@ const maxContents = 4 * maxDocument
 // contents is what a source says about an image before it sends layers. The receiver believes only those documents to
 // which hashes lead from the image's ID.
 type contents struct {
-	// Documents are the image's configuration, and its index and manifests if its ID is that of one of these.
+	// Documents are the image's configuration, plus its index and manifests if its ID is the hash of one.
 	Documents [][]byte `json:"Documents,omitempty"`
 	// Sizes has the layers that the source has, by digest.
 	Sizes map[string]int64 `json:"Sizes,omitempty"`

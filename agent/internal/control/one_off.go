@@ -37,9 +37,10 @@ func (r request) createOneOff() (any, error) {
 		}
 		slot, open := 0, 0
 		for _, t := range v.TasksByService(s.ID) {
+			isReplica := !t.Hook && t.Slot > 0 && hasSlot(t)
 			if t.OneOff && !state.Terminal(t.Status.State) {
 				open++
-			} else if !t.Hook && t.Slot > 0 && hasSlot(t) && (slot == 0 || t.Slot < slot) {
+			} else if isReplica && (slot == 0 || t.Slot < slot) {
 				slot = t.Slot
 			}
 		}

@@ -134,7 +134,10 @@ func about(kind state.Kind, name string, denials []ownapi.Denial) []ownapi.Denia
 // otherwise bring it back.
 func (g opGuard) limitRollback(op state.Op) {
 	s, ok := op.Object.(*state.Service)
-	if ok && op.SpecChange && s.PreviousSpec != nil && len(g.checker.Service(s.PreviousSpec)) > 0 {
+	if !ok || !op.SpecChange || s.PreviousSpec == nil {
+		return
+	}
+	if refusals := g.checker.Service(s.PreviousSpec); len(refusals) > 0 {
 		s.PreviousSpec, s.PreviousRegistryAuth = nil, ""
 	}
 }

@@ -277,7 +277,7 @@ func (a *appender) abandon() {
 	a.segment.busy = false
 }
 
-// Protect marks the end of a series as that of a first crash, which the rest of its version cannot displace.
+// Protect marks the end of a series as a first crash, which the rest of its version cannot displace.
 func (s *Store) Protect(id string) error {
 	done, err := s.beginWrite()
 	if err != nil {

@@ -203,7 +203,7 @@ func interval(grown int64, in time.Duration, fileSize int64) time.Duration {
 	return min(max(time.Duration(float64(in)*factor), minInterval), maxInterval)
 }
 
-// logFailure logs what neither the node's report of its engine nor that of its Store shows.
+// logFailure logs a failure, unless the node already reports it for its engine or its Store.
 func (c *Collector) logFailure(ctx context.Context, t listed, err error) {
 	harmless := err == nil || errors.Is(err, errUnreadable) || cerrdefs.IsNotFound(err)
 	if harmless || ctx.Err() != nil || t.warned || c.cfg.Store.Failure() != nil {

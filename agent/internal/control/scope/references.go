@@ -165,7 +165,7 @@ type contentRef struct {
 	object state.Content
 }
 
-// isMisnamed reports whether the ID is that of an object which does not have the name, and never had it.
+// isMisnamed reports whether the ID belongs to an object that has never had the name.
 func (r contentRef) isMisnamed() bool {
 	if r.object == nil || r.id == "" {
 		return false
