@@ -11,7 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/internal/node/host"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 // The advertised address is looked up again every lookupEvery, and every lookupLost while a way is gone.

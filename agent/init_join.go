@@ -14,7 +14,7 @@ import (
 	"github.com/docker/docker/errdefs"
 
 	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/secrets"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/notify"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/stats"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 // roleLook is how often a node looks whether it has begun or ended to manage.

@@ -18,7 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
-	"github.com/meshswarm/meshswarm/internal/gcpolicy"
+	"github.com/meshswarm/meshswarm/internal/lib/gcpolicy"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // TestW3SegmentationDamages: the self-test passes on a kernel that splits datagrams correctly, and fails on one that

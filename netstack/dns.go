@@ -9,8 +9,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/internal/ipv6only"
-	"github.com/meshswarm/meshswarm/internal/publicip"
+	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
+	"github.com/meshswarm/meshswarm/internal/lib/publicip"
 	"github.com/meshswarm/meshswarm/netstack/dns"
 )
 

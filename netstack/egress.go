@@ -12,7 +12,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/udp"
 
-	"github.com/meshswarm/meshswarm/internal/ipv6only"
+	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
 // fakePackets is a socket to a fakeOutside, whose servers really have addresses of this host.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/tasksocket"
+	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/internal/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
 // TestNearPaths has what holds for sites and host-mode ports, whether they use kernel sockets or the stack.

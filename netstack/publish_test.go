@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
 func dialPublished(t testing.TB, port uint16) *net.TCPConn {

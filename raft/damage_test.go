@@ -15,7 +15,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 // logPoll is how often a log that is followed is looked at.

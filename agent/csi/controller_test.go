@@ -21,7 +21,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/csi/csitest"
 	agenttask "github.com/meshswarm/meshswarm/agent/task"
-	"github.com/meshswarm/meshswarm/internal/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

@@ -1,4 +1,4 @@
-// Package ctxtime keeps the names of a released package. The code is in internal/ctxtime.
+// Package ctxtime keeps the names of a released package. The code is in internal/lib/ctxtime.
 package ctxtime
 
 import (
@@ -6,7 +6,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 // Sleep returns nil after d, or the context's cause as soon as ctx ends.

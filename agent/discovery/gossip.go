@@ -17,7 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

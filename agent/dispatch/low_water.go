@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/meshswarm/meshswarm/internal/keyheap"
+	"github.com/meshswarm/meshswarm/internal/lib/keyheap"
 )
 
 // Each delta carries the index of the store that it was made from (Index). The node returns that index once its packets

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/wakeup"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 )
 
 // lowWaterClient is the node's side of the low-water mark: it reports the index that is in effect here, and waits for

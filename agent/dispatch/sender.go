@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/wakeup"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/assign"
 	"github.com/meshswarm/meshswarm/secrets"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

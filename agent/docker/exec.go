@@ -11,7 +11,7 @@ import (
 	"github.com/docker/docker/pkg/stdcopy"
 
 	"github.com/meshswarm/meshswarm/agent/secretenv"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 // Exec runs a command in a task's container, and waits for its end. If its exit code is not 0, the error has the end of

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/meshswarm/meshswarm/agent/sandbox"
-	"github.com/meshswarm/meshswarm/internal/ipv6only"
+	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
 )
 
 // addOutgoingIPv6 gives the device with the default route an IPv6 address and gateway, unless it has some. That is for

@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/sandbox"
-	"github.com/meshswarm/meshswarm/internal/tasksocket"
+	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
 )
 
 // taskSockets decides whether the node may reach the task through sockets in its namespace. The sandbox finds out

@@ -19,8 +19,8 @@ import (
 	"github.com/docker/go-units"
 
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/docker/docker/pkg/stringid"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
-	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 )
 
 // A damaged record concerns only its own object. The code that reads it sets it aside (jsonfile.SetAside), and goes on

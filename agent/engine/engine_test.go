@@ -26,8 +26,8 @@ import (
 	"github.com/docker/docker/pkg/stdcopy"
 
 	"github.com/meshswarm/meshswarm/agent/engine"
-	"github.com/meshswarm/meshswarm/internal/polltest"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 const testImage = "test/program:1"

@@ -8,7 +8,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // testGVisorFails runs an engine as systemd's MemoryDenyWriteExecute does. SELinux without execmem has the same effect.

@@ -15,7 +15,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"github.com/meshswarm/meshswarm/agent/engine"
-	"github.com/meshswarm/meshswarm/internal/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
 // eachNative runs a test with the native runtime, as each account. The engine's folder has the file "key".

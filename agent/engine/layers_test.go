@@ -24,8 +24,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/userns"
-	"github.com/meshswarm/meshswarm/internal/polltest"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // TestLayers runs images of shared layers in the machine's kernel. Root also tries an account with a range of IDs, if

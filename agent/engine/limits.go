@@ -20,7 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/internal/systemd"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/internal/node/usage"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 // minMemory is the lowest limit of memory, as in Docker.

@@ -16,8 +16,8 @@ import (
 	"github.com/docker/docker/pkg/parsers/kernel"
 
 	"github.com/meshswarm/meshswarm/agent/engine"
-	"github.com/meshswarm/meshswarm/internal/polltest"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // testNative runs the containers of the other tests with the runtimes in the machine's kernel.

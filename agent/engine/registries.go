@@ -25,7 +25,7 @@ import (
 	"golang.org/x/net/http/httpproxy"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
-	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 )
 
 // The engine uses registries as Docker on the same machine would: with the insecure ones and the mirrors in

@@ -22,7 +22,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/userns"
-	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 )
 
 // containerTable has the engine's containers. It finds them, stores and reports their changes, and lets the other parts

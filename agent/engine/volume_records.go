@@ -17,7 +17,7 @@ import (
 	"github.com/docker/docker/errdefs"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // TestInterruptedVolumes: after a crash, a volume has no half copy of an image's files, and no half volume is left.

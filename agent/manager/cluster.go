@@ -15,7 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/internal/wakeup"
+	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

@@ -9,7 +9,7 @@ import (
 	"net/netip"
 	"os"
 
-	"github.com/meshswarm/meshswarm/internal/tasksocket"
+	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
 )
 
 // Handover is what the node gets from a sandbox. The caller owns the files. They share their open file descriptions

@@ -7,7 +7,7 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/meshswarm/meshswarm/internal/tasksocket"
+	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
 )
 
 // The protocol uses a SOCK_SEQPACKET unix socket: one request packet, one or more reply packets, close. DESIGN.md has

@@ -17,8 +17,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/sandbox/sandboxtest"
-	"github.com/meshswarm/meshswarm/internal/polltest"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // host is one namespace with a sandbox and a task.

@@ -9,7 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/internal/tasksocket"
+	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
 )
 
 // Policy routing: device i has table tableBase+i, for packets from its own addresses, at priority rulePriority.

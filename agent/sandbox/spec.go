@@ -9,8 +9,8 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/internal/jsonfile"
-	"github.com/meshswarm/meshswarm/internal/tasksocket"
+	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
 )
 
 // Kind is the kind of a device. It decides how packets are framed on the descriptor.

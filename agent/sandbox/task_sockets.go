@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/fdpass"
-	"github.com/meshswarm/meshswarm/internal/tasksocket"
+	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
 )
 
 // socketBatch is how many unconnected sockets one request gets.

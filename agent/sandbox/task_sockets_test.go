@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/sandbox"
-	"github.com/meshswarm/meshswarm/internal/polltest"
-	"github.com/meshswarm/meshswarm/internal/tasksocket"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
 )
 
 // sysctlsEnv makes the task set the sysctls before it starts its sandbox, as an engine does.

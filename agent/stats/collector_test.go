@@ -22,8 +22,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/meshswarm/meshswarm/agent/handover"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/polltest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

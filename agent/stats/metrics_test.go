@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // On a machine without user namespaces, Check says so; elsewhere it succeeds.

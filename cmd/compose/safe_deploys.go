@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/internal/spelling"
+	"github.com/meshswarm/meshswarm/internal/lib/spelling"
 )
 
 // safeDeploysKey is the top-level key for Stack.SafeDeploys.

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/meshswarm/meshswarm/internal/spelling"
+	"github.com/meshswarm/meshswarm/internal/lib/spelling"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/integration/images"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // ran returns the names of the steps that have printed "ran NAME".

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // prepareMachines gives the hosts what the pages expect, and returns them by their names: the laptop, node1 and so on.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // ownerProbes run the cases of testdata/owners.sh. With pretended users, their flags give the files to a user whom one

@@ -23,7 +23,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 var benchFor = flag.Duration("for", 8*time.Second, "BenchmarkSites: how long each proxy is measured in a round")

@@ -124,33 +124,20 @@ agent/userns:
 
 # Below the agent.
 internal/backup: secrets
-internal/budget:
 internal/checkout:
 internal/cron: raft/state
-internal/ctxtime:
 internal/database:
 internal/deploy: internal/database internal/ownapi raft/state sched
-internal/descriptors:
-internal/gcpolicy:
 internal/health: internal/ownapi/allowlist internal/cron internal/ownapi raft/state
 internal/house:
-internal/ipv6only:
-internal/jsonfile:
-internal/keyheap:
+internal/lib:
 internal/logs:
 internal/ownapi: raft/state
 internal/ownapi/allowlist: internal/ownapi raft/state
-internal/pgwal:
-internal/polltest:
-internal/publicip:
 internal/runner:
-internal/skiptest:
 internal/snapshot:
-internal/spelling:
 internal/stackimage:
-internal/tasksocket:
 internal/vnet: netstack/packet
-internal/wakeup:
 mesh: mesh/relay
 mesh/relay:
 netstack: internal/vnet netstack/dns netstack/internal/backlog netstack/internal/congestion netstack/packet
@@ -187,22 +174,11 @@ var leaves = map[string]string{
 	"agent/internal/node/usage":    "agent",
 	"agent/internal/volume/lease":  "agent",
 	"agent/userns":                 "agent",
-	"internal/budget":              "",
 	"internal/checkout":            "",
-	"internal/ctxtime":             "",
-	"internal/descriptors":         "",
-	"internal/gcpolicy":            "",
-	"internal/ipv6only":            "",
-	"internal/jsonfile":            "",
-	"internal/keyheap":             "",
+	"internal/lib":                 "",
 	"internal/logs":                "",
-	"internal/pgwal":               "",
-	"internal/publicip":            "",
 	"internal/snapshot":            "",
-	"internal/spelling":            "",
 	"internal/stackimage":          "",
-	"internal/tasksocket":          "",
-	"internal/wakeup":              "",
 	"secrets/durable":              "",
 }
 

@@ -71,11 +71,11 @@ func isCall(n ast.Node, name string) bool {
 // are allowed.
 func TestNoSkip(t *testing.T) {
 	for _, s := range sources(t) {
-		if s.dir() == "internal/skiptest" {
+		if s.dir() == "internal/lib/skiptest" {
 			continue
 		}
 		for _, skip := range skips(s) {
-			t.Errorf("%s:%d: skips a test: use internal/skiptest", s.path, s.line(skip))
+			t.Errorf("%s:%d: skips a test: use internal/lib/skiptest", s.path, s.line(skip))
 		}
 	}
 }

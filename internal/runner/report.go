@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/meshswarm/meshswarm/internal/gcpolicy"
+	"github.com/meshswarm/meshswarm/internal/lib/gcpolicy"
 )
 
 // place is where a block is stored.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/pgwal"
+	"github.com/meshswarm/meshswarm/internal/lib/pgwal"
 )
 
 // ShortWAL is the error of an Overlay that has found a gap or damage. It wraps ErrDamaged.

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 func archive(t testing.TB, m *model) []byte {

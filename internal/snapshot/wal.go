@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/pgwal"
+	"github.com/meshswarm/meshswarm/internal/lib/pgwal"
 )
 
 // Besides its snapshots, a repository can have PostgreSQL's WAL. A run is the WAL that one holder has read from one

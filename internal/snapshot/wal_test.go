@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/pgwal"
+	"github.com/meshswarm/meshswarm/internal/lib/pgwal"
 )
 
 const testSegment = 1 << 20

@@ -26,7 +26,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/userns"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // storeDir returns a folder that may get files of all the account's IDs.

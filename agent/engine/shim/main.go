@@ -26,7 +26,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/internal/confine"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/supervisor"
-	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 )
 
 // Command is the argument by which this program becomes a shim.

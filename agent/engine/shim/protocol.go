@@ -13,7 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/internal/supervisor"
 	"github.com/meshswarm/meshswarm/agent/internal/node/fdpass"
-	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 )
 
 // Files in a container's folder.

@@ -21,7 +21,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/userns"
-	"github.com/meshswarm/meshswarm/internal/descriptors"
+	"github.com/meshswarm/meshswarm/internal/lib/descriptors"
 )
 
 func bytesOf(b []byte) io.Reader { return bytes.NewReader(b) }

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/logs"
 )
 

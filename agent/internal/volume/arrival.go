@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )

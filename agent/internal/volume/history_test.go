@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

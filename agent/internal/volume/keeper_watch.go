@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 // probeEvery is how often a node that stops connects to its keepers. Tests shorten it.

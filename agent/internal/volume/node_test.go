@@ -20,7 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/lease"
 	"github.com/meshswarm/meshswarm/agent/task"
-	"github.com/meshswarm/meshswarm/internal/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )

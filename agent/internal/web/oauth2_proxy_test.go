@@ -25,8 +25,8 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/meshswarm/meshswarm/internal/polltest"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // TestOAuth2Proxy runs the guide's example with the real program. Only its address and its identity provider differ.

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/budget"
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/web/http1"
-	"github.com/meshswarm/meshswarm/internal/budget"
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
 )
 
 const (

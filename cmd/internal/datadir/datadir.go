@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/process"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 // exitTimeout is how long a node that is shutting down may still hold the lock after its socket has closed.

@@ -3,7 +3,7 @@ package doctor
 import (
 	"context"
 
-	"github.com/meshswarm/meshswarm/internal/ipv6only"
+	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
 )
 
 // checkIPv6Only says what a machine without an IPv4 route can reach. It has no finding for other machines.

@@ -16,7 +16,7 @@ import (
 	"syscall"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/descriptors"
+	"github.com/meshswarm/meshswarm/internal/lib/descriptors"
 )
 
 // readyFD is the file descriptor on which a spawned node reports.

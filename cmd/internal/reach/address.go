@@ -6,7 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/publicip"
+	"github.com/meshswarm/meshswarm/internal/lib/publicip"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

@@ -17,8 +17,8 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/lib/spelling"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/spelling"
 )
 
 // What users of Compose type, and what they mean by it. Commands that only read take what was meant. Those that change

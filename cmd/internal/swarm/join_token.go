@@ -11,7 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/internal/publicip"
+	"github.com/meshswarm/meshswarm/internal/lib/publicip"
 )
 
 // JoinTokenCommand is `join-token` and `swarm join-token`.

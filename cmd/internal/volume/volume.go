@@ -20,8 +20,8 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/lib/spelling"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/spelling"
 )
 
 const volumeTable = "table {{.Driver}}\t{{.Name}}\t{{.Node}}\t{{.Size}}"

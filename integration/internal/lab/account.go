@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // plainAccount has no name, no groups and no range of user IDs. That of scripts/test-rootless.sh is another one.

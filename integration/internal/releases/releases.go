@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/integration/releasedtest"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // Selected returns the releases whose programs the tests run, the oldest first: all of them, or only the last one with

@@ -15,8 +15,8 @@ import (
 	"gvisor.dev/gvisor/pkg/lisafs"
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/owners"
-	"github.com/meshswarm/meshswarm/internal/polltest"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 func TestOwners(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/internal/confine"
 	"github.com/meshswarm/meshswarm/agent/internal/node/owners"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 const serverName = "test-gofer"

@@ -17,7 +17,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/meshswarm/meshswarm/internal/ipv6only"
+	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 

@@ -19,7 +19,7 @@ import (
 	"gvisor.dev/gvisor/pkg/sentry/vfs"
 	_ "gvisor.dev/gvisor/pkg/state"
 
-	"github.com/meshswarm/meshswarm/internal/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
 //go:linkname savedTypes gvisor.dev/gvisor/pkg/state.globalTypeDatabase

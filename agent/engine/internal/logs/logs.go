@@ -13,7 +13,7 @@ import (
 	"github.com/docker/docker/errdefs"
 
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 // poll is how often a followed log is looked at, at least.

@@ -13,7 +13,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/internal/descriptors"
+	"github.com/meshswarm/meshswarm/internal/lib/descriptors"
 )
 
 // InitPath is where this program is mounted in a container that needs it, whatever its runtime is.

@@ -14,7 +14,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/internal/descriptors"
+	"github.com/meshswarm/meshswarm/internal/lib/descriptors"
 )
 
 // Namespaces are those that a container has for itself, besides what it shares with its shim.

@@ -19,8 +19,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
-	"github.com/meshswarm/meshswarm/internal/polltest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

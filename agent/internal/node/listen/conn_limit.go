@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/internal/wakeup"
+	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 )
 
 // flushTime is how long a connection stays busy after its handler, unless the server has sent the response before.

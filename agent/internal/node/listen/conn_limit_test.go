@@ -17,7 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
-	"github.com/meshswarm/meshswarm/internal/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
 // TestConnLimit: connections that send nothing, or an endless header, are replaced by others; those with a request in

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/handover"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 // maxSocketPath is the longest path for sockaddr_un on Linux, without the final zero (unix(7)).

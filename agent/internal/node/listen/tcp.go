@@ -18,7 +18,7 @@ import (
 	"github.com/docker/docker/api/types"
 
 	"github.com/meshswarm/meshswarm/agent/handover"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 // TCP is an additional address for the API. It serves only clients with a certificate of the CA in Certs.

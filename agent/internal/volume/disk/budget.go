@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 const (

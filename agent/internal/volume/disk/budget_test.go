@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
-	"github.com/meshswarm/meshswarm/internal/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
 func TestLimit(t *testing.T) {

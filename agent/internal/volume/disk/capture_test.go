@@ -11,7 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/pause"
-	"github.com/meshswarm/meshswarm/internal/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
 // counter counts in the files a and z, between which a scan reads "file".

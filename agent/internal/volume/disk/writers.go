@@ -16,7 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/pause"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
-	"github.com/meshswarm/meshswarm/internal/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 )
 
 // writer is a container that has not ended, and can write to a volume.

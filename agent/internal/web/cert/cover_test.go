@@ -7,7 +7,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/acmetest"
 	"github.com/meshswarm/meshswarm/integration/dnstest"
-	"github.com/meshswarm/meshswarm/internal/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

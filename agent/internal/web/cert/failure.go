@@ -16,7 +16,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/meshswarm/meshswarm/agent/internal/web/dnszone"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

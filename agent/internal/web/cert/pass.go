@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 // A passed stream begins with eight bytes that identify the sender's process, the length of the client's address in one

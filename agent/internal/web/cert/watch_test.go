@@ -20,7 +20,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/meshswarm/meshswarm/integration/acmetest"
-	"github.com/meshswarm/meshswarm/internal/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/publicip"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/publicip"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 

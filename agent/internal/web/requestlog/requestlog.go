@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/internal/logs"
-	"github.com/meshswarm/meshswarm/internal/wakeup"
 )
 
 const (

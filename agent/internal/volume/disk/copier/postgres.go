@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/meshswarm/meshswarm/internal/pgwal"
+	"github.com/meshswarm/meshswarm/internal/lib/pgwal"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
-	"github.com/meshswarm/meshswarm/internal/polltest"
-	"github.com/meshswarm/meshswarm/internal/skiptest"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 const nodeEnv = "TEST_PAUSE_PLAN"

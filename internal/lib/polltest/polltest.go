@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 // Eventually calls try until it returns nil. If that takes longer than limit, the test fails with the last error.

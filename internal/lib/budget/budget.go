@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/wakeup"
+	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 )
 
 const (
