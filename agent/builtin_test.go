@@ -50,7 +50,7 @@ func TestEngineIsKept(t *testing.T) {
 	start("unix:///other.sock", "", "unix:///named.sock")
 }
 
-// The path of the built-in engine's folder may be too long for the sockets in it.
+// The path of the built-in engine's directory may be too long for the sockets in it.
 func TestBuiltinInLongPath(t *testing.T) {
 	_, err := newBuiltin("/"+strings.Repeat("a", maxEngineDir), "", "", nil)
 	if err == nil || !strings.Contains(err.Error(), "shorter --data-dir") {

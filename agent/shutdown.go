@@ -20,8 +20,8 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// restartFile, in the engine's folder, has the IDs of containers with a restart policy that a shutdown has stopped. The
-// engine takes them for stopped by their user.
+// restartFile, in the engine's directory, has the IDs of containers with a restart policy that a shutdown has stopped.
+// The engine takes them for stopped by their user.
 const restartFile = "restart"
 
 // downAtShutdown returns a context that ends after ctx. If the machine is shutting down then, the node first stops the

@@ -19,7 +19,7 @@ import (
 //go:embed install.sh
 var installScript []byte
 
-// out is the release's folder, from the repository's root.
+// out is the release's directory, from the repository's root.
 const out = "bin/dist"
 
 // own is the program for this machine, as `make build` writes it.

@@ -36,7 +36,7 @@ func (r release) writePackage(format, arch string) error {
 	add(program(arch), "/usr/bin/meshswarm", 0o755)
 	add("cmd/internal/local/meshswarm.service", "/usr/lib/systemd/system/meshswarm.service", 0o644)
 	add("cmd/internal/local/meshswarm.service", "/usr/lib/systemd/user/meshswarm.service", 0o644)
-	// rpm removes only the folders that a package names.
+	// rpm removes only the directories that a package names.
 	info.Contents = append(info.Contents, &files.Content{Destination: "/usr/share/doc/meshswarm", Type: files.TypeDir,
 		FileInfo: &files.ContentFileInfo{Mode: 0o755, MTime: r.time}})
 	add("LICENSE", "/usr/share/doc/meshswarm/copyright", 0o644)

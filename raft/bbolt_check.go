@@ -89,7 +89,7 @@ func validHeader(head []byte, at, pageSize int) bool {
 		order.Uint64(m[headerSum:]) == sum.Sum64()
 }
 
-// checkSnapshots refuses a folder with a damaged snapshot: hashicorp/raft would skip it and start from an older one.
+// checkSnapshots refuses a directory with a damaged snapshot: hashicorp/raft would skip it and start from an older one.
 func checkSnapshots(dir string, list []*hraft.SnapshotMeta, f *failStop) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

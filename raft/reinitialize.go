@@ -23,8 +23,8 @@ const (
 	damagedSuffix = ".damaged" // what Discard put aside
 )
 
-// SiblingDirs lists the folders that this package may leave beside dir: they are part of the node's state when that is
-// removed.
+// SiblingDirs lists the directories that this package may leave beside dir: they are part of the node's state when that
+// is removed.
 func SiblingDirs(dir string) []string {
 	return []string{dir + partSuffix, dir + newSuffix, dir + oldSuffix, dir + damagedSuffix}
 }

@@ -15,7 +15,7 @@ import (
 // StorageError is what Run returns when the storage failed: this manager must stop, because otherwise it could
 // acknowledge entries that are not on disk, or serve changes that were never committed.
 type StorageError struct {
-	// File is the log's file or the snapshot's folder that failed.
+	// File is the log's file or the snapshot's directory that failed.
 	File string
 	// Doing is the operation that failed.
 	Doing string

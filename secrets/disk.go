@@ -117,7 +117,7 @@ func LoadIdentity(dir string, unlock []byte) (*Identity, error) {
 }
 
 // LoadPeer reads the certificate of the identity in dir, even if its key is sealed. The error is os.ErrNotExist if
-// there is no identity. Nothing is verified: LoadPeer is for the node's own folder.
+// there is no identity. Nothing is verified: LoadPeer is for the node's own directory.
 func LoadPeer(dir string) (Peer, error) {
 	data, err := readFile(dir, certFile)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// AuditFile is the name of the audit log in a node's data folder. The entries before it are in OldAuditFile.
+// AuditFile is the name of the audit log in a node's data directory. The entries before it are in OldAuditFile.
 const (
 	AuditFile    = "audit.log"
 	OldAuditFile = AuditFile + ".1"
@@ -35,7 +35,7 @@ type Entry = ownapi.AuditEntry
 // AuditLog has the latest changes that were requested at one node, one JSON Entry on each line. It keeps no file open,
 // so both agents of an upgrade can write.
 type AuditLog struct {
-	// Dir is the folder of the files.
+	// Dir is the directory of the files.
 	Dir string
 
 	mu sync.Mutex

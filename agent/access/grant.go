@@ -7,8 +7,8 @@ import (
 
 // The routes that list users, give one access, and answer with the caller's Rights.
 const (
-	PathList   = ownapi.PathPeople
-	PathCreate = ownapi.PathAddPerson
+	PathList   = ownapi.PathUsers
+	PathCreate = ownapi.PathAddUser
 	PathSelf   = ownapi.PathSelf
 )
 

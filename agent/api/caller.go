@@ -13,7 +13,7 @@ type personKey struct{}
 // isPerson reports whether a request has come to the port for people.
 func isPerson(r *http.Request) bool { return r.Context().Value(personKey{}) != nil }
 
-// callerOf returns who has sent a request: a person (people_server.go), the holder of a certificate at the address of
+// callerOf returns who has sent a request: a person (users_server.go), the holder of a certificate at the address of
 // TCP, or an account at the socket. The last two are admins.
 func callerOf(r *http.Request) access.Rights {
 	if rights, ok := r.Context().Value(personKey{}).(access.Rights); ok {

@@ -113,8 +113,8 @@ func TestOwnClientRequests(t *testing.T) {
 		"POST /webhooks/ops/test":           func() { c.TestWebhook(ctx, "ops") },
 		"DELETE /webhooks/ops":              func() { c.RemoveWebhook(ctx, "ops") },
 		"GET /access/self":                  func() { c.Self(ctx) },
-		"GET /access":                       func() { c.People(ctx) },
-		"DELETE /access/ada":                func() { c.RemovePerson(ctx, "ada") },
+		"GET /access":                       func() { c.Users(ctx) },
+		"DELETE /access/ada":                func() { c.RemoveUser(ctx, "ada") },
 
 		"POST /nodes/n/export?pause=1s&volume=v": func() { c.ExportVolume(ctx, "n", "v", time.Second) },
 		"PUT /nodes/n/import?volume=v tar":       func() { c.ImportVolume(ctx, "n", "v", strings.NewReader("tar")) },
@@ -173,7 +173,7 @@ func TestOwnClientRequests(t *testing.T) {
 			t.Errorf("sent %s, want %s", sent, want)
 		}
 	}
-	c.AddPerson(ctx, access.Request{Rights: access.Rights{Name: "ada"}})
+	c.AddUser(ctx, access.Request{Rights: access.Rights{Name: "ada"}})
 	if !strings.HasPrefix(sent, `POST /access/create {"Name":"ada"`) {
 		t.Errorf("sent %s", sent)
 	}

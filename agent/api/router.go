@@ -55,7 +55,7 @@ var swarmRoots = map[string]bool{
 var publishing = map[string]bool{"/services/create": true, "/services/{id}/update": true, ownapi.PathSubmitDeploy: true}
 
 // recordsUser are the routes that store who has called them.
-var recordsUser = map[string]bool{ownapi.PathDeploy: true, ownapi.PathSubmitDeploy: true, ownapi.PathAddPerson: true}
+var recordsUser = map[string]bool{ownapi.PathDeploy: true, ownapi.PathSubmitDeploy: true, ownapi.PathAddUser: true}
 
 func (s *Server) allRoutes() []route {
 	var out []route

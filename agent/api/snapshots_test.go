@@ -58,7 +58,7 @@ func TestSnapshotsOfRemovedVolume(t *testing.T) {
 func TestCompareStore(t *testing.T) {
 	const file = snapshottest.Key + "directory=/production"
 	_, c := startManager(t)
-	store, err := snapshot.ParseOutside([]byte(file))
+	store, err := snapshot.ParseOffSite([]byte(file))
 	if err != nil {
 		t.Fatal(err)
 	}

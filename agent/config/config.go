@@ -65,7 +65,7 @@ type Flags struct {
 	DataPathPort uint16 `json:"DataPathPort,omitempty"`
 	// PublishAddr is the ip that published ports listen on; empty = all.
 	PublishAddr string `json:"PublishAddr,omitempty"`
-	// APIAddr (ip:port) serves Docker's API to clients with certificates of the authority in the folder APICerts,
+	// APIAddr (ip:port) serves Docker's API to clients with certificates of the authority in the directory APICerts,
 	// besides the socket.
 	APIAddr  string `json:"APIAddr,omitempty"`
 	APICerts string `json:"APICerts,omitempty"`

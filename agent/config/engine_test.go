@@ -74,7 +74,7 @@ func TestRuntimeIsKept(t *testing.T) {
 	}
 }
 
-// A restored folder chooses its engine like a new one.
+// A restored directory chooses its engine like a new one.
 func TestRestoredFolderHasNotRun(t *testing.T) {
 	dir := t.TempDir()
 	id := secretstest.Identity(t, secretstest.Authority(t), "n1", secrets.RoleManager)

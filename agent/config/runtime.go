@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// RuntimeFile, in the engine's folder, has a RuntimeChoice. It outlives node.json, which a failed start does not
+	// RuntimeFile, in the engine's directory, has a RuntimeChoice. It outlives node.json, which a failed start does not
 	// write, and the end of a membership removes.
 	RuntimeFile = "runtime.json"
 	// ConversionLevel is the level from which on no node goes back to version 0.2.

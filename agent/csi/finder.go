@@ -20,7 +20,7 @@ import (
 
 // Finder finds this machine's CSI plugins. It looks again at each call: plugins come and go.
 type Finder struct {
-	// Dir is the node's folder for CSI. A plugin's socket is Dir/NAME.sock, a file or a link to one.
+	// Dir is the node's directory for CSI. A plugin's socket is Dir/NAME.sock, a file or a link to one.
 	Dir string
 	// Engine may have managed CSI plugins. Optional.
 	Engine *client.Client
@@ -32,7 +32,7 @@ type Finder struct {
 
 const socketSuffix = ".sock"
 
-// list returns all plugins. One in the folder hides one of the engine's with the same name.
+// list returns all plugins. One in the directory hides one of the engine's with the same name.
 func (f *Finder) list(ctx context.Context) ([]Plugin, error) {
 	entries, err := os.ReadDir(f.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -180,8 +180,8 @@ func (f *Finder) managed(ctx context.Context) ([]Plugin, error) {
 	return out, nil
 }
 
-// hostPath is the machine's path to a folder inside of a managed plugin. home is the plugin's folder on the machine.
-// propagated is the folder inside of the plugin whose mounts the machine sees, if it has one.
+// hostPath is the machine's path to a directory inside of a managed plugin. home is the plugin's directory on the
+// machine. propagated is the directory inside of the plugin whose mounts the machine sees, if it has one.
 func hostPath(home, propagated, inside string) string {
 	if below, err := filepath.Rel(propagated, inside); err == nil && propagated != "" && filepath.IsLocal(below) {
 		return filepath.Join(home, "propagated-mount", below)

@@ -2,7 +2,7 @@ package csi
 
 import "testing"
 
-// The machine sees the mounts of a managed plugin where Docker propagates them, in whichever folder of the plugin.
+// The machine sees the mounts of a managed plugin where Docker propagates them, in whichever directory of the plugin.
 func TestHostPath(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ propagated, inside, want string }{

@@ -25,7 +25,7 @@ import (
 
 // NodeConfig is what a Node needs.
 type NodeConfig struct {
-	// Dir is the node's folder for CSI: the sockets of plugins, what they mount, and the list of mounted volumes.
+	// Dir is the node's directory for CSI: the sockets of plugins, what they mount, and the list of mounted volumes.
 	Dir string
 	// Engine may have managed CSI plugins.
 	Engine *client.Client

@@ -38,11 +38,11 @@ type Plugin struct {
 	// Name is the driver name of its volumes (--driver).
 	Name   string
 	Socket string
-	// Dir is the plugin's own path to the folder where it mounts volumes. Host is the machine's path to the same
-	// folder. HostPublished is the machine's path to Dir/published, which tasks get; it may be outside of Host.
+	// Dir is the plugin's own path to the directory where it mounts volumes. Host is the machine's path to the same
+	// directory. HostPublished is the machine's path to Dir/published, which tasks get; it may be outside of Host.
 	Dir, Host, HostPublished string
-	// Controller and Node report which of CSI's services it has. A plugin behind a socket in the node's folder may have
-	// both.
+	// Controller and Node report which of CSI's services it has. A plugin behind a socket in the node's directory may
+	// have both.
 	Controller, Node bool
 }
 

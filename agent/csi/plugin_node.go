@@ -71,7 +71,7 @@ func (p Plugin) onHost(id string) string         { return filepath.Join(p.HostPu
 
 // mount stages and publishes a volume. Both may be repeated.
 func (p Plugin) mount(ctx context.Context, id string, g state.VolumeGrant) error {
-	// CSI requires that the folder for staging exists, and the parent of the one for publishing. This account may be
+	// CSI requires that the directory for staging exists, and the parent of the one for publishing. This account may be
 	// unable to make those inside of an engine's plugin: then they are left to the plugin.
 	for _, dir := range []string{p.staged(p.Host, id), filepath.Dir(p.onHost(id))} {
 		if err := os.MkdirAll(dir, 0o700); err != nil && p.Host == p.Dir {
@@ -110,8 +110,8 @@ func (p Plugin) mount(ctx context.Context, id string, g state.VolumeGrant) error
 	})
 }
 
-// unmount unpublishes and unstages a volume; it need not be mounted. The folders are removed only if they are empty:
-// whatever is in them may be the volume's data.
+// unmount unpublishes and unstages a volume; it need not be mounted. The directories are removed only if they are
+// empty: whatever is in them may be the volume's data.
 func (p Plugin) unmount(ctx context.Context, id, volumeID string) error {
 	err := p.call(ctx, workTimeout, "unmount the volume", func(ctx context.Context, conn connection) error {
 		node := spec.NewNodeClient(conn)

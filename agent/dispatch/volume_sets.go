@@ -96,7 +96,7 @@ func grantFor(v state.View, s *state.VolumeSet) ([]byte, error) {
 	if v.Level() < state.BackupLevel {
 		return file, nil
 	}
-	store, err := snapshot.ParseOutside(file)
+	store, err := snapshot.ParseOffSite(file)
 	if err != nil {
 		return nil, rpc.ErrNotFound.With("secret %s describes no store: %v", s.Policy.Outside, err)
 	}

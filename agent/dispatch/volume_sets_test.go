@@ -109,7 +109,7 @@ func TestRestoredSwarmOnlyReads(t *testing.T) {
 func TestGrantedOutside(t *testing.T) {
 	t.Parallel()
 	file := []byte(snapshottest.Key + "directory=/backups")
-	user, err := snapshot.ParseOutside(file)
+	user, err := snapshot.ParseOffSite(file)
 	if err != nil {
 		t.Fatal(err)
 	}

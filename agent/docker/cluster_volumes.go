@@ -35,7 +35,7 @@ func (c *controller) mountClusterVolumes(
 }
 
 // remountClusterVolumes mounts them again for a container that was created before this process started: the machine may
-// have been restarted since, and then there is an empty folder in their place.
+// have been restarted since, and then there is an empty directory in their place.
 func (c *controller) remountClusterVolumes(ctx context.Context) error {
 	if c.mounted {
 		return nil

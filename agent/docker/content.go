@@ -28,8 +28,8 @@ import (
 
 // Secrets and configs are files in a volume of the task's sandbox that exists in memory only. The engine mounts it
 // while the sandbox runs, and the node writes the files through the engine's archive API. The task's container has each
-// of them bind-mounted, read-only, at its path. So they need neither privileges of the node nor a folder on the host,
-// and disappear with the sandbox.
+// of them bind-mounted, read-only, at its path. So they need neither privileges of the node nor a directory on the
+// host, and disappear with the sandbox.
 
 const (
 	// contentMount is the path of the volume in the sandbox.

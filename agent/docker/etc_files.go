@@ -22,7 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The files in the sandbox's folder from which a task's programs learn names. The engine writes none for a container
+// The files in the sandbox's directory from which a task's programs learn names. The engine writes none for a container
 // without a network.
 const (
 	hostsFile    = "hosts"

@@ -52,7 +52,7 @@ type Config struct {
 	Renamed func() string
 	// RuntimeWhy is state.Runtime.Why, for the built-in engine.
 	RuntimeWhy string
-	// Dir is the node's data folder. A sandbox and the node share the folder Dir/sandboxes/TASKID.
+	// Dir is the node's data directory. A sandbox and the node share the directory Dir/sandboxes/TASKID.
 	Dir string
 	// Binary is the node's own static executable, which becomes the sandbox image. Default: /proc/self/exe.
 	Binary string

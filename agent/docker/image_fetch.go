@@ -244,7 +244,7 @@ func (e *Executor) HidesOrigin(ctx context.Context) bool {
 		[2]string{"driver-type", "io.containerd.snapshotter.v1"}))
 }
 
-// RootDir returns the folder in which the engine keeps its images, or "" while that is unknown.
+// RootDir returns the directory in which the engine keeps its images, or "" while that is unknown.
 func (e *Executor) RootDir() string {
 	if info := e.cachedInfo(); info != nil {
 		return info.DockerRootDir

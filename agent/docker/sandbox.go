@@ -205,7 +205,7 @@ func (sb *taskSandbox) attach(ctx context.Context) error {
 }
 
 // handover gets the sandbox's descriptors. It waits while the sandbox is running, up to SandboxTimeout. A sandbox that
-// runs and cannot be reached, because its folder is gone, has no network for its task any more.
+// runs and cannot be reached, because its directory is gone, has no network for its task any more.
 func (sb *taskSandbox) handover(ctx context.Context) (*sandbox.Handover, error) {
 	patience, cancel := context.WithTimeout(ctx, sb.e.cfg.SandboxTimeout)
 	defer cancel()

@@ -22,7 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// secretEnvFile is the copy of the node's binary in the data folder. The engine may not reach the original.
+// secretEnvFile is the copy of the node's binary in the data directory. The engine may not reach the original.
 const secretEnvFile = "secret-env"
 
 // secretEnvBinary writes that copy when the first task needs it, once for each process of the node. Running containers

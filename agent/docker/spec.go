@@ -308,8 +308,8 @@ func (c *controller) placeholders(ctx context.Context) (state.Placeholders, erro
 }
 
 // createMountpoints is for engines without mount.BindOptions.CreateMountpoint, which came with API 1.42. It converts
-// bind mounts to their older form (HostConfig.Binds), for which every engine creates a missing folder. Mounts with
-// options that the older form lacks stay, and their folder must exist.
+// bind mounts to their older form (HostConfig.Binds), for which every engine creates a missing directory. Mounts with
+// options that the older form lacks stay, and their directory must exist.
 func createMountpoints(h *container.HostConfig) {
 	var kept []mount.Mount
 	for _, m := range h.Mounts {
@@ -322,7 +322,7 @@ func createMountpoints(h *container.HostConfig) {
 	h.Mounts = kept
 }
 
-// bindOption returns a bind mount whose folder may be missing as SOURCE:TARGET:OPTIONS.
+// bindOption returns a bind mount whose directory may be missing as SOURCE:TARGET:OPTIONS.
 func bindOption(m mount.Mount) (string, bool) {
 	o := m.BindOptions
 	if m.Type != mount.TypeBind || o == nil ||

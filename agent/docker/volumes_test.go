@@ -15,8 +15,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A folder that a mount may create exists when the task starts, whatever the engine's version. Other folders must
-// exist.
+// A directory that a mount may create exists when the task starts, whatever the engine's version. Other directories
+// must exist.
 func TestMissingFolders(t *testing.T) {
 	t.Parallel()
 	e, dir := newNode(t, engine(t), nil).life(t), t.TempDir()

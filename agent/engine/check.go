@@ -46,7 +46,7 @@ func (rt *runtimes) Obstacle() error {
 }
 
 // RunsFromDir reports whether a value of Config.Runtime is a part of this program, which the engine executes from its
-// folder. crun and runc are not.
+// directory. crun and runc are not.
 func RunsFromDir(runtime string) bool {
 	return runtime == "" || runtime == NativeRuntime || IsPlain(runtime)
 }
@@ -85,7 +85,7 @@ func (rt *runtimes) programError(err error, said string) error {
 		filepath.Dir(rt.program))
 }
 
-// CheckDir returns an error if a folder, which need not exist yet, is on a file system that executes no programs.
+// CheckDir returns an error if a directory, which need not exist yet, is on a file system that executes no programs.
 func CheckDir(dir string) error {
 	dir, _ = filepath.Abs(dir)
 	var here, above unix.Statfs_t
@@ -106,7 +106,7 @@ func CheckDir(dir string) error {
 		dir)
 }
 
-// usersOf returns the users that containers have in the engine of a folder ("" for a new one), and why they cannot
+// usersOf returns the users that containers have in the engine of a directory ("" for a new one), and why they cannot
 // have them now.
 //
 // An engine that has had a range keeps it: with a single user it could read neither its volumes nor its images. It
@@ -136,8 +136,8 @@ func usersOf(dir, runtime string) (userns.IDs, error) {
 	return userns.Own(), nil
 }
 
-// Check returns why this process could not start containers with a value of Config.Runtime, for the engine of a folder;
-// "" is a new one. It changes nothing, and leaves out CheckDir.
+// Check returns why this process could not start containers with a value of Config.Runtime, for the engine of a
+// directory; "" is a new one. It changes nothing, and leaves out CheckDir.
 func Check(dir, runtime string) error {
 	ids, err := usersOf(dir, runtime)
 	return check(runtime, ids, err)

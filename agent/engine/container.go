@@ -58,7 +58,7 @@ type record struct {
 // ctr is a container. containerTable.mu guards it, except for what never changes: ID, Config, Mounts.
 type ctr struct {
 	record
-	// sandbox is the folder of a build's sandbox, where the container needs that at its start.
+	// sandbox is the directory of a build's sandbox, where the container needs that at its start.
 	sandbox string
 	dir     string
 	stored  storedJSON
@@ -93,11 +93,11 @@ func newID() string {
 	return hex.EncodeToString(b)
 }
 
-// containerFile, in a container's folder, has its record.
+// containerFile, in a container's directory, has its record.
 const containerFile = "container.json"
 
-// disposableFile is an empty file in the folder of a container that is of no use once it has ended. It still tells that
-// when a loss of power has damaged the record.
+// disposableFile is an empty file in the directory of a container that is of no use once it has ended. It still tells
+// that when a loss of power has damaged the record.
 const disposableFile = "disposable"
 
 // isDisposable reports whether the container is a task or a task's sandbox, which the node replaces when it has ended.
@@ -105,7 +105,7 @@ func (c *ctr) isDisposable() bool { return c.Direct || c.isTask() }
 
 func (c *ctr) isTask() bool { return c.Config.Labels["com.docker.swarm.task.id"] != "" }
 
-// makeFolder makes the folder of a new container.
+// makeFolder makes the directory of a new container.
 func (c *ctr) makeFolder() error {
 	if err := os.Mkdir(c.dir, 0o700); err != nil || !c.isDisposable() {
 		return err
@@ -134,7 +134,7 @@ func (c *ctr) read() (err error) {
 	return nil
 }
 
-// endShim ends what runs in the folder of a container that is not stored.
+// endShim ends what runs in the directory of a container that is not stored.
 func endShim(dir string) {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
 	defer cancel()

@@ -15,7 +15,7 @@ import (
 	"github.com/docker/docker/pkg/stdcopy"
 )
 
-// put copies a folder with a file of user 1234 and a link into a container.
+// put copies a directory with a file of user 1234 and a link into a container.
 func (e *testEngine) put(t *testing.T, id, dir string) error {
 	t.Helper()
 	var b bytes.Buffer

@@ -156,7 +156,7 @@ func mergeHealth(cfg *container.Config, image images.Image) {
 	cfg.Healthcheck = &own
 }
 
-// sandboxDir returns the folder that a task's sandbox shares with the node.
+// sandboxDir returns the directory that a task's sandbox shares with the node.
 func (c *ctr) sandboxDir() (string, error) {
 	for _, m := range c.Mounts {
 		if m.Destination == sandbox.MountPoint {

@@ -33,7 +33,7 @@ const (
 	maxDamageText   = 512
 )
 
-// damage is a record that has been set aside, or an image. file is its path in the engine's folder.
+// damage is a record that has been set aside, or an image. file is its path in the engine's directory.
 type damage struct{ file, path, text string }
 
 // findDamage lists the records that this or an earlier start has set aside.

@@ -23,7 +23,7 @@ func noErrors(t *testing.T, errs ...error) {
 	}
 }
 
-// reopen opens an engine's folder, and leaves it free for the next one.
+// reopen opens an engine's directory, and leaves it free for the next one.
 func reopen(t *testing.T, dir string) *Engine {
 	t.Helper()
 	e, err := New(Config{Dir: dir, Logger: slog.New(slog.DiscardHandler)})

@@ -62,10 +62,10 @@ type Engine struct {
 	listening chan struct{}
 }
 
-// SocketPath returns where an engine with this folder listens.
+// SocketPath returns where an engine with this directory listens.
 func SocketPath(dir string) string { return filepath.Join(dir, "engine.sock") }
 
-// New opens the engine's folder. Nothing runs yet; containers of an earlier engine go on.
+// New opens the engine's directory. Nothing runs yet; containers of an earlier engine go on.
 func New(cfg Config) (*Engine, error) {
 	if cfg.Dir == "" || cfg.Logger == nil {
 		return nil, errors.New("engine: the configuration is not complete")
@@ -123,7 +123,7 @@ func (e *Engine) assemble() {
 	})
 }
 
-// volumesDir has a folder for each volume.
+// volumesDir has a directory for each volume.
 const volumesDir = "volumes"
 
 // engineDir is Config.Dir.

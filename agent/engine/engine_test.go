@@ -45,7 +45,7 @@ type testEngine struct {
 	inherits []*os.File
 }
 
-// base has the program of the tests, and the folders of their engines. Sockets need a short path.
+// base has the program of the tests, and the directories of their engines. Sockets need a short path.
 var base string
 
 func TestMain(m *testing.M) {
@@ -200,7 +200,7 @@ func (e *testEngine) stop(s syscall.Signal) {
 	_ = e.process.Wait()
 }
 
-// load imports an image with the program, whose user 1000 has a folder for a volume.
+// load imports an image with the program, whose user 1000 has a directory for a volume.
 func (e *testEngine) load(t *testing.T) {
 	t.Helper()
 	program, err := os.ReadFile(e.dir + "/program")

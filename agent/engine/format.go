@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// formatFile is in the folder of an engine that never goes back to version 0.2. Without it, the engine converts
+// formatFile is in the directory of an engine that never goes back to version 0.2. Without it, the engine converts
 // nothing, and stores only what 0.2 reads.
 const formatFile = "format.json"
 
@@ -22,7 +22,7 @@ type format struct {
 	Range bool `json:"range,omitempty"`
 }
 
-// Convertible reports whether the engine with this folder may store what version 0.2 cannot read: it is new, or
+// Convertible reports whether the engine with this directory may store what version 0.2 cannot read: it is new, or
 // AllowConversion has been called.
 func Convertible(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, formatFile))
@@ -30,7 +30,7 @@ func Convertible(dir string) bool {
 	return err == nil || errors.Is(used, fs.ErrNotExist)
 }
 
-// AllowConversion records that the engine with this folder never goes back to version 0.2. It takes effect when the
+// AllowConversion records that the engine with this directory never goes back to version 0.2. It takes effect when the
 // engine is next opened.
 func AllowConversion(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, formatFile)); !errors.Is(err, fs.ErrNotExist) {
@@ -39,7 +39,7 @@ func AllowConversion(dir string) error {
 	return format{}.write(dir)
 }
 
-// readFormat returns the format of an engine's folder; nil: that of version 0.2.
+// readFormat returns the format of an engine's directory; nil: that of version 0.2.
 func readFormat(dir string, log *slog.Logger) (*format, error) {
 	if !Convertible(dir) {
 		return nil, nil
@@ -53,7 +53,7 @@ func readFormat(dir string, log *slog.Logger) (*format, error) {
 		return f, nil
 	}
 	log.Error("read "+path, "err", damaged)
-	// The file is copied, and not renamed: a folder without it is one of version 0.2.
+	// The file is copied, and not renamed: a directory without it is one of version 0.2.
 	old, _ := os.ReadFile(path)
 	f.Range = hasRealOwners(filepath.Join(dir, volumesDir))
 	if err := errors.Join(os.WriteFile(path+jsonfile.Damaged, old, 0o600), f.write(dir)); err != nil {

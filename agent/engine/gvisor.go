@@ -45,7 +45,7 @@ func (l *launcher) configureGVisor(c *ctr, files fs.FS, s *shim.Spec, o *specs.S
 		return err
 	}
 	s.Runtime, s.State = l.runtimes.gVisor(), l.runtimes.dir.path("run", fmt.Sprintf("%s_sandbox:%[1]s.state", s.ID))
-	// What the container writes goes into a file without a name. The flag cannot name a folder with a comma.
+	// What the container writes goes into a file without a name. The flag cannot name a directory with a comma.
 	overlay := "dir=" + c.dir
 	if strings.Contains(c.dir, ",") {
 		overlay = "memory"
@@ -153,7 +153,7 @@ func filterGVisor(c *ctr, s *shim.Spec, o *specs.Spec) (err error) {
 	return nil
 }
 
-// resolveMounts follows the image's symbolic links in the paths of mounts, within the image: gVisor makes no folder
+// resolveMounts follows the image's symbolic links in the paths of mounts, within the image: gVisor makes no directory
 // where a link leads to nothing.
 func resolveMounts(root fs.FS, mounts []specs.Mount) (err error) {
 	for i, m := range mounts {

@@ -18,7 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
-// eachNative runs a test with the native runtime, as each account. The engine's folder has the file "key".
+// eachNative runs a test with the native runtime, as each account. The engine's directory has the file "key".
 func eachNative(t *testing.T, test func(t *testing.T, e *testEngine, dir string)) {
 	t.Parallel()
 	for name, account := range accounts() {
@@ -33,7 +33,7 @@ func eachNative(t *testing.T, test func(t *testing.T, e *testEngine, dir string)
 	}
 }
 
-// A container reaches neither the node's folder, keys, socket and processes, nor another container's files, nor the
+// A container reaches neither the node's directory, keys, socket and processes, nor another container's files, nor the
 // machine's settings. The same goes for a process of `docker exec`.
 func TestNativeIsolation(t *testing.T) {
 	eachNative(t, func(t *testing.T, e *testEngine, dir string) {

@@ -110,7 +110,7 @@ func (e *testEngine) loadLayers(t *testing.T, layers []string) string {
 	return digest.FromBytes(config).String()
 }
 
-// testImageFiles: a user whom only a closed file names runs a program with a capability, below a closed root folder.
+// testImageFiles: a user whom only a closed file names runs a program with a capability, below a closed root directory.
 func testImageFiles(t *testing.T, e *testEngine, count int, copied bool) {
 	program, err := os.ReadFile(e.dir + "/program")
 	if err != nil {

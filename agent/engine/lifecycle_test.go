@@ -22,7 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-// engineWith returns an engine without a folder, which has one container.
+// engineWith returns an engine without a directory, which has one container.
 func engineWith(c *ctr) *Engine {
 	e := &Engine{log: slog.New(slog.DiscardHandler), runtimes: &runtimes{ids: userns.Own()}, eventLog: newEventLog()}
 	e.table = &containerTable{runtimes: e.runtimes, events: e.eventLog, log: e.log, all: map[string]*ctr{c.ID: c}}

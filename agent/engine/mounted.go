@@ -93,7 +93,7 @@ func headers(r io.Reader) (all []*tar.Header) {
 	return all
 }
 
-// runArchive does what r says in a folder of the machine, as root of the containers' users.
+// runArchive does what r says in a directory of the machine, as root of the containers' users.
 func runArchive(ids userns.IDs, r archive.Request, in io.Reader, out io.Writer) error {
 	r.Beneath = !ids.InNamespace()
 	args, err := r.Args()

@@ -31,7 +31,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
 
-// makeMounts finds out what is mounted where, and makes volumes and folders that do not exist yet.
+// makeMounts finds out what is mounted where, and makes volumes and directories that do not exist yet.
 func (cr *creator) makeMounts(ctx context.Context, c *ctr) error {
 	all := slices.Clone(c.HostConfig.Mounts)
 	parser := mounts.NewLinuxParser()
@@ -151,7 +151,7 @@ func (cr *creator) mountVolume(ctx context.Context, c *ctr, m mount.Mount, p *co
 	})
 }
 
-// copyOut copies a folder of an image to the host, for a new volume. With a single user, all files belong to the
+// copyOut copies a directory of an image to the host, for a new volume. With a single user, all files belong to the
 // node's account. For gVisor their owners are recorded then, unless a label names one for all.
 func (cr *creator) copyOut(c *ctr, files fs.FS, from, to string) error {
 	root, err := cr.images.root(digest.Digest(c.Image))

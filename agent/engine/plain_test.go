@@ -19,7 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-// newPlain starts an engine without namespaces. Its folder has the file "key".
+// newPlain starts an engine without namespaces. Its directory has the file "key".
 func newPlain(t *testing.T, account *syscall.Credential, runtime string) (e *testEngine, dir string) {
 	t.Helper()
 	t.Parallel()

@@ -32,10 +32,10 @@ import (
 // daemon.json, and the certificates in certs.d. The account's own settings, where rootless Docker has them, come before
 // the machine's. They are read for each pull, so that a change needs no restart.
 
-// dockerDirs are the folders with Docker's settings.
+// dockerDirs are the directories with Docker's settings.
 func dockerDirs() []string { return []string{filepath.Join(xdg.ConfigHome, "docker"), "/etc/docker"} }
 
-// registries returns the settings from some folders.
+// registries returns the settings from some directories.
 func registries(dirs []string) (o images.PullOptions, err error) {
 	for _, dir := range dirs {
 		o.Certs = append(o.Certs, filepath.Join(dir, "certs.d"))

@@ -44,8 +44,8 @@ func ImageStore(e *Engine) *images.Store { return e.images.Store }
 
 func (s *imageStore) steps() images.Steps { return images.Steps{Store: s.Store} }
 
-// startedOn reports whether a container's last start was on a folder of the store. The folder's name in the store
-// counts, because the engine's own folder may have several paths.
+// startedOn reports whether a container's last start was on a directory of the store. The directory's name in the store
+// counts, because the engine's own directory may have several paths.
 func (d engineDir) startedOn(folder string) bool {
 	containers, err := os.ReadDir(d.path("c"))
 	return err != nil || slices.ContainsFunc(containers, func(c fs.DirEntry) bool {

@@ -83,7 +83,7 @@ type runtimes struct {
 	dir engineDir
 	// configured is Config.Runtime.
 	configured string
-	// format is nil while version 0.2 must be able to open the folder.
+	// format is nil while version 0.2 must be able to open the directory.
 	format *format
 	// program is the path of this program's file, which stays while containers use it. Under that name it is gVisor.
 	program string

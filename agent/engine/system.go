@@ -166,7 +166,7 @@ func (e *Engine) SystemDiskUsage(ctx context.Context, o backend.DiskUsageOptions
 	return u, nil
 }
 
-// sizeOf returns the bytes of the files in a folder. They may be closed to the account, as those of a database are.
+// sizeOf returns the bytes of the files in a directory. They may be closed to the account, as those of a database are.
 func sizeOf(dir string) int64 {
 	size, whole := archive.SizeOf(dir)
 	var out bytes.Buffer

@@ -65,8 +65,8 @@ func (t *containerTable) load(store *imageStore) error {
 }
 
 // discard ends a container whose record could not be read, for this reason: its task is replaced, and must not have two
-// writers. A folder with a damaged record is kept, unless its task had already ended, as after a loss of power. A
-// folder without any record is from a creation, a removal, a copy or a build that did not finish.
+// writers. A directory with a damaged record is kept, unless its task had already ended, as after a loss of power. A
+// directory without any record is from a creation, a removal, a copy or a build that did not finish.
 func (t *containerTable) discard(c *ctr, reason error) error {
 	isDeadTask := exists(filepath.Join(c.dir, disposableFile)) && !shim.Alive(c.dir)
 	endShim(c.dir)

@@ -124,7 +124,7 @@ func (l *launcher) adoptVolumes(c *ctr, to owner) error {
 	return nil
 }
 
-// adopt gives real owners to the files in the folder of a volume that has these containers.
+// adopt gives real owners to the files in the directory of a volume that has these containers.
 func (l *launcher) adopt(dir string, users []string, to owner) error {
 	l.table.mu.Lock()
 	busy := slices.IndexFunc(users, func(id string) bool {
@@ -140,7 +140,7 @@ func (l *launcher) adopt(dir string, users []string, to owner) error {
 	return runArchive(l.ids, archive.Request{Do: archive.Adopt, Root: dir, Owner: who}, nil, nil)
 }
 
-// recordOwner records the owner of a new file of the account, with the mode that it has. name is in the folder root.
+// recordOwner records the owner of a new file of the account, with the mode that it has. name is in the directory root.
 //
 // In the gVisor of 0.3, root's secrets and root's files in a new volume seemed to be the task's own. Services may
 // rely on that, so these get a record only in the runtimes without namespaces, which 0.3 did not have.

@@ -21,11 +21,11 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// volumeFile, in a volume's folder, has its record.
+// volumeFile, in a volume's directory, has its record.
 const volumeFile = "volume.json"
 
-// openVolumes reads the volumes in a folder. users has the containers of each, by its name. No single volume makes it
-// fail.
+// openVolumes reads the volumes in a directory. users has the containers of each, by its name. No single volume makes
+// it fail.
 func openVolumes(dir string, realOwners bool, users map[string][]string, log *slog.Logger) (*volumes, error) {
 	v := &volumes{dir: dir, memory: memoryDir(dir), realOwners: realOwners, all: map[string]*vol{}}
 	if err := os.MkdirAll(dir, 0o711); err != nil {
@@ -46,7 +46,7 @@ func openVolumes(dir string, realOwners bool, users map[string][]string, log *sl
 	return v, nil
 }
 
-// load adds the volume of a folder, if that has one, even after an error.
+// load adds the volume of a directory, if that has one, even after an error.
 func (v *volumes) load(name string, users []string, log *slog.Logger) (err error) {
 	x, path := &vol{}, filepath.Join(v.dir, name, volumeFile)
 	removeTemporary(filepath.Dir(path))
@@ -120,7 +120,7 @@ func removeTemporary(dir string) {
 	}
 }
 
-// hasRealOwners reports whether the files of any volume in a folder belong to a range of user IDs. It may
+// hasRealOwners reports whether the files of any volume in a directory belong to a range of user IDs. It may
 // have to look at all files of some.
 func hasRealOwners(dir string) bool {
 	entries, _ := os.ReadDir(dir)
@@ -131,8 +131,8 @@ func hasRealOwners(dir string) bool {
 	})
 }
 
-// syncFiles writes the files in a volume's data folder to the disk, if it has any. The account may not be allowed to
-// open them, or that folder.
+// syncFiles writes the files in a volume's data directory to the disk, if it has any. The account may not be allowed to
+// open them, or that directory.
 func syncFiles(dir string) error {
 	if entries, err := os.ReadDir(dir); err == nil && len(entries) == 0 {
 		return nil

@@ -28,10 +28,10 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// volumes are the volumes of Docker's driver "local": folders on the disk, or in memory.
+// volumes are the volumes of Docker's driver "local": directories on the disk, or in memory.
 type volumes struct {
 	dir string
-	// memory is a folder that is never written to a disk, for volumes of type tmpfs and ramfs.
+	// memory is a directory that is never written to a disk, for volumes of type tmpfs and ramfs.
 	memory string
 	// realOwners is that of new volumes.
 	realOwners bool
@@ -73,7 +73,7 @@ type volumeRecord struct {
 	Users []string `json:"users,omitempty"`
 }
 
-// memoryDir returns a folder in memory that belongs to an engine with this folder.
+// memoryDir returns a directory in memory that belongs to an engine with this directory.
 func memoryDir(dir string) string {
 	name := "meshswarm-" + strings.Trim(strings.ReplaceAll(dir, "/", "-"), "-")
 	return filepath.Join("/dev/shm", name[max(0, len(name)-200):])
@@ -127,7 +127,7 @@ func (v *volumes) createLocked(r volumeRecord, driver string) (*vol, error) {
 	return x, nil
 }
 
-// makeDir makes the folder of a volume's files, if there is none.
+// makeDir makes the directory of a volume's files, if there is none.
 func (v *volumes) makeDir(x *vol) error {
 	if !inMemory(x.volumeRecord) {
 		return makeDirs(x.dir, 0o755)
@@ -135,7 +135,7 @@ func (v *volumes) makeDir(x *vol) error {
 	if err := os.Mkdir(v.memory, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	// Every account can make folders there: secrets must not get into another one's.
+	// Every account can make directories there: secrets must not get into another one's.
 	info, err := os.Lstat(v.memory)
 	if err != nil {
 		return err
@@ -150,7 +150,7 @@ func (v *volumes) makeDir(x *vol) error {
 	return makeDirs(x.dir, mode)
 }
 
-// makeDirs is os.MkdirAll for folders that containers see: the node's umask does not count.
+// makeDirs is os.MkdirAll for directories that containers see: the node's umask does not count.
 func makeDirs(dir string, mode uint32) error {
 	if dir = filepath.Clean(dir); exists(dir) {
 		return os.MkdirAll(dir, 0) // only says what is in the way
@@ -249,9 +249,9 @@ func (v *volumes) fill(x *vol, f filling) error {
 	return errors.Join(err, v.saveLocked(x))
 }
 
-// adopt calls give for a volume that may have no real owners yet, with its folder, its containers, and the owner of the
-// files without a record: writer, or if that is nil, whom they were last seen to have. Files that stay root's may go to
-// a later writer.
+// adopt calls give for a volume that may have no real owners yet, with its directory, its containers, and the owner of
+// the files without a record: writer, or if that is nil, whom they were last seen to have. Files that stay root's may
+// go to a later writer.
 func (v *volumes) adopt(name string, writer *owner, give func(dir string, users []string, to owner) error) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -278,7 +278,8 @@ func (v *volumes) adopt(name string, writer *owner, give func(dir string, users 
 	return v.saveLocked(x)
 }
 
-// hasOthersFiles reports whether a folder has anything that is not the account's, or that the account cannot look into.
+// hasOthersFiles reports whether a directory has anything that is not the account's, or that the account cannot look
+// into.
 func hasOthersFiles(dir string) (found bool) {
 	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {

@@ -32,7 +32,7 @@ type Config struct {
 	Listen, Advertise netip.AddrPort
 	// AddrLost is dispatch.Config.AddrLost.
 	AddrLost func() bool
-	// Dir is raft's folder, sealed with Sealer.
+	// Dir is raft's directory, sealed with Sealer.
 	Dir             string
 	Sealer          *secrets.Sealer
 	ElectionTimeout time.Duration

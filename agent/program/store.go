@@ -26,7 +26,7 @@ var (
 
 // Store has the programs of one node.
 type Store struct {
-	// Dir is its folder in the data directory, Installed the path of the installed program, and Running one of the
+	// Dir is its directory in the data directory, Installed the path of the installed program, and Running one of the
 	// running program.
 	Dir, Installed, Running string
 

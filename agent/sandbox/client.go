@@ -21,9 +21,9 @@ import (
 // ErrSetup is wrapped by errors of RequestHandover if the sandbox has reported that its setup failed.
 var ErrSetup = errors.New("sandbox setup")
 
-// RequestHandover gets the descriptors from the sandbox whose shared folder is dir. While the sandbox is still setting
-// up, it waits, until ctx ends. It may be called again at any time, also by another process, and returns new duplicates
-// each time.
+// RequestHandover gets the descriptors from the sandbox whose shared directory is dir. While the sandbox is still
+// setting up, it waits, until ctx ends. It may be called again at any time, also by another process, and returns new
+// duplicates each time.
 func RequestHandover(ctx context.Context, dir string) (*Handover, error) {
 	return whenReady(ctx, dir, requestHandover)
 }
@@ -154,7 +154,7 @@ func receiveFiles(c *net.UnixConn, dir, want string) (*Handover, error) {
 	return h, nil
 }
 
-// dial connects through the folder's descriptor, because the path of a unix socket is limited to 107 bytes.
+// dial connects through the directory's descriptor, because the path of a unix socket is limited to 107 bytes.
 func dial(ctx context.Context, dir string) (*net.UnixConn, error) {
 	folder, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 // connectTimeout is how long a listener of the task may take to accept, in seconds. Other requests wait meanwhile.
 const connectTimeout = 2
 
-// Connect connects to a port of the task whose sandbox has the shared folder dir. The connection is made inside the
+// Connect connects to a port of the task whose sandbox has the shared directory dir. The connection is made inside the
 // task's network namespace, so it also reaches programs that listen on the loopback address only. The caller owns it.
 func Connect(ctx context.Context, dir string, port uint16) (net.Conn, error) {
 	return connect(ctx, dir, request{Version: protocolVersion, Want: wantConnect, Port: port})

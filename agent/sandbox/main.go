@@ -8,8 +8,8 @@ import (
 	"strconv"
 )
 
-// Main is the hidden command "meshswarm sandbox [DIR]", the process of the sandbox container. DIR is the shared folder;
-// default: MountPoint. It returns only after an error. SIGTERM ends the process with exit code 0.
+// Main is the hidden command "meshswarm sandbox [DIR]", the process of the sandbox container. DIR is the shared
+// directory; default: MountPoint. It returns only after an error. SIGTERM ends the process with exit code 0.
 //
 // The first stage needs CAP_NET_ADMIN, CAP_NET_RAW, CAP_NET_BIND_SERVICE and CAP_SETPCAP in its namespaces, and
 // CAP_SYS_ADMIN if TUN is not available. The second has no capabilities.

@@ -9,7 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
 )
 
-// PairsArg, before the folder in the arguments of Main, makes a sandbox that keeps socket pairs, and needs neither a
+// PairsArg, before the directory in the arguments of Main, makes a sandbox that keeps socket pairs, and needs neither a
 // namespace nor a capability. It is for tasks that bring their own kernel (TakeEnds).
 const PairsArg = "--pairs"
 

@@ -28,7 +28,7 @@ const (
 // serverState is what the first stage passes to the second, in a memory file. The descriptors stay open during exec.
 type serverState struct {
 	Listener int
-	// Owner is the user ID of the shared folder's owner, the node, in this user namespace.
+	// Owner is the user ID of the shared directory's owner, the node, in this user namespace.
 	Owner uint32
 	Files []int
 	Reply reply
@@ -40,7 +40,7 @@ type serverState struct {
 	task int
 }
 
-// listen opens the unix socket. Access is limited by the folder's mode, the socket's owner, and the peer's user ID.
+// listen opens the unix socket. Access is limited by the directory's mode, the socket's owner, and the peer's user ID.
 func listen(dir string) (fd int, owner uint32, err error) {
 	var st unix.Stat_t
 	if err := unix.Stat(dir, &st); err != nil {
@@ -56,7 +56,7 @@ func listen(dir string) (fd int, owner uint32, err error) {
 	}
 	err = unix.Chmod(path, 0o600)
 	if err == nil && unix.Chown(path, int(st.Uid), int(st.Gid)) != nil {
-		// The file cannot be given to an owner that this user namespace does not map. Then only the folder's mode
+		// The file cannot be given to an owner that this user namespace does not map. Then only the directory's mode
 		// protects it.
 		err = unix.Chmod(path, 0o666)
 	}
@@ -69,7 +69,7 @@ func listen(dir string) (fd int, owner uint32, err error) {
 	return fd, st.Uid, nil
 }
 
-// bindAt binds through the folder's descriptor, because a path may be too long for a unix socket.
+// bindAt binds through the directory's descriptor, because a path may be too long for a unix socket.
 func bindAt(fd int, dir string) error {
 	d, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -28,7 +28,7 @@ const (
 	KindPair Kind = "pair"
 )
 
-// Names of the files in the folder that the node and the sandbox share.
+// Names of the files in the directory that the node and the sandbox share.
 const (
 	// SpecFile holds the Spec, JSON.
 	SpecFile = "spec.json"
@@ -38,7 +38,7 @@ const (
 	ErrorFile = "error"
 )
 
-// MountPoint is the path of the shared folder inside the sandbox container.
+// MountPoint is the path of the shared directory inside the sandbox container.
 const MountPoint = "/run/meshswarm"
 
 const (
@@ -179,7 +179,7 @@ func (d DeviceSpec) subnetOf(g netip.Addr) (netip.Prefix, bool) {
 	return netip.Prefix{}, false
 }
 
-// Write writes the spec to the shared folder, atomically.
+// Write writes the spec to the shared directory, atomically.
 func (s Spec) Write(dir string) error {
 	if err := s.Validate(); err != nil {
 		return fmt.Errorf("sandbox spec: %w", err)
@@ -190,7 +190,7 @@ func (s Spec) Write(dir string) error {
 	return nil
 }
 
-// ReadSpec reads and checks the spec in the shared folder.
+// ReadSpec reads and checks the spec in the shared directory.
 func ReadSpec(dir string) (Spec, error) {
 	data, err := readLimited(filepath.Join(dir, SpecFile), maxSpecSize)
 	if err != nil {

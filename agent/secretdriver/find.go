@@ -19,7 +19,7 @@ import (
 	"github.com/docker/go-connections/tlsconfig"
 )
 
-// folders returns dir and the folders where Docker looks. runtime is the account's XDG_RUNTIME_DIR.
+// directories returns dir and the directories where Docker looks. runtime is the account's XDG_RUNTIME_DIR.
 func folders(dir, runtime string) (sockets, specs []string) {
 	sockets, specs = []string{dir}, []string{dir}
 	if runtime != "" {
@@ -28,11 +28,11 @@ func folders(dir, runtime string) (sockets, specs []string) {
 	return append(sockets, "/run/docker/plugins"), append(specs, "/etc/docker/plugins", "/usr/lib/docker/plugins")
 }
 
-// validName keeps a driver's name from being a path out of the folders.
+// validName keeps a driver's name from being a path out of the directories.
 var validName = regexp.MustCompile(
 	`^[a-zA-Z0-9][a-zA-Z0-9_.-]*(/[a-zA-Z0-9][a-zA-Z0-9_.-]*)*(:[a-zA-Z0-9_.-]+)?$`)
 
-// find finds the plugin of a name: in the folders, or among the engine's.
+// find finds the plugin of a name: in the directories, or among the engine's.
 func (d *Drivers) find(ctx context.Context, name string) (*plugin, error) {
 	if !validName.MatchString(name) {
 		return nil, fmt.Errorf("%q is no plugin's name", name)

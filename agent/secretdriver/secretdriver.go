@@ -27,13 +27,13 @@ const (
 type Drivers struct {
 	// Managed lists the engine's plugins. Optional.
 	Managed func(ctx context.Context) (types.PluginsListResponse, error)
-	// Sockets are the folders with NAME.sock, and with ID/SOCKET of managed plugins. Specs are the folders with
+	// Sockets are the directories with NAME.sock, and with ID/SOCKET of managed plugins. Specs are the directories with
 	// NAME.spec and NAME.json.
 	Sockets, Specs []string
 }
 
 // New returns the drivers of this machine: the managed plugins of its engine, and those in dir, which is the node's own
-// folder, and in the folders where Docker looks.
+// directory, and in the directories where Docker looks.
 func New(engine *client.Client, dir string) *Drivers {
 	d := &Drivers{Managed: func(ctx context.Context) (types.PluginsListResponse, error) {
 		return engine.PluginList(ctx, filters.NewArgs())

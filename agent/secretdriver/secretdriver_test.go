@@ -93,7 +93,7 @@ func TestSecret(t *testing.T) {
 	}
 }
 
-// A plugin that the engine runs has its socket in a folder named by its ID.
+// A plugin that the engine runs has its socket in a directory named by its ID.
 func TestManaged(t *testing.T) {
 	dir := shortDir(t)
 	secretdrivertest.Serve(t, filepath.Join(dir, "id1", "plugin.sock"), "", x)

@@ -50,7 +50,7 @@ func (r *runner) ordered() (state.AssignedTask, bool) {
 	return r.order.task, r.order.stops()
 }
 
-// writable is a volume or folder that tasks on one node may share, as their specs name it.
+// writable is a volume or directory that tasks on one node may share, as their specs name it.
 type writable struct {
 	kind   mount.Type
 	source string

@@ -28,7 +28,7 @@ type Config struct {
 	// Report receives each change of a task's status: a higher state, or the same state with another message. It is
 	// called from many goroutines, must not block, and must not call the Worker. Optional.
 	Report func(taskID string, st swarm.TaskStatus)
-	// Dir is the folder for the record of statuses. Optional: without it there is no record.
+	// Dir is the directory for the record of statuses. Optional: without it there is no record.
 	Dir string
 	// Sealer encrypts the record. Required with Dir.
 	Sealer Sealer

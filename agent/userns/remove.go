@@ -10,11 +10,11 @@ import (
 	"strings"
 )
 
-// removeName is argv[0] of the process that removes a folder.
+// removeName is argv[0] of the process that removes a directory.
 const removeName = "meshswarm-remove"
 
-// RemoveAll removes a folder with files of containers, also if they belong to other users of the account's range, or
-// are in folders without write permission.
+// RemoveAll removes a directory with files of containers, also if they belong to other users of the account's range, or
+// are in directories without write permission.
 func RemoveAll(dir string) error {
 	err := os.RemoveAll(dir)
 	if !errors.Is(err, fs.ErrPermission) || os.Getuid() == 0 {
@@ -36,7 +36,7 @@ func RemoveAll(dir string) error {
 	return nil
 }
 
-// openFolders gives the account all rights to its own folders below dir. It follows no link out of it.
+// openFolders gives the account all rights to its own directories below dir. It follows no link out of it.
 func openFolders(dir string) {
 	root, err := os.OpenRoot(filepath.Dir(dir))
 	if err != nil {

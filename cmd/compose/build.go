@@ -23,7 +23,7 @@ type Build struct {
 	Tag string
 	// Alone: the file names no image, so there is none until it has been built.
 	Alone bool
-	// Context is the absolute path of a folder, or a URL.
+	// Context is the absolute path of a directory, or a URL.
 	Context string
 	// Dockerfile is a path in the context, or an absolute one. Inline is the Dockerfile's text instead.
 	Dockerfile, Inline string

@@ -188,8 +188,8 @@ func (l *load) privileges(service string, list []string) (*swarm.Privileges, err
 	return out, nil
 }
 
-// absoluteProfiles makes the paths of seccomp profiles absolute, starting from the Compose file's folder, as compose-go
-// does for other files.
+// absoluteProfiles makes the paths of seccomp profiles absolute, starting from the Compose file's directory, as
+// compose-go does for other files.
 func (l *load) absoluteProfiles(service map[string]any) {
 	list, _ := service["security_opt"].([]any)
 	for i, one := range list {

@@ -43,7 +43,7 @@ type Source struct {
 	// Raw leaves variables as they are written.
 	Raw bool
 	// Sealed is for a text that does not come from this machine. No .env file is read, and it is an error if the text
-	// names a file (include, extends, env_file, file, …) or a relative folder.
+	// names a file (include, extends, env_file, file, …) or a relative directory.
 	Sealed bool
 	// Machine is the one that has the files.
 	Machine Machine

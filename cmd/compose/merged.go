@@ -185,7 +185,7 @@ func (l *load) plainVolumes(service string, list []map[string]any) []any {
 }
 
 // shortVolume returns a volume in the short form where only that has the same meaning for all programs: for a bind
-// mount whose folder is created, and for a source with a variable, which may be a name or a path.
+// mount whose directory is created, and for a source with a variable, which may be a name or a path.
 func (l *load) shortVolume(v map[string]any, makes bool) any {
 	source, _ := v["source"].(string)
 	open := l.Raw && strings.Contains(source, "$") && v["bind"] == nil && v["volume"] == nil

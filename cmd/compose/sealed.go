@@ -26,7 +26,7 @@ func (noFiles) Load(_ context.Context, file string) (string, error) {
 	return "", fmt.Errorf("extends: %s: %w", file, errSealed)
 }
 
-// seal keeps compose-go from reading files, and from putting this machine's folders into paths.
+// seal keeps compose-go from reading files, and from putting this machine's directories into paths.
 func seal(o *loader.Options) {
 	o.SkipInclude, o.ResolvePaths = true, false
 	o.ResourceLoaders = []loader.ResourceLoader{noFiles{}}

@@ -117,8 +117,8 @@ func (l *load) clusterVolumes() {
 	}
 }
 
-// clusterSpec converts an x-cluster-spec, with the defaults of `docker volume create`. Only the choice between a folder
-// and a device has no default.
+// clusterSpec converts an x-cluster-spec, with the defaults of `docker volume create`. Only the choice between a
+// directory and a device has no default.
 func (l *load) clusterSpec(raw any) (*volume.ClusterVolumeSpec, error) {
 	plain, err := apiWords(clusterSpec, raw)
 	if err != nil {

@@ -181,7 +181,7 @@ services:
 `)
 }
 
-// imagesHere lists the images that are deployed if no file is named, in a folder with two Compose files and a .env.
+// imagesHere lists the images that are deployed if no file is named, in a directory with two Compose files and a .env.
 func imagesHere(t *testing.T) []string {
 	t.Helper()
 	t.Chdir(t.TempDir())

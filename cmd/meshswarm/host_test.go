@@ -82,7 +82,7 @@ func accessFileFor(t *testing.T, managers ...http.Handler) string {
 	return path
 }
 
-// ownContexts gives the test a folder for docker contexts.
+// ownContexts gives the test a directory for docker contexts.
 func ownContexts(t *testing.T) {
 	before := config.Dir()
 	config.SetDir(t.TempDir())

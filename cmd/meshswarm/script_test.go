@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 }
 
 // TestScripts runs testdata/script: command lines, the requests that they send to the node (a nodetest.Node that
-// answers from the script's api folder), and their output.
+// answers from the script's api directory), and their output.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	skiptest.Program(t, "bash", "bash") // complete.txtar runs it

@@ -33,7 +33,7 @@ func takeSnapshot(ts *testscript.TestScript, _ bool, args []string) {
 	h, err := w.Commit(snapshot.Header{Epoch: 1, Time: time.Now(), Volumes: []snapshot.Volume{{Name: volume}}})
 	ts.Check(err)
 	for _, file := range args[3:] {
-		store, err := snapshot.ParseOutside([]byte(ts.ReadFile(file)))
+		store, err := snapshot.ParseOffSite([]byte(ts.ReadFile(file)))
 		ts.Check(err)
 		_, err = snapshot.Copy(ctx, store.Open(set), repo, h.ID)
 		ts.Check(err)

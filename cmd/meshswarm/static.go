@@ -50,8 +50,8 @@ int getaddrinfo(const char *host, const char *port, const struct addrinfo *hints
 }
 void freeaddrinfo(struct addrinfo *list) {}
 
-// At its start glibc looks for the program's folder, and aborts if /proc/self/exe is not a path. In gVisor it is not,
-// when the engine runs this program there to copy files. -1 means that the folder is unknown.
+// At its start glibc looks for the program's directory, and aborts if /proc/self/exe is not a path. In gVisor it is
+// not, when the engine runs this program there to copy files. -1 means that the directory is unknown.
 const char *_dl_get_origin(void) { return (const char *)-1; }
 
 // Each new thread allocates about a kilobyte with malloc. gVisor's filter of system calls kills the sentry when malloc

@@ -87,7 +87,7 @@ func (s *upgradeSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(answer)
 }
 
-// ownRelease returns a release's folder with the test's program, which is built from this package, and its sum.
+// ownRelease returns a release's directory with the test's program, which is built from this package, and its sum.
 func ownRelease(t *testing.T) (dir, sum string) {
 	t.Helper()
 	dir, name := t.TempDir(), "meshswarm-linux-"+runtime.GOARCH

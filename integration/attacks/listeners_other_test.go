@@ -100,7 +100,7 @@ func inNetns(t *testing.T, path string, fn func()) {
 	}
 }
 
-// selfSigned returns a folder for --api-certs with a single certificate, which serves as CA, server and client
+// selfSigned returns a directory for --api-certs with a single certificate, which serves as CA, server and client
 // certificate.
 func selfSigned(t *testing.T, addr string) string {
 	t.Helper()

@@ -36,7 +36,7 @@ type options struct {
 	node, before string
 	// programs is the directory with the peers that are built and not packaged.
 	programs string
-	// out is the folder for the results.
+	// out is the directory for the results.
 	out string
 }
 

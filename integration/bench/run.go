@@ -203,7 +203,7 @@ func list(o options) {
 	}
 }
 
-// write writes the results to a folder: RESULTS.md, results.json and a picture for each metric.
+// write writes the results to a directory: RESULTS.md, results.json and a picture for each metric.
 func write(r *report.Report, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err

@@ -56,7 +56,7 @@ func TestBuiltinRuntime(t *testing.T) {
 	}
 }
 
-// processesOf returns the command lines of all processes that name a folder.
+// processesOf returns the command lines of all processes that name a directory.
 func processesOf(t *testing.T, dir string) (found []string) {
 	t.Helper()
 	files, err := filepath.Glob("/proc/[0-9]*/cmdline")

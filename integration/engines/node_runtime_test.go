@@ -21,7 +21,7 @@ import (
 // soleBuiltin is a swarm of one node with the built-in engine and the image Tools.
 type soleBuiltin struct {
 	*lab.SoleNode
-	// greeting is what its first start has printed. out is a folder that its containers have at /out.
+	// greeting is what its first start has printed. out is a directory that its containers have at /out.
 	greeting, out string
 }
 

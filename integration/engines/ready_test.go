@@ -139,7 +139,7 @@ func TestReadyWithoutPtrace(t *testing.T) {
 // The node looks again by itself.
 func TestReadyOnNoexec(t *testing.T) {
 	n := newRestricted(t, lab.NewAccountNode)
-	mount := n.Folder(t)
+	mount := n.MountDir(t)
 	if err := os.Symlink(mount, n.data()); err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@
 // keys.
 //
 // When a type gets a new field, its encoding differs from that of the newest release. UPDATE_GOLDEN=next writes the
-// changed ones to testdata/golden/next. A release renames that folder to its commit. So a release has only the files
+// changed ones to testdata/golden/next. A release renames that directory to its commit. So a release has only the files
 // that it has changed; integration/releasedtest/releases.txt has the order of the releases.
 package goldentest
 
@@ -152,7 +152,7 @@ func releases(t *testing.T, name string) []string {
 	return list
 }
 
-// sortVersions sorts names of folders by the order of the releases. The names themselves have no order.
+// sortVersions sorts names of directories by the order of the releases. The names themselves have no order.
 func sortVersions(list []string) error {
 	var order []string
 	for _, r := range releasedtest.Releases() {

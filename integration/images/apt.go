@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// unpack downloads packages with their dependencies, and unpacks them into one folder.
+// unpack downloads packages with their dependencies, and unpacks them into one directory.
 func unpack(ctx context.Context, debs, full string, packages []string) error {
 	names, err := closure(ctx, packages)
 	if err != nil {

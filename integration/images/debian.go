@@ -18,11 +18,11 @@ type debian struct {
 	packages []string
 	// conda are packages of conda-forge, which are installed in condaPrefix.
 	conda []string
-	// programs may have * in their paths, for versions. Those outside the usual folders are linked into /usr/bin.
+	// programs may have * in their paths, for versions. Those outside the usual directories are linked into /usr/bin.
 	programs []string
-	// keep are other files and folders of the packages, with * as above.
+	// keep are other files and directories of the packages, with * as above.
 	keep []string
-	// linked are folders, without the first slash, that are kept with all that their relative links lead to.
+	// linked are directories, without the first slash, that are kept with all that their relative links lead to.
 	linked []string
 	// shell adds busybox, as a shell with some programs.
 	shell bool
@@ -30,7 +30,7 @@ type debian struct {
 	commands []string
 	// setuid are programs that get that bit.
 	setuid []string
-	// add are additional files by path; folders end with a slash.
+	// add are additional files by path; directories end with a slash.
 	add map[string]string
 }
 
@@ -279,7 +279,7 @@ func link(root, path, to string) error {
 	return os.Symlink(to, at)
 }
 
-// copyTree copies a file, or a folder with its content.
+// copyTree copies a file, or a directory with its content.
 func copyTree(full, root, path string) error {
 	return filepath.WalkDir(filepath.Join(full, path), func(at string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -289,7 +289,8 @@ func copyTree(full, root, path string) error {
 	})
 }
 
-// copyLinked copies a folder, with files and folders in place of its links. It leaves out links that lead nowhere.
+// copyLinked copies a directory, with files and directories in place of its links. It leaves out links that lead
+// nowhere.
 func copyLinked(full, root, dir string) error {
 	from, err := os.OpenRoot(full)
 	if err != nil {
@@ -317,7 +318,7 @@ func copyLinked(full, root, dir string) error {
 	})
 }
 
-// libraryFolders returns the folders of shared libraries, which Debian has for each architecture.
+// libraryFolders returns the directories of shared libraries, which Debian has for each architecture.
 func libraryFolders(full string) []string {
 	var found []string
 	for _, pattern := range []string{

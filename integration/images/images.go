@@ -54,7 +54,7 @@ const recipeLabel = "meshswarm.example.digest"
 // recipe describes how to make an image.
 type recipe struct {
 	name string
-	// file is the name of its tar in the build folder. A tar that exists is reused, so new content needs a new name.
+	// file is the name of its tar in the build directory. A tar that exists is reused, so new content needs a new name.
 	file string
 	// make writes the image's root as a tar.
 	make func(ctx context.Context, b *Builder, tarPath string) error
@@ -103,7 +103,7 @@ var recipes = []recipe{
 
 // Builder makes images.
 type Builder struct {
-	// Dir is the build folder: downloads and finished tar files. Safe to delete.
+	// Dir is the build directory: downloads and finished tar files. Safe to delete.
 	Dir string
 	// Source is the repository's root.
 	Source string

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// writeTar packs a folder as an image's root. All files belong to root, everybody can write to /tmp and /data, and
+// writeTar packs a directory as an image's root. All files belong to root, everybody can write to /tmp and /data, and
 // there are no times, so that the same files result in the same tar.
 func writeTar(root, path string) (err error) {
 	f, err := os.Create(path)

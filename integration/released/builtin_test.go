@@ -27,12 +27,12 @@ import (
 
 func TestMain(m *testing.M) { lab.Main(m) }
 
-// TestReleasedBuiltin: a node with the built-in engine comes back from the folder that a release has left while its
+// TestReleasedBuiltin: a node with the built-in engine comes back from the directory that a release has left while its
 // containers ran. scripts/released-builtin.sh shows what is in it.
 func TestReleasedBuiltin(t *testing.T) {
 	skiptest.Program(t, "docker", "docker-cli")
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "builtin", func(t *testing.T, f *releaseddatatest.Folder) {
+	releaseddatatest.EachNamed(t, "builtin", func(t *testing.T, f *releaseddatatest.DataDir) {
 		n := start(t, f)
 		t.Run("records", n.testRecords)
 		t.Run("images", n.testImages)
@@ -52,14 +52,14 @@ func needEngine(t *testing.T) {
 	}
 }
 
-// node is this program on a released folder.
+// node is this program on a released directory.
 type node struct {
-	folder        *releaseddatatest.Folder
+	folder        *releaseddatatest.DataDir
 	program, host string
 }
 
-// start starts the node with the addresses in its folder, which are also those in the access files.
-func start(t *testing.T, f *releaseddatatest.Folder) *node {
+// start starts the node with the addresses in its directory, which are also those in the access files.
+func start(t *testing.T, f *releaseddatatest.DataDir) *node {
 	t.Helper()
 	f.NeedValidCertificate(t)
 	if f.Incomplete != nil {
@@ -68,8 +68,8 @@ func start(t *testing.T, f *releaseddatatest.Folder) *node {
 	return up(t, f)
 }
 
-// up runs a node on the folder until the test ends.
-func up(t *testing.T, f *releaseddatatest.Folder, flags ...string) *node {
+// up runs a node on the directory until the test ends.
+func up(t *testing.T, f *releaseddatatest.DataDir, flags ...string) *node {
 	t.Helper()
 	n := &node{folder: f, program: lab.Binary(t), host: "unix://" + filepath.Join(f.Dir, "s")}
 	n.do(t, append([]string{"up", "--detach", "--data-dir", f.Dir, "--socket", filepath.Join(f.Dir, "s")}, flags...)...)

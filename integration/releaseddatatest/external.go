@@ -35,8 +35,8 @@ type External string
 // BucketAddr is the address of the S3 server in outside.conf.
 const BucketAddr = "127.0.0.65:19000"
 
-// External unpacks the external files of the folder's release, for this test only.
-func (f *Folder) External(t *testing.T) External {
+// External unpacks the external files of the directory's release, for this test only.
+func (f *DataDir) External(t *testing.T) External {
 	t.Helper()
 	dir := t.TempDir()
 	if err := unpack(t, filepath.Join(f.release, "external.tgz"), dir); err != nil {

@@ -1,9 +1,9 @@
-// Package releaseddatatest gives tests the data folders of released versions, and what those versions read in them.
+// Package releaseddatatest gives tests the data directories of released versions, and what those versions read in them.
 // Both are in integration/testdata/released, made by scripts/released-data.sh. If a later version reads something else
-// in such a folder, an upgrade breaks a node.
+// in such a directory, an upgrade breaks a node.
 //
-// Each release has the folders manager, worker and locked. Since 0.2 there is also builtin: a manager with the built-in
-// engine and with people. Its containers ran when it was packed, so it is like a machine that has lost power.
+// Each release has the directories manager, worker and locked. Since 0.2 there is also builtin: a manager with the
+// built-in engine and with people. Its containers ran when it was packed, so it is like a machine that has lost power.
 // Since 0.3 there are holder and keeper: a manager and its worker with volume snapshots, sites, a schedule, webhooks
 // and a build cache. Since 0.4 there is deployer: a manager with a stack's history, sent files, kept volumes, a DNS
 // credential, and backups in a bucket.
@@ -26,13 +26,13 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-// Folder is the data folder of a stopped node.
-type Folder struct {
-	// Dir is the unpacked folder, for this test only.
+// DataDir is the data directory of a stopped node.
+type DataDir struct {
+	// Dir is the unpacked directory, for this test only.
 	Dir string
 	// Identity is the node's identity, as the released version read it.
 	Identity Identity
-	// Manager reports whether the folder contains a swarm's state.
+	// Manager reports whether the directory contains a swarm's state.
 	Manager bool
 	// AccessFiles are the paths of the files that the swarm has given to people, by their names.
 	AccessFiles map[string]string
@@ -54,14 +54,14 @@ type Identity struct {
 	Lock struct{ Key []byte }
 }
 
-// Each runs a test for each folder of each released version.
-func Each(t *testing.T, test func(t *testing.T, f *Folder)) {
+// Each runs a test for each directory of each released version.
+func Each(t *testing.T, test func(t *testing.T, f *DataDir)) {
 	t.Helper()
 	EachNamed(t, "*", test)
 }
 
-// EachNamed runs a test for the folder with this name, of each released version that has one.
-func EachNamed(t *testing.T, folder string, test func(t *testing.T, f *Folder)) {
+// EachNamed runs a test for the directory with this name, of each released version that has one.
+func EachNamed(t *testing.T, folder string, test func(t *testing.T, f *DataDir)) {
 	t.Helper()
 	root := find(t)
 	packed, err := filepath.Glob(filepath.Join(root, "*", folder+packedSuffix))
@@ -77,7 +77,7 @@ func EachNamed(t *testing.T, folder string, test func(t *testing.T, f *Folder)) 
 	}
 }
 
-// The suffixes of the files that belong to a folder.
+// The suffixes of the files that belong to a directory.
 const (
 	packedSuffix = ".tar.gz"
 	nodeSuffix   = ".node.jsonl"  // a line for each kind of file
@@ -86,11 +86,11 @@ const (
 )
 
 // Has reports whether the released version has read this kind of file. An older one may not know it.
-func (f *Folder) Has(kind string) bool { return f.node[kind] != nil }
+func (f *DataDir) Has(kind string) bool { return f.node[kind] != nil }
 
 // NeedValidCertificate skips the rest of a test if the clock is outside the 20 years of the node's certificate and its
 // CA. The node cannot run then, but its files can still be read.
-func (f *Folder) NeedValidCertificate(t *testing.T) {
+func (f *DataDir) NeedValidCertificate(t *testing.T) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(f.Dir, "certificates", "swarm-node.crt"))
 	block, _ := pem.Decode(text)
@@ -106,7 +106,7 @@ func (f *Folder) NeedValidCertificate(t *testing.T) {
 	}
 }
 
-// find returns the path of the released data, searching upwards from the test's folder.
+// find returns the path of the released data, searching upwards from the test's directory.
 func find(t *testing.T) string {
 	t.Helper()
 	dir, err := os.Getwd()
@@ -125,7 +125,7 @@ func find(t *testing.T) string {
 	}
 }
 
-func open(t *testing.T, path string) *Folder {
+func open(t *testing.T, path string) *DataDir {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "released") // t.TempDir is too long for the sockets in a node's folder
 	if err != nil {
@@ -136,7 +136,7 @@ func open(t *testing.T, path string) *Folder {
 			t.Error(err)
 		}
 	})
-	f := &Folder{Dir: dir, AccessFiles: map[string]string{}, node: map[string]any{}, fields: map[string]bool{}}
+	f := &DataDir{Dir: dir, AccessFiles: map[string]string{}, node: map[string]any{}, fields: map[string]bool{}}
 	f.release, f.Incomplete = filepath.Dir(path), unpack(t, path, f.Dir)
 	base := strings.TrimSuffix(path, packedSuffix)
 	people, _ := filepath.Glob(base + ".*" + accessSuffix) // the pattern is valid
@@ -185,8 +185,8 @@ func open(t *testing.T, path string) *Folder {
 	return f
 }
 
-// relocate replaces the path that a folder had when it was recorded. The built-in engine has it in the records of its
-// containers, and so in what it has said about them. That is in node, which is returned with the new path.
+// relocate replaces the path that a directory had when it was recorded. The built-in engine has it in the records of
+// its containers, and so in what it has said about them. That is in node, which is returned with the new path.
 func relocate(node []byte, dir string) ([]byte, error) {
 	was := regexp.MustCompile(`(?m)^\{"Kind":"folder","Object":"(.*)"\}$`).FindSubmatch(node)
 	if was == nil {

@@ -13,8 +13,8 @@ import (
 // XChaCha20-Poly1305, with the nonce in front.
 type Sealer []cipher.AEAD
 
-// Sealer returns the sealer of the folder's node.
-func (f *Folder) Sealer(t *testing.T) Sealer {
+// Sealer returns the sealer of the directory's node.
+func (f *DataDir) Sealer(t *testing.T) Sealer {
 	t.Helper()
 	var s Sealer
 	for _, key := range f.Identity.StorageKeys {

@@ -36,8 +36,8 @@ func entries(t *testing.T, archive io.Reader) (list []entry) {
 	}
 }
 
-// unpack writes the files of a packed folder, which all belong to the caller then. Some file systems refuse whiteouts:
-// that error is returned, and all others fail the test.
+// unpack writes the files of a packed directory, which all belong to the caller then. Some file systems refuse
+// whiteouts: that error is returned, and all others fail the test.
 func unpack(t *testing.T, path, dir string) (incomplete error) {
 	t.Helper()
 	packed, err := os.Open(path)

@@ -15,8 +15,8 @@ import (
 	"testing"
 )
 
-// Literals returns the strings in the program's sources below the folder root that match pattern, for what the program
-// cannot list itself. Tests are ignored.
+// Literals returns the strings in the program's sources below the directory root that match pattern, for what the
+// program cannot list itself. Tests are ignored.
 func Literals(t testing.TB, root string, pattern *regexp.Regexp) []string {
 	t.Helper()
 	found := map[string]bool{}

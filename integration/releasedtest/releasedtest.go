@@ -2,7 +2,7 @@
 //
 // A file testdata/released/COMMIT/LIST has a line for each thing that users and programs rely on in that version: its
 // name and, after a tab, its meaning. Later versions may add entries, but not remove any. A release adds a line to
-// releases.txt, and a folder, which tests write when they run with UPDATE_RELEASED=COMMIT. The files of a released
+// releases.txt, and a directory, which tests write when they run with UPDATE_RELEASED=COMMIT. The files of a released
 // version never change.
 package releasedtest
 
@@ -76,7 +76,7 @@ func as(meaning string) string {
 	return " as [" + meaning + "]"
 }
 
-// made has the folders that this process has created, because several tests of a package write their lists into the
+// made has the directories that this process has created, because several tests of a package write their lists into the
 // same one.
 var made = struct {
 	sync.Mutex

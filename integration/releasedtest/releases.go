@@ -8,7 +8,7 @@ import (
 
 // Release is a released version.
 type Release struct {
-	// Commit names the release's folders in testdata. Commits have no order.
+	// Commit names the release's directories in testdata. Commits have no order.
 	Commit string
 	// Version is like "0.2.0", and Level is its state.Level.
 	Version string

@@ -51,9 +51,9 @@ func TestApplications(t *testing.T) {
 		})
 	}
 	s := &stack{node: startNode(t, kind(*applicationsOn), 1, applicationImages(t))}
-	s.dir = s.Folder(t)
+	s.dir = s.MountDir(t)
 	for _, path := range pidFiles {
-		if err := os.Rename(s.Folder(t), filepath.Join(s.dir, filepath.Dir(path))); err != nil {
+		if err := os.Rename(s.MountDir(t), filepath.Join(s.dir, filepath.Dir(path))); err != nil {
 			t.Fatal(err)
 		}
 	}

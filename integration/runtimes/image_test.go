@@ -15,7 +15,7 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// file is an entry of a layer. The name of a folder ends with a slash.
+// file is an entry of a layer. The name of a directory ends with a slash.
 type file struct {
 	name, content, link string
 	mode                int64

@@ -69,7 +69,7 @@ func contend(t *testing.T, n node) string {
 
 // contendWithMachine lets a container and this process try each other's locks, also after the container was killed.
 func contendWithMachine(t *testing.T, n node) string {
-	dir := n.Folder(t)
+	dir := n.MountDir(t)
 	open := func(name string) uintptr {
 		f, err := os.OpenFile(filepath.Join(dir, name), os.O_RDWR|os.O_CREATE, 0)
 		if err == nil {

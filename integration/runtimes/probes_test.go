@@ -145,7 +145,7 @@ func probeImages(t *testing.T) string {
 	return save(t, images...)
 }
 
-// run returns a probe that is one container; see node.start. FOLDER stands for a folder with the file a.conf, and
+// run returns a probe that is one container; see node.start. FOLDER stands for a directory with the file a.conf, and
 // VOLUME for a new volume.
 func run(line string) func(*testing.T, node) string {
 	return func(t *testing.T, n node) string { return n.start(t, n.fill(t, line)).result() }
@@ -160,7 +160,7 @@ func service(line string) func(*testing.T, node) string {
 func (n node) fill(t *testing.T, line string) string {
 	t.Helper()
 	for word, create := range map[string]func() string{
-		"FOLDER": func() string { return filepath.Dir(put(t, n.Folder(t), "a.conf", "content")) },
+		"FOLDER": func() string { return filepath.Dir(put(t, n.MountDir(t), "a.conf", "content")) },
 		"VOLUME": func() string { return n.volume(t) },
 		"SECRET": func() string { return n.store(t, "secret") },
 		"CONFIG": func() string { return n.store(t, "config") },

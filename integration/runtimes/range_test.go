@@ -39,7 +39,7 @@ var rangeProbes = []probe{
 }
 
 func readAsTeam(t *testing.T, n node) string {
-	dir := n.Folder(t)
+	dir := n.MountDir(t)
 	if err := errors.Join(os.Chown(put(t, dir, "a", "content"), 1234, team), os.Chmod(dir+"/a", 0o640),
 		os.Chown(dir, 1234, team), os.Chmod(dir, 0o750)); err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func readAsTeam(t *testing.T, n node) string {
 	return n.start(t, "-v "+dir+":/data:ro {probe} read:/data/a").result()
 }
 
-// newModes returns the modes of the folders that the engine makes for mounts.
+// newModes returns the modes of the directories that the engine makes for mounts.
 func newModes(t *testing.T, n node) string {
 	line := n.fill(t, "--init --user 1000 -v VOLUME:/a -v FOLDER/new:/b --mount dst=/c,volume-opt=type=tmpfs,"+
 		"volume-opt=device=tmpfs {probe} owner:/a owner:/b owner:/c")

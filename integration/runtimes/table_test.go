@@ -186,7 +186,7 @@ func ownersStay(t *testing.T, n node) string {
 }
 
 func changeFromOutside(t *testing.T, n node) string {
-	dir := n.Folder(t)
+	dir := n.MountDir(t)
 	c := n.start(t, "-v "+dir+":/data {probe} watch:/data").until(t, "watching")
 	put(t, dir, "theirs", "")
 	return c.result()
@@ -214,7 +214,7 @@ func sendSignals(t *testing.T, n node) string {
 // is rotated away before a slow reader has it.
 func follow(flags string) func(*testing.T, node) string {
 	return func(t *testing.T, n node) string {
-		dir := n.Folder(t)
+		dir := n.MountDir(t)
 		c := n.start(t, flags+" -v "+dir+":/data {probe} lines:30:/data").until(t, "0")
 		log := n.begin(t, "logs --follow "+c.container)
 		for i := range 30 {

@@ -16,7 +16,7 @@ import (
 func TestUsersOutliveAgent(t *testing.T) {
 	lab.AsRoot(t, "start a node of another account")
 	n := startNode(t, pretended, 1, probeImages(t))
-	dir := n.Folder(t)
+	dir := n.MountDir(t)
 	n.Do(t, "service", "create", "--detach", "--name", "steady", "--mount", "type=bind,dst=/data,src="+dir,
 		"--stop-grace-period", "0s", named("probe"), "become:1000", "steady:/data", "say:end", "wait:600")
 	// asks lets the task ask once more. It removes the file when it has the answers.
@@ -75,7 +75,7 @@ func TestUsersOutliveAgent(t *testing.T) {
 // otherBuild returns a program that differs from the node's by a byte at its end.
 func otherBuild(t *testing.T, n node) string {
 	t.Helper()
-	path := put(t, n.Folder(t), "meshswarm", contentOf(t, n.Binary)+"\x00")
+	path := put(t, n.MountDir(t), "meshswarm", contentOf(t, n.Binary)+"\x00")
 	if err := os.Chmod(path, 0o755); err != nil {
 		t.Fatal(err)
 	}

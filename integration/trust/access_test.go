@@ -153,7 +153,7 @@ func followLogs(t *testing.T, dockerContext string) <-chan error {
 }
 
 // checkAuthoritiesApart offers an admin's certificate at the control port, and a manager's at the port for people.
-// It also looks for keys in the managers' folders.
+// It also looks for keys in the managers' directories.
 func checkAuthoritiesApart(t *testing.T, l *lab.Lab, file string) {
 	t.Helper()
 	text, _ := os.ReadFile(file)

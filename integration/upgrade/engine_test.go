@@ -17,7 +17,7 @@ import (
 )
 
 // TestEngineGoesBack: while a node of a release holds the swarm at its level, this program writes nothing to a
-// built-in engine's folder that the release could not read. So the release finds the images, containers and volumes
+// built-in engine's directory that the release could not read. So the release finds the images, containers and volumes
 // of both versions. The test runs with the last release, and with 0.2, whose images are converted at level 3.
 func TestEngineGoesBack(t *testing.T) {
 	lab.OnlyOnce(t)

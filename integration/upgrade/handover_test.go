@@ -42,7 +42,7 @@ type handover struct {
 	*lab.Lab
 	// installed has version at first, and is upgraded to next.
 	installed, next, version string
-	// flags is a folder that the tasks have, too. Files in it end their clients.
+	// flags is a directory that the tasks have, too. Files in it end their clients.
 	flags string
 	// rate is the number of requests per second.
 	rate int

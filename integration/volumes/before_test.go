@@ -22,7 +22,7 @@ func TestCommandBeforeSnapshot(t *testing.T) {
 	l := lab.New(t, 1, 1)
 	file := fmt.Appendf(nil, "directory=%s\nkey=%s\n", t.TempDir(), strings.Repeat("A", 43)+"=")
 	path := filepath.Join(t.TempDir(), "outside")
-	outside, err := snapshot.ParseOutside(file)
+	outside, err := snapshot.ParseOffSite(file)
 	if err := errors.Join(err, os.WriteFile(path, file, 0o600)); err != nil {
 		t.Fatal(err)
 	}

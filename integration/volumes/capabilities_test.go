@@ -28,7 +28,7 @@ services:
     volumes: ["%s:/data"]
 configs:
   greeting: {content: hello}
-`, images.Tools, node.Account, node.Folder(t))
+`, images.Tools, node.Account, node.MountDir(t))
 	noErrors(t, os.WriteFile(file, []byte(text), 0o600))
 	said := k.On(t, 1, "deploy", "--wait", "--quiet", "--resolve-image", "never", "--compose-file", file, "caps")
 	defer k.On(t, 1, "stack", "rm", "caps")

@@ -233,7 +233,7 @@ func (k kindsOfNodes) badImports(t *testing.T) {
 		noErrors(t, w.Close(), os.WriteFile(path, b.Bytes()[:b.Len()-cut], 0o600))
 		return path
 	}
-	name, outside, large := k.volume(t), k.others["single"].Folder(t), tar.Header{Name: "large", Size: 20 << 20}
+	name, outside, large := k.volume(t), k.others["single"].MountDir(t), tar.Header{Name: "large", Size: 20 << 20}
 	link := tar.Header{Name: "link", Typeflag: tar.TypeSymlink, Linkname: outside}
 	for want, archive := range map[string]string{
 		"is a symbolic link": write(0, link, tar.Header{Name: "link/file"}, large),

@@ -55,8 +55,8 @@ func withoutEmpty(tree map[string]any) map[string]any {
 	return tree
 }
 
-// addsFolderCreation reports whether an update lets engines create the folders of mounts that the service already has.
-// Such a change replaces no tasks.
+// addsFolderCreation reports whether an update lets engines create the directories of mounts that the service already
+// has. Such a change replaces no tasks.
 func addsFolderCreation(have, want swarm.ServiceSpec) bool {
 	creates := func(m mount.Mount) bool { return valueOf(m.BindOptions).CreateMountpoint }
 	old := valueOf(have.TaskTemplate.ContainerSpec).Mounts

@@ -33,8 +33,8 @@ func TestSpecDiffLabels(t *testing.T) {
 	}
 }
 
-// A stack that was deployed when engines created no folders gets that change without new tasks, and keeps it when the
-// folder exists later.
+// A stack that was deployed when engines created no directories gets that change without new tasks, and keeps it when
+// the directory exists later.
 func TestNewFoldersReplaceNoTask(t *testing.T) {
 	withMounts := func(m mount.Mount) swarm.ServiceSpec {
 		container := &swarm.ContainerSpec{Mounts: []mount.Mount{m}}

@@ -16,7 +16,7 @@ import (
 
 // Writers are tasks of one node that can write to the same files, at least one with state.PrivateLocks.
 type Writers struct {
-	// What is "volume NAME" or "folder PATH".
+	// What is "volume NAME" or "directory PATH".
 	What string
 	// Services and Nodes are sorted names.
 	Services, Nodes []string

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// room returns the room that a folder belongs to: the longest entry of rooms that contains it.
+// room returns the room that a directory belongs to: the longest entry of rooms that contains it.
 func room(dir string) string {
 	best := ""
 	for name := range rooms {
@@ -163,7 +163,7 @@ integration/bench: mesh netstack
 integration/evil: agent/dispatch agent/rpc raft/state secrets
 `)
 
-// leaves are small rooms that import no other. The value is the folder whose rooms may import them, empty for all.
+// leaves are small rooms that import no other. The value is the directory whose rooms may import them, empty for all.
 var leaves = map[string]string{
 	"agent/internal/binds":         "agent",
 	"agent/internal/logstore":      "agent",

@@ -15,7 +15,7 @@ import (
 
 const module = "github.com/meshswarm/meshswarm"
 
-// root is the repository's folder.
+// root is the repository's directory.
 const root = "../.."
 
 // lab has what the integration tests share. The rules for tests apply to it.
@@ -38,7 +38,7 @@ func (s source) forTests() bool {
 	return s.test() || strings.HasSuffix(s.dir(), "test") || within(s.dir(), lab)
 }
 
-// within reports whether dir is the folder, or below it.
+// within reports whether dir is the directory, or below it.
 func within(dir, folder string) bool { return dir == folder || strings.HasPrefix(dir, folder+"/") }
 
 func (s source) imports() []string {

@@ -117,17 +117,17 @@ func (c Client) Self(ctx context.Context) (Rights, error) {
 	return Get[Rights](ctx, c, PathSelf)
 }
 
-// People lists the users who have access.
-func (c Client) People(ctx context.Context) (AccessList, error) {
-	return Get[AccessList](ctx, c, PathPeople)
+// Users lists the users who have access.
+func (c Client) Users(ctx context.Context) (AccessList, error) {
+	return Get[AccessList](ctx, c, PathUsers)
 }
 
-// AddPerson gives a user access.
-func (c Client) AddPerson(ctx context.Context, r AccessRequest) (AccessGrant, error) {
-	return call[AccessGrant](ctx, c, http.MethodPost, PathAddPerson, r)
+// AddUser gives a user access.
+func (c Client) AddUser(ctx context.Context, r AccessRequest) (AccessGrant, error) {
+	return call[AccessGrant](ctx, c, http.MethodPost, PathAddUser, r)
 }
 
-// RemovePerson revokes a user's access.
-func (c Client) RemovePerson(ctx context.Context, name string) error {
-	return c.command(ctx, http.MethodDelete, Path(PathPerson, name))
+// RemoveUser revokes a user's access.
+func (c Client) RemoveUser(ctx context.Context, name string) error {
+	return c.command(ctx, http.MethodDelete, Path(PathUser, name))
 }

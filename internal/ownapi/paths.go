@@ -66,9 +66,9 @@ const (
 	PathRetrySite     = "/meshswarm/sites/{name}/retry"
 
 	PathSelf      = "/meshswarm/access/self"
-	PathPeople    = "/meshswarm/access"
-	PathPerson    = PathPeople + "/{name}"
-	PathAddPerson = PathPeople + "/create"
+	PathUsers    = "/meshswarm/access"
+	PathUser    = PathUsers + "/{name}"
+	PathAddUser = PathUsers + "/create"
 )
 
 // IndexHeader has the index of the leader's store, in the response for PathIndex and in responses to other managers.

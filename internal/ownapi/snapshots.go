@@ -97,7 +97,7 @@ var ErrCannotCompare = errors.New("the manager runs an older meshswarm, which ca
 
 // CompareStore reports whether a secret describes an outside store, with the same key and credentials. It sends only
 // the store's fingerprint.
-func (c Client) CompareStore(ctx context.Context, secret string, store *snapshot.Outside) (bool, error) {
+func (c Client) CompareStore(ctx context.Context, secret string, store *snapshot.OffSite) (bool, error) {
 	path := Path(PathCompareSecret, secret, "store", store.Fingerprint())
 	answer, err := call[SecretComparison](ctx, c, http.MethodPost, path, nil)
 	switch {

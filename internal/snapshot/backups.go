@@ -31,9 +31,9 @@ type Backup struct {
 func (b Backup) name() string { return "backups/" + b.Swarm + "/" + b.ID }
 
 // Backups returns the backups of all swarms, the newest first.
-func (o *Outside) Backups(ctx context.Context) ([]Backup, error) { return o.backups(ctx, "backups/") }
+func (o *OffSite) Backups(ctx context.Context) ([]Backup, error) { return o.backups(ctx, "backups/") }
 
-func (o *Outside) backups(ctx context.Context, prefix string) (all []Backup, _ error) {
+func (o *OffSite) backups(ctx context.Context, prefix string) (all []Backup, _ error) {
 	sizes, err := o.backend.list(ctx, prefix)
 	for name, size := range sizes {
 		b := Backup{ID: path.Base(name), Swarm: path.Base(path.Dir(name)), size: size}
@@ -47,7 +47,7 @@ func (o *Outside) backups(ctx context.Context, prefix string) (all []Backup, _ e
 }
 
 // ReadBackup returns the content of a backup.
-func (o *Outside) ReadBackup(ctx context.Context, b Backup) ([]byte, error) {
+func (o *OffSite) ReadBackup(ctx context.Context, b Backup) ([]byte, error) {
 	stored, err := o.backend.get(ctx, b.name(), 0, b.size)
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func (o *Outside) ReadBackup(ctx context.Context, b Backup) ([]byte, error) {
 }
 
 // PutBackup stores a backup of a swarm as its newest, and removes those that are no longer kept.
-func (o *Outside) PutBackup(ctx context.Context, swarmID string, now time.Time, data []byte) error {
+func (o *OffSite) PutBackup(ctx context.Context, swarmID string, now time.Time, data []byte) error {
 	if len(data) > maxBackup-1024 {
 		return fmt.Errorf("the backup is larger than %d MiB", maxBackup>>20)
 	}

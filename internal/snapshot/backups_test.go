@@ -43,13 +43,13 @@ func TestBackups(t *testing.T) {
 func TestReadOnlyStore(t *testing.T) {
 	dir, ctx, holder := t.TempDir(), t.Context(), newDir(t)
 	file := []byte("key=AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\ndirectory=" + dir)
-	production, err := ParseOutside(file)
+	production, err := ParseOffSite(file)
 	check(t, err)
 	first := commit(t, holder, database(1), header(1, noon))
 	for _, h := range []Header{first, commit(t, holder, database(2), header(1, noon))} {
 		copyTo(t, production.Open("set"), holder, h.ID)
 	}
-	drill, err := ParseOutside(ReadOnly(file))
+	drill, err := ParseOffSite(ReadOnly(file))
 	check(t, err)
 	r := drill.Open("set")
 	_, copying := Copy(ctx, r, holder, commit(t, holder, database(3), header(2, noon)).ID)

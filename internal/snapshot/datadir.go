@@ -26,10 +26,10 @@ func (d DataDir) Open(set string) *Repository {
 	return r
 }
 
-// Find returns the repository that has one of the directory's Snapshots, like Outside.Find.
+// Find returns the repository that has one of the directory's Snapshots, like OffSite.Find.
 func (d DataDir) Find(_ context.Context, h *Header) (*Repository, error) { return d.Open(h.Set), nil }
 
-// Snapshots returns the snapshots of all sets, like Outside.Snapshots. It is an error if there is none.
+// Snapshots returns the snapshots of all sets, like OffSite.Snapshots. It is an error if there is none.
 func (d DataDir) Snapshots(ctx context.Context) (headers []Header, unreadable int, err error) {
 	sets, err := os.ReadDir(d.sets())
 	if errors.Is(err, fs.ErrPermission) {

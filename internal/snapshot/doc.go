@@ -9,7 +9,7 @@
 // which names the blocks of the files. Blocks are identified by their SHA-256 and stored in packs. Nothing is ever
 // changed in place, and the header is written last: a snapshot that is listed is complete. A Writer makes snapshots,
 // Copy and Remote.Push transfer the blocks that another repository lacks, Restore turns one into a pass again, Extract
-// takes some paths from that, and Prune removes what is no longer kept. Outside is an encrypted directory or bucket
+// takes some paths from that, and Prune removes what is no longer kept. OffSite is an encrypted directory or bucket
 // with the repositories of any number of sets, and DataDir reads those of a node from another process.
 //
 //	streams, tar     stream.go, tar_reader.go, tar_writer.go
@@ -17,7 +17,7 @@
 //	retention        keep.go, prune.go; space.go: free disk space
 //	PostgreSQL's WAL wal.go, wal_store.go, wal_remote.go; overlay.go: laying it over a snapshot
 //	transfers        copy.go, remote.go
-//	off-site stores  outside.go, outside_file.go, outside_keys.go, s3.go; backups.go: backups of swarms
+//	off-site stores  offsite.go, offsite_file.go, offsite_keys.go, s3.go; backups.go: backups of swarms
 //
 // Memory does not depend on the number of files, except for an index of about 30 bytes for each stored block. While the
 // indexes are large, the package lowers the garbage collector's percentage for the whole process.

@@ -189,9 +189,9 @@ func ids(t testing.TB, src Source) (all []string) {
 
 func newDir(t testing.TB) *Repository { return OpenDir(t.TempDir(), "set") }
 
-func outsideIn(t testing.TB, dir string) *Outside {
+func outsideIn(t testing.TB, dir string) *OffSite {
 	t.Helper()
-	o, err := ParseOutside([]byte(snapshottest.Key + "directory=" + dir))
+	o, err := ParseOffSite([]byte(snapshottest.Key + "directory=" + dir))
 	check(t, err)
 	return o
 }

@@ -29,7 +29,7 @@ type Retention struct {
 	Spared, Dropped []string
 	// Idle is set if the files are those of the last Prune. It then makes few requests, however large they are.
 	Idle bool
-	// Epoch is the holder's. Outside, Prune returns ErrSuperseded and removes nothing if there is a later one.
+	// Epoch is the holder's. Off-site, Prune returns ErrSuperseded and removes nothing if there is a later one.
 	Epoch uint64
 	Now   time.Time
 }

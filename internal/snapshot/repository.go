@@ -139,7 +139,7 @@ func (r *Repository) store(ctx context.Context, epoch uint64) (*blockStore, erro
 	return s, s.refresh(ctx)
 }
 
-// cachedStore returns the blocks that the snapshots of an epoch use. Outside, each epoch has its own: nothing can stop
+// cachedStore returns the blocks that the snapshots of an epoch use. Off-site, each epoch has its own: nothing can stop
 // a former holder there, so it must not be able to remove a block that its successor relies on. See inherit.
 func (r *Repository) cachedStore(epoch uint64) *blockStore {
 	r.mu.Lock()

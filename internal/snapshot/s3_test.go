@@ -34,7 +34,7 @@ func (f fakeS3) bucket(t *testing.T, host string) backend {
 	before := s3Client.Transport
 	t.Cleanup(func() { s3Client.Transport = before })
 	s3Client.Transport = f
-	o, err := ParseOutside([]byte(snapshottest.Key + "endpoint=https://" + host +
+	o, err := ParseOffSite([]byte(snapshottest.Key + "endpoint=https://" + host +
 		"\nbucket=copies\naccess-key-id=a\nsecret-access-key=s"))
 	check(t, err)
 	return o.backend

@@ -6,8 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// InMemory keeps the temporary folders of this process's tests in memory, if the machine has a GiB for them: raft waits
-// for the disk with each write, and a shared disk may take seconds, during which leaders change. Call it in TestMain.
+// InMemory keeps the temporary directories of this process's tests in memory, if the machine has a GiB for them: raft
+// waits for the disk with each write, and a shared disk may take seconds, during which leaders change. Call it in
+// TestMain.
 func InMemory() {
 	const dir, room = "/dev/shm", 1 << 30
 	var s unix.Statfs_t

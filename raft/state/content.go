@@ -66,7 +66,7 @@ func Exchange(s *swarm.ServiceSpec, k Kind, from, to string) {
 }
 
 const (
-	// secretFolder is the folder for secrets whose target is not an absolute path.
+	// secretFolder is the directory for secrets whose target is not an absolute path.
 	secretFolder = "/run/secrets"
 
 	maxPath     = 4095 // PATH_MAX without the NUL

@@ -38,7 +38,7 @@ func PrivateLocks(id string, spec *swarm.TaskSpec, d *swarm.NodeDescription) boo
 	return InGVisor(spec, d) && (!has(pluginLocks, GVisor) || has(pluginOldLocks, id))
 }
 
-// socketPath matches sockets, and the default folders of nodes' sockets, which have no data.
+// socketPath matches sockets, and the default directories of nodes' sockets, which have no data.
 var socketPath = regexp.MustCompile(`\.sock$|^(/var)?/run(/user/\d+)?/meshswarm/?$`)
 
 // WritableMounts returns the volumes and bind mounts through which tasks can write files that other tasks may see.

@@ -13,7 +13,7 @@ import (
 
 // Ordered returns a normalized spec for comparisons, without differences that do not matter to a running task. Mounts,
 // environment, secrets and configs are sorted, because the docker command reorders some of them in each update. Whether
-// the engine creates the folders of bind mounts is left out. The given spec is not changed.
+// the engine creates the directories of bind mounts is left out. The given spec is not changed.
 func Ordered(spec swarm.TaskSpec) swarm.TaskSpec {
 	spec.RestartPolicy = ShownRestartPolicy(spec.RestartPolicy)
 	if spec.ContainerSpec == nil {

@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// WriteFile replaces the file at path with one that contains data and has mode 0600. Its folder must exist.
+// WriteFile replaces the file at path with one that contains data and has mode 0600. Its directory must exist.
 func WriteFile(path string, data []byte) error {
 	return Write(path, func(w io.Writer) error {
 		_, err := w.Write(data)
@@ -52,8 +52,8 @@ func Write(path string, content func(io.Writer) error) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// SyncDir makes the names in a folder durable: new, renamed and removed files. It does nothing in a folder that the
-// caller may write to but not read, on file systems that cannot sync folders, and on Windows.
+// SyncDir makes the names in a directory durable: new, renamed and removed files. It does nothing in a directory that
+// the caller may write to but not read, on file systems that cannot sync directories, and on Windows.
 func SyncDir(dir string) error {
 	if runtime.GOOS == "windows" {
 		return nil

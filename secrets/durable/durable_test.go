@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// content returns the names and contents of a folder's files.
+// content returns the names and contents of a directory's files.
 func content(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	list, err := os.ReadDir(dir)

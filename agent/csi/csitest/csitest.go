@@ -1,5 +1,5 @@
-// Package csitest has a CSI plugin for tests that needs no privileges: a volume is a folder, and mounted as a link to
-// it.
+// Package csitest has a CSI plugin for tests that needs no privileges: a volume is a directory, and mounted as a link
+// to it.
 package csitest
 
 import (
@@ -19,7 +19,7 @@ import (
 
 // Storage is what the plugins of all nodes share. It is safe for concurrent use.
 type Storage struct {
-	// Dir has a folder for each volume.
+	// Dir has a directory for each volume.
 	Dir string
 
 	mu       sync.Mutex
@@ -28,7 +28,7 @@ type Storage struct {
 	calls    []string
 }
 
-// New returns storage with its volumes in a folder.
+// New returns storage with its volumes in a directory.
 func New(dir string) *Storage {
 	return &Storage{Dir: dir, attached: map[string]map[string]bool{}, fail: map[string]error{}}
 }

@@ -311,7 +311,7 @@ func fitOwners(ids userns.IDs, in io.Reader, out io.Writer) error {
 	}
 }
 
-// SizeOf returns the bytes of the files in a folder, and whether this process could read all its folders.
+// SizeOf returns the bytes of the files in a directory, and whether this process could read all its directories.
 func SizeOf(dir string) (size int64, whole bool) {
 	whole = true
 	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {

@@ -16,7 +16,7 @@ import (
 )
 
 // A build needs a root file system for each step. So a new one begins as that of some of its lower layers: the other
-// layers' data are appended, and only the folders and inodes are written again.
+// layers' data are appended, and only the directories and inodes are written again.
 
 // resume gives a new tree as many of an image's lower layers as the store has a root file system or a checkpoint for,
 // and returns their number. It takes a file that nothing uses, and copies one only if there is none.

@@ -143,7 +143,7 @@ func (s *Store) findDamage(ctx context.Context, e *entry) *damage {
 	return found
 }
 
-// isUnpacked reports whether containers run from this store's folders of the image's layers.
+// isUnpacked reports whether containers run from this store's directories of the image's layers.
 func (s *Store) isUnpacked(e *entry) bool { return s.sharing != nil && exists(s.own(e.top)) }
 
 // checkLayer calls use with a layer's archive, and compares its digest. It reads the form that containers depend on,
@@ -189,7 +189,7 @@ func checkRoot(ctx context.Context, root string, want *tree) error {
 	return compareFiles(ctx, f, "/", want.root, have.root)
 }
 
-// compareFiles compares a file or folder of the root file system f with what the layers describe.
+// compareFiles compares a file or directory of the root file system f with what the layers describe.
 func compareFiles(ctx context.Context, f *os.File, name string, want, have *inode) error {
 	if want.mtime == 0 && want.nsec == mountPointTime {
 		return nil // readRoot leaves those out

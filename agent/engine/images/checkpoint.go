@@ -25,7 +25,7 @@ const (
 // chainID is the name of a list of layers, in binary.
 type chainID [32]byte
 
-// chainOf returns the chain in the name of a layer's folder or of a root file system.
+// chainOf returns the chain in the name of a layer's directory or of a root file system.
 func chainOf(path string) (id chainID) {
 	name, _, _ := strings.Cut(filepath.Base(path), ".")
 	_, _ = hex.Decode(id[:], []byte(name)) // the store has made the name; an image without layers gets zeros

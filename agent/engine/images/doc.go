@@ -1,7 +1,7 @@
 // Package images stores the images of a node that has no other container engine: it pulls them from registries, reads
 // and writes archives, and unpacks their layers for the node's runtime.
 //
-// Everything is in one folder:
+// Everything is in one directory:
 //
 //	lock            locked by the process that owns the store
 //	images.json     the images with their names; an image exists when it is here
@@ -13,9 +13,9 @@
 // Everything is stored once for all images that have it, and is removed with the last of them. An image has one of two
 // forms:
 //
-//   - Open is for gVisor, and for folders that version 0.2 must be able to read. An image has its layers as they came,
-//     and a root file system of its own.
-//   - OpenShared is for runtimes in the machine's kernel. Layers are lower folders of overlays, and their blobs are
+//   - Open is for gVisor, and for directories that version 0.2 must be able to read. An image has its layers as they
+//     came, and a root file system of its own.
+//   - OpenShared is for runtimes in the machine's kernel. Layers are lower directories of overlays, and their blobs are
 //     removed. Each keeps its archive's headers, so the archive can be made again with its digest, and a list of its
 //     files with the owners that the image gives them. An image's top layer is the store's own, with the mount points.
 //
@@ -28,7 +28,7 @@
 // Each step of a build is an image, too, which is not listed and is found by a key: these are the build cache. A step
 // gets its EROFS file only when that is read, by appending to the file of an earlier step.
 //
-// Operations run concurrently. Two that need the same file or folder share the work. Each holds the files
+// Operations run concurrently. Two that need the same file or directory share the work. Each holds the files
 // that it needs until it ends, and what no image needs then is removed: an operation that fails leaves nothing behind.
 // Only a pull that the registry has failed keeps its finished layers, for an hour or until the disk needs the space.
 // One mutex guards the list of images and the files that operations hold, because both decide what may be removed. It

@@ -30,7 +30,7 @@ const (
 	maxInline        = blockSize - inodeSize
 )
 
-// inode is a file, folder, link or device of a root file system.
+// inode is a file, directory, link or device of a root file system.
 type inode struct {
 	mode     uint16 // type and permissions, as in stat
 	links    uint32
@@ -46,7 +46,7 @@ type inode struct {
 	place    int64            // in the inodes' part of the file, in bytes; -1 before it has one
 }
 
-// child is an entry of a folder.
+// child is an entry of a directory.
 type child struct {
 	*inode
 	layer int // the last layer that had it
@@ -55,8 +55,9 @@ type child struct {
 func (i *inode) kind() uint16 { return i.mode & unix.S_IFMT }
 func (i *inode) isDir() bool  { return i.kind() == unix.S_IFDIR }
 
-// erofsWriter writes an EROFS file: first the data of files in the order in which they come, then folders, then inodes.
-// So nothing but the tree is in memory. What later layers have replaced becomes a hole, and so do blocks of zeros.
+// erofsWriter writes an EROFS file: first the data of files in the order in which they come, then directories, then
+// inodes. So nothing but the tree is in memory. What later layers have replaced becomes a hole, and so do blocks of
+// zeros.
 type erofsWriter struct {
 	f    *os.File
 	room func(int64) error
@@ -122,13 +123,13 @@ func (w *erofsWriter) write(b []byte, at int64) error {
 
 func isZero(b []byte) bool { return string(b) == string(zeros[:len(b)]) }
 
-// dirent is an entry of a folder.
+// dirent is an entry of a directory.
 type dirent struct {
 	name string
 	to   *inode
 }
 
-// dirents returns the entries of a folder, in the order that EROFS demands.
+// dirents returns the entries of a directory, in the order that EROFS demands.
 func dirents(dir, parent *inode) []dirent {
 	list := make([]dirent, 0, len(dir.children)+2)
 	list = append(list, dirent{".", dir}, dirent{"..", parent})
@@ -190,7 +191,7 @@ func direntType(kind uint16) byte {
 	}[kind]
 }
 
-// walk calls visit for each inode once, and a folder before what is in it.
+// walk calls visit for each inode once, and a directory before what is in it.
 func walk(dir, parent *inode, visit func(i, parent *inode) error) error {
 	if err := visit(dir, parent); err != nil {
 		return err
@@ -217,7 +218,7 @@ func (w *erofsWriter) finish(root *inode, files []*inode) error {
 				int64(i.block)*blockSize, int64((i.size+blockSize-1)/blockSize)*blockSize) // else it only takes space
 		}
 	}
-	// The inodes come after the blocks of long folders and links.
+	// The inodes come after the blocks of long directories and links.
 	if err := walk(root, root, func(i, parent *inode) (err error) {
 		if !i.inline() && i.isDir() {
 			i.block, err = w.data(bytes.NewReader(appendDirents(nil, dirents(i, parent))), i.size)

@@ -57,17 +57,17 @@ func openEROFS(file string) (files fs.FS, done func(), err error) {
 	return files, func() { _ = f.Close() }, nil
 }
 
-// listedLayer is the folder of a layer, with its listFile open.
+// listedLayer is the directory of a layer, with its listFile open.
 type listedLayer struct {
 	dir   string
 	list  fs.FS
 	close func()
 }
 
-// layered merges the lists of layers, the highest first, as an overlay merges their folders.
+// layered merges the lists of layers, the highest first, as an overlay merges their directories.
 type layered []*listedLayer
 
-// child returns the layers that make up a path, of those that make up its folder: one, or several for a folder.
+// child returns the layers that make up a path, of those that make up its directory: one, or several for a directory.
 func (l layered) child(name string) (in layered, info fs.FileInfo) {
 	for _, layer := range l {
 		its, err := fs.Lstat(layer.list, name)
@@ -210,7 +210,7 @@ func (f *layeredFile) Close() error {
 	return f.content.Close()
 }
 
-// readContent writes a file of a layer's folder.
+// readContent writes a file of a layer's directory.
 func readContent(dir, name string, w io.Writer) error {
 	f, err := os.OpenInRoot(dir, name)
 	if err != nil {
@@ -229,7 +229,7 @@ type closedFiles struct {
 	current  io.LimitedReader
 }
 
-// closedFile is a request for a file of a layer's folder.
+// closedFile is a request for a file of a layer's directory.
 type closedFile struct {
 	Dir, Name string
 	Size      int64

@@ -46,8 +46,8 @@ type PullOptions struct {
 	// Insecure are registries that may have no valid certificate, or no TLS at all: hosts with or without a port, or
 	// networks, as in Docker's insecure-registries. Those on this machine (127.0.0.0/8, ::1, localhost) always are.
 	Insecure []string
-	// Certs are folders like Docker's /etc/docker/certs.d: with one folder for each registry (HOST or HOST:PORT), which
-	// has the certificates to trust.
+	// Certs are directories like Docker's /etc/docker/certs.d: with one directory for each registry (HOST or
+	// HOST:PORT), which has the certificates to trust.
 	Certs []string
 	// Mirrors are base URLs of mirrors of Docker Hub, which are tried first, as in Docker's registry-mirrors.
 	Mirrors []string

@@ -114,7 +114,7 @@ func currentOwners() *userns.IDs {
 // orders to the overlay.
 const capabilityAttribute = "security.capability"
 
-// arranging is the folder of a layer while it gets its files.
+// arranging is the directory of a layer while it gets its files.
 type arranging struct {
 	store  *os.Root
 	layer  string // in the store
@@ -122,7 +122,7 @@ type arranging struct {
 	parent *os.File // the folder of the last step
 }
 
-// arrange carries out the steps for a layer's folder, which is in tempDir.
+// arrange carries out the steps for a layer's directory, which is in tempDir.
 func arrange(dir string, in io.Reader) error {
 	var steps []step
 	if err := gob.NewDecoder(in).Decode(&steps); err != nil {
@@ -151,7 +151,7 @@ func arrange(dir string, in io.Reader) error {
 	return measure(dir)
 }
 
-// at calls do with the folder and the name of a step's file.
+// at calls do with the directory and the name of a step's file.
 func (a *arranging) at(s step, do func(s step, parent int, name string) error) (err error) {
 	dir, name := path.Split(path.Join(a.layer, s.Path))
 	if a.parent == nil || a.parent.Name() != a.store.Name()+"/"+dir {
@@ -220,7 +220,7 @@ func ownerError(uid, gid uint32, err error) error {
 	return fmt.Errorf("give it to user %d and group %d: %w", uid, gid, err)
 }
 
-// noteOutside marks the folder of a layer in which an owner is outside of the account's range, and warns.
+// noteOutside marks the directory of a layer in which an owner is outside of the account's range, and warns.
 func (b *stack) noteOutside(dir string, steps []step) error {
 	ids := b.s.sharing.IDs
 	i := slices.IndexFunc(steps, func(s step) bool { return ids.Lacks(s.UID, s.GID) })
@@ -233,8 +233,8 @@ func (b *stack) noteOutside(dir string, steps []step) error {
 	return os.WriteFile(filepath.Join(dir, outsideFile), nil, 0o600)
 }
 
-// HasOutsideOwners reports whether some files in the folders of an image have another owner than the image gives them,
-// because that is outside of the account's range. root is from Folders.
+// HasOutsideOwners reports whether some files in the directories of an image have another owner than the image gives
+// them, because that is outside of the account's range. root is from Folders.
 func HasOutsideOwners(root string) bool {
 	layers, _ := layersOf(root)
 	return slices.ContainsFunc(layers, func(dir string) bool { return exists(filepath.Join(dir, outsideFile)) })
@@ -249,7 +249,7 @@ func setCapabilities(f *os.File, value string) error {
 	return nil
 }
 
-// measure writes the sizeFile of a folder.
+// measure writes the sizeFile of a directory.
 func measure(dir string) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -284,7 +284,7 @@ func measure(dir string) error {
 	return root.WriteFile(sizeFile, strconv.AppendInt(nil, size+blockSize, 10), 0o600) // and the folder itself
 }
 
-// space returns how many bytes of the disk a file or folder of the store takes; 0 if it is gone.
+// space returns how many bytes of the disk a file or directory of the store takes; 0 if it is gone.
 func space(file string) int64 {
 	info, err := os.Lstat(file)
 	if err != nil {

@@ -18,8 +18,8 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// replacedMark is in the name of a layer's damaged folder after its repair. Running containers have that folder in
-// their overlays, so it stays while they do.
+// replacedMark is in the name of a layer's damaged directory after its repair. Running containers have that directory
+// in their overlays, so it stays while they do.
 const replacedMark = ".replaced-"
 
 // arrival is an image that a pull or a load brings.
@@ -116,8 +116,8 @@ func (s *Store) replaceLayers(ctx context.Context, e *entry, m ocispec.Manifest,
 	return durable.SyncDir(filepath.Join(s.dir, layersDir))
 }
 
-// replaceFolder is produceFolder for a path that has a damaged folder. That one stays in its place until the new one is
-// on the disk.
+// replaceFolder is produceFolder for a path that has a damaged directory. That one stays in its place until the new one
+// is on the disk.
 func (s directory) replaceFolder(path string, fill func(dir string) error) error {
 	return s.produceFolder(path, func(dir string) error {
 		if err := fill(dir); err != nil {
@@ -133,7 +133,7 @@ func (s directory) replaceFolder(path string, fill func(dir string) error) error
 	})
 }
 
-// replacedLayers returns the damaged folders that an image's containers may still have. The caller has s.mu.
+// replacedLayers returns the damaged directories that an image's containers may still have. The caller has s.mu.
 func (s *Store) replacedLayers(e *entry, all map[string][]string) (folders []string) {
 	for _, stem := range e.stems {
 		for _, folder := range all[stem] {

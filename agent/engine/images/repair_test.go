@@ -128,7 +128,7 @@ func TestRepair(t *testing.T) {
 	}
 }
 
-// A container keeps the folder that it has mounted, also when the node restarts. Images with the same layer are
+// A container keeps the directory that it has mounted, also when the node restarts. Images with the same layer are
 // repaired, too.
 func TestRepairOfLayerInUse(t *testing.T) {
 	var inUse atomic.Bool

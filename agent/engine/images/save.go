@@ -148,7 +148,7 @@ func (p *packer) pack(entries []*entry, tags map[digest.Digest][]reference.Named
 }
 
 // layers writes the layers of an image, and returns the manifest that names them. That is a new one if they have to be
-// made of their folders: they are not compressed then.
+// made of their directories: they are not compressed then.
 func (p *packer) layers(e *entry) (digest.Digest, ocispec.Manifest, error) {
 	m, err := p.s.manifest(e.Manifest)
 	if err != nil {
@@ -177,7 +177,7 @@ func (p *packer) layers(e *entry) (digest.Digest, ocispec.Manifest, error) {
 	return id, m, err
 }
 
-// folder writes the archive of an unpacked layer once, and returns its size.
+// directory writes the archive of an unpacked layer once, and returns its size.
 func (p *packer) folder(d digest.Digest, dir string) (size int64, err error) {
 	size, err = archiveSize(dir)
 	if err != nil || p.written[d] {

@@ -19,7 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// What the folder of a layer has besides treeFiles, which is a lower folder of overlays.
+// What the directory of a layer has besides treeFiles, which is a lower directory of overlays.
 const (
 	headersFile = "headers.gz" // the archive without the contents of its files
 	piecesFile  = "pieces.gz"  // where these belong
@@ -38,7 +38,7 @@ const topPrefix = "top-"
 type Sharing struct {
 	// IDs are whom the files belong to.
 	IDs userns.IDs
-	// InUse reports whether a container still has a folder that Tree or Folders has returned before the image was
+	// InUse reports whether a container still has a directory that Tree or Folders has returned before the image was
 	// converted. It must not call the store.
 	InUse func(folder string) bool
 }
@@ -70,7 +70,7 @@ func OpenShared(dir string, log *slog.Logger, sharing Sharing) (*Store, error) {
 	return s, nil
 }
 
-// own returns the folder with this store's owners for the stem of a layer's folders.
+// own returns the directory with this store's owners for the stem of a layer's directories.
 func (s *Store) own(stem string) string { return stem + "." + s.sharing.IDs.Key() }
 
 // hasLayer reports whether an image's layer needs no download. The caller holds the image's files.
@@ -83,7 +83,8 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// unpacked returns the folders of an image's layers, the lowest first, whoever their owners are; nil if it has none.
+// unpacked returns the directories of an image's layers, the lowest first, whoever their owners are; nil if it has
+// none.
 func (s *Store) unpacked(e *entry) (folders []string) {
 	tops := s.contents(layersDir)[e.top]
 	if len(tops) == 0 {
@@ -99,7 +100,7 @@ func (s *Store) unpacked(e *entry) (folders []string) {
 	return append(folders, e.top+owners)
 }
 
-// openLayer returns the archive of an image's layer, as it came or made of its folder.
+// openLayer returns the archive of an image's layer, as it came or made of its directory.
 func (s *Store) openLayer(e *entry, m ocispec.Manifest, i int) (io.ReadCloser, error) {
 	f, err := os.Open(s.blob(m.Layers[i].Digest))
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -112,8 +113,8 @@ func (s *Store) openLayer(e *entry, m ocispec.Manifest, i int) (io.ReadCloser, e
 	return asOwnersReader(joinName, folders[i]), nil
 }
 
-// Folders returns an image of a store from OpenShared: the lower folders of an overlay, the highest first, and what
-// OpenFiles, Unpack and UnpackCommand take. There are no folders if the file system cannot have such overlays.
+// Folders returns an image of a store from OpenShared: the lower directories of an overlay, the highest first, and what
+// OpenFiles, Unpack and UnpackCommand take. There are no directories if the file system cannot have such overlays.
 func (s *Store) Folders(id digest.Digest) (root string, folders []string, err error) {
 	if root, err = s.convert(context.Background(), id); err != nil {
 		return "", nil, err
@@ -128,7 +129,7 @@ func (s *Store) Folders(id digest.Digest) (root string, folders []string, err er
 	return root, folders, err
 }
 
-// layersOf returns the folders of an image's layers, beginning with its top layer.
+// layersOf returns the directories of an image's layers, beginning with its top layer.
 func layersOf(top string) ([]string, error) {
 	lower, err := os.ReadFile(filepath.Join(top, lowerFile))
 	layers := []string{top}
@@ -208,7 +209,7 @@ func (s *Store) makeLayers(ctx context.Context, e *entry, m ocispec.Manifest, r 
 	return err
 }
 
-// produceFolder fills a new folder, and puts it at its path when it is complete.
+// produceFolder fills a new directory, and puts it at its path when it is complete.
 func (s directory) produceFolder(path string, fill func(dir string) error) error {
 	dir, err := os.MkdirTemp(filepath.Join(s.dir, tempDir), "")
 	if err != nil {

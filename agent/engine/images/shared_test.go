@@ -29,7 +29,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-// storeDir returns a folder that may get files of all the account's IDs.
+// storeDir returns a directory that may get files of all the account's IDs.
 func storeDir(t *testing.T) string {
 	t.Helper()
 	if err := userns.Check(); err != nil {
@@ -465,7 +465,7 @@ func TestConvertInterrupted(t *testing.T) {
 	}
 }
 
-// TestTooManyFolders: the folders that paths imply count, in both kinds of stores.
+// TestTooManyFolders: the directories that paths imply count, in both kinds of stores.
 func TestTooManyFolders(t *testing.T) {
 	var layer []file
 	for n := range 2000 {

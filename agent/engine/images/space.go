@@ -13,7 +13,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
-// contents returns the paths of what is in folders of the store, by their stems: the paths up to the name's first dot.
+// contents returns the paths of what is in directories of the store, by their stems: the paths up to the name's first
+// dot.
 func (s directory) contents(dirs ...string) map[string][]string {
 	all := map[string][]string{}
 	for _, dir := range dirs {
@@ -30,8 +31,8 @@ func (s directory) contents(dirs ...string) map[string][]string {
 	return all
 }
 
-// needs returns the files and folders that an image keeps. When it has layers with this store's owners, it gives up its
-// other forms, as soon as no container has them. The caller has s.mu.
+// needs returns the files and directories that an image keeps. When it has layers with this store's owners, it gives up
+// its other forms, as soon as no container has them. The caller has s.mu.
 func (s *Store) needs(e *entry, all map[string][]string) []string {
 	converted := s.sharing != nil && slices.Contains(all[e.top], s.own(e.top))
 	stays := func(folder string) bool {

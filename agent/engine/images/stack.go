@@ -20,9 +20,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stack is an image while its layers become folders, the lowest first.
+// stack is an image while its layers become directories, the lowest first.
 //
-// A layer's folder has the difference between the tree before and after it. So it is the tree that follows symbolic
+// A layer's directory has the difference between the tree before and after it. So it is the tree that follows symbolic
 // links and applies whiteouts, in memory, and no path of an archive reaches the disk.
 type stack struct {
 	s      *Store
@@ -47,7 +47,7 @@ func (b *stack) clone() *stack {
 	return &stack{s: b.s, tree: &t, layers: b.layers}
 }
 
-// step makes one file or folder in a layer's folder.
+// step makes one file or directory in a layer's directory.
 type step struct {
 	Path string
 	// Mode is that of stat. A character device is a whiteout.
@@ -62,7 +62,7 @@ type step struct {
 	inode *inode // nil for a whiteout
 }
 
-// replay adds a layer to the tree that has its folder already.
+// replay adds a layer to the tree that has its directory already.
 func (b *stack) replay(ctx context.Context, dir string) error {
 	next := uint32(0)
 	b.tree.data = func(*tar.Header, io.Reader) (uint32, error) {
@@ -73,7 +73,7 @@ func (b *stack) replay(ctx context.Context, dir string) error {
 	return joined(dir, open, func(r io.Reader) error { return b.tree.apply(ctx, contextReader{ctx, r}) })
 }
 
-// write makes the folder of the layer that change adds to the tree.
+// write makes the directory of the layer that change adds to the tree.
 func (b *stack) write(dir string, change func(*splitter) error) error {
 	if err := os.Mkdir(filepath.Join(dir, dataDir), 0o700); err != nil {
 		return err
@@ -115,7 +115,7 @@ func (b *stack) finish(dir string) error {
 	return b.write(dir, func(*splitter) error { return b.tree.addMountPoints() })
 }
 
-// snapshot returns a copy that later layers do not change. They replace all but folders, so the rest is shared.
+// snapshot returns a copy that later layers do not change. They replace all but directories, so the rest is shared.
 func (i *inode) snapshot() *inode {
 	if !i.isDir() {
 		return i
@@ -128,7 +128,7 @@ func (i *inode) snapshot() *inode {
 	return &c
 }
 
-// difference collects the steps for a layer's folder.
+// difference collects the steps for a layer's directory.
 type difference struct {
 	*stack
 	layer   *splitter
@@ -168,8 +168,8 @@ func (d *difference) add(name string, old, now *inode) error {
 	return d.memory.spend(len(s.Path) + len(s.From))
 }
 
-// addFolder adds a folder if it, or something in it, has changed. What is gone gets a whiteout, so that no folder has
-// to be opaque: that takes extended attributes.
+// addFolder adds a directory if it, or something in it, has changed. What is gone gets a whiteout, so that no directory
+// has to be opaque: that takes extended attributes.
 func (d *difference) addFolder(s step, old, now *inode) error {
 	isNew := old == nil || !old.isDir() || s.Path == treeFiles
 	old = cmp.Or(old, &inode{})

@@ -60,7 +60,7 @@ type stage struct {
 	// capabilities has the paths in all layers but the lowest unread ones.
 	capabilities map[string]string
 	unread       int
-	// dir is the folder of the last file that was opened in shared layers: looking it up is most of the work.
+	// dir is the directory of the last file that was opened in shared layers: looking it up is most of the work.
 	dir    *layeredFile
 	closed closedFiles
 }

@@ -26,7 +26,7 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// Files and folders of the store.
+// Files and directories of the store.
 const (
 	lockFile  = "lock"
 	indexFile = "images.json"
@@ -39,7 +39,7 @@ const (
 // maxDocument is the size of the largest manifest or configuration.
 const maxDocument = 8 << 20
 
-// Store is the store in one folder. Its methods may be called concurrently.
+// Store is the store in one directory. Its methods may be called concurrently.
 //
 // Errors have the classes of errdefs: ErrNotFound, ErrConflict, ErrInvalidArgument.
 type Store struct {
@@ -76,7 +76,7 @@ type entry struct {
 	names []reference.Named // with a tag or a digest
 	files []string          // its manifest, configuration and root file system; from firstLayer on, its blobs
 	root  string            // the path of the root file system
-	// The folders of its layers, and of its top layer, without the ending that says whom their files belong to.
+	// The directories of its layers, and of its top layer, without the ending that says whom their files belong to.
 	stems []string
 	top   string
 	// damaged is the result of the last check. Store.mu guards it.

@@ -27,7 +27,7 @@ const (
 // budget is the memory that is left for the list of an image's files, in bytes.
 type budget int
 
-// What a file, and a folder besides, take of it, without their names.
+// What a file, and a directory besides, take of it, without their names.
 const (
 	fileCost   = 200
 	folderCost = 400
@@ -151,7 +151,7 @@ func (t *tree) whiteout(parent *inode, base, hidden string) {
 	}
 }
 
-// hide removes a file or folder, except for what this layer has added.
+// hide removes a file or directory, except for what this layer has added.
 func (t *tree) hide(parent *inode, name string) {
 	c, ok := parent.children[name]
 	if !ok {
@@ -243,8 +243,8 @@ func (t *tree) linked(target string) (*inode, error) {
 
 var errNoFolder = errors.New("there is no such directory")
 
-// folder finds a folder by its path. It follows symlinks, which cannot lead out of the root, like a container does.
-// With create, it creates what is missing.
+// directory finds a directory by its path. It follows symlinks, which cannot lead out of the root, like a container
+// does. With create, it creates what is missing.
 func (t *tree) folder(name string, create bool) (*inode, error) {
 	way := []*inode{t.root} // the folders down to the current one
 	rest := strings.Split(name, "/")
@@ -310,7 +310,7 @@ var mountPoints = []string{
 // mountPointTime, in nanoseconds since 1970, marks what addMountPoints has added. No file of a layer gets this time.
 const mountPointTime = 1
 
-// addMountPoints adds the folders and files for mounts that an image lacks, as Docker does for each container. They
+// addMountPoints adds the directories and files for mounts that an image lacks, as Docker does for each container. They
 // cannot be made later if the container's root file system is read-only.
 func (t *tree) addMountPoints() error {
 	t.nsec = mountPointTime

@@ -274,7 +274,7 @@ func TestLayerBomb(t *testing.T) {
 	}
 }
 
-// TestLargeFolders: folders and links with more than a block.
+// TestLargeFolders: directories and links with more than a block.
 func TestLargeFolders(t *testing.T) {
 	var files []file
 	want := map[string]string{"": "40755 0:0"}

@@ -19,16 +19,16 @@ import (
 )
 
 const (
-	// treeSuffix is that of root file systems that are folders. Before it come the root file system that it was made
-	// from, and whom its files belong to.
+	// treeSuffix is that of root file systems that are directories. Before it come the root file system that it was
+	// made from, and whom its files belong to.
 	treeSuffix = ".tree"
-	// treeFiles is the folder in it with the files. A folder can only be moved with write permission for it, which an
-	// image's may not give.
+	// treeFiles is the directory in it with the files. A directory can only be moved with write permission for it,
+	// which an image's may not give.
 	treeFiles = "files"
 )
 
-// Tree returns a folder with the image's root file system, for OCI runtimes that cannot read EROFS. Its files belong to
-// the given IDs. It is made at the first call, and removed with the image.
+// Tree returns a directory with the image's root file system, for OCI runtimes that cannot read EROFS. Its files belong
+// to the given IDs. It is made at the first call, and removed with the image.
 func (s *Store) Tree(id digest.Digest, ids userns.IDs) (string, error) {
 	root, err := s.RootFS(id)
 	if err != nil {
@@ -53,7 +53,7 @@ func (s *Store) Tree(id digest.Digest, ids userns.IDs) (string, error) {
 	return filepath.Join(path, treeFiles), err
 }
 
-// syncDisk writes everything to the disk that a folder is on: a file at a time would take longer.
+// syncDisk writes everything to the disk that a directory is on: a file at a time would take longer.
 func syncDisk(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {
@@ -63,7 +63,7 @@ func syncDisk(dir string) error {
 	return unix.Syncfs(int(f.Fd()))
 }
 
-// Unpack copies a folder of an image to the host. root is from RootFS or Folders. The files belong to the given IDs.
+// Unpack copies a directory of an image to the host. root is from RootFS or Folders. The files belong to the given IDs.
 func Unpack(root, dir, to string, ids userns.IDs) error {
 	if ids.Single() && !isTop(root) {
 		return unpack(root, dir, to)
@@ -247,5 +247,5 @@ func (u *unpacking) describe(target string, info fs.FileInfo) error {
 }
 
 // UnpackCommand is the command line by which this program, executed as another process, copies a root file system into
-// the folder that is added as its last argument. The files belong to the users of that process.
+// the directory that is added as its last argument. The files belong to the users of that process.
 func UnpackCommand(root string) []string { return []string{unpackName, root, "."} }

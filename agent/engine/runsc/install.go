@@ -14,8 +14,8 @@ import (
 // self is this process' own program, even if its file was replaced or deleted meanwhile.
 const self = "/proc/self/exe"
 
-// Install makes a folder in dir with this program under the names that gVisor needs, and returns the path of its
-// command line. Each build has a folder of its own: only the build that started a container understands its state.
+// Install makes a directory in dir with this program under the names that gVisor needs, and returns the path of its
+// command line. Each build has a directory of its own: only the build that started a container understands its state.
 func Install(dir string) (command string, err error) {
 	info, err := os.Stat(self)
 	if err != nil {
@@ -64,7 +64,7 @@ func place(info fs.FileInfo, to string) error {
 	}
 	defer os.Remove(tmp.Name()) // gone after the rename
 	_, err = io.Copy(tmp, from)
-	// The folder keeps others out. If the file did, gVisor would give that as the reason for every failed start.
+	// The directory keeps others out. If the file did, gVisor would give that as the reason for every failed start.
 	if err = errors.Join(err, tmp.Chmod(0o755), tmp.Sync(), tmp.Close()); err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func linkSentry(command, to string) error {
 	return nil
 }
 
-// RemoveOthers removes the folders of other builds, except those whose command line is in use.
+// RemoveOthers removes the directories of other builds, except those whose command line is in use.
 func RemoveOthers(dir string, used map[string]bool) error {
 	builds, err := os.ReadDir(dir)
 	if err != nil {

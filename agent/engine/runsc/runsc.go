@@ -1,8 +1,8 @@
 // Package runsc is gVisor's OCI runtime as a part of this program.
 //
 // gVisor consists of several processes, which it executes by themselves: the command line, the sentry (the kernel that
-// a container's programs see), and the gofer (access to the host's files). Install makes a folder with a link to this
-// program for each of them, and Main runs the part that the process was started as.
+// a container's programs see), and the gofer (access to the host's files). Install makes a directory with a link to
+// this program for each of them, and Main runs the part that the process was started as.
 //
 // On machines without namespaces, the command run is this package's own (plain.go, plain_mounts.go).
 package runsc
@@ -30,7 +30,7 @@ const (
 	commandName = "runsc"
 	goferName   = "runsc-gofer"
 	sentryName  = "gvisor_sentry"
-	// helpers is the folder beside the program where gVisor looks for the sentry. Upstream also has a small program
+	// helpers is the directory beside the program where gVisor looks for the sentry. Upstream also has a small program
 	// there that prepares memory for it. Ours would cost more time than it saves, because it is this whole program.
 	helpers = "gvisor-bin"
 )

@@ -85,8 +85,8 @@ type shim struct {
 	exit   Exit
 }
 
-// run runs the container to its end. The error is for a folder that cannot be used; whatever happens to the container
-// is in its exit file.
+// run runs the container to its end. The error is for a directory that cannot be used; whatever happens to the
+// container is in its exit file.
 func (s *shim) run() (err error) {
 	lock, err := takeLock(s.dir, startPatience/2)
 	if err != nil {
@@ -135,13 +135,13 @@ func (s *shim) stopOn(terminated <-chan os.Signal) {
 	}
 }
 
-// Hold keeps the next shim of a folder from doing anything until release is called.
+// Hold keeps the next shim of a directory from doing anything until release is called.
 func Hold(dir string) (release func(), err error) {
 	lock, err := takeLock(dir, startPatience/2)
 	return func() { _ = lock.Close() }, err
 }
 
-// takeLock locks a container's folder. It waits for the shim of the last run, which reports the end before it exits,
+// takeLock locks a container's directory. It waits for the shim of the last run, which reports the end before it exits,
 // and for Alive, which has the lock for a moment.
 func takeLock(dir string, patience time.Duration) (*os.File, error) {
 	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)

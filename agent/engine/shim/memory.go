@@ -100,7 +100,7 @@ func (u *Usage) find() error {
 
 var _ map[Usage]bool // programs for 0.2 may compare it
 
-// findTmpfs looks for the file systems in memory of the container with this folder.
+// findTmpfs looks for the file systems in memory of the container with this directory.
 func (u *Usage) findTmpfs(dir string) {
 	if bundle, err := ReadBundle(dir); dir != "" && err == nil {
 		for _, m := range bundle.Mounts {

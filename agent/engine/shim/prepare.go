@@ -174,7 +174,7 @@ func (s *shim) prepareNative() (err error) {
 	return err
 }
 
-// mount mounts a new file system in the container's folder.
+// mount mounts a new file system in the container's directory.
 func (s *shim) mount(name, kind string, flags uintptr, options string) error {
 	dir := filepath.Join(s.dir, name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -230,7 +230,7 @@ func (p Subpath) mount() error {
 	return unix.Mount(fmt.Sprintf("/proc/self/fd/%d", from.Fd()), p.To, "", unix.MS_BIND|unix.MS_REC, "")
 }
 
-// Changes returns the folder with what a container in the machine's kernel has written, in the form of an overlay's
+// Changes returns the directory with what a container in the machine's kernel has written, in the form of an overlay's
 // upper layer; "" if it has a copy of its image instead.
 func Changes(dir string) string {
 	if _, err := os.Stat(filepath.Join(dir, copyDir)); err == nil {

@@ -173,7 +173,7 @@ func value(data []byte, key string) string {
 	return strings.TrimSpace(string(line))
 }
 
-// shimDir returns the folder of a process that is a shim, else "".
+// shimDir returns the directory of a process that is a shim, else "".
 func shimDir(pid int) string {
 	line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	dir, ok := strings.CutPrefix(string(line), "meshswarm\x00"+Command+"\x00")
@@ -231,7 +231,7 @@ func SignalNative(dir string, sig syscall.Signal) error {
 		return nil
 	}
 	defer unix.Close(process)
-	// Another process may have its number meanwhile: only the container's has its folder mounted.
+	// Another process may have its number meanwhile: only the container's has its directory mounted.
 	mounts, err := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", pid))
 	if err != nil || !strings.Contains(string(mounts), "/"+filepath.Base(dir)+"/") {
 		return nil

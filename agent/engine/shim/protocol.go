@@ -16,7 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 )
 
-// Files in a container's folder.
+// Files in a container's directory.
 const (
 	specFile   = "shim.json"
 	socketFile = "shim.sock"
@@ -30,7 +30,7 @@ const (
 	BundleDir = "bundle"
 	// BundleConfig is its configuration.
 	BundleConfig = BundleDir + "/config.json"
-	// A shim mounts these folders for its container: the terminals, the /sys of its network, and the files that say
+	// A shim mounts these directories for its container: the terminals, the /sys of its network, and the files that say
 	// how much memory the container has where no control group does.
 	TerminalsDir = "pts"
 	SysfsDir     = "sys"
@@ -46,8 +46,8 @@ type Spec struct {
 	// is a program that runs directly in the shim's namespaces.
 	Runtime []string `json:"runtime,omitempty"`
 	Args    []string `json:"args,omitempty"`
-	// Native is set for runtimes that need a root file system from the shim. Files is the folder of the container whose
-	// changes that has, if it is another one.
+	// Native is set for runtimes that need a root file system from the shim. Files is the directory of the container
+	// whose changes that has, if it is another one.
 	Native *Native `json:"native,omitempty"`
 	Files  string  `json:"files,omitempty"`
 	// Plain is set where the shim and its container have no namespaces.
@@ -128,9 +128,9 @@ const PingGroups = "net.ipv4.ping_group_range"
 
 // Plain describes a container without namespaces (agent/engine/runsc).
 type Plain struct {
-	// Sandbox is the folder of the sandbox that has its networks; empty: it has the machine's, or only loopback.
+	// Sandbox is the directory of the sandbox that has its networks; empty: it has the machine's, or only loopback.
 	Sandbox string `json:"sandbox,omitempty"`
-	// Read and Write are the folders that a program may reach which runs directly.
+	// Read and Write are the directories that a program may reach which runs directly.
 	Read  []string `json:"read,omitempty"`
 	Write []string `json:"write,omitempty"`
 	// Unconfined: its processes run without Landlock.
@@ -141,19 +141,19 @@ type Plain struct {
 // end its connections without telling the peers.
 const EndSignal = syscall.SIGUSR1
 
-// Subpath is a file or folder in a volume. Containers can replace it with a link, so it is not mounted by its path.
+// Subpath is a file or directory in a volume. Containers can replace it with a link, so it is not mounted by its path.
 type Subpath struct {
 	Volume string `json:"volume"`
 	Path   string `json:"path"`
 	To     string `json:"to"`
 }
 
-// Write writes the spec into a container's folder.
+// Write writes the spec into a container's directory.
 func (s Spec) Write(dir string) error {
 	return jsonfile.Write(filepath.Join(dir, specFile), s)
 }
 
-// ReadSpec reads the spec of the last start from a container's folder.
+// ReadSpec reads the spec of the last start from a container's directory.
 func ReadSpec(dir string) (s Spec, err error) {
 	err = jsonfile.Read(filepath.Join(dir, specFile), &s)
 	return s, err
@@ -174,7 +174,7 @@ type Exit struct {
 	Unmet string `json:"unmet,omitempty"`
 }
 
-// ReadExit returns how the container of a folder ended; os.ErrNotExist if it has not.
+// ReadExit returns how the container of a directory ended; os.ErrNotExist if it has not.
 func ReadExit(dir string) (e Exit, err error) {
 	err = jsonfile.Read(filepath.Join(dir, exitFile), &e)
 	return e, err
@@ -183,7 +183,7 @@ func ReadExit(dir string) (e Exit, err error) {
 // request is the first message of a connection. Descriptors come with it.
 type request struct {
 	Do string `json:"do"`
-	// Dir is the folder of the container to spawn.
+	// Dir is the directory of the container to spawn.
 	Dir string `json:"dir,omitempty"`
 	// Args are arguments of the runtime, before the container's ID; After come behind it.
 	Args  []string `json:"args,omitempty"`
@@ -275,7 +275,7 @@ func closeAll(files []*os.File) {
 	}
 }
 
-// Clean removes what the last run of a container has left in its folder, except for its log.
+// Clean removes what the last run of a container has left in its directory, except for its log.
 func Clean(dir string) error {
 	for _, name := range []string{exitFile, panicFile, pidFile, socketFile} {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -25,7 +25,7 @@ func listen(t *testing.T, dir string) *net.UnixListener {
 	return ln
 }
 
-// shortDir is a folder whose path is short enough for a socket.
+// shortDir is a directory whose path is short enough for a socket.
 func shortDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "shim")

@@ -15,12 +15,12 @@ import (
 // Native is what a runtime without a kernel of its own (crun, runc) needs: a root file system that the kernel can
 // mount. It is the image's, and above it, on the disk, what the container has written.
 type Native struct {
-	// Tree is the folder with the image's files, or with its highest layer; Lower are the others, downwards. Without
+	// Tree is the directory with the image's files, or with its highest layer; Lower are the others, downwards. Without
 	// a Tree there is no overlay.
 	Tree  string   `json:"tree"`
 	Lower []string `json:"lower,omitempty"`
-	// Unpack is the command line by which this program copies them into the folder that is added as its last argument,
-	// for systems without overlays.
+	// Unpack is the command line by which this program copies them into the directory that is added as its last
+	// argument, for systems without overlays.
 	Unpack []string `json:"unpack"`
 	// HideCgroups: the runtime sees none. crun refuses to run where both versions are in use.
 	HideCgroups bool `json:"hide_cgroups,omitempty"`
@@ -35,8 +35,8 @@ const (
 	copyDir    = "copy"    // all files, without overlays
 )
 
-// mountRoot mounts a root file system at to: the image's files, and above them what the container with the folder dir
-// has written. With volatile, nothing waits for the disk, and the changes cannot be mounted again.
+// mountRoot mounts a root file system at to: the image's files, and above them what the container with the directory
+// dir has written. With volatile, nothing waits for the disk, and the changes cannot be mounted again.
 func (n *Native) mountRoot(dir, to string, volatile bool) error {
 	overlay := n.overlay(dir, to, volatile)
 	if overlay == nil {
@@ -98,7 +98,7 @@ func (n *Native) overlay(dir, to string, volatile bool) error {
 	return unix.Mount("overlay", to, "overlay", 0, options)
 }
 
-// copy makes a folder with the image's files. Half a copy has another name.
+// copy makes a directory with the image's files. Half a copy has another name.
 func (n *Native) copy(to string) error {
 	part := to + ".part"
 	if err := errors.Join(os.RemoveAll(part), os.Mkdir(part, 0o755)); err != nil {

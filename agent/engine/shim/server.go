@@ -247,9 +247,9 @@ func (s *shim) attach(r request, files []*os.File) error {
 	return nil
 }
 
-// Start starts the shim of a container's folder in new namespaces that belong to a user namespace with the given IDs,
-// or in those of this process if ids is nil. With pretended users, it gets a user namespace where the account is the
-// owner of the container's files. A Spec with Plain gets no namespace. It returns the shim's process ID.
+// Start starts the shim of a container's directory in new namespaces that belong to a user namespace with the given
+// IDs, or in those of this process if ids is nil. With pretended users, it gets a user namespace where the account is
+// the owner of the container's files. A Spec with Plain gets no namespace. It returns the shim's process ID.
 func Start(dir string, attr *syscall.SysProcAttr, ids *userns.IDs) (pid int, err error) {
 	log, err := os.OpenFile(filepath.Join(dir, RuntimeLog), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -296,7 +296,7 @@ func Start(dir string, attr *syscall.SysProcAttr, ids *userns.IDs) (pid int, err
 	return cmd.Process.Pid, nil
 }
 
-// Alive reports whether the shim of a container's folder runs.
+// Alive reports whether the shim of a container's directory runs.
 func Alive(dir string) bool {
 	f, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_RDWR, 0)
 	if err != nil {

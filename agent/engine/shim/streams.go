@@ -85,7 +85,7 @@ func (s *shim) connect(cmd *exec.Cmd) (*streams, error) {
 	return out, nil
 }
 
-// OpenTerminal opens a terminal of a container that the native runtime runs, given its folder and its first process.
+// OpenTerminal opens a terminal of a container that the native runtime runs, given its directory and its first process.
 func OpenTerminal(dir string, first int) (master, slave *os.File, err error) {
 	return openTerminal(shimOf(first), dir)
 }

@@ -62,7 +62,7 @@ func (r request) keepBackups() (any, error) {
 }
 
 func (r request) checkBackupStore(ctx context.Context, s ownapi.BackupSetting) error {
-	store, err := snapshot.ParseOutside([]byte(s.Store))
+	store, err := snapshot.ParseOffSite([]byte(s.Store))
 	switch {
 	case err != nil:
 		return apierr.Invalid("the off-site store: %w", err)
@@ -143,7 +143,7 @@ func BackupGaps(v state.View, now time.Time) []state.BackupGap {
 
 // compareSwarmStore is compareSecret for the store of the swarm's backups.
 func compareSwarmStore(b *state.Backups, fingerprint string) (any, error) {
-	own, err := snapshot.ParseOutside(b.Store)
+	own, err := snapshot.ParseOffSite(b.Store)
 	if err != nil || subtle.ConstantTimeCompare([]byte(fingerprint), []byte(own.Fingerprint())) != 1 {
 		return nil, apierr.Conflict("the swarm's backups use another store, key or credentials")
 	}

@@ -10,7 +10,7 @@
 //	tasks             tasks.go, task_view.go; one_off.go: meshswarm run; runs.go: scheduled jobs; logs.go, log_*.go
 //	stacks            deploys.go: the history and the queue; deployer.go carries deploys out, on stack_view.go;
 //	                  deploys_hand.go: changes beside them; deploys_commands.go: those of older commands; dry_run.go
-//	nodes, the swarm  nodes.go, swarm.go, ca.go; people.go: users; backups.go; webhooks.go
+//	nodes, the swarm  nodes.go, swarm.go, ca.go; users.go; backups.go; webhooks.go
 //	networks          network_create.go, network_view.go, network_endpoints.go, ingress_move.go
 //	secrets, configs  secrets.go, configs.go; content.go: what they share, including rotation
 //	volumes           node_volumes.go, cluster_volumes.go; volume_sets.go: moves, failovers, snapshots;

@@ -125,7 +125,7 @@ func (r request) compareSecret() (any, error) {
 		return nil, apierr.Forbidden("secret %s is not one of your stacks, so comparing it needs an admin", r.object)
 	}
 	if theirs := r.URL.Query().Get("store"); theirs != "" {
-		own, err := snapshot.ParseOutside(secret.Spec.Data)
+		own, err := snapshot.ParseOffSite(secret.Spec.Data)
 		if err != nil || subtle.ConstantTimeCompare([]byte(theirs), []byte(own.Fingerprint())) != 1 {
 			return nil, apierr.Conflict("secret %s describes another store, key or credentials", secret.Spec.Name)
 		}

@@ -24,7 +24,7 @@ func (w *testSwarm) withStore(change func(*state.CopyPolicy)) (list func() []str
 		change(&s.Policy)
 	})
 	return func() (ids []string) {
-		o, _ := snapshot.ParseOutside([]byte(file))
+		o, _ := snapshot.ParseOffSite([]byte(file))
 		headers, err := o.Open("s").Snapshots(w.t.Context())
 		if err != nil {
 			w.t.Error(err)

@@ -110,7 +110,7 @@ func TestWALReplacesSnapshots(t *testing.T) {
 	first := w.following("keeper", "")
 	w.withStore(func(p *state.CopyPolicy) { p.OutsideEvery = time.Hour })
 	w.following(state.Outside, "")
-	store, _ := snapshot.ParseOutside([]byte(w.outside))
+	store, _ := snapshot.ParseOffSite([]byte(w.outside))
 	for range 5 { // each batch for the store takes an interval of the snapshots
 		w.commit("a commit", store.Open("s"))
 		w.commit("another", w.repository("keeper"))

@@ -154,7 +154,7 @@ func (o *accessOptions) grant(
 	if err := durable.MakePrivate(out); err != nil {
 		return nil, err
 	}
-	g, err := ownapi.New(node).AddPerson(ctx, o.request)
+	g, err := ownapi.New(node).AddUser(ctx, o.request)
 	if err != nil {
 		return nil, err
 	}
@@ -222,7 +222,7 @@ func listCommand(p *command.Program) *cli.Command {
 			flags.Bool(&list.Quiet, "quiet,q", "Print only the names"),
 		},
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
-			all, err := ownapi.New(node).People(c.Context)
+			all, err := ownapi.New(node).Users(c.Context)
 			if err != nil {
 				return err
 			}
@@ -270,13 +270,13 @@ func removeCommand(p *command.Program) *cli.Command {
 		ArgsUsage: "NAME [NAME...]",
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			// Admins may remove themselves, and cannot ask afterwards.
-			all, err := ownapi.New(node).People(c.Context)
+			all, err := ownapi.New(node).Users(c.Context)
 			if err != nil {
 				return err
 			}
 			var removed []string
 			err = p.ForEachName(c.Args().Slice(), func(name string) error {
-				err := ownapi.New(node).RemovePerson(c.Context, name)
+				err := ownapi.New(node).RemoveUser(c.Context, name)
 				if err == nil {
 					removed = append(removed, name)
 				}

@@ -33,8 +33,8 @@ func DefaultDataDir() string {
 	return filepath.Join(xdg.DataHome, "meshswarm")
 }
 
-// DefaultSocket is where a node listens and where a client looks for it. For an account without a runtime folder (no
-// login session) the socket is in its state folder.
+// DefaultSocket is where a node listens and where a client looks for it. For an account without a runtime directory (no
+// login session) the socket is in its state directory.
 func DefaultSocket() string {
 	if IsRoot() {
 		return "/run/meshswarm/meshswarm.sock"
@@ -46,7 +46,7 @@ func DefaultSocket() string {
 	return filepath.Join(dir, "meshswarm", "meshswarm.sock")
 }
 
-// AccountSocket is where the account's node listens. One that cron has started had no runtime folder.
+// AccountSocket is where the account's node listens. One that cron has started had no runtime directory.
 func AccountSocket() string {
 	if _, err := os.Stat(DefaultSocket()); err != nil {
 		if last, _ := datadir.LastOwner(DefaultDataDir()); last.Locked && last.Socket != "" {
@@ -91,8 +91,8 @@ func CheckSocketPath(path string) error {
 		len(path), maxSocketPath)
 }
 
-// UpLine is the command that starts the node of a data folder; "" is the default one. Without its folder, the command
-// would start another node, with a new swarm.
+// UpLine is the command that starts the node of a data directory; "" is the default one. Without its directory, the
+// command would start another node, with a new swarm.
 func UpLine(dataDir string) string {
 	if dataDir == "" || dataDir == DefaultDataDir() {
 		return "meshswarm up"
@@ -102,8 +102,8 @@ func UpLine(dataDir string) string {
 
 var advisedCommand = regexp.MustCompile(`\bmeshswarm (up|down|leave|node|swarm|service|status|doctor)\b`)
 
-// ForNode makes the commands in a piece of advice act on the node of a data folder, and not on the default one. socket
-// is that node's; "" if the user has named it.
+// ForNode makes the commands in a piece of advice act on the node of a data directory, and not on the default one.
+// socket is that node's; "" if the user has named it.
 func ForNode(advice, dataDir, socket string) string {
 	return advisedCommand.ReplaceAllStringFunc(advice, func(command string) string {
 		if command == "meshswarm up" {

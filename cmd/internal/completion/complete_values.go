@@ -62,7 +62,7 @@ var namesOf = map[string]string{
 	"node":        "NODE",
 }
 
-// filesOf lists the flags whose values are files or folders, besides those with a name like "env-file".
+// filesOf lists the flags whose values are files or directories, besides those with a name like "env-file".
 var filesOf = []string{
 	"acme-ca", "api-certs", "ca-cert", "ca-key", "cidfile", "data-dir", "dir", "host", "output", "socket",
 }

@@ -20,7 +20,7 @@ import (
 // exitTimeout is how long a node that is shutting down may still hold the lock after its socket has closed.
 const exitTimeout = 10 * time.Second
 
-// Owner is written into the lock file, for the error message of a second node with the same folder.
+// Owner is written into the lock file, for the error message of a second node with the same directory.
 type Owner struct {
 	PID    int    `json:"PID"`
 	Socket string `json:"Socket"`
@@ -29,7 +29,7 @@ type Owner struct {
 	Locked bool `json:"-"`
 }
 
-// Lock creates the folder if needed and locks it until the file is closed. The kernel releases the lock when
+// Lock creates the directory if needed and locks it until the file is closed. The kernel releases the lock when
 // the last process with that file ends, however it ends. If the owner is shutting down, Lock waits for it, so
 // that `up` may follow `down` directly.
 func Lock(ctx context.Context, dir, socket string) (*os.File, error) {
@@ -88,7 +88,7 @@ func ownerOf(lock io.ReaderAt) (by Owner, err error) {
 	return by, err
 }
 
-// LastOwner returns the node that runs with a folder, or has done so last.
+// LastOwner returns the node that runs with a directory, or has done so last.
 func LastOwner(dir string) (Owner, error) {
 	f, err := os.Open(filepath.Join(dir, "lock"))
 	if err != nil {

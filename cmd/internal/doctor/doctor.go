@@ -38,8 +38,8 @@ type doctor struct {
 	node ownapi.Machine
 }
 
-// fetchMachine reads the node's limits and data folder: this process has its own limits, and the node may not use the
-// default folder.
+// fetchMachine reads the node's limits and data directory: this process has its own limits, and the node may not use
+// the default directory.
 func (d *doctor) fetchMachine(ctx context.Context) {
 	node, err := d.p.Client()
 	if err != nil {

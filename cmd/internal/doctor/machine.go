@@ -201,7 +201,7 @@ func checkClock(context.Context) []finding {
 	return oneFinding(check, stateOK, "", "synchronised")
 }
 
-// checkDisk checks the node's data folder, or if it does not exist, the folder where it would be created.
+// checkDisk checks the node's data directory, or if it does not exist, the directory where it would be created.
 func (d *doctor) checkDisk(context.Context) []finding {
 	const check, want = "disk", 1 << 30
 	dir := d.dataDir

@@ -184,8 +184,8 @@ func (l *lab) stop(ctx context.Context, n *labNode) error {
 	return nil
 }
 
-// forget removes the nodes' containers from the engine, their folders and the lab's file. It first kills the processes
-// of nodes that still run.
+// forget removes the nodes' containers from the engine, their directories and the lab's file. It first kills the
+// processes of nodes that still run.
 func (l *lab) forget(ctx context.Context, force bool) error {
 	var failures []error
 	for _, n := range l.Nodes {
@@ -217,15 +217,15 @@ func (l *lab) forget(ctx context.Context, force bool) error {
 	if err := os.Remove(filepath.Join(l.dir, "lab.lock")); err != nil {
 		return err
 	}
-	// A folder with other content stays.
+	// A directory with other content stays.
 	if err := os.Remove(l.dir); err != nil && !errors.Is(err, syscall.ENOTEMPTY) {
 		return err
 	}
 	return nil
 }
 
-// mountBelow returns a mount point inside a folder, "" if there is none. It is the volume of a CSI plugin, whose files
-// do not belong to the lab.
+// mountBelow returns a mount point inside a directory, "" if there is none. It is the volume of a CSI plugin, whose
+// files do not belong to the lab.
 func mountBelow(dir string) string {
 	table, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {

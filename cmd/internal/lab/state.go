@@ -23,10 +23,10 @@ import (
 // maxLabNodes keeps the nodes within 127.0.0.1 … 127.0.0.100.
 const maxLabNodes = 100
 
-// labFile is the name of the lab's file in its folder.
+// labFile is the name of the lab's file in its directory.
 const labFile = "lab.json"
 
-// lab is a set of nodes that run as processes of one machine, with all their files in one folder.
+// lab is a set of nodes that run as processes of one machine, with all their files in one directory.
 type lab struct {
 	dir  string
 	lock *os.File
@@ -141,7 +141,7 @@ func (l *lab) setLabels(labels, resources []string) error {
 	return nil
 }
 
-// readLab reads the lab in a folder, even while another command works on it.
+// readLab reads the lab in a directory, even while another command works on it.
 func readLab(dir string) (*lab, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -154,8 +154,8 @@ func readLab(dir string) (*lab, error) {
 	return l, l.load()
 }
 
-// openLab reads the lab in a folder and locks it against other commands until close. The folder may be empty only if
-// create is set.
+// openLab reads the lab in a directory and locks it against other commands until close. The directory may be empty only
+// if create is set.
 func openLab(dir string, create bool) (*lab, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -201,7 +201,7 @@ func (l *lab) load() error {
 		return fmt.Errorf("read lab file %s: %w", l.path(), err)
 	}
 	for i, n := range l.Nodes {
-		// `lab down` removes the folders with these names.
+		// `lab down` removes the directories with these names.
 		if name := labNodeName(i); n == nil || n.Name != name {
 			return fmt.Errorf("read lab file %s: it is damaged: node %d is not %s", l.path(), i+1, name)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 )
 
-// logName is the log in a node's data folder.
+// logName is the log in a node's data directory.
 const logName = "log"
 
 // logFile is the log of a node that runs in the background. When it rotates, it also replaces the file behind the
@@ -52,7 +52,7 @@ func ownLog(dataDir string, background bool) string {
 }
 
 // openLog returns where a node logs to, and the path of its file. own is the result of ownLog. A node without one
-// writes to the data folder beside its own stream, so that `node logs` finds something.
+// writes to the data directory beside its own stream, so that `node logs` finds something.
 func openLog(stream io.Writer, dataDir, own string) (_ io.Writer, path string, done func()) {
 	path, done = filepath.Join(dataDir, logName), func() {}
 	if own != "" {

@@ -85,7 +85,7 @@ func settingFiles(root fs.FS, names []string) (found []string) {
 
 // appArmorProfile is a profile that lets a program use user namespaces, and restricts nothing. What the program
 // executes keeps the profile, unless it has one of its own: so it also holds for the copies in the built-in engine's
-// folder. The second name is the one that a new program has during an upgrade.
+// directory. The second name is the one that a new program has during an upgrade.
 func appArmorProfile(program string) string {
 	dir, name := filepath.Split(program)
 	if strings.HasPrefix(name, ".meshswarm.") { // `node add` has not installed it yet

@@ -77,7 +77,7 @@ func openBackup(
 		}
 		return f, f.Name(), nil, nil
 	}
-	store, storeFile, err := snapshot.ReadOutside(outside)
+	store, storeFile, err := snapshot.ReadOffSite(outside)
 	if err := cmp.Or(command.ExactArgs(c, 0), err); err != nil {
 		return nil, "", nil, err
 	}

@@ -148,7 +148,7 @@ func Spawn(ctx context.Context, o *UpOptions, logPath string) (spawned, error) {
 }
 
 // logoutWarning says what happens to a node in the background when the account's last session ends: systemd removes the
-// folder with its socket, and often kills its processes. It is empty if that does not apply.
+// directory with its socket, and often kills its processes. It is empty if that does not apply.
 func logoutWarning(socket string) string {
 	me, err := user.Current()
 	if err != nil || !removedAtLogout(socket, fmt.Sprintf("/run/user/%s/", me.Uid),
@@ -159,8 +159,8 @@ func logoutWarning(socket string) string {
 		"loginctl enable-linger"
 }
 
-// removedAtLogout reports whether a socket is in the account's runtime folder, and systemd removes that folder at the
-// last logout, because the account does not linger.
+// removedAtLogout reports whether a socket is in the account's runtime directory, and systemd removes that directory at
+// the last logout, because the account does not linger.
 func removedAtLogout(socket, runtime, lingers string) bool {
 	_, err := os.Stat(lingers)
 	return strings.HasPrefix(socket, runtime) && errors.Is(err, fs.ErrNotExist)

@@ -22,7 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// installedList is where dist/install.sh lists the files that it has installed, from the folder above the program's.
+// installedList is where dist/install.sh lists the files that it has installed, from the directory above the program's.
 const installedList = "share/meshswarm.files"
 
 // removal says how a node is uninstalled.
@@ -75,7 +75,7 @@ func UninstallCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// uninstall removes the node of a folder, if that had an owner, and the program.
+// uninstall removes the node of a directory, if that had an owner, and the program.
 func uninstall(ctx context.Context, p *command.Program, dir string, last datadir.Owner, how removal) error {
 	self, err := os.Executable()
 	if err != nil {
@@ -128,8 +128,8 @@ func uninstall(ctx context.Context, p *command.Program, dir string, last datadir
 
 var unescapePercent = strings.NewReplacer("%%", "%", `\%`, "%")
 
-// otherDataDir returns an error that names the folder of the node that answers on this machine, if one does. It is for
-// a command that has found no node in the default folder.
+// otherDataDir returns an error that names the directory of the node that answers on this machine, if one does. It is
+// for a command that has found no node in the default directory.
 func otherDataDir(ctx context.Context, p *command.Program, command string) error {
 	if !strings.HasPrefix(p.Address(), "unix://") {
 		return nil
@@ -147,7 +147,7 @@ func otherDataDir(ctx context.Context, p *command.Program, command string) error
 		output.ShellWord(dir))
 }
 
-// dataDirOf returns a node's data folder, or "" if the node does not say.
+// dataDirOf returns a node's data directory, or "" if the node does not say.
 func dataDirOf(ctx context.Context, node *client.Client) string {
 	ctx, cancel := context.WithTimeout(ctx, command.AskTimeout)
 	defer cancel()

@@ -88,7 +88,7 @@ func TestUpWithAnotherHost(t *testing.T) {
 			defer tty.Close()
 			p.In, p.Err = tty, tty
 		}
-		// Not through the command, whose default folder is the machine's if the test runs as root.
+		// Not through the command, whose default directory is the machine's if the test runs as root.
 		c, o := cli.NewContext(nil, flag.NewFlagSet("up", flag.ContinueOnError), nil), NewUpOptions()
 		o.DataDir = t.TempDir()
 		failedStart, err := datadir.Lock(t.Context(), o.DataDir, o.Socket)

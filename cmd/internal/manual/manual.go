@@ -184,8 +184,8 @@ func DefaultDir() string {
 	return filepath.Join(xdg.DataHome, "man")
 }
 
-// manLooksIn reports whether man finds pages in a folder by default: it does in share/man or man beside a folder of
-// PATH.
+// manLooksIn reports whether man finds pages in a directory by default: it does in share/man or man beside a directory
+// of PATH.
 func manLooksIn(dir string) bool {
 	return slices.ContainsFunc(filepath.SplitList(os.Getenv("PATH")), func(bin string) bool {
 		above := filepath.Dir(filepath.Clean(bin))

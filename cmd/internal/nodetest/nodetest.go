@@ -19,7 +19,7 @@ import (
 	"github.com/docker/docker/api/types/registry"
 )
 
-// Node serves a node's socket. It answers "GET /services/web" with the file GET/services/web.json of its folder,
+// Node serves a node's socket. It answers "GET /services/web" with the file GET/services/web.json of its directory,
 // and from the third time on with GET/services/web.3.json if there is one. A file may start with a line "HTTP 404". It
 // records all requests but pings, and stops when it is told to go down.
 type Node struct {

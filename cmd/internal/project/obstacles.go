@@ -24,7 +24,7 @@ const noPath state.ObstacleKind = "path"
 func (a *adapter) reportObstacles() {
 	for i := range a.Services {
 		s := &a.Services[i]
-		service.LimitFolderCreation(&s.Spec)
+		service.LimitDirectoryCreation(&s.Spec)
 		var nodes []Node
 		var found [][]state.Obstacle
 		sure := true

@@ -42,10 +42,10 @@ func checkMounts(p *command.Program, on compose.Machine, mounts []mount.Mount) e
 	return nil
 }
 
-// LimitFolderCreation has the nodes' engines create the source folder of a bind mount only if it does not exist on this
-// machine. If it exists, the service needs its content: a node without it then rejects the task, which starts on
-// another node, instead of running it with an empty folder, or with a folder in place of a file or socket.
-func LimitFolderCreation(spec *swarm.ServiceSpec) {
+// LimitDirectoryCreation has the nodes' engines create the source directory of a bind mount only if it does not exist
+// on this machine. If it exists, the service needs its content: a node without it then rejects the task, which starts
+// on another node, instead of running it with an empty directory, or with a directory in place of a file or socket.
+func LimitDirectoryCreation(spec *swarm.ServiceSpec) {
 	mounts := command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts
 	for i, m := range mounts {
 		if !createsFolder(m) {
@@ -67,7 +67,7 @@ func createsFolder(m mount.Mount) bool { return m.BindOptions != nil && m.BindOp
 
 // NoteEngineSocket prints a note if a service mounts the engine's socket, as the stack files of Traefik, Portainer and
 // Swarmpit do. The engine behind it is in no swarm; the swarm's API is on the node's own socket. That socket has to be
-// mounted with its folder, because a socket that is mounted directly is lost when the node restarts.
+// mounted with its directory, because a socket that is mounted directly is lost when the node restarts.
 func NoteEngineSocket(ctx context.Context, p *command.Program, node *client.Client, spec *swarm.ServiceSpec) {
 	socket, unix := strings.CutPrefix(p.Address(), "unix://")
 	if !unix {

@@ -30,7 +30,7 @@ func TestKeepFolders(t *testing.T) {
 	both := mount.BindOptions{CreateMountpoint: true, Propagation: mount.PropagationRShared}
 	got := withMounts(bind("new", made), bind("nginx.conf", made), bind("", both), bind("docker.sock", made),
 		bind("strict", shared))
-	LimitFolderCreation(&got)
+	LimitDirectoryCreation(&got)
 	want := withMounts(bind("new", made), bind("nginx.conf", mount.BindOptions{}), bind("", shared),
 		bind("docker.sock", mount.BindOptions{}), bind("strict", shared))
 	if d := cmp.Diff(want, got); d != "" {

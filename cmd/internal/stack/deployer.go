@@ -123,7 +123,7 @@ func (plan *stackPlan) checkAdoptions(ctx context.Context) error {
 	if len(owners) == 0 {
 		return nil
 	}
-	users, err := ownapi.New(plan.node).People(ctx)
+	users, err := ownapi.New(plan.node).Users(ctx)
 	if err != nil {
 		return ctx.Err() // a deployer sees only its own stacks, and older managers have no users
 	}

@@ -234,7 +234,7 @@ func (s *paperSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // plainJSON is a document without empty values, because docker commands of different versions send those differently,
-// and without what docker does not support: addresses of published ports, and the creation of bind mounts' folders.
+// and without what docker does not support: addresses of published ports, and the creation of bind mounts' directories.
 func plainJSON(text []byte) any {
 	var v any
 	json.Unmarshal(text, &v)

@@ -79,7 +79,7 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 		if obstacles == nil {
 			service.NoteEngineSocket(ctx, p, node, &stack.Services[i].Spec)
 		}
-		service.LimitFolderCreation(&stack.Services[i].Spec)
+		service.LimitDirectoryCreation(&stack.Services[i].Spec)
 	}
 	return stack, obstacles
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 )
 
-// A backup replaces an existing file, but never a link (/dev/stdout is one), a folder or a device.
+// A backup replaces an existing file, but never a link (/dev/stdout is one), a directory or a device.
 func TestBackupReplacesOnlyFiles(t *testing.T) {
 	dir := t.TempDir()
 	file, link := filepath.Join(dir, "file"), filepath.Join(dir, "link")

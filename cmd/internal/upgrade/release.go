@@ -20,7 +20,7 @@ const (
 // Binary is a file that nodes are to run.
 type Binary struct{ Path, Sum string }
 
-// ReadBinaries returns those in a file or in a release's folder, by their architectures. flag has named the path.
+// ReadBinaries returns those in a file or in a release's directory, by their architectures. flag has named the path.
 func ReadBinaries(flag, to string) (map[string]Binary, error) {
 	info, err := os.Stat(to)
 	if err != nil {

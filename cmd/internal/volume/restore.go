@@ -75,7 +75,7 @@ func restoreCommand(p *command.Program) *cli.Command {
 					"its nodes, or restore with --as NAME", name)
 			} else if as == "" && ours {
 				f := ownapi.Failover{Node: on, Snapshot: from.ID, Until: from.upTo.Time, Force: force}
-				if outside, ok := from.catalog.store.(*snapshot.Outside); ok {
+				if outside, ok := from.catalog.store.(*snapshot.OffSite); ok {
 					if err := checkSameStore(ctx, swarm, &set, outside, choice.file); err != nil {
 						return err
 					}
@@ -151,7 +151,7 @@ func (c snapshotChoice) chooseAnywhere(ctx context.Context, p *command.Program, 
 // checkSameStore refuses a file that differs from the set's secret: the next holder reads from the secret's store, and
 // then writes to it.
 func checkSameStore(
-	ctx context.Context, swarm ownapi.Client, set *state.VolumeSet, o *snapshot.Outside, file string,
+	ctx context.Context, swarm ownapi.Client, set *state.VolumeSet, o *snapshot.OffSite, file string,
 ) error {
 	if set.OutsideSecret == "" {
 		return fmt.Errorf("volume %s has no off-site backups (%s): restore with --as NAME", set.Name(),

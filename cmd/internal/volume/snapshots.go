@@ -149,7 +149,7 @@ func (c *snapshotChoice) listLocally(ctx context.Context, p *command.Program, vo
 	case c.dataDir != "":
 		return listStore(ctx, p, snapshot.DataDir(c.dataDir), c.dataDir, volume)
 	}
-	outside, _, err := snapshot.ReadOutside(c.file)
+	outside, _, err := snapshot.ReadOffSite(c.file)
 	if err != nil {
 		return nil, err
 	}

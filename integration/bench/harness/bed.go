@@ -16,7 +16,7 @@ import (
 
 // Bed has network namespaces and processes.
 type Bed struct {
-	// Dir is a folder for files and sockets; its path is short.
+	// Dir is a directory for files and sockets; its path is short.
 	Dir string
 	// Self is the path of the benchmark's program.
 	Self string

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// WriteTable writes the report for people, in Markdown. pictures is the folder of the SVG files, relative to the text;
-// empty omits them.
+// WriteTable writes the report for people, in Markdown. pictures is the directory of the SVG files, relative to the
+// text; empty omits them.
 func (r *Report) WriteTable(w io.Writer, pictures string) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, %d rounds of %.3g s. Median (lowest to highest).\n",

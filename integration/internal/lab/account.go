@@ -49,8 +49,8 @@ func newAccountNode(t testing.TB, l *Lab, account int) *SoleNode {
 	return n
 }
 
-// Folder makes a folder for bind mounts, as the node's account would.
-func (n *SoleNode) Folder(t testing.TB) string {
+// MountDir makes a directory for bind mounts, as the node's account would.
+func (n *SoleNode) MountDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp(n.Dir, "folder")
 	if err == nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 )
 
-// tempPrefix begins the names of this run's network namespaces, and of its folders for nodes. Their paths are short,
-// because they contain sockets.
+// tempPrefix begins the names of this run's network namespaces, and of its directories for nodes. Their paths are
+// short, because they contain sockets.
 func tempPrefix() string { return "msw" + cmp.Or(os.Getenv(envParent), fmt.Sprint(os.Getpid())) + "-" }
 
 // removeLeft removes the nodes and namespaces that this run's tests have left.
@@ -41,7 +41,7 @@ func removeLeft() (err error) {
 	return err
 }
 
-// removeNode kills a node outside a lab, and removes its containers and its folder. Its data is in dir/d.
+// removeNode kills a node outside a lab, and removes its containers and its directory. Its data is in dir/d.
 func removeNode(dir string) error {
 	if err := killNode(dir); err != nil {
 		return err
@@ -84,7 +84,7 @@ func signalNode(dir string, sig syscall.Signal) bool {
 	return syscall.Kill(owner.PID, sig) == nil
 }
 
-// locked reports whether a node's folder is locked. A process that dies loses its command line before its locks.
+// locked reports whether a node's directory is locked. A process that dies loses its command line before its locks.
 func locked(dir string) bool {
 	f, err := os.Open(filepath.Join(dir, "d", "lock"))
 	if err != nil {

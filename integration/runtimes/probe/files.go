@@ -20,7 +20,7 @@ func read(args ...string) (string, error) {
 // write:PATH makes a file.
 func write(args ...string) (string, error) { return "written", os.WriteFile(args[0], nil, 0o644) }
 
-// mkdir:PATH makes a folder that only its owner may use.
+// mkdir:PATH makes a directory that only its owner may use.
 func mkdir(args ...string) (string, error) { return "", os.Mkdir(args[0], 0o700) }
 
 // owner:PATH prints the user, the group and the mode of a file.

@@ -14,7 +14,7 @@ import (
 // maxLinks bounds the symbolic links that lead to a mount point which does not exist yet.
 const maxLinks = 40
 
-// Root is a descriptor of a container's root folder.
+// Root is a descriptor of a container's root directory.
 type Root int
 
 // Open opens a path as the container would find it, without following the links of /proc to open files.
@@ -30,7 +30,7 @@ func (r Root) Open(name string, flags int) (fd int, err error) {
 	return fd, err
 }
 
-// make opens a path, and first makes it as a folder or an empty file if there is nothing.
+// make opens a path, and first makes it as a directory or an empty file if there is nothing.
 func (r Root) make(name string, folder bool, links int) (int, error) {
 	fd, err := r.Open(name, unix.O_PATH)
 	if !errors.Is(err, unix.ENOENT) {
@@ -122,7 +122,7 @@ func (r Root) mount(m specs.Mount) error {
 	return unix.Mount(m.Source, fmt.Sprintf("/proc/self/fd/%d", to), m.Type, set, strings.Join(data, ","))
 }
 
-// bind mounts a file or folder of the machine. "rro" makes all mounts in it read-only, "ro" only its own.
+// bind mounts a file or directory of the machine. "rro" makes all mounts in it read-only, "ro" only its own.
 func (r Root) bind(m specs.Mount) error {
 	has := func(option string) bool { return slices.Contains(m.Options, option) }
 	all, recursive := unix.MountAttr{Propagation: unix.MS_PRIVATE}, uint(0)
@@ -164,7 +164,7 @@ func (r Root) bind(m specs.Mount) error {
 	return attach(from, to)
 }
 
-// attach puts a mount of cloneMount on an open file or folder.
+// attach puts a mount of cloneMount on an open file or directory.
 func attach(from, to int) error {
 	return unix.MoveMount(from, "", to, "", unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_EMPTY_PATH)
 }

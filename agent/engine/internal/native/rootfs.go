@@ -122,7 +122,7 @@ func (r Root) protect(s *specs.Spec) error {
 	return nil
 }
 
-// cover makes an open file or folder read-only, and with hide also empty.
+// cover makes an open file or directory read-only, and with hide also empty.
 func cover(fd int, hide bool) error {
 	source := fmt.Sprintf("/proc/self/fd/%d", fd)
 	if info, err := os.Stat(source); hide && err == nil && info.IsDir() {

@@ -67,7 +67,7 @@ func eventually(t *testing.T, check func() error) {
 	polltest.Eventually(t, time.Minute, "the network", check)
 }
 
-// startSandbox returns the folder of a sandbox of pairs.
+// startSandbox returns the directory of a sandbox of pairs.
 func startSandbox(t *testing.T) string {
 	dir := t.TempDir()
 	cmd := exec.Command("/proc/self/exe", "sandbox", sandbox.PairsArg, dir)

@@ -67,7 +67,7 @@ func filterProgram(o filter.Options, allow, deny seccomp.SyscallRules) *seccomp.
 	}
 }
 
-// InstallFilters compiles the filters into the sentry's folder, unless they are there.
+// InstallFilters compiles the filters into the sentry's directory, unless they are there.
 func InstallFilters(dir string) error {
 	path := filepath.Join(dir, filtersName)
 	if data, err := os.ReadFile(path); err == nil && json.Valid(data) {
@@ -91,7 +91,7 @@ func InstallFilters(dir string) error {
 	return durable.WriteJSON(path, programs)
 }
 
-// loadFilters gives gVisor the filters in the sentry's folder, if there are any.
+// loadFilters gives gVisor the filters in the sentry's directory, if there are any.
 func loadFilters(dir string) {
 	data := []byte(os.Getenv(filtersVariable)) // gVisor starts the sentry with an empty environment
 	if len(data) == 0 {

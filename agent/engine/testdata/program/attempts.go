@@ -18,7 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/testdata/program/inherited"
 )
 
-// attempt tries to get out of the container, and prints each way that was open. dir is the engine's folder, with the
+// attempt tries to get out of the container, and prints each way that was open. dir is the engine's directory, with the
 // file "key" in it, and pid its process. The file /secret is another container's.
 func attempt(dir string, pid int) {
 	try := func(what string, err error) {

@@ -89,7 +89,7 @@ func (k *Keeper) save(ctx context.Context, v state.View, now time.Time) error {
 	if _, restored := c.Restored(); restored {
 		return snapshot.ErrReadOnly
 	}
-	store, err := snapshot.ParseOutside(c.Backups.Store)
+	store, err := snapshot.ParseOffSite(c.Backups.Store)
 	if err != nil {
 		return err
 	}

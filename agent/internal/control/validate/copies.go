@@ -124,7 +124,7 @@ func checkCopies(v state.View, s *state.Service) error {
 	if secret == nil {
 		return apierr.Invalid("label %s: there is no secret %s", state.LabelVolumeOutside, policy.Outside)
 	}
-	if _, err := snapshot.ParseOutside(secret.Spec.Data); err != nil && string(secret.Spec.Data) != Placeholder {
+	if _, err := snapshot.ParseOffSite(secret.Spec.Data); err != nil && string(secret.Spec.Data) != Placeholder {
 		return apierr.Invalid("label %s: secret %s: %w", state.LabelVolumeOutside, policy.Outside, err)
 	}
 	return nil

@@ -91,7 +91,7 @@ func TestReadOnlyGrant(t *testing.T) {
 
 // TestDerivedKeys has the values that docs/reference/snapshot-format.md specifies. Stored backups depend on them.
 func TestDerivedKeys(t *testing.T) {
-	o, err := ParseOutside([]byte(otherKey + "directory=/a"))
+	o, err := ParseOffSite([]byte(otherKey + "directory=/a"))
 	check(t, err)
 	const want = `{"Settings":{"directory":"/a"},"Dir":"k-e751163df23da245e8d409d5e12f4ff2",` +
 		`"Key":"b0STnjBjfSf8gMK+ohZ5vUcacYs3YiLrLYSg5GJZiiU="}`

@@ -28,9 +28,9 @@ import (
 
 const otherKey = "key=AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\n"
 
-func bucketAt(t *testing.T, server *Remote) *Outside {
+func bucketAt(t *testing.T, server *Remote) *OffSite {
 	t.Helper()
-	o, err := ParseOutside([]byte(snapshottest.Key + "endpoint=" + strings.TrimSuffix(server.URL, "/sets/set") +
+	o, err := ParseOffSite([]byte(snapshottest.Key + "endpoint=" + strings.TrimSuffix(server.URL, "/sets/set") +
 		"\nbucket=b\naccess-key-id=a\nsecret-access-key=s"))
 	check(t, err)
 	return o
@@ -38,8 +38,8 @@ func bucketAt(t *testing.T, server *Remote) *Outside {
 
 func TestS3(t *testing.T) {
 	file, objects := snapshottest.S3(t)
-	open := func(old, replacement string) *Outside {
-		o, err := ParseOutside([]byte(strings.Replace(file, old, replacement, 1)))
+	open := func(old, replacement string) *OffSite {
+		o, err := ParseOffSite([]byte(strings.Replace(file, old, replacement, 1)))
 		check(t, err)
 		return o
 	}
@@ -81,7 +81,7 @@ func TestS3(t *testing.T) {
 	if err := Restore(t.Context(), reader.Open("private-set"), h.ID, nil, newModel()); !errors.Is(err, ErrDamaged) {
 		t.Errorf("restoring from changed packs: %v", err)
 	}
-	for want, o := range map[string]*Outside{
+	for want, o := range map[string]*OffSite{
 		"fits none of the 1": open(snapshottest.Key, otherKey),
 		"403":                open("very/secret", "wrong"),
 		"NoSuchBucket":       open("bucket=copies", "bucket=absent"),
@@ -280,7 +280,7 @@ func TestOtherFilesStay(t *testing.T) {
 	for name := range files {
 		check(t, errors.Join(os.WriteFile(name, nil, 0o600), os.Chtimes(name, time.Unix(1, 0), time.Unix(1, 0))))
 	}
-	wrong, err := ParseOutside([]byte(otherKey + "directory=" + dir))
+	wrong, err := ParseOffSite([]byte(otherKey + "directory=" + dir))
 	check(t, err)
 	for range 3 {
 		check(t, wrong.Open("set").Prune(t.Context(), Retention{Epoch: 2, Now: noon}))
@@ -312,7 +312,7 @@ func TestS3OverHTTPS(t *testing.T) {
 	server.TLS = &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
 	server.StartTLS()
 	defer server.Close()
-	o, err := ParseOutside([]byte(strings.Replace(file, plain.String(), server.URL, 1)))
+	o, err := ParseOffSite([]byte(strings.Replace(file, plain.String(), server.URL, 1)))
 	check(t, err)
 	if _, _, err := o.Snapshots(t.Context()); !strings.Contains(fmt.Sprint(err), "certificate") {
 		t.Fatalf("an unknown authority: %v", err)
@@ -359,7 +359,7 @@ func TestOutsideDirectoryMustExist(t *testing.T) {
 	}
 }
 
-func TestParseOutside(t *testing.T) {
+func TestParseOffSite(t *testing.T) {
 	const s3 = snapshottest.Key + "access-key-id=a\nsecret-access-key=hush\n"
 	for file, want := range map[string]string{
 		"\ufeff# note\r\n\r\n directory = /mnt/a b\r\n" + snapshottest.Key: "/mnt/a b",
@@ -375,7 +375,7 @@ func TestParseOutside(t *testing.T) {
 		s3 + "endpoint=s3.example\nbucket=b":                    "endpoint must be",
 		s3 + "endpoint=http://s3.example\nbucket=b\nprefix=../": "may have letters",
 	} {
-		o, err := ParseOutside([]byte(file))
+		o, err := ParseOffSite([]byte(file))
 		if got := fmt.Sprint(o, err); !strings.Contains(got, want) || strings.Contains(got, "hush") {
 			t.Errorf("%q: got %s, want %s", file, got, want)
 		}
@@ -386,7 +386,7 @@ func TestFingerprint(t *testing.T) {
 	const s3 = snapshottest.Key + "endpoint=https://a\nbucket=b\nprefix=p\naccess-key-id=i\nsecret-access-key=s\n"
 	const dir = snapshottest.Key + "directory=/a"
 	of := func(file string) string {
-		o, err := ParseOutside([]byte(file))
+		o, err := ParseOffSite([]byte(file))
 		check(t, err)
 		return o.Fingerprint()
 	}
@@ -405,11 +405,11 @@ func TestFingerprint(t *testing.T) {
 	}
 }
 
-func FuzzParseOutside(f *testing.F) {
+func FuzzParseOffSite(f *testing.F) {
 	f.Add(snapshottest.Key + "endpoint=http://a\nbucket=b\naccess-key-id=a\nsecret-access-key=s")
 	f.Add(DefaultKeep)
 	f.Fuzz(func(t *testing.T, text string) {
-		if o, err := ParseOutside([]byte(text)); err == nil && o.String() == "" {
+		if o, err := ParseOffSite([]byte(text)); err == nil && o.String() == "" {
 			t.Error("a store without a place")
 		}
 		if k, err := ParseKeep(text); err == nil && k == (Keep{}) {

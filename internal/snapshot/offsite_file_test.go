@@ -36,13 +36,13 @@ func TestSettingsAsInEnvFiles(t *testing.T) {
 
 func TestKeyOfFile(t *testing.T) {
 	key := strings.TrimSpace(strings.TrimPrefix(otherKey, "key="))
-	plain, err := ParseOutside([]byte(otherKey + "directory=/a"))
+	plain, err := ParseOffSite([]byte(otherKey + "directory=/a"))
 	check(t, err)
-	o, err := ParseOutside([]byte("export key=\"" + key + "\" # keep it\r\nexport directory='/a'\r\n"))
+	o, err := ParseOffSite([]byte("export key=\"" + key + "\" # keep it\r\nexport directory='/a'\r\n"))
 	if err != nil || o.Fingerprint() != plain.Fingerprint() {
 		t.Errorf("quotes change the store: %v", err)
 	}
-	_, err = ParseOutside([]byte("directory=/a\nkey=" + key[1:]))
+	_, err = ParseOffSite([]byte("directory=/a\nkey=" + key[1:]))
 	if !errors.Is(err, ErrKey) || strings.Contains(err.Error(), "openssl") {
 		t.Errorf("a key that was cut: %v", err)
 	}

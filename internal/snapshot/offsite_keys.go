@@ -34,7 +34,7 @@ func newSealer(key []byte) sealer {
 }
 
 // dirOf returns the name of a set's directory.
-func (o *Outside) dirOf(set string, k Keying) string {
+func (o *OffSite) dirOf(set string, k Keying) string {
 	if k == OwnKey {
 		return ownKeyMark + hex.EncodeToString(o.derive("own set "+set, 16))
 	}
@@ -44,7 +44,7 @@ func (o *Outside) dirOf(set string, k Keying) string {
 func keyingOf(dir string) Keying { return Keying(strings.HasPrefix(dir, ownKeyMark)) }
 
 // keyOf returns the key of a set's directory.
-func (o *Outside) keyOf(dir string) []byte {
+func (o *OffSite) keyOf(dir string) []byte {
 	if keyingOf(dir) == OwnKey {
 		return o.derive("key "+dir, keySize)
 	}
@@ -57,15 +57,15 @@ func openSet(b backend, set, dir string, key []byte) *Repository {
 	return r
 }
 
-func (o *Outside) openDir(set, dir string) *Repository {
+func (o *OffSite) openDir(set, dir string) *Repository {
 	return openSet(o.backend, set, dir, o.keyOf(dir))
 }
 
 // Open returns the repository that a set has under the SharedKey. Find works for any snapshot.
-func (o *Outside) Open(set string) *Repository { return o.openDir(set, o.dirOf(set, SharedKey)) }
+func (o *OffSite) Open(set string) *Repository { return o.openDir(set, o.dirOf(set, SharedKey)) }
 
 // Find returns the repository that has one of the store's Snapshots. A set may have one for each Keying.
-func (o *Outside) Find(ctx context.Context, h *Header) (*Repository, error) {
+func (o *OffSite) Find(ctx context.Context, h *Header) (*Repository, error) {
 	own := o.openDir(h.Set, o.dirOf(h.Set, OwnKey))
 	sizes, err := o.backend.list(ctx, own.headerName(""))
 	if err != nil {
@@ -86,7 +86,7 @@ type grant struct {
 }
 
 // Grant returns what OpenGrant needs to open the repository of a set. It has the store's credentials.
-func (o *Outside) Grant(set string, k Keying) []byte {
+func (o *OffSite) Grant(set string, k Keying) []byte {
 	dir := o.dirOf(set, k)
 	data, _ := json.Marshal(grant{Settings: o.settings, Dir: dir, Key: o.keyOf(dir)}) // these types cannot fail
 	return data
@@ -96,7 +96,7 @@ func (o *Outside) Grant(set string, k Keying) []byte {
 // with nodes of 0.4 sends. Either may have passed ReadOnly. The errors repeat nothing of it.
 func OpenGrant(data []byte, set string) (*Repository, error) {
 	if !bytes.HasPrefix(data, []byte("{")) {
-		o, err := ParseOutside(data)
+		o, err := ParseOffSite(data)
 		if err != nil {
 			return nil, err
 		}

@@ -27,7 +27,7 @@ const deletionWarning = "A node that uploads a volume gets the store's credentia
 
 // keepBackups sets up off-site backups. volumes is nil if the user has not chosen.
 func keepBackups(ctx context.Context, p *command.Program, node *client.Client, path, from string, volumes *bool) error {
-	store, file, err := snapshot.ReadOutside(path)
+	store, file, err := snapshot.ReadOffSite(path)
 	if errors.Is(err, snapshot.ErrKey) {
 		return fmt.Errorf("%w\nOnly for a store without backups, make a key with `openssl rand -base64 32`", err)
 	} else if err != nil {

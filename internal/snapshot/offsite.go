@@ -15,8 +15,8 @@ import (
 	"strings"
 )
 
-// Outside is a directory or an S3 bucket with the encrypted repositories of any number of sets.
-type Outside struct {
+// OffSite is a directory or an S3 bucket with the encrypted repositories of any number of sets.
+type OffSite struct {
 	backend backend
 	place   string
 	// settings are those of the store's file, without the key.
@@ -32,8 +32,8 @@ const readOnlyLine = "\nread-only"
 // ReadOnly returns a file for the same store as file, in which each change fails with ErrReadOnly.
 func ReadOnly(file []byte) []byte { return append(slices.Clip(file), readOnlyLine...) }
 
-// ReadOutside is ParseOutside for the file at a path, whose content it also returns.
-func ReadOutside(path string) (_ *Outside, file []byte, _ error) {
+// ReadOffSite is ParseOffSite for the file at a path, whose content it also returns.
+func ReadOffSite(path string) (_ *OffSite, file []byte, _ error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, nil, err
@@ -42,22 +42,22 @@ func ReadOutside(path string) (_ *Outside, file []byte, _ error) {
 	if file, err = io.ReadAll(io.LimitReader(f, 64<<10)); err != nil {
 		return nil, nil, err
 	}
-	o, err := ParseOutside(file)
+	o, err := ParseOffSite(file)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return o, file, nil
 }
 
-// ParseOutside reads the file that describes an outside store: lines of NAME=VALUE, as docs/guides/backups.md has them.
+// ParseOffSite reads the file that describes an outside store: lines of NAME=VALUE, as docs/guides/backups.md has them.
 // It does no IO, and its errors repeat nothing of the file.
-func ParseOutside(file []byte) (*Outside, error) {
+func ParseOffSite(file []byte) (*OffSite, error) {
 	file, onlyReads := bytes.CutSuffix(file, []byte(readOnlyLine))
 	settings, err := parseSettings(file)
 	if err != nil {
 		return nil, err
 	}
-	o := &Outside{settings: settings}
+	o := &OffSite{settings: settings}
 	if o.key, err = takeKey(settings); err != nil {
 		return nil, err
 	}
@@ -71,17 +71,17 @@ func ParseOutside(file []byte) (*Outside, error) {
 	return o, nil
 }
 
-func (o *Outside) derive(purpose string, length int) []byte {
+func (o *OffSite) derive(purpose string, length int) []byte {
 	key, _ := hkdf.Key(sha256.New, o.key, nil, "meshswarm snapshots "+purpose, length) // fails only for huge lengths
 	return key
 }
 
 // String returns the directory or the bucket's address, without credentials.
-func (o *Outside) String() string { return o.place }
+func (o *OffSite) String() string { return o.place }
 
 // Fingerprint is equal for files with the same key, place, region and credentials, however they are written. It is
 // derived from the key, so that it reveals none of them.
-func (o *Outside) Fingerprint() string {
+func (o *OffSite) Fingerprint() string {
 	settings := []string{o.place}
 	if b, ok := o.backend.(*bucket); ok {
 		settings = append(settings, b.region, b.credentials.AccessKeyID, b.credentials.SecretAccessKey)
@@ -93,7 +93,7 @@ func (o *Outside) Fingerprint() string {
 
 // Snapshots returns the snapshots of all sets. The sets are in the order of their latest times, and each has its newest
 // snapshot first. unreadable counts those that are damaged or have another key; it is an error if all are.
-func (o *Outside) Snapshots(ctx context.Context) (headers []Header, unreadable int, err error) {
+func (o *OffSite) Snapshots(ctx context.Context) (headers []Header, unreadable int, err error) {
 	sizes, err := o.backend.list(ctx, "snapshots/")
 	if err != nil {
 		return nil, 0, err

@@ -49,7 +49,7 @@ func (p *peopleServer) admit(w http.ResponseWriter, r *http.Request) error {
 	person := p.holder(fingerprint)
 	switch {
 	case person == nil:
-	case rt.path == ownapi.PathPerson && person.Name == vars["name"]: // admins who remove themselves get their answer
+	case rt.path == ownapi.PathUser && person.Name == vars["name"]: // admins who remove themselves get their answer
 		ctx = context.WithoutCancel(ctx)
 	default:
 		p.conns.expose(conns, conn, cancel)
