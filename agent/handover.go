@@ -58,7 +58,8 @@ func (d *daemon) run(ctx context.Context) error {
 		beside.Go(func() { d.standTrial(serving) })
 	}
 	beside.Go(func() {
-		if next = d.upgrader.run(serving); next != nil {
+		next = d.upgrader.run(serving)
+		if next != nil {
 			r = d.prepareHandover(serving, d.membership())
 			end(dataplane.ErrHandover)
 		}

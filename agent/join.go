@@ -114,12 +114,14 @@ func FindManager(ctx context.Context, addrs []string, token string) (addr string
 	errs := make([]error, len(addrs))
 	for i, at := range addrs {
 		all.Go(func() {
-			if _, errs[i] = rpc.SwarmOf(ctx, at, parsed); errs[i] == nil {
+			_, errs[i] = rpc.SwarmOf(ctx, at, parsed)
+			if errs[i] == nil {
 				first.Do(func() { addr = at; cancel() })
 			}
 		})
 	}
-	if all.Wait(); addr == "" {
+	all.Wait()
+	if addr == "" {
 		return "", cmp.Or(append(errs, errors.New("there is no address"))...)
 	}
 	return addr, nil

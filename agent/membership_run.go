@@ -62,7 +62,8 @@ func (m *membership) run(ctx context.Context) (released bool, err error) {
 	run(m.status.awaitReady)
 	err = g.Wait()
 	m.logStore.Close()
-	if released = errors.Is(context.Cause(ctx), dataplane.ErrHandover); !released {
+	released = errors.Is(context.Cause(ctx), dataplane.ErrHandover)
+	if !released {
 		m.close()
 	}
 	if wasStopped := outer.Err() != nil; wasStopped && !released {

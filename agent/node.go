@@ -41,7 +41,8 @@ func (n *Node) Run(ctx context.Context) error {
 	var t *takeover
 	if n.cfg.Parent != nil && n.cfg.Parent.Next {
 		var err error
-		if t, err = awaitRelease(ctx, n.cfg); ctx.Err() != nil {
+		t, err = awaitRelease(ctx, n.cfg)
+		if ctx.Err() != nil {
 			return nil
 		} else if err != nil {
 			return err
@@ -286,7 +287,8 @@ func (d *daemon) started(ctx context.Context, i config.Info, err error) {
 	if i.NodeID == "" { // it will be when it becomes a member
 		i.Drained = !d.wasMember && d.cfg.Availability == swarm.NodeAvailabilityDrain
 	}
-	if i.StartError = d.builtin.startError(); i.StartError != "" && !i.Drained {
+	i.StartError = d.builtin.startError()
+	if i.StartError != "" && !i.Drained {
 		d.cfg.Logger.Error("no container can start here: see `meshswarm doctor`", "err", i.StartError)
 	}
 	if d.takeover == nil { // in an upgrade, clients are waiting

@@ -64,7 +64,8 @@ func (s *leaderSession) run(ctx context.Context) error {
 // setConnected records the address of the session's leader; empty: there is no session. What has ended a session, or
 // allows one again, may have done the same to the connections to relays.
 func (s *leaderSession) setConnected(addr string) {
-	if s.siteKeys.SetLeader(addr); addr != "" {
+	s.siteKeys.SetLeader(addr)
+	if addr != "" {
 		s.worker.ReportAll()
 	}
 	if s.connected.Swap(addr != "") != (addr != "") {

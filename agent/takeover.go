@@ -48,7 +48,8 @@ func awaitRelease(ctx context.Context, c config.Config) (*takeover, error) {
 	old := t.old
 	defer context.AfterFunc(ctx, func() { _ = old.Close() })()
 	var err error
-	switch t.listeners, err = old.Receive(&t.release); {
+	t.listeners, err = old.Receive(&t.release)
+	switch {
 	case errors.Is(err, io.EOF):
 		c.Logger.Warn("the old agent has ended before its handover: starting without")
 		t.old, t.DrainTimeout = nil, ownapi.DefaultDrainTimeout
@@ -73,7 +74,8 @@ func (t *takeover) adopt(ctx context.Context, p *dataplane.Plane) (bool, error) 
 	}
 	defer t.done.Store(true)
 	old := t.old
-	if t.old = nil; old == nil {
+	t.old = nil
+	if old == nil {
 		return false, nil
 	}
 	return p.TakeOver(ctx, old, t.Tasks)

@@ -131,15 +131,18 @@ func ReadLastMembership(dataDir string) (m LastMembership) {
 			return m
 		}
 	}
-	if m.Err = err; err != nil {
+	m.Err = err
+	if err != nil {
 		return m
 	}
 	m.SwarmID = self.SwarmID
-	if m.NodeID, m.Manager = self.NodeID, self.Role == secrets.RoleManager; !m.Manager {
+	m.NodeID, m.Manager = self.NodeID, self.Role == secrets.RoleManager
+	if !m.Manager {
 		return m
 	}
 	identity, err := secrets.LoadIdentity(dir, nil)
-	if m.Locked = errors.Is(err, secrets.ErrLocked); err != nil {
+	m.Locked = errors.Is(err, secrets.ErrLocked)
+	if err != nil {
 		return m
 	}
 	last := datadir.LastAssignments(dataDir, identity)

@@ -47,7 +47,8 @@ func (c *handshakeClock) stamp() (s tai64n.Timestamp) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
-	if now = time.Unix(now.Unix(), int64(now.Nanosecond()/stampStep*stampStep)); now.After(c.last) {
+	now = time.Unix(now.Unix(), int64(now.Nanosecond()/stampStep*stampStep))
+	if now.After(c.last) {
 		c.last = now
 	} else {
 		c.last = c.last.Add(time.Nanosecond)

@@ -23,7 +23,8 @@ func TestHandshakeTimesNeverGoBack(t *testing.T) {
 	var kept time.Time
 	c.keep(ctx, func(at time.Time) { kept = at; cancel() })
 	for i, step := range []time.Duration{0, keepEvery, -30 * time.Minute, time.Second} {
-		if now = now.Add(step); i == 3 {
+		now = now.Add(step)
+		if i == 3 {
 			c = newHandshakeClock(c.now, kept) // a restart
 		}
 		next := c.stamp()

@@ -58,7 +58,8 @@ func (m *Mesh) tickPaths() {
 	asked := 0
 	for _, p := range m.paths {
 		if p.askDirect() {
-			if asked++; asked == 3 {
+			asked++
+			if asked == 3 {
 				return
 			}
 		}

@@ -154,7 +154,8 @@ func (p *paths) judge(w *way, m pong, now time.Time) {
 	if last.began.IsZero() || arrived >= departed-departed/maxLoss || float64(arrived) > maxRate*took.Seconds() {
 		return
 	}
-	if p.sample.bad = last.bad + 1; p.sample.bad < badSamples {
+	p.sample.bad = last.bad + 1
+	if p.sample.bad < badSamples {
 		return
 	}
 	w.penalize(lossPenalty, now)
@@ -231,7 +232,8 @@ func (m *Mesh) Measure(ctx context.Context, key PublicKey) Measurement {
 		p.mu.Lock()
 	}
 	out := Measurement{Sent: sent, Answered: min(len(got.trips), sent), MTU: min(got.mtu, full)}
-	if slices.Sort(got.trips); len(got.trips) > 0 {
+	slices.Sort(got.trips)
+	if len(got.trips) > 0 {
 		out.RTT = got.trips[len(got.trips)/2]
 	}
 	return out

@@ -151,14 +151,17 @@ func TestFailover(t *testing.T) {
 		p.relays.mute("one")
 		p.relays.mute("two")
 		before := p.changes()
-		if p.talk(4 * time.Second); p.n[0].Reachable(p.n[1].addr) || p.changes() != before {
+		p.talk(4 * time.Second)
+		if p.n[0].Reachable(p.n[1].addr) || p.changes() != before {
 			p.Error("the peer counts as reachable, or the way was left for one that does not answer either")
 		}
-		if p.idle(12 * time.Second); !slices.Equal(p.n[0].Unreached(), []string{"node1"}) {
+		p.idle(12 * time.Second)
+		if !slices.Equal(p.n[0].Unreached(), []string{"node1"}) {
 			p.Errorf("unreached: %v", p.n[0].Unreached())
 		}
 		p.udp(true, true)
-		if p.idle(3 * time.Second); !p.n[0].Reachable(p.n[1].addr) || len(p.n[0].Unreached()) > 0 {
+		p.idle(3 * time.Second)
+		if !p.n[0].Reachable(p.n[1].addr) || len(p.n[0].Unreached()) > 0 {
 			p.Error("a peer that gets no new flows is not found again")
 		}
 	})
@@ -203,7 +206,8 @@ func TestWayQuality(t *testing.T) {
 		p.want("at first", 5*time.Second, time.Second, "")
 		p.network.Faults(meshtest.Faults{Drop: 0.01, Reorder: 0.2, Seed: 1})
 		before := p.changes()
-		if p.want("with loss", time.Minute, brief, ""); p.changes() != before {
+		p.want("with loss", time.Minute, brief, "")
+		if p.changes() != before {
 			p.Errorf("the way has changed %d times", p.changes()-before)
 		}
 	})
@@ -240,10 +244,12 @@ func TestWayQuality(t *testing.T) {
 		must(p.T, p.n[1].SetPeers([]Peer{p.n[0].peer(netip.AddrPort{})}))
 		p.n[1].run(p.T)
 		p.n[0].run(p.T)
-		if p.idle(time.Second); p.status(0).Endpoint != far {
+		p.idle(time.Second)
+		if p.status(0).Endpoint != far {
 			p.Fatalf("at first: %+v", p.status(0))
 		}
-		if p.want("in use", 5*time.Second, brief, ""); p.status(0).Endpoint != p.n[1].cfg.Listen {
+		p.want("in use", 5*time.Second, brief, "")
+		if p.status(0).Endpoint != p.n[1].cfg.Listen {
 			p.Errorf("in use: %+v", p.status(0))
 		}
 	}, nat, nat)
@@ -263,7 +269,8 @@ func TestKeepalives(t *testing.T) {
 				return true
 			})
 			for range 600 {
-				if p.idle(time.Second); !p.n[0].Reachable(p.n[1].addr) || !p.n[1].Reachable(p.n[0].addr) {
+				p.idle(time.Second)
+				if !p.n[0].Reachable(p.n[1].addr) || !p.n[1].Reachable(p.n[0].addr) {
 					p.Fatal("an idle peer counts as unreachable")
 				}
 			}

@@ -203,7 +203,8 @@ func (p *paths) Control(message []byte, from conn.Endpoint) {
 		p.restless.Store(true)
 	}
 	w := p.wayOf(from)
-	if p.aliveAt = now; w == active {
+	p.aliveAt = now
+	if w == active {
 		p.heardAt = now
 	}
 	switch message[1] {

@@ -73,10 +73,12 @@ func TestPeersThatAreDown(t *testing.T) {
 	}
 	// It stays up while packets arrive from it, even if WireGuard reports no handshake.
 	status := []PeerStatus{{Key: PublicKey{2}}}
-	if f.update(status, now); !f.peers[PublicKey{2}].up.Load() {
+	f.update(status, now)
+	if !f.peers[PublicKey{2}].up.Load() {
 		t.Error("a peer that sent a packet a moment ago counts as down")
 	}
-	if f.update(status, now); f.peers[PublicKey{2}].up.Load() {
+	f.update(status, now)
+	if f.peers[PublicKey{2}].up.Load() {
 		t.Error("a peer that sends no more packets counts as up")
 	}
 }
@@ -184,7 +186,8 @@ func TestStagedPackets(t *testing.T) {
 	for i := range 256 {
 		many[PublicKey{1, byte(i)}] = Peer{}
 	}
-	if f.setPeers(many); f.maxStaged() != maxStagedInAll/256 {
+	f.setPeers(many)
+	if f.maxStaged() != maxStagedInAll/256 {
 		t.Errorf("%d packets may wait for each of 256 peers that are down", f.maxStaged())
 	}
 }
@@ -226,14 +229,17 @@ func TestSessionAgeWhenTheClockIsSet(t *testing.T) {
 	f.update(nil, now)
 	for _, step := range []time.Duration{-time.Hour, time.Hour} {
 		status := []PeerStatus{{Key: key, LastHandshake: now.Add(step).Round(0)}} // by the clock before it was set
-		if f.update(status, now.Add(time.Second)); !f.peers[key].up.Load() {
+		f.update(status, now.Add(time.Second))
+		if !f.peers[key].up.Load() {
 			t.Errorf("the clock was set by %v: a peer with a new session counts as down", -step)
 		}
-		if f.update(status, now.Add(maxSessionAge-time.Second)); !f.peers[key].up.Load() {
+		f.update(status, now.Add(maxSessionAge-time.Second))
+		if !f.peers[key].up.Load() {
 			t.Errorf("the clock was set by %v: a peer counts as down too early", -step)
 		}
 		now = now.Add(maxSessionAge + time.Second)
-		if f.update(status, now); f.peers[key].up.Load() {
+		f.update(status, now)
+		if f.peers[key].up.Load() {
 			t.Errorf("the clock was set by %v: a peer whose session is over counts as up", -step)
 		}
 	}

@@ -216,7 +216,8 @@ func (f *peerFilter) reachabilityChanges() (lost, back []netip.AddrPort) {
 			}
 			p.downFor = 0
 		case p.downFor < unreachableAfter:
-			if p.downFor++; p.downFor == unreachableAfter {
+			p.downFor++
+			if p.downFor == unreachableAfter {
 				lost = append(lost, p.endpoint)
 			}
 		}

@@ -135,7 +135,8 @@ func (p *paths) find(to conn.Endpoint) *way {
 
 // add adds a way. If there are too many, it replaces the one that has not answered for the longest time.
 func (p *paths) add(to conn.Endpoint) *way {
-	if p.lastWay++; p.lastWay == measuring {
+	p.lastWay++
+	if p.lastWay == measuring {
 		p.lastWay++
 	}
 	w := &way{id: p.lastWay, to: to}

@@ -36,7 +36,8 @@ func (l *connLimit) Release(client netip.Addr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.used--
-	if l.clients[client]--; l.clients[client] <= 0 {
+	l.clients[client]--
+	if l.clients[client] <= 0 {
 		delete(l.clients, client)
 	}
 }

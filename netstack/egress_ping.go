@@ -85,7 +85,8 @@ func (p *pinger) send(key pingKey, msg []byte) {
 	c := p.flows[key]
 	p.mu.Unlock()
 	if c == nil {
-		if c = p.begin(key, msg); c == nil {
+		c = p.begin(key, msg)
+		if c == nil {
 			return
 		}
 	}

@@ -45,7 +45,8 @@ func (e *egress) acceptSite(r *tcp.ForwarderRequest, serve func(net.Conn)) {
 	}
 	ep, refused := r.CreateEndpoint(wq)
 	r.Complete(refused != nil)
-	if e.halfOpen.release(id); refused == nil {
+	e.halfOpen.release(id)
+	if refused == nil {
 		setKeepalive(ep)
 		src, _ := idAddrs(id)
 		serve(siteConn{newStackConn(e.ip.buffers, wq, ep), net.TCPAddrFromAddrPort(src)})

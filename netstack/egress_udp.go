@@ -61,7 +61,8 @@ func (e *egress) handleUDP(id stack.TransportEndpointID, pkt *stack.PacketBuffer
 	m := e.udp.of(src)
 	if m != nil && !m.allow(dst) { // it has just ended
 		e.udp.end(m)
-		if m = e.udp.of(src); m != nil {
+		m = e.udp.of(src)
+		if m != nil {
 			m.allow(dst)
 		}
 	}

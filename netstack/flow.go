@@ -260,7 +260,8 @@ func (t *flowTable) evict(s *flowShard, l *Link) bool {
 		if rank, ok := w.yields(l, mine, w.last.Load()+w.idle()-now); ok && rank < best {
 			victim, best = w, rank
 		}
-		if n++; n == evictScan {
+		n++
+		if n == evictScan {
 			break
 		}
 	}

@@ -282,7 +282,8 @@ func TestConnectionsOutliveAgents(t *testing.T) {
 	for _, c := range oldest {
 		_ = c.Close()
 	}
-	if left += <-firstEnded; left != 0 {
+	left += <-firstEnded
+	if left != 0 {
 		t.Errorf("the old agents have ended with %d connections", left)
 	}
 	polltest.Until(t, "the new agent knows of that", func() bool { return !third.HasPredecessor() })

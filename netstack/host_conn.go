@@ -112,7 +112,8 @@ func (c *hostConn) receive(b []byte, flags uintptr) (int, error) {
 	r := &c.reader
 	r.b, r.flags = b, flags
 	closed := c.raw.Control(r.once)
-	if r.b = nil; closed != nil {
+	r.b = nil
+	if closed != nil {
 		return 0, closed
 	}
 	return r.n, r.err
@@ -218,7 +219,8 @@ func (w *socketWriter) Write(b []byte) (n int, err error) {
 		flags |= unix.MSG_MORE
 	}
 	n, w.err = transfer(unix.SYS_SENDTO, w.fd, unsafe.SliceData(b), len(b), flags)
-	if w.left -= n; n < len(b) {
+	w.left -= n
+	if n < len(b) {
 		return n, io.ErrShortWrite
 	}
 	return n, nil

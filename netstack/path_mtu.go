@@ -91,7 +91,8 @@ func (s *paths) forget() {
 	defer s.mu.Unlock()
 	idle := func(_ netip.Addr, p *path) bool { return p.idle > pathIdle }
 	next := maps.Clone(*s.byNode.Load())
-	if maps.DeleteFunc(next, idle); len(next) < len(*s.byNode.Load()) {
+	maps.DeleteFunc(next, idle)
+	if len(next) < len(*s.byNode.Load()) {
 		s.byNode.Store(&next)
 	}
 }

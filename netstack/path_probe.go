@@ -115,7 +115,8 @@ func (p *path) nextRound(top int) (sizes []int) {
 	p.answered = 0
 	p.round++ // late answers are ignored
 	// After a miss the rounds go on without further packets: those of a single datagram must find the MTU, too.
-	if p.probed = p.busy.Swap(false) || missed; !p.probed {
+	p.probed = p.busy.Swap(false) || missed
+	if !p.probed {
 		return nil
 	}
 	p.idle = 0
@@ -123,7 +124,8 @@ func (p *path) nextRound(top int) (sizes []int) {
 	if p.misses < pathMisses && (mtu == top || p.rest > 0) {
 		return []int{smallest, mtu}
 	}
-	if p.searching = true; p.misses > 0 {
+	p.searching = true
+	if p.misses > 0 {
 		p.pause = 0
 	}
 	sizes = append(sizes, smallest, top, top) // twice, because one may get lost

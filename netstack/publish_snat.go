@@ -42,7 +42,8 @@ func (p *publishedPort) sourceSocket(c *udpClient) *udpSocket {
 	var first *udpSocket
 	to := c.client.Addr()
 	for _, l := range p.open {
-		if c.local = l.udp.local; l.udp.any {
+		c.local = l.udp.local
+		if l.udp.any {
 			c.local = sourceAddrTo(c.client)
 			return l.udp
 		}

@@ -147,7 +147,8 @@ func (p *publishedPort) forward(s *udpSocket, c udpClient, payload []byte) {
 		f = nil
 	}
 	if f == nil {
-		if f = p.beginUDP(s, c); f == nil {
+		f = p.beginUDP(s, c)
+		if f == nil {
 			return
 		}
 	}

@@ -52,7 +52,8 @@ func (q *sendQueue) count(n int) {
 	if len(q.pkts) == 0 {
 		return
 	}
-	if q.read += 1 + n/packet.SmallSize; q.read >= sendQueueSize {
+	q.read += 1 + n/packet.SmallSize
+	if q.read >= sendQueueSize {
 		q.flush()
 	}
 }

@@ -71,7 +71,8 @@ func TestSlowDownloadsKeepSmallBuffers(t *testing.T) {
 			if max(send, receive) > firstReceiveBuffer {
 				t.Errorf("the sender's buffer has %d KiB, and the receiver's %d", send>>10, receive>>10)
 			}
-			if download(w, c, 3*burst); firstReceiveBuffer+c[1].buffers.receive <= eagerBuffer {
+			download(w, c, 3*burst)
+			if firstReceiveBuffer+c[1].buffers.receive <= eagerBuffer {
 				t.Error("the buffer does not grow when the client gets fast")
 			}
 		})

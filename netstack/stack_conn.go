@@ -222,7 +222,8 @@ func (p *payload) Read(b []byte) (n int, err error) {
 	} else {
 		n, err = p.src.Read(b)
 	}
-	if p.read += n; n == 0 {
+	p.read += n
+	if n == 0 {
 		return 0, errors.Join(io.ErrNoProgress, err)
 	}
 	return n, nil

@@ -78,7 +78,8 @@ func loseTwice() func(header.TCP) bool {
 	var count, lost int
 	var seq uint32
 	return func(s header.TCP) bool {
-		if count++; count == 2000 {
+		count++
+		if count == 2000 {
 			seq = s.SequenceNumber()
 		}
 		if count < 2000 || s.SequenceNumber() != seq {

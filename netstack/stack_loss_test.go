@@ -137,7 +137,8 @@ func runEnds(w *stackWire, ends [2]*lossEnd) error {
 		if n := ends[0].read + ends[1].read; n > moved {
 			moved, last = n, w.clock.Elapsed()
 		}
-		if w.step(); w.clock.Elapsed()-last > standstill {
+		w.step()
+		if w.clock.Elapsed()-last > standstill {
 			return fmt.Errorf("the connection stands still since %s\n%s", last, w.senders())
 		}
 	}
@@ -157,7 +158,8 @@ func watchTimers(w *stackWire, report func(sender string)) {
 		now := make(map[string]int)
 		for sender := range strings.Lines(w.senders()) {
 			if strings.Contains(sender, "timers []") {
-				if now[sender] = seen[sender] + 1; now[sender] == looks {
+				now[sender] = seen[sender] + 1
+				if now[sender] == looks {
 					report(sender)
 				}
 			}
@@ -226,7 +228,8 @@ func (e *lossEnd) work() error {
 		} else if err != nil {
 			return fmt.Errorf("write: %s", err)
 		}
-		if e.written += int(n); e.written == e.total {
+		e.written += int(n)
+		if e.written == e.total {
 			return e.conn.CloseWrite()
 		}
 	}

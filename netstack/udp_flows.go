@@ -121,7 +121,8 @@ func (t *udpFlows[K, F]) makeRoom(owner netip.Addr) bool {
 	for _, f := range t.list() {
 		_, of, timer := f.entry()
 		a := aged{f, timer.deadline()}
-		if all = append(all, a); of == owner {
+		all = append(all, a)
+		if of == owner {
 			own = append(own, a)
 		}
 	}

@@ -40,7 +40,8 @@ func (s *udpSocket) receive() (chunk *[]byte, n int, from netip.AddrPort, local 
 	if err != nil {
 		return nil, 0, from, local, err
 	}
-	if local = s.local; s.any {
+	local = s.local
+	if s.any {
 		local = s.destination(oob[:oobn])
 	}
 	return chunk, n, addrPortOfSockaddr(sa), local, nil

@@ -325,7 +325,8 @@ func FuzzSnapshot(f *testing.F) {
 			t.Fatal(err)
 		}
 		from := int(at) % len(data)
-		if copy(data[from:], with); cut {
+		copy(data[from:], with)
+		if cut {
 			data = data[:from]
 		}
 		if err := os.WriteFile(path, data, 0o600); err != nil {

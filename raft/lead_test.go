@@ -73,7 +73,8 @@ func lead(t *testing.T, m *rafttest.Manager, x *term) {
 // led waits until the function given to Lead runs on a leader, and returns its term.
 func led(c *rafttest.Cluster, terms map[*rafttest.Manager]*term) (leader *rafttest.Manager) {
 	c.Eventually("a leader's term", func() error {
-		if leader = c.Leader(); terms[leader].count() == 0 {
+		leader = c.Leader()
+		if terms[leader].count() == 0 {
 			return fmt.Errorf("%s leads, and has none", leader.ID)
 		}
 		return nil
@@ -150,7 +151,8 @@ func TestServes(t *testing.T) {
 		}
 		var old *rafttest.Manager
 		c.Eventually("a leader that has caught up serves", func() error {
-			if old = led(c, terms); !old.Raft.Serves() {
+			old = led(c, terms)
+			if !old.Raft.Serves() {
 				return fmt.Errorf("%s does not", old.ID)
 			}
 			return nil

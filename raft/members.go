@@ -214,7 +214,8 @@ func (r *Raft) majorityWithout(ctx context.Context, id string) error {
 		if !m.Voter || m.ID == id {
 			continue
 		}
-		if voters++; m.ID == r.cfg.NodeID {
+		voters++
+		if m.ID == r.cfg.NodeID {
 			alive++
 			continue
 		}

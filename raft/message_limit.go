@@ -86,7 +86,8 @@ func (s *scanner) one(c byte) error {
 		s.typed, s.rpc = true, c
 	case s.want > 0:
 		s.length = s.length<<8 | int64(c)
-		if s.want--; s.want == 0 {
+		s.want--
+		if s.want == 0 {
 			s.counted(s.length, s.per, s.extra)
 		}
 	default:

@@ -25,7 +25,8 @@ func TestReleasedData(t *testing.T) {
 			if err != nil || found.Damage != nil || found.Lost != 0 {
 				t.Fatalf("salvage %s: %v, damage %v, %d entries lost", when, err, found.Damage, found.Lost)
 			}
-			if releaseddatatest.CompareState(t, f, found.Store.View().ByIDPrefix); t.Failed() {
+			releaseddatatest.CompareState(t, f, found.Store.View().ByIDPrefix)
+			if t.Failed() {
 				t.FailNow()
 			}
 		}

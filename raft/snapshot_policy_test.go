@@ -28,7 +28,8 @@ func TestWeight(t *testing.T) {
 	if due() {
 		t.Error("due before the log is as large as the snapshot")
 	}
-	if w.applied(1); !due() {
+	w.applied(1)
+	if !due() {
 		t.Error("not due when it is")
 	}
 }

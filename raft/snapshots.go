@@ -225,7 +225,8 @@ func (s *sealedReader) Read(p []byte) (int, error) {
 		if s.last {
 			return 0, io.EOF
 		}
-		if s.rest, s.err = s.next(); s.err != nil {
+		s.rest, s.err = s.next()
+		if s.err != nil {
 			s.err = s.failed(s.err)
 		}
 	}

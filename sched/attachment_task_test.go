@@ -53,7 +53,8 @@ func TestSingle(t *testing.T) {
 	w.apply(state.Op{Action: state.Update, Object: away, Expected: away.Modified})
 	w.lead()
 	w.advance(48 * time.Hour)
-	if one = w.store.View().Task("one"); one == nil || one.Status.State != swarm.TaskStateRunning ||
+	one = w.store.View().Task("one")
+	if one == nil || one.Status.State != swarm.TaskStateRunning ||
 		one.DesiredState != swarm.TaskStateRunning {
 		t.Errorf("after two days without its node: %+v", one)
 	}

@@ -55,12 +55,14 @@ func (d *clusterVolumes) set(id string, v *state.ClusterVolume) {
 		if d.names[old.Spec.Name] == id {
 			delete(d.names, old.Spec.Name)
 		}
-		if delete(d.groups[old.Spec.Group], id); len(d.groups[old.Spec.Group]) == 0 {
+		delete(d.groups[old.Spec.Group], id)
+		if len(d.groups[old.Spec.Group]) == 0 {
 			delete(d.groups, old.Spec.Group)
 		}
 	}
 	delete(d.draining, id)
-	if s.volume = v; v == nil {
+	s.volume = v
+	if v == nil {
 		if len(s.uses) == 0 {
 			delete(d.volumes, id)
 		}
@@ -83,7 +85,8 @@ func (d *clusterVolumes) follow(old, t *state.Task) {
 	if old != nil && len(old.Volumes) > 0 {
 		for _, u := range old.Volumes {
 			s := d.volumeInfo(u.ID)
-			if delete(s.uses, old.ID); len(s.uses) == 0 && s.volume == nil {
+			delete(s.uses, old.ID)
+			if len(s.uses) == 0 && s.volume == nil {
 				delete(d.volumes, u.ID)
 			}
 		}

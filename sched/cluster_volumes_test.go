@@ -39,7 +39,8 @@ func (s *scenario) clusterVolume(name string, args []string) {
 	c.Spec.AccessMode = &volume.AccessMode{Scope: volume.Scope(one(o, "scope", "single")),
 		Sharing: volume.SharingMode(one(o, "sharing", "none"))}
 	c.Spec.Availability = volume.Availability(one(o, "availability", "active"))
-	if c.Problem = one(o, "problem", ""); one(o, "made", "yes") == "yes" {
+	c.Problem = one(o, "problem", "")
+	if one(o, "made", "yes") == "yes" {
 		c.Info = &volume.Info{VolumeID: name}
 		for _, z := range o["zone"] {
 			c.Info.AccessibleTopology = append(c.Info.AccessibleTopology,

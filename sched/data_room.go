@@ -158,7 +158,8 @@ func (s *scheduler) regroup(t *taskInfo, r *revisionInfo, at placement.Place, sh
 			if t.rev == nil || t.NodeID != "" && t.NodeID != at.Node.ID || b.mayHaveStarted(t) || !b.replaceable(t) {
 				return false
 			}
-			if all = append(all, t); t.NodeID != "" {
+			all = append(all, t)
+			if t.NodeID != "" {
 				leave = append(leave, t)
 			}
 		}

@@ -349,7 +349,8 @@ func whyNoPlatform(j *filterRun, n *nodeInfo) string {
 
 // arch returns the same spelling for both names of an architecture, that of uname and that of Go.
 func arch(a string) string {
-	switch a = strings.ToLower(a); a {
+	a = strings.ToLower(a)
+	switch a {
 	case "x86_64":
 		return "amd64"
 	case "aarch64":

@@ -114,7 +114,8 @@ func (s *genericStock) use(t *state.Task, r *revisionInfo, by int) {
 		if k.users == nil {
 			k.users = map[string]int{}
 		}
-		if k.users[name] += by; k.users[name] == 0 {
+		k.users[name] += by
+		if k.users[name] == 0 {
 			delete(k.users, name)
 		}
 	}

@@ -63,7 +63,8 @@ func (h hooks) mayRun(s *serviceInfo, t *state.Task) bool {
 // set drafts the progress. With nil, the update proper begins.
 func (h hooks) set(s *serviceInfo, gate *state.PreStart) {
 	c := *s.service
-	if c.PreStart = gate; gate == nil {
+	c.PreStart = gate
+	if gate == nil {
 		c.UpdateStatus, c.PausedVersion = nil, 0
 	}
 	h.b.together()
@@ -166,7 +167,8 @@ func (h hooks) neighbours(t *taskInfo) (alone bool, beside []*taskInfo) {
 			!alone && !state.PrivateLocks(id, &o.rev.Spec, &n.node.Description) {
 			continue
 		}
-		if alone = true; o.DesiredState != swarm.TaskStateReady {
+		alone = true
+		if o.DesiredState != swarm.TaskStateReady {
 			beside = append(beside, o)
 		}
 	}

@@ -87,7 +87,8 @@ func TestOwnNetwork(t *testing.T) {
 			t.Errorf("task %s has addresses: %+v", task.ID, task.Networks)
 		}
 	}
-	if slices.Sort(nodes); !slices.Equal(nodes, []string{"", "n1"}) {
+	slices.Sort(nodes)
+	if !slices.Equal(nodes, []string{"", "n1"}) {
 		t.Errorf("two tasks with the same port are on nodes %q", nodes)
 	}
 	if task := s.store.View().TasksByService("svc-low")[0]; task.NodeID != "" {

@@ -157,7 +157,8 @@ func (m *loop) pass(ctx context.Context, in *commitQueue) error {
 	if err != nil {
 		return err
 	}
-	if m.refusals++; ok {
+	m.refusals++
+	if ok {
 		m.refusals = 0
 	}
 	return m.awaitCommits(ctx, last, in)

@@ -62,7 +62,8 @@ func (b *board) setNode(id string, n *state.Node) {
 			b.badDisks[id] = struct{}{}
 		}
 		i.generic.offer(n.Description.Resources.GenericResources)
-		if i.hold = holdEnd(n.Downs); i.hold.After(b.now.Add(maxHold)) {
+		i.hold = holdEnd(n.Downs)
+		if i.hold.After(b.now.Add(maxHold)) {
 			i.hold = time.Time{} // the clock has gone back since
 		} else if i.hold.After(b.now) {
 			b.held[id] = i.hold

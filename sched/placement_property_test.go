@@ -220,7 +220,8 @@ func (st *stage) checkNode(r *rapid.T, b *board, n *nodeInfo) {
 		if t.rev.Endpoint != nil {
 			ports["80/tcp"]++
 		}
-		if by[t.ServiceID]++; t.rev.Spec.Placement.MaxReplicas > 0 &&
+		by[t.ServiceID]++
+		if t.rev.Spec.Placement.MaxReplicas > 0 &&
 			by[t.ServiceID] > t.rev.Spec.Placement.MaxReplicas {
 			r.Fatalf("node %s has %d tasks of %s, at most %d are allowed", n.id, by[t.ServiceID], t.ServiceID,
 				t.rev.Spec.Placement.MaxReplicas)

@@ -18,7 +18,8 @@ const (
 func (n *nodeInfo) rank(k revisionKey, at time.Time) nodeRank {
 	f := 0
 	if len(n.failures) > 0 {
-		if f = n.recentFailures(k, at); f < maxFailures {
+		f = n.recentFailures(k, at)
+		if f < maxFailures {
 			f = 0
 		}
 	}

@@ -236,7 +236,8 @@ func (b *board) discount(r *revisionInfo, replacements ...queued) (undo func()) 
 	}
 	add := func(sign int) {
 		for n, tasks := range by {
-			if n.by[r.ServiceID] += sign * tasks; n.by[r.ServiceID] == 0 {
+			n.by[r.ServiceID] += sign * tasks
+			if n.by[r.ServiceID] == 0 {
 				delete(n.by, r.ServiceID)
 			}
 		}

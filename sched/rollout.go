@@ -48,7 +48,8 @@ func (u *updater) step(s *serviceInfo, changed []state.Place) {
 			u.begin(s, r) // the spec has changed, but not for its tasks
 		}
 	case len(s.stale) == 0 && !running && !resumed(s.service) && len(s.heldVersions()) == 0:
-		if s.rollout = nil; s.service.Rebalance != nil { // what was to move has ended
+		s.rollout = nil
+		if s.service.Rebalance != nil { // what was to move has ended
 			u.drop(s)
 		}
 		return
@@ -71,7 +72,8 @@ func (u *updater) step(s *serviceInfo, changed []state.Place) {
 		}
 	}
 	for _, p := range changed {
-		if u.advance(s, r, p, c); s.rollout != r {
+		u.advance(s, r, p, c)
+		if s.rollout != r {
 			return
 		}
 		u.retry(s, r, p)
@@ -282,7 +284,8 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 		if !startFirst || !u.b.stopsFirst(s, old) {
 			continue
 		}
-		if startFirst = false; u.b.keepsUnnamed(u.b.nodes[old.NodeID], old) {
+		startFirst = false
+		if u.b.keepsUnnamed(u.b.nodes[old.NodeID], old) {
 			u.note(s, keptNote)
 		} else {
 			u.note(s, stopsFirstNote)

@@ -32,7 +32,8 @@ func BenchmarkRollout(b *testing.B) {
 					b.StopTimer()
 					did := w.stepTasks("web")
 					b.StartTimer()
-					if w.settle(); !did {
+					w.settle()
+					if !did {
 						w.advance(2 * state.DefaultMonitor)
 					}
 				}

@@ -101,7 +101,8 @@ func TestRunSurvivesRefusals(t *testing.T) {
 		s.settle()
 		batches := 0
 		s.interfere = func() {
-			if batches++; batches == refused+1 {
+			batches++
+			if batches == refused+1 {
 				c := s.store.View().ServiceByName("job").Clone()
 				s.apply(state.Op{Action: state.Update, Object: c, Expected: c.Modified})
 			}

@@ -59,7 +59,8 @@ func runScenario(t *testing.T, text string) string {
 		commands, _, _ := strings.Cut(para, "\n----")
 		var printed strings.Builder
 		for line := range strings.Lines(commands) {
-			if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
+			line = strings.TrimSpace(line)
+			if line != "" && !strings.HasPrefix(line, "#") {
 				printed.WriteString(s.command(strings.Fields(line)))
 			}
 		}

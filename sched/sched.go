@@ -62,7 +62,8 @@ func New(cfg Config) (*Leader, error) {
 func (l *Leader) Run(ctx context.Context) error {
 	for jump := (clockJump{}); ; {
 		err := l.follow(ctx, jump.by)
-		switch jump = (clockJump{}); {
+		jump = (clockJump{})
+		switch {
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, state.ErrLagged), errors.As(err, &jump):

@@ -65,7 +65,8 @@ func groupByRevision(todo []*taskInfo) []*group {
 			continue
 		}
 		if last == nil || last.rev != i.rev {
-			if last = by[i.rev]; last == nil {
+			last = by[i.rev]
+			if last == nil {
 				last = &group{rev: i.rev}
 				by[i.rev] = last
 			}

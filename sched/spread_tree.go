@@ -56,7 +56,8 @@ func (g *spreadTree) build() { g.buildBranch(&g.root) }
 func (g *spreadTree) buildBranch(b *branch) {
 	for _, v := range sorted(b.index) {
 		c := b.index[v]
-		if g.buildBranch(c); !c.empty() {
+		g.buildBranch(c)
+		if !c.empty() {
 			b.below = append(b.below, c)
 		}
 	}
@@ -90,14 +91,16 @@ func (g *spreadTree) updateBest(keep bool, r nodeRank) { g.updateBestIn(&g.root,
 func (g *spreadTree) updateBestIn(b *branch, keep bool, r nodeRank) {
 	b.tasks += int(g.dir)
 	if len(b.below) == 0 {
-		if b.nodes[0] = r; !keep {
+		b.nodes[0] = r
+		if !keep {
 			b.nodes = replaceFirst(b.nodes)
 		}
 		sink(b.nodes, 0, g.nodeFirst)
 		return
 	}
 	top := b.below[0]
-	if g.updateBestIn(top, keep, r); top.empty() {
+	g.updateBestIn(top, keep, r)
+	if top.empty() {
 		b.below = replaceFirst(b.below)
 	}
 	sink(b.below, 0, g.branchFirst)

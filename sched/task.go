@@ -170,7 +170,8 @@ func (b *board) exchange(i *taskInfo, t *state.Task) {
 	p.tasks = tasks
 	if old.NodeID == t.NodeID && old.DesiredState == t.DesiredState && old.Status.State == t.Status.State &&
 		old.Unreachable == t.Unreachable && len(old.GenericResources) == 0 && len(t.GenericResources) == 0 {
-		if i.Task = t; t.NodeID != "" && state.Terminal(t.Status.State) {
+		i.Task = t
+		if t.NodeID != "" && state.Terminal(t.Status.State) {
 			b.node(t.NodeID).note(t)
 		}
 		return // it counts for the same
@@ -243,7 +244,8 @@ func (b *board) count(i *taskInfo) {
 func (b *board) uncount(i *taskInfo) {
 	t, s := i.Task, b.service(i.ServiceID)
 	s.tasks--
-	if s.versions[t.SpecVersion]--; s.versions[t.SpecVersion] == 0 {
+	s.versions[t.SpecVersion]--
+	if s.versions[t.SpecVersion] == 0 {
 		delete(s.versions, t.SpecVersion)
 	}
 	p := s.places[t.Place()]

@@ -73,7 +73,8 @@ func (w *world) describedVolume(name string, owner []string) state.Volume {
 func (w *world) removeNode(id string) {
 	v := w.store.View()
 	c := v.Cluster().Clone()
-	if c.LostVolumes = state.LostWith(v, id, w.clock.Now()); len(c.LostVolumes) > 0 {
+	c.LostVolumes = state.LostWith(v, id, w.clock.Now())
+	if len(c.LostVolumes) > 0 {
 		w.apply(state.Op{Action: state.Update, Object: c, Expected: c.Modified})
 	}
 	w.apply(state.Op{Action: state.Delete, Object: v.Node(id)})

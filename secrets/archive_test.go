@@ -68,7 +68,8 @@ func TestArchive(t *testing.T) {
 	if _, err := a.Open([]byte("right")); err != nil {
 		t.Errorf("right passphrase: %v", err)
 	}
-	if a, _ = OpenArchive(bytes.NewReader(file)); a != nil {
+	a, _ = OpenArchive(bytes.NewReader(file))
+	if a != nil {
 		if _, err := a.Open([]byte("wrong")); !errors.Is(err, ErrPassphrase) {
 			t.Errorf("wrong passphrase: %v", err)
 		}

@@ -119,7 +119,8 @@ func parseSigner(keyPEM []byte) (crypto.Signer, error) {
 	}
 	for rest := keyPEM; ; {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil {
 			return nil, errors.New("no private key in PEM form")
 		}
 		var key any

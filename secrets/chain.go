@@ -47,7 +47,8 @@ func parseCerts(data []byte) ([]*x509.Certificate, error) {
 	var out []*x509.Certificate
 	for rest := data; len(out) == 0 || len(bytes.TrimSpace(rest)) > 0; {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil {
 			return nil, errors.New("parse certificate: no PEM block")
 		}
 		if block.Type != typeCert || len(out) == maxCerts {

@@ -177,7 +177,8 @@ func (c *fakeCluster) setLeader(id string) {
 
 func (c *fakeCluster) Members() []state.Member {
 	if c.leaves > 0 {
-		if c.leaves--; c.leaves == 0 {
+		c.leaves--
+		if c.leaves == 0 {
 			c.members = c.members[:len(c.members)-1]
 		}
 	}

@@ -119,7 +119,8 @@ func (e *containerEngine) start(t *testing.T) *client.Client {
 	}
 	handle("GET /v1.41/containers/json", func(_ http.ResponseWriter, r *http.Request) (int, any) {
 		status := container.StateRunning
-		if e.startsAfter--; e.startsAfter > 0 {
+		e.startsAfter--
+		if e.startsAfter > 0 {
 			status = container.StateExited
 		}
 		return http.StatusOK, []container.Summary{{ID: "one", State: status, Labels: e.made.Labels}}

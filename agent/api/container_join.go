@@ -84,7 +84,8 @@ func (s *containerServer) keepJoined(ctx context.Context) {
 			if !lacks || time.Since(failed[id]) < rejoinPause || s.node.Status().State != swarm.LocalNodeStateActive {
 				continue
 			}
-			if gone[id] = gone[id] || s.engine.containerGone(ctx)(id); gone[id] {
+			gone[id] = gone[id] || s.engine.containerGone(ctx)(id)
+			if gone[id] {
 				continue
 			}
 			err := s.rejoin(ctx, id)

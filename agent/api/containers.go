@@ -229,7 +229,8 @@ func (e *exposedPorts) of(ctx context.Context, eng *engine, image string) nat.Po
 	if ok || image == "" {
 		return ports
 	}
-	if ports = e.read(ctx, eng, image); ports == nil {
+	ports = e.read(ctx, eng, image)
+	if ports == nil {
 		return nil
 	}
 	e.mu.Lock()

@@ -88,7 +88,8 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 	case a = <-theirs:
 	case <-impatient:
 		stop() // the engine may have reported a rate limit, and only the direct request hangs
-		if a = <-theirs; a.err != nil && !a.withheld {
+		a = <-theirs
+		if a.err != nil && !a.withheld {
 			a.err = silentRegistry()
 		}
 	}

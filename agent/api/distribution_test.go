@@ -221,7 +221,8 @@ func TestTagWithoutAnswer(t *testing.T) {
 					if tt.direct == errHangs {
 						<-ctx.Done()
 					}
-					if d.Descriptor.Digest = newest; tt.direct == errAnswers {
+					d.Descriptor.Digest = newest
+					if tt.direct == errAnswers {
 						return d, nil
 					}
 					return d, fmt.Errorf("its own words: %w", tt.direct)
@@ -229,7 +230,8 @@ func TestTagWithoutAnswer(t *testing.T) {
 			}
 			_, c := start(t, Config{Node: managerNode(newFakeCluster(t)), Member: memberWith(m),
 				Engine: startEngine(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-					if w.Header().Set("Api-Version", "1.41"); r.URL.Path != "/_ping" {
+					w.Header().Set("Api-Version", "1.41")
+					if r.URL.Path != "/_ping" {
 						w.WriteHeader(tt.engine)
 						fmt.Fprint(w, `{"message":"its own words"}`)
 					}

@@ -44,7 +44,8 @@ func docker29(oldest string, networks *atomic.Int32) http.HandlerFunc {
 		case path == "/networks/create":
 			networks.Add(1)
 			w.WriteHeader(http.StatusCreated)
-			if answer = `{"Id":"near"}`; strings.Contains(string(body), "far") {
+			answer = `{"Id":"near"}`
+			if strings.Contains(string(body), "far") {
 				answer = `{"Id":"far"}`
 			}
 		case r.Method == http.MethodDelete:
@@ -91,7 +92,8 @@ func TestOldClients(t *testing.T) {
 			s, _ := start(t, Config{Node: managerNode(newFakeCluster(t)), Engine: engine})
 			method, path, _ := strings.Cut(tt.request, " ")
 			code, h, text := raw(t, s.cfg.Socket, method, path, tt.body)
-			if text += h.Get("Content-Type"); !strings.Contains(text, tt.want) {
+			text += h.Get("Content-Type")
+			if !strings.Contains(text, tt.want) {
 				t.Errorf("%d %s, want %s", code, text, tt.want)
 			}
 		})

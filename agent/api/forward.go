@@ -143,7 +143,8 @@ func (f *forwarder) forwardToLeader(
 		done, err := here()
 		m, _ := f.member()
 		if id, addr := c.Leader(); !done && addr != "" && id != self && m.Forward != nil {
-			if done, err = f.forward(ctx, m.Forward, c, addr, w, r, body); done {
+			done, err = f.forward(ctx, m.Forward, c, addr, w, r, body)
+			if done {
 				f.metrics.forwards.WithLabelValues("answered").Inc()
 			} else if _, next := c.Leader(); next != "" && next != addr {
 				continue // even if the old leader took all the time

@@ -87,7 +87,8 @@ func (s *containerServer) connectNetwork(
 		return apierr.Forbidden("container %s belongs to a service: use `service update --network-add`", t.Name)
 	case !attached:
 		var mode container.NetworkMode
-		if _ = json.Unmarshal(t.HostConfig["NetworkMode"], &mode); mode.IsHost() || mode.IsContainer() {
+		_ = json.Unmarshal(t.HostConfig["NetworkMode"], &mode)
+		if mode.IsHost() || mode.IsContainer() {
 			return apierr.Invalid("container sharing network namespace with another container or host cannot be " +
 				"connected to any other network")
 		}

@@ -44,7 +44,8 @@ func (s *Server) serveLog(ctx context.Context, w http.ResponseWriter, r *http.Re
 		}
 		open, _ := f.Stat()
 		named, _ := os.Stat(s.cfg.LogFile) // before the copy, so that no line of a rotated file is left
-		if _, err = io.Copy(w, f); named != nil && !os.SameFile(open, named) {
+		_, err = io.Copy(w, f)
+		if named != nil && !os.SameFile(open, named) {
 			_ = f.Close()
 			f, err = os.Open(s.cfg.LogFile)
 		}

@@ -169,7 +169,8 @@ func TestOwnClientRequests(t *testing.T) {
 			c.Upgrade(ctx, "n", ownapi.Upgrade{SHA256: "s", Timeout: 5 * time.Second})
 		},
 	} {
-		if call(); sent != want {
+		call()
+		if sent != want {
 			t.Errorf("sent %s, want %s", sent, want)
 		}
 	}

@@ -39,7 +39,8 @@ func (l loopback) RoundTrip(r *http.Request) (*http.Response, error) {
 	if rt == nil {
 		rt = &route{path: "unknown", handler: pageNotFound}
 	}
-	if r = r.Clone(r.Context()); r.Body == nil {
+	r = r.Clone(r.Context())
+	if r.Body == nil {
 		r.Body = http.NoBody
 	}
 	w := &memoryResponse{header: http.Header{}, code: http.StatusOK}

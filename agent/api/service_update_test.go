@@ -44,7 +44,8 @@ func TestRollback(t *testing.T) {
 	if s.UpdateStatus != nil {
 		t.Errorf("an update leaves the status %+v", s.UpdateStatus)
 	}
-	if s = updateService(t, c, id, swarm.ServiceUpdateOptions{Rollback: "previous"}); len(s.Spec.Labels) != 0 ||
+	s = updateService(t, c, id, swarm.ServiceUpdateOptions{Rollback: "previous"})
+	if len(s.Spec.Labels) != 0 ||
 		fc.store.View().Service(id).SpecVersion != 4 {
 		t.Errorf("the rollback of a label: %v, revision %d", s.Spec.Labels, fc.store.View().Service(id).SpecVersion)
 	}

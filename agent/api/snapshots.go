@@ -96,7 +96,8 @@ func (s snapshotRoutes) ofSet(
 	for i, id := range nodes {
 		asking.Go(func() {
 			var src snapshot.Source
-			if src, errs[i] = s.source(v.Node(id), set.ID); errs[i] == nil {
+			src, errs[i] = s.source(v.Node(id), set.ID)
+			if errs[i] == nil {
 				headers[i], errs[i] = src.Snapshots(ctx)
 			}
 			if errs[i] == nil && reach.asked {

@@ -140,7 +140,8 @@ func (c *peopleConns) begin(fingerprint string, conn *listen.Conn) (p *personCon
 	if c.people == nil {
 		c.people = map[string]*personConns{}
 	}
-	if p = c.people[fingerprint]; p == nil {
+	p = c.people[fingerprint]
+	if p == nil {
 		p = &personConns{answers: make(chan struct{}, maxViewerAnswers), conns: map[*listen.Conn]context.CancelFunc{}}
 		c.people[fingerprint] = p
 	}

@@ -96,7 +96,8 @@ func (v *viewerWriter) Write(b []byte) (int, error) {
 	if v.passing() && v.rule.Whole() {
 		return v.w.Write(b)
 	}
-	if v.broken = v.broken || len(v.held)+len(b) > maxViewerAnswer; v.broken {
+	v.broken = v.broken || len(v.held)+len(b) > maxViewerAnswer
+	if v.broken {
 		return 0, errNotReduced
 	}
 	v.held = append(v.held, b...)
@@ -118,7 +119,8 @@ func (v *viewerWriter) passLine(line []byte) error {
 		return nil
 	}
 	line, err := v.rule.Reduce(line)
-	if v.broken = err != nil; v.broken {
+	v.broken = err != nil
+	if v.broken {
 		return errNotReduced
 	}
 	_, err = v.w.Write(line)

@@ -249,7 +249,8 @@ func NewSettings(c Config) (Settings, error) {
 			return s, fmt.Errorf("--no-offload %s: write send, receive, tasks or none", name)
 		}
 	}
-	if s.AnyPort = s.DataPathPort == 0; s.AnyPort {
+	s.AnyPort = s.DataPathPort == 0
+	if s.AnyPort {
 		s.DataPathPort = DefaultDataPathPort
 	}
 	var err error

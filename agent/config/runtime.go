@@ -114,7 +114,8 @@ func (st Stored) ChooseRuntime(
 	default:
 		c = defaultRuntime(check)
 	}
-	if changes = last != (RuntimeChoice{}) && c.Name() != last.Name(); flag == "" || c.Name() == last.Name() {
+	changes = last != (RuntimeChoice{}) && c.Name() != last.Name()
+	if flag == "" || c.Name() == last.Name() {
 		return c, changes, nil
 	}
 	if flag == engine.NativeRuntime && datadir.IsMember(dataDir) && st.Level < ConversionLevel &&

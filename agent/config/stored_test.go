@@ -55,7 +55,8 @@ func TestOwnName(t *testing.T) {
 		t.Fatal(err)
 	}
 	var m Stored
-	if m.Remember(Config{Flags: Flags{Hostname: name}}); m.Hostname != "" {
+	m.Remember(Config{Flags: Flags{Hostname: name}})
+	if m.Hostname != "" {
 		t.Errorf("the machine's name is kept: %s", m.Hostname)
 	}
 }

@@ -179,7 +179,8 @@ func TestIdle(t *testing.T) {
 	if _, err := os.Lstat(path); err != nil || !idle["id-data"] {
 		t.Fatalf("idle since just now: %v; %v", idle, err)
 	}
-	if idle = node.unmountIdle(t.Context(), idle); len(idle) > 0 {
+	idle = node.unmountIdle(t.Context(), idle)
+	if len(idle) > 0 {
 		t.Errorf("afterwards: %v", idle)
 	}
 	unmounted(t, path)

@@ -102,7 +102,8 @@ func (f *Finder) describe(ctx context.Context) []swarm.NodeCSIInfo {
 		}
 		wait.Go(func() {
 			info, err := p.describe(ctx)
-			if f.log(p.Name, err); err == nil {
+			f.log(p.Name, err)
+			if err == nil {
 				infos[i] = info
 			}
 		})

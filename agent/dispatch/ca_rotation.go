@@ -37,7 +37,8 @@ func (t *term) rotate(ctx context.Context) error {
 				}
 				continue
 			}
-			if t.requestRenewals(left, trusted[len(trusted)-1], renewing); len(renewing) > 0 {
+			t.requestRenewals(left, trusted[len(trusted)-1], renewing)
+			if len(renewing) > 0 {
 				wait = time.Second
 			}
 		}

@@ -178,7 +178,8 @@ func (c *Client) keepSession(ctx context.Context) error {
 	for attempt := 0; ctx.Err() == nil; attempt++ {
 		addr := c.pickManager(attempt)
 		welcomed, err := c.connectUnlessMoved(ctx, addr, timeout)
-		if failed++; welcomed {
+		failed++
+		if welcomed {
 			failed, timeout = 0, openTimeout
 		} else if failed > len(c.cfg.Managers()) {
 			failed, timeout = 0, min(2*timeout, maxOpenTimeout)

@@ -56,7 +56,8 @@ func (s *session) alive(ctx context.Context) bool {
 func (s *session) machine() (key [3]string, addr string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if addr = s.facts.Addr; addr == "" {
+	addr = s.facts.Addr
+	if addr == "" {
 		addr = s.addr
 	}
 	return [3]string{s.addr, s.facts.Addr, s.facts.Description.Hostname}, addr

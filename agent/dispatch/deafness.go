@@ -81,7 +81,8 @@ func (t *term) excuseSilence(now time.Time, addrLost bool) {
 		}
 	}
 	for id, at := range t.deadlines {
-		if at = at.Add(late); at.Before(least) {
+		at = at.Add(late)
+		if at.Before(least) {
 			at = least
 		}
 		t.deadlines[id] = at
@@ -101,7 +102,8 @@ func (t *term) doubt(now time.Time, addrLost bool) time.Duration {
 		if last.closed && !lossy {
 			continue
 		}
-		if others++; !last.at.IsZero() && now.Sub(last.at) >= 2*t.cfg.Period {
+		others++
+		if !last.at.IsZero() && now.Sub(last.at) >= 2*t.cfg.Period {
 			silent++
 		} else if !lossy {
 			heard++

@@ -312,7 +312,8 @@ func (s *session) describe(old *state.Node, f Facts) *state.Node {
 	if f.Volumes != nil {
 		n.SetVolumes(f.Volumes)
 	}
-	if n.Disk = f.Disk; f.Volumes != nil && !slices.Equal(n.Paths, f.Paths) {
+	n.Disk = f.Disk
+	if f.Volumes != nil && !slices.Equal(n.Paths, f.Paths) {
 		n.Paths = f.Paths
 	}
 	if s.peer.Expiry.After(n.CertExpiry) {

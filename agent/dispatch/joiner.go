@@ -160,7 +160,8 @@ func (j *Joiner) join(
 		}
 		before := nodeByRequest(view, node.Request)
 		if before != nil {
-			if node = before; before.Issuer != "" || before.Role != role {
+			node = before
+			if before.Issuer != "" || before.Role != role {
 				return rpc.JoinResponse{}, rpc.ErrBadRequest.With("this join request was used before")
 			}
 		}

@@ -81,7 +81,8 @@ func (l *lowWaterClient) addWaiter(index uint64) {
 func (l *lowWaterClient) removeWaiter(index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.waiting[index]--; l.waiting[index] == 0 {
+	l.waiting[index]--
+	if l.waiting[index] == 0 {
 		delete(l.waiting, index)
 		delete(l.asked, index)
 	}

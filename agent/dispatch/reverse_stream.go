@@ -119,7 +119,8 @@ func (t *term) claimReverse(id, node string) *pendingReverse {
 func (t *term) endReverse(node string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.reverseCount[node]--; t.reverseCount[node] == 0 {
+	t.reverseCount[node]--
+	if t.reverseCount[node] == 0 {
 		delete(t.reverseCount, node)
 	}
 }
@@ -215,7 +216,8 @@ func (c *reverseConn) beginCall() bool {
 func (c *reverseConn) endCall() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.calls--; c.closed && c.calls == 0 {
+	c.calls--
+	if c.closed && c.calls == 0 {
 		close(c.drained)
 	}
 }

@@ -82,10 +82,12 @@ func (i *inbox) take() []report {
 	n, total := 0, 0
 	for ; n < len(i.reports); n++ {
 		r := i.reports[n]
-		if total += len(r.statuses); total > maxOps && n > 0 {
+		total += len(r.statuses)
+		if total > maxOps && n > 0 {
 			break
 		}
-		if i.waiting[r.node]--; i.waiting[r.node] == 0 {
+		i.waiting[r.node]--
+		if i.waiting[r.node] == 0 {
 			delete(i.waiting, r.node)
 		}
 	}

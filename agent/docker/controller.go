@@ -348,7 +348,8 @@ func (c *controller) inspectBoth(ctx context.Context) (*container.InspectRespons
 	if !found.State.Running {
 		return found, nil
 	}
-	if c.watched = true; dead == nil || !errors.Is(dead, errSandboxDied) {
+	c.watched = true
+	if dead == nil || !errors.Is(dead, errSandboxDied) {
 		return found, dead
 	}
 	// The engine may be stopping both. Then the task's own end is the better answer.

@@ -67,7 +67,8 @@ func (e *Executor) renegotiate(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	if c.NegotiateAPIVersionPing(ping); c.ClientVersion() != e.versioned().ClientVersion() {
+	c.NegotiateAPIVersionPing(ping)
+	if c.ClientVersion() != e.versioned().ClientVersion() {
 		e.renegotiated.Store(c)
 	}
 }

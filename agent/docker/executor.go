@@ -333,7 +333,8 @@ func (e *Executor) dir(taskID string) string {
 func (e *Executor) setInfo(info *Engine) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.info = info; info == nil {
+	e.info = info
+	if info == nil {
 		e.noLogLimit.Store(false) // it may return with another configuration
 	}
 }

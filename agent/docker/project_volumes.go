@@ -95,7 +95,8 @@ func (e *Executor) makeDirectories(ctx context.Context, id string, dirs []string
 			missing = append(missing, dir)
 		}
 	}
-	if slices.Sort(missing); len(missing) == 0 {
+	slices.Sort(missing)
+	if len(missing) == 0 {
 		return nil
 	}
 	var archive bytes.Buffer

@@ -74,7 +74,8 @@ func TestReconcile(t *testing.T) {
 				got = append(got, id)
 			}
 		}
-		if slices.Sort(got); strings.Join(got, " ") != want {
+		slices.Sort(got)
+		if strings.Join(got, " ") != want {
 			t.Errorf("after %d lists: checked %q, want %q", i, got, want)
 		}
 		<-asked

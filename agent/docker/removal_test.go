@@ -23,7 +23,8 @@ func TestRemovalUnderWay(t *testing.T) {
 	e := &Executor{api: podmanAPI(t, map[string]http.HandlerFunc{
 		"DELETE containers/one": func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
-			if requests++; requests < 3 {
+			requests++
+			if requests < 3 {
 				w.WriteHeader(http.StatusConflict)
 				_, _ = w.Write([]byte(`{"message":"removal of container one is already in progress"}`))
 				return
@@ -42,7 +43,8 @@ func TestRemovalWhileTheProcessExits(t *testing.T) {
 		requests := 0
 		e := &Executor{api: podmanAPI(t, map[string]http.HandlerFunc{
 			"DELETE containers/one": func(w http.ResponseWriter, _ *http.Request) {
-				if requests++; requests <= failures {
+				requests++
+				if requests <= failures {
 					http.Error(w, "container state improper: stopped", http.StatusInternalServerError)
 					return
 				}

@@ -97,7 +97,8 @@ func (sb *taskSandbox) create(ctx context.Context, spec *swarm.ContainerSpec) er
 	}
 	s := sandbox.Spec{Kind: sb.e.cfg.Kind, Devices: devices, BesideEngine: len(LocalNetworks(&sb.task.Spec)) > 0}
 	s.TaskSockets = sb.taskSockets(spec)
-	if s.Changes = sb.isAttachment; sb.joined != nil {
+	s.Changes = sb.isAttachment
+	if sb.joined != nil {
 		sb.joinSpec(&s)
 	}
 	if err := s.Write(dir); err != nil {

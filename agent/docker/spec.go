@@ -239,7 +239,8 @@ func (c *controller) resources(s *swarm.ContainerSpec) container.Resources {
 	}
 	out.Memory, out.NanoCPUs = r.Limits.MemoryBytes, r.Limits.NanoCPUs
 	if swap.Bytes != nil && out.Memory > 0 {
-		if out.MemorySwap = *swap.Bytes; out.MemorySwap >= 0 {
+		out.MemorySwap = *swap.Bytes
+		if out.MemorySwap >= 0 {
 			out.MemorySwap += out.Memory // the engine's limit covers both
 		}
 	}

@@ -36,7 +36,8 @@ func networkStats(root fs.FS, pid int) map[string]container.NetworkStats {
 	for line := range strings.Lines(usage.Text(root, "proc", strconv.Itoa(pid), "net/dev")) {
 		name, counters, ok := strings.Cut(line, ":")
 		f := strings.Fields(counters)
-		if name = strings.TrimSpace(name); !ok || len(f) < 12 || name == "lo" {
+		name = strings.TrimSpace(name)
+		if !ok || len(f) < 12 || name == "lo" {
 			continue // the header has no colon
 		}
 		var n [12]uint64

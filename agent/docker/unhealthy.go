@@ -40,7 +40,8 @@ func (c *controller) unhealthyAtStart(ctx context.Context, found *container.Insp
 	if left <= 0 {
 		return c.unhealthy(ctx, fmt.Errorf("%w; %s%s", cause, state.NeverHealthy, limit))
 	}
-	if c.patience = time.After(left); !c.slow {
+	c.patience = time.After(left)
+	if !c.slow {
 		c.slow = true
 		task.Progress(ctx, fmt.Sprintf("%s%s; it has %s to pass, or the check's start_period", state.NotHealthyYet,
 			strings.TrimPrefix(cause.Error(), errUnhealthy.Error()), limit))

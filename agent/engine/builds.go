@@ -51,7 +51,8 @@ func (r buildRoutes) prune(ctx context.Context, w http.ResponseWriter, req *http
 		if err != nil {
 			return errdefs.InvalidParameter(fmt.Errorf("%s must be a number of bytes: %w", key, err))
 		}
-		if limit = max(limit, int64(size)); size > 0 && key == "min-free-space" {
+		limit = max(limit, int64(size))
+		if size > 0 && key == "min-free-space" {
 			return refuse("pruning by free space", "use --keep-storage")
 		}
 	}

@@ -174,7 +174,8 @@ func (s *storedJSON) update(path string, record any, write func(path string, v a
 	if err != nil || bytes.Equal(data, *s) {
 		return err
 	}
-	if *s, err = data, write(path, json.RawMessage(data)); err != nil {
+	*s, err = data, write(path, json.RawMessage(data))
+	if err != nil {
 		*s = nil
 	}
 	return err

@@ -120,7 +120,8 @@ func (a *afterLine) Write(b []byte) (int, error) {
 		return a.to.Write(b)
 	}
 	i := bytes.IndexByte(b, '\n')
-	if a.passed = i >= 0; !a.passed {
+	a.passed = i >= 0
+	if !a.passed {
 		return len(b), nil
 	}
 	n, err := a.to.Write(b[i+1:])

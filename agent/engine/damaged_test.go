@@ -134,7 +134,8 @@ func TestDamagedContainerRecord(t *testing.T) {
 					t.Fatal("its files are gone")
 				}
 			}
-			if checkReport(t, dir, c.dir+"/container.json"); exists(c.dir) {
+			checkReport(t, dir, c.dir+"/container.json")
+			if exists(c.dir) {
 				t.Error("its folder stays without the damaged record")
 			}
 		})

@@ -78,7 +78,8 @@ func (l *launcher) configureGVisor(c *ctr, files fs.FS, s *shim.Spec, o *specs.S
 	if !c.HostConfig.ReadonlyRootfs {
 		return nil
 	}
-	if o.Root.Readonly = hasMountPoints(files, o); o.Root.Readonly || c.standsFor != nil {
+	o.Root.Readonly = hasMountPoints(files, o)
+	if o.Root.Readonly || c.standsFor != nil {
 		return nil
 	}
 	l.mountInit(o)
@@ -140,7 +141,8 @@ func filterGVisor(c *ctr, s *shim.Spec, o *specs.Spec) (err error) {
 	if text, _ := securityOption(c, "seccomp"); text == "" || text == "builtin" {
 		return nil
 	}
-	if o.Linux.Seccomp, err = seccompProfile(c, o.Process); o.Linux.Seccomp == nil {
+	o.Linux.Seccomp, err = seccompProfile(c, o.Process)
+	if o.Linux.Seccomp == nil {
 		return err
 	}
 	s.Runtime = append(s.Runtime, "--oci-seccomp")

@@ -130,12 +130,14 @@ func (hc *healthChecker) note(c *ctr, r *container.HealthcheckResult, starting b
 		next.FailingStreak, next.Status = 0, container.Healthy
 	case starting && next.Status == container.Starting:
 	default:
-		if next.FailingStreak++; next.FailingStreak >= retries {
+		next.FailingStreak++
+		if next.FailingStreak >= retries {
 			next.Status = container.Unhealthy
 		}
 	}
 	changed := next.Status != c.health.Status
-	if c.health = &next; changed {
+	c.health = &next
+	if changed {
 		c.settle()
 	}
 	hc.table.changeLocked(c)

@@ -121,7 +121,8 @@ func (l *lifecycle) followLocked(c *ctr) {
 		exit, err := c.shim().Watch(l.table.base, func(pid int) {
 			var first bool
 			l.table.change(c, func() {
-				if first, c.Pid = c.Pid == 0, pid; first {
+				first, c.Pid = c.Pid == 0, pid
+				if first {
 					c.Started = time.Now().UTC()
 				}
 			})

@@ -51,7 +51,8 @@ func TestPauseWithJobControl(t *testing.T) {
 			if time.Now().After(until) || strings.HasPrefix(got, "Z") {
 				t.Fatalf("the shell and its jobs have the states %s, want %s", got, want)
 			}
-			if got = ""; len(all) < 3 {
+			got = ""
+			if len(all) < 3 {
 				all = shim.Processes(shell.Process.Pid)
 			}
 			for _, pid := range all {

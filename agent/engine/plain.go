@@ -103,11 +103,13 @@ func (l *launcher) withoutNamespaces(c *ctr, s *shim.Spec) error {
 	}
 	// These replace earlier flags. With neither files nor a network of the machine, the sentry's filter allows it no
 	// call that opens a file or a socket.
-	if s.Runtime = append(s.Runtime, "--directfs=false"); box.HostConfig.NetworkMode.IsHost() {
+	s.Runtime = append(s.Runtime, "--directfs=false")
+	if box.HostConfig.NetworkMode.IsHost() {
 		s.Runtime = append(s.Runtime, "--net-raw=false")
 		return nil
 	}
-	if s.Runtime = append(s.Runtime, "--network=sandbox"); box.Direct {
+	s.Runtime = append(s.Runtime, "--network=sandbox")
+	if box.Direct {
 		s.Plain.Sandbox, err = box.sandboxDir()
 	}
 	return err

@@ -48,7 +48,8 @@ func TestRangeBreaksNothing(t *testing.T) {
 	e.restart(t, engine.NativeRuntime)
 
 	with := func(c container.Config, label string, env ...string) container.Config {
-		if c.Env = env; label != "" {
+		c.Env = env
+		if label != "" {
 			c.Labels = map[string]string{"meshswarm.owner": label}
 		}
 		return c

@@ -77,7 +77,8 @@ func (s *step) planMounts(ctx context.Context) error {
 			s.c.HostConfig.Tmpfs[at] = fmt.Sprint("exec,mode=1777,size=", cmp.Or(m.Size, s.c.HostConfig.Memory))
 		}
 		if m.Env != "" {
-			if s.secretEnv = append(s.secretEnv, secretenv.Variable(m.Env, at+".env")); len(s.secretEnv) == 1 {
+			s.secretEnv = append(s.secretEnv, secretenv.Variable(m.Env, at+".env"))
+			if len(s.secretEnv) == 1 {
 				bind(s.r.runtimes.program, secretenv.Path, false)
 			}
 		}

@@ -105,7 +105,8 @@ func (l *launcher) writeBundle(c *ctr, s *shim.Spec) error {
 	}
 	runtime := l.runtimes.of(c)
 	s.Launch, s.MemoryLimit = runtime != nil && runtime.Name == NativeRuntime, c.HostConfig.Memory
-	if s.GroupLimits = systemd.Find().GroupLimits(c.limits(), runtime != nil); len(s.GroupLimits) > 0 {
+	s.GroupLimits = systemd.Find().GroupLimits(c.limits(), runtime != nil)
+	if len(s.GroupLimits) > 0 {
 		s.Unit = fmt.Sprintf("meshswarm-%s-%s.scope", s.ID, newID()[:8]) // the last start's may still be there
 	}
 	o.Mounts = append(o.Mounts, containerMounts(c, s, runtime == nil)...)

@@ -158,7 +158,8 @@ func (rt *runtimes) recordOwner(root *os.File, name string, uid, gid int) error 
 		return err
 	}
 	r, _, err := owners.Read(owners.Path(fd), st.Mode) // it may have had another name before
-	if r.Owner = (owners.Owner{UID: uint32(uid), GID: uint32(gid)}); err == nil {
+	r.Owner = (owners.Owner{UID: uint32(uid), GID: uint32(gid)})
+	if err == nil {
 		err = owners.Write(owners.Path(fd), st.Mode, r, nil)
 	}
 	if err != nil && !errors.Is(err, owners.ErrNotKept) {

@@ -63,14 +63,16 @@ func (v *volumes) load(name string, users []string, log *slog.Logger) (err error
 		if !errors.Is(err, fs.ErrNotExist) {
 			log.Error("read "+path, "err", err)
 		}
-		if x = v.recover(name); x == nil {
+		x = v.recover(name)
+		if x == nil {
 			_, _ = os.Remove(path), syscall.Rmdir(filepath.Dir(path))
 			return nil
 		}
 		err = jsonfile.SetAside(path)
 	}
 	// The containers decide: the record may name some that are lost, or lack some.
-	if slices.Sort(users); !slices.Equal(slices.Sorted(slices.Values(x.Users)), users) {
+	slices.Sort(users)
+	if !slices.Equal(slices.Sorted(slices.Values(x.Users)), users) {
 		x.Users = users
 	}
 	x.dir, v.all[name] = v.dataDir(x.volumeRecord), x

@@ -152,7 +152,8 @@ func (v *volumes) makeDir(x *vol) error {
 
 // makeDirs is os.MkdirAll for directories that containers see: the node's umask does not count.
 func makeDirs(dir string, mode uint32) error {
-	if dir = filepath.Clean(dir); exists(dir) {
+	dir = filepath.Clean(dir)
+	if exists(dir) {
 		return os.MkdirAll(dir, 0) // only says what is in the way
 	}
 	if above := filepath.Dir(dir); above != dir {
@@ -285,7 +286,8 @@ func hasOthersFiles(dir string) (found bool) {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		if found = err != nil || int(info.Sys().(*syscall.Stat_t).Uid) != os.Getuid(); found {
+		found = err != nil || int(info.Sys().(*syscall.Stat_t).Uid) != os.Getuid()
+		if found {
 			return filepath.SkipAll
 		}
 		return nil

@@ -160,7 +160,8 @@ func TestGivenAwayAfterAdoption(t *testing.T) {
 	if err := os.Chown(x.dir, 999, 0); err != nil || !hasRealOwners(dir) {
 		t.Errorf("it has none after a chown: %v", err)
 	}
-	if open(false); !hasRealOwners(dir) {
+	open(false)
+	if !hasRealOwners(dir) {
 		t.Error("a start without the range forgets them")
 	}
 }

@@ -78,7 +78,8 @@ func (c *Conn) Send(v any, fds ...int) error {
 		n, files := min(len(data), partSize), min(len(fds), partFiles)
 		part := append([]byte{morePart}, data[:n]...)
 		rights := fdpass.Rights(fds[:files]...)
-		if data, fds = data[n:], fds[files:]; len(data)+len(fds) == 0 {
+		data, fds = data[n:], fds[files:]
+		if len(data)+len(fds) == 0 {
 			part[0] = lastPart
 		}
 		if _, _, err := c.conn.WriteMsgUnix(part, rights, nil); err != nil || part[0] == lastPart {
@@ -94,7 +95,8 @@ func (c *Conn) Receive(v any) (fds []int, err error) {
 	part := make([]byte, 1+partSize)
 	for last := false; !last && err == nil; {
 		n, more, failed := fdpass.Read(c.conn, part, partFiles)
-		switch fds = append(fds, more...); {
+		fds = append(fds, more...)
+		switch {
 		case failed != nil:
 			err = failed
 		case n == 0:

@@ -69,7 +69,8 @@ func (x *Exchange) findOnce(ctx context.Context, name string) (Image, error) {
 	slices.SortFunc(managers, func(a, b Peer) int { return a.Addr.Compare(b.Addr) })
 	found, errs := make([]Image, len(managers)), make([]error, len(managers))
 	each(len(managers), func(i int) {
-		if found[i], errs[i] = x.find(ctx, managers[i].Addr, name); errs[i] != nil {
+		found[i], errs[i] = x.find(ctx, managers[i].Addr, name)
+		if errs[i] != nil {
 			x.log.Debug("ask a manager for an image", "image", name, "peer", managers[i].Hostname, "err", errs[i])
 		}
 	})

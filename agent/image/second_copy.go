@@ -78,7 +78,8 @@ func (s *SecondCopies) Check(ctx context.Context, names []string, now time.Time)
 	for _, name := range names {
 		at, known := s.due[name]
 		if known && len(peers) > 0 && (changed || !at.After(now)) {
-			if at = now; s.ensure(ctx, name, peers, now) {
+			at = now
+			if s.ensure(ctx, name, peers, now) {
 				at = now.Add(recheck)
 				s.setLone(name, nil)
 			}

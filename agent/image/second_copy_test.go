@@ -45,10 +45,12 @@ func TestSecondCopies(t *testing.T) {
 				Pullable:    func(context.Context, string) bool { return tt.pullable },
 				NeedsLogin:  func(string) bool { return tt.private },
 			}
-			if s.Check(t.Context(), names, time.Now()); tt.late {
+			s.Check(t.Context(), names, time.Now())
+			if tt.late {
 				s.Check(t.Context(), names, time.Now())
 			}
-			if n[tt.on].engine.add(id, data, "shop:1"); tt.pulled {
+			n[tt.on].engine.add(id, data, "shop:1")
+			if tt.pulled {
 				n[tt.on].engine.digests[id] = []string{"shop@" + id}
 			}
 			s.Check(t.Context(), names, time.Now())
@@ -85,7 +87,8 @@ func TestLogins(t *testing.T) {
 		l := &Logins{
 			Exchange: n[0].Exchange,
 			Ask: func(_ context.Context, name, auth string) error {
-				if asked++; auth == "" && name == private.Name {
+				asked++
+				if auth == "" && name == private.Name {
 					return cerrdefs.ErrPermissionDenied
 				} else if auth != "" && auth != valid {
 					return cerrdefs.ErrUnauthenticated.WithMessage("it has expired")
@@ -114,14 +117,17 @@ func TestLogins(t *testing.T) {
 			t.Errorf("leader %v: pulled %q; %+v, %+v", leader, pulled, l.tried[private], l.tried[public])
 		}
 		valid = ""
-		if after(tryLoginEvery); l.Refusal(private) != "it has expired" || !l.Needed(private.Name) {
+		after(tryLoginEvery)
+		if l.Refusal(private) != "it has expired" || !l.Needed(private.Name) {
 			t.Errorf("after its end: %+v", l.tried[private])
 		}
-		if after(time.Hour); asked > 0 {
+		after(time.Hour)
+		if asked > 0 {
 			t.Error("a refused login is repeated soon")
 		}
 		valid = "job"
-		if after(tryRefusedEvery); l.Refusal(private) != "" {
+		after(tryRefusedEvery)
+		if l.Refusal(private) != "" {
 			t.Error("a login that works again is reported")
 		}
 	}

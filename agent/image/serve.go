@@ -196,7 +196,8 @@ func (x *Exchange) endUpload(node netip.Addr) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	<-x.uploads
-	if x.uploadsTo[node]--; x.uploadsTo[node] == 0 {
+	x.uploadsTo[node]--
+	if x.uploadsTo[node] == 0 {
 		delete(x.uploadsTo, node)
 	}
 }

@@ -41,13 +41,15 @@ func (u *Unpublished) Among(
 	u.mu.Unlock()
 	origins := make([]origin, len(names))
 	each(len(names), func(i int) {
-		if origins[i] = before[names[i]]; !now.Before(origins[i].expires) {
+		origins[i] = before[names[i]]
+		if !now.Before(origins[i].expires) {
 			origins[i] = u.look(ctx, names[i], pullable, now)
 		}
 	})
 	known, found := map[string]origin{}, map[string]bool{}
 	for i, name := range names {
-		if known[name] = origins[i]; origins[i].onlyHere {
+		known[name] = origins[i]
+		if origins[i].onlyHere {
 			found[name] = true
 		}
 	}

@@ -66,7 +66,8 @@ func (c *Cluster) Addrs() []string {
 		if x.Addr == "" {
 			continue
 		}
-		if out = append(out, x.Addr); x.ID == c.nodeID {
+		out = append(out, x.Addr)
+		if x.ID == c.nodeID {
 			out[0], out[len(out)-1] = out[len(out)-1], out[0]
 		}
 	}

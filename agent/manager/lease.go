@@ -43,7 +43,8 @@ func (c Client) Lease(ctx context.Context, q lease.Question) (lease.Answer, erro
 	}
 	last := result{err: errors.New("no manager is known")}
 	for range c.Managers {
-		if last = <-results; last.err == nil {
+		last = <-results
+		if last.err == nil {
 			break
 		}
 	}

@@ -89,7 +89,8 @@ func (c *Cluster) changeRole(ctx context.Context, n *state.Node) error {
 	c.log.Info("node becomes a worker", "node", n.ID)
 	marked := false
 	err := c.changeNode(ctx, n.ID, func(n *state.Node) {
-		if marked = roleDue(n) && n.Role == swarm.NodeRoleManager; marked {
+		marked = roleDue(n) && n.Role == swarm.NodeRoleManager
+		if marked {
 			n.Former = true
 		}
 	})

@@ -185,7 +185,8 @@ func (s *Supervisor) noteFailure(err error) (storage bool, _ error) {
 		return false, nil
 	}
 	var failure *raft.StorageError
-	if storage = errors.As(err, &failure) && !errors.Is(err, raft.ErrInUse); storage && s.storageErr == nil {
+	storage = errors.As(err, &failure) && !errors.Is(err, raft.ErrInUse)
+	if storage && s.storageErr == nil {
 		s.storageErr, err = failure, fmt.Errorf("%w: %s", err, failure.Advice())
 	}
 	s.problem = err.Error()

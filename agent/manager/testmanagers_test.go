@@ -268,7 +268,8 @@ func (c *testManagers) becomes(id string, role swarm.NodeRole) (n *state.Node) {
 		if m == nil {
 			return errors.New("nobody leads")
 		}
-		if n = m.store.View().Node(id); n.Role != role {
+		n = m.store.View().Node(id)
+		if n.Role != role {
 			return fmt.Errorf("it is a %s", n.Role)
 		}
 		return nil
@@ -301,7 +302,8 @@ func (c *testManagers) managed(ids ...string) {
 			}
 		}
 		for _, list := range [][]string{roles, members, seats} {
-			if slices.Sort(list); !slices.Equal(list, ids) {
+			slices.Sort(list)
+			if !slices.Equal(list, ids) {
 				return fmt.Errorf("by role %v, in raft %v, running %v", roles, members, seats)
 			}
 		}

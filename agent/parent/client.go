@@ -123,7 +123,8 @@ func (c *Client) say(m message) {
 	if c.report.Kind == "" && m.Kind != kindStarted {
 		return
 	}
-	if c.report = m; m.Kind != "" {
+	c.report = m
+	if m.Kind != "" {
 		_ = c.conn.Send(m) // Listen notices a parent that is gone
 	}
 }

@@ -269,7 +269,8 @@ func (p *parent) next(late <-chan time.Time) (r received) {
 	case <-p.exits:
 		p.reap()
 	case r = <-p.messages:
-		if r.from.closed = r.end; !r.end {
+		r.from.closed = r.end
+		if !r.end {
 			r.from.last, r.from.heard = r.message, time.Now()
 			r.from.tookOver = r.from.tookOver || r.Kind == kindTookOver || r.Kind == kindHealthy
 		}

@@ -206,7 +206,8 @@ func (n *testNode) wantProgram(t *testing.T, version string) {
 
 func (n *testNode) wantExit(t *testing.T, code int) {
 	t.Helper()
-	if _ = n.Wait(); n.ProcessState.ExitCode() != code {
+	_ = n.Wait()
+	if n.ProcessState.ExitCode() != code {
 		t.Errorf("%v, want exit code %d", n.ProcessState, code)
 	}
 }

@@ -157,7 +157,8 @@ func (p *parent) execInstalled() {
 	var err error
 	for _, a := range p.agents { // the current one is the newest
 		fd, dupErr := a.conn.Dup()
-		if err = errors.Join(err, dupErr); dupErr == nil {
+		err = errors.Join(err, dupErr)
+		if dupErr == nil {
 			defer handover.Close(fd)
 			s.Agents = append(s.Agents, runningAgent{PID: a.pid, FD: fd})
 		}

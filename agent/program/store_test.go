@@ -33,7 +33,8 @@ func newStore(t *testing.T) *Store {
 
 func (s *Store) stage(t *testing.T, sum string) (path, version string, err error) {
 	path, err = s.Stage(t.Context(), sum, func(v Version) error {
-		if version = v.Version; version == "unfit" {
+		version = v.Version
+		if version == "unfit" {
 			return errors.New("unfit")
 		}
 		return nil

@@ -89,7 +89,8 @@ func trusts(self *secrets.Identity, peer secrets.Peer) bool {
 const levelHeader = "Meshswarm-Level"
 
 func withLevel(h http.Header) http.Header {
-	if h = h.Clone(); h == nil {
+	h = h.Clone()
+	if h == nil {
 		h = http.Header{}
 	}
 	h.Set(levelHeader, strconv.Itoa(state.Level))

@@ -136,7 +136,8 @@ func (t *connTracker) identify(c *conn, node string) error {
 func (t *connTracker) dropAnonymousLocked(c *conn) {
 	t.anonymous--
 	own := t.sources[c.source]
-	if own.Remove(c.element); own.Len() == 0 {
+	own.Remove(c.element)
+	if own.Len() == 0 {
 		delete(t.sources, c.source)
 	}
 	c.element = nil
@@ -232,7 +233,8 @@ func sourceOf(addr string) string {
 	if err != nil {
 		return host
 	}
-	if ip = ip.Unmap().WithZone(""); ip.Is6() {
+	ip = ip.Unmap().WithZone("")
+	if ip.Is6() {
 		if p, err := ip.Prefix(64); err == nil {
 			return p.String()
 		}

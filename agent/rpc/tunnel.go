@@ -129,7 +129,8 @@ func dialOrTunnel(ctx context.Context, dial dialFunc, cfg func() *tls.Config, ad
 			if r.err == nil {
 				return r.conn, nil
 			}
-			if delete(pending, r.via); r.via == addr {
+			delete(pending, r.via)
+			if r.via == addr {
 				failed = r.err
 			}
 		case <-late.C:

@@ -67,7 +67,8 @@ func Sockets(ctx context.Context, dir string) ([]Socket, error) {
 		if err != nil {
 			return nil, err
 		}
-		if out = append(out, r.Sockets...); len(out) > maxSockets {
+		out = append(out, r.Sockets...)
+		if len(out) > maxSockets {
 			return nil, fmt.Errorf("%w: more than %d sockets", errProtocol, maxSockets)
 		}
 		if !r.More {

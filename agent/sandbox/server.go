@@ -224,10 +224,12 @@ func sendSockets(fd int, all iter.Seq[Socket]) {
 	var batch []Socket
 	total := 0
 	for s := range all {
-		if total++; total > maxSockets {
+		total++
+		if total > maxSockets {
 			break
 		}
-		if batch = append(batch, s); len(batch) == socketsPerReply {
+		batch = append(batch, s)
+		if len(batch) == socketsPerReply {
 			if !send(fd, reply{Version: protocolVersion, Sockets: batch, More: true}) {
 				return
 			}

@@ -49,7 +49,8 @@ func TestTrafficCount(t *testing.T) {
 			s := tc.diagSocket
 			s.remote, s.timed = client, true
 			got := Traffic{Silent: -1}
-			if got.count(s, true); got != tc.want {
+			got.count(s, true)
+			if got != tc.want {
 				t.Errorf("%+v, want %+v", got, tc.want)
 			}
 		})

@@ -43,7 +43,8 @@ func TestSecret(t *testing.T) {
 		filepath.Join(dir, "vault.sock"),
 		"secretprovider",
 		func(r secretdriver.Request) (int, any) {
-			switch calls++; r.SecretName {
+			calls++
+			switch r.SecretName {
 			case "none":
 				return 200, value{Err: "no such secret"}
 			case "empty":

@@ -207,7 +207,8 @@ func TestWhatEndsGoes(t *testing.T) {
 	}
 	s.reports["a"] = &Report{Clock: 1000 * second}
 	s.clock = s.clock.Add(quietAfter)
-	if s.step(); len(s.now.Load().pairs) != 0 {
+	s.step()
+	if len(s.now.Load().pairs) != 0 {
 		t.Errorf("quiet pairs stay: %v", s.now.Load().pairs)
 	}
 }
@@ -221,7 +222,8 @@ func TestIdleNodeRests(t *testing.T) {
 		for range rounds {
 			clock += 10 * second
 			s.reports["idle"] = &Report{Clock: clock}
-			if s.step(); s.now.Load().reports["idle"].report.Clock == clock {
+			s.step()
+			if s.now.Load().reports["idle"].report.Clock == clock {
 				n++
 			}
 		}
@@ -370,7 +372,8 @@ func TestMetricsAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		text, _ := io.ReadAll(resp.Body)
-		if resp.Body.Close(); !strings.Contains(string(text), want) {
+		resp.Body.Close()
+		if !strings.Contains(string(text), want) {
 			t.Errorf("%s: %s", path, text)
 		}
 	}

@@ -43,7 +43,8 @@ func (r *restarts) follow(ctx context.Context, store *state.Store, w *state.Watc
 	for {
 		commits, err := w.Next(ctx)
 		if err != nil {
-			if w.Close(); !errors.Is(err, state.ErrLagged) {
+			w.Close()
+			if !errors.Is(err, state.ErrLagged) {
 				return
 			}
 			_, w = store.ViewAndWatch()

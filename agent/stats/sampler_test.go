@@ -127,7 +127,8 @@ func TestNodeInContainer(t *testing.T) {
 
 func TestThisMachine(t *testing.T) {
 	var r Report
-	if readMachine(os.DirFS("/"), true, &r); r.Cores == 0 || r.Memory == 0 || r.Memory > r.MemoryTotal {
+	readMachine(os.DirFS("/"), true, &r)
+	if r.Cores == 0 || r.Memory == 0 || r.Memory > r.MemoryTotal {
 		t.Errorf("%+v", r)
 	}
 	polltest.Within(t, 2*time.Minute, "this process has worked",

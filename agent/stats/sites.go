@@ -164,7 +164,8 @@ func (s *snapshot) writeSites(w io.Writer) {
 		var sum uint64
 		for i, n := range one.of.Buckets {
 			bound := "+Inf"
-			if sum += n; i < len(ownapi.LatencyBounds) {
+			sum += n
+			if i < len(ownapi.LatencyBounds) {
 				bound = fmt.Sprint(ownapi.LatencyBounds[i].Seconds())
 			}
 			fmt.Fprintf(w, "%s_bucket%s,le=%q} %d\n", name, strings.TrimSuffix(one.labels, "}"), bound, sum)

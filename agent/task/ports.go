@@ -71,7 +71,8 @@ func (r *runner) readiness(
 	if waited < min(publishedWait, state.UpdateTimeout(t.ServiceLabels)/2) {
 		missing = append(missing, want.Published...)
 	}
-	if missing = without(missing, reachable(all)); len(missing) > 0 {
+	missing = without(missing, reachable(all))
+	if len(missing) > 0 {
 		return o, notListening(missing[0], all, err)
 	}
 	o = r.observed(t, reachable(all))
@@ -236,7 +237,8 @@ func notListening(port uint16, all []netip.AddrPort, err error) string {
 		names = append(names, name)
 	}
 	slices.Sort(names)
-	switch names = slices.Compact(names); {
+	names = slices.Compact(names)
+	switch {
 	case err != nil:
 		return fmt.Sprintf("%s, as far as is known: %v", text, err)
 	case len(names) == 0:

@@ -154,7 +154,8 @@ func (r *runner) shutdown(ctx context.Context, o order) error {
 		r.set(ctx, swarm.TaskStateShutdown, "shutdown", "")
 		return nil
 	}
-	if r.drain(ctx, o); ctx.Err() != nil {
+	r.drain(ctx, o)
+	if ctx.Err() != nil {
 		return errOrder
 	}
 	if err := ctl.Shutdown(ctx); errors.Is(err, ErrPreStop) {

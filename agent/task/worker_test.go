@@ -141,7 +141,8 @@ func (n *node) poll(f func() string) {
 	n.t.Helper()
 	last := ""
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if last = f(); last == "" {
+		last = f()
+		if last == "" {
 			return
 		}
 	}

@@ -20,7 +20,8 @@ func RemoveAll(dir string) error {
 	if !errors.Is(err, fs.ErrPermission) || os.Getuid() == 0 {
 		return err
 	}
-	if openFolders(dir); os.RemoveAll(dir) == nil { // that needs no namespace
+	openFolders(dir)
+	if os.RemoveAll(dir) == nil { // that needs no namespace
 		return nil
 	}
 	cmd := exec.Command("/proc/self/exe")

@@ -89,7 +89,8 @@ func tidy(v any) any {
 				}
 				one = string(text)
 			}
-			if v[key] = tidy(one); v[key] == nil {
+			v[key] = tidy(one)
+			if v[key] == nil {
 				delete(v, key)
 			}
 		}

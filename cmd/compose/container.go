@@ -195,7 +195,8 @@ func (l *load) absoluteProfiles(service map[string]any) {
 	for i, one := range list {
 		option, _ := one.(string)
 		file, ok := strings.CutPrefix(option, "seccomp")
-		if file = strings.TrimLeft(file, ":="); ok && file != "" && !slices.Contains(seccompWords, file) &&
+		file = strings.TrimLeft(file, ":=")
+		if ok && file != "" && !slices.Contains(seccompWords, file) &&
 			!filepath.IsAbs(file) {
 			list[i] = "seccomp=" + filepath.Join(l.dir, file)
 		}

@@ -183,7 +183,8 @@ func (f *envFile) value(line int, name, text string) (string, error) {
 		return "", fmt.Errorf("%s has more than %d variables", name, maxNested)
 	}
 	escaped, grown := f.escape(line, name, text)
-	if f.total += grown; grown > maxVariable || f.total > maxText {
+	f.total += grown
+	if grown > maxVariable || f.total > maxText {
 		return "", fmt.Errorf("with its variables replaced %s has more than %d KiB", name, maxVariable>>10)
 	}
 	value, err := f.parse(escaped)

@@ -101,7 +101,8 @@ func (l *load) lookup(name string) (string, bool) {
 func (l *load) defaultFiles() error {
 	separator := cmp.Or(l.env[consts.ComposePathSeparator], string(os.PathListSeparator))
 	for name := range strings.SplitSeq(l.env[consts.ComposeFilePath], separator) {
-		if name = strings.TrimSpace(name); name == "" {
+		name = strings.TrimSpace(name)
+		if name == "" {
 			continue
 		}
 		if _, err := os.Stat(name); name != stdin && err != nil {
@@ -149,7 +150,8 @@ func (l *load) chooseName() error {
 		return CheckName(l.Stack)
 	}
 	at, variable := "", l.env[projectVariable]
-	switch l.Stack = l.nameInFiles(l.lookup); {
+	l.Stack = l.nameInFiles(l.lookup)
+	switch {
 	case l.Stack != "":
 		at = l.sources.position("name")
 		if variable != "" && variable != l.Stack {

@@ -34,7 +34,8 @@ func (s *sourceFiles) follow(doc *yaml.Node, path, dir string) error {
 	seen := map[string]bool{}
 	for i := 1; i < len(services.Content); i += 2 {
 		_, file := extended(resolved(services.Content[i]))
-		if file = s.path(file, dir); file == "" || seen[file] || file == path {
+		file = s.path(file, dir)
+		if file == "" || seen[file] || file == path {
 			continue
 		}
 		seen[file] = true
@@ -149,7 +150,8 @@ func (s *sourceFiles) correct(name, read, value string) {
 
 // texts returns the values of a list, or a single value as a list.
 func texts(n *yaml.Node) []string {
-	if n = resolved(n); n == nil {
+	n = resolved(n)
+	if n == nil {
 		return nil
 	}
 	if n.Kind == yaml.ScalarNode {

@@ -61,7 +61,8 @@ func (l *load) unsetNotes() []string {
 	var all []note
 	for _, name := range l.unset {
 		n := note{text: fmt.Sprintf("variable %s is not set: it is replaced by an empty string", name)}
-		if n.file, n.line = l.sources.firstUse(name); n.line > 0 {
+		n.file, n.line = l.sources.firstUse(name)
+		if n.line > 0 {
 			n.text = fmt.Sprintf("%s:%d: %s", l.sources.files[n.file].name, n.line, n.text)
 		}
 		all = append(all, n)

@@ -89,7 +89,8 @@ func jobsToServices(l *load, model map[string]any) {
 				labels[key] = value
 			}
 		}
-		if deploy["labels"] = labels; deploy["restart_policy"] == nil {
+		deploy["labels"] = labels
+		if deploy["restart_policy"] == nil {
 			deploy["restart_policy"] = map[string]any{"condition": "none"}
 		}
 		delete(job, "triggers")

@@ -227,7 +227,8 @@ func (t *keyTree) checkMerged(n *yaml.Node, path []string, seen map[*yaml.Node]b
 // near returns " (did you mean …?)" with the specification's key that is most similar to a wrong one.
 func (t *keyTree) near(path []string, wrong string) string {
 	for _, part := range path {
-		if t = t.below(part); t == nil {
+		t = t.below(part)
+		if t == nil {
 			return ""
 		}
 	}

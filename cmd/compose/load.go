@@ -62,7 +62,8 @@ func Load(ctx context.Context, from Source) (*Stack, error) {
 	if err != nil {
 		return nil, err
 	}
-	if l.namedByDir = l.Stack == ""; l.namedByDir {
+	l.namedByDir = l.Stack == ""
+	if l.namedByDir {
 		l.Stack = strings.Trim(loader.NormalizeProjectName(filepath.Base(l.dir)), "-_")
 		const text = "the stack has no name: give one on the command line%s, or write `name: …` at the top of " +
 			"the file"
@@ -224,7 +225,8 @@ func (l *load) merge(ctx context.Context) (err error) {
 		return l.explainErrors(err)
 	}
 	if !l.Raw {
-		if jobsToServices(l, model); len(l.problems) > 0 {
+		jobsToServices(l, model)
+		if len(l.problems) > 0 {
 			return l.withUnset(errors.Join(l.problems...))
 		}
 	}
@@ -247,7 +249,8 @@ func (l *load) merge(ctx context.Context) (err error) {
 	if l.project, err = loader.ModelToProject(model, loader.ToOptions(&l.config, options), l.config); err != nil {
 		return l.withUnset(l.withPlace(err))
 	}
-	if l.resolveFiles(); len(l.problems) > 0 {
+	l.resolveFiles()
+	if len(l.problems) > 0 {
 		return l.withUnset(errors.Join(l.problems...))
 	}
 	l.checkServiceKeys(l.model)
@@ -257,7 +260,8 @@ func (l *load) merge(ctx context.Context) (err error) {
 func (l *load) profiles() []string {
 	list := slices.Clone(l.Profiles)
 	for name := range strings.SplitSeq(l.env[profileVariable], ",") {
-		if name = strings.TrimSpace(name); name != "" {
+		name = strings.TrimSpace(name)
+		if name != "" {
 			list = append(list, name)
 		}
 	}

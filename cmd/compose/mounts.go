@@ -29,7 +29,8 @@ func (l *load) mount(v types.ServiceVolumeConfig) (mount.Mount, error) {
 	// data:/data:z: engines set these labels themselves
 	if b := v.Bind; b != nil && b.SELinux != "" && v.Type != types.VolumeTypeBind {
 		other := *b
-		if other.SELinux = ""; reflect.ValueOf(other).IsZero() {
+		other.SELinux = ""
+		if reflect.ValueOf(other).IsZero() {
 			v.Bind = nil
 		}
 	}

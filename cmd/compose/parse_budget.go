@@ -30,7 +30,8 @@ func (b *parseBudget) Read(to []byte) (int, error) {
 		if b.limit == 0 {
 			b.limit = allocated() + maxParseMemory
 		}
-		if b.exceeded = allocated() > b.limit; b.exceeded {
+		b.exceeded = allocated() > b.limit
+		if b.exceeded {
 			return 0, errTooLarge
 		}
 	}

@@ -69,7 +69,8 @@ func items(n *yaml.Node) []*yaml.Node {
 }
 
 func scalar(n *yaml.Node) string {
-	if n = resolved(n); n == nil || n.Kind != yaml.ScalarNode {
+	n = resolved(n)
+	if n == nil || n.Kind != yaml.ScalarNode {
 		return ""
 	}
 	return n.Value
@@ -119,7 +120,8 @@ func (s *sourceFiles) inherited(path []string, depth int) string {
 
 // descend returns the value of a key in a mapping, or an item of a list by its number.
 func descend(n *yaml.Node, part string) (k, v *yaml.Node) {
-	if n = resolved(n); n == nil || n.Kind != yaml.SequenceNode {
+	n = resolved(n)
+	if n == nil || n.Kind != yaml.SequenceNode {
 		return entry(n, part)
 	}
 	if i, err := strconv.Atoi(part); err == nil && i < len(n.Content) {
@@ -135,7 +137,8 @@ func (f *sourceFile) line(path []string) int {
 		n := root(doc)
 		var k *yaml.Node
 		for _, part := range path {
-			if k, n = descend(n, part); k == nil {
+			k, n = descend(n, part)
+			if k == nil {
 				break
 			}
 		}

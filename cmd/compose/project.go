@@ -113,7 +113,8 @@ func (l *load) pathOf(source, written string) string {
 	})
 	rel, inside := below(l.dir, source)
 	private, atHome := below(l.Machine.Home, source)
-	switch own = own && !l.Sealed && rel != ""; {
+	own = own && !l.Sealed && rel != ""
+	switch {
 	case own && inside && rel != ".":
 		return "./" + rel
 	case own && (inside || !atHome || !strings.HasPrefix(private, ".")): // ../.ssh is not the project's

@@ -116,7 +116,8 @@ var (
 )
 
 func (p *proxyLabels) readRule(rule string) bool {
-	if rule = ruleSpaces.ReplaceAllString(rule, "$1"); !plainRule.MatchString(rule) {
+	rule = ruleSpaces.ReplaceAllString(rule, "$1")
+	if !plainRule.MatchString(rule) {
 		return false
 	}
 	path := strings.Trim(valueInRule.FindString(pathInRule.FindString(rule)), "`\"")

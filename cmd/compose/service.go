@@ -212,13 +212,15 @@ func resources(s *types.ServiceConfig, d *types.DeployConfig) (*swarm.ResourceRe
 	limits, reserved := d.Resources.Limits, d.Resources.Reservations
 	if s.CPUS != 0 || s.MemLimit != 0 || s.PidsLimit > 0 {
 		own := types.Resource{NanoCPUs: types.NanoCPUs(s.CPUS), MemoryBytes: s.MemLimit, Pids: max(0, s.PidsLimit)}
-		if limits = mergeOlder(limits, own); limits == nil {
+		limits = mergeOlder(limits, own)
+		if limits == nil {
 			return nil, errors.New("cpus, mem_limit or pids_limit and deploy.resources.limits contradict each other: " +
 				"keep deploy.resources.limits")
 		}
 	}
 	if s.MemReservation != 0 {
-		if reserved = mergeOlder(reserved, types.Resource{MemoryBytes: s.MemReservation}); reserved == nil {
+		reserved = mergeOlder(reserved, types.Resource{MemoryBytes: s.MemReservation})
+		if reserved == nil {
 			return nil, errors.New("mem_reservation and deploy.resources.reservations contradict each other: keep " +
 				"deploy.resources.reservations")
 		}

@@ -93,7 +93,8 @@ func setRoute(site *state.Site, key string, value any) error {
 		_, site.Path, err = state.ParseRoute("host/" + strings.TrimPrefix(text, "/"))
 	case key == "port":
 		port, wrong := strconv.ParseUint(text, 10, 16)
-		if site.Port = uint16(port); wrong != nil || port == 0 {
+		site.Port = uint16(port)
+		if wrong != nil || port == 0 {
 			err = fmt.Errorf("%q is not a port: write the port on which the tasks listen", text)
 		}
 	case strings.ContainsAny(text, ":/"):

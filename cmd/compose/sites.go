@@ -48,13 +48,15 @@ func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]st
 			site, err = state.ParseSite(item)
 		case map[string]any:
 			here.checkCommas(item, report)
-			if site = longSite(item, report); len(l.problems) == before {
+			site = longSite(item, report)
+			if len(l.problems) == before {
 				err = site.Check()
 			}
 		default:
 			err = errors.New("write HOST[/PATH]:PORT, a mapping with host and port, or a list of these")
 		}
-		if report(err); len(l.problems) > before {
+		report(err)
+		if len(l.problems) > before {
 			continue
 		}
 		site = withSwarmSecrets(l, site, report)

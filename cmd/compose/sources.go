@@ -86,7 +86,8 @@ func readAll(r io.Reader, name string, max int64) ([]byte, error) {
 
 // add parses a file, and those that it includes and extends. dir is what its relative paths start from.
 func (s *sourceFiles) add(path, dir string, text []byte) error {
-	if s.visits++; s.visits > maxFiles {
+	s.visits++
+	if s.visits > maxFiles {
 		return fmt.Errorf("the files include or extend one another more than %d times: is there a cycle?", maxFiles)
 	}
 	f := s.file(path)
@@ -212,7 +213,8 @@ func (w *measurer) of(n *yaml.Node, depth int) (size, error) {
 		if err != nil {
 			return size{}, err
 		}
-		if sum.add(c); !sum.fits() {
+		sum.add(c)
+		if !sum.fits() {
 			return size{}, fmt.Errorf("%d: %w", n.Line, errTooLarge)
 		}
 	}

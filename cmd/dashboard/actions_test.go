@@ -38,7 +38,8 @@ func TestActions(t *testing.T) {
 			if err := messages.Decode(&m); err != nil {
 				t.Fatal(err)
 			}
-			if got += m.Text + m.Error; m.Done {
+			got += m.Text + m.Error
+			if m.Done {
 				got += "."
 			}
 		}

@@ -115,7 +115,8 @@ func (r *reader) read(ctx context.Context) (tables snapshot, state string, err e
 func (r *reader) storeIndex(ctx context.Context) (index, state string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	switch index, err = r.own.Index(ctx); {
+	index, err = r.own.Index(ctx)
+	switch {
 	case ownapi.StatusOf(err) == http.StatusServiceUnavailable:
 		return "", leaderless, nil
 	case err != nil && ownapi.StatusOf(err) == 0:

@@ -27,7 +27,8 @@ func newViewer(t testing.TB, rows, columns uint) *viewer {
 		for i, r := range f.Rows {
 			v.rows[v.top+i] = r
 		}
-		if v.top, v.latest = v.top+f.Scrolled, f; f.Forget {
+		v.top, v.latest = v.top+f.Scrolled, f
+		if f.Forget {
 			v.rows, v.top = v.rows[v.top:], 0
 		}
 		return nil

@@ -110,7 +110,8 @@ func (w *watcher) run(ctx context.Context) {
 		manager := w.manager()
 		r := &reader{own: ownClient(w.cfg.Commands, manager), manager: manager, name: name}
 		err := w.follow(ctx, r, past)
-		if name = r.name; !w.watched() {
+		name = r.name
+		if !w.watched() {
 			continue
 		}
 		if r.wasLive {
@@ -169,7 +170,8 @@ func (w *watcher) follow(ctx context.Context, r *reader, past *timeline) error {
 		}
 		tables["events"] = past.table()
 		w.publish(tables.with(linkTable(link{State: state, Manager: r.name})))
-		if r.wasLive = r.wasLive || state == live; state != live && len(w.cfg.Managers) > 1 {
+		r.wasLive = r.wasLive || state == live
+		if state != live && len(w.cfg.Managers) > 1 {
 			return nil
 		}
 		// A large swarm is read less often, so that a page takes at most a third of a manager's processor.

@@ -89,7 +89,8 @@ func serveModes(ln net.Listener, reports chan<- string) {
 		go func() {
 			defer c.Close()
 			mode := make([]byte, 1)
-			switch _, _ = c.Read(mode); mode[0] {
+			_, _ = c.Read(mode)
+			switch mode[0] {
 			case 'e':
 				all, _ := io.ReadAll(c)
 				_, _ = c.Write(all)
@@ -233,7 +234,8 @@ func TestContextKeepsItsSwarm(t *testing.T) {
 		ln := listen(swarm)
 		go func() {
 			_ = http.Serve(ln, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if w.Header().Set("Swarm", "active/manager"); strings.HasSuffix(r.URL.Path, "/info") {
+				w.Header().Set("Swarm", "active/manager")
+				if strings.HasSuffix(r.URL.Path, "/info") {
 					_, _ = io.WriteString(w, `{"Swarm": {"Cluster": {"ID": "`+swarm+`"}}}`)
 					return
 				}

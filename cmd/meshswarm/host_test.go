@@ -43,7 +43,8 @@ func oneConfig(name string, status int) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		w.Header().Set("Api-Version", "1.47")
-		if w.WriteHeader(status); status == http.StatusOK {
+		w.WriteHeader(status)
+		if status == http.StatusOK {
 			fmt.Fprintf(w, `[{"ID":"c1","Spec":{"Name":%q}}]`, name)
 		} else {
 			fmt.Fprintf(w, `{"message":%q}`, name)

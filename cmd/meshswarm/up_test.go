@@ -31,13 +31,15 @@ func TestUpKeepsTokensOutOfLogs(t *testing.T) {
 		"--socket", filepath.Join(dir, "s"), "--listen-addr", "127.0.0.1")
 	up.Stdout, up.Stderr = write, write
 	err = up.Start()
-	if write.Close(); err != nil {
+	write.Close()
+	if err != nil {
 		t.Fatal(err)
 	}
 	var said strings.Builder
 	for buf := make([]byte, 4096); !strings.Contains(said.String(), "DOCKER_HOST"); {
 		n, err := read.Read(buf)
-		if said.Write(buf[:n]); err != nil {
+		said.Write(buf[:n])
+		if err != nil {
 			t.Fatalf("%v after: %s", err, said.String())
 		}
 	}

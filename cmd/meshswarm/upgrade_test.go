@@ -39,7 +39,8 @@ func newUpgradeSwarm() *upgradeSwarm {
 	s := &upgradeSwarm{nodes: map[string]*swarm.Node{}, programs: map[string]*ownapi.Program{}}
 	for _, name := range []string{"a-leader", "w10", "w2", "z-manager"} {
 		n := &swarm.Node{ID: name, Status: swarm.NodeStatus{State: swarm.NodeStateReady}}
-		if n.Description.Hostname = name; name[0] != 'w' {
+		n.Description.Hostname = name
+		if name[0] != 'w' {
 			n.ManagerStatus = &swarm.ManagerStatus{Leader: name[0] == 'a', Reachability: swarm.ReachabilityReachable}
 		}
 		state.SetProgram(&n.Description, state.Program{Version: "1.0", Level: state.Level})
@@ -186,7 +187,8 @@ func TestUpgradeCommand(t *testing.T) {
 			words := strings.Fields(strings.NewReplacer("SUMS", "SUMS", "DIR", dir, "SUM", sum).Replace(args))
 			err := (&command.Program{Out: &out, Err: &out, Commands: commands(nil)}).Run(t.Context(), words)
 			node.Close()
-			if fmt.Fprintln(&out, err); (err != nil) != c.fails || !strings.Contains(out.String(), c.says) {
+			fmt.Fprintln(&out, err)
+			if (err != nil) != c.fails || !strings.Contains(out.String(), c.says) {
 				t.Errorf("want %q:\n%s", c.says, &out)
 			}
 			if got, want := strings.Join(s.changes, " "), strings.ReplaceAll(c.changes, "NEW", sum[:3]); got != want {

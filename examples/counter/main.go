@@ -71,7 +71,8 @@ func (c *counter) answer(conn net.Conn) {
 	lines, command := bufio.NewReader(io.LimitReader(conn, int64(len(incr)))), ""
 	for command != ping && command != incr {
 		line, err := lines.ReadString('\n')
-		if command += line; err != nil || !strings.HasPrefix(ping, command) && !strings.HasPrefix(incr, command) {
+		command += line
+		if err != nil || !strings.HasPrefix(ping, command) && !strings.HasPrefix(incr, command) {
 			fmt.Fprint(conn, "-ERR this stand-in for redis knows only PING and INCR visits\r\n")
 			return
 		}

@@ -151,7 +151,8 @@ func (i image) files(t testing.TB) map[string]*string {
 				delete(files, path.Join(path.Dir(name), gone))
 				removeIn(path.Join(path.Dir(name), gone))
 			case h.Typeflag == tar.TypeLink:
-				if added[name] = added[path.Join("/", h.Linkname)]; added[name] == nil {
+				added[name] = added[path.Join("/", h.Linkname)]
+				if added[name] == nil {
 					t.Fatalf("%s is a hard link of %s, which its layer does not have before it", name, h.Linkname)
 				}
 			default:

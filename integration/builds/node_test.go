@@ -131,7 +131,8 @@ func (n node) holding(t *testing.T, r *running) chan<- struct{} {
 
 func (r *running) succeeds(t testing.TB) string {
 	t.Helper()
-	if <-r.done; r.err != nil {
+	<-r.done
+	if r.err != nil {
 		t.Fatalf("build: %v\n%s", r.err, r.output())
 	}
 	return r.output()
@@ -140,7 +141,8 @@ func (r *running) succeeds(t testing.TB) string {
 // fails waits for a build that must fail with these texts in its output, and make no image.
 func (n node) fails(t *testing.T, r *running, texts ...string) string {
 	t.Helper()
-	if <-r.done; r.err == nil {
+	<-r.done
+	if r.err == nil {
 		t.Fatalf("the build has succeeded:\n%s", r.output())
 	}
 	for _, text := range texts {

@@ -414,7 +414,8 @@ func BenchmarkDeployToHTTPS(b *testing.B) {
 					s.await(b, host, 1, 2, 3)
 				}
 				times = append(times, time.Since(began).Seconds())
-				if s.wantOrders(b, len(times)); dead != 0 {
+				s.wantOrders(b, len(times))
+				if dead != 0 {
 					s.Control(b, "start", fmt.Sprint("node", dead))
 					s.await(b, host, dead)
 				}

@@ -81,7 +81,8 @@ func TestChaos(t *testing.T) {
 				s.checkTasks(r, s.ids[victim], before, after)
 				s.checkOrders(before.set, after.set)
 				s.checkLeaks(baseline)
-				if before = after; t.Failed() {
+				before = after
+				if t.Failed() {
 					return
 				}
 			}
@@ -107,7 +108,8 @@ func (s *shop) find(r round) (node int) {
 		for _, t := range all.Tasks {
 			hook := state.IsHook(&t) && t.Spec.ContainerSpec.Labels["version"] == strconv.Itoa(s.version) &&
 				state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateRunning)
-			if hooks = hooks || hook; hook && r.victim == "hook" || runs(t) && nameOf(all, t) == r.victim {
+			hooks = hooks || hook
+			if hook && r.victim == "hook" || runs(t) && nameOf(all, t) == r.victim {
 				node = slices.Index(s.ids[:], t.NodeID)
 			}
 		}

@@ -92,7 +92,8 @@ func (s *shop) try(args ...string) (string, error) {
 func (s *shop) deploy() {
 	s.t.Helper()
 	args := []string{"deploy", "-c", "integration/chaos/testdata/compose.yaml", "shop"}
-	if s.version++; s.version > 1 {
+	s.version++
+	if s.version > 1 {
 		args = append(args, "--wait-timeout", "100ms")
 	}
 	if out, err := s.try(args...); !strings.Contains(out, "goes on in the background") {
@@ -109,7 +110,8 @@ func (s *shop) order(through int, numbers *atomic.Int64) {
 	for ctxtime.Sleep(s.t.Context(), 700*time.Millisecond) == nil {
 		o := order{number: numbers.Add(1), through: through, sent: time.Now()}
 		body, _ := lab.FetchWith(transport, fmt.Sprint("http://shop.test/cgi-bin/order?", o.number), 4*time.Second)
-		if o.answered = time.Now(); strings.HasPrefix(body, "INSERT") {
+		o.answered = time.Now()
+		if strings.HasPrefix(body, "INSERT") {
 			s.mu.Lock()
 			s.orders = append(s.orders, o)
 			s.mu.Unlock()

@@ -14,7 +14,8 @@ import (
 func main() {
 	refuse := flag.String("refuse", closed.Namespaces,
 		"what the command cannot use, joined by commas: namespaces (with mounts and chroot), ptrace, landlock")
-	if flag.Parse(); flag.NArg() == 0 {
+	flag.Parse()
+	if flag.NArg() == 0 {
 		fmt.Fprintln(os.Stderr, "usage: closed [-refuse WHAT] COMMAND [ARG...]")
 		os.Exit(2)
 	}

@@ -106,7 +106,8 @@ func (s *swarm) measureMinutes(b *testing.B) {
 		first, was := s.transactions(), s.received(keeper)
 		s.awaitCopies(start)
 		took := time.Since(start)
-		if received = s.received(keeper) - was; took+afterCopy > 45*time.Second {
+		received = s.received(keeper) - was
+		if took+afterCopy > 45*time.Second {
 			b.Fatalf("a copy has taken %v, which leaves too little of its minute to compare with", took)
 		}
 		s.must("", ctxtime.Sleep(b.Context(), afterCopy))

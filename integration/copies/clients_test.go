@@ -137,7 +137,8 @@ func (h history) check(restored []uint64) (losses int, _ error) {
 		if next.Found >= highest[before.Process] {
 			continue
 		}
-		if losses++; !slices.Contains(restored, next.Found) {
+		losses++
+		if !slices.Contains(restored, next.Found) {
 			return 0, fmt.Errorf("%s has acknowledged %d, but at %s %s starts with %d; restored snapshots have %v",
 				before.Node, highest[before.Process], next.answered.Format(time.StampMilli), next.Node, next.Found,
 				restored)

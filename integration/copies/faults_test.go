@@ -268,7 +268,8 @@ func (f *faults) checkForks(set state.VolumeSet) {
 			f.On(1, "volume", "rm", "--force", "--node", node, volume)
 		}
 		got, want := f.recover("fork "+fork.Volume, dir), f.clients.history().highest(node, fork.Time)
-		if f.forks++; got < want {
+		f.forks++
+		if got < want {
 			f.t.Fatalf("the fork %+v has the counter %d, but its node has acknowledged %d", fork, got, want)
 		}
 	}

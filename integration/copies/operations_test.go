@@ -261,7 +261,8 @@ func (o *operator) settle() state.VolumeSet {
 	})
 	o.awaitWrites()
 	var broken error
-	if o.ledger.with(func() { broken, o.ledger.rewind = o.ledger.broken, nil }); broken != nil {
+	o.ledger.with(func() { broken, o.ledger.rewind = o.ledger.broken, nil })
+	if broken != nil {
 		o.t.Fatalf("%v\n%s", broken, o.do("volume", "snapshots"))
 	}
 	for _, f := range s.Forks {

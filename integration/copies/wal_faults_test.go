@@ -151,7 +151,8 @@ func (f *walFaults) restartPostgres(how string) {
 	f.startWork()
 	writer := f.before[len(f.before)-1].Writer
 	lab.Eventually(f.t, patience, "PostgreSQL starts again", func() error {
-		if f.before = f.postgres.rows(); f.before[len(f.before)-1].Writer != writer {
+		f.before = f.postgres.rows()
+		if f.before[len(f.before)-1].Writer != writer {
 			return nil
 		}
 		_, err := f.postgres.post("/restart", how) // a task that ends does not answer

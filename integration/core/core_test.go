@@ -221,7 +221,8 @@ func (s shop) tasks(t *testing.T, asked int, service string) map[string]string {
 func (s shop) awaitWeb(t *testing.T, asked int, hasToGo func(task, node string) bool) (tasks map[string]string) {
 	t.Helper()
 	lab.Eventually(t, time.Minute, "the replicas of web", func() error {
-		if tasks = s.tasks(t, asked, "shop_web"); hasToGo != nil {
+		tasks = s.tasks(t, asked, "shop_web")
+		if hasToGo != nil {
 			maps.DeleteFunc(tasks, hasToGo)
 		}
 		if len(tasks) != replicas {
@@ -241,7 +242,8 @@ func allAnswer(t *testing.T, way string, ask func() (string, error)) {
 		if err != nil {
 			return err
 		}
-		if seen[name] = true; len(seen) < replicas {
+		seen[name] = true
+		if len(seen) < replicas {
 			return fmt.Errorf("only %v", seen)
 		}
 		return nil

@@ -52,7 +52,8 @@ func NewCloudflare(t testing.TB, zones ...string) *Cloudflare {
 	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		switch c.requests++; {
+		c.requests++
+		switch {
 		case c.status != 0:
 			fail(w, c.status, http.StatusText(c.status))
 		case r.Header.Get("Authorization") != "Bearer "+Key:
@@ -105,7 +106,8 @@ func (c *Cloudflare) edit(rr dns.RR, remove bool) error {
 	h := rr.Header()
 	r := record{ID: rand.Text(), Name: strings.TrimSuffix(h.Name, "."), Type: dns.TypeToString[h.Rrtype],
 		Content: strings.TrimSuffix(valueOf(rr), "."), TTL: int(h.Ttl)}
-	if c.records = slices.DeleteFunc(c.records, r.same); !remove {
+	c.records = slices.DeleteFunc(c.records, r.same)
+	if !remove {
 		c.records = append(c.records, r)
 	}
 	return nil

@@ -105,7 +105,8 @@ func checkVolumeMoves(t *testing.T, l *lab.Lab) {
 			}
 			size := 0
 			out, err := lab.Command("tar", nil, "--numeric-owner", "-tvf", archive, "./log")
-			if _, _ = fmt.Sscanf(out, "-rw-r----- 70/71 %d", &size); size <= written {
+			_, _ = fmt.Sscanf(out, "-rw-r----- 70/71 %d", &size)
+			if size <= written {
 				return fmt.Errorf("after %d bytes: %s, %v", written, out, err)
 			}
 			written = size

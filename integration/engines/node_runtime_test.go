@@ -113,7 +113,8 @@ func TestRuntimeOfReleasedNode(t *testing.T) {
 	n.Binary = lab.Binary(t)
 	data, pid := filepath.Join(n.Dir, "d"), n.PID(t)
 	out, _ := n.Run("up", "--detach", "--data-dir", data, "--oci-runtime", "native")
-	if contains(t, out, "until its swarm has level 3"); n.PID(t) != pid || builtin.Convertible(data+"/engine") {
+	contains(t, out, "until its swarm has level 3")
+	if n.PID(t) != pid || builtin.Convertible(data+"/engine") {
 		t.Fatal("the refusal has changed something")
 	}
 

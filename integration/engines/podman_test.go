@@ -87,7 +87,8 @@ func TestPodman(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if by[strings.Fields(out + " ?")[0]] = true; len(by) < 2 {
+			by[strings.Fields(out + " ?")[0]] = true
+			if len(by) < 2 {
 				return fmt.Errorf("only %v responded", by)
 			}
 			return nil

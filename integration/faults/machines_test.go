@@ -44,7 +44,8 @@ func loseLowPorts(t *testing.T) string {
 			"echo "+first+" >/proc/sys/net/ipv4/ip_unprivileged_port_start"); err != nil {
 			t.Fatal(err, out)
 		}
-		if s.Start(1); first == "80" {
+		s.Start(1)
+		if first == "80" {
 			s.On(1, "service", "create", lab.Unwatched, "--name", "web", "--publish", "80:8080", images.Probe)
 			s.Kill(1)
 		}

@@ -196,7 +196,8 @@ func testProxy(t *testing.T, laptop *lab.Host) {
 	wantText(t, laptop.Must(t, viaHTTP+"web:1"), "web:1: ", "refused")
 	tasks := map[string]bool{}
 	lab.Eventually(t, time.Minute, "answers of the tasks on all nodes", func() error {
-		if tasks[laptop.Must(t, viaSOCKS+"web:8080/name")] = true; len(tasks) < 3 {
+		tasks[laptop.Must(t, viaSOCKS+"web:8080/name")] = true
+		if len(tasks) < 3 {
 			return fmt.Errorf("only %v", tasks)
 		}
 		return nil

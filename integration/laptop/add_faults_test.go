@@ -144,7 +144,8 @@ func converse(t *testing.T, h *lab.Host, script string, talk ...string) string {
 		if err != nil {
 			break
 		}
-		if shown = append(shown, b); len(talk) > 0 && strings.HasSuffix(string(shown), talk[0]) {
+		shown = append(shown, b)
+		if len(talk) > 0 && strings.HasSuffix(string(shown), talk[0]) {
 			fmt.Fprintln(terminal, talk[1])
 			talk = talk[2:]
 		}
@@ -211,7 +212,8 @@ func TestBreaks(t *testing.T) {
 	// A machine that the swarm has removed is not reported as added.
 	laptop.Must(t, "meshswarm node rm --force node2")
 	out, err := laptop.Run(add)
-	if wantText(t, out, "node2: it was removed from the swarm"); err == nil {
+	wantText(t, out, "node2: it was removed from the swarm")
+	if err == nil {
 		t.Error("the command has succeeded")
 	}
 }

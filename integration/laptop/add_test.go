@@ -115,7 +115,8 @@ func TestFromLaptop(t *testing.T) {
 		"has joined as worker node2 at 192.0.2.2", "has joined as worker node3", "running: echo net.ipv4.ip_unpriv")
 	wantLogins(t, 1, servers...)
 	seen := laptop.Must(t, "cat /tmp/seen") + servers[1].Must(t, "cat /tmp/seen")
-	if wantText(t, seen, "-- node2", "enroll", "--no-swarm"); strings.Contains(seen, "SWMTKN") {
+	wantText(t, seen, "-- node2", "enroll", "--no-swarm")
+	if strings.Contains(seen, "SWMTKN") {
 		t.Errorf("a token is among the arguments: %q", seen)
 	}
 	again := laptop.Must(t, strings.Replace(add, "--sudo", "--sudo --role manager", 1))
@@ -159,7 +160,8 @@ func TestFromLaptop(t *testing.T) {
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, name)
 		}
-		if tasks[name] = true; len(tasks) < 3 {
+		tasks[name] = true
+		if len(tasks) < 3 {
 			return fmt.Errorf("only %v", tasks)
 		}
 		return nil

@@ -121,7 +121,8 @@ func testRemoval(t *testing.T, s *lab.Hosts) {
 	// The first call finds the node's directory. The second comes when the swarm has removed the node.
 	first.Root(t, shim("crontab", `[ ! -e ~/asked ] || kill -9 $PPID; touch ~/asked; exec /usr/bin/crontab "$@"`))
 	out, err := laptop.Run(remove)
-	if wantText(t, out, "run the same command again to continue"); err == nil {
+	wantText(t, out, "run the same command again to continue")
+	if err == nil {
 		t.Error("the command has succeeded")
 	}
 	wantNodes(t, laptop, "node2", "node3")

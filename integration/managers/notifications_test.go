@@ -88,7 +88,8 @@ func checkAddressIsHidden(t *testing.T, l *lab.Lab) {
 	}
 	for _, line := range []string{"status", "notify ls", "notify ls --format json", "access log"} {
 		out := l.On(t, 1, strings.Fields(line)...)
-		if all += out; !strings.Contains(out, "fails") {
+		all += out
+		if !strings.Contains(out, "fails") {
 			t.Errorf("%s does not name the webhook:\n%s", line, out)
 		}
 	}
@@ -127,7 +128,8 @@ func BenchmarkNotifications(b *testing.B) {
 		}
 	}
 	for unit, took := range longest {
-		if b.ReportMetric(took.Seconds(), "s/"+unit); took > 30*time.Second {
+		b.ReportMetric(took.Seconds(), "s/"+unit)
+		if took > 30*time.Second {
 			b.Errorf("%s: reported after %s", unit, took)
 		}
 	}

@@ -66,7 +66,8 @@ func (r *reader) follow(t *testing.T, where string, s step) {
 		r.off.SwitchOn(t)
 	case s.Power == "off":
 		node := m.Must(t, "meshswarm service ps --filter desired-state=running --format '{{.Node}}' "+s.Service)
-		if r.off = r.machines[strings.TrimSpace(node)]; r.off == nil {
+		r.off = r.machines[strings.TrimSpace(node)]
+		if r.off == nil {
 			t.Fatalf("%s: the service runs on %q", where, node)
 		}
 		t.Log("switching off", r.off.Name)

@@ -150,7 +150,8 @@ func (h handLab) devices(id string, want ...string) {
 	lab.Eventually(h.t, 30*time.Second, "the container's devices", func() error {
 		text, err := os.ReadFile("/proc/" + h.docker("inspect -f {{.State.Pid}} %s", id) + "/net/dev")
 		got := regexp.MustCompile(`eth\d+`).FindAllString(string(text), -1)
-		if slices.Sort(got); err == nil && !slices.Equal(got, want) {
+		slices.Sort(got)
+		if err == nil && !slices.Equal(got, want) {
 			err = fmt.Errorf("%v, want %v", got, want)
 		}
 		return err

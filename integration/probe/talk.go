@@ -67,7 +67,8 @@ func roundTrips(args []string) error {
 		trips = append(trips, took)
 		return len(trips) < 5000
 	})
-	if slices.Sort(trips); err == nil {
+	slices.Sort(trips)
+	if err == nil {
 		fmt.Println(int64(trips[len(trips)/2]))
 	}
 	return err

@@ -92,7 +92,8 @@ func TestWorkersAlone(t *testing.T) {
 					if err != nil {
 						return fmt.Errorf("from %s: %w %s", from, err, out)
 					}
-					if by[strings.Fields(out + " ?")[0]] = true; len(by) == 2 {
+					by[strings.Fields(out + " ?")[0]] = true
+					if len(by) == 2 {
 						break
 					}
 				}

@@ -111,7 +111,8 @@ func (s *stack) awaitTasks(t *testing.T, old map[string]string) {
 			}
 			got = append(got, service)
 		}
-		if slices.Sort(got); !slices.Equal(got, want) {
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
 			return fmt.Errorf("there are %q", got)
 		}
 		return nil

@@ -59,7 +59,8 @@ func crashOnce(t *testing.T, n node) string {
 	lines := func(count int) (all []string) {
 		lab.Eventually(t, patience, "a login", func() error {
 			out, err := n.Run("-H", n.Host, "service", "logs", "--raw", name)
-			if all = strings.Fields(out); err != nil || len(all) < count {
+			all = strings.Fields(out)
+			if err != nil || len(all) < count {
 				return fmt.Errorf("output %q: %w", out, lab.ErrOr(err))
 			}
 			return nil

@@ -77,7 +77,8 @@ func compare(t *testing.T, archive string, kinds []string, probes []probe) {
 				if k == plain && !differs {
 					d = p.differs[gvisor]
 				}
-				if differs = d.reason != ""; differs && !d.is(got) {
+				differs = d.reason != ""
+				if differs && !d.is(got) {
 					t.Errorf("got  %q\nwant %q, because %s\nDocker has %q", got, d.result, d.reason, p.want)
 				} else if !differs && got != p.want {
 					t.Errorf("got  %q\nwant %q", got, p.want)

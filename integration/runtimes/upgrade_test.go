@@ -52,7 +52,8 @@ func TestUsersOutliveAgent(t *testing.T) {
 	put(t, dir, "end", "")
 	var out string
 	lab.Eventually(t, patience, "the task's output", func() (err error) {
-		if out, err = n.Run("-H", n.Host, "service", "logs", "--raw", "steady"); !strings.HasSuffix(out, "end\n") {
+		out, err = n.Run("-H", n.Host, "service", "logs", "--raw", "steady")
+		if !strings.HasSuffix(out, "end\n") {
 			return fmt.Errorf("%s %w", out, lab.ErrOr(err))
 		}
 		return nil

@@ -172,7 +172,8 @@ func testStop(t *testing.T, l *lab.Lab) {
 		l.On(t, 1, "service", "update", "--detach", "--stop-signal", "SIGKILL", service)
 		var old swarm.Task
 		lab.Eventually(t, time.Minute, service+" stopped", func() error {
-			if old = c.tasks(t, service)[0]; old.Status.State != swarm.TaskStateShutdown {
+			old = c.tasks(t, service)[0]
+			if old.Status.State != swarm.TaskStateShutdown {
 				return fmt.Errorf("it is %s", old.Status.State)
 			}
 			return nil

@@ -165,7 +165,8 @@ func (s *simulation) leader() *life {
 func (s *simulation) leading() (l *life) {
 	s.Helper()
 	s.until("a leader", func() error {
-		if l = s.leader(); l == nil {
+		l = s.leader()
+		if l == nil {
 			return errors.New("no manager leads")
 		}
 		return nil

@@ -22,7 +22,8 @@ type complaints struct {
 func (c *complaints) add(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.n++; len(c.list) < maxComplaints {
+	c.n++
+	if len(c.list) < maxComplaints {
 		c.list = append(c.list, fmt.Sprintf(format, args...))
 	}
 }
@@ -150,8 +151,9 @@ func (w *world) stops(taskID string) {
 		}
 	}
 	k := placeOf(&a.Task)
-	if w.places[k] = slices.DeleteFunc(w.places[k],
-		func(id string) bool { return id == taskID }); len(w.places[k]) == 0 {
+	w.places[k] = slices.DeleteFunc(w.places[k],
+		func(id string) bool { return id == taskID })
+	if len(w.places[k]) == 0 {
 		delete(w.places, k)
 	}
 }

@@ -49,12 +49,14 @@ func TestMainJob(t *testing.T) {
 	failed, slow := 0, 0
 	for _, x := range all {
 		if x.Dur > time.Second {
-			if slow++; slow <= 10 {
+			slow++
+			if slow <= 10 {
 				t.Logf("slow: node%d after %v took %v", x.Node, x.Start.Sub(start), x.Dur)
 			}
 		}
 		if x.Err != nil {
-			if failed++; failed <= 5 {
+			failed++
+			if failed <= 5 {
 				t.Errorf("request to node%d after %v: %v after %v\n%s", x.Node, x.Start.Sub(start), x.Err, x.Dur,
 					x.FullText)
 			}

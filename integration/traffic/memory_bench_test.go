@@ -153,11 +153,13 @@ func visit(b *testing.B, from *flood) (times []float64) {
 			resp, err := c.Get(base + "/who")
 			if err == nil {
 				_, err = io.Copy(io.Discard, resp.Body)
-				if _ = resp.Body.Close(); resp.StatusCode != http.StatusOK {
+				_ = resp.Body.Close()
+				if resp.StatusCode != http.StatusOK {
 					err = errors.New(resp.Status)
 				}
 			}
-			if c.CloseIdleConnections(); err != nil {
+			c.CloseIdleConnections()
+			if err != nil {
 				b.Errorf("an ordinary client of %s: %v", base, err)
 			}
 			times = append(times, time.Since(began).Seconds()*1000)

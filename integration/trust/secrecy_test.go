@@ -85,7 +85,8 @@ func TestSecrecy(t *testing.T) {
 		}
 		// A node's own key is the only one that its disk may have unencrypted.
 		if n := bytes.Count(b, []byte("PRIVATE KEY-----")); n > 0 {
-			if nodeKeys++; filepath.Base(path) != "swarm-node.key" || n != 2 {
+			nodeKeys++
+			if filepath.Base(path) != "swarm-node.key" || n != 2 {
 				t.Errorf("%s contains an unencrypted key", path)
 			}
 		}

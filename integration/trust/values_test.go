@@ -177,7 +177,8 @@ func readDashboard(t *testing.T, l *lab.Lab) string {
 	var text string
 	for stream := bufio.NewReader(ask("GET", "stream")); hasAll(text, `"problems"`, `"Action":"create"`) != nil; {
 		line, err := stream.ReadString('\n')
-		if text += line; err != nil {
+		text += line
+		if err != nil {
 			t.Fatalf("%v after %s", err, text)
 		}
 	}

@@ -186,7 +186,8 @@ func newHandover(t *testing.T, first, next string) *handover {
 func (h *handover) versionOf(t *testing.T, program string) string {
 	t.Helper()
 	out, err := lab.Command(program, nil, "-H", h.Socket(1), "version", "--format", "{{.Version}}")
-	if out = strings.TrimSpace(out); err != nil || out == h.version {
+	out = strings.TrimSpace(out)
+	if err != nil || out == h.version {
 		t.Fatalf("the version of %s: %q, %v; want another one than %s", program, out, err, h.version)
 	}
 	return out

@@ -248,7 +248,8 @@ func (c counting) cutOff(t *testing.T) {
 		out, err := lab.Command(c.Binary, nil, "-H", c.Nodes[0].Host, "service", "exec", "fork", "/usr/bin/redis-cli",
 			"INCR", "n")
 		var n int
-		if _, _ = fmt.Sscan(out, &n); err == nil && n > 0 && n <= forked {
+		_, _ = fmt.Sscan(out, &n)
+		if err == nil && n > 0 && n <= forked {
 			t.Fatalf("the fork's counter is at %d, and its clients have seen %d", n, forked)
 		} else if n == 0 {
 			return fmt.Errorf("%s %w", out, lab.ErrOr(err))

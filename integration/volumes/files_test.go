@@ -263,7 +263,8 @@ func (k kindsOfNodes) badImports(t *testing.T) {
 		t.Errorf("after a move to a full disk the volume has %q", listArchive(t, kept))
 	}
 	left, err := os.ReadDir(small)
-	if noErrors(t, err, unix.Unmount(small, unix.MNT_DETACH)); len(left) > 0 {
+	noErrors(t, err, unix.Unmount(small, unix.MNT_DETACH))
+	if len(left) > 0 {
 		t.Errorf("on the full disk stay %v", left)
 	}
 	k.On(t, 1, "volume", "import", "--node", "single", "-i", good, name)

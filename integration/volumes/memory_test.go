@@ -58,7 +58,8 @@ func BenchmarkLargerThanMemory(b *testing.B) {
 	k.On(b, 1, "service", "update", "--detach", "--label-add", state.LabelVolumeCopies+"=1",
 		"--label-add", state.LabelVolumeWAL+"=false", "--label-add", state.LabelVolumePause+"=1s", "db")
 	refused := w.until("a refusal", func(s state.VolumeSet) bool { return s.Status.OverBudget })
-	if b.Log(refused.Status.Err); len(w.begun) > 0 {
+	b.Log(refused.Status.Err)
+	if len(w.begun) > 0 {
 		b.Errorf("the database was paused in vain for %v", w.paused)
 	}
 	k.On(b, 1, "service", "update", "--detach", "--label-rm", state.LabelVolumePause, "db")
@@ -115,7 +116,8 @@ func (w *pauseWatch) until(what string, wanted func(state.VolumeSet) bool) (set 
 			w.b.Fatalf("waiting for %s: %+v", what, set)
 		case !stopped && time.Since(asked) > 2*time.Second:
 			set, _ = w.api.VolumeSet(w.b.Context(), w.volume) // it may not exist yet
-			if asked = time.Now(); wanted(set) {
+			asked = time.Now()
+			if wanted(set) {
 				return set
 			}
 		}

@@ -87,12 +87,14 @@ func (c counting) wantWait(t *testing.T, holder, written int, reason string) {
 		return replaced || time.Since(began) > 2*failoverWait
 	})
 	status, _ := lab.Command(c.Binary, nil, "-H", c.Nodes[0].Host, "status")
-	if t.Log(status); !strings.Contains(status, fmt.Sprintf("→ on node%d: meshswarm up", holder)) {
+	t.Log(status)
+	if !strings.Contains(status, fmt.Sprintf("→ on node%d: meshswarm up", holder)) {
 		t.Error("the next step is not to start the holder")
 	}
 	c.startAll(t, holder)
 	n := c.count(t, 1)
-	if t.Logf("%d of %d acknowledged writes are left", min(n-1, written), written); n <= written || replaced {
+	t.Logf("%d of %d acknowledged writes are left", min(n-1, written), written)
+	if n <= written || replaced {
 		t.Errorf("the counter is at %d, and was at %d; a failover has happened: %t", n, written, replaced)
 	}
 }

@@ -92,7 +92,8 @@ func (k kindsOfNodes) stopInPause(t *testing.T, node, volume string, agent int, 
 	noErrors(t, syscall.Kill(agent, syscall.SIGSTOP))
 	for range 10 {
 		was := count()
-		if noErrors(t, ctxtime.Sleep(t.Context(), 500*time.Millisecond)); count() == was && hasGuard(agent) {
+		noErrors(t, ctxtime.Sleep(t.Context(), 500*time.Millisecond))
+		if count() == was && hasGuard(agent) {
 			return nil
 		}
 	}

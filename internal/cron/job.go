@@ -36,7 +36,8 @@ type Job struct {
 // JobOf reads the labels of a job that has state.LabelSchedule.
 func JobOf(labels map[string]string) (j Job, err error) {
 	manual, set := labels[state.LabelManual]
-	if j.Manual = manual != "false"; set && j.Manual && manual != "true" {
+	j.Manual = manual != "false"
+	if set && j.Manual && manual != "true" {
 		return j, fmt.Errorf(`label %s=%q: must be "true" or "false"`, state.LabelManual, manual)
 	}
 	j.Timeout = DefaultTimeout
@@ -81,7 +82,8 @@ func (j Job) Advance(r state.Runs, now time.Time, sure bool) (_ state.Runs, due 
 	if r.Checked.Sub(now) > clockCorrection {
 		r.Checked = now
 	}
-	if r.Next = j.Next(r.Checked); r.Next.IsZero() || r.Next.After(now) {
+	r.Next = j.Next(r.Checked)
+	if r.Next.IsZero() || r.Next.After(now) {
 		return r, due
 	}
 	firesBy := func(end time.Time, is func(*Schedule) bool) bool {

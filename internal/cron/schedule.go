@@ -168,7 +168,8 @@ func (s *Schedule) Next(after time.Time) time.Time {
 		case end.IsZero() || next.Before(end):
 			return next
 		}
-		if at = end; s.everyHour {
+		at = end
+		if s.everyHour {
 			from = wallClock(at).Add(-time.Second)
 		}
 	}

@@ -153,7 +153,8 @@ func TestFigures(t *testing.T) {
 	var services []swarm.Service
 	for _, name := range []string{"a", "b", "c", "db", "off"} {
 		s := swarm.Service{ID: name + "-id", ServiceStatus: &swarm.ServiceStatus{RunningTasks: 1, DesiredTasks: 1}}
-		if s.Spec.Name = name; name == "off" {
+		s.Spec.Name = name
+		if name == "off" {
 			s.ServiceStatus = &swarm.ServiceStatus{}
 		}
 		services = append(services, s)

@@ -26,7 +26,8 @@ func recordProblems(records map[string]state.HostRecords) (found []Problem) {
 		hosts[p] = append(hosts[p], host)
 	}
 	for p, names := range hosts {
-		if p.ID, p.Name = names[0], names[0]; len(names) > 1 {
+		p.ID, p.Name = names[0], names[0]
+		if len(names) > 1 {
 			p.Text += fmt.Sprintf(" (%d hosts in all)", len(names))
 		}
 		found = append(found, p)

@@ -60,18 +60,21 @@ func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 		case st.Message == state.UnreachableMessage:
 			c.unreachable = t
 		case st.State == swarm.TaskStateRunning:
-			if worked[p] = true; st.Err != "" && t.DesiredState == swarm.TaskStateRunning {
+			worked[p] = true
+			if st.Err != "" && t.DesiredState == swarm.TaskStateRunning {
 				c.troubled = t
 			}
 		case st.State == swarm.TaskStateComplete:
-			if worked[p] = true; last && t.DesiredState == swarm.TaskStateShutdown && lasting(t) {
+			worked[p] = true
+			if last && t.DesiredState == swarm.TaskStateShutdown && lasting(t) {
 				c.ended = t
 			} else if fresh && !last && t.Spec.RestartPolicy == nil && t.JobIteration == nil &&
 				st.Timestamp.Sub(t.CreatedAt) < longRun {
 				c.repeats++
 			}
 		case state.Interrupted(st):
-			if worked[p] = true; last && missing {
+			worked[p] = true
+			if last && missing {
 				c.ended = t
 			} else if fresh {
 				c.interrupted = later(c.interrupted, t)
@@ -80,7 +83,8 @@ func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 			if missing && !reflect.DeepEqual(t.Spec, tasks[len(tasks)-1].Spec) {
 				continue // the spec has been changed since, so this is not why tasks are missing now
 			}
-			if c.failed = later(c.failed, t); fresh {
+			c.failed = later(c.failed, t)
+			if fresh {
 				c.failures++
 			}
 			if !worked[p] {

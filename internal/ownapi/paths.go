@@ -65,8 +65,8 @@ const (
 	PathSiteAuthority = "/meshswarm/sites/authority"
 	PathRetrySite     = "/meshswarm/sites/{name}/retry"
 
-	PathSelf      = "/meshswarm/access/self"
-	PathUsers    = "/meshswarm/access"
+	PathSelf    = "/meshswarm/access/self"
+	PathUsers   = "/meshswarm/access"
 	PathUser    = PathUsers + "/{name}"
 	PathAddUser = PathUsers + "/create"
 )

@@ -147,7 +147,8 @@ func (r *recorder) showWaiting() (stop func()) {
 					}
 				}
 				running := ""
-				if slices.Sort(packages); len(packages) > 0 {
+				slices.Sort(packages)
+				if len(packages) > 0 {
 					running = "; running: " + strings.Join(slices.Compact(packages), ", ")
 				}
 				fmt.Fprintf(r.progress, "...   %s, %v so far%s\n", r.Name, time.Since(r.Began).Round(time.Second),

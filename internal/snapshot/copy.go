@@ -57,7 +57,8 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 	manifest := func(hashes []Hash, _ opener) ([]block, error) { return in.manifest(ctx, hashes) }
 	err = walk(h, manifest, func(it item) (err error) {
 		if it.entry == nil && !in.has(it.hash) && !slices.Contains(lacking, it.hash) {
-			if lacking = append(lacking, it.hash); len(lacking) == batchSize {
+			lacking = append(lacking, it.hash)
+			if len(lacking) == batchSize {
 				_, err = in.take(ctx, lacking, checkBlock)
 				lacking = nil
 			}

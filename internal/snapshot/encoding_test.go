@@ -110,7 +110,8 @@ type checking struct {
 
 func (c *checking) must(err error) error {
 	check(c.t, err)
-	if c.calls++; c.calls > 100 {
+	c.calls++
+	if c.calls > 100 {
 		return errors.New("enough")
 	}
 	return nil

@@ -161,7 +161,8 @@ func (x *index) each(f func(*slot)) {
 func (x *index) usage() (live, stored map[uint32]int64) {
 	live, stored = map[uint32]int64{}, map[uint32]int64{}
 	x.each(func(at *slot) {
-		if stored[at.pack] += int64(at.length); at.live {
+		stored[at.pack] += int64(at.length)
+		if at.live {
 			live[at.pack] += int64(at.length)
 		}
 	})

@@ -100,7 +100,8 @@ func (t *tree) check(it item) error {
 	case parent != t.dir && !Below(t.dir, parent):
 		return damaged("%.200q is not in a directory", e.Path)
 	}
-	if t.dir = parent; e.Type == Dir {
+	t.dir = parent
+	if e.Type == Dir {
 		t.dir = e.Path
 	}
 	t.files++
@@ -173,7 +174,8 @@ func (c *chain) Read(p []byte) (int, error) {
 		return 0, c.err
 	}
 	n := copy(p, c.blocks[0].data)
-	if c.blocks[0].data = c.blocks[0].data[n:]; len(c.blocks[0].data) == 0 {
+	c.blocks[0].data = c.blocks[0].data[n:]
+	if len(c.blocks[0].data) == 0 {
 		c.blocks = c.blocks[1:]
 	}
 	return n, nil

@@ -37,7 +37,8 @@ type modelFile struct {
 func newModel() *model { return &model{files: map[string]*modelFile{}} }
 
 func (m *model) Entry(e *Entry) error {
-	if m.last = m.files[e.Path]; m.last == nil || m.last.Type != e.Type {
+	m.last = m.files[e.Path]
+	if m.last == nil || m.last.Type != e.Type {
 		if m.last != nil {
 			maps.DeleteFunc(m.files, func(p string, _ *modelFile) bool { return p == e.Path || Below(p, e.Path) })
 		}

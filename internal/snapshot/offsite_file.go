@@ -32,7 +32,8 @@ var (
 func parseSettings(file []byte) (map[string]string, error) {
 	set := map[string]string{}
 	for i, line := range strings.Split(strings.TrimPrefix(string(file), "\ufeff"), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		name, value, isPair := strings.Cut(exported.ReplaceAllString(line, ""), "=")
@@ -44,7 +45,8 @@ func parseSettings(file []byte) (map[string]string, error) {
 		if set[name] != "" {
 			return nil, fmt.Errorf("line %d sets %s again", i+1, name)
 		}
-		if value = settingValue(name, value); value != "" {
+		value = settingValue(name, value)
+		if value != "" {
 			set[name] = value
 		}
 	}

@@ -69,7 +69,8 @@ func (s *blockStore) refresh(ctx context.Context) error {
 	}
 	s.index.drop(slices.DeleteFunc(known, func(p pack) bool {
 		size, listed := sizes[p.name]
-		if listed = listed && size == p.size && !p.unread; listed {
+		listed = listed && size == p.size && !p.unread
+		if listed {
 			delete(sizes, p.name)
 		}
 		return listed
@@ -80,7 +81,8 @@ func (s *blockStore) refresh(ctx context.Context) error {
 		group.Go(func() error {
 			p := pack{name: name, size: size}
 			table, err := s.table(ctx, p)
-			if p.unread = errors.Is(err, ErrDamaged); err == nil || p.unread {
+			p.unread = errors.Is(err, ErrDamaged)
+			if err == nil || p.unread {
 				s.index.add(p, table)
 			} else if !errors.Is(err, fs.ErrNotExist) {
 				return err
@@ -178,7 +180,8 @@ func (s *blockStore) read(ctx context.Context, hashes []Hash, open opener) ([]bl
 			if name == "" || attempt == 4 {
 				return nil, missingBlock(h)
 			}
-			if positions[h] = append(positions[h], i); len(positions[h]) == 1 {
+			positions[h] = append(positions[h], i)
+			if len(positions[h]) == 1 {
 				rows, names[at.pack] = append(rows, row{h, at.place}), name
 			}
 		}

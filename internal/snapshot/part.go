@@ -98,7 +98,8 @@ func extractLinks(links map[string][]Entry, read func(Sink) error, sink Sink) er
 	}
 	for _, target := range targets {
 		for _, e := range links[target][1:] {
-			if e.Link = links[target][0].Path; err == nil {
+			e.Link = links[target][0].Path
+			if err == nil {
 				err = sink.Entry(&e)
 			}
 		}
@@ -134,7 +135,8 @@ func (f *filter) Entry(e *Entry) error {
 		return errEnough
 	}
 	e = f.choose(e)
-	if f.passing = e != nil; !f.passing {
+	f.passing = e != nil
+	if !f.passing {
 		return nil
 	}
 	return f.sink.Entry(e)

@@ -29,7 +29,8 @@ func TestExtract(t *testing.T) {
 		{Path: "v/d/h", Type: HardLink, Link: "v/a"}, {Path: "v/d/i", Type: HardLink, Link: "v/d/e/f"},
 		{Path: "v/d.txt", Type: File}, {Path: "v/z", Type: File, Size: 3},
 	} {
-		if m.Entry(&e); e.Size > 0 {
+		m.Entry(&e)
+		if e.Size > 0 {
 			m.Block(0, []byte("123")[:e.Size])
 		}
 	}

@@ -91,7 +91,8 @@ func (r *Repository) Prune(ctx context.Context, keep Retention) error {
 		period = scrubPeriodOutside
 	}
 	share := float64(keep.Now.Sub(cmp.Or(state.last, keep.Now))) / float64(period)
-	if state.last = keep.Now; share > 0 {
+	state.last = keep.Now
+	if share > 0 {
 		if err := errors.Join(r.scrubHeaders(ctx, kept, share), store.scrub(ctx, share, keep.Idle)); err != nil {
 			return err
 		}
@@ -154,7 +155,8 @@ func (r *Repository) removeUnreadable(ctx context.Context, names []string) error
 	before := r.pruned.broken
 	r.pruned.broken = map[string]bool{}
 	for _, name := range names {
-		if r.pruned.broken[name] = true; before[name] {
+		r.pruned.broken[name] = true
+		if before[name] {
 			if err := r.backend.remove(ctx, name); err != nil {
 				return err
 			}

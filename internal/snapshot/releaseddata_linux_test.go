@@ -53,7 +53,8 @@ func restoreReleased(t *testing.T, external releaseddatatest.External, r *Reposi
 		var archive bytes.Buffer
 		w := NewTarWriter(&archive, t.TempDir())
 		err := Restore(t.Context(), r, id, map[string]string{"files": "files"}, w)
-		if w.Close(); err != nil {
+		w.Close()
+		if err != nil {
 			t.Fatalf("restore %s: %v", id, err)
 		}
 		external.CompareExport(t, id, &archive)

@@ -179,7 +179,8 @@ func (r *Repository) list(ctx context.Context) (headers []Header, unreadable []s
 	var group errgroup.Group
 	group.SetLimit(parallel)
 	for i, name := range names {
-		if all[i] = known[name]; all[i].ID == "" && ValidID(path.Base(name)) {
+		all[i] = known[name]
+		if all[i].ID == "" && ValidID(path.Base(name)) {
 			group.Go(func() error {
 				all[i], errs[i] = r.readHeader(ctx, name, sizes[name])
 				return nil

@@ -227,7 +227,8 @@ func TestEveryWriteMayFail(t *testing.T) {
 		}
 		left, r := allowed, o.Open("set")
 		r.backend = hooked{r.backend, func() error {
-			if left--; left < 0 {
+			left--
+			if left < 0 {
 				return syscall.ENOSPC
 			}
 			return nil

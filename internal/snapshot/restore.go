@@ -54,7 +54,8 @@ func (r *restorer) take(it item) error {
 		old := e.Volume()
 		name, wanted := r.names[old]
 		r.skip = !wanted
-		if e.Path = name + e.Path[len(old):]; e.Type == HardLink {
+		e.Path = name + e.Path[len(old):]
+		if e.Type == HardLink {
 			e.Link = name + e.Link[len(old):]
 		}
 	}
@@ -64,7 +65,8 @@ func (r *restorer) take(it item) error {
 	if r.skip || r.bare && it.entry == nil {
 		return nil
 	}
-	if r.queue = append(r.queue, it); it.entry == nil {
+	r.queue = append(r.queue, it)
+	if it.entry == nil {
 		r.hashes = append(r.hashes, it.hash)
 	}
 	if len(r.queue) < batchSize {

@@ -136,7 +136,8 @@ func (b *bucket) remedy(err error, u *url.URL) (text string) {
 	switch {
 	case !refused:
 	case e.Endpoint != "":
-		if text = "; in the store's file, " + endpoint(e.Endpoint); e.region != "" {
+		text = "; in the store's file, " + endpoint(e.Endpoint)
+		if e.region != "" {
 			text += " and region=" + printable(e.region)
 		}
 	case e.region != "" && e.status/100 == 3:

@@ -63,7 +63,8 @@ func TestGNUTar(t *testing.T) {
 	}
 	run(archive(t, want), "-xp", "--xattrs")
 	var stat syscall.Stat_t
-	if check(t, syscall.Stat(dir+"/sparse", &stat)); stat.Blocks*512 > 8*BlockSize {
+	check(t, syscall.Stat(dir+"/sparse", &stat))
+	if stat.Blocks*512 > 8*BlockSize {
 		t.Errorf("the sparse file takes %d sectors", stat.Blocks)
 	}
 	pack := []string{"-cS", "--sort=name", "."}
@@ -112,7 +113,8 @@ func TestBadArchives(t *testing.T) {
 func FuzzReadTar(f *testing.F) {
 	m := sample()
 	for _, file := range m.files {
-		if clear(file.blocks); !file.Sparse {
+		clear(file.blocks)
+		if !file.Sparse {
 			file.Size = 0
 		}
 	}

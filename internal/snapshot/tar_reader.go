@@ -29,7 +29,8 @@ var errCutOff = damaged("the archive ends too early")
 func (r endless) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
 	if err == io.EOF || err == io.ErrUnexpectedEOF {
-		if err = errCutOff; n > 0 {
+		err = errCutOff
+		if n > 0 {
 			err = nil
 		}
 	}

@@ -59,7 +59,8 @@ func (t *TarWriter) Entry(e *Entry) (err error) {
 	if err := cmp.Or(t.endFile(), t.at.enter(e)); err != nil || e.Type == Socket {
 		return err
 	}
-	if t.volume = cmp.Or(t.volume, e.Volume()); t.volume != e.Volume() || e.Type == Removed {
+	t.volume = cmp.Or(t.volume, e.Volume())
+	if t.volume != e.Volume() || e.Type == Removed {
 		return errors.New("an archive takes only the first pass over one volume")
 	}
 	h := &tar.Header{Format: tar.FormatPAX, Typeflag: tarTypes[e.Type], Name: "." + e.Path[len(t.volume):],
@@ -74,7 +75,8 @@ func (t *TarWriter) Entry(e *Entry) (err error) {
 	case HardLink:
 		h.Linkname = "." + e.Link[len(t.volume):]
 	case File:
-		if t.file, t.position, t.extents = h, 0, nil; e.Sparse && e.Size > 0 {
+		t.file, t.position, t.extents = h, 0, nil
+		if e.Sparse && e.Size > 0 {
 			t.scratch, t.release, err = scratchFile(t.scratchDir)
 			return err
 		}
@@ -129,7 +131,8 @@ func (t *TarWriter) Hole(index, count int64) error { return t.at.span(index, cou
 
 func (t *TarWriter) endFile() error {
 	h := t.file
-	if t.file = nil; h == nil {
+	t.file = nil
+	if h == nil {
 		return nil
 	}
 	if t.scratch == nil {

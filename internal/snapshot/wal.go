@@ -244,7 +244,8 @@ func Reaches(ctx context.Context, src Source, headers []Header, until time.Time)
 	points := map[string]WALPoint{}
 	for i := 0; i < len(headers) && err == nil; i++ {
 		var point WALPoint
-		if point, err = w.Reach(ctx, &headers[i], until); point.Index > 0 {
+		point, err = w.Reach(ctx, &headers[i], until)
+		if point.Index > 0 {
 			points[headers[i].ID] = point
 		}
 	}

@@ -86,7 +86,8 @@ func (r *Repository) NewWriter(ctx context.Context, parent string) (_ *Writer, e
 // note records an item unless there is an error, and remembers the first error.
 func (w *Writer) note(it item, err error) error {
 	if w.err == nil {
-		if w.err = err; err == nil {
+		w.err = err
+		if err == nil {
 			w.err = w.out.write(it)
 		}
 	}
@@ -223,7 +224,8 @@ type merger struct {
 
 func (m *merger) advance() {
 	if m.err == nil {
-		if m.next, m.err = m.changes.item(); m.err == io.EOF {
+		m.next, m.err = m.changes.item()
+		if m.err == io.EOF {
 			m.done, m.err = true, nil
 		}
 	}

@@ -62,7 +62,8 @@ func (a *allowedIPs) lookup(ip []byte) *Peer {
 func ipHeader(packet []byte) (source, destination []byte, length int) {
 	switch {
 	case len(packet) >= 20 && packet[0]>>4 == 4: // RFC 791
-		if length = int(binary.BigEndian.Uint16(packet[2:])); length < 20 {
+		length = int(binary.BigEndian.Uint16(packet[2:]))
+		if length < 20 {
 			length = 0
 		}
 		return packet[12:16], packet[16:20], length

@@ -142,13 +142,16 @@ func TestMethodsOf02(t *testing.T) {
 	if other.txBytes.Load() > 0 {
 		t.Error("a peer without a session got a message")
 	}
-	if peer.ExpireCurrentKeypairs(); peer.session() != nil {
+	peer.ExpireCurrentKeypairs()
+	if peer.session() != nil {
 		t.Error("an expired session still sends")
 	}
-	if peer.ZeroAndFlushAll(); peer.sessions.current.Load() != nil || !peer.active() {
+	peer.ZeroAndFlushAll()
+	if peer.sessions.current.Load() != nil || !peer.active() {
 		t.Error("the session is left, or the peer has stopped")
 	}
-	if dev.RemoveAllPeers(); len(dev.Peers()) > 0 {
+	dev.RemoveAllPeers()
+	if len(dev.Peers()) > 0 {
 		t.Error("peers are left")
 	}
 }

@@ -44,7 +44,8 @@ func TestLifecycle(t *testing.T) {
 		addPeer(t, first, keys[1].public, 1, meshtest.Endpoint(outerAddr(0))).SetKeepalive(time.Minute)
 		must(t, first.Up())
 		must(t, first.Up())
-		if synctest.Wait(); sent != 1 || first.Port() != outerAddr(0).Port() {
+		synctest.Wait()
+		if sent != 1 || first.Port() != outerAddr(0).Port() {
 			t.Errorf("Up has sent %d initiations from port %d", sent, first.Port())
 		}
 

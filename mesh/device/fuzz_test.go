@@ -150,16 +150,19 @@ func FuzzMessages(f *testing.F) {
 		return
 	}
 	for _, i := range []int{2, 3} {
-		if x.feed(x.genuine[i]); x.state() == before {
+		x.feed(x.genuine[i])
+		if x.state() == before {
 			f.Errorf("the genuine message of type %d has no effect", i+1)
 		}
 		before = x.state()
 	}
-	if x.feed(x.genuine[1]); x.peer.exchange.attempt != nil {
+	x.feed(x.genuine[1])
+	if x.peer.exchange.attempt != nil {
 		f.Error("the genuine response has no effect")
 	}
 	x.peer.exchange.completedAt = time.Time{}
-	if x.feed(x.genuine[0]); x.peer.sessions.next.Load() == nil {
+	x.feed(x.genuine[0])
+	if x.peer.sessions.next.Load() == nil {
 		f.Error("the genuine initiation has no effect")
 	}
 }

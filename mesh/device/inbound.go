@@ -59,7 +59,8 @@ func (d *Device) receiver(size int, receive conn.ReceiveFunc) {
 				receiver := binary.LittleEndian.Uint32(m.packet[wg.MessageTransportOffsetReceiver:])
 				if b == nil || receiver != index {
 					last, index = d.indices.lookup(receiver), receiver
-					if b = nil; last.session != nil && now.Sub(last.session.created) <= wg.RejectAfterTime {
+					b = nil
+					if last.session != nil && now.Sub(last.session.created) <= wg.RejectAfterTime {
 						batches, b = d.batchOf(batches, last.peer)
 					}
 				}

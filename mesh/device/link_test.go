@@ -143,7 +143,8 @@ func newLink(t *testing.T, ours int) (a, b *side) {
 		if from == outerAddr(1) {
 			d.from = b
 		}
-		if d.kind = []string{1: "initiation", "response", "cookie", "data"}[data[0]]; len(data) == 32 {
+		d.kind = []string{1: "initiation", "response", "cookie", "data"}[data[0]]
+		if len(data) == 32 {
 			d.kind = "keepalive"
 		}
 		l.mu.Lock()
@@ -243,7 +244,8 @@ func (s *side) expect(want ...string) {
 	for _, packet := range s.received {
 		got = append(got, string(packet[20:]))
 	}
-	if s.received = nil; !slices.Equal(got, want) {
+	s.received = nil
+	if !slices.Equal(got, want) {
 		s.t.Fatalf("at %s, side %d has received %q, want %q", time.Since(s.start), s.index, got, want)
 	}
 }

@@ -172,7 +172,8 @@ func (p *Peer) unstage() *batch {
 	if b == nil {
 		return nil
 	}
-	if p.staged.first, b.next = b.next, nil; p.staged.first == nil {
+	p.staged.first, b.next = b.next, nil
+	if p.staged.first == nil {
 		p.staged.last = nil
 	}
 	p.staged.messages.Add(-int64(len(b.messages)))

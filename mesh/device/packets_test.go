@@ -201,7 +201,8 @@ func TestReceiveErrors(t *testing.T) {
 		dev.pools.init(messageSize(wg.DefaultMTU), 1)
 		calls := 0
 		dev.receiver(1, func([][]byte, []int, []conn.Endpoint) (int, error) {
-			if calls++; calls <= 100 {
+			calls++
+			if calls <= 100 {
 				return 0, syscall.ENOMEM
 			}
 			return 0, net.ErrClosed

@@ -76,7 +76,8 @@ func (q *serialQueue) pop() *batch {
 		q.busy = false
 		return nil
 	}
-	if q.first, b.next = b.next, nil; q.first == nil {
+	q.first, b.next = b.next, nil
+	if q.first == nil {
 		q.last = nil
 	}
 	q.messages -= len(b.messages)

@@ -97,7 +97,8 @@ func (p *Peer) rotate(s *session) {
 	all := &p.sessions
 	current, next := all.current.Swap(s), all.next.Swap(nil)
 	p.device.indices.release(all.previous)
-	if all.previous = cmp.Or(next, current); next != nil {
+	all.previous = cmp.Or(next, current)
+	if next != nil {
 		p.device.indices.release(current)
 	}
 	all.confirmedAt.Store(time.Now().UnixNano())

@@ -86,7 +86,8 @@ func (n *Network) send(from *Bind, to netip.AddrPort, b []byte) {
 	defer n.mu.Unlock()
 	fate, delay := arrives, n.delay
 	if d := &n.detour; to == d.via || to == d.to {
-		if d.taken = to == d.via; d.taken {
+		d.taken = to == d.via
+		if d.taken {
 			to, delay = d.to, delay+d.delay
 		}
 	}

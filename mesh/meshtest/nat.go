@@ -74,7 +74,8 @@ func (n *NAT) in(from, to netip.AddrPort) (inside netip.AddrPort, ok bool) {
 
 // deliveryLocked returns the source and the receiver of a datagram; the receiver is nil if there is none.
 func (n *Network) deliveryLocked(from *Bind, to netip.AddrPort) (source netip.AddrPort, dst *Bind) {
-	if dst = n.binds[to]; dst != nil && dst.nat == from.nat {
+	dst = n.binds[to]
+	if dst != nil && dst.nat == from.nat {
 		return from.addr, dst
 	}
 	source = from.addr

@@ -157,7 +157,8 @@ func (c *Client) keep(ctx context.Context, addr string) {
 		conn, err := c.cfg.Dial(ctx, addr)
 		if err == nil {
 			began := time.Now()
-			if err = c.link(ctx, conn); time.Since(began) > time.Second { // otherwise it was refused
+			err = c.link(ctx, conn)
+			if time.Since(began) > time.Second { // otherwise it was refused
 				pauses = 0
 			}
 		}

@@ -179,7 +179,8 @@ func (q *queue) write(wait bool) error {
 			break
 		}
 		n, err := q.conn.Write(c.frames)
-		if c.release(); err != nil {
+		c.release()
+		if err != nil {
 			return err
 		}
 		size += n

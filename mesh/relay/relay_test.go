@@ -207,7 +207,8 @@ func TestSlowNode(t *testing.T) {
 	for r, last := newReader(slow), ""; last != "b"; {
 		_ = b.Links()[0].Send("s", burst)
 		from, datagram, err := r.next()
-		if last = from; err != nil || from != "" && !bytes.Equal(datagram, burst[0]) {
+		last = from
+		if err != nil || from != "" && !bytes.Equal(datagram, burst[0]) {
 			t.Fatalf("when the node reads again: %d bytes from %q, %v", len(datagram), from, err)
 		}
 	}

@@ -157,11 +157,13 @@ func (f *Forwarder) tryServers(ctx context.Context, up Upstream, raw []byte, q d
 		select {
 		case <-silent:
 		case r := <-results:
-			if ended++; r.err != nil {
+			ended++
+			if r.err != nil {
 				errs = append(errs, r.err)
 				continue
 			}
-			switch last = r.answer; int(last[3] & 0xf) {
+			last = r.answer
+			switch int(last[3] & 0xf) {
 			case dns.RcodeServerFailure, dns.RcodeRefused, dns.RcodeNotImplemented:
 			default:
 				return last, nil

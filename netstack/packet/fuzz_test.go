@@ -43,7 +43,8 @@ func FuzzSplit(f *testing.F) {
 		p.Vnet.Decode(hdr)
 		n := 0
 		for _, s := range splitAll(p) {
-			if n++; len(s) > maxSegment {
+			n++
+			if len(s) > maxSegment {
 				t.Fatalf("segment of %d bytes", len(s))
 			}
 			if _, _, ok := Parse(s); !ok {

@@ -51,7 +51,8 @@ func (s *Splitter) Begin(p Packet, mtu int) bool {
 		s.seq = binary.BigEndian.Uint32(ip[h.L4+4:])
 		s.size = mtu - s.hlen
 		if own := int(p.Vnet.GSOSize); kind != unix.VIRTIO_NET_HDR_GSO_NONE && own < s.size {
-			if s.size /= own; mtu <= DefaultMTU {
+			s.size /= own
+			if mtu <= DefaultMTU {
 				s.size = 1
 			}
 			s.size *= own

@@ -120,7 +120,8 @@ func IsKept(volume string) bool { return keptName.MatchString(volume) }
 // UnnamedPaths returns where a container of an image with these VOLUMEs can write to unnamed volumes.
 func UnnamedPaths(c *swarm.ContainerSpec, declared map[string]struct{}) (paths []string) {
 	for at := range declared {
-		if at = path.Join("/", at); !HasArchiveAt(c, at) &&
+		at = path.Join("/", at)
+		if !HasArchiveAt(c, at) &&
 			!slices.ContainsFunc(c.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == at }) {
 			paths = append(paths, at)
 		}

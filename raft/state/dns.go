@@ -86,7 +86,8 @@ func ParseWebAddresses(text string) (all []netip.Addr, err error) {
 	}
 	for field := range strings.SplitSeq(text, ",") {
 		a, err := netip.ParseAddr(strings.TrimSpace(field))
-		if a = a.Unmap(); err != nil || a.Zone() != "" || !a.IsGlobalUnicast() && !a.IsLoopback() {
+		a = a.Unmap()
+		if err != nil || a.Zone() != "" || !a.IsGlobalUnicast() && !a.IsLoopback() {
 			return nil, fmt.Errorf(`%q is no address for clients: write IP addresses, separated by commas, or "none"`,
 				Clip(field, 64))
 		}

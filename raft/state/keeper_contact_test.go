@@ -11,18 +11,22 @@ func TestKeeperContacts(t *testing.T) {
 		now = now.Add(time.Minute)
 		s = s.WithReport(node, VolumeSetReport{Contact: &KeeperContact{Node: "k", Restart: restart}}, now)
 	}
-	if report("stranger", "1"); s.Contacts != nil {
+	report("stranger", "1")
+	if s.Contacts != nil {
 		t.Errorf("from a node that is no keeper: %+v", s.Contacts)
 	}
 	report("k", "1")
 	first := now
-	if report("k", "1"); len(s.Contacts) != 1 || !s.Contacts[0].Since.Equal(first) || !s.AwaitsHolder() {
+	report("k", "1")
+	if len(s.Contacts) != 1 || !s.Contacts[0].Since.Equal(first) || !s.AwaitsHolder() {
 		t.Errorf("after a repeated report: %+v", s.Contacts)
 	}
-	if report("k", "2"); !s.Contacts[0].Since.Equal(now) {
+	report("k", "2")
+	if !s.Contacts[0].Since.Equal(now) {
 		t.Errorf("after another restart: %+v", s.Contacts)
 	}
-	if s = s.WithReport("k", VolumeSetReport{}, now); s.Contacts != nil || s.AwaitsHolder() {
+	s = s.WithReport("k", VolumeSetReport{}, now)
+	if s.Contacts != nil || s.AwaitsHolder() {
 		t.Errorf("after the holder's return: %+v", s.Contacts)
 	}
 }

@@ -133,14 +133,16 @@ const (
 type budget struct{ steps, bytes int }
 
 func (b *budget) step() (string, error) {
-	if b.steps--; b.steps < 0 {
+	b.steps--
+	if b.steps < 0 {
 		return "", fmt.Errorf("it takes more than %d steps", maxSteps)
 	}
 	return "", nil
 }
 
 func (b *budget) charge(s string) (string, error) {
-	if b.bytes -= len(s); b.bytes < 0 {
+	b.bytes -= len(s)
+	if b.bytes < 0 {
 		return "", fmt.Errorf("its intermediate text is too long")
 	}
 	return s, nil

@@ -163,7 +163,8 @@ func seedNames(spec *swarm.TaskSpec) (names []string) {
 // ReplacedVolumes returns the targets in a service's LabelReplaceVolume, as clean paths.
 func ReplacedVolumes(labels map[string]string) (targets []string) {
 	for target := range strings.SplitSeq(labels[LabelReplaceVolume], ",") {
-		if target = strings.TrimSpace(target); target != "" {
+		target = strings.TrimSpace(target)
+		if target != "" {
 			targets = append(targets, path.Clean(target))
 		}
 	}

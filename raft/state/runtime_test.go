@@ -19,7 +19,8 @@ func TestRuntimeOf(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", version, got, want)
 		}
 		reported := Runtime{Name: "native", Why: "the default", CanGVisor: true}
-		if d.Engine.Plugins = reported.Plugins(); RuntimeOf(d) != reported {
+		d.Engine.Plugins = reported.Plugins()
+		if RuntimeOf(d) != reported {
 			t.Errorf("%s: %+v, want %+v", version, RuntimeOf(d), reported)
 		}
 	}

@@ -211,7 +211,8 @@ func (s Site) String() string {
 	}
 	for _, o := range siteOptions {
 		for _, value := range o.values(&s) {
-			if text += "," + o.name; o.form != "" {
+			text += "," + o.name
+			if o.form != "" {
 				text += "=" + quoteIfNeeded(value)
 			}
 		}

@@ -87,7 +87,8 @@ func ParseUsers(data []byte) (map[string]string, error) {
 	users := map[string]string{}
 	for i, line := range strings.Split(string(data), "\n") {
 		// A byte order mark would become part of a name. Files that were joined have one each.
-		if line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff")); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff"))
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		m := htpasswdLine.FindStringSubmatch(line)

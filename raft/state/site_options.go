@@ -247,7 +247,8 @@ func parseHeader(text string) (string, error) {
 		return "", errors.New("write NAME:VALUE, or NAME: to remove the header")
 	}
 	name, err := parseHeaderName(name)
-	if value = strings.TrimSpace(value); name == "Host" && !hostHeader.MatchString(value) {
+	value = strings.TrimSpace(value)
+	if name == "Host" && !hostHeader.MatchString(value) {
 		return "", errors.New("the header Host needs a host name, which may have a port")
 	}
 	return name + ":" + value, err

@@ -41,7 +41,8 @@ func IngressSubnet(pools, taken []netip.Prefix) (netip.Prefix, bool) {
 			if (len(pools) == 0 || slices.ContainsFunc(pools, holds)) && !slices.ContainsFunc(taken, p.Overlaps) {
 				return p, true
 			}
-			if a[2] += 1 << (24 - ingressBits); a[2] == 0 {
+			a[2] += 1 << (24 - ingressBits)
+			if a[2] == 0 {
 				a[1]++
 			}
 		}

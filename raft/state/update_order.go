@@ -33,7 +33,8 @@ func AutoOrder(s *swarm.ServiceSpec, rollback bool) bool {
 func FillUpdateConfigs(s *swarm.ServiceSpec, fill func(*swarm.UpdateConfig) *swarm.UpdateConfig) {
 	for _, c := range []**swarm.UpdateConfig{&s.UpdateConfig, &s.RollbackConfig} {
 		unset := *c == nil || (*c).Order == ""
-		if *c = fill(*c); *c != nil && unset && s.Labels[LabelUpdateOrder] == OrderAuto {
+		*c = fill(*c)
+		if *c != nil && unset && s.Labels[LabelUpdateOrder] == OrderAuto {
 			(*c).Order = ""
 		}
 	}

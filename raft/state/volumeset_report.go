@@ -169,7 +169,8 @@ func (c *HolderChange) note(node string, r ChangeReport) {
 	case PhaseFinishing:
 		c.Done = r.Done && node == c.To
 	case PhaseRestoring:
-		if c.Done = r.Done; c.Done {
+		c.Done = r.Done
+		if c.Done {
 			c.Snapshot, c.Taken, c.Epoch = Clip(r.Snapshot, maxReportText), r.Taken.UTC(), min(r.Epoch, maxEpoch)
 		}
 	}

@@ -256,13 +256,15 @@ func (a *Assigner) countNetworks(node string, had, has []string) {
 		had, has = nil, nil
 	}
 	for _, n := range has {
-		if i.networks[n]++; i.networks[n] == 1 {
+		i.networks[n]++
+		if i.networks[n] == 1 {
 			a.networkTopic(n).listeners[node] = struct{}{}
 			a.touched[i.own] = struct{}{}
 		}
 	}
 	for _, n := range had {
-		if i.networks[n]--; i.networks[n] == 0 {
+		i.networks[n]--
+		if i.networks[n] == 0 {
 			delete(i.networks, n)
 			delete(a.networkTopic(n).listeners, node)
 			a.touched[i.own] = struct{}{}

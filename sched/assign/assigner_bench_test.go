@@ -27,7 +27,8 @@ func newCrowd(b testing.TB, nodes, tasks, networks int) *crowd {
 	c := &crowd{TB: b, store: state.New(), nodes: nodes, tasks: tasks}
 	var ops []state.Op
 	add := func(o state.Object) {
-		if ops = append(ops, state.Op{Action: state.Create, Object: o}); len(ops) == 2000 {
+		ops = append(ops, state.Op{Action: state.Create, Object: o})
+		if len(ops) == 2000 {
 			c.apply(ops)
 			ops = nil
 		}

@@ -337,7 +337,8 @@ func checkAssigner(r *rapid.T, a *Assigner, v state.View) {
 	for name, t := range a.networks {
 		n, last := 0, uint64(0)
 		for l := t.first; l != nil; l = l.next {
-			if n++; l.row.version < last || a.rows[l.row.kind][l.row.key] != l.row {
+			n++
+			if l.row.version < last || a.rows[l.row.kind][l.row.key] != l.row {
 				r.Fatalf("topic %s: row %s of %d after %d", name, l.row.key, l.row.version, last)
 			}
 			last = l.row.version

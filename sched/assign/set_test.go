@@ -145,7 +145,8 @@ func checkShare(t *testing.T, s share, before, after state.Assignments, err erro
 		for i := range n {
 			topic = append(topic, id(i))
 		}
-		if all = slices.Clone(topic); !known {
+		all = slices.Clone(topic)
+		if !known {
 			all = slices.AppendSeq(all, old)
 		}
 		slices.Sort(all)

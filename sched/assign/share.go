@@ -84,7 +84,8 @@ func (t *topic) shares(version uint64) []share {
 	s, n := empty, 0
 	s.Full = version == 0
 	next := func() {
-		if n++; n == shareRows {
+		n++
+		if n == shareRows {
 			out = append(out, s)
 			s, n = empty, 0
 		}

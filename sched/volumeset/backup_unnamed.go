@@ -57,7 +57,8 @@ func (p *Planner) adjustKept(s *state.VolumeSet) {
 			func(path state.DataPath) bool { return path.Volume == name && path.KeptFor(&services[0].Spec) })
 	})
 	s.Volumes = slices.Sorted(slices.Values(append(s.Volumes, p.keptVolumes(holder, s.Users[0])...)))
-	if s.Volumes = slices.Compact(s.Volumes); len(s.Volumes) == 0 {
+	s.Volumes = slices.Compact(s.Volumes)
+	if len(s.Volumes) == 0 {
 		dissolve(s)
 		return
 	}

@@ -44,13 +44,16 @@ func (p *Planner) begin(s *state.VolumeSet, kind state.ChangeKind, to string) *s
 func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 	c := s.Change
 	next := func(phase state.ChangePhase) { c.Phase, c.Done, c.Since = phase, false, p.Now }
-	switch c.Err = cmp.Or(c.Err, p.obstacle(s)); {
+	c.Err = cmp.Or(c.Err, p.obstacle(s))
+	switch {
 	case c.Err != "":
-		if p.end(s); replacing(c) && p.View.Node(c.To) != nil {
+		p.end(s)
+		if replacing(c) && p.View.Node(c.To) != nil {
 			return p.handOver(s, c.To, false) // no task starts until the holder has found all volumes
 		}
 	case c.Phase == state.PhaseStopping:
-		if p.plan.Tasks = true; !p.inUse(s, false) {
+		p.plan.Tasks = true
+		if !p.inUse(s, false) {
 			next(state.PhaseFinishing)
 		}
 	case !c.Done:
@@ -58,7 +61,8 @@ func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 	case c.Kind == state.ChangeFailover && p.stillServes(s):
 		p.plan.Tasks = true
 	case c.Phase == state.PhaseCopying:
-		if p.plan.Tasks = true; !p.inUse(s, true) {
+		p.plan.Tasks = true
+		if !p.inUse(s, true) {
 			next(state.PhaseStopping)
 		}
 	default:

@@ -165,7 +165,8 @@ func (p *Planner) addKeepers(s *state.VolumeSet, good []string) (_, why []string
 		case no != "":
 			why = append(why, n.Name()+" "+no)
 		case !slices.Contains(s.Retired, n.ID):
-			if good, s.Keepers = append(good, n.ID), append(s.Keepers, n.ID); roomy {
+			good, s.Keepers = append(good, n.ID), append(s.Keepers, n.ID)
+			if roomy {
 				strong++
 			}
 		}

@@ -61,7 +61,8 @@ func (p *Planner) findPlaces() {
 			if slices.Contains(seen, key) {
 				continue
 			}
-			if seen = append(seen, key); newest[slot] != nil {
+			seen = append(seen, key)
+			if newest[slot] != nil {
 				at.node = newest[slot].NodeID
 			}
 			for _, name := range at.volumes {
@@ -200,7 +201,8 @@ func (p *Planner) joinVolumes(s *state.VolumeSet, taken map[string]bool, accept 
 // deleted.
 func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 	users := p.users(s)
-	if s.Users = nil; len(users) == 0 && p.awaitsFinal(s) {
+	s.Users = nil
+	if len(users) == 0 && p.awaitsFinal(s) {
 		s.Policy.Failover, s.Policy.MaxAge = 0, 0
 		// If the secret is gone, the holder may still have its content.
 		s.OutsideSecret = cmp.Or(p.outsideID(s), s.OutsideSecret)
@@ -253,7 +255,8 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 		s.Policy.Failover, s.Policy.MaxAge = 0, 0
 	}
 	p.addBackup(s)
-	if s.OutsideSecret = p.outsideID(s); s.OutsideSecret == "" && s.Policy.Outside != "" {
+	s.OutsideSecret = p.outsideID(s)
+	if s.OutsideSecret == "" && s.Policy.Outside != "" {
 		problem(s, "has no copies outside, because there is no secret %s", s.Policy.Outside)
 	}
 	return released && !s.Policy.Active()

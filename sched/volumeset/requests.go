@@ -163,7 +163,8 @@ func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, 
 	}
 	targets := []*state.Node{to}
 	if to == nil {
-		if targets = slices.Concat(keepers, p.candidates(s)); ready(holder) && !hasAll(holder, s.Volumes) {
+		targets = slices.Concat(keepers, p.candidates(s))
+		if ready(holder) && !hasAll(holder, s.Volumes) {
 			targets = slices.Insert(targets, 0, holder) // it has lost only the volumes
 		}
 	}
@@ -213,7 +214,8 @@ func (p *Planner) Removed(volume, node string) (ops []state.Op) {
 		s.Forks = slices.DeleteFunc(s.Forks, func(f state.Fork) bool { return f.Node == node && f.Volume == volume })
 		i := slices.Index(s.Volumes, volume)
 		if i >= 0 && s.Change == nil && (node == "" || node == s.Holder && !elsewhere && !s.Behind()) {
-			if s.Volumes = slices.Delete(s.Volumes, i, i+1); len(s.Volumes) == 0 {
+			s.Volumes = slices.Delete(s.Volumes, i, i+1)
+			if len(s.Volumes) == 0 {
 				dissolve(s)
 			}
 		}

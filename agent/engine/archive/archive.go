@@ -315,7 +315,8 @@ func fitOwners(ids userns.IDs, in io.Reader, out io.Writer) error {
 func SizeOf(dir string) (size int64, whole bool) {
 	whole = true
 	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
-		if whole = whole && !errors.Is(err, fs.ErrPermission); err == nil && info.Mode().IsRegular() {
+		whole = whole && !errors.Is(err, fs.ErrPermission)
+		if err == nil && info.Mode().IsRegular() {
 			size += info.Size()
 		}
 		return nil
@@ -337,7 +338,8 @@ func FollowLinks(root fs.FS, name string) (string, error) {
 			at = next
 			continue
 		}
-		if links++; links > maxLinks {
+		links++
+		if links > maxLinks {
 			return "", errors.New("too many symbolic links")
 		}
 		if path.IsAbs(target) {

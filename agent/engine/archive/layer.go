@@ -105,11 +105,13 @@ func readUpper(f *os.File, memory int) (Upper, error) {
 			return nil, err
 		}
 		name := path.Join("/", h.Name)
-		if memory -= fileCost + len(name) + len(h.Linkname); memory < 0 {
+		memory -= fileCost + len(name) + len(h.Linkname)
+		if memory < 0 {
 			return nil, fmt.Errorf("the step has changed too many files: more than %d", len(u))
 		}
 		if h.Typeflag == tar.TypeLink {
-			if u[name] = u[path.Join("/", h.Linkname)]; u[name] == nil {
+			u[name] = u[path.Join("/", h.Linkname)]
+			if u[name] == nil {
 				return nil, fmt.Errorf("%q is a link to nothing", name)
 			}
 			continue

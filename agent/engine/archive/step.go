@@ -49,7 +49,8 @@ func (b Bind) mount() error {
 	if err != nil {
 		return err
 	}
-	switch _, err = os.Stat(b.To); {
+	_, err = os.Stat(b.To)
+	switch {
 	case !errors.Is(err, fs.ErrNotExist):
 	case from.IsDir():
 		err = os.MkdirAll(b.To, 0o755)
@@ -62,7 +63,8 @@ func (b Bind) mount() error {
 	var place unix.Statfs_t
 	to, err := os.Stat(b.To)
 	root, _ := os.Stat("/")
-	switch err = errors.Join(err, unix.Statfs(b.To, &place)); {
+	err = errors.Join(err, unix.Statfs(b.To, &place))
+	switch {
 	case err != nil:
 		return err
 	case place.Type == unix.PROC_SUPER_MAGIC || os.SameFile(to, root): // the shim finds its launchers through /proc

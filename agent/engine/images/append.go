@@ -197,7 +197,8 @@ func (r *inodeReader) readFolder(dir *inode, data []byte) error {
 				return errDamagedRoot
 			}
 			name := string(b[start:end])
-			if end = start; name == "." || name == ".." {
+			end = start
+			if name == "." || name == ".." {
 				continue
 			}
 			i, err := r.read(le.Uint64(b[at:]))

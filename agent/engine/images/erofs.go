@@ -106,7 +106,8 @@ func (w *erofsWriter) write(b []byte, at int64) error {
 			end = min(end+blockSize, len(b))
 		}
 		if end > start {
-			if w.written += end - start; w.written >= roomEvery {
+			w.written += end - start
+			if w.written >= roomEvery {
 				if err := w.room(int64(len(b))); err != nil {
 					return err
 				}
@@ -154,7 +155,8 @@ func direntBlock(list []dirent) (n, size int) {
 func direntsSize(list []dirent) (size uint64) {
 	for len(list) > 0 {
 		n, used := direntBlock(list)
-		if list = list[n:]; len(list) > 0 {
+		list = list[n:]
+		if len(list) > 0 {
 			used = blockSize
 		}
 		size += uint64(used)
@@ -177,7 +179,8 @@ func appendDirents(b []byte, list []dirent) []byte {
 		for _, e := range list[:n] {
 			b = append(b, e.name...)
 		}
-		if list = list[n:]; len(list) > 0 {
+		list = list[n:]
+		if len(list) > 0 {
 			b = append(b, zeros[:start+blockSize-len(b)]...)
 		}
 	}
@@ -300,7 +303,8 @@ func (w *erofsWriter) writeInodes(root *inode, start int64) error {
 		}
 		for at < i.place {
 			n, err := out.Write(zeros[:min(i.place-at, blockSize)])
-			if at += int64(n); err != nil {
+			at += int64(n)
+			if err != nil {
 				return err
 			}
 		}

@@ -75,7 +75,8 @@ func (l layered) child(name string) (in layered, info fs.FileInfo) {
 			continue
 		}
 		if info == nil && its.Mode()&fs.ModeDevice == 0 || its.IsDir() {
-			if in = append(in, layer); info == nil {
+			in = append(in, layer)
+			if info == nil {
 				info = its
 			}
 		}
@@ -89,7 +90,8 @@ func (l layered) child(name string) (in layered, info fs.FileInfo) {
 // find looks a path up. It follows symbolic links within the image, the last one only with follow.
 func (l layered) find(name string, follow bool) (*layeredFile, error) {
 	root := &layeredFile{path: "."}
-	if root.in, root.info = l.child("."); root.info == nil || !fs.ValidPath(strings.ToValidUTF8(name, "?")) {
+	root.in, root.info = l.child(".")
+	if root.info == nil || !fs.ValidPath(strings.ToValidUTF8(name, "?")) {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrInvalid}
 	}
 	way, rest := []*layeredFile{root}, strings.Split(name, "/")
@@ -106,7 +108,8 @@ func (l layered) find(name string, follow bool) (*layeredFile, error) {
 		case next.path == at.path:
 			continue
 		}
-		if next.in, next.info = at.in.child(next.path); next.info == nil {
+		next.in, next.info = at.in.child(next.path)
+		if next.info == nil {
 			return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 		}
 		if next.info.Mode().Type() != fs.ModeSymlink || len(rest) == 0 && !follow {
@@ -114,10 +117,12 @@ func (l layered) find(name string, follow bool) (*layeredFile, error) {
 			continue
 		}
 		target, err := fs.ReadLink(next.in[0].list, next.path)
-		if follows++; err != nil || follows > maxFollows {
+		follows++
+		if err != nil || follows > maxFollows {
 			return nil, &fs.PathError{Op: "open", Path: name, Err: errors.Join(err, syscall.ELOOP)}
 		}
-		if rest = append(strings.Split(target, "/"), rest...); path.IsAbs(target) {
+		rest = append(strings.Split(target, "/"), rest...)
+		if path.IsAbs(target) {
 			way = way[:1]
 		}
 	}

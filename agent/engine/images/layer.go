@@ -123,7 +123,8 @@ func (s *Store) readLayer(
 	}
 	read := int64(0)
 	count := func(n int) {
-		if read += int64(n); r.unpacked != nil {
+		read += int64(n)
+		if r.unpacked != nil {
 			r.unpacked(i, read, false)
 		}
 	}

@@ -295,7 +295,8 @@ func (a *archive) resolve(d ocispec.Descriptor, depth int) (manifest digest.Dige
 			if err != nil {
 				break
 			}
-			if manifest, platform = a.resolve(next, depth+1); manifest != "" {
+			manifest, platform = a.resolve(next, depth+1)
+			if manifest != "" {
 				return manifest, ""
 			}
 			left = slices.DeleteFunc(slices.Clone(left), func(d ocispec.Descriptor) bool {

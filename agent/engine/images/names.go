@@ -208,7 +208,8 @@ func (s *Store) drop(e *entry) ([]image.DeleteResponse, error) {
 	delete(s.images, e.ID)
 	// On a full disk the files go first. The next start skips an entry of the index that lacks them.
 	err := s.writeIndex()
-	if s.indexStale = errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT); err != nil && !s.indexStale {
+	s.indexStale = errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+	if err != nil && !s.indexStale {
 		s.images[e.ID] = e
 		return nil, err
 	}

@@ -47,7 +47,8 @@ func (o *operation) end() {
 	o.s.mu.Lock()
 	defer o.s.unlock()
 	for _, p := range o.held {
-		if o.s.held[p]--; o.s.held[p] == 0 {
+		o.s.held[p]--
+		if o.s.held[p] == 0 {
 			delete(o.s.held, p)
 		}
 	}

@@ -46,7 +46,8 @@ func TestPull(t *testing.T) {
 	slices.Sort(want[1:])
 	want = append(want, a+" Pull complete", b+" Pull complete", "Digest: "+image.digest(),
 		"Status: Downloaded newer image for "+host+"/shop:latest")
-	if slices.Sort(m.list); !slices.Equal(m.list, slices.Sorted(slices.Values(want))) {
+	slices.Sort(m.list)
+	if !slices.Equal(m.list, slices.Sorted(slices.Values(want))) {
 		t.Error(cmp.Diff(want, m.list))
 	}
 	root, err := s.RootFS(got.ID)

@@ -81,7 +81,8 @@ func (s *Store) Push(ctx context.Context, ref reference.NamedTagged, o PullOptio
 	p.progress.status("", fmt.Sprintf("%s: digest: %s size: %d", ref.Tag(), canonical.Digest(), len(data)))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e = s.images[e.ID]; e == nil { // removed meanwhile
+	e = s.images[e.ID]
+	if e == nil { // removed meanwhile
 		return nil
 	}
 	return s.rename(e, []reference.Named{canonical}, nil)
@@ -248,7 +249,8 @@ func (p *pusher) send(
 			return io.NopCloser(counter{io.NewSectionReader(body, 0, body.Size()), func(n int) {
 				reporting.Lock()
 				defer reporting.Unlock()
-				if at += int64(n); at < body.Size() {
+				at += int64(n)
+				if at < body.Size() {
 					quiet.Reset(idle)
 				} else {
 					quiet.Reset(storeTime)

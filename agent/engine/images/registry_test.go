@@ -218,7 +218,8 @@ func upload(t testing.TB, repository, version string, image builtImage) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if resp.Body.Close(); resp.StatusCode != http.StatusCreated {
+		resp.Body.Close()
+		if resp.StatusCode != http.StatusCreated {
 			t.Fatalf("%s %s: %s", method, url, resp.Status)
 		}
 	}
@@ -447,7 +448,8 @@ type limited struct {
 func (l *limited) Write(b []byte) (int, error) {
 	n, _ := l.ResponseWriter.Write(b[:min(int64(len(b)), l.left)])
 	l.sent.Add(int64(n))
-	if l.left -= int64(n); n < len(b) {
+	l.left -= int64(n)
+	if n < len(b) {
 		panic(http.ErrAbortHandler)
 	}
 	return n, nil

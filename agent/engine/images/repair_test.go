@@ -99,7 +99,8 @@ func TestRepair(t *testing.T) {
 				s := openIn(t, dir, sharing)
 				loaded(t, s, image, "kept:1")
 				want := describedRoot(t, runnableForm(t, s, image))
-				if s.checkByID(t.Context(), id); len(Damaged(s)) > 0 {
+				s.checkByID(t.Context(), id)
+				if len(Damaged(s)) > 0 {
 					t.Fatal("an intact image counts as damaged")
 				}
 				if err := c.damage(s, s.images[id]); err != nil {
@@ -109,7 +110,8 @@ func TestRepair(t *testing.T) {
 				if refused := strings.Contains(errText(err), "pull or load it again"); refused == c.canSave {
 					t.Errorf("save: %v", err)
 				}
-				if s.checkByID(t.Context(), id); len(Damaged(s)) != 1 {
+				s.checkByID(t.Context(), id)
+				if len(Damaged(s)) != 1 {
 					t.Fatal("the damage is not noticed")
 				}
 				if err := repair(t, s, saved.Bytes()); err != nil || len(Damaged(s)) > 0 {

@@ -41,7 +41,8 @@ func (s *Store) Save(ctx context.Context, w io.Writer, names []string) error {
 		if err != nil {
 			return err
 		}
-		if e = op.listed(e.ID); e == nil {
+		e = op.listed(e.ID)
+		if e == nil {
 			return noSuchImage(name)
 		}
 		if !slices.ContainsFunc(entries, func(o *entry) bool { return o.ID == e.ID }) {

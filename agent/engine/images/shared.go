@@ -147,7 +147,8 @@ func (s *Store) convert(ctx context.Context, id digest.Digest) (top string, err 
 	if e == nil {
 		return "", noSuchImage(id.String())
 	}
-	if top = s.own(e.top); exists(top) {
+	top = s.own(e.top)
+	if exists(top) {
 		return top, nil
 	}
 	o := s.begin()

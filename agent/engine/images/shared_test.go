@@ -408,7 +408,8 @@ func TestConvert(t *testing.T) {
 		t.Fatal(err)
 	}
 	inUse = false
-	if release(); exists(tree) {
+	release()
+	if exists(tree) {
 		t.Error("the tree outlives its last container")
 	}
 

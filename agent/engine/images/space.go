@@ -144,7 +144,8 @@ func (s *Store) Usage() (each map[digest.Digest]Usage, total int64) {
 	}
 	for id, u := range each {
 		for _, f := range files[id] {
-			if u.Size += sizes[f]; users[f] > 1 {
+			u.Size += sizes[f]
+			if users[f] > 1 {
 				u.Shared += sizes[f]
 			}
 		}

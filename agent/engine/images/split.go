@@ -65,7 +65,8 @@ func (l *splitter) data(h *tar.Header, r io.Reader) (uint32, error) {
 	if err != nil {
 		return 0, err
 	}
-	if l.cutting = !isSparse(h); l.cutting { // the archive has other bytes than a sparse file, so they stay
+	l.cutting = !isSparse(h)
+	if l.cutting { // the archive has other bytes than a sparse file, so they stay
 		p.size = h.Size
 	}
 	l.before, l.out.f, l.out.next = 0, f, 0
@@ -130,7 +131,8 @@ func readPieces(dir string) (pieces []piece, err error) {
 			if _, err := fmt.Fscanf(r, pieceFormat, &p.before, &p.size, &p.path); err != nil {
 				return fmt.Errorf("read the list of files in %s: %w", dir, noEOF(err))
 			}
-			if pieces = append(pieces, p); p.path == "" {
+			pieces = append(pieces, p)
+			if p.path == "" {
 				return nil
 			}
 		}

@@ -219,7 +219,8 @@ func (d *difference) writeList() error {
 func (d *difference) find(s *step, i *inode) (err error) {
 	dir, pieces := d.layer.dir, d.layer.pieces
 	if below := int(i.layer) - 1; below < len(d.layers) {
-		if dir, pieces = d.layers[below], d.lower[below]; pieces == nil {
+		dir, pieces = d.layers[below], d.lower[below]
+		if pieces == nil {
 			if pieces, err = readPieces(dir); err != nil {
 				return err
 			}

@@ -79,7 +79,8 @@ func (st *stage) Open(name string) (_ fs.File, err error) {
 		}
 	}
 	f := &layeredFile{path: path.Join(st.dir.path, path.Base(name)), closed: &st.closed}
-	if f.in, f.info = st.dir.in.child(f.path); f.info == nil || !f.info.Mode().IsRegular() {
+	f.in, f.info = st.dir.in.child(f.path)
+	if f.info == nil || !f.info.Mode().IsRegular() {
 		return all.Open(name)
 	}
 	return f, nil
@@ -105,7 +106,8 @@ func (st *stage) ReadDir(name string) ([]fs.DirEntry, error) {
 		if err != nil {
 			return nil, err
 		}
-		if list[i] = nil; !isMountPoint(info) {
+		list[i] = nil
+		if !isMountPoint(info) {
 			list[i] = fs.FileInfoToDirEntry(info)
 		}
 	}

@@ -70,7 +70,8 @@ func (s Steps) Extend(ctx context.Context, step Step) (Image, error) {
 			return Image{}, err
 		}
 		if layer.Size > 0 {
-			if layers, plain = append(layers, layer), append(plain, layer.Digest); len(layers) > maxLayers {
+			layers, plain = append(layers, layer), append(plain, layer.Digest)
+			if len(layers) > maxLayers {
 				return Image{}, invalid("the image would have more than %d layers: join some steps", maxLayers)
 			}
 		} else if n := len(config.History); n > 0 {
@@ -116,7 +117,8 @@ func (o *operation) lower(ctx context.Context, id digest.Digest) ([]ocispec.Desc
 			return nil, nil, err
 		}
 		m.Layers[i], err = o.put(contextReader{ctx, r})
-		if r.Close(); err != nil {
+		r.Close()
+		if err != nil {
 			return nil, nil, err
 		}
 	}
@@ -145,7 +147,8 @@ func (o *operation) putLayer(ctx context.Context, write func(io.Writer) error) (
 		err = cmp.Or(<-stored, failed)
 	}()
 	out := bufio.NewWriterSize(w, 128<<10)
-	if failed = write(out); failed == nil {
+	failed = write(out)
+	if failed == nil {
 		failed = out.Flush()
 	}
 	return // d belongs to the goroutine until the deferred function has waited for it
@@ -175,7 +178,8 @@ func (o *operation) assemble(
 	if err != nil {
 		return nil, err
 	}
-	if o.holdImage(e); o.s.sharing != nil {
+	o.holdImage(e)
+	if o.s.sharing != nil {
 		if err := o.s.makeLayers(ctx, e, m, layerReady{step: true}); err != nil {
 			return nil, err
 		}

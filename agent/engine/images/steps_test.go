@@ -118,7 +118,8 @@ func TestStepsPassRoot(t *testing.T) {
 	roots(1)
 	before, _ := os.Stat(rootOf(t, s, first))
 	after, _ := os.Stat(rootOf(t, s, second))
-	if roots(2); !os.SameFile(before, after) {
+	roots(2)
+	if !os.SameFile(before, after) {
 		t.Error("the second step has a copy")
 	}
 	release, _ := s.Use(second, "container")
@@ -297,7 +298,8 @@ func BenchmarkStep(b *testing.B) {
 	for name, sharing := range map[string]*Sharing{"erofs": nil, "shared": unused(userns.Available())} {
 		b.Run(name, func(b *testing.B) {
 			s := open(b)
-			if s.sharing = sharing; os.Mkdir(filepath.Join(s.dir, layersDir), 0o700) != nil {
+			s.sharing = sharing
+			if os.Mkdir(filepath.Join(s.dir, layersDir), 0o700) != nil {
 				b.Fatal("no folder for layers")
 			}
 			base := extended(b, s, "", "", files...)
@@ -305,7 +307,8 @@ func BenchmarkStep(b *testing.B) {
 				if i%100 == 0 {
 					id = base
 				}
-				if id = extended(b, s, "", id, text("step", fmt.Sprint(i))); sharing == nil {
+				id = extended(b, s, "", id, text("step", fmt.Sprint(i)))
+				if sharing == nil {
 					rootOf(b, s, id)
 				}
 			}

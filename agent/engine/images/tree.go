@@ -40,7 +40,8 @@ func newBudget() budget {
 
 // spend accounts for a file that takes so many bytes besides fileCost.
 func (b *budget) spend(bytes int) error {
-	if *b -= budget(fileCost + bytes); *b < 0 {
+	*b -= budget(fileCost + bytes)
+	if *b < 0 {
 		return fmt.Errorf("the image has too many files and directories: their list may take %s of this node's memory",
 			units.BytesSize(float64(newBudget())))
 	}
@@ -207,7 +208,8 @@ func (t *tree) inode(h *tar.Header, r io.Reader) (*inode, error) {
 		return nil, fmt.Errorf("a file of unknown type %q", h.Typeflag)
 	}
 	if value := h.PAXRecords[capabilityRecord]; value != "" && i.kind() == unix.S_IFREG {
-		if t.capabilities[i] = strings.Clone(value); len(t.capable) < maxNamed {
+		t.capabilities[i] = strings.Clone(value)
+		if len(t.capable) < maxNamed {
 			t.capable = append(t.capable, "/"+path.Clean(strings.TrimLeft(h.Name, "/")))
 		}
 	}
@@ -261,7 +263,8 @@ func (t *tree) folder(name string, create bool) (*inode, error) {
 		}
 		next := at.children[part].inode
 		if next != nil && next.kind() == unix.S_IFLNK {
-			if follows++; follows > maxFollows {
+			follows++
+			if follows > maxFollows {
 				return nil, errors.New("the symbolic links on the way lead nowhere")
 			}
 			if strings.HasPrefix(next.target, "/") {
@@ -283,7 +286,8 @@ func (t *tree) folder(name string, create bool) (*inode, error) {
 			next = &inode{mode: unix.S_IFDIR | 0o755, children: map[string]child{}, place: -1, nsec: t.nsec}
 			at.children[strings.Clone(part)] = child{next, t.layer}
 		}
-		if way = append(way, next); len(way) > maxDepth {
+		way = append(way, next)
+		if len(way) > maxDepth {
 			return nil, fmt.Errorf("more than %d nested directories", maxDepth)
 		}
 	}

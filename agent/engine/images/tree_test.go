@@ -49,7 +49,8 @@ func archived(t testing.TB, files ...file) []byte {
 			PAXRecords: f.pax,
 		}
 		if f.kind == 0 {
-			if h.Typeflag = tar.TypeReg; strings.HasSuffix(f.name, "/") {
+			h.Typeflag = tar.TypeReg
+			if strings.HasSuffix(f.name, "/") {
 				h.Typeflag = tar.TypeDir
 			}
 		}

@@ -144,7 +144,8 @@ func TestFinishedLayersStay(t *testing.T) {
 			}); err == nil {
 				t.Fatal("no error")
 			}
-			switch works.Store(true); then {
+			works.Store(true)
+			switch then {
 			case "prune":
 				_, _, _ = s.Prune(nil, true)
 			case "full disk":

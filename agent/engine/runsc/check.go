@@ -51,7 +51,8 @@ func CheckPtrace(inNamespace bool) error {
 	err := trace(&syscall.SysProcAttr{Ptrace: true})
 	if err != nil && inNamespace {
 		attr := &syscall.SysProcAttr{Ptrace: true}
-		if userns.As(attr, 0, 0); trace(attr) == nil {
+		userns.As(attr, 0, 0)
+		if trace(attr) == nil {
 			err = nil
 		}
 	}

@@ -117,7 +117,8 @@ func (s *shim) execCommand(r request, dir string) (*exec.Cmd, *native.Config, er
 // connect gives a command the descriptors that have come with the request.
 func (r request) connect(cmd *exec.Cmd, files []*os.File) {
 	if r.Stdin && len(files) > 0 {
-		if cmd.Stdin = files[0]; r.TTY {
+		cmd.Stdin = files[0]
+		if r.TTY {
 			cmd.Stdout, cmd.Stderr = files[0], files[0]
 			return
 		}
@@ -135,7 +136,8 @@ func (r request) connect(cmd *exec.Cmd, files []*os.File) {
 func (s *shim) killExec(p *process, dir string) {
 	pid := p.pid
 	for !s.spec.Launch { // the runtime says which one it is
-		if pid = readPid(dir); pid > 1 {
+		pid = readPid(dir)
+		if pid > 1 {
 			break
 		}
 		select {

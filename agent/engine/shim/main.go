@@ -211,7 +211,8 @@ func (s *shim) outcome(p *process) Exit {
 	if s.supervisor != nil {
 		e.Unmet, _ = s.supervisor.Unmet()
 	}
-	if e.OOM = oom; p.seen.Crash != 0 {
+	e.OOM = oom
+	if p.seen.Crash != 0 {
 		e.Code = 128 + int(p.seen.Crash)
 	}
 	if !s.failedToStart(e.Code) {
@@ -220,7 +221,8 @@ func (s *shim) outcome(p *process) Exit {
 	select {
 	case <-s.started:
 	default:
-		if e.Error = s.runtimeError(e.Code); e.Error != "" && !p.status.Signaled() {
+		e.Error = s.runtimeError(e.Code)
+		if e.Error != "" && !p.status.Signaled() {
 			e.Code = 127 // as in Docker
 		}
 	}
@@ -309,7 +311,8 @@ func (s *shim) noteStart(p *process) bool {
 	pid, path := p.pid, filepath.Join(s.dir, pidFile)
 	if len(s.spec.Runtime) > 0 && !s.spec.Launch {
 		data, _ := os.ReadFile(path)
-		if pid, _ = strconv.Atoi(strings.TrimSpace(string(data))); pid == 0 {
+		pid, _ = strconv.Atoi(strings.TrimSpace(string(data)))
+		if pid == 0 {
 			return false
 		}
 	}

@@ -79,7 +79,8 @@ func (u *Usage) find() error {
 	if len(program) == 0 && !inNative {
 		return errNoUsage
 	}
-	if u.native = !strings.HasPrefix(filepath.Base(string(name)), "runsc") || inNative; u.native {
+	u.native = !strings.HasPrefix(filepath.Base(string(name)), "runsc") || inNative
+	if u.native {
 		u.findTmpfs(dir)
 		return nil
 	}
@@ -245,7 +246,8 @@ func (s *shim) guardMemory(done <-chan struct{}) {
 		// An exact reading walks the page tables, so it is made only when it can make a difference.
 		if err == nil && u.native && (rough > limit || max(rough-shown, shown-rough) > limit/32) {
 			used, err = u.Read(0)
-			if shown = rough; s.used.Swap(used)>>20 != used>>20 {
+			shown = rough
+			if s.used.Swap(used)>>20 != used>>20 {
 				_ = s.showMemory(used)
 			}
 		}

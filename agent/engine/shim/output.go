@@ -148,7 +148,8 @@ func (o *output) rotateLocked() {
 		_ = o.dropped.Close()
 	}
 	oldest := LogName(o.path, o.files-1)
-	if o.dropped, _ = os.Open(oldest); o.dropped != nil && !isRead(o.dropped) {
+	o.dropped, _ = os.Open(oldest)
+	if o.dropped != nil && !isRead(o.dropped) {
 		_ = o.dropped.Close() // it would keep its space on the disk
 		o.dropped = nil
 	}

@@ -109,7 +109,8 @@ func TestAttached(t *testing.T) {
 	if !bad.closed || good.closed || good.String() != "one\ntwo" {
 		t.Errorf("%t, %t, %q", bad.closed, good.closed, good.String())
 	}
-	if o.close(); !good.closed {
+	o.close()
+	if !good.closed {
 		t.Error("the client is still connected after the end")
 	}
 }

@@ -114,7 +114,8 @@ func (s *shim) parent(p *process, cmd *exec.Cmd, launch *native.Config, started 
 		_ = cmd.Wait() // only closes its pidfd
 		return
 	}
-	if _ = cmd.Wait(); cmd.ProcessState != nil {
+	_ = cmd.Wait()
+	if cmd.ProcessState != nil {
 		p.status = unix.WaitStatus(cmd.ProcessState.Sys().(syscall.WaitStatus))
 	}
 	close(p.done)
@@ -189,7 +190,8 @@ func inContainer(pid int) bool { return strings.Contains(procValue(pid, "status"
 // shimOf returns the shim of a container's first process: its parent, or that of its runtime. 0: it has none.
 func shimOf(pid int) int {
 	for range 2 {
-		if pid, _ = strconv.Atoi(procValue(pid, "status", "PPid:")); shimDir(pid) != "" {
+		pid, _ = strconv.Atoi(procValue(pid, "status", "PPid:"))
+		if shimDir(pid) != "" {
 			return pid
 		}
 	}

@@ -60,7 +60,8 @@ func stopInOrder(ctx context.Context, first int, before map[int]activity) error 
 				signalled[pid], unsettled[pid] = true, true
 			}
 		}
-		if calm++; len(unsettled) > 0 {
+		calm++
+		if len(unsettled) > 0 {
 			calm = 0
 		}
 		if calm == 2 { // after the first calm round, a tracer may be about to let a thread go on

@@ -37,7 +37,8 @@ func startShell(t *testing.T, script string, traced bool) int {
 		if err == nil && traced {
 			tracer, err = s.Trace(shell.Process.Pid, specs.User{})
 		}
-		if started <- err; tracer != nil {
+		started <- err
+		if tracer != nil {
 			tracer.Run(func(unix.WaitStatus, supervisor.Seen) {})
 		}
 		_ = shell.Wait()

@@ -139,7 +139,8 @@ func (r request) rotateContent(k state.Kind) (any, error) {
 		retired := old.CloneObject().(state.Content)
 		retired.Line().Successor, retired.Line().Name = answer.ID, name
 		a := retired.Annotations()
-		if a.Labels = validate.Labels(a.Labels); a.Labels[state.LabelVersionOf] == "" {
+		a.Labels = validate.Labels(a.Labels)
+		if a.Labels[state.LabelVersionOf] == "" {
 			a.Labels[state.LabelVersionOf] = name
 		}
 		a.Name = answer.Previous

@@ -82,7 +82,8 @@ func runScenario(w *world, text string) string {
 			continue
 		}
 		out += line
-		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+		line = strings.TrimSpace(line)
+		if line != "" && line[0] != '#' {
 			for _, result := range w.command(line) {
 				out += "> " + taskID.ReplaceAllString(result, "ID") + "\n"
 			}

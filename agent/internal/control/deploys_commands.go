@@ -92,7 +92,8 @@ func unservedSite(v state.View, s *state.Service, applied, now time.Time) (why s
 			continue
 		}
 		if text := tasks.notListening(t); strings.HasSuffix(text, state.SiteNeedsPort) {
-			if why = text; min(now.Sub(applied), now.Sub(t.RunningAt)) > ownapi.ListenWait {
+			why = text
+			if min(now.Sub(applied), now.Sub(t.RunningAt)) > ownapi.ListenWait {
 				return why, true
 			}
 		}
@@ -105,7 +106,8 @@ func LeftBehind(v state.View, now time.Time) map[string][]string {
 	seen, left := map[string]bool{}, map[string][]string{}
 	for _, d := range slices.Backward(v.Deploys("")) {
 		newest := !seen[d.Stack]
-		if seen[d.Stack] = true; !newest || d.Run != nil || d.Outcome != "" || !d.Applied.IsZero() {
+		seen[d.Stack] = true
+		if !newest || d.Run != nil || d.Outcome != "" || !d.Applied.IsZero() {
 			continue
 		}
 		active, exists := now.Sub(d.CreatedAt) < quietDeploy, false
@@ -138,7 +140,8 @@ func keepFailure(v state.View, s *state.Service, now time.Time) []state.Op {
 		return nil
 	}
 	last := *history[len(history)-1]
-	if last.Outcome, last.Error = outcomeOf(v, &last, now); last.Outcome != state.DeployFailed {
+	last.Outcome, last.Error = outcomeOf(v, &last, now)
+	if last.Outcome != state.DeployFailed {
 		return nil
 	}
 	return []state.Op{updateOp(last.Clone(), false)}
@@ -187,7 +190,8 @@ func (r request) endDeploy() (any, error) {
 			return nil, apierr.NotFound("stack %s has no deploy %d", r.object, end.Number)
 		}
 		d := history[i].Clone()
-		if noteSecrets(v, d); end.Applied && d.Applied.IsZero() {
+		noteSecrets(v, d)
+		if end.Applied && d.Applied.IsZero() {
 			d.Applied = r.Now()
 		}
 		if end.Error != "" {
@@ -210,7 +214,8 @@ func (r request) restoreService() (any, error) {
 		return nil, apierr.Invalid("the service's spec: %w", err)
 	}
 	b, auth := *r.Backend, r.Header.Get(registry.AuthHeader)
-	if b.restoring = true; c.ID == "" {
+	b.restoring = true
+	if c.ID == "" {
 		return b.CreateService(spec, auth, false)
 	}
 	return b.UpdateService(c.ID, c.Version, spec, swarm.ServiceUpdateOptions{EncodedRegistryAuth: auth}, false)

@@ -66,7 +66,8 @@ func checkDNSSites(v state.View, s *state.Service) error {
 		if !site.DNS {
 			continue
 		}
-		if hosts[site.Host] = true; v.DNSProvider().Secret == "" {
+		hosts[site.Host] = true
+		if v.DNSProvider().Secret == "" {
 			return apierr.Invalid("site %s: the option dns needs a DNS provider: put its API token into a secret, and "+
 				"run `%s` (or SERVER:SECRET with a TSIG key)", site.Route(), state.SetDNSProvider)
 		}
@@ -85,7 +86,8 @@ func checkDNSSites(v state.View, s *state.Service) error {
 }
 
 func describeRecords(s *ownapi.Site, r state.HostRecords) {
-	if s.DNSProblem = r.Problem; r.Unused.IsZero() {
+	s.DNSProblem = r.Problem
+	if r.Unused.IsZero() {
 		for _, a := range r.Addresses {
 			s.Addresses = append(s.Addresses, a.String())
 		}

@@ -162,14 +162,16 @@ func (b *Backend) resolveContentNames(c *swarm.ContainerSpec) {
 	}
 	for _, r := range c.Secrets {
 		if r != nil && r.SecretID == "" {
-			if r.SecretID = r.SecretName; v.SecretByName(r.SecretName) != nil {
+			r.SecretID = r.SecretName
+			if v.SecretByName(r.SecretName) != nil {
 				r.SecretID = v.SecretByName(r.SecretName).ID
 			}
 		}
 	}
 	for _, r := range c.Configs {
 		if r != nil && r.ConfigID == "" {
-			if r.ConfigID = r.ConfigName; v.ConfigByName(r.ConfigName) != nil {
+			r.ConfigID = r.ConfigName
+			if v.ConfigByName(r.ConfigName) != nil {
 				r.ConfigID = v.ConfigByName(r.ConfigName).ID
 			}
 		}

@@ -167,7 +167,8 @@ func (r request) replaceLeaving(v state.View, n *state.Network, move *ownapi.Ing
 	for id, tasks := range replace {
 		s := v.Service(id).Clone()
 		s.Rebalance = &state.Rebalance{Requested: r.Now(), Tasks: tasks}
-		if ops = append(ops, updateOp(s, false)); len(ops) == maxMovesAtOnce {
+		ops = append(ops, updateOp(s, false))
+		if len(ops) == maxMovesAtOnce {
 			break
 		}
 	}

@@ -169,7 +169,8 @@ func (l *lastLines) add(m *backend.LogMessage) []*backend.LogMessage {
 		return []*backend.LogMessage{m}
 	}
 	l.held = append(l.held, m)
-	if l.size += len(m.Line); l.size > maxHeld {
+	l.size += len(m.Line)
+	if l.size > maxHeld {
 		out := l.held
 		l.held, l.n = nil, -1
 		return out

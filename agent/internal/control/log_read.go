@@ -59,7 +59,8 @@ func (s *logStream) read(ctx context.Context, l *taskLog) {
 			s.reportFailure(ctx, l, err)
 			return
 		}
-		if l.last, l.same = sent.last, sent.same; l.last.IsZero() && l.opts.Tail == "0" {
+		l.last, l.same = sent.last, sent.same
+		if l.last.IsZero() && l.opts.Tail == "0" {
 			l.last = began // the client wants no older lines
 		}
 		l.resume()

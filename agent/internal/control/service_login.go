@@ -33,7 +33,8 @@ func (r request) renewLogin() (any, error) {
 			return nil, apierr.Conflict("service %s does not run %s", old.Spec.Name, image.Name())
 		}
 		s := old.Clone()
-		if s.RegistryAuth = auth; uses(s.PreviousSpec) {
+		s.RegistryAuth = auth
+		if uses(s.PreviousSpec) {
 			s.PreviousRegistryAuth = auth
 		}
 		return []state.Op{updateOp(s, false)}, nil

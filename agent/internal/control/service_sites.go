@@ -124,7 +124,8 @@ func checkRoutes(v state.View, s *state.Service, sites []state.Site) error {
 		if err := sameCert(site, s.Spec.Name); err != nil {
 			return err
 		}
-		if routes[site.Route()] = site; site.Cert != "" {
+		routes[site.Route()] = site
+		if site.Cert != "" {
 			certs[site.Host] = site
 		}
 	}

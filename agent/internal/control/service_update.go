@@ -267,7 +267,8 @@ func stopsFirstWarning(v state.View, s, old *state.Service, rollback bool) []str
 // planHooks is state.Service.PlanHooks. The status says at once that a hook is due, so that no client takes the time
 // until the leader's next pass for its end.
 func (b *Backend) planHooks(s, old *state.Service, rollback bool) {
-	switch s.PlanHooks(old, rollback); {
+	s.PlanHooks(old, rollback)
+	switch {
 	case b.restoring:
 		s.PreStart, s.UpdateStatus = nil, nil
 	case s.PreStart != nil && s.UpdateStatus == nil:

@@ -255,7 +255,8 @@ func mergeSpec(cur, want swarm.Spec) (swarm.Spec, error) {
 		out.Orchestration = want.Orchestration
 	}
 	if d := want.TaskDefaults.LogDriver; d != nil {
-		if out.TaskDefaults.LogDriver = d; d.Name == "" { // back to the default of each engine
+		out.TaskDefaults.LogDriver = d
+		if d.Name == "" { // back to the default of each engine
 			out.TaskDefaults.LogDriver = nil
 		}
 	}

@@ -150,7 +150,8 @@ func (r request) removePerson() (any, error) {
 			return nil, apierr.NotFound("%s has no access: see `meshswarm access ls`", r.object)
 		}
 		c := v.Cluster().Clone()
-		if c.Access.People = slices.DeleteFunc(c.Access.People, named); len(c.Access.People) == 0 {
+		c.Access.People = slices.DeleteFunc(c.Access.People, named)
+		if len(c.Access.People) == 0 {
 			c.Access = nil
 		}
 		return []state.Op{updateOp(c, false)}, nil

@@ -91,7 +91,8 @@ func describeCertificate(s *ownapi.Site, c *state.Certificate, allClosed bool, n
 	default:
 		return
 	}
-	if s.State = ownapi.SiteFailed; valid {
+	s.State = ownapi.SiteFailed
+	if valid {
 		s.State = ownapi.SiteAtRisk
 	}
 }

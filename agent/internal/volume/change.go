@@ -102,7 +102,8 @@ func (s *set) keepImages(ctx context.Context, v *state.VolumeSet) {
 				s.fault(what, err)
 			}
 		})
-		if s.fault(what, nil); ctxtime.Sleep(ctx, maxRetry) != nil {
+		s.fault(what, nil)
+		if ctxtime.Sleep(ctx, maxRetry) != nil {
 			return
 		}
 	}
@@ -133,7 +134,8 @@ func (s *set) receive(ctx context.Context, v *state.VolumeSet) {
 			err = s.n.cfg.Disk.Receive(ctx, conn, tag, v.Volumes)
 		}
 	}
-	if s.failChange(ctx, v, err); err == nil {
+	s.failChange(ctx, v, err)
+	if err == nil {
 		s.tellChange(v, state.ChangeReport{Phase: state.PhaseFinishing, Done: true})
 	}
 }

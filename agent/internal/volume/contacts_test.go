@@ -64,7 +64,8 @@ func TestContactAcrossRestarts(t *testing.T) {
 // 0.4 has recorded nothing, and its upgrade is no restart either.
 func TestContactAfterUpgradeWithoutAFile(t *testing.T) {
 	n := New(Config{Dir: t.TempDir(), Upgraded: true, Logger: slog.New(slog.DiscardHandler)})
-	if n.loadContacts(); n.contacts.get("s") != (contact{}) {
+	n.loadContacts()
+	if n.contacts.get("s") != (contact{}) {
 		t.Errorf("%+v", n.contacts.get("s"))
 	}
 }

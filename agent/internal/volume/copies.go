@@ -231,7 +231,8 @@ func (s *set) takeSnapshot(
 		h.Volumes = append(h.Volumes, snapshot.Volume{Name: x.Name, Labels: x.Labels})
 	}
 	for _, u := range v.Users {
-		if h.Services = append(h.Services, u.Service); u.Before != "" {
+		h.Services = append(h.Services, u.Service)
+		if u.Before != "" {
 			if err := s.runBefore(ctx, v, u); err != nil {
 				return h, fmt.Errorf("the command %s of service %s: %w", state.LabelVolumeBefore, u.Service, err)
 			}

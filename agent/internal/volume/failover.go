@@ -36,7 +36,8 @@ func (s *set) failOver(ctx context.Context, v *state.VolumeSet) {
 	} else if err == nil {
 		err = s.awaitFence(ctx, v)
 	}
-	if s.failChange(ctx, v, err); err == nil {
+	s.failChange(ctx, v, err)
+	if err == nil {
 		s.log.Info("restored the volumes for a failover", "volumes", v.Volumes, "snapshot", used.ID,
 			"taken", used.instant())
 		s.tellChange(v, state.ChangeReport{
@@ -92,7 +93,8 @@ func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, u
 	var asking sync.WaitGroup
 	for i, place := range places {
 		asking.Go(func() {
-			if found[i], errs[i] = s.offersOf(ctx, v.Change, place); errs[i] != nil {
+			found[i], errs[i] = s.offersOf(ctx, v.Change, place)
+			if errs[i] != nil {
 				s.log.Warn("a failover goes without the snapshots of a place", "peer", place, "err", errs[i])
 				errs[i] = fmt.Errorf("list the snapshots of %s: %w", s.n.name(place), errs[i])
 			}
@@ -257,7 +259,8 @@ type counter struct {
 }
 
 func (c *counter) Block(index int64, data []byte) error {
-	if c.bytes += int64(len(data)); time.Since(c.told) >= time.Second {
+	c.bytes += int64(len(data))
+	if time.Since(c.told) >= time.Second {
 		c.told = time.Now()
 		c.tell(c.bytes)
 	}

@@ -54,7 +54,8 @@ func TestFailoverFromAnOlderSnapshot(t *testing.T) {
 	failOver("new enough", headers[1].Time)
 	polltest.Until(t, "the restore", func() bool { return len(w.disks["keeper"].Sealed()) == 1 })
 	w.with(func() {
-		if w.left = 0; w.set.Change.Done {
+		w.left = 0
+		if w.set.Change.Done {
 			t.Error("done before the leader's promise has run out")
 		}
 	})
@@ -76,7 +77,8 @@ func aheadOf(t *testing.T, place string) (w *testSwarm, last, kept string) {
 	w.copied()
 	// A node that is no keeper gets no more snapshots, and deletes none.
 	w.update(func(s *state.VolumeSet) {
-		if s.Keepers = []string{"absent"}; place == state.Outside {
+		s.Keepers = []string{"absent"}
+		if place == state.Outside {
 			s.Policy.Outside, s.OutsideSecret = "store", "id"
 		} else if place != "self" {
 			s.Keepers = append(s.Keepers, place)

@@ -86,7 +86,8 @@ func (f *Fence) Assign(a state.Assignments) {
 		if s.Holder != f.cfg.NodeID || s.Policy.Failover == 0 {
 			continue
 		}
-		if leases[id] = f.leases[id]; leases[id] != nil && leases[id].Epoch == s.Epoch {
+		leases[id] = f.leases[id]
+		if leases[id] != nil && leases[id].Epoch == s.Epoch {
 			if s.Terms != f.assigned.VolumeSets[id].Terms {
 				wakeup.Send(f.wake)
 			}
@@ -195,7 +196,8 @@ func (f *Fence) questions() (map[string]lease.Question, time.Duration) {
 		if l == nil {
 			continue
 		}
-		if pause = min(pause, s.Policy.Failover/5); !l.backed || f.endLocked(id) <= f.cfg.Now()+lease.Time(2*pause) {
+		pause = min(pause, s.Policy.Failover/5)
+		if !l.backed || f.endLocked(id) <= f.cfg.Now()+lease.Time(2*pause) {
 			pause = minAskPause
 		}
 		for _, node := range append([]string{""}, s.Keepers...) {

@@ -33,7 +33,8 @@ func newFenceTest(t *testing.T, leases map[string]lease.Lease) *fenceTest {
 	f := &fenceTest{t: t, now: lease.Time(time.Hour)}
 	answer := func(node string) Ask {
 		return func(_ context.Context, q lease.Question) (lease.Answer, error) {
-			if f.now += lease.Time(f.slow); slices.Contains(f.silent, node) {
+			f.now += lease.Time(f.slow)
+			if slices.Contains(f.silent, node) {
 				return lease.Answer{}, errors.New("no answer")
 			}
 			return lease.Answer{Promised: slices.Collect(maps.Keys(q.Epochs))}, nil
@@ -184,11 +185,13 @@ func TestFailoverIsSwitchedOn(t *testing.T) {
 	f.Assign(on)
 	f.want(false, "before any answer")
 	f.silent = []string{""}
-	if f.after(time.Second); f.obeys("s") != 0 {
+	f.after(time.Second)
+	if f.obeys("s") != 0 {
 		t.Error("it obeys without a promise of the leader")
 	}
 	f.silent = nil
-	if f.after(time.Second); f.obeys("s") != 7 {
+	f.after(time.Second)
+	if f.obeys("s") != 7 {
 		t.Errorf("it obeys the terms %d, want 7", f.obeys("s"))
 	}
 

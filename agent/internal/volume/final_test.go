@@ -72,7 +72,8 @@ func TestFlush(t *testing.T) {
 			n, d := w.nodes["self"], w.disks["self"]
 			w.update(func(s *state.VolumeSet) {
 				w.assigned.Nodes = maps.Clone(w.assigned.Nodes)
-				if w.assigned.Nodes["deaf"] = (state.AssignedNode{ID: "deaf"}); c.keeper != "" {
+				w.assigned.Nodes["deaf"] = (state.AssignedNode{ID: "deaf"})
+				if c.keeper != "" {
 					s.Keepers = append(s.Keepers, c.keeper)
 				}
 			})

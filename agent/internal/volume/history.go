@@ -159,7 +159,8 @@ func (s *set) retire(ctx context.Context, v *state.VolumeSet) {
 		s.mu.Lock()
 		s.repo, s.shedded = nil, nil
 		s.mu.Unlock()
-		if s.fault(what, err); err == nil {
+		s.fault(what, err)
+		if err == nil {
 			s.tell(v, func(r *state.VolumeSetReport) { r.Copies, r.Deleted = nil, true })
 			<-ctx.Done() // the node may be chosen again, and retired again, in this epoch
 			s.tell(v, func(r *state.VolumeSetReport) { r.Deleted = false })

@@ -90,7 +90,8 @@ func TestFaults(t *testing.T) {
 	w.update(func(s *state.VolumeSet) { s.Terms, s.Policy.Failover = 8, time.Minute })
 	fault("self", "disk full")
 	w.with(func() {
-		if w.save = nil; w.set.Obeyed.Wait != 0 {
+		w.save = nil
+		if w.set.Obeyed.Wait != 0 {
 			t.Error("the holder obeys terms that a restart would forget")
 		}
 	})

@@ -120,7 +120,8 @@ func (s *set) fork(ctx context.Context, name string, size int64) (string, error)
 	if err = d.Scan(ctx, []string{name}, in); err == nil {
 		err = in.Seal()
 	}
-	if in.Close(); err != nil {
+	in.Close()
+	if err != nil {
 		return "", err
 	}
 	return fork, d.Commit(ctx, tag)

@@ -219,7 +219,8 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 		},
 		Leader: func(_ context.Context, q lease.Question) (a lease.Answer, _ error) {
 			w.with(func() {
-				if a.Left = w.left; !w.silent {
+				a.Left = w.left
+				if !w.silent {
 					a.Promised = []string{"s"}
 				}
 			})
@@ -241,7 +242,8 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 		},
 		RunningSince: func(string) (since time.Time) {
 			w.with(func() {
-				if w.starting--; w.starting < 0 {
+				w.starting--
+				if w.starting < 0 {
 					since = time.Unix(1, 0)
 				}
 			})
@@ -256,12 +258,14 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 // update changes the stored set, and assigns it.
 func (w *testSwarm) update(change func(*state.VolumeSet)) {
 	w.with(func() {
-		if w.set = w.set.Clone(); change != nil {
+		w.set = w.set.Clone()
+		if change != nil {
 			change(w.set)
 		}
 		for id, n := range w.nodes {
 			a := w.assigned
-			if a.VolumeSets = nil; slices.Contains(w.set.Nodes(), id) {
+			a.VolumeSets = nil
+			if slices.Contains(w.set.Nodes(), id) {
 				a.VolumeSets = map[string]state.VolumeSet{"s": *w.set}
 			}
 			n.Assign(a)

@@ -64,7 +64,8 @@ func TestPace(t *testing.T) {
 			for i, want := range c.steps {
 				wait := p.next(c.base, attempt{now, now.Add(want.took), want.pause, want.err})
 				var got state.HolderStatus
-				if p.report(&got); wait != want.wait || got.Pause != want.reported || got.Every != want.every {
+				p.report(&got)
+				if wait != want.wait || got.Pause != want.reported || got.Every != want.every {
 					t.Errorf("step %d: wait %v, pause %v, every %v; want %v, %v, %v", i, wait, got.Pause, got.Every,
 						want.wait, want.reported, want.every)
 				}

@@ -36,7 +36,8 @@ func (s *set) reported() bool {
 func (s *set) fault(what string, err error) {
 	s.mu.Lock()
 	was := s.faults[what]
-	if delete(s.faults, what); err != nil {
+	delete(s.faults, what)
+	if err != nil {
 		s.faults[what] = "it cannot " + what + ": " + err.Error()
 	}
 	now := s.faults[what]
@@ -44,7 +45,8 @@ func (s *set) fault(what string, err error) {
 	if now == was {
 		return
 	}
-	if wakeup.Send(s.dirty); err != nil {
+	wakeup.Send(s.dirty)
+	if err != nil {
 		s.log.Warn("this node cannot "+what, "err", err)
 	}
 }
@@ -71,7 +73,8 @@ func (s *set) sendReports(ctx context.Context) {
 		_ = json.Unmarshal(encoded, &r)
 		var unsaved error
 		if r.Terms != saved && r.Terms != 0 {
-			if unsaved = s.n.cfg.Save(); unsaved != nil {
+			unsaved = s.n.cfg.Save()
+			if unsaved != nil {
 				r.Terms = 0 // after a restart this node would obey older ones. The rest counts, also on a full disk.
 			} else {
 				saved = r.Terms

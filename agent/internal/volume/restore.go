@@ -26,7 +26,8 @@ func (s *set) prepareRestore(ctx context.Context, v *state.VolumeSet) {
 	if err == nil {
 		err = s.fetchWhole(ctx, v)
 	}
-	if s.failChange(ctx, v, err); err == nil {
+	s.failChange(ctx, v, err)
+	if err == nil {
 		s.tellChange(v, state.ChangeReport{Phase: state.PhaseCopying, Done: true})
 	}
 }
@@ -80,7 +81,8 @@ func (s *set) restoreInPlace(ctx context.Context, v *state.VolumeSet) {
 	if err == nil {
 		err = s.replace(ctx, v)
 	}
-	if s.failChange(ctx, v, err); err == nil {
+	s.failChange(ctx, v, err)
+	if err == nil {
 		s.tellChange(v, state.ChangeReport{Phase: state.PhaseFinishing, Done: true})
 	}
 }

@@ -45,19 +45,22 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 		h, next, err := s.newest(ctx)
 		if err == nil && h.Epoch == v.Epoch && h.ID != done {
 			var wait time.Duration
-			if wait, err = to.deliver(ctx, h); wait > 0 {
+			wait, err = to.deliver(ctx, h)
+			if wait > 0 {
 				again = time.After(wait)
 			} else if err == nil {
 				done, failures = h.ID, 0
 			}
 		}
 		if err != nil && ctx.Err() == nil {
-			if again = time.After(backoff.Pause(failures)); errors.Is(err, snapshot.ErrReadOnly) {
+			again = time.After(backoff.Pause(failures))
+			if errors.Is(err, snapshot.ErrReadOnly) {
 				again = time.After(backoff.Pause(min(failures, 1)))
 			} else if place != state.Outside && len(s.n.up([]string{place})) == 0 {
 				err = errors.New("that node is down")
 			}
-			if failures++; failures > 1 { // a new keeper may hear of the set later than the holder
+			failures++
+			if failures > 1 { // a new keeper may hear of the set later than the holder
 				s.tellCopy(v, state.VolumeCopy{Node: place, Err: err.Error()})
 			}
 			if failures == 2 {
@@ -103,7 +106,8 @@ func (to *sender) deliver(ctx context.Context, h snapshot.Header) (wait time.Dur
 	if ctx.Err() != nil {
 		return 0, context.Cause(ctx)
 	}
-	if to.settled(report, h.ID, err); err == nil {
+	to.settled(report, h.ID, err)
+	if err == nil {
 		to.last, to.at = h, began
 		to.wal.noteSnapshot(to.place, h)
 		to.pruneStore(ctx, unchanged)
@@ -189,7 +193,8 @@ func (to *sender) pruneStore(ctx context.Context, idle bool) {
 		return
 	}
 	keep, err := retention(v, cmp.Or(v.Policy.OutsideKeep, v.Policy.Keep))
-	if keep.Idle = idle; err == nil {
+	keep.Idle = idle
+	if err == nil {
 		err = to.store.Prune(ctx, keep)
 	}
 	if ctx.Err() == nil {

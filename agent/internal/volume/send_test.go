@@ -78,7 +78,8 @@ func TestOutsideHasItsOwnInterval(t *testing.T) {
 	list := w.withStore(func(p *state.CopyPolicy) { p.OutsideEvery, p.OutsideKeep = time.Hour, "1000" })
 	w.await("the first copy", func(s *state.VolumeSet) bool { return s.Copy(state.Outside).Snapshot != "" })
 	w.copied()
-	if w.copied(); len(list()) != 1 {
+	w.copied()
+	if len(list()) != 1 {
 		t.Errorf("within one interval, the store got %v", list())
 	}
 	asked := w.request().Snapshot
@@ -128,7 +129,8 @@ func TestFullHolderGivesUpWhatOthersHave(t *testing.T) {
 	polltest.Until(t, "room on the holder", func() bool { return !w.has("self", old) })
 	d.with(func() { d.fail = nil })
 	w.copied()
-	if w.copied(); w.has("self", old) || !w.has("keeper", old) {
+	w.copied()
+	if w.has("self", old) || !w.has("keeper", old) {
 		t.Errorf("the holder has it again: %t; the keeper has it: %t", w.has("self", old), w.has("keeper", old))
 	}
 }

@@ -239,7 +239,8 @@ func retry(ctx context.Context, f func() error, failed func(error)) {
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		if failed(err); ctxtime.Sleep(ctx, backoff.Pause(failures)) != nil {
+		failed(err)
+		if ctxtime.Sleep(ctx, backoff.Pause(failures)) != nil {
 			return
 		}
 	}

@@ -139,7 +139,8 @@ func (t *walTie) beforePause(ctx context.Context, found snapshot.Postgres) {
 
 // mark completes the header, after the pause. The run must have outlasted that: the files could be another database's.
 func (t *walTie) mark(ctx context.Context, h *snapshot.Header) {
-	if h.Postgres = t.found; !t.run.live() {
+	h.Postgres = t.found
+	if !t.run.live() {
 		return
 	}
 	if now := t.wal.position(ctx); now.live() && now.Run == t.run.Run {

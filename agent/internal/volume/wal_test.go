@@ -49,7 +49,8 @@ func (r *fakeWALReader) Read(_ context.Context, dirs []string) (b disk.WALBatch,
 		p := &r.postgres
 		b.Start = &snapshot.WALStart{Dir: dirs[0], Timeline: 1, SegmentSize: 1 << 20}
 		b.Begins, r.begun, p.restarted = !r.begun || p.restarted, true, false
-		if err = p.unsound; !b.Begins {
+		err = p.unsound
+		if !b.Begins {
 			b.LSN, b.Data, b.Records = p.lsn, p.unread, p.records
 			p.lsn, p.unread, p.records = p.lsn+uint64(len(p.unread)), nil, 0
 		}
@@ -210,7 +211,8 @@ func TestSnapshotForNewRun(t *testing.T) {
 		}
 		w.noteAttempt(w.run, v.Status.Pause)
 		w.base = w.run
-		if w.run.bytes = maxReplayBytes + 1; w.needsSnapshot(v) {
+		w.run.bytes = maxReplayBytes + 1
+		if w.needsSnapshot(v) {
 			t.Error("a long replay does not wait for the end of the rest")
 		}
 	}

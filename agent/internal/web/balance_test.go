@@ -144,7 +144,8 @@ func TestSticky(t *testing.T) {
 	tasks := map[string]bool{}
 	for client := range 30 {
 		first, second := from(client), from(client)
-		if tasks[first] = true; second != first || from(client) != first {
+		tasks[first] = true
+		if second != first || from(client) != first {
 			t.Errorf("client %d, which keeps no cookies, leaves %q", client, first)
 		}
 	}

@@ -109,7 +109,8 @@ func (cs *clients) add(c *conn, all, perClient int) (replaced *conn, ok bool) {
 		return nil, false
 	}
 	if len(cs.conns) >= all {
-		if replaced = cs.idleLocked(); replaced == nil {
+		replaced = cs.idleLocked()
+		if replaced == nil {
 			return nil, false
 		}
 		cs.removeLocked(replaced)
@@ -132,7 +133,8 @@ func (cs *clients) idleLocked() (found *conn) {
 		if c.state.Load() != busy && (found == nil || c.client.conns > found.client.conns) {
 			found = c
 		}
-		if seen++; seen == evictionSample {
+		seen++
+		if seen == evictionSample {
 			break
 		}
 	}
@@ -171,7 +173,8 @@ func (cs *clients) removeLocked(c *conn) {
 	}
 	delete(cs.conns, c)
 	cs.budget.Release(c.addr, c.cost)
-	if c.client.conns--; c.client.conns == 0 {
+	c.client.conns--
+	if c.client.conns == 0 {
 		delete(cs.by, c.client.prefix)
 	}
 }

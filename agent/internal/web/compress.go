@@ -37,7 +37,8 @@ func (e *exchange) proxyCompressed() {
 	c := &compressor{ResponseWriter: e.ResponseWriter, in: e.in, budget: e.server.cfg.Budget}
 	e.ResponseWriter = c
 	defer func() {
-		if e.ResponseWriter = c.ResponseWriter; c.gzip != nil {
+		e.ResponseWriter = c.ResponseWriter
+		if c.gzip != nil {
 			c.gzip.Reset(nil)
 			gzipWriters.Put(c.gzip)
 			c.budget.Shrink(compressorCost)
@@ -60,7 +61,8 @@ func (c *compressor) WriteHeader(status int) {
 			h.Set("Etag", "W/"+tag)
 		}
 	case status >= http.StatusOK && status != http.StatusNoContent && compressible(h):
-		if varyByEncoding(h); status == http.StatusPartialContent || !c.start() {
+		varyByEncoding(h)
+		if status == http.StatusPartialContent || !c.start() {
 			break
 		}
 		h.Set("Content-Encoding", "gzip")

@@ -82,7 +82,8 @@ func (e *exchange) WriteHeader(status int) {
 
 // Write implements http.ResponseWriter. A response may take any time, but the client must not stall.
 func (e *exchange) Write(b []byte) (int, error) {
-	if e.written += int64(len(b)); e.written > buffered {
+	e.written += int64(len(b))
+	if e.written > buffered {
 		e.server.writing.Add(1)
 		defer e.server.writing.Add(-1)
 		e.setWriteDeadline(time.Now().Add(e.server.limits.stall))

@@ -57,7 +57,8 @@ func (rs *routes) prepareAuth(asking []*site, services map[string]state.Assigned
 	for _, s := range asking {
 		i, byName, err := s.FindAuthSite(services[s.service].Stack, all)
 		a := &forwardAuth{err: err, byName: byName, headers: s.AuthHeaders.List()}
-		if s.options.auth = a; err == nil {
+		s.options.auth = a
+		if err == nil {
 			a.to = sites[i]
 			a.url, a.err = url.Parse(s.AuthURL)
 		}
@@ -71,7 +72,8 @@ func (e *exchange) askAuth() bool {
 	defer cancel()
 	resp, text, err := a.ask(ctx, e)
 	if err != nil {
-		switch e.err = fmt.Errorf("authentication: %w", err); {
+		e.err = fmt.Errorf("authentication: %w", err)
+		switch {
 		case e.in.Context().Err() != nil:
 			e.fail(e.err)
 		case ctx.Err() != nil:

@@ -111,7 +111,8 @@ func TestDefaultCertificate(t *testing.T) {
 			got := "none"
 			if c, err := tls.Dial("tcp", n.https, &tls.Config{ServerName: name, InsecureSkipVerify: true}); err == nil {
 				leaf := c.ConnectionState().PeerCertificates[0]
-				if got = leaf.Subject.CommonName; bytes.Equal(leaf.Raw, n.cert.Certificate[0]) {
+				got = leaf.Subject.CommonName
+				if bytes.Equal(leaf.Raw, n.cert.Certificate[0]) {
 					got = "real"
 				}
 				c.Close()
@@ -248,7 +249,8 @@ func TestProxyProtocolLimits(t *testing.T) {
 
 	n = newNode(t, func(l *limits) { l.header = brief })
 	n.sites("s", "b.test:80,http", trustsLocalhost)
-	if untilClosed(t, n.raw(1, "")); n.logLines("broken") != 0 {
+	untilClosed(t, n.raw(1, ""))
+	if n.logLines("broken") != 0 {
 		t.Error("a TCP check is logged")
 	}
 	for _, header := range []string{

@@ -42,14 +42,16 @@ func needsOf(a state.Assignments, self string, hosts map[string][]*site) map[str
 	of := func(sites []*site) (n needs) {
 		nodes := map[netip.Addr]bool{}
 		for _, s := range sites {
-			if n.keys = n.keys || !s.HTTP; s.Port != 0 {
+			n.keys = n.keys || !s.HTTP
+			if s.Port != 0 {
 				maps.Copy(nodes, serving[s.service])
 			} else if len(sites) == 1 {
 				nodes[netip.Addr{}] = true // a redirect needs no task
 			}
 		}
 		// Without tasks the service is at fault, unless this node has lost them together with all other nodes.
-		if n.nodes = slices.Collect(maps.Keys(nodes)); n.nodes == nil {
+		n.nodes = slices.Collect(maps.Keys(nodes))
+		if n.nodes == nil {
 			n.nodes = others
 		}
 		return n
@@ -89,7 +91,8 @@ func (s *Server) canServe(host string) bool {
 
 // health answers healthPath. That is no request of a site: it is neither counted nor logged.
 func (e *exchange) health(host string) {
-	if e.site = nil; e.server.canServe(host) {
+	e.site = nil
+	if e.server.canServe(host) {
 		e.page(http.StatusOK)
 	} else {
 		e.page(http.StatusServiceUnavailable)

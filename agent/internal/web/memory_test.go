@@ -181,7 +181,8 @@ func TestWideWindows(t *testing.T) {
 				got++
 			}
 		}
-		if cancel(); got != tc.want {
+		cancel()
+		if got != tc.want {
 			t.Errorf("%s: %d requests have a wide window, want %d", name, got, tc.want)
 		}
 		polltest.Within(t, patience, "the windows are given back", func() bool {

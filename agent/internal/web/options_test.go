@@ -186,7 +186,8 @@ func TestCompress(t *testing.T) {
 			io.WriteString(w, "short")
 		case "/stream", "/broken":
 			io.WriteString(w, "first\n")
-			if http.NewResponseController(w).Flush(); r.URL.Path == "/broken" {
+			http.NewResponseController(w).Flush()
+			if r.URL.Path == "/broken" {
 				panic(http.ErrAbortHandler)
 			}
 			<-r.Context().Done()

@@ -90,7 +90,8 @@ func (p *pool) set(tasks []*task, others bool) {
 			next.holdEnd = time.Now().Add(holdGap)
 		}
 	}
-	if p.serving.Store(next); last != nil {
+	p.serving.Store(next)
+	if last != nil {
 		close(last.outdated)
 	}
 }

@@ -143,7 +143,8 @@ func (e *exchange) tunnel(resp *http.Response, wanted string) error {
 	defer task.Close()
 	fmt.Fprint(buffered, "HTTP/1.1 101 Switching Protocols\r\n")
 	_ = resp.Header.Write(buffered)
-	if fmt.Fprint(buffered, "\r\n"); buffered.Flush() != nil {
+	fmt.Fprint(buffered, "\r\n")
+	if buffered.Flush() != nil {
 		return nil
 	}
 	toClient := &halfOpen{Writer: client, limit: e.server.limits.idle}
@@ -207,7 +208,8 @@ func (h *halfOpen) stop() {
 
 // fail answers a request that no task has answered.
 func (e *exchange) fail(err error) {
-	switch e.err = err; {
+	e.err = err
+	switch {
 	case e.bodyTooLarge():
 		e.refuseBody()
 	case e.body != nil && e.body.stalled.Load():

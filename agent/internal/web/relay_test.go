@@ -125,7 +125,8 @@ func TestTaskEndsStreamFirst(t *testing.T) {
 	n := newNode(t)
 	n.sites("s", "a.test:80,h2c")
 	n.task("s", "t", func(w http.ResponseWriter, r *http.Request) {
-		if r.Body.Read(make([]byte, 1)); r.URL.Path == "/crash" {
+		r.Body.Read(make([]byte, 1))
+		if r.URL.Path == "/crash" {
 			panic(http.ErrAbortHandler)
 		}
 		io.WriteString(w, "done")

@@ -69,10 +69,12 @@ func (s *Server) Assign(a state.Assignments) {
 				if t == nil {
 					t = &task{taskKey: k, cfg: &s.cfg}
 				}
-				if next.tasks[k] = t; k.addr.Port() == site.Port {
+				next.tasks[k] = t
+				if k.addr.Port() == site.Port {
 					t.secure.Store(site.TLS)
 				}
-				if t.draining.Store(e.State == state.EndpointDraining); e.State == state.EndpointServing {
+				t.draining.Store(e.State == state.EndpointDraining)
+				if e.State == state.EndpointServing {
 					serving = append(serving, t)
 				}
 			}

@@ -159,7 +159,8 @@ func (s *standing) change(f func()) {
 // ask notes a request. answered or gaveUp must follow.
 func (s *standing) ask(now time.Time) {
 	s.change(func() {
-		if s.waiting, s.askedAt = s.waiting+1, now; s.since.IsZero() {
+		s.waiting, s.askedAt = s.waiting+1, now
+		if s.since.IsZero() {
 			s.since = now
 		}
 	})
@@ -171,7 +172,8 @@ func (s *standing) answered(now time.Time, status int, more time.Duration) time.
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	s.timeouts, s.answeredAt = streak{}, now
-	if s.waiting, s.lost, s.since = s.waiting-1, 0, now; s.waiting == 0 {
+	s.waiting, s.lost, s.since = s.waiting-1, 0, now
+	if s.waiting == 0 {
 		s.since = time.Time{}
 	}
 	if status != 0 && status < http.StatusInternalServerError {
@@ -189,7 +191,8 @@ func (s *standing) answered(now time.Time, status int, more time.Duration) time.
 // gaveUp notes a request that has ended without an answer. It is lost if the task has had all of it for long enough.
 func (s *standing) gaveUp(_ time.Time, lost bool) {
 	s.change(func() {
-		if s.waiting--; lost {
+		s.waiting--
+		if lost {
 			s.lost, s.lostUpTo = s.lost+1, s.askedAt
 		} else if s.waiting == 0 && s.lost == 0 {
 			s.since = time.Time{}

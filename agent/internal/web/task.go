@@ -157,7 +157,8 @@ func (t *task) putIdle(c *keptConn) {
 	t.mu.Lock()
 	t.keeps = t.keeps || !c.idleSince.IsZero() // it has had a second request
 	keep := len(t.idle) < maxIdle && now.Sub(c.made) < poolAge && !t.leaving()
-	if c.idleSince = now; keep {
+	c.idleSince = now
+	if keep {
 		t.idle = append(t.idle, c)
 	}
 	t.mu.Unlock()
@@ -209,7 +210,8 @@ func (t *task) roundTripHTTP2(r *http.Request, p protocol) (*http.Response, erro
 		t.h2[window] = h2
 	}
 	t.mu.Unlock()
-	if r.URL.Scheme = "http"; p.tls {
+	r.URL.Scheme = "http"
+	if p.tls {
 		r.URL.Scheme = "https"
 	}
 	resp, err := h2.RoundTrip(r)

@@ -34,7 +34,8 @@ func withTimeLimit(r *http.Request, limit time.Duration) (*http.Request, *timeLi
 			cancel(errTimeout)
 		}
 	})
-	if r = r.WithContext(ctx); r.Body != nil {
+	r = r.WithContext(ctx)
+	if r.Body != nil {
 		r.Body = l
 	}
 	return r, l

@@ -89,7 +89,8 @@ func TestHalfOpenLimitsSilence(t *testing.T) {
 			<-time.After(50 * time.Second)
 			io.WriteString(way, "more")
 		}
-		if io.ReadAll(far); time.Since(began) != 210*time.Second {
+		io.ReadAll(far)
+		if time.Since(began) != 210*time.Second {
 			t.Errorf("the tunnel ends after %s", time.Since(began))
 		}
 	})

@@ -233,7 +233,8 @@ func (n *node) task(service, id string, handler http.HandlerFunc) *httptest.Serv
 	n.t.Cleanup(func() { s.CloseClientConnections(); s.Close() })
 	n.mu.Lock()
 	addr := netip.AddrFrom4([4]byte{10, 0, 0, byte(1 + len(n.tasks))})
-	if n.tasks[addr] = ""; handler != nil {
+	n.tasks[addr] = ""
+	if handler != nil {
 		n.tasks[addr] = s.Listener.Addr().String()
 	}
 	n.mu.Unlock()
@@ -246,7 +247,8 @@ func (n *node) task(service, id string, handler http.HandlerFunc) *httptest.Serv
 func (n *node) set(id string, to state.EndpointState) {
 	e := n.a.Endpoints[id]
 	e.State = to
-	if n.a.Endpoints[id] = e; to == "" {
+	n.a.Endpoints[id] = e
+	if to == "" {
 		delete(n.a.Endpoints, id)
 	}
 	n.Assign(n.a)

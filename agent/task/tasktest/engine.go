@@ -323,7 +323,8 @@ func poll(t interface {
 	t.Helper()
 	last := ""
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-		if last = f(); last == "" {
+		last = f()
+		if last == "" {
 			return
 		}
 	}

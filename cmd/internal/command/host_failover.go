@@ -68,7 +68,8 @@ func firstAnswering(ctx context.Context, all []endpoint) (*endpoint, error) {
 		}
 		select {
 		case i := <-done:
-			if answered++; errs[i] == nil {
+			answered++
+			if errs[i] == nil {
 				return &all[i], nil
 			}
 		case <-time.After(headStart):

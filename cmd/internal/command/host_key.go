@@ -37,7 +37,8 @@ func RememberKey(host, path string) error {
 	if keys[account] == path {
 		return nil
 	}
-	if keys[account] = path; path == "" {
+	keys[account] = path
+	if path == "" {
 		delete(keys, account)
 	}
 	text, err := json.Marshal(keys)

@@ -251,7 +251,8 @@ func (l *Login) Write(b []byte) (int, error) { return l.in.Write(b) }
 type lastBytes []byte
 
 func (w *lastBytes) Write(b []byte) (int, error) {
-	if *w = append(*w, b...); len(*w) > 2*maxLoginText {
+	*w = append(*w, b...)
+	if len(*w) > 2*maxLoginText {
 		*w = bytes.Clone((*w)[len(*w)-maxLoginText:])
 	}
 	return len(b), nil

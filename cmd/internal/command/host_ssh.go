@@ -135,7 +135,8 @@ func (m *machine) open(ctx context.Context) (net.Conn, error) {
 	conn := machineStream{stream{s}, login, session}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	var answer [1]byte
-	if _, err = io.ReadFull(s, answer[:]); answer[0] == nodeAccepts {
+	_, err = io.ReadFull(s, answer[:])
+	if answer[0] == nodeAccepts {
 		return conn, nil
 	}
 	conn.Close()
@@ -186,7 +187,8 @@ func (m *machine) adopt(ctx context.Context, l *Login) (shared bool, err error) 
 		defer context.AfterFunc(m.life, func() { l.Close() })()
 		<-l.ended
 	})
-	if shared, err = awaitGreeting(l); shared {
+	shared, err = awaitGreeting(l)
+	if shared {
 		m.login = l
 		m.session, err = yamux.Client(l, streamsConfig(), nil)
 	}
@@ -197,7 +199,8 @@ func (m *machine) adopt(ctx context.Context, l *Login) (shared bool, err error) 
 	if !errors.Is(err, io.EOF) {
 		return false, errors.Join(ctx.Err(), err)
 	}
-	switch err = l.Failure(); l.code {
+	err = l.Failure()
+	switch l.code {
 	case notFoundCode:
 		err = errors.New("meshswarm is not in the PATH of that account")
 	case UsageCode:

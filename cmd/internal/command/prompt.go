@@ -146,7 +146,8 @@ func ReadToken(token, path string, stdin io.Reader) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read join token: %w", err)
 	}
-	if token = strings.TrimSpace(string(text)); token == "" {
+	token = strings.TrimSpace(string(text))
+	if token == "" {
 		return "", fmt.Errorf("no join token in %s", path)
 	}
 	return token, nil

@@ -94,7 +94,8 @@ func newCursor(app *cli.App, words []string) *cursor {
 				t.noteHost(f, value)
 				continue
 			}
-			if i++; i == len(before) {
+			i++
+			if i == len(before) {
 				t.flag = f
 				return t
 			}

@@ -88,7 +88,8 @@ func (d *doctor) checkStart(ctx context.Context, runs bool) []finding {
 		return nil
 	}
 	o, err := config.FindObstacle(d.dataDir)
-	if why = cmp.Or(why, o.Cause); why == "" {
+	why = cmp.Or(why, o.Cause)
+	if why == "" {
 		return nil
 	}
 	return oneFinding("engine", stateBroken, startFix(o, err, local.FindClosure()),

@@ -102,7 +102,8 @@ func KeyFlag(to *string) cli.Flag {
 
 // ParseMachine returns the ssh address that an argument stands for, and its host. The scheme may be left out.
 func ParseMachine(arg string) (url, host string, err error) {
-	if url = strings.TrimRight(arg, "/"); !strings.Contains(arg, "://") {
+	url = strings.TrimRight(arg, "/")
+	if !strings.Contains(arg, "://") {
 		url = "ssh://" + url
 	}
 	spec, err := command.ParseSSH(url)
@@ -121,7 +122,8 @@ func (a *adding) parse(args []string, advertise string) (machines []machine, err
 		}
 		machines = append(machines, machine{url, host})
 	}
-	if a.up = args; advertise != "" {
+	a.up = args
+	if advertise != "" {
 		a.up = append([]string{"--advertise-addr=" + advertise}, args...)
 	}
 	host, _, _ := net.SplitHostPort(advertise)

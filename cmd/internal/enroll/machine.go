@@ -169,7 +169,8 @@ func (a *adding) invite(ctx context.Context, r *Request) (in invitation, err err
 		for _, n := range in.managers {
 			_, port, _ := net.SplitHostPort(n.ManagerStatus.Addr)
 			addr := net.JoinHostPort(name, port)
-			if in.overSSH[addr] = m; !slices.Contains(r.Managers, addr) {
+			in.overSSH[addr] = m
+			if !slices.Contains(r.Managers, addr) {
 				r.Managers, r.Fallbacks = append(r.Managers, addr), append(r.Fallbacks, addr)
 			}
 		}

@@ -106,7 +106,8 @@ func nodeName(host string) string { return strings.ReplaceAll(host, ":", "-") }
 func freeName(nodes []swarm.Node, own, host string) string {
 	name := own
 	for i := 1; slices.ContainsFunc(nodes, func(n swarm.Node) bool { return n.Description.Hostname == name }); i++ {
-		if name = nodeName(host); i > 1 {
+		name = nodeName(host)
+		if i > 1 {
 			name = fmt.Sprint(name, "-", i)
 		}
 	}

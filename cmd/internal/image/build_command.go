@@ -125,7 +125,8 @@ func readSecret(flag string, secrets map[string][]byte) (err error) {
 	f := map[string]string{}
 	for field := range strings.SplitSeq(flag, ",") {
 		key, value, _ := strings.Cut(field, "=")
-		switch key = strings.ToLower(key); key {
+		key = strings.ToLower(key)
+		switch key {
 		case "source":
 			f["src"] = value
 		case "id", "src", "env", "type":

@@ -65,7 +65,8 @@ func newBuildContext(b *compose.Build, builtin bool) (*buildContext, error) {
 	dir, err := filepath.Abs(b.Context)
 	text, file := []byte(b.Inline), ""
 	if b.Inline == "" && err == nil {
-		if file = cmp.Or(b.Dockerfile, "Dockerfile"); !filepath.IsAbs(file) {
+		file = cmp.Or(b.Dockerfile, "Dockerfile")
+		if !filepath.IsAbs(file) {
 			file = filepath.Join(dir, file)
 		}
 		if lower := filepath.Join(dir, "dockerfile"); b.Dockerfile == "" && !exists(file) && exists(lower) {
@@ -203,7 +204,8 @@ func (c *buildContext) addDirectory(part, dir, dockerfile string) error {
 		name, _ := filepath.Rel(dir, file)
 		e := contextEntry{part: part, name: filepath.ToSlash(name), path: file}
 		skip, err := m.MatchesOrParentMatches(name)
-		switch skip = skip && name != "."; {
+		skip = skip && name != "."
+		switch {
 		case err != nil:
 			return fmt.Errorf(".dockerignore: %w", err)
 		case skip && d.IsDir() && (!mayInclude(m, e.name) || errors.Is(failed, fs.ErrPermission)):
@@ -229,7 +231,8 @@ func (c *buildContext) addDirectory(part, dir, dockerfile string) error {
 			e.link, firstNames[id] = firstNames[id], cmp.Or(firstNames[id], e.name)
 		}
 		above = slices.DeleteFunc(above, func(a contextEntry) bool { return !strings.HasPrefix(e.name, a.name+"/") })
-		if above = append(above, e); !skip {
+		above = append(above, e)
+		if !skip {
 			c.entries, above = append(c.entries, above...), above[:0]
 			c.size += e.size()
 		}

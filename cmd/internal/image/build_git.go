@@ -50,7 +50,8 @@ func newGitContext(from string) (g gitContext, err error) {
 	}
 	u, invalid := url.Parse(g.url)
 	_, missing := exec.LookPath("git")
-	switch from = WithoutLogins(from); {
+	from = WithoutLogins(from)
+	switch {
 	case invalid != nil && !strings.HasPrefix(address, "git@"):
 		return g, fmt.Errorf("%s is not a valid URL: escape special characters in its login, such as / as %%2F", from)
 	case !gitURL.MatchString(g.url):

@@ -27,7 +27,8 @@ func buildProgress(body io.Reader, out io.Writer) (id string, err error) {
 		}
 		var step []byte
 		var made build.Result
-		switch bar = false; {
+		bar = false
+		switch {
 		case errors.Is(err, io.EOF) && id != "":
 			return id, nil
 		case err != nil:
@@ -39,7 +40,8 @@ func buildProgress(body io.Reader, out io.Writer) (id string, err error) {
 		case m.Aux != nil && json.Unmarshal(*m.Aux, &made) == nil:
 			id = cmp.Or(made.ID, id)
 		case m.Progress != nil && m.Progress.Total > 0:
-			if bar = output.IsTerminal(out); bar {
+			bar = output.IsTerminal(out)
+			if bar {
 				fmt.Fprintf(out, "%s: %s %d%%", m.ID, m.Status, 100*m.Progress.Current/m.Progress.Total)
 			}
 		case m.Status != "":

@@ -87,7 +87,8 @@ func (s session) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		answer = []byte{1 << 3, 1} // status: SERVING
 	case secretMethod:
 		value, found := s.secrets[name]
-		if add(1, string(value)); !found {
+		add(1, string(value))
+		if !found {
 			status = notFound
 		}
 	case loginMethod:

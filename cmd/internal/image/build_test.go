@@ -138,7 +138,8 @@ func TestModesAndLineEndings(t *testing.T) {
 		windows != 0o755 {
 		t.Errorf("modes %o and %o", linux, windows)
 	}
-	if sent(t, c); !slices.Equal(c.crlf, []string{"dos.sh"}) {
+	sent(t, c)
+	if !slices.Equal(c.crlf, []string{"dos.sh"}) {
 		t.Errorf("scripts with CRLF: %v", c.crlf)
 	}
 	for _, content := range []string{"short", strings.Repeat("long", 100)} {

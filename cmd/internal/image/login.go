@@ -96,7 +96,8 @@ func readLogin(c *cli.Context, p *command.Program, user *string, fromStdin bool)
 	if *user == "" {
 		fmt.Fprint(p.Err, "Username: ")
 		line, err := bufio.NewReader(p.In).ReadString('\n')
-		if *user = strings.TrimSpace(line); *user == "" {
+		*user = strings.TrimSpace(line)
+		if *user == "" {
 			return "", errors.Join(errors.New("a username is needed"), err)
 		}
 	}

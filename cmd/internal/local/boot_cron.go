@@ -22,7 +22,8 @@ func (cron) read(ctx context.Context) (own, others string, err error) {
 		return "", "", err
 	}
 	for line := range strings.Lines(table) {
-		if line = strings.TrimSuffix(line, "\n"); strings.HasSuffix(line, bootMark) {
+		line = strings.TrimSuffix(line, "\n")
+		if strings.HasSuffix(line, bootMark) {
 			own = line
 		} else {
 			others += line + "\n"

@@ -144,7 +144,8 @@ func (e *enrolment) run(ctx context.Context) (err error) {
 	member := agent.ReadLastMembership(e.o.DataDir)
 	last, _ := datadir.LastOwner(e.o.DataDir) // there may be none
 	runs, manager := last.Runs(ctx), ""
-	switch e.Known = member.NodeID != ""; {
+	e.Known = member.NodeID != ""
+	switch {
 	case e.OnlyManager && !member.Manager:
 		return nil
 	case e.Known && e.SwarmID != "" && member.SwarmID != e.SwarmID:
@@ -204,7 +205,8 @@ func (e *enrolment) findManager(ctx context.Context) (string, error) {
 	fallback := make(chan string, 1)
 	go func() {
 		addr, err := agent.FindManager(ctx, e.Fallbacks, e.Token)
-		if fallback <- addr; err == nil && ctxtime.Sleep(ctx, headStart) == nil {
+		fallback <- addr
+		if err == nil && ctxtime.Sleep(ctx, headStart) == nil {
 			cancel()
 		}
 	}()
@@ -359,7 +361,8 @@ func (e *enrolment) join(ctx context.Context, manager string) error {
 	if command.AccountSocket() != e.o.Socket {
 		e.Socket = e.o.Socket
 	}
-	if e.NodeID = agent.ReadLastMembership(e.o.DataDir).NodeID; e.NodeID == "" {
+	e.NodeID = agent.ReadLastMembership(e.o.DataDir).NodeID
+	if e.NodeID == "" {
 		return errors.New("its node has left the swarm meanwhile: run the command again")
 	}
 	return nil

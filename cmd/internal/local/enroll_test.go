@@ -17,7 +17,8 @@ func FuzzKills(f *testing.F) {
 		"KillUserProcesses=yes\nKillOnlyUsers=bob\n":    false,
 		"KillOnlyUsers=ada\nKillExcludeUsers=ada\n":     false,
 	} {
-		if f.Add(settings); kills(settings, "ada") != want {
+		f.Add(settings)
+		if kills(settings, "ada") != want {
 			f.Errorf("%q: want %v", settings, want)
 		}
 	}

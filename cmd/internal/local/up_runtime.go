@@ -46,7 +46,8 @@ func stopForRuntime(ctx context.Context, p *command.Program, o *UpOptions) (star
 		return false, err
 	}
 	err = config.KeepFlags(cfg)
-	if lock.Close(); err != nil {
+	lock.Close()
+	if err != nil {
 		return false, err
 	}
 	if _, err := manager.control(ctx, "restart", unitName); err != nil {

@@ -53,7 +53,8 @@ func awaitDrain(ctx context.Context, p *command.Program, node *client.Client, na
 			if !left.waitsOnlyForCopy() || left.copy.obstacle == "" {
 				copying = time.Now()
 			}
-			if answered = time.Now(); len(left.moving) > 0 {
+			answered = time.Now()
+			if len(left.moving) > 0 {
 				moved = answered
 			}
 			if waits != said {

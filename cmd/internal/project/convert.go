@@ -70,7 +70,8 @@ func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 		a.omit(b)
 	}
 	for _, p := range a.places {
-		if p.err = cmp.Or(p.err, a.checkDeployed(p)); p.err == nil {
+		p.err = cmp.Or(p.err, a.checkDeployed(p))
+		if p.err == nil {
 			p.err = a.convert(p)
 		}
 	}

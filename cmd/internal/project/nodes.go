@@ -85,7 +85,8 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swar
 	api := ownapi.New(manager)
 	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}, Seeded: map[string]string{}}
 	if _, err := api.Deploys(ctx, p.Name); err != nil {
-		if s.Old = ownapi.NoHistory(err); !s.Old {
+		s.Old = ownapi.NoHistory(err)
+		if !s.Old {
 			return nil, err
 		}
 		s.Guesses = true
@@ -93,7 +94,8 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swar
 	}
 	// The leader has carried out deploys since the same level.
 	if _, err := api.DeployProgress(ctx, p.Name, 0, 0, false); err != nil {
-		if s.Guesses = ownapi.NoHistory(err); !s.Guesses {
+		s.Guesses = ownapi.NoHistory(err)
+		if !s.Guesses {
 			return nil, err
 		}
 	}
@@ -130,7 +132,8 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swar
 			ctx, cancel := context.WithTimeout(ctx, askTimeout)
 			defer cancel()
 			found, err := api.CheckNode(ctx, n.ID, check)
-			if s.Nodes[i] = (Node{n, found, err}); ownapi.StatusOf(err) == http.StatusForbidden {
+			s.Nodes[i] = (Node{n, found, err})
+			if ownapi.StatusOf(err) == http.StatusForbidden {
 				return err
 			}
 			return nil

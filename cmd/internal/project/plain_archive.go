@@ -126,7 +126,8 @@ func (a *archive) add(w *tar.Writer, file, name string) error {
 		return fmt.Errorf("%s %w out of the project", file, errLink)
 	}
 	info, err := os.Stat(resolved)
-	switch a.entries++; {
+	a.entries++
+	switch {
 	case err != nil:
 		return err
 	case slices.Contains(strings.Split(filepath.ToSlash(resolved), "/"), ".git"),

@@ -107,7 +107,8 @@ func (s *server) serve(ctx context.Context, raw net.Conn, web *http.Server) {
 type oneClient struct{ c net.Conn }
 
 func (l *oneClient) Accept() (c net.Conn, err error) {
-	if c, l.c = l.c, nil; c == nil {
+	c, l.c = l.c, nil
+	if c == nil {
 		err = net.ErrClosed
 	}
 	return c, err

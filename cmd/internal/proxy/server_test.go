@@ -45,7 +45,8 @@ func start(t *testing.T) *fixture {
 	f := &fixture{addr: ln.Addr().String()}
 	var log bytes.Buffer
 	s := newServer(func(_ context.Context, addr string) (net.Conn, error) {
-		if f.dials.Add(1); strings.HasPrefix(addr, "none") {
+		f.dials.Add(1)
+		if strings.HasPrefix(addr, "none") {
 			return nil, &dialError{replyNoHost, "no such name"}
 		}
 		return net.Dial("tcp", site.Listener.Addr().String())
@@ -160,7 +161,8 @@ func TestClientLimit(t *testing.T) {
 	}
 	var last net.Conn
 	for range maxClients {
-		if last = f.open(t); connect(last) != nil {
+		last = f.open(t)
+		if connect(last) != nil {
 			t.Fatal("a client below the limit is not served")
 		}
 	}

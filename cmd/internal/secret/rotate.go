@@ -108,7 +108,8 @@ func rotate(ctx context.Context, p *command.Program, node *client.Client, k *Kin
 		if !quiet {
 			fmt.Fprintf(p.Err, "%s:\n", service.Spec.Name)
 		}
-		if failed = converge.Wait(ctx, p, node, id, converge.Options{Quiet: quiet}); failed != nil {
+		failed = converge.Wait(ctx, p, node, id, converge.Options{Quiet: quiet})
+		if failed != nil {
 			break
 		}
 	}

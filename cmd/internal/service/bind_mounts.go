@@ -55,7 +55,8 @@ func LimitDirectoryCreation(spec *swarm.ServiceSpec) {
 			continue
 		}
 		options := *m.BindOptions
-		if options.CreateMountpoint = false; options == (mount.BindOptions{}) {
+		options.CreateMountpoint = false
+		if options == (mount.BindOptions{}) {
 			mounts[i].BindOptions = nil
 		} else {
 			mounts[i].BindOptions = &options

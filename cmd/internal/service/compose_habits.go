@@ -46,7 +46,8 @@ func servicesMeant(ctx context.Context, node *client.Client, name string) (names
 			names = append(names, s.Spec.Name)
 		}
 	}
-	if stack = len(members) > 0; stack {
+	stack = len(members) > 0
+	if stack {
 		names = members
 	}
 	slices.Sort(names)

@@ -51,7 +51,8 @@ func CopyCommand(p *command.Program) *cli.Command {
 			if c.engine, err = TaskEngine(p, tasks[0].id); err != nil {
 				return err
 			}
-			if c.p, c.task = p, tasks[0].name; toTask != "" {
+			c.p, c.task = p, tasks[0].name
+			if toTask != "" {
 				return c.upload(cc.Context, from, to)
 			}
 			return c.download(cc.Context, from, to)

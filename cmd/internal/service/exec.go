@@ -54,7 +54,8 @@ func ExecCommand(p *command.Program) *cli.Command {
 			p.NoteStrayFlags(c)
 			words := c.Args().Tail()
 			if words[0] == "--" {
-				if words = words[1:]; len(words) == 0 {
+				words = words[1:]
+				if len(words) == 0 {
 					return command.ArgsError(c, "at least", 2)
 				}
 			}

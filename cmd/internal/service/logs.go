@@ -149,7 +149,8 @@ func lastTaskNamed(ctx context.Context, node *client.Client, name string) (swarm
 	if err != nil {
 		return swarm.Task{}, err
 	}
-	if tasks = slices.DeleteFunc(tasks, func(t swarm.Task) bool { return taskSuffix(&t) != suffix }); len(tasks) == 0 {
+	tasks = slices.DeleteFunc(tasks, func(t swarm.Task) bool { return taskSuffix(&t) != suffix })
+	if len(tasks) == 0 {
 		return swarm.Task{}, &noSuchServiceError{missing.text + ": see `meshswarm service ps " + serviceName + "`"}
 	}
 	slices.SortFunc(tasks, func(a, b swarm.Task) int { return b.CreatedAt.Compare(a.CreatedAt) })
@@ -378,7 +379,8 @@ func parseOrigin(details map[string]string) (logOrigin, error) {
 		"com.docker.swarm.service.id": &from.service,
 		"com.docker.swarm.task.id":    &from.task,
 	} {
-		if *field = details[key]; *field == "" {
+		*field = details[key]
+		if *field == "" {
 			return logOrigin{}, fmt.Errorf("log message without %s", key)
 		}
 		delete(details, key)

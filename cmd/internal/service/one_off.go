@@ -63,7 +63,8 @@ func RunCommand(p *command.Program, profiles Profiles) *cli.Command {
 			flags.String(&spec.WorkingDir, "workdir,w", "Working directory of the command"),
 		),
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) (err error) {
-			if spec.Command = c.Args().Tail(); len(spec.Command) > 0 && spec.Command[0] == "--" {
+			spec.Command = c.Args().Tail()
+			if len(spec.Command) > 0 && spec.Command[0] == "--" {
 				spec.Command = spec.Command[1:]
 			}
 			if spec.Entrypoint, err = shlex.Split(entrypoint); err != nil {

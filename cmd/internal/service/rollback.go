@@ -59,7 +59,8 @@ func onlyRestart(s swarm.Service) []string {
 		return nil
 	}
 	before := *s.PreviousSpec
-	if before.TaskTemplate.ForceUpdate = s.Spec.TaskTemplate.ForceUpdate; !state.SameJSON(before, s.Spec) {
+	before.TaskTemplate.ForceUpdate = s.Spec.TaskTemplate.ForceUpdate
+	if !state.SameJSON(before, s.Spec) {
 		return nil
 	}
 	remedy := "`meshswarm service update --image IMAGE " + s.Spec.Name + "` sets another"

@@ -45,7 +45,8 @@ func runCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			f := &runFollower{p: p, node: node, service: service, iteration: run.Iteration, shown: map[string]bool{}}
-			if err = f.follow(c.Context); c.Context.Err() != nil {
+			err = f.follow(c.Context)
+			if c.Context.Err() != nil {
 				return fmt.Errorf("the run continues: see `meshswarm service logs --follow %s`", service.Spec.Name)
 			}
 			return err
@@ -108,7 +109,8 @@ func (f *runFollower) printTasks(ctx context.Context) (result state.Run, err err
 			continue
 		}
 		st, made := t.Status, command.ValueOf(t.Status.ContainerStatus)
-		if result = (state.Run{}); st.State != swarm.TaskStateComplete {
+		result = (state.Run{})
+		if st.State != swarm.TaskStateComplete {
 			result = state.Run{Error: cmp.Or(st.Err, st.Message), ExitCode: made.ExitCode}
 		}
 		switch {

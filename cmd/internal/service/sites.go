@@ -45,7 +45,8 @@ func changeSites(spec *swarm.ServiceSpec, add, remove []string) (warnings []stri
 		return nil, err
 	}
 	delete(spec.Labels, state.LabelWeb)
-	if sites = state.MergeSites(sites, added...); len(sites) > 0 {
+	sites = state.MergeSites(sites, added...)
+	if len(sites) > 0 {
 		if spec.Labels == nil {
 			spec.Labels = map[string]string{}
 		}

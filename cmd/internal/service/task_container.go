@@ -65,7 +65,8 @@ func runningTasks(ctx context.Context, node *client.Client, name string) ([]runn
 	for _, t := range tasks {
 		suffix := strconv.Itoa(t.Slot)
 		if t.Slot == 0 {
-			if suffix = hosts[t.NodeID]; suffix == "" {
+			suffix = hosts[t.NodeID]
+			if suffix == "" {
 				n, _, err := node.NodeInspectWithRaw(ctx, t.NodeID)
 				if err != nil {
 					return nil, err

@@ -211,7 +211,8 @@ func buildOrder(stack *compose.Stack, o *Options) (order []*compose.Service, err
 		begun[s] = true
 		for _, from := range slices.Sorted(maps.Values(s.Build.Contexts)) {
 			if key, ok := strings.CutPrefix(from, compose.ServiceContext); ok {
-				if visit(stack.Service(key)); !slices.Contains(order, stack.Service(key)) {
+				visit(stack.Service(key))
+				if !slices.Contains(order, stack.Service(key)) {
 					err = errors.Join(err, fmt.Errorf("%sservice %s: build.additional_contexts: %s is not a service "+
 						"that can be built before this one: name another, or write docker-image://NAME", at(s), s.Key,
 						key))

@@ -25,7 +25,8 @@ type stackHistory struct {
 // readHistory reads the stack's deploys, if the swarm keeps such.
 func (plan *stackPlan) readHistory(ctx context.Context) (err error) {
 	plan.history, err = ownapi.New(plan.node).Deploys(ctx, plan.stack.Name)
-	if plan.recorded = err == nil; ownapi.NoHistory(err) {
+	plan.recorded = err == nil
+	if ownapi.NoHistory(err) {
 		return nil
 	}
 	return err

@@ -142,7 +142,8 @@ func TestChooseDeploy(t *testing.T) {
 		var all []state.Deploy
 		for i, entry := range strings.Fields(history) {
 			d := state.Deploy{Number: i + 1}
-			if _, _ = fmt.Sscan(entry[1:], &d.Restores); entry[0] != 'u' {
+			_, _ = fmt.Sscan(entry[1:], &d.Restores)
+			if entry[0] != 'u' {
 				d.Applied = d.Applied.Add(1)
 			}
 			switch entry[0] {

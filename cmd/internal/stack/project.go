@@ -41,11 +41,13 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 		if !o.Sealed {
 			o.origin = origin(files)
 		}
-		if misnamed = checkGuessedName(ctx, p, node, files); misnamed != nil || !project.Depends(files) {
+		misnamed = checkGuessedName(ctx, p, node, files)
+		if misnamed != nil || !project.Depends(files) {
 			return
 		}
 		var found *project.Swarm
-		if unreached = NeedsManager(ctx, node); unreached == nil {
+		unreached = NeedsManager(ctx, node)
+		if unreached == nil {
 			found, unreached = project.Ask(ctx, node, files)
 		}
 		if unreached == nil {

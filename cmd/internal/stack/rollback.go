@@ -148,7 +148,8 @@ func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 	for _, image := range goneImages(ctx, plan.node, plan.have, restored)(restored) {
 		risks = append(risks, "warning: "+image+" is gone: no manager has it, and no registry offers it")
 	}
-	if plan.p.Warn(risks); plan.o.DryRun {
+	plan.p.Warn(risks)
+	if plan.o.DryRun {
 		plan.printSummary()
 		return nil
 	}

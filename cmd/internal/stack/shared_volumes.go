@@ -84,7 +84,8 @@ func (plan *stackPlan) sharedWriters(ctx context.Context) error {
 	var services []swarm.Service
 	inStack := map[string]bool{}
 	for _, s := range plan.stack.Services {
-		if inStack[s.Spec.Name] = true; len(state.WritableMounts(&s.Spec.TaskTemplate)) > 0 {
+		inStack[s.Spec.Name] = true
+		if len(state.WritableMounts(&s.Spec.TaskTemplate)) > 0 {
 			services = append(services, swarm.Service{ID: s.Spec.Name, Spec: s.Spec})
 		}
 	}

@@ -137,7 +137,8 @@ func (plan *stackPlan) externalVolumes(ctx context.Context) error {
 			}
 		}
 	}
-	if external = slices.DeleteFunc(external, func(name string) bool { return declared[name] }); len(external) == 0 {
+	external = slices.DeleteFunc(external, func(name string) bool { return declared[name] })
+	if len(external) == 0 {
 		return nil
 	}
 	list, err := ownapi.New(plan.node).Volumes(ctx, filters.Args{})

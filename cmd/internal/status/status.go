@@ -142,7 +142,8 @@ func screen(text string, width, height int) string {
 	var lines []string
 	width = max(width-1, 2*len(problemIndent))
 	for line := range strings.Lines(output.EscapeControls(text, output.LayoutCodes)) {
-		if line = strings.TrimRight(line, " \n"); problemLine.MatchString(line) {
+		line = strings.TrimRight(line, " \n")
+		if problemLine.MatchString(line) {
 			lines = append(lines, wrap(line, width)...) // its reason is at the end
 		} else {
 			lines = append(lines, line)

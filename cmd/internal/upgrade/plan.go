@@ -132,7 +132,8 @@ func newUpgradeStep(n swarm.Node, named bool) *upgradeStep {
 	}
 	s.from.Version = state.ProgramOf(n.Description).Version
 	s.noStart, s.drained = state.CannotStart(n.Status), n.Spec.Availability == swarm.NodeAvailabilityDrain
-	switch s.down = n.Status.State == swarm.NodeStateDown; {
+	s.down = n.Status.State == swarm.NodeStateDown
+	switch {
 	case s.down && named:
 		s.obstacle = "it is down"
 	case s.down:
@@ -153,7 +154,8 @@ func (s *upgradeStep) choose(programs map[string]Binary, sums []string) {
 			s.obstacle = "--to has no binary for its architecture, " + from.Arch
 			return
 		}
-		if s.sum = p.Sum; s.sum != from.InstalledSHA256 {
+		s.sum = p.Sum
+		if s.sum != from.InstalledSHA256 {
 			s.file = p.Path
 		}
 	}
@@ -219,7 +221,8 @@ func (u upgrade) warnOfMajority(steps []*upgradeStep) {
 		if s.role != "manager" && s.role != "leader" {
 			continue
 		}
-		if managers++; s.down {
+		managers++
+		if s.down {
 			down++
 		} else if s.skip == "" {
 			changing++

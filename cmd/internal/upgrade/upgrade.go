@@ -234,7 +234,8 @@ func (u upgrade) change(ctx context.Context, s *upgradeStep, sum string) (now ow
 	defer tick.Stop()
 	late := time.After(u.Timeout)
 	for {
-		switch now, err = u.ask(ctx, s.id, false); {
+		now, err = u.ask(ctx, s.id, false)
+		switch {
 		case client.IsErrConnectionFailed(err): // an upgrade does not close the socket
 			return now, err
 		case err != nil:

@@ -33,7 +33,8 @@ func TestDryRunTriesTheProgram(t *testing.T) {
 		var out strings.Builder
 		u := upgrade{Program: &command.Program{Out: &out}}
 		err := u.printNewVersion(t.Context(), []*upgradeStep{{sum: "new"}}, Binary{path, "new"})
-		if fmt.Fprint(&out, err); !strings.Contains(out.String(), want) || (err != nil) != (mode == 0o700) {
+		fmt.Fprint(&out, err)
+		if !strings.Contains(out.String(), want) || (err != nil) != (mode == 0o700) {
 			t.Errorf("%v: %s", mode, &out)
 		}
 	}

@@ -243,7 +243,8 @@ type resuming struct {
 }
 
 func (r *resuming) deliver(bytes int, call func() error) error {
-	if r.seen++; r.seen > r.delivered {
+	r.seen++
+	if r.seen > r.delivered {
 		r.delivered, r.err = r.seen, call()
 		r.meter.done.Add(int64(bytes))
 	}

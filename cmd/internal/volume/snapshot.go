@@ -77,7 +77,8 @@ func takeSnapshot(ctx context.Context, p *command.Program, node *client.Client, 
 		lacking, errs := 0, []string{}
 		for _, place := range set.Places() {
 			if c := set.Copy(place); c.Taken.Before(request.Taken) {
-				if lacking++; c.Err != "" {
+				lacking++
+				if c.Err != "" {
 					errs = append(errs, names(place)+": "+c.Err)
 				}
 			}

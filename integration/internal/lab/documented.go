@@ -68,7 +68,8 @@ func (l *Lab) RunCommands(t *testing.T, i int, lines string) string {
 		Eventually(t, time.Minute, line, func() error {
 			began := time.Now()
 			out, err := Command("bash", env, "-o", "pipefail", "-c", onNode+line)
-			if noteCommand(append(strings.Fields(line), l.Dir), began); err != nil {
+			noteCommand(append(strings.Fields(line), l.Dir), began)
+			if err != nil {
 				return fmt.Errorf("%s %w", out, err)
 			}
 			all.WriteString(out)

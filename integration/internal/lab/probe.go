@@ -44,7 +44,8 @@ func (l *Lab) Hold(t *testing.T, container, addr string) (release func()) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		if lines = bufio.NewScanner(out); lines.Scan() && strings.HasPrefix(lines.Text(), "holding") {
+		lines = bufio.NewScanner(out)
+		if lines.Scan() && strings.HasPrefix(lines.Text(), "holding") {
 			return nil
 		}
 		return fmt.Errorf("the holder printed %q %w", lines.Text(), ErrOr(cmd.Wait()))

@@ -80,7 +80,8 @@ func (l *Lab) tryEmpty(t *testing.T) error {
 
 func removeShared() error {
 	l := shared
-	if shared = nil; l == nil {
+	shared = nil
+	if l == nil {
 		return nil
 	}
 	return l.remove()

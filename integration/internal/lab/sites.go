@@ -33,7 +33,8 @@ func (l *Lab) SiteCA(t testing.TB) (pem string, client *tls.Config) {
 	t.Helper()
 	client = &tls.Config{RootCAs: x509.NewCertPool()}
 	Eventually(t, time.Minute, "the authority for sites", func() (err error) {
-		if pem, err = l.Run("-H", l.Socket(1), "web", "ca"); !client.RootCAs.AppendCertsFromPEM([]byte(pem)) {
+		pem, err = l.Run("-H", l.Socket(1), "web", "ca")
+		if !client.RootCAs.AppendCertsFromPEM([]byte(pem)) {
 			return fmt.Errorf("%s: %w", pem, ErrOr(err))
 		}
 		return nil

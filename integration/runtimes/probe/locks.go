@@ -33,7 +33,8 @@ func lock(args []string, take func(fd int, shared, wait bool) error) (string, er
 	if has("interrupt") {
 		defer interrupt()()
 	}
-	switch err = take(fd, has("shared"), has("wait") || has("interrupt")); {
+	err = take(fd, has("shared"), has("wait") || has("interrupt"))
+	switch {
 	case errors.Is(err, unix.EAGAIN):
 		return "busy", nil
 	case errors.Is(err, unix.EINTR):

@@ -121,7 +121,8 @@ func TestAllComesBack(t *testing.T) {
 func TestRefusalShowsForAMinute(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
 		b := New(size)
-		if b.Grow(0, size, size); b.State().Refusing || len(b.Changed()) > 0 {
+		b.Grow(0, size, size)
+		if b.State().Refusing || len(b.Changed()) > 0 {
 			t.Error("a lack of growth counts as a refusal")
 		}
 		b.Admit(client(1), size)

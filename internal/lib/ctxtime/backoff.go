@@ -7,7 +7,8 @@ type Backoff struct{ First, Max time.Duration }
 
 // Pause returns the pause that follows n earlier pauses. Any n is safe; a negative one counts as 0.
 func (b Backoff) Pause(n int) time.Duration {
-	if n = max(n, 0); b.First > b.Max>>n {
+	n = max(n, 0)
+	if b.First > b.Max>>n {
 		return b.Max
 	}
 	return b.First << n

@@ -41,7 +41,8 @@ func TestTicks(t *testing.T) {
 		defer cancel()
 		start, n := time.Now(), 0
 		for now := range ctxtime.Ticks(ctx, time.Second) {
-			if n++; now.Sub(start) != time.Duration(n)*time.Second {
+			n++
+			if now.Sub(start) != time.Duration(n)*time.Second {
 				t.Errorf("tick %d came after %v", n, now.Sub(start))
 			}
 		}

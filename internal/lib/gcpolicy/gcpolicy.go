@@ -83,7 +83,8 @@ type Ballast struct {
 func (b *Ballast) Tend(now time.Time, requests uint64) (held bool) {
 	switch {
 	case requests >= busyRequests:
-		if b.busy = now; b.bytes == nil {
+		b.busy = now
+		if b.bytes == nil {
 			b.bytes = make([]byte, ballastSize)
 			change(func(h *heap) { h.ballasts++ })
 		}

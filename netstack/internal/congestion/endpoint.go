@@ -130,7 +130,8 @@ func Attach(ep *tcp.Endpoint) *Sender {
 	s := &Sender{stats: ep.Stats().(*tcp.Stats), control: newControl()}
 	ep.LockUser()
 	defer ep.UnlockUser()
-	if s.state = field[tcp.TCPSenderState](ep, senderField); s.state == nil {
+	s.state = field[tcp.TCPSenderState](ep, senderField)
+	if s.state == nil {
 		return s // it was reset in its handshake
 	}
 	s.sampler.delivered, s.cwnd = s.state.SndUna, s.state.SndCwnd

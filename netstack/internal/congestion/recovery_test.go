@@ -37,7 +37,8 @@ func TestRecoveryPauses(t *testing.T) {
 		}
 	}
 	snd.FastRecovery.Active = false
-	if r.update(snd, nil); r.on {
+	r.update(snd, nil)
+	if r.on {
 		t.Error("the recovery goes on without a hole")
 	}
 }

@@ -45,7 +45,8 @@ func (s *sampler) add(a ack, minRTT time.Duration) (start ack, endsRound, ok boo
 	}
 	if ok = n > 0; ok {
 		start = s.marks[n-1]
-		if endsRound = !start.at.Before(s.round); endsRound {
+		endsRound = !start.at.Before(s.round)
+		if endsRound {
 			s.round = a.at
 		}
 		s.marks = slices.Delete(s.marks, 0, n)

@@ -37,7 +37,8 @@ func (m *Map) dataNodes(r *Spec, t *state.Task, sharers []Sharer) (nodes []Place
 		}
 	}
 	if len(nodes) == 0 && hold == "" && len(m.projectVolumesOf(r)) > 0 {
-		if nodes = m.projectNode(r); len(nodes) == 0 {
+		nodes = m.projectNode(r)
+		if len(nodes) == 0 {
 			nodes = m.linkedVolumeNode(r)
 		}
 	}

@@ -170,7 +170,8 @@ func (b *Builder) DiskUsage(context.Context) (records []*buildtypes.CacheRecord,
 		{ID: "steps", Type: "regular", Description: "layers of steps", Size: b.cfg.Images.StepsSize()},
 		{ID: "mounts", Type: "exec.cachemount", Description: "cache mounts", Size: b.cfg.Runner.CachesSize()},
 	} {
-		if r.InUse, r.CreatedAt = len(b.turn) > 0, time.Now(); r.Size > 0 {
+		r.InUse, r.CreatedAt = len(b.turn) > 0, time.Now()
+		if r.Size > 0 {
 			records = append(records, r)
 		}
 	}

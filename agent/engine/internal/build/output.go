@@ -95,7 +95,8 @@ func newCommandLog(secrets map[string][]byte, print func(string)) *commandLog {
 	l := &commandLog{print: print}
 	for _, value := range secrets {
 		for line := range bytes.FieldsFuncSeq(value, func(r rune) bool { return r == '\n' || r == '\r' }) {
-			if line = bytes.TrimSpace(line); len(line) >= minMasked {
+			line = bytes.TrimSpace(line)
+			if len(line) >= minMasked {
 				l.masked = append(l.masked, line)
 			}
 		}

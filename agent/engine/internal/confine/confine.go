@@ -153,7 +153,8 @@ const Owners = 1<<unix.CAP_CHOWN | 1<<unix.CAP_DAC_OVERRIDE | 1<<unix.CAP_FOWNER
 // A new process confines one of its threads, and executes the command with it. So all threads of the command share one
 // domain of Landlock, and no thread of the caller is in it, where it could be traced.
 func (r *Rules) Start(cmd *exec.Cmd, keep uint32) error {
-	if r.Wrap(cmd, keep); r != nil {
+	r.Wrap(cmd, keep)
+	if r != nil {
 		defer r.set.Close()
 	}
 	return cmd.Start()

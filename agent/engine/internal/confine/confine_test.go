@@ -18,7 +18,8 @@ import (
 
 // The test binary is also the confined process: "try WHAT ARG" prints the result.
 func TestMain(m *testing.M) {
-	if Main(); len(os.Args) == 4 && os.Args[1] == "try" {
+	Main()
+	if len(os.Args) == 4 && os.Args[1] == "try" {
 		fmt.Print(try(os.Args[2], os.Args[3]))
 		os.Exit(0)
 	}

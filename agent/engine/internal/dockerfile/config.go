@@ -36,7 +36,8 @@ func (w *stagePlanner) configure(command instructions.Command) (history string, 
 		config.Cmd, w.hasCmd = w.command(c.ShellDependantCmdLine), true
 		return fmt.Sprintf("CMD %q", config.Cmd), nil
 	case *instructions.EntrypointCommand:
-		if config.Entrypoint = w.command(c.ShellDependantCmdLine); !w.hasCmd {
+		config.Entrypoint = w.command(c.ShellDependantCmdLine)
+		if !w.hasCmd {
 			config.Cmd = nil
 		}
 		return fmt.Sprintf("ENTRYPOINT %q", config.Entrypoint), nil

@@ -53,7 +53,8 @@ func parse(text []byte, syntax string) (*file, error) {
 		return nil, fmt.Errorf("the Dockerfile has more than %d bytes", MaxSize)
 	}
 	directive, _, _, _ := parser.DetectSyntax(text)
-	if syntax = cmp.Or(syntax, directive); syntax != "" && !isDockerfile(syntax) {
+	syntax = cmp.Or(syntax, directive)
+	if syntax != "" && !isDockerfile(syntax) {
 		return nil, at(1, Unsupported("the front end "+syntax, "use docker/dockerfile:1"))
 	}
 	tree, err := parser.Parse(bytes.NewReader(text))

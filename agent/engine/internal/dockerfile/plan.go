@@ -113,7 +113,8 @@ func Plan(text []byte, o Options) ([]*Stage, error) {
 	}
 	target := len(f.stages) - 1
 	if o.Target != "" {
-		if target = f.find(o.Target, len(f.stages)); target < 0 {
+		target = f.find(o.Target, len(f.stages))
+		if target < 0 {
 			return nil, fmt.Errorf("the target stage %q is not in the Dockerfile", o.Target)
 		}
 	}

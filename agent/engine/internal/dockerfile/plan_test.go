@@ -286,7 +286,8 @@ func FuzzPlan(f *testing.F) {
 					}
 				}
 			}
-			if seen[s] = true; !ok {
+			seen[s] = true
+			if !ok {
 				t.Fatalf("stage %s of %q", s.Name, summary(stages))
 			}
 		}

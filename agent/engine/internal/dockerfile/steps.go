@@ -65,7 +65,8 @@ func (w *stagePlanner) absolute(name string) string {
 func (w *stagePlanner) workdir(c *instructions.WorkdirCommand, step *Step) {
 	config := &w.s.Config.Config
 	dir := w.absolute(c.Path)
-	if config.WorkingDir = dir; path.IsAbs(c.Path) {
+	config.WorkingDir = dir
+	if path.IsAbs(c.Path) {
 		config.WorkingDir = c.Path // with its last slash
 	}
 	step.CreatedBy = "WORKDIR " + config.WorkingDir
@@ -132,7 +133,8 @@ func (w *stagePlanner) run(c *instructions.RunCommand, step *Step) error {
 		Env: w.s.env, Proxies: w.proxies(), User: w.s.Config.Config.User, Dir: w.absolute("."),
 		NoNetwork: instructions.GetNetwork(c) == instructions.NetworkNone,
 	}
-	if r.Args, r.Script = w.script(c.ShellDependantCmdLine); len(r.Args) == 0 {
+	r.Args, r.Script = w.script(c.ShellDependantCmdLine)
+	if len(r.Args) == 0 {
 		return errors.New("RUN has no command")
 	}
 	if len(c.Files) > 0 {
@@ -172,7 +174,8 @@ func (w *stagePlanner) script(c instructions.ShellDependantCmdLine) (args []stri
 			line += "\n" + f.Data + f.Name
 		}
 	} else {
-		if line = first.Data; first.Chomp {
+		line = first.Data
+		if first.Chomp {
 			line = parser.ChompHeredocContent(line)
 		}
 		if strings.HasPrefix(first.Data, "#!") {
@@ -198,7 +201,8 @@ func (w *stagePlanner) mount(written instructions.Mount) (Mount, error) {
 	}
 	m.UID, m.GID, m.Mode = cmp.Or(m.UID, new(uint64)), cmp.Or(m.GID, new(uint64)), cmp.Or(m.Mode, &mode)
 	if m.Target != "" || m.Type != instructions.MountTypeSecret {
-		if m.Target = w.absolute(m.Target); m.Target == "/" {
+		m.Target = w.absolute(m.Target)
+		if m.Target == "/" {
 			return m, errors.New("a mount needs a target other than /")
 		}
 	}

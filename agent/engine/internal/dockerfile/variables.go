@@ -53,7 +53,8 @@ const (
 
 // charge counts text that the plan has made, and returns an error when that is too much.
 func (p *planner) charge(bytes int) error {
-	if p.expanded += bytes; p.expanded > maxExpanded {
+	p.expanded += bytes
+	if p.expanded > maxExpanded {
 		return errors.New("the Dockerfile expands to more than 16 MiB")
 	}
 	return nil
@@ -72,7 +73,8 @@ func (l *lookup) tooLarge() bool { return l.size > maxExpanded/l.copies }
 // Get implements shell.EnvGetter.
 func (l *lookup) Get(name string) (string, bool) {
 	value, ok := l.variables.Get(name)
-	if l.size += len(value); !l.tooLarge() && strings.Contains(l.word, "${"+name+"//") {
+	l.size += len(value)
+	if !l.tooLarge() && strings.Contains(l.word, "${"+name+"//") {
 		l.copies *= len(value) + 1
 	}
 	if l.tooLarge() {
@@ -90,7 +92,8 @@ func (p *planner) process(lex *shell.Lex, word string, env variables) (r shell.P
 		return r, fmt.Errorf("a text has more than %d variables", maxReferences)
 	}
 	l := &lookup{variables: env, word: word, size: len(word), copies: 1}
-	if r, err = lex.ProcessWordWithMatches(word, l); l.tooLarge() {
+	r, err = lex.ProcessWordWithMatches(word, l)
+	if l.tooLarge() {
 		return r, p.charge(maxExpanded + 1)
 	}
 	return r, cmp.Or(err, p.charge(len(r.Result)))
@@ -166,7 +169,8 @@ func (w *stagePlanner) declare(c *instructions.ArgCommand) (string, error) {
 		if !slices.Contains(w.s.args, arg.Key) {
 			w.s.args = append(w.s.args, arg.Key)
 		}
-		if history += " " + arg.Key; set {
+		history += " " + arg.Key
+		if set {
 			w.s.env = w.s.env.with(arg.Key, value)
 			history += "=" + value
 		}

@@ -88,7 +88,8 @@ func (f *file) setOwnerAndMode(r lisafs.SetStatReq) error {
 	if setsMode {
 		kept.Mode = r.Mode & 0o7777
 	} else if kind == unix.S_IFREG { // as chown(2) does
-		if kept.Mode &^= unix.S_ISUID; kept.Mode&unix.S_IXGRP != 0 {
+		kept.Mode &^= unix.S_ISUID
+		if kept.Mode&unix.S_IXGRP != 0 {
 			kept.Mode &^= unix.S_ISGID
 		}
 	}

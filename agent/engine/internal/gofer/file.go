@@ -89,7 +89,8 @@ func (f *file) record(st lisafs.Statx) (owners.Record, error) {
 	case m.Real:
 		r.Owner = owners.Owner{UID: st.UID, GID: st.GID}
 	case st.UID != m.account.UID:
-		if r.Owner = (owners.Owner{UID: nobody, GID: nobody}); st.GID == m.account.GID {
+		r.Owner = (owners.Owner{UID: nobody, GID: nobody})
+		if st.GID == m.account.GID {
 			r.GID = m.GID
 		}
 	case !owners.CanKeep(mode):
@@ -154,7 +155,8 @@ func (f *file) find(name string) (*file, lisafs.Statx, error) {
 func (f *file) attach(name string, child *file, st lisafs.Statx) *lisafs.ControlFD {
 	var node *lisafs.Node
 	f.Node().WithChildrenMu(func() {
-		if node = f.Node().LookupChildLocked(name); node == nil {
+		node = f.Node().LookupChildLocked(name)
+		if node == nil {
 			node = &lisafs.Node{}
 			node.InitLocked(name, f.Node())
 		} else {
@@ -223,7 +225,8 @@ func (f *file) WalkStat(path lisafs.StringArray, record func(lisafs.Statx)) erro
 		}
 		leave()
 		dir = next
-		if record(st); st.Mode&unix.S_IFMT != unix.S_IFDIR {
+		record(st)
+		if st.Mode&unix.S_IFMT != unix.S_IFDIR {
 			break
 		}
 	}

@@ -272,7 +272,8 @@ func TestClosesDescriptors(t *testing.T) {
 		f := k.NewFD(ids[3])
 		check(setStat(&f, linux.Statx{Mask: unix.STATX_SIZE}))
 		i, bound, err := k.root.BindAt(ctx, unix.SOCK_STREAM, "s", 0, 1, 1)
-		if keep(i, err); err == nil {
+		keep(i, err)
+		if err == nil {
 			check(bound.Listen(ctx, 1))
 			bound.Close(ctx)
 		}

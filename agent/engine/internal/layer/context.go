@@ -58,7 +58,8 @@ func newSpool(dir string, limit int64) (*spool, error) {
 }
 
 func (s *spool) Write(b []byte) (int, error) {
-	if s.size += int64(len(b)); s.size > s.limit {
+	s.size += int64(len(b))
+	if s.size > s.limit {
 		return 0, fmt.Errorf("the limit is %s in all", units.BytesSize(float64(s.limit)))
 	}
 	if s.size > s.checked {
@@ -86,7 +87,8 @@ func (s *spool) add(r io.Reader) (*content, error) {
 
 // count accounts for an entry with so many bytes of text.
 func (s *spool) count(text int) error {
-	if s.entries, s.text = s.entries+1, s.text+text; s.entries > maxEntries || s.text > maxText {
+	s.entries, s.text = s.entries+1, s.text+text
+	if s.entries > maxEntries || s.text > maxText {
 		return fmt.Errorf("the limit is %d files and directories, with %s of paths", maxEntries,
 			units.BytesSize(maxText))
 	}
@@ -165,7 +167,8 @@ func (s *spool) insert(root *file, h *tar.Header, r io.Reader) error {
 }
 
 func (s *spool) entry(root *file, h *tar.Header, r io.Reader) (f *file, err error) {
-	switch f = fileOf(h); f.kind {
+	f = fileOf(h)
+	switch f.kind {
 	case tar.TypeDir, tar.TypeSymlink, tar.TypeChar, tar.TypeBlock, tar.TypeFifo:
 		return f, nil
 	case tar.TypeReg, tar.TypeGNUSparse:

@@ -79,7 +79,8 @@ func TestLimits(t *testing.T) {
 		root := newDirectory()
 		err = s.read(t.Context(), bytes.NewReader(archived(t, "a =12", "d/b =34")),
 			func(h *tar.Header, r io.Reader) error { return s.insert(root, h, r) })
-		if s.file.Close(); err == nil || !strings.Contains(err.Error(), want) || root.children["a"] == nil {
+		s.file.Close()
+		if err == nil || !strings.Contains(err.Error(), want) || root.children["a"] == nil {
 			t.Errorf("got %v, want %q for the second file", err, want)
 		}
 	}

@@ -118,7 +118,8 @@ func (p *copying) setMode(chmod string) error {
 }
 
 func (p *copying) setOwner(chown string) (err error) {
-	if p.chown = chown != ""; !p.chown {
+	p.chown = chown != ""
+	if !p.chown {
 		return nil
 	}
 	name, group, hasGroup := strings.Cut(chown, ":")
@@ -206,7 +207,8 @@ func (p *copying) unpack(ctx context.Context, c *content) (*file, error) {
 		return nil, nil
 	}
 	_, err = tar.NewReader(plain).Next()
-	if _ = plain.Close(); err != nil {
+	_ = plain.Close()
+	if err != nil {
 		return nil, nil
 	}
 	if p.archives == nil {
@@ -235,7 +237,8 @@ func (p *copying) directory(name string, mode, time int64) (place, error) {
 		parent, dir := at.files[len(at.files)-1], newDirectory()
 		dir.mode, dir.time, dir.uid, dir.gid = mode, time, p.uid, p.gid
 		if parent.mode&syscall.S_ISGID != 0 { // as mkdir does
-			if dir.mode |= syscall.S_ISGID; !p.chown {
+			dir.mode |= syscall.S_ISGID
+			if !p.chown {
 				dir.gid = parent.gid
 			}
 		}
@@ -303,10 +306,12 @@ func (p *copying) merge(dir place, name string, from *file, archive bool) error 
 	if p.chmod != nil && !archive && f.kind != tar.TypeSymlink {
 		f.mode = p.chmod(from)
 	}
-	if dir.file().children[name] = &f; !f.isDir() {
+	dir.file().children[name] = &f
+	if !f.isDir() {
 		return nil
 	}
-	if f.children = map[string]*file{}; old != nil && old.isDir() {
+	f.children = map[string]*file{}
+	if old != nil && old.isDir() {
 		f.children, f.image, f.path = old.children, old.image, old.path
 	}
 	below := place{files: append(slices.Clip(dir.files), &f), names: append(slices.Clip(dir.names), name)}
@@ -339,7 +344,8 @@ func (w *writer) children(ctx context.Context, dir *file, prefix string) error {
 		if strings.HasPrefix(name, ".wh.") {
 			return fmt.Errorf("%.200q: no image can have this name: in a layer, .wh. marks a deletion", "/"+prefix+name)
 		}
-		if name = prefix + name; f.isDir() {
+		name = prefix + name
+		if f.isDir() {
 			name += "/"
 		}
 		if err := w.file(ctx, f, name); err != nil {

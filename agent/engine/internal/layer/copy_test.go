@@ -36,7 +36,8 @@ func archived(t testing.TB, entries ...string) []byte {
 		e, data, _ := strings.Cut(e, " =")
 		words := strings.Fields(e)
 		h := &tar.Header{Name: words[0], Typeflag: tar.TypeReg, Mode: 0o644, Size: int64(len(data))}
-		if h.ModTime = time.Unix(1000, 0); strings.HasSuffix(h.Name, "/") {
+		h.ModTime = time.Unix(1000, 0)
+		if strings.HasSuffix(h.Name, "/") {
 			h.Typeflag, h.Mode = tar.TypeDir, 0o755
 		} else if hard != "" {
 			h.Typeflag, h.Linkname = tar.TypeLink, hard

@@ -226,7 +226,8 @@ func (f *file) resolve(name string) (place, error) {
 	p := place{files: []*file{f}}
 	for rest, follows := strings.Split(name, "/"), 0; len(rest) > 0; {
 		part, at := rest[0], p.file()
-		switch rest = rest[1:]; {
+		rest = rest[1:]
+		switch {
 		case part == "" || part == ".":
 		case part == "..":
 			if at != f {
@@ -248,7 +249,8 @@ func (f *file) resolve(name string) (place, error) {
 			case follows == maxFollows:
 				return p, fmt.Errorf("%.200q: %w", name, syscall.ELOOP)
 			default:
-				if follows++; path.IsAbs(next.target) {
+				follows++
+				if path.IsAbs(next.target) {
 					p = place{files: []*file{f}}
 				}
 				rest = append(strings.Split(next.target, "/"), rest...)

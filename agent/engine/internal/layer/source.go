@@ -37,7 +37,8 @@ func Inline(name, data string) Source {
 
 func single(name string, f *file) Source {
 	root := newDirectory()
-	if name = path.Base(name); name == "/" || name == "." || name == ".." {
+	name = path.Base(name)
+	if name == "/" || name == "." || name == ".." {
 		name = "__unnamed__" // as in BuildKit
 	}
 	root.children[name] = f

@@ -120,7 +120,8 @@ func getLock(task *kernel.Task, t *table, r request, arg linux.Flock, to arch.Sy
 	if err != nil {
 		return err
 	}
-	if arg.Type = found.Type; found.Type != unix.F_UNLCK {
+	arg.Type = found.Type
+	if found.Type != unix.F_UNLCK {
 		arg = linux.Flock{Type: found.Type, Start: found.Start, Len: found.Len, PID: found.Pid}
 		if names := task.PIDNamespace(); arg.PID > 0 {
 			arg.PID = int32(names.IDOfTask(names.Root().TaskWithID(kernel.ThreadID(arg.PID))))

@@ -29,7 +29,8 @@ func (t *table) open(kind int16) error {
 			fd, t.fd = t.fd, fd
 		}
 		_ = t.call(fd, span{wholeFile, unix.F_UNLCK}, false) // other copies of the descriptor would keep the locks
-		if _ = unix.Close(fd); err != nil {
+		_ = unix.Close(fd)
+		if err != nil {
 			return unix.ENOLCK
 		}
 	} else {
@@ -108,7 +109,8 @@ func (t *table) awaitMachine(s sleeper, wanted span) (err error) {
 		close(w.done)
 	}()
 	err = t.sleep(s, w.done)
-	if t.end(w); err != nil {
+	t.end(w)
+	if err != nil {
 		return err
 	}
 	return w.err

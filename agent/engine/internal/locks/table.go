@@ -60,7 +60,8 @@ func (t *table) lock(s sleeper, r request, block bool) error {
 		if err := t.acquire(s, r, false); !errors.Is(err, unix.EAGAIN) {
 			return err
 		}
-		if t.inner.UnlockRegion(r.owner, wholeFile); !block {
+		t.inner.UnlockRegion(r.owner, wholeFile)
+		if !block {
 			return unix.EAGAIN
 		}
 	}
@@ -206,7 +207,8 @@ func (t *table) union(r lock.LockRange) iter.Seq[span] {
 			} else {
 				s.LockRange = gap.Range()
 			}
-			if s.LockRange = s.Intersect(r); !yield(s) {
+			s.LockRange = s.Intersect(r)
+			if !yield(s) {
 				return
 			}
 			r.Start = s.End

@@ -286,7 +286,8 @@ func TestTablesEndWithTheirFiles(t *testing.T) {
 
 func TestReleaseAtClose(t *testing.T) {
 	var file vfs.FileDescription
-	if releaseAtClose(&file); field[atomicbitops.Uint32](&file, "usedLockBSD").Load() == 0 {
+	releaseAtClose(&file)
+	if field[atomicbitops.Uint32](&file, "usedLockBSD").Load() == 0 {
 		t.Error("the file is not marked")
 	}
 }

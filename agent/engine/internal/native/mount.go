@@ -72,7 +72,8 @@ func (r Root) mountPoint(name string, folder bool) (int, error) {
 	}
 	var fs unix.Statfs_t
 	var place, root unix.Stat_t
-	switch err = errors.Join(unix.Fstatfs(fd, &fs), unix.Fstat(fd, &place), unix.Fstat(int(r), &root)); {
+	err = errors.Join(unix.Fstatfs(fd, &fs), unix.Fstat(fd, &place), unix.Fstat(int(r), &root))
+	switch {
 	case err != nil:
 	case fs.Type == unix.PROC_SUPER_MAGIC && name != "/proc/meminfo":
 		err = errors.New("it is inside /proc")

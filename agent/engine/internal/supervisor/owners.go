@@ -104,7 +104,8 @@ func (t *Tracer) entering(th *thread, c call) {
 		th.checker = checker{}
 		return
 	}
-	if th.calls, th.closes = th.calls+1, th.closes+1; c.number != unix.SYS_CLOSE {
+	th.calls, th.closes = th.calls+1, th.closes+1
+	if c.number != unix.SYS_CLOSE {
 		th.closes = 0
 	}
 	var name, file uint64 // addresses

@@ -55,13 +55,15 @@ func supervise(t *testing.T, cfg Config, name string) (output string, s *Supervi
 		runtime.LockOSThread()
 		defer close(done)
 		err := cmd.Start()
-		if _ = theirs.Close(); err != nil {
+		_ = theirs.Close()
+		if err != nil {
 			t.Error(err)
 			return
 		}
 		tracer, err := s.Trace(cmd.Process.Pid, specs.User{})
 		_, _ = in.Write(filter)
-		if _ = in.Close(); err != nil {
+		_ = in.Close()
+		if err != nil {
 			t.Error(err)
 			return
 		}

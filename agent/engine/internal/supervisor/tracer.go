@@ -88,7 +88,8 @@ func (t *Tracer) Run(ended func(unix.WaitStatus, Seen)) {
 			}
 		}
 		if id == t.first && !status.Stopped() {
-			if t.first = 0; status.ExitStatus() > 0 && time.Since(t.failed) > soon { // it has another reason
+			t.first = 0
+			if status.ExitStatus() > 0 && time.Since(t.failed) > soon { // it has another reason
 				t.seen = Seen{Crash: t.seen.Crash}
 			}
 			ended(status, t.seen)
@@ -229,9 +230,11 @@ func (t *Tracer) executed(th *thread) *thread {
 	}
 	// Files have one owner here. Nearly all programs with this bit are root's.
 	setuid := t.s.stat(th.id, "exe").Mode&unix.S_ISUID != 0
-	if th.began, th.setuid = time.Now(), ""; setuid {
+	th.began, th.setuid = time.Now(), ""
+	if setuid {
 		field := t.s.status(th.id)
-		if setuid = field("NoNewPrivs") == "0"; setuid && th.user.effective != 0 {
+		setuid = field("NoNewPrivs") == "0"
+		if setuid && th.user.effective != 0 {
 			th.setuid = field("Name")
 		}
 	}

@@ -71,7 +71,8 @@ func (w *watch) beginLocked(at sandbox.Socket, a *activity) {
 	if w.all == nil {
 		w.all, w.sweepAt = map[sandbox.Socket]*activity{}, leastSweep
 	}
-	if w.all[at] = a; len(w.all) == w.sweepAt {
+	w.all[at] = a
+	if len(w.all) == w.sweepAt {
 		go w.sweep() // the caller has its endpoint locked
 	}
 }
@@ -105,7 +106,8 @@ func (w *watch) received(ip []byte) {
 	if a == nil || !t.Flags().Contains(header.TCPFlagAck) {
 		return
 	}
-	if a.heard = now; len(t) > int(t.DataOffset()) {
+	a.heard = now
+	if len(t) > int(t.DataOffset()) {
 		a.received = now
 	}
 	if acked := seqnum.Value(t.AckNumber()); a.acked.LessThanEq(acked) {
@@ -118,7 +120,8 @@ func (w *watch) describe(s *sandbox.TCPSocket) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	a, now := w.all[s.Socket], time.Since(start)
-	if s.Watched = a != nil; s.Watched {
+	s.Watched = a != nil
+	if s.Watched {
 		s.Unsent, s.Fresh = a.acked.LessThan(a.next) || a.full, !a.answered
 		s.LastSent, s.LastReceived, s.LastAck = now-a.sent, now-a.received, now-a.heard
 	}

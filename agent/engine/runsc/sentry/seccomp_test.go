@@ -21,7 +21,8 @@ func TestFilters(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, filtersName), []byte(`{"damaged`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if loadFilters(dir); os.Getenv(filtersVariable) != "" {
+	loadFilters(dir)
+	if os.Getenv(filtersVariable) != "" {
 		t.Fatal("a damaged file is used")
 	}
 	if err := InstallFilters(dir); err != nil {

@@ -92,14 +92,16 @@ func (l *ledger) observe(now time.Time, problems []health.Problem, complete bool
 		}
 		seen[key] = true
 		if _, ok := known[key]; !ok {
-			if free--; free < 0 {
+			free--
+			if free < 0 {
 				more = append(more, p)
 				continue
 			}
 		}
 		add(key, p)
 	}
-	if seen[keyMore] = len(more) > 0; seen[keyMore] {
+	seen[keyMore] = len(more) > 0
+	if seen[keyMore] {
 		add(keyMore, health.Problem{Severity: more[0].Severity, Kind: health.KindSwarm, Command: "meshswarm status",
 			Text: fmt.Sprintf("has more problems than are reported one by one: %d", len(more))})
 	}
@@ -142,7 +144,8 @@ func (l *ledger) due() (n news, ok bool) {
 // sent records the outcome of a message.
 func (l *ledger) sent(n news, arrived bool) {
 	for _, s := range n.begun {
-		if l.tried[s.key] = s.stored(); arrived {
+		l.tried[s.key] = s.stored()
+		if arrived {
 			l.told[s.key] = s.stored()
 			delete(l.tried, s.key)
 		}

@@ -46,7 +46,8 @@ func TestLedger(t *testing.T) {
 			if !due {
 				continue
 			}
-			if l.sent(n, at(c.receiver) != 'x'); at(c.receiver) == 'x' {
+			l.sent(n, at(c.receiver) != 'x')
+			if at(c.receiver) == 'x' {
 				continue
 			}
 			text := fmt.Sprint(second)
@@ -73,7 +74,8 @@ func TestThousandNodesAreOneMessage(t *testing.T) {
 	for second := range 10 {
 		l.observe(time.Unix(int64(second), 0), problems, true)
 		if n, due := l.due(); due {
-			if messages++; !strings.HasSuffix(n.begun[maxProblems].Text, ": 900") {
+			messages++
+			if !strings.HasSuffix(n.begun[maxProblems].Text, ": 900") {
 				t.Errorf("the rest is %+v", n.begun[maxProblems])
 			}
 			l.sent(n, true)

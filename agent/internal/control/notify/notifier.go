@@ -125,7 +125,8 @@ func (l *loop) followWebhooks() {
 	l.outboxes = map[outboxKey]*outbox{}
 	open := func(w state.Webhook, own bool) {
 		key := keyOf(w, own)
-		if l.outboxes[key] = before[key]; before[key] != nil {
+		l.outboxes[key] = before[key]
+		if before[key] != nil {
 			return
 		}
 		if own {

@@ -36,7 +36,8 @@ func (v view) addOwnNames(t *netstack.Tables, e state.Endpoint) {
 		}
 		names := map[string][]netip.Addr{}
 		for _, name := range append([]string{s.Name}, s.Aliases[n.ID]...) {
-			if name = strings.ToLower(name); len(n.Names[name]) == 1 { // services may share an alias
+			name = strings.ToLower(name)
+			if len(n.Names[name]) == 1 { // services may share an alias
 				names[name] = e.Addrs[n.ID]
 			}
 		}

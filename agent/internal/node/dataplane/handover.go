@@ -61,7 +61,8 @@ func (p *Plane) HandOver(next *handover.Conn) error {
 func (p *Plane) Linger(ctx context.Context) (left int) {
 	for {
 		// A client of a site has a connection in the stack only during a request.
-		if left = p.Stack.Drain(ctx); left > 0 || p.Web.Connections() == 0 {
+		left = p.Stack.Drain(ctx)
+		if left > 0 || p.Web.Connections() == 0 {
 			return left
 		}
 		if ctxtime.Sleep(ctx, maxLook) != nil {

@@ -74,7 +74,8 @@ func (p *prober) count() (asked map[netip.Addr]bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range nodes {
-		if missed[n.Mesh.Addr] = 0; !p.reachable(n.Mesh.Addr) {
+		missed[n.Mesh.Addr] = 0
+		if !p.reachable(n.Mesh.Addr) {
 			missed[n.Mesh.Addr] = p.missed[n.Mesh.Addr] + 1
 		}
 	}

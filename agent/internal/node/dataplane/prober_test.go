@@ -35,7 +35,8 @@ func TestProber(t *testing.T) {
 		after := func(seconds time.Duration, want bool, what string) {
 			t.Helper()
 			<-time.After(seconds * time.Second)
-			if synctest.Wait(); p.answers(node) != want {
+			synctest.Wait()
+			if p.answers(node) != want {
 				t.Errorf("%s: it answers: %v", what, !want)
 			}
 		}

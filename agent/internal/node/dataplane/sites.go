@@ -31,7 +31,8 @@ func (v view) addSites(t *netstack.Tables, server *web.Server) {
 			if port == s.Web.Settings.HTTPSPort {
 				serve, usual = server.AcceptHTTPS, 443
 			}
-			if t.SitePorts[port] = serve; t.SitePorts[usual] == nil { // for URLs that are meant for a router in front
+			t.SitePorts[port] = serve
+			if t.SitePorts[usual] == nil { // for URLs that are meant for a router in front
 				t.SitePorts[usual] = serve
 			}
 			open = append(open, port)

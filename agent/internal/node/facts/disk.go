@@ -88,7 +88,8 @@ func freeSpace(volumes, snapshots string) (d state.Disk) {
 		d.Volumes = room(&v)
 	}
 	if unix.Statfs(snapshots, &s) == nil {
-		if d.Snapshots = room(&s); d.Volumes > 0 && s.Fsid == v.Fsid && s.Blocks == v.Blocks {
+		d.Snapshots = room(&s)
+		if d.Volumes > 0 && s.Fsid == v.Fsid && s.Blocks == v.Blocks {
 			d.Snapshots = d.Volumes
 		}
 	}
@@ -133,7 +134,8 @@ type diskProbe struct {
 // note takes a result, and returns state.Disk.Err.
 func (p *diskProbe) note(dir string, err error) string {
 	readOnly := errors.Is(err, unix.EROFS)
-	if p.worked = p.worked || !readOnly && dir != ""; !errors.Is(err, unix.EIO) && !(readOnly && p.worked) {
+	p.worked = p.worked || !readOnly && dir != ""
+	if !errors.Is(err, unix.EIO) && !(readOnly && p.worked) {
 		p.failures = 0
 	} else if p.failures++; p.failures >= lasting {
 		return fmt.Sprintf("write in %s: %v", dir, err)

@@ -240,7 +240,8 @@ func (f *Facts) glance(name string, port uint16) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	same := name == cmp.Or(f.name, f.Settings.Hostname) && port == f.current.MinPort
-	if f.current.MinPort = port; f.Settings.MachineName {
+	f.current.MinPort = port
+	if f.Settings.MachineName {
 		f.name = name
 	}
 	return !same

@@ -45,7 +45,8 @@ func Write(c *net.UnixConn, data []byte, files ...*os.File) error {
 func Read(c *net.UnixConn, buf []byte, maxFiles int) (n int, fds []int, err error) {
 	oob := make([]byte, unix.CmsgSpace(4*maxFiles))
 	n, oobn, flags, _, err := c.ReadMsgUnix(buf, oob)
-	switch fds = ParseRights(oob[:oobn]); {
+	fds = ParseRights(oob[:oobn])
+	switch {
 	case err != nil:
 	case flags&unix.MSG_CTRUNC != 0:
 		err = errors.New("receive descriptors: too many open files")

@@ -20,7 +20,8 @@ func TestRead(t *testing.T) {
 	var ends []*net.UnixConn
 	for _, f := range Files(pair[:]) {
 		c, err := net.FileConn(f)
-		if f.Close(); err != nil {
+		f.Close()
+		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
@@ -62,7 +63,8 @@ func FuzzParseRights(f *testing.F) {
 		if !slices.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}
-		if got = ParseRights(data); 4*len(got) > len(data) {
+		got = ParseRights(data)
+		if 4*len(got) > len(data) {
 			t.Errorf("any bytes: %v", got)
 		}
 	})

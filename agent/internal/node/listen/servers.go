@@ -75,7 +75,8 @@ func (s *Servers) ServeAPI(ctx context.Context, g *errgroup.Group, path string, 
 		serveTCP()
 	} else if t.Addr != "" {
 		g.Go(func() (err error) {
-			if tcp, secure, err = t.await(ctx, s.sockets, s.log); tcp != nil {
+			tcp, secure, err = t.await(ctx, s.sockets, s.log)
+			if tcp != nil {
 				serveTCP()
 			}
 			return err

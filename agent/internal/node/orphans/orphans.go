@@ -69,7 +69,8 @@ func (o *Orphans) Look() {
 			gone = true
 		}
 	}
-	if o.last = now; gone {
+	o.last = now
+	if gone {
 		wakeup.Send(o.wake)
 	}
 }

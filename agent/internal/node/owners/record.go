@@ -81,7 +81,8 @@ func (d *reader) number() uint64 {
 
 func (d *reader) text() (s string) {
 	n := d.number()
-	if d.bad = d.bad || n > uint64(len(d.rest)); !d.bad {
+	d.bad = d.bad || n > uint64(len(d.rest))
+	if !d.bad {
 		s, d.rest = string(d.rest[:n]), d.rest[n:]
 	}
 	return s

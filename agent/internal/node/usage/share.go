@@ -47,7 +47,8 @@ func OwnMemory(root fs.FS) (m Memory) {
 				swap = less(number(most), read("memory.swap.current"))
 			}
 		}
-		if m.Total, m.Swap = min(m.Total, limit), min(m.Swap, swap); free < m.Available {
+		m.Total, m.Swap = min(m.Total, limit), min(m.Swap, swap)
+		if free < m.Available {
 			m.Available, m.Group = free, dir
 		}
 	}

@@ -44,7 +44,8 @@ func TestUntilStopping(t *testing.T) {
 	var asked atomic.Int32
 	o := CaptureOptions{Budget: time.Hour, Stretch: &Stretch{Stopping: func() bool { return asked.Add(1) > 1 }}}
 	_, release := o.untilStopping(t.Context())
-	if release(); asked.Load() > 0 {
+	release()
+	if asked.Load() > 0 {
 		t.Error("a pause within the budget may be ended")
 	}
 	o.Budget = time.Millisecond

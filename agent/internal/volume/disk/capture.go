@@ -70,7 +70,8 @@ func Base(dir string) string {
 		id, ok := strings.CutPrefix(e.Name(), basePrefix)
 		if f, err := os.Open(filepath.Join(dir, e.Name())); err == nil {
 			ok = ok && copier.ValidBase(f)
-			if _ = f.Close(); ok {
+			_ = f.Close()
+			if ok {
 				return id
 			}
 		}
@@ -194,7 +195,8 @@ func (d *Disk) lastPass(ctx context.Context, s *spool, o CaptureOptions, last co
 	r, err := s.scan(paused, copier.Request{Still: true, Urgent: len(writers) > 0})
 	release()
 	outcome, resumed := end()
-	switch c.Pause, c.Size, c.Files = outcome.Took, r.Size, r.Files; {
+	c.Pause, c.Size, c.Files = outcome.Took, r.Size, r.Files
+	switch {
 	case resumed != nil || ctx.Err() != nil:
 		return c, cmp.Or(resumed, context.Cause(ctx))
 	case !outcome.Held:

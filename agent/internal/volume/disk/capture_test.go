@@ -96,7 +96,8 @@ func TestConverge(t *testing.T) {
 	} {
 		made := 0
 		_, err := converge(2*time.Second, c.incremental, func() (copier.Result, error) {
-			if made++; made > len(c.passes) {
+			made++
+			if made > len(c.passes) {
 				return copier.Result{}, errors.New("one too many")
 			}
 			return c.passes[made-1], nil

@@ -200,7 +200,8 @@ func (d *Disk) Run(ctx context.Context) error {
 			if !logged && ctx.Err() == nil {
 				d.cfg.Logger.Warn("clean up after an interrupted copy of volumes; trying again", "err", err)
 			}
-			if logged = true; ctxtime.Sleep(ctx, retryDelay) != nil {
+			logged = true
+			if ctxtime.Sleep(ctx, retryDelay) != nil {
 				return nil
 			}
 			continue

@@ -135,7 +135,8 @@ func (d *Disk) claim(ctx context.Context, tag string) (context.Context, *Incomin
 func (in *Incoming) tryClaim() (other *Incoming) {
 	in.disk.mu.Lock()
 	defer in.disk.mu.Unlock()
-	if other = in.disk.incoming[in.mark.Tag]; other == nil {
+	other = in.disk.incoming[in.mark.Tag]
+	if other == nil {
 		in.disk.incoming[in.mark.Tag] = in
 	}
 	return other
@@ -247,7 +248,8 @@ func (in *Incoming) write(part func() error) error {
 		}
 		in.pipe, in.out, in.whole = w, snapshot.NewEncoder(w), false
 		err = in.process.request(copier.Request{Apply: true}, r)
-		if _ = r.Close(); err != nil {
+		_ = r.Close()
+		if err != nil {
 			return err
 		}
 	}
@@ -331,7 +333,8 @@ func (in *Incoming) Seal() error {
 	if err := durable.WriteJSON(in.disk.markPath(sealed.Tag), sealed); err != nil {
 		return fmt.Errorf("mark %s as whole: %w", nameVolumes(sealed.Volumes), err)
 	}
-	if in.mark.Sealed = true; in.Note() != "" {
+	in.mark.Sealed = true
+	if in.Note() != "" {
 		in.disk.cfg.Logger.Warn("a copy is not exact", "volume", sealed.Volumes, "err", in.Note())
 	}
 	return in.Close()
@@ -340,12 +343,14 @@ func (in *Incoming) Seal() error {
 // Close removes the volumes, unless they are sealed. It may be called again.
 func (in *Incoming) Close() error {
 	defer in.release()
-	if _ = in.pipe.Close(); in.process != nil {
+	_ = in.pipe.Close()
+	if in.process != nil {
 		in.process.close()
 		in.process = nil
 	}
 	m := in.mark
-	if in.mark.Token = ""; m.Token == "" || m.Sealed {
+	in.mark.Token = ""
+	if m.Token == "" || m.Sealed {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)

@@ -159,14 +159,16 @@ func (s *sender) pass(ctx context.Context, p *process, r copier.Request) (copier
 // Write sends bytes of a pass.
 func (s *sender) Write(b []byte) (int, error) {
 	n, err := s.out.Write(b)
-	if s.now.Sent += int64(n); time.Since(s.shown) >= time.Second {
+	s.now.Sent += int64(n)
+	if time.Since(s.shown) >= time.Second {
 		s.show()
 	}
 	return n, err
 }
 
 func (s *sender) show() {
-	if s.shown = time.Now(); s.Progress != nil {
+	s.shown = time.Now()
+	if s.Progress != nil {
 		s.Progress(s.now)
 	}
 }
@@ -176,7 +178,8 @@ func (s *sender) listen(ctx context.Context, conn net.Conn) error {
 	lines := bufio.NewScanner(conn)
 	for {
 		var a answer
-		if _ = conn.SetReadDeadline(time.Now().Add(silence)); !lines.Scan() {
+		_ = conn.SetReadDeadline(time.Now().Add(silence))
+		if !lines.Scan() {
 			return fmt.Errorf("the other node does not answer any more: %w", cmp.Or(lines.Err(), io.ErrUnexpectedEOF))
 		}
 		if err := json.Unmarshal(lines.Bytes(), &a); err != nil || a.Error != "" {

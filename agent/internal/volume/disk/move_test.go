@@ -23,7 +23,8 @@ type cutConn struct {
 
 func (c *cutConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b[:min(len(b), c.left)])
-	if c.left -= n; n < len(b) {
+	c.left -= n
+	if n < len(b) {
 		return n, errors.Join(net.ErrClosed, c.Close())
 	}
 	return n, err
@@ -60,7 +61,8 @@ func TestMove(t *testing.T) {
 		}
 		check(t, os.WriteFile(from.path("data/file"), content, 0o644))
 	})
-	if check(t, sent, received); used > len(content)/10 {
+	check(t, sent, received)
+	if used > len(content)/10 {
 		t.Errorf("%d bytes were sent for %d that repeat", used, len(content))
 	}
 	if _, err := to.Describe(t.Context(), data); !errors.Is(err, ErrNoVolume) {
@@ -71,7 +73,8 @@ func TestMove(t *testing.T) {
 	check(t, sent, received, to.clearMarks(t.Context()), to.Commit(t.Context(), "tag"))
 	got, err := os.ReadFile(to.path("data/file"))
 	described, failed := to.Describe(t.Context(), data)
-	if check(t, err, failed); !bytes.Equal(got, content) || fmt.Sprint(described[0].Labels) != "map[of:user]" {
+	check(t, err, failed)
+	if !bytes.Equal(got, content) || fmt.Sprint(described[0].Labels) != "map[of:user]" {
 		t.Errorf("the volume is %+v, and its file has %d bytes", described, len(got))
 	}
 }
@@ -89,7 +92,8 @@ func TestMoveSendsChangedPages(t *testing.T) {
 	})
 	check(t, sent, received, to.Commit(t.Context(), "tag"))
 	got, err := os.ReadFile(to.path("data/file"))
-	if check(t, err); !bytes.Equal(got, content) || used > len(content)*5/4 {
+	check(t, err)
+	if !bytes.Equal(got, content) || used > len(content)*5/4 {
 		t.Errorf("%d bytes were sent for %d; the copy is equal: %v", used, len(content), bytes.Equal(got, content))
 	}
 }

@@ -82,7 +82,8 @@ func (d *Disk) start(ctx context.Context, volumes []Volume, write bool) (_ *proc
 	if err != nil {
 		return nil, err
 	}
-	if _ = ln.SetDeadline(time.Now().Add(connectTimeout)); ctx.Err() != nil {
+	_ = ln.SetDeadline(time.Now().Add(connectTimeout))
+	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
 	if p.conn, err = ln.AcceptUnix(); err != nil {

@@ -55,11 +55,13 @@ func TestSpool(t *testing.T) {
 	} {
 		n.writeBlocks("data/file", step.blocks)
 		_, err := s.scanBeside(ctx, copier.Request{})
-		if check(t, err); string(got.text) != step.want {
+		check(t, err)
+		if string(got.text) != step.want {
 			t.Fatalf("after %s the sink has %q, want %q", step.blocks, got.text, step.want)
 		}
 	}
-	if check(t, s.flush(), s.flush()); string(got.text) != "a.b.xyzw.v." {
+	check(t, s.flush(), s.flush())
+	if string(got.text) != "a.b.xyzw.v." {
 		t.Errorf("in the end the sink has %q", got.text)
 	}
 }
@@ -89,7 +91,8 @@ func TestSpoolLeavesOutReplacedBlocks(t *testing.T) {
 			_, err := s.scanBeside(ctx, copier.Request{})
 			check(t, err)
 		}
-		if check(t, s.flush()); string(got.text) != step.want {
+		check(t, s.flush())
+		if string(got.text) != step.want {
 			t.Errorf("after %q the sink has %q, want %q", step.passes, got.text, step.want)
 		}
 	}

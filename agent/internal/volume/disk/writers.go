@@ -150,7 +150,8 @@ func (d *Disk) pause(
 	}()
 	end = func() (pause.Outcome, error) {
 		outcome, err := p.End()
-		if done(err != nil); err != nil {
+		done(err != nil)
+		if err != nil {
 			err = fmt.Errorf("resume: %w", err)
 		}
 		return outcome, err

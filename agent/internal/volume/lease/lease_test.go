@@ -205,7 +205,8 @@ func explore(omit string) (failovers, twoWriters int) {
 			m.restart(node)
 		}
 		for range 400 {
-			if m.step(); m.replaced && m.serves() {
+			m.step()
+			if m.replaced && m.serves() {
 				twoWriters++
 				break
 			}

@@ -80,7 +80,8 @@ func (t *transport) send(r *http.Request) error {
 	if t.body, err = io.ReadAll(io.LimitReader(resp.Body, maxResponse)); err != nil {
 		return err
 	}
-	if t.status, t.header = resp.StatusCode, resp.Header; t.status == http.StatusTooManyRequests || t.status >= 500 {
+	t.status, t.header = resp.StatusCode, resp.Header
+	if t.status == http.StatusTooManyRequests || t.status >= 500 {
 		t.retryAfter = parseRetryAfter(t.header.Get("Retry-After"), time.Now())
 	}
 	return nil
@@ -123,7 +124,8 @@ func (a *attempt) register(ctx context.Context) (err error) {
 	if a.settings.Email != "" {
 		account.Contact = []string{"mailto:" + a.settings.Email}
 	}
-	switch a.account = account; {
+	a.account = account
+	switch {
 	case stored.URL == "":
 		a.account, err = a.newAccount(ctx, account)
 	case stored.Email != a.settings.Email && a.settings.Email != "":

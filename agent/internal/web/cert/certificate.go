@@ -34,7 +34,8 @@ func install(c *state.Certificate, source string, chain, key []byte, now time.Ti
 	if key, err = encodeKey(pair.PrivateKey); err != nil {
 		return nil, err
 	}
-	switch chain = encodeChain(pair.Certificate...); {
+	chain = encodeChain(pair.Certificate...)
+	switch {
 	case len(chain) > maxChain:
 		return nil, fmt.Errorf("its chain has more than %d KiB", maxChain>>10)
 	case leaf.VerifyHostname(c.Host) != nil:

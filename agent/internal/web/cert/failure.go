@@ -138,7 +138,8 @@ func hasten(c *state.Certificate, limit int, now time.Time) {
 	f := c.Failure
 	if at := latest(now, f.NotBefore, allowedAt(f, 0)); f.Watch.Early < limit && at.Before(f.RetryAt) {
 		f.RetryAt, f.Refusals = at, 0
-		if f.Watch.Early++; c.Order == nil {
+		f.Watch.Early++
+		if c.Order == nil {
 			c.Challenge = acme.ChallengeTypeHTTP01 // it also passes a CDN
 		}
 	}
@@ -148,7 +149,8 @@ func hasten(c *state.Certificate, limit int, now time.Time) {
 func addrsIn(text string) (addrs []netip.Addr) {
 	apart := func(r rune) bool { return !strings.ContainsRune("0123456789abcdef.:", r) }
 	for word := range strings.FieldsFuncSeq(text, apart) {
-		if word = strings.TrimRight(word, ".:"); strings.Contains(word, ".") {
+		word = strings.TrimRight(word, ".:")
+		if strings.Contains(word, ".") {
 			word, _, _ = strings.Cut(word, ":")
 		}
 		if addr, err := netip.ParseAddr(word); err == nil {

@@ -145,7 +145,8 @@ func (f *feed) confirm(node string, challenges map[string]string) (*offer, <-cha
 	defer f.mu.Unlock()
 	if f.offer != nil {
 		maps.DeleteFunc(challenges, func(host, answer string) bool { return f.offer.Challenges[host] != answer })
-		if f.known[node] = challenges; len(challenges) == 0 {
+		f.known[node] = challenges
+		if len(challenges) == 0 {
 			delete(f.known, node)
 		}
 	}

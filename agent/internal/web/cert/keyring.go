@@ -187,7 +187,8 @@ func (k *Keyring) apply(n news) {
 		_ = os.Remove(filepath.Join(k.Dir, datadir.SiteKeys))
 	}
 	err := datadir.SaveSealed(k.Dir, datadir.SiteKeys, k.Sealer, file)
-	if k.unsaved = err != nil; k.unsaved {
+	k.unsaved = err != nil
+	if k.unsaved {
 		k.Logger.Warn("keep the keys of sites on disk", "err", err)
 	}
 }

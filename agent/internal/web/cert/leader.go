@@ -226,7 +226,8 @@ func (t *term) look(ctx context.Context) (next time.Time) {
 		}
 	}
 	if settings.dns != t.settings.dns {
-		if t.zones.Provider, t.zones.err = dnszone.Open(v); t.zones.Provider != nil {
+		t.zones.Provider, t.zones.err = dnszone.Open(v)
+		if t.zones.Provider != nil {
 			t.zones.Dial = t.Dial
 		}
 	}

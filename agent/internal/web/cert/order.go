@@ -123,7 +123,8 @@ func (a *attempt) obtain(ctx context.Context) error {
 		default:
 			err = a.authorize(ctx, order)
 		}
-		if last = order.Status; err != nil {
+		last = order.Status
+		if err != nil {
 			return err
 		}
 	}
@@ -135,7 +136,8 @@ func (a *attempt) open(ctx context.Context) (order state.Order, err error) {
 	store := func(c *state.Certificate) { c.Order = new(order) }
 	c := a.certificate(a.Store.View())
 	if c.Order != nil && c.Order.Account == a.account.Location {
-		if order = *c.Order; order.URL != "" {
+		order = *c.Order
+		if order.URL != "" {
 			return order, nil
 		}
 		order.URL = a.lostOrder(ctx)
@@ -165,7 +167,8 @@ func (a *attempt) lostOrder(ctx context.Context) string {
 	for page, n := account.Orders, 0; page != "" && n < maxPages; n++ {
 		var list struct{ Orders []string }
 		_, err := a.client.GetOrder(ctx, a.account, acme.Order{Location: page}) // acmez has no call for the list
-		if page = ""; err == nil && json.Unmarshal(a.transport.body, &list) == nil {
+		page = ""
+		if err == nil && json.Unmarshal(a.transport.body, &list) == nil {
 			urls = append(urls, list.Orders...)
 			if link := nextPage.FindStringSubmatch(strings.Join(a.transport.header["Link"], ",")); link != nil {
 				page = link[1]
@@ -296,7 +299,8 @@ func (a *attempt) finalize(ctx context.Context, order acme.Order, keyPEM []byte)
 	if err != nil {
 		return err
 	}
-	if order, err = a.client.FinalizeOrder(ctx, a.account, order, csr); order.Status == acme.StatusInvalid {
+	order, err = a.client.FinalizeOrder(ctx, a.account, order, csr)
+	if order.Status == acme.StatusInvalid {
 		return nil // the next look finds the reason
 	}
 	return err

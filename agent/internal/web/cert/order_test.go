@@ -334,7 +334,8 @@ func TestMistypedDirectory(t *testing.T) {
 	s.await(shop, failed)
 	s.label(state.LabelACMEDirectory, s.ca.Directory)
 	s.await(shop, issued)
-	if s.wantOrders(1); s.store.View().Cluster().ACMEAccount.URL != account {
+	s.wantOrders(1)
+	if s.store.View().Cluster().ACMEAccount.URL != account {
 		t.Error("the account is lost")
 	}
 }

@@ -176,7 +176,8 @@ func TestSlowHolderIsAskedOnce(t *testing.T) {
 	stop := background(t, func(context.Context) { k.findHolder(netip.AddrPort{}) })
 	polltest.Until(t, "the third round", func() bool { return refused.Load() >= 3 })
 	k.Close()
-	if stop(); waiting.Load() != 1 {
+	stop()
+	if waiting.Load() != 1 {
 		t.Errorf("it was asked %d times", waiting.Load())
 	}
 }

@@ -162,7 +162,8 @@ func (a *attempt) removeRecord(ctx context.Context) error {
 		a.leaveRecord(&r, err)
 	}
 	return a.change(ctx, func(c *state.Certificate) {
-		if c.Record = &r; err == nil || r.Failures >= maxRemovals {
+		c.Record = &r
+		if err == nil || r.Failures >= maxRemovals {
 			c.Record = nil
 		}
 	})

@@ -137,7 +137,8 @@ func TestChoiceOfChallenge(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newSwarmWithZones(t, dnstest.NewCloudflare(t, "example.org").Server, c.host+" A "+c.addr)
-			if s.ca.Point(c.host); c.arrives {
+			s.ca.Point(c.host)
+			if c.arrives {
 				s.ca.Point(c.host, "127.0.0.1")
 			}
 			s.deploy(c.host + ":80")

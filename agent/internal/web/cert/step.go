@@ -151,7 +151,8 @@ func (s step) fromCA(c *state.Certificate) decision {
 	case outdated && s.now.Before(f.NotBefore) && strings.HasPrefix(f.Settings, s.settings.ca):
 		return decision{at: f.NotBefore} // the pause that the CA has asked for outlasts other settings
 	case outdated, f != nil && fresh:
-		if c.Failure = nil; s.settings.dns != "" && c.Order == nil && !fresh {
+		c.Failure = nil
+		if s.settings.dns != "" && c.Order == nil && !fresh {
 			c.Challenge = "" // choose again
 		}
 		return write(c)
@@ -199,7 +200,8 @@ func PortsClosed(v state.View) (closed bool) {
 		if !n.Answers() {
 			continue
 		}
-		if closed = n.PortErrors[plain] != "" && n.PortErrors[secure] != ""; !closed {
+		closed = n.PortErrors[plain] != "" && n.PortErrors[secure] != ""
+		if !closed {
 			break
 		}
 	}

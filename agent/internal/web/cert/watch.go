@@ -89,7 +89,8 @@ func (l *Leader) review(ctx context.Context, c *state.Certificate, seen *[]sight
 	}
 	*seen = append((*seen)[max(0, len(*seen)+1-maxSights):], now)
 	next := c.Clone()
-	if judge(next, *seen, time.Now()); *next.Failure != *c.Failure {
+	judge(next, *seen, time.Now())
+	if *next.Failure != *c.Failure {
 		// If this fails, the next look comes to the same result.
 		_, _ = l.Propose(ctx, state.Batch{Ops: []state.Op{*write(next).op}, Time: time.Now()})
 	}
@@ -169,7 +170,8 @@ func (l *Leader) fetch(ctx context.Context, host string, addr netip.Addr) string
 			break
 		}
 		body, _ := io.ReadAll(io.LimitReader(resp.Body, maxKeyAuthorization))
-		if _ = resp.Body.Close(); resp.StatusCode/100 != 3 {
+		_ = resp.Body.Close()
+		if resp.StatusCode/100 != 3 {
 			return strings.TrimSpace(string(body))
 		}
 	}

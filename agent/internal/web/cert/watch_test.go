@@ -199,7 +199,8 @@ func TestEarlyOrders(t *testing.T) {
 			now, bucket = now.Add(watchPeriod), min(bucket+float64(watchPeriod)/float64(failureRefill), failureBurst)
 			if cert.Failure == nil || !now.Before(cert.Failure.RetryAt) {
 				a.record(cert, cause, now)
-				if orders, bucket = orders+1, bucket-1; bucket < -0.001 {
+				orders, bucket = orders+1, bucket-1
+				if bucket < -0.001 {
 					t.Fatalf("%s: order %d exceeds the CA's limit", name, orders)
 				}
 			}
@@ -215,7 +216,8 @@ func TestEarlyOrders(t *testing.T) {
 func TestEarlyOrderRespectsTheCA(t *testing.T) {
 	now := time.Now()
 	f := &state.Failure{RetryAt: now.Add(2 * time.Hour), NotBefore: now.Add(time.Hour)}
-	if judge(&state.Certificate{Failure: f}, []sight{{"a", 1}}, now); !f.RetryAt.Equal(f.NotBefore) {
+	judge(&state.Certificate{Failure: f}, []sight{{"a", 1}}, now)
+	if !f.RetryAt.Equal(f.NotBefore) {
 		t.Errorf("%+v", f)
 	}
 }
@@ -295,7 +297,8 @@ func FuzzAddrsIn(f *testing.F) {
 		"dial tcp 192.0.2.10:80: refused; dial tcp [2001:db8::2]:443.":   "[192.0.2.10 2001:db8::2]",
 		"no valid A records found for cafe.de":                           "[]",
 	} {
-		if f.Add(text); fmt.Sprint(addrsIn(text)) != want {
+		f.Add(text)
+		if fmt.Sprint(addrsIn(text)) != want {
 			f.Errorf("%q: got %v, want %s", text, addrsIn(text), want)
 		}
 	}

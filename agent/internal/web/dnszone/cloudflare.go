@@ -143,7 +143,8 @@ func list[T any](ctx context.Context, c *cloudflare, path string) (all []T, err 
 	for page := 1; page <= maxPages; page++ {
 		var part []T
 		total, err := c.call(ctx, http.MethodGet, fmt.Sprint(path, "&page=", page), nil, &part)
-		if all = append(all, part...); err != nil || len(all) >= total || len(part) == 0 {
+		all = append(all, part...)
+		if err != nil || len(all) >= total || len(part) == 0 {
 			return all, err
 		}
 	}

@@ -43,7 +43,8 @@ func (s *standing) note(n *state.Node, serves, first bool, now time.Time) {
 	switch {
 	case !first && serves == s.serves:
 	case !serves:
-		if s.until = now.Add(grace); !first {
+		s.until = now.Add(grace)
+		if !first {
 			s.failures = append(slices.DeleteFunc(s.failures, old), now)
 		}
 	case !first || !old(n.Down):

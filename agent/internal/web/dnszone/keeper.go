@@ -136,12 +136,14 @@ func (t *term) read(v state.View, now time.Time) {
 	t.index, t.needs = v.Index(), map[string]need{}
 	https := map[string]bool{}
 	v.ServedSites(func(_ *state.Service, site state.Site) {
-		if https[site.Host] = https[site.Host] || !site.HTTP; site.DNS {
+		https[site.Host] = https[site.Host] || !site.HTTP
+		if site.DNS {
 			t.needs[site.Host] = need{}
 		}
 	})
 	for name := range t.needs {
-		if t.needs[name] = (need{https[name], IsPrivate(name)}); t.hosts[name] == nil {
+		t.needs[name] = (need{https[name], IsPrivate(name)})
+		if t.hosts[name] == nil {
 			t.hosts[name] = &host{name: name, since: now}
 		}
 	}
@@ -149,7 +151,8 @@ func (t *term) read(v state.View, now time.Time) {
 	secret := cmp.Or(v.SecretByName(v.DNSProvider().Secret), &state.Secret{})
 	if credential := fmt.Sprint(v.DNSProvider(), secret.ID, restored); credential != t.credential {
 		t.credential, t.check, t.retry, t.pause = credential, now, now, 0
-		if t.provider, t.unusable = Open(v); t.provider != nil {
+		t.provider, t.unusable = Open(v)
+		if t.provider != nil {
 			t.provider.Dial = t.Dial
 		}
 	}
@@ -190,7 +193,8 @@ func (t *term) update(ctx context.Context, v state.View, due []*host) {
 		case h.Zone == "":
 			var err error
 			if h.Zone, err = t.provider.Zone(ctx, h.name); err != nil {
-				if h.fail(err); !errors.Is(err, ErrNoZone) {
+				h.fail(err)
+				if !errors.Is(err, ErrNoZone) {
 					outage = err
 				}
 			}
@@ -203,7 +207,8 @@ func (t *term) update(ctx context.Context, v state.View, due []*host) {
 		t.updateZone(ctx, v.Cluster().ID, plain(zone), hosts)
 	}
 	for _, h := range due {
-		if h.aim = h.currentAim(); !slices.Equal(h.Addresses, before[h].Addresses) {
+		h.aim = h.currentAim()
+		if !slices.Equal(h.Addresses, before[h].Addresses) {
 			t.Logger.Info("address records have changed", "host", h.name, "addr", h.Addresses)
 		}
 		if h.Problem != "" && before[h].Problem == "" && ctx.Err() == nil {
@@ -213,7 +218,8 @@ func (t *term) update(ctx context.Context, v state.View, due []*host) {
 }
 
 func (h *host) fail(err error) {
-	if h.Problem, h.Command = state.Clip(err.Error(), 400), ""; errors.Is(err, ErrNoZone) {
+	h.Problem, h.Command = state.Clip(err.Error(), 400), ""
+	if errors.Is(err, ErrNoZone) {
 		h.Zone, h.Problem = "", ErrNoZone.Error()+": extend the credential to its zone, or remove the option dns"
 	}
 }
@@ -231,7 +237,8 @@ func (t *term) store(ctx context.Context, now time.Time) {
 	}) {
 		return
 	}
-	if c = c.Clone(); len(records) == 0 {
+	c = c.Clone()
+	if len(records) == 0 {
 		records = nil
 	}
 	c.Records = records

@@ -278,7 +278,8 @@ func TestRequestsToCloudflare(t *testing.T) {
 	requests := func(what string, limit int, d time.Duration, addresses, problem string) {
 		t.Helper()
 		before := api.Requests()
-		if s.after(d, hosts[0], addresses, problem); api.Requests()-before > limit {
+		s.after(d, hosts[0], addresses, problem)
+		if api.Requests()-before > limit {
 			t.Errorf("%s: %d requests, want at most %d", what, api.Requests()-before, limit)
 		}
 	}

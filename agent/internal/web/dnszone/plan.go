@@ -48,7 +48,8 @@ func holdingsOf(swarmID, host string, found []record) holdings {
 	}
 	for _, r := range found {
 		_, owned := h.owners[r.data]
-		switch h.proxied = h.proxied || r.proxied; {
+		h.proxied = h.proxied || r.proxied
+		switch {
 		case r.name != host:
 		case r.kind == "CNAME":
 			h.alias = r.data

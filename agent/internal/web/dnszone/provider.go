@@ -135,7 +135,8 @@ func (p *Provider) AppendRecords(ctx context.Context, zone string, recs []libdns
 	}
 	var add []record
 	for _, r := range wanted {
-		if r.ttl = max(r.ttl, ttl); !slices.ContainsFunc(found, r.matches) {
+		r.ttl = max(r.ttl, ttl)
+		if !slices.ContainsFunc(found, r.matches) {
 			add, found = append(add, r), append(found, r)
 		}
 	}
@@ -209,7 +210,8 @@ func (p *Provider) remove(ctx context.Context, zone string, records []record) er
 // Published reports whether all authoritative servers of a zone answer with a TXT value. name is relative to the zone,
 // or ends with it. The error is ErrUnreachable if a server gives no answer, while none is known to lack the value.
 func (p *Provider) Published(ctx context.Context, zone, name, value string) (bool, error) {
-	if zone, name = plain(zone), plain(name); !strings.HasSuffix(name, "."+zone) {
+	zone, name = plain(zone), plain(name)
+	if !strings.HasSuffix(name, "."+zone) {
 		name = libdns.AbsoluteName(name, zone)
 	}
 	servers, err := p.servers(ctx, zone)

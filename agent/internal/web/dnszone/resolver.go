@@ -71,7 +71,8 @@ func (r *Resolver) Locate(ctx context.Context, p *Provider, name string) (string
 	for range maxAliases {
 		target, err := p.Alias(ctx, name)
 		if errors.Is(err, ErrNoZone) {
-			if target = r.alias(ctx, name); target != "" && target == r.alias(ctx, "_no"+name) {
+			target = r.alias(ctx, name)
+			if target != "" && target == r.alias(ctx, "_no"+name) {
 				target = ""
 			}
 		} else if err != nil {

@@ -34,7 +34,8 @@ type nameServer struct {
 func newNameServer(addr, file string) (*nameServer, error) {
 	var words []string
 	for line := range strings.Lines(file) {
-		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, "//") {
+		line = strings.TrimSpace(line)
+		if !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, "//") {
 			words = append(words, strings.FieldsFunc(line, func(r rune) bool {
 				return unicode.IsSpace(r) || strings.ContainsRune(`{};"`, r)
 			})...)

@@ -36,10 +36,12 @@ func (t *term) updateZone(ctx context.Context, swarmID, zone string, hosts []*ho
 			}
 			has := holdingsOf(swarmID, h.name, slices.Concat(byName[h.name], byName[ownerName(h.name)]))
 			s := has.next(h.entries)
-			switch h.Addresses = addressesOf(has.own); {
+			h.Addresses = addressesOf(has.own)
+			switch {
 			case h.Problem != "": // its last step has failed
 			case s.remove == nil && s.add == nil:
-				if h.Problem = s.problem; h.Problem == "" {
+				h.Problem = s.problem
+				if h.Problem == "" {
 					h.Problem, h.Command = h.entries.problem()
 				}
 			case left == 0:

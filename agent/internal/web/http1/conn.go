@@ -228,7 +228,8 @@ type upload struct {
 
 func (c *Conn) startUpload(req *http.Request) *upload {
 	up, out := &upload{body: req.Body, sent: make(chan error, 1)}, *req
-	if out.Body = io.NopCloser(up); req.Header["Expect"] != nil {
+	out.Body = io.NopCloser(up)
+	if req.Header["Expect"] != nil {
 		up.wanted, up.waits = make(chan bool, 1), true
 	}
 	go func() {

@@ -64,7 +64,8 @@ func (a *applier) result() Result {
 }
 
 func (a *applier) lose(grave bool, format string, args ...any) {
-	if a.lost++; a.lost == 1 || grave && !a.grave {
+	a.lost++
+	if a.lost == 1 || grave && !a.grave {
 		a.firstLost, a.grave = fmt.Sprintf(format, args...), grave
 	}
 }
@@ -257,7 +258,8 @@ func (a *applier) Patch(index int64, mask byte, pages []byte) error {
 
 // write writes data at an offset of the last entry.
 func (a *applier) write(at int64, data []byte) error {
-	if a.writes++; a.writes%stride == 0 {
+	a.writes++
+	if a.writes%stride == 0 {
 		if err := spare(a.file.fd); err != nil {
 			return fmt.Errorf("write %q: %w", a.entry.Path, err)
 		}
@@ -308,7 +310,8 @@ func (a *applier) Hole(index, count int64) error {
 // finishFile sets the last file's metadata. Writing would have changed some.
 func (a *applier) finishFile() error {
 	f := a.file
-	if a.file = nil; f == nil {
+	a.file = nil
+	if f == nil {
 		return nil
 	}
 	if err := errors.Join(a.setMetadata(f, &a.entry), f.setTime(), a.sync(f.fd), unix.Close(f.fd)); err != nil {
@@ -318,7 +321,8 @@ func (a *applier) finishFile() error {
 }
 
 func (a *applier) sync(fd int) error {
-	if a.syncs++; a.syncs > maxSyncs {
+	a.syncs++
+	if a.syncs > maxSyncs {
 		return nil
 	}
 	return unix.Fsync(fd)
@@ -330,7 +334,8 @@ func (a *applier) End() error {
 		return err
 	}
 	many := a.syncs > maxSyncs
-	if a.syncs = 0; !many {
+	a.syncs = 0
+	if !many {
 		return nil
 	}
 	for _, v := range a.volumes {

@@ -154,7 +154,8 @@ func (b *baseReader) take(limit int64) (hash uint64, count int64) {
 		return 0, limit
 	}
 	if b.holes == 0 {
-		if b.holes = b.number(); b.holes == 0 {
+		b.holes = b.number()
+		if b.holes == 0 {
 			b.left--
 			return b.hash(), 1
 		}

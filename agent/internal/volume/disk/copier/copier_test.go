@@ -253,7 +253,8 @@ func TestHoles(t *testing.T) {
 	check(t, unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 1<<39, 19*block))
 	m.pass(t)
 	var st unix.Stat_t
-	if check(t, unix.Stat(m.to+"/sparse", &st)); st.Size != 1<<40 || st.Blocks*512 > 2*block || m.base.Len() > 200 {
+	check(t, unix.Stat(m.to+"/sparse", &st))
+	if st.Size != 1<<40 || st.Blocks*512 > 2*block || m.base.Len() > 200 {
 		t.Errorf("the copy has %d bytes in %d sectors, the base %d bytes", st.Size, st.Blocks, m.base.Len())
 	}
 }
@@ -265,7 +266,8 @@ type entries struct {
 }
 
 func (s *entries) Entry(e *snapshot.Entry) error {
-	if s.all = append(s.all, *e); s.seen != nil {
+	s.all = append(s.all, *e)
+	if s.seen != nil {
 		s.seen(e.Path)
 	}
 	return nil
@@ -368,7 +370,8 @@ func TestForgedOwnerIsIgnored(t *testing.T) {
 	path := m.from + "/file"
 	check(t, os.WriteFile(path, nil, 0o600), os.Chmod(path, 0o666), unix.Setxattr(path, owners.Attribute, forged, 0))
 	_, err := m.scan(Request{}, got)
-	if check(t, err); got.all[1].Type != snapshot.File || got.all[1].UID == 4242 || len(got.all[1].Xattrs) > 0 {
+	check(t, err)
+	if got.all[1].Type != snapshot.File || got.all[1].UID == 4242 || len(got.all[1].Xattrs) > 0 {
 		t.Errorf("the entry is %+v", got.all[1])
 	}
 }
@@ -415,7 +418,8 @@ func TestDamagedBase(t *testing.T) {
 	}
 	for i := range whole {
 		flipped := bytes.Clone(whole)
-		if flipped[i] ^= 1; valid(flipped) || valid(whole[:i]) {
+		flipped[i] ^= 1
+		if valid(flipped) || valid(whole[:i]) {
 			t.Errorf("damage at byte %d is not noticed", i)
 		}
 	}

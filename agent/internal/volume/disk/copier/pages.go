@@ -33,7 +33,8 @@ func (p pageHashes) changed(old, hash uint64, data []byte) (mask byte, pages []b
 	pages = data[:0]
 	for i, was := range hashes {
 		page := data[i*snapshot.PageSize:][:snapshot.PageSize]
-		if hashes[i] = xxhash.Sum64(page); !known || hashes[i] != was {
+		hashes[i] = xxhash.Sum64(page)
+		if !known || hashes[i] != was {
 			mask, pages = mask|1<<i, append(pages, page...)
 		}
 	}

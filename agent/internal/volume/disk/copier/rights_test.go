@@ -51,7 +51,8 @@ func TestWriteWithoutCapabilities(t *testing.T) {
 	check(t, apply(m.target, want...), apply(m.target, want...))
 	m.expect(t, Request{}, want)
 	info, err := os.Stat(m.to + "/setuid")
-	if check(t, err); info.Mode() != 0o755 || m.target.result().Lost != "" {
+	check(t, err)
+	if info.Mode() != 0o755 || m.target.result().Lost != "" {
 		t.Errorf("the program's real mode is %v; lost %q", info.Mode(), m.target.result().Lost)
 	}
 	check(t, apply(m.target, want[0], snapshot.Entry{Path: "v/closed", Type: snapshot.Removed}))

@@ -328,7 +328,8 @@ func (s *scanner) emit(f *file, e *snapshot.Entry) error {
 	id := inode{uint64(f.stat.Dev), f.stat.Ino}
 	if first := s.links[id]; e.Type == snapshot.HardLink {
 		r.entry += 3*first.hash + id.number // the receiver links again when the first name may have another file
-		if first.missing--; first.missing == 0 {
+		first.missing--
+		if first.missing == 0 {
 			delete(s.links, id)
 		}
 	} else if f.stat.Nlink > 1 && e.Type != snapshot.Dir {
@@ -339,7 +340,8 @@ func (s *scanner) emit(f *file, e *snapshot.Entry) error {
 		base = &baseReader{}
 	}
 	if e.Type == snapshot.File {
-		if r.size = min(e.Size, f.stat.Blocks*512); base.signature == s.signature(&f.stat) {
+		r.size = min(e.Size, f.stat.Blocks*512)
+		if base.signature == s.signature(&f.stat) {
 			s.keep()
 			return nil
 		}
@@ -427,7 +429,8 @@ func (s *scanner) blocks(f *file, e *snapshot.Entry, base *baseReader, announce 
 				continue
 			}
 			mask, data := s.pages.changed(old, hash, data)
-			if s.Sent += int64(len(data)); s.Sent > s.limit {
+			s.Sent += int64(len(data))
+			if s.Sent > s.limit {
 				return fmt.Errorf("more than %d bytes have changed", s.limit)
 			}
 			if err := announce(); err != nil {

@@ -92,7 +92,8 @@ func restoreKept(e *snapshot.Entry, believe bool) {
 		return
 	}
 	kept, ok := owners.Parse([]byte(e.Xattrs[i].Value), e.Mode)
-	if e.Xattrs = slices.Delete(e.Xattrs, i, i+1); !ok || !believe {
+	e.Xattrs = slices.Delete(e.Xattrs, i, i+1)
+	if !ok || !believe {
 		return
 	}
 	was := *e

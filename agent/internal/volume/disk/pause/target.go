@@ -42,7 +42,8 @@ func (p Plan) pause(budget context.Context) (stopped []int, err error) {
 		already, err := shim.StopProcesses(budget, first)
 		mu.Lock()
 		defer mu.Unlock()
-		if stopped = append(stopped, already...); errors.Is(err, context.DeadlineExceeded) {
+		stopped = append(stopped, already...)
+		if errors.Is(err, context.DeadlineExceeded) {
 			return nil
 		}
 		return err
