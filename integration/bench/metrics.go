@@ -79,8 +79,13 @@ func overWire() []metric[*wired] {
 	out := func(w *wired) []harness.Way {
 		return w.ways((*pair).nearPort, unstalled(w.pasta().In), w.kit().In, w.slirp().In, w.tap().In)
 	}
-	hostIn := func(w *wired) []harness.Way { return w.ways((*pair).hostPort, w.pasta().In, w.kit().In) }
-	hostOut := func(w *wired) []harness.Way { return w.ways((*pair).hostPort, unstalled(w.pasta().In), w.kit().In) }
+	// The wire itself is the most that any forwarder can reach.
+	hostIn := func(w *wired) []harness.Way {
+		return w.ways((*pair).hostPort, w.pasta().In, w.kit().In, w.pairs[0].hosts.Wire())
+	}
+	hostOut := func(w *wired) []harness.Way {
+		return w.ways((*pair).hostPort, unstalled(w.pasta().In), w.kit().In, w.pairs[0].hosts.Wire())
+	}
 	hostMode := ratio(peers.PastaName, 1.2, 1.5)
 	egress := func(w *wired) []harness.Way {
 		return w.ways((*pair).outside, unstalled(w.pasta().Out), w.slirp().Out, w.tap().Out)
