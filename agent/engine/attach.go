@@ -46,7 +46,8 @@ func (con *console) ContainerAttach(name string, o *backend.ContainerAttachConfi
 	}
 	defer stdin.Close()
 	if o.MuxStreams && !c.Config.Tty {
-		stdout, stderr = stdcopy.NewStdWriter(stdout, stdcopy.Stdout), stdcopy.NewStdWriter(stderr, stdcopy.Stderr)
+		stdout = stdcopy.NewStdWriter(stdout, stdcopy.Stdout)
+		stderr = stdcopy.NewStdWriter(stderr, stdcopy.Stderr)
 	}
 	if !o.UseStdout {
 		stdout = nil

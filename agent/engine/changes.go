@@ -36,7 +36,10 @@ func (cf *containerFiles) ContainerChanges(ctx context.Context, name string) ([]
 		return nil, err
 	}
 	defer done()
-	if cf.table.nativePid(c) != 0 || !running && cf.runtimes.of(c) != nil {
+	if cf.table.nativePid(c) != 0 {
+		return cf.nativeChanges(c, image)
+	}
+	if !running && cf.runtimes.of(c) != nil { // its next start is in the machine's kernel
 		return cf.nativeChanges(c, image)
 	}
 	written := c.written()

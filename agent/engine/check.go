@@ -34,7 +34,8 @@ func (rt *runtimes) Obstacle() error {
 		return nil
 	}
 	ids, noUsers := usersOf(string(rt.dir), rt.configured)
-	if noUsers == nil && rt.ids.Single() && !ids.Single() && hasRealOwners(rt.dir.path(volumesDir)) {
+	gainedRange := noUsers == nil && rt.ids.Single() && !ids.Single()
+	if gainedRange && hasRealOwners(rt.dir.path(volumesDir)) {
 		noUsers = fmt.Errorf("%w, and the account had none at the node's start: start the node again", ErrRealUsers)
 	}
 	err := rt.checkProgram()
@@ -88,7 +89,7 @@ func (rt *runtimes) programError(err error, said string) error {
 // CheckDir returns an error if a directory, which need not exist yet, is on a file system that executes no programs.
 func CheckDir(dir string) error {
 	dir, _ = filepath.Abs(dir)
-	var here, above unix.Statfs_t
+	var here unix.Statfs_t
 	for unix.Statfs(dir, &here) != nil && dir != filepath.Dir(dir) {
 		dir = filepath.Dir(dir)
 	}
@@ -98,8 +99,11 @@ func CheckDir(dir string) error {
 	if target, err := filepath.EvalSymlinks(dir); err == nil {
 		dir = target
 	}
-	for dir != "/" && unix.Statfs(filepath.Dir(dir), &above) == nil && above.Fsid == here.Fsid &&
-		above.Flags == here.Flags { // up to the mount point
+	onSameMount := func(path string) bool {
+		var other unix.Statfs_t
+		return unix.Statfs(path, &other) == nil && other.Fsid == here.Fsid && other.Flags == here.Flags
+	}
+	for dir != "/" && onSameMount(filepath.Dir(dir)) { // up to the mount point
 		dir = filepath.Dir(dir)
 	}
 	return fmt.Errorf("%w, because %s is mounted with noexec: choose a --data-dir on another file system", ErrNoExec,
@@ -124,13 +128,18 @@ func usersOf(dir, runtime string) (userns.IDs, error) {
 		return userns.Own(), fmt.Errorf("%w, which %s cannot have: allow user namespaces, or move the node's volumes "+
 			"to another node or remove them", ErrRealUsers, runtime)
 	}
-	if IsPlain(runtime) || runtime == "" && !f.Range && !owned() {
+	if IsPlain(runtime) {
 		return userns.Own(), nil
 	}
-	switch ids, err := userns.Range(); {
-	case err == nil:
+	if runtime == "" && !f.Range && !owned() {
+		return userns.Own(), nil
+	}
+	ids, err := userns.Range()
+	if err == nil {
 		return ids, nil
-	case f.Range && !errors.Is(err, userns.ErrNoRange) || owned():
+	}
+	keepsRange := f.Range && !errors.Is(err, userns.ErrNoRange)
+	if keepsRange || owned() {
 		return ids, fmt.Errorf("%w, but %w", ErrRealUsers, err)
 	}
 	return userns.Own(), nil
@@ -176,7 +185,8 @@ func check(runtime string, ids userns.IDs, noUsers error) error {
 	if runtime != "" && !ids.Single() {
 		return nil
 	}
-	noPtrace := runsc.CheckPtrace(true) // runsc.Check remembers the answer
+	const inNamespace = true
+	noPtrace := runsc.CheckPtrace(inNamespace) // runsc.Check remembers the answer
 	if runtime == "" {
 		return runsc.Check()
 	} else if noPtrace != nil {

@@ -122,16 +122,24 @@ func (c *ctr) read() (err error) {
 		return err
 	}
 	// A loss of power can leave the file empty. That only matters if the container has files of its own.
-	if changes := shim.Changes(c.dir); len(c.stored) == 0 && changes != "" && !exists(changes) && !exists(c.written()) {
+	if len(c.stored) == 0 && !c.mayHaveFiles() {
 		return fs.ErrNotExist
 	}
 	if err := json.Unmarshal(c.stored, &c.record); err != nil {
 		return err
 	}
-	if c.Config == nil || c.HostConfig == nil || len(c.ID) < 12 || c.ID[:12] != filepath.Base(c.dir) {
+	complete := c.Config != nil && c.HostConfig != nil
+	namesThisDir := len(c.ID) >= 12 && c.ID[:12] == filepath.Base(c.dir)
+	if !complete || !namesThisDir {
 		return errors.New("it does not describe this container")
 	}
 	return nil
+}
+
+// mayHaveFiles reports whether the container's directory may hold files that the container or `docker cp` has written.
+func (c *ctr) mayHaveFiles() bool {
+	changes := shim.Changes(c.dir)
+	return changes == "" || exists(changes) || exists(c.written())
 }
 
 // endShim ends what runs in the directory of a container that is not stored.
@@ -181,6 +189,12 @@ func (s *storedJSON) update(path string, record any, write func(path string, v a
 	return err
 }
 
+// hasEndedLocked reports whether the container has exited and not been started again, or has been removed.
+func (c *ctr) hasEndedLocked() bool {
+	exited := !c.Running && !c.Exit.Finished.IsZero()
+	return exited || c.removed
+}
+
 // lossShown is how long a container's state says that it has lost a process.
 const lossShown = 10 * time.Minute
 
@@ -197,7 +211,9 @@ func (c *ctr) stateLocked() *container.State {
 	case c.Paused:
 		s.Status = container.StatePaused
 	case c.Running:
-		s.Status, s.Pid, s.Error = container.StateRunning, c.Pid, c.warning
+		s.Status = container.StateRunning
+		s.Pid = c.Pid
+		s.Error = c.warning
 		if time.Since(c.lostProcess) < lossShown {
 			s.Error = fmt.Sprintf("one of its processes was killed at the memory limit of %s: raise the limit",
 				units.BytesSize(float64(c.HostConfig.Memory)))

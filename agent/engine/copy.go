@@ -102,8 +102,9 @@ func (cf *containerFiles) ContainerExport(ctx context.Context, name string, out 
 		return err
 	}
 	r := archive.Request{Do: archive.Read, Path: "/"}
-	for _, m := range append(containerMounts(c, &shim.Spec{}, true), specs.Mount{Destination: "/proc"},
-		specs.Mount{Destination: "/dev"}, specs.Mount{Destination: "/sys"}) {
+	const gVisor = true
+	kernelMounts := []specs.Mount{{Destination: "/proc"}, {Destination: "/dev"}, {Destination: "/sys"}}
+	for _, m := range append(containerMounts(c, &shim.Spec{}, gVisor), kernelMounts...) {
 		r.Exclude = append(r.Exclude, strings.TrimPrefix(m.Destination, "/")+"/*")
 	}
 	return cf.do(ctx, name, r, nil, &afterLine{to: out})
@@ -153,11 +154,13 @@ func (cf *containerFiles) do(ctx context.Context, name string, r archive.Request
 			return keepWritten(ctx, holder, c)
 		})
 	}
-	var f *archive.Failure
-	switch {
-	case !errors.As(err, &f):
+	f, failed := errors.AsType[*archive.Failure](err)
+	if !failed {
 		return err
-	case f.NotFound && !now.Started.IsZero() && !now.Running && !inKernel:
+	}
+	ended := !now.Started.IsZero() && !now.Running
+	switch {
+	case f.NotFound && ended && !inKernel:
 		//lint:ignore ST1005 Docker's text
 		return errdefs.NotFound(fmt.Errorf("Could not find the file %s in container %s: the container has ended, and "+
 			"what it has written outside of volumes and mounts is gone with it", r.Path, name))
@@ -175,7 +178,8 @@ func (cf *containerFiles) runProgram(
 	ctx context.Context, c *ctr, r archive.Request, in io.Reader, out io.Writer,
 ) error {
 	if first := cf.table.nativePid(c); first != 0 {
-		r.Root, r.Namespace = fmt.Sprintf("/proc/%d/root", first), fmt.Sprintf("/proc/%d/ns/mnt", first)
+		r.Root = fmt.Sprintf("/proc/%d/root", first)
+		r.Namespace = fmt.Sprintf("/proc/%d/ns/mnt", first)
 		if s, err := shim.ReadSpec(c.dir); err == nil && (s.Supervisor.Users || s.Native.SingleUser) {
 			r.Owner = &archive.Owner{UID: s.UID, GID: s.GID} // there is no other
 		}
@@ -256,7 +260,8 @@ func (cf *containerFiles) whileStopped(ctx context.Context, c *ctr, do func(hold
 	if err := spec.Write(h.dir); err != nil {
 		return err
 	}
-	if _, err := shim.Start(h.dir, namespaces(true), &cf.runtimes.ids); err != nil {
+	const ownNetwork = true
+	if _, err := shim.Start(h.dir, namespaces(ownNetwork), &cf.runtimes.ids); err != nil {
 		return err
 	}
 	stop, err := h.attend()

@@ -47,8 +47,11 @@ func (l *eventLog) add(kind events.Type, action events.Action, id string, attrib
 
 func matchesEvent(f filters.Args, m events.Message) bool {
 	for _, kind := range strings.Fields("config container daemon network node plugin secret service volume") {
-		if f.Contains(kind) && (string(m.Type) != kind ||
-			!f.FuzzyMatch(kind, m.Actor.ID) && !f.FuzzyMatch(kind, m.Actor.Attributes["name"])) {
+		if !f.Contains(kind) {
+			continue
+		}
+		namesActor := f.FuzzyMatch(kind, m.Actor.ID) || f.FuzzyMatch(kind, m.Actor.Attributes["name"])
+		if string(m.Type) != kind || !namesActor {
 			return false
 		}
 	}
@@ -58,9 +61,12 @@ func matchesEvent(f filters.Args, m events.Message) bool {
 	if ref, err := reference.ParseNormalizedNamed(image); err == nil {
 		repository = reference.FamiliarName(ref)
 	}
-	return f.ExactMatch("type", string(m.Type)) && f.ExactMatch("scope", m.Scope) &&
-		(f.ExactMatch("event", string(m.Action)) || f.ExactMatch("event", action)) &&
-		(f.ExactMatch("image", image) || f.ExactMatch("image", repository)) &&
+	matchesAction := f.ExactMatch("event", string(m.Action)) || f.ExactMatch("event", action)
+	matchesImage := f.ExactMatch("image", image) || f.ExactMatch("image", repository)
+	return f.ExactMatch("type", string(m.Type)) &&
+		f.ExactMatch("scope", m.Scope) &&
+		matchesAction &&
+		matchesImage &&
 		f.MatchKVList("label", m.Actor.Attributes)
 }
 
@@ -71,7 +77,9 @@ func (l *eventLog) SubscribeToEvents(since, until time.Time, f filters.Args) ([]
 	var past []events.Message
 	for _, m := range l.last {
 		at := time.Unix(0, m.TimeNano)
-		if !since.IsZero() && !at.Before(since) && (until.IsZero() || !at.After(until)) && matchesEvent(f, m) {
+		afterSince := !since.IsZero() && !at.Before(since) // without since, no past event is wanted
+		beforeUntil := until.IsZero() || !at.After(until)
+		if afterSince && beforeUntil && matchesEvent(f, m) {
 			past = append(past, m)
 		}
 	}

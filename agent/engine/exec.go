@@ -46,7 +46,8 @@ type execution struct {
 
 // ContainerExecCreate implements Docker's container backend.
 func (e *execs) ContainerExecCreate(name string, o *container.ExecOptions) (string, error) {
-	return e.create(name, o, false)
+	const healthCheck = false
+	return e.create(name, o, healthCheck)
 }
 
 func (e *execs) create(name string, o *container.ExecOptions, check bool) (string, error) {
@@ -240,7 +241,7 @@ func openStreams(
 		}
 		s.theirs.Stdin = slave
 		s.ours = append(s.ours, s.terminal)
-		s.copyIn(s.terminal, stdin, false)
+		s.copyIn(s.terminal, stdin, keepOpen)
 		s.copyOut(stdout, s.terminal)
 		return s, nil
 	}
@@ -250,7 +251,7 @@ func openStreams(
 			return s, err
 		}
 		s.theirs.Stdin = r
-		s.copyIn(w, stdin, true)
+		s.copyIn(w, stdin, closeAtEOF)
 	}
 	for _, o := range []struct {
 		to     io.Writer
@@ -270,14 +271,20 @@ func openStreams(
 	return s, nil
 }
 
+// What copyIn does with its destination when the input ends.
+const (
+	closeAtEOF = true
+	keepOpen   = false
+)
+
 // copyIn copies the client's input. It ends with the client's connection.
-func (s *streams) copyIn(to *os.File, from io.Reader, end bool) {
+func (s *streams) copyIn(to *os.File, from io.Reader, closes bool) {
 	if from == nil {
 		return
 	}
 	go func() {
 		_, _ = io.Copy(to, from)
-		if end {
+		if closes {
 			_ = to.Close()
 		}
 	}()

@@ -93,7 +93,9 @@ func checkFields(structs ...any) error {
 
 // checkRequest rejects what this engine cannot do, by name.
 func (cr *creator) checkRequest(cfg *container.Config, host *container.HostConfig) error {
-	if n := host.NetworkMode; !n.IsNone() && !n.IsHost() && !n.IsContainer() && !cfg.NetworkDisabled {
+	mode := host.NetworkMode
+	needsBridge := !mode.IsNone() && !mode.IsHost() && !mode.IsContainer()
+	if needsBridge && !cfg.NetworkDisabled {
 		return refuse("bridge networks", "use --network host, or an attachable network of the swarm")
 	}
 	own := *host
@@ -175,8 +177,11 @@ func checkBody(path string, r *http.Request, store *imageStore) error {
 		}
 	}
 	wanted, err := platformOf(r)
-	if image, missing := store.Get(req.Image); wanted != nil && missing == nil && image.Config.Architecture != "" &&
-		!platforms.Only(*wanted).Match(image.Config.Platform) {
+	image, missing := store.Get(req.Image)
+	if wanted == nil || missing != nil {
+		return err
+	}
+	if image.Config.Architecture != "" && !platforms.Only(*wanted).Match(image.Config.Platform) {
 		return errdefs.NotFound(fmt.Errorf("image with reference %s was found but its platform (%s) does not match "+
 			"the specified platform (%s)", req.Image, platforms.Format(image.Config.Platform),
 			platforms.Format(*wanted)))

@@ -129,6 +129,10 @@ func until(f filters.Args) (time.Time, error) {
 // selects reports whether an object passes the filters label, label! and until. None passes an invalid one.
 func selects(f filters.Args, labels map[string]string, created time.Time) bool {
 	last, err := until(f)
-	return err == nil && (!f.Contains("until") || !created.After(last)) && f.MatchKVList("label", labels) &&
-		!(f.Contains("label!") && f.MatchKVList("label!", labels))
+	if err != nil {
+		return false
+	}
+	tooNew := f.Contains("until") && created.After(last)
+	excluded := f.Contains("label!") && f.MatchKVList("label!", labels)
+	return !tooNew && !excluded && f.MatchKVList("label", labels)
 }

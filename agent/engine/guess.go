@@ -91,8 +91,12 @@ func (t *containerTable) guessesLocked(c *ctr) (found guesses) {
 		}
 		other.settle()
 		at := cmp.Or(other.Exit.Finished, other.Created)
-		its, ours := other.Worked == c.Image, found.Worked == c.Image
-		if its && !ours || its == ours && at.After(newest) {
+		otherWorked, foundWorked := other.Worked == c.Image, found.Worked == c.Image
+		better := at.After(newest)
+		if otherWorked != foundWorked {
+			better = otherWorked
+		}
+		if better {
 			found, newest = other.guesses, at
 		}
 	}
@@ -109,7 +113,11 @@ func (c *ctr) settle() {
 	finished := !c.Exit.Finished.IsZero() && c.Exit.Code == 0 && !c.Stopped
 	healthy := c.health != nil && c.health.Status == container.Healthy
 	hook := c.Config.Labels[state.LabelHook] != ""
-	if c.Worked == c.Image || hook || !finished && !healthy && (!lasted || c.hasCheck()) {
+	if c.Worked == c.Image || hook {
+		return
+	}
+	lastedWithoutCheck := lasted && !c.hasCheck()
+	if !finished && !healthy && !lastedWithoutCheck {
 		return
 	}
 	if s, _ := shim.ReadSpec(c.dir); s.Supervisor.Users { // what works in gVisor says nothing about these
@@ -120,8 +128,14 @@ func (c *ctr) settle() {
 // mayLackAccess reports whether the owners of files could explain a container's end: it was unhealthy, or has failed
 // by itself. containerTable.mu is held.
 func (c *ctr) mayLackAccess(exit shim.Exit) bool {
-	killed := c.Stopped || exit.OOM || exit.Code == 128+int(syscall.SIGKILL) || exit.Code == 128+int(syscall.SIGTERM)
-	return exit.Error == "" && (exit.Code != 0 && !killed || c.health != nil && c.health.Status == container.Unhealthy)
+	if exit.Error != "" {
+		return false
+	}
+	signaled := exit.Code == 128+int(syscall.SIGKILL) || exit.Code == 128+int(syscall.SIGTERM)
+	killed := c.Stopped || exit.OOM || signaled
+	failed := exit.Code != 0 && !killed
+	unhealthy := c.health != nil && c.health.Status == container.Unhealthy
+	return failed || unhealthy
 }
 
 // blameUsers says what a container that has just failed may have lacked because the account has a single user, and
@@ -132,7 +146,9 @@ func (c *ctr) blameUsers() string {
 	if err != nil {
 		return ""
 	}
-	switch files, user := (owner{uint32(s.UID), uint32(s.GID)}), (owner{exit.UID, exit.GID}); {
+	files := owner{uint32(s.UID), uint32(s.GID)}
+	user := owner{exit.UID, exit.GID}
+	switch {
 	case c.Trial != nil:
 		c.Trial = nil
 		return fmt.Sprintf("it has also failed with its files given to user %s, so the next task has their former "+
@@ -142,7 +158,8 @@ func (c *ctr) blameUsers() string {
 	case user.UID != 0 && user.UID != files.UID:
 		next := fmt.Sprintf("set the label %s=%s", ownerLabel, user)
 		_, given, _ := labelledOwner(c.Config.Labels)
-		if !given && (c.Config.User == "" || files.UID == 0) && c.Worked != c.Image {
+		ownedByConfiguredUser := c.Config.User != "" && files.UID != 0
+		if !given && !ownedByConfiguredUser && c.Worked != c.Image {
 			c.Trial, next = &became{user, c.Image}, "the next task tries that user by itself"
 		}
 		return fmt.Sprintf("a process of user %s has failed. Users are emulated, and all files belong to %s. If that "+

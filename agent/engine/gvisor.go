@@ -44,7 +44,8 @@ func (l *launcher) configureGVisor(c *ctr, files fs.FS, s *shim.Spec, o *specs.S
 	if err != nil {
 		return err
 	}
-	s.Runtime, s.State = l.runtimes.gVisor(), l.runtimes.dir.path("run", fmt.Sprintf("%s_sandbox:%[1]s.state", s.ID))
+	s.Runtime = l.runtimes.gVisor()
+	s.State = l.runtimes.dir.path("run", fmt.Sprintf("%s_sandbox:%[1]s.state", s.ID))
 	// What the container writes goes into a file without a name. The flag cannot name a directory with a comma.
 	overlay := "dir=" + c.dir
 	if strings.Contains(c.dir, ",") {
@@ -98,7 +99,9 @@ func recordOwners(c *ctr, s *shim.Spec, o *specs.Spec) {
 		}
 	}
 	gofer.Annotate(o, uint32(s.UID), uint32(s.GID), volumes)
-	s.Runtime, s.UID, s.GID = append(s.Runtime, "--directfs=false"), 0, 0
+	s.Runtime = append(s.Runtime, "--directfs=false")
+	s.UID = 0
+	s.GID = 0
 }
 
 // gVisorMounts are the file systems of every container in gVisor.
@@ -113,7 +116,8 @@ func gVisorMounts(c *ctr, files fs.FS) []specs.Mount {
 	// gVisor puts an empty /tmp into memory unless there is a mount for it, and ignores mounts of unknown types.
 	// What a build writes there belongs into its layer, whatever the mode is.
 	tmp, err := fs.Stat(files, "tmp")
-	if c.build || err == nil && tmp.Mode().Perm() == 0o777 && !c.HostConfig.ReadonlyRootfs {
+	hasOpenTmp := err == nil && tmp.Mode().Perm() == 0o777
+	if c.build || (hasOpenTmp && !c.HostConfig.ReadonlyRootfs) {
 		all = append(all, specs.Mount{Destination: "/tmp", Type: "rootfs", Source: "rootfs"})
 	}
 	return all
@@ -186,7 +190,9 @@ func (rt *runtimes) deleteGVisor(c *ctr) {
 	_ = unix.Sysinfo(&machine)
 	// gVisor kills the processes whose IDs it has stored. After the machine's restart, these are others.
 	sameBoot := time.Since(c.Started) < time.Duration(machine.Uptime)*time.Second
-	if s, err := shim.ReadSpec(c.dir); len(left) > 0 && err == nil && s.State != "" && sameBoot {
+	s, err := shim.ReadSpec(c.dir)
+	ranInGVisor := err == nil && s.State != ""
+	if len(left) > 0 && ranInGVisor && sameBoot {
 		if _, err := os.Stat(s.Runtime[0]); err != nil { // an earlier build's
 			s.Runtime = rt.gVisor()
 		}

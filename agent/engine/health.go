@@ -96,7 +96,9 @@ func (hc *healthChecker) check(
 	r := &container.HealthcheckResult{Start: time.Now(), ExitCode: -1}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	id, err := hc.execs.create(c.ID, &container.ExecOptions{Cmd: command, AttachStdout: true, AttachStderr: true}, true)
+	const healthCheck = true
+	options := &container.ExecOptions{Cmd: command, AttachStdout: true, AttachStderr: true}
+	id, err := hc.execs.create(c.ID, options, healthCheck)
 	var out limitedBuffer
 	if err == nil {
 		err = hc.execs.ContainerExecStart(ctx, id, backend.ExecStartConfig{Stdout: &out, Stderr: &out})

@@ -76,8 +76,7 @@ func (l *launcher) startShim(ctx context.Context, c *ctr, spec shim.Spec) (pid i
 		}
 		// The other's shim starts this one, from its own program and with its own users.
 		users := l.table.current(other).IDs
-		if users != l.ids.Key() && (spec.Native != nil || len(spec.Subpaths) > 0 || users != "" ||
-			l.runtimes.hasRange()) {
+		if users != l.ids.Key() && !l.canJoinOldShim(spec, users) {
 			return 0, errdefs.Conflict(fmt.Errorf("container %s, whose network this one joins, is from before the "+
 				"node's upgrade or change of users: start it again", other.Name))
 		}
@@ -87,6 +86,13 @@ func (l *launcher) startShim(ctx context.Context, c *ctr, spec shim.Spec) (pid i
 		return pid, nil
 	}
 	return shim.Start(c.dir, namespaces(!c.HostConfig.NetworkMode.IsHost()), &l.ids)
+}
+
+// canJoinOldShim reports whether a shim with the given users (record.IDs) can start a container although they are not
+// the engine's. Only a shim of version 0.2 can, and only a container that needs nothing newer.
+func (l *launcher) canJoinOldShim(spec shim.Spec, users string) bool {
+	needsNewShim := spec.Native != nil || len(spec.Subpaths) > 0
+	return !needsNewShim && users == "" && !l.runtimes.hasRange()
 }
 
 // attend follows a container that the engine does not list, and returns when it runs. stop kills it, and returns how it

@@ -73,7 +73,10 @@ func (l *lifecycle) ContainerStart(ctx context.Context, name, checkpoint, _ stri
 		l.table.mu.Unlock()
 		return l.runtimes.explain(l.awaitStart(ctx, c))
 	}
-	c.Running, c.Stopped, c.Pid, c.Exit, c.IDs = true, false, 0, shim.Exit{}, l.runtimes.ids.Key()
+	c.Running, c.Stopped = true, false
+	c.Pid = 0
+	c.Exit = shim.Exit{}
+	c.IDs = l.runtimes.ids.Key()
 	c.SharedLocks = true
 	l.table.changeLocked(c)
 	l.table.mu.Unlock()
@@ -163,8 +166,12 @@ func (l *lifecycle) ended(c *ctr, exit shim.Exit) {
 	if failed && l.runtimes.ids.Single() {
 		c.Exit.Error = c.blameUsers()
 	}
-	c.Running, c.Paused, c.health, c.warning, c.lostProcess = false, false, nil, "", time.Time{}
-	again := !c.removed && !c.Stopped && c.Pid != 0 && wantsRestart(c.HostConfig.RestartPolicy, exit.Code, c.Restarts)
+	c.Running, c.Paused = false, false
+	c.health = nil
+	c.warning = ""
+	c.lostProcess = time.Time{}
+	mayRestart := !c.removed && !c.Stopped && c.Pid != 0
+	again := mayRestart && wantsRestart(c.HostConfig.RestartPolicy, exit.Code, c.Restarts)
 	remove := c.HostConfig.AutoRemove && !again && !c.removed
 	l.table.changeLocked(c)
 	l.table.mu.Unlock()
@@ -230,7 +237,7 @@ func (l *lifecycle) ContainerKill(name, sig string) error {
 		return err
 	}
 	if resume { // a paused container cannot end
-		if err := l.setPaused(c.ID, false); err != nil && !cerrdefs.IsConflict(err) {
+		if err := l.ContainerUnpause(c.ID); err != nil && !cerrdefs.IsConflict(err) {
 			return err
 		}
 	}
@@ -343,7 +350,7 @@ func (l *lifecycle) ContainerWait(
 			case container.WaitConditionNextExit:
 				return !c.Running && !c.Started.Equal(starts), nil
 			}
-			return !c.Running && !c.Exit.Finished.IsZero() || c.removed, nil
+			return c.hasEndedLocked(), nil
 		})
 		out <- container.NewStateStatus(code, err)
 	}()

@@ -45,7 +45,9 @@ const initThreads = 10
 // limits returns those of a container, with room for its init process.
 func (c *ctr) limits() container.Resources {
 	r := c.HostConfig.Resources
-	if init := c.HostConfig.Init; init != nil && *init && r.PidsLimit != nil && *r.PidsLimit > 0 {
+	hasInit := c.HostConfig.Init != nil && *c.HostConfig.Init
+	limitsPids := r.PidsLimit != nil && *r.PidsLimit > 0
+	if hasInit && limitsPids {
 		r.PidsLimit = new(*r.PidsLimit + initThreads)
 	}
 	return r

@@ -76,9 +76,10 @@ func (in *inspector) list(o *container.ListOptions) ([]*container.Summary, error
 		return nil, err
 	}
 	all := slices.SortedFunc(maps.Values(in.table.all), func(a, b *ctr) int { return b.Created.Compare(a.Created) })
+	runningOnly := !o.All && o.Limit <= 0 && !o.Filters.Contains("status")
 	out := []*container.Summary{}
 	for _, c := range all {
-		if !o.All && o.Limit <= 0 && !c.Running && !o.Filters.Contains("status") {
+		if runningOnly && !c.Running {
 			continue
 		}
 		s := c.stateLocked()
@@ -166,13 +167,26 @@ func (in *inspector) matchesLocked(c *ctr, s *container.State, f filters.Args) b
 			}
 		}
 	}
-	return f.MatchKVList("label", c.Config.Labels) && exact("status", s.Status) &&
-		exact("network", string(c.HostConfig.NetworkMode)) && exact("health", health) &&
-		(!f.Contains("name") || f.Match("name", "/"+c.Name) || f.Match("name", c.Name)) &&
-		(!f.Contains("id") || f.Match("id", c.ID)) && exact("volume", mounts...) &&
-		(exact("ancestor", c.Config.Image, c.Image, strings.TrimPrefix(c.Image, "sha256:")) ||
-			in.images != nil && slices.ContainsFunc(f.Get("ancestor"), sameImage)) &&
-		exact("exited", fmt.Sprint(s.ExitCode)) && exact("isolation", "default") &&
+	matchesName := func() bool {
+		return !f.Contains("name") || f.Match("name", "/"+c.Name) || f.Match("name", c.Name)
+	}
+	matchesID := func() bool { return !f.Contains("id") || f.Match("id", c.ID) }
+	matchesAncestor := func() bool {
+		if exact("ancestor", c.Config.Image, c.Image, strings.TrimPrefix(c.Image, "sha256:")) {
+			return true
+		}
+		return in.images != nil && slices.ContainsFunc(f.Get("ancestor"), sameImage)
+	}
+	return f.MatchKVList("label", c.Config.Labels) &&
+		exact("status", s.Status) &&
+		exact("network", string(c.HostConfig.NetworkMode)) &&
+		exact("health", health) &&
+		matchesName() &&
+		matchesID() &&
+		exact("volume", mounts...) &&
+		matchesAncestor() &&
+		exact("exited", fmt.Sprint(s.ExitCode)) &&
+		exact("isolation", "default") &&
 		is(f, "is-task", c.isTask())
 }
 

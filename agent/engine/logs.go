@@ -36,7 +36,7 @@ func (con *console) ContainerLogs(
 	ended := func() bool {
 		con.table.mu.Lock()
 		defer con.table.mu.Unlock()
-		return !c.Running && !c.Exit.Finished.IsZero() || c.removed
+		return c.hasEndedLocked()
 	}
 	out := make(chan *backend.LogMessage, 64)
 	go func() {

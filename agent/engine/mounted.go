@@ -124,7 +124,7 @@ func runArchive(ids userns.IDs, r archive.Request, in io.Reader, out io.Writer) 
 
 // startBeneath starts this program so that it reaches only one directory, where the machine has Landlock.
 func startBeneath(cmd *exec.Cmd, dir string) error {
-	rules, err := confine.New(false)
+	rules, err := confine.New(confine.NoNetwork)
 	if errors.Is(err, confine.ErrNoLandlock) { // the node has UnconfinedRuntime
 		return cmd.Start()
 	} else if err != nil {

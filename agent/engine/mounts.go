@@ -160,8 +160,12 @@ func (cr *creator) copyOut(c *ctr, files fs.FS, from, to string) error {
 	}
 	dir, ids := strings.TrimPrefix(from, "/"), cr.runtimes.ids
 	_, labelled, _ := labelledOwner(c.Config.Labels)
-	if err := images.Unpack(root, dir, to, ids); err != nil || !ids.Single() || cr.runtimes.of(c) != nil || labelled {
+	if err := images.Unpack(root, dir, to, ids); err != nil {
 		return err
+	}
+	recordsOwners := ids.Single() && cr.runtimes.of(c) == nil && !labelled
+	if !recordsOwners {
+		return nil
 	}
 	volume, err := os.OpenFile(to, unix.O_PATH, 0)
 	if err != nil {
@@ -169,8 +173,11 @@ func (cr *creator) copyOut(c *ctr, files fs.FS, from, to string) error {
 	}
 	defer volume.Close()
 	return fs.WalkDir(files, dir, func(name string, d fs.DirEntry, err error) error {
-		if err != nil || !d.IsDir() && !d.Type().IsRegular() {
+		if err != nil {
 			return err
+		}
+		if !d.IsDir() && !d.Type().IsRegular() {
+			return nil
 		}
 		info, err := d.Info()
 		if err != nil {
@@ -239,8 +246,9 @@ func containerMounts(c *ctr, s *shim.Spec, gVisor bool) (out []specs.Mount) {
 			o.Options = append(o.Options, "ro")
 		}
 		// gVisor makes all that is mounted below read-only by itself. Older crun and runc, and kernels, cannot.
-		if !p.RW && o.Type == "bind" && !gVisor && !bind.ReadOnlyNonRecursive &&
-			(s.Launch || bind.ReadOnlyForceRecursive) {
+		readOnlyBind := !p.RW && o.Type == "bind"
+		recursive := !bind.ReadOnlyNonRecursive && (s.Launch || bind.ReadOnlyForceRecursive)
+		if readOnlyBind && recursive && !gVisor {
 			o.Options = append(o.Options, "rro")
 		}
 		out = append(out, o)

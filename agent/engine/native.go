@@ -108,7 +108,8 @@ func (l *launcher) compileFilters(s *shim.Spec, o *specs.Spec) (err error) {
 		all = append(all, l.chownProfile(*s.Range))
 	}
 	if s.Launch && o.Linux.Seccomp != nil {
-		all, o.Linux.Seccomp = append(all, o.Linux.Seccomp), nil
+		all = append(all, o.Linux.Seccomp)
+		o.Linux.Seccomp = nil
 	}
 	for _, profile := range all {
 		filter, err := seccomp.Compile(profile)
@@ -193,7 +194,9 @@ var readonlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", 
 // NAME:VALUE.
 func securityOption(c *ctr, name string) (value string, given bool) {
 	for _, o := range c.HostConfig.SecurityOpt {
-		if rest, ok := strings.CutPrefix(o, name); ok && (rest == "" || rest[0] == '=' || rest[0] == ':') {
+		rest, ok := strings.CutPrefix(o, name)
+		nameEnds := rest == "" || rest[0] == '=' || rest[0] == ':'
+		if ok && nameEnds {
 			value, given = rest[min(1, len(rest)):], true
 		}
 	}

@@ -31,7 +31,8 @@ func CheckPlain(runtime string) error {
 	if err := runsc.Check(); err != nil {
 		return err
 	}
-	if err := runsc.CheckPtrace(false); err != nil {
+	const inNamespace = false
+	if err := runsc.CheckPtrace(inNamespace); err != nil {
 		return fmt.Errorf("gVisor cannot run: %w", err)
 	}
 	if err := confine.Check(); err != nil && runtime != UnconfinedRuntime {

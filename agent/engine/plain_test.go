@@ -187,7 +187,7 @@ func TestPlainRefuses(t *testing.T) {
 		"":                           {Sysctls: map[string]string{"net.core.somaxconn": "1024"}},
 	} {
 		got := e.once(t, container.Config{Cmd: []string{"exit", "0"}}, host)
-		if !strings.Contains(got.failure, want) || want == "" && got.code != 0 {
+		if !strings.Contains(got.failure, want) || (want == "" && got.code != 0) {
 			t.Errorf("%+v, want %q", got, want)
 		}
 	}

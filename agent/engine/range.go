@@ -51,9 +51,10 @@ func (l *launcher) planRange(c *ctr, image fs.FS, s *shim.Spec, first specs.User
 	asked := slices.ContainsFunc(groups, func(g int) bool { return slices.Contains(first.AdditionalGids, uint32(g)) })
 	for m, st := range c.binds {
 		// In Docker, root reads all of another account's directory. Other users get the groups only on a clear sign.
-		others := !userns.Map(l.ids.UIDs).HasHost(st.Uid) && st.Mode&unix.S_IFMT == unix.S_IFDIR
+		othersDir := !userns.Map(l.ids.UIDs).HasHost(st.Uid) && st.Mode&unix.S_IFMT == unix.S_IFDIR
+		wantsGroups := len(groups) > 0 && (first.UID == 0 || asked)
 		forGroup := slices.Contains(groups, int(st.Gid)) && st.Mode>>3&7&^st.Mode != 0
-		if forGroup || len(groups) > 0 && others && (first.UID == 0 || asked) {
+		if forGroup || (othersDir && wantsGroups) {
 			s.Range.Groups = true
 		}
 		if !s.Range.Files && c.needsOverride(image, m, st, first) {
@@ -131,7 +132,8 @@ func (l *launcher) fitProcess(s shim.Spec, p *specs.Process) {
 		for i, g := range u.AdditionalGids {
 			u.AdditionalGids[i] = userns.Map(ids.GIDs).Fit(g)
 		}
-		if s.Range.Groups && s.Launch && (u.UID == s.Range.User || u.UID == 0) {
+		firstUserOrRoot := u.UID == s.Range.User || u.UID == 0
+		if s.Range.Groups && s.Launch && firstUserOrRoot {
 			u.AdditionalGids = nil
 		}
 	}
@@ -139,7 +141,8 @@ func (l *launcher) fitProcess(s shim.Spec, p *specs.Process) {
 		files := slices.DeleteFunc([]string{"CAP_DAC_OVERRIDE", "CAP_FOWNER"}, func(name string) bool {
 			return !slices.Contains(c.Bounding, name)
 		})
-		c.Effective, c.Permitted, c.Inheritable, c.Ambient = files, files, files, files
+		c.Effective, c.Permitted = files, files
+		c.Inheritable, c.Ambient = files, files
 	}
 }
 
@@ -181,8 +184,11 @@ func (l *launcher) chownProfile(r shim.Range) *specs.LinuxSeccomp {
 // blameBinds names the bind mounts that may be why a container has failed, and the remedy.
 func (c *ctr) blameBinds() string {
 	s, err := shim.ReadSpec(c.dir)
-	bundle, missing := shim.ReadBundle(c.dir)
-	if err != nil || missing != nil || s.Range == nil || bundle.Process.User.UID == 0 {
+	if err != nil || s.Range == nil {
+		return ""
+	}
+	bundle, err := shim.ReadBundle(c.dir)
+	if err != nil || bundle.Process.User.UID == 0 {
 		return ""
 	}
 	var sources []string

@@ -18,6 +18,7 @@ import (
 	systemrouter "github.com/docker/docker/api/server/router/system"
 	volumerouter "github.com/docker/docker/api/server/router/volume"
 	"github.com/docker/docker/api/types"
+	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/errdefs"
 	"github.com/docker/docker/pkg/sysinfo"
@@ -50,7 +51,8 @@ func (e *Engine) handler() http.Handler {
 			m.Path(route.Path()).Methods(route.Method()).Handler(h)
 		}
 	}
-	m.NotFoundHandler, m.MethodNotAllowedHandler = http.HandlerFunc(notServed), http.HandlerFunc(notServed)
+	m.NotFoundHandler = http.HandlerFunc(notServed)
+	m.MethodNotAllowedHandler = http.HandlerFunc(notServed)
 	return m
 }
 
@@ -84,11 +86,7 @@ func (networkRoutes) Routes() []router.Route {
 	}
 	list := func(_ context.Context, w http.ResponseWriter, req *http.Request, _ map[string]string) error {
 		f := filtersOf(req)
-		wanted := slices.DeleteFunc(slices.Clone(all), func(n network.Inspect) bool {
-			return !f.Match("name", n.Name) || !f.Match("id", n.ID) || !f.MatchKVList("label", n.Labels) ||
-				!f.ExactMatch("driver", n.Driver) || !f.ExactMatch("scope", n.Scope) ||
-				!f.ExactMatch("type", "builtin") || !is(f, "dangling", false)
-		})
+		wanted := slices.DeleteFunc(slices.Clone(all), func(n network.Inspect) bool { return !matchesNetwork(f, n) })
 		return httputils.WriteJSON(w, http.StatusOK, wanted)
 	}
 	inspect := func(_ context.Context, w http.ResponseWriter, _ *http.Request, vars map[string]string) error {
@@ -116,6 +114,17 @@ func (networkRoutes) Routes() []router.Route {
 		router.NewGetRoute("/plugins", plugins),
 		router.NewGetRoute("/plugins/{name:.*}/json", plugin),
 	}
+}
+
+// matchesNetwork applies the filters of a list to one of the two networks, which are built in and never dangling.
+func matchesNetwork(f filters.Args, n network.Inspect) bool {
+	return f.Match("name", n.Name) &&
+		f.Match("id", n.ID) &&
+		f.MatchKVList("label", n.Labels) &&
+		f.ExactMatch("driver", n.Driver) &&
+		f.ExactMatch("scope", n.Scope) &&
+		f.ExactMatch("type", "builtin") &&
+		is(f, "dangling", false)
 }
 
 // waysOut say what to use in place of what this engine does not have, by parts of paths.

@@ -74,7 +74,10 @@ func (r *runner) leavesRange(ctx context.Context, run build.Run) bool {
 	defer done()
 	user, _, _ := findUser(image, run.User, nil)
 	root, err := r.images.root(run.Image)
-	return r.runtimes.ids.Lacks(user.UID, user.GID) || err == nil && images.HasOutsideOwners(root)
+	if r.runtimes.ids.Lacks(user.UID, user.GID) {
+		return true
+	}
+	return err == nil && images.HasOutsideOwners(root)
 }
 
 // Check implements build.Runner.
@@ -219,8 +222,9 @@ func (s *step) execute(ctx context.Context) (err error) {
 		return fmt.Errorf("out of memory: the step may use %s; raise that with `meshswarm build --memory SIZE`",
 			units.BytesSize(float64(s.c.HostConfig.Memory)))
 	}
-	// Codes from 128 on may be the runtime's.
-	if code, exited := errors.AsType[exitCode](err); err != nil && exit.Error != "" && (!exited || code >= 128) {
+	code, exited := errors.AsType[exitCode](err)
+	failedByItself := exited && code < 128 // codes from 128 on may be the runtime's
+	if err != nil && exit.Error != "" && !failedByItself {
 		return fmt.Errorf("%w: %s", err, exit.Error)
 	}
 	return cmp.Or(err, stopped)
@@ -379,7 +383,10 @@ func (s *step) findCapabilities(ctx context.Context) error {
 	defer done()
 	return s.upper.Inherit(func(name string, h tar.Header) (string, error) {
 		old, err := fs.Lstat(image, name[1:])
-		if err != nil || !old.Mode().IsRegular() || old.Size() != h.Size || old.ModTime().Unix() != h.ModTime.Unix() {
+		if err != nil || !old.Mode().IsRegular() {
+			return "", nil
+		}
+		if old.Size() != h.Size || old.ModTime().Unix() != h.ModTime.Unix() { // the step has written to it
 			return "", nil
 		}
 		if uid, gid := ownerOf(old); uid != h.Uid || gid != h.Gid {

@@ -72,8 +72,14 @@ type cacheMount struct {
 	measured bool
 }
 
-// caches returns the cache mounts, the last used first. With note, it keeps their sizes: no step may run then.
-func (r *runner) caches(note bool) (all []cacheMount) {
+// What caches does with the sizes that it has to measure.
+const (
+	storeSizes  = true
+	measureOnly = false
+)
+
+// caches returns the cache mounts, the last used first. With store, it saves their sizes: no step may run then.
+func (r *runner) caches(store bool) (all []cacheMount) {
 	entries, _ := os.ReadDir(r.runtimes.dir.path(cachesDir))
 	for _, entry := range entries {
 		info, err := entry.Info()
@@ -87,9 +93,12 @@ func (r *runner) caches(note bool) (all []cacheMount) {
 			size := archive.Request{Do: archive.Size, Root: c.dir}
 			if err := runArchive(r.runtimes.ids, size, nil, &out); err != nil {
 				r.log.Warn("measure a cache mount", "err", err)
-			} else if text = bytes.TrimSpace(out.Bytes()); note { // else it is counted again
-				_ = os.WriteFile(filepath.Join(c.dir, cacheSize), text, 0o600)
-				_ = os.Chtimes(c.dir, time.Time{}, c.used)
+			} else {
+				text = bytes.TrimSpace(out.Bytes())
+				if store { // else it is counted again
+					_ = os.WriteFile(filepath.Join(c.dir, cacheSize), text, 0o600)
+					_ = os.Chtimes(c.dir, time.Time{}, c.used)
+				}
 			}
 		}
 		c.size, err = strconv.ParseInt(string(text), 10, 64)
@@ -102,7 +111,7 @@ func (r *runner) caches(note bool) (all []cacheMount) {
 
 // CachesSize implements build.Runner.
 func (r *runner) CachesSize() (total int64) {
-	for _, c := range r.caches(false) {
+	for _, c := range r.caches(measureOnly) {
 		total += c.size
 	}
 	return total
@@ -111,8 +120,9 @@ func (r *runner) CachesSize() (total int64) {
 // PruneCaches implements build.Runner.
 func (r *runner) PruneCaches(limit int64, unusedSince time.Time) (freed int64, err error) {
 	var kept int64
-	for _, c := range r.caches(true) {
-		if c.measured && limit > 0 && kept+c.size <= limit && !c.used.Before(unusedSince) {
+	for _, c := range r.caches(storeSizes) {
+		fits := c.measured && limit > 0 && kept+c.size <= limit
+		if fits && !c.used.Before(unusedSince) {
 			kept += c.size
 			continue
 		}

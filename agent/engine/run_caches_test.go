@@ -33,7 +33,7 @@ func TestPruneCaches(t *testing.T) {
 		err = errors.Join(err, os.Mkdir(unknown, 0o700), os.WriteFile(unknown+"/"+cacheSize, []byte("?"), 0o600))
 		freed, pruned := r.PruneCaches(c.limit, c.since)
 		var kept []string
-		for _, cache := range r.caches(false) {
+		for _, cache := range r.caches(measureOnly) {
 			kept = append(kept, filepath.Base(cache.dir))
 		}
 		err = errors.Join(err, pruned)

@@ -50,6 +50,7 @@ func (s *step) planMounts(ctx context.Context) error {
 		return err
 	}
 	s.owner = archive.Owner{UID: int(user.UID), GID: int(user.GID)}
+	const readWrite, readOnly = true, false
 	bind := func(from, to string, rw bool) {
 		p := container.MountPoint{Type: mount.TypeBind, Source: from, Destination: to, RW: rw}
 		s.c.Mounts = append(s.c.Mounts, p)
@@ -60,15 +61,16 @@ func (s *step) planMounts(ctx context.Context) error {
 		switch m.Type {
 		case build.Bind:
 			if dir := filepath.Join(s.c.dir, bindsDir); os.Mkdir(dir, 0o711) == nil {
-				bind(dir, path.Dir(at), true)
+				bind(dir, path.Dir(at), readWrite)
 			}
 		case build.Cache:
 			dir, err := s.cache(ctx, m)
 			if err != nil {
 				return fmt.Errorf("prepare the cache for %s: %w", m.Target, err)
 			}
-			bind(dir, at, true)
-			if user.UID != 0 || caches.UID == 0 && m.UID != 0 {
+			bind(dir, at, readWrite)
+			firstWithOwner := caches.UID == 0 && m.UID != 0
+			if user.UID != 0 || firstWithOwner {
 				caches = cmp.Or(owner{user.UID, user.GID}, owner{uint32(m.UID), uint32(m.GID)})
 			}
 		case build.Secret:
@@ -79,7 +81,7 @@ func (s *step) planMounts(ctx context.Context) error {
 		if m.Env != "" {
 			s.secretEnv = append(s.secretEnv, secretenv.Variable(m.Env, at+".env"))
 			if len(s.secretEnv) == 1 {
-				bind(s.r.runtimes.program, secretenv.Path, false)
+				bind(s.r.runtimes.program, secretenv.Path, readOnly)
 			}
 		}
 		if m.Target != "" {
@@ -127,7 +129,8 @@ func (s *step) hideMountPoints(image fs.FS) {
 		for ; len(name) > 1; name = path.Dir(name) {
 			stub := stubOf(image, name)
 			if stub.Absent && name != s.Dir {
-				stub.Mode, s.hidden = archive.NoMode, append(s.hidden, name)
+				stub.Mode = archive.NoMode
+				s.hidden = append(s.hidden, name)
 			}
 			s.stubs = append(s.stubs, stub)
 		}

@@ -56,7 +56,8 @@ func FindNative(path string) (*Native, error) {
 	}
 	out, err := exec.CommandContext(ctx, full, "--version").Output()
 	name, _, _ := strings.Cut(string(out), " version ")
-	if err != nil || name != "crun" && name != "runc" {
+	known := name == "crun" || name == "runc"
+	if err != nil || !known {
 		return nil, fmt.Errorf("OCI runtime: %s is neither crun nor runc", path)
 	}
 	return &Native{Name: name, Path: full, ids: userns.Available()}, nil
@@ -140,7 +141,8 @@ func (rt *runtimes) find() (err error) {
 		}
 		rt.native.ids = rt.ids
 	}
-	if rt.format != nil && !rt.format.Range && os.Getuid() != 0 && !rt.ids.Single() {
+	usesRange := os.Getuid() != 0 && !rt.ids.Single()
+	if usesRange && rt.format != nil && !rt.format.Range {
 		rt.format.Range = true
 		if err := rt.format.write(string(rt.dir)); err != nil {
 			return err
@@ -206,9 +208,13 @@ func (l *launcher) checkRuntime(c *ctr) error {
 			return err
 		}
 	}
-	if n := l.runtimes.of(c); n != nil && n.Path != "" && c.Config.Domainname != "" && !c.Direct {
-		return refuse("domain names with "+n.Name, useNative)
-	} else if n != nil || c.Direct {
+	if c.Direct {
+		return nil
+	}
+	if n := l.runtimes.of(c); n != nil {
+		if n.Path != "" && c.Config.Domainname != "" {
+			return refuse("domain names with "+n.Name, useNative)
+		}
 		return nil
 	}
 	image, _ := l.images.Get(c.Image)
@@ -233,9 +239,10 @@ const useNative = "use the native runtime (`meshswarm up --oci-runtime native`)"
 // checkSysctl refuses a setting of the kernel that is not the container's own.
 func checkSysctl(c *ctr, name string, gVisor bool) error {
 	within := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+	sharesNetwork := c.HostConfig.NetworkMode.IsHost() || c.HostConfig.NetworkMode.IsContainer()
 	switch {
 	case strings.Contains(name, "/"):
-	case within("net.") && !c.Direct && (c.HostConfig.NetworkMode.IsHost() || c.HostConfig.NetworkMode.IsContainer()):
+	case within("net.") && !c.Direct && sharesNetwork:
 		return errdefs.InvalidParameter(fmt.Errorf("the sysctl %s needs a network of the container's own", name))
 	case within("net."):
 		return nil

@@ -239,7 +239,8 @@ func capabilities(add, drop []string, privileged bool) ([]string, error) {
 	basics := caps.DefaultCapabilities()
 	isAll := func(name string) bool { return strings.EqualFold(name, "ALL") }
 	if slices.ContainsFunc(add, isAll) {
-		basics, add = runsc.Capabilities(), slices.DeleteFunc(slices.Clone(add), isAll)
+		basics = runsc.Capabilities()
+		add = slices.DeleteFunc(slices.Clone(add), isAll)
 	}
 	return caps.TweakCapabilities(basics, add, drop, false)
 }

@@ -89,8 +89,9 @@ func (t *containerTable) oldLocks() map[string]string {
 	defer t.mu.Unlock()
 	var tasks []string
 	for _, c := range t.all {
-		if id := c.Config.Labels[state.LabelTask]; id != "" && c.Running && !c.SharedLocks && !c.Direct &&
-			t.runtimes.of(c) == nil {
+		id := c.Config.Labels[state.LabelTask]
+		isRunningTask := id != "" && c.Running && !c.Direct
+		if isRunningTask && !c.SharedLocks && t.runtimes.of(c) == nil {
 			tasks = append(tasks, id)
 		}
 	}

@@ -173,7 +173,8 @@ func (rt *runtimes) recordOwner(root *os.File, name string, uid, gid int) error 
 func (l *launcher) allowSudo(image fs.FS, p *specs.Process) {
 	const chroot = "CAP_SYS_CHROOT"
 	c := p.Capabilities
-	if !l.ids.Single() || p.User.UID == 0 || p.NoNewPrivileges || !slices.Contains(c.Bounding, chroot) {
+	mayUseSudo := p.User.UID != 0 && !p.NoNewPrivileges
+	if !l.ids.Single() || !mayUseSudo || !slices.Contains(c.Bounding, chroot) {
 		return
 	}
 	if _, err := fs.Stat(image, "usr/bin/sudo"); err == nil {

@@ -65,7 +65,8 @@ func (v *volumes) load(name string, users []string, log *slog.Logger) (err error
 		}
 		x = v.recover(name)
 		if x == nil {
-			_, _ = os.Remove(path), syscall.Rmdir(filepath.Dir(path))
+			_ = os.Remove(path)
+			_ = syscall.Rmdir(filepath.Dir(path))
 			return nil
 		}
 		err = jsonfile.SetAside(path)
@@ -128,8 +129,13 @@ func hasRealOwners(dir string) bool {
 	entries, _ := os.ReadDir(dir)
 	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
 		var r volumeRecord
-		return jsonfile.Read(filepath.Join(dir, e.Name(), volumeFile), &r) == nil &&
-			(r.RealOwners || r.Ranged && hasOthersFiles((&volumes{dir: dir, memory: memoryDir(dir)}).dataDir(r)))
+		if err := jsonfile.Read(filepath.Join(dir, e.Name(), volumeFile), &r); err != nil {
+			return false
+		}
+		if r.RealOwners {
+			return true
+		}
+		return r.Ranged && hasOthersFiles((&volumes{dir: dir, memory: memoryDir(dir)}).dataDir(r))
 	})
 }
 
@@ -166,7 +172,9 @@ func (v *volumes) renameLocked(from, to string, labels map[string]string) (*volu
 		return nil, err
 	}
 	delete(v.all, from)
-	x.Name, x.Labels, x.Anonymous = to, labels, false
+	x.Name = to
+	x.Labels = labels
+	x.Anonymous = false
 	x.dir, v.all[to] = v.dataDir(x.volumeRecord), x
 	return x.api(), errors.Join(durable.SyncDir(v.dir), v.saveLocked(x))
 }

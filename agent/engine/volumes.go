@@ -140,8 +140,9 @@ func (v *volumes) makeDir(x *vol) error {
 	if err != nil {
 		return err
 	}
-	if s, ok := info.Sys().(*syscall.Stat_t); !ok || !info.IsDir() || int(s.Uid) != os.Getuid() ||
-		info.Mode().Perm() != 0o700 {
+	s, ok := info.Sys().(*syscall.Stat_t)
+	ours := ok && int(s.Uid) == os.Getuid()
+	if !ours || !info.IsDir() || info.Mode().Perm() != 0o700 {
 		return fmt.Errorf("%s does not belong to this account alone: remove it", v.memory)
 	}
 	mode := uint32(0o1777) // as for a new tmpfs
@@ -227,9 +228,14 @@ func (v *volumes) fill(x *vol, f filling) error {
 	}
 	entries, err := os.ReadDir(to)
 	closed := errors.Is(err, fs.ErrPermission) // a container has given it to its user
-	if len(entries) > 0 || f.bare && (x.Filled || closed) || closed && !f.empty() {
+	switch {
+	case len(entries) > 0:
 		return nil
-	} else if err != nil && !closed {
+	case f.bare && (x.Filled || closed):
+		return nil
+	case closed && !f.empty():
+		return nil
+	case err != nil && !closed:
 		return err
 	}
 	removable := f.subpath == "" && !closed && !f.bare
@@ -300,7 +306,11 @@ func (v *volumes) noteOwner(mounts []container.MountPoint, who owner) (err error
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, m := range mounts {
-		if x := v.all[m.Name]; x != nil && m.RW && (x.Owner == nil || *x.Owner != who) {
+		x := v.all[m.Name]
+		if x == nil || !m.RW {
+			continue
+		}
+		if x.Owner == nil || *x.Owner != who {
 			x.Owner = &who
 			err = errors.Join(err, v.saveLocked(x))
 		}
@@ -389,8 +399,11 @@ func (v *volumes) List(_ context.Context, f filters.Args) ([]*volume.Volume, []s
 	out := []*volume.Volume{}
 	for _, name := range slices.Sorted(maps.Keys(v.all)) {
 		x := v.all[name]
-		if f.Match("name", name) && f.MatchKVList("label", x.Labels) && f.ExactMatch("driver", "local") &&
-			is(f, "dangling", len(x.Users) == 0) {
+		wanted := f.Match("name", name) &&
+			f.MatchKVList("label", x.Labels) &&
+			f.ExactMatch("driver", "local") &&
+			is(f, "dangling", len(x.Users) == 0)
+		if wanted {
 			out = append(out, x.api())
 		}
 	}
@@ -450,14 +463,16 @@ func (v *volumes) Prune(_ context.Context, f filters.Args) (*volume.PruneReport,
 	out := &volume.PruneReport{}
 	for _, name := range slices.Sorted(maps.Keys(v.all)) {
 		x := v.all[name]
-		if len(x.Users) > 0 || !x.Anonymous && !all || !selects(f, x.Labels, x.Created) {
+		prunable := len(x.Users) == 0 && (x.Anonymous || all)
+		if !prunable || !selects(f, x.Labels, x.Created) {
 			continue
 		}
 		size := sizeOf(x.dir)
 		if err := v.removeLocked(x); err != nil {
 			return out, err
 		}
-		out.VolumesDeleted, out.SpaceReclaimed = append(out.VolumesDeleted, name), out.SpaceReclaimed+uint64(size)
+		out.VolumesDeleted = append(out.VolumesDeleted, name)
+		out.SpaceReclaimed += uint64(size)
 	}
 	return out, nil
 }

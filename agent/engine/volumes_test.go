@@ -101,7 +101,7 @@ func TestFill(t *testing.T) {
 		}
 		err = v.fill(x, tt.filling)
 		if (err != nil) != tt.fails || x.Filling || !exists(filepath.Join(x.dir, tt.want)) ||
-			tt.not != "" && exists(filepath.Join(x.dir, tt.not)) {
+			(tt.not != "" && exists(filepath.Join(x.dir, tt.not))) {
 			t.Errorf("%s: want %q and no %q; filling %t, %v", name, tt.want, tt.not, x.Filling, err)
 		}
 	}

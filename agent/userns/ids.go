@@ -146,7 +146,8 @@ func (i IDs) Start(cmd *exec.Cmd) error {
 	attr := cmd.SysProcAttr
 	attr.Cloneflags |= syscall.CLONE_NEWUSER
 	if !i.helpers {
-		attr.UidMappings, attr.GidMappings, attr.GidMappingsEnableSetgroups = i.UIDs, i.GIDs, !i.Single()
+		attr.UidMappings, attr.GidMappings = i.UIDs, i.GIDs
+		attr.GidMappingsEnableSetgroups = !i.Single()
 		return cmd.Start()
 	}
 	ready, done, err := os.Pipe()

@@ -63,7 +63,10 @@ func walkVolume(ids userns.IDs, do func(adoptee) error) error {
 func adopt(ids userns.IDs, to Owner) error {
 	others := false
 	err := walkVolume(ids, func(f adoptee) error {
-		others = others || owners.CanKeep(f.Mode) && !f.recorded && f.Uid != 0 && int(f.Uid) != to.UID
+		hasRealOwner := owners.CanKeep(f.Mode) && !f.recorded && f.Uid != 0
+		if hasRealOwner && int(f.Uid) != to.UID {
+			others = true
+		}
 		return nil
 	})
 	if err != nil {
@@ -87,7 +90,10 @@ func adopt(ids userns.IDs, to Owner) error {
 		return err
 	}
 	return walkVolume(ids, func(f adoptee) error {
-		if !f.recorded || !owners.CanKeep(f.Mode) || f.record.Device != 0 || len(f.record.Xattrs) > 0 {
+		if !f.recorded || !owners.CanKeep(f.Mode) {
+			return nil
+		}
+		if f.record.Device != 0 || len(f.record.Xattrs) > 0 { // only the record can hold these
 			return nil
 		}
 		return unix.Lremovexattr(f.name, owners.Attribute)

@@ -12,7 +12,6 @@ package archive
 import (
 	"archive/tar"
 	"bufio"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -152,8 +151,13 @@ func (r Request) run(in io.Reader, out io.Writer) error {
 	name := path.Join("/", r.Path)
 	if r.Beneath {
 		within, err := FollowLinks(os.DirFS(r.Root), name)
-		if err != nil || r.Do != Stat && r.Do != Read && r.Do != Write && r.Do != Size {
-			return cmp.Or(err, fmt.Errorf("the request %q needs a user namespace", r.Do))
+		if err != nil {
+			return err
+		}
+		switch r.Do {
+		case Stat, Read, Write, Size:
+		default:
+			return fmt.Errorf("the request %q needs a user namespace", r.Do)
 		}
 		name, o.NoLchown = path.Join(r.Root, within), os.Getuid() != 0
 	} else if r.Root != "" {
@@ -329,7 +333,8 @@ const maxLinks = 40
 
 // FollowLinks resolves the symbolic links of an absolute path within root, as far as there is something.
 func FollowLinks(root fs.FS, name string) (string, error) {
-	at, rest, links := "/", strings.Split(strings.Trim(path.Clean(name), "/"), "/"), 0
+	at, links := "/", 0
+	rest := strings.Split(strings.Trim(path.Clean(name), "/"), "/")
 	for len(rest) > 0 {
 		next := path.Join(at, rest[0])
 		rest = rest[1:]

@@ -63,8 +63,11 @@ func (s Stub) unchanged(f *upperFile) bool {
 	case f.isWhiteout():
 		return s.Absent
 	}
-	return f.header.Typeflag == tar.TypeDir && (s.Absent || !f.opaque) &&
-		f.header.Mode == s.Mode && s.Owner == Owner{f.header.Uid, f.header.Gid}
+	hidesFiles := f.opaque && !s.Absent
+	if f.header.Typeflag != tar.TypeDir || hidesFiles {
+		return false
+	}
+	return f.header.Mode == s.Mode && s.Owner == Owner{f.header.Uid, f.header.Gid}
 }
 
 func (f *upperFile) isWhiteout() bool {

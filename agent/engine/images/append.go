@@ -23,7 +23,8 @@ import (
 func (s *Store) resume(t *tree, stems []string) (layers int, err error) {
 	checkpointRoots := sync.OnceValue(s.checkpointRoots)
 	for i, stem := range slices.Backward(stems) {
-		root, chain := filepath.Join(s.dir, rootsDir, filepath.Base(stem)+rootsSuffix), chainOf(stem)
+		root := filepath.Join(s.dir, rootsDir, filepath.Base(stem)+rootsSuffix)
+		chain := chainOf(stem)
 		ways := []func() error{
 			func() error { return t.resumeAfter(s.takeRoot(root, t.out.f), root) },
 			func() error { return s.recycleRoot(t, checkpointRoots()[chain], chain) },
@@ -114,7 +115,8 @@ func (t *tree) readRoot() error {
 	if _, err := f.ReadAt(sb, superBlockOffset); err != nil {
 		return err
 	}
-	end, start := int64(binary.LittleEndian.Uint32(sb[36:])), int64(binary.LittleEndian.Uint32(sb[40:]))
+	end := int64(binary.LittleEndian.Uint32(sb[36:]))
+	start := int64(binary.LittleEndian.Uint32(sb[40:]))
 	return t.readInodes(start, end)
 }
 
@@ -158,7 +160,9 @@ func (r *inodeReader) read(number uint64) (*inode, error) {
 	at := le.Uint32(b[16:])
 	switch i.kind() {
 	case unix.S_IFREG:
-		i.block, r.size, r.files = at, r.size+i.size, append(r.files, i)
+		i.block = at
+		r.size += i.size
+		r.files = append(r.files, i)
 	case unix.S_IFCHR, unix.S_IFBLK:
 		i.rdev = at
 	case unix.S_IFLNK, unix.S_IFDIR:

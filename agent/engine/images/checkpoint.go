@@ -89,7 +89,9 @@ func (t *tree) addCheckpoint(stem string) error {
 		return err
 	}
 	end := w.next
-	t.files, t.size, t.memory = nil, 0, newBudget()
+	t.files = nil
+	t.size = 0
+	t.memory = newBudget()
 	if err := t.readRoot(); err != nil { // finish has used up the tree
 		return err
 	}

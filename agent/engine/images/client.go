@@ -51,7 +51,9 @@ func (c *Client) keep(data []byte) {
 	if c.manifests[d] != nil {
 		return
 	}
-	c.manifests[d], c.order, c.size = data, append(c.order, d), c.size+len(data)
+	c.manifests[d] = data
+	c.order = append(c.order, d)
+	c.size += len(data)
 	for ; c.size > maxDocument; c.order = c.order[1:] {
 		c.size -= len(c.manifests[c.order[0]])
 		delete(c.manifests, c.order[0])
@@ -87,14 +89,16 @@ func (c *Client) Distribution(
 	if unread, ok := errors.AsType[*unreadError](err); ok {
 		out.Descriptor.Digest = unread.digest
 	}
-	switch host := reference.Domain(ref); {
+	host := reference.Domain(ref)
+	unanswered := err != nil && statusOf(err) == 0
+	switch {
 	case busy(statusOf(err)) && out.Descriptor.Digest != "":
 		return out, nil
 	case denied(err) && authenticator(o.Auth) != authn.Anonymous && denied(login(ctx, host, o)):
 		return out, errdefs.ErrUnauthenticated.WithMessage(fmt.Sprintf("%s refuses the login: %v", host, err))
 	case busy(statusOf(err)) && statusOf(err) != http.StatusTooManyRequests:
 		return out, errdefs.ErrUnavailable.WithMessage(err.Error())
-	case err != nil && statusOf(err) == 0 && (waiting.Load() || errors.Is(err, io.ErrUnexpectedEOF)):
+	case unanswered && (waiting.Load() || errors.Is(err, io.ErrUnexpectedEOF)):
 		tries := strings.Split(err.Error(), "; ") // with TLS, and then without if the registry is insecure
 		return out, errdefs.ErrUnavailable.WithMessage(
 			host + " accepts the connection, but breaks it off or does not answer: " + tries[len(tries)-1])
@@ -105,7 +109,8 @@ func (c *Client) Distribution(
 func (c *Client) describe(
 	ctx context.Context, ref reference.Named, o PullOptions,
 ) (out registry.DistributionInspect, err error) {
-	repo, data, err := c.resolve(ctx, ref, o, true)
+	const brief = true
+	repo, data, err := c.resolve(ctx, ref, o, brief)
 	if err != nil {
 		return out, err
 	}

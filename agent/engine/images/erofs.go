@@ -255,7 +255,8 @@ func (w *erofsWriter) finish(root *inode, files []*inode) error {
 
 // inline reports whether the data are behind the inode.
 func (i *inode) inline() bool {
-	return (i.isDir() || i.kind() == unix.S_IFLNK) && i.size > 0 && i.size <= maxInline
+	fits := i.size > 0 && i.size <= maxInline
+	return fits && (i.isDir() || i.kind() == unix.S_IFLNK)
 }
 
 // arrange gives each inode its place. It returns their number, and where the last one ends.

@@ -74,7 +74,9 @@ func (l layered) child(name string) (in layered, info fs.FileInfo) {
 		if err != nil {
 			continue
 		}
-		if info == nil && its.Mode()&fs.ModeDevice == 0 || its.IsDir() {
+		isWhiteout := its.Mode()&fs.ModeDevice != 0
+		isHighest := info == nil && !isWhiteout
+		if isHighest || its.IsDir() {
 			in = append(in, layer)
 			if info == nil {
 				info = its
@@ -86,6 +88,12 @@ func (l layered) child(name string) (in layered, info fs.FileInfo) {
 	}
 	return in, info
 }
+
+// The values of find's follow.
+const (
+	followLastLink = true
+	keepLastLink   = false
+)
 
 // find looks a path up. It follows symbolic links within the image, the last one only with follow.
 func (l layered) find(name string, follow bool) (*layeredFile, error) {
@@ -112,7 +120,9 @@ func (l layered) find(name string, follow bool) (*layeredFile, error) {
 		if next.info == nil {
 			return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 		}
-		if next.info.Mode().Type() != fs.ModeSymlink || len(rest) == 0 && !follow {
+		isLink := next.info.Mode().Type() == fs.ModeSymlink
+		stopsHere := len(rest) == 0 && !follow
+		if !isLink || stopsHere {
 			way = append(way, next)
 			continue
 		}
@@ -131,7 +141,7 @@ func (l layered) find(name string, follow bool) (*layeredFile, error) {
 
 // Open implements fs.FS.
 func (l layered) Open(name string) (fs.File, error) {
-	f, err := l.find(name, true)
+	f, err := l.find(name, followLastLink)
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +150,7 @@ func (l layered) Open(name string) (fs.File, error) {
 
 // Lstat implements fs.ReadLinkFS.
 func (l layered) Lstat(name string) (fs.FileInfo, error) {
-	f, err := l.find(name, false)
+	f, err := l.find(name, keepLastLink)
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +159,7 @@ func (l layered) Lstat(name string) (fs.FileInfo, error) {
 
 // ReadLink implements fs.ReadLinkFS.
 func (l layered) ReadLink(name string) (string, error) {
-	f, err := l.find(name, false)
+	f, err := l.find(name, keepLastLink)
 	if err != nil {
 		return "", err
 	}
@@ -158,7 +168,7 @@ func (l layered) ReadLink(name string) (string, error) {
 
 // ReadDir implements fs.ReadDirFS.
 func (l layered) ReadDir(name string) (all []fs.DirEntry, err error) {
-	f, err := l.find(name, true)
+	f, err := l.find(name, followLastLink)
 	if err != nil {
 		return nil, err
 	}
@@ -248,7 +258,8 @@ func (c *closedFiles) open(f closedFile) (io.ReadCloser, error) {
 			return nil, err
 		}
 		contents, out := io.Pipe()
-		c.requests, c.encoder, c.contents = requests, gob.NewEncoder(requests), contents
+		c.requests, c.contents = requests, contents
+		c.encoder = gob.NewEncoder(requests)
 		go func() { out.CloseWithError(errors.Join(asOwners(userns.Available(), in, out, serveName), in.Close())) }()
 	}
 	if _, err := io.Copy(io.Discard, &c.current); err != nil {
@@ -261,7 +272,8 @@ func (c *closedFiles) open(f closedFile) (io.ReadCloser, error) {
 // close ends the process.
 func (c *closedFiles) close() {
 	if c.requests != nil {
-		_, _ = c.requests.Close(), c.contents.Close()
+		_ = c.requests.Close()
+		_ = c.contents.Close()
 	}
 }
 

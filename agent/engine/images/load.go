@@ -314,7 +314,10 @@ func (a *archive) resolve(d ocispec.Descriptor, depth int) (manifest digest.Dige
 		return "", ""
 	}
 	e, err := a.s.configured(m.Manifest)
-	if err != nil || len(e.Layers) == 0 && e.Config.Architecture == "" { // a signature, for example
+	if err != nil {
+		return "", ""
+	}
+	if len(e.Layers) == 0 && e.Config.Architecture == "" { // a signature, for example
 		return "", ""
 	}
 	if suits(e, nil) != nil {

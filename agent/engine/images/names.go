@@ -245,11 +245,16 @@ func (s *Store) Prune(keep func(Image) bool, danglingOnly bool) (int64, []image.
 	var freed int64
 	var removed []image.DeleteResponse
 	for _, i := range s.List() {
-		if danglingOnly && len(i.RepoTags) > 0 || keep != nil && keep(i) {
+		if danglingOnly && len(i.RepoTags) > 0 {
+			continue
+		}
+		if keep != nil && keep(i) {
 			continue
 		}
 		s.mu.Lock()
-		if e := s.images[i.ID]; e != nil && len(s.using[i.ID]) == 0 && !(danglingOnly && len(e.RepoTags) > 0) {
+		e := s.images[i.ID] // it may have been removed or tagged meanwhile
+		prunable := e != nil && (!danglingOnly || len(e.RepoTags) == 0)
+		if prunable && len(s.using[i.ID]) == 0 {
 			done, err := s.drop(e)
 			if err != nil {
 				s.unlock()

@@ -70,7 +70,10 @@ func asOwners(ids userns.IDs, in io.Reader, out io.Writer, args ...string) error
 	}
 	var text strings.Builder
 	cmd := exec.Command("/proc/self/exe")
-	cmd.Args, cmd.Stdin, cmd.Stdout, cmd.Stderr = args, in, out, &text
+	cmd.Args = args
+	cmd.Stdin = in
+	cmd.Stdout = out
+	cmd.Stderr = &text
 	if err := ids.Start(cmd); err != nil {
 		return withoutNamespace(err, in, out, args)
 	}

@@ -65,7 +65,8 @@ func (s *Store) pullAs(
 ) (Image, error) {
 	ref = exact(ref)
 	progress = progress.serial()
-	repo, data, err := s.client.resolve(ctx, ref, o, false)
+	const brief = false
+	repo, data, err := s.client.resolve(ctx, ref, o, brief)
 	if err != nil {
 		return Image{}, explain(err, ref)
 	}

@@ -215,8 +215,12 @@ func (p *pusher) upload(ctx context.Context, d ocispec.Descriptor, moved func(in
 			_, err = p.send(ctx, http.MethodPut, to.String(), "application/octet-stream",
 				io.NewSectionReader(f, 0, d.Size), moved)
 		}
-		if err == nil || !broken(err) && !busy(statusOf(err)) || !pauses.again(ctx) {
-			return err == nil, err
+		if err == nil {
+			return true, nil
+		}
+		temporary := broken(err) || busy(statusOf(err))
+		if !temporary || !pauses.again(ctx) {
+			return false, err
 		}
 	}
 	return false, nil

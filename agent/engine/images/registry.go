@@ -296,8 +296,11 @@ func (r *repository) rest(
 		if n > 0 {
 			pauses = newBackoff(r.patience, maxSilentTries)
 		}
-		var local *writeError
-		if at < d.Size && (errors.As(err, &local) || !broken(err) || !pauses.again(ctx)) {
+		if at >= d.Size {
+			break
+		}
+		_, isLocal := errors.AsType[*writeError](err)
+		if isLocal || !broken(err) || !pauses.again(ctx) {
 			return at, err
 		}
 	}
@@ -362,9 +365,11 @@ func (w localWriter) Write(b []byte) (int, error) {
 
 // broken reports whether a request has got no whole answer, and may get one next time. wire repeats those that have.
 func broken(err error) bool {
-	var badURL *url.Error
-	var cert *tls.CertificateVerificationError
-	return statusOf(err) == 0 && !errors.As(err, &cert) && !(errors.As(err, &badURL) && badURL.Op == "parse")
+	if urlErr, ok := errors.AsType[*url.Error](err); ok && urlErr.Op == "parse" {
+		return false
+	}
+	_, badCertificate := errors.AsType[*tls.CertificateVerificationError](err)
+	return statusOf(err) == 0 && !badCertificate
 }
 
 // explain says what users can do about a registry's answer, in Docker's words, and adds the registry's.

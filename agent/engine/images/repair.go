@@ -61,7 +61,7 @@ func (o *operation) replaceDamaged(ctx context.Context, e *entry, a arrival, dam
 	for i, l := range a.m.Layers {
 		o.hold(s.blob(l.Digest))
 		// The image may have come with another compression before, so that the store lacks these blobs.
-		if slices.Contains(damaged, i) || !unpacked && !exists(s.blob(l.Digest)) {
+		if slices.Contains(damaged, i) || (!unpacked && !exists(s.blob(l.Digest))) {
 			needed = append(needed, l)
 		}
 	}

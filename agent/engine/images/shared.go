@@ -75,7 +75,10 @@ func (s *Store) own(stem string) string { return stem + "." + s.sharing.IDs.Key(
 
 // hasLayer reports whether an image's layer needs no download. The caller holds the image's files.
 func (s *Store) hasLayer(e *entry, m ocispec.Manifest, i int) bool {
-	return exists(s.blob(m.Layers[i].Digest)) || s.sharing != nil && exists(s.own(e.stems[i]))
+	if exists(s.blob(m.Layers[i].Digest)) {
+		return true
+	}
+	return s.sharing != nil && exists(s.own(e.stems[i]))
 }
 
 func exists(path string) bool {

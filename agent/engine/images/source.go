@@ -76,7 +76,8 @@ func (from source) dial(ctx context.Context, ref reference.Named) (*repository, 
 	return repo, err
 }
 
-// resolve gets the manifest or index that a name refers to, from the first source that has it.
+// resolve gets the manifest or index that a name refers to, from the first source that has it. With brief,
+// requests to the registry are repeated only for a short time.
 func (c *Client) resolve(
 	ctx context.Context, ref reference.Named, o PullOptions, brief bool,
 ) (*repository, []byte, error) {

@@ -26,7 +26,7 @@ import (
 func answering(f func(http.ResponseWriter, *http.Request) bool) func(http.Handler) http.Handler {
 	return func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path != "/token" && r.Method != http.MethodGet || !f(w, r) {
+			if (r.URL.Path != "/token" && r.Method != http.MethodGet) || !f(w, r) {
 				h.ServeHTTP(w, r)
 			}
 		})
@@ -115,7 +115,7 @@ func TestClosedCertificates(t *testing.T) {
 func TestBusyTokenServer(t *testing.T) {
 	var asked atomic.Int64
 	ref := push(t, withTokens(t, func(w http.ResponseWriter, r *http.Request) {
-		if asked.Add(1)%2 == 1 || r.Method == http.MethodPost && r.PostFormValue("refresh_token") != "mine" {
+		if asked.Add(1)%2 == 1 || (r.Method == http.MethodPost && r.PostFormValue("refresh_token") != "mine") {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
@@ -142,8 +142,8 @@ func TestRetryAfter(t *testing.T) {
 		})), "shop:1", built(t, runtime.GOARCH, one))
 		begun := time.Now()
 		_, err := open(t).Pull(t.Context(), ref, PullOptions{}, nil)
-		if asked.Load() != requests || requests == 1 && !errdefs.IsResourceExhausted(err) ||
-			requests == 2 && (err != nil || time.Since(begun) < time.Second) {
+		if asked.Load() != requests || (requests == 1 && !errdefs.IsResourceExhausted(err)) ||
+			(requests == 2 && (err != nil || time.Since(begun) < time.Second)) {
 			t.Errorf("wait %s: %d requests in %v: %v", wait, asked.Load(), time.Since(begun), err)
 		}
 	}

@@ -124,7 +124,9 @@ type Usage struct {
 
 // Usage returns what each image takes of the disk, and what all take together.
 func (s *Store) Usage() (each map[digest.Digest]Usage, total int64) {
-	each, files, users := map[digest.Digest]Usage{}, map[digest.Digest][]string{}, map[string]int{}
+	each = map[digest.Digest]Usage{}
+	files := map[digest.Digest][]string{} // of each image
+	users := map[string]int{}             // how many images have each file
 	s.mu.Lock()
 	all := s.contents(rootsDir, layersDir)
 	for id, e := range s.images {

@@ -69,10 +69,13 @@ func (l *splitter) data(h *tar.Header, r io.Reader) (uint32, error) {
 	if l.cutting { // the archive has other bytes than a sparse file, so they stay
 		p.size = h.Size
 	}
-	l.before, l.out.f, l.out.next = 0, f, 0
+	l.before = 0
+	l.out.f = f
+	l.out.next = 0
 	l.out.written += blockSize // the smallest file takes one
 	_, err = l.out.data(r, uint64(h.Size))
-	l.cutting, l.pieces = false, append(l.pieces, p)
+	l.cutting = false
+	l.pieces = append(l.pieces, p)
 	if err == nil {
 		err = f.Truncate(h.Size)
 	}

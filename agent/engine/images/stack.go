@@ -140,7 +140,8 @@ type difference struct {
 
 // add adds the steps by which a path changes from old to now. Either may be nil.
 func (d *difference) add(name string, old, now *inode) error {
-	if now != nil && (now.kind() == unix.S_IFCHR || now.kind() == unix.S_IFBLK) && old != now {
+	isDevice := now != nil && (now.kind() == unix.S_IFCHR || now.kind() == unix.S_IFBLK)
+	if isDevice && old != now {
 		now = nil // containers have their own devices
 	}
 	if old == now {
@@ -182,8 +183,10 @@ func (d *difference) addFolder(s step, old, now *inode) error {
 			return err
 		}
 	}
-	if !isNew && len(d.steps) == count && old.mode == now.mode && old.uid == now.uid && old.gid == now.gid &&
-		old.mtime == now.mtime {
+	sameContent := len(d.steps) == count
+	sameOwner := old.uid == now.uid && old.gid == now.gid
+	sameMetadata := sameOwner && old.mode == now.mode && old.mtime == now.mtime
+	if !isNew && sameContent && sameMetadata {
 		d.steps = d.steps[:count-1]
 		return nil
 	}

@@ -70,7 +70,8 @@ func (s Steps) Extend(ctx context.Context, step Step) (Image, error) {
 			return Image{}, err
 		}
 		if layer.Size > 0 {
-			layers, plain = append(layers, layer), append(plain, layer.Digest)
+			layers = append(layers, layer)
+			plain = append(plain, layer.Digest)
 			if len(layers) > maxLayers {
 				return Image{}, invalid("the image would have more than %d layers: join some steps", maxLayers)
 			}
@@ -280,12 +281,15 @@ func (s Steps) PruneSteps(limit int64, before time.Time) (freed int64, err error
 	var unwanted []digest.Digest
 	for _, step := range s.steps() {
 		sizes, sum := step.beyond(counted)
-		if !step.keyed || step.used.Before(before) || sum > limit || kept == maxSteps {
+		stale := !step.keyed || step.used.Before(before)
+		hasRoom := sum <= limit && kept < maxSteps
+		if stale || !hasRoom {
 			unwanted = append(unwanted, step.id)
 			continue
 		}
 		maps.Copy(counted, sizes)
-		limit, kept = limit-sum, kept+1
+		limit -= sum
+		kept++
 	}
 	if len(unwanted) == 0 {
 		return 0, nil

@@ -247,7 +247,7 @@ func TestDamagedIndex(t *testing.T) {
 			if _, err := again.Get(id); err != nil || len(again.List()) != 1 {
 				t.Errorf("%q: %d images, %v", content, len(again.List()), err)
 			}
-			if err := os.Remove(index + ".damaged"); again.Close() != nil || err != nil && !os.IsNotExist(err) {
+			if err := os.Remove(index + ".damaged"); again.Close() != nil || (err != nil && !os.IsNotExist(err)) {
 				t.Fatal(err)
 			}
 		}

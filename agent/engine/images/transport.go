@@ -96,8 +96,9 @@ func (t wire) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	// A failed HEAD of a manifest is followed by a GET, and a failed upload by the question whether the registry has
 	// stored the blob nevertheless.
-	once := r.Method == http.MethodHead && r.Header.Get("Accept") == manifestTypes ||
-		r.Method == http.MethodPut && r.URL.Query().Has("digest")
+	probesManifest := r.Method == http.MethodHead && r.Header.Get("Accept") == manifestTypes
+	uploadsBlob := r.Method == http.MethodPut && r.URL.Query().Has("digest")
+	once := probesManifest || uploadsBlob
 	for pauses := newBackoff(t.patience, maxTries); ; {
 		if r.GetBody != nil { // also for the first try: the library repeats a request whose token has expired
 			body, err := r.GetBody()

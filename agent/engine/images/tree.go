@@ -120,7 +120,7 @@ func (t *tree) add(h *tar.Header, r io.Reader) error {
 	if len(base) > maxName+len(whiteout) {
 		return fmt.Errorf("the name has more than %d bytes", maxName)
 	}
-	parent, err := t.folder(dir, true)
+	parent, err := t.makeDir(dir)
 	if err != nil {
 		return err
 	}
@@ -232,7 +232,7 @@ func (t *tree) linked(target string) (*inode, error) {
 		return nil, fmt.Errorf("a link to %.200q: %w", target, err)
 	}
 	dir, base := path.Split(name)
-	parent, err := t.folder(dir, false)
+	parent, err := t.findDir(dir)
 	if err != nil {
 		return nil, fmt.Errorf("a link to %.200q: %w", target, err)
 	}
@@ -245,9 +245,15 @@ func (t *tree) linked(target string) (*inode, error) {
 
 var errNoFolder = errors.New("there is no such directory")
 
-// directory finds a directory by its path. It follows symlinks, which cannot lead out of the root, like a container
-// does. With create, it creates what is missing.
-func (t *tree) folder(name string, create bool) (*inode, error) {
+// findDir returns the directory at a path, or errNoDir.
+func (t *tree) findDir(name string) (*inode, error) { return t.resolveDir(name, false) }
+
+// makeDir returns the directory at a path, and first creates what is missing of that path.
+func (t *tree) makeDir(name string) (*inode, error) { return t.resolveDir(name, true) }
+
+// resolveDir follows symlinks as a container does: they cannot lead out of the root. With create, it creates the
+// missing directories.
+func (t *tree) resolveDir(name string, create bool) (*inode, error) {
 	way := []*inode{t.root} // the folders down to the current one
 	rest := strings.Split(name, "/")
 	for follows := 0; len(rest) > 0; {
@@ -320,12 +326,12 @@ func (t *tree) addMountPoints() error {
 	t.nsec = mountPointTime
 	for _, name := range mountPoints {
 		if strings.HasSuffix(name, "/") {
-			if _, err := t.folder(name, true); err != nil {
+			if _, err := t.makeDir(name); err != nil {
 				return err
 			}
 			continue
 		}
-		dir, err := t.folder(path.Dir(name), true)
+		dir, err := t.makeDir(path.Dir(name))
 		if err != nil {
 			return err
 		}

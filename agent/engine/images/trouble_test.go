@@ -266,7 +266,7 @@ func TestBrokenRegistry(t *testing.T) {
 			}
 			_, err := s.Distribution(t.Context(), ref, PullOptions{})
 			if text := errText(err); !errdefs.IsUnavailable(err) || !strings.Contains(text, tt.want) ||
-				strings.Contains(text, "<") || name != "hangs" && strings.Contains(text, "https:") {
+				strings.Contains(text, "<") || (name != "hangs" && strings.Contains(text, "https:")) {
 				t.Errorf("while it listens: %v", err)
 			}
 			server.Close()

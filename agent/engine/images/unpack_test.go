@@ -41,7 +41,8 @@ func TestTree(t *testing.T) {
 			continue
 		}
 		st := info.Sys().(*syscall.Stat_t)
-		if strings.HasPrefix(name, "closed/") && (st.Nlink != 2 || os.Getuid() == 0 && (st.Uid != 7 || st.Gid != 8)) {
+		wrongOwner := os.Getuid() == 0 && (st.Uid != 7 || st.Gid != 8)
+		if strings.HasPrefix(name, "closed/") && (st.Nlink != 2 || wrongOwner) {
 			t.Errorf("%s: %+v", name, st)
 		}
 	}

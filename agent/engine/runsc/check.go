@@ -35,7 +35,8 @@ func Check() error {
 	if err := CheckExecMem(); err != nil || traced.Load() {
 		return err
 	}
-	if err := CheckPtrace(true); err != nil {
+	const inNamespace = true
+	if err := CheckPtrace(inNamespace); err != nil {
 		return fmt.Errorf("gVisor cannot run: %w", err)
 	}
 	return nil

@@ -33,7 +33,7 @@ func TestInstall(t *testing.T) {
 			for _, part := range []string{commandName, helpers + "/" + sentryName} {
 				info, err := os.Stat(filepath.Join(filepath.Dir(command), part))
 				if err != nil || info.Size() != program.Size() || info.Mode()&0o100 == 0 ||
-					!os.SameFile(info, program) && info.Mode()&0o001 == 0 {
+					(!os.SameFile(info, program) && info.Mode()&0o001 == 0) {
 					t.Errorf("%s: %v, %v", part, info, err)
 				}
 			}

@@ -105,7 +105,10 @@ func (c *child) start(log *os.File, keep uint32, args []string, last any) error 
 	if err != nil {
 		return err
 	}
-	c.Args, c.Env, c.Dir, c.Stderr = append(args, string(text)), []string{"GOGC=off"}, "/", log
+	c.Args = append(args, string(text))
+	c.Env = []string{"GOGC=off"}
+	c.Dir = "/"
+	c.Stderr = log
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: unix.SIGKILL}
 	err = c.rules.Start(&c.Cmd, keep)
 	for _, f := range c.ExtraFiles {
@@ -117,7 +120,8 @@ func (c *child) start(log *os.File, keep uint32, args []string, last any) error 
 // stop kills the child, if it runs.
 func (c *child) stop() {
 	if c.Process != nil {
-		_, _ = c.Process.Kill(), c.Wait()
+		_ = c.Process.Kill()
+		_ = c.Wait()
 	}
 }
 
@@ -179,7 +183,7 @@ func (p *plain) start(ctx context.Context) error {
 	p.gofer.Path, p.sentry.Path = program, filepath.Join(filepath.Dir(program), helpers, sentryName)
 	if !p.shim.Plain.Unconfined {
 		host := p.conf.Network == config.NetworkHost
-		if err := errors.Join(p.sentry.confine(host), p.gofer.confine(false)); err != nil {
+		if err := errors.Join(p.sentry.confine(host), p.gofer.confine(confine.NoNetwork)); err != nil {
 			return err
 		}
 	}
@@ -199,7 +203,8 @@ func (p *plain) start(ctx context.Context) error {
 		return err
 	}
 	defer ready.Close()
-	p.boot.Ready, p.boot.Memory = p.sentry.give(theirs), sentry.MemoryOf(p.boot.Bundle)
+	p.boot.Ready = p.sentry.give(theirs)
+	p.boot.Memory = sentry.MemoryOf(p.boot.Bundle)
 	args := append(append([]string{sentry.Name}, p.conf.ToFlags()...), sentry.PlainCommand)
 	if err := p.sentry.start(log, 0, args, p.boot); err != nil {
 		return err

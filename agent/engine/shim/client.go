@@ -74,7 +74,9 @@ func (c Client) Watch(ctx context.Context, started func(pid int), oom func(), un
 			return Exit{}, context.Cause(ctx)
 		}
 		// A shim has its lock before its socket. So this one has run, for example until the machine lost power.
-		if _, err := os.Stat(filepath.Join(c.Dir, socketFile)); err == nil && !Alive(c.Dir) || time.Now().After(until) {
+		_, statErr := os.Stat(filepath.Join(c.Dir, socketFile))
+		hasRun := statErr == nil && !Alive(c.Dir)
+		if hasRun || time.Now().After(until) {
 			return c.died()
 		}
 		time.Sleep(startPoll)
@@ -198,7 +200,10 @@ func (c Client) exec(ctx context.Context, what request, s Streams, started func(
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	r, files := s.request(doExec)
-	r.Process, r.TTY, r.Program, r.Args = what.Process, what.TTY, what.Program, what.Args
+	r.Process = what.Process
+	r.TTY = what.TTY
+	r.Program = what.Program
+	r.Args = what.Args
 	r.Attended = what.Attended
 	if err := send(conn, r, files...); err != nil {
 		return 0, err

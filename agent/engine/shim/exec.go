@@ -51,7 +51,8 @@ func (s *shim) exec(c *net.UnixConn, r request, files []*os.File, started func(p
 		return 0, err
 	}
 	started(p.pid)
-	if s.spec.Build && s.spec.Native != nil && !s.spec.Launch && !r.Program {
+	inCrunOrRunc := s.spec.Native != nil && !s.spec.Launch
+	if s.spec.Build && inCrunOrRunc && !r.Program {
 		s.awaitStep(p, dir)
 	}
 	if r.Attended {

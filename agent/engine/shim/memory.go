@@ -161,7 +161,8 @@ func footprints(pids []int, read func(pid int) (anonymous, shared int64, err err
 func certain(pids []int, read func(pid int) (anonymous, shared int64, err error)) []footprint {
 	all := footprints(pids, read)
 	for i, again := range footprints(pids, read) {
-		all[i].anonymous, all[i].shared = min(all[i].anonymous, again.anonymous), min(all[i].shared, again.shared)
+		all[i].anonymous = min(all[i].anonymous, again.anonymous)
+		all[i].shared = min(all[i].shared, again.shared)
 	}
 	return all
 }
@@ -244,7 +245,9 @@ func (s *shim) guardMemory(done <-chan struct{}) {
 		rough, err := u.Read(math.MaxInt64)
 		used := rough
 		// An exact reading walks the page tables, so it is made only when it can make a difference.
-		if err == nil && u.native && (rough > limit || max(rough-shown, shown-rough) > limit/32) {
+		drift := max(rough-shown, shown-rough)
+		needsExact := rough > limit || drift > limit/32
+		if err == nil && u.native && needsExact {
 			used, err = u.Read(0)
 			shown = rough
 			if s.used.Swap(used)>>20 != used>>20 {

@@ -219,6 +219,7 @@ func (o *output) close() {
 	for c := range o.attached {
 		o.detachLocked(c)
 	}
-	_, _ = o.log.Close(), o.dropped.Close()
+	_ = o.log.Close()
+	_ = o.dropped.Close()
 	o.closed = true
 }

@@ -19,12 +19,14 @@ const (
 
 // NotePause records that such a pause begins, or has ended.
 func (c Client) NotePause(begins bool) {
-	path, until := filepath.Join(c.Dir, pausedFile), time.Now().Add(pauseMargin)
+	path := filepath.Join(c.Dir, pausedFile)
+	until := time.Now().Add(pauseMargin)
 	if begins {
 		until = until.Add(maxNotedPause)
 	}
 	// Without the file, a health check may fail once.
-	_, _ = os.WriteFile(path, nil, 0o600), os.Chtimes(path, until, until)
+	_ = os.WriteFile(path, nil, 0o600)
+	_ = os.Chtimes(path, until, until)
 }
 
 // PausedSince reports whether the container has been in such a pause since a time.

@@ -68,7 +68,7 @@ func (p *Plain) confine(cmd *exec.Cmd) error {
 	if p.Unconfined {
 		return nil
 	}
-	rules, err := confine.New(false)
+	rules, err := confine.New(confine.NoNetwork)
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,8 @@ func (s *shim) prepareIPC() (err error) {
 		return err
 	}
 	s.ipc, err = os.Open(fmt.Sprintf("/proc/%d/ns/ipc", maker.Process.Pid))
-	_, _ = maker.Process.Kill(), maker.Wait()
+	_ = maker.Process.Kill()
+	_ = maker.Wait()
 	if err == nil {
 		err = unix.Setns(int(s.ipc.Fd()), unix.CLONE_NEWIPC)
 	}

@@ -56,7 +56,8 @@ func (s *shim) start(cmd *exec.Cmd, launch *native.Config) (*process, error) {
 	}
 	defer null.Close()
 	cmd.Stdin = cmp.Or[io.Reader](cmd.Stdin, null)
-	cmd.Stdout, cmd.Stderr = cmp.Or[io.Writer](cmd.Stdout, null), cmp.Or[io.Writer](cmd.Stderr, null)
+	cmd.Stdout = cmp.Or[io.Writer](cmd.Stdout, null)
+	cmd.Stderr = cmp.Or[io.Writer](cmd.Stderr, null)
 	var launcher *native.Launcher
 	if launch != nil {
 		if launcher, err = native.NewLauncher(cmd, s.program); err != nil {

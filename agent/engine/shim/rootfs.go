@@ -60,7 +60,8 @@ func (n *Native) mountRoot(dir, to string, volatile bool) error {
 
 // overlay mounts the image's files with the container's changes.
 func (n *Native) overlay(dir, to string, volatile bool) error {
-	changes, work := filepath.Join(dir, changesDir), filepath.Join(dir, workDir)
+	changes := filepath.Join(dir, changesDir)
+	work := filepath.Join(dir, workDir)
 	if _, err := os.Stat(filepath.Join(dir, copyDir)); err == nil {
 		return errors.New("it began without one")
 	}

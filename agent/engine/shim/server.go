@@ -267,7 +267,9 @@ func Start(dir string, attr *syscall.SysProcAttr, ids *userns.IDs) (pid int, err
 	attr.Setsid = true
 	cmd := exec.Command("/proc/self/exe", Command, dir)
 	cmd.Args[0] = "meshswarm"
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, attr
+	cmd.Stdout = log
+	cmd.Stderr = log
+	cmd.SysProcAttr = attr
 	cmd.Dir, cmd.Env = "/", []string{"PATH=" + os.Getenv("PATH")}
 	start := cmd.Start
 	spec, err := ReadSpec(dir)
@@ -282,11 +284,13 @@ func Start(dir string, attr *syscall.SysProcAttr, ids *userns.IDs) (pid int, err
 	if r := spec.Range; r != nil && (r.UID != 0 || r.GID != 0) {
 		ids = new(cmp.Or(ids, new(userns.Current())).With(r.UID, r.GID))
 	}
-	if spec.Plain != nil {
+	hasOtherOwner := spec.UID != os.Getuid() || spec.GID != os.Getgid()
+	switch {
+	case spec.Plain != nil:
 		attr.Cloneflags = 0
-	} else if spec.Supervisor.Users && (ids != nil || spec.UID != os.Getuid() || spec.GID != os.Getgid()) {
+	case spec.Supervisor.Users && (ids != nil || hasOtherOwner):
 		userns.As(attr, spec.UID, spec.GID)
-	} else if ids != nil {
+	case ids != nil:
 		start = func() error { return ids.Start(cmd) }
 	}
 	if err := start(); err != nil {

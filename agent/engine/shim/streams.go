@@ -58,7 +58,8 @@ func (s *shim) connect(cmd *exec.Cmd) (*streams, error) {
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = slave, slave, slave
 		cmd.SysProcAttr.Setctty = true
 		s.terminal, s.input = master, master
-		out.theirs, out.after = append(out.theirs, slave), append(out.after, master)
+		out.theirs = append(out.theirs, slave)
+		out.after = append(out.after, master)
 		out.copies.Go(master, write("stdout"))
 		return out, nil
 	}
@@ -71,7 +72,8 @@ func (s *shim) connect(cmd *exec.Cmd) (*streams, error) {
 			return nil, err
 		}
 		*stream.to = w
-		out.theirs, out.after = append(out.theirs, w), append(out.after, r)
+		out.theirs = append(out.theirs, w)
+		out.after = append(out.after, r)
 		out.copies.Go(r, write(stream.name))
 	}
 	if s.spec.Stdin {

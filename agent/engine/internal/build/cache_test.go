@@ -65,8 +65,11 @@ func TestMountedContent(t *testing.T) {
 		n.mu.Lock()
 		if len(n.runs) != 2 {
 			t.Errorf("%s: %d commands for two contents", mount, len(n.runs))
-		} else if a, b := n.runs[0].Mounts[0], n.runs[1].Mounts[0]; a.Type == Cache && a.ID == b.ID {
-			t.Errorf("%s: other files begin the same cache", mount)
+		} else {
+			a, b := n.runs[0].Mounts[0], n.runs[1].Mounts[0]
+			if a.Type == Cache && a.ID == b.ID {
+				t.Errorf("%s: other files begin the same cache", mount)
+			}
 		}
 		n.mu.Unlock()
 		n.ran()

@@ -83,7 +83,8 @@ func (j *job) base(ctx context.Context, name string) (image images.Image, err er
 	}
 	release, err := j.cfg.Images.Use(image.ID, "of a build")
 	if err == nil {
-		j.bases[name], j.held = image, append(j.held, release)
+		j.bases[name] = image
+		j.held = append(j.held, release)
 	}
 	return image, err
 }
@@ -119,7 +120,8 @@ func (j *job) pullOptions(ref reference.Named) (images.PullOptions, error) {
 	host := reference.Domain(ref)
 	for server, login := range j.logins {
 		server = dockerregistry.ConvertToHostname(server)
-		if server == host || host == dockerregistry.IndexName && server == dockerregistry.IndexHostname {
+		bothDockerHub := host == dockerregistry.IndexName && server == dockerregistry.IndexHostname
+		if server == host || bothDockerHub {
 			o.Auth = login
 		}
 	}

@@ -81,7 +81,7 @@ func checkOptions(form url.Values) error {
 			return dockerfile.Unsupported(fmt.Sprintf("the build option %q", key), "leave it out")
 		}
 	}
-	if mode := form.Get("networkmode"); mode != "" && mode != "default" && mode != "bridge" && mode != "none" {
+	if mode := form.Get("networkmode"); !slices.Contains([]string{"", "default", "bridge", "none"}, mode) {
 		return dockerfile.Unsupported(fmt.Sprintf("builds in the network %q", mode), "use default or none")
 	}
 	if platform := form.Get("platform"); platform != "" {

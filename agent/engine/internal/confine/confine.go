@@ -68,6 +68,9 @@ type Rules struct {
 	handled Access
 }
 
+// NoNetwork is the argument of New for a process that may neither bind nor connect TCP sockets.
+const NoNetwork = false
+
 // New returns rules that allow no file. With network, the process may bind and connect TCP sockets.
 func New(network bool) (*Rules, error) {
 	if err := Check(); err != nil {
@@ -164,7 +167,8 @@ func (r *Rules) Start(cmd *exec.Cmd, keep uint32) error {
 func (r *Rules) Wrap(cmd *exec.Cmd, keep uint32) {
 	set := -1
 	if r != nil {
-		set, cmd.ExtraFiles = 3+len(cmd.ExtraFiles), append(cmd.ExtraFiles, r.set)
+		set = 3 + len(cmd.ExtraFiles)
+		cmd.ExtraFiles = append(cmd.ExtraFiles, r.set)
 	}
 	cmd.Args = append([]string{name, strconv.Itoa(set), fmt.Sprint(keep), cmd.Path}, cmd.Args...)
 	cmd.Path = "/proc/self/exe"

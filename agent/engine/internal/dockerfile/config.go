@@ -18,7 +18,8 @@ func (w *stagePlanner) configure(command instructions.Command) (history string, 
 	switch c := command.(type) {
 	case *instructions.EnvCommand:
 		for _, v := range c.Env {
-			w.s.env, config.Env = w.s.env.with(v.Key, v.Value), variables(config.Env).with(v.Key, v.Value)
+			w.s.env = w.s.env.with(v.Key, v.Value)
+			config.Env = variables(config.Env).with(v.Key, v.Value)
 			history += " " + v.String()
 		}
 		return "ENV" + history, nil

@@ -115,7 +115,8 @@ func parseNode(node *parser.Node) (any, error) {
 	}
 	take("run", "--security=sandbox")
 	take("copy", "--parents=false")
-	insecure, parents := take("run", "--security=insecure"), take("copy", "--parents", "--parents=true")
+	insecure := take("run", "--security=insecure")
+	parents := take("copy", "--parents", "--parents=true")
 	parsed, err := instructions.ParseInstruction(node)
 	switch c := parsed.(type) {
 	case *instructions.CopyCommand:

@@ -151,7 +151,9 @@ func (p *planner) stage(i int) (*Stage, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.Config, s.env, s.args = s.Base.Config, slices.Clone(s.Base.env), slices.Clone(s.Base.args)
+	s.env = slices.Clone(s.Base.env)
+	s.args = slices.Clone(s.Base.args)
+	s.Config = s.Base.Config
 	s.Config.Config.OnBuild = nil
 	w := &stagePlanner{planner: p, s: s, index: i}
 	for _, in := range append(triggers, text.body...) {
@@ -162,7 +164,8 @@ func (p *planner) stage(i int) (*Stage, error) {
 		}
 		s.Steps = append(s.Steps, step)
 	}
-	p.planned[i], p.order = s, append(p.order, s)
+	p.planned[i] = s
+	p.order = append(p.order, s)
 	return s, nil
 }
 
@@ -230,7 +233,8 @@ func (p *planner) outside(name string, line int) (*Stage, error) {
 		s.Config.Config.Env = variables(s.Config.Config.Env).with("PATH", defaultPath)
 	}
 	s.env = s.Config.Config.Env
-	p.images[name], p.order = s, append(p.order, s)
+	p.images[name] = s
+	p.order = append(p.order, s)
 	return s, nil
 }
 

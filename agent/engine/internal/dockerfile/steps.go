@@ -99,7 +99,9 @@ func (w *stagePlanner) add(c *instructions.AddCommand, step *Step) error {
 // transfer fills in what COPY and ADD have in common.
 func (w *stagePlanner) transfer(history string, paths instructions.SourcesAndDest, step *Step) {
 	c := step.Copy
-	c.Sources, c.Heredocs, c.Dest = paths.SourcePaths, paths.SourceContents, w.absolute(paths.DestPath)
+	c.Sources = paths.SourcePaths
+	c.Heredocs = paths.SourceContents
+	c.Dest = w.absolute(paths.DestPath)
 	if _, last := path.Split(paths.DestPath); (last == "" || last == ".") && c.Dest != "/" {
 		c.Dest += "/"
 	}
@@ -158,7 +160,8 @@ func (w *stagePlanner) run(c *instructions.RunCommand, step *Step) error {
 		value, _ := w.s.env.Get(name)
 		words = append(words, name+"="+value)
 	}
-	step.Run, step.CreatedBy = r, strings.Join(append(words, r.Args...), " ")+" # buildkit"
+	step.Run = r
+	step.CreatedBy = strings.Join(append(words, r.Args...), " ") + " # buildkit"
 	return w.charge(len(r.Env) * stringSize) // the step keeps the list
 }
 
@@ -199,14 +202,17 @@ func (w *stagePlanner) mount(written instructions.Mount) (Mount, error) {
 	case instructions.MountTypeCache:
 		m.CacheID = path.Join(w.Args["BUILDKIT_CACHE_MOUNT_NS"], cmp.Or(m.CacheID, path.Clean(m.Target)))
 	}
-	m.UID, m.GID, m.Mode = cmp.Or(m.UID, new(uint64)), cmp.Or(m.GID, new(uint64)), cmp.Or(m.Mode, &mode)
+	m.UID = cmp.Or(m.UID, new(uint64))
+	m.GID = cmp.Or(m.GID, new(uint64))
+	m.Mode = cmp.Or(m.Mode, &mode)
 	if m.Target != "" || m.Type != instructions.MountTypeSecret {
 		m.Target = w.absolute(m.Target)
 		if m.Target == "/" {
 			return m, errors.New("a mount needs a target other than /")
 		}
 	}
-	if m.Type == instructions.MountTypeBind || m.Type == instructions.MountTypeCache && m.From != "" {
+	seededCache := m.Type == instructions.MountTypeCache && m.From != ""
+	if m.Type == instructions.MountTypeBind || seededCache {
 		from, err := w.files(m.From)
 		m.Source = path.Join("/", m.Source)
 		m.Content = &Copy{From: from, Sources: []string{m.Source}, Literal: true}

@@ -50,7 +50,8 @@ func (m *mount) newFile(fd int, dir *file) (*file, lisafs.Statx, error) {
 		err = unix.EPERM // the sentry has no such type
 	}
 	f.inode = inode{st.DevMajor, st.DevMinor, st.Ino}
-	if err == nil && dir != nil && !m.Real && !owners.CanKeep(uint32(st.Mode)) {
+	takesOwnerOfDir := dir != nil && !m.Real && !owners.CanKeep(uint32(st.Mode))
+	if err == nil && takesOwnerOfDir {
 		if above, err := dir.Stat(); err == nil && above.UID != nobody {
 			f.unrecorded = owners.Owner{UID: above.UID, GID: above.GID}
 		}

@@ -87,7 +87,7 @@ func start(t *testing.T, source string, c Config, m Mount, landlock bool) *task 
 	cmd.ExtraFiles = files
 	var rules *confine.Rules
 	if landlock && confine.Check() == nil && !config.CgoEnabled {
-		rules = must(confine.New(false))
+		rules = must(confine.New(confine.NoNetwork))
 		check(errors.Join(rules.AllowPaths(confine.Execute, cmd.Path), rules.AllowPaths(confine.Read, "/proc"),
 			rules.Allow(files[0], confine.Write)))
 	}

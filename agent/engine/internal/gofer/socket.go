@@ -64,7 +64,8 @@ func (f *file) BindAt(
 		return unix.Bind(fd, &unix.SockaddrUnix{Name: self(f.fd) + "/" + name})
 	})
 	if err != nil {
-		_, _ = unix.Close(fd), unix.Close(donated)
+		_ = unix.Close(fd)
+		_ = unix.Close(donated)
 		return nil, st, nil, -1, err
 	}
 	b := &boundSocket{fd: fd}

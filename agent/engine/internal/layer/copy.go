@@ -110,7 +110,8 @@ func (p *copying) setMode(chmod string) error {
 		return nil
 	}
 	set, err := mode.ParseWithUmask(chmod, 0)
-	if err != nil || chmod[0] >= '0' && chmod[0] <= '9' {
+	isNumeric := chmod[0] >= '0' && chmod[0] <= '9'
+	if err != nil || isNumeric {
 		return fmt.Errorf("--chmod=%.50s is neither an octal number up to 7777 nor like u+x,go=r", chmod)
 	}
 	p.chmod = func(f *file) int64 { return permissions(set.Apply(f.header("").FileInfo().Mode())) }
@@ -299,7 +300,9 @@ func (p *copying) merge(dir place, name string, from *file, archive bool) error 
 			path.Join(dir.String(), name))
 	}
 	f := *from
-	f.changed, f.source, f.image = true, p.source, nil
+	f.changed = true
+	f.source = p.source
+	f.image = nil
 	if p.chown && !(archive && f.implied) {
 		f.uid, f.gid = p.uid, p.gid
 	}

@@ -28,8 +28,8 @@ const maxSilence = time.Minute
 // has no URL.
 func CheckURL(source, checksum string) (isURL bool, err error) {
 	isURL = strings.HasPrefix(source, "http://") || strings.HasPrefix(source, "https://")
-	isGit := strings.HasPrefix(source, "git://") || strings.HasPrefix(source, "ssh://") ||
-		strings.HasPrefix(source, "git@") && strings.Contains(source, ":")
+	isSCPLike := strings.HasPrefix(source, "git@") && strings.Contains(source, ":")
+	isGit := strings.HasPrefix(source, "git://") || strings.HasPrefix(source, "ssh://") || isSCPLike
 	if isURL {
 		u, err := url.Parse(source)
 		if err != nil {

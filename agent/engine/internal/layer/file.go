@@ -132,7 +132,8 @@ func (i *image) file(name string, info fs.FileInfo) (*file, error) {
 	st, ok := info.Sys().(*erofs.Stat)
 	if ok {
 		h.Mode, h.Uid, h.Gid = permissions(st.Mode), int(st.UID), int(st.GID)
-		h.Devmajor, h.Devminor = int64(unix.Major(uint64(st.Rdev))), int64(unix.Minor(uint64(st.Rdev)))
+		h.Devmajor = int64(unix.Major(uint64(st.Rdev)))
+		h.Devminor = int64(unix.Minor(uint64(st.Rdev)))
 	}
 	f := fileOf(h)
 	switch f.kind {
@@ -245,7 +246,8 @@ func (f *file) resolve(name string) (place, error) {
 			case next == nil:
 				p.missing = append(p.missing, part)
 			case next.kind != tar.TypeSymlink:
-				p.files, p.names = append(p.files, next), append(p.names, part)
+				p.files = append(p.files, next)
+				p.names = append(p.names, part)
 			case follows == maxFollows:
 				return p, fmt.Errorf("%.200q: %w", name, syscall.ELOOP)
 			default:

@@ -59,7 +59,9 @@ func isMissing(err error) bool {
 
 // matches returns what a source selects, in the order in which it is copied.
 func (c Copy) matches(s Source) (list []match, err error) {
-	root, pattern, include := rootOf(s.FS), s.Path, ""
+	root := rootOf(s.FS)
+	pattern := s.Path
+	include := ""
 	if s.Literal {
 		f, err := root.find(s.Path)
 		return []match{{path.Base(s.Path), f}}, err
@@ -187,8 +189,12 @@ func (f *filter) apply(from *file, name string) (*file, error) {
 		return from, nil
 	}
 	wanted, below, err := f.selects(name)
-	if err != nil || !wanted && (!below || !from.isDir()) {
+	if err != nil {
 		return nil, err
+	}
+	mayHoldWanted := below && from.isDir()
+	if !wanted && !mayHoldWanted {
+		return nil, nil
 	}
 	if !from.isDir() {
 		return from, nil

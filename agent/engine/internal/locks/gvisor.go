@@ -59,7 +59,7 @@ func (h handles) dup(write bool) (int, error) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	fd := h.read.Load()
-	if fd < 0 || write && h.write.Load() >= 0 {
+	if fd < 0 || (write && h.write.Load() >= 0) {
 		fd = h.write.Load()
 	}
 	return unix.Dup(int(fd))

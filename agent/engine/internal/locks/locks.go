@@ -18,8 +18,9 @@ func Share() {
 			return operation&^linux.LOCK_NB == linux.LOCK_SH || operation&^linux.LOCK_NB == linux.LOCK_EX
 		})
 		replace(calls, unix.SYS_FCNTL, fcntl, func(command int32) bool {
-			return command >= linux.F_GETLK && command <= linux.F_SETLKW ||
-				command >= linux.F_OFD_GETLK && command <= linux.F_OFD_SETLKW
+			isPOSIXLock := command >= linux.F_GETLK && command <= linux.F_SETLKW
+			isOFDLock := command >= linux.F_OFD_GETLK && command <= linux.F_OFD_SETLKW
+			return isPOSIXLock || isOFDLock
 		})
 		replaceWrite(calls, unix.SYS_WRITE)
 		replaceWrite(calls, unix.SYS_WRITEV)

@@ -13,7 +13,8 @@ import (
 // open gives the table a descriptor that can take a kind of lock.
 func (t *table) open(kind int16) error {
 	write := kind == unix.F_WRLCK
-	if t.fd >= 0 && (t.flock || !write || t.access != unix.O_RDONLY) {
+	lacksWriteAccess := write && !t.flock && t.access == unix.O_RDONLY // flock works with any descriptor
+	if t.fd >= 0 && !lacksWriteAccess {
 		return nil
 	}
 	fd, err := t.handles.dup(write)
@@ -23,12 +24,13 @@ func (t *table) open(kind int16) error {
 	if t.fd >= 0 { // so far the file was only read, and has only read locks, which both descriptors can hold at once
 		t.endWaits(wholeFile)
 		for _, r := range t.held {
-			err = errors.Join(err, t.call(fd, span{r, unix.F_RDLCK}, false))
+			err = errors.Join(err, t.call(fd, span{r, unix.F_RDLCK}, nonblocking))
 		}
 		if err == nil {
 			fd, t.fd = t.fd, fd
 		}
-		_ = t.call(fd, span{wholeFile, unix.F_UNLCK}, false) // other copies of the descriptor would keep the locks
+		// Other copies of the descriptor would keep the locks.
+		_ = t.call(fd, span{wholeFile, unix.F_UNLCK}, nonblocking)
 		_ = unix.Close(fd)
 		if err != nil {
 			return unix.ENOLCK
@@ -51,9 +53,15 @@ func (t *table) possible(s span) span {
 }
 
 // apply sets a span on the machine, or returns EAGAIN.
-func (t *table) apply(s span) error { return t.call(t.fd, t.possible(s), false) }
+func (t *table) apply(s span) error { return t.call(t.fd, t.possible(s), nonblocking) }
 
 var flockOperations = [...]int{unix.F_RDLCK: unix.LOCK_SH, unix.F_WRLCK: unix.LOCK_EX, unix.F_UNLCK: unix.LOCK_UN}
+
+// The values of the parameter block.
+const (
+	blocking    = true
+	nonblocking = false
+)
 
 // call makes the system call for a span. It needs no mutex.
 func (t *table) call(fd int, s span, block bool) (err error) {
@@ -105,7 +113,7 @@ func (t *table) awaitMachine(s sleeper, wanted span) (err error) {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		w.thread.Store(int64(unix.Gettid()))
-		w.err = t.call(w.fd, w.span, true)
+		w.err = t.call(w.fd, w.span, blocking)
 		close(w.done)
 	}()
 	err = t.sleep(s, w.done)
@@ -143,6 +151,8 @@ func (t *table) end(w *wait) {
 		}
 		<-w.done
 	}
-	_, _ = unix.Close(w.fd), unix.Close(w.spare)
-	t.waits, t.unsure = slices.Delete(t.waits, i, i+1), append(t.unsure, w.LockRange)
+	_ = unix.Close(w.fd)
+	_ = unix.Close(w.spare)
+	t.waits = slices.Delete(t.waits, i, i+1)
+	t.unsure = append(t.unsure, w.LockRange)
 }

@@ -57,7 +57,7 @@ type table struct {
 func (t *table) lock(s sleeper, r request, block bool) error {
 	if t.flock {
 		// Linux gives up a shared flock before it tries for an exclusive one, and so has the machine just done.
-		if err := t.acquire(s, r, false); !errors.Is(err, unix.EAGAIN) {
+		if err := t.acquire(s, r, nonblocking); !errors.Is(err, unix.EAGAIN) {
 			return err
 		}
 		t.inner.UnlockRegion(r.owner, wholeFile)

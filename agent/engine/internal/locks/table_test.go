@@ -133,7 +133,9 @@ func TestLikeLinux(t *testing.T) {
 					t.Fatalf("step %d: %+v is in the way of %+v (%v), want %+v", step, got, r, err, want)
 				}
 			}
-			if got, want := c.do(r), c.call(fds[owner], r.span, false); !errors.Is(got, want) {
+			got := c.do(r)
+			want := c.call(fds[owner], r.span, nonblocking)
+			if !errors.Is(got, want) {
 				t.Fatalf("step %d: %+v: %v, want %v", step, r, got, want)
 			}
 		}
@@ -268,7 +270,7 @@ func TestCrowd(t *testing.T) {
 			}
 		}
 		all.Wait()
-		if (&table{flock: flock}).call(openFile(t, path, unix.O_RDWR), span{wholeFile, write}, false) != nil {
+		if (&table{flock: flock}).call(openFile(t, path, unix.O_RDWR), span{wholeFile, write}, nonblocking) != nil {
 			t.Error("a lock is left on the machine")
 		}
 	})

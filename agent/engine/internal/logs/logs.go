@@ -51,9 +51,13 @@ func ParseQuery(o *container.LogsOptions) (q Query, err error) {
 }
 
 func (q Query) wants(l shim.Entry) bool {
-	return (l.Stream == "stdout" && q.stdout || l.Stream == "stderr" && q.stderr) &&
-		(q.since.IsZero() || !l.Time.Before(q.since)) && (q.until.IsZero() || !l.Time.After(q.until))
+	wantsStream := (l.Stream == "stdout" && q.stdout) || (l.Stream == "stderr" && q.stderr)
+	tooEarly := !q.since.IsZero() && l.Time.Before(q.since)
+	return wantsStream && !tooEarly && !q.endsBefore(l.Time)
 }
+
+// endsBefore reports whether a time is after the query's until, if it has one.
+func (q Query) endsBefore(t time.Time) bool { return !q.until.IsZero() && t.After(q.until) }
 
 // counts reports whether a line of a file is a wanted entry.
 func (q Query) counts(line []byte) bool {
@@ -71,15 +75,18 @@ func Read(ctx context.Context, dir string, q Query, ended func() bool, f func(sh
 	}
 	left := -1 // lines
 	if q.tail >= 0 {
-		if err := r.seekTail(ctx, q); err != nil || q.tail == 0 && !q.follow {
+		if err := r.seekTail(ctx, q); err != nil {
 			return err
+		}
+		if q.tail == 0 && !q.follow {
+			return nil
 		}
 		if !q.follow {
 			left = q.tail
 		}
 	}
 	for pause := time.Millisecond; ; pause = min(2*pause, poll) {
-		over := !q.follow || ended() || !q.until.IsZero() && time.Now().After(q.until)
+		over := !q.follow || ended() || q.endsBefore(time.Now())
 		if err := r.openNewer(); err != nil {
 			return err
 		}

@@ -51,7 +51,7 @@ func TestTail(t *testing.T) {
 		var got []string
 		q := Query{stdout: tt.stdout, stderr: true, tail: tt.tail}
 		err := Read(t.Context(), dir, q, nil, func(l shim.Entry) bool { got = append(got, l.Log); return true })
-		if err != nil || len(got) != tt.n || tt.n > 0 && got[0] != fmt.Sprint(tt.first) {
+		if err != nil || len(got) != tt.n || (tt.n > 0 && got[0] != fmt.Sprint(tt.first)) {
 			t.Errorf("%+v: %d lines from %s, %v", tt, len(got), got[:min(1, len(got))], err)
 		}
 	}

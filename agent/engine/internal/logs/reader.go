@@ -71,7 +71,9 @@ func (r *reader) openNewer() error {
 			}
 			found = slices.Insert(found, 0, f)
 		}
-		if after, _ := os.Stat(r.path); before == nil && after == nil || os.SameFile(before, after) {
+		after, _ := os.Stat(r.path)
+		stillMissing := before == nil && after == nil
+		if stillMissing || os.SameFile(before, after) {
 			r.files = append(r.files, found...)
 			return nil
 		}
@@ -99,7 +101,9 @@ func (r *reader) read(f func(shim.Entry) bool) (more bool, err error) {
 			return true, nil
 		default:
 			_ = r.files[0].Close()
-			r.files, r.at, r.mark = r.files[1:], 0, nil
+			r.files = r.files[1:]
+			r.at = 0
+			r.mark = nil
 			continue
 		}
 		r.at, r.mark = r.at+int64(len(data)), bytes.Clone(data[max(0, len(data)-logMark):])

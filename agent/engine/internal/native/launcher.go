@@ -95,7 +95,9 @@ func NewLauncher(cmd *exec.Cmd, program *os.File) (*Launcher, error) {
 		return nil, err
 	}
 	l := &Launcher{os.NewFile(uintptr(fds[0]), "launcher"), os.NewFile(uintptr(fds[1]), "shim")}
-	cmd.Path, cmd.Args, cmd.Env = "/proc/self/fd/4", []string{launcherName}, []string{"GOGC=off"}
+	cmd.Path = "/proc/self/fd/4"
+	cmd.Args = []string{launcherName}
+	cmd.Env = []string{"GOGC=off"}
 	cmd.ExtraFiles = []*os.File{l.theirs, program}
 	return l, nil
 }

@@ -30,6 +30,9 @@ func (r Root) Open(name string, flags int) (fd int, err error) {
 	return fd, err
 }
 
+// asDir lets make and mountPoint make a directory instead of an empty file.
+const asDir = true
+
 // make opens a path, and first makes it as a directory or an empty file if there is nothing.
 func (r Root) make(name string, folder bool, links int) (int, error) {
 	fd, err := r.Open(name, unix.O_PATH)
@@ -37,7 +40,7 @@ func (r Root) make(name string, folder bool, links int) (int, error) {
 		return fd, err
 	}
 	dir, base := path.Split(strings.TrimRight(name, "/"))
-	parent, err := r.make(dir, true, links)
+	parent, err := r.make(dir, asDir, links)
 	if err != nil {
 		return -1, err
 	}
@@ -115,7 +118,7 @@ func (r Root) mount(m specs.Mount) error {
 		}
 		_ = unix.Close(fd)
 	}
-	to, err := r.mountPoint(m.Destination, true)
+	to, err := r.mountPoint(m.Destination, asDir)
 	if err != nil {
 		return err
 	}

@@ -31,7 +31,8 @@ const noSetuidFixup = 1 << 2
 // become replaces this program with the process, and returns only if it fails.
 func (c Config) become() error {
 	p := c.Process
-	if c.Pretended || p.Capabilities != nil && len(p.Capabilities.Ambient) > 0 {
+	hasAmbient := p.Capabilities != nil && len(p.Capabilities.Ambient) > 0
+	if c.Pretended || hasAmbient {
 		if err := unix.Prctl(unix.PR_SET_SECUREBITS, noSetuidFixup, 0, 0, 0); err != nil {
 			return fmt.Errorf("set the securebits: %w", err)
 		}
@@ -154,7 +155,8 @@ func (c Config) dropPrivileges() error {
 	if err := install(c.Filters); err != nil {
 		return err
 	}
-	own, ambient := mask(p.Capabilities.Permitted), mask(p.Capabilities.Ambient)
+	own := mask(p.Capabilities.Permitted)
+	ambient := mask(p.Capabilities.Ambient)
 	sets := [2]unix.CapUserData{
 		{Effective: uint32(own), Permitted: uint32(own), Inheritable: uint32(ambient)},
 		{Effective: uint32(own >> 32), Permitted: uint32(own >> 32), Inheritable: uint32(ambient >> 32)},

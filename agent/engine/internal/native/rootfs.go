@@ -57,7 +57,7 @@ func (r Root) populate(s *specs.Spec) error {
 			return fmt.Errorf("mount %s: %w", m.Destination, err)
 		}
 	}
-	cwd, err := r.make(s.Process.Cwd, true, 0)
+	cwd, err := r.make(s.Process.Cwd, asDir, 0)
 	if err != nil {
 		return fmt.Errorf("make the working directory %s: %w", s.Process.Cwd, err)
 	}

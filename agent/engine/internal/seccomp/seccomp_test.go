@@ -126,7 +126,7 @@ func TestComparisons(t *testing.T) {
 			}})
 			args := []uint64{number(), number()}
 			first, second := holds(args[0], x.Value, x.ValueTwo), holds(args[y.Index], y.Value, y.ValueTwo)
-			want := first && second || y.Index == 0 && (first || second)
+			want := (first && second) || (y.Index == 0 && (first || second))
 			if got := decide(a, a.SyscallNames["read"], args...) == allowed; got != want {
 				t.Fatalf("%+v and %+v with %#x: allowed: %t", x, y, args, got)
 			}

@@ -180,8 +180,10 @@ func (t *Tracer) answerIDs(th *thread, which uint32, args [6]uint64) (result int
 		i, capability = &th.group, unix.CAP_SETGID
 	}
 	which &^= forGroup
-	old, privileged := th.user, which >= callSet && t.s.capable(th, capability)
-	switch a, b, c := uint32(args[0]), uint32(args[1]), uint32(args[2]); which {
+	old := th.user
+	privileged := which >= callSet && t.s.capable(th, capability)
+	first, second, third := uint32(args[0]), uint32(args[1]), uint32(args[2])
+	switch which {
 	case callGet:
 		return int64(i.real)
 	case callGetEffective:
@@ -192,13 +194,13 @@ func (t *Tracer) answerIDs(th *thread, which uint32, args [6]uint64) (result int
 		}
 		return result
 	case callSetFS:
-		return int64(i.setFS(privileged, a))
+		return int64(i.setFS(privileged, first))
 	case callSet:
-		result = failure(i.set(privileged, a))
+		result = failure(i.set(privileged, first))
 	case callSetRE:
-		result = failure(i.setRE(privileged, a, b))
+		result = failure(i.setRE(privileged, first, second))
 	case callSetRES:
-		result = failure(i.setRES(privileged, a, b, c))
+		result = failure(i.setRES(privileged, first, second, third))
 	}
 	th.userChanged(old)
 	t.s.users.set(th)

@@ -40,10 +40,13 @@ func (i *ids) set(privileged bool, id uint32) unix.Errno {
 // setRE is setreuid.
 func (i *ids) setRE(privileged bool, real, effective uint32) unix.Errno {
 	next := ids{real: or(real, i.real), effective: or(effective, i.effective), saved: i.saved}
-	if !privileged && (next.real != i.real && next.real != i.effective || !i.has(next.effective)) {
+	realAllowed := next.real == i.real || next.real == i.effective
+	allowed := realAllowed && i.has(next.effective)
+	if !privileged && !allowed {
 		return unix.EPERM
 	}
-	if real != unchanged || effective != unchanged && effective != i.real {
+	effectiveLeavesReal := effective != unchanged && effective != i.real
+	if real != unchanged || effectiveLeavesReal {
 		next.saved = next.effective
 	}
 	next.fs = next.effective
@@ -54,7 +57,8 @@ func (i *ids) setRE(privileged bool, real, effective uint32) unix.Errno {
 // setRES is setresuid.
 func (i *ids) setRES(privileged bool, real, effective, saved uint32) unix.Errno {
 	next := ids{real: or(real, i.real), effective: or(effective, i.effective), saved: or(saved, i.saved), fs: i.fs}
-	if !privileged && (!i.has(next.real) || !i.has(next.effective) || !i.has(next.saved)) {
+	allowed := i.has(next.real) && i.has(next.effective) && i.has(next.saved)
+	if !privileged && !allowed {
 		return unix.EPERM
 	}
 	if next != *i || effective != unchanged {
@@ -87,7 +91,8 @@ func credentialsOf(u specs.User) credentials {
 		user: ids{u.UID, u.UID, u.UID, u.UID}, group: ids{u.GID, u.GID, u.GID, u.GID},
 		groups: slices.Sorted(slices.Values(u.AdditionalGids)),
 	}
-	c.exec(false)
+	const setuid = false
+	c.exec(setuid)
 	return c
 }
 
@@ -112,7 +117,9 @@ func (c *credentials) exec(setuid bool) {
 	for _, i := range []*ids{&c.user, &c.group} {
 		i.saved, i.fs = i.effective, i.effective
 	}
-	c.permitted, c.effective, c.keepCaps = 0, 0, false
+	c.permitted = 0
+	c.effective = 0
+	c.keepCaps = false
 	if c.user.has(0) {
 		c.permitted = ^uint32(0)
 	}

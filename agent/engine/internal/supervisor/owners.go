@@ -109,7 +109,8 @@ func (t *Tracer) entering(th *thread, c call) {
 		th.closes = 0
 	}
 	var name, file uint64 // addresses
-	mode, owner := unsafe.Offsetof(unix.Stat_t{}.Mode), unsafe.Offsetof(unix.Stat_t{}.Uid)
+	mode := unsafe.Offsetof(unix.Stat_t{}.Mode)
+	owner := unsafe.Offsetof(unix.Stat_t{}.Uid)
 	switch c.number {
 	case sysStat, sysLstat:
 		name, file = c.args[0], c.args[1]
@@ -119,12 +120,16 @@ func (t *Tracer) entering(th *thread, c call) {
 		name, file = c.args[1], c.args[2]
 	case unix.SYS_STATX:
 		name, file = c.args[1], c.args[4]
-		mode, owner = unsafe.Offsetof(unix.Statx_t{}.Mode), unsafe.Offsetof(unix.Statx_t{}.Uid)
+		mode = unsafe.Offsetof(unix.Statx_t{}.Mode)
+		owner = unsafe.Offsetof(unix.Statx_t{}.Uid)
 	default:
 		return
 	}
 	th.correct = func(result int64) int64 {
-		if result != 0 || th.demand == userOwnsRepository && !maybeRepository(th.id, name, file+uint64(mode)) {
+		if result != 0 {
+			return result
+		}
+		if th.demand == userOwnsRepository && !maybeRepository(th.id, name, file+uint64(mode)) {
 			return result
 		}
 		o, _ := t.shownOwner(th)
@@ -138,8 +143,8 @@ func (t *Tracer) entering(th *thread, c call) {
 // maybeRepository reports whether a file is a directory or named .git, given the addresses of its name and its mode.
 func maybeRepository(tid int, name, modeAt uint64) bool {
 	var mode [1]uint16
-	return read(tid, modeAt, mode[:]) == 0 && mode[0]&unix.S_IFMT == unix.S_IFDIR ||
-		path.Base(readText(tid, name)) == ".git"
+	isDir := read(tid, modeAt, mode[:]) == 0 && mode[0]&unix.S_IFMT == unix.S_IFDIR
+	return isDir || path.Base(readText(tid, name)) == ".git"
 }
 
 // ownerInProc returns the user of the process that a path in /proc belongs to; for other paths, otherwise.

@@ -105,7 +105,8 @@ func (t *Tracer) handle(th *thread, status unix.WaitStatus) {
 		return
 	}
 	resume, deliver := unix.PTRACE_CONT, unix.Signal(0)
-	switch event, signal := int(status>>16), status.StopSignal(); {
+	event, signal := int(status>>16), status.StopSignal()
+	switch {
 	case event == unix.PTRACE_EVENT_SECCOMP:
 		th.closes = 0
 		if c, err := stoppedCall(th.id); err == nil {
@@ -132,7 +133,9 @@ func (t *Tracer) handle(th *thread, status unix.WaitStatus) {
 		deliver = signal
 		t.endIfCrashed(th, signal)
 	}
-	if _, follow := t.shownOwner(th); resume == unix.PTRACE_CONT && (follow || th.cloning || th.correct != nil) {
+	_, follow := t.shownOwner(th)
+	stopsAtCalls := follow || th.cloning || th.correct != nil
+	if resume == unix.PTRACE_CONT && stopsAtCalls {
 		resume = unix.PTRACE_SYSCALL
 	}
 	_ = ptrace(resume, th.id, 0, uintptr(deliver))
@@ -159,13 +162,16 @@ func (t *Tracer) aroundCall(th *thread) {
 
 // noteFailure remembers a thread that has ended as those do that refuse the owner of a file.
 func (t *Tracer) noteFailure(th *thread, status unix.WaitStatus) {
-	if status.ExitStatus() <= 0 && status.Signal() != unix.SIGABRT || !th.inside || time.Since(th.began) > soon {
+	failed := status.ExitStatus() > 0 || status.Signal() == unix.SIGABRT
+	if !failed || !th.inside || time.Since(th.began) > soon {
 		return
 	}
 	if th.setuid != "" {
-		t.seen.Setuid, t.failed = th.setuid, time.Now()
+		t.seen.Setuid = th.setuid
+		t.failed = time.Now()
 	} else if !th.user.has(0) {
-		t.seen.UID, t.seen.GID, t.failed = th.user.effective, th.group.effective, time.Now()
+		t.seen.UID, t.seen.GID = th.user.effective, th.group.effective
+		t.failed = time.Now()
 	}
 }
 
@@ -215,7 +221,9 @@ func (t *Tracer) executed(th *thread) *thread {
 			t.forget(th, 0)
 			delete(t.threads, other.id)
 			t.s.users.remove(other.id)
-			other.id, t.threads[th.id], th = th.id, other, other
+			other.id = th.id
+			t.threads[th.id] = other
+			th = other
 		}
 	}
 	if !th.inside && t.s.stat(th.id, "ns/pid").Ino != t.s.outside {
@@ -241,7 +249,7 @@ func (t *Tracer) executed(th *thread) *thread {
 	th.exec(setuid)
 	t.s.users.set(th)
 	th.checker = checkerOf(string(t.s.read(th.id, "cmdline", 256)))
-	if th.demand == severalOwners || th.demand == severalUnlessRoot && t.s.owner != 0 {
+	if th.demand == severalOwners || (th.demand == severalUnlessRoot && t.s.owner != 0) {
 		t.s.noteUnmet(th.name)
 	}
 	return th

@@ -134,7 +134,8 @@ func (s Manager) GroupLimits(r container.Resources, native bool) map[string]stri
 	if quota, period := cpuLimit(r); quota > 0 && s.Has("cpu") {
 		limits["cpu.max"] = fmt.Sprintf("%d %d", quota, period)
 	}
-	if r.PidsLimit != nil && *r.PidsLimit > 0 && native && s.Has("pids") {
+	limitsPids := r.PidsLimit != nil && *r.PidsLimit > 0
+	if limitsPids && native && s.Has("pids") {
 		limits["pids.max"] = strconv.FormatInt(*r.PidsLimit, 10)
 	}
 	return limits

@@ -69,9 +69,14 @@ func replies(pair int) func(yield func(netip.AddrPort, []byte) bool) {
 	return func(yield func(netip.AddrPort, []byte) bool) {
 		for b := make([]byte, sandbox.DNSHeaderLen+2+math.MaxUint16); ; {
 			n, errno := rawfile.BlockingRead(pair, b)
+			if errno != 0 || n < sandbox.DNSHeaderLen {
+				return
+			}
 			var to netip.AddrPort
-			if errno != 0 || n < sandbox.DNSHeaderLen || to.UnmarshalBinary(b[:sandbox.DNSHeaderLen]) != nil ||
-				!yield(to, b[sandbox.DNSHeaderLen:n]) {
+			if err := to.UnmarshalBinary(b[:sandbox.DNSHeaderLen]); err != nil {
+				return
+			}
+			if !yield(to, b[sandbox.DNSHeaderLen:n]) {
 				return
 			}
 		}

@@ -191,7 +191,9 @@ var (
 // Linger returns when the peers have received what the task has sent before its end. Those that are too slow get a
 // reset.
 func (n *Network) Linger() {
-	began, progress, received := time.Now(), time.Now(), uint64(0)
+	began := time.Now()
+	progress := time.Now()
+	received := uint64(0)
 	for ; ; time.Sleep(2 * time.Millisecond) {
 		var leaving []*tcp.Endpoint
 		var now uint64
@@ -199,7 +201,8 @@ func (n *Network) Linger() {
 			switch c.EndpointState() {
 			case tcp.StateFinWait1, tcp.StateLastAck, tcp.StateClosing:
 				if !at.Remote.Addr().IsLoopback() {
-					leaving, now = append(leaving, c), now+c.Stats().(*tcp.Stats).SegmentsReceived.Value()
+					leaving = append(leaving, c)
+					now += c.Stats().(*tcp.Stats).SegmentsReceived.Value()
 				}
 			}
 		}

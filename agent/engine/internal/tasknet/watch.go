@@ -44,7 +44,8 @@ const leastSweep = 1024
 
 // sent is called for each TCP packet of the task. Its SYN-ACK begins a connection.
 func (w *watch) sent(pb *stack.PacketBuffer) {
-	t, ip := header.TCP(pb.TransportHeader().Slice()), pb.NetworkHeader().Slice()
+	t := header.TCP(pb.TransportHeader().Slice())
+	ip := pb.NetworkHeader().Slice()
 	if len(t) < header.TCPMinimumSize { // from a raw socket
 		return
 	}
@@ -57,13 +58,16 @@ func (w *watch) sent(pb *stack.PacketBuffer) {
 		Local:  netip.AddrPortFrom(packet.Src(ip), t.SourcePort()),
 		Remote: netip.AddrPortFrom(packet.Dst(ip), t.DestinationPort()),
 	}
-	now, next := time.Since(start), seqnum.Value(t.SequenceNumber()).Add(seqnum.Size(size))
+	now := time.Since(start)
+	next := seqnum.Value(t.SequenceNumber()).Add(seqnum.Size(size))
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if begins {
 		w.beginLocked(at, &activity{sent: now, received: now, heard: now, next: next + 1, acked: next + 1})
 	} else if a := w.all[at]; a != nil && a.next.LessThan(next) {
-		a.sent, a.answered, a.next = now, true, next
+		a.sent = now
+		a.answered = true
+		a.next = next
 	}
 }
 
@@ -122,8 +126,11 @@ func (w *watch) describe(s *sandbox.TCPSocket) bool {
 	a, now := w.all[s.Socket], time.Since(start)
 	s.Watched = a != nil
 	if s.Watched {
-		s.Unsent, s.Fresh = a.acked.LessThan(a.next) || a.full, !a.answered
-		s.LastSent, s.LastReceived, s.LastAck = now-a.sent, now-a.received, now-a.heard
+		s.Unsent = a.acked.LessThan(a.next) || a.full
+		s.Fresh = !a.answered
+		s.LastSent = now - a.sent
+		s.LastReceived = now - a.received
+		s.LastAck = now - a.heard
 	}
 	return s.Watched
 }
