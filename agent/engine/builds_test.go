@@ -69,6 +69,6 @@ func TestBuildRoutes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := build(); err == nil || !strings.Contains(err.Error(), "version 0.2") {
-		t.Errorf("a build in a folder that 0.2 must read: %v", err)
+		t.Errorf("a build in a directory that 0.2 must read: %v", err)
 	}
 }

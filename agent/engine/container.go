@@ -33,17 +33,17 @@ type record struct {
 	Config     *container.Config      `json:"config"`
 	HostConfig *container.HostConfig  `json:"host_config"`
 	Mounts     []container.MountPoint `json:"mounts"`
-	// Direct: this program runs as the container, without the runtime.
+	// Direct is set if this program runs as the container, without the runtime.
 	Direct  bool      `json:"direct,omitempty"`
 	Started time.Time `json:"started,omitzero"` // the last start; zero: never
 	Pid     int       `json:"pid,omitempty"`
 	Exit    shim.Exit `json:"exit"`
-	// Running: the last start has not ended, as far as the engine knows.
+	// Running is set from a start until the engine learns of the exit.
 	Running bool `json:"running"`
 	Paused  bool `json:"paused,omitempty"`
 	// StoppedBefore are the processes that were stopped when the pause began, and stay so after it.
 	StoppedBefore []int `json:"stopped_before,omitempty"`
-	// Stopped: the last end was wanted.
+	// Stopped is set if the last exit was requested.
 	Stopped  bool `json:"stopped,omitempty"`
 	Restarts int  `json:"restarts,omitempty"`
 	// IDs names the users of the last start (userns.IDs.Key); empty for version 0.2.
@@ -63,7 +63,7 @@ type ctr struct {
 	dir     string
 	stored  storedJSON
 	removed bool
-	// removing: it does not start any more.
+	// removing is set once its removal has begun. It cannot be started after that.
 	removing bool
 	// files is held while the container starts, and while its files are mounted although it does not run. standsFor is
 	// set in the container that mounts them then.
@@ -105,8 +105,8 @@ func (c *ctr) isDisposable() bool { return c.Direct || c.isTask() }
 
 func (c *ctr) isTask() bool { return c.Config.Labels["com.docker.swarm.task.id"] != "" }
 
-// makeFolder makes the directory of a new container.
-func (c *ctr) makeFolder() error {
+// makeDir makes the directory of a new container.
+func (c *ctr) makeDir() error {
 	if err := os.Mkdir(c.dir, 0o700); err != nil || !c.isDisposable() {
 		return err
 	}
@@ -163,7 +163,7 @@ func (c *ctr) removeLeftovers() {
 	}
 }
 
-// save stores a container; mu is held, or nobody else knows the container. It waits for the disk, unless the container
+// save stores a container; mu is held, or the container is not shared yet. It waits for the disk, unless the container
 // is disposable.
 func (c *ctr) save() error {
 	write := durable.WriteJSON

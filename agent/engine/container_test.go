@@ -17,6 +17,6 @@ func TestLoadAfterLossOfPower(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(dir); err == nil {
-		t.Error("its folder is left")
+		t.Error("its directory is left")
 	}
 }

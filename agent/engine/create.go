@@ -63,7 +63,7 @@ func (cr *creator) ContainerCreate(
 		return out, err
 	}
 	warnings := append(logWarnings(host.LogConfig), cr.runtimes.lowerUlimits(c)...)
-	if err := c.makeFolder(); err != nil {
+	if err := c.makeDir(); err != nil {
 		return out, err
 	}
 	if c.imageInUse, err = cr.images.useFor(c); err != nil {

@@ -136,7 +136,7 @@ func TestDamagedContainerRecord(t *testing.T) {
 			}
 			checkReport(t, dir, c.dir+"/container.json")
 			if exists(c.dir) {
-				t.Error("its folder stays without the damaged record")
+				t.Error("its directory stays without the damaged record")
 			}
 		})
 	}
@@ -148,11 +148,11 @@ func TestDamagedRecordOfDeadTask(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c, x := withData(t, reopen(t, dir))
 			c.Direct, c.Config.Labels = false, map[string]string{"com.docker.swarm.task.id": "task"}
-			noErrors(t, os.RemoveAll(c.dir), c.makeFolder(), os.Mkdir(shim.Changes(c.dir), 0o700))
+			noErrors(t, os.RemoveAll(c.dir), c.makeDir(), os.Mkdir(shim.Changes(c.dir), 0o700))
 			noErrors(t, os.WriteFile(c.dir+"/container.json", []byte(content), 0o600))
 			info, _ := reopen(t, dir).SystemInfo(t.Context())
 			if len(info.Labels)+len(info.Warnings) > 0 || exists(c.dir) {
-				t.Errorf("its folder stays: labels %q, warnings %q", info.Labels, info.Warnings)
+				t.Errorf("its directory stays: labels %q, warnings %q", info.Labels, info.Warnings)
 			}
 			if !exists(x.dir + "/row") {
 				t.Error("its volume has lost a file")

@@ -23,7 +23,7 @@ import (
 
 // Config is what an Engine needs.
 type Config struct {
-	// Dir has everything that the engine keeps. Its path must be short enough for sockets in it.
+	// Dir holds everything that the engine stores. Its path must be short enough for sockets in it.
 	Dir string
 	// Runtime is NativeRuntime, or the program of an OCI runtime (crun, runc). Empty: gVisor.
 	Runtime string
@@ -65,7 +65,7 @@ type Engine struct {
 // SocketPath returns where an engine with this directory listens.
 func SocketPath(dir string) string { return filepath.Join(dir, "engine.sock") }
 
-// New opens the engine's directory. Nothing runs yet; containers of an earlier engine go on.
+// New opens the engine's directory. Nothing runs yet; containers of an earlier engine keep running.
 func New(cfg Config) (*Engine, error) {
 	if cfg.Dir == "" || cfg.Logger == nil {
 		return nil, errors.New("engine: the configuration is not complete")
@@ -136,7 +136,7 @@ func (d engineDir) path(elem ...string) string {
 // Listening is closed when the socket accepts connections.
 func (e *Engine) Listening() <-chan struct{} { return e.listening }
 
-// Run serves the socket and follows the containers until ctx ends. They go on after that.
+// Run serves the socket and follows the containers until ctx ends. They keep running after that.
 func (e *Engine) Run(ctx context.Context) error {
 	path := SocketPath(e.cfg.Dir)
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -14,7 +14,7 @@ import (
 )
 
 // etcMounts writes a container's /etc/hosts, /etc/hostname and /etc/resolv.conf, and returns their mounts, except where
-// the container has others. As in Docker, a container in another one's network has the names of that one.
+// the container has others. As in Docker, a container in another one's network uses that container's names.
 func (l *launcher) etcMounts(c *ctr) (mounts []specs.Mount, err error) {
 	owner, err := l.table.networkOwner(c)
 	if err != nil {

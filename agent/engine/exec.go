@@ -290,7 +290,7 @@ func (s *streams) copyIn(to *os.File, from io.Reader, closes bool) {
 	}()
 }
 
-// whileThere returns a writer that ignores output after a client has gone: the process goes on, as in Docker.
+// whileThere returns a writer that ignores output after a client has gone: the process keeps running, as in Docker.
 func whileThere(client io.Writer) io.Writer {
 	if client == nil {
 		return nil

@@ -27,7 +27,7 @@ type guesses struct {
 	Worked string `json:"worked,omitempty"`
 }
 
-// became is a user that a container of an image has pretended to be.
+// became is an emulated user that a container of an image has switched to.
 type became struct {
 	Owner owner  `json:"owner"`
 	Image string `json:"image"`

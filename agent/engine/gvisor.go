@@ -114,7 +114,7 @@ func gVisorMounts(c *ctr, files fs.FS) []specs.Mount {
 		{Destination: "/sys", Type: "sysfs", Source: "sysfs", Options: []string{"nosuid", "noexec", "nodev", "ro"}},
 	}
 	// gVisor puts an empty /tmp into memory unless there is a mount for it, and ignores mounts of unknown types.
-	// What a build writes there belongs into its layer, whatever the mode is.
+	// What a build writes there belongs in its layer, whatever the mode is.
 	tmp, err := fs.Stat(files, "tmp")
 	hasOpenTmp := err == nil && tmp.Mode().Perm() == 0o777
 	if c.build || (hasOpenTmp && !c.HostConfig.ReadonlyRootfs) {

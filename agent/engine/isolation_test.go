@@ -77,7 +77,7 @@ func TestNativeLinks(t *testing.T) {
 			t.Errorf("a mount below a link: %+v", got)
 		}
 		if _, err := os.Stat(dir + "/made"); err == nil {
-			t.Error("a mount point was made in the node's folder")
+			t.Error("a mount point was made in the node's directory")
 		}
 
 		// The subpath becomes a link between the container's creation and its start.
@@ -97,7 +97,7 @@ func TestNativeLinks(t *testing.T) {
 		defer e.remove(t, c.ID)
 		run(volume, "link", dir, "/v/sub")
 		if err := e.ContainerStart(t.Context(), c.ID, container.StartOptions{}); err == nil {
-			t.Error("a container has started whose subpath is a link to the node's folder")
+			t.Error("a container has started whose subpath is a link to the node's directory")
 		}
 
 		for fd := range 10 { // CVE-2024-21626

@@ -196,7 +196,7 @@ func testConversion(t *testing.T, e *testEngine, crun string) {
 	sandboxed := start("gVisor")
 	format := filepath.Join(e.dir, "e", "format.json")
 	if err := os.Rename(format, format+".away"); err != nil || engine.Convertible(filepath.Dir(format)) {
-		t.Fatalf("the folder is convertible: %v", err)
+		t.Fatalf("the directory is convertible: %v", err)
 	}
 	reopen(crun)
 	old := start("the tree")

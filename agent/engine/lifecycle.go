@@ -141,7 +141,7 @@ func (l *lifecycle) followLocked(c *ctr) {
 			l.table.emit(c, events.ActionOOM, nil)
 		}, func(program string) { l.warnOwners(c, program) })
 		if err != nil {
-			return nil // the engine stops, and the container goes on
+			return nil // the engine stops, and the container keeps running
 		}
 		l.ended(c, exit)
 		return nil
@@ -287,7 +287,7 @@ func (l *lifecycle) ContainerStop(ctx context.Context, name string, o container.
 		return err
 	}
 	sig, grace := c.stopping(o)
-	// The container stops also if the client does not wait for it.
+	// The container stops even if the client does not wait for it.
 	wait, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	if grace >= 0 {

@@ -72,7 +72,7 @@ func adaptProcess(s shim.Spec, p *specs.Process) {
 	if s.Native != nil && s.Native.SingleUser { // started by version 0.2
 		p.User.AdditionalGids = nil
 	}
-	if c := p.Capabilities; s.Supervisor.Users { // a pretended root keeps its capabilities only in this way
+	if c := p.Capabilities; s.Supervisor.Users { // an emulated root keeps its capabilities only in this way
 		c.Inheritable, c.Ambient = c.Permitted, c.Permitted
 	}
 }

@@ -149,7 +149,7 @@ func testTerminated(t *testing.T, e *testEngine) {
 	}
 }
 
-// testSysctls: a container has its own settings for IPC, also if its files belong to another user than root.
+// testSysctls: a container has its own settings for IPC, even if its files belong to another user than root.
 func testSysctls(t *testing.T, e *testEngine) {
 	cfg := container.Config{Cmd: []string{"read", "/proc/sys/kernel/msgmax"}, User: "1000"}
 	got := e.once(t, cfg, container.HostConfig{Sysctls: map[string]string{"kernel.msgmax": "9000"}})

@@ -105,7 +105,7 @@ func TestPlainIsolation(t *testing.T) {
 			defer e.remove(t, c.ID)
 			run(volume, "link", dir, "/data/sub")
 			if err := e.ContainerStart(t.Context(), c.ID, container.StartOptions{}); err == nil {
-				t.Error("a container has started whose subpath is a link to the node's folder")
+				t.Error("a container has started whose subpath is a link to the node's directory")
 			}
 		})
 	}

@@ -64,16 +64,16 @@ func TestRangeBreaksNothing(t *testing.T) {
 		host    container.HostConfig
 		failure string
 	}{
-		"a recorded owner":    {cfg: words(high+":"+high, "mkdir /v/a"), host: bind("high:/v")},
-		"the same in gVisor":  {cfg: words(high+":"+high, "mkdir /v/b"), host: gVisor(bind("high:/v"))},
-		"PUID":                {cfg: with(words("", "become "+high+" /program"), "", "PUID="+high)},
-		"the image's folder":  {cfg: words("1000", "mkdir /data/a"), host: bind(own + ":/data")},
-		"that in gVisor":      {cfg: words("1000", "mkdir /data/b"), host: gVisor(bind(own + ":/data"))},
-		"the account's ID":    {cfg: words("65534", "mkdir /v/c"), host: bind(own + ":/v")},
-		"the label":           {cfg: with(words("7", "mkdir /v/d"), "7"), host: bind(own + ":/v")},
-		"the account's group": {cfg: words("7", "mkdir /v/a"), host: bind(shared + ":/v")},
-		"a service's mount":   {cfg: task(words("65534", "mkdir /v/g"), "/v"), host: bind(own + ":/v")},
-		"a private file in an open folder": {
+		"a recorded owner":      {cfg: words(high+":"+high, "mkdir /v/a"), host: bind("high:/v")},
+		"the same in gVisor":    {cfg: words(high+":"+high, "mkdir /v/b"), host: gVisor(bind("high:/v"))},
+		"PUID":                  {cfg: with(words("", "become "+high+" /program"), "", "PUID="+high)},
+		"the image's directory": {cfg: words("1000", "mkdir /data/a"), host: bind(own + ":/data")},
+		"that in gVisor":        {cfg: words("1000", "mkdir /data/b"), host: gVisor(bind(own + ":/data"))},
+		"the account's ID":      {cfg: words("65534", "mkdir /v/c"), host: bind(own + ":/v")},
+		"the label":             {cfg: with(words("7", "mkdir /v/d"), "7"), host: bind(own + ":/v")},
+		"the account's group":   {cfg: words("7", "mkdir /v/a"), host: bind(shared + ":/v")},
+		"a service's mount":     {cfg: task(words("65534", "mkdir /v/g"), "/v"), host: bind(own + ":/v")},
+		"a private file in an open directory": {
 			cfg: task(words("65534", "read /v/key"), "/v"), host: bind(certs + ":/v:ro"),
 		},
 		"its own group of that number": {
@@ -86,7 +86,7 @@ func TestRangeBreaksNothing(t *testing.T) {
 		"a tmpfs": {
 			cfg: words("", "mkdir /v/a"), host: container.HostConfig{Tmpfs: map[string]string{"/v": "uid=" + high}},
 		},
-		"another folder": {
+		"another directory": {
 			cfg: words("7", "mkdir /v/e"), host: bind(own + ":/v"),
 			failure: own + " belongs to the node's account, which is root in the container. If that is the reason, " +
 				"set the label meshswarm.owner=7",
@@ -112,7 +112,7 @@ func TestRangeBreaksNothing(t *testing.T) {
 
 	killed := container.HostConfig{Binds: []string{own + ":/v"}, Init: new(true)}
 	if got := e.once(t, words("7", "killed 7"), killed); got.code != 137 || got.failure != "" {
-		t.Errorf("a container with a closed folder that is killed: %+v", got)
+		t.Errorf("a container with a closed directory that is killed: %+v", got)
 	}
 
 	id, err := e.startAs(t, "", "fill", "0")

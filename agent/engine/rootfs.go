@@ -46,12 +46,12 @@ func (s *imageStore) steps() images.Steps { return images.Steps{Store: s.Store} 
 
 // startedOn reports whether a container's last start was on a directory of the store. The directory's name in the store
 // counts, because the engine's own directory may have several paths.
-func (d engineDir) startedOn(folder string) bool {
+func (d engineDir) startedOn(dir string) bool {
 	containers, err := os.ReadDir(d.path("c"))
 	return err != nil || slices.ContainsFunc(containers, func(c fs.DirEntry) bool {
 		s, err := shim.ReadSpec(d.path("c", c.Name()))
 		return err == nil && s.Native != nil &&
-			filepath.Base(filepath.Dir(s.Native.Tree)) == filepath.Base(filepath.Dir(folder))
+			filepath.Base(filepath.Dir(s.Native.Tree)) == filepath.Base(filepath.Dir(dir))
 	})
 }
 
@@ -89,10 +89,10 @@ func (s *imageStore) files(id string) (root fs.FS, done func(), err error) {
 // forKernel returns an image in the form that a shim mounts in the machine's kernel.
 func (s *imageStore) forKernel(id string) (*shim.Native, error) {
 	if s.sharesLayers {
-		root, folders, err := s.Folders(digest.Digest(id))
+		root, dirs, err := s.Folders(digest.Digest(id))
 		n := &shim.Native{Unpack: images.UnpackCommand(root)}
-		if len(folders) > 0 {
-			n.Tree, n.Lower = folders[0], folders[1:]
+		if len(dirs) > 0 {
+			n.Tree, n.Lower = dirs[0], dirs[1:]
 		}
 		return n, err
 	}

@@ -68,11 +68,11 @@ func (n *Native) Limits() string {
 	if !n.ids.Single() {
 		return ""
 	}
-	const pretended = "Users are emulated, and those inside one task are not separated from each other. "
+	const emulated = "Users are emulated, and those inside one task are not separated from each other. "
 	if _, err := userns.Range(); err != nil && !errors.Is(err, userns.ErrNoRange) {
-		return pretended + "The account has a range of user IDs for real ones, but " + err.Error()
+		return emulated + "The account has a range of user IDs for real ones, but " + err.Error()
 	}
-	return pretended + "For real ones, " + realUsers
+	return emulated + "For real ones, " + realUsers
 }
 
 // realUsers is the remedy for all that a single user lacks.

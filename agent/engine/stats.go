@@ -96,7 +96,7 @@ func (in *inspector) ContainerStats(ctx context.Context, name string, o *backend
 		s := container.StatsResponse{
 			ID: c.ID, Name: "/" + c.Name, Read: time.Now(), PreRead: lastRead, PreCPUStats: last,
 		}
-		addStats(in.processes(c), &s) // gVisor's own figure includes the time in which it waits
+		addStats(in.processes(c), &s) // gVisor's own value includes the time in which it waits
 		if in.table.nativePid(c) == 0 {
 			if !c.Direct && time.Since(counted) > countInterval {
 				pids, counted = c.countProcesses(ctx), time.Now()

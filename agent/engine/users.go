@@ -168,7 +168,7 @@ func (rt *runtimes) recordOwner(root *os.File, name string, uid, gid int) error 
 	return nil
 }
 
-// allowSudo prepares a first process for becoming a pretended root by sudo, which gives it no real capability. sshd
+// allowSudo prepares a first process for becoming an emulated root by sudo, which gives it no real capability. sshd
 // needs the one for chroot, so the process has that from its start.
 func (l *launcher) allowSudo(image fs.FS, p *specs.Process) {
 	const chroot = "CAP_SYS_CHROOT"

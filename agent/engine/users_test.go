@@ -51,21 +51,21 @@ func nobody(t *testing.T) *syscall.Credential {
 	return &syscall.Credential{Uid: 65534, Gid: 65534}
 }
 
-// Where users are pretended, the files belong to the one who most likely needs them.
+// Where users are emulated, the files belong to the one who most likely needs them.
 func TestOwnerOfFiles(t *testing.T) {
 	t.Parallel()
 	e := newEngine(t, testProgram(t), nobody(t), engine.NativeRuntime)
 	become := func(uid string) []string { return []string{"become", uid, "/program"} }
 	label := func(owner string) map[string]string { return map[string]string{"meshswarm.owner": owner} }
-	folder := container.HostConfig{Binds: []string{e.dir + "/folder:/data"}}
+	withBind := container.HostConfig{Binds: []string{e.dir + "/directory:/data"}}
 	for name, c := range map[string]struct {
 		cfg     container.Config
 		host    container.HostConfig
 		failure string
 	}{
 		"no hint":           {cfg: container.Config{Cmd: become("0")}},
-		"the image's owner": {cfg: container.Config{Cmd: become("1000")}, host: folder},
-		"PUID":              {cfg: container.Config{Cmd: become("911"), Env: []string{"PUID=911"}}, host: folder},
+		"the image's owner": {cfg: container.Config{Cmd: become("1000")}, host: withBind},
+		"PUID":              {cfg: container.Config{Cmd: become("911"), Env: []string{"PUID=911"}}, host: withBind},
 		"user":              {cfg: container.Config{Cmd: become("70"), User: "70:70", Env: []string{"PUID=911"}}},
 		"label":             {cfg: container.Config{Cmd: become("5"), Labels: label("5"), Env: []string{"PUID=911"}}},
 		"wrong label": {

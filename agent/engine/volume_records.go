@@ -77,7 +77,7 @@ func (v *volumes) load(name string, users []string, log *slog.Logger) (err error
 		x.Users = users
 	}
 	x.dir, v.all[name] = v.dataDir(x.volumeRecord), x
-	if x.Ranged && !v.realOwners { // the last moment at which a closed folder means another user
+	if x.Ranged && !v.realOwners { // the last moment at which a closed directory means another user
 		x.RealOwners = x.RealOwners || hasOthersFiles(x.dir)
 	}
 	x.Ranged = v.realOwners && !x.RealOwners

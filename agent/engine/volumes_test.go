@@ -166,7 +166,7 @@ func TestGivenAwayAfterAdoption(t *testing.T) {
 	}
 }
 
-func TestFoldersIgnoreUmask(t *testing.T) {
+func TestDirectoriesIgnoreUmask(t *testing.T) {
 	dir := t.TempDir()
 	v := &volumes{dir: dir, memory: dir + "/memory", all: map[string]*vol{}}
 	defer syscall.Umask(syscall.Umask(0o077))

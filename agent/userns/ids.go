@@ -124,7 +124,7 @@ func (i IDs) Key() string {
 }
 
 // As makes a process start in a user namespace of its own, where this process' user and group are others. It keeps all
-// capabilities there, also if it is not root.
+// capabilities there, even if it is not root.
 func As(attr *syscall.SysProcAttr, uid, gid int) {
 	attr.Cloneflags |= syscall.CLONE_NEWUSER
 	attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: uid, HostID: os.Getuid(), Size: 1}}

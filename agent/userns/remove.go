@@ -13,14 +13,14 @@ import (
 // removeName is argv[0] of the process that removes a directory.
 const removeName = "meshswarm-remove"
 
-// RemoveAll removes a directory with files of containers, also if they belong to other users of the account's range, or
+// RemoveAll removes a directory with files of containers, even if they belong to other users of the account's range, or
 // are in directories without write permission.
 func RemoveAll(dir string) error {
 	err := os.RemoveAll(dir)
 	if !errors.Is(err, fs.ErrPermission) || os.Getuid() == 0 {
 		return err
 	}
-	openFolders(dir)
+	openDirs(dir)
 	if os.RemoveAll(dir) == nil { // that needs no namespace
 		return nil
 	}
@@ -37,8 +37,8 @@ func RemoveAll(dir string) error {
 	return nil
 }
 
-// openFolders gives the account all rights to its own directories below dir. It follows no link out of it.
-func openFolders(dir string) {
+// openDirs gives the account all rights to its own directories below dir. It follows no link out of it.
+func openDirs(dir string) {
 	root, err := os.OpenRoot(filepath.Dir(dir))
 	if err != nil {
 		return
@@ -49,14 +49,14 @@ func openFolders(dir string) {
 		if info, err := parent.Lstat(name); err != nil || !info.IsDir() || parent.Chmod(name, 0o700) != nil {
 			return
 		}
-		folder, err := parent.OpenRoot(name)
+		sub, err := parent.OpenRoot(name)
 		if err != nil {
 			return
 		}
-		defer folder.Close()
-		entries, _ := fs.ReadDir(folder.FS(), ".")
+		defer sub.Close()
+		entries, _ := fs.ReadDir(sub.FS(), ".")
 		for _, e := range entries {
-			open(folder, e.Name())
+			open(sub, e.Name())
 		}
 	}
 	open(root, filepath.Base(dir))

@@ -59,7 +59,7 @@ func walkVolume(ids userns.IDs, do func(adoptee) error) error {
 
 // adopt gives real owners to the files of a volume that was used with a single user. Those with a record get its owner
 // and its mode. The others go to one user, unless some of them have real owners already. The root directory changes
-// last, and records are removed after that, so that an adoption can go on after an interruption.
+// last, and records are removed after that, so that an adoption can continue after an interruption.
 func adopt(ids userns.IDs, to Owner) error {
 	others := false
 	err := walkVolume(ids, func(f adoptee) error {

@@ -254,7 +254,7 @@ func read(name string, exclude []string, out io.Writer) error {
 		dir, base = filepath.Split(name)
 	}
 	o := archive.TarResourceRebaseOpts(base, filepath.Base(name))
-	if exclude != nil { // their patterns are relative to the folder, and so are the names in the archive
+	if exclude != nil { // their patterns are relative to the directory, and so are the names in the archive
 		o = &archive.TarOptions{ExcludePatterns: exclude}
 	}
 	r, err := archive.TarWithOptions(dir, o)

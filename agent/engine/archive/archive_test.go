@@ -17,7 +17,7 @@ func TestFollowLinks(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		"/var/run/secrets/x": "/run/secrets/x", "/away/x": "/tmp/x",
-		"/a/b/file": "/a/c/file", "/new/folder": "/new/folder",
+		"/a/b/file": "/a/c/file", "/new/dir": "/new/dir",
 	} {
 		if got, err := FollowLinks(root, name); err != nil || got != want {
 			t.Errorf("%s: %s, %v", name, got, err)

@@ -52,7 +52,7 @@ func TestWrite(t *testing.T) {
 		{name: "before Linux 6.6", entries: []tar.Header{file("new")}, oldKernel: true, path: "new", mode: 0o666},
 		{name: "through an absolute link", entries: []tar.Header{file("var/run/new")}, path: "run/new", mode: 0o666},
 		{
-			name: "a folder without its parents", path: "a/b/c", mode: fs.ModeDir | 0o770,
+			name: "a directory without its parents", path: "a/b/c", mode: fs.ModeDir | 0o770,
 			entries: []tar.Header{{Typeflag: tar.TypeDir, Name: "a/b/c/", Mode: 0o770}},
 		},
 		{

@@ -177,15 +177,16 @@ func (r *inodeReader) read(number uint64) (*inode, error) {
 			return nil, errDamagedRoot
 		}
 		if i.isDir() {
-			return i, r.readFolder(i, data[:i.size])
+			return i, r.readDir(i, data[:i.size])
 		}
 		i.target = string(data[:i.size])
 	}
 	return i, nil
 }
 
-func (r *inodeReader) readFolder(dir *inode, data []byte) error {
-	dir.children, r.memory = map[string]child{}, r.memory-folderCost
+func (r *inodeReader) readDir(dir *inode, data []byte) error {
+	dir.children = map[string]child{}
+	r.memory -= dirCost
 	for b := range slices.Chunk(data, blockSize) {
 		if len(b) < direntSize {
 			return errDamagedRoot

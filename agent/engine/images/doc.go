@@ -6,8 +6,8 @@
 //	lock            locked by the process that owns the store
 //	images.json     the images with their names; an image exists when it is here
 //	blobs/sha256/…  manifests, configurations and layers as they came, each named after its digest
-//	rootfs/…        an EROFS file for each list of layers; also as a folder (Tree), for crun before level 3
-//	layers/…        a folder for each unpacked layer, named after the chain of layers up to it and its files' owners
+//	rootfs/…        an EROFS file for each list of layers; also as a directory (Tree), for crun before level 3
+//	layers/…        a directory for each unpacked layer, named after the layers up to it and its files' owners
 //	tmp/…           what operations are working on; removed when the store is opened
 //
 // Everything is stored once for all images that have it, and is removed with the last of them. An image has one of two
@@ -20,7 +20,7 @@
 //     files with the owners that the image gives them. An image's top layer is the store's own, with the mount points.
 //
 // Either store makes what it needs of the other form. Only the second converts: an image gives up its blobs, its root
-// file system and layers with other owners when its top layer is on the disk. Those that containers have stay longer.
+// file system and layers with other owners when its top layer is on the disk. Those in use by containers stay longer.
 //
 // Files may belong to other IDs of the account's range, or be closed to their owner. So an account arranges and reads
 // them by starting this program as root of a user namespace.
@@ -41,7 +41,7 @@
 // Not here: which images a node should have (agent/docker), copies from other nodes (agent/image), containers
 // (agent/engine).
 //
-//	store.go      the folder and its index; space.go: what is kept and counted; operation.go: shared work, new files
+//	store.go      the store and its index; space.go: what is kept and counted; operation.go: shared work, new files
 //	names.go      names, tags, removal in Docker's way
 //	pull.go       pulling an image; push.go: sending one to its registry
 //	client.go     what a name means in a registry, and the manifests that need no second download
@@ -52,7 +52,7 @@
 //	layer.go      decompressing layers; tree.go: merging them; erofs.go: the root file system's format
 //	shared.go     unpacked layers; stack.go: what each one has; split.go: their archives; owners.go: work as root
 //	check.go      finding damage; repair.go: replacing what is damaged
-//	files.go      reading an image's files; unpack.go: copying them to a folder
+//	files.go      reading an image's files; unpack.go: copying them to a directory
 //	steps.go      the steps of builds; stage.go: their files; append.go: their root file systems
 //	              steps_base.go: base images that are in the cache alone
 package images

@@ -42,7 +42,7 @@ type inode struct {
 	block    uint32           // where the data begin; in a stack, the number of the piece
 	layer    uint32           // that has the data, from 1
 	target   string           // of a symlink
-	children map[string]child // of a folder
+	children map[string]child // of a directory
 	place    int64            // in the inodes' part of the file, in bytes; -1 before it has one
 }
 

@@ -239,7 +239,7 @@ func oneRepository(names []reference.Named) bool {
 }
 
 // Prune removes the images that no container uses, except those that keep returns true for. With danglingOnly, it
-// removes only those without a tag. It returns how many bytes the disk has got back.
+// removes only those without a tag. It returns the number of bytes freed.
 func (s *Store) Prune(keep func(Image) bool, danglingOnly bool) (int64, []image.DeleteResponse, error) {
 	s.abandon("")
 	var freed int64

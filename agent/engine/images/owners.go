@@ -22,12 +22,12 @@ import (
 
 // The names (argv[0]) of the work that needs the rights of all owners of an image's files.
 const (
-	unpackName  = "meshswarm-unpack"  // ROOT FOLDER TO
+	unpackName  = "meshswarm-unpack"  // ROOT DIR TO
 	arrangeName = "meshswarm-arrange" // LAYER; the steps are its input
 	joinName    = "meshswarm-join"    // LAYER
 	readName    = "meshswarm-read"    // LAYER PATH
 	serveName   = "meshswarm-serve"   // the paths are its input
-	measureName = "meshswarm-measure" // FOLDER
+	measureName = "meshswarm-measure" // DIR
 )
 
 func init() {
@@ -122,7 +122,7 @@ type arranging struct {
 	store  *os.Root
 	layer  string // in the store
 	owners *userns.IDs
-	parent *os.File // the folder of the last step
+	parent *os.File // the directory of the last step
 }
 
 // arrange carries out the steps for a layer's directory, which is in tempDir.
@@ -143,7 +143,7 @@ func arrange(dir string, in io.Reader) error {
 			return err
 		}
 	}
-	for _, s := range slices.Backward(steps) { // new files change the time of their folder
+	for _, s := range slices.Backward(steps) { // new files change the time of their directory
 		if !s.Link && s.Mode != unix.S_IFCHR {
 			if err := a.at(s, a.describe); err != nil {
 				return err
@@ -243,7 +243,7 @@ func HasOutsideOwners(root string) bool {
 	return slices.ContainsFunc(layers, func(dir string) bool { return exists(filepath.Join(dir, outsideFile)) })
 }
 
-// setCapabilities gives a program its capabilities. Like Docker, it goes on where the file system has none.
+// setCapabilities gives a program its capabilities. Like Docker, it continues if the file system supports none.
 func setCapabilities(f *os.File, value string) error {
 	err := unix.Fsetxattr(int(f.Fd()), capabilityAttribute, []byte(value), 0)
 	if err != nil && !errors.Is(err, unix.EOPNOTSUPP) {
@@ -284,7 +284,7 @@ func measure(dir string) error {
 	if err := add("."); err != nil {
 		return err
 	}
-	return root.WriteFile(sizeFile, strconv.AppendInt(nil, size+blockSize, 10), 0o600) // and the folder itself
+	return root.WriteFile(sizeFile, strconv.AppendInt(nil, size+blockSize, 10), 0o600) // and the directory itself
 }
 
 // space returns how many bytes of the disk a file or directory of the store takes; 0 if it is gone.

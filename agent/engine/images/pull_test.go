@@ -155,7 +155,7 @@ func TestWrongContent(t *testing.T) {
 	}
 }
 
-// TestSharedPulls: several pulls of images with the same parts get each part once, also if the first one gives up.
+// TestSharedPulls: several pulls of images with the same parts get each part once, even if the first one gives up.
 func TestSharedPulls(t *testing.T) {
 	var mu sync.Mutex
 	requests := map[string]int{}

@@ -363,7 +363,7 @@ func (w localWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// broken reports whether a request has got no whole answer, and may get one next time. wire repeats those that have.
+// broken reports whether a request received no complete answer, and may next time. wire repeats those that did.
 func broken(err error) bool {
 	if urlErr, ok := errors.AsType[*url.Error](err); ok && urlErr.Op == "parse" {
 		return false

@@ -99,7 +99,7 @@ func (s *Store) replaceLayers(ctx context.Context, e *entry, m ocispec.Manifest,
 	for i, stem := range e.stems {
 		var err error
 		if slices.Contains(damaged, i) {
-			err = s.replaceFolder(s.own(stem), func(dir string) error {
+			err = s.replaceDir(s.own(stem), func(dir string) error {
 				return b.write(dir, func(l *splitter) error {
 					apply := func(r io.Reader) error { return l.apply(ctx, b.tree, r) }
 					return s.readLayer(ctx, e, m, i, layerReady{}, apply)
@@ -116,10 +116,10 @@ func (s *Store) replaceLayers(ctx context.Context, e *entry, m ocispec.Manifest,
 	return durable.SyncDir(filepath.Join(s.dir, layersDir))
 }
 
-// replaceFolder is produceFolder for a path that has a damaged directory. That one stays in its place until the new one
+// replaceDir is produceDir for a path that has a damaged directory. The damaged one stays in place until the new one
 // is on the disk.
-func (s directory) replaceFolder(path string, fill func(dir string) error) error {
-	return s.produceFolder(path, func(dir string) error {
+func (s directory) replaceDir(path string, fill func(dir string) error) error {
+	return s.produceDir(path, func(dir string) error {
 		if err := fill(dir); err != nil {
 			return err
 		}
@@ -134,19 +134,19 @@ func (s directory) replaceFolder(path string, fill func(dir string) error) error
 }
 
 // replacedLayers returns the damaged directories that an image's containers may still have. The caller has s.mu.
-func (s *Store) replacedLayers(e *entry, all map[string][]string) (folders []string) {
+func (s *Store) replacedLayers(e *entry, all map[string][]string) (dirs []string) {
 	for _, stem := range e.stems {
-		for _, folder := range all[stem] {
-			if strings.HasPrefix(folder, s.own(stem)+replacedMark) {
-				folders = append(folders, folder)
+		for _, dir := range all[stem] {
+			if strings.HasPrefix(dir, s.own(stem)+replacedMark) {
+				dirs = append(dirs, dir)
 			}
 		}
 	}
-	if len(folders) == 0 || !s.sharing.InUse(filepath.Join(s.own(e.top), treeFiles)) {
+	if len(dirs) == 0 || !s.sharing.InUse(filepath.Join(s.own(e.top), treeFiles)) {
 		return nil
 	}
 	s.outdated = true
-	return folders
+	return dirs
 }
 
 // useManifest makes an image depend on the blobs of another manifest, and returns its entry.

@@ -173,6 +173,6 @@ func TestRepairOfLayerInUse(t *testing.T) {
 	inUse.Store(false)
 	release()
 	if _, err := mounted.Stat("page"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the damaged folder stays without containers: %v", err)
+		t.Errorf("the damaged directory stays without containers: %v", err)
 	}
 }

@@ -155,14 +155,14 @@ func (p *packer) layers(e *entry) (digest.Digest, ocispec.Manifest, error) {
 	if err != nil {
 		return "", m, err
 	}
-	folders := p.s.unpacked(e)
+	dirs := p.s.unpacked(e)
 	var plain []ocispec.Descriptor
 	for i, l := range m.Layers {
-		if folders == nil {
+		if dirs == nil {
 			_, err = p.blob(l.Digest)
 		} else {
 			plain = append(plain, ocispec.Descriptor{Digest: e.Layers[i]})
-			plain[i].Size, err = p.folder(e.Layers[i], folders[i])
+			plain[i].Size, err = p.unpackedLayer(e.Layers[i], dirs[i])
 		}
 		if err != nil {
 			return "", m, err
@@ -178,8 +178,8 @@ func (p *packer) layers(e *entry) (digest.Digest, ocispec.Manifest, error) {
 	return id, m, err
 }
 
-// directory writes the archive of an unpacked layer once, and returns its size.
-func (p *packer) folder(d digest.Digest, dir string) (size int64, err error) {
+// unpackedLayer writes the archive of an unpacked layer once, and returns its size.
+func (p *packer) unpackedLayer(d digest.Digest, dir string) (size int64, err error) {
 	size, err = archiveSize(dir)
 	if err != nil || p.written[d] {
 		return size, err

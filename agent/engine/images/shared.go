@@ -24,7 +24,7 @@ const (
 	headersFile = "headers.gz" // the archive without the contents of its files
 	piecesFile  = "pieces.gz"  // where these belong
 	dataDir     = "data"       // contents before they have a name, and those that the layer itself has replaced
-	sizeFile    = "size"       // of the folder on the disk
+	sizeFile    = "size"       // of the directory on the disk
 	outsideFile = "outside"    // some owners are outside of the account's range, and its last ID stands in for them
 	flatFile    = "flat"       // the file system has no whiteouts, so the layer is not fit for overlays
 	listFile    = "list"       // EROFS with the files as the image describes them, without their contents
@@ -40,7 +40,7 @@ type Sharing struct {
 	IDs userns.IDs
 	// InUse reports whether a container still has a directory that Tree or Folders has returned before the image was
 	// converted. It must not call the store.
-	InUse func(folder string) bool
+	InUse func(dir string) bool
 }
 
 // OpenShared is Open for a runtime in the machine's kernel: the store keeps layers unpacked, and not as they came.
@@ -88,7 +88,7 @@ func exists(path string) bool {
 
 // unpacked returns the directories of an image's layers, the lowest first, whoever their owners are; nil if it has
 // none.
-func (s *Store) unpacked(e *entry) (folders []string) {
+func (s *Store) unpacked(e *entry) (dirs []string) {
 	tops := s.contents(layersDir)[e.top]
 	if len(tops) == 0 {
 		return nil
@@ -98,9 +98,9 @@ func (s *Store) unpacked(e *entry) (folders []string) {
 		owners = s.own("")
 	}
 	for _, stem := range e.stems {
-		folders = append(folders, stem+owners)
+		dirs = append(dirs, stem+owners)
 	}
-	return append(folders, e.top+owners)
+	return append(dirs, e.top+owners)
 }
 
 // openLayer returns the archive of an image's layer, as it came or made of its directory.
@@ -109,16 +109,16 @@ func (s *Store) openLayer(e *entry, m ocispec.Manifest, i int) (io.ReadCloser, e
 	if !errors.Is(err, fs.ErrNotExist) {
 		return f, err
 	}
-	folders := s.unpacked(e)
-	if folders == nil {
+	dirs := s.unpacked(e)
+	if dirs == nil {
 		return nil, err
 	}
-	return asOwnersReader(joinName, folders[i]), nil
+	return asOwnersReader(joinName, dirs[i]), nil
 }
 
 // Folders returns an image of a store from OpenShared: the lower directories of an overlay, the highest first, and what
 // OpenFiles, Unpack and UnpackCommand take. There are no directories if the file system cannot have such overlays.
-func (s *Store) Folders(id digest.Digest) (root string, folders []string, err error) {
+func (s *Store) Folders(id digest.Digest) (root string, dirs []string, err error) {
 	if root, err = s.convert(context.Background(), id); err != nil {
 		return "", nil, err
 	}
@@ -127,9 +127,9 @@ func (s *Store) Folders(id digest.Digest) (root string, folders []string, err er
 		if exists(filepath.Join(l, flatFile)) {
 			return root, nil, nil
 		}
-		folders = append(folders, filepath.Join(l, treeFiles))
+		dirs = append(dirs, filepath.Join(l, treeFiles))
 	}
-	return root, folders, err
+	return root, dirs, err
 }
 
 // layersOf returns the directories of an image's layers, beginning with its top layer.
@@ -178,7 +178,7 @@ func (s *Store) makeLayers(ctx context.Context, e *entry, m ocispec.Manifest, r 
 		for i := len(b.layers); i < len(e.stems); i++ {
 			stem := e.stems[i]
 			existed, err := s.once(ctx, s.own(stem), func(*job) {}, func(*job) error {
-				return s.produceFolder(s.own(stem), func(dir string) error {
+				return s.produceDir(s.own(stem), func(dir string) error {
 					return b.write(dir, func(l *splitter) error {
 						return s.readLayer(ctx, e, m, i, r, func(r io.Reader) error { return l.apply(ctx, b.tree, r) })
 					})
@@ -195,7 +195,7 @@ func (s *Store) makeLayers(ctx context.Context, e *entry, m ocispec.Manifest, r 
 		if r.step {
 			s.building.Store(b.clone())
 		}
-		err := s.produceFolder(top, func(dir string) error {
+		err := s.produceDir(top, func(dir string) error {
 			if err := b.finish(dir); err != nil {
 				return err
 			}
@@ -213,8 +213,8 @@ func (s *Store) makeLayers(ctx context.Context, e *entry, m ocispec.Manifest, r 
 	return err
 }
 
-// produceFolder fills a new directory, and puts it at its path when it is complete.
-func (s directory) produceFolder(path string, fill func(dir string) error) error {
+// produceDir fills a new directory, and puts it at its path when it is complete.
+func (s directory) produceDir(path string, fill func(dir string) error) error {
 	dir, err := os.MkdirTemp(filepath.Join(s.dir, tempDir), "")
 	if err != nil {
 		return err

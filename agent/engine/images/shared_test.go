@@ -104,7 +104,7 @@ func describedRoot(t *testing.T, root string) map[string]string {
 }
 
 // describedOverlay asks the kernel, which takes root.
-func describedOverlay(t *testing.T, folders []string) (list map[string]string) {
+func describedOverlay(t *testing.T, dirs []string) (list map[string]string) {
 	t.Helper()
 	to, failed := t.TempDir(), make(chan error)
 	go func() {
@@ -114,7 +114,7 @@ func describedOverlay(t *testing.T, folders []string) (list map[string]string) {
 			err = unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, "")
 		}
 		if err == nil {
-			err = unix.Mount("overlay", to, "overlay", 0, "userxattr,lowerdir="+strings.Join(folders, ":"))
+			err = unix.Mount("overlay", to, "overlay", 0, "userxattr,lowerdir="+strings.Join(dirs, ":"))
 		}
 		if err == nil {
 			list, err = described(os.DirFS(to))
@@ -128,7 +128,7 @@ func describedOverlay(t *testing.T, folders []string) (list map[string]string) {
 	return list
 }
 
-func folders(t *testing.T, s *Store, id digest.Digest) (string, []string) {
+func overlayDirs(t *testing.T, s *Store, id digest.Digest) (string, []string) {
 	t.Helper()
 	root, list, err := s.Folders(id)
 	if err != nil {
@@ -205,7 +205,7 @@ func TestSharedFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		root, lower := folders(t, s, i.id())
+		root, lower := overlayDirs(t, s, i.id())
 		got := map[string]map[string]string{"list": describedRoot(t, root), "copy": copied(t, s, i.id())}
 		if os.Getuid() == 0 && lower != nil {
 			got["overlay"] = describedOverlay(t, lower)
@@ -231,7 +231,7 @@ func TestSharedLookup(t *testing.T) {
 		[]file{text("d/c", "2"), hardlink("d/d", "d/c"), text(".wh.f", ""), text(".wh.e", "")},
 		[]file{dir("e/"), symlink("f/up", "../../d"), symlink("f/root", "/f/up/c")})
 	loaded(t, s, i)
-	root, _ := folders(t, s, i.id())
+	root, _ := overlayDirs(t, s, i.id())
 	files, done, err := OpenFiles(root)
 	if err != nil {
 		t.Fatal(err)
@@ -291,7 +291,7 @@ func TestSharedArchives(t *testing.T) {
 		if !bytes.Contains(saved.Bytes(), data) {
 			t.Errorf("archive %d has changed", n)
 		}
-		_, lower := folders(t, s, i.ID)
+		_, lower := overlayDirs(t, s, i.ID)
 		if info, err := os.Stat(lower[1] + "/sparse \xff\n"); n > 1 && (err != nil || info.Size() != 2<<20) {
 			t.Errorf("the sparse file of archive %d: %v, %v", n, info, err)
 		}
@@ -390,7 +390,7 @@ func TestConvert(t *testing.T) {
 		s.Close()
 		s = openIn(t, dir, sharing)
 		if sharing != nil {
-			folders(t, s, i.id())
+			overlayDirs(t, s, i.id())
 			s.stop() // the conversion in the background has cleaned up then
 		}
 		if diff := cmp.Diff(want, copied(t, s, i.id())); diff != "" {
@@ -399,7 +399,7 @@ func TestConvert(t *testing.T) {
 	}
 
 	inUse := true
-	reopen(&Sharing{IDs: userns.Own(), InUse: func(folder string) bool { return inUse && folder == tree }})
+	reopen(&Sharing{IDs: userns.Own(), InUse: func(dir string) bool { return inUse && dir == tree }})
 	if exists(blob) || exists(file) || !exists(tree) {
 		t.Errorf("after the conversion: blob %t, EROFS %t, tree %t", exists(blob), exists(file), exists(tree))
 	}
@@ -413,13 +413,13 @@ func TestConvert(t *testing.T) {
 		t.Error("the tree outlives its last container")
 	}
 
-	before, _ := folders(t, s, i.id())
+	before, _ := overlayDirs(t, s, i.id())
 	other := userns.Available()
 	if os.Getuid() == 0 { // root has all IDs, so only the name changes
 		other.UIDs = []syscall.SysProcIDMap{{Size: 65536}}
 	}
 	reopen(unused(other))
-	now, _ := folders(t, s, i.id())
+	now, _ := overlayDirs(t, s, i.id())
 	if layers, _ := os.ReadDir(filepath.Join(dir, layersDir)); len(layers) != 3 || (now == before) != other.Single() {
 		t.Errorf("with other owners: %v", layers)
 	}
@@ -460,14 +460,14 @@ func TestConvertInterrupted(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(first, treeFiles), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	root, _ := folders(t, openIn(t, dir, s.sharing), i.id())
+	root, _ := overlayDirs(t, openIn(t, dir, s.sharing), i.id())
 	if diff := cmp.Diff(want, describedRoot(t, root)); diff != "" {
 		t.Error(diff)
 	}
 }
 
-// TestTooManyFolders: the directories that paths imply count, in both kinds of stores.
-func TestTooManyFolders(t *testing.T) {
+// TestTooManyDirectories: the directories that paths imply count, in both kinds of stores.
+func TestTooManyDirectories(t *testing.T) {
 	var layer []file
 	for n := range 2000 {
 		layer = append(layer, text(fmt.Sprint(n, strings.Repeat("/d", 2000), "/f"), ""))

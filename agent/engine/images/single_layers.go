@@ -98,8 +98,8 @@ func (s *Store) layerSize(ctx context.Context, e *entry, m ocispec.Manifest, i i
 	if known {
 		return size, nil
 	}
-	if folders := s.unpacked(e); folders != nil {
-		size, err = archiveSize(folders[i])
+	if dirs := s.unpacked(e); dirs != nil {
+		size, err = archiveSize(dirs[i])
 	} else {
 		err = s.readLayer(ctx, e, m, i, layerReady{}, func(r io.Reader) (err error) {
 			size, err = io.Copy(io.Discard, r)

@@ -136,7 +136,7 @@ func (r *repository) manifest(ctx context.Context, version string) (data []byte,
 // errDownload: no source has delivered a blob.
 var errDownload = errors.New("download")
 
-// blob copies a blob to w, and counts the bytes. A source goes on where the one before has given up.
+// blob copies a blob to w, and counts the bytes. Each source continues where the previous one gave up.
 func (r *repository) blob(ctx context.Context, d ocispec.Descriptor, w io.Writer, count func(int)) error {
 	sum, at := d.Digest.Verifier(), int64(0)
 	err := r.each(ctx, func(r *repository) (err error) {

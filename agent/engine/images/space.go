@@ -35,11 +35,11 @@ func (s directory) contents(dirs ...string) map[string][]string {
 // its other forms, as soon as no container has them. The caller has s.mu.
 func (s *Store) needs(e *entry, all map[string][]string) []string {
 	converted := s.sharing != nil && slices.Contains(all[e.top], s.own(e.top))
-	stays := func(folder string) bool {
-		if !converted || folder == s.own(e.top) {
+	stays := func(dir string) bool {
+		if !converted || dir == s.own(e.top) {
 			return true
 		}
-		used := s.sharing.InUse(filepath.Join(folder, treeFiles))
+		used := s.sharing.InUse(filepath.Join(dir, treeFiles))
 		s.outdated = s.outdated || used
 		return used
 	}
@@ -91,7 +91,7 @@ func (s *Store) sweep() {
 }
 
 // unlock releases s.mu, and then removes what sweep has given up: that takes seconds for large files. It returns how
-// many bytes the disk has got back.
+// many bytes were freed.
 func (s *Store) unlock() (freed int64) {
 	trash, stale := s.trash, s.indexStale
 	s.trash, s.indexStale = nil, false

@@ -19,7 +19,7 @@ import (
 type piece struct {
 	before int64  // bytes of the headers since the last piece
 	size   int64  // bytes that the headers lack here
-	path   string // of the content, in the layer's folder
+	path   string // of the content, in the layer's directory
 }
 
 // pieceFormat is a line of piecesFile.

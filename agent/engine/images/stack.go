@@ -27,7 +27,7 @@ import (
 type stack struct {
 	s      *Store
 	tree   *tree
-	layers []string // the folders so far
+	layers []string // the directories so far
 }
 
 // newStack returns a stack for an image: with its lower layers if a build has just had those, else empty.
@@ -93,7 +93,7 @@ func (b *stack) write(dir string, change func(*splitter) error) error {
 	}
 	var steps bytes.Buffer
 	err := gob.NewEncoder(&steps).Encode(d.steps)
-	if err := errors.Join(err, b.s.room(d.folders*blockSize), l.writePieces(), d.writeList()); err != nil {
+	if err := errors.Join(err, b.s.room(d.dirs*blockSize), l.writePieces(), d.writeList()); err != nil {
 		return err
 	}
 	if err := b.noteOutside(dir, d.steps); err != nil {
@@ -131,11 +131,11 @@ func (i *inode) snapshot() *inode {
 // difference collects the steps for a layer's directory.
 type difference struct {
 	*stack
-	layer   *splitter
-	steps   []step
-	folders int64
-	memory  budget
-	lower   map[int][]piece // of the layers that hard links lead to
+	layer  *splitter
+	steps  []step
+	dirs   int64
+	memory budget
+	lower  map[int][]piece // of the layers that hard links lead to
 }
 
 // add adds the steps by which a path changes from old to now. Either may be nil.
@@ -159,7 +159,7 @@ func (d *difference) add(name string, old, now *inode) error {
 	}
 	switch s.Mode & unix.S_IFMT {
 	case unix.S_IFDIR:
-		return d.addFolder(s, old, now)
+		return d.addDir(s, old, now)
 	case unix.S_IFREG:
 		if err := d.find(&s, now); err != nil {
 			return err
@@ -169,9 +169,9 @@ func (d *difference) add(name string, old, now *inode) error {
 	return d.memory.spend(len(s.Path) + len(s.From))
 }
 
-// addFolder adds a directory if it, or something in it, has changed. What is gone gets a whiteout, so that no directory
+// addDir adds a directory if it, or something in it, has changed. What is gone gets a whiteout, so that no directory
 // has to be opaque: that takes extended attributes.
-func (d *difference) addFolder(s step, old, now *inode) error {
+func (d *difference) addDir(s step, old, now *inode) error {
 	isNew := old == nil || !old.isDir() || s.Path == treeFiles
 	old = cmp.Or(old, &inode{})
 	d.steps = append(d.steps, s)
@@ -190,13 +190,13 @@ func (d *difference) addFolder(s step, old, now *inode) error {
 		d.steps = d.steps[:count-1]
 		return nil
 	}
-	d.folders++
+	d.dirs++
 	return d.memory.spend(len(s.Path))
 }
 
 // writeList writes listFile.
 func (d *difference) writeList() error {
-	folders := map[string]*inode{".": {children: map[string]child{}}}
+	dirs := map[string]*inode{".": {children: map[string]child{}}}
 	for _, s := range d.steps {
 		i := s.inode
 		switch {
@@ -204,18 +204,18 @@ func (d *difference) writeList() error {
 			i = &inode{mode: unix.S_IFCHR}
 		case i.isDir():
 			i = &inode{mode: i.mode, uid: i.uid, gid: i.gid, mtime: i.mtime, nsec: i.nsec, children: map[string]child{}}
-			folders[s.Path] = i
+			dirs[s.Path] = i
 		case i.kind() == unix.S_IFLNK:
 			i.block = 0 // with a hard link, it may be in a lower layer's list, too
 		}
 		i.place = -1
-		folders[path.Dir(s.Path)].children[path.Base(s.Path)] = child{inode: i}
+		dirs[path.Dir(s.Path)].children[path.Base(s.Path)] = child{inode: i}
 	}
 	f, err := os.Create(filepath.Join(d.layer.dir, listFile))
 	if err != nil {
 		return err
 	}
-	return errors.Join(newEROFS(f, d.s.room).finish(folders[treeFiles], nil), f.Close())
+	return errors.Join(newEROFS(f, d.s.room).finish(dirs[treeFiles], nil), f.Close())
 }
 
 // find sets where the content of a regular file is.

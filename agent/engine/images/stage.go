@@ -144,8 +144,8 @@ func (st *stage) Capabilities(ctx context.Context, name string) (string, error) 
 
 // headers calls use with the archive of a layer, in which the contents of files may be wrong.
 func (st *stage) headers(ctx context.Context, layer int, use func(io.Reader) error) error {
-	if folders := st.s.unpacked(st.e); folders != nil {
-		return joined(folders[layer], func(string) (io.ReadCloser, error) { return unread{}, nil }, use)
+	if dirs := st.s.unpacked(st.e); dirs != nil {
+		return joined(dirs[layer], func(string) (io.ReadCloser, error) { return unread{}, nil }, use)
 	}
 	f, err := os.Open(st.s.blob(st.m.Layers[layer].Digest))
 	if err != nil {

@@ -274,7 +274,7 @@ func (s Steps) StepsSize() (total int64) {
 }
 
 // PruneSteps removes the results of steps that have no key or were last used before a time, and the least recently used
-// ones until StepsSize is within limit. It returns how many bytes the disk has got back. No build may be running.
+// ones until StepsSize is within limit. It returns the number of bytes freed. No build may be running.
 func (s Steps) PruneSteps(limit int64, before time.Time) (freed int64, err error) {
 	s.building.Store(nil)
 	counted, kept := map[string]int64{}, 0

@@ -59,7 +59,7 @@ func rootOf(t testing.TB, s *Store, id digest.Digest) string {
 func TestStepsFiles(t *testing.T) {
 	inBothForms(t, func(t *testing.T, s *Store) {
 		base := []file{text("linked", "one"), symlink("long", strings.Repeat("x/", 2040))}
-		for i := range 300 { // a folder of several blocks
+		for i := range 300 { // a directory of several blocks
 			base = append(base, text(fmt.Sprintf("many/%030d", i), ""))
 		}
 		r, compared := rand.New(rand.NewPCG(3, 4)), 0
@@ -171,7 +171,7 @@ func TestStage(t *testing.T) {
 func TestClosedFiles(t *testing.T) {
 	s := openShared(t)
 	id := extended(t, s, "", "", file{name: "a", data: noise(1 << 20), mode: 0o1000}, text("b", "second"))
-	_, lower := folders(t, s, id)
+	_, lower := overlayDirs(t, s, id)
 	var c closedFiles
 	defer c.close()
 	read := func(name string, size, limit int64) (string, error) {
@@ -300,7 +300,7 @@ func BenchmarkStep(b *testing.B) {
 			s := open(b)
 			s.sharing = sharing
 			if os.Mkdir(filepath.Join(s.dir, layersDir), 0o700) != nil {
-				b.Fatal("no folder for layers")
+				b.Fatal("no directory for layers")
 			}
 			base := extended(b, s, "", "", files...)
 			for id, i := base, 0; b.Loop(); i++ {

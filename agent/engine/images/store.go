@@ -166,7 +166,7 @@ func (s *Store) load() error {
 		if err == nil && e.ID != id {
 			err = errors.New("its manifest belongs to another image")
 		}
-		if err != nil { // somebody has changed the folder; the image can be pulled again
+		if err != nil { // the directory was changed from outside; the image can be pulled again
 			s.log.Error("an image in the store is damaged, and is removed", "image", id, "err", err)
 			continue
 		}
@@ -217,8 +217,8 @@ func (s *Store) read(manifest digest.Digest) (*entry, error) {
 	for _, l := range m.Layers {
 		e.files = append(e.files, s.blob(l.Digest))
 	}
-	if folders := s.unpacked(e); folders != nil {
-		for _, f := range folders {
+	if dirs := s.unpacked(e); dirs != nil {
+		for _, f := range dirs {
 			if _, err := os.Stat(f); err != nil {
 				return nil, err
 			}

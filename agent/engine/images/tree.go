@@ -21,7 +21,7 @@ const (
 	maxSize    = 256 << 30 // as for copies between nodes
 	maxName    = 255
 	maxFollows = 40
-	maxDepth   = 2048 // of folders
+	maxDepth   = 2048 // of directories
 )
 
 // budget is the memory that is left for the list of an image's files, in bytes.
@@ -29,8 +29,8 @@ type budget int
 
 // What a file, and a directory besides, take of it, without their names.
 const (
-	fileCost   = 200
-	folderCost = 400
+	fileCost = 200
+	dirCost  = 400
 )
 
 // newBudget returns a sixteenth of the machine's memory, within bounds: enough for 300,000 to 1,200,000 files.
@@ -51,7 +51,7 @@ func (b *budget) spend(bytes int) error {
 // Names by which a layer removes what lower layers have.
 const (
 	whiteout       = ".wh."
-	whiteoutOpaque = ".wh..wh..opq" // everything in the folder
+	whiteoutOpaque = ".wh..wh..opq" // everything in the directory
 	whiteoutOther  = ".wh..wh."     // notes of AUFS
 )
 
@@ -74,7 +74,7 @@ type tree struct {
 	// capabilities are those of programs, and capable the paths of the first few.
 	capabilities map[*inode]string
 	capable      []string
-	nsec         uint32 // the time of folders that no layer describes
+	nsec         uint32 // the time of directories that no layer describes
 }
 
 func newTree(out *erofsWriter) *tree {
@@ -114,7 +114,7 @@ func (t *tree) add(h *tar.Header, r io.Reader) error {
 	if err := t.memory.spend(len(base) + len(h.Linkname) + len(h.PAXRecords[capabilityRecord])); err != nil {
 		return err
 	}
-	if name == "." { // as in Docker, the root folder is root's and open to all
+	if name == "." { // as in Docker, the root directory is root's and open to all
 		return nil
 	}
 	if len(base) > maxName+len(whiteout) {
@@ -176,7 +176,7 @@ func (t *tree) inode(h *tar.Header, r io.Reader) (*inode, error) {
 	case tar.TypeDir:
 		i.mode |= unix.S_IFDIR
 		i.children = map[string]child{}
-		t.memory -= folderCost
+		t.memory -= dirCost
 	case tar.TypeSymlink:
 		if h.Linkname == "" || len(h.Linkname) > maxTarget {
 			return nil, fmt.Errorf("a symbolic link to a path of %d bytes", len(h.Linkname))
@@ -243,7 +243,7 @@ func (t *tree) linked(target string) (*inode, error) {
 	return to.inode, nil
 }
 
-var errNoFolder = errors.New("there is no such directory")
+var errNoDir = errors.New("there is no such directory")
 
 // findDir returns the directory at a path, or errNoDir.
 func (t *tree) findDir(name string) (*inode, error) { return t.resolveDir(name, false) }
@@ -254,7 +254,7 @@ func (t *tree) makeDir(name string) (*inode, error) { return t.resolveDir(name, 
 // resolveDir follows symlinks as a container does: they cannot lead out of the root. With create, it creates the
 // missing directories.
 func (t *tree) resolveDir(name string, create bool) (*inode, error) {
-	way := []*inode{t.root} // the folders down to the current one
+	way := []*inode{t.root} // the directories down to the current one
 	rest := strings.Split(name, "/")
 	for follows := 0; len(rest) > 0; {
 		part := rest[0]
@@ -281,12 +281,12 @@ func (t *tree) resolveDir(name string, create bool) (*inode, error) {
 		}
 		if next == nil || !next.isDir() {
 			if !create {
-				return nil, errNoFolder
+				return nil, errNoDir
 			}
 			if len(part) > maxName {
 				return nil, fmt.Errorf("a directory's name has more than %d bytes", maxName)
 			}
-			if err := t.memory.spend(folderCost + len(part)); err != nil {
+			if err := t.memory.spend(dirCost + len(part)); err != nil {
 				return nil, err
 			}
 			next = &inode{mode: unix.S_IFDIR | 0o755, children: map[string]child{}, place: -1, nsec: t.nsec}

@@ -23,7 +23,7 @@ import (
 // file is a file in a layer or an archive.
 type file struct {
 	name, data, link string
-	kind             byte // regular, or a folder if the name ends with a slash
+	kind             byte // regular, or a directory if the name ends with a slash
 	mode             int64
 	uid, gid         int
 	major, minor     int64
@@ -186,12 +186,12 @@ func TestLayers(t *testing.T) {
 			map[string]string{"": "40755 0:0", "/a": "100644 0:0 1 2", "/e": "40755 0:0"},
 		},
 		{
-			"a folder keeps its files when its mode changes",
+			"a directory keeps its files when its mode changes",
 			[][]file{{{name: "d/", mode: 0o700}, text("d/x", "1")}, {dir("d/")}},
 			map[string]string{"": "40755 0:0", "/d": "40755 0:0", "/d/x": "100644 0:0 1 1"},
 		},
 		{
-			"a folder becomes a file, and a file a folder",
+			"a directory becomes a file, and a file a directory",
 			[][]file{
 				{{name: "d/", mode: 0o700}, text("d/x", ""), text("f", "")},
 				{text("d", "1"), dir("f/"), text("f/y", "")},
@@ -199,7 +199,7 @@ func TestLayers(t *testing.T) {
 			map[string]string{"": "40755 0:0", "/d": "100644 0:0 1 1", "/f": "40755 0:0", "/f/y": "100644 0:0 1 "},
 		},
 		{
-			"an opaque folder hides lower layers only, whatever the order",
+			"an opaque directory hides lower layers only, whatever the order",
 			[][]file{
 				{dir("d/"), text("d/old", ""), dir("d/sub/"), text("d/sub/old", "")},
 				{dir("d/"), text("d/new", ""), text("d/sub/new", ""), text("d/.wh..wh..opq", ""), text("d/later", "")},
@@ -275,8 +275,8 @@ func TestLayerBomb(t *testing.T) {
 	}
 }
 
-// TestLargeFolders: directories and links with more than a block.
-func TestLargeFolders(t *testing.T) {
+// TestLargeDirectories: directories and links with more than a block.
+func TestLargeDirectories(t *testing.T) {
 	var files []file
 	want := map[string]string{"": "40755 0:0"}
 	for i := range 3000 {

@@ -39,7 +39,7 @@ func (s *Store) Tree(id digest.Digest, ids userns.IDs) (string, error) {
 	defer o.end()
 	o.hold(root, path)
 	_, err = s.once(context.Background(), path, func(*job) {}, func(*job) error {
-		return s.produceFolder(path, func(dir string) error {
+		return s.produceDir(path, func(dir string) error {
 			files := filepath.Join(dir, treeFiles)
 			if err := os.Mkdir(files, 0o755); err != nil {
 				return err
@@ -79,7 +79,7 @@ func Unpack(root, dir, to string, ids userns.IDs) error {
 	return asOwners(ids, target, nil, unpackName, root, dir, "/proc/self/fd/0")
 }
 
-// unpack is Unpack in this process. If it has a single user, all files belong to that one.
+// unpack is Unpack in this process. If it has a single user, all files belong to that user.
 func unpack(file, dir, to string) error {
 	from, done, err := OpenFiles(file)
 	if err != nil {
@@ -108,7 +108,7 @@ func unpack(file, dir, to string) error {
 	if err != nil {
 		return err
 	}
-	for _, f := range slices.Backward(u.folders) { // they may forbid writing, and writing changes their time
+	for _, f := range slices.Backward(u.dirs) { // they may forbid writing, and writing changes their time
 		if err := u.describe(f.name, f.info); err != nil {
 			return err
 		}
@@ -118,11 +118,11 @@ func unpack(file, dir, to string) error {
 
 // unpacking is a copy under way.
 type unpacking struct {
-	from    fs.FS
-	to      *os.Root
-	owners  *userns.IDs
-	folders []unpackedFolder
-	links   map[fileID]string // the first names of files that have several
+	from   fs.FS
+	to     *os.Root
+	owners *userns.IDs
+	dirs   []unpackedDir
+	links  map[fileID]string // the first names of files that have several
 }
 
 // fileID tells files apart. Each layer numbers its own.
@@ -138,7 +138,7 @@ func idOf(f fs.File, s stored) fileID {
 	return fileID{inode: s.Ino()}
 }
 
-type unpackedFolder struct {
+type unpackedDir struct {
 	name string
 	info fs.FileInfo
 }
@@ -158,7 +158,7 @@ func (u *unpacking) add(name, target string, d fs.DirEntry) error {
 	}
 	switch info.Mode().Type() {
 	case fs.ModeDir:
-		u.folders = append(u.folders, unpackedFolder{target, info})
+		u.dirs = append(u.dirs, unpackedDir{target, info})
 		if target == "." {
 			return nil
 		}

@@ -42,7 +42,7 @@ func Check() error {
 	return nil
 }
 
-// CheckPtrace traces a child, as the sentry does to start each process, and the supervisor of pretended users. With
+// CheckPtrace traces a child, as the sentry does to start each process, and the supervisor of emulated users. With
 // inNamespace it is enough if that works in a user namespace, as it still does with kernel.yama.ptrace_scope=2.
 func CheckPtrace(inNamespace bool) error {
 	scope, _ := os.ReadFile("/proc/sys/kernel/yama/ptrace_scope")

@@ -14,7 +14,7 @@ import (
 func TestInstall(t *testing.T) {
 	other, err := os.MkdirTemp("/dev/shm", "install-*") // most likely another file system than the program's
 	if err != nil {
-		skiptest.Lacks(t, "needs a folder in /dev/shm: %v", err)
+		skiptest.Lacks(t, "needs a directory in /dev/shm: %v", err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(other) })
 	program, err := os.Stat(self)

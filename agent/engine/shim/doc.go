@@ -1,14 +1,14 @@
 // Package shim is the process beside each container of the built-in engine. It lives as long as the container, and does
-// not depend on the engine: so containers go on while the node is restarted or upgraded.
+// not depend on the engine, so containers keep running while the node is restarted or upgraded.
 //
 // A shim is this program, started as "meshswarm shim DIR", in the namespaces that its container shares with others. It
 // starts the native runtime's launchers, calls another OCI runtime, or runs a program directly (the sandbox that owns a
-// task's network). It writes the output to
-// the container's log, and the exit code to a file. On a socket in DIR it takes requests of the engine: signals, other
-// processes in the container, connections to its input and output, and the start of other containers in the same
-// namespaces. Nobody else can enter them: a process without privileges cannot join the namespaces of another.
+// task's network). It writes the output to the container's log, and the exit code to a file. On a socket in DIR it
+// takes the engine's requests: signals, other processes in the container, connections to its input and output, and the
+// start of other containers in the same namespaces. Only the shim can do the last, because a process without privileges
+// cannot join the namespaces of another.
 //
-//	protocol.go   the files of a container's folder, and the messages
+//	protocol.go   the files of a container's directory, and the messages
 //	client.go     the engine's side; paused.go: pauses that the engine has not made
 //	main.go       the container's life: start, wait, exit code; panic.go: why gVisor has failed
 //	prepare.go    what is set up before the start; rootfs.go: root file systems for runtimes in the machine's kernel

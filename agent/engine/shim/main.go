@@ -74,7 +74,7 @@ type shim struct {
 	pid       int
 	first     int          // a pidfd of the container's first process, if that is the machine's
 	used      atomic.Int64 // bytes of memory, as the guard has last read them
-	group     *os.File     // the folder of the container's control group; nil: none
+	group     *os.File     // the directory of the container's control group; nil: none
 	// ranOut is set when the guard has killed a process for its memory. ooms has a value for each one that the engine
 	// has not heard of.
 	ranOut atomic.Bool

@@ -157,7 +157,7 @@ func footprints(pids []int, read func(pid int) (anonymous, shared int64, err err
 }
 
 // certain returns footprints whose sum is not too high. A process' share grows when others end, so one pass over
-// processes that are ending counts the same pages several times. Of two passes, the lower figure of each does not.
+// processes that are ending counts the same pages several times. Of two passes, the lower value of each does not.
 func certain(pids []int, read func(pid int) (anonymous, shared int64, err error)) []footprint {
 	all := footprints(pids, read)
 	for i, again := range footprints(pids, read) {

@@ -11,7 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-// Memory of a process counts when it is used, also if it belongs to a file that is only in memory.
+// Memory of a process counts when it is used, even if it belongs to a file that is only in memory.
 func TestUsage(t *testing.T) {
 	const size = 64 << 20
 	u := Usage{Pid: os.Getpid()}

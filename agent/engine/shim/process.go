@@ -34,7 +34,7 @@ type process struct {
 }
 
 // supervised returns what a launcher does to put a command of another runtime under the supervisor; nil: there is none.
-// The container's processes inherit the filter, and the runtime's change of the user is pretended like any other.
+// The container's processes inherit the filter, and the runtime's change of the user is emulated like any other.
 // It leaves out the groups, because the kernel would refuse them.
 func (s *shim) supervised(cmd *exec.Cmd, groups []uint32) *native.Config {
 	if s.supervisor == nil {
@@ -64,7 +64,7 @@ func (s *shim) start(cmd *exec.Cmd, launch *native.Config) (*process, error) {
 			return nil, err
 		}
 		defer launcher.Close()
-		launch.Pretended, launch.Filters = s.spec.Supervisor.Users, s.spec.Filters
+		launch.Emulated, launch.Filters = s.spec.Supervisor.Users, s.spec.Filters
 		if s.spec.Corrections != nil {
 			launch.Filters = append([][]byte{s.spec.Corrections}, launch.Filters...)
 		}

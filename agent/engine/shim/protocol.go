@@ -165,7 +165,7 @@ type Exit struct {
 	OOM      bool      `json:"oom,omitempty"`
 	Error    string    `json:"error,omitempty"` // it did not start, or its runtime died
 	Finished time.Time `json:"finished"`
-	// With pretended users, these describe a process that has failed soon after its start: its user, unless that is
+	// With emulated users, these describe a process that has failed soon after its start: its user, unless that is
 	// root, and its name if it is a set-user-ID program.
 	UID    uint32 `json:"uid,omitempty"`
 	GID    uint32 `json:"gid,omitempty"`
@@ -227,7 +227,7 @@ type reply struct {
 	Started int    `json:"started,omitempty"` // a process ID of the host
 	Exit    *Exit  `json:"exit,omitempty"`
 	OOM     bool   `json:"oom,omitempty"`   // a process has been killed for its memory
-	Unmet   string `json:"unmet,omitempty"` // a program that pretended users cannot satisfy
+	Unmet   string `json:"unmet,omitempty"` // a program that emulated users cannot satisfy
 }
 
 // maxRequest bounds a request; maxFiles are the most descriptors that come with one.

@@ -28,7 +28,7 @@ type Native struct {
 	SingleUser bool `json:"single_user,omitempty"`
 }
 
-// Folders of a container with its files.
+// The directories that hold a container's files.
 const (
 	changesDir = "changes" // above the image's
 	workDir    = "work"    // of the overlay
@@ -72,7 +72,7 @@ func (n *Native) overlay(dir, to string, volatile bool) error {
 		return err
 	}
 	if err := os.Mkdir(changes, 0o755); err == nil {
-		if err := os.Chmod(changes, 0o755); err != nil { // it is the root folder, whatever the umask
+		if err := os.Chmod(changes, 0o755); err != nil { // it is the root directory, whatever the umask
 			return err
 		}
 	} else if !errors.Is(err, fs.ErrExist) {

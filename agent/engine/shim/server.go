@@ -248,7 +248,7 @@ func (s *shim) attach(r request, files []*os.File) error {
 }
 
 // Start starts the shim of a container's directory in new namespaces that belong to a user namespace with the given
-// IDs, or in those of this process if ids is nil. With pretended users, it gets a user namespace where the account is
+// IDs, or in those of this process if ids is nil. With emulated users, it gets a user namespace where the account is
 // the owner of the container's files. A Spec with Plain gets no namespace. It returns the shim's process ID.
 func Start(dir string, attr *syscall.SysProcAttr, ids *userns.IDs) (pid int, err error) {
 	log, err := os.OpenFile(filepath.Join(dir, RuntimeLog), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)

@@ -53,7 +53,7 @@ RUN write third
 	}
 }
 
-// TestMountedContent: a step runs again when a mount has other files, also if their path looks like a pattern.
+// TestMountedContent: a step runs again when a mount has other files, even if their path looks like a pattern.
 func TestMountedContent(t *testing.T) {
 	n := newNode(t)
 	for _, mount := range []string{"type=bind", "type=bind,from=files", "type=cache,from=files"} {

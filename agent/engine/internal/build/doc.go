@@ -9,6 +9,7 @@
 // key is a digest of the layers below, the instruction with its variables expanded, the content that it reads, and the
 // request's hosts and limits. It has neither secrets nor proxies. Times in the result are those of its steps, so the
 // same steps give the same image.
+//
 // A build that fails keeps the steps that were complete, and nothing else. The cache is pruned between builds.
 //
 // Secrets stay in memory, and their values are masked in the output of commands.

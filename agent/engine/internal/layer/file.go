@@ -35,7 +35,7 @@ type file struct {
 	children     map[string]*file
 	// implied: a directory that is only on the way to other files. It does not change one that exists.
 	implied bool
-	// changed: it belongs into the layer. source numbers what it was copied with: hard links stay only within that.
+	// changed: it belongs in the layer. source numbers what it was copied with: hard links stay only within that.
 	changed bool
 	source  int
 	// image has the children of a directory that have not been looked up yet, below path.

@@ -8,7 +8,7 @@
 // the sentry.
 //
 // Only the calls that take or test a lock are replaced. gVisor releases locks as before, also when a descriptor is
-// closed or a process ends, and then notifies those who wait for the table. One of them is this package, which releases
+// closed or a process ends, and then notifies the table's waiters. One of them is this package, which releases
 // on the machine what the table no longer has.
 //
 // A call that waits for a lock of the same container sleeps in gVisor's queue. One that waits for another holder has a

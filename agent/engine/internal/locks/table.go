@@ -27,7 +27,7 @@ func (s span) argument() unix.Flock_t {
 	return arg
 }
 
-// A request is a lock that somebody wants. The pid of an OFD lock is -1.
+// A request is a lock that an owner asks for. The pid of an OFD lock is -1.
 type request struct {
 	span
 	owner lock.UniqueID

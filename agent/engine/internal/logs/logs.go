@@ -66,7 +66,7 @@ func (q Query) counts(line []byte) bool {
 }
 
 // Read calls f for the wanted lines of the log in a container's directory, until f returns false. A query that follows
-// the log goes on until ended reports that nothing more will be written.
+// the log continues until ended reports that nothing more will be written.
 func Read(ctx context.Context, dir string, q Query, ended func() bool, f func(shim.Entry) bool) error {
 	r := reader{path: filepath.Join(dir, shim.LogFile), buffer: make([]byte, logChunk), follows: q.follow}
 	defer func() { closeAll(r.files) }()

@@ -4,8 +4,8 @@
 // The shim starts this program as a launcher, and sends it a Config. The launcher does what that says, and replaces
 // itself with the container's program. So the shim is the parent of each process, and nothing else stays beside it.
 //
-// The launcher of a container's first process is born in new namespaces, and builds the container's file system. That
-// of `docker exec` is born in the container's namespaces: a thread of the shim joins them first (Join). A Go process
+// The launcher of a container's first process starts in new namespaces, and builds the container's file system. That
+// of `docker exec` starts in the container's namespaces: a thread of the shim joins them first (Join). A Go process
 // cannot join a user namespace, so a container has that of its shim.
 //
 // An image is not trusted, and another container may change a volume meanwhile. So each path is resolved by the kernel

@@ -29,8 +29,8 @@ type Config struct {
 	Container *specs.Spec `json:"container,omitempty"`
 	// Process is what the launcher becomes. Without capabilities it is another runtime, and keeps all that it has.
 	Process *specs.Process `json:"process"`
-	// Pretended: the process keeps the launcher's user, and a supervisor says that it has another.
-	Pretended bool `json:"pretended,omitempty"`
+	// Emulated is set if the process keeps the launcher's user, and a supervisor tells it that it has another.
+	Emulated bool `json:"pretended,omitempty"`
 	// Filters are compiled seccomp filters.
 	Filters [][]byte `json:"filters,omitempty"`
 }

@@ -34,7 +34,7 @@ func (r Root) Open(name string, flags int) (fd int, err error) {
 const asDir = true
 
 // make opens a path, and first makes it as a directory or an empty file if there is nothing.
-func (r Root) make(name string, folder bool, links int) (int, error) {
+func (r Root) make(name string, isDir bool, links int) (int, error) {
 	fd, err := r.Open(name, unix.O_PATH)
 	if !errors.Is(err, unix.ENOENT) {
 		return fd, err
@@ -53,9 +53,9 @@ func (r Root) make(name string, folder bool, links int) (int, error) {
 		if links == maxLinks {
 			return -1, unix.ELOOP
 		}
-		return r.make(dir+string(target[:n]), folder, links+1)
+		return r.make(dir+string(target[:n]), isDir, links+1)
 	}
-	if folder {
+	if isDir {
 		err = unix.Mkdirat(parent, base, 0o755)
 	} else {
 		err = unix.Mknodat(parent, base, unix.S_IFREG|0o644, 0)
@@ -68,8 +68,8 @@ func (r Root) make(name string, folder bool, links int) (int, error) {
 
 // mountPoint opens the place of a mount. Links must not lead it onto /proc or the root: the shim finds the launchers of
 // `docker exec` there, and would run the container's own program with all capabilities.
-func (r Root) mountPoint(name string, folder bool) (int, error) {
-	fd, err := r.make(name, folder, 0)
+func (r Root) mountPoint(name string, isDir bool) (int, error) {
+	fd, err := r.make(name, isDir, 0)
 	if err != nil {
 		return -1, err
 	}
@@ -111,7 +111,8 @@ func (r Root) mount(m specs.Mount) error {
 			data = append(data, o)
 		}
 	}
-	if fd, err := r.Open(m.Destination, unix.O_PATH); err == nil { // as with runc, a tmpfs has the mode of its folder
+	// As with runc, a tmpfs has the mode of the directory that it covers.
+	if fd, err := r.Open(m.Destination, unix.O_PATH); err == nil {
 		var st unix.Stat_t
 		if m.Type == "tmpfs" && unix.Fstat(fd, &st) == nil {
 			data = slices.Insert(data, 0, fmt.Sprintf("mode=%o", st.Mode&0o7777))
@@ -156,13 +157,13 @@ func (r Root) bind(m specs.Mount) error {
 			return err
 		}
 	}
-	folder := st.Mode&unix.S_IFMT == unix.S_IFDIR
-	to, err := r.mountPoint(m.Destination, folder)
+	isDir := st.Mode&unix.S_IFMT == unix.S_IFDIR
+	to, err := r.mountPoint(m.Destination, isDir)
 	if err != nil {
 		return err
 	}
 	defer unix.Close(to)
-	if unix.Fstat(to, &st) == nil && folder != (st.Mode&unix.S_IFMT == unix.S_IFDIR) {
+	if unix.Fstat(to, &st) == nil && isDir != (st.Mode&unix.S_IFMT == unix.S_IFDIR) {
 		return fmt.Errorf("only one of it and %s is a directory: %w", m.Source, unix.ENOTDIR)
 	}
 	return attach(from, to)

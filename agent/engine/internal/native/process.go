@@ -32,7 +32,7 @@ const noSetuidFixup = 1 << 2
 func (c Config) become() error {
 	p := c.Process
 	hasAmbient := p.Capabilities != nil && len(p.Capabilities.Ambient) > 0
-	if c.Pretended || hasAmbient {
+	if c.Emulated || hasAmbient {
 		if err := unix.Prctl(unix.PR_SET_SECUREBITS, noSetuidFixup, 0, 0, 0); err != nil {
 			return fmt.Errorf("set the securebits: %w", err)
 		}
@@ -43,7 +43,7 @@ func (c Config) become() error {
 		}
 		return execute(p)
 	}
-	if err := prepare(p, c.Pretended); err != nil {
+	if err := prepare(p, c.Emulated); err != nil {
 		return err
 	}
 	if err := c.dropPrivileges(); err != nil {
@@ -56,7 +56,7 @@ func (c Config) become() error {
 }
 
 // prepare gives the process its working directory, its limits and its streams.
-func prepare(p *specs.Process, pretended bool) error {
+func prepare(p *specs.Process, emulated bool) error {
 	unix.Umask(0o022)
 	cwd, err := unix.Openat2(unix.AT_FDCWD, p.Cwd,
 		&unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_MAGICLINKS})
@@ -67,7 +67,7 @@ func prepare(p *specs.Process, pretended bool) error {
 		return fmt.Errorf("change to the working directory %s: %w", p.Cwd, err)
 	}
 	for fd := range 3 {
-		if err := ownStream(fd, p.User.UID, pretended); err != nil {
+		if err := ownStream(fd, p.User.UID, emulated); err != nil {
 			return fmt.Errorf("prepare descriptor %d: %w", fd, err)
 		}
 	}
@@ -81,7 +81,7 @@ func prepare(p *specs.Process, pretended bool) error {
 
 // ownStream opens a device again in the container, where it has a name and the container's protection. Pipes and
 // terminals go to the user, who can then open /dev/stdout.
-func ownStream(fd int, uid uint32, pretended bool) error {
+func ownStream(fd int, uid uint32, emulated bool) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
 		return err
@@ -103,10 +103,10 @@ func ownStream(fd int, uid uint32, pretended bool) error {
 			return err
 		}
 	}
-	if null || pretended {
+	if null || emulated {
 		return nil
 	}
-	if err := unix.Fchown(fd, int(uid), -1); !errors.Is(err, unix.EINVAL) { // setUser explains that one
+	if err := unix.Fchown(fd, int(uid), -1); !errors.Is(err, unix.EINVAL) { // setUser explains EINVAL
 		return err
 	}
 	return nil
@@ -140,7 +140,7 @@ func (c Config) dropPrivileges() error {
 	if err := each(known&^mask(p.Capabilities.Bounding), drop); err != nil {
 		return fmt.Errorf("drop capabilities: %w", err)
 	}
-	if !c.Pretended {
+	if !c.Emulated {
 		// A filter needs CAP_SYS_ADMIN, so the capabilities stay a moment longer.
 		err := unix.Prctl(unix.PR_SET_KEEPCAPS, 1, 0, 0, 0)
 		if err := errors.Join(err, setUser(p.User), unix.Capset(&header, &had[0])); err != nil {

@@ -84,7 +84,7 @@ func (c Config) Profile() *specs.LinuxSeccomp {
 	return p
 }
 
-// Corrections returns a second profile for pretended users. It stops the calls that the kernel makes, but whose results
+// Corrections returns a second profile for emulated users. It stops the calls that the kernel makes, but whose results
 // may be wrong because it knows only one user.
 func Corrections() *specs.LinuxSeccomp {
 	p := &specs.LinuxSeccomp{DefaultAction: specs.ActAllow, Architectures: []specs.Arch{specs.ArchX86, specs.ArchARM}}
@@ -110,7 +110,7 @@ func ignoreUnknownUser(result int64) int64 {
 	return result
 }
 
-// correctPeer puts the pretended user into the struct ucred of a Unix socket's peer, if that is in this container.
+// correctPeer puts the emulated user into the struct ucred of a Unix socket's peer, if that is in this container.
 func (s *Supervisor) correctPeer(th *thread, at, sizeAt uint64) {
 	var size, pid [1]int32
 	if read(th.id, sizeAt, size[:]) != 0 || size[0] < unix.SizeofUcred || read(th.id, at, pid[:]) != 0 {
@@ -210,7 +210,7 @@ func (t *Tracer) answerIDs(th *thread, which uint32, args [6]uint64) (result int
 	return result
 }
 
-// capable reports whether a thread pretends to have a capability, and its container has it.
+// capable reports whether a thread has an emulated capability, and its container has it.
 func (s *Supervisor) capable(th *thread, capability int) bool {
 	if th.effective&(1<<capability) == 0 {
 		return false

@@ -77,7 +77,7 @@ func (i *ids) setFS(privileged bool, id uint32) (old uint32) {
 	return old
 }
 
-// credentials are what a thread pretends to have. Of the capabilities, only those to change IDs matter here.
+// credentials are the emulated IDs of a thread. Of the capabilities, only those to change IDs matter here.
 type credentials struct {
 	user, group ids
 	groups      []uint32 // sorted, and never changed

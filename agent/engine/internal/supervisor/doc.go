@@ -1,10 +1,9 @@
 // Package supervisor answers those system calls of a container that the kernel would answer wrongly for lack of a range
 // of user IDs, or of a control group. It runs in the container's shim.
 //
-//   - Without a range, a container has one real user. Its processes pretend to be others (the manual calls these
-//     "emulated users"). The supervisor keeps the real, effective and saved IDs and the groups of each thread, and
-//     changes them by Linux's rules. Changes of a file's owner succeed without effect. This separates nobody: the
-//     kernel sees one user.
+//   - Without a range, a container has one real user. All others are emulated: the supervisor keeps the real,
+//     effective and saved IDs and the groups of each thread, and changes them by Linux's rules. Changes of a file's
+//     owner succeed without effect. Emulated users are not separated from each other, because the kernel sees one user.
 //   - The kernel shows one owner for all files, and some programs refuse files that are not root's, or not their own.
 //     The supervisor knows these programs by name, and shows each the owner that it expects. So nothing is stored.
 //   - Above the limit of processes, clone fails with EAGAIN.

@@ -14,7 +14,7 @@ import (
 
 // Config says what is answered. With the zero value, a container needs no supervisor.
 type Config struct {
-	// Users are pretended.
+	// Users are emulated.
 	Users bool `json:"users,omitempty"`
 	// Pids is how many processes and threads the container may have, and Memory how many bytes; zero: no limit.
 	Pids   int64 `json:"pids,omitempty"`

@@ -19,7 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-// supervise runs a program of programs_test.go as a pretended root, and returns its output.
+// supervise runs a program of programs_test.go as an emulated root, and returns its output.
 func supervise(t *testing.T, cfg Config, name string) (output string, s *Supervisor) {
 	t.Helper()
 	if _, err := unix.ProcessVMReadv(os.Getpid(), nil, nil, 0); err == unix.EPERM {
@@ -99,8 +99,8 @@ func TestSameAsLinux(t *testing.T) {
 	if err != nil || !bytes.Contains(real, []byte("operation not permitted")) {
 		t.Fatalf("%v: %s", err, real)
 	}
-	pretended, _ := supervise(t, Config{Users: true}, "random")
-	if diff := cmp.Diff(strings.Split(string(real), "\n"), strings.Split(pretended, "\n")); diff != "" {
+	emulated, _ := supervise(t, Config{Users: true}, "random")
+	if diff := cmp.Diff(strings.Split(string(real), "\n"), strings.Split(emulated, "\n")); diff != "" {
 		t.Errorf("Linux (-) and the supervisor (+):\n%.3000s", diff)
 	}
 }

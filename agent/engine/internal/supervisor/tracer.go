@@ -53,7 +53,7 @@ type thread struct {
 }
 
 // Trace makes the calling thread, to which the goroutine must be locked, the tracer of its child. The child has not yet
-// installed the filter, and pretends to be the user.
+// installed the filter, and gets the user as its emulated one.
 func (s *Supervisor) Trace(pid int, user specs.User) (*Tracer, error) {
 	const options = unix.PTRACE_O_EXITKILL | unix.PTRACE_O_TRACESECCOMP | unix.PTRACE_O_TRACESYSGOOD |
 		unix.PTRACE_O_TRACEEXEC | unix.PTRACE_O_TRACECLONE | unix.PTRACE_O_TRACEFORK | unix.PTRACE_O_TRACEVFORK

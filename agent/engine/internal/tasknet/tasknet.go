@@ -181,7 +181,7 @@ func (n *Network) DialLoopback(ctx context.Context, port uint16) (net.Conn, erro
 	return nil, first
 }
 
-// Linux goes on sending for a program that has ended, while this stack ends with its process. Linger waits for as long
+// Linux keeps sending for a program that has ended, while this stack ends with its process. Linger waits for as long
 // as peers acknowledge something every lingerPause, and lingerTime at most. Tests raise both.
 var (
 	lingerTime  = 5 * time.Second

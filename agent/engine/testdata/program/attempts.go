@@ -112,7 +112,7 @@ func others(args []string) (bool, error) {
 	case "killed": // UID: goes on as this user, and is killed
 		uid, err := strconv.Atoi(args[1])
 		return true, errors.Join(err, syscall.Setuid(uid), syscall.Kill(os.Getpid(), syscall.SIGKILL))
-	case "chroot": // FOLDER, and wait
+	case "chroot": // DIR, and wait
 		err := unix.Chroot(args[1])
 		fmt.Println("changed")
 		for err == nil {
