@@ -68,10 +68,12 @@ func (rt *runtimes) checkProgram() error {
 
 // programError gives the cause and the remedy for the result of checkProgram's process, which has said something.
 func (rt *runtimes) programError(err error, said string) error {
+	// Go's runtime reports this only on the child's standard error.
+	outOfThreads := strings.Contains(said, "failed to create new OS thread")
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, unix.EAGAIN), strings.Contains(said, "failed to create new OS thread"):
+	case errors.Is(err, unix.EAGAIN), outOfThreads:
 		return fmt.Errorf("%w (%v): end some processes, or raise their limit (ulimit -u, or TasksMax of systemd)",
 			ErrNoProcess, err)
 	case errors.Is(err, unix.ENOMEM):

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"runtime"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"github.com/opencontainers/runtime-spec/specs-go"
@@ -108,9 +109,23 @@ func (l *Launcher) Launch(c Config) error {
 	sent := json.NewEncoder(l.ours).Encode(c)
 	text, err := io.ReadAll(l.ours)
 	if len(text) > 0 {
-		return errors.New(string(text))
+		return parseFailure(string(text))
 	}
 	return errors.Join(sent, err)
+}
+
+// notFoundError is the failure of a launcher that did not find its program, or another file.
+type notFoundError string
+
+func (e notFoundError) Error() string { return string(e) }
+
+// parseFailure turns what a launcher has written to its socket back into an error. Launchers of all versions send only
+// the message, so this is the one place that interprets it.
+func parseFailure(message string) error {
+	if strings.HasSuffix(message, exec.ErrNotFound.Error()) || strings.HasSuffix(message, unix.ENOENT.Error()) {
+		return notFoundError(message)
+	}
+	return errors.New(message)
 }
 
 // Close releases the launcher's socket.

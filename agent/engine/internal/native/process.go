@@ -222,12 +222,11 @@ func execute(p *specs.Process) error {
 	return fmt.Errorf("exec %s: %w", program, unix.Exec(program, p.Args, p.Env))
 }
 
-// ExitCode returns Docker's exit code for a program that could not be started. The error may have come as text.
+// ExitCode returns Docker's exit code for a program that could not be started.
 func ExitCode(err error) int {
-	for _, missing := range []error{exec.ErrNotFound, unix.ENOENT} {
-		if strings.HasSuffix(err.Error(), missing.Error()) {
-			return 127
-		}
+	_, launcherMissedFile := errors.AsType[notFoundError](err)
+	if launcherMissedFile || errors.Is(err, exec.ErrNotFound) || errors.Is(err, unix.ENOENT) {
+		return 127
 	}
 	return 126
 }

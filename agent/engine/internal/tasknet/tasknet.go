@@ -175,6 +175,7 @@ func (n *Network) DialLoopback(ctx context.Context, port uint16) (net.Conn, erro
 			first = err
 		}
 	}
+	// gonet keeps only the text of gVisor's error.
 	if cause := errors.Unwrap(first); cause != nil && cause.Error() == new(tcpip.ErrConnectionRefused).String() {
 		return nil, errors.New("connection refused") // Linux's words
 	}
