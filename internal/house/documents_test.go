@@ -146,7 +146,8 @@ func TestDocumentsFindWhatIsMissing(t *testing.T) {
 	if got := d.missingPaths("docs/a.md"); !slices.Equal(got, want) {
 		t.Errorf("%q are missing, not %q", got, want)
 	}
-	if got, want := d.brokenLinks("docs/a.md"), []string{"b.md#comment", "c.md", "#here"}; !slices.Equal(got, want) {
+	want = []string{"b.md#comment", "c.md", "#here"}
+	if got := d.brokenLinks("docs/a.md"); !slices.Equal(got, want) {
 		t.Errorf("%q are broken, not %q", got, want)
 	}
 }

@@ -43,7 +43,8 @@ func unrecorded(files fs.FS, dir, commit string) (missing []string) {
 func TestReleasesRecordedFindsGaps(t *testing.T) {
 	const dir = "a/testdata/released/"
 	files := fstest.MapFS{dir + "old/flags": {}, dir + "old/routes": {}, dir + "new/flags": {}, dir + "new/more": {}}
-	if got, want := unrecorded(files, "a", "new"), []string{dir + "new/routes"}; !slices.Equal(got, want) {
+	want := []string{dir + "new/routes"}
+	if got := unrecorded(files, "a", "new"); !slices.Equal(got, want) {
 		t.Errorf("%q are missing, not %q", got, want)
 	}
 }
