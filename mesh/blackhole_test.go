@@ -137,7 +137,8 @@ func TestW1BlackholedPeer(t *testing.T) {
 	if grown := liveHeap() - before; grown > 64<<20 {
 		t.Errorf("the packets for a lost peer take %d MiB", grown>>20)
 	}
-	if sent, dropped := uint64(batches*len(flood)), self.filter.dropped.Load(); dropped < sent*9/10 {
+	sent, dropped := uint64(batches*len(flood)), self.filter.dropped.Load()
+	if dropped < sent*9/10 {
 		t.Errorf("of %d packets for a lost peer only %d were dropped", sent, dropped)
 	}
 }

@@ -16,7 +16,8 @@ func TestHandshakeTimesNeverGoBack(t *testing.T) {
 	now := time.Now().Add(time.Second)
 	c := newHandshakeClock(func() time.Time { return now }, now.Add(-time.Second))
 	last := c.stamp()
-	if wg := tai64n.Now(); wg.After(last) && time.Now().Before(now.Add(-stampStep)) || !c.last.Before(now.Add(1)) {
+	wg := tai64n.Now()
+	if (wg.After(last) && time.Now().Before(now.Add(-stampStep))) || !c.last.Before(now.Add(1)) {
 		t.Errorf("with a right clock: %v, and WireGuard has %v", last, wg)
 	}
 	ctx, cancel := context.WithCancel(t.Context())

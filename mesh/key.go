@@ -70,8 +70,12 @@ func (p *PublicKey) UnmarshalText(b []byte) error {
 // equal exactly if their texts are.
 func ParsePublicKey(s string) (PublicKey, error) {
 	b, err := base64.StdEncoding.DecodeString(s)
-	if err != nil || len(b) != 32 || PublicKey(b) == (PublicKey{}) || PublicKey(b).String() != s {
+	if err != nil || len(b) != 32 {
 		return PublicKey{}, errKey
 	}
-	return PublicKey(b), nil
+	key := PublicKey(b)
+	if key == (PublicKey{}) || key.String() != s {
+		return PublicKey{}, errKey
+	}
+	return key, nil
 }

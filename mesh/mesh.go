@@ -42,8 +42,9 @@ type Config struct {
 	Bind conn.Bind
 	// Relays pass datagrams to peers that UDP does not reach; nil for none.
 	Relays *relay.Client
-	// KeepTime gets the time of the latest handshake, every few seconds at most; it may be nil. KeptTime is what it got
-	// last in an earlier process. With them, peers accept this node at once after a restart with a slow clock.
+	// KeepTime is called with the time of the latest handshake, every few seconds at most; it may be nil. KeptTime is
+	// its last argument in an earlier process. With them, peers accept this node at once after a restart with a slow
+	// clock.
 	KeepTime func(time.Time)
 	KeptTime time.Time
 }
@@ -243,7 +244,10 @@ func (m *Mesh) SetPeers(peers []Peer) error {
 		want[p.Key] = p
 	}
 	for _, p := range peers {
-		if _, dup := want[p.Next]; p.Next != (PublicKey{}) && (dup || p.Next == self) {
+		if p.Next == (PublicKey{}) {
+			continue
+		}
+		if _, dup := want[p.Next]; dup || p.Next == self {
 			return fmt.Errorf("mesh: two peers have the key %s", p.Next)
 		}
 	}

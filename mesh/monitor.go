@@ -82,7 +82,8 @@ func (m *Mesh) logReachability() {
 // same by itself, but only after 15 s.
 func (m *Mesh) startHandshakes(peers []PublicKey) {
 	m.eachPeer(peers, func(key PublicKey, peer *device.Peer) {
-		if err := peer.SendHandshakeInitiation(false); err != nil {
+		const isRetry = false
+		if err := peer.SendHandshakeInitiation(isRetry); err != nil {
 			m.cfg.Logger.Debug("send handshake initiation", "peer", key.String(), "err", err)
 		}
 	})

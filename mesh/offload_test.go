@@ -44,7 +44,8 @@ func TestOffloads(t *testing.T) {
 		}
 		before := s.gso.Load()
 		o.apply(s)
-		if got, want := s.gso.Load(), before && !o.NoSend; got != want {
+		got, want := s.gso.Load(), before && !o.NoSend
+		if got != want {
 			t.Errorf("%+v: segmentation is on: %v, want %v", o, got, want)
 		}
 		to, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})

@@ -87,7 +87,7 @@ func (p *paths) ended(active *way, asked, now time.Time) bool {
 		p.otherAt = now
 	}
 	limit := patience
-	if p.hearing(now) || isRelay && r.link.Silence() < patience {
+	if p.hearing(now) || (isRelay && r.link.Silence() < patience) {
 		limit = longPatience
 	}
 	return asked.Sub(p.doubt) >= limit+2*active.delay && asked.Sub(p.otherAt) >= pathInterval/2
@@ -96,7 +96,7 @@ func (p *paths) ended(active *way, asked, now time.Time) bool {
 // hearing reports whether the peer was heard on the active way a moment ago.
 func (p *paths) hearing(now time.Time) bool { return p.heard.Load() || now.Sub(p.heardAt) < patience }
 
-// move leaves a way that is avoided, and has the peer do the same.
+// move leaves a way that is avoided, and tells the peer to do the same.
 func (p *paths) move(to *way, now time.Time) {
 	left := p.active.Load()
 	p.use(to, now)
@@ -106,7 +106,8 @@ func (p *paths) move(to *way, now time.Time) {
 // follow goes to the way that the peer has moved to, unless this node has just moved itself.
 func (p *paths) follow(to *way, m moved, now time.Time) {
 	if left := p.active.Load(); left != to && now.Sub(left.usedSince) > patience {
-		left.penalty, left.avoidUntil = max(left.penalty, m.avoid), now.Add(m.avoid)
+		left.penalty = max(left.penalty, m.avoid)
+		left.avoidUntil = now.Add(m.avoid)
 		p.use(to, now)
 	}
 }
@@ -118,7 +119,8 @@ func (p *paths) use(w *way, now time.Time) {
 		p.net.changes.Add(1)
 		p.net.log.Debug("another way to a peer", "peer", p.node, "addr", w.to.DstToString(), "dur", w.rtt)
 	}
-	w.usedSince, p.heardAt, p.sample = now, now, sample{}
+	w.usedSince, p.heardAt = now, now
+	p.sample = sample{}
 	p.doubt, p.checked = time.Time{}, time.Time{}
 	if old == nil || old.relayed() != w.relayed() {
 		p.next, p.pause = time.Time{}, 0
@@ -145,13 +147,24 @@ func (p *paths) keepalive() time.Duration {
 
 // judge looks for another way if too few of the datagrams on the active one have arrived.
 func (p *paths) judge(w *way, m pong, now time.Time) {
-	last := p.sample
-	departed, arrived, took := m.sent-last.departed, m.received-last.arrived, now.Sub(last.began)
-	if w.rank(now) != rankDirect || !last.began.IsZero() && (departed < minSample || took < checkInterval/2) {
+	if w.rank(now) != rankDirect {
 		return
 	}
-	p.sample = sample{began: now, departed: m.sent, arrived: m.received}
-	if last.began.IsZero() || arrived >= departed-departed/maxLoss || float64(arrived) > maxRate*took.Seconds() {
+	last := p.sample
+	next := sample{began: now, departed: m.sent, arrived: m.received}
+	if last.began.IsZero() {
+		p.sample = next
+		return
+	}
+	departed, arrived := m.sent-last.departed, m.received-last.arrived
+	took := now.Sub(last.began)
+	if departed < minSample || took < checkInterval/2 {
+		return
+	}
+	p.sample = next
+	fewLost := arrived >= departed-departed/maxLoss
+	mayBeOverload := float64(arrived) > maxRate*took.Seconds()
+	if fewLost || mayBeOverload {
 		return
 	}
 	p.sample.bad = last.bad + 1
@@ -159,7 +172,8 @@ func (p *paths) judge(w *way, m pong, now time.Time) {
 		return
 	}
 	w.penalize(lossPenalty, now)
-	p.sample, p.next, p.pause = sample{}, now, 0
+	p.sample = sample{}
+	p.next, p.pause = now, 0
 	p.restless.Store(true)
 	p.net.log.Info("the direct way to a node loses too much: it is avoided for some time",
 		"peer", p.node, "addr", w.to.DstToString(), "sent", departed, "arrived", arrived, "dur", w.penalty)
@@ -205,7 +219,7 @@ func (m *Mesh) Measure(ctx context.Context, key PublicKey) Measurement {
 	id, got := rand.Uint32(), &measurement{}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.speaks {
+	if !p.answersPings {
 		return Measurement{}
 	}
 	if p.measurements == nil {
@@ -241,7 +255,9 @@ func (m *Mesh) Measure(ctx context.Context, key PublicKey) Measurement {
 
 // measured records the answer to a measurement's ping. The caller holds mu.
 func (p *paths) measured(m pong, rtt time.Duration) {
-	switch got, size := p.measurements[uint32(m.sent>>32)], int(uint16(m.sent)); {
+	got := p.measurements[uint32(m.sent>>32)]
+	size := int(uint16(m.sent))
+	switch {
 	case got == nil:
 	case size > 0:
 		got.mtu = max(got.mtu, size)

@@ -174,7 +174,8 @@ func TestNATs(t *testing.T) {
 			p.network.Faults(meshtest.Faults{Drop: 0.005, Reorder: 0.1, Duplicate: 0.05, Seed: 1})
 			p.meetWatched()
 			p.want("at first", 20*time.Second, brief, ways...)
-			if own, its := p.n[0].NAT(), p.status(0).NAT; own != kind || its != kind {
+			own, its := p.n[0].NAT(), p.status(0).NAT
+			if own != kind || its != kind {
 				p.Errorf("the NATs count as %q and %q", own, its)
 			}
 			nats[0].Forget()
@@ -274,7 +275,7 @@ func TestKeepalives(t *testing.T) {
 					p.Fatal("an idle peer counts as unreachable")
 				}
 			}
-			if d := time.Duration(pause.Load()); nats == nil && d < 2*time.Minute || nats != nil && d > keepalive {
+			if d := time.Duration(pause.Load()); (nats == nil && d < 2*time.Minute) || (nats != nil && d > keepalive) {
 				p.Errorf("the longest pause between datagrams is %v", d)
 			}
 		}, nats...)

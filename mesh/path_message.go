@@ -147,7 +147,8 @@ func appendAddr(b []byte, a netip.AddrPort) []byte {
 }
 
 func readAddr(b []byte) netip.AddrPort {
-	ip, port := netip.AddrFrom16([16]byte(b[1:17])), binary.BigEndian.Uint16(b[17:])
+	ip := netip.AddrFrom16([16]byte(b[1:17]))
+	port := binary.BigEndian.Uint16(b[17:])
 	switch b[0] {
 	case 4:
 		return netip.AddrPortFrom(ip.Unmap(), port)

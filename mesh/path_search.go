@@ -29,7 +29,7 @@ const (
 
 // search is what paths know about their pings. paths.mu guards it.
 type search struct {
-	speaks bool // the peer's program answers pings
+	answersPings bool // the peer's program is known to answer; an older one does not
 	// restless: the next tick has something to do, even without datagrams.
 	restless   atomic.Bool
 	sentBefore bool   // in the tick before the last
@@ -40,7 +40,7 @@ type search struct {
 	doubt      time.Time     // the first of them without an answer; zero: none
 	otherAt    time.Time     // the first answer on another way since then
 
-	next      time.Time // search
+	next      time.Time // when the next search begins
 	pause     time.Duration
 	told, met time.Time // when the peer got this node's addresses, and this node the peer's
 	rounds    int       // that are left of the search
@@ -62,11 +62,12 @@ func (p *paths) tick() {
 	if heard {
 		p.heardAt, p.aliveAt = now, now
 	}
-	if p.speaks {
+	if p.answersPings {
 		p.watch(w, sent, heard, now)
 		p.improve(w, sent, now)
 	} else if now.Sub(p.checked) >= p.checkPause && p.ask(w, now) {
-		p.checked, p.checkPause = now, min(max(2*p.checkPause, pathInterval), idleCheck)
+		p.checked = now
+		p.checkPause = min(max(2*p.checkPause, pathInterval), idleCheck)
 	}
 	p.sentBefore = sent
 	p.restless.Store(sent || p.rounds > 0 || !p.doubt.IsZero())
@@ -77,21 +78,40 @@ func (p *paths) tick() {
 func (p *paths) watch(w *way, sent, heard bool, now time.Time) {
 	arrived := p.arrived.Load() - p.heardCount
 	p.heardCount += arrived
-	switch since := now.Sub(p.checked); {
-	case heard && !p.doubt.IsZero() && now.Sub(p.doubt) > lostAfter && p.otherAt.IsZero():
-		p.speaks, p.doubt, p.checkPause = false, time.Time{}, 0 // it is back, maybe with an older program
-	case !p.doubt.IsZero():
-		age := now.Sub(p.doubt)
-		if age < 2*w.delay || age > lostAfter && since < checkInterval && !p.otherAt.After(p.checked) {
-			return
-		}
-		p.check(now)
-		p.askOthers(now)
-	case (sent || p.sentBefore) && !heard, sent && since >= checkInterval, since >= idleCheck:
+	if !p.doubt.IsZero() {
+		p.watchInDoubt(w, heard, now)
+		return
+	}
+	sinceCheck := now.Sub(p.checked)
+	unanswered := (sent || p.sentBefore) && !heard
+	checkDue := sinceCheck >= idleCheck || (sent && sinceCheck >= checkInterval)
+	switch {
+	case unanswered || checkDue:
 		p.check(now)
 	case arrived >= flood && !sent:
 		p.ask(w, now) // so that the sender hears of this node
 	}
+}
+
+// watchInDoubt is watch for an active way whose pings have no answer.
+func (p *paths) watchInDoubt(w *way, heard bool, now time.Time) {
+	age := now.Sub(p.doubt)
+	lost := age > lostAfter
+	if lost && heard && p.otherAt.IsZero() { // the peer is back, maybe with an older program
+		p.answersPings = false
+		p.doubt, p.checkPause = time.Time{}, 0
+		return
+	}
+	if age < 2*w.delay { // the answer may still come
+		return
+	}
+	checkedRecently := now.Sub(p.checked) < checkInterval
+	otherAnswered := p.otherAt.After(p.checked)
+	if lost && checkedRecently && !otherAnswered {
+		return
+	}
+	p.check(now)
+	p.askOthers(now)
 }
 
 // improve looks for a better way than the active one.
@@ -182,7 +202,13 @@ func (p *paths) askDirect() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w, now := p.active.Load(), time.Now()
-	return w != nil && !w.relayed() && p.speaks && !p.silent(now) && p.ask(w, now)
+	if w == nil || w.relayed() {
+		return false
+	}
+	if !p.answersPings || p.silent(now) {
+		return false
+	}
+	return p.ask(w, now)
 }
 
 // silent reports whether the peer answers on no way.
@@ -198,8 +224,8 @@ func (p *paths) Control(message []byte, from conn.Endpoint) {
 	if len(message) < 2 || active == nil {
 		return
 	}
-	if !p.speaks {
-		p.speaks, p.checked = true, time.Time{}
+	if !p.answersPings {
+		p.answersPings, p.checked = true, time.Time{}
 		p.restless.Store(true)
 	}
 	w := p.wayOf(from)
@@ -254,6 +280,8 @@ func (p *paths) meet(addrs candidates, now time.Time) {
 
 // routable reports whether an address may be a node's.
 func routable(a netip.AddrPort) bool {
-	ip := a.Addr()
-	return a.IsValid() && a.Port() != 0 && (ip.IsGlobalUnicast() || ip.IsLoopback())
+	if !a.IsValid() || a.Port() == 0 {
+		return false
+	}
+	return a.Addr().IsGlobalUnicast() || a.Addr().IsLoopback()
 }

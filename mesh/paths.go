@@ -102,7 +102,7 @@ func (p *paths) configure(a netip.AddrPort) error {
 	switch {
 	case err != nil:
 		return err
-	case p.active.Load() == nil, !p.speaks:
+	case p.active.Load() == nil, !p.answersPings:
 		p.use(w, time.Now())
 		p.heardAt = time.Time{}
 	default: // the peer has moved, or was found at a better address before
@@ -236,12 +236,14 @@ func (p *paths) heardElsewhere(from conn.Endpoint) {
 	now := time.Now()
 	w := p.find(from)
 	active := p.active.Load()
-	p.aliveAt, p.speaks = now, p.speaks || w.relayed()
+	p.aliveAt = now
+	if w.relayed() {
+		p.answersPings = true
+	}
 	switch {
 	case w == active:
 		p.heard.Store(true)
-	case active == nil, !p.speaks, p.heardAt.IsZero() && !p.heard.Load(),
-		!p.hearing(now) && w.rank(now) <= active.rank(now):
+	case p.shouldFollow(active, w, now):
 		p.use(w, now)
 	default:
 		p.consider(w, now)
@@ -249,6 +251,18 @@ func (p *paths) heardElsewhere(from conn.Endpoint) {
 			p.check(now)
 		}
 	}
+}
+
+// shouldFollow reports whether the active way is left, without a ping, for another on which the peer was heard. The
+// caller holds mu.
+func (p *paths) shouldFollow(active, other *way, now time.Time) bool {
+	if active == nil || !p.answersPings {
+		return true
+	}
+	if p.heardAt.IsZero() && !p.heard.Load() { // the active way is not known to work
+		return true
+	}
+	return !p.hearing(now) && other.rank(now) <= active.rank(now)
 }
 
 // distance returns the round trip of the active way, or zero. An idle way has had few pings, of which each may have
@@ -260,7 +274,7 @@ func (p *paths) distance() time.Duration {
 	if w == nil {
 		return 0
 	}
-	if p.speaks && w.answers < distanceAnswers && now.Sub(w.askedAt) > 2*pathInterval {
+	if p.answersPings && w.answers < distanceAnswers && now.Sub(w.askedAt) > 2*pathInterval {
 		p.ask(w, now)
 	}
 	if w.answers < distanceAnswers/2 {
@@ -277,7 +291,10 @@ func (p *paths) describe(s *PeerStatus) {
 	if w == nil {
 		return
 	}
-	s.Endpoint, s.RTT, s.NAT, s.Silent = addrOf(w.to), w.rtt, p.nat, p.silent(now)
+	s.Endpoint = addrOf(w.to)
+	s.RTT = w.rtt
+	s.NAT = p.nat
+	s.Silent = p.silent(now)
 	if r, ok := w.to.(relayed); ok {
 		s.Relay = r.link.Relay
 		for _, o := range p.ways {

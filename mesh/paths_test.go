@@ -186,7 +186,8 @@ func testRelayWithoutUDP(t *testing.T) {
 	before := arrived.Load()
 	waitFor(t, "packet on it", func() bool { return arrived.Load() > before+100 })
 	close(stop)
-	if a, b := <-lost, <-lost; a+b > 0 {
+	a, b := <-lost, <-lost
+	if a+b > 0 {
 		t.Errorf("%d and %d packets were lost when the nodes began to use UDP", a, b)
 	}
 

@@ -168,7 +168,8 @@ func TestStagedPackets(t *testing.T) {
 		}
 		return n
 	}
-	if first, second := kept(), kept(); first != maxStagedPerPeer || second != 0 {
+	first, second := kept(), kept()
+	if first != maxStagedPerPeer || second != 0 {
 		t.Fatalf("kept %d packets, and then %d", first, second)
 	}
 	for second := range stagedLifetime {

@@ -132,8 +132,9 @@ func (f *peerFilter) update(status []PeerStatus, now time.Time) {
 			age := min(max(now.Sub(s.LastHandshake), 0), now.Sub(f.updatedAt))
 			p.reportedHandshake, p.lastHandshake = s.LastHandshake, now.Add(-age)
 		}
-		p.hasSession = !s.LastHandshake.IsZero() && now.Sub(p.lastHandshake) < maxSessionAge &&
-			(p.lastHandshake.After(f.keySetAt) || f.keyChanging())
+		recentHandshake := !s.LastHandshake.IsZero() && now.Sub(p.lastHandshake) < maxSessionAge
+		withCurrentKey := p.lastHandshake.After(f.keySetAt)
+		p.hasSession = recentHandshake && (withCurrentKey || f.keyChanging())
 		if s.RxBytes != p.rxBytes {
 			p.nothingFor = 0
 		}
@@ -193,10 +194,13 @@ func (f *peerFilter) unresponsive(status []PeerStatus) (list []PublicKey) {
 			p.noDataFor++
 		}
 		p.rxBytes = s.RxBytes
-		if limit := max(p.noDataLimit, renewAfter); p.noDataFor >= limit {
+		limit := max(p.noDataLimit, renewAfter)
+		inUse := p.hasSession && p.hasAddrs
+		switch {
+		case p.noDataFor >= limit:
 			p.noDataFor, p.noDataLimit = 0, min(2*limit, renewAfterMost)
 			list = append(list, s.Key)
-		} else if p.hasSession && p.hasAddrs && (s.Silent || f.updatedAt.Sub(p.lastHandshake) > idleRekey) {
+		case inUse && (s.Silent || f.updatedAt.Sub(p.lastHandshake) > idleRekey):
 			list = append(list, s.Key)
 		}
 	}

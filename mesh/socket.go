@@ -170,11 +170,15 @@ func (r *receiver) endpoint(sa *unix.RawSockaddrInet6, local netip.Addr) *endpoi
 	var a netip.Addr
 	if sa.Family == unix.AF_INET {
 		a = netip.AddrFrom4((*unix.RawSockaddrInet4)(unsafe.Pointer(sa)).Addr)
-	} else if a = netip.AddrFrom16(sa.Addr).Unmap(); a.IsLinkLocalUnicast() && a.Is6() {
-		a = a.WithZone(strconv.Itoa(int(sa.Scope_id))) // without it the answer may leave through another interface
+	} else {
+		a = netip.AddrFrom16(sa.Addr).Unmap()
+		if a.IsLinkLocalUnicast() && a.Is6() {
+			a = a.WithZone(strconv.Itoa(int(sa.Scope_id))) // without it the answer may leave through another interface
+		}
 	}
 	addr := netip.AddrPortFrom(a, port)
-	if r.last == nil || r.last.addr != addr || r.last.local != local || r.last.stale.Load() {
+	sameAsLast := r.last != nil && r.last.addr == addr && r.last.local == local
+	if !sameAsLast || r.last.stale.Load() {
 		r.last = &endpoint{addr: addr, local: local}
 	}
 	return r.last
@@ -255,6 +259,7 @@ func (s *socket) send(bufs [][]byte, ep *endpoint) error {
 	defer w.clear()
 	namelen := w.setName(ep.addr, s.v6)
 	w.local = ep.SrcIP()
+	const noGSO = false
 	gso := s.gso.Load() && len(bufs) > 1
 	w.fill(bufs, namelen, gso)
 	err := s.flush(w)
@@ -267,13 +272,13 @@ func (s *socket) send(bufs [][]byte, ep *endpoint) error {
 			return err
 		}
 		// Some datagrams may be sent a second time: WireGuard drops duplicates.
-		w.fill(bufs, namelen, false)
+		w.fill(bufs, namelen, noGSO)
 		err = s.flush(w)
 	}
 	if err != nil && w.local.IsValid() && !errors.Is(err, unix.EMSGSIZE) { // the source address may be gone
 		ep.ClearSrc()
 		w.local = netip.Addr{}
-		w.fill(bufs, namelen, false)
+		w.fill(bufs, namelen, noGSO)
 		err = s.flush(w)
 	}
 	return err
@@ -373,10 +378,14 @@ func (w *sender) fill(bufs [][]byte, namelen uint32, gso bool) {
 func runLength(bufs [][]byte) int {
 	size, total := len(bufs[0]), len(bufs[0])
 	n := 1
-	for n < len(bufs) && n < maxSegments && len(bufs[n]) <= size && total+len(bufs[n]) <= maxGSO {
-		total += len(bufs[n])
+	for n < len(bufs) && n < maxSegments {
+		next := len(bufs[n])
+		if next > size || total+next > maxGSO {
+			break
+		}
+		total += next
 		n++
-		if len(bufs[n-1]) < size {
+		if next < size { // only the last segment may be shorter
 			break
 		}
 	}

@@ -41,10 +41,11 @@ const (
 )
 
 func (w *way) rank(now time.Time) int {
-	switch r, ok := w.to.(relayed); {
+	r, isRelay := w.to.(relayed)
+	switch {
 	case now.Before(w.avoidUntil):
 		return rankAvoided
-	case !ok:
+	case !isRelay:
 		return rankDirect
 	case r.link.Tunneled:
 		return rankTunnel
@@ -61,10 +62,12 @@ func (w *way) relayed() bool {
 
 // better reports whether a way that answers is worth leaving the active one.
 func (w *way) better(active *way, now time.Time) bool {
-	if a, b := w.rank(now), active.rank(now); a != b || a == rankAvoided {
-		return a < b
+	rank, activeRank := w.rank(now), active.rank(now)
+	if rank != activeRank || rank == rankAvoided {
+		return rank < activeRank
 	}
-	return active.answers >= minAnswers && w.rtt < active.rtt*nearer/100 && active.rtt-w.rtt >= minGain
+	muchNearer := w.rtt < active.rtt*nearer/100 && active.rtt-w.rtt >= minGain
+	return active.answers >= minAnswers && muchNearer
 }
 
 // record takes the round trip of an answer. A shorter one counts at once, a longer one when it lasts.
@@ -74,7 +77,8 @@ func (q *quality) record(rtt time.Duration, now time.Time) {
 	}
 	q.rtt += min(rtt-q.rtt, q.rtt) / 64
 	q.delay = max(min(rtt, lostAfter/2), q.delay/2)
-	q.answers, q.answeredAt = q.answers+1, now
+	q.answers++
+	q.answeredAt = now
 }
 
 // penalize avoids a way that has failed, for at least some time.
@@ -92,9 +96,12 @@ func leadsTo(a, b conn.Endpoint) bool {
 	if a == b {
 		return true
 	}
-	x, ok1 := a.(*endpoint)
-	y, ok2 := b.(*endpoint)
-	return ok1 && ok2 && x.addr == y.addr && x.SrcIP() == y.SrcIP()
+	x, aIsUDP := a.(*endpoint)
+	y, bIsUDP := b.(*endpoint)
+	if !aIsUDP || !bIsUDP {
+		return false
+	}
+	return x.addr == y.addr && x.SrcIP() == y.SrcIP()
 }
 
 // addrOf returns the UDP address of an endpoint, if it has one.
@@ -159,8 +166,10 @@ func (p *paths) add(to conn.Endpoint) *way {
 	if len(p.ways) >= maxWays {
 		oldest := -1
 		for i, o := range p.ways {
-			kept := o == p.active.Load() || !o.relayed() && addrOf(o.to) == p.configured
-			if !kept && (oldest < 0 || o.answeredAt.Before(p.ways[oldest].answeredAt)) {
+			if o == p.active.Load() || (!o.relayed() && addrOf(o.to) == p.configured) {
+				continue
+			}
+			if oldest < 0 || o.answeredAt.Before(p.ways[oldest].answeredAt) {
 				oldest = i
 			}
 		}

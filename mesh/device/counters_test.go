@@ -98,7 +98,8 @@ func TestCounters(t *testing.T) {
 				}
 			}
 			defer peer.outbound.release()
-			if got, want := bind.sent.Load(), int64(goroutines*each/2*(burst+1)); got != want {
+			got, want := bind.sent.Load(), int64(goroutines*each/2*(burst+1))
+			if got != want {
 				t.Errorf("%d packets were sent, want %d", got, want)
 			}
 			if bind.disorder > 0 {

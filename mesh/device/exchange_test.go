@@ -112,7 +112,7 @@ func TestInitiationsCross(t *testing.T) {
 						t.Errorf("%d sessions; sent: %q", n, x.messages(0))
 					}
 					for i, peer := range x.peer {
-						wins := i == 0 && later < 50*time.Millisecond || i == first && later > 50*time.Millisecond
+						wins := (i == 0 && later < 50*time.Millisecond) || (i == first && later > 50*time.Millisecond)
 						if k := peer.sessions.current.Load(); k == nil || k.initiator != wins {
 							t.Errorf("device %d has the session %+v; sent: %q", i, k, x.messages(i))
 						}

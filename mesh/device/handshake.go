@@ -69,7 +69,7 @@ func (p *Peer) SendHandshakeInitiation(retry bool) error {
 		return err
 	}
 	p.timers.retry.set(wg.RekeyTimeout + jitter())
-	p.timers.sent(false)
+	p.timers.sent(noData)
 	return p.start(a)
 }
 
@@ -182,7 +182,7 @@ func (d *Device) respond(message []byte, from conn.Endpoint) error {
 func (p *Peer) sendResponse(response []byte) error {
 	p.exchange.response = response
 	p.exchange.quietUntil.Store(p.device.age() + int64(wg.RekeyTimeout))
-	p.timers.sent(false)
+	p.timers.sent(noData)
 	return p.sendHandshake(response)
 }
 
@@ -235,5 +235,5 @@ func (p *Peer) openResponse(message []byte) (*session, error) {
 func (p *Peer) heardHandshake(message []byte, from conn.Endpoint) {
 	p.route.Heard(from, 0)
 	p.rxBytes.Add(uint64(len(message)))
-	p.timers.received(false)
+	p.timers.received(noData)
 }

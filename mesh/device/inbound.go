@@ -144,7 +144,9 @@ func (p *Peer) deliver(b *batch) {
 		}
 		data = true
 		source, _, size := ipHeader(m.packet)
-		if size == 0 || size > len(m.packet) || string(source) != string(allowed) && d.allowed.lookup(source) != p {
+		wellFormed := size != 0 && size <= len(m.packet)
+		acceptable := wellFormed && (string(source) == string(allowed) || d.allowed.lookup(source) == p)
+		if !acceptable {
 			d.log.Verbosef("%v: drop a packet that is malformed, or not from its addresses", p)
 			continue
 		}

@@ -31,8 +31,9 @@ func newPeer(d *Device, key wg.NoisePublicKey, route Route) *Peer {
 	p := &Peer{device: d, key: key, route: route}
 	p.macs.Init(key)
 	p.initTimers()
-	p.inbound.init(false, afterCrypt(p.deliver))
-	p.outbound.init(true, afterCrypt(p.transmitSealed))
+	const dropping, blocking = false, true // what a full queue does
+	p.inbound.init(dropping, afterCrypt(p.deliver))
+	p.outbound.init(blocking, afterCrypt(p.transmitSealed))
 	return p
 }
 

@@ -18,7 +18,8 @@ type serialQueue struct {
 }
 
 func (q *serialQueue) init(blocking bool, process func(*batch)) {
-	q.blocking, q.process, q.notFull.L = blocking, process, &q.mu
+	q.blocking, q.process = blocking, process
+	q.notFull.L = &q.mu
 }
 
 // tryAcquire reports whether the queue was idle. Then the caller may call process, and must release the queue.

@@ -52,6 +52,12 @@ func (t *timers) stop() {
 // jitter keeps two peers from starting their handshakes at the same moments.
 func jitter() time.Duration { return rand.N(wg.RekeyTimeoutJitterMaxMs * time.Millisecond) }
 
+// The arguments of SendHandshakeInitiation.
+const firstAttempt, repeatedAttempt = false, true
+
+// noData is the argument of sent and received for a message of a handshake.
+const noData = false
+
 // sent records an authentic message to the peer. Data is what is neither a keepalive nor part of a handshake.
 func (t *timers) sent(data bool) {
 	t.keepalive.clear()
@@ -87,7 +93,7 @@ func (p *Peer) persist() {
 
 // renew asks for a new session.
 func (p *Peer) renew() {
-	if err := p.SendHandshakeInitiation(false); err != nil {
+	if err := p.SendHandshakeInitiation(firstAttempt); err != nil {
 		p.device.log.Verbosef("%v: start a handshake: %v", p, err)
 	}
 }
@@ -99,7 +105,8 @@ func (p *Peer) renewAfterSending() {
 	if s == nil {
 		return
 	}
-	if s.counter.Load() > wg.RekeyAfterMessages || s.initiator && time.Since(s.created) > wg.RekeyAfterTime {
+	tooOld := s.initiator && time.Since(s.created) > wg.RekeyAfterTime
+	if tooOld || s.counter.Load() > wg.RekeyAfterMessages {
 		p.renew()
 	}
 }
@@ -107,7 +114,10 @@ func (p *Peer) renewAfterSending() {
 // renewAfterReceiving renews a session that is about to end, once (6.2).
 func (p *Peer) renewAfterReceiving() {
 	s := p.sessions.current.Load()
-	if s != nil && s.initiator && time.Since(s.created) > lastCallAge && !s.lastCall.Swap(true) {
+	if s == nil || !s.initiator || time.Since(s.created) <= lastCallAge {
+		return
+	}
+	if alreadyRenewed := s.lastCall.Swap(true); !alreadyRenewed {
 		p.renew()
 	}
 }
@@ -129,7 +139,7 @@ func (p *Peer) retry() {
 		p.timers.retry.set(wait + jitter())
 	default:
 		p.route.Unanswered()
-		_ = p.SendHandshakeInitiation(true) // it sets this timer again
+		_ = p.SendHandshakeInitiation(repeatedAttempt) // it sets this timer again
 	}
 }
 

@@ -172,7 +172,8 @@ func TestErase(t *testing.T) {
 				want int
 			}{{739 * time.Second, 2}, {741 * time.Second, 0}} {
 				a.until(step.at)
-				if n, indices := len(s.peer.allSessions()), s.ours.indices.count(); n != step.want || indices != n {
+				n, indices := len(s.peer.allSessions()), s.ours.indices.count()
+				if n != step.want || indices != n {
 					t.Errorf("side %d has %d sessions and %d indices at %s", ours, n, indices, step.at)
 				}
 			}

@@ -39,7 +39,8 @@ func TestPadding(t *testing.T) {
 				b.send(text)
 				a.expect(text)
 				b.expect(text)
-				if fromA, fromB := len(a.take()[0].data), len(b.take()[0].data); fromA != fromB {
+				fromA, fromB := len(a.take()[0].data), len(b.take()[0].data)
+				if fromA != fromB {
 					t.Fatalf("a packet of %d bytes takes %d from a, and %d from b", size, fromA, fromB)
 				}
 			}

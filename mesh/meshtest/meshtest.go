@@ -96,7 +96,9 @@ func (n *Network) send(from *Bind, to netip.AddrPort, b []byte) {
 		source = n.detour.via
 	}
 	switch {
-	case dst == nil || n.filter != nil && !n.filter(source, to, b):
+	case dst == nil:
+		fate = lost
+	case n.filter != nil && !n.filter(source, to, b):
 		fate = lost
 	case n.injector != nil:
 		fate = n.injector.next()

@@ -84,10 +84,12 @@ func packetText(b []byte) string {
 	var proto byte
 	switch {
 	case len(b) >= 20 && b[0]>>4 == 4:
-		src, dst, proto = netip.AddrFrom4([4]byte(b[12:])), netip.AddrFrom4([4]byte(b[16:])), b[9]
+		src, dst = netip.AddrFrom4([4]byte(b[12:])), netip.AddrFrom4([4]byte(b[16:]))
+		proto = b[9]
 		b = b[min(int(b[0]&15)*4, len(b)):]
 	case len(b) >= 40 && b[0]>>4 == 6:
-		src, dst, proto = netip.AddrFrom16([16]byte(b[8:])), netip.AddrFrom16([16]byte(b[24:])), b[6]
+		src, dst = netip.AddrFrom16([16]byte(b[8:])), netip.AddrFrom16([16]byte(b[24:]))
+		proto = b[6]
 		b = b[40:]
 	default:
 		return "not an IP packet"

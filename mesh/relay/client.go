@@ -226,10 +226,11 @@ func (c *Client) remove(l *Link) {
 func (c *Client) publish() {
 	all := slices.Clone(c.open)
 	slices.SortStableFunc(all, func(a, b *Link) int {
-		switch la, lb := a.leading.Load(), b.leading.Load(); {
-		case la == lb:
+		aLeads, bLeads := a.Leads(), b.Leads()
+		switch {
+		case aLeads == bLeads:
 			return 0
-		case la:
+		case aLeads:
 			return 1
 		}
 		return -1

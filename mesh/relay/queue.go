@@ -154,15 +154,21 @@ func (q *queue) pop(now time.Time) *chunk {
 	return nil
 }
 
-// send has what is queued written, and never waits. If the connection is free, the caller writes the first batch:
+// send starts writing what is queued, and never waits. If the connection is free, the caller writes the first batch:
 // waking another goroutine would take longer.
 func (q *queue) send() {
 	q.mu.Lock()
 	busy := q.writing
 	q.writing = true
 	q.mu.Unlock()
-	if busy || q.socket != nil && q.write(false) == nil && q.finish() {
+	if busy {
 		return
+	}
+	if q.socket != nil {
+		err := q.write(withoutWaiting)
+		if err == nil && q.finish() {
+			return
+		}
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -170,6 +176,9 @@ func (q *queue) send() {
 		q.ready <- struct{}{} // it is empty, because nobody was writing
 	}
 }
+
+// The arguments of write: whether it waits for a connection that has no room.
+const waiting, withoutWaiting = true, false
 
 // write writes a batch.
 func (q *queue) write(wait bool) error {
@@ -203,7 +212,7 @@ func (q *queue) finish() bool {
 func (q *queue) run() error {
 	for range q.ready {
 		for done := false; !done; done = q.finish() {
-			if err := q.write(true); err != nil {
+			if err := q.write(waiting); err != nil {
 				return err
 			}
 		}

@@ -208,7 +208,7 @@ func TestSlowNode(t *testing.T) {
 		_ = b.Links()[0].Send("s", burst)
 		from, datagram, err := r.next()
 		last = from
-		if err != nil || from != "" && !bytes.Equal(datagram, burst[0]) {
+		if err != nil || (from != "" && !bytes.Equal(datagram, burst[0])) {
 			t.Fatalf("when the node reads again: %d bytes from %q, %v", len(datagram), from, err)
 		}
 	}
