@@ -104,8 +104,9 @@ func checkSnapshots(dir string, list []*hraft.SnapshotMeta, f *failStop) error {
 		}
 	}
 	for _, e := range entries {
+		isSnapshot := e.IsDir() && !strings.HasSuffix(e.Name(), ".tmp")
 		// Older ones remain when a crash came between a new snapshot and their removal.
-		if e.IsDir() && !strings.HasSuffix(e.Name(), ".tmp") && !known[e.Name()] && len(list) < keptSnapshots {
+		if isSnapshot && !known[e.Name()] && len(list) < keptSnapshots {
 			return f.fail(filepath.Join(dir, e.Name()), "read the snapshot's head", errors.New("it is damaged"))
 		}
 	}

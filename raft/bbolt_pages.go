@@ -39,26 +39,30 @@ func checkTree(file io.ReaderAt, head []byte, size int) error {
 	if next := head[size+pageHead:]; order.Uint64(next[48:]) > order.Uint64(m[48:]) {
 		m = next
 	}
-	root, free, txid := order.Uint64(m[16:]), order.Uint64(m[32:]), order.Uint64(m[48:])
+	root := order.Uint64(m[16:])
+	free := order.Uint64(m[32:])
+	txid := order.Uint64(m[48:])
+	isNew := txid < 2
 	w := &pageWalk{file: file, size: int64(size), end: order.Uint64(m[40:]), seen: map[uint64]bool{0: true, 1: true}}
 	buckets := 0
-	if err := w.tree(root, 0, txid < 2, func(name, value []byte, flags uint32) error {
+	checkBucket := func(name, value []byte, flags uint32) error {
 		if flags != bucketFlag || len(value) < bucketHead || !slices.Contains([]string{"conf", "logs"}, string(name)) {
 			return fmt.Errorf("%q does not belong there", name)
 		}
 		buckets++
 		if child := order.Uint64(value); child != 0 {
-			return w.tree(child, 0, false, nil)
+			return w.tree(child, 0, neverEmpty, nil)
 		}
 		rest, err := w.node(value[bucketHead:], 0, nil)
 		if err == nil && rest != 0 {
 			err = errors.New("a bucket contains more than its header says")
 		}
 		return err
-	}); err != nil {
+	}
+	if err := w.tree(root, 0, isNew, checkBucket); err != nil {
 		return err
 	}
-	if buckets != 2 && txid > 1 {
+	if buckets != 2 && !isNew {
 		return errors.New("a bucket is missing")
 	}
 	if free == noFreelist {
@@ -98,6 +102,9 @@ func (w *pageWalk) page(id uint64) ([]byte, error) {
 // visit is called for each element of a leaf.
 type visit func(key, value []byte, flags uint32) error
 
+// neverEmpty is the argument of tree for all pages but the root.
+const neverEmpty = false
+
 // tree reads a page and those below it. Only a new file has an empty page: an empty bucket has none.
 func (w *pageWalk) tree(id uint64, depth int, mayBeEmpty bool, leaf visit) error {
 	b, err := w.page(id)
@@ -122,32 +129,37 @@ func (w *pageWalk) node(b []byte, depth int, leaf visit) (rest int, err error) {
 	}
 	kind, count := order.Uint16(b[8:]), int(order.Uint16(b[10:]))
 	at := pageHead + count*elementSize
-	if kind != pageLeaf && kind != pageBranch || at > len(b) || depth > maxDepth {
+	isTreePage := kind == pageLeaf || kind == pageBranch
+	if !isTreePage || at > len(b) || depth > maxDepth {
 		return 0, errors.New("it is not part of the tree")
 	}
 	var last []byte
 	for i := range count {
 		e := b[pageHead+i*elementSize:]
-		var flags, pos, key, value uint32
+		var flags, pos, keySize, valueSize uint32
 		if kind == pageLeaf {
-			flags, pos, key, value = order.Uint32(e), order.Uint32(e[4:]), order.Uint32(e[8:]), order.Uint32(e[12:])
+			flags = order.Uint32(e)
+			pos = order.Uint32(e[4:])
+			keySize = order.Uint32(e[8:])
+			valueSize = order.Uint32(e[12:])
 		} else {
-			pos, key = order.Uint32(e), order.Uint32(e[4:])
+			pos = order.Uint32(e)
+			keySize = order.Uint32(e[4:])
 		}
-		if int64(pos) != int64(at-pageHead-i*elementSize) || int64(key)+int64(value) > int64(len(b)-at) {
+		if int64(pos) != int64(at-pageHead-i*elementSize) || int64(keySize)+int64(valueSize) > int64(len(b)-at) {
 			return 0, fmt.Errorf("element %d is at the wrong offset", i)
 		}
-		name := b[at : at+int(key)]
+		name := b[at : at+int(keySize)]
 		if i > 0 && bytes.Compare(last, name) >= 0 {
 			return 0, fmt.Errorf("element %d is not in order", i)
 		}
 		last = name
-		at += int(key) + int(value)
+		at += int(keySize) + int(valueSize)
 		switch {
 		case kind == pageBranch:
-			err = w.tree(order.Uint64(e[8:]), depth+1, false, leaf)
+			err = w.tree(order.Uint64(e[8:]), depth+1, neverEmpty, leaf)
 		case leaf != nil:
-			err = leaf(name, b[at-int(value):at], flags)
+			err = leaf(name, b[at-int(valueSize):at], flags)
 		case flags != 0:
 			err = fmt.Errorf("element %d is of another kind", i)
 		}
@@ -165,9 +177,11 @@ func (w *pageWalk) free(id uint64) error {
 		return err
 	}
 	order := binary.NativeEndian
-	kind, count, at := order.Uint16(b[8:]), uint64(order.Uint16(b[10:])), pageHead
-	if count == math.MaxUint16 {
-		count, at = order.Uint64(b[at:]), at+8
+	kind, count := order.Uint16(b[8:]), uint64(order.Uint16(b[10:]))
+	at := pageHead
+	if count == math.MaxUint16 { // the real count is the first element
+		count = order.Uint64(b[at:])
+		at += 8
 	}
 	if kind != pageFree || count > uint64(len(b)-at)/8 {
 		return errors.New("its list of free pages is damaged")

@@ -41,7 +41,7 @@ type transport struct {
 	ended    chan struct{} // closed when no more requests are passed on
 }
 
-// newTransport passes the peers' requests on until closed is.
+// newTransport passes the peers' requests on until the channel closed is closed.
 func newTransport(inner *hraft.NetworkTransport, stable *stableStore, closed <-chan struct{}) *transport {
 	t := &transport{
 		NetworkTransport: inner,
@@ -124,7 +124,7 @@ func (r *Raft) isDead(ctx context.Context) bool {
 	_ = ctxtime.Sleep(ctx, silence-time.Since(r.node.LastContact()))
 	for ctx.Err() == nil {
 		since := time.Since(r.node.LastContact())
-		if now, _ := r.Leader(); now != id || since < silence || since > r.cfg.HeartbeatTimeout {
+		if leader, _ := r.Leader(); leader != id || since < silence || since > r.cfg.HeartbeatTimeout {
 			return false
 		}
 		c, err := r.stream.Dial(hraft.ServerAddress(addr), silence)
@@ -144,9 +144,13 @@ func (r *Raft) isDead(ctx context.Context) bool {
 func (r *Raft) takeOver(ctx context.Context) {
 	dead, _ := r.Leader()
 	_ = ctxtime.Sleep(ctx, r.electionDelay())
-	now, _ := r.Leader()
-	if now != "" && now != dead || time.Since(r.node.LastContact()) < r.cfg.HeartbeatTimeout/deadSilence ||
-		r.node.State() != hraft.Follower || !r.votes() {
+	leader, _ := r.Leader()
+	replaced := leader != "" && leader != dead
+	heardRecently := time.Since(r.node.LastContact()) < r.cfg.HeartbeatTimeout/deadSilence
+	if replaced || heardRecently {
+		return
+	}
+	if r.node.State() != hraft.Follower || !r.votes() {
 		return
 	}
 	r.log.Info("the leader is dead: asking for the votes", "node", r.cfg.NodeID, "peer", dead)

@@ -85,8 +85,10 @@ func (s *sealedLog) lost(index uint64) bool {
 	if err != nil || errLast != nil {
 		return true
 	}
-	return index >= first && index <= last && index > s.covered.Load() &&
-		errors.Is(s.inner.GetLog(index, new(hraft.Log)), hraft.ErrLogNotFound)
+	if index < first || index > last || index <= s.covered.Load() {
+		return false
+	}
+	return errors.Is(s.inner.GetLog(index, new(hraft.Log)), hraft.ErrLogNotFound)
 }
 
 // openEntry replaces the sealed content of an entry by the plain one, and returns the commit index that was stored with

@@ -36,7 +36,7 @@ type Sealer interface {
 
 // Config is what a Raft needs. The first six fields are required.
 type Config struct {
-	// NodeID is this manager's identity for good.
+	// NodeID is this manager's permanent identity.
 	NodeID string
 	// Addr is host:port where the other managers reach Stream.
 	Addr string
@@ -168,7 +168,11 @@ func (r *Raft) Run(ctx context.Context) error {
 		_ = r.cfg.Stream.Close()
 		return err
 	}
-	r.node, r.stream, r.trans, r.logs, r.fsm = s.node, s.stream, s.trans, s.logs, s.fsm
+	r.node = s.node
+	r.stream = s.stream
+	r.trans = s.trans
+	r.logs = s.logs
+	r.fsm = s.fsm
 	r.calls.open()
 	close(r.ready)
 
@@ -225,7 +229,8 @@ func (r *Raft) Serves() bool {
 	return r.IsLeader() && r.leadership().barrier(r.node.CurrentTerm()) != 0
 }
 
-// hasEnded reports whether Run has. hashicorp/raft's own state is of no use then: it may be anything after a failure.
+// hasEnded reports whether Run has returned. hashicorp/raft's own state is of no use then: it may be anything after a
+// failure.
 func (r *Raft) hasEnded() bool {
 	select {
 	case <-r.stopped:

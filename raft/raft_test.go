@@ -292,7 +292,8 @@ func TestLeaderKilled(t *testing.T) {
 		for _, m := range c.Managers {
 			sees(t, m, "n3")
 		}
-		if a, b := snapshotOf(t, c.Managers[0].Store), snapshotOf(t, c.Managers[2].Store); a != b {
+		a, b := snapshotOf(t, c.Managers[0].Store), snapshotOf(t, c.Managers[2].Store)
+		if a != b {
 			t.Errorf("stores differ:\n%s\n%s", a, b)
 		}
 	})

@@ -139,8 +139,11 @@ func (r *Raft) heartbeat(c *confirmation, m state.Member, question uint64) (ok b
 		c.answered[m.ID] = question
 		ok = true
 	}
-	c.over = c.over || err == nil && resp.Term > c.term || r.node.CurrentTerm() != c.term ||
-		r.node.State() != hraft.Leader
+	peerHasNewerTerm := err == nil && resp.Term > c.term
+	stillLeads := r.node.CurrentTerm() == c.term && r.node.State() == hraft.Leader
+	if peerHasNewerTerm || !stillLeads {
+		c.over = true
+	}
 	close(c.news)
 	c.news = make(chan struct{})
 	return ok

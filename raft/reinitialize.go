@@ -15,10 +15,10 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// Folders beside Config.Dir.
+// Directories beside Config.Dir.
 const (
 	partSuffix    = ".part"    // being written
-	newSuffix     = ".new"     // complete, about to replace the folder
+	newSuffix     = ".new"     // complete, about to replace the directory
 	oldSuffix     = ".old"     // what Reinitialize replaced
 	damagedSuffix = ".damaged" // what Discard put aside
 )

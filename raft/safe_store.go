@@ -9,6 +9,7 @@ import (
 	"time"
 
 	hraft "github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
@@ -111,7 +112,7 @@ func (s *safeStore) DeleteRange(from, to uint64) error {
 // Get returns a value of the stable store, nil when there is none.
 func (s *safeStore) Get(key []byte) (v []byte, err error) {
 	err = s.call(func() (err error) { v, err = s.stable.Get(key); return err })
-	if err != nil && err.Error() == "not found" { // hashicorp/raft recognizes it by this text, too
+	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return nil, nil
 	}
 	return v, err

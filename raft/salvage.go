@@ -56,7 +56,7 @@ func Salvage(dir string, sealer Sealer) (Salvaged, error) {
 		return s, err
 	}
 	end := from
-	db, err := openBolt(filepath.Join(dir, dbFile), true)
+	db, err := openBolt(filepath.Join(dir, dbFile), forReading)
 	if err != nil {
 		s.damaged(err)
 		s.Uncertain = true

@@ -157,7 +157,7 @@ func TestSalvageLosesLittle(t *testing.T) {
 					return
 				}
 				first := h.times[kept]
-				if s.Since.IsZero() || s.Since.After(first) || c.dated && !s.Since.Equal(first) {
+				if s.Since.IsZero() || s.Since.After(first) || (c.dated && !s.Since.Equal(first)) {
 					t.Errorf("lost since %v, and the first lost change was at %v", s.Since, first)
 				}
 			})

@@ -157,7 +157,7 @@ func (s *sealedSink) Write(p []byte) (int, error) {
 	written := 0
 	for len(p) > 0 {
 		if len(s.buf) == chunkSize {
-			if err := s.flush(false); err != nil {
+			if err := s.flush(innerChunk); err != nil {
 				return written, err
 			}
 		}
@@ -168,6 +168,9 @@ func (s *sealedSink) Write(p []byte) (int, error) {
 	}
 	return written, nil
 }
+
+// The arguments of flush.
+const innerChunk, lastChunk = false, true
 
 func (s *sealedSink) flush(last bool) error {
 	if _, err := s.SnapshotSink.Write(s.sealer.Seal(chunkAD(s.ad, s.n, last), s.buf)); err != nil {
@@ -185,11 +188,11 @@ func (s *sealedSink) Close() error {
 	s.ended = true
 	// The last chunk is always shorter than the others, and thereby recognized.
 	if len(s.buf) == chunkSize {
-		if err := s.flush(false); err != nil {
+		if err := s.flush(innerChunk); err != nil {
 			return errors.Join(err, s.SnapshotSink.Cancel())
 		}
 	}
-	if err := s.flush(true); err != nil {
+	if err := s.flush(lastChunk); err != nil {
 		return errors.Join(err, s.SnapshotSink.Cancel())
 	}
 	if err := s.SnapshotSink.Close(); err != nil {

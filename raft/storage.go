@@ -49,15 +49,16 @@ func Exists(dir string) bool {
 	if info, err := os.Stat(path); err != nil || info.Size() == 0 {
 		return false
 	}
-	db, err := openBolt(path, true)
+	db, err := openBolt(path, forReading)
 	if err != nil {
 		return true // in use, or damaged: there is a state
 	}
 	defer func() { _ = db.Close() }()
 	s := newSafeStore(disk{logs: db, stable: db})
 	last, err := s.LastIndex()
-	known, errStable := s.Get([]byte(keyBallot))
-	return last > 0 || known != nil || err != nil || errStable != nil
+	ballot, errBallot := s.Get([]byte(keyBallot))
+	damaged := err != nil || errBallot != nil
+	return last > 0 || ballot != nil || damaged
 }
 
 // sealedDisk is the storage that hashicorp/raft uses: sealed, and stopped by its first failure.
@@ -74,7 +75,8 @@ type sealedDisk struct {
 
 // openDisk opens the files in dir, and checks that they are complete. Errors are *StorageError.
 func openDisk(dir string, sealer Sealer, faults func(disk) disk, logger *logger) (*sealedDisk, error) {
-	path, snapshots := filepath.Join(dir, dbFile), filepath.Join(dir, snapshotDir)
+	path := filepath.Join(dir, dbFile)
+	snapshots := filepath.Join(dir, snapshotDir)
 	d := &sealedDisk{failStop: newFailStop()}
 	if err := finishReinitialize(dir); err != nil {
 		return nil, d.failStop.fail(dir, "take the new state", err)
@@ -141,11 +143,14 @@ func openDB(path string) (*raftboltdb.BoltStore, error) {
 	if err := checkHeaders(path); err != nil {
 		return nil, err
 	}
-	return openBolt(path, false)
+	return openBolt(path, forWriting)
 }
 
-// openBolt opens a log, read-only or for use.
-func openBolt(path string, look bool) (db *raftboltdb.BoltStore, err error) {
+// The arguments of openBolt.
+const forReading, forWriting = true, false
+
+// openBolt opens a log.
+func openBolt(path string, readOnly bool) (db *raftboltdb.BoltStore, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -157,7 +162,7 @@ func openBolt(path string, look bool) (db *raftboltdb.BoltStore, err error) {
 		BoltOptions: &bbolt.Options{
 			Timeout:      lockTimeout,
 			FreelistType: bbolt.FreelistMapType,
-			ReadOnly:     look,
+			ReadOnly:     readOnly,
 		},
 		MsgpackUseNewTimeFormat: true,
 	})

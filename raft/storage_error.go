@@ -63,11 +63,12 @@ var temporary = []error{
 // damages reports whether the files cannot be trusted after err. After a failed sync the content on disk is unknown,
 // whatever the reason was: the kernel drops the pages that it could not write, and still returns them to readers.
 func damages(err error) bool {
-	if errors.Is(err, state.ErrNewer) {
+	if errors.Is(err, state.ErrNewer) || errors.Is(err, ErrInUse) {
 		return false
 	}
 	var path *fs.PathError
-	if !errors.Is(err, errStalled) && !errors.Is(err, ErrInUse) && (!errors.As(err, &path) || path.Op == "sync") {
+	mayBeTemporary := errors.Is(err, errStalled) || (errors.As(err, &path) && path.Op != "sync")
+	if !mayBeTemporary {
 		return true
 	}
 	for _, t := range temporary {
@@ -75,7 +76,7 @@ func damages(err error) bool {
 			return false
 		}
 	}
-	return !errors.Is(err, ErrInUse)
+	return true
 }
 
 // failStop records the first failure of the storage. From then on nothing is written, and Run returns that error: after

@@ -146,10 +146,13 @@ func (s *stream) find(id, addr string, timeout time.Duration) (net.Conn, error) 
 func (s *stream) admit(c net.Conn, to string, sc scanner) *conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ended || to == "" && s.inbound >= maxInbound {
+	if s.ended {
 		return nil
 	}
 	if to == "" {
+		if s.inbound >= maxInbound {
+			return nil
+		}
 		s.inbound++
 	}
 	w := &conn{Conn: c, stream: s, to: to, in: sc}

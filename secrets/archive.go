@@ -15,7 +15,7 @@ import (
 	"golang.org/x/crypto/argon2"
 )
 
-// An archive is a file for people to keep: a few readable lines, and content that opens with a passphrase.
+// An archive is a file for users to keep: a few readable lines, and content that opens with a passphrase.
 //
 //	meshswarm backup 1
 //	{"Sealed":{…how the key is derived…},"About":{…}}
@@ -59,8 +59,9 @@ type Derivation struct {
 // The parameters are the second recommendation of RFC 9106, for machines with little memory. The limits are for
 // archives that are opened: a file must not make the program spend more.
 const (
-	kdfTime, kdfMemory, kdfLanes = 3, 64 << 10, 4
-	maxKDFTime, maxKDFMemory     = 64, 1 << 20
+	kdfTime, kdfMemory, kdfLanes          = 3, 64 << 10, 4
+	maxKDFTime, maxKDFMemory, maxKDFLanes = 64, 1 << 20, 64
+	minSaltSize                           = 8
 )
 
 // NewArchiveKey derives the key of one archive from a passphrase, or from another secret. It takes 64 MiB of memory and
@@ -79,8 +80,9 @@ func (d Derivation) key(passphrase []byte) []byte {
 }
 
 func (d Derivation) check() error {
-	if d.Argon2id != argon2.Version || len(d.Salt) < 8 || d.Time == 0 || d.Time > maxKDFTime ||
-		d.Memory == 0 || d.Memory > maxKDFMemory || d.Factor == 0 || d.Factor > 64 {
+	within := func(n, limit uint32) bool { return n > 0 && n <= limit }
+	costInRange := within(d.Time, maxKDFTime) && within(d.Memory, maxKDFMemory) && within(d.Factor, maxKDFLanes)
+	if d.Argon2id != argon2.Version || len(d.Salt) < minSaltSize || !costInRange {
 		return fmt.Errorf("%w: the parameters for its key are invalid", ErrArchiveDamaged)
 	}
 	return nil
@@ -135,13 +137,16 @@ type archiveWriter struct {
 func (a *archiveWriter) Write(p []byte) (int, error) {
 	a.buf = append(a.buf, p...)
 	for len(a.buf) >= archiveChunk {
-		if err := a.put(a.buf[:archiveChunk], false); err != nil {
+		if err := a.put(a.buf[:archiveChunk], innerChunk); err != nil {
 			return 0, err
 		}
 		a.buf = append(a.buf[:0], a.buf[archiveChunk:]...)
 	}
 	return len(p), nil
 }
+
+// The arguments of put.
+const innerChunk, lastChunk = false, true
 
 func (a *archiveWriter) put(p []byte, last bool) error {
 	sealed := a.sealer.Seal(archiveAD(a.sum, a.n, last), p)
@@ -153,11 +158,11 @@ func (a *archiveWriter) put(p []byte, last bool) error {
 // Close writes the last chunk, which is always there and always empty.
 func (a *archiveWriter) Close() error {
 	if len(a.buf) > 0 {
-		if err := a.put(a.buf, false); err != nil {
+		if err := a.put(a.buf, innerChunk); err != nil {
 			return err
 		}
 	}
-	return a.put(nil, true)
+	return a.put(nil, lastChunk)
 }
 
 // Archive is an archive that is being read.

@@ -224,7 +224,7 @@ func TestProof(t *testing.T) {
 	day := 24 * time.Hour
 	for after, want := range map[time.Duration]error{0: nil, 91 * day: nil, 179 * day: nil, 181 * day: ErrTooLate} {
 		peer, err := CheckProof(a.CertPEM(), "swarm1", proof, csr, now.Add(after))
-		if !errors.Is(err, want) || want == nil && peer.NodeID != "w" {
+		if !errors.Is(err, want) || (want == nil && peer.NodeID != "w") {
 			t.Errorf("after %s: %v, %v", after, peer, err)
 		}
 	}

@@ -43,7 +43,7 @@ func TestSaveLoad(t *testing.T) {
 		}
 	}
 	if info, _ := os.Stat(dir); info.Mode().Perm() != 0o700 {
-		t.Errorf("folder has mode %v", info.Mode())
+		t.Errorf("directory has mode %v", info.Mode())
 	}
 }
 

@@ -105,8 +105,8 @@ var validID = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,63}$`)
 // peerFrom returns the peer that a verified certificate describes; issuer is the CA that signed it, or nil.
 func peerFrom(cert, issuer *x509.Certificate) (Peer, error) {
 	s := cert.Subject
-	if len(s.OrganizationalUnit) != 1 || len(s.Organization) != 1 ||
-		!validID.MatchString(s.CommonName) || !validID.MatchString(s.Organization[0]) {
+	hasRoleAndSwarm := len(s.OrganizationalUnit) == 1 && len(s.Organization) == 1
+	if !hasRoleAndSwarm || !validID.MatchString(s.CommonName) || !validID.MatchString(s.Organization[0]) {
 		return Peer{}, fmt.Errorf("read certificate: %w", ErrForeign)
 	}
 	role := Role(s.OrganizationalUnit[0])

@@ -102,7 +102,9 @@ func isBase36(s string, n int) bool {
 		return false
 	}
 	for i := range len(s) {
-		if c := s[i]; (c < '0' || c > '9') && (c < 'a' || c > 'z') {
+		isDigit := '0' <= s[i] && s[i] <= '9'
+		isLetter := 'a' <= s[i] && s[i] <= 'z'
+		if !isDigit && !isLetter {
 			return false
 		}
 	}

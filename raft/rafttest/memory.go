@@ -11,9 +11,12 @@ import (
 // TestMain.
 func InMemory() {
 	const dir, room = "/dev/shm", 1 << 30
+	if os.Getenv("TMPDIR") != "" {
+		return
+	}
 	var s unix.Statfs_t
-	if os.Getenv("TMPDIR") == "" && unix.Statfs(dir, &s) == nil && s.Bavail*uint64(s.Bsize) >= room &&
-		unix.Access(dir, unix.W_OK) == nil {
+	hasRoom := unix.Statfs(dir, &s) == nil && s.Bavail*uint64(s.Bsize) >= room
+	if hasRoom && unix.Access(dir, unix.W_OK) == nil {
 		_ = os.Setenv("TMPDIR", dir)
 	}
 }

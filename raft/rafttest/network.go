@@ -142,15 +142,15 @@ func (s *Stream) Dial(id, addr string, timeout time.Duration) (net.Conn, error) 
 	defer timer.Stop()
 	for {
 		t, reachable, changed := s.net.target(s.addr, addr)
-		if reachable && t == nil {
-			return nil, fmt.Errorf("dial %s: %w", addr, syscall.ECONNREFUSED)
-		}
-		if reachable && id != "" && t.id != "" && t.id != id {
-			return nil, fmt.Errorf("dial %s: %s answers there, not %s", addr, t.id, id)
-		}
 		var incoming chan net.Conn
 		var near, far net.Conn
 		if reachable {
+			if t == nil {
+				return nil, fmt.Errorf("dial %s: %w", addr, syscall.ECONNREFUSED)
+			}
+			if id != "" && t.id != "" && t.id != id {
+				return nil, fmt.Errorf("dial %s: %s answers there, not %s", addr, t.id, id)
+			}
 			incoming = t.incoming
 			near, far = s.net.pipe(s.addr, addr)
 		}

@@ -35,7 +35,7 @@ func TestWriteFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := content(t, dir); len(got) != 1 || got["file"] != text {
-			t.Fatalf("after writing %q the folder contains %q", text, got)
+			t.Fatalf("after writing %q the directory contains %q", text, got)
 		}
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode() != 0o600 {
@@ -54,7 +54,7 @@ func TestWriteFileReplaces(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := content(t, dir); len(got) != 2 || got["file"] != "new" || got["link"] != "old" {
-		t.Errorf("the folder contains %q", got)
+		t.Errorf("the directory contains %q", got)
 	}
 }
 
@@ -73,20 +73,20 @@ func TestWriteError(t *testing.T) {
 		t.Errorf("Write returned %v", err)
 	}
 	if got := content(t, dir); len(got) != 1 || got["file"] != "old" {
-		t.Errorf("after an error the folder contains %q", got)
+		t.Errorf("after an error the directory contains %q", got)
 	}
 
 	if err := WriteFile(filepath.Join(dir, "missing", "file"), nil); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("in a folder that does not exist: %v", err)
+		t.Errorf("in a directory that does not exist: %v", err)
 	}
 	if err := errors.Join(os.Remove(path), os.Mkdir(path, 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	if err := WriteFile(path, []byte("new")); err == nil {
-		t.Error("a folder was replaced with a file")
+		t.Error("a directory was replaced with a file")
 	}
 	if list, err := os.ReadDir(dir); err != nil || len(list) != 1 {
-		t.Errorf("after a rename that failed the folder contains %v (%v)", list, err)
+		t.Errorf("after a rename that failed the directory contains %v (%v)", list, err)
 	}
 }
 
@@ -96,19 +96,19 @@ func TestSyncDir(t *testing.T) {
 		t.Error(err)
 	}
 	if err := SyncDir(filepath.Join(dir, "missing")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a folder that does not exist: %v", err)
+		t.Errorf("a directory that does not exist: %v", err)
 	}
 	if err := SyncDir("/proc"); err != nil {
-		t.Errorf("a file system that cannot sync folders: %v", err)
+		t.Errorf("a file system that cannot sync directories: %v", err)
 	}
 	if os.Getuid() == 0 {
-		return // root can read every folder
+		return // root can read every directory
 	}
 	if err := os.Chmod(dir, 0o300); err != nil {
 		t.Fatal(err)
 	}
 	defer os.Chmod(dir, 0o700) // so that it can be removed
 	if err := WriteFile(filepath.Join(dir, "file"), []byte("new")); err != nil {
-		t.Errorf("in a folder that may only be written to: %v", err)
+		t.Errorf("in a directory that may only be written to: %v", err)
 	}
 }
