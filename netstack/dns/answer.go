@@ -61,20 +61,25 @@ func addrReply(req *dns.Msg, addrs []netip.Addr, ttl uint32) *dns.Msg {
 	return resp
 }
 
-// answerSite returns the reply for the host of a site that the name servers outside do not know, or nil. outside is
+// answerSite returns the reply for the host of a site that the upstream name servers do not know, or nil. upstream is
 // their answer, if any. A name that they resolve keeps its address, which may be a CDN's, and so a public name also
 // keeps their failures.
-func (s *Server) answerSite(req *dns.Msg, outside []byte) *dns.Msg {
+func (s *Server) answerSite(req *dns.Msg, upstream []byte) *dns.Msg {
 	rcode := dns.RcodeServerFailure
-	if len(outside) >= headerLen {
-		rcode = int(outside[3] & 0xf)
+	if len(upstream) >= headerLen {
+		rcode = int(upstream[3] & 0xf)
 	}
 	if rcode == dns.RcodeSuccess || s.cfg.Sites == nil {
 		return nil
 	}
 	name := canonicalName(req.Question[0].Name)
-	addr, top := s.cfg.Sites.Site(name), name[strings.LastIndexByte(name, '.')+1:]
-	if !addr.IsValid() || rcode != dns.RcodeNameError && top != "arpa" && isPublic(top) {
+	addr := s.cfg.Sites.Site(name)
+	if !addr.IsValid() {
+		return nil
+	}
+	upstreamFailed := rcode != dns.RcodeNameError
+	top := name[strings.LastIndexByte(name, '.')+1:]
+	if upstreamFailed && top != "arpa" && isPublic(top) {
 		return nil
 	}
 	return addrReply(req, []netip.Addr{addr}, ttlVIP)

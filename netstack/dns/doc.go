@@ -1,5 +1,5 @@
 // Package dns is the service DNS of a node. It answers queries for the names of services and tasks, and forwards all
-// others to name servers outside. It also answers for the hosts of sites that those servers do not know.
+// others to upstream name servers. It also answers for the hosts of sites that those servers do not know.
 //
 // Names is the pure part: which addresses a name has for a task, given the task's networks and its stack. A Server
 // answers at one pair of sockets, those of a task's 127.0.0.11 or of a network's gateway. It asks its View for the

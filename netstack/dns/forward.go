@@ -266,7 +266,7 @@ const (
 
 // isReply reports whether msg is a reply with this ID to this question.
 func isReply(msg []byte, id [2]byte, q dns.Question) bool {
-	if len(msg) < headerLen || msg[0] != id[0] || msg[1] != id[1] || msg[2]&flagQR == 0 {
+	if len(msg) < headerLen || [2]byte(msg) != id || msg[2]&flagQR == 0 {
 		return false
 	}
 	if binary.BigEndian.Uint16(msg[4:]) != 1 {

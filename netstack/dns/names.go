@@ -148,7 +148,7 @@ var privateDomains = []string{"internal", "intranet", "private", "corp", "home",
 var swarmHost = regexp.MustCompile(`^((tasks|peers|[0-9]+)\.)?[^.]+$|\.[0-9a-z]{25}$`)
 
 // internal reports whether a name that is unknown here is a name of the swarm, such as that of a service that is gone.
-// Queries for such names must not leak to name servers outside. If a network has the name of a domain (shop, lan),
+// Queries for such names must not leak to upstream name servers. If a network has the name of a domain (shop, lan),
 // names below it are forwarded, because tasks could not reach that domain otherwise.
 func (v Names) internal(name string) bool {
 	last := name[strings.LastIndexByte(name, '.')+1:]
@@ -161,7 +161,10 @@ func (v Names) internal(name string) bool {
 	return slices.ContainsFunc(v.networks, func(n *Network) bool {
 		network := strings.ToLower(n.Name)
 		host, below := strings.CutSuffix(name, "."+network)
-		return network != "" && below && swarmHost.MatchString(host) && !isDomain(network)
+		if network == "" || !below {
+			return false
+		}
+		return swarmHost.MatchString(host) && !isDomain(network)
 	})
 }
 

@@ -45,7 +45,7 @@ type View interface {
 	Overlay(p netip.Prefix) bool
 	// Upstream returns the name servers for all other names.
 	Upstream() Upstream
-	// Isolated reports whether no name server outside may see the clients' queries.
+	// Isolated reports whether no upstream name server may see the clients' queries.
 	Isolated() bool
 }
 
@@ -158,7 +158,7 @@ func (s *Server) serveUDP(ctx context.Context, pc net.PacketConn) {
 	for {
 		n, from, err := pc.ReadFrom(buf)
 		if err != nil {
-			if isFinal(ctx, err) {
+			if !pauseForRetry(ctx, err) {
 				return
 			}
 			continue
@@ -167,10 +167,12 @@ func (s *Server) serveUDP(ctx context.Context, pc net.PacketConn) {
 	}
 }
 
-// isFinal reports whether a socket has ended with err. After other errors it waits a little.
-func isFinal(ctx context.Context, err error) bool {
-	return ctx.Err() != nil || errors.Is(err, net.ErrClosed) || errors.Is(err, os.ErrDeadlineExceeded) ||
-		ctxtime.Sleep(ctx, acceptPause) != nil
+// pauseForRetry waits a little after an error of a socket. It returns false if the socket or ctx has ended.
+func pauseForRetry(ctx context.Context, err error) bool {
+	if ctx.Err() != nil || errors.Is(err, net.ErrClosed) || errors.Is(err, os.ErrDeadlineExceeded) {
+		return false
+	}
+	return ctxtime.Sleep(ctx, acceptPause) == nil
 }
 
 // respond returns the reply to a datagram. It returns nil for a datagram that gets none, and for a query that has to be
@@ -209,7 +211,7 @@ func (s *Server) serveTCP(ctx context.Context, ln net.Listener) {
 	for {
 		c, err := ln.Accept()
 		if err != nil {
-			if isFinal(ctx, err) {
+			if !pauseForRetry(ctx, err) {
 				return
 			}
 			continue
@@ -280,9 +282,8 @@ func (s *Server) resolve(raw []byte) (req, reply *dns.Msg) {
 		return req, reply
 	}
 	name := canonicalName(req.Question[0].Name)
-	p, isReverse := reversePrefix(name)
-	if s.cfg.View.Isolated() || isReverse && s.cfg.View.Overlay(p) || names.internal(name) {
-		// Queries about the swarm's own addresses and names must not leak to name servers outside, and a task that has
+	if s.cfg.View.Isolated() || s.isOverlayReverse(name) || names.internal(name) {
+		// Queries about the swarm's own addresses and names must not leak to upstream name servers, and a task that has
 		// only internal networks must not reach any (CVE-2024-29018). The reply is NXDOMAIN in all these cases, not
 		// REFUSED: this server is the authority for what exists here, and resolvers of C libraries take REFUSED for a
 		// broken server. musl then gives up, instead of trying the next search domain or the plain name.
@@ -290,6 +291,12 @@ func (s *Server) resolve(raw []byte) (req, reply *dns.Msg) {
 		return req, failure(req, dns.RcodeNameError)
 	}
 	return req, nil
+}
+
+// isOverlayReverse reports whether name is the reverse name of addresses in an overlay subnet or in the mesh.
+func (s *Server) isOverlayReverse(name string) bool {
+	p, isReverse := reversePrefix(name)
+	return isReverse && s.cfg.View.Overlay(p)
 }
 
 // unsupported returns the error reply to a query that this server never answers, or nil.
@@ -327,7 +334,7 @@ func (s *Server) forward(ctx context.Context, raw []byte, req *dns.Msg, limit in
 	}
 	if err != nil {
 		s.count("failed")
-		s.cfg.Logger.Debug("DNS question to the outside got no answer", "err", err)
+		s.cfg.Logger.Debug("no upstream name server answered a DNS query", "err", err)
 		return s.pack(req, failure(req, dns.RcodeServerFailure), limit)
 	}
 	s.count("forwarded")

@@ -307,7 +307,7 @@ func TestReversePrefix(t *testing.T) {
 	}
 	for name, want := range tests {
 		p, ok := reversePrefix(name)
-		if got := p.String(); ok != (want != "") || ok && got != want {
+		if got := p.String(); ok != (want != "") || (ok && got != want) {
 			t.Errorf("%s: %s, %v; want %q", name, got, ok, want)
 		}
 	}

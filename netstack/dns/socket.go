@@ -173,7 +173,7 @@ func (s *Server) serveSocket(ctx context.Context, c *net.UDPConn) {
 	for {
 		m, err := sock.read()
 		if err != nil {
-			if isFinal(ctx, err) {
+			if !pauseForRetry(ctx, err) {
 				return
 			}
 			continue

@@ -38,7 +38,7 @@ func (s *Server) withholdIPv4(ctx context.Context, req *dns.Msg, answer []byte) 
 	return newReply(req)
 }
 
-// hasIPv6 reports whether the name servers outside have an IPv6 address for a name.
+// hasIPv6 reports whether the upstream name servers have an IPv6 address for a name.
 func (s *Server) hasIPv6(ctx context.Context, name string) bool {
 	req := new(dns.Msg).SetQuestion(name, dns.TypeAAAA)
 	raw, err := req.Pack()

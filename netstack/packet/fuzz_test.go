@@ -16,7 +16,7 @@ func FuzzParse(f *testing.F) {
 		if !ok {
 			return
 		}
-		if len(ip) > len(b) || h.L4 > len(ip) || h.checksumAt() > 0 && h.checksumAt()+2 > len(ip) {
+		if len(ip) > len(b) || h.L4 > len(ip) || (h.checksumAt() > 0 && h.checksumAt()+2 > len(ip)) {
 			t.Fatalf("Parse goes beyond the packet: %+v", h)
 		}
 		DstPort(ip)

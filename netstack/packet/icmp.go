@@ -61,7 +61,8 @@ func IsICMPError(ip []byte, h *Info) bool {
 
 // EchoReply turns an ICMP echo request into the reply to it. It returns false if the packet is no echo request.
 func (p *Packet) EchoReply(h *Info) bool {
-	if h.Frag || h.Proto != unix.IPPROTO_ICMP && h.Proto != unix.IPPROTO_ICMPV6 {
+	isICMP := h.Proto == unix.IPPROTO_ICMP || h.Proto == unix.IPPROTO_ICMPV6
+	if h.Frag || !isICMP {
 		return false
 	}
 	request, reply := byte(header.ICMPv4Echo), byte(header.ICMPv4EchoReply)

@@ -76,16 +76,22 @@ func (m *Merger) Add(ip []byte) bool {
 
 // isPlain reports whether a segment may start or join a super-packet.
 func (c *Merged) isPlain() bool {
-	plain := c.Flags&^PSH == ACK && len(c.IP) > c.hlen
-	return plain && (c.V6 && c.L4 == ipv6Len || !c.V6 && c.L4 == ipv4Len)
+	onlyData := c.Flags&^PSH == ACK && len(c.IP) > c.hlen
+	bareHeaderLen := ipv4Len
+	if c.V6 {
+		bareHeaderLen = ipv6Len
+	}
+	return onlyData && c.L4 == bareHeaderLen
 }
 
 // latest returns the latest item of c's connection.
 func (m *Merger) latest(c *Merged) *Merged {
 	for i := len(m.items) - 1; i >= max(0, len(m.items)-mergeScan); i-- {
 		o := &m.items[i]
-		if o.tcp && o.V6 == c.V6 && o.SrcPort == c.SrcPort && o.DstPort == c.DstPort &&
-			bytes.Equal(addrs(o.IP), addrs(c.IP)) {
+		if !o.tcp || o.SrcPort != c.SrcPort || o.DstPort != c.DstPort {
+			continue
+		}
+		if o.V6 == c.V6 && bytes.Equal(addrs(o.IP), addrs(c.IP)) {
 			return o
 		}
 	}
@@ -96,7 +102,11 @@ func (m *Merger) latest(c *Merged) *Merged {
 func (m *Merger) join(o, c *Merged) bool {
 	n := len(c.IP) - c.hlen
 	gso := len(o.IP) - o.hlen
-	if o.closed || !c.isPlain() || n > gso || o.Size+n > MaxSize || o.count == MaxParts || !sameHeaders(o, c) {
+	if o.closed || !c.isPlain() {
+		return false
+	}
+	fits := n <= gso && o.Size+n <= MaxSize && o.count != MaxParts
+	if !fits || !sameHeaders(o, c) {
 		return false
 	}
 	if binary.BigEndian.Uint32(c.IP[c.L4+4:]) != o.nextSeq {
@@ -146,7 +156,7 @@ func sameHeaders(o, c *Merged) bool {
 		if !bytes.Equal(a[:4], b[:4]) || a[7] != b[7] { // class, flow label, hop limit
 			return false
 		}
-	} else if a[1] != b[1] || a[8] != b[8] || a[6]&0xc0 != b[6]&0xc0 {
+	} else if a[1] != b[1] || a[8] != b[8] || a[6]&0xc0 != b[6]&0xc0 { // TOS, TTL, DF
 		return false
 	}
 	a, b = a[o.L4:o.hlen], b[c.L4:c.hlen]
@@ -161,8 +171,11 @@ func sameHeaders(o, c *Merged) bool {
 func (m *Merger) Finish() {
 	for i := range m.items {
 		o := &m.items[i]
-		if o.count == 1 && (!o.tcp || len(o.IP) <= DefaultMTU || !validSum(o.IP, unix.IPPROTO_TCP, o.L4)) {
-			continue
+		if o.count == 1 {
+			oversized := o.tcp && len(o.IP) > DefaultMTU
+			if !oversized || !validSum(o.IP, unix.IPPROTO_TCP, o.L4) {
+				continue
+			}
 		}
 		o.Vnet = VnetHeader{
 			Flags:      unix.VIRTIO_NET_HDR_F_NEEDS_CSUM,

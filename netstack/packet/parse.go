@@ -138,9 +138,13 @@ func (h *Info) parseTransport(b []byte) bool {
 	default:
 		return true
 	}
-	h.SrcPort, h.DstPort = binary.BigEndian.Uint16(b), binary.BigEndian.Uint16(b[2:])
+	h.SrcPort = binary.BigEndian.Uint16(b)
+	h.DstPort = binary.BigEndian.Uint16(b[2:])
 	return true
 }
+
+// hasPorts reports whether a protocol is TCP or UDP.
+func hasPorts(proto uint8) bool { return proto == unix.IPPROTO_TCP || proto == unix.IPPROTO_UDP }
 
 // tcpHeaderLen returns the length of the TCP header at the start of b.
 func tcpHeaderLen(b []byte) int { return int(b[12]>>4) * 4 }
@@ -167,8 +171,10 @@ func (p *Packet) CheckVnet(h *Info) bool { return h.fits(&p.Vnet, len(p.IP)) || 
 
 func (h *Info) fits(v *VnetHeader, n int) bool {
 	if v.NeedsCsum() {
-		at := h.L4 + int(v.CsumOffset)
-		if h.Frag || int(v.CsumStart) != h.L4 || at+2 > n || at != h.checksumAt() {
+		if h.Frag || int(v.CsumStart) != h.L4 {
+			return false
+		}
+		if at := h.L4 + int(v.CsumOffset); at+2 > n || at != h.checksumAt() {
 			return false
 		}
 	}
@@ -224,7 +230,7 @@ func DstPort(ip []byte) (proto uint8, port uint16) {
 	case len(ip) >= ipv6Len && ip[0]>>4 == 6:
 		proto, l4 = ip[6], ipv6Len
 	}
-	if proto != unix.IPPROTO_TCP && proto != unix.IPPROTO_UDP || len(ip) < l4+4 {
+	if !hasPorts(proto) || len(ip) < l4+4 {
 		return 0, 0
 	}
 	return proto, binary.BigEndian.Uint16(ip[l4+2:])

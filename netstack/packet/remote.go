@@ -18,7 +18,10 @@ var (
 // IsRemote reports whether a is the address of another machine. It is not if it belongs to the host (loopback,
 // unspecified), is link-local, multicast or broadcast, or is taken, in whatever notation.
 func IsRemote(a netip.Addr, taken func(netip.Addr) bool) bool {
-	if a.Is4In6() || a.Zone() != "" || !a.IsGlobalUnicast() || a == metadataIPv6 || taken(a) {
+	if a.Is4In6() || a.Zone() != "" || !a.IsGlobalUnicast() {
+		return false
+	}
+	if a == metadataIPv6 || taken(a) {
 		return false
 	}
 	if a.Is4() {

@@ -85,7 +85,7 @@ func TestSplitAndMerge(t *testing.T) {
 		for i, s := range segs {
 			check(t, VnetHeader{}, s)
 			_, h, _ := Parse(s)
-			if last := i == len(segs)-1; !last && h.Flags != flags&^PSH || last && h.Flags != flags {
+			if last := i == len(segs)-1; (!last && h.Flags != flags&^PSH) || (last && h.Flags != flags) {
 				t.Fatalf("flags %02x", h.Flags)
 			}
 			if !m.Add(s) {

@@ -73,10 +73,11 @@ func ParseQuote(ip []byte, h *Info) (q Quote, ok bool) {
 	default:
 		return q, false
 	}
-	if q.Proto != unix.IPPROTO_TCP && q.Proto != unix.IPPROTO_UDP || len(b) < q.L4+4 {
+	if !hasPorts(q.Proto) || len(b) < q.L4+4 {
 		return q, false
 	}
-	q.SrcPort, q.DstPort = binary.BigEndian.Uint16(b[q.L4:]), binary.BigEndian.Uint16(b[q.L4+2:])
+	q.SrcPort = binary.BigEndian.Uint16(b[q.L4:])
+	q.DstPort = binary.BigEndian.Uint16(b[q.L4+2:])
 	q.IP = b
 	return q, true
 }
@@ -87,7 +88,8 @@ func (p *Packet) TranslateError(h *Info, q *Quote, src, dst *[16]byte) {
 	p.FinishChecksum()
 	d := replaceAddrs(q.IP, q.V6, dst, src)
 	if c := q.checksumAt(); c+2 <= len(q.IP) {
-		correct(q.IP[c:c+2], q.Proto, false, d)
+		const partial = false
+		correct(q.IP[c:c+2], q.Proto, partial, d)
 	}
 	p.Translate(h, src, dst)
 	setICMPSum(p.IP, h.L4)
