@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/bench/loads"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
 // client replaces the benchmark's program: it records the addresses that it gets, and returns higher results each time.
@@ -63,39 +64,60 @@ func TestRun(t *testing.T) {
 	}
 }
 
+// sleeper is a script with a child. At SIGTERM it appends its name to the file $1, and runs the command $2.
+const sleeper = `sleep 1000 & trap 'echo $0 >>"$1"' TERM; echo ready; wait; $2`
+
 // TestBedClose: Close ends all processes, even those that ignore the signal, in reverse order.
 func TestBedClose(t *testing.T) {
 	b, err := NewBed()
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := b.Start("", "sleeper", "sh", "-c", "echo up; sleep 1000 & wait")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Await(t.Context(), time.Minute, func() error { _, err := Resident(p.Pid); return err }); err != nil {
-		t.Error(err)
-	}
-	if err := p.Await(t.Context(), time.Minute, func() error {
-		if children, err := Children(p.Pid); len(children) != 1 {
-			return fmt.Errorf("the children are %v: %v", children, err)
+	t.Cleanup(func() { _ = b.Close() }) // for a test that fails early
+	signalled := filepath.Join(t.TempDir(), "signalled")
+	var pids []int
+	for _, c := range []struct{ name, afterSignal string }{
+		{"first", "exit"},
+		{"stubborn", "exec sleep 1000"},
+		{"last", "exit"},
+	} {
+		p, err := b.Start("", c.name, "sh", "-c", sleeper, c.name, signalled, c.afterSignal)
+		if err != nil {
+			t.Fatal(err)
 		}
-		return nil
-	}); err != nil {
-		t.Error(err)
+		polltest.Until(t, c.name+" to set its trap", func() bool { return p.tail() == "ready" })
+		children, err := Children(p.Pid)
+		if len(children) != 1 {
+			t.Fatalf("the children of %s are %v: %v", c.name, children, err)
+		}
+		if _, err := CPU(p.Pid); err != nil {
+			t.Error(err)
+		}
+		if !runs(p.Pid) {
+			t.Fatalf("%s does not run", c.name)
+		}
+		pids = append(pids, p.Pid, children[0])
 	}
-	if _, err := CPU(p.Pid); err != nil {
-		t.Error(err)
-	}
+
 	if err := b.Close(); err != nil {
 		t.Error(err)
 	}
-	if _, err := CPU(p.Pid); err == nil {
-		t.Error("the process still runs")
+	order, err := os.ReadFile(signalled)
+	if want := "last\nstubborn\nfirst\n"; string(order) != want {
+		t.Errorf("SIGTERM came in the order %q (%v), want %q", order, err, want)
+	}
+	for _, pid := range pids {
+		polltest.Until(t, fmt.Sprint("the end of process ", pid), func() bool { return !runs(pid) })
 	}
 	if _, err := os.Stat(b.Dir); !os.IsNotExist(err) {
-		t.Errorf("the folder is still there: %v", err)
+		t.Errorf("the directory is still there: %v", err)
 	}
+}
+
+// runs reports whether a process exists and is no zombie, which has no memory.
+func runs(pid int) bool {
+	size, err := Resident(pid)
+	return err == nil && size > 0
 }
 
 // TestAwaitEnd: if the process ends, the error of Await contains its last output.
