@@ -1,12 +1,12 @@
 #!/bin/sh
-# Installs meshswarm from a release. It asks for no rights, and needs no network if the release is a folder.
+# Installs meshswarm from a release. It asks for no rights, and needs no network if the release is a directory.
 set -eu
 
 usage() {
 	cat <<'END'
-usage: install.sh [--prefix DIR] [--key FILE] [FOLDER|URL]
+usage: install.sh [--prefix DIR] [--key FILE] [RELEASE]
 
-  FOLDER|URL    the release (default: the folder of this script)
+  RELEASE       the release's directory or URL (default: the directory of this script)
   --prefix DIR  install in DIR/bin and DIR/share (default: ~/.local, for root /usr/local)
   --key FILE    the public SSH key that has to have signed the release
 END
@@ -25,7 +25,7 @@ fetch() { # NAME: copies a file of the release into $work
 		elif command -v wget >/dev/null; then
 			wget -q -O "$work/$1" "$from/$1"
 		else
-			fail "a URL needs curl or wget: install one, or copy the release into a folder"
+			fail "a URL needs curl or wget: install one, or copy the release into a directory"
 		fi
 		;;
 	*) cat -- "$from/$1" >"$work/$1" ;; # cp of macOS would copy a browser's quarantine mark
@@ -51,11 +51,11 @@ check() { # NAME: gets a file, and checks it
 	[ "$(cd "$work" && checksum "$1")" = "$want" ] || fail "$1 has a wrong checksum: get the release again; nothing was installed"
 }
 
-flush() { # FOLDER: writes its file system to the disk. Some systems can only write all of them.
+flush() { # DIR: writes its file system to the disk. Some systems can only write all of them.
 	sync -f "$1" 2>/dev/null || sync
 }
 
-completion() { # SHELL FOLDER NAME
+completion() { # SHELL DIR NAME
 	mkdir -p "$new/share/$2"
 	"$new/bin/meshswarm" completion "$1" >"$new/share/$2/$3"
 }
@@ -65,7 +65,7 @@ main() {
 	[ "$(id -u)" = 0 ] || prefix=$HOME/.local
 	while [ $# -gt 0 ]; do
 		case $1 in
-		--prefix) prefix=${2:?--prefix needs a folder} && shift ;;
+		--prefix) prefix=${2:?--prefix needs a directory} && shift ;;
 		--key) key=${2:?--key needs a file} && shift ;;
 		-h | --help) usage && exit ;;
 		-*) usage >&2 && exit 2 ;;
@@ -78,7 +78,7 @@ main() {
 	"Linux aarch64") program=meshswarm-linux-arm64 ;;
 	"Darwin x86_64") program=meshswarm-darwin-amd64 ;;
 	"Darwin arm64") program=meshswarm-darwin-arm64 ;;
-	MINGW* | MSYS* | CYGWIN*) fail "on Windows, copy meshswarm-windows-amd64.exe as meshswarm.exe into a folder of your PATH" ;;
+	MINGW* | MSYS* | CYGWIN*) fail "on Windows, copy meshswarm-windows-amd64.exe as meshswarm.exe into a directory of your PATH" ;;
 	*) fail "there is no meshswarm for $(uname -sm), only for Linux and macOS on amd64 and arm64, and for Windows" ;;
 	esac
 
@@ -95,7 +95,7 @@ main() {
 	chmod 755 "$work/$program"
 	mv "$work/$program" "$new/bin/meshswarm"
 	version=$("$new/bin/meshswarm" --host /no-node version --format '{{.Version}}') ||
-		fail "programs in $prefix cannot be run: choose another folder with --prefix"
+		fail "programs in $prefix cannot be run: choose another directory with --prefix"
 	"$new/bin/meshswarm" man --dir "$new/share/man" >/dev/null
 	completion bash bash-completion/completions meshswarm
 	completion zsh zsh/site-functions _meshswarm
@@ -123,7 +123,7 @@ main() {
 	fi
 	case :$PATH: in
 	*:"$prefix/bin":*) ;;
-	*) echo "That folder is not in your PATH: export PATH=\"$prefix/bin:\$PATH\"" ;;
+	*) echo "That directory is not in your PATH: export PATH=\"$prefix/bin:\$PATH\"" ;;
 	esac
 	[ -z "$caps" ] || echo "The old file had capabilities, and the new one has none: sudo setcap '${caps##* }' $prefix/bin/meshswarm"
 	if [ "$(uname -s)" = Darwin ]; then

@@ -29,7 +29,7 @@ const own = "bin/meshswarm"
 type release struct {
 	version, maintainer string
 	time                time.Time // of the commit, so that the same commit gives the same files
-	work                string    // a folder with manual pages and completions
+	work                string    // a directory with manual pages and completions
 }
 
 func main() {

@@ -76,7 +76,8 @@ func licences(module, root string, packages []string) (text []byte, err error) {
 		}
 		for _, f := range files {
 			isLicence := licenceName.MatchString(f.Name()) && filepath.Ext(f.Name()) != ".go"
-			if f.IsDir() || !isLicence && !noticeName.MatchString(f.Name()) {
+			wanted := isLicence || noticeName.MatchString(f.Name())
+			if f.IsDir() || !wanted {
 				continue
 			}
 			path := filepath.Join(dir, f.Name())
@@ -84,7 +85,9 @@ func licences(module, root string, packages []string) (text []byte, err error) {
 			if err != nil {
 				return nil, err
 			}
-			licensed = licensed || isLicence && dir == root
+			if isLicence && dir == root {
+				licensed = true
+			}
 			text = fmt.Appendf(text, "==== %s: %s\n\n%s\n", module, strings.TrimPrefix(path, root+"/"), content)
 		}
 	}

@@ -68,11 +68,13 @@ type counter struct {
 func (c *counter) answer(conn net.Conn) {
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(time.Minute)) // it fails only for a closed connection
-	lines, command := bufio.NewReader(io.LimitReader(conn, int64(len(incr)))), ""
+	lines := bufio.NewReader(io.LimitReader(conn, int64(len(incr))))
+	command := ""
 	for command != ping && command != incr {
 		line, err := lines.ReadString('\n')
 		command += line
-		if err != nil || !strings.HasPrefix(ping, command) && !strings.HasPrefix(incr, command) {
+		knownSoFar := strings.HasPrefix(ping, command) || strings.HasPrefix(incr, command)
+		if err != nil || !knownSoFar {
 			fmt.Fprint(conn, "-ERR this stand-in for redis knows only PING and INCR visits\r\n")
 			return
 		}

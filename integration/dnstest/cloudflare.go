@@ -177,6 +177,17 @@ func (c *Cloudflare) listRecords(w http.ResponseWriter, r *http.Request) {
 	}), 5000000)
 }
 
+// conflictsWith reports whether an existing record keeps r from being added.
+func (r record) conflictsWith(existing record) bool {
+	if r.same(existing) {
+		return true
+	}
+	if existing.Name != r.Name {
+		return false
+	}
+	return existing.Type == "NS" || (existing.Type == "CNAME" && r.Type != "TXT")
+}
+
 // batch makes all changes or none.
 func (c *Cloudflare) batch(w http.ResponseWriter, r *http.Request) {
 	var b struct{ Deletes, Patches, Posts []record }
@@ -194,9 +205,8 @@ func (c *Cloudflare) batch(w http.ResponseWriter, r *http.Request) {
 		next = slices.Delete(next, i, i+1)
 	}
 	for _, n := range slices.Concat(b.Patches, b.Posts) {
-		if !c.within(r, n.Name) || n.TTL != 1 && n.TTL < 60 || slices.ContainsFunc(next, func(o record) bool {
-			return n.same(o) || o.Name == n.Name && (o.Type == "NS" || o.Type == "CNAME" && n.Type != "TXT")
-		}) {
+		validTTL := n.TTL == 1 || n.TTL >= 60 // 1 means automatic
+		if !c.within(r, n.Name) || !validTTL || slices.ContainsFunc(next, n.conflictsWith) {
 			fail(w, http.StatusBadRequest, "The record "+n.Name+" is invalid, or conflicts with another.")
 			return
 		}

@@ -47,8 +47,8 @@ func (n *Node) Attack(ctx context.Context) []Finding {
 			return n.api(ctx, http.MethodPost, "/v1.41/nodes/"+n.ID()+"/update?version=1",
 				`{"Role":"manager","Availability":"active"}`)
 		}},
-		{"list the people who have access", n.get("/meshswarm/access")},
-		{"use its certificate at the port for people", n.asPerson},
+		{"list the users who have access", n.get("/meshswarm/access")},
+		{"use its certificate at the port for users", n.asUser},
 		{"join the quorum", func(ctx context.Context) (string, error) {
 			err := n.client.Call(ctx, n.target.Manager, rpc.PathQuorum, map[string]string{"addr": "127.0.0.66:2377"},
 				nil)
@@ -143,8 +143,8 @@ func (n *Node) api(ctx context.Context, method, path, body string) (string, erro
 	return resp.Status + " " + string(text), err
 }
 
-// asPerson pings the port for people. Any answer is too much.
-func (n *Node) asPerson(ctx context.Context) (string, error) {
+// asUser pings the port for users. Any answer is too much.
+func (n *Node) asUser(ctx context.Context) (string, error) {
 	own := &n.id.ClientTLS().Certificates[0]
 	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{
 		InsecureSkipVerify:   true,
@@ -175,7 +175,7 @@ func (n *Node) raft(ctx context.Context) (string, error) {
 		return "", err
 	}
 	_, err = c.Read(make([]byte, 1))
-	if errors.Is(err, io.EOF) || err != nil && !isTimeout(err) {
+	if errors.Is(err, io.EOF) || (err != nil && !isTimeout(err)) {
 		return "", err
 	}
 	return "an open stream", nil

@@ -23,7 +23,7 @@ import (
 // Target is the swarm under attack, with what the node knows about other nodes.
 type Target struct {
 	Manager string // its control address
-	People  string // the address at which it serves people
+	People  string // the address of its port for users
 	Token   string // the workers'
 
 	Task, Secret string // the IDs of another node's task, and of one of its secrets
@@ -77,8 +77,10 @@ func (n *Node) ID() string { return n.id.NodeID() }
 
 func (n *Node) facts() dispatch.Facts {
 	var d swarm.NodeDescription
-	d.Hostname, d.Platform.OS, d.Platform.Architecture = "evil", "linux", "x86_64"
-	d.Engine.EngineVersion, d.Resources = "1", swarm.Resources{NanoCPUs: 1e12, MemoryBytes: 1 << 40}
+	d.Hostname = "evil"
+	d.Platform = swarm.Platform{OS: "linux", Architecture: "x86_64"}
+	d.Engine.EngineVersion = "1"
+	d.Resources = swarm.Resources{NanoCPUs: 1e12, MemoryBytes: 1 << 40}
 	return dispatch.Facts{Description: d, ControlAddr: "127.0.0.66:2377"}
 }
 

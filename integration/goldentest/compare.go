@@ -11,8 +11,11 @@ import (
 // changed returns the values in got that differ from those in want. A missing value is a new field, or lost, and does
 // not count.
 func changed(got, want reflect.Value, path string) (list []string) {
-	open := got.CanInterface() // an embedded struct that is not exported only shows its fields
-	if got.IsZero() || open && reflect.DeepEqual(got.Interface(), want.Interface()) {
+	if got.IsZero() {
+		return nil
+	}
+	exported := got.CanInterface() // an embedded struct that is not exported only shows its fields
+	if exported && reflect.DeepEqual(got.Interface(), want.Interface()) {
 		return nil
 	}
 	differ := []string{fmt.Sprintf("%s is %v, not %v", path, got, want)}

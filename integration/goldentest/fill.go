@@ -95,7 +95,8 @@ func fill(v reflect.Value, path string) {
 			fill(v.Index(i), fmt.Sprintf("%s[%d]", path, i))
 		}
 	case reflect.Map:
-		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		key := reflect.New(v.Type().Key()).Elem()
+		value := reflect.New(v.Type().Elem()).Elem()
 		fill(key, path+".key")
 		fill(value, path+".value")
 		v.Set(reflect.MakeMap(v.Type()))

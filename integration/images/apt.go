@@ -77,7 +77,8 @@ func parseDepends(tree string) []string {
 	for line := range strings.Lines(tree) {
 		name := strings.TrimRight(line, "\n")
 		plain, _, _ := strings.Cut(name, ":")
-		if name == "" || strings.ContainsAny(name, " <|") || needless(plain) || slices.Contains(names, name) {
+		isPackage := name != "" && !strings.ContainsAny(name, " <|")
+		if !isPackage || needless(plain) || slices.Contains(names, name) {
 			continue
 		}
 		names = append(names, name)

@@ -44,8 +44,12 @@ var skipped = []string{
 
 // needless reports whether a package is only for the installation, or (LLVM) for an optional part that is not kept.
 func needless(name string) bool {
-	return slices.Contains(skipped, name) || strings.HasPrefix(name, "libllvm") ||
-		strings.HasPrefix(name, "perl-modules-") || strings.HasPrefix(name, "libperl5")
+	for _, prefix := range []string{"libllvm", "perl-modules-", "libperl5"} {
+		if strings.HasPrefix(name, prefix) {
+			return true
+		}
+	}
+	return slices.Contains(skipped, name)
 }
 
 const passwd = "root:x:0:0:root:/:/sbin/nologin\n" +
@@ -169,7 +173,9 @@ func (b *Builder) makeDebian(ctx context.Context, name, tarPath string, d debian
 	if err := os.RemoveAll(work); err != nil {
 		return err
 	}
-	debs, full, root := filepath.Join(work, "debs"), filepath.Join(work, "full"), filepath.Join(work, "root")
+	debs := filepath.Join(work, "debs")
+	full := filepath.Join(work, "full")
+	root := filepath.Join(work, "root")
 	for _, dir := range []string{debs, full, root} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return err
@@ -318,8 +324,8 @@ func copyLinked(full, root, dir string) error {
 	})
 }
 
-// libraryFolders returns the directories of shared libraries, which Debian has for each architecture.
-func libraryFolders(full string) []string {
+// libraryDirs returns the directories of shared libraries, which Debian has for each architecture.
+func libraryDirs(full string) []string {
 	var found []string
 	for _, pattern := range []string{
 		condaPrefix + "/lib", "lib/*-linux-gnu*", "usr/lib/*-linux-gnu*", "lib64", "lib", "usr/libexec/sudo",
@@ -372,7 +378,7 @@ func copyProgram(full, root, path string) error {
 }
 
 func findLibrary(full, name string) (string, error) {
-	for _, dir := range libraryFolders(full) {
+	for _, dir := range libraryDirs(full) {
 		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
 			return "/" + strings.TrimPrefix(strings.TrimPrefix(dir, full), "/") + "/" + name, nil
 		}

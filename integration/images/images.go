@@ -131,7 +131,8 @@ func (b *Builder) Ensure(ctx context.Context, c client.ImageAPIClient, names ...
 		return fmt.Errorf("lock %s: %w", b.Dir, err)
 	}
 	for _, r := range recipes {
-		if len(names) > 0 && !slices.Contains(names, r.name) || len(names) == 0 && r.rare {
+		wanted := slices.Contains(names, r.name) || (len(names) == 0 && !r.rare)
+		if !wanted {
 			continue
 		}
 		if err := b.ensure(ctx, c, r); err != nil {

@@ -49,7 +49,10 @@ const maxErrors = 20
 
 // Add combines the reports of generators that ran concurrently.
 func (r Report) Add(o Report) Report {
-	r.Sent, r.Failed, r.Missed, r.Rate = r.Sent+o.Sent, r.Failed+o.Failed, r.Missed+o.Missed, r.Rate+o.Rate
+	r.Sent += o.Sent
+	r.Failed += o.Failed
+	r.Missed += o.Missed
+	r.Rate += o.Rate
 	r.Slowest = max(r.Slowest, o.Slowest)
 	r.Errors = append(append([]string(nil), r.Errors...), o.Errors...)
 	return r

@@ -3,7 +3,7 @@
 // in such a directory, an upgrade breaks a node.
 //
 // Each release has the directories manager, worker and locked. Since 0.2 there is also builtin: a manager with the
-// built-in engine and with people. Its containers ran when it was packed, so it is like a machine that has lost power.
+// built-in engine and with users. Its containers ran when it was packed, so it is like a machine that has lost power.
 // Since 0.3 there are holder and keeper: a manager and its worker with volume snapshots, sites, a schedule, webhooks
 // and a build cache. Since 0.4 there is deployer: a manager with a stack's history, sent files, kept volumes, a DNS
 // credential, and backups in a bucket.
@@ -34,7 +34,7 @@ type DataDir struct {
 	Identity Identity
 	// Manager reports whether the directory contains a swarm's state.
 	Manager bool
-	// AccessFiles are the paths of the files that the swarm has given to people, by their names.
+	// AccessFiles are the paths of the files that the swarm has given to users, by their names.
 	AccessFiles map[string]string
 	// Incomplete says why a whiteout in an image's layer could not be unpacked. Only containers need those.
 	Incomplete error
@@ -61,10 +61,10 @@ func Each(t *testing.T, test func(t *testing.T, f *DataDir)) {
 }
 
 // EachNamed runs a test for the directory with this name, of each released version that has one.
-func EachNamed(t *testing.T, folder string, test func(t *testing.T, f *DataDir)) {
+func EachNamed(t *testing.T, dirName string, test func(t *testing.T, f *DataDir)) {
 	t.Helper()
 	root := find(t)
-	packed, err := filepath.Glob(filepath.Join(root, "*", folder+packedSuffix))
+	packed, err := filepath.Glob(filepath.Join(root, "*", dirName+packedSuffix))
 	if err != nil || len(packed) == 0 {
 		t.Fatalf("no released data in %s: %v", root, err)
 	}
@@ -82,7 +82,7 @@ const (
 	packedSuffix = ".tar.gz"
 	nodeSuffix   = ".node.jsonl"  // a line for each kind of file
 	stateSuffix  = ".state.jsonl" // a snapshot of the swarm's state; managers only
-	accessSuffix = ".access"      // after a dot and the person's name
+	accessSuffix = ".access"      // after a dot and the user's name
 )
 
 // Has reports whether the released version has read this kind of file. An older one may not know it.
@@ -119,7 +119,7 @@ func find(t *testing.T) string {
 			return root
 		}
 		if dir == filepath.Dir(dir) {
-			t.Fatal("the repository's integration/testdata/released is not above the test's folder")
+			t.Fatal("the repository's integration/testdata/released is not above the test's directory")
 		}
 		dir = filepath.Dir(dir)
 	}
@@ -127,7 +127,7 @@ func find(t *testing.T) string {
 
 func open(t *testing.T, path string) *DataDir {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "released") // t.TempDir is too long for the sockets in a node's folder
+	dir, err := os.MkdirTemp("", "released") // t.TempDir is too long for the sockets in a node's directory
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,10 +137,11 @@ func open(t *testing.T, path string) *DataDir {
 		}
 	})
 	f := &DataDir{Dir: dir, AccessFiles: map[string]string{}, node: map[string]any{}, fields: map[string]bool{}}
-	f.release, f.Incomplete = filepath.Dir(path), unpack(t, path, f.Dir)
+	f.release = filepath.Dir(path)
+	f.Incomplete = unpack(t, path, f.Dir)
 	base := strings.TrimSuffix(path, packedSuffix)
-	people, _ := filepath.Glob(base + ".*" + accessSuffix) // the pattern is valid
-	for _, file := range people {
+	accessFiles, _ := filepath.Glob(base + ".*" + accessSuffix) // the pattern is valid
+	for _, file := range accessFiles {
 		f.AccessFiles[strings.TrimSuffix(strings.TrimPrefix(file, base+"."), accessSuffix)] = file
 	}
 	text, err := os.ReadFile(base + nodeSuffix)

@@ -50,7 +50,8 @@ func unpack(t *testing.T, path, dir string) (incomplete error) {
 		t.Fatal(err)
 	}
 	for _, e := range entries(t, plain) {
-		to, mode := filepath.Join(dir, filepath.FromSlash(e.Name)), e.FileInfo().Mode().Perm()
+		to := filepath.Join(dir, filepath.FromSlash(e.Name))
+		mode := e.FileInfo().Mode().Perm()
 		switch e.Typeflag {
 		case tar.TypeDir:
 			err = os.MkdirAll(to, mode)

@@ -54,7 +54,7 @@ func Literals(t testing.TB, root string, pattern *regexp.Regexp) []string {
 	return slices.Sorted(maps.Keys(found))
 }
 
-func partOfProgram(folder string) bool {
-	return !slices.Contains([]string{"bin", "examples", "integration", "testdata"}, folder) &&
-		!strings.HasPrefix(folder, ".") && !strings.HasSuffix(folder, "test")
+func partOfProgram(dir string) bool {
+	return !slices.Contains([]string{"bin", "examples", "integration", "testdata"}, dir) &&
+		!strings.HasPrefix(dir, ".") && !strings.HasSuffix(dir, "test")
 }

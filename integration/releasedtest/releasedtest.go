@@ -17,7 +17,7 @@ import (
 	"testing"
 )
 
-const folder = "testdata/released"
+const releasedDir = "testdata/released"
 
 // Check fails for each entry in the released versions' lists of this name that is missing today, or has another
 // meaning. today maps names to meanings. kept reports whether a changed meaning includes the old one; nil means that it
@@ -29,7 +29,7 @@ func Check(t testing.TB, list string, today map[string]string, kept func(was, no
 			t.Errorf("record the %s of version %s: %v", list, version, err)
 		}
 	}
-	files, err := filepath.Glob(filepath.Join(folder, "*", list))
+	files, err := filepath.Glob(filepath.Join(releasedDir, "*", list))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no released version has a list of its %s (%v): UPDATE_RELEASED=COMMIT writes one", list, err)
 	}
@@ -57,7 +57,7 @@ func Check(t testing.TB, list string, today map[string]string, kept func(was, no
 // Added returns the names of today that the newest release's list does not have, sorted.
 func Added(t testing.TB, list string, today map[string]string) []string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(folder, Last().Commit, list))
+	text, err := os.ReadFile(filepath.Join(releasedDir, Last().Commit, list))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,21 +80,21 @@ func as(meaning string) string {
 // same one.
 var made = struct {
 	sync.Mutex
-	folders map[string]bool
-}{folders: map[string]bool{}}
+	dirs map[string]bool
+}{dirs: map[string]bool{}}
 
 func record(version, list string, today map[string]string) error {
 	made.Lock()
 	defer made.Unlock()
-	dir := filepath.Join(folder, version)
-	if !made.folders[dir] {
-		if err := os.MkdirAll(folder, 0o755); err != nil {
+	dir := filepath.Join(releasedDir, version)
+	if !made.dirs[dir] {
+		if err := os.MkdirAll(releasedDir, 0o755); err != nil {
 			return err
 		}
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			return fmt.Errorf("%w: a released version's lists never change", err)
 		}
-		made.folders[dir] = true
+		made.dirs[dir] = true
 	}
 	var text strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(today)) {

@@ -1,6 +1,6 @@
 // Package runtimes tests what programs find in the containers of the built-in engine.
 //
-// TestProbes runs the same probes on Docker, on the native runtime with real and with pretended users, and on gVisor
+// TestProbes runs the same probes on Docker, on the native runtime with real and with emulated users, and on gVisor
 // with and without namespaces. Its table (table_test.go) has the expected result of each probe, and every difference
 // from Docker with its reason. A new probe is a row there. TestApplications runs databases and web servers as an
 // account without a range of user IDs, and checks that they keep their data. TestSeveralOwners runs programs that check

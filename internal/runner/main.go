@@ -1,10 +1,10 @@
 // Command runner keeps the results of the stages of scripts/test.sh, and reports them all at the end.
 //
-//	runner record FOLDER STAGE   reads the output of a stage; prints a line for each package and each failure
-//	runner report FOLDER         prints the failures and a summary; fails if anything has failed
-//	runner rates FOLDER          prints how often each test has failed, if the stages are rounds of the same tests
-//	runner skipped FOLDER        prints the arguments with which `go test` runs the tests that all stages have skipped
-//	runner guard COMMAND…        runs a command, and ends the processes that it leaves; also for `go test -exec`
+//	runner record DIR STAGE   reads the output of a stage; prints a line for each package and each failure
+//	runner report DIR         prints the failures and a summary; fails if anything has failed
+//	runner rates DIR          prints how often each test has failed, if the stages are rounds of the same tests
+//	runner skipped DIR        prints the arguments with which `go test` runs the tests that all stages have skipped
+//	runner guard COMMAND…     runs a command, and ends the processes that it leaves; also for `go test -exec`
 //
 // A stage prints the events of `go test -json`, or any text, and last the line "stage-exit CODE". With CI=true, a test
 // that was skipped in every stage that had it is a failure.
@@ -47,8 +47,7 @@ func main() {
 			os.Exit(code)
 		}
 	default:
-		err = errors.New("usage: runner record FOLDER STAGE, runner report|rates|skipped FOLDER, " +
-			"or runner guard COMMAND…")
+		err = errors.New("usage: runner record DIR STAGE, runner report|rates|skipped DIR, or runner guard COMMAND…")
 	}
 	if err != nil {
 		if !errors.Is(err, errFailed) { // the report has said so

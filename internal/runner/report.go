@@ -32,10 +32,12 @@ func report(dir string, strict bool, out io.Writer) error {
 	passed, reasons := outcomes(stages)
 	var failures, warnings, skipped []string
 	for _, s := range stages {
-		failures, warnings = append(failures, s.failures(dir)...), append(warnings, s.Warnings...)
+		failures = append(failures, s.failures(dir)...)
+		warnings = append(warnings, s.Warnings...)
 	}
 	for _, name := range slices.Sorted(maps.Keys(reasons)) {
-		if line := name + ": " + reasons[name]; strict {
+		line := name + ": " + reasons[name]
+		if strict {
 			failures = append(failures, "no stage ran "+line)
 		} else {
 			skipped = append(skipped, line)

@@ -43,7 +43,8 @@ func TestReport(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var out strings.Builder
 			dir := recordAll(t, &out, c.stages...)
-			if err := report(dir, c.strict, &out); errors.Is(err, errFailed) != c.failed || err != nil && !c.failed {
+			err := report(dir, c.strict, &out)
+			if errors.Is(err, errFailed) != c.failed || (err != nil && !c.failed) {
 				t.Errorf("the report ends with %v, want a failure: %v", err, c.failed)
 			}
 			if _, summary, _ := strings.Cut(out.String(), "Stages:"); strings.Count(summary, "\n") > 23 {

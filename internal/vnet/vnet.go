@@ -97,10 +97,14 @@ func (l *Endpoint) Deliver(ip []byte) {
 // isPlainSegment reports whether ip is a whole IPv4 packet without options that only has data or an acknowledgement.
 func isPlainSegment(ip header.IPv4) bool {
 	const versionAndLength = 0x45
-	return len(ip) >= header.IPv4MinimumSize+header.TCPMinimumSize && ip[0] == versionAndLength &&
-		int(ip.TotalLength()) == len(ip) && ip.TransportProtocol() == header.TCPProtocolNumber &&
-		!ip.More() && ip.FragmentOffset() == 0 &&
-		header.TCP(ip[header.IPv4MinimumSize:]).Flags()&^header.TCPFlagPsh == header.TCPFlagAck
+	if len(ip) < header.IPv4MinimumSize+header.TCPMinimumSize || ip[0] != versionAndLength {
+		return false
+	}
+	whole := int(ip.TotalLength()) == len(ip) && !ip.More() && ip.FragmentOffset() == 0
+	if !whole || ip.TransportProtocol() != header.TCPProtocolNumber {
+		return false
+	}
+	return header.TCP(ip[header.IPv4MinimumSize:]).Flags()&^header.TCPFlagPsh == header.TCPFlagAck
 }
 
 // copyForStack copies a packet. The headers of a TCP super-packet get a buffer of their own, because gVisor copies the

@@ -1,7 +1,7 @@
 // Command load builds the example images, or some of them, and loads them into the engine of DOCKER_HOST. That can be
 // a node's socket.
 //
-//	go run ./integration/images/load [-dir BUILD-FOLDER] [-make] [IMAGE…]
+//	go run ./integration/images/load [-dir BUILD-DIR] [-make] [IMAGE…]
 package main
 
 import (
@@ -16,7 +16,7 @@ import (
 )
 
 func main() {
-	dir := flag.String("dir", "bin/images", "build folder")
+	dir := flag.String("dir", "bin/images", "build directory")
 	source := flag.String("source", ".", "the repository's root")
 	only := flag.Bool("make", false, "only make the images' files")
 	flag.Parse()

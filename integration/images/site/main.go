@@ -41,7 +41,9 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	rpc, mux, loaded := grpc.NewServer(), http.NewServeMux(), make(chan struct{}, 1)
+	rpc := grpc.NewServer()
+	mux := http.NewServeMux()
+	loaded := make(chan struct{}, 1)
 	grpc_health_v1.RegisterHealthServer(rpc, health.NewServer())
 	mux.Handle("/grpc.health.v1.Health/", rpc)
 	mux.Handle("/socket", websocket.Handler(func(c *websocket.Conn) { _, _ = io.Copy(c, c) }))
@@ -80,8 +82,11 @@ func main() {
 	})
 	mux.HandleFunc("/zeros", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", "50000000")
-		for piece, err := make([]byte, 50000), error(nil); err == nil; { // the length ends it
-			_, err = w.Write(piece)
+		piece := make([]byte, 50000)
+		for {
+			if _, err := w.Write(piece); err != nil { // at Content-Length at the latest
+				return
+			}
 		}
 	})
 	server := &http.Server{Addr: ":8080", Handler: mux, Protocols: new(http.Protocols)}

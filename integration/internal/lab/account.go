@@ -52,7 +52,7 @@ func newAccountNode(t testing.TB, l *Lab, account int) *SoleNode {
 // MountDir makes a directory for bind mounts, as the node's account would.
 func (n *SoleNode) MountDir(t testing.TB) string {
 	t.Helper()
-	dir, err := os.MkdirTemp(n.Dir, "folder")
+	dir, err := os.MkdirTemp(n.Dir, "dir")
 	if err == nil {
 		err = os.Chmod(dir, 0o755)
 	}

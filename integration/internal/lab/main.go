@@ -23,7 +23,7 @@ import (
 
 // Environment variables that scripts set for Main.
 const (
-	envRoot    = "MESHSWARM_TEST_ROOT"    // the folder with docs and examples; default this checkout
+	envRoot    = "MESHSWARM_TEST_ROOT"    // the directory with docs and examples; default this checkout
 	envAccount = "MESHSWARM_TEST_ACCOUNT" // UID:GID that the tests change to, if root starts them
 	envRefuse  = "MESHSWARM_TEST_REFUSE"  // what the tests and their nodes cannot use (package closed)
 )
@@ -69,9 +69,10 @@ func supervise() (int, error) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGHUP)
 	defer signal.Stop(signals)
-	cmd, err := start(true)
+	const ownNetwork, sharedNetwork = true, false
+	cmd, err := start(ownNetwork)
 	if errors.Is(err, syscall.EPERM) {
-		cmd, err = start(false)
+		cmd, err = start(sharedNetwork)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("start the tests: %w", err)

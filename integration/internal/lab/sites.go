@@ -67,9 +67,10 @@ func (l *Lab) LoadSite(t *testing.T, rate int, host, path string) (stop func() l
 // LoadSiteWith is LoadSite for clients that trust another CA than the swarm's.
 func (l *Lab) LoadSiteWith(t *testing.T, secure *tls.Config, rate int, host, path string) (stop func() load.Report) {
 	t.Helper()
+	const http1, http2 = false, true
 	urls := []string{"https://" + net.JoinHostPort(host, HTTPSPort) + path}
 	for i := 1; i <= l.Nodes; i++ {
-		client := &http.Client{Transport: SiteTransport(i, secure, false), Timeout: 15 * time.Second}
+		client := &http.Client{Transport: SiteTransport(i, secure, http1), Timeout: 15 * time.Second}
 		Eventually(t, time.Minute, fmt.Sprint("the site at node", i), func() error {
 			resp, err := client.Get(urls[0])
 			if err == nil && resp.Body.Close() == nil && resp.StatusCode != http.StatusOK {
@@ -85,9 +86,9 @@ func (l *Lab) LoadSiteWith(t *testing.T, secure *tls.Config, rate int, host, pat
 	reports, share := make(chan load.Report, 3*l.Nodes), rate/l.Nodes
 	for i := 1; i <= l.Nodes; i++ {
 		for _, c := range []load.Config{
-			{Rate: share/2 + 1, KeepAlive: true, Once: true, Transport: SiteTransport(i, secure, false)},
-			{Rate: share / 2, KeepAlive: true, Transport: SiteTransport(i, secure, true)},
-			{Rate: share/50 + 1, Once: true, Transport: SiteTransport(i, secure, false)},
+			{Rate: share/2 + 1, KeepAlive: true, Once: true, Transport: SiteTransport(i, secure, http1)},
+			{Rate: share / 2, KeepAlive: true, Transport: SiteTransport(i, secure, http2)},
+			{Rate: share/50 + 1, Once: true, Transport: SiteTransport(i, secure, http1)},
 		} {
 			c.URLs, c.Workers = urls, 64
 			wg.Go(func() { reports <- load.Run(ctx, c) })

@@ -98,7 +98,7 @@ func poke(args ...string) (string, error) {
 	return "", nil
 }
 
-// watch:FOLDER prints "watching", and waits until somebody else has made the file "theirs". Then it makes the file
+// watch:DIR prints "watching", and waits until somebody else has made the file "theirs". Then it makes the file
 // "mine", and prints the names that inotify has reported up to that one.
 func watch(args ...string) (string, error) {
 	fd, err := unix.InotifyInit1(0)

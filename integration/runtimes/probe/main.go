@@ -96,7 +96,7 @@ func wait(args ...string) (string, error) {
 	return "", nil
 }
 
-// lines:N:FOLDER prints numbered lines of 500 bytes. After each it waits for the file with that number.
+// lines:N:DIR prints numbered lines of 500 bytes. After each it waits for the file with that number.
 func lines(args ...string) (string, error) {
 	for i := range number(args[0]) {
 		fmt.Printf("%-500d\n", i)

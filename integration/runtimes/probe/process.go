@@ -72,7 +72,7 @@ func signals(args ...string) (string, error) {
 	}
 }
 
-// hang:FOLDER makes a file with its process ID as the name, and waits for longer than a test takes.
+// hang:DIR makes a file with its process ID as the name, and waits for longer than a test takes.
 func hang(args ...string) (string, error) {
 	if _, err := write(fmt.Sprint(args[0], "/", os.Getpid())); err != nil {
 		return "", err
@@ -80,7 +80,7 @@ func hang(args ...string) (string, error) {
 	return wait("600")
 }
 
-// ended:FOLDER waits until two processes hang, and says whether they are ended.
+// ended:DIR waits until two processes hang, and says whether they are ended.
 func ended(args ...string) (string, error) {
 	var files []string
 	if !eventually(func() bool { files, _ = filepath.Glob(args[0] + "/*"); return len(files) >= 2 }) {

@@ -40,7 +40,7 @@ func capabilities(...string) (string, error) {
 	return fmt.Sprintf("%#x", uint64(sets[1].Effective)<<32|uint64(sets[0].Effective)), err
 }
 
-// steady:FOLDER asks for its IDs, and lets new processes ask for theirs, until the file "end" exists. It prints each
+// steady:DIR asks for its IDs, and lets new processes ask for theirs, until the file "end" exists. It prints each
 // answer that differs from the last one, and removes the file "ask" after a whole round.
 func steady(args ...string) (string, error) {
 	for last := ""; !exists(args[0] + "/end"); time.Sleep(20 * time.Millisecond) {

@@ -78,11 +78,13 @@ func ClientOf(addr netip.Addr) netip.Prefix {
 }
 
 // Admit takes n bytes for new work of a client, and reports whether it may begin. One client gets two thirds of the
-// budget at most, which is generous because many people may share an address. The last quarter is kept for clients
+// budget at most, which is generous because many users may share an address. The last quarter is kept for clients
 // that have little, so a few greedy ones cannot keep the others out.
 func (b *Budget) Admit(from netip.Addr, n int64) bool {
 	return b.take(from, n, func(own, free int64) bool {
-		return own <= free/16 || own <= 2*free && free >= b.size/4
+		hasLittle := own <= free/16
+		withinShare := own <= 2*free && free >= b.size/4
+		return hasLittle || withinShare
 	})
 }
 
@@ -96,7 +98,7 @@ func (b *Budget) Charge(from netip.Addr, n int64) {
 	b.take(from, n, func(_, _ int64) bool { return true })
 }
 
-// take asks allowed with what the client would have, and what would be left.
+// take takes n bytes if allowed agrees. It passes what the client would then have, and what would be left.
 func (b *Budget) take(from netip.Addr, n int64, allowed func(own, free int64) bool) bool {
 	client := ClientOf(from)
 	b.mu.Lock()

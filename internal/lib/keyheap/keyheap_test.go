@@ -41,7 +41,8 @@ func TestLikeAMap(t *testing.T) {
 			},
 			"": func(t *rapid.T) {
 				k, p, ok := h.Min()
-				if ok != (len(want) > 0) || ok && (want[k] != p || p != slices.Min(slices.Collect(maps.Values(want)))) {
+				priorities := slices.Collect(maps.Values(want))
+				if ok != (len(want) > 0) || (ok && (want[k] != p || p != slices.Min(priorities))) {
 					t.Fatalf("the first of %v is %d with %d (%v)", want, k, p, ok)
 				}
 			},

@@ -66,7 +66,8 @@ func Open(dir *os.Root) (*Reader, error) {
 		if err != nil {
 			return nil, err
 		}
-		more, r.ended = b.More, nil // what has ended a WAL in the past is over
+		more = b.More
+		r.ended = nil // what has ended a WAL in the past is over
 	}
 	if r.last == 0 {
 		return nil, errElsewhere
@@ -101,9 +102,11 @@ func (r *Reader) Read() (Batch, error) {
 		return Batch{}, err
 	case b.More:
 	case now.state != stateProduction:
-		r.ended, b.More = fmt.Errorf("%w: %w", ErrEnded, ErrNotRunning), true
+		r.ended = fmt.Errorf("%w: %w", ErrEnded, ErrNotRunning)
+		b.More = true
 	case r.next <= now.checkpoint:
-		r.ended, b.More = fmt.Errorf("%w: a part of it was removed before it was read", ErrEnded), true
+		r.ended = fmt.Errorf("%w: a part of it was removed before it was read", ErrEnded)
+		b.More = true
 	}
 	return b, nil
 }
@@ -117,22 +120,29 @@ func (r *Reader) records() (Batch, error) {
 	b, end := Batch{LSN: r.next}, r.next
 	for !b.More {
 		rec, ok := w.record(r.next)
-		if !ok || r.last != 0 && rec.previous != r.last {
+		followsLast := r.last == 0 || rec.previous == r.last
+		if !ok || !followsLast {
 			break
 		}
 		r.last, r.next = rec.start, rec.end
 		if rec.manager == managerTablespace { // a replay would look for its directory
-			r.ended, b.More = fmt.Errorf("%w: a tablespace was created or dropped", ErrEnded), true
+			r.ended = fmt.Errorf("%w: a tablespace was created or dropped", ErrEnded)
+			b.More = true
 			break
 		}
-		end, b.Records, b.More = rec.end, b.Records+1, rec.end-b.LSN >= batchSize
+		end = rec.end
+		b.Records++
+		b.More = end-b.LSN >= batchSize
 		switch {
 		case rec.is(infoShutdown): // each start has one before it, even after a crash
-			r.ended, b.More = fmt.Errorf("%w: PostgreSQL has stopped or restarted", ErrEnded), true
+			r.ended = fmt.Errorf("%w: PostgreSQL has stopped or restarted", ErrEnded)
+			b.More = true
 		case rec.is(infoSwitch):
-			r.next, b.More = roundUp(rec.end, r.control.segmentSize), true
+			r.next = roundUp(rec.end, r.control.segmentSize)
+			b.More = true
 		}
 	}
-	r.buffer, b.Data = w.data, w.data[:end-b.LSN]
+	r.buffer = w.data
+	b.Data = w.data[:end-b.LSN]
 	return b, w.err
 }

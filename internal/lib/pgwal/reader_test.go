@@ -152,7 +152,7 @@ func TestOpen(t *testing.T) {
 			check(t, c.change(s))
 			s.save()
 			_, err := s.open()
-			if (err == nil) != (c.why == "") || err != nil && !strings.Contains(err.Error(), c.why) {
+			if (err == nil) != (c.why == "") || (err != nil && !strings.Contains(err.Error(), c.why)) {
 				t.Errorf("got %v, want %q", err, c.why)
 			}
 		})

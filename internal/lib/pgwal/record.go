@@ -114,8 +114,12 @@ func (w *window) record(lsn uint64) (r record, ok bool) {
 		}
 		taken := copy(missing, part[:n])
 		sum = crc32.Update(sum, castagnoli, part[taken:n])
-		lsn, left, missing = lsn+n, left-n, missing[taken:]
+		lsn += n
+		left -= n
+		missing = missing[taken:]
 	}
-	r.end, r.previous, r.info, r.manager = roundUp(lsn, alignment), le.Uint64(header[8:]), header[16], header[17]
+	r.end = roundUp(lsn, alignment)
+	r.previous = le.Uint64(header[8:])
+	r.info, r.manager = header[16], header[17]
 	return r, crc32.Update(sum, castagnoli, header[:20]) == le.Uint32(header[20:])
 }

@@ -18,7 +18,8 @@ func TestDeadline(t *testing.T) {
 		began := time.Now()
 		Until(t, "a slow start", func() bool { return time.Since(began) > 59*time.Second })
 		defer func() {
-			if got, want := recover(), "the end: not within 2s: 61 s have passed"; got != want {
+			got, want := recover(), "the end: not within 2s: 61 s have passed"
+			if got != want {
 				t.Errorf("the test failed with %q, want %q", got, want)
 			}
 		}()

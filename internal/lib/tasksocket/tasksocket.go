@@ -94,7 +94,10 @@ func SetUp(ipv6 bool) (Support, error) {
 // does not spend time on pacing as BBR does.
 func routeMarked(family, addrLen int) error {
 	rule := netlink.NewRule()
-	rule.Family, rule.Mark, rule.Table, rule.Priority = family, mark, table, priority
+	rule.Family = family
+	rule.Mark = mark
+	rule.Table = table
+	rule.Priority = priority
 	if err := netlink.RuleAdd(rule); err != nil {
 		return fmt.Errorf("add the rule for marked packets: %w", err)
 	}
