@@ -27,7 +27,7 @@ type DNSConfig struct {
 	NetworkIDs []string
 	// Stack is the task's stack, or "". Services of the same stack come before others with the same name.
 	Stack string
-	// UDP and TCP are the sockets at the task's 127.0.0.11:53. ServeDNS takes them over, also if it fails.
+	// UDP and TCP are the sockets at the task's 127.0.0.11:53. ServeDNS takes them over, even if it fails.
 	UDP net.PacketConn
 	TCP net.Listener
 	// Upstream are the name servers for all other names (a task's --dns); empty means the host's.
@@ -174,7 +174,9 @@ func (v *dnsView) permitted(networkIDs []string, internal bool) dns.Upstream {
 	}
 	up := dns.Upstream{Overlay: slices.ContainsFunc(v.upstream, own)}
 	for _, s := range v.upstream {
-		if own(s) || !internal && (!up.Overlay || t.networkOf(s.Addr()) == nil) {
+		ambiguous := up.Overlay && t.networkOf(s.Addr()) != nil // in this list, it would mean a task
+		mayUseOutside := !internal && !ambiguous
+		if own(s) || mayUseOutside {
 			up.Servers = append(up.Servers, s)
 		}
 	}

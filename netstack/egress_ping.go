@@ -57,7 +57,8 @@ func (e *egress) handleICMP(id stack.TransportEndpointID, pkt *stack.PacketBuffe
 	src, dst := netipAddr(id.RemoteAddress), netipAddr(id.LocalAddress)
 	if !src.IsValid() || !dst.IsValid() {
 		net := pkt.Network()
-		src, dst = netipAddr(net.SourceAddress()), netipAddr(net.DestinationAddress())
+		src = netipAddr(net.SourceAddress())
+		dst = netipAddr(net.DestinationAddress())
 	}
 	if e.ip.has(dst) {
 		return false
@@ -211,10 +212,11 @@ func (r *proxyRun) send(p packet.Packet) {
 // to few groups on many hosts, and then a raw one, which needs root.
 func openPing(dst netip.Addr) (net.Conn, error) {
 	c, err := openPingSocket(dst)
-	if err == nil || !errors.Is(err, unix.EACCES) && !errors.Is(err, unix.EPERM) {
+	denied := errors.Is(err, unix.EACCES) || errors.Is(err, unix.EPERM)
+	if !denied {
 		return c, err
 	}
-	if raw, rerr := openRawPing(dst); rerr == nil {
+	if raw, rawErr := openRawPing(dst); rawErr == nil {
 		return raw, nil
 	}
 	return nil, err

@@ -39,7 +39,7 @@ func (t *tables) siteServer(src netip.Addr, dst netip.AddrPort) func(net.Conn) {
 func (e *egress) acceptSite(r *tcp.ForwarderRequest, serve func(net.Conn)) {
 	id, wq := r.ID(), new(waiter.Queue)
 	if serve == nil {
-		r.Complete(true)
+		r.Complete(withReset)
 		e.halfOpen.release(id)
 		return
 	}

@@ -90,7 +90,8 @@ func (s *hostEgressSocket) next() (*[]byte, int, netip.AddrPort, error) {
 		var chunk *[]byte
 		var n int
 		var from netip.AddrPort
-		if chunk, n, from, _, err = s.receive(); err == nil || errors.Is(err, net.ErrClosed) {
+		chunk, n, from, _, err = s.receive()
+		if err == nil || errors.Is(err, net.ErrClosed) {
 			return chunk, n, from, err
 		}
 		if icmp := s.nextError(); icmp != nil {
@@ -127,17 +128,25 @@ func parseError(oob []byte, to netip.AddrPort) *icmpError {
 		return nil
 	}
 	for _, m := range msgs {
-		isError := m.Header.Level == unix.IPPROTO_IP && m.Header.Type == unix.IP_RECVERR ||
-			m.Header.Level == unix.IPPROTO_IPV6 && m.Header.Type == unix.IPV6_RECVERR
-		if !isError || len(m.Data) < 16 ||
-			binary.NativeEndian.Uint32(m.Data) == uint32(unix.EMSGSIZE) { // the kernel fragments the next one itself
+		if !isExtendedError(m) {
 			continue
+		}
+		if errno := binary.NativeEndian.Uint32(m.Data); errno == uint32(unix.EMSGSIZE) {
+			continue // the kernel fragments the next datagram itself
 		}
 		if origin := m.Data[4]; origin == unix.SO_EE_ORIGIN_ICMP || origin == unix.SO_EE_ORIGIN_ICMP6 {
 			return &icmpError{to: to, typ: m.Data[5], code: m.Data[6]}
 		}
 	}
 	return nil
+}
+
+// isExtendedError reports whether a control message holds a struct sock_extended_err (IP_RECVERR in ip(7)).
+func isExtendedError(m unix.SocketControlMessage) bool {
+	const size = 16
+	v4 := m.Header.Level == unix.IPPROTO_IP && m.Header.Type == unix.IP_RECVERR
+	v6 := m.Header.Level == unix.IPPROTO_IPV6 && m.Header.Type == unix.IPV6_RECVERR
+	return (v4 || v6) && len(m.Data) >= size
 }
 
 // otherEgressSocket is the socket of an Outside other than the host's. An error together with an address means "port

@@ -78,12 +78,15 @@ func (e *egress) handleTCP(id stack.TransportEndpointID, pkt *stack.PacketBuffer
 	return true
 }
 
+// withReset makes ForwarderRequest.Complete refuse the task's connection.
+const withReset = true
+
 // forwardTCP runs in a goroutine of its own. It dials the destination before the task's handshake completes, so that a
 // task sees a refused connection as refused.
 func (e *egress) forwardTCP(r *tcp.ForwarderRequest) {
 	id := r.ID()
 	if !e.run.add() {
-		r.Complete(true)
+		r.Complete(withReset)
 		e.halfOpen.release(id)
 		return
 	}
@@ -95,7 +98,7 @@ func (e *egress) forwardTCP(r *tcp.ForwarderRequest) {
 	}
 	if !e.acquire(src.Addr()) {
 		e.run.proxy.metrics.egress.WithLabelValues("tcp", "limit").Inc()
-		r.Complete(true)
+		r.Complete(withReset)
 		e.halfOpen.release(id)
 		return
 	}

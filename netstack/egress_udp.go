@@ -152,10 +152,12 @@ func (m *udpMapping) allow(to netip.AddrPort) bool {
 func (m *udpMapping) accept(from netip.AddrPort) (known, done bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if _, known = m.peers[from.Addr()]; !known {
-		if _, known = m.before[from.Addr()]; !known {
-			return false, false
-		}
+	_, known = m.peers[from.Addr()]
+	if !known {
+		_, known = m.before[from.Addr()]
+	}
+	if !known {
+		return false, false
 	}
 	if from.Port() == dns.Port {
 		m.queries--

@@ -57,7 +57,8 @@ func (p *poller) watch(c *hostConn, e *pollEntry) error {
 			failed = p.control(unix.EPOLL_CTL_MOD, int(fd), unix.EPOLLIN|unix.EPOLLRDHUP|unix.EPOLLONESHOT, e.number)
 		}
 	})
-	if err = errors.Join(err, failed); err != nil { // it was closed meanwhile, which may have woken it already
+	err = errors.Join(err, failed)
+	if err != nil { // it was closed meanwhile, which may have woken it already
 		delete(p.entries, e.number)
 	}
 	return err

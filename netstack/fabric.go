@@ -68,7 +68,7 @@ func (f *fabric) isDown(task netip.Addr) bool {
 	}
 	t := f.tables()
 	e, ok := t.endpoints[task]
-	return ok && e.node.IsValid() && e.node != t.Self && !f.cfg.Reachable(e.node)
+	return ok && e.isRemote(t) && !f.cfg.Reachable(e.node)
 }
 
 // link returns the link of a local task's address, or nil.
@@ -78,7 +78,8 @@ func (f *fabric) link(a netip.Addr) *Link { return (*f.local.Load())[a] }
 func (f *fabric) fromLink(l *Link, p *pkt) {
 	f.metrics.fromLinks.Add(uint64(len(p.IP)))
 	ip, h, ok := packet.Parse(p.IP)
-	p.IP, p.mtu, p.fragment = ip, 0, false
+	p.IP = ip
+	p.mtu, p.fragment = 0, false
 	if !ok || !p.CheckVnet(&h) {
 		f.drop(dropMalformed)
 		return
@@ -139,7 +140,7 @@ func (f *fabric) toPeer(l *Link, t *tables, net *network, e endpoint, p *pkt, h 
 	switch {
 	case net.Ingress:
 		f.drop(dropIsolation)
-	case !e.node.IsValid() || e.node == t.Self:
+	case !e.isRemote(t):
 		f.drop(dropNoRoute) // the task's link is not attached yet, or no longer
 	case !f.setPathMTU(e.node, p, h):
 		f.answerTooBig(l, net, p, h)
@@ -169,8 +170,11 @@ var broadcast = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 
 // isRoutable reports whether a can be the address of another machine. The stack's egress never gets anything else.
 func isRoutable(a netip.Addr) bool {
-	return !a.IsUnspecified() && !a.IsLoopback() && !a.IsMulticast() && !a.IsLinkLocalUnicast() && !a.Is4In6() &&
-		a != broadcast
+	switch {
+	case a.IsUnspecified(), a.IsLoopback(), a.IsMulticast(), a.IsLinkLocalUnicast(), a.Is4In6(), a == broadcast:
+		return false
+	}
+	return true
 }
 
 func (f *fabric) toStack(p *packet.Packet) {
@@ -194,7 +198,7 @@ func (f *fabric) fromStack(pkts []packet.Packet) {
 	for i := range pkts {
 		p := &pkts[i]
 		f.metrics.fromStack.Add(uint64(len(p.IP)))
-		if len(p.IP) < header.IPv4MinimumSize || p.IP[0]>>4 == 6 && len(p.IP) < header.IPv6MinimumSize {
+		if !hasIPHeader(p.IP) {
 			f.drop(dropMalformed)
 			continue
 		}
@@ -213,18 +217,33 @@ func (f *fabric) fromStack(pkts []packet.Packet) {
 	}
 }
 
-// stackToLink sends a packet of the stack to a task. The stack does not know the MTU of the task's device. A TUN
-// accepts larger packets all the same, but a veth does not.
+// hasIPHeader reports whether a packet is long enough for the fixed header of its IP version.
+func hasIPHeader(ip []byte) bool {
+	if len(ip) < header.IPv4MinimumSize {
+		return false
+	}
+	return ip[0]>>4 != 6 || len(ip) >= header.IPv6MinimumSize
+}
+
+// stackToLink sends a packet of the stack to a task. The stack does not know the MTU of the task's device.
 func (f *fabric) stackToLink(to *Link, p *packet.Packet) {
-	mtu := to.cfg.MTU
-	if to.dev.kind != Packet || len(p.IP) <= mtu || mtu == 0 || p.Vnet.GSO() != unix.VIRTIO_NET_HDR_GSO_NONE {
+	if !to.needsFragments(p) {
 		to.write(p)
 		return
 	}
 	p.FinishChecksum()
-	if !packet.Fragment(p.IP, mtu, to.write) {
+	if !packet.Fragment(p.IP, to.cfg.MTU, to.write) {
 		f.drop(dropNoBuffer)
 	}
+}
+
+// needsFragments reports whether a packet is too large for the link's device. A TUN accepts packets above its MTU, but
+// a veth does so only for super-packets.
+func (l *Link) needsFragments(p *packet.Packet) bool {
+	if l.dev.kind != Packet || l.cfg.MTU == 0 {
+		return false
+	}
+	return len(p.IP) > l.cfg.MTU && p.Vnet.GSO() == unix.VIRTIO_NET_HDR_GSO_NONE
 }
 
 // A pkt is a packet on its way through the fabric.

@@ -74,7 +74,8 @@ func (f *fabric) restore(l *Link) {
 		key := newFlowKey(k.Protocol == "udp", k.Client, k.VIP)
 		w, _ := f.flows.lookup(&key)
 		if w == nil {
-			w, _ = f.flows.open(l, v, key, false)
+			const fresh = false // the connection is older than its flow
+			w, _ = f.flows.open(l, v, key, fresh)
 		}
 		if w != nil {
 			w.set(flowEstablished)

@@ -45,7 +45,8 @@ func (f *fabric) findFlow(l *Link, v *vip, p *pkt, h *packet.Info) (w *flow, for
 		f.answerReset(l, &p.Packet, h)
 		return nil, false, false
 	}
-	if w != nil && syn && forward && w.closed() {
+	clientSYN := syn && forward
+	if w != nil && clientSYN && w.closed() { // a new connection with the same ports
 		f.flows.remove(w)
 		w = nil
 	}
@@ -56,8 +57,10 @@ func (f *fabric) findFlow(l *Link, v *vip, p *pkt, h *packet.Info) (w *flow, for
 		f.drop(dropNoFlow)
 		return nil, false, false
 	}
-	w, res := f.flows.open(l, v, k, syn || h.Proto == unix.IPPROTO_UDP)
-	if res == openOK && (syn || h.Proto == unix.IPPROTO_UDP && !h.Frag) {
+	udp := h.Proto == unix.IPPROTO_UDP
+	w, res := f.flows.open(l, v, k, syn || udp)
+	canResend := syn || (udp && !h.Frag) // to another backend, if this one refuses
+	if res == openOK && canResend {
 		w.remember(&p.Packet, h)
 	}
 	if now := f.tables(); res == openOK && now != l.tabs {
@@ -119,7 +122,7 @@ func (f *fabric) toBackend(t *tables, net *network, backend netip.Addr, to *Link
 		return
 	}
 	e, ok := t.endpoints[backend]
-	if !ok || e.net != net || !e.node.IsValid() || e.node == t.Self {
+	if !ok || e.net != net || !e.isRemote(t) {
 		f.drop(dropNoRoute)
 		return
 	}
@@ -151,7 +154,7 @@ func (f *fabric) translateBack(to *Link, p *packet.Packet, h *packet.Info) (deli
 		return true
 	}
 	if h.Frag && !h.Later {
-		to.frags.remember(p.IP, h, w, false, now)
+		to.frags.remember(p.IP, h, w, sentByServer, now)
 	}
 	if w.isRefusal(h) && f.retryFlow(w) {
 		return false
@@ -159,7 +162,7 @@ func (f *fabric) translateBack(to *Link, p *packet.Packet, h *packet.Info) (deli
 	if w.isConflict(h) && f.avoidConflict(w) {
 		return true
 	}
-	w.track(now, p.IP, h, false)
+	w.track(now, p.IP, h, sentByServer)
 	w.backward(p, h)
 	return true
 }
@@ -184,7 +187,8 @@ func (f *fabric) resetClient(w *flow) {
 
 // sendReset sends a RST of the direction k to l.
 func (f *fabric) sendReset(l *Link, k flowKey, seq, ack uint32, flags uint8) {
-	src, dst := netip.AddrPortFrom(k.srcAddr(), k.sport), netip.AddrPortFrom(k.dstAddr(), k.dport)
+	src := netip.AddrPortFrom(k.srcAddr(), k.sport)
+	dst := netip.AddrPortFrom(k.dstAddr(), k.dport)
 	p, ok := packet.NewTCP(src, dst, seq, ack, flags)
 	if !ok {
 		f.drop(dropNoBuffer)

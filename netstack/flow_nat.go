@@ -24,6 +24,12 @@ func (w *flow) backward(p *packet.Packet, h *packet.Info) {
 	p.Translate(h, &w.fwd.dst, nil)
 }
 
+// The directions of a connection, for the parameters fromClient and forward.
+const (
+	sentByClient = true
+	sentByServer = false
+)
+
 // track follows the connection's state. It is called for each packet, before or after the translation.
 func (w *flow) track(now int64, ip []byte, h *packet.Info, fromClient bool) {
 	if w.last.Load() != now {

@@ -74,7 +74,11 @@ func (f *fabric) retryFlow(w *flow) bool {
 // isConflict reports whether a packet of the backend belongs to another connection of the client, which uses the same
 // ports but not the VIP. The first packet of a new connection would have SYN or RST.
 func (w *flow) isConflict(h *packet.Info) bool {
-	return !w.is(flowEstablished) && h.Proto == unix.IPPROTO_TCP && !h.Later && h.Flags&(packet.SYN|packet.RST) == 0
+	if w.is(flowEstablished) {
+		return false
+	}
+	hasTCPHeader := h.Proto == unix.IPPROTO_TCP && !h.Later
+	return hasTCPHeader && h.Flags&(packet.SYN|packet.RST) == 0
 }
 
 // avoidConflict sends the client of w to another backend, so that the other connection is not disturbed. It returns
@@ -126,7 +130,8 @@ func (f *fabric) retryDatagrams(w *flow) bool {
 	}
 	next.refused = append(slices.Clip(next.refused), w.backend)
 	v := f.tables().vips[w.vip()]
-	if v == nil || len(next.refused) >= maxTried || len(next.left(v)) == 0 || !f.acquireRetry() {
+	hasCandidate := v != nil && len(next.refused) < maxTried && len(next.left(v)) > 0
+	if !hasCandidate || !f.acquireRetry() {
 		return false
 	}
 	f.retryLater(0, w, next)
@@ -161,7 +166,7 @@ func (f *fabric) retry(l *Link, k flowKey, o *firstPacket) {
 	case openOK:
 		f.checkFlow(f.tables(), w)
 		if len(o.ip) > 0 {
-			f.sendOn(l, t, v, w, true, &p, &h)
+			f.sendOn(l, t, v, w, sentByClient, &p, &h)
 		}
 	case openNoBackend: // they have left meanwhile
 		if len(o.ip) > 0 {

@@ -168,7 +168,7 @@ func (w *watchedFabric) allowedFromTask(n *Network, o fabricOutput) bool {
 		in := w.networkOf(dst)
 		outside := in != n && (in == nil || !slices.Contains(in.Gateways, dst)) && dst != w.given.Self &&
 			dst.IsGlobalUnicast()
-		return slices.Contains(n.Gateways, dst) || outside && !n.Internal
+		return slices.Contains(n.Gateways, dst) || (outside && !n.Internal)
 	case "mesh":
 		return w.stays(n, o) && slices.Contains(n.Endpoints, Endpoint{dst, addr(node2)})
 	}

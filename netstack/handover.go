@@ -73,7 +73,9 @@ func (n *Netstack) HandOver(conn *net.UnixConn) (h Handover, earlier []*net.Unix
 	last := n.successor.Swap(next)
 	if last != nil {
 		_ = last.conn.Close()
-		next.moved, next.dnsEnded, next.probes = last.moved, last.dnsEnded, last.probes
+		next.moved = last.moved
+		next.dnsEnded = last.dnsEnded
+		next.probes = last.probes
 	} else {
 		next.probes = n.startProbes()
 		n.proxy.applyMu.Lock()
@@ -92,7 +94,8 @@ func (n *Netstack) HandOver(conn *net.UnixConn) (h Handover, earlier []*net.Unix
 	h.Staying = [][]Tuple{append(r.tuples(), next.probes.tuples()...)}
 	for _, p := range n.predecessors {
 		if !p.ended.Load() {
-			h.Staying, earlier = append(h.Staying, p.tuples()), append(earlier, p.conn)
+			h.Staying = append(h.Staying, p.tuples())
+			earlier = append(earlier, p.conn)
 		}
 	}
 	return h, earlier
@@ -191,8 +194,10 @@ func (r *proxyRun) tuples() []Tuple {
 			continue
 		}
 		info, ok := socket.Info().(*stack.TransportEndpointInfo)
-		if ok && info.ID.RemotePort != 0 &&
-			(info.TransProto == tcp.ProtocolNumber || info.TransProto == udp.ProtocolNumber) {
+		if !ok || info.ID.RemotePort == 0 {
+			continue // not connected
+		}
+		if info.TransProto == tcp.ProtocolNumber || info.TransProto == udp.ProtocolNumber {
 			remote, local := idAddrs(info.ID)
 			list = append(list, Tuple{UDP: info.TransProto == udp.ProtocolNumber, Local: local, Remote: remote})
 		}

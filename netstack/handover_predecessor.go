@@ -87,7 +87,11 @@ func (p *predecessor) owns(t *tables, ip []byte, h *packet.Info) bool {
 	c := tupleOf(ip, h)
 	switch {
 	case c.UDP:
-		return p.has(c) || p.has(Tuple{UDP: true, Remote: c.Remote}) && mayLeave(t, c.Remote.Addr(), c.Local.Addr())
+		if p.has(c) {
+			return true
+		}
+		mapping := Tuple{UDP: true, Remote: c.Remote} // egress has one for all destinations of a task's socket
+		return p.has(mapping) && mayLeave(t, c.Remote.Addr(), c.Local.Addr())
 	case h.Proto != unix.IPPROTO_TCP:
 		return false
 	case h.Flags&(packet.SYN|packet.ACK) == packet.SYN:

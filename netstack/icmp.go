@@ -56,11 +56,15 @@ func (f *fabric) errorToClient(to *Link, p *packet.Packet, h *packet.Info) (deli
 	k := keyOf(q.IP, &q.Info)
 	k = k.reverse()
 	w, forward := f.flows.lookup(&k)
-	if w == nil || forward || w.link != to || packet.Src(p.IP) != w.backend { // the quote may be forged
+	if w == nil || forward || w.link != to {
 		return true
 	}
+	if packet.Src(p.IP) != w.backend {
+		return true // the quote may be forged
+	}
 	typ, code := packet.PortUnreachable.Codes(h.V6)
-	if !k.tcp() && p.IP[h.L4] == typ && p.IP[h.L4+1] == code && f.retryDatagrams(w) {
+	datagramRefused := !k.tcp() && p.IP[h.L4] == typ && p.IP[h.L4+1] == code
+	if datagramRefused && f.retryDatagrams(w) {
 		return false
 	}
 	p.TranslateError(h, &q, &w.fwd.dst, nil)

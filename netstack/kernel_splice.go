@@ -85,7 +85,8 @@ func (p *pipePool) get() (through pipe, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if last := len(p.idle) - 1; last >= 0 {
-		through, p.idle, ok = p.idle[last], p.idle[:last], true
+		through, ok = p.idle[last], true
+		p.idle = p.idle[:last]
 	} else if p.busy < maxPipes {
 		through, ok = openPipe()
 	}

@@ -62,7 +62,8 @@ func newNearWorld(t *testing.T, kind Kind, path string) *nearWorld {
 	}
 	var err error
 	w.task.in(func() { err = setUpNearTask() })
-	if err = errors.Join(err, addAddress("lo", outwardAddr6)); err != nil {
+	err = errors.Join(err, addAddress("lo", outwardAddr6))
+	if err != nil {
 		skiptest.Lacks(t, "IPv6 and policy routing: %v", err)
 	}
 	t.Cleanup(func() {

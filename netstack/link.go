@@ -37,7 +37,7 @@ type LinkConfig struct {
 	// Addrs are the task's addresses in the network. It can use no other source address.
 	Addrs []netip.Addr
 	Kind  Kind
-	// File is the device. Attach owns it, also if it fails.
+	// File is the device. Attach owns it, even if it fails.
 	File *os.File
 	// MAC is the hardware address of the task's end (Packet only).
 	MAC net.HardwareAddr

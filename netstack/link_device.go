@@ -45,7 +45,7 @@ var (
 	errMAC    = errors.New("packet link needs the hardware address of the task's end")
 )
 
-// openDevice owns the file, also if it fails. The device calls idle before the reader sleeps.
+// openDevice owns the file, even if it fails. The device calls idle before the reader sleeps.
 func openDevice(cfg *LinkConfig, idle func()) (*device, error) {
 	if cfg.File == nil {
 		return nil, errNoFile

@@ -103,7 +103,8 @@ func (l *Link) countSent(t *tables, ip []byte, h *packet.Info) {
 	m.packets++
 	m.bytes += len(ip)
 	udp := h.Proto == unix.IPPROTO_UDP
-	if !udp && h.Proto != unix.IPPROTO_TCP || h.Later {
+	hasPorts := (udp || h.Proto == unix.IPPROTO_TCP) && !h.Later
+	if !hasPorts {
 		return
 	}
 	c, known := m.find(ip, h)
@@ -111,10 +112,12 @@ func (l *Link) countSent(t *tables, ip []byte, h *packet.Info) {
 	var seq uint32
 	data := len(l4) - header.UDPMinimumSize
 	if !udp {
-		seq, data = binary.BigEndian.Uint32(l4[4:]), len(l4)-int(l4[12]>>4)*4
+		seq = binary.BigEndian.Uint32(l4[4:])
+		data = len(l4) - int(l4[12]>>4)*4
 	}
 	syn := h.Flags&packet.SYN != 0
-	if !known || syn && c.next != packet.NextSeq(ip, h) {
+	portsReused := known && syn && c.next != packet.NextSeq(ip, h) // a SYN that is no retransmission
+	if !known || portsReused {
 		*c = meteredConn{key: c.key, udp: udp, next: seq, client: m.isClient(t, ip, h)}
 	}
 	if !c.resolved {
@@ -139,6 +142,7 @@ func (l *Link) countSent(t *tables, ip []byte, h *packet.Info) {
 // find returns the place of a packet's connection, and reports whether the connection was there.
 func (m *meter) find(ip []byte, h *packet.Info) (c *meteredConn, known bool) {
 	if m.conns == nil {
+		// As two statements, this would keep find from being inlined.
 		m.conns, m.peers = new([1 << meterBits]meteredConn), new([meterPeers]meteredPeer)
 	}
 	end := header.IPv4MinimumSize
@@ -165,8 +169,10 @@ func (m *meter) isClient(t *tables, ip []byte, h *packet.Info) bool {
 		return false
 	case tcp && (m.served.has(h.SrcPort) || isRefusal(ip)):
 		return false
+	case tcp && m.dialled.has(h.DstPort):
+		return true
 	}
-	return tcp && m.dialled.has(h.DstPort) || h.DstPort <= h.SrcPort || t.vips[packet.Dst(ip)] != nil
+	return h.DstPort <= h.SrcPort || t.vips[packet.Dst(ip)] != nil
 }
 
 // resolve finds the pair of a connection.
@@ -178,7 +184,8 @@ func (l *Link) resolve(t *tables, c *meteredConn, ip []byte) {
 	b := dst.As16()
 	p := &l.meter.peers[b[15]%meterPeers]
 	if p.addr != dst || p.client != c.client {
-		own, peer := t.Services[ipv6only.Origin(packet.Src(ip))], peerService(t, l.net, dst)
+		own := t.Services[ipv6only.Origin(packet.Src(ip))]
+		peer := peerService(t, l.net, dst)
 		*p = meteredPeer{addr: dst, client: c.client, published: !c.client && peer == ""}
 		switch {
 		case own == "":
@@ -188,7 +195,8 @@ func (l *Link) resolve(t *tables, c *meteredConn, ip []byte) {
 			p.pair = l.f.pairs.get(Pair{From: peer, To: own})
 		}
 	}
-	c.resolved, c.published, c.pair = true, p.published, p.pair
+	c.published, c.pair = p.published, p.pair
+	c.resolved = true
 }
 
 // peerService returns the service of an address, if the tasks of a network may reach it. n may be nil.
@@ -257,6 +265,9 @@ func isRefusal(ip []byte) bool {
 	if ip[0]>>4 == 6 {
 		proto, l4 = ip[6], header.IPv6MinimumSize
 	}
-	return proto == unix.IPPROTO_TCP && len(ip) >= l4+header.TCPMinimumSize && ip[l4+13] == packet.RST|packet.ACK &&
-		binary.BigEndian.Uint32(ip[l4+4:]) == 0
+	if proto != unix.IPPROTO_TCP || len(ip) < l4+header.TCPMinimumSize {
+		return false
+	}
+	return ip[l4+header.TCPFlagsOffset] == packet.RST|packet.ACK &&
+		binary.BigEndian.Uint32(ip[l4+header.TCPSeqNumOffset:]) == 0
 }

@@ -91,8 +91,9 @@ func TestTenThousandFlows(t *testing.T) {
 				_, ip := client.recv()
 				_, h, _ := packet.Parse(ip)
 				said := string(header.TCP(ip[h.L4:]).Payload())
-				if was := served[h.DstPort]; packet.Src(ip) != addr(vip4) || h.SrcPort != 80 ||
-					was != "" && said != "" && said != was {
+				was := served[h.DstPort]
+				backendChanged := was != "" && said != "" && said != was
+				if packet.Src(ip) != addr(vip4) || h.SrcPort != 80 || backendChanged {
 					t.Fatalf("port %d: %q of %s, it was served by %q", h.DstPort, said, packet.Src(ip), was)
 				}
 				if said != "" {
@@ -124,7 +125,8 @@ func TestTenThousandFlows(t *testing.T) {
 	for end, now := n1.flows.clock.Load()+idleClosed+20, n1.flows.clock.Load(); now < end; now++ {
 		n1.flows.age(now)
 	}
-	if n, mine := n1.flows.count.Load(), client.link.flows.Load(); n != 0 || mine != 0 {
+	n, mine := n1.flows.count.Load(), client.link.flows.Load()
+	if n != 0 || mine != 0 {
 		t.Errorf("%d flows are left, %d of the task's", n, mine)
 	}
 	noBuffersInUse(t)

@@ -200,7 +200,7 @@ func (f *fabric) fromMesh(m *packet.Merger) {
 			continue
 		}
 		e, ok := t.endpoints[src]
-		if !ok || !e.node.IsValid() || e.node == t.Self {
+		if !ok || !e.isRemote(t) {
 			f.drop(dropSource)
 			continue
 		}

@@ -133,7 +133,7 @@ func (n *Netstack) SetTables(t *Tables) {
 }
 
 // Attach connects a task to a network. It closes an earlier link of the same task in the same network. Attach owns the
-// file, also if it fails. Packets of the link are dropped until SetTables has brought its network.
+// file, even if it fails. Packets of the link are dropped until SetTables has brought its network.
 func (n *Netstack) Attach(cfg LinkConfig) (*Link, error) { return n.fabric.attach(cfg) }
 
 // Device returns the port to the mesh. It is closed by its reader, or when Run ends.

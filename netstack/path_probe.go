@@ -84,7 +84,8 @@ func (s *paths) hostMTU(node netip.Addr) int {
 	if s.f.cfg.PathMTU != nil {
 		top = s.f.cfg.PathMTU(node)
 	}
-	if top == 0 || top > s.f.mtu && top < 2*s.f.mtu {
+	gainsNothing := top > s.f.mtu && top < 2*s.f.mtu
+	if top == 0 || gainsNothing {
 		top = s.f.mtu
 	}
 	return min(max(top, minPath), max(maxPath, s.f.mtu))
@@ -103,11 +104,14 @@ func (p *path) nextRound(top int) (sizes []int) {
 	case p.answered >= mtu:
 		p.misses = 0
 	case !unanswered || mtu > DefaultMTU:
-		p.misses, missed = p.misses+1, true
+		p.misses++
+		missed = true
 	}
 	if p.searching {
 		p.pause = min(2*p.pause+1, pathRest)
-		p.searching, p.misses, p.rest = false, 0, p.pause
+		p.rest = p.pause
+		p.searching = false
+		p.misses = 0
 	}
 	p.rest = max(p.rest-1, 0)
 	mtu = min(mtu, top)
@@ -160,7 +164,8 @@ func (s *paths) receive(from, self netip.Addr, ip []byte, h *packet.Info) {
 	if h.Frag || len(b) < probeLen {
 		return
 	}
-	round, size := binary.BigEndian.Uint32(b), int(binary.BigEndian.Uint16(b[4:]))
+	round := binary.BigEndian.Uint32(b)
+	size := int(binary.BigEndian.Uint16(b[4:]))
 	if b[6] == probeRequest {
 		if size == len(ip) {
 			s.send(self, from, round, size, h.L4+probeLen, probeReply)

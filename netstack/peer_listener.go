@@ -49,7 +49,7 @@ func (n *Netstack) DialPeer(ctx context.Context, to netip.AddrPort) (net.Conn, e
 	if err != nil {
 		return nil, fmt.Errorf("dial node %s: %w", to.Addr(), err)
 	}
-	c.followLine()
+	c.followPath()
 	return c, nil
 }
 
@@ -194,7 +194,7 @@ func (p *peerListeners) accept(l *peerListener, ln *stackListener) {
 		if err != nil {
 			return
 		}
-		c.(*stackConn).followLine()
+		c.(*stackConn).followPath()
 		l.deliver(p.run, c)
 	}
 }

@@ -122,15 +122,21 @@ func (p *publisher) addrsOf(own []netip.Addr) []netip.Addr {
 // have one such address each.
 func (p *publisher) mayListen(at netip.Addr) error {
 	only := p.run.proxy.cfg.PublishAddr
-	if !only.IsValid() || only.IsUnspecified() || at == only || at.IsLoopback() && !only.IsLoopback() {
+	if isWildcard(only) || at == only {
+		return nil
+	}
+	if at.IsLoopback() && !only.IsLoopback() {
 		return nil
 	}
 	return syscall.EADDRNOTAVAIL // as if the host did not have it
 }
 
+// isWildcard reports whether a stands for all addresses of the host, as the zero Addr does.
+func isWildcard(a netip.Addr) bool { return !a.IsValid() || a.IsUnspecified() }
+
 // publishAddr returns the address for Listen; the zero Addr is all addresses.
 func publishAddr(at netip.Addr, port uint16) string {
-	if at.IsValid() && !at.IsUnspecified() {
+	if !isWildcard(at) {
 		return netip.AddrPortFrom(at, port).String()
 	}
 	return ":" + strconv.Itoa(int(port))
@@ -189,7 +195,7 @@ func socketOf(key portKey, at netip.Addr) (inode, uid string, ok bool) {
 
 // clash reports whether there cannot be sockets at both addresses; the zero Addr is all addresses.
 func clash(a, b netip.Addr) bool {
-	return !a.IsValid() || !b.IsValid() || a.IsUnspecified() || b.IsUnspecified() || a == b
+	return isWildcard(a) || isWildcard(b) || a == b
 }
 
 // procAddr parses an address of /proc/net: the IP address in hex, as words in the machine's byte order, and the port.

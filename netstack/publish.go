@@ -113,7 +113,9 @@ func (p *publisher) apply(t *tables) {
 	for i := range t.Ports {
 		port := &t.Ports[i]
 		key := portKey{port.Protocol, port.Port}
-		if _, dup := wanted[key]; dup || port.Port == 0 || (port.Protocol != "tcp" && port.Protocol != "udp") {
+		_, duplicate := wanted[key]
+		supported := port.Protocol == "tcp" || port.Protocol == "udp"
+		if duplicate || !supported || port.Port == 0 {
 			continue
 		}
 		table := newPortTable(port, t.Self)
@@ -144,7 +146,8 @@ func (p *publisher) apply(t *tables) {
 	p.udp.retain(state.hasBackend)
 	// A site that gets another port lets its requests end at the old one.
 	p.peer.retain(func(t taskPort) bool {
-		return state.hasTask(t) || t.protocol == "tcp" && state.sites[t.addr.Addr()]
+		toSite := t.protocol == "tcp" && state.sites[t.addr.Addr()]
+		return toSite || state.hasTask(t)
 	})
 }
 
@@ -160,20 +163,18 @@ func (s *publishState) hasTask(t taskPort) bool {
 
 // setPorts closes the listeners that are not wanted, changes the backends of those that stay, and opens new ones. A
 // port without a serving backend is not wanted, so the host's kernel refuses its clients, as if the port had never been
-// open. A UDP port stays open while a backend drains, because its flows need the socket.
+// open.
 func (p *publisher) setPorts(wanted map[portKey]*portTable) {
 	p.mu.Lock()
 	for key, port := range p.ports {
 		table := wanted[key]
-		switch {
-		case table == nil,
-			table.serve == nil && (len(table.all) == 0 || len(table.serving) == 0 && key.protocol == "tcp"):
-			delete(p.ports, key)
-			port.table.Store(&portTable{}) // for clients whose backend is being dialled
-			port.close()
-		default:
+		if table != nil && table.keepsOpen(key.protocol) {
 			port.table.Store(table.inherit(port.table.Load()))
+			continue
 		}
+		delete(p.ports, key)
+		port.table.Store(&portTable{}) // for clients whose backend is being dialled
+		port.close()
 	}
 	for key, table := range wanted {
 		if len(table.serving) == 0 && table.serve == nil {

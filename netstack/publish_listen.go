@@ -59,7 +59,7 @@ func newPublishedPort(p *publisher, key portKey, table *portTable) *publishedPor
 }
 
 // listen opens the port at each address where it must be open, and closes it at others. Accepted connections stay. The
-// error says what a person can do. It is no error if the host lacks an address of the port, unless only tasks of this
+// error says what the user can do. It is no error if the host lacks an address of the port, unless only tasks of this
 // host serve the port.
 func (p *publishedPort) listen() error {
 	table := p.table.Load()

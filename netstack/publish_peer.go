@@ -87,7 +87,7 @@ func (p *publisher) dialNode(ctx context.Context, node netip.Addr) (*stackConn, 
 	if err != nil {
 		return nil, fmt.Errorf("dial node %s: %w", node, err)
 	}
-	c.followLine()
+	c.followPath()
 	return c, nil
 }
 
@@ -124,7 +124,7 @@ func (p *publisher) requestTask(ctx context.Context, c net.Conn, client caller, 
 	}
 	_ = c.SetDeadline(time.Time{})
 	if answer[0] == peerOK && early > 0 {
-		client.traffic.addData(early, true)
+		client.traffic.addData(early, sentByClient)
 		if _, err := io.CopyN(io.Discard, client.conn, int64(early)); err != nil {
 			return errors.Join(err, errMayHaveData)
 		}
@@ -228,7 +228,7 @@ func (s *peerServer) accept(ln *stackListener) {
 			return
 		}
 		peer := c.(*stackConn)
-		peer.followLine()
+		peer.followPath()
 		if !s.pub.run.spawn(func() { s.serve(peer) }) {
 			peer.abort()
 		}

@@ -101,8 +101,11 @@ func (p *peerUDP) receive(sock *stackPacketConn) {
 // toClient handles what the task's node sends: an answer, or that the task cannot be reached.
 func (p *peerUDP) toClient(from netip.AddrPort, d peerDatagram, payload []byte) {
 	f := p.pub.udp.findID(d.flow)
-	if f == nil || f.conn != nil || f.backend.Node != from.Addr() || f.task != d.task ||
-		f.client.client != unzoned(d.client, f.client.client) {
+	if f == nil || f.conn != nil {
+		return // no such flow leads to another node
+	}
+	fromItsTask := f.backend.Node == from.Addr() && f.task == d.task
+	if !fromItsTask || f.client.client != unzoned(d.client, f.client.client) {
 		return
 	}
 	if d.kind == udpFailed {

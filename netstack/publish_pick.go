@@ -35,6 +35,18 @@ func (t *portTable) inherit(old *portTable) *portTable {
 	return t
 }
 
+// keepsOpen reports whether a port that is open is still needed. A UDP port stays open while a backend drains, because
+// its flows need the socket.
+func (t *portTable) keepsOpen(protocol string) bool {
+	switch {
+	case t.serve != nil:
+		return true
+	case protocol == "tcp":
+		return len(t.serving) > 0
+	}
+	return len(t.all) > 0
+}
+
 func newPortTable(port *Port, self netip.Addr) *portTable {
 	t := &portTable{service: port.Service, host: port.Host, at: port.At, since: time.Now()}
 	t.serve = port.Serve
@@ -116,7 +128,10 @@ func (l *avoidList) has(b PortBackend) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	return now.Before(l.until[b.Addr]) || b.Node.IsValid() && now.Before(l.until[b.Node])
+	if now.Before(l.until[b.Addr]) {
+		return true
+	}
+	return b.Node.IsValid() && now.Before(l.until[b.Node])
 }
 
 // sourceFor returns the address that a task sees as its client. It is the client's own if the task's reply to that

@@ -147,13 +147,15 @@ func (p *publishedPort) connect(client caller) (duplex, PortBackend, error) {
 	for {
 		table := p.table.Load()
 		errs := []error{errors.New("no backend is serving")}
-		notYet, late := false, false
+		notYet := false // a task may be about to listen, or its node about to learn of it
+		late := false   // a backend did not answer in time
 		for _, b := range p.pick.order(table.serving, &p.pub.avoid) {
 			now := p.table.Load()
 			if now != table && !slices.Contains(now.serving, b) {
 				continue
 			}
-			began, deadline := time.Now(), p.dialDeadline(start, limits)
+			began := time.Now()
+			deadline := p.dialDeadline(start, limits)
 			if !began.Before(deadline) {
 				return nil, PortBackend{}, errors.Join(append(errs, context.DeadlineExceeded)...)
 			}
@@ -169,14 +171,15 @@ func (p *publishedPort) connect(client caller) (duplex, PortBackend, error) {
 			if errors.Is(err, errMayHaveData) {
 				return nil, PortBackend{}, errors.Join(errs...)
 			}
-			notYet = notYet || errors.Is(err, errUnknownTask) ||
-				errors.Is(err, errRefused) && start.Sub(table.since) < limits.startup
+			stillStarting := errors.Is(err, errRefused) && start.Sub(table.since) < limits.startup
+			notYet = notYet || stillStarting || errors.Is(err, errUnknownTask)
 			late = late || timedOut(err)
 		}
-		switch {
-		case p.table.Load() != table:
-		case (late || notYet && time.Since(start) < limits.lag) && ctxtime.Sleep(p.pub.run.ctx, retryPause) == nil:
-		default:
+		if p.table.Load() != table {
+			continue
+		}
+		worthWaiting := late || (notYet && time.Since(start) < limits.lag)
+		if !worthWaiting || ctxtime.Sleep(p.pub.run.ctx, retryPause) != nil {
 			return nil, PortBackend{}, errors.Join(errs...)
 		}
 	}

@@ -153,7 +153,7 @@ func (p *publishedPort) forward(s *udpSocket, c udpClient, payload []byte) {
 		}
 	}
 	f.timer.original()
-	p.table.Load().traffic.addData(len(payload), true)
+	p.table.Load().traffic.addData(len(payload), sentByClient)
 	if f.conn == nil {
 		d := peerDatagram{kind: udpToTask, flow: f.id, task: f.task, client: c.client}
 		p.pub.peer.udp.send(f.backend.Node, d, payload)
@@ -195,8 +195,11 @@ func (p *publisher) addUDP(f *udpFlow) bool {
 		f.close()
 		return false
 	}
-	if f.conn != nil && !p.run.spawn(func() { p.answerUDP(f) }) ||
-		!p.state.Load().hasBackend(backendKey{f.client.port, f.backend.Addr}) {
+	if f.conn != nil && !p.run.spawn(func() { p.answerUDP(f) }) {
+		p.udp.end(f)
+		return false
+	}
+	if !p.state.Load().hasBackend(backendKey{f.client.port, f.backend.Addr}) { // it has left meanwhile
 		p.udp.end(f)
 		return false
 	}

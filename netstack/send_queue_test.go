@@ -97,7 +97,9 @@ func TestSendQueueOfABusyLink(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- f.run(ctx) }()
-	if first, second := <-read/size, <-read/size; first != 1 || second > sendQueueSize+2 {
+	first := <-read / size
+	second := <-read / size
+	if first != 1 || second > sendQueueSize+2 {
 		t.Errorf("they left when %d and %d packets had been read", first, second)
 	}
 	cancel()

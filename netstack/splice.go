@@ -72,10 +72,16 @@ type half struct {
 	broken atomic.Bool // src was reset or has timed out
 }
 
+// The arguments of half.note.
+const (
+	noteData = false
+	noteEnd  = true
+)
+
 // splice copies between a and b in both directions until both have ended. Then it closes both and calls done. It does
 // not wait for that. The end of one direction becomes a half-close, and an error of one side a reset of the other, once
-// that has received the earlier data. splice calls note after each piece of data from b to a (false), and after b's end
-// (true). traffic, which may be nil, counts the data with a as the client.
+// that has received the earlier data. splice calls note after each piece of data from b to a, and after b's end.
+// traffic, which may be nil, counts the data with a as the client.
 func (r *proxyRun) splice(a, b duplex, traffic *counters, note func(ended bool), done func()) {
 	s := &spliced{a: a, b: b, poller: &r.poller, traffic: traffic, done: done}
 	s.users.Store(2)
@@ -100,7 +106,7 @@ func (h *half) run() {
 			if h.reverse.broken.Load() || h.dst.CloseWrite() != nil { // no clean end after discarded data
 				h.reverse.fail()
 			}
-			h.note(true)
+			h.note(noteEnd)
 			h.ended.Store(true)
 		default:
 			h.ended.Store(true)
@@ -127,7 +133,7 @@ func (h *half) move(n int) {
 	}
 	h.moved.Add(int64(n))
 	h.traffic.addData(n, h.src == h.a)
-	h.note(false)
+	h.note(noteData)
 }
 
 // fail resets both connections once dst's peer has acknowledged all that src had received before it broke. A server
@@ -154,7 +160,8 @@ func (h *half) flush() {
 	var delivered int64
 	progress := time.Now()
 	for pause := time.Millisecond; time.Since(progress) < clientLinger; pause = min(2*pause, maxFlushPause) {
-		ended, left := h.ended.Load(), h.dst.unacknowledged()
+		ended := h.ended.Load()
+		left := h.dst.unacknowledged()
 		if ended && left == 0 {
 			return
 		}

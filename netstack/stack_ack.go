@@ -86,16 +86,21 @@ func (l *stackLink) delayAck(pb *stack.PacketBuffer) bool {
 // mayWait records a segment, and reports whether it may be delayed.
 func (s *ackState) mayWait(ack uint32, bare bool, now tcpip.MonotonicTime) bool {
 	covered := ack - s.ack
+	urgent := s.bare || covered == 0 || covered > maxDelayedBytes // a stream, a loss or a window update
 	switch {
-	case bare && (s.bare || covered == 0 || covered > maxDelayedBytes): // a stream, a loss or a window update
-		s.score, s.never = 0, s.never || s.expired && covered > 0
-	case bare || !s.bare:
+	case bare && urgent:
+		s.score = 0
+		if s.expired && covered > 0 { // the task has waited for the delayed acknowledgement
+			s.never = true
+		}
+	case bare || !s.bare: // only data after a bare acknowledgement is scored
 	case now.Sub(s.at) < ackDelay:
 		s.score = min(s.score+1, maxAckScore)
 	default:
 		s.score = max(s.score-2, 0)
 	}
-	s.ack, s.bare, s.expired, s.at = ack, bare, false, now
+	s.ack, s.bare, s.at = ack, bare, now
+	s.expired = false
 	return bare && s.score >= minAckScore && !s.never
 }
 
@@ -119,9 +124,12 @@ func (l *stackLink) sendDueAcks() {
 			continue
 		}
 		if left := ackDelay - now.Sub(s.at); left > 0 {
-			d.armed, next = true, min(next, left)
+			d.armed = true
+			next = min(next, left)
 		} else {
-			due, s.held, s.expired = append(due, s.held), nil, true
+			due = append(due, s.held)
+			s.held = nil
+			s.expired = true
 		}
 	}
 	if d.armed {

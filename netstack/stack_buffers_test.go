@@ -110,15 +110,16 @@ func TestFastClientsShareBuffers(t *testing.T) {
 		_, _ = idle[1].readTo(io.Discard)
 		w.step()
 	}
-	if send, receive := idle[0].buffers.send, idle[1].buffers.receive; min(send, receive) == 0 ||
-		max(send, receive) > size/8 {
+	send, receive := idle[0].buffers.send, idle[1].buffers.receive
+	if min(send, receive) == 0 || max(send, receive) > size/8 {
 		t.Fatalf("the buffers have grown by %d and %d bytes", send, receive)
 	}
 	busy := w.another()
 	for until := w.clock.Elapsed() + 3*reclaimEvery; w.clock.Elapsed() < until; {
 		download(w, busy, 1<<20)
 	}
-	if send, receive := idle[0].buffers.send, idle[1].buffers.receive; send+receive > 0 {
+	send, receive = idle[0].buffers.send, idle[1].buffers.receive
+	if send+receive > 0 {
 		t.Errorf("the idle connection still has %d and %d bytes", send, receive)
 	}
 	download(w, idle, 1<<20) // it still works

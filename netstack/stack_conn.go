@@ -36,10 +36,10 @@ func newStackConn(all *stackBuffers, wq *waiter.Queue, ep tcpip.Endpoint) *stack
 	return c
 }
 
-// followLine prepares a new connection with another node for delay and loss: its window and buffers follow the line.
-func (c *stackConn) followLine() {
+// followPath prepares a new connection with another node for delay and loss: its window and buffers follow the path.
+func (c *stackConn) followPath() {
 	c.sender = congestion.Attach(c.ep)
-	c.buffers.followLine()
+	c.buffers.followPath()
 }
 
 // withLocalTask prepares a new connection with a task of this node. shrunkWindows, which costs a copy of its state for
@@ -250,7 +250,8 @@ func (c *stackConn) sleep(_ *poller, ready func()) {
 
 // setKeepalive makes the stack detect a dead peer; gVisor's own default takes two hours.
 func setKeepalive(ep tcpip.Endpoint) {
-	idle, interval := tcpip.KeepaliveIdleOption(keepaliveIdle), tcpip.KeepaliveIntervalOption(keepaliveInterval)
+	idle := tcpip.KeepaliveIdleOption(keepaliveIdle)
+	interval := tcpip.KeepaliveIntervalOption(keepaliveInterval)
 	_ = ep.SetSockOpt(&idle)
 	_ = ep.SetSockOpt(&interval)
 	_ = ep.SetSockOptInt(tcpip.KeepaliveCountOption, keepaliveCount)

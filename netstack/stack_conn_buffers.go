@@ -68,14 +68,15 @@ type connBuffers struct {
 }
 
 func (b *connBuffers) init(all *stackBuffers, ep *tcp.Endpoint) {
-	b.all, b.ep, b.maxReceive = all, ep, localReceiveBuffer
+	b.all, b.ep = all, ep
+	b.maxReceive = localReceiveBuffer
 	o := ep.SocketOptions()
 	o.SetSendBufferSize(o.GetSendBufferSize(), true) // these calls end gVisor's auto-tuning
 	o.SetReceiveBufferSize(o.GetReceiveBufferSize(), true)
 }
 
-// followLine is for a connection with another node, before it is used.
-func (b *connBuffers) followLine() {
+// followPath is for a connection with another node, before it is used.
+func (b *connBuffers) followPath() {
 	b.maxReceive = maxTCPBuffer
 	var info tcpip.TCPInfoOption
 	peer, err := b.ep.GetRemoteAddress()
@@ -157,9 +158,11 @@ func (b *connBuffers) wantedLocked(n int) int64 {
 		b.inARow = 0
 	}
 	if age > 2*period {
-		b.began, b.readBefore, b.read = now, 0, 0
+		b.began = now
+		b.readBefore, b.read = 0, 0
 	} else if age > period {
-		b.began, b.readBefore, b.read = now, b.read, 0
+		b.began = now
+		b.readBefore, b.read = b.read, 0
 	}
 	b.read += int64(n)
 	b.inARow += int64(n)
@@ -231,7 +234,8 @@ func (b *connBuffers) shrinkIfIdle() {
 		b.setSendBufferLocked(o.GetSendBufferSize() - send)
 	}
 	if unread, _ := b.ep.GetSockOptInt(tcpip.ReceiveQueueSizeOption); b.receive > 0 && unread == 0 {
-		receive, b.offered = b.receive, o.GetReceiveBufferSize()
+		receive = b.receive
+		b.offered = o.GetReceiveBufferSize()
 		o.SetReceiveBufferSize(b.offered-receive, false)
 	}
 	b.giveBackLocked(send, receive)

@@ -43,7 +43,7 @@ func (l *testLine) lay(w *stackWire) {
 			return 0, false
 		}
 		free[from] = max(free[from], now) + time.Duration(len(s)+lineOverhead)*time.Second/lineRate
-		lost := r.Float64() < l.loss || from == 0 && l.lose != nil && l.lose(s)
+		lost := r.Float64() < l.loss || (from == 0 && l.lose != nil && l.lose(s))
 		if lost && l.relayed {
 			held[from], lost = free[from]+lineRTT, false
 		}
@@ -114,7 +114,7 @@ func TestLineIsFilled(t *testing.T) {
 			w.clock.AfterFunc(time.Second, func() { tc.line.sent, tc.line.dropped = 0, 0 })
 			share, drop := sendFor(w, 2*time.Second, c)[0], float64(tc.line.dropped)/float64(tc.line.sent)
 			t.Logf("%.2f of the line, %.3f dropped by its queue, %d timeouts", share, drop, timeouts(c[0]))
-			if share < tc.share || drop > tc.mostDrop || tc.line.queue >= lineRTT && timeouts(c[0]) > 0 {
+			if share < tc.share || drop > tc.mostDrop || (tc.line.queue >= lineRTT && timeouts(c[0]) > 0) {
 				t.Errorf("want at least %.2f, at most %.3f, and no timeout with a long queue", tc.share, tc.mostDrop)
 			}
 		})
@@ -134,7 +134,8 @@ func TestLineAfterPause(t *testing.T) {
 		w.run(lineRTT)
 	}
 	sendFor(w, 10*lineRTT-time.Second, c)
-	if got, want := c[0].sender.Window(), int64(lineRate*lineRTT.Seconds()*3/4); got < want {
+	got, want := c[0].sender.Window(), int64(lineRate*lineRTT.Seconds()*3/4)
+	if got < want {
 		t.Errorf("a window of %d bytes ten round trips after the pause, want %d", got, want)
 	}
 }
@@ -152,7 +153,7 @@ func TestLineIsShared(t *testing.T) {
 				w.addrs[i] = netip.AddrPortFrom(a.Addr(), a.Port()+1)
 			}
 			both := [][2]*stackConn{ours, w.connectPlain()}
-			both[1][1].buffers.followLine()
+			both[1][1].buffers.followPath()
 			sendFor(w, 0, both[first])
 			shares := sendFor(w, 8*time.Second, both...)
 			t.Logf("ours %.2f, Reno %.2f", shares[0], shares[1])

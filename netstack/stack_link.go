@@ -47,8 +47,8 @@ func (l *stackLink) WritePackets(list stack.PacketBufferList) (int, tcpip.Error)
 			continue
 		}
 		b := &l.backlogs[pb.Hash%uint32(len(l.backlogs))]
-		if (pb.Size() > fullSuperPacket || b.Busy()) && l.isTask != nil &&
-			l.isTask(packet.Dst(pb.NetworkHeader().Slice())) {
+		belongsInBacklog := pb.Size() > fullSuperPacket || b.Busy()
+		if belongsInBacklog && l.isTask != nil && l.isTask(packet.Dst(pb.NetworkHeader().Slice())) {
 			b.Push(pb, l.write)
 		} else {
 			l.write(pb)
@@ -73,6 +73,12 @@ type linkWrite struct {
 
 var linkWrites = sync.Pool{New: func() any { return new(linkWrite) }}
 
+// canSkipCopy reports whether toTask can write a packet straight from its parts.
+func canSkipCopy(hdr packet.VnetHeader, parts [][]byte) bool {
+	super := hdr.GSO() != unix.VIRTIO_NET_HDR_GSO_NONE
+	return super && len(parts) <= packet.MaxParts && len(parts[0]) >= int(hdr.HdrLen)
+}
+
 // write sends a packet on. One for which there is no buffer is lost, as in a full queue.
 func (l *stackLink) write(pb *stack.PacketBuffer) {
 	w := linkWrites.Get().(*linkWrite)
@@ -80,9 +86,9 @@ func (l *stackLink) write(pb *stack.PacketBuffer) {
 		*w = linkWrite{}
 		linkWrites.Put(w)
 	}()
-	hdr, parts := vnet.Header(pb), vnet.AppendParts(w.parts[:0], pb)
-	if hdr.GSO() != unix.VIRTIO_NET_HDR_GSO_NONE && l.toTask != nil && len(parts) <= packet.MaxParts &&
-		len(parts[0]) >= int(hdr.HdrLen) && l.toTask(hdr, parts, pb.Size()) {
+	hdr := vnet.Header(pb)
+	parts := vnet.AppendParts(w.parts[:0], pb)
+	if canSkipCopy(hdr, parts) && l.toTask != nil && l.toTask(hdr, parts, pb.Size()) {
 		return
 	}
 	p, ok := packet.New(pb.Size())

@@ -108,7 +108,10 @@ func (s *shrunkWindows) observeOverrunLocked(state *tcp.TCPEndpointState) {
 // (tcp_acceptable_seq). gVisor uses its next byte's number, and then the peer ignores the segment. So a peer that does
 // not read an upload could not send its answer either. The checksum is still partial, and needs no correction.
 func (s *shrunkWindows) fitAck(pb *stack.PacketBuffer) {
-	if s == nil || !s.anyOverrun.Load() || !pb.GSOOptions.NeedsCsum || pb.Data().Size() > 0 {
+	if s == nil || !s.anyOverrun.Load() {
+		return
+	}
+	if !pb.GSOOptions.NeedsCsum || pb.Data().Size() > 0 {
 		return
 	}
 	t, ip := header.TCP(pb.TransportHeader().Slice()), pb.Network()

@@ -40,8 +40,8 @@ func TestShrunkWindow(t *testing.T) {
 				w.announce(conns[1], 8)
 				w.run(time.Second)
 			} else {
-				conns[0].followLine()
-				conns[1].followLine()
+				conns[0].followPath()
+				conns[1].followPath()
 			}
 			w.carry = func(int, header.TCP) (time.Duration, bool) { return 0, false }
 			sent := lossData[:1000]

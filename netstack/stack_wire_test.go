@@ -137,7 +137,7 @@ func (w *stackWire) run(d time.Duration) {
 func (w *stackWire) connect() [2]*stackConn {
 	w.t.Helper()
 	for _, c := range w.connectPlain() {
-		c.followLine()
+		c.followPath()
 	}
 	return w.conns
 }

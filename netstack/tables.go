@@ -129,6 +129,9 @@ type endpoint struct {
 	node netip.Addr
 }
 
+// isRemote reports whether the task is known to be on another node.
+func (e endpoint) isRemote(t *tables) bool { return e.node.IsValid() && e.node != t.Self }
+
 // vip is a compiled VIP.
 type vip struct {
 	*VIP

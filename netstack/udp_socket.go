@@ -65,7 +65,7 @@ func readChunk(c *net.UDPConn, read func(fd int, b []byte) (int, error)) (chunk 
 		}
 		return !errors.Is(readErr, unix.EAGAIN)
 	})
-	if err = cmp.Or(err, readErr); err != nil {
+	if err := cmp.Or(err, readErr); err != nil {
 		return nil, 0, err
 	}
 	return chunk, n, nil
@@ -106,7 +106,7 @@ func (s *udpSocket) destination(oob []byte) netip.Addr {
 
 // reply sends a datagram to the client, from the address that the client has sent to.
 func (s *udpSocket) reply(b []byte, c udpClient) {
-	s.port.table.Load().traffic.addData(len(b), false)
+	s.port.table.Load().traffic.addData(len(b), sentByServer)
 	var oob []byte
 	switch {
 	case !s.any, !c.local.IsValid():

@@ -117,7 +117,8 @@ func (u *uplink) lookUp(ctx context.Context) {
 // never translated: behind the NAT64 they would mean some other network.
 func throughNAT64(nat64 ipv6only.NAT64, to netip.AddrPort) netip.AddrPort {
 	addr := to.Addr().Unmap()
-	if len(nat64) == 0 || !addr.Is4() || !publicip.Is(addr) || ipv6only.HasRoute(addr) {
+	translatable := len(nat64) > 0 && addr.Is4() && publicip.Is(addr)
+	if !translatable || ipv6only.HasRoute(addr) {
 		return to
 	}
 	return netip.AddrPortFrom(nat64.ToIPv6(addr), to.Port())

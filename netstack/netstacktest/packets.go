@@ -46,11 +46,12 @@ func Ping(src, dst string) []byte {
 // PortUnreachable returns the ICMP error "port unreachable" about a packet. Only the addresses of src and dst count.
 func PortUnreachable(src, dst string, about []byte) []byte {
 	typ, code := byte(header.ICMPv4DstUnreachable), byte(header.ICMPv4PortUnreachable)
-	s, d := netip.MustParseAddrPort(src).Addr(), netip.MustParseAddrPort(dst).Addr()
-	if s.Is6() {
+	from := netip.MustParseAddrPort(src).Addr()
+	to := netip.MustParseAddrPort(dst).Addr()
+	if from.Is6() {
 		typ, code = byte(header.ICMPv6DstUnreachable), byte(header.ICMPv6PortUnreachable)
 	}
-	return icmpPacket(s, d, typ, code, about)
+	return icmpPacket(from, to, typ, code, about)
 }
 
 func icmpPacket(src, dst netip.Addr, typ, code byte, payload []byte) []byte {
@@ -159,8 +160,11 @@ func Check(h Header, ip []byte) error {
 		}
 		return nil
 	}
-	if p.frag || p.sum == 0 || p.proto == unix.IPPROTO_UDP && binary.BigEndian.Uint16(ip[p.sum:]) == 0 {
+	if p.frag || p.sum == 0 {
 		return nil
+	}
+	if p.proto == unix.IPPROTO_UDP && binary.BigEndian.Uint16(ip[p.sum:]) == 0 {
+		return nil // the datagram has no checksum
 	}
 	if checksum.Checksum(ip[p.l4:], p.pseudo) != 0xffff {
 		return fmt.Errorf("wrong checksum of protocol %d", p.proto)
@@ -185,14 +189,18 @@ func parse(ip []byte) (p parsed, err error) {
 		if int(h.TotalLength()) != len(ip) {
 			return p, fmt.Errorf("packet of %d bytes says %d", len(ip), h.TotalLength())
 		}
-		p.proto, p.l4, p.frag = h.Protocol(), int(h.HeaderLength()), h.More() || h.FragmentOffset() > 0
+		p.proto = h.Protocol()
+		p.l4 = int(h.HeaderLength())
+		p.frag = h.More() || h.FragmentOffset() > 0
 		src, dst = h.SourceAddress(), h.DestinationAddress()
 	case len(ip) >= header.IPv6MinimumSize && ip[0]>>4 == 6:
 		h := header.IPv6(ip)
 		if header.IPv6MinimumSize+int(h.PayloadLength()) != len(ip) {
 			return p, fmt.Errorf("packet of %d bytes says %d of payload", len(ip), h.PayloadLength())
 		}
-		p.proto, p.l4, p.frag = h.NextHeader(), header.IPv6MinimumSize, h.NextHeader() == unix.IPPROTO_FRAGMENT
+		p.proto = h.NextHeader()
+		p.l4 = header.IPv6MinimumSize
+		p.frag = p.proto == unix.IPPROTO_FRAGMENT
 		src, dst = h.SourceAddress(), h.DestinationAddress()
 	default:
 		return p, errors.New("not an IP packet")

@@ -8,14 +8,14 @@ import (
 
 const (
 	// A round trip shows a queue if it is longer than the shortest by a part of that, and at least by minQueue: below
-	// that, the processors' delays hide the line's.
+	// that, the processors' delays hide the link's.
 	queuePart = 8
 	minQueue  = 3 * time.Millisecond
 	// More than one loss in heavyLoss packets is congestion also without a queue: a policer, or a very short buffer.
 	// The share is taken over the last lossSpan packets, or up to twice as many.
 	heavyLoss = 32
 	lossSpan  = 256
-	// With a window below smallWindow each loss counts as congestion, as in Reno: many such connections fill any line.
+	// With a window below smallWindow each loss counts as congestion, as in Reno: many such connections fill any link.
 	smallWindow = 16
 	minWindow   = 4
 	// With a queue, a window grows by one in each round, and one more for each queueGrowth that it has: about as fast
@@ -33,8 +33,8 @@ type round struct {
 
 // control has the rules for the congestion window. It counts packets.
 //
-// While the line has no queue, the window grows by a step that doubles in each round, up to a quarter of the window.
-// That fills a free line within a few rounds, also if slow start has ended early. With a queue it grows slowly, so it
+// While the link has no queue, the window grows by a step that doubles in each round, up to a quarter of the window.
+// That fills a free link within a few rounds, even if slow start has ended early. With a queue it grows slowly, so it
 // does not displace other connections.
 type control struct {
 	window, step int
@@ -70,8 +70,10 @@ func (c *control) count(acked, lost, flight int, gap time.Duration) {
 	if c.starting {
 		c.window = max(c.window, min(c.window+acked, 2*c.flight))
 	}
-	c.acked, c.lost = c.acked+acked, c.lost+lost
-	c.round.loss, c.round.gap = c.round.loss || lost > 0, max(c.round.gap, gap)
+	c.acked += acked
+	c.lost += lost
+	c.round.loss = c.round.loss || lost > 0
+	c.round.gap = max(c.round.gap, gap)
 }
 
 // sample notes that packets have arrived within a round trip.
@@ -86,13 +88,20 @@ func (c *control) sample(rtt time.Duration, packets int, endsRound bool) {
 		c.round.rtt = rtt
 	}
 	c.round.rate = max(c.round.rate, float64(packets)/rtt.Seconds())
-	// The end of a burst shows the queue a round earlier than its start, which is in time to avoid an overflow.
-	if c.starting && rtt > c.allowed()+c.minRTT/queuePart && packets >= c.flight/4 && c.flight >= 4*smallWindow {
-		c.starting, c.step = false, c.window/queuePart
+	if c.starting && c.burstShowsQueue(rtt, packets) {
+		c.starting = false
+		c.step = c.window / queuePart
 	}
 	if endsRound {
 		c.endRound()
 	}
+}
+
+// burstShowsQueue reports whether a sample is of a large burst whose end was queued. The end shows the queue a round
+// earlier than the start, which is in time to avoid an overflow.
+func (c *control) burstShowsQueue(rtt time.Duration, packets int) bool {
+	large := packets >= c.flight/4 && c.flight >= 4*smallWindow
+	return large && rtt > c.allowed()+c.minRTT/queuePart
 }
 
 // allowed returns the longest round trip without a queue.
@@ -102,10 +111,11 @@ func (c *control) endRound() {
 	allowed := c.allowed()
 	if !c.congested {
 		// A relay or a radio link stops and then delivers much at once. The window has to cover that wait. On a
-		// congested line the gaps are the bursts of others.
+		// congested link the gaps are the bursts of others.
 		allowed += min(c.round.gap, 2*allowed)
 	}
-	queue, held := c.round.rtt > allowed, int(c.round.rate*allowed.Seconds())
+	queue := c.round.rtt > allowed
+	held := int(c.round.rate * allowed.Seconds()) // the packets that the link holds without a queue
 	heavy := c.lost*heavyLoss > c.acked || c.window < smallWindow
 	switch {
 	case c.reduced:
@@ -115,7 +125,7 @@ func (c *control) endRound() {
 		c.reduce(min(held, c.window*7/10))
 	case c.round.loss && queue:
 		c.reduce(held)
-	case c.starting || c.flight < c.window*7/8: // a window that is not used says nothing about the line
+	case c.starting || c.flight < c.window*7/8: // a window that is not used says nothing about the link
 	case queue:
 		c.step = 1 + c.window/queueGrowth
 		c.window += c.step
@@ -129,7 +139,8 @@ func (c *control) endRound() {
 	for c.acked > 2*lossSpan {
 		c.acked, c.lost = c.acked/2, c.lost/2
 	}
-	c.flown, c.flight, c.round = c.flight, 0, round{}
+	c.flown, c.flight = c.flight, 0
+	c.round = round{}
 }
 
 // used returns how much of the window was in flight lately.
@@ -138,11 +149,16 @@ func (c *control) used() int { return min(c.window, max(c.flight, c.flown)) }
 // reduce lowers the window, at most to half of what was used.
 func (c *control) reduce(to int) {
 	c.window = max(minWindow, c.used()/2, min(to, c.used()))
-	c.starting, c.step, c.reduced, c.congested = false, 0, true, true
+	c.step = 0
+	c.starting = false
+	c.reduced = true
+	c.congested = true
 }
 
 // timedOut halves the window. The path may be another one afterwards, with a longer round trip.
 func (c *control) timedOut() {
 	c.reduce(0)
-	c.minRTT, c.round, c.congested = 0, round{}, false
+	c.minRTT = 0
+	c.round = round{}
+	c.congested = false
 }

@@ -153,7 +153,9 @@ func (s *Sender) Window() int64 { return s.window.Load() }
 func (s *Sender) observe(state *tcp.TCPEndpointState) {
 	snd, sacked := s.state, state.SACK.ReceivedBlocks
 	if n := s.stats.SendErrors.Timeouts.Value(); n != s.timeouts {
-		s.timeouts, s.timedOut, s.recovery = n, true, recovery{}
+		s.timeouts = n
+		s.timedOut = true
+		s.recovery = recovery{}
 		s.sampler.forget()
 		if !s.probing {
 			s.control.timedOut()
@@ -188,7 +190,8 @@ func (s *Sender) packets(from, to seqnum.Value) int {
 // measure tells the control what an acknowledgement shows.
 func (s *Sender) measure(a ack, acked int) {
 	snd := s.state
-	sent, resent := s.stats.SegmentsSent.Value(), s.stats.SendErrors.Retransmits.Value()
+	sent := s.stats.SegmentsSent.Value()
+	resent := s.stats.SendErrors.Retransmits.Value()
 	flight := max(s.packets(s.sampler.delivered, a.next), int(sent-s.sent)) // small segments fill a window, too
 	flight = min(flight, max(s.cwnd, snd.SndCwnd))
 	s.control.count(acked, int(resent-s.resent), flight, a.at.Sub(s.sampler.last))

@@ -9,7 +9,7 @@ import (
 // minAhead is how many packets must be on their way for recovery to pause: their acknowledgements resume it.
 const minAhead = 32
 
-// recovery mends gVisor's SACK recovery (RFC 6675) for large windows.
+// recovery fixes gVisor's SACK recovery (RFC 6675) for large windows.
 //
 // In a recovery gVisor goes through all unacknowledged segments three times for each acknowledgement, which takes a
 // whole processor at 100 Mbit/s and 100 ms. So the recovery pauses while it has nothing to retransmit.

@@ -43,7 +43,8 @@ func (s *sampler) add(a ack, minRTT time.Duration) (start ack, endsRound, ok boo
 	for n < len(s.marks) && s.marks[n].next.LessThan(a.highest) {
 		n++
 	}
-	if ok = n > 0; ok {
+	ok = n > 0
+	if ok {
 		start = s.marks[n-1]
 		endsRound = !start.at.Before(s.round)
 		if endsRound {
@@ -51,8 +52,11 @@ func (s *sampler) add(a ack, minRTT time.Duration) (start ack, endsRound, ok boo
 		}
 		s.marks = slices.Delete(s.marks, 0, n)
 	}
-	if n := len(s.marks); n == 0 || n < maxMarks && a.at.Sub(s.marks[n-1].at) >= minRTT/marksPerRound {
-		s.marks = append(s.marks, a)
+	if running := len(s.marks); running < maxMarks {
+		nextIsDue := running == 0 || a.at.Sub(s.marks[running-1].at) >= minRTT/marksPerRound
+		if nextIsDue {
+			s.marks = append(s.marks, a)
+		}
 	}
 	return start, endsRound, ok
 }
