@@ -9,19 +9,22 @@ import (
 
 // dropPrivileges drops all capabilities of the calling thread, and of the programs that it executes: the bounding,
 // ambient, effective, permitted and inheritable sets. It also sets no_new_privs. Only a thread with capabilities
-// can change its bounding set; with bounded, it must be one.
-func dropPrivileges(bounded bool) error {
+// can change its bounding set; if the thread is not privileged, that set stays.
+func dropPrivileges(privileged bool) error {
 	for c := uintptr(0); c < 64; c++ {
 		err := unix.Prctl(unix.PR_CAPBSET_DROP, c, 0, 0, 0)
-		if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EPERM) && !bounded {
+		if errors.Is(err, unix.EINVAL) {
 			break // this kernel has no more capabilities
+		}
+		if errors.Is(err, unix.EPERM) && !privileged {
+			break
 		}
 		if err != nil {
 			return fmt.Errorf("drop capability %d: %w", c, err)
 		}
 	}
-	if err := unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0); err != nil &&
-		!errors.Is(err, unix.EINVAL) {
+	err := unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0)
+	if err != nil && !errors.Is(err, unix.EINVAL) {
 		return fmt.Errorf("drop ambient capabilities: %w", err)
 	}
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {

@@ -157,13 +157,13 @@ func receiveFiles(c *net.UnixConn, dir, want string) (*Handover, error) {
 
 // dial connects through the directory's descriptor, because the path of a unix socket is limited to 107 bytes.
 func dial(ctx context.Context, dir string) (*net.UnixConn, error) {
-	folder, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	dirFD, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open the sandbox's directory: %w", &os.PathError{Op: "open", Path: dir, Err: err})
 	}
-	defer unix.Close(folder)
+	defer unix.Close(dirFD)
 	var d net.Dialer
-	c, err := d.DialContext(ctx, "unixpacket", "/proc/self/fd/"+strconv.Itoa(folder)+"/"+SocketFile)
+	c, err := d.DialContext(ctx, "unixpacket", "/proc/self/fd/"+strconv.Itoa(dirFD)+"/"+SocketFile)
 	if err != nil {
 		return nil, fmt.Errorf("dial sandbox: %w", err)
 	}
@@ -218,7 +218,7 @@ func newHandover(data []byte, fds []int) (*Handover, error) {
 	h.DNSUDP = os.NewFile(uintptr(fds[0]), "dns-udp")
 	h.DNSTCP = os.NewFile(uintptr(fds[1]), "dns-tcp")
 	for i := range h.Devices {
-		h.Devices[i].File = os.NewFile(uintptr(fds[i+2]), h.Devices[i].Name)
+		h.Devices[i].File = os.NewFile(uintptr(fds[dnsFiles+i]), h.Devices[i].Name)
 	}
 	return h, nil
 }

@@ -37,7 +37,8 @@ func connect(ctx context.Context, dir string, q request) (net.Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read from the sandbox: %w", err)
 	}
-	if _, err = parseReply(buf[:n]); err == nil && len(fds) != 1 {
+	_, err = parseReply(buf[:n])
+	if err == nil && len(fds) != 1 {
 		err = fmt.Errorf("%w: %d descriptors for a connection", errProtocol, len(fds))
 	}
 	if err != nil {
@@ -57,7 +58,7 @@ func connect(ctx context.Context, dir string, q request) (net.Conn, error) {
 func sendConnection(fd int, q request) {
 	to, err := connectLocal(q)
 	if err != nil {
-		send(fd, reply{Version: protocolVersion, Error: fmt.Sprintf("port %d of the task: %v", q.Port, err)})
+		refuse(fd, fmt.Sprintf("port %d of the task: %v", q.Port, err))
 		return
 	}
 	defer unix.Close(to)
@@ -66,28 +67,27 @@ func sendConnection(fd int, q request) {
 
 func connectLocal(q request) (int, error) {
 	if q.Server.IsValid() {
-		return connectTo(q.Server, q.UDP)
+		if q.UDP {
+			return connectTo(q.Server, unix.SOCK_DGRAM)
+		}
+		return connectTo(q.Server, unix.SOCK_STREAM)
 	}
-	fd, err := connectTo(netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), q.Port), false)
+	fd, err := connectTo(netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), q.Port), unix.SOCK_STREAM)
 	if err == nil {
 		return fd, nil
 	}
-	if fd, err6 := connectTo(netip.AddrPortFrom(netip.IPv6Loopback(), q.Port), false); err6 == nil {
+	if fd, err6 := connectTo(netip.AddrPortFrom(netip.IPv6Loopback(), q.Port), unix.SOCK_STREAM); err6 == nil {
 		return fd, nil
 	}
 	return -1, err
 }
 
-func connectTo(addr netip.AddrPort, udp bool) (int, error) {
+func connectTo(addr netip.AddrPort, socketType int) (int, error) {
 	var to unix.Sockaddr = &unix.SockaddrInet6{Port: int(addr.Port()), Addr: addr.Addr().As16()}
 	if addr.Addr().Is4() {
 		to = &unix.SockaddrInet4{Port: int(addr.Port()), Addr: addr.Addr().As4()}
 	}
-	kind := unix.SOCK_STREAM
-	if udp {
-		kind = unix.SOCK_DGRAM
-	}
-	fd, err := unix.Socket(family(addr.Addr()), kind|unix.SOCK_CLOEXEC, 0)
+	fd, err := unix.Socket(family(addr.Addr()), socketType|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return -1, err
 	}

@@ -51,14 +51,15 @@ func build(dir string, pairs bool) error {
 		return err
 	}
 	var state serverState
-	if s := (&setup{}); pairs {
+	if pairs {
 		err = state.makePairs(spec)
-	} else if err = s.run(spec); err == nil {
-		state = serverState{Files: s.files(), Reply: s.reply(), ResolvConf: s.resolvConf}
+	} else {
+		err = state.makeDevices(spec)
 	}
-	if err == nil {
-		state.Listener, state.Owner, err = listen(dir)
+	if err != nil {
+		return err
 	}
+	state.Listener, state.Owner, err = listen(dir)
 	if err != nil {
 		return err
 	}
@@ -66,4 +67,16 @@ func build(dir string, pairs bool) error {
 	// then.
 	runtime.LockOSThread()
 	return state.exec()
+}
+
+// makeDevices sets up the network namespace, and keeps its descriptors.
+func (k *serverState) makeDevices(spec Spec) error {
+	var s setup
+	if err := s.run(spec); err != nil {
+		return err
+	}
+	k.Files = s.files()
+	k.Reply = s.reply()
+	k.ResolvConf = s.resolvConf
+	return nil
 }

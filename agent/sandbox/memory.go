@@ -4,6 +4,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -28,17 +29,18 @@ type mapping struct{ addr, length uintptr }
 // that the dynamic linker has relocated has such pages, and would lose them.
 func cleanMappings(smaps string) []mapping {
 	var (
-		out  []mapping
-		last mapping
-		file bool
+		out      []mapping
+		last     mapping
+		eligible bool // last is a read-only, private mapping of a file
 	)
 	for _, line := range strings.Split(smaps, "\n") {
 		fields := strings.Fields(line)
 		if m, ok := parseRange(fields); ok {
-			last, file = m, len(fields) >= 6 && fields[5][0] == '/' && fields[1][1] == '-' && fields[1][3] == 'p'
+			last = m
+			eligible = isReadOnlyFile(fields)
 			continue
 		}
-		if file && len(fields) == 3 && fields[0] == "Anonymous:" && fields[1] == "0" {
+		if eligible && slices.Equal(fields, []string{"Anonymous:", "0", "kB"}) {
 			out = append(out, last)
 		}
 	}
@@ -51,10 +53,20 @@ func parseRange(fields []string) (mapping, bool) {
 		return mapping{}, false
 	}
 	from, to, found := strings.Cut(fields[0], "-")
-	start, err1 := strconv.ParseUint(from, 16, 64)
-	end, err2 := strconv.ParseUint(to, 16, 64)
-	if !found || err1 != nil || err2 != nil || end <= start {
+	start, err := strconv.ParseUint(from, 16, 64)
+	if !found || err != nil {
+		return mapping{}, false
+	}
+	end, err := strconv.ParseUint(to, 16, 64)
+	if err != nil || end <= start {
 		return mapping{}, false
 	}
 	return mapping{addr: uintptr(start), length: uintptr(end - start)}, true
+}
+
+// isReadOnlyFile reports whether a line that parseRange accepts describes a read-only, private mapping of a file.
+func isReadOnlyFile(fields []string) bool {
+	perms := fields[1] // such as "r-xp"
+	hasPath := len(fields) >= 6 && fields[5][0] == '/'
+	return hasPath && perms[1] == '-' && perms[3] == 'p'
 }

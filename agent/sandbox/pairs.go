@@ -26,7 +26,7 @@ func (k *serverState) makePairs(spec Spec) error {
 	for _, d := range spec.Devices {
 		k.Reply.Devices = append(k.Reply.Devices, deviceReply{DeviceSpec: d, Kind: KindPair})
 	}
-	for range 2 + len(spec.Devices) {
+	for range dnsFiles + len(spec.Devices) {
 		p, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 		for i := 0; err == nil && i < len(p); i++ {
 			err = unix.SetsockoptInt(p[i], unix.SOL_SOCKET, unix.SO_SNDBUF, pairBuffer)

@@ -20,7 +20,8 @@ const (
 	socketsPerReply = 256
 	maxListeners    = 1024
 	maxWarnings     = 16
-	maxFiles        = 2 + maxDevices
+	dnsFiles        = 2 // the DNS sockets, which come before the devices' descriptors
+	maxFiles        = dnsFiles + maxDevices
 )
 
 const (
@@ -138,7 +139,7 @@ func (r reply) devices(files int) ([]Device, error) {
 	if err := spec.Validate(); err != nil {
 		return nil, fmt.Errorf("%w: %v", errProtocol, err)
 	}
-	if files != 2+len(out) {
+	if files != dnsFiles+len(out) {
 		return nil, fmt.Errorf("%w: %d descriptors for %d devices", errProtocol, files, len(out))
 	}
 	return out, nil

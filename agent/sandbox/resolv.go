@@ -17,10 +17,11 @@ const (
 
 // takeResolvConf replaces the name servers in a file. It returns the file's descriptor, and the former servers.
 func takeResolvConf(path string) (fd int, servers []netip.AddrPort, err error) {
-	if fd, err = unix.Open(path, unix.O_RDWR, 0); err == nil { // it stays open during exec
-		err = unix.Flock(fd, unix.LOCK_SH)
-	}
+	fd, err = unix.Open(path, unix.O_RDWR, 0) // it stays open during exec
 	if err != nil {
+		return 0, nil, err
+	}
+	if err := unix.Flock(fd, unix.LOCK_SH); err != nil {
 		return 0, nil, err
 	}
 	err = rewrite(fd, ownServer, func(line string) string {
@@ -40,7 +41,7 @@ func takeResolvConf(path string) (fd int, servers []netip.AddrPort, err error) {
 // restoreResolvConf undoes takeResolvConf, unless another sandbox needs the file.
 func restoreResolvConf(fd int) {
 	if fd != 0 && unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB) == nil {
-		_ = rewrite(fd, "", func(line string) string { return line }) // the container's next start mends it, too
+		_ = rewrite(fd, "", func(line string) string { return line }) // the container's next start fixes it, too
 	}
 }
 

@@ -100,7 +100,8 @@ func (k serverState) exec() error {
 	}
 	// With huge pages, a heap of some hundred KiB would use megabytes.
 	_ = unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0)
-	if err := dropPrivileges(k.Ends == nil); err != nil {
+	privileged := k.Ends == nil // socket pairs are made without capabilities
+	if err := dropPrivileges(privileged); err != nil {
 		return err
 	}
 	argv := []string{"meshswarm", "sandbox", keepArg, strconv.Itoa(mem)}
@@ -183,21 +184,13 @@ func (k *serverState) answer(fd int) {
 	q, err := parseRequest(buf[:n])
 	switch {
 	case err != nil:
-		send(fd, reply{Version: protocolVersion, Error: err.Error()})
+		refuse(fd, err.Error())
 	case k.Ends != nil && q.Want != wantHandover && q.Want != wantRemove:
 		k.askTask(fd, q)
 	case q.Want == wantHandover:
 		send(fd, k.Reply, k.Files...)
 	case q.Want == wantRemove:
-		if i := slices.IndexFunc(k.Reply.Devices,
-			func(d deviceReply) bool { return d.NetworkID == q.Network }); i >= 0 {
-			unix.Close(k.Files[2+i])
-			if k.Ends != nil {
-				unix.Close(k.Ends[2+i])
-				k.Ends = slices.Delete(k.Ends, 2+i, 3+i)
-			}
-			k.Files, k.Reply.Devices = slices.Delete(k.Files, 2+i, 3+i), slices.Delete(k.Reply.Devices, i, i+1)
-		}
+		k.removeDevice(q.Network)
 		send(fd, reply{Version: protocolVersion})
 	case q.Want == wantSockets:
 		sendSockets(fd, k.withoutNodeEnds(kernelSockets))
@@ -206,7 +199,7 @@ func (k *serverState) answer(fd int) {
 	case q.Want == wantTraffic:
 		t, err := traffic()
 		if err != nil {
-			send(fd, reply{Version: protocolVersion, Error: err.Error()})
+			refuse(fd, err.Error())
 			return
 		}
 		send(fd, reply{Version: protocolVersion, Traffic: &t})
@@ -215,7 +208,23 @@ func (k *serverState) answer(fd int) {
 	case q.Want == wantUnconnected:
 		sendUnconnected(fd, q)
 	default:
-		send(fd, reply{Version: protocolVersion, Error: fmt.Sprintf("unknown request %q", q.Want)})
+		refuse(fd, fmt.Sprintf("unknown request %q", q.Want))
+	}
+}
+
+// removeDevice closes and forgets the device of a network, if there is one.
+func (k *serverState) removeDevice(networkID string) {
+	device := slices.IndexFunc(k.Reply.Devices, func(d deviceReply) bool { return d.NetworkID == networkID })
+	if device < 0 {
+		return
+	}
+	k.Reply.Devices = slices.Delete(k.Reply.Devices, device, device+1)
+	file := dnsFiles + device
+	unix.Close(k.Files[file])
+	k.Files = slices.Delete(k.Files, file, file+1)
+	if k.Ends != nil {
+		unix.Close(k.Ends[file])
+		k.Ends = slices.Delete(k.Ends, file, file+1)
 	}
 }
 

@@ -17,8 +17,9 @@ func socketTables() []string {
 	const dir = "/proc/thread-self/net/"
 	v4, _ := os.ReadFile(dir + "sockstat")
 	v6, err := os.ReadFile(dir + "sockstat6")
-	if strings.Contains(string(v4), "TCP: inuse 1 ") && strings.Contains(string(v4), " tw 0 ") &&
-		(os.IsNotExist(err) || strings.Contains(string(v6), "TCP6: inuse 0\n")) {
+	onlyDNS := strings.Contains(string(v4), "TCP: inuse 1 ") && strings.Contains(string(v4), " tw 0 ")
+	noIPv6 := os.IsNotExist(err) || strings.Contains(string(v6), "TCP6: inuse 0\n")
+	if onlyDNS && noIPv6 {
 		return nil
 	}
 	return []string{dir + "tcp", dir + "tcp6"}

@@ -118,6 +118,15 @@ func (s Spec) Validate() error {
 	return nil
 }
 
+// isAssignable reports whether a device may have an address.
+func isAssignable(a netip.Addr) bool {
+	switch {
+	case a.Is4In6(), a.IsUnspecified(), a.IsMulticast(), a.IsLoopback():
+		return false
+	}
+	return true
+}
+
 // Validate returns the first error in the device.
 func (d DeviceSpec) Validate() error {
 	if !deviceName.MatchString(d.Name) || d.Name == "lo" {
@@ -128,8 +137,7 @@ func (d DeviceSpec) Validate() error {
 	}
 	least := minMTU
 	for _, a := range d.Addrs {
-		if !a.IsValid() || a.Addr().Is4In6() || a.Addr().IsUnspecified() || a.Addr().IsMulticast() ||
-			a.Addr().IsLoopback() {
+		if !a.IsValid() || !isAssignable(a.Addr()) {
 			return fmt.Errorf("device %s: address %s is not usable", d.Name, a)
 		}
 		if a.Addr().Is6() {

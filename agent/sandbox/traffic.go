@@ -94,12 +94,10 @@ func (t *Traffic) count(s diagSocket, incoming bool) {
 	if s.unsent > 0 {
 		t.Unsent++
 	}
-	// An acknowledgement that came after the client's last data shows that the task has answered.
-	unordered := s.lastRecv == s.lastSent && s.lastAck >= s.lastRecv && s.lastRecv >= uint32(Silence.Milliseconds())
-	if (s.lastRecv < s.lastSent || s.fresh || unordered) && s.lastRecv < uint32(answerTime.Milliseconds()) {
+	if s.awaitsAnswer() {
 		t.Waiting++
 	}
-	if s.lastSent < uint32(streamPause.Milliseconds()) && s.lastRecv >= s.lastSent+uint32(Silence.Milliseconds()) {
+	if s.isAnswering() {
 		t.Answering++
 	}
 	if last := int64(min(s.lastRecv, s.lastSent)); t.Silent < 0 || last < t.Silent {
@@ -118,6 +116,23 @@ type diagSocket struct {
 	timed              bool   // lastSent and lastRecv are known
 	fresh              bool   // the task has sent no data yet
 	nodeEnd            bool   // it is the node's end of a connection to the task
+}
+
+// awaitsAnswer reports whether the connection counts for Traffic.Waiting.
+func (s diagSocket) awaitsAnswer() bool {
+	if s.lastRecv >= uint32(answerTime.Milliseconds()) {
+		return false
+	}
+	clientSentLast := s.lastRecv < s.lastSent
+	// An acknowledgement that came after the client's last data shows that the task has answered.
+	unordered := s.lastRecv == s.lastSent && s.lastAck >= s.lastRecv && s.lastRecv >= uint32(Silence.Milliseconds())
+	return clientSentLast || s.fresh || unordered
+}
+
+// isAnswering reports whether the connection counts for Traffic.Answering.
+func (s diagSocket) isAnswering() bool {
+	stillSending := s.lastSent < uint32(streamPause.Milliseconds())
+	return stillSending && s.lastRecv >= s.lastSent+uint32(Silence.Milliseconds())
 }
 
 // diagAll lists the namespace's TCP sockets in some states.

@@ -107,7 +107,7 @@ func TestListeners(t *testing.T) {
 		"sl  local_address rem_address   st":                                                    "",
 		"0: 0:1 0:0 0A":                                                                         "",
 	} {
-		if at, ok := parseListener(line); ok != (want != "") || ok && at.String() != want {
+		if at, ok := parseListener(line); ok != (want != "") || (ok && at.String() != want) {
 			t.Errorf("%q: %v, %v; want %q", line, at, ok, want)
 		}
 	}
