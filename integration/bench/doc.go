@@ -15,7 +15,7 @@
 //	loads        the traffic
 //	peers        the programs to compare with
 //	subject      the swarm, its tasks and its memory
-//	report       statistics, table, JSON, pictures
+//	report       statistics, table, JSON, charts
 //
 // Flags go into BENCH. -list names the rows, and -only measures those that match a regular expression. -before measures
 // another binary in turn with this one, which shows whether a change makes anything slower:

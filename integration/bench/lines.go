@@ -146,7 +146,9 @@ kernel TCP from connecting to the last byte.`
 // processor time that was used meanwhile.
 func (r *runner) sideBySide(ctx context.Context, batch []job) (_ []report.Row, busy float64, err error) {
 	r.say("%s: starting %d lines", batch[0].section, len(batch))
-	beds, started, rows := make([]*harness.Bed, len(batch)), make([]pairs, len(batch)), make([][]report.Row, len(batch))
+	beds := make([]*harness.Bed, len(batch))
+	started := make([]pairs, len(batch))
+	rows := make([][]report.Row, len(batch))
 	each := func(do func(i int) error) error {
 		var all errgroup.Group
 		for i := range batch {

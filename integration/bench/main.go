@@ -111,12 +111,12 @@ func parse(args []string) (options, error) {
 	f.IntVar(&o.lanes, "lanes", 6, "how many lines are measured at the same time")
 	f.BoolVar(&o.list, "list", false, "print the names of the rows, and measure nothing")
 	f.StringVar(&o.before, "before", "", "another meshswarm, which is measured in turn as one more way of each row")
-	f.BoolVar(&o.short, "short", false, "one short round, to see that all works: the figures mean little")
+	f.BoolVar(&o.short, "short", false, "one short round, to check that everything works: the results mean little")
 	f.StringVar(&only, "only", "", "measure only the rows whose ID or SECTION/ID matches this regular expression")
 	f.StringVar(&o.node, "node", "bin/meshswarm", "the meshswarm to measure")
-	f.StringVar(&o.programs, "programs", "bin/peers", "folder with gvproxy, gvforwarder, wireguard-go and coredns")
+	f.StringVar(&o.programs, "programs", "bin/peers", "directory with gvproxy, gvforwarder, wireguard-go and coredns")
 	f.StringVar(&o.out, "out", "",
-		"folder for table, JSON and pictures (default: integration/bench/results for a whole run, else bin/results)")
+		"directory for table, JSON and charts (default: integration/bench/results for a whole run, else bin/results)")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
@@ -124,8 +124,11 @@ func parse(args []string) (options, error) {
 		return o, fmt.Errorf("unknown argument %q", f.Arg(0))
 	}
 	if o.short {
-		o.rounds, o.each, o.longEach = 1, 300*time.Millisecond, 300*time.Millisecond
-		o.lineRounds, o.lineEach, o.lineWarm = 1, 500*time.Millisecond, 0
+		o.rounds, o.lineRounds = 1, 1
+		o.each = 300 * time.Millisecond
+		o.longEach = 300 * time.Millisecond
+		o.lineEach = 500 * time.Millisecond
+		o.lineWarm = 0
 	}
 	if min(o.rounds, o.lineRounds, o.lanes) < 1 {
 		return o, errors.New("-rounds, -line-rounds and -lanes must be at least 1")

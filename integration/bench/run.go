@@ -71,9 +71,12 @@ type wireSection struct {
 
 func wireSections(o options) []wireSection {
 	all := []wireSection{
-		{"node", "Within a node", "", false, selected(o, "node", onNode())},
-		{"wire", "Over a wire", stallNote, false, selected(o, "wire", overWire())},
-		{"veth", "Over a virtual wire, offloads on", stallNote, true, selected(o, "veth", overWire())},
+		{id: "node", title: "Within a node", metrics: selected(o, "node", onNode())},
+		{id: "wire", title: "Over a wire", note: stallNote, metrics: selected(o, "wire", overWire())},
+		{
+			id: "veth", title: "Over a virtual wire, offloads on", note: stallNote, offloads: true,
+			metrics: selected(o, "veth", overWire()),
+		},
 	}
 	if o.sample() {
 		return all[:2]
@@ -203,7 +206,7 @@ func list(o options) {
 	}
 }
 
-// write writes the results to a directory: RESULTS.md, results.json and a picture for each metric.
+// write writes the results to a directory: RESULTS.md, results.json and a chart for each metric.
 func write(r *report.Report, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err

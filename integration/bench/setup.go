@@ -67,7 +67,8 @@ func (p *pair) start(ctx context.Context, bed *harness.Bed, binary string, on ro
 	if err := p.hosts.Congestion(ctx, on.congestion, p.hosts.One, p.hosts.Two); err != nil {
 		return err
 	}
-	if p.swarm, err = subject.Start(ctx, p.hosts, binary, engine); err != nil || engine != subject.Docker {
+	p.swarm, err = subject.Start(ctx, p.hosts, binary, engine)
+	if err != nil || engine != subject.Docker {
 		return err
 	}
 	if err := p.tasks(ctx); err != nil {
@@ -136,7 +137,7 @@ func (p *pair) site(ctx context.Context) harness.Way {
 	w := p.way(p.hosts.One, peers.AddrOne, 443)
 	w.Site = "bench.test"
 	if err := p.swarm.AddSite(ctx, p.far, w.Site, loads.Port); err != nil {
-		w.Missing = err.Error()
+		w.Missing = harness.Reason(err)
 	}
 	return w
 }

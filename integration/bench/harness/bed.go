@@ -97,6 +97,18 @@ func (b *Bed) Output(cmd *exec.Cmd) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
+// Reason returns the text of an error for the report. If a command has failed, the text begins with its exit status,
+// because the command line before it has this machine's paths.
+func Reason(err error) string {
+	text := err.Error()
+	var exit *exec.ExitError
+	if !errors.As(err, &exit) {
+		return text
+	}
+	_, output, _ := strings.Cut(text, exit.Error())
+	return exit.Error() + output
+}
+
 // Process runs in the background until the bed is closed.
 type Process struct {
 	Pid int

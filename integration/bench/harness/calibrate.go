@@ -63,7 +63,9 @@ func sealing(d time.Duration) (float64, error) {
 		return 0, err
 	}
 	const size = 1420
-	plain, nonce, out := make([]byte, size), make([]byte, c.NonceSize()), make([]byte, 0, size+c.Overhead())
+	plain := make([]byte, size)
+	nonce := make([]byte, c.NonceSize())
+	out := make([]byte, 0, size+c.Overhead())
 	return 8 * size / 1e9 * perSecond(d, func() error {
 		nonce[0]++
 		c.Seal(out, nonce, plain, nil)
@@ -88,7 +90,8 @@ func (b *Bed) syncing(d time.Duration) (float64, error) {
 	block := make([]byte, 4096)
 	var failed error
 	rate := perSecond(d, func() error {
-		if _, failed = f.WriteAt(block, 0); failed == nil {
+		_, failed = f.WriteAt(block, 0)
+		if failed == nil {
 			failed = f.Sync()
 		}
 		return failed

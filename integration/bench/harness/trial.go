@@ -79,7 +79,8 @@ func (b *Bed) Run(ctx context.Context, t Trial, pace Pace) ([]report.Row, error)
 			if round%2 == 1 {
 				i = len(t.Ways) - 1 - i
 			}
-			if rows[0].Series[i].Missing != "" || warm && t.Load.Warm > 0 {
+			warmsItself := t.Load.Warm > 0
+			if rows[0].Series[i].Missing != "" || (warm && warmsItself) {
 				continue
 			}
 			t.Load.For = pace.For
@@ -101,7 +102,7 @@ func (b *Bed) Run(ctx context.Context, t Trial, pace Pace) ([]report.Row, error)
 				s := &rows[j].Series[i]
 				switch {
 				case err != nil:
-					s.Missing = err.Error()
+					s.Missing = Reason(err)
 				case warm:
 				case t.Rows[j].P99:
 					s.Values = append(s.Values, got.P99)
@@ -129,7 +130,7 @@ func (b *Bed) Await(ctx context.Context, w Way) Way {
 			break
 		}
 		if ctxtime.Sleep(ctx, 500*time.Millisecond) != nil || time.Since(begin) > 20*time.Second {
-			w.Missing = err.Error()
+			w.Missing = Reason(err)
 		}
 	}
 	return w

@@ -44,7 +44,9 @@ func TestBurst(t *testing.T) {
 	}
 	for i := range 300 {
 		due := shape.RTT/2 + time.Duration(i+1)*sending
-		if early, data := q.take(due-1), q.take(due); early != nil || data == nil || data[0] != byte(i) {
+		early := q.take(due - 1)
+		data := q.take(due)
+		if early != nil || data == nil || data[0] != byte(i) {
 			t.Fatalf("packet %d does not arrive at %v", i, due)
 		}
 	}

@@ -36,7 +36,8 @@ func datagrams(ctx context.Context, spec Spec) (Result, error) {
 		var t trial
 		// A single stall of the machine is not the way's fault.
 		for range 2 {
-			if t, err = offer(ctx, conn.(*net.UDPConn), rate, spec.For/4); err != nil || t.kept() {
+			t, err = offer(ctx, conn.(*net.UDPConn), rate, spec.For/4)
+			if err != nil || t.kept() {
 				break
 			}
 		}

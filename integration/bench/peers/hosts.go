@@ -121,7 +121,7 @@ func at(ip string) string { return fmt.Sprintf("%s:%d", ip, loads.Port) }
 func way(name string, client harness.Space, addr string, err error) harness.Way {
 	w := harness.Way{Name: name, Client: client, Addr: addr}
 	if err != nil {
-		w.Missing = err.Error()
+		w.Missing = harness.Reason(err)
 	}
 	return w
 }

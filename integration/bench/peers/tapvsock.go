@@ -27,7 +27,8 @@ func (h *Hosts) TapVsock(ctx context.Context, proxy, forwarder string) Rootless 
 const tapMTU = 4000
 
 func (h *Hosts) tapVsock(ctx context.Context, in harness.Space, proxy, forwarder string, port int) error {
-	socket, api := filepath.Join(h.Bed.Dir, "tap.sock"), filepath.Join(h.Bed.Dir, "tapapi.sock")
+	socket := filepath.Join(h.Bed.Dir, "tap.sock")
+	api := filepath.Join(h.Bed.Dir, "tapapi.sock")
 	p, err := h.Bed.Start(h.One, "gvproxy", proxy, "-listen", "unix://"+socket, "-services", "unix://"+api,
 		"-mtu", fmt.Sprint(tapMTU), "-ssh-port", "-1")
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package report turns measurements into a table for people (Markdown), JSON for programs, and a picture per metric
+// Package report turns measurements into a table to read (Markdown), JSON for programs, and a chart per metric
 // (SVG). It measures nothing.
 //
 // Ways are compared round by round. The result of a claim is the median over all rounds of ours divided by theirs (or

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// File returns the name of the row's picture in a section.
+// File returns the name of the row's chart in a section.
 func (r Row) File(s Section) string { return r.ID + "-" + s.ID + ".svg" }
 
-// Sizes of the picture, in pixels.
+// Sizes of the chart, in pixels.
 const (
 	plotWidth  = 760
 	plotLabel  = 230

@@ -29,7 +29,7 @@ type Figure struct {
 
 // Section has the rows of one kind of network.
 type Section struct {
-	// ID is part of the pictures' file names.
+	// ID is part of the charts' file names.
 	ID, Title string
 	// Note says how the rows were measured.
 	Note string `json:",omitempty"`

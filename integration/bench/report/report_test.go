@@ -128,7 +128,7 @@ func TestJSON(t *testing.T) {
 	}
 }
 
-// TestSVG: the picture is well-formed, even if nothing was measured, and all bars are within it.
+// TestSVG: the chart is well-formed, even if nothing was measured, and all bars are within it.
 func TestSVG(t *testing.T) {
 	for _, row := range []Row{example().Sections[0].Rows[0],
 		{Title: "nothing", Series: []Series{{Name: "ours", Missing: "away"}}}} {

@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// WriteTable writes the report for people, in Markdown. pictures is the directory of the SVG files, relative to the
-// text; empty omits them.
-func (r *Report) WriteTable(w io.Writer, pictures string) error {
+// WriteTable writes the report in Markdown. charts is the directory of the SVG files, relative to the text; empty omits
+// them.
+func (r *Report) WriteTable(w io.Writer, charts string) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, %d rounds of %.3g s. Median (lowest to highest).\n",
 		r.Time.UTC().Format("2006-01-02 15:04 UTC"), r.Rounds, r.Seconds)
@@ -35,8 +35,8 @@ func (r *Report) WriteTable(w io.Writer, pictures string) error {
 			"|---|---|---|---|---|---|---|---|---|\n")
 		for _, row := range s.Rows {
 			title := row.Title
-			if pictures != "" {
-				title = fmt.Sprintf("[%s](%s/%s)", row.Title, pictures, row.File(s))
+			if charts != "" {
+				title = fmt.Sprintf("[%s](%s/%s)", row.Title, charts, row.File(s))
 			}
 			for _, line := range row.lines() {
 				fmt.Fprintf(&b, "| %s | %s |\n", title, strings.Join(line, " | "))
@@ -120,11 +120,7 @@ func missing(b *strings.Builder, s Section) {
 	seen := map[string]bool{}
 	for _, row := range s.Rows {
 		for _, way := range row.Series {
-			why := way.Missing
-			if i := strings.Index(why, "exit status "); i >= 0 { // the command before it has this machine's paths
-				why = why[i:]
-			}
-			line := fmt.Sprintf("- %s: %s\n", way.Name, strings.Join(strings.Fields(why), " "))
+			line := fmt.Sprintf("- %s: %s\n", way.Name, strings.Join(strings.Fields(way.Missing), " "))
 			if way.Missing == "" || seen[line] {
 				continue
 			}
