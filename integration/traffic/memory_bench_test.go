@@ -132,7 +132,7 @@ func BenchmarkOverload(b *testing.B) {
 	if now := l.Agents(b)[0]; now != agent || elections(b, l) != elected {
 		b.Fatalf("the agent %d is now %d, or there was an election", agent, now)
 	}
-	if !strings.Contains(status, "memory budget for traffic") || !strings.Contains(status, "of 128MiB") {
+	if !strings.Contains(status, "memory budget for traffic (128MiB)") {
 		b.Errorf("status does not name the budget:\n%s", status)
 	}
 	b.Log(regexp.MustCompile(`.*memory budget.*`).FindString(status))
