@@ -70,10 +70,12 @@ func (l *Logins) try(ctx context.Context, login Login, s loginState, leader bool
 	s.due = now.Add(tryLoginEvery)
 	switch err := l.Ask(ctx, login.Name, login.Auth); {
 	case cerrdefs.IsUnauthorized(err):
-		s.due, s.refusal = now.Add(tryRefusedEvery), err.Error()
+		s.due = now.Add(tryRefusedEvery)
+		s.refusal = err.Error()
 		return s
 	case err == nil:
-		s.refusal, s.public = "", s.public || l.Ask(ctx, login.Name, "") == nil
+		s.refusal = ""
+		s.public = s.public || l.Ask(ctx, login.Name, "") == nil
 	case cerrdefs.IsNotFound(err), cerrdefs.IsPermissionDenied(err):
 		return s // it was built here
 	}

@@ -97,9 +97,11 @@ func Lookup(ctx context.Context, engine Inspector, name string) (found Image, us
 // image has that name, and the digests of the same image that the engine does not know. id is the engine's own ID.
 func Tag(ctx context.Context, engine Tagger, id, name string, digests ...string) error {
 	if tag := tagOf(name); tag != "" {
-		if _, taken, err := Lookup(ctx, engine, tag); err != nil {
+		_, taken, err := Lookup(ctx, engine, tag)
+		if err != nil {
 			return err
-		} else if taken == "" {
+		}
+		if taken == "" {
 			if err := engine.ImageTag(ctx, id, tag); err != nil {
 				return err
 			}

@@ -165,8 +165,8 @@ func (p *packer) readDocument(name string, h *tar.Header, r io.Reader) error {
 // writeManifest writes the metadata files for one image without names.
 func (p *packer) writeManifest() (config string, err error) {
 	var images []manifest
-	if err := json.Unmarshal(p.documents[fileManifest], &images); err == nil && len(images) == 1 &&
-		p.sums[path.Clean(images[0].Config)] == p.id {
+	hasOneImage := json.Unmarshal(p.documents[fileManifest], &images) == nil && len(images) == 1
+	if hasOneImage && p.sums[path.Clean(images[0].Config)] == p.id {
 		images[0].RepoTags = nil
 		return p.id, p.writeDocument(fileManifest, images)
 	}
@@ -264,5 +264,6 @@ func (p *packer) writeDocument(name string, v any) error {
 
 // inside reports whether a clean path stays inside of the archive.
 func inside(name string) bool {
-	return name != ".." && !path.IsAbs(name) && !strings.HasPrefix(name, "../") && !strings.ContainsRune(name, 0)
+	leadsUp := name == ".." || strings.HasPrefix(name, "../")
+	return !leadsUp && !path.IsAbs(name) && !strings.ContainsRune(name, 0)
 }

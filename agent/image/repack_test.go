@@ -97,7 +97,7 @@ func TestRepackRefuses(t *testing.T) {
 		"a file behind a link": {
 			{name: "d", kind: tar.TypeSymlink, link: "e"}, {name: "d/f", data: "x"}, good[0], good[1],
 		},
-		"a link in place of a folder": {
+		"a link in place of a directory": {
 			{name: "d/f", data: "x"}, {name: "d", kind: tar.TypeSymlink, link: "e"}, good[0], good[1],
 		},
 	} {

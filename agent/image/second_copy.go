@@ -71,13 +71,15 @@ func (s *SecondCopies) Lone(now time.Time) []Lone {
 // copying the image right now.
 func (s *SecondCopies) Check(ctx context.Context, names []string, now time.Time) {
 	peers := slices.SortedFunc(slices.Values(s.Exchange.cfg.Peers()), keeperOrder)
-	changed, due := !slices.Equal(peers, s.peers), make(map[string]time.Time, len(names))
+	peersChanged := !slices.Equal(peers, s.peers)
+	due := make(map[string]time.Time, len(names))
 	s.mu.Lock()
 	maps.DeleteFunc(s.lone, func(name string, _ Lone) bool { return len(peers) == 0 || !slices.Contains(names, name) })
 	s.mu.Unlock()
 	for _, name := range names {
 		at, known := s.due[name]
-		if known && len(peers) > 0 && (changed || !at.After(now)) {
+		isDue := peersChanged || !at.After(now)
+		if known && isDue && len(peers) > 0 {
 			at = now
 			if s.ensure(ctx, name, peers, now) {
 				at = now.Add(recheck)
@@ -116,8 +118,11 @@ func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, no
 		}
 	}
 	private := s.NeedsLogin != nil && s.NeedsLogin(name)
-	unsafe := found.Local || private
-	if found.ID == "" || !unsafe && !s.HidesOrigin(ctx) {
+	seemsPublic := !found.Local && !private
+	if found.ID == "" {
+		return true
+	}
+	if seemsPublic && !s.HidesOrigin(ctx) {
 		return true
 	}
 	for group := range slices.Chunk(peers[:min(len(peers), maxWorkers)], maxRequests) {
@@ -129,7 +134,10 @@ func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, no
 		s.setLone(name, nil)
 		return false // the leader is still pulling it
 	}
-	if len(holders) != 1 || !unsafe && s.Pullable(ctx, name) {
+	if len(holders) != 1 {
+		return true
+	}
+	if seemsPublic && s.Pullable(ctx, name) {
 		return true
 	}
 	lone := Lone{Name: name, NodeID: holders[0], since: now}
@@ -225,10 +233,13 @@ func (x *Exchange) keep(ctx context.Context, id, name string) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	// An engine of another kind has it under an ID of its own.
-	if _, use, err := Lookup(ctx, x.cfg.Engine, name); err != nil || use != "" && DigestOf(name) != "" {
+	_, use, err := Lookup(ctx, x.cfg.Engine, name)
+	if err != nil {
 		return err
 	}
-	_, err := x.Copy(ctx, id, name, func(string) {})
+	if use != "" && DigestOf(name) != "" { // an engine of another kind has it under an ID of its own
+		return nil
+	}
+	_, err = x.Copy(ctx, id, name, func(string) {})
 	return err
 }

@@ -41,7 +41,7 @@ func TestCopyBetweenStores(t *testing.T) {
 			}
 			n[0].engine.add(tt.id, tt.data)
 			own, err := n[1].Copy(t.Context(), tt.id, tt.ref, silent)
-			if err != nil || tt.want != "" && own != tt.want {
+			if err != nil || (tt.want != "" && own != tt.want) {
 				t.Fatalf("it is %s there, not %s: %v", own, tt.want, err)
 			}
 			for _, ref := range []string{tt.ref, tt.id} {

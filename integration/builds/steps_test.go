@@ -147,7 +147,8 @@ func (n node) testSecret(t *testing.T) {
 	absent("the progress", []byte(r.succeeds(t)))
 	absent("the error", []byte(n.fails(t, n.begin(t, project(t, mounts+"cat /run/secrets/key; false"), flag))))
 	saved := n.save(t, r.tag)
-	if got, want := saved.facts(t)["/size"], fmt.Sprintf(`0644 0:0 "%d\n"`, len(secret)); got != want {
+	want := fmt.Sprintf(`0644 0:0 "%d\n"`, len(secret))
+	if got := saved.facts(t)["/size"]; got != want {
 		t.Errorf("the step has written %s, not %s", got, want)
 	}
 	absent("the configuration or history", saved.config)
