@@ -31,9 +31,7 @@ type loadPlan struct {
 func planLoad(o *outline, have inventory) loadPlan {
 	p := loadPlan{outline: o}
 	p.image, _ = o.own()
-	if !have.hasManifests {
-		p.omitted = have.lowest(p.image.layers)
-	}
+	p.omitted = have.omittable(diffIDsOf(p.image.layers))
 	p.needed = distinct(p.image.layers[p.omitted:])
 	if have.hasManifests && p.image.config != o.id {
 		p.withIndex, p.needed = true, o.layers()
@@ -42,8 +40,10 @@ func planLoad(o *outline, have inventory) loadPlan {
 }
 
 // keys returns what a copy claims before it stages the layers.
-func (p loadPlan) keys() (diffIDs []string) {
-	for _, l := range p.needed {
+func (p loadPlan) keys() []string { return diffIDsOf(p.needed) }
+
+func diffIDsOf(layers []layer) (diffIDs []string) {
+	for _, l := range layers {
 		diffIDs = append(diffIDs, l.diffID)
 	}
 	return diffIDs
@@ -63,6 +63,13 @@ func (p loadPlan) write(w io.Writer, staged *staging) error {
 	if err != nil {
 		return err
 	}
+	if err := writeFiles(out, files); err != nil {
+		return err
+	}
+	return out.Close()
+}
+
+func writeFiles(out *tar.Writer, files map[string][]byte) error {
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		if err := out.WriteHeader(fileHeader(name, int64(len(files[name])))); err != nil {
 			return err
@@ -71,7 +78,7 @@ func (p loadPlan) write(w io.Writer, staged *staging) error {
 			return err
 		}
 	}
-	return out.Close()
+	return nil
 }
 
 func fileHeader(name string, size int64) *tar.Header {

@@ -20,7 +20,7 @@ const maxContents = 4 * maxDocument
 type contents struct {
 	// Documents are the image's configuration, plus its index and manifests if its ID is the hash of one.
 	Documents [][]byte `json:"Documents,omitempty"`
-	// Sizes has the layers that the source has, by digest.
+	// Sizes has the layers that the source has, by digest. A layer that the receiver has declined may have the size 0.
 	Sizes map[string]int64 `json:"Sizes,omitempty"`
 	// Refusal is why the source can only send the whole archive.
 	Refusal string `json:"Refusal,omitempty"`

@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -175,17 +176,18 @@ func (x *Exchange) copy(ctx context.Context, id string, report func(string)) (ow
 			}
 			own, err := x.copyFrom(ctx, from, id, report)
 			var wait *busyError
-			var ill *engineError
+			var ownFault *engineError
 			var partial *interruptedError
 			switch {
 			case err == nil:
 				return own, nil
 			case ctx.Err() != nil:
 				return "", context.Cause(ctx)
-			case errors.As(err, &ill): // it would fail with every source
+			case errors.As(err, &ownFault): // it would fail with every source
 				return "", err
 			case errors.As(err, &wait):
-				busy, sources = true, x.withHolders(sources, wait.others)
+				busy = true
+				sources = x.withHolders(sources, wait.others)
 				continue
 			case errors.As(err, &partial):
 				interrupted = time.Now()
@@ -249,20 +251,25 @@ func (x *Exchange) sources(ctx context.Context, id string) []holder {
 func (x *Exchange) holders(ctx context.Context, nodes []netip.Addr, id string) []holder {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	has, hasLayers := make([]bool, len(nodes)), make([]bool, len(nodes))
+	answers := make([]http.Header, len(nodes)) // nil if the node lacks the image
 	each(len(nodes), func(i int) {
-		if resp, err := x.request(ctx, http.MethodHead, nodes[i], pathImages+id); err == nil {
-			resp.Body.Close()
-			has[i], hasLayers[i] = resp.StatusCode == http.StatusOK, resp.Header.Get(headerLayers) != ""
+		resp, err := x.request(ctx, http.MethodHead, nodes[i], pathImages+id)
+		if err != nil {
+			return
+		}
+		resp.Body.Close()
+		if resp.StatusCode == http.StatusOK {
+			answers[i] = resp.Header
 		}
 	})
 	var newer, older []holder
 	for i, a := range nodes {
-		if !has[i] {
+		if answers[i] == nil {
 			continue
 		}
 		h := x.holderAt(a)
-		h.archivesOnly = !hasLayers[i]
+		h.archivesOnly = answers[i].Get(headerLayers) == ""
+		h.diffIDs = strings.Fields(answers[i].Get(headerDiffIDs))
 		if h.archivesOnly {
 			older = append(older, h)
 		} else {

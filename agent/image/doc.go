@@ -31,6 +31,12 @@
 // the next, which goes on at the same byte: layers wait in a directory until all have arrived. One copy at a time works
 // on an image or a layer, and the others wait for its result.
 //
+// Docker's classic store writes a whole image to disk before its save sends the first byte. Only a push reads single
+// layers. So a node that has just built a large image lists its layers in the answer to HEAD, the receiver says with
+// ?omit=N how many of the lowest it has, and the node has Docker push the image to a short-lived registry on 127.0.0.1.
+// That registry claims to have the lower layers. Docker asks only about layers that it has pushed or pulled before, so
+// the first save of an image is followed by a push in the background. If a push fails or is slow, the node saves.
+//
 // Not here: pulling from registries, and sharing one transfer between all tasks that wait for an image
 // (agent/docker/image_fetch.go). A failed pull ends the task, and sched/backoff.go decides when the next task tries
 // again.
@@ -41,6 +47,7 @@
 //	contents.go      the verified list of an image's layers; receive_layers.go: downloading the missing ones
 //	staging.go       layers on the disk; claims.go: who works on which; assemble.go: the archive for the engine
 //	own_layers.go    the layers that the engine has; opened.go: reading them
+//	push.go          reading only the upper layers from Docker; loopback_registry.go: what receives them
 //	serve.go         answering other nodes; serve_layers.go: with single layers
 //	prefetch.go      copying an update's image to all of its nodes at once
 //	second_copy.go   keeping images that no registry has on two nodes

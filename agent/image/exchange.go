@@ -77,6 +77,7 @@ type Exchange struct {
 	staging   staging
 	saved     savedImages
 	inspected inspections
+	pusher    *pusher // nil unless the engine may be Docker
 
 	mu sync.Mutex
 	// recipients are the nodes that have recently got an image from here, by the image's ID.
@@ -94,7 +95,8 @@ const (
 
 // New checks cfg.
 func New(cfg Config) (*Exchange, error) {
-	if cfg.Engine == nil || cfg.Listen == nil || cfg.Dial == nil || cfg.Peers == nil {
+	reachesPeers := cfg.Listen != nil && cfg.Dial != nil && cfg.Peers != nil
+	if cfg.Engine == nil || !reachesPeers {
 		return nil, errors.New("image exchange: an engine, a way to other nodes and their list are needed")
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
@@ -113,6 +115,7 @@ func New(cfg Config) (*Exchange, error) {
 			Help: "Bytes of images received from other nodes, after compression.",
 		}),
 	}
+	x.pusher = newPusher(cfg, &x.staging, x.log)
 	x.http = &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			to, err := netip.ParseAddrPort(addr)
@@ -143,6 +146,12 @@ func (x *Exchange) Run(ctx context.Context) error {
 	if f := x.cfg.Fetched; f != nil {
 		g.Go(func() error {
 			f.watch(ctx)
+			return nil
+		})
+	}
+	if x.pusher != nil {
+		g.Go(func() error {
+			x.pusher.run(ctx)
 			return nil
 		})
 	}

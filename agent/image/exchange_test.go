@@ -30,6 +30,8 @@ type world struct {
 	specs []string        // the images of services
 	// archivesOnly makes the nodes that start from now on behave like those of 0.4.
 	archivesOnly bool
+	// wrapEngine, if set, changes the engines of the nodes that start from now on.
+	wrapEngine func(*fakeEngine) Engine
 }
 
 type node struct {
@@ -89,6 +91,9 @@ func (w *world) start(i int) *node {
 			}
 			return out
 		},
+	}
+	if w.wrapEngine != nil {
+		c.Engine = w.wrapEngine(n.engine)
 	}
 	if !w.archivesOnly {
 		c.Dir = filepath.Join(w.t.TempDir(), "layers")

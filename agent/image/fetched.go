@@ -88,6 +88,16 @@ func (f *Fetched) update(change func(map[string]fetchedImage)) (map[string]fetch
 	return all, durable.WriteJSON(f.Path, all)
 }
 
+// has reports whether an image is in the record. In doubt it is. f may be nil.
+func (f *Fetched) has(id string) bool {
+	if f == nil {
+		return false
+	}
+	all, err := f.update(nil)
+	_, recorded := all[id]
+	return recorded || err != nil
+}
+
 // Fetching is called before an image is pulled or copied for a name in a service. The result is called with the
 // engine's ID for it, after the image has got its names.
 func (x *Exchange) Fetching(ctx context.Context, name string) (arrived func(id string)) {
@@ -235,11 +245,12 @@ func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error
 	if err != nil {
 		return err
 	}
-	patience, stagedPatience, unneeded := keepUnneeded, keepStaged, map[string]time.Time{}
+	patience, stagedPatience := keepUnneeded, keepStaged
 	if tight {
 		patience, stagedPatience = keepIfTight, keepIfTight
 	}
 	errs = append(errs, x.staging.prune(now.Add(-stagedPatience)))
+	unneeded := map[string]time.Time{}
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		was := all[id]
 		i, err := f.Engine.ImageInspect(ctx, id)
@@ -276,8 +287,8 @@ func Key(name string) string {
 	if d := DigestOf(name); d != "" {
 		return d
 	}
-	if hash, ok := strings.CutPrefix(name[strings.LastIndex(name, "/")+1:], "copy:"); ok &&
-		strings.HasSuffix(name, copies+":"+hash) {
+	hash, isCopy := strings.CutPrefix(name[strings.LastIndex(name, "/")+1:], "copy:")
+	if isCopy && strings.HasSuffix(name, copies+":"+hash) {
 		return "sha256:" + hash
 	}
 	return Name(strings.TrimPrefix(name, "localhost/")) // Podman's prefix for names without a registry
@@ -305,7 +316,8 @@ func (x *Exchange) needed(ctx context.Context, keys []string) bool {
 			return true
 		}
 		resp.Body.Close()
-		needed, answered = resp.StatusCode != http.StatusGone, true
+		needed = resp.StatusCode != http.StatusGone
+		answered = true
 	}
 	return needed || !answered
 }
@@ -314,9 +326,13 @@ func (x *Exchange) needed(ctx context.Context, keys []string) bool {
 func (x *Exchange) serveNeeded(w http.ResponseWriter, r *http.Request) {
 	if _, known := x.caller(r); !known || x.cfg.Needs == nil {
 		http.Error(w, "managers tell the nodes of the swarm, and nobody else does", http.StatusForbidden)
-	} else if needed, known := x.cfg.Needs(r.URL.Query()["key"]); !known {
+		return
+	}
+	needed, known := x.cfg.Needs(r.URL.Query()["key"])
+	switch {
+	case !known:
 		http.Error(w, "this node does not know the services now", http.StatusServiceUnavailable)
-	} else if !needed {
+	case !needed:
 		w.WriteHeader(http.StatusGone)
 	}
 }
@@ -325,9 +341,8 @@ func (x *Exchange) serveNeeded(w http.ResponseWriter, r *http.Request) {
 func (x *Exchange) remove(ctx context.Context, i dockerimage.InspectResponse, name string) error {
 	engine := x.cfg.Fetched.Engine
 	list, err := engine.ContainerList(ctx, container.ListOptions{All: true})
-	if err != nil || slices.ContainsFunc(list, func(c container.Summary) bool {
-		return c.ImageID != "" && strings.HasSuffix(i.ID, c.ImageID)
-	}) {
+	usesImage := func(c container.Summary) bool { return c.ImageID != "" && strings.HasSuffix(i.ID, c.ImageID) }
+	if err != nil || slices.ContainsFunc(list, usesImage) {
 		return err
 	}
 	for _, ref := range append(slices.Clone(i.RepoTags), i.ID) {

@@ -33,11 +33,11 @@ type opened struct {
 	close func()
 }
 
-// open opens an image of this node's engine.
-func (x *Exchange) open(ctx context.Context, found Image) (*opened, error) {
+// open opens an image of this node's engine. omitted is how many of the lowest layers the caller will not read.
+func (x *Exchange) open(ctx context.Context, found Image, omitted int) (*opened, error) {
 	store := x.cfg.Layers
 	if store == nil {
-		return x.openSaved(ctx, found)
+		return x.openSaved(ctx, found, omitted)
 	}
 	config, sizes, err := store.Layers(ctx, found.ID)
 	if err != nil {
@@ -74,12 +74,15 @@ func (s *skipper) Write(b []byte) (int, error) {
 	return skipped + n, err
 }
 
-// savedImage has the files of an image's archive in one file without a name. Docker's API has no other way to read a
-// layer, or even the configuration.
+// savedImage has the files of an image's archive in one file without a name, or the layers of a push. Docker's API has
+// no other way to read a layer, or even the configuration.
 type savedImage struct {
 	*outline
 	file    *os.File
+	size    int64
 	offsets map[string]int64 // by digest
+	// omitted is how many of the lowest layers may be missing.
+	omitted int
 
 	// savedImages.mu guards these.
 	users  int
@@ -91,20 +94,19 @@ type savedImages struct {
 	making claims
 
 	mu   sync.Mutex
-	byID map[string]*savedImage
+	list []*savedImage
 }
 
 // openSaved saves an image once for all nodes that need it at about the same time.
-func (x *Exchange) openSaved(ctx context.Context, found Image) (*opened, error) {
+func (x *Exchange) openSaved(ctx context.Context, found Image, omitted int) (*opened, error) {
 	turn, err := x.saved.making.take(ctx, found.ID, func(string) {})
 	if err != nil {
 		return nil, err
 	}
 	defer turn.release()
-	s := x.saved.use(found.ID)
+	s := x.saved.use(found.ID, omitted)
 	if s == nil {
-		x.saved.dropUnused()
-		if s, err = x.saveToFile(ctx, found); err != nil {
+		if s, err = x.pushOrSave(ctx, found, omitted); err != nil {
 			return nil, err
 		}
 		x.saved.add(s)
@@ -116,24 +118,39 @@ func (x *Exchange) openSaved(ctx context.Context, found Image) (*opened, error) 
 	return &opened{outline: s.outline, write: write, close: func() { x.saved.release(s) }}, nil
 }
 
-func (all *savedImages) use(id string) *savedImage {
+// pushOrSave reads only the upper layers of an image if that is possible, and otherwise all of them.
+func (x *Exchange) pushOrSave(ctx context.Context, found Image, omitted int) (*savedImage, error) {
+	image, canPush := x.pushable(ctx, found)
+	if canPush && omitted > 0 {
+		if s := x.pusher.upperLayers(ctx, image, min(omitted, len(image.layers))); s != nil {
+			return s, nil
+		}
+	}
+	s, err := x.saveToFile(ctx, found)
+	if canPush && omitted == 0 {
+		x.pusher.warmUp(image)
+	}
+	return s, err
+}
+
+func (all *savedImages) use(id string, omitted int) *savedImage {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	s := all.byID[id]
-	if s != nil {
-		s.users++
+	for _, s := range all.list {
+		if s.id == id && s.omitted <= omitted {
+			s.users++
+			return s
+		}
 	}
-	return s
+	return nil
 }
 
 func (all *savedImages) add(s *savedImage) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if all.byID == nil {
-		all.byID = map[string]*savedImage{}
-	}
-	s.users, s.expiry = 1, time.AfterFunc(keepSaved, all.dropUnused)
-	all.byID[s.id] = s
+	s.users = 1
+	s.expiry = time.AfterFunc(keepSaved, all.dropUnused)
+	all.list = append(all.list, s)
 }
 
 func (all *savedImages) release(s *savedImage) {
@@ -145,41 +162,68 @@ func (all *savedImages) release(s *savedImage) {
 
 // dropUnused gives the disk the space of the archives that nobody reads.
 func (all *savedImages) dropUnused() {
-	var unused []*savedImage
+	var used, unused []*savedImage
 	all.mu.Lock()
-	for id, s := range all.byID {
-		if s.users == 0 {
+	for _, s := range all.list {
+		if s.users > 0 {
+			used = append(used, s)
+		} else {
 			s.expiry.Stop()
-			delete(all.byID, id)
 			unused = append(unused, s)
 		}
 	}
+	all.list = used
 	all.mu.Unlock()
 	for _, s := range unused {
 		s.file.Close()
 	}
 }
 
-func (x *Exchange) saveToFile(ctx context.Context, found Image) (_ *savedImage, err error) {
-	if err := x.staging.makeRoom(x.archiveSize(ctx, found)); err != nil {
+// newSavedImage creates an empty file, if the disk has room for an image of some size.
+func newSavedImage(staging *staging, size int64) (*savedImage, error) {
+	if err := staging.makeRoom(size); err != nil {
 		return nil, err
 	}
-	f, err := os.CreateTemp(x.cfg.Dir, "")
+	f, err := os.CreateTemp(staging.dir, "")
+	if err != nil {
+		return nil, err
+	}
+	_ = os.Remove(f.Name()) // else staging.prune does
+	return &savedImage{file: f, offsets: map[string]int64{}}, nil
+}
+
+// store appends a file.
+func (s *savedImage) store(r io.Reader) (digest string, size int64, err error) {
+	sum := sha256.New()
+	size, err = io.Copy(io.MultiWriter(io.NewOffsetWriter(s.file, s.size), sum), r)
+	if err != nil {
+		return "", 0, err
+	}
+	digest = fmt.Sprintf("sha256:%x", sum.Sum(nil))
+	s.offsets[digest] = s.size
+	s.size += size
+	return digest, size, nil
+}
+
+func (x *Exchange) saveToFile(ctx context.Context, found Image) (_ *savedImage, err error) {
+	size := x.archiveSize(ctx, found)
+	if x.staging.makeRoom(size) != nil { // otherwise they stay: a deploy may have several images
+		x.saved.dropUnused()
+	}
+	s, err := newSavedImage(&x.staging, size)
 	if err != nil {
 		return nil, err
 	}
 	defer func() {
 		if err != nil {
-			f.Close()
+			s.file.Close()
 		}
 	}()
-	_ = os.Remove(f.Name()) // else staging.prune does
 	archive, err := x.cfg.Engine.ImageSave(ctx, []string{found.ID})
 	if err != nil {
 		return nil, err
 	}
 	defer archive.Close()
-	s := &savedImage{file: f, offsets: map[string]int64{}}
 	c, err := s.read(tar.NewReader(archive))
 	if err != nil {
 		return nil, fmt.Errorf("save the image: %w", err)
@@ -191,7 +235,7 @@ func (x *Exchange) saveToFile(ctx context.Context, found Image) (_ *savedImage, 
 // read stores the files of an archive. It goes by their hashes, because each engine has other names for them.
 func (s *savedImage) read(in *tar.Reader) (contents, error) {
 	c := contents{Sizes: map[string]int64{}}
-	var offset, documentsSize int64
+	var documentsSize int64
 	for range maxEntries {
 		h, err := in.Next()
 		if errors.Is(err, io.EOF) {
@@ -203,22 +247,22 @@ func (s *savedImage) read(in *tar.Reader) (contents, error) {
 		if h.Typeflag != tar.TypeReg {
 			continue
 		}
-		sum, content := sha256.New(), bufio.NewReaderSize(in, copyBuffer)
+		content := bufio.NewReaderSize(in, copyBuffer)
 		first, _ := content.Peek(1)
 		isDocument := string(first) == "{" && documentsSize+h.Size <= maxDocument
-		if _, err := io.Copy(io.MultiWriter(s.file, sum), content); err != nil {
+		digest, size, err := s.store(content)
+		if err != nil {
 			return c, err
 		}
+		c.Sizes[digest] = size
 		if isDocument {
 			data := make([]byte, h.Size)
-			if _, err := s.file.ReadAt(data, offset); err != nil {
+			if _, err := s.file.ReadAt(data, s.offsets[digest]); err != nil {
 				return c, err
 			}
-			c.Documents, documentsSize = append(c.Documents, data), documentsSize+h.Size
+			c.Documents = append(c.Documents, data)
+			documentsSize += size
 		}
-		digest := fmt.Sprintf("sha256:%x", sum.Sum(nil))
-		s.offsets[digest], c.Sizes[digest] = offset, h.Size
-		offset += h.Size
 	}
 	return c, fmt.Errorf("its archive has more than %d files", maxEntries)
 }

@@ -69,7 +69,8 @@ func (x *Exchange) inventory(ctx context.Context) (inventory, error) {
 			}
 			own = ownImage{Image{ID: i.ID, Size: i.Size}, i.RootFS.Layers}
 		}
-		now[listed.ID], have.images = own, append(have.images, own)
+		now[listed.ID] = own
+		have.images = append(have.images, own)
 	}
 	x.inspected.mu.Lock()
 	defer x.inspected.mu.Unlock()
@@ -77,11 +78,15 @@ func (x *Exchange) inventory(ctx context.Context) (inventory, error) {
 	return have, nil
 }
 
-// lowest returns how many of the lowest layers an image of the engine has, in the same order.
-func (have inventory) lowest(layers []layer) (count int) {
+// omittable returns how many of the lowest layers an archive may leave out, because an image of the engine has them in
+// the same order.
+func (have inventory) omittable(diffIDs []string) (count int) {
+	if have.hasManifests {
+		return 0
+	}
 	for _, own := range have.images {
 		n := 0
-		for n < min(len(layers), len(own.layers)) && layers[n].diffID == own.layers[n] {
+		for n < min(len(diffIDs), len(own.layers)) && diffIDs[n] == own.layers[n] {
 			n++
 		}
 		count = max(count, n)
@@ -115,7 +120,7 @@ func (x *Exchange) stageOwn(ctx context.Context, have inventory, layers []layer,
 		return nil
 	}
 	report("reading the layers that this node has")
-	image, err := x.open(ctx, donor.Image)
+	image, err := x.open(ctx, donor.Image, 0)
 	if err != nil {
 		return err
 	}

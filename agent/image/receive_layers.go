@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/url"
 	"slices"
+	"strconv"
 
 	"github.com/docker/go-units"
 	"github.com/klauspost/compress/zstd"
@@ -34,19 +35,25 @@ var errStale = errors.New("a resumed layer was wrong")
 
 // copyLayers copies the layers of an image that this node lacks, and returns the image's ID in this node's engine.
 func (x *Exchange) copyLayers(ctx context.Context, from holder, id string, report func(string)) (string, error) {
-	o, err := x.askOutline(ctx, from, id, report)
-	if err != nil {
-		return "", err
-	}
+	var o *outline
+	var declined int // how many of the lowest layers o may lack
 	for mayOmit := true; ; {
 		have, err := x.inventory(ctx)
 		if err != nil {
 			return "", &engineError{err}
 		}
-		plan := planLoad(o, have)
+		reusable := have
 		if !mayOmit {
-			plan = planLoad(o, inventory{hasManifests: have.hasManifests})
+			reusable.images = nil
 		}
+		if omittable := reusable.omittable(from.diffIDs); o == nil || omittable < declined {
+			declined = omittable
+			if o, err = x.askOutline(ctx, from, id, declined, report); err != nil {
+				return "", err
+			}
+			continue // the engine may have got layers meanwhile
+		}
+		plan := planLoad(o, reusable)
 		claim, ok := x.staging.claims.try(plan.keys()...)
 		if !ok { // the engine may have those layers when the other copy has ended
 			if err := claim.wait(ctx, report); err != nil {
@@ -68,10 +75,13 @@ func (x *Exchange) copyLayers(ctx context.Context, from holder, id string, repor
 	}
 }
 
-func (x *Exchange) askOutline(ctx context.Context, from holder, id string, report func(string)) (*outline, error) {
+func (x *Exchange) askOutline(
+	ctx context.Context, from holder, id string, omitted int, report func(string),
+) (*outline, error) {
 	var c contents
 	waiting := func(*source) { report(from.name + " prepares the image") }
-	err := x.download(ctx, from, pathContents+id, waiting, func(_ context.Context, src *source) error {
+	path := fmt.Sprintf("%s%s?%s=%d", pathContents, id, paramOmit, omitted)
+	err := x.download(ctx, from, path, waiting, func(_ context.Context, src *source) error {
 		return json.NewDecoder(io.LimitReader(src, maxContents)).Decode(&c)
 	})
 	if err != nil {
@@ -144,7 +154,7 @@ func (x *Exchange) stage(ctx context.Context, from holder, plan loadPlan, report
 			from.name, min(99, 100*(size-left())/max(size, 1)), units.HumanSize(float64(size))))
 	}
 	for some := range slices.Chunk(parts, maxParts) {
-		query := url.Values{}
+		query := url.Values{paramOmit: {strconv.Itoa(plan.omitted)}}
 		for _, p := range some {
 			query.Add("layer", p.String())
 		}

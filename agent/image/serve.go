@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/docker/docker/client"
@@ -53,11 +54,18 @@ func (x *Exchange) caller(r *http.Request) (Peer, bool) {
 	return x.peer(from)
 }
 
+// mayFind reports whether this node may tell another one which image a name refers to.
+func (x *Exchange) mayFind(from Peer, name string) bool {
+	if x.cfg.Runs == nil {
+		return false
+	}
+	return from.Manager || x.cfg.Runs(from.ID, name)
+}
+
 // serveFind returns the image that a name refers to.
 func (x *Exchange) serveFind(w http.ResponseWriter, r *http.Request) {
 	name := r.FormValue("name")
-	from, known := x.caller(r)
-	if !known || x.cfg.Runs == nil || !from.Manager && !x.cfg.Runs(from.ID, name) {
+	if from, known := x.caller(r); !known || !x.mayFind(from, name) {
 		http.Error(w, "managers tell a node about the images of its tasks, and nobody else does", http.StatusForbidden)
 		return
 	}
@@ -113,6 +121,9 @@ func (x *Exchange) serveImage(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(headerSize, strconv.FormatInt(found.Size, 10))
 		if x.cfg.Dir != "" {
 			w.Header().Set(headerLayers, "1")
+		}
+		if image, ok := x.pushable(r.Context(), found); ok && len(image.layers) <= maxParts {
+			w.Header().Set(headerDiffIDs, strings.Join(image.layers, " "))
 		}
 		return
 	}

@@ -18,6 +18,10 @@ const (
 	pathLayers   = "/v1/layers/"
 	// headerLayers is in the answer to HEAD if the node serves single layers.
 	headerLayers = "Image-Layers"
+	// headerDiffIDs is in that answer if the node is faster when it may omit the lowest layers. The caller then says in
+	// paramOmit how many of them it has.
+	headerDiffIDs = "Image-Diff-Ids"
+	paramOmit     = "omit"
 
 	// zstdWindow is the memory that each side of a transfer needs for its compression.
 	zstdWindow = 1 << 20
@@ -49,6 +53,12 @@ func parseParts(texts []string, layers []layer) (parts []part, err error) {
 	return parts, nil
 }
 
+// omittedIn returns how many of the lowest layers the caller declines.
+func omittedIn(r *http.Request) int {
+	count, _ := strconv.Atoi(r.FormValue(paramOmit)) // none by default
+	return max(0, count)
+}
+
 // serveContents describes an image to a node that knows its ID. The header is sent at once, because the engine may have
 // to save the image first.
 func (x *Exchange) serveContents(w http.ResponseWriter, r *http.Request) {
@@ -62,7 +72,7 @@ func (x *Exchange) serveContents(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), firstTimeout)
 	defer cancel()
 	var answer contents
-	if image, err := x.open(ctx, found); err != nil {
+	if image, err := x.open(ctx, found, omittedIn(r)); err != nil {
 		answer.Refusal = err.Error()
 	} else {
 		answer = image.contents()
@@ -82,14 +92,14 @@ func (x *Exchange) serveLayers(w http.ResponseWriter, r *http.Request) {
 	wanted := r.URL.Query()["layer"]
 	x.log.Info("giving layers of an image to another node", "image", found.ID, "peer", from.Hostname,
 		"layers", len(wanted))
-	err := x.writeLayers(r.Context(), deadlineWriter{w, http.NewResponseController(w)}, found, wanted)
+	err := x.writeLayers(r.Context(), deadlineWriter{w, http.NewResponseController(w)}, found, omittedIn(r), wanted)
 	x.finishUpload(from, found.ID, err)
 }
 
-func (x *Exchange) writeLayers(ctx context.Context, w io.Writer, found Image, wanted []string) error {
+func (x *Exchange) writeLayers(ctx context.Context, w io.Writer, found Image, omitted int, wanted []string) error {
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
-	image, err := x.open(ctx, found)
+	image, err := x.open(ctx, found, omitted)
 	if err != nil {
 		return err
 	}

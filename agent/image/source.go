@@ -53,6 +53,8 @@ type holder struct {
 	name string
 	// archivesOnly: the node is known to serve no single layers.
 	archivesOnly bool
+	// diffIDs are the image's layers, if the node has offered to omit the lowest. They are not verified.
+	diffIDs []string
 }
 
 // copyFrom copies an image from one node, and returns its ID in this node's engine.
@@ -182,9 +184,11 @@ func (x *Exchange) load(
 		if !validID(known) {
 			continue
 		}
-		if found, _, err := Lookup(ctx, x.cfg.Engine, known); err != nil {
+		found, _, err := Lookup(ctx, x.cfg.Engine, known)
+		if err != nil {
 			return "", &engineError{err}
-		} else if found.ID != "" {
+		}
+		if found.ID != "" {
 			return found.ID, nil
 		}
 	}

@@ -108,7 +108,7 @@ func makeEditBase(b *testing.B) string {
 }
 
 // startDockerd starts an engine with its default network on a machine, and returns its address.
-func startDockerd(b *testing.B, m *lab.Machines, i int) string {
+func startDockerd(b testing.TB, m *lab.Machines, i int) string {
 	dir, err := os.MkdirTemp("", "mse")
 	check(b, err)
 	host := "unix://" + dir + "/docker.sock"
