@@ -15,7 +15,7 @@
 //   - architecture_test.go: ARCHITECTURE.md names the rooms and dependencies that exist;
 //   - documents_test.go: the paths, links and anchors in all documents exist;
 //   - messages_test.go: the messages that docs/troubleshooting.md quotes are in the source;
-//   - threats_test.go: the tests that docs/reference/threat-model.md names exist.
+//   - threats_test.go: the tests that docs/contributing/defenses.md names exist.
 //
 // source_test.go parses the repository once for all of them. The rules see syntax, not types. A new rule comes with a
 // test which shows that it finds a violation, beside it or in self_test.go.
