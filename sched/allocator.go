@@ -2,12 +2,12 @@ package sched
 
 import (
 	"crypto/sha256"
-	"fmt"
 	"net/netip"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -28,10 +28,10 @@ func (a *allocator) networks() {
 		i := b.networks[id]
 		ipam, err := a.ipam(i.network)
 		if err != nil {
-			i.problem = fmt.Sprintf("network %s: %v", i.network.Spec.Name, err)
+			i.problem = reason.Sprintf("network %s: %v", i.network.Spec.Name, err)
 			continue
 		}
-		i.problem = ""
+		i.problem = reason.Message{}
 		n := *i.network
 		n.IPAM = ipam
 		b.together()
@@ -61,8 +61,8 @@ func (a *allocator) ipam(n *state.Network) (*swarm.IPAMOptions, error) {
 			p, ok = f.largestFree(a.taken(n.ID, false))
 		}
 		if !ok {
-			return nil, fmt.Errorf("no free subnet of size /%d is left in the address pools %v: remove networks, or "+
-				"create it with --subnet", f.size, f.pools)
+			return nil, reason.Errorf("no free subnet of size /%d is left in the address pools %v: remove "+
+				"networks, or create it with --subnet", f.size, f.pools)
 		}
 		asked = append(asked, swarm.IPAMConfig{Subnet: p.String()})
 	}
@@ -72,7 +72,7 @@ func (a *allocator) ipam(n *state.Network) (*swarm.IPAMOptions, error) {
 		}
 		p, err := netip.ParsePrefix(c.Subnet)
 		if err != nil {
-			return nil, fmt.Errorf("%w: %q", ErrSubnet, c.Subnet)
+			return nil, reason.Errorf("%w: %q", ErrSubnet, c.Subnet)
 		}
 		p = p.Masked()
 		if err := checkShape(p); err != nil {
@@ -101,15 +101,15 @@ func (a *allocator) overlapError(network string, p netip.Prefix) error {
 		}
 		for _, t := range Subnets(i.network) {
 			if t.Overlaps(p) {
-				return fmt.Errorf("%s is still used by tasks of the removed network %s: wait until they have stopped",
-					p, i.network.Spec.Name)
+				return reason.Errorf("%s is still used by tasks of the removed network %s: wait until they "+
+					"have stopped", p, i.network.Spec.Name)
 			}
 		}
 	}
 	for _, t := range a.taken(network, false) {
 		if t.Overlaps(p) {
-			return fmt.Errorf("%w: %s overlaps %s: remove this network and create it with another subnet", ErrSubnet, p,
-				t)
+			return reason.Errorf("%w: %s overlaps %s: remove this network and create it with another subnet",
+				ErrSubnet, p, t)
 		}
 	}
 	return nil
@@ -222,13 +222,14 @@ func (a *allocator) tasks() {
 		list, err := a.attach(t)
 		if err != nil {
 			if t.Status.Err != err.Error() {
-				b.setStatus(t.Task, swarm.TaskStateNew, t.Status.Message, err.Error())
+				b.setStatus(t.Task, swarm.TaskStateNew, t.StatusMessage(), reason.FromError(err))
 			}
 			continue
 		}
 		c := *t.Task
 		c.Networks = list
 		c.Status = swarm.TaskStatus{Timestamp: b.now, State: swarm.TaskStatePending, Message: "pending task scheduling"}
+		c.Reasons = ""
 		b.put(&c)
 		for _, l := range list {
 			b.advance(l)
@@ -252,10 +253,10 @@ func (b *board) advance(l state.Attachment) {
 func (a *allocator) attach(t *taskInfo) ([]state.Attachment, error) {
 	s := a.b.service(t.ServiceID)
 	if s.service == nil && !t.Single() || t.rev == nil {
-		return nil, fmt.Errorf("service %s is gone", t.ServiceName)
+		return nil, reason.Errorf("service %s is gone", t.ServiceName)
 	}
-	if s.blocked != "" {
-		return nil, fmt.Errorf("%s", s.blocked)
+	if !s.blocked.Empty() {
+		return nil, s.blocked.Err()
 	}
 	if state.OwnNetworkOf(&t.rev.Spec) != "" {
 		return nil, nil // the node's engine assigns its addresses, if any
@@ -301,11 +302,11 @@ func (a *allocator) network(id string) (*networkInfo, error) {
 	n := a.b.networks[id]
 	switch {
 	case n == nil || n.network.PendingDelete:
-		return nil, fmt.Errorf("network %s does not exist: create it, or update the service", id)
-	case n.problem != "":
-		return nil, fmt.Errorf("%s", n.problem)
+		return nil, reason.Errorf("network %s does not exist: create it, or update the service", id)
+	case !n.problem.Empty():
+		return nil, n.problem.Err()
 	case len(n.pools) == 0:
-		return nil, fmt.Errorf("network %s has no subnet yet", n.network.Spec.Name)
+		return nil, reason.Errorf("network %s has no subnet yet", n.network.Spec.Name)
 	}
 	return n, nil
 }
@@ -326,9 +327,9 @@ func (a *allocator) needsIngress(configs []swarm.NetworkAttachmentConfig, e *swa
 	in := a.b.ingress
 	switch {
 	case in == nil && published:
-		return nil, fmt.Errorf("there is no ingress network for the published ports: create one with --ingress")
+		return nil, reason.Errorf("there is no ingress network for the published ports: create one with --ingress")
 	case in == nil:
-		return nil, fmt.Errorf("there is no ingress network to give the task a way outside: create one with " +
+		return nil, reason.Errorf("there is no ingress network to give the task a way outside: create one with " +
 			"--ingress, or attach the service to a network")
 	case slices.ContainsFunc(configs, func(c swarm.NetworkAttachmentConfig) bool { return c.Target == in.network.ID }):
 		return nil, nil

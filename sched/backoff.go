@@ -1,12 +1,12 @@
 package sched
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -56,6 +56,6 @@ func (o *orchestrator) announce(s *serviceInfo, t *state.Task, until time.Time) 
 	p.told = t.ID
 	wait := until.Sub(o.b.now).Round(time.Second)
 	o.b.together()
-	o.b.setStatus(t, t.Status.State, fmt.Sprintf("restart in %s: crashed %d times in a row", wait, t.Crashes),
-		t.Status.Err)
+	o.b.setStatus(t, t.Status.State, reason.Sprintf("restart in %s: crashed %d times in a row", wait, t.Crashes),
+		t.StatusErr())
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -324,7 +325,7 @@ func (e *enforcer) volumes() {
 }
 
 var volumeReasons = &filterReasons{
-	parts: func(*revisionInfo) []string { return obstacles },
+	parts: func(*revisionInfo) []reason.Message { return markEach(reason.Public, obstacles...) },
 	lacks: func(j *filterRun, n *nodeInfo) uint64 {
 		if _, no := j.r.clusterVolumes.choose(j.r.mounts, n); no != nil {
 			return 1 << no.kind

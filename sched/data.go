@@ -1,13 +1,13 @@
 package sched
 
 import (
-	"fmt"
 	"iter"
 	"path"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/internal/placement"
 )
@@ -146,41 +146,41 @@ func (s *scheduler) follow(tie placement.Tie, r *revisionInfo, t *taskInfo, shar
 	if tie.Loose || tie.Wait > 0 && !end.After(b.now) {
 		return false
 	}
-	if tie.Named && tie.Hold == "" && s.regroup(t, r, tie.Places[0], sharers) {
+	if tie.Named && tie.Hold.Empty() && s.regroup(t, r, tie.Places[0], sharers) {
 		return true
 	}
 	if tie.Wait > 0 {
 		b.waitingForVolume.Lower(t.ID, end)
 	}
 	why := tie.Hold
-	if why == "" {
+	if why.Empty() {
 		why = j.whyPlacesRefuse(b.nodes[tie.Places[0].Node.ID], tie.Places)
 	}
-	s.refuse(t.Task, why+tie.Remedy)
+	s.refuse(t.Task, reason.Sprintf("%s%s", why, tie.Remedy))
 	return true
 }
 
 // whyPlacesRefuse returns the status of a task whose data is on nodes that cannot run it. n is the first of them.
-func (j *filterRun) whyPlacesRefuse(n *nodeInfo, places []placement.Place) string {
+func (j *filterRun) whyPlacesRefuse(n *nodeInfo, places []placement.Place) reason.Message {
 	at := places[0]
 	if len(places) > 1 {
-		return fmt.Sprintf("waits for one of the %d nodes that have its volume %s: %s", len(places), at.Volume,
+		return reason.Sprintf("waits for one of the %d nodes that have its volume %s: %s", len(places), at.Volume,
 			j.explain())
 	}
-	text := fmt.Sprintf("waits for node %s, which has its volume %s", nodeName(n), at.Volume)
+	text := reason.Sprintf("waits for node %s, which has its volume %s", nodeName(n), at.Volume)
 	if path.IsAbs(at.Volume) {
-		text = fmt.Sprintf("waits for node %s, which has its files in %s", nodeName(n), at.Volume)
+		text = reason.Sprintf("waits for node %s, which has its files in %s", nodeName(n), reason.Private(at.Volume))
 	} else if at.With != "" {
-		text = fmt.Sprintf("waits for node %s, which has volume %s with the data of %s", nodeName(n), at.Volume,
+		text = reason.Sprintf("waits for node %s, which has volume %s with the data of %s", nodeName(n), at.Volume,
 			at.With)
 	}
 	switch {
 	case ready(n, nil):
-		return text + ": " + j.reasons()
+		return reason.Sprintf("%s: %s", text, j.reasons())
 	case n.node.Status.State != swarm.NodeStateReady:
-		return fmt.Sprintf("%s and is %s", text, n.node.Status.State)
+		return reason.Sprintf("%s and is %s", text, n.node.Status.State)
 	case n.node.Leaving:
-		return text + " and is stopping"
+		return reason.Sprintf("%s and is stopping", text)
 	}
-	return fmt.Sprintf("%s and has availability %s", text, n.node.Spec.Availability)
+	return reason.Sprintf("%s and has availability %s", text, n.node.Spec.Availability)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -112,9 +113,10 @@ func (b *board) remember(o state.Object) {
 }
 
 // setStatus drafts a task's new status.
-func (b *board) setStatus(t *state.Task, s swarm.TaskState, message, err string) *state.Task {
+func (b *board) setStatus(t *state.Task, s swarm.TaskState, message, err reason.Message) *state.Task {
 	c := *t
-	c.Status.Timestamp, c.Status.State, c.Status.Message, c.Status.Err = b.now, s, message, err
+	c.Status.Timestamp, c.Status.State = b.now, s
+	c.SetMessages(b.level(), message, err)
 	b.put(&c)
 	return &c
 }

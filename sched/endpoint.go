@@ -1,12 +1,12 @@
 package sched
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -28,14 +28,14 @@ func (a *allocator) service(s *serviceInfo) {
 	}
 	if err != nil {
 		b.blocked[s.id] = struct{}{}
-		if s.blocked != err.Error() {
-			s.blocked = err.Error()
+		if why := reason.FromError(err); why != s.blocked {
+			s.blocked = why
 			a.retry(s)
 		}
 		return
 	}
-	if s.blocked != "" {
-		s.blocked = ""
+	if !s.blocked.Empty() {
+		s.blocked = reason.Message{}
 		delete(b.blocked, s.id)
 		a.retry(s)
 	}
@@ -85,7 +85,7 @@ func (a *allocator) vips(s *serviceInfo) ([]swarm.EndpointVirtualIP, error) {
 	if published, _ := publishes(spec.EndpointSpec); published {
 		in := a.b.ingress
 		if in == nil {
-			return nil, fmt.Errorf("there is no ingress network for the published ports: create one with --ingress")
+			return nil, reason.Errorf("there is no ingress network for the published ports: create one with --ingress")
 		}
 		ids = append(ids, in.network.ID)
 	}
@@ -138,7 +138,7 @@ func (a *allocator) ports(s *serviceInfo) ([]swarm.PortConfig, error) {
 		}
 		if k, ok := ingressPort(*p); ok {
 			if owner := a.b.ports[k]; owner != "" && owner != s.id {
-				return nil, fmt.Errorf("port '%d' is already in use by service '%s' as an ingress port: publish "+
+				return nil, reason.Errorf("port '%d' is already in use by service '%s' as an ingress port: publish "+
 					"another, or remove that service",
 					p.PublishedPort, a.b.serviceName(owner))
 			}
@@ -156,8 +156,8 @@ func (a *allocator) ports(s *serviceInfo) ([]swarm.PortConfig, error) {
 		}); j >= 0 {
 			p.PublishedPort = had[j].PublishedPort
 		} else if p.PublishedPort = a.dynamicPort(p.Protocol, mine); p.PublishedPort == 0 {
-			return nil, fmt.Errorf("no %s port from %d to %d is free: choose the published port yourself", p.Protocol,
-				firstDynamic, lastDynamic)
+			return nil, reason.Errorf("no %s port from %d to %d is free: choose the published port yourself",
+				p.Protocol, firstDynamic, lastDynamic)
 		}
 		mine[portKey{p.Protocol, p.PublishedPort}] = true
 	}

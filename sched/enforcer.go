@@ -10,6 +10,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -101,7 +102,8 @@ func (b *board) evict(t *state.Task, message, err string) {
 	b.together()
 	c := *t
 	c.Evicted = true
-	c.Status.Timestamp, c.Status.State, c.Status.Message, c.Status.Err = b.now, swarm.TaskStateRejected, message, err
+	c.Status.Timestamp, c.Status.State = b.now, swarm.TaskStateRejected
+	c.SetMessages(b.level(), reason.Public(message), reason.Public(err))
 	b.put(&c)
 	b.dirty[t.ServiceID] = struct{}{}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -35,6 +36,32 @@ type Explanation struct {
 	Nodes []NodeExplanation `json:"Nodes"`
 	// Tasks has an entry for each place that is not as configured.
 	Tasks []TaskExplanation `json:"Tasks,omitempty"`
+	// Reasons belongs to all texts in the explanation.
+	Reasons reason.Table `json:"Reasons,omitempty"`
+}
+
+// explanation is an Explanation that is being written.
+type explanation struct {
+	Explanation
+	summary  reason.Message
+	messages []reason.Message // for Reasons
+}
+
+// summarize adds a clause to the summary. The arguments are those of reason.Sprintf.
+func (e *explanation) summarize(format string, args ...any) {
+	e.summary = reason.Sprintf("%s; %s", e.summary, reason.Sprintf(format, args...))
+}
+
+// text returns the text of a message, and keeps the rest for Reasons.
+func (e *explanation) text(m reason.Message) string {
+	e.messages = append(e.messages, m)
+	return m.String()
+}
+
+// addTask adds the entry for a task, or for a place without one.
+func (e *explanation) addTask(x TaskExplanation, why reason.Message) {
+	x.Reason = e.text(why)
+	e.Tasks = append(e.Tasks, x)
 }
 
 // NodeExplanation is the scheduler's result for one node.
@@ -106,12 +133,12 @@ func Explain(v state.View, serviceID string, now time.Time) (*Explanation, error
 		s.touch(p)
 	}
 	b.assess(s)
-	e := &Explanation{
+	e := &explanation{Explanation: Explanation{
 		ServiceID: s.id, Service: s.service.Spec.Name, Mode: string(s.service.Mode()), Wanted: b.wantedTasks(s),
 		Completed:   s.counts[finished],
 		SpecVersion: s.service.SpecVersion, Update: s.service.UpdateStatus, Rebalance: s.service.Rebalance,
 		Spread: r.spread,
-	}
+	}}
 	for p := range s.places {
 		if slices.ContainsFunc(s.currentTasks(p),
 			func(t *state.Task) bool { return live(t) && !b.lost(t) && t.Status.State == swarm.TaskStateRunning }) {
@@ -127,18 +154,20 @@ func Explain(v state.View, serviceID string, now time.Time) (*Explanation, error
 	if !s.service.Stopped.IsZero() {
 		b.explainStopped(e, s)
 	}
-	return e, nil
+	e.Summary = e.text(e.summary)
+	e.Reasons = reason.TableOf(append(e.messages, s.service.UpdateMessage())...)
+	return &e.Explanation, nil
 }
 
 // explainPorts adds the ingress ports that some nodes cannot serve, because another program uses them there, and those
 // for which no node has addresses.
-func (b *board) explainPorts(e *Explanation, s *serviceInfo, nodes []*state.Node) {
+func (b *board) explainPorts(e *explanation, s *serviceInfo, nodes []*state.Node) {
 	for _, p := range s.service.Endpoint.Ports {
 		if !state.Ingress(p) {
 			continue // one of the filters
 		}
 		if why := state.NowherePublished(nodes, s.service.Spec.Labels, p); why != "" {
-			e.Summary += "; " + why
+			e.summarize("%s", why)
 		}
 		key := state.PortName(p)
 		for _, id := range sorted(b.nodes) {
@@ -147,7 +176,7 @@ func (b *board) explainPorts(e *Explanation, s *serviceInfo, nodes []*state.Node
 				continue
 			}
 			why := strings.TrimPrefix(n.node.PortErrors[key], fmt.Sprintf("port %d: ", p.PublishedPort))
-			e.Summary += fmt.Sprintf("; port %s is not served on %s: %s", key, nodeName(n), why)
+			e.summarize("port %s is not served on %s: %s", key, nodeName(n), reason.FromText(why))
 		}
 	}
 }
@@ -173,7 +202,7 @@ func (b *board) wantedTasks(s *serviceInfo) int {
 	}
 }
 
-func (b *board) explainNodes(e *Explanation, s *serviceInfo, r *revisionInfo) {
+func (b *board) explainNodes(e *explanation, s *serviceInfo, r *revisionInfo) {
 	defer b.discount(r)() // as the scheduler does
 	j := newExplainingRun(r, b.now)
 	j.lenient = s.service.Mode().PerNode()
@@ -194,13 +223,14 @@ func (b *board) explainNodes(e *Explanation, s *serviceInfo, r *revisionInfo) {
 	perNode := s.service.Mode().PerNode()
 	switch shared := b.sharedNode(s, r); {
 	case shared != nil:
-		e.Summary = "another task would run on " + shared.Name() + ", or wait for it, because all share its volumes"
+		e.summary = reason.Sprintf("another task would run on %s, or wait for it, because all share its volumes",
+			shared.Name())
 	case g.empty():
-		e.Summary = "another task would get no node: " + j.explain()
+		e.summary = reason.Sprintf("another task would get no node: %s", j.explain())
 	case perNode:
-		e.Summary = fmt.Sprintf("%d of %d nodes may take a task", g.size(), len(branches))
+		e.summary = reason.Sprintf("%d of %d nodes may take a task", g.size(), len(branches))
 	default:
-		e.Summary = "another task would run on " + nodeName(g.best().node)
+		e.summary = reason.Sprintf("another task would run on %s", nodeName(g.best().node))
 	}
 	for place := 1; !g.empty(); place++ {
 		best := *g.best()
@@ -226,7 +256,7 @@ func (b *board) explainNodes(e *Explanation, s *serviceInfo, r *revisionInfo) {
 			f := &pipeline[i]
 			verdict := Verdict{Filter: f.name, OK: j.passes(i, n)}
 			if !verdict.OK {
-				verdict.Detail = f.why(j, n)
+				verdict.Detail = e.text(f.why(j, n))
 			}
 			x.Filters = append(x.Filters, verdict)
 		}

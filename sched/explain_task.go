@@ -1,37 +1,38 @@
 package sched
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // explainTasks adds the tasks that are not as configured, or whose nodes are unreached, place by place.
-func (b *board) explainTasks(e *Explanation, s *serviceInfo, unreached map[string]string) {
+func (b *board) explainTasks(e *explanation, s *serviceInfo, unreached map[string]string) {
 	for _, p := range sortedPlaces(s.places) {
 		for _, t := range s.currentTasks(p) {
 			if done(t) {
 				continue
 			}
-			if reason, next := b.unmetReason(s, t); reason != "" {
-				e.Tasks = append(e.Tasks, b.taskExplanation(t, reason, next))
-			} else if why := unreached[t.NodeID]; why != "" && len(t.Networks) > 0 {
-				e.Tasks = append(e.Tasks, b.taskExplanation(t, why, next))
+			why, next := b.unmetReason(s, t)
+			if why.Empty() && len(t.Networks) > 0 {
+				why = reason.Public(unreached[t.NodeID])
+			}
+			if !why.Empty() {
+				e.addTask(b.taskExplanation(t, next), why)
 			}
 		}
 	}
 	b.explainMissing(e, s)
 }
 
-func (b *board) taskExplanation(t *state.Task, reason string, next time.Time) TaskExplanation {
+func (b *board) taskExplanation(t *state.Task, next time.Time) TaskExplanation {
 	x := TaskExplanation{
 		ID: t.ID, Slot: t.Slot, NodeID: t.NodeID, State: t.Status.State, DesiredState: t.DesiredState,
-		Crashes: t.Crashes,
-		Reason:  reason, Next: pointer(next),
+		Crashes: t.Crashes, Next: pointer(next),
 	}
 	if n := b.nodes[t.NodeID]; n != nil {
 		x.Node = nodeName(n)
@@ -40,150 +41,148 @@ func (b *board) taskExplanation(t *state.Task, reason string, next time.Time) Ta
 }
 
 // explainMissing adds the places that need a task and have none.
-func (b *board) explainMissing(e *Explanation, s *serviceInfo) {
+func (b *board) explainMissing(e *explanation, s *serviceInfo) {
 	lostHook := func(t *state.Task) bool {
 		return !t.OneOff && t.DesiredState == swarm.TaskStateComplete && b.silent(t)
 	}
 	switch m, gate := s.service.Mode(), s.service.PreStart; {
 	case gate != nil && slices.ContainsFunc(s.tasksIn(state.HookPlace), lostHook):
-		reason := state.PreStartRuns + " on a node that is down: " + state.WhyHookWaits
-		e.Tasks = append(e.Tasks, TaskExplanation{Reason: reason})
+		e.addTask(TaskExplanation{}, reason.Public(state.PreStartRuns+" on a node that is down: "+state.WhyHookWaits))
 	case s.service.Idle():
-		e.Tasks = append(e.Tasks, TaskExplanation{Reason: "waits for its next run"})
+		e.addTask(TaskExplanation{}, reason.Public("waits for its next run"))
 	case gate != nil && b.tasks[gate.Task] != nil:
 		t := b.tasks[gate.Task]
-		reason := fmt.Sprintf("%s, whose task is %s%s", state.PreStartRuns, t.Status.State, because(t.Status.Err))
-		e.Tasks = append(e.Tasks, TaskExplanation{Reason: reason})
+		why := reason.Sprintf("%s, whose task is %s%s", state.PreStartRuns, t.Status.State, because(t.StatusErr()))
+		e.addTask(TaskExplanation{}, why)
 	case m.PerNode():
 		for _, id := range sorted(b.nodes) {
 			if b.coverage(s, id) == wanted && s.occupancy(state.Place{NodeID: id}) == vacant {
-				e.Tasks = append(e.Tasks, TaskExplanation{NodeID: id, Node: nodeName(b.nodes[id]),
-					Reason: "the leader has not made its task yet"})
+				place := TaskExplanation{NodeID: id, Node: nodeName(b.nodes[id])}
+				e.addTask(place, reason.Public("the leader has not made its task yet"))
 			}
 		}
 	case m == state.ModeReplicatedJob:
 		atOnce, total := jobSize(s.service)
 		if left := total - s.counts[finished] - s.counts[spent] - s.counts[occupied]; left > 0 {
-			reason := fmt.Sprintf("%d more runs follow: at most %d at a time", left, atOnce)
+			why := reason.Sprintf("%d more runs follow: at most %d at a time", left, atOnce)
 			if left == 1 {
-				reason = fmt.Sprintf("one more run follows: at most %d at a time", atOnce)
+				why = reason.Sprintf("one more run follows: at most %d at a time", atOnce)
 			}
-			e.Tasks = append(e.Tasks, TaskExplanation{Reason: reason})
+			e.addTask(TaskExplanation{}, why)
 		}
 	default:
 		if missing := replicas(s.service) - (len(s.places) - s.counts[vacant]); missing > 0 {
-			e.Tasks = append(e.Tasks, TaskExplanation{Reason: fmt.Sprintf("the leader has not made %d of its tasks yet",
-				missing)})
+			e.addTask(TaskExplanation{}, reason.Sprintf("the leader has not made %d of its tasks yet", missing))
 		}
 	}
 }
 
-// unmetReason returns why a task does not meet its service's requirements (yet), and when it is checked again, or "" if
-// it does.
-func (b *board) unmetReason(s *serviceInfo, t *state.Task) (reason string, next time.Time) {
+// unmetReason returns why a task does not meet its service's requirements (yet), and when it is checked again, or
+// nothing if it does.
+func (b *board) unmetReason(s *serviceInfo, t *state.Task) (why reason.Message, next time.Time) {
 	switch at := state.Rank(t.Status.State); {
 	case t.Unreachable:
-		return "its node is down: it goes on if the node returns, and the restart policy starts no other", next
+		return reason.Public("its node is down: it goes on if the node returns, and the restart policy starts " +
+			"no other"), next
 	case !live(t):
 		return s.whyOver(t), next
 	case state.Terminal(t.Status.State):
-		return "ended, and is about to be replaced" + because(t.Status.Err), b.startAt(s, t)
+		return reason.Sprintf("ended, and is about to be replaced%s", because(t.StatusErr())), b.startAt(s, t)
 	case at < state.Rank(swarm.TaskStatePending):
-		return "waits for an address" + because(t.Status.Err), next
+		return reason.Sprintf("waits for an address%s", because(t.StatusErr())), next
 	case at < state.Rank(swarm.TaskStateAssigned):
 		if t.Status.Err == "" {
-			return "waits for a node: the leader has not looked for one yet", next
+			return reason.Public("waits for a node: the leader has not looked for one yet"), next
 		}
-		if reason, next := b.whyWaitsForData(b.tasks[t.ID]); reason != "" {
-			return reason, next
+		if why, next := b.whyWaitsForData(b.tasks[t.ID]); !why.Empty() {
+			return why, next
 		}
-		return t.Status.Err, b.nextRoom()
+		return t.StatusErr(), b.nextRoom()
 	}
 	n := b.nodes[t.NodeID]
 	switch {
 	case t.DesiredState == swarm.TaskStateComplete && b.silent(t):
-		return "its node is down: the job waits for it", next
+		return reason.Public("its node is down: the job waits for it"), next
 	case b.lost(t):
-		return "its node is down or gone", next
+		return reason.Public("its node is down or gone"), next
 	case b.sets.displaces(t):
-		return "stops, because its volumes go to another node", next
+		return reason.Public("stops, because its volumes go to another node"), next
 	case b.onDrained(t):
-		return "its node is drained: another task takes its place", next
+		return reason.Public("its node is drained: another task takes its place"), next
 	case disconnected(n.node):
 		return b.whyNoEngine(n, t), next
 	case t.DesiredState == swarm.TaskStateReady && !s.unprepared(t):
 		return b.whyHeldBack(s, t)
 	case t.Status.State != swarm.TaskStateRunning:
-		return fmt.Sprintf("%s is at it: %s%s", nodeName(n), t.Status.Message, because(t.Status.Err)), next
+		return reason.Sprintf("is starting on %s: %s%s", nodeName(n), t.StatusMessage(), because(t.StatusErr())), next
 	}
 	if _, moves := s.moving[t.ID]; moves {
-		return "moves to another node by the rebalance", next
+		return reason.Public("moves to another node by the rebalance"), next
 	}
 	if _, stale := s.stale[t.Place()]; b.specCheck(s).upToDate(t) {
-		return "", next
+		return reason.Message{}, next
 	} else if stale {
 		return s.whyStale(t), next
 	}
 	if p := t.Place(); p.NodeID != "" && b.coverage(s, p.NodeID) == kept {
-		return fmt.Sprintf("runs by version %d of the spec; %d is wanted: %s gets no new task now", t.SpecVersion,
+		return reason.Sprintf("runs version %d of the spec instead of %d: %s gets no new task now", t.SpecVersion,
 			s.service.SpecVersion, nodeName(n)), n.heldUntil(b.now)
 	}
-	return "", next
+	return reason.Message{}, next
 }
 
 // whyNoEngine: the state of a task is unknown while its node's engine is down.
-func (b *board) whyNoEngine(n *nodeInfo, t *state.Task) string {
-	why := fmt.Sprintf("%s: %s", nodeName(n), n.node.Status.Message)
+func (b *board) whyNoEngine(n *nodeInfo, t *state.Task) reason.Message {
+	why := reason.Sprintf("%s: %s", nodeName(n), n.node.StatusMessage())
 	switch {
 	case !n.node.Leaving:
-		return why + "; the task waits for it"
+		return reason.Sprintf("%s; the task waits for it", why)
 	case t.Slot == 0:
-		return why + "; the task belongs to this node"
+		return reason.Sprintf("%s; the task belongs to this node", why)
 	}
-	return why + "; the task may still write to its volumes, so it waits; if the engine is gone for good, remove the " +
-		"node"
+	return reason.Sprintf("%s; the task may still write to its volumes, so it waits; if the engine is gone for "+
+		"good, remove the node", why)
 }
 
 // whyOver: the last task of a place has ended, and is not replaced.
-func (s *serviceInfo) whyOver(t *state.Task) string {
-	ended := fmt.Sprintf("ended (%s%s) and is not restarted: ", t.Status.State, because(t.Status.Err))
+func (s *serviceInfo) whyOver(t *state.Task) reason.Message {
+	ended := reason.Sprintf("ended (%s%s) and is not restarted: ", t.Status.State, because(t.StatusErr()))
 	r := s.revisions[t.SpecVersion]
 	if r == nil || r.Spec.RestartPolicy == nil {
-		return ended + "by its restart policy"
+		return reason.Sprintf("%sby its restart policy", ended)
 	}
 	switch p := r.Spec.RestartPolicy; {
 	case p.Condition == swarm.RestartPolicyConditionNone:
-		return ended + "the restart condition is none"
+		return reason.Sprintf("%sthe restart condition is none", ended)
 	case p.Condition == swarm.RestartPolicyConditionOnFailure && t.Status.State == swarm.TaskStateComplete:
-		return ended + "the restart condition is on-failure, and it succeeded"
+		return reason.Sprintf("%sthe restart condition is on-failure, and it succeeded", ended)
 	case p.Window != nil && *p.Window > 0:
-		return ended + fmt.Sprintf("the %d attempts within %s are used up", r.maxAttempts(), *p.Window)
+		return reason.Sprintf("%sthe %d attempts within %s are used up", ended, r.maxAttempts(), *p.Window)
 	}
-	return ended + fmt.Sprintf("the %d attempts are used up", r.maxAttempts())
+	return reason.Sprintf("%sthe %d attempts are used up", ended, r.maxAttempts())
 }
 
 // whyHeldBack: a replacement is ready on its node, and waits.
-func (b *board) whyHeldBack(s *serviceInfo, t *state.Task) (string, time.Time) {
+func (b *board) whyHeldBack(s *serviceInfo, t *state.Task) (reason.Message, time.Time) {
 	at := b.startAt(s, t)
 	wait := at.Sub(b.now).Round(time.Second)
 	switch r := s.revisions[t.SpecVersion]; {
 	case b.awaitsOutgoing(s, t):
-		return fmt.Sprintf("%s is at it: %s%s; the task before it runs until this one is prepared",
-			nodeName(b.nodes[t.NodeID]), t.Status.Message, because(t.Status.Err)), time.Time{}
+		return reason.Sprintf("is starting on %s: %s%s; the task before it runs until this one is prepared",
+			nodeName(b.nodes[t.NodeID]), t.StatusMessage(), because(t.StatusErr())), time.Time{}
 	case wait <= 0:
-		return "is about to be started", time.Time{}
+		return reason.Public("is about to be started"), time.Time{}
 	case b.predecessorStuck(s, t) != nil:
 		p := b.predecessorStuck(s, t)
 		n := nodeName(b.nodes[p.NodeID])
-		return fmt.Sprintf("waits for the container engine of %s: the task before it may still write to its volumes "+
-			"there; "+
-			"if the engine is gone for good, remove the node", n), time.Time{}
+		return reason.Sprintf("waits for the container engine of %s: the task before it may still write to its "+
+			"volumes there; if the engine is gone for good, remove the node", n), time.Time{}
 	case b.predecessorRuns(s, t):
-		return fmt.Sprintf("waits until the task before it has stopped, at most %s", wait), at
+		return reason.Sprintf("waits until the task before it has stopped, at most %s", wait), at
 	case r.backsOff(t.Crashes):
-		return fmt.Sprintf("restart in %s: crashed %d times in a row", wait, t.Crashes), at
+		return reason.Sprintf("restart in %s: crashed %d times in a row", wait, t.Crashes), at
 	default:
-		return fmt.Sprintf("restart in %s, by the delay of the restart policy", wait), at
+		return reason.Sprintf("restart in %s, by the delay of the restart policy", wait), at
 	}
 }
 
@@ -208,18 +207,18 @@ func (b *board) predecessorRuns(s *serviceInfo, t *state.Task) bool {
 }
 
 // whyStale: a task runs, but does not follow the current spec.
-func (s *serviceInfo) whyStale(t *state.Task) string {
-	runs := fmt.Sprintf("runs by version %d of the spec; %d is wanted", t.SpecVersion, s.service.SpecVersion)
+func (s *serviceInfo) whyStale(t *state.Task) reason.Message {
+	runs := reason.Sprintf("runs version %d of the spec instead of %d", t.SpecVersion, s.service.SpecVersion)
 	if t.SpecVersion == s.service.SpecVersion {
-		runs = "is to be replaced"
+		runs = reason.Public("is to be replaced")
 	}
 	switch u := s.service.UpdateStatus; {
 	case u == nil:
-		return runs + ": the update has not begun"
+		return reason.Sprintf("%s: the update has not begun", runs)
 	case paused(s.service):
-		return runs + ": " + u.Message
+		return reason.Sprintf("%s: %s", runs, s.service.UpdateMessage())
 	default:
-		return runs + ": its turn in the update will come"
+		return reason.Sprintf("%s: its turn in the update will come", runs)
 	}
 }
 
@@ -234,9 +233,10 @@ func (b *board) nextRoom() time.Time {
 	return first
 }
 
-func because(err string) string {
-	if err == "" {
-		return ""
+// because returns a colon and an error, or nothing if there is none.
+func because(err reason.Message) reason.Message {
+	if err.Empty() {
+		return err
 	}
-	return ": " + err
+	return reason.Sprintf(": %s", err)
 }

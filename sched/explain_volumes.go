@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -45,8 +46,8 @@ func (b *board) sharedNode(s *serviceInfo, r *revisionInfo) *state.Node {
 const maxRecords = 5
 
 // explainRecords adds the records that place the tasks of a service. The holder of a set overrides them.
-func (b *board) explainRecords(e *Explanation) {
-	var all []string
+func (b *board) explainRecords(e *explanation) {
+	var all []reason.Message
 	for _, id := range sorted(b.nodes) {
 		n := b.nodes[id].node
 		if n == nil {
@@ -59,18 +60,20 @@ func (b *board) explainRecords(e *Explanation) {
 		}
 	}
 	if len(all) > maxRecords {
-		all = append(all[:maxRecords], fmt.Sprintf("%d more", len(all)-maxRecords))
+		all = append(all[:maxRecords], reason.Sprintf("%d more", len(all)-maxRecords))
 	}
 	if len(all) > 0 {
-		e.Summary += "; its tasks follow the record of " + strings.Join(all, ", and of ")
+		e.summarize("its tasks follow the record of %s", reason.Join(all, ", and of "))
 	}
 }
 
-func describeRecord(n *state.Node, record state.DataRecord) string {
+func describeRecord(n *state.Node, record state.DataRecord) reason.Message {
 	what, whose := "volume ", "all replicas"
+	name := reason.Public(record.Name)
 	switch record.Kind {
 	case state.PathDirectory:
 		what = "directory "
+		name = reason.Private(record.Name)
 	case state.PathKept:
 		what = "the unnamed volume at "
 	}
@@ -80,36 +83,36 @@ func describeRecord(n *state.Node, record state.DataRecord) string {
 	if v := n.Volume(record.Name); v != nil && v.Unchanged {
 		whose += ", no data yet"
 	}
-	return fmt.Sprintf("%s%s on %s (%s)", what, record.Name, n.Name(), whose)
+	return reason.Sprintf("%s%s on %s (%s)", what, name, n.Name(), whose)
 }
 
 // whyWaitsForData returns what a task without a node waits for and what a user can do, if it waits for named volumes.
-func (b *board) whyWaitsForData(t *taskInfo) (reason string, next time.Time) {
+func (b *board) whyWaitsForData(t *taskInfo) (why reason.Message, next time.Time) {
 	if t.rev == nil {
-		return "", next
+		return reason.Message{}, next
 	}
 	if set, volume := b.data.NamedSetOf(t.rev.data, t.Task); set != nil {
-		return t.Status.Err + b.sets.advice(t.Task, set, volume), next
+		return reason.Sprintf("%s%s", t.StatusErr(), b.sets.advice(t.Task, set, volume)), next
 	}
 	tie := b.data.NamedTie(t.rev.data, t.Task)
 	switch {
 	case tie.Loose || !tie.Exists():
-		return "", next
+		return reason.Message{}, next
 	case tie.Wait > 0:
 		next = b.past(t.CreatedAt).Add(tie.Wait)
-		return fmt.Sprintf("%s; starts elsewhere with an empty volume in %s", t.Status.Err,
+		return reason.Sprintf("%s; starts elsewhere with an empty volume in %s", t.StatusErr(),
 			next.Sub(b.now).Round(time.Second)), next
 	case len(tie.Places) == 1 && tie.Places[0].Node.Answers() && drained(tie.Places[0].Node):
-		return fmt.Sprintf("%s; `meshswarm volume move %s --to NODE` moves the volume", t.Status.Err,
+		return reason.Sprintf("%s; `meshswarm volume move %s --to NODE` moves the volume", t.StatusErr(),
 			tie.Places[0].Volume), next
 	}
-	return fmt.Sprintf("%s; to start it elsewhere with an empty volume, set the service label %s=0s",
-		t.Status.Err, state.LabelVolumeWait), next
+	return reason.Sprintf("%s; to start it elsewhere with an empty volume, set the service label %s=0s",
+		t.StatusErr(), state.LabelVolumeWait), next
 }
 
 // explainSharers adds the services that share volumes with a service, and those of them that are on other nodes with
 // their own data.
-func (b *board) explainSharers(e *Explanation, s *serviceInfo) {
+func (b *board) explainSharers(e *explanation, s *serviceInfo) {
 	at := b.runsOn(s.id)
 	var here []string
 	for _, o := range b.data.Sharers(s.revision().data) {
@@ -118,11 +121,11 @@ func (b *board) explainSharers(e *Explanation, s *serviceInfo) {
 			here = append(here, name)
 			continue
 		}
-		e.Summary += fmt.Sprintf("; %s shares volume %s, but has data of its own on %s and stays there", name, o.Volume,
+		e.summarize("%s shares volume %s, but has data of its own on %s and stays there", name, o.Volume,
 			nodeName(node))
 	}
 	if len(here) > 0 {
-		e.Summary += fmt.Sprintf("; it shares volumes with %s: they run on one node", strings.Join(here, ", "))
+		e.summarize("it shares volumes with %s: they run on one node", strings.Join(here, ", "))
 	}
 }
 
@@ -137,20 +140,20 @@ func (b *board) runsOn(serviceID string) *nodeInfo {
 }
 
 // explain adds where the sets of a service are, and what has happened to them.
-func (x *volumeSets) explain(e *Explanation) {
+func (x *volumeSets) explain(e *explanation) {
 	for _, s := range x.view.VolumeSets() {
 		if !slices.ContainsFunc(s.Users, func(u state.VolumeUser) bool { return u.Service == e.Service }) {
 			continue
 		}
-		e.Summary += fmt.Sprintf("; volume %s is on %s", s.Name(), x.b.data.NodeName(s.Holder))
+		e.summarize("volume %s is on %s", s.Name(), x.b.data.NodeName(s.Holder))
 		if text := s.CopiesText(x.b.data.NodeName, x.b.now); text != "" {
-			e.Summary += ", with copies: " + text
+			e.summary = reason.Sprintf("%s, with copies: %s", e.summary, text)
 		}
 		if text := s.FailoverText(); text != "" {
-			e.Summary += "; it " + text
+			e.summarize("it %s", text)
 		}
 		if s.Problem != "" {
-			e.Summary += "; it " + s.Problem
+			e.summarize("it %s", reason.FromText(s.Problem))
 		}
 	}
 }
@@ -161,7 +164,7 @@ func (x *volumeSets) advice(t *state.Task, s *state.VolumeSet, volume string) st
 	switch {
 	case !s.Open() || holder.Answers() && holder.Volume(volume) == nil:
 		return ""
-	case x.b.data.WhyNotOnHolder(x.b.tasks[t.ID].rev.data, t, s) != "":
+	case !x.b.data.WhyNotOnHolder(x.b.tasks[t.ID].rev.data, t, s).Empty():
 		return ""
 	case holder.Answers() && holder.Leaving:
 		return ""

@@ -9,6 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -27,7 +28,7 @@ type filter struct {
 	// returns the message for a single node that does not fit, with its numbers.
 	text    func(nodes int) string
 	reasons *filterReasons
-	why     func(j *filterRun, n *nodeInfo) string
+	why     func(j *filterRun, n *nodeInfo) reason.Message
 }
 
 // filters is the number of filters.
@@ -61,14 +62,16 @@ var pipeline = [filters]filter{
 		name: "plugins", asks: func(r *revisionInfo) bool { return len(r.volumeDrivers) > 0 || r.logDriver != "" },
 		fits: func(j *filterRun, n *nodeInfo) bool { return missingPlugin(n, j.r) == "" },
 		text: on("missing plugin"), reasons: pluginReasons,
-		why: func(j *filterRun, n *nodeInfo) string { return "has no " + missingPlugin(n, j.r) },
+		why: func(j *filterRun, n *nodeInfo) reason.Message {
+			return reason.Sprintf("has no %s", reason.Private(missingPlugin(n, j.r)))
+		},
 	},
 	{
 		name: "limits", asks: func(r *revisionInfo) bool { return len(r.limits) > 0 },
 		fits: func(j *filterRun, n *nodeInfo) bool { return len(missingLimits(j.r, n)) == 0 },
 		text: on("limits not supported"), reasons: limitReasons,
-		why: func(j *filterRun, n *nodeInfo) string {
-			return "its engine cannot limit " + strings.Join(missingLimits(j.r, n), ", ")
+		why: func(j *filterRun, n *nodeInfo) reason.Message {
+			return reason.Public("its engine cannot limit " + strings.Join(missingLimits(j.r, n), ", "))
 		},
 	},
 	{
@@ -80,7 +83,9 @@ var pipeline = [filters]filter{
 		name: "constraints", asks: func(r *revisionInfo) bool { return r.constraints.any() },
 		fits: func(j *filterRun, n *nodeInfo) bool { return j.r.constraints.match(n.node) },
 		text: on("scheduling constraints not satisfied"), reasons: constraintReasons,
-		why: func(j *filterRun, n *nodeInfo) string { return j.r.constraints.broken(n.node) },
+		why: func(j *filterRun, n *nodeInfo) reason.Message {
+			return reason.Private(j.r.constraints.broken(n.node))
+		},
 	},
 	{
 		name: "platform", asks: func(r *revisionInfo) bool { return len(r.platforms) > 0 },
@@ -92,8 +97,8 @@ var pipeline = [filters]filter{
 		name: "privileged ports", asks: func(r *revisionInfo) bool { return len(r.hostPorts) > 0 && !r.own },
 		fits:    func(j *filterRun, n *nodeInfo) bool { return portsAllowed(n, j.r) },
 		text:    on("host-mode port needs privileges"),
-		reasons: lowPortReasons, why: func(_ *filterRun, n *nodeInfo) string {
-			return fmt.Sprintf("its agent may not open ports below %d", n.node.MinPort)
+		reasons: lowPortReasons, why: func(_ *filterRun, n *nodeInfo) reason.Message {
+			return reason.Sprintf("its agent may not open ports below %d", n.node.MinPort)
 		},
 	},
 	{
@@ -105,8 +110,8 @@ var pipeline = [filters]filter{
 		name: "max replicas per node", asks: func(r *revisionInfo) bool { return r.maxReplicas > 0 }, changes: true,
 		fits: func(j *filterRun, n *nodeInfo) bool { return replicasFit(n, j.r) },
 		text: func(int) string { return "max replicas per node limit exceed" },
-		why: func(j *filterRun, n *nodeInfo) string {
-			return fmt.Sprintf("has %d of at most %d tasks of the service", n.by[j.r.ServiceID], j.r.maxReplicas)
+		why: func(j *filterRun, n *nodeInfo) reason.Message {
+			return reason.Sprintf("has %d of at most %d tasks of the service", n.by[j.r.ServiceID], j.r.maxReplicas)
 		},
 	},
 	{
@@ -118,7 +123,9 @@ var pipeline = [filters]filter{
 	{
 		name: "disk", preferenceOnly: true, fits: func(_ *filterRun, n *nodeInfo) bool { return !badDisk(n.node) },
 		text: on("disk full or failing"),
-		why:  func(*filterRun, *nodeInfo) string { return "its disk is full or fails" },
+		why: func(*filterRun, *nodeInfo) reason.Message {
+			return reason.Public("its disk is full or fails")
+		},
 	},
 }
 
@@ -211,27 +218,27 @@ func (r *revisionInfo) selectFilters() {
 }
 
 // explain returns the reason why there is no node.
-func (j *filterRun) explain() string {
-	if why := j.reasons(); why != "" {
-		return "no suitable node (" + why + ")"
+func (j *filterRun) explain() reason.Message {
+	if why := j.reasons(); !why.Empty() {
+		return reason.Sprintf("no suitable node (%s)", why)
 	}
-	return "no suitable node"
+	return reason.Public("no suitable node")
 }
 
 // reasons returns the refusals, the most frequent reason first.
-func (j *filterRun) reasons() string {
+func (j *filterRun) reasons() reason.Message {
 	order := make([]int, len(pipeline))
 	for i := range order {
 		order[i] = i
 	}
 	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(j.refused[b], j.refused[a]) })
-	var texts []string
+	var texts []reason.Message
 	for _, i := range order {
 		if n := j.refused[i]; n > 0 {
-			texts = append(texts, pipeline[i].text(n)+j.lacking(i))
+			texts = append(texts, reason.Sprintf("%s%s", pipeline[i].text(n), j.lacking(i)))
 		}
 	}
-	return strings.Join(texts, "; ")
+	return reason.Join(texts, "; ")
 }
 
 func ready(n *nodeInfo, _ *revisionInfo) bool {
@@ -240,17 +247,17 @@ func ready(n *nodeInfo, _ *revisionInfo) bool {
 		(s.Spec.Availability == swarm.NodeAvailabilityActive || s.Spec.Availability == "")
 }
 
-func whyNotReady(_ *filterRun, n *nodeInfo) string {
-	if s := n.node.Status; s.State != swarm.NodeStateReady && !state.WithoutTasks(n.node.Spec, s) {
+func whyNotReady(_ *filterRun, n *nodeInfo) reason.Message {
+	if s := n.node.Status; s.State != swarm.NodeStateReady && !n.node.WithoutTasks() {
 		if s.Message != "" {
-			return fmt.Sprintf("is %s: %s", s.State, s.Message)
+			return reason.Sprintf("is %s: %s", s.State, n.node.StatusMessage())
 		}
-		return fmt.Sprintf("is %s", s.State)
+		return reason.Sprintf("is %s", s.State)
 	}
 	if n.node.Leaving {
-		return "is about to stop"
+		return reason.Public("is about to stop")
 	}
-	return fmt.Sprintf("its availability is %s", n.node.Spec.Availability)
+	return reason.Sprintf("its availability is %s", n.node.Spec.Availability)
 }
 
 // leastDisk is the free space below which a task would hardly start, in bytes.
@@ -316,13 +323,14 @@ func missingLimits(r *revisionInfo, n *nodeInfo) (out []string) {
 	return out
 }
 
-func whyNoGVisor(_ *filterRun, n *nodeInfo) string {
+func whyNoGVisor(_ *filterRun, n *nodeInfo) reason.Message {
 	if r := state.RuntimeOf(&n.node.Description); r.Name == "" {
-		return "only the built-in engine has gVisor"
+		return reason.Public("only the built-in engine has gVisor")
 	} else if r.WithoutNamespaces() {
-		return "its gVisor has no namespaces (" + r.Name + "), and isolates less: `meshswarm doctor` says what to do"
+		return reason.Sprintf("its gVisor has no namespaces (%s), and isolates less: `meshswarm doctor` says "+
+			"what to do", r.Name)
 	}
-	return "its built-in engine cannot run gVisor: `meshswarm doctor` there says why"
+	return reason.Public("its built-in engine cannot run gVisor: `meshswarm doctor` there says why")
 }
 
 // platformFits reports whether a node can run an image for these platforms. An image that exists only for 32 bits also
@@ -342,9 +350,9 @@ func (i *revisionInfo) platformFits(n *state.Node) bool {
 	return known && offers(narrow) && !offers("amd64") && !offers("arm64") && !state.InGVisor(&i.Spec, &n.Description)
 }
 
-func whyNoPlatform(j *filterRun, n *nodeInfo) string {
+func whyNoPlatform(j *filterRun, n *nodeInfo) reason.Message {
 	has := n.node.Description.Platform
-	return fmt.Sprintf("is %s/%s, the image is for %s", has.OS, has.Architecture, platforms(j.r))
+	return reason.Sprintf("is %s/%s, the image is for %s", has.OS, has.Architecture, platforms(j.r))
 }
 
 // arch returns the same spelling for both names of an architecture, that of uname and that of Go.
@@ -379,16 +387,16 @@ func (n *nodeInfo) portError(p portKey) string {
 	return n.node.PortErrors[fmt.Sprintf("%d/%s", p.port, p.proto)]
 }
 
-func whyPortUsed(j *filterRun, n *nodeInfo) string {
+func whyPortUsed(j *filterRun, n *nodeInfo) reason.Message {
 	for _, p := range j.r.hostPorts {
 		if n.ports[p] > 0 {
-			return fmt.Sprintf("port %d/%s is in use by another task", p.port, p.proto)
+			return reason.Sprintf("port %d/%s is in use by another task", p.port, p.proto)
 		}
 		if e := n.portError(p); e != "" {
-			return e
+			return reason.FromText(e)
 		}
 	}
-	return ""
+	return reason.Message{}
 }
 
 func replicasFit(n *nodeInfo, r *revisionInfo) bool {
@@ -400,9 +408,9 @@ func volumesFit(n *nodeInfo, r *revisionInfo) bool {
 	return no == nil
 }
 
-func whyNoVolume(j *filterRun, n *nodeInfo) string {
+func whyNoVolume(j *filterRun, n *nodeInfo) reason.Message {
 	if _, no := j.r.clusterVolumes.choose(j.r.mounts, n); no != nil {
-		return no.text
+		return reason.Private(no.text)
 	}
-	return ""
+	return reason.Message{}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -158,9 +159,9 @@ func sourcesFilter(name string, needs func(*revisionInfo) []bindNeed) filter {
 		fits: func(j *filterRun, n *nodeInfo) bool { return len(lacking(j, n)) == 0 },
 		text: on("bind mount source not found"),
 		reasons: &filterReasons{
-			parts: func(r *revisionInfo) (parts []string) {
+			parts: func(r *revisionInfo) (parts []reason.Message) {
 				for _, need := range needs(r) {
-					parts = append(parts, r.describeSource(need.path))
+					parts = append(parts, reason.Private(r.describeSource(need.path)))
 				}
 				return parts
 			},
@@ -168,12 +169,12 @@ func sourcesFilter(name string, needs func(*revisionInfo) []bindNeed) filter {
 				return mask(len(needs(j.r)), func(i int) bool { return j.lacksSource(n, needs(j.r)[i]) })
 			},
 		},
-		why: func(j *filterRun, n *nodeInfo) string {
+		why: func(j *filterRun, n *nodeInfo) reason.Message {
 			var texts []string
 			for _, need := range lacking(j, n) {
 				texts = append(texts, whyNoSource(n.node, need.path))
 			}
-			return strings.Join(texts, ", ")
+			return reason.Private(strings.Join(texts, ", "))
 		},
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -15,7 +16,7 @@ import (
 // Explain has the figures.
 type filterReasons struct {
 	// parts are the requirements of a revision, each in a word or two.
-	parts func(r *revisionInfo) []string
+	parts func(r *revisionInfo) []reason.Message
 	// lacks has a bit for each of the parts that a node does not satisfy.
 	lacks func(j *filterRun, n *nodeInfo) uint64
 }
@@ -29,18 +30,27 @@ func (j *filterRun) refuse(filter int, n *nodeInfo) {
 }
 
 // lacking returns what the nodes lack that a filter has refused: ": 8GiB of memory, 2 GPU".
-func (j *filterRun) lacking(filter int) string {
+func (j *filterRun) lacking(filter int) reason.Message {
 	if j.lacked[filter] == 0 {
-		return ""
+		return reason.Message{}
 	}
 	parts := pipeline[filter].reasons.parts(j.r)
-	var list []string
+	var list []reason.Message
 	for rest := j.lacked[filter]; rest != 0; rest &= rest - 1 {
 		if i := bits.TrailingZeros64(rest); i < len(parts) {
 			list = append(list, parts[i])
 		}
 	}
-	return ": " + strings.Join(list, ", ")
+	return reason.Sprintf(": %s", reason.Join(list, ", "))
+}
+
+// markEach turns texts into messages with reason.Public or reason.Private.
+func markEach(mark func(string) reason.Message, texts ...string) []reason.Message {
+	messages := make([]reason.Message, len(texts))
+	for i, text := range texts {
+		messages[i] = mark(text)
+	}
+	return messages
 }
 
 // mask sets a bit for each i below n that is lacking. Those beyond the word's size are not named.
@@ -54,12 +64,12 @@ func mask(n int, lacking func(i int) bool) (m uint64) {
 }
 
 var availabilityReasons = &filterReasons{
-	parts: func(*revisionInfo) []string {
-		return []string{"down", "leaving", "drained", "paused", "without a container engine"}
+	parts: func(*revisionInfo) []reason.Message {
+		return markEach(reason.Public, "down", "leaving", "drained", "paused", "without a container engine")
 	},
 	lacks: func(_ *filterRun, n *nodeInfo) uint64 {
 		switch s := n.node; {
-		case state.WithoutTasks(s.Spec, s.Status):
+		case s.WithoutTasks():
 			return 1 << 2
 		case disconnected(s):
 			return 1 << 4
@@ -75,10 +85,10 @@ var availabilityReasons = &filterReasons{
 }
 
 var resourceReasons = &filterReasons{
-	parts: func(r *revisionInfo) []string {
-		parts := []string{cpuCount(r.cpu), memory(r.memory) + " of memory"}
+	parts: func(r *revisionInfo) []reason.Message {
+		parts := markEach(reason.Public, cpuCount(r.cpu), memory(r.memory)+" of memory")
 		for _, g := range r.generic {
-			parts = append(parts, fmt.Sprintf("%d %s", g.amount, g.spelled))
+			parts = append(parts, reason.Private(fmt.Sprintf("%d %s", g.amount, g.spelled)))
 		}
 		return parts
 	},
@@ -98,12 +108,12 @@ var resourceReasons = &filterReasons{
 }
 
 var pluginReasons = &filterReasons{
-	parts: func(r *revisionInfo) []string {
-		var parts []string
+	parts: func(r *revisionInfo) []reason.Message {
+		var parts []reason.Message
 		for _, d := range r.volumeDrivers {
-			parts = append(parts, "volume driver "+d)
+			parts = append(parts, reason.Sprintf("volume driver %s", reason.Private(d)))
 		}
-		return append(parts, "log driver "+r.logDriver)
+		return append(parts, reason.Sprintf("log driver %s", reason.Private(r.logDriver)))
 	},
 	lacks: func(j *filterRun, n *nodeInfo) uint64 {
 		return mask(len(j.r.volumeDrivers)+1, func(i int) bool {
@@ -118,9 +128,9 @@ var pluginReasons = &filterReasons{
 }
 
 var limitReasons = &filterReasons{
-	parts: func(r *revisionInfo) (parts []string) {
+	parts: func(r *revisionInfo) (parts []reason.Message) {
 		for _, l := range r.limits {
-			parts = append(parts, string(l))
+			parts = append(parts, reason.Public(string(l)))
 		}
 		return parts
 	},
@@ -130,7 +140,7 @@ var limitReasons = &filterReasons{
 }
 
 var constraintReasons = &filterReasons{
-	parts: func(r *revisionInfo) []string { return r.constraints.texts() },
+	parts: func(r *revisionInfo) []reason.Message { return markEach(reason.Private, r.constraints.texts()...) },
 	lacks: func(j *filterRun, n *nodeInfo) uint64 {
 		cs := &j.r.constraints
 		return mask(len(cs.invalid)+len(cs.all), func(i int) bool {
@@ -140,7 +150,9 @@ var constraintReasons = &filterReasons{
 }
 
 var platformReasons = &filterReasons{
-	parts: func(r *revisionInfo) []string { return []string{"the image is for " + platforms(r)} },
+	parts: func(r *revisionInfo) []reason.Message {
+		return markEach(reason.Public, "the image is for "+platforms(r))
+	},
 	lacks: func(*filterRun, *nodeInfo) uint64 { return 1 },
 }
 
@@ -158,10 +170,10 @@ var takenPortReasons = &filterReasons{
 	},
 }
 
-func portNames(r *revisionInfo) []string {
-	parts := make([]string, len(r.hostPorts))
+func portNames(r *revisionInfo) []reason.Message {
+	parts := make([]reason.Message, len(r.hostPorts))
 	for i, p := range r.hostPorts {
-		parts[i] = fmt.Sprintf("%d/%s", p.port, p.proto)
+		parts[i] = reason.Sprintf("%d/%s", p.port, p.proto)
 	}
 	return parts
 }

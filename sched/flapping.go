@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -45,7 +46,7 @@ func (n *nodeInfo) heldUntil(now time.Time) time.Time {
 	return time.Time{}
 }
 
-func whyHeld(j *filterRun, n *nodeInfo) string { return Held(n.node, j.now) }
+func whyHeld(j *filterRun, n *nodeInfo) reason.Message { return reason.Public(Held(n.node, j.now)) }
 
 // Held returns why a node that went down repeatedly gets no new tasks, and for how long, or "".
 func Held(n *state.Node, now time.Time) string {

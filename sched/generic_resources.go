@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	gounits "github.com/docker/go-units"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -160,15 +161,15 @@ func (s genericStock) take(needs []genericNeed) []swarm.GenericResource {
 }
 
 // whyNoResources returns the resources of which a node has too little.
-func whyNoResources(j *filterRun, n *nodeInfo) string {
+func whyNoResources(j *filterRun, n *nodeInfo) reason.Message {
 	has := n.node.Description.Resources
-	var lacks []string
+	var lacks []reason.Message
 	if j.r.cpu > 0 && j.r.cpu > has.NanoCPUs-n.cpu {
-		lacks = append(lacks, fmt.Sprintf("needs %s, %s of %s are free", cpuCount(j.r.cpu),
+		lacks = append(lacks, reason.Sprintf("needs %s, %s of %s are free", cpuCount(j.r.cpu),
 			cpus(max(0, has.NanoCPUs-n.cpu)), cpus(has.NanoCPUs)))
 	}
 	if j.r.memory > 0 && j.r.memory > has.MemoryBytes-n.memory {
-		lacks = append(lacks, fmt.Sprintf("needs %s of memory, %s of %s are free", memory(j.r.memory),
+		lacks = append(lacks, reason.Sprintf("needs %s of memory, %s of %s are free", memory(j.r.memory),
 			memory(max(0, has.MemoryBytes-n.memory)), memory(has.MemoryBytes)))
 	}
 	for _, g := range j.r.generic {
@@ -177,12 +178,13 @@ func whyNoResources(j *filterRun, n *nodeInfo) string {
 			continue
 		}
 		if k := n.generic[g.kind]; k != nil && k.total() > 0 {
-			lacks = append(lacks, fmt.Sprintf("needs %d %s, %d of %d are free", g.amount, k.spelled, free, k.total()))
+			lacks = append(lacks, reason.Sprintf("needs %d %s, %d of %d are free", g.amount, reason.Private(k.spelled),
+				free, k.total()))
 		} else {
-			lacks = append(lacks, fmt.Sprintf("needs %d %s, has none", g.amount, g.spelled))
+			lacks = append(lacks, reason.Sprintf("needs %d %s, has none", g.amount, reason.Private(g.spelled)))
 		}
 	}
-	return strings.Join(lacks, "; ")
+	return reason.Join(lacks, "; ")
 }
 
 func cpuCount(nano int64) string {

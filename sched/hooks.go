@@ -2,13 +2,13 @@ package sched
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -25,7 +25,7 @@ func (h hooks) step(s *serviceInfo) bool {
 	mayRun := func(t *state.Task) bool { return h.mayRun(s, t) }
 	if gate := s.service.PreStart; gate != nil && !gate.Failed {
 		if !inState(s.service, swarm.UpdateStateUpdating) {
-			h.setStatus(s, swarm.UpdateStateUpdating, state.PreStartRuns, false)
+			h.setStatus(s, swarm.UpdateStateUpdating, reason.Public(state.PreStartRuns).As(reason.HookRuns), false)
 		}
 		if !slices.ContainsFunc(s.tasksIn(state.HookPlace), mayRun) {
 			h.advance(s, *gate)
@@ -77,7 +77,7 @@ func (h hooks) advance(s *serviceInfo, gate state.PreStart) {
 	all := len(state.PreStartHooks(&s.service.Spec))
 	switch {
 	case t == nil && gate.Blocked != "":
-		h.fail(s, gate, "of service "+gate.Blocked)
+		h.fail(s, gate, "", reason.Sprintf("of service %s", gate.Blocked))
 	case gate.Done >= all && h.awaitsStack(s):
 		b.wakeAt(s.id, b.now.Add(handOverLook))
 	case gate.Done >= all:
@@ -98,7 +98,7 @@ func (h hooks) advance(s *serviceInfo, gate state.PreStart) {
 			h.create(s, gate)
 		}
 	case t != nil && endedItself(t.Task):
-		h.fail(s, gate, "task "+t.ID)
+		h.fail(s, gate, t.ID, reason.Sprintf("task %s", t.ID))
 	case t == nil || !live(t.Task) || state.Terminal(t.Status.State) || b.lost(t.Task) || b.sets.displaces(t.Task):
 		// Nobody knows how far a lost one has got, nor which of the hooks a copy of its volumes has seen.
 		if t != nil {
@@ -117,8 +117,8 @@ func (h hooks) advance(s *serviceInfo, gate state.PreStart) {
 		}
 		end := from.Add(limit)
 		if !end.After(b.now) {
-			why := fmt.Sprintf("task %s, which had not finished after %s", t.ID, limit)
-			h.fail(s, gate, why+because(t.Status.Err))
+			why := reason.Sprintf("task %s, which had not finished after %s%s", t.ID, limit, because(t.StatusErr()))
+			h.fail(s, gate, t.ID, why)
 			return
 		}
 		// The loss of its node, and the end of the tasks that it waits for, do not mark the hook.
@@ -187,8 +187,8 @@ func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 	c.Alone, beside = h.neighbours(t)
 	for _, o := range beside {
 		if o.ServiceID != s.id && o.DesiredState == swarm.TaskStateRunning {
-			h.fail(s, gate, fmt.Sprintf("task %s: under the gVisor of 0.3 and earlier it must not write to a volume "+
-				"beside a task of service %s; scale that to 0 for the update", t.ID, o.ServiceName))
+			h.fail(s, gate, t.ID, reason.Sprintf("task %s: under the gVisor of 0.3 and earlier it must not write to "+
+				"a volume beside a task of service %s; scale that to 0 for the update", t.ID, o.ServiceName))
 			return
 		}
 	}
@@ -230,21 +230,21 @@ func (h hooks) shares(hook, other *taskInfo) bool {
 }
 
 // fail ends the update before it has replaced a task. Only a rollback is an alternative to a pause: to continue would
-// start what the hook was to prepare for.
-func (h hooks) fail(s *serviceInfo, gate state.PreStart, what string) {
+// start what the hook was to prepare for. taskID is empty for the hook of another service.
+func (h hooks) fail(s *serviceInfo, gate state.PreStart, taskID string, what reason.Message) {
 	if gate.Blocked == "" {
 		h.failStack(s)
 	}
 	gate.Failed, gate.Node = true, ""
-	what = state.PreStartFailed + " " + what
+	what = reason.Sprintf("%s %s", state.PreStartFailed, what).With(reason.Reason{Code: reason.HookFailed, ID: taskID})
 	// Paused, an update that another service's hook has blocked would go on with the next restart.
 	if (updateConfig(s.service).FailureAction == swarm.UpdateFailureActionRollback || gate.Blocked != "") &&
 		s.service.PreviousSpec != nil {
-		h.rollBack(s, rolledBack+what)
+		h.rollBack(s, dueTo("update rolled back", what))
 		return
 	}
 	h.set(s, &gate)
-	h.pause(s, "update paused due to "+what)
+	h.pause(s, dueTo("update paused", what))
 }
 
 // heldByHook reports whether a task that is held at READY has to wait for a hook that needs its files alone.

@@ -1,8 +1,9 @@
 package sched
 
 import (
-	"fmt"
 	"hash/fnv"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // firstOpen is the first port for host-mode ports that are published without a number. Ingress ports are chosen from
@@ -28,8 +29,8 @@ next:
 				continue next
 			}
 		}
-		return nil, fmt.Errorf("no %s port from %d to %d is free on node %s: choose the published port yourself", proto,
-			firstOpen, lastDynamic, n.id)
+		return nil, reason.Errorf("no %s port from %d to %d is free on node %s: choose the published port yourself",
+			proto, firstOpen, lastDynamic, n.id)
 	}
 	return out, nil
 }

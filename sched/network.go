@@ -1,21 +1,21 @@
 package sched
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // networkInfo is a network with its used addresses.
 type networkInfo struct {
 	network *state.Network
-	pools   []*pool // one per subnet; empty while the network has none
-	users   int     // attachments of tasks that have not ended
-	problem string  // why it has no subnet
+	pools   []*pool        // one per subnet; empty while the network has none
+	users   int            // attachments of tasks that have not ended
+	problem reason.Message // why it has no subnet
 }
 
 func (b *board) setNetwork(id string, n *state.Network) {
@@ -138,11 +138,11 @@ func (b *board) exhausted(i *networkInfo, pools []*pool) error {
 		}
 	}
 	if cooling > 0 {
-		return fmt.Errorf("network %s has no free address: %d in use, %d used until a moment ago and free again "+
+		return reason.Errorf("network %s has no free address: %d in use, %d used until a moment ago and free again "+
 			"after %s: wait, or use a network with a larger subnet",
 			i.name(), used, cooling, cooldownTime)
 	}
-	return fmt.Errorf("network %s has no free address: all %d are in use: remove tasks, or use a network with a "+
+	return reason.Errorf("network %s has no free address: all %d are in use: remove tasks, or use a network with a "+
 		"larger subnet", i.name(), used)
 }
 

@@ -1,11 +1,11 @@
 package sched
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -34,10 +34,11 @@ func (h hooks) oneOff(s *serviceInfo, t *taskInfo) {
 		if !live(o.Task) {
 			continue // the node waits for its end
 		}
-		why := fmt.Sprintf("%s: task %s uses it, and under the gVisor of 0.3 and earlier file locks do not hold "+
+		why := reason.Sprintf("%s: task %s uses it, and under the gVisor of 0.3 and earlier file locks do not hold "+
 			"between tasks; run the command there with `meshswarm exec %s COMMAND`",
 			state.VolumeInUse, o.Name(), o.ID)
-		b.setDesired(b.setStatus(t.Task, swarm.TaskStateRejected, "rejected", why), swarm.TaskStateShutdown)
+		rejected := b.setStatus(t.Task, swarm.TaskStateRejected, reason.Public("rejected"), why)
+		b.setDesired(rejected, swarm.TaskStateShutdown)
 		return
 	}
 	c := *t.Task

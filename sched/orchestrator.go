@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -69,7 +70,7 @@ func (o *orchestrator) orphanTasks(node, message string, removed bool) {
 			o.b.orphanAt[node] = o.b.now.Add(orphanAfter)
 		default:
 			o.b.together()
-			o.b.setStatus(t.Task, swarm.TaskStateOrphaned, message, "")
+			o.b.setStatus(t.Task, swarm.TaskStateOrphaned, reason.Public(message), reason.Message{})
 			o.b.dirty[t.ServiceID] = struct{}{}
 		}
 	}

@@ -206,11 +206,12 @@ func TestPool(t *testing.T) {
 
 func TestExplain(t *testing.T) {
 	c := filterRun{refused: [filters]int{3, 0, 1}}
-	got, want := c.explain(), "no suitable node (3 nodes not available for new tasks; insufficient resources on 1 node)"
+	got := c.explain().String()
+	want := "no suitable node (3 nodes not available for new tasks; insufficient resources on 1 node)"
 	if got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if got := (&filterRun{}).explain(); got != "no suitable node" {
+	if got := (&filterRun{}).explain().String(); got != "no suitable node" {
 		t.Errorf("got %q", got)
 	}
 }

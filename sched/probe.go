@@ -1,12 +1,12 @@
 package sched
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -99,10 +99,10 @@ func (s *serviceInfo) heldVersions() (versions []uint64) {
 }
 
 // movePorts gives the sites their new ports if all tasks that stay answer there. Otherwise it returns why it has not.
-func (u *updater) movePorts(s *serviceInfo) (whyNot string) {
+func (u *updater) movePorts(s *serviceInfo) (whyNot reason.Message) {
 	held := s.heldVersions()
 	if len(held) == 0 {
-		return ""
+		return reason.Message{}
 	}
 	for _, p := range sortedPlaces(s.places) {
 		for _, t := range s.tasksIn(p) {
@@ -110,8 +110,8 @@ func (u *updater) movePorts(s *serviceInfo) (whyNot string) {
 				continue
 			}
 			former := s.service.FormerPorts[t.SpecVersion]
-			if why := state.ObservedOf(t.Status).WhyPortsStay(s.service.Spec.Labels, former); why != "" {
-				return fmt.Sprintf("task %s %s", t.ID, why)
+			if why := state.ObservedOf(t.Status).WhyPortsStay(s.service.Spec.Labels, former); !why.Empty() {
+				return reason.Sprintf("task %s %s", t.ID, why).With(reason.Reason{Code: reason.TaskFailed, ID: t.ID})
 			}
 		}
 	}
@@ -122,12 +122,12 @@ func (u *updater) movePorts(s *serviceInfo) (whyNot string) {
 		delete(c.FormerPorts, version)
 	}
 	u.b.put(&c)
-	return ""
+	return reason.Message{}
 }
 
 // awaitPorts fails the update if the sites still have their former ports after its timeout. They keep those, so the
 // update cannot complete, whatever its failure action is.
-func (u *updater) awaitPorts(s *serviceInfo, r *rollout, c swarm.UpdateConfig, whyNot string) {
+func (u *updater) awaitPorts(s *serviceInfo, r *rollout, c swarm.UpdateConfig, whyNot reason.Message) {
 	if r.portsAwaited.IsZero() {
 		r.portsAwaited = u.b.now
 	}
@@ -140,8 +140,8 @@ func (u *updater) awaitPorts(s *serviceInfo, r *rollout, c swarm.UpdateConfig, w
 		u.b.wakeAt(s.id, at)
 		return
 	}
-	what := fmt.Sprintf("a site's new port, which was not ready after %s: %s", timeout, whyNot)
+	what := reason.Sprintf("a site's new port, which was not ready after %s: %s", timeout, whyNot)
 	if !u.failure(s, r, c, what) {
-		u.pause(s, "update paused due to "+what)
+		u.pause(s, dueTo("update paused", what))
 	}
 }

@@ -1,12 +1,12 @@
 package sched
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -67,7 +67,7 @@ func (u *updater) step(s *serviceInfo, changed []state.Place) {
 		if !running {
 			u.begin(s, r)
 		} else if last := u.resume(s, r, c); last != "" &&
-			u.checkFailures(s, r, c, "failure or early termination of task "+last) {
+			u.checkFailures(s, r, c, taskFailure(last)) {
 			return
 		}
 	}
@@ -89,7 +89,7 @@ func (u *updater) step(s *serviceInfo, changed []state.Place) {
 	whyNot := u.movePorts(s)
 	switch {
 	case len(r.queue) > 0 || len(r.work) > 0 || len(r.again) > 0:
-	case whyNot != "" && !r.moves:
+	case !whyNot.Empty() && !r.moves:
 		u.awaitPorts(s, r, c, whyNot)
 	default:
 		u.finish(s, r, c)
@@ -112,11 +112,11 @@ func (u *updater) drop(s *serviceInfo) {
 }
 
 func (u *updater) begin(s *serviceInfo, r *rollout) {
-	message := "update in progress"
+	message := reason.FromText("update in progress")
 	if r.moves {
-		message = fmt.Sprintf("rebalancing: %s move", tasks(r.total))
+		message = reason.Sprintf("rebalancing: %s move", tasks(r.total))
 		if r.total == 1 {
-			message = "rebalancing: 1 task moves"
+			message = reason.Public("rebalancing: 1 task moves")
 		}
 	}
 	u.setStatus(s, swarm.UpdateStateUpdating, message, false)
@@ -286,9 +286,9 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 		}
 		startFirst = false
 		if u.b.keepsUnnamed(u.b.nodes[old.NodeID], old) {
-			u.note(s, keptNote)
+			u.note(s, reason.NoteKeptVolume)
 		} else {
-			u.note(s, stopsFirstNote)
+			u.note(s, reason.NoteFileLocks)
 		}
 	}
 	t := newestUpToDate(tasks, u.b.specCheck(s))

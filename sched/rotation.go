@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -160,13 +160,10 @@ func (r rotations) revertRotation(v state.View, c state.Content, culprit *state.
 	a.Name = line.Name
 	*line = state.Lineage{}
 	ops = append(ops, state.Op{Action: state.Update, Object: old, Expected: o.Head().Modified, SpecChange: true})
-	why := culprit.UpdateStatus.Message
-	if _, reason, ok := strings.Cut(why, "due to "); ok {
-		why = reason
-	}
-	message := fmt.Sprintf("%s %s taken back due to %s", k, c.Annotations().Name, why)
+	why := cmp.Or(culprit.UpdateMessage().Cause(), culprit.UpdateMessage())
+	message := reason.Sprintf("%s %s taken back due to %s", k, c.Annotations().Name, why)
 	if culprit.UpdateStatus.State != swarm.UpdateStatePaused {
-		message = fmt.Sprintf("%s %s taken back: service %s was rolled back", k, c.Annotations().Name,
+		message = reason.Sprintf("%s %s taken back: service %s was rolled back", k, c.Annotations().Name,
 			culprit.Spec.Name)
 	}
 	if k == state.KindSecret {
@@ -176,7 +173,7 @@ func (r rotations) revertRotation(v state.View, c state.Content, culprit *state.
 		if state.Uses(&s.Spec, k, c.Key()) || state.Uses(s.PreviousSpec, k, c.Key()) {
 			said := message
 			if s.ID != culprit.ID && culprit.UpdateStatus.State == swarm.UpdateStatePaused {
-				said += " (service " + culprit.Spec.Name + ")"
+				said = reason.Sprintf("%s (service %s)", message, culprit.Spec.Name)
 			}
 			ops = append(ops, r.restore(v, s, k, c.Key(), from, said)...)
 		}
@@ -185,7 +182,9 @@ func (r rotations) revertRotation(v state.View, c state.Content, culprit *state.
 }
 
 // restore makes a service use the previous version again.
-func (r rotations) restore(v state.View, old *state.Service, k state.Kind, from, to, message string) []state.Op {
+func (r rotations) restore(
+	v state.View, old *state.Service, k state.Kind, from, to string, message reason.Message,
+) []state.Op {
 	s, now := old.Clone(), r.Clock.Now().UTC().Round(0)
 	if s.PreviousSpec != nil {
 		state.Exchange(s.PreviousSpec, k, from, to)
@@ -203,7 +202,8 @@ func (r rotations) restore(v state.View, old *state.Service, k state.Kind, from,
 		s.PreStart, s.UpdateStatus = &state.PreStart{Before: gate.Before}, nil
 	default:
 		s.PreviousSpec, s.Rebalance, s.PreStart = nil, nil, nil
-		s.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStateRollbackStarted, StartedAt: &now, Message: message}
+		started := swarm.UpdateStatus{State: swarm.UpdateStateRollbackStarted, StartedAt: &now}
+		s.SetUpdate(v.Level(), started, message, reason.Message{})
 	}
 	return []state.Op{
 		{Action: state.Update, Object: s, Expected: old.Modified, SpecChange: true},

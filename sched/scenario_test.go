@@ -16,6 +16,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -400,7 +401,7 @@ func (s *scenario) services() string {
 		}
 		status := "-"
 		if u := v.UpdateStatus; u != nil {
-			status = string(u.State) + ": " + u.Message + because(v.RollbackCause)
+			status = string(u.State) + ": " + u.Message + because(reason.FromText(v.RollbackCause)).String()
 		}
 		rows = append(rows, fmt.Sprintf("%s\t%d\t%s\t%s\t%s", v.Spec.Name, v.SpecVersion, or(strings.Join(vips, ",")),
 			or(strings.Join(ports, ",")), status))

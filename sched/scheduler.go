@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -17,7 +18,7 @@ type scheduler struct {
 	classes *nodeClasses // for the current run
 	// refusals caches the reasons why no node fits, by the requirements of revisions. They are valid until a task is
 	// placed.
-	refusals map[string]string
+	refusals map[string]reason.Message
 
 	ranksAll bool // never use the shortcut of classes, for the test that compares both
 }
@@ -36,7 +37,7 @@ func (s *scheduler) run() {
 		return
 	}
 	defer b.discountOutgoing(groups)()
-	s.classes, s.refusals = newNodeClasses(b), map[string]string{}
+	s.classes, s.refusals = newNodeClasses(b), map[string]reason.Message{}
 	for _, g := range groups {
 		s.placeReplacements(g)
 		s.place(g)
@@ -100,8 +101,8 @@ func (s *scheduler) place(todo *group) {
 	if len(tasks) == 0 {
 		return
 	}
-	if text, ok := s.refusals[r.ask]; ok && r.maxReplicas == 0 {
-		s.refuseAll(tasks, text)
+	if why, ok := s.refusals[r.ask]; ok && r.maxReplicas == 0 {
+		s.refuseAll(tasks, why)
 		return
 	}
 	defer b.discount(r, tasks...)()
@@ -123,11 +124,11 @@ func (s *scheduler) place(todo *group) {
 		tasks = s.fill(b.candidates(j, placing), j, tasks)
 	}
 	if len(tasks) > 0 {
-		text := s.whyNone(r)
+		why := s.whyNone(r)
 		if r.maxReplicas == 0 { // otherwise another service with the same requirements may still fit
-			s.refusals[r.ask] = text
+			s.refusals[r.ask] = why
 		}
-		s.refuseAll(tasks, text)
+		s.refuseAll(tasks, why)
 	}
 }
 
@@ -146,7 +147,7 @@ func (s *scheduler) fill(g *spreadTree, j *filterRun, tasks []queued) []queued {
 }
 
 // whyNone returns the reason why no node can run a task.
-func (s *scheduler) whyNone(r *revisionInfo) string {
+func (s *scheduler) whyNone(r *revisionInfo) reason.Message {
 	j := newExplainingRun(r, s.b.now)
 	j.lenient = true
 	for _, n := range s.classes.nodes {
@@ -230,7 +231,7 @@ func (s *scheduler) assign(t *taskInfo, n *nodeInfo, r *revisionInfo) bool {
 		list, err := s.alloc.attach(t)
 		if err != nil {
 			s.b.lacksAddress = true
-			s.refuse(t.Task, err.Error())
+			s.refuse(t.Task, reason.FromError(err))
 			return false
 		}
 		c.Networks = list
@@ -238,7 +239,7 @@ func (s *scheduler) assign(t *taskInfo, n *nodeInfo, r *revisionInfo) bool {
 	if len(r.openPorts) > 0 {
 		ports, err := s.b.choosePorts(t.ID, n, r)
 		if err != nil {
-			s.refuse(t.Task, err.Error())
+			s.refuse(t.Task, reason.FromError(err))
 			return false
 		}
 		c.HostPorts = ports
@@ -246,7 +247,7 @@ func (s *scheduler) assign(t *taskInfo, n *nodeInfo, r *revisionInfo) bool {
 	if len(r.mounts) > 0 {
 		volumes, no := r.clusterVolumes.choose(r.mounts, n)
 		if no != nil {
-			s.refuse(t.Task, no.text)
+			s.refuse(t.Task, reason.Private(no.text))
 			return false
 		}
 		c.Volumes = volumes
@@ -256,6 +257,7 @@ func (s *scheduler) assign(t *taskInfo, n *nodeInfo, r *revisionInfo) bool {
 	c.NodeID, c.LogDriver = n.node.ID, s.b.logDriver()
 	c.Status = swarm.TaskStatus{Timestamp: s.b.now, State: swarm.TaskStateAssigned,
 		Message: "scheduler assigned task to node"}
+	c.Reasons = ""
 	if len(r.generic) > 0 {
 		c.GenericResources = n.generic.take(r.generic)
 	}
@@ -272,22 +274,22 @@ func (s *scheduler) assign(t *taskInfo, n *nodeInfo, r *revisionInfo) bool {
 	return true
 }
 
-func (s *scheduler) refuseAll(tasks []queued, text string) {
+func (s *scheduler) refuseAll(tasks []queued, why reason.Message) {
 	for _, t := range tasks {
-		s.refuse(t.task.Task, text)
+		s.refuse(t.task.Task, why)
 	}
 }
 
 // refuse records why a task has no node, if its status does not have the reason already. It releases the task's
 // addresses, because the task may wait for a long time, and others can use them.
-func (s *scheduler) refuse(t *state.Task, text string) {
-	if t.Status.Err == text && len(t.Networks) == 0 {
+func (s *scheduler) refuse(t *state.Task, why reason.Message) {
+	if t.Status.Err == why.String() && len(t.Networks) == 0 {
 		return
 	}
 	s.b.together()
 	c := *t
 	c.Networks = nil
-	s.b.setStatus(&c, t.Status.State, t.Status.Message, text)
+	s.b.setStatus(&c, t.Status.State, t.StatusMessage(), why)
 }
 
 // addrsReleased reports whether the addresses of a task that waits for a node were released.

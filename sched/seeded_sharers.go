@@ -1,11 +1,11 @@
 package sched
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -65,7 +65,7 @@ func (o *orchestrator) awaitsRuns(s *serviceInfo, t *state.Task) bool {
 	next := o.b.tasks[t.ID]
 	for _, old := range o.b.withOlderFiles(next) {
 		if live(old.Task) && o.b.endsByItself(old) {
-			o.hold(s, t, fmt.Sprintf("waits to update the files in volume %s until task %s of service %s has ended",
+			o.hold(s, t, reason.Sprintf("waits to update the files in volume %s until task %s of service %s has ended",
 				updatedVolume(o.b.nodes[t.NodeID].node, next.rev, old.rev), old.ID, old.ServiceName))
 			return true
 		}
@@ -95,7 +95,7 @@ func (o *orchestrator) awaitsFiles(s *serviceInfo, t *state.Task) bool {
 			continue
 		}
 		if volume := updatedVolume(n.node, other, r); volume != "" {
-			o.hold(s, t, fmt.Sprintf("waits while the files in volume %s are updated", volume))
+			o.hold(s, t, reason.Sprintf("waits while the files in volume %s are updated", volume))
 			return true
 		}
 	}
@@ -137,10 +137,10 @@ func (b *board) deployedBefore(s *serviceInfo, r *revisionInfo) (deployed []*rev
 }
 
 // hold says why a task stays at READY, and has its place checked again.
-func (o *orchestrator) hold(s *serviceInfo, t *state.Task, why string) {
+func (o *orchestrator) hold(s *serviceInfo, t *state.Task, why reason.Message) {
 	o.b.wakePlace(s.id, t.Place(), o.b.now.Add(handOverLook))
-	if t.Status.State == swarm.TaskStateReady && t.Status.Err != why {
+	if t.Status.State == swarm.TaskStateReady && t.Status.Err != why.String() {
 		o.b.together()
-		o.b.setStatus(t, t.Status.State, t.Status.Message, why)
+		o.b.setStatus(t, t.Status.State, t.StatusMessage(), why)
 	}
 }

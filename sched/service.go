@@ -8,6 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -19,7 +20,7 @@ type serviceInfo struct {
 	versions  map[uint64]int // the number of tasks by revision
 	places    map[state.Place]*placeInfo
 	tasks     int
-	blocked   string // why the endpoint has no allocation
+	blocked   reason.Message // why the endpoint has no allocation
 
 	// The state of the places (see assess), so that the time for reconciling a service is proportional to what has
 	// changed.

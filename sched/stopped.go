@@ -6,6 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -146,15 +147,16 @@ func (o *orchestrator) resume(s *serviceInfo, p state.Place) {
 }
 
 // explainStopped replaces the reasons for the tasks of a stopped service.
-func (b *board) explainStopped(e *Explanation, s *serviceInfo) {
-	reason := "its stack is stopped"
+func (b *board) explainStopped(e *explanation, s *serviceInfo) {
+	why := "its stack is stopped"
 	if s.service.Starting {
-		reason = "starts after " + b.startAwaits(s)
+		why = "starts after " + b.startAwaits(s)
 		if b.startAwaits(s) == "" {
-			reason = "starting"
+			why = "starting"
 		}
 	} else if dependent := b.stopAwaits(s); dependent != "" {
-		reason = "stops after service " + dependent
+		why = "stops after service " + dependent
 	}
-	e.Tasks = []TaskExplanation{{Reason: reason}}
+	e.Tasks = nil
+	e.addTask(TaskExplanation{}, reason.Public(why))
 }

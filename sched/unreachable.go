@@ -37,6 +37,14 @@ func (b *board) silent(t *state.Task) bool {
 // reached reports whether the swarm has a level.
 func (b *board) reached(level int) bool { return b.cluster != nil && b.cluster.Level >= level }
 
+// level returns the swarm's level, or 0 while there is no swarm.
+func (b *board) level() int {
+	if b.cluster == nil {
+		return 0
+	}
+	return b.cluster.Level
+}
+
 // abandon takes a task out of its place. One that may be running on a silent node is not told to stop yet.
 func (b *board) abandon(t *state.Task) *state.Task {
 	if !b.silent(t) || t.DesiredState == swarm.TaskStateReady || b.onDrained(t) || !b.reached(state.UnreachableLevel) {

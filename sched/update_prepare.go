@@ -6,6 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -33,9 +34,8 @@ func (b *board) oldStopsFirst(s *serviceInfo, p state.Place) bool {
 		if !live(o) || o.Status.State != swarm.TaskStateRunning || s.service == nil || s.service.Mode().Job() {
 			return false
 		}
-		u := s.service.UpdateStatus
 		return updateConfig(s.service).Order != swarm.UpdateOrderStartFirst || b.stopsFirst(s, o) ||
-			u != nil && noteOf(u.Message) == inTheWayNote
+			s.service.UpdateMessage().Note == reason.NoteInTheWay
 	})
 }
 
@@ -83,7 +83,7 @@ func (o *orchestrator) takeOver(s *serviceInfo, t *state.Task) (waits bool) {
 
 // needsLeftovers reports whether a task without a node lacks what the old task frees only by its end.
 func (b *board) needsLeftovers(s *serviceInfo, t, old *state.Task) bool {
-	if t.Status.Err == "" || s.blocked != "" {
+	if t.Status.Err == "" || !s.blocked.Empty() {
 		return false
 	}
 	if t.Status.State == swarm.TaskStateNew {
@@ -129,9 +129,6 @@ func heldSince(t *state.Task) time.Time {
 	return later(t.CreatedAt, t.AppliedAt)
 }
 
-// inTheWayNote ends the status of a start-first update that has stopped a task first, to make room.
-const inTheWayNote = "; " + state.WhyInTheWay
-
 // makeRoom changes a place stop-first if its start-first task t gets no node, and would fit where the old task is. It
 // first waits, for up to half of the update's timeout, for the room that changes of other places will free.
 func (u *updater) makeRoom(s *serviceInfo, r *rollout, t *state.Task) {
@@ -152,7 +149,7 @@ func (u *updater) makeRoom(s *serviceInfo, r *rollout, t *state.Task) {
 	b.put(next)
 	delete(r.watched, t.ID)
 	r.work[p], r.watched[next.ID] = next.ID, struct{}{}
-	u.note(s, inTheWayNote)
+	u.note(s, reason.NoteInTheWay)
 }
 
 // inTheWay reports whether a task's node lacks the room for a task of the revision, and could run it without that task.

@@ -1,12 +1,12 @@
 package sched
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -66,10 +66,11 @@ func (u *updater) giveUp(s *serviceInfo, r *rollout, p state.Place, t *state.Tas
 	delete(r.work, p)
 	delete(r.watched, t.ID)
 	u.leave(s, r, p, t)
-	what := fmt.Sprintf("task %s, which was not running after %s", t.ID, updateTimeout(s.service))
-	if state.DelaysStart(t.Status.Message) {
-		what += ": it " + t.Status.Message
+	what := reason.Sprintf("task %s, which was not running after %s", t.ID, updateTimeout(s.service))
+	if message := t.StatusMessage(); message.DelaysStart() {
+		what = reason.Sprintf("%s: it %s", what, message)
 	}
+	what = what.With(reason.Reason{Code: reason.TaskFailed, ID: t.ID})
 	if !u.failure(s, r, c, what) {
 		u.delayNext(s, r, c)
 	}

@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -74,7 +74,7 @@ func (u *updater) watch(s *serviceInfo, places []state.Place) bool {
 				continue
 			case !live(t) && !t.Unreachable: // removed by scaling, or lost with its node
 			case state.Terminal(t.Status.State):
-				if s.failedEarly(t, c) && u.failure(s, r, c, "failure or early termination of task "+t.ID) {
+				if s.failedEarly(t, c) && u.failure(s, r, c, taskFailure(t.ID)) {
 					return s.rollout == nil && inState(s.service, swarm.UpdateStateRollbackStarted)
 				}
 			default:
@@ -93,7 +93,7 @@ func (u *updater) watch(s *serviceInfo, places []state.Place) bool {
 // not for long. A task that has succeeded does not count if the restart policy does not restart it, because then the
 // service does its work once. Neither does one that was stopped with its machine.
 func (s *serviceInfo) failedEarly(t *state.Task, c swarm.UpdateConfig) bool {
-	if state.Interrupted(t.Status) {
+	if t.Interrupted() {
 		return false
 	}
 	r := s.revisions[t.SpecVersion]
@@ -115,13 +115,13 @@ func runningSince(t *state.Task) time.Time {
 }
 
 // failure counts a failure, and acts according to the configuration. It reports whether that ended the update.
-func (u *updater) failure(s *serviceInfo, r *rollout, c swarm.UpdateConfig, what string) bool {
+func (u *updater) failure(s *serviceInfo, r *rollout, c swarm.UpdateConfig, what reason.Message) bool {
 	r.failed++
 	return u.checkFailures(s, r, c, what)
 }
 
 // checkFailures ends the update if there are too many failures. Without a MaxFailureRatio the first one is too many.
-func (u *updater) checkFailures(s *serviceInfo, r *rollout, c swarm.UpdateConfig, what string) bool {
+func (u *updater) checkFailures(s *serviceInfo, r *rollout, c swarm.UpdateConfig, what reason.Message) bool {
 	if c.FailureAction == swarm.UpdateFailureActionContinue ||
 		float32(r.failed)/float32(max(r.total, 1)) <= c.MaxFailureRatio {
 		return false
@@ -130,20 +130,20 @@ func (u *updater) checkFailures(s *serviceInfo, r *rollout, c swarm.UpdateConfig
 	if c.FailureAction == swarm.UpdateFailureActionRollback && !r.moves {
 		switch {
 		case back: // Swarm never rolls back a rollback
-			u.pause(s, "rollback paused due to "+what)
+			u.pause(s, dueTo("rollback paused", what))
 			return true
 		case s.service.PreviousSpec != nil:
-			u.rollBack(s, rolledBack+what)
+			u.rollBack(s, dueTo("update rolled back", what))
 			return true
 		}
 		u.log.Warn("no previous spec to roll back to", "service", s.id)
 	}
-	u.pause(s, "update paused due to "+what)
+	u.pause(s, dueTo("update paused", what))
 	return true
 }
 
 // pause ends the update until the service is updated again. No place keeps two tasks.
-func (u *updater) pause(s *serviceInfo, message string) {
+func (u *updater) pause(s *serviceInfo, message reason.Message) {
 	for _, p := range sortedPlaces(s.stale) {
 		u.choose(s, p)
 	}
@@ -153,7 +153,7 @@ func (u *updater) pause(s *serviceInfo, message string) {
 	}
 	s.rollout = nil
 	u.setStatus(s, to, message, true)
-	u.log.Warn("update paused", "service", s.id, "err", message)
+	u.log.Warn("update paused", "service", s.id, "err", message.String())
 }
 
 // choose ends the change of a place in its current state. A running task stays, and among two the new one.
@@ -175,11 +175,19 @@ func (u *updater) choose(s *serviceInfo, p state.Place) {
 	u.stopOthers(tasks, tasks[i].ID)
 }
 
-// rolledBack comes before the cause in the message of an update that is rolled back automatically.
-const rolledBack = "update rolled back due to "
+// dueTo returns the message of an update that a failure has ended.
+func dueTo(outcome string, failure reason.Message) reason.Message {
+	return reason.Sprintf("%s due to %s", outcome, failure.AsCause())
+}
+
+// taskFailure describes the end of a task that fails its update.
+func taskFailure(id string) reason.Message {
+	m := reason.Sprintf("failure or early termination of task %s", id)
+	return m.With(reason.Reason{Code: reason.TaskFailed, ID: id})
+}
 
 // rollBack restores the spec from before the update. The updater then replaces the tasks again.
-func (u *updater) rollBack(s *serviceInfo, message string) {
+func (u *updater) rollBack(s *serviceInfo, message reason.Message) {
 	u.b.together()
 	c := *s.service
 	c.Spec, c.PreviousSpec, c.Rebalance, c.PreStart = *c.PreviousSpec, nil, nil, nil
@@ -196,13 +204,13 @@ func (u *updater) rollBack(s *serviceInfo, message string) {
 	if c.UpdateStatus != nil {
 		st = *c.UpdateStatus
 	}
-	st.State, st.Message = swarm.UpdateStateRollbackStarted, message
-	c.UpdateStatus = &st
+	st.State = swarm.UpdateStateRollbackStarted
+	c.SetUpdate(u.b.level(), st, message, reason.Message{})
 	s.rollout = nil
 	u.b.putSpec(&c)
 	u.b.put(c.Revision())
 	u.b.wakeAt(s.id, u.b.now)
-	u.log.Warn("update rolled back", "service", s.id, "err", message)
+	u.log.Warn("update rolled back", "service", s.id, "err", message.String())
 }
 
 // finish completes the update when nothing is left to change and nothing failed for the monitoring time.
@@ -218,40 +226,42 @@ func (u *updater) finish(s *serviceInfo, r *rollout, c swarm.UpdateConfig) {
 		}
 	}
 	if n := len(r.givenUp); n > 0 {
-		u.pause(s, fmt.Sprintf("update paused because %d of %d tasks %s after %s", n, r.total, r.why(s),
+		u.pause(s, reason.Sprintf("update paused because %d of %d tasks %s after %s", n, r.total, r.why(s),
 			updateTimeout(s.service)))
 		return
 	}
 	s.rollout = nil
 	switch {
 	case inState(s.service, swarm.UpdateStateRollbackStarted):
-		u.setStatus(s, swarm.UpdateStateRollbackCompleted, "rollback completed", true)
+		u.setStatus(s, swarm.UpdateStateRollbackCompleted, reason.FromText("rollback completed"), true)
 	case r.moves:
-		u.setStatus(s, swarm.UpdateStateCompleted, fmt.Sprintf("rebalance completed: %s moved", tasks(r.total)), true)
+		moved := reason.Sprintf("rebalance completed: %s moved", tasks(r.total))
+		u.setStatus(s, swarm.UpdateStateCompleted, moved, true)
 	default:
-		u.setStatus(s, swarm.UpdateStateCompleted, "update completed", true)
+		u.setStatus(s, swarm.UpdateStateCompleted, reason.FromText("update completed"), true)
 	}
 	u.log.Info("update completed", "service", s.id)
 }
 
 // setStatus drafts the service's update status. The end of an update is the end of a rebalance, too.
-func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message string, end bool) {
+func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message reason.Message, end bool) {
 	u.b.together()
 	c := *s.service
 	now := u.b.now
-	st := swarm.UpdateStatus{State: to, Message: message, StartedAt: &now}
+	st := swarm.UpdateStatus{State: to, StartedAt: &now}
+	previous := s.service.UpdateMessage()
 	if is := s.service.UpdateStatus; is != nil && is.StartedAt != nil && to != swarm.UpdateStateUpdating {
 		st.StartedAt = is.StartedAt
-		st.Message += noteOf(is.Message)
+		message = message.WithNote(previous.Note)
 	}
 	if to == swarm.UpdateStateCompleted || to == swarm.UpdateStateRollbackCompleted {
 		st.CompletedAt = &now
 	}
-	c.UpdateStatus, c.RollbackCause = &st, ""
-	if is := s.service.UpdateStatus; to == swarm.UpdateStateRollbackCompleted && u.b.reached(state.UnreachableLevel) &&
-		strings.HasPrefix(is.Message, rolledBack) {
-		c.RollbackCause = strings.TrimSuffix(is.Message[len(rolledBack):], noteOf(is.Message))
+	var rollbackCause reason.Message
+	if to == swarm.UpdateStateRollbackCompleted && u.b.reached(state.UnreachableLevel) {
+		rollbackCause = previous.WithNote("").Cause()
 	}
+	c.SetUpdate(u.b.level(), st, message, rollbackCause)
 	switch moves := c.Rebalance != nil; {
 	case moves || !end:
 	case to == swarm.UpdateStatePaused:
@@ -265,28 +275,15 @@ func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message string
 	u.b.put(&c)
 }
 
-// stopsFirstNote ends the status of an update that has stopped a task first, although its order is start-first.
-// So does keptNote.
-const stopsFirstNote, keptNote = "; " + state.WhyStopsFirst, "; " + state.WhyKeptStopsFirst
-
-// noteOf returns the note at the end of a status, or "".
-func noteOf(message string) string {
-	for _, note := range []string{stopsFirstNote, keptNote, inTheWayNote} {
-		if strings.HasSuffix(message, note) {
-			return note
-		}
+// note ends the status of the update in progress with a note. NoteInTheWay stays, because oldStopsFirst reads it.
+func (u *updater) note(s *serviceInfo, note reason.Note) {
+	message := s.service.UpdateMessage()
+	if s.service.UpdateStatus == nil || message.Note == note || message.Note == reason.NoteInTheWay {
+		return
 	}
-	return ""
-}
-
-// note ends the status of the update in progress with a note. inTheWayNote stays, because oldStopsFirst reads it.
-func (u *updater) note(s *serviceInfo, note string) {
-	if is := s.service.UpdateStatus; is != nil && noteOf(is.Message) != note && noteOf(is.Message) != inTheWayNote {
-		c, st := *s.service, *is
-		st.Message = strings.TrimSuffix(st.Message, noteOf(st.Message)) + note
-		c.UpdateStatus = &st
-		u.b.put(&c)
-	}
+	c := *s.service
+	c.SetUpdate(u.b.level(), *c.UpdateStatus, message.WithNote(note), reason.Message{})
+	u.b.put(&c)
 }
 
 func tasks(n int) string {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
 )
@@ -108,7 +109,7 @@ func (s *scheduler) awaitSnapshots(r *revisionInfo, tasks []queued) []queued {
 		for _, set := range sets {
 			mounts := slices.ContainsFunc(volumes, func(name string) bool { return slices.Contains(set.Volumes, name) })
 			if volumeset.AwaitsSnapshot(x.view, set, service, mounts) {
-				s.refuse(q.task.Task, "waits for a snapshot of volume "+set.Name())
+				s.refuse(q.task.Task, reason.Sprintf("waits for a snapshot of volume %s", set.Name()))
 				return true
 			}
 		}

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/schedtest"
@@ -36,6 +38,8 @@ type world struct {
 	mu   sync.Mutex
 	prop *rafttest.Proposer
 	last uint64 // the last accepted index
+	// wasOlder is set once the swarm was below state.ReasonLevel, so that messages may lack their marks.
+	wasOlder bool
 }
 
 var epoch = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -120,6 +124,7 @@ func (w *world) try(ops ...state.Op) error {
 
 // settle makes passes until there is nothing left to do now.
 func (w *world) settle() {
+	defer w.checkViewer()
 	w.t.Helper()
 	for range 1000 {
 		if err := w.loop.awaitCommits(w.ctx, w.seen(), w.in); err != nil {
@@ -168,6 +173,9 @@ func (w *world) report(id string, s swarm.TaskState, message string) bool {
 	}
 	c := t.Clone()
 	c.Status = swarm.TaskStatus{Timestamp: w.clock.Now(), State: s, Message: message, PortStatus: t.Status.PortStatus}
+	if strings.HasPrefix(message, "does not answer") { // as a worker reports a failed probe
+		c.Reasons = reason.TableOf(reason.Public(message).As(reason.NotServing))
+	}
 	if s == swarm.TaskStateFailed || s == swarm.TaskStateRejected {
 		c.Status.Message, c.Status.Err = string(s), message
 	}

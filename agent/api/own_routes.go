@@ -126,8 +126,7 @@ func (s *Server) dryRun(ctx context.Context, w http.ResponseWriter, r *http.Requ
 		var answer ownapi.DryRunResponse
 		for i, c := range req.Changes {
 			if name := createdNetwork(c); name != "" && s.engine.localNetwork(name) {
-				answer.Refused = append(answer.Refused, ownapi.Refusal{Change: i,
-					Message: control.NameTaken(name).Error()})
+				answer.Refused = append(answer.Refused, ownapi.NewRefusal(i, control.NameTaken(name)))
 			}
 		}
 		if len(answer.Refused) > 0 {

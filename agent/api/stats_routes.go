@@ -9,6 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -67,11 +68,14 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 func (s *Server) addServiceFacts(out *ownapi.Stats, v state.View) {
 	out.Volumes, out.VolumeSets, out.Paths = state.ServiceVolumes(v), v.VolumeSets(), state.ServicePaths(v)
 	out.Rollbacks = map[string]string{}
+	var causes []reason.Message
 	for _, service := range v.Services() {
 		if service.RollbackCause != "" && service.UpdateStatus != nil {
 			out.Rollbacks[service.ID] = service.RollbackCause
+			causes = append(causes, service.Reasons.Of(service.RollbackCause))
 		}
 	}
+	out.Reasons = reason.TableOf(causes...)
 	out.LeftBehind, out.FailedDeploys = control.LeftBehind(v, s.cfg.Now()), control.FailedDeploys(v)
 	if c := v.Cluster(); c != nil && c.Backups != nil {
 		out.Backups = &c.Backups.BackupStatus

@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/integration/goldentest"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -341,6 +342,7 @@ func TestViewerStats(t *testing.T) {
 		r.Problem, r.Command = "", ""
 		all.TroubledRecords[host] = r
 	}
+	all.Reasons = ""     // a viewer gets another table
 	all.VolumeSets = nil // TestViewerVolumeSets
 	node := goldentest.Filled[ownapi.NodeHistory]()
 	node.Now.EngineError, node.Now.Disks[0].Path = "", ""
@@ -356,6 +358,28 @@ func TestViewerStats(t *testing.T) {
 		whole, _ := json.Marshal(answer)
 		if got, err := rule.Reduce(whole); err != nil || len(got) != len(whole)+1 {
 			t.Errorf("%s: %v: list the new fields in ownapi/allowlist\n got %s\nwant %s", route, err, got, whole)
+		}
+	}
+}
+
+// TestViewerSeesWhyTaskWaits: a message needs no list. The scenarios of sched check the marks of each such message.
+func TestViewerSeesWhyTaskWaits(t *testing.T) {
+	t.Parallel()
+	fc := newFakeCluster(t)
+	n := peopleNode(t, fc)
+	_, c := start(t, Config{Node: n})
+	const public = "waits for node node1, which has its volume pgdata: insufficient resources on 1 node"
+	why := reason.Sprintf(public+": %s", reason.Private(hidden))
+	id := create(t, c, spec("db"))
+	addTask(t, fc, id, "task1", 1, swarm.TaskStatePending, swarm.TaskStateRunning, func(task *state.Task) {
+		task.NodeID = ""
+		task.SetMessages(state.ReasonLevel, task.StatusMessage(), why)
+	})
+	viewer := addPerson(t, socketOf(c), n, access.Rights{Name: "viewer", Role: access.Viewer})
+	for _, request := range []string{"GET /tasks", "GET /meshswarm/services/db/explain"} {
+		_, text := viewer.do(t, request, "")
+		if !strings.Contains(text, public+" "+access.Hidden) || strings.Contains(text, hidden) {
+			t.Errorf("%s: %s", request, text)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
@@ -124,7 +125,7 @@ func (t *term) checkLevel(r *http.Request, id string) error {
 		return refusal
 	}
 	n := old.Clone()
-	n.Status.Message = refusal.Error()
+	n.SetMessage(view.Level(), reason.FromError(refusal))
 	state.SetProgram(&n.Description, state.Program{Level: rpc.LevelOf(r)})
 	_, err := t.cfg.Proposer.Propose(r.Context(), state.Batch{
 		Ops:  []state.Op{{Action: state.Update, Object: n, Expected: old.Modified}},

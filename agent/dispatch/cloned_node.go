@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -76,7 +77,7 @@ func (s *session) refuseClone(ctx context.Context) error {
 	}
 	s.term.refuse(s.node, "session", "session refused: a copy of the node's data runs on another machine",
 		"addr", here, "peer", there)
-	old.noteClone(state.CopyRefused(there, here))
+	old.noteClone(reason.Public(state.CopyRefused(there, here)).As(reason.Cloned))
 	if err := s.send(downMessage{CopyOf: there}); err != nil {
 		return err
 	}
@@ -84,16 +85,16 @@ func (s *session) refuseClone(ctx context.Context) error {
 	return ErrCopy
 }
 
-// noteClone makes a text the message of the node's status for cloneNoted.
-func (s *session) noteClone(text string) {
+// noteClone makes a note the message of the node's status for cloneNoted.
+func (s *session) noteClone(note reason.Message) {
 	s.schedule(func() {
-		s.cloneNote, s.changed = text, true
+		s.cloneNote, s.changed = note, true
 		s.factsVersion++
 		if s.cloneTimer != nil {
 			s.cloneTimer.Stop()
 		}
-		if text != "" {
-			s.cloneTimer = time.AfterFunc(cloneNoted, func() { s.noteClone("") })
+		if !note.Empty() {
+			s.cloneTimer = time.AfterFunc(cloneNoted, func() { s.noteClone(reason.Message{}) })
 		}
 	})
 }

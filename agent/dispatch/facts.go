@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
@@ -170,9 +172,7 @@ func (s *session) register(ctx context.Context) error {
 		}
 		n := s.describe(old, facts)
 		n.BindSources = mergeSources(old.BindSources, facts.BindSources, watched)
-		if n.Status.Message == "" {
-			n.Status.Message = note
-		}
+		n.SetMessage(view.Level(), cmp.Or(facts.engineProblem(), note))
 		ops := endDrill(view.Cluster(), old)
 		if other := nodeChangingKey(view, n); n.Mesh.NextKey != "" && other != nil {
 			if s.term.keyChangeOverdue(other) {
@@ -269,6 +269,17 @@ func withoutNextKey(n *state.Node) *state.Node {
 	return next
 }
 
+// engineProblem returns why the node can run no task, if that is so.
+func (f Facts) engineProblem() reason.Message {
+	switch {
+	case f.EngineError != "":
+		return reason.Sprintf("its container engine does not answer: %s", reason.FromText(f.EngineError))
+	case f.StartError != "" && !f.Leaving:
+		return reason.Sprintf("%s: %s", state.NoStart, reason.FromText(f.StartError)).As(reason.NoStart)
+	}
+	return reason.Message{}
+}
+
 // describe returns the node as it should be stored.
 func (s *session) describe(old *state.Node, f Facts) *state.Node {
 	n := old.Clone()
@@ -281,11 +292,8 @@ func (s *session) describe(old *state.Node, f Facts) *state.Node {
 		state.SetProgram(&n.Description, state.ProgramOf(f.Description))
 	}
 	n.Status = swarm.NodeStatus{State: swarm.NodeStateReady, Addr: f.Addr}
-	if f.EngineError != "" {
-		n.Status.State, n.Status.Message = swarm.NodeStateDisconnected,
-			"its container engine does not answer: "+f.EngineError
-	} else if f.StartError != "" && !f.Leaving {
-		n.Status.State, n.Status.Message = swarm.NodeStateDisconnected, state.NoStart+": "+f.StartError
+	if problem := f.engineProblem(); !problem.Empty() {
+		n.Status.State, n.Status.Message = swarm.NodeStateDisconnected, problem.String()
 	}
 	if n.Status.Addr == "" {
 		n.Status.Addr = s.addr

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -190,7 +191,7 @@ func (t *term) markDown(ctx context.Context, nodes []string) error {
 			}
 			n = n.Clone()
 			n.Status.State = swarm.NodeStateDown
-			n.Status.Message = errSilent.Error()
+			n.SetMessage(view.Level(), reason.FromError(errSilent))
 			n.Down = batch.Time
 			if t.crashed(id) {
 				n.Downs = append(n.Downs, batch.Time)

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -53,6 +54,8 @@ type Facts struct {
 type TaskStatus struct {
 	TaskID string           `json:"TaskID"`
 	Status swarm.TaskStatus `json:"Status"`
+	// Reasons belongs to the texts of Status. Workers up to 0.4 send none, and leaders up to 0.4 ignore it.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 
 // LogRequest requests the output of a task from its node.

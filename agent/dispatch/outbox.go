@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -28,8 +29,9 @@ type outbox struct {
 }
 
 type unackedStatus struct {
-	status swarm.TaskStatus
-	gen    uint64
+	status  swarm.TaskStatus
+	reasons reason.Table
+	gen     uint64
 }
 
 func newOutbox() *outbox {
@@ -38,12 +40,14 @@ func newOutbox() *outbox {
 
 // put adds a status. It is dropped if a more advanced one of the same task is waiting already.
 func (o *outbox) put(taskID string, st swarm.TaskStatus) {
-	st = trim(st)
+	whole, reasons := state.UnpackReasons(st)
+	st = trim(whole)
+	reasons = reason.TableOf(trimmedMessages(whole, st, reasons))
 	o.mu.Lock()
 	old, ok := o.latest[taskID]
 	if !ok || state.Rank(st.State) >= state.Rank(old.status.State) {
 		o.gen++
-		o.latest[taskID] = unackedStatus{st, o.gen}
+		o.latest[taskID] = unackedStatus{st, reasons, o.gen}
 	}
 	o.mu.Unlock()
 	wakeup.Send(o.wake)
@@ -62,11 +66,11 @@ func (o *outbox) take() (batch uint64, statuses []TaskStatus) {
 	size := 0
 	for _, id := range ids {
 		e := o.latest[id]
-		size += len(e.status.Message) + len(e.status.Err) + 1<<10
+		size += len(e.status.Message) + len(e.status.Err) + len(e.reasons) + 1<<10
 		if len(statuses) == maxOps || (size > maxBatchText && len(statuses) > 0) {
 			break
 		}
-		statuses = append(statuses, TaskStatus{TaskID: id, Status: e.status})
+		statuses = append(statuses, TaskStatus{TaskID: id, Status: e.status, Reasons: e.reasons})
 		o.inFlight[id] = e.gen
 	}
 	o.batch++

@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/sched/assign"
 	"github.com/meshswarm/meshswarm/secrets"
 )
@@ -59,10 +60,10 @@ type session struct {
 	ack          uint64
 	lowWaterMark uint64 // to be sent; 0: none
 	toOpen       []openRequest
-	mustRenew    bool        // the node must get a certificate of another CA now
-	heard        time.Time   // when the last message came, by the machine's clock
-	cloneNote    string      // see noteClone
-	cloneTimer   *time.Timer // ends cloneNote
+	mustRenew    bool           // the node must get a certificate of another CA now
+	heard        time.Time      // when the last message came, by the machine's clock
+	cloneNote    reason.Message // see noteClone
+	cloneTimer   *time.Timer    // ends cloneNote
 }
 
 // maxMessages limits the messages of one node in a second.
@@ -100,7 +101,7 @@ func (d *Dispatcher) ServeSession(w http.ResponseWriter, r *http.Request) {
 	s := newSession(t, peer, r.RemoteAddr, stream)
 	err = s.serve(r.Context())
 	t.removeSession(s)
-	s.noteClone("")
+	s.noteClone(reason.Message{})
 	d.log.Debug("session ended", "node", s.node, "addr", s.addr, "err", err)
 }
 

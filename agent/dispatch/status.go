@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -203,6 +204,8 @@ func (t *term) batchOf(reports []report) state.Batch {
 				t.metrics.dropped.WithLabelValues(string(verdict)).Inc()
 				continue
 			}
+			message, failure := trimmedMessages(st.Status, next.Status, st.Reasons)
+			next.SetMessages(view.Level(), message, failure)
 			next.AppliedAt = batch.Time
 			if st.Status.State == swarm.TaskStateRunning && next.RunningAt.IsZero() {
 				next.RunningAt = batch.Time
@@ -278,6 +281,17 @@ func trim(st swarm.TaskStatus) swarm.TaskStatus {
 		st.PortStatus.Ports = st.PortStatus.Ports[:maxPorts]
 	}
 	return st
+}
+
+// trimmedMessages returns the message and the error of a status after trim. reasons belongs to the whole one.
+func trimmedMessages(whole, trimmed swarm.TaskStatus, reasons reason.Table) (message, failure reason.Message) {
+	of := func(before, after string) reason.Message {
+		if before == after {
+			return reasons.Of(before)
+		}
+		return reasons.Of(before).Reworded(reason.FromText(after))
+	}
+	return of(whole.Message, trimmed.Message), of(whole.Err, trimmed.Err)
 }
 
 // sameStatus compares two statuses without their times.

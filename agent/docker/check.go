@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
@@ -116,7 +115,7 @@ func (e *Executor) engineHas(ctx context.Context, path string) (bool, error) {
 	switch {
 	case err == nil:
 		return true, e.removeContainer(context.WithoutCancel(ctx), made.ID)
-	case strings.Contains(err.Error(), "does not exist"), strings.Contains(err.Error(), "no such file"):
+	case isMissingSource(err):
 		return false, nil
 	}
 	return false, wrap("look for "+path, err)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -25,7 +26,7 @@ const killMargin = 15 * time.Second
 
 var (
 	errGone      = errors.New("the task's container is gone")
-	errUnhealthy = errors.New("dockerexec: unhealthy container") // Swarm's text
+	errUnhealthy = reason.Errorf("dockerexec: unhealthy container") // Swarm's text
 	errMemory    = errors.New("out of memory: the container reached its memory limit, or the node ran out")
 )
 

@@ -3,7 +3,6 @@ package docker
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -17,13 +16,14 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/internal/database"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // What happens to a task's copies when it starts and stops.
 
 // errOtherCopy means that a container has to be created again. Usually the old task has written on its way out.
-var errOtherCopy = task.Temporary(errors.New("a task has changed another copy of its volume"))
+var errOtherCopy = task.Temporary(reason.Errorf("a task has changed another copy of its volume"))
 
 // killedCode is the exit code of a container that has not stopped in time.
 const killedCode = 137
@@ -136,10 +136,12 @@ func (s starter) release(files *swarm.SecretReference) seed.Release {
 
 // awaitOldTasks returns an error that has the leader stop the tasks that are in the way.
 func awaitOldTasks(format string, args ...any) error {
-	return task.Temporary(oldTasksError{fmt.Errorf(format, args...)})
+	return task.Temporary(oldTasksError{reason.Errorf(format, args...)})
 }
 
 type oldTasksError struct{ error }
+
+func (e oldTasksError) Unwrap() error { return e.error }
 
 func (oldTasksError) Is(target error) bool { return target == task.ErrOldTasksRun }
 

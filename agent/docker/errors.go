@@ -46,6 +46,12 @@ func away(err error) bool {
 		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNREFUSED)
 }
 
+// isMissingSource reports whether an engine has refused a bind mount because its source is missing. Docker and Podman
+// say that in words alone.
+func isMissingSource(err error) bool {
+	return strings.Contains(err.Error(), "does not exist") || strings.Contains(err.Error(), "no such file")
+}
+
 // deniedPull matches what engines say when a registry wants a login. The errors of a pull come as text alone.
 var deniedPull = regexp.MustCompile(`(?i)access denied|denied:|unauthorized|authentication required|no basic auth`)
 

@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -56,7 +57,7 @@ func (e *Executor) fetchFilesImage(ctx context.Context, name string) (id string,
 	}
 	err := image.ErrNowhere
 	if e.cfg.Images != nil {
-		task.Progress(ctx, "copying the project's files from another node")
+		task.ProgressMessage(ctx, reason.Public("copying the project's files from another node"))
 		id, err = e.cfg.Images.Copy(ctx, image.DigestOf(name), name, func(string) {})
 	}
 	if err != nil {

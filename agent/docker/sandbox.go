@@ -23,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -316,7 +317,7 @@ func (sb *taskSandbox) devices() ([]sandbox.DeviceSpec, error) {
 		}
 		n, ok := sb.e.cfg.Networks(a.NetworkID)
 		if !ok {
-			return nil, task.Temporary(fmt.Errorf("network %s is not known to this node yet", a.NetworkID))
+			return nil, task.Temporary(reason.Errorf("network %s is not known to this node yet", a.NetworkID))
 		}
 		d := sandbox.DeviceSpec{NetworkID: a.NetworkID, Addrs: a.Addresses, MTU: cmp.Or(n.MTU, sb.e.cfg.MTU)}
 		d.Gateways = gateways(a.Addresses, n.Gateways)

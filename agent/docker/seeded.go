@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -155,7 +156,7 @@ func (e *Executor) createCopy(ctx context.Context, inv *inventory, c *seed.Copy,
 		return wrap("create volume "+c.Volume, err)
 	}
 	if v.Labels[labelCopy] != c.Labels[labelCopy] {
-		return task.Temporary(fmt.Errorf("something else has just created volume %s", c.Volume))
+		return task.Temporary(reason.Errorf("something else has just created volume %s", c.Volume))
 	}
 	inv.volumes = append(inv.volumes, &v)
 	inv.add(c)

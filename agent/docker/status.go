@@ -2,7 +2,6 @@ package docker
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // statusAge is how long Status may use what was seen of a container before.
@@ -87,20 +87,25 @@ func healthOutput(printed string) string {
 // unhealthyError returns errUnhealthy with the healthOutput of the last failed health check. The state must be from
 // before the container was stopped, because that makes a running check fail, too.
 func unhealthyError(st *container.State) error {
+	return reason.Errorf("%w%s", errUnhealthy, failedCheck(st))
+}
+
+// failedCheck returns a colon and the result of the last failed health check, or nothing.
+func failedCheck(st *container.State) reason.Message {
 	if st.Health == nil {
-		return errUnhealthy
+		return reason.Message{}
 	}
 	for _, check := range slices.Backward(st.Health.Log) {
 		if check == nil || check.ExitCode == 0 {
 			continue
 		}
-		out := healthOutput(check.Output)
-		if out == "" {
-			return fmt.Errorf("%w: the health check exited with %d and printed nothing", errUnhealthy, check.ExitCode)
+		result := reason.Sprintf("health check exited with %d and printed nothing", check.ExitCode)
+		if out := healthOutput(check.Output); out != "" {
+			result = reason.Sprintf("health check exited with %d: %s", check.ExitCode, reason.Private(out))
 		}
-		return fmt.Errorf("%w: the health check exited with %d: %s", errUnhealthy, check.ExitCode, out)
+		return reason.Sprintf(": the %s", result.AsCause())
 	}
-	return errUnhealthy
+	return reason.Message{}
 }
 
 // A task's program cannot end its sandbox, and the node stops that only after it has seen the task's end. So a sandbox

@@ -3,13 +3,12 @@ package docker
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
 
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -33,18 +32,21 @@ func (c *controller) unhealthy(ctx context.Context, cause error) error {
 func (c *controller) unhealthyAtStart(ctx context.Context, found *container.InspectResponse) error {
 	cause, check := unhealthyError(found.State), found.Config.Healthcheck
 	if !state.HabitSlowStart.In(c.task.ServiceLabels) || check != nil && check.StartPeriod > 0 {
-		return c.unhealthy(ctx, fmt.Errorf("%w; correct the check, or for a slow start raise its start_period", cause))
+		return c.unhealthy(ctx, reason.Errorf("%w; correct the check, or for a slow start raise its start_period",
+			cause))
 	}
 	limit := state.UpdateTimeout(c.task.ServiceLabels)
 	left := time.Until(timeOf(found.State.StartedAt).Add(limit))
 	if left <= 0 {
-		return c.unhealthy(ctx, fmt.Errorf("%w; %s%s", cause, state.NeverHealthy, limit))
+		never := reason.Sprintf("%s%s", state.NeverHealthy, limit).As(reason.NeverHealthy)
+		return c.unhealthy(ctx, reason.Errorf("%w; %s", cause, never))
 	}
 	c.patience = time.After(left)
 	if !c.slow {
 		c.slow = true
-		task.Progress(ctx, fmt.Sprintf("%s%s; it has %s to pass, or the check's start_period", state.NotHealthyYet,
-			strings.TrimPrefix(cause.Error(), errUnhealthy.Error()), limit))
+		message := reason.Sprintf("%s%s; it has %s to pass, or the check's start_period", state.NotHealthyYet,
+			failedCheck(found.State), limit)
+		task.ProgressMessage(ctx, message.As(reason.NotHealthyYet))
 	}
 	return nil
 }

@@ -2,7 +2,6 @@ package docker
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -52,8 +52,9 @@ func (e *Executor) checkWriters(ctx context.Context, spec *swarm.ContainerSpec) 
 		if len(c.Names) > 0 {
 			name = strings.TrimPrefix(c.Names[0], "/")
 		}
-		return task.Temporary(fmt.Errorf("waits because container %s of %s writes to volume %s: run %s, or mount the "+
-			"volume read-only", name, owner, c.Mounts[i].Name, remedy))
+		return task.Temporary(reason.Errorf("waits because container %s of %s writes to volume %s: run %s, or mount "+
+			"the volume read-only", reason.Private(name), reason.Private(owner), c.Mounts[i].Name,
+			reason.Private(remedy)))
 	}
 	return nil
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -119,7 +120,7 @@ func (e *Executor) incomplete() []string {
 
 func (e *Executor) checkComplete(name string) error {
 	if slices.Contains(e.incomplete(), name) {
-		return task.Temporary(fmt.Errorf("waits until volume %s has been filled", name))
+		return task.Temporary(reason.Errorf("waits until volume %s has been filled", name))
 	}
 	return nil
 }

@@ -1,14 +1,15 @@
 package task
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -62,8 +63,11 @@ func Warn(ctx context.Context, text string) {
 
 // Progress reports how far a Controller's call is: the message is in the task's status until the next step. ctx is the
 // call's, and so is the goroutine. Each new message goes to the managers, so call Progress every few seconds at most.
-func Progress(ctx context.Context, message string) {
-	if setMessage, ok := ctx.Value(progressKey{}).(func(string)); ok {
+func Progress(ctx context.Context, message string) { ProgressMessage(ctx, reason.FromText(message)) }
+
+// ProgressMessage is Progress for a message that has marks or a reason.
+func ProgressMessage(ctx context.Context, message reason.Message) {
+	if setMessage, ok := ctx.Value(progressKey{}).(func(reason.Message)); ok {
 		setMessage(message)
 	}
 }
@@ -102,11 +106,14 @@ type ExitError struct {
 	Cause error
 }
 
-func (e *ExitError) Error() string {
-	if e.Cause != nil {
-		return fmt.Sprintf("task: non-zero exit (%d): %v", e.Code, e.Cause)
+func (e *ExitError) Error() string { return e.message().String() }
+
+func (e *ExitError) message() reason.Message {
+	if e.Cause == nil {
+		return reason.Sprintf("task: non-zero exit (%d)", e.Code).As(reason.Exited)
 	}
-	return fmt.Sprintf("task: non-zero exit (%d)", e.Code)
+	m := reason.Sprintf("task: non-zero exit (%d): %v", e.Code, e.Cause)
+	return m.As(cmp.Or(m.Code, reason.Killed))
 }
 
 func (e *ExitError) Unwrap() error { return e.Cause }

@@ -101,7 +101,8 @@ func (r *runner) restart(ctx context.Context, o order) error {
 		return errIdle
 	}
 	if endedItself(r.status.State) {
-		r.setWaiting("it starts again after a delay: " + allowlist.Text(cmp.Or(r.status.Err, r.status.Message)))
+		why := r.reasons.Of(cmp.Or(r.status.Err, r.status.Message))
+		r.setWaiting("it starts again after a delay: " + allowlist.Shown(why))
 	} else {
 		r.setWaiting(whyRestarting)
 	}
@@ -188,6 +189,7 @@ func (r *runner) claimRestart() bool {
 		return false
 	}
 	r.status = swarm.TaskStatus{Timestamp: time.Now().UTC(), State: swarm.TaskStateAccepted, Message: "accepted"}
+	r.reasons = ""
 	r.restarted = true
 	r.waiting = whyRestarting
 	w.statuses[r.id] = r.status

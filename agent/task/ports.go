@@ -3,7 +3,6 @@ package task
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -14,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -48,23 +48,24 @@ func (r *runner) start(ctx context.Context) error {
 		if len(t.Task.Networks) == 0 {
 			return 0, false
 		}
-		o, text := r.readiness(ctx, t, probes, waited)
-		if text == "" {
+		o, lacks := r.readiness(ctx, t, probes, waited)
+		if lacks.Empty() {
 			r.status.PortStatus = o.PortStatus()
 			return 0, false
 		}
-		if waited > quietWait && text != r.status.Message && messages < maxMessages && ctx.Err() == nil {
+		isNews := lacks.String() != r.status.Message
+		if waited > quietWait && isNews && messages < maxMessages && ctx.Err() == nil {
 			messages++
-			r.setMessage(text)
+			r.setMessage(lacks)
 		}
 		return min(max(waited/10, minLook), maxReadyLook), true
 	})
 }
 
-// readiness returns what is known about a task that has started, and what it still lacks; "" if it is ready.
+// readiness returns what is known about a task that has started, and what it still lacks, if anything.
 func (r *runner) readiness(
 	ctx context.Context, t state.AssignedTask, probes *prober, waited time.Duration,
-) (o state.Observed, lacks string) {
+) (o state.Observed, lacks reason.Message) {
 	want := t.Task.Readiness
 	all, err := r.w.cfg.Listeners(ctx, r.id)
 	missing := without(t.FormerPorts.Sites(t.ServiceLabels), want.Except)
@@ -97,7 +98,7 @@ func (r *runner) wait(ctx context.Context) error {
 	defer probes.close()
 	return r.watchWhile(ctx, func() (time.Duration, bool) {
 		if text := warning.Load(); text != nil {
-			r.setError(*text)
+			r.setError(reason.FromText(*text))
 		}
 		t, was := r.task(), r.status.PortStatus
 		r.lookForVolumes(ctx)
@@ -117,7 +118,7 @@ func (r *runner) wait(ctx context.Context) error {
 		o.Probes, probing = probes.follow(ctx, r.probedSites(t), o)
 		r.status.PortStatus = o.PortStatus()
 		if !slices.Equal(was.Ports, r.status.PortStatus.Ports) {
-			r.w.publish(r.id, r.status)
+			r.publish()
 		}
 		if r.w.cfg.Listeners == nil || !missing() && probing {
 			return 0, true
@@ -179,7 +180,7 @@ func (r *runner) noteOldTasks(waits bool) {
 	if o.AwaitsOldTasks != waits {
 		o.AwaitsOldTasks = waits
 		r.status.PortStatus = o.PortStatus()
-		r.w.publish(r.id, r.status)
+		r.publish()
 	}
 }
 
@@ -223,8 +224,8 @@ func without(ports, others []uint16) []uint16 {
 }
 
 // notListening is the message of a task that lacks a port, and has these listeners, or this error in their place.
-func notListening(port uint16, all []netip.AddrPort, err error) string {
-	text := state.NotListening + strconv.Itoa(int(port))
+func notListening(port uint16, all []netip.AddrPort, err error) reason.Message {
+	text := reason.Sprintf(state.NotListening+"%d", port).With(reason.Reason{Code: reason.NotServing, Port: port})
 	var names []string
 	for _, at := range all {
 		name := strconv.Itoa(int(at.Port()))
@@ -232,7 +233,7 @@ func notListening(port uint16, all []netip.AddrPort, err error) string {
 			name = at.String()
 		}
 		if at.Port() == port { // on loopback
-			return fmt.Sprintf("%s, except on %s: make it listen on 0.0.0.0", text, at.Addr())
+			return reason.Sprintf("%s, except on %s: make it listen on 0.0.0.0", text, at.Addr())
 		}
 		names = append(names, name)
 	}
@@ -240,9 +241,9 @@ func notListening(port uint16, all []netip.AddrPort, err error) string {
 	names = slices.Compact(names)
 	switch {
 	case err != nil:
-		return fmt.Sprintf("%s, as far as is known: %v", text, err)
+		return reason.Sprintf("%s, as far as is known: %v", text, err)
 	case len(names) == 0:
-		return text + ", nor on any other"
+		return reason.Sprintf("%s, nor on any other", text)
 	}
-	return text + ", but on " + strings.Join(names[:min(len(names), maxNamed)], ", ")
+	return reason.Sprintf("%s, but on %s", text, strings.Join(names[:min(len(names), maxNamed)], ", "))
 }

@@ -2,7 +2,6 @@ package task
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -144,17 +144,17 @@ func (r *runner) awaitedSites(t state.AssignedTask) []state.Site {
 	})
 }
 
-// notAnswering returns the message for the first of the sites that has not passed, or "" if all have.
-func notAnswering(sites []state.Site, o state.Observed) string {
+// notAnswering returns the message for the first of the sites that has not passed, or nothing if all have.
+func notAnswering(sites []state.Site, o state.Observed) reason.Message {
 	for _, site := range sites {
 		switch r, ended := o.Result(site.Route(), site.Port); {
 		case !ended: // no remedy is due yet
 			host, path, _ := strings.Cut(site.Route(), "/")
-			return fmt.Sprintf("%sGET %s/%s on port %d: %s yet", state.NotAnswering, host, path, site.Port,
-				state.NoResponse)
+			m := reason.Sprintf("does not answer GET %s/%s on port %d: %s yet", host, path, site.Port, state.NoResponse)
+			return m.With(reason.Reason{Code: reason.NotServing, Port: site.Port})
 		case r.Failure != "":
 			return r.Message()
 		}
 	}
-	return ""
+	return reason.Message{}
 }

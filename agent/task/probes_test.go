@@ -79,7 +79,7 @@ func TestProbes(t *testing.T) {
 		n.assign(at)
 		n.wait(at.Task.ID, silent)
 		answer("a.test:80", "500")
-		n.wait(at.Task.ID, "starting "+result("a.test", 80, "500").Message())
+		n.wait(at.Task.ID, "starting "+result("a.test", 80, "500").Message().String())
 		answer("a.test:80", "")
 		n.awaitResults(at.Task.ID, result("a.test", 80, ""), result("b.test", 80, "503"))
 		answer("a.test:80", "500") // it is not asked again

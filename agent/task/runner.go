@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -39,6 +40,7 @@ type runner struct {
 
 	// Only the goroutine of run uses these:
 	status   swarm.TaskStatus
+	reasons  reason.Table // for the texts of status
 	ctl      Controller
 	unfreed  bool // the task ended, and its network may not be freed yet
 	drained  bool // the drain is over
@@ -61,15 +63,16 @@ type runner struct {
 
 func newRunner(w *Worker, t state.AssignedTask, known swarm.TaskStatus, stop bool) *runner {
 	r := &runner{
-		id:     t.Task.ID,
-		w:      w,
-		wake:   make(chan struct{}, 1),
-		order:  order{task: t, stop: stop},
-		log:    w.log.With("task", t.Task.ID, "service", t.Task.ServiceName, "slot", t.Task.Slot),
-		status: t.Task.Status,
+		id:      t.Task.ID,
+		w:       w,
+		wake:    make(chan struct{}, 1),
+		order:   order{task: t, stop: stop},
+		log:     w.log.With("task", t.Task.ID, "service", t.Task.ServiceName, "slot", t.Task.Slot),
+		status:  t.Task.Status,
+		reasons: t.Task.Reasons,
 	}
 	if state.Rank(known.State) >= state.Rank(r.status.State) && known.State != "" {
-		r.status = known
+		r.status, r.reasons = state.UnpackReasons(known)
 	}
 	// An earlier process may have ended after the task, and before it removed the sandbox.
 	r.unfreed = terminal(r.status.State)
@@ -186,13 +189,17 @@ func (r *runner) controller() (Controller, error) {
 	return c, nil
 }
 
-// set moves the task to a state.
-func (r *runner) set(ctx context.Context, to swarm.TaskState, message, errText string) {
+// set moves the task to a state, with Swarm's word for that step.
+func (r *runner) set(ctx context.Context, to swarm.TaskState, step string) {
+	r.setWithError(ctx, to, step, reason.Message{})
+}
+
+// setWithError moves the task to a state. text is Swarm's word for that step, or the task's present message.
+func (r *runner) setWithError(ctx context.Context, to swarm.TaskState, text string, failure reason.Message) {
+	message := r.reasons.Of(text)
 	st := swarm.TaskStatus{
 		Timestamp:       time.Now().UTC(),
 		State:           to,
-		Message:         message,
-		Err:             errText,
 		ContainerStatus: r.status.ContainerStatus,
 	}
 	if !terminal(to) {
@@ -204,35 +211,46 @@ func (r *runner) set(ctx context.Context, to swarm.TaskState, message, errText s
 		}
 	}
 	r.status = st
+	r.setMessages(message, failure)
 	r.w.transitions.WithLabelValues(string(to)).Inc()
 	level := slog.LevelDebug
-	if errText != "" {
+	if !failure.Empty() {
 		level = slog.LevelInfo
 	}
 	if r.log.Enabled(ctx, level) { // both texts may quote the task's command or its output
-		r.log.Log(ctx, level, "task "+allowlist.Text(message), "state", to, "err", allowlist.Text(errText))
+		r.log.Log(ctx, level, "task "+allowlist.Shown(message), "state", to, "err", allowlist.Shown(failure))
 	}
-	r.w.publish(r.id, st)
+	r.publish()
 }
+
+// setMessages sets both texts of the status, and their reasons.
+func (r *runner) setMessages(message, failure reason.Message) {
+	r.status.Message = message.String()
+	r.status.Err = failure.String()
+	r.reasons = reason.TableOf(message, failure)
+}
+
+// publish records and reports the status.
+func (r *runner) publish() { r.w.publish(r.id, state.PackReasons(r.status, r.reasons)) }
 
 // setMessage reports the progress of the current step.
-func (r *runner) setMessage(message string) {
-	if r.status.Message != message {
-		r.status.Message = message
-		r.w.publish(r.id, r.status)
+func (r *runner) setMessage(message reason.Message) {
+	if r.status.Message != message.String() {
+		r.setMessages(message, r.reasons.Of(r.status.Err))
+		r.publish()
 	}
 }
 
-// setError reports why the task stays in its state, or what is wrong while it runs; "": nothing.
-func (r *runner) setError(errText string) {
-	if r.status.Err == errText {
+// setError reports why the task stays in its state, or what is wrong while it runs. No message clears the error.
+func (r *runner) setError(failure reason.Message) {
+	if r.status.Err == failure.String() {
 		return
 	}
-	r.status.Err = errText
-	if errText != "" {
-		r.log.Warn("task has a problem", "state", r.status.State, "err", allowlist.Text(errText))
+	r.setMessages(r.reasons.Of(r.status.Message), failure)
+	if !failure.Empty() {
+		r.log.Warn("task has a problem", "state", r.status.State, "err", allowlist.Shown(failure))
 	}
-	r.w.publish(r.id, r.status)
+	r.publish()
 }
 
 // hurriedDrain is how long a drain may continue when the whole node stops.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -37,7 +38,7 @@ func (r *runner) advance(ctx context.Context, o order) error {
 	}
 	switch r.status.State {
 	case swarm.TaskStateAccepted:
-		r.set(ctx, swarm.TaskStatePreparing, "preparing", "")
+		r.set(ctx, swarm.TaskStatePreparing, "preparing")
 		return nil
 	case swarm.TaskStatePreparing:
 		return r.try(ctx, r.prepare, swarm.TaskStateReady, "prepared")
@@ -46,7 +47,7 @@ func (r *runner) advance(ctx context.Context, o order) error {
 			return errIdle
 		}
 		if id := r.w.conflicting(o.task); id != "" {
-			r.setError("waits until task " + id + " has stopped, which uses the same files")
+			r.setError(reason.Sprintf("waits until task %s has stopped, which uses the same files", id))
 			return errConflict
 		}
 		if permit := r.w.cfg.Permit; permit != nil {
@@ -54,14 +55,14 @@ func (r *runner) advance(ctx context.Context, o order) error {
 				return r.fail(ctx, err)
 			}
 		}
-		r.set(ctx, swarm.TaskStateStarting, "starting", "")
+		r.set(ctx, swarm.TaskStateStarting, "starting")
 		return nil
 	case swarm.TaskStateStarting:
 		return r.try(ctx, r.start, swarm.TaskStateRunning, "started")
 	case swarm.TaskStateRunning:
 		return r.watch(ctx, ctl)
 	}
-	r.set(ctx, swarm.TaskStateAccepted, "accepted", "")
+	r.set(ctx, swarm.TaskStateAccepted, "accepted")
 	return nil
 }
 
@@ -78,7 +79,7 @@ func (r *runner) try(ctx context.Context, f func(context.Context) error, to swar
 	if err := r.step(ctx, f); err != nil {
 		return r.fail(ctx, err)
 	}
-	r.set(ctx, to, message, "")
+	r.set(ctx, to, message)
 	return nil
 }
 
@@ -88,7 +89,7 @@ func (r *runner) watch(ctx context.Context, ctl Controller) error {
 		if _, err := ctl.Status(ctx); err != nil {
 			return r.fail(ctx, Temporary(err))
 		}
-		r.setError("")
+		r.setError(reason.Message{})
 	}
 	return r.fail(ctx, r.step(ctx, r.wait))
 }
@@ -97,31 +98,47 @@ func (r *runner) watch(ctx context.Context, ctl Controller) error {
 func (r *runner) fail(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, errFinished):
-		return r.end(ctx, swarm.TaskStateComplete, "finished", "")
+		return r.end(ctx, swarm.TaskStateComplete, "finished", reason.Message{})
 	case errors.Is(err, errOrder) || ctx.Err() != nil:
 		return errOrder
 	case errors.Is(err, ErrTemporary), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		r.setError(err.Error())
+		r.setError(describe(err))
 		return err
 	case errors.Is(err, ErrRebooted), errors.Is(err, ErrInterrupted):
-		return r.end(ctx, swarm.TaskStateShutdown, "shutdown", err.Error())
+		return r.end(ctx, swarm.TaskStateShutdown, "shutdown", describe(err))
 	}
 	to := swarm.TaskStateFailed
 	if state.Rank(r.status.State) < state.Rank(swarm.TaskStateStarting) {
 		to = swarm.TaskStateRejected
 	}
-	return r.end(ctx, to, r.status.Message, err.Error())
+	return r.end(ctx, to, r.status.Message, describe(err))
+}
+
+// describe returns the message for the error of a step. It knows the errors of this package, whichever executor returns
+// them.
+func describe(err error) reason.Message {
+	m := reason.FromError(err)
+	exit, exited := errors.AsType[*ExitError](err)
+	switch {
+	case errors.Is(err, ErrRebooted), errors.Is(err, ErrInterrupted):
+		return m.As(reason.Interrupted)
+	case errors.Is(err, ErrPreStop):
+		return m.As(reason.PreStopFailed)
+	case exited && exit.Error() == m.String(): // no wrapper has added words
+		return exit.message()
+	}
+	return m
 }
 
 // end sets the last state of a task that ended by itself. Its network is freed first, because the managers give its
 // addresses to other tasks as soon as they receive the state. If that fails, it is repeated after the report.
-func (r *runner) end(ctx context.Context, to swarm.TaskState, message, errText string) error {
+func (r *runner) end(ctx context.Context, to swarm.TaskState, message string, failure reason.Message) error {
 	r.unfreed = true
 	err := r.freeNetwork(ctx)
 	if err != nil {
 		r.log.Warn("freeing the network of an ended task", "err", err)
 	}
-	r.set(ctx, to, message, errText)
+	r.setWithError(ctx, to, message, failure)
 	return nil
 }
 
@@ -130,8 +147,8 @@ func (r *runner) free(ctx context.Context) error {
 	if err := r.freeNetwork(ctx); err != nil {
 		return err
 	}
-	if r.status.Err == severed {
-		r.setError("")
+	if r.reasons.Of(r.status.Err).Code == reason.Severed {
+		r.setError(reason.Message{})
 	}
 	return nil
 }
@@ -151,7 +168,7 @@ func (r *runner) freeNetwork(ctx context.Context) error {
 func (r *runner) shutdown(ctx context.Context, o order) error {
 	ctl, err := r.controller()
 	if err != nil { // a task that cannot run here is not running
-		r.set(ctx, swarm.TaskStateShutdown, "shutdown", "")
+		r.set(ctx, swarm.TaskStateShutdown, "shutdown")
 		return nil
 	}
 	r.drain(ctx, o)
@@ -159,7 +176,7 @@ func (r *runner) shutdown(ctx context.Context, o order) error {
 		return errOrder
 	}
 	if err := ctl.Shutdown(ctx); errors.Is(err, ErrPreStop) {
-		r.set(ctx, swarm.TaskStateShutdown, "shutdown", err.Error())
+		r.setWithError(ctx, swarm.TaskStateShutdown, "shutdown", describe(err))
 		return nil
 	} else if err != nil {
 		if ctx.Err() != nil {
@@ -167,19 +184,19 @@ func (r *runner) shutdown(ctx context.Context, o order) error {
 		}
 		if r.sever(err, o) {
 			r.unfreed = true
-			r.set(ctx, swarm.TaskStateShutdown, "shutdown", severed)
+			r.setWithError(ctx, swarm.TaskStateShutdown, "shutdown", severed)
 			return nil
 		}
-		r.setError(err.Error())
+		r.setError(describe(err))
 		return err
 	}
-	r.set(ctx, swarm.TaskStateShutdown, "shutdown", "")
+	r.set(ctx, swarm.TaskStateShutdown, "shutdown")
 	return nil
 }
 
 // severed is the error of a task that counts as stopped although its container may run.
-const severed = "its container engine does not answer: the container is cut off from its networks, and is stopped " +
-	"when the engine is back"
+var severed = reason.Public("its container engine does not answer: the container is cut off from its networks, and " +
+	"is stopped when the engine is back").As(reason.Severed)
 
 // sever cuts off a task that cannot be stopped because the node has given up its engine. It reports whether another
 // task may replace it.

@@ -49,7 +49,7 @@ func (w *Worker) Waiting() (lines []string) {
 
 // whyNotRunningLocked returns "" for a task that runs, has done its work, or is on its way to its first start.
 func (r *runner) whyNotRunningLocked(t state.AssignedTask) string {
-	st := r.w.statuses[r.id]
+	st, reasons := state.UnpackReasons(r.w.statuses[r.id])
 	switch {
 	case st.State == swarm.TaskStateRunning:
 		return ""
@@ -62,7 +62,7 @@ func (r *runner) whyNotRunningLocked(t state.AssignedTask) string {
 	case t.Task.DesiredState == swarm.TaskStateReady:
 		return whyHeld
 	}
-	return cmp.Or(allowlist.Text(st.Err), r.waiting)
+	return cmp.Or(allowlist.Shown(reasons.Of(st.Err)), r.waiting)
 }
 
 // shortName names a task among those of its node.

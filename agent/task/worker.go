@@ -228,7 +228,7 @@ func (w *Worker) reconcile(ctx context.Context, g *errgroup.Group) bool {
 		}
 		r := newRunner(w, t, w.statuses[id], w.stopping)
 		w.runners[id] = r
-		w.statuses[id] = r.status
+		w.statuses[id] = state.PackReasons(r.status, r.reasons)
 		g.Go(func() error {
 			r.run(ctx)
 			w.dropRunner(r)

@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -96,7 +97,7 @@ func (o *objects) tables(old map[string]bool) snapshot {
 		}),
 		"tasks": tableOf(o.tasks, func(t *swarm.Task) (string, any) {
 			shown := t.Status.State
-			if t.Status.Message == state.UnreachableMessage {
+			if reason.TaskMessage(t).Code == reason.Unreachable {
 				shown = state.UnreachableMessage
 			}
 			return t.ID, taskRow{
@@ -144,7 +145,7 @@ func newServiceRow(s *swarm.Service) serviceRow {
 		Updated: millis(s.UpdatedAt), Update: s.UpdateStatus, Parallelism: 1, CanRollBack: s.PreviousSpec != nil,
 		PreviousImage: valueOf(valueOf(s.PreviousSpec).TaskTemplate.ContainerSpec).Image,
 		MemoryLimit:   valueOf(valueOf(task.Resources).Limits).MemoryBytes,
-		Labels:        s.Spec.Labels, StackState: s.Spec.Labels[state.LabelStackState],
+		Labels:        reason.Labeled(s.Spec.Labels), StackState: s.Spec.Labels[state.LabelStackState],
 	}
 	if u := s.Spec.UpdateConfig; u != nil {
 		row.Parallelism, row.Order = u.Parallelism, u.Order

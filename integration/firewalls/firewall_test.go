@@ -176,8 +176,8 @@ func TestUnreachedNode(t *testing.T) {
 	s.On(1, "network", "create", "app")
 	s.On(1, "service", "create", lab.Unwatched, "--name", "probe", "--mode", "global", "--network", "app",
 		"--publish", "8090:8080", "--stop-grace-period", "0s", images.Probe)
-	awaitOutput(s, 1, "no way from node1 to node2", "service", "ps", "--no-trunc", "probe")
-	awaitOutput(s, 1, "probe.node2 .* no way from node1 to node2", "service", "explain", "probe")
+	awaitOutput(s, 1, "node1 cannot reach node2", "service", "ps", "--no-trunc", "probe")
+	awaitOutput(s, 1, "probe.node2 .* node1 cannot reach node2", "service", "explain", "probe")
 	task := taskOn(s, 1, "probe")
 	for range 4 {
 		outside, err := s.FetchFrom(1, "http://127.0.0.1:8090/")

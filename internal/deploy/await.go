@@ -116,7 +116,7 @@ func (r *run) hooksPassed(s *Service) (bool, *failure) {
 		return false, nil
 	}
 	f := r.judge(s).failure
-	if f != nil && (HookFailed(f.summary) || updateFailure(s) != nil && r.change(s.Spec.Name) != nil) {
+	if f != nil && (f.ofHook || updateFailure(s) != nil && r.change(s.Spec.Name) != nil) {
 		return false, f
 	}
 	return true, nil

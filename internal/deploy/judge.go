@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -35,6 +36,8 @@ type verdict struct {
 // failure is why a deploy has failed.
 type failure struct {
 	summary string
+	// ofHook is set if a pre_start hook has ended the service's update.
+	ofHook bool
 	state.DeployFailure
 }
 
@@ -54,7 +57,7 @@ func (r *run) judge(s *Service) verdict {
 	if c != nil {
 		since = c.At
 	}
-	if f := updateFailure(s); f != nil && (c != nil || HookPending(s.UpdateStatus)) {
+	if f := updateFailure(s); f != nil && (c != nil || s.hookPending()) {
 		return verdict{failure: f}
 	}
 	switch {
@@ -90,24 +93,25 @@ func (r *run) judge(s *Service) verdict {
 
 // updateFailure returns the failure of an update that the scheduler has paused or rolled back, or nil.
 func updateFailure(s *Service) *failure {
-	var message string
+	var message reason.Message
 	switch valueOf(s.UpdateStatus).State {
 	case swarm.UpdateStatePaused, swarm.UpdateStateRollbackPaused, swarm.UpdateStateRollbackStarted:
-		message = s.UpdateStatus.Message
+		message = s.updateMessage()
 	case swarm.UpdateStateRollbackCompleted:
-		message = "update rolled back due to " + cmp.Or(s.RollbackCause, "a failure")
+		message = reason.Sprintf("update rolled back due to %s", s.Reasons.Of(cmp.Or(s.RollbackCause, "a failure")))
 	default:
 		return nil
 	}
 	var last *Task
 	for i, t := range s.Tasks {
-		tooSlow := strings.Contains(message, t.ID)
+		tooSlow := t.ID == message.ID
 		ofUpdate := !t.CreatedAt.Before(s.updateBegan()) && t.Labels[state.LabelHook] != state.OneOffName
 		if (t.failed() || tooSlow) && ofUpdate && (last == nil || last.CreatedAt.Before(t.CreatedAt)) {
 			last = &s.Tasks[i]
 		}
 	}
 	f := failureOf(s, last, "service %s: %s", s.Spec.Name, message)
+	f.ofHook = message.Code == reason.HookFailed
 	if last != nil && last.failed() { // the message says why a slow one was given up
 		f.Cause = fmt.Sprintf("task %s (%s): %s", last.name(s), last.Status.State, Reason(&last.Task))
 	}
@@ -117,7 +121,7 @@ func updateFailure(s *Service) *failure {
 // hookState says why an update waits for its hook.
 func hookState(s *Service) string {
 	for _, t := range s.Tasks {
-		if t.isHook() && t.Status.Message == state.UnreachableMessage {
+		if t.isHook() && reason.TaskMessage(&t.Task).Code == reason.Unreachable {
 			return t.Status.Err
 		}
 	}
@@ -210,7 +214,7 @@ func taskFailure(s *Service, last *Task, times int) *failure {
 func (r *run) mayNeedOthers(s *Service, f *failure) bool {
 	crashed := slices.ContainsFunc(s.Tasks, func(t Task) bool {
 		return t.ID == f.Task && t.Status.State == swarm.TaskStateFailed &&
-			!strings.Contains(t.Status.Err, state.NeverHealthy)
+			reason.TaskErr(&t.Task).Code != reason.NeverHealthy
 	})
 	if !crashed || !slices.ContainsFunc(s.Tasks, Task.wanted) {
 		return false
@@ -257,9 +261,7 @@ func (r *run) overdue(s *Service, since time.Time, detail string) *failure {
 // has started long ago, so it does not get the whole update timeout.
 func (r *run) checkSitePorts(s *Service, since time.Time, v *verdict) {
 	i := slices.IndexFunc(s.Tasks, func(t Task) bool {
-		unserved := strings.HasSuffix(t.Status.Err, state.SiteNeedsPort) ||
-			strings.HasPrefix(t.Status.Err, state.PortsStay)
-		return t.UpToDate && t.runs() && unserved
+		return t.UpToDate && t.runs() && reason.TaskErr(&t.Task).Code == reason.SiteUnserved
 	})
 	if i < 0 {
 		return
@@ -267,16 +269,17 @@ func (r *run) checkSitePorts(s *Service, since time.Time, v *verdict) {
 	t := &s.Tasks[i]
 	v.ready, v.detail = false, t.Status.Err
 	if min(r.sw.Now.Sub(since), r.sw.Now.Sub(t.Since)) > ownapi.ListenWait {
-		v.failure = failureOf(s, t, "service %s: %s: %s", s.Spec.Name, t.Status.Err, formerPort(s, t.Status.Err))
+		warning := reason.TaskErr(&t.Task)
+		v.failure = failureOf(s, t, "service %s: %s: %s", s.Spec.Name, warning, formerPort(s, warning.Port))
 	}
 }
 
-// formerPort names the previous port of the site that a warning is about, if it had one.
-func formerPort(s *Service, warning string) string {
+// formerPort names the previous port of the site that has got a port, if it had one.
+func formerPort(s *Service, port uint16) string {
 	for _, site := range state.SitesOf(s.Spec.Labels) {
 		for _, old := range state.SitesOf(valueOf(s.PreviousSpec).Labels) {
 			moved := old.Route() == site.Route() && old.Port != 0 && old.Port != site.Port
-			if moved && strings.Contains(warning, fmt.Sprint("port ", site.Port)) {
+			if moved && site.Port == port {
 				return fmt.Sprintf("until this deploy, %s used port %d; check the port in x-web", old.Route(), old.Port)
 			}
 		}

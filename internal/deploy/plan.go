@@ -259,7 +259,7 @@ func InTheWay(old, next *swarm.ServiceSpec) bool {
 func (p *planner) whyResumed(s *Service) string {
 	switch {
 	case p.d.Restores != 0:
-	case s.updateIs(swarm.UpdateStatePaused) && HookFailed(s.UpdateStatus.Message):
+	case s.pausedByHook():
 		return "its pre_start is tried again"
 	case s.updateIs(swarm.UpdateStatePaused):
 		return "its paused update is resumed"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // Swarm is what a deploy sees of the swarm at one moment.
@@ -26,9 +26,10 @@ type Swarm struct {
 type Service struct {
 	swarm.Service
 	Tasks []Task
-	// Deploy, RollbackCause and the logins are copied from state.Service.
+	// Deploy, RollbackCause, Reasons and the logins are copied from state.Service.
 	Deploy               int
 	RollbackCause        string
+	Reasons              reason.Table
 	Login, PreviousLogin string
 	// Stopped is set if its stack was stopped, until its turn to start has come.
 	Stopped bool
@@ -78,9 +79,12 @@ func (sw *Swarm) hookRuns() bool {
 // HookRuns reports whether an update of the service could interrupt a pre_start hook.
 func (s *Service) HookRuns() bool { return slices.ContainsFunc(s.Tasks, Task.runsHook) }
 
-func (s *Service) awaitsHook() bool {
-	return s.UpdateStatus != nil && s.UpdateStatus.Message == state.PreStartRuns
+// updateMessage returns the message of the service's update, if it has one.
+func (s *Service) updateMessage() reason.Message {
+	return s.Reasons.Of(valueOf(s.UpdateStatus).Message)
 }
+
+func (s *Service) awaitsHook() bool { return s.updateMessage().Code == reason.HookRuns }
 
 // hookIsStuck reports whether the hook that the service waits for finds no node, or waits for another try.
 func (s *Service) hookIsStuck() bool {
@@ -107,7 +111,7 @@ func (s *Service) updateIs(states ...swarm.UpdateState) bool {
 
 // neverRan reports whether a service, which may be nil, is new or has been held back by its hooks since its creation.
 func (s *Service) neverRan() bool {
-	return s == nil || s.PreviousSpec == nil && HookPending(s.UpdateStatus)
+	return s == nil || s.PreviousSpec == nil && s.hookPending()
 }
 
 // Running returns the spec that the service's tasks are meant to run with, and its login. That is the previous spec
@@ -120,16 +124,16 @@ func (s *Service) Running() (spec swarm.ServiceSpec, login string) {
 }
 
 func (s *Service) runsPreviousSpec() bool {
-	return s.PreviousSpec != nil && (HookPending(s.UpdateStatus) || s.updateIs(swarm.UpdateStatePaused))
+	return s.PreviousSpec != nil && (s.hookPending() || s.updateIs(swarm.UpdateStatePaused))
 }
 
-// HookFailed reports whether the message of an update says that a pre_start hook has ended it.
-func HookFailed(message string) bool { return strings.Contains(message, state.PreStartFailed) }
-
-// HookPending reports whether an update waits for a hook, or was paused by one.
-func HookPending(u *swarm.UpdateStatus) bool {
-	return u != nil && (u.Message == state.PreStartRuns || u.State == swarm.UpdateStatePaused && HookFailed(u.Message))
+// pausedByHook reports whether a pre_start hook has ended the update, which is not rolled back.
+func (s *Service) pausedByHook() bool {
+	return s.updateIs(swarm.UpdateStatePaused) && s.updateMessage().Code == reason.HookFailed
 }
+
+// hookPending reports whether the update waits for a hook, or was paused by one.
+func (s *Service) hookPending() bool { return s.awaitsHook() || s.pausedByHook() }
 
 // NameNetworks returns a spec that refers to its networks by the names that name returns for their IDs.
 func NameNetworks(spec swarm.ServiceSpec, name func(id string) string) swarm.ServiceSpec {

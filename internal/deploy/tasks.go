@@ -9,6 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -23,7 +24,7 @@ func Attempts(spec *swarm.ServiceSpec, last *swarm.Task) int {
 		limit = min(limit, int(n)+1)
 	}
 	switch {
-	case policy.Condition == swarm.RestartPolicyConditionNone, strings.Contains(last.Status.Err, state.NeverHealthy):
+	case policy.Condition == swarm.RestartPolicyConditionNone, reason.TaskErr(last).Code == reason.NeverHealthy:
 		return 1
 	case last.Status.State == swarm.TaskStateRejected:
 		return min(limit, 2)
@@ -53,7 +54,7 @@ func (t Task) runs() bool { return t.wanted() && t.Status.State == swarm.TaskSta
 // failed reports whether the task has ended through its own fault, and not with its machine.
 func (t Task) failed() bool {
 	isFailure := t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
-	return isFailure && !state.Interrupted(t.Status)
+	return isFailure && reason.TaskErr(&t.Task).Code != reason.Interrupted
 }
 
 // started reports whether the task's command has been started, or may have been.
@@ -86,9 +87,9 @@ func (t Task) name(s *Service) string {
 
 // doing says what a task that does not run yet is waiting for.
 func (t Task) doing() string {
-	hasDetail := t.Status.State == swarm.TaskStateStarting && state.DelaysStart(t.Status.Message) ||
-		t.Status.State == swarm.TaskStatePreparing && t.Status.Message != ""
-	if t.Status.Err != "" || hasDetail {
+	isDelayed := t.Status.State == swarm.TaskStateStarting && reason.TaskMessage(&t.Task).DelaysStart()
+	isPreparing := t.Status.State == swarm.TaskStatePreparing && t.Status.Message != ""
+	if t.Status.Err != "" || isDelayed || isPreparing {
 		return Reason(&t.Task)
 	}
 	return string(t.Status.State)

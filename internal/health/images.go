@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -48,13 +49,17 @@ func loginProblems(services []swarm.Service, refused []ownapi.RefusedLogin) (fou
 
 // withCause adds to the problem of an update that was paused or rolled back why its task has failed, and what to do.
 // The old tasks may still run, so that nothing else names the cause for long. failed are the swarm's failed deploys.
-func withCause(p Problem, s *swarm.Service, tasks []*swarm.Task, failed ...ownapi.FailedDeploy) Problem {
+// rollback is the cause of a rollback that has completed.
+func withCause(
+	p Problem, s *swarm.Service, rollback reason.Message, tasks []*swarm.Task, failed ...ownapi.FailedDeploy,
+) Problem {
 	if s.UpdateStatus == nil || s.UpdateStatus.State != swarm.UpdateStatePaused && p.Topic != "rollback" {
 		return p
 	}
+	failedTask := cmp.Or(reason.UpdateMessage(s).ID, rollback.ID)
 	for _, t := range tasks {
-		if t.ID != "" && t.Status.Err != "" && strings.Contains(s.UpdateStatus.Message+p.Text, "task "+t.ID) {
-			p.Text = fmt.Sprintf("%s: %s; fix that", p.Text, reason(t))
+		if t.ID != "" && t.Status.Err != "" && t.ID == failedTask {
+			p.Text = fmt.Sprintf("%s: %s; fix that", p.Text, taskText(t))
 			if p.Topic == "rollback" || !state.IsHook(t) {
 				p.Command = explains(t)
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 func TestLoneImage(t *testing.T) {
@@ -45,7 +46,7 @@ func TestRollbackIsAdvisedOnlyIfPossible(t *testing.T) {
 	tasks := []*swarm.Task{{ID: "t1", Status: swarm.TaskStatus{Err: "no table"}}}
 	for _, previous := range []*swarm.ServiceSpec{nil, {}} {
 		p := withCause(Problem{}, &swarm.Service{PreviousSpec: previous, UpdateStatus: &swarm.UpdateStatus{
-			State: swarm.UpdateStatePaused, Message: "failure of pre_start task t1"}}, tasks)
+			State: swarm.UpdateStatePaused, Message: "failure of pre_start task t1"}}, reason.Message{}, tasks)
 		if !strings.Contains(p.Text, "no table") || strings.Contains(p.Text, "rollback") != (previous != nil) {
 			t.Errorf("with a previous spec: %t: %s", previous != nil, p.Text)
 		}
@@ -57,7 +58,8 @@ func TestCrashInAnUpdateNamesTheLog(t *testing.T) {
 		State: swarm.UpdateStatePaused, Message: "update paused due to failure or early termination of task t1"}}
 	crashed := &swarm.Task{ID: "t1", Status: swarm.TaskStatus{State: swarm.TaskStateFailed,
 		Err: "task: non-zero exit (3)", ContainerStatus: &swarm.ContainerStatus{ExitCode: 3}}}
-	if p := withCause(updateProblem(s, "", now), s, []*swarm.Task{crashed}); p.Command != "service logs --tail 50" {
+	p := withCause(updateProblem(s, "", now), s, reason.Message{}, []*swarm.Task{crashed})
+	if p.Command != "service logs --tail 50" {
 		t.Errorf("%+v", p)
 	}
 }
@@ -72,7 +74,8 @@ func TestRollbackHasItsCause(t *testing.T) {
 	} {
 		s := &swarm.Service{UpdateStatus: &swarm.UpdateStatus{
 			State: swarm.UpdateStateRollbackCompleted, CompletedAt: &now}}
-		if p := withCause(updateProblem(s, cause, now), s, tasks); p.Severity+" "+p.Text != want {
+		p := withCause(updateProblem(s, cause, now), s, reason.FromText(cause), tasks)
+		if p.Severity+" "+p.Text != want {
 			t.Errorf("%s: %+v", cause, p)
 		}
 		if p := updateProblem(s, cause, now.Add(rolledBack)); p.Severity != "" {

@@ -18,8 +18,7 @@ func DataOfNode(n *swarm.Node, stats ownapi.Stats) (out []string) {
 	}
 	var copied []string
 	for _, s := range stats.VolumeSets {
-		hasCopy := slices.ContainsFunc(s.Places(), func(id string) bool { return s.Copy(id).Snapshot != "" })
-		if s.Holder == n.ID && len(s.Volumes) > 0 && hasCopy {
+		if s.Holder == n.ID && len(s.Volumes) > 0 && hasCopy(s) {
 			copied = append(copied, s.Volumes...)
 			out = append(out, OneLine(fmt.Sprintf("volume %s has copies: `meshswarm volume restore %s` restores it "+
 				"from the last one", s.Name(), s.Volumes[0])))

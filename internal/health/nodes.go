@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // managerProblems finds a majority of the managers that the next failure would end.
@@ -50,13 +50,13 @@ func nodeProblems(n swarm.Node, names map[string]int) []Problem {
 		word = n.ID
 	}
 	p.Command = "meshswarm node inspect --pretty " + word
-	if state.WithoutTasks(n.Spec, n.Status) { // a manager of 0.3 calls it disconnected
+	if WithoutTasks(&n) { // a manager of 0.3 calls it disconnected
 		n.Status = swarm.NodeStatus{State: swarm.NodeStateReady}
 	}
 	switch message := n.Status.Message; {
 	case n.Status.State == swarm.NodeStateDown:
 		p.Severity, p.Text = Error, because("is down", message)
-	case state.CannotStart(n.Status):
+	case CannotStart(&n):
 		p.Severity, p.Text = Error, because("cannot run tasks", message)+"; fix that, or keep it as a node without "+
 			"tasks: `meshswarm node update --availability drain "+word+"`"
 		p.Command = "meshswarm doctor " + word
@@ -68,7 +68,7 @@ func nodeProblems(n swarm.Node, names map[string]int) []Problem {
 		p.Command = "meshswarm node logs " + word
 	case n.Status.State != swarm.NodeStateReady:
 		p.Severity, p.Text = Warning, "has not reported to the leader yet"
-	case state.HasCopy(message):
+	case reason.NodeMessage(&n).Code == reason.Cloned:
 		p.Severity, p.Text = Warning, message
 	case message != "":
 		p.Severity, p.Text = Warning, because("accepts no new tasks", message)
@@ -108,4 +108,12 @@ func clockProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Proble
 		found = append(found, p)
 	}
 	return found
+}
+
+// CannotStart reports whether a node has a session with the leader, and can start no container.
+func CannotStart(n *swarm.Node) bool { return reason.NodeMessage(n).Code == reason.NoStart }
+
+// WithoutTasks is state.Node.WithoutTasks for a node of the API.
+func WithoutTasks(n *swarm.Node) bool {
+	return n.Spec.Availability == swarm.NodeAvailabilityDrain && CannotStart(n)
 }

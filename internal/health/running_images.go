@@ -6,8 +6,6 @@ import (
 
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/types/swarm"
-
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Unfinished reports whether an update or a rollback of the service is in progress, or has stopped before its end.
@@ -29,7 +27,7 @@ func RunningImages(s *swarm.Service, tasks []swarm.Task) string {
 	for i := range tasks {
 		t := &tasks[i]
 		if t.ServiceID != s.ID || t.Status.State != swarm.TaskStateRunning || t.Spec.ContainerSpec == nil ||
-			t.DesiredState != swarm.TaskStateRunning || t.Status.Message == state.UnreachableMessage {
+			t.DesiredState != swarm.TaskStateRunning || isUnreachable(t) {
 			continue
 		}
 		switch name, digest := splitImage(t.Spec.ContainerSpec.Image); {

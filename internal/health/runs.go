@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/cron"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -26,7 +27,7 @@ func runProblem(r state.Runs, c tally, now time.Time) Problem {
 		return p
 	case late(r.Current.Started) && c.waiting != nil:
 		return Problem{Severity: Error, Command: "service explain",
-			Text: because("is late for its run of "+at(r.Current.Started), reason(c.waiting))}
+			Text: because("is late for its run of "+at(r.Current.Started), taskText(c.waiting))}
 	case c.starting != nil && now.Sub(c.starting.CreatedAt) > slowStart:
 		return Problem{Severity: Warning, Command: ps, Text: fmt.Sprintf("is late for its run of %s: its task is %s",
 			at(r.Current.Started), c.starting.Status.State)}
@@ -49,9 +50,8 @@ func runProblem(r state.Runs, c tally, now time.Time) Problem {
 // lostHookProblem is like taskProblem, for an update that waits for a hook on a node that is down.
 func lostHookProblem(s *swarm.Service, tasks []*swarm.Task) Problem {
 	for _, t := range tasks {
-		if t.Labels[state.LabelHook] == state.PreStartName && t.Status.Message == state.UnreachableMessage &&
-			s.UpdateStatus != nil &&
-			s.UpdateStatus.Message == state.PreStartRuns {
+		if t.Labels[state.LabelHook] == state.PreStartName && isUnreachable(t) &&
+			reason.UpdateMessage(s).Code == reason.HookRuns {
 			return Problem{Severity: Warning, Command: "service ps --no-trunc", Topic: "hook",
 				Text: "is not updated, because its " + state.PreStartName + " is " + t.Status.Err}
 		}
@@ -62,7 +62,7 @@ func lostHookProblem(s *swarm.Service, tasks []*swarm.Task) Problem {
 // preStopProblem is like taskProblem, for a task that was stopped recently without a successful pre_stop.
 func preStopProblem(tasks []*swarm.Task, now time.Time) Problem {
 	for _, t := range tasks {
-		if strings.HasPrefix(t.Status.Err, state.PreStopFailed) && now.Sub(t.Status.Timestamp) < recent {
+		if reason.TaskErr(t).Code == reason.PreStopFailed && now.Sub(t.Status.Timestamp) < recent {
 			return Problem{Severity: Warning, Command: "service ps --no-trunc", Topic: "pre_stop",
 				Text: "stopped a task even though its " + t.Status.Err}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -57,7 +58,7 @@ func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 		seen[p] = !last || t.DesiredState != swarm.TaskStateRemove
 		switch st := t.Status; {
 		case t.DesiredState == swarm.TaskStateRemove:
-		case st.Message == state.UnreachableMessage:
+		case isUnreachable(t):
 			c.unreachable = t
 		case st.State == swarm.TaskStateRunning:
 			worked[p] = true
@@ -72,7 +73,7 @@ func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 				st.Timestamp.Sub(t.CreatedAt) < longRun {
 				c.repeats++
 			}
-		case state.Interrupted(st):
+		case reason.TaskErr(t).Code == reason.Interrupted:
 			worked[p] = true
 			if last && missing {
 				c.ended = t
@@ -118,7 +119,10 @@ func later(a, b *swarm.Task) *swarm.Task {
 	return a
 }
 
-func reason(t *swarm.Task) string {
+// isUnreachable reports whether a task should run on a node that is down.
+func isUnreachable(t *swarm.Task) bool { return reason.TaskMessage(t).Code == reason.Unreachable }
+
+func taskText(t *swarm.Task) string {
 	return strings.TrimPrefix(cmp.Or(t.Status.Err, t.Status.Message), "task: ")
 }
 
@@ -139,9 +143,10 @@ func serviceProblems(all *Swarm, s *swarm.Service, tasks []*swarm.Task, now time
 	case len(replicas) > 0 || len(tasks) == 0: // otherwise the update says why there are none
 		own = taskProblem(s, c, now)
 	}
+	rollback := all.Stats.Reasons.Of(all.Stats.Rollbacks[s.ID])
 	for _, p := range []Problem{
 		own, runningProblem(c),
-		withCause(updateProblem(s, all.Stats.Rollbacks[s.ID], now), s, tasks, all.Stats.FailedDeploys...),
+		withCause(updateProblem(s, rollback.String(), now), s, rollback, tasks, all.Stats.FailedDeploys...),
 		preStopProblem(tasks, now), lostHookProblem(s, tasks),
 	} {
 		if p.Severity != "" {
@@ -161,18 +166,18 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 	const ps = "service ps --no-trunc"
 	switch {
 	case missing && c.waiting != nil:
-		return Problem{Severity: Error, Text: because(runs, reason(c.waiting)), Command: "service explain"}
+		return Problem{Severity: Error, Text: because(runs, taskText(c.waiting)), Command: "service explain"}
 	case missing && c.unreplaced != nil:
-		return Problem{Severity: Error, Text: because(runs, reason(c.unreplaced)), Command: explains(c.unreplaced)}
+		return Problem{Severity: Error, Text: because(runs, taskText(c.unreplaced)), Command: explains(c.unreplaced)}
 	case missing && c.unreachable != nil && c.starting == nil:
-		return Problem{Severity: Error, Text: runs + ": one is " + reason(c.unreachable), Command: ps}
+		return Problem{Severity: Error, Text: runs + ": one is " + taskText(c.unreachable), Command: ps}
 	case c.ended != nil && (missing || s.Spec.Mode.Global != nil):
 		return Problem{Severity: Error, Command: "service update --force", Text: runs + ": " +
 			cmp.Or(c.ended.Status.Err, "a task exited with code 0") + ", and the restart policy does not replace it"}
 	case missing && c.repeats > 1:
 		return Problem{Severity: Warning, Command: ps,
 			Text: "keeps exiting with code 0 and being restarted; " + state.OneShotRemedy}
-	case missing && c.starting != nil && strings.HasPrefix(c.starting.Status.Message, state.NotHealthyYet):
+	case missing && c.starting != nil && reason.TaskMessage(c.starting).Code == reason.NotHealthyYet:
 		return Problem{Severity: Warning, Command: ps, Text: runs + ": one " + c.starting.Status.Message}
 	case c.starting != nil && isSilent(c.starting, now):
 		return Problem{Severity: Warning, Command: "service logs --tail 50",
@@ -188,13 +193,14 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 		}
 		return Problem{Severity: Warning, Command: explains(c.failed),
 			Text: because(fmt.Sprintf("%s, but %s in the last %.0f minutes", runs, times, recent.Minutes()),
-				reason(c.failed))}
+				taskText(c.failed))}
 	case missing && c.starting != nil:
 		return Problem{Severity: Info, Text: runs + ": the others are starting", Command: ps}
 	case missing && status.RunningTasks+status.CompletedTasks < status.DesiredTasks:
 		return Problem{Severity: Warning, Text: runs, Command: "service explain"}
 	case c.interrupted != nil && status.DesiredTasks > 0:
-		return Problem{Severity: Info, Text: because(runs+", and one was replaced", reason(c.interrupted)), Command: ps}
+		text := because(runs+", and one was replaced", taskText(c.interrupted))
+		return Problem{Severity: Info, Text: text, Command: ps}
 	}
 	return Problem{}
 }
@@ -202,7 +208,7 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 // isSilent reports whether a task has been started a while ago, and still does not serve its site.
 func isSilent(t *swarm.Task, now time.Time) bool {
 	isLate := now.Sub(t.CreatedAt) > slowAnswer
-	return t.Status.State == swarm.TaskStateStarting && state.DelaysStart(t.Status.Message) && isLate
+	return t.Status.State == swarm.TaskStateStarting && reason.TaskMessage(t).DelaysStart() && isLate
 }
 
 // runningProblem is like taskProblem, for tasks that run.
@@ -210,7 +216,7 @@ func runningProblem(c tally) Problem {
 	if c.troubled == nil {
 		return Problem{}
 	}
-	return Problem{Severity: Warning, Text: because("runs, but has problems", reason(c.troubled)),
+	return Problem{Severity: Warning, Text: because("runs, but has problems", taskText(c.troubled)),
 		Command: "service ps --no-trunc", Topic: "running"}
 }
 
@@ -225,11 +231,12 @@ func explains(t *swarm.Task) string {
 // updateProblem is like taskProblem.
 func updateProblem(s *swarm.Service, rollbackCause string, now time.Time) Problem {
 	u := cmp.Or(s.UpdateStatus, &swarm.UpdateStatus{})
+	message := reason.UpdateMessage(s)
 	p := Problem{Command: "service ps --no-trunc", Topic: "update"}
 	switch u.State {
 	case swarm.UpdateStatePaused:
 		p.Severity, p.Text = Error, because("has stopped in the middle of an update", u.Message)
-		if strings.Contains(u.Message, state.PreStartFailed) {
+		if message.Code == reason.HookFailed {
 			p.Text, p.Command = because("was not updated", u.Message), "service logs --tail 50"
 		}
 	case swarm.UpdateStateRollbackPaused:
@@ -247,12 +254,10 @@ func updateProblem(s *swarm.Service, rollbackCause string, now time.Time) Proble
 		}
 	case swarm.UpdateStateUpdating:
 		p.Severity, p.Text = Info, "is being updated"
-		for _, why := range []string{
-			state.WhyStopsFirst, state.WhyKeptStopsFirst, state.WhyInTheWay, state.PreStartRuns,
-		} {
-			if strings.HasSuffix(u.Message, why) {
-				p.Text = because(p.Text, why)
-			}
+		if message.Note != "" {
+			p.Text = because(p.Text, message.Note.Text())
+		} else if message.Code == reason.HookRuns {
+			p.Text = because(p.Text, u.Message)
 		}
 	}
 	return p

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -29,8 +30,9 @@ func TestPresentReason(t *testing.T) {
 	slow := task(1, "starting", 0, "")
 	slow.Status.Message = state.NotHealthyYet + ": no curl"
 	silent, warming := task(1, "starting", 2, ""), task(1, "starting", 0, "")
-	silent.Status.Message = state.NotAnswering + "GET shop.test/ on port 80: status 500"
-	warming.Status.Message = silent.Status.Message
+	noAnswer := reason.Public("does not answer GET shop.test/ on port 80: status 500").As(reason.NotServing)
+	silent.Status.Message, silent.Labels = noAnswer.String(), reason.Labeled(silent.Labels, noAnswer)
+	warming.Status.Message, warming.Labels = noAnswer.String(), reason.Labeled(warming.Labels, noAnswer)
 	const stays = ", and the restart policy does not replace it | meshswarm service update --force web"
 	for name, tc := range map[string]struct {
 		running, desired uint64

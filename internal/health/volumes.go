@@ -82,14 +82,14 @@ func DataOn(nodeID string, uses []state.ServiceVolume, sets ...*state.VolumeSet)
 		if s.Holder != nodeID || len(s.Volumes) == 0 || s.Unnamed {
 			continue
 		}
-		has := slices.ContainsFunc(s.Places(), func(id string) bool { return s.Copy(id).Snapshot != "" })
+		has := hasCopy(s)
 		restore := "without this node, `meshswarm volume restore " + s.Volumes[0] + "` restores it from the last copy"
 		var text string
 		switch {
 		case has && s.BackupOnly:
 			text = "is backed up, but a drain does not move it: `meshswarm volume move " + s.Volumes[0] +
 				" --to NODE` does; " + restore
-		case has && s.Policy.Active():
+		case DrainMoves(s):
 			text = "has copies: a drain moves it; " + restore
 		case has:
 			text = "is no longer replicated: `meshswarm volume move " + s.Volumes[0] + " --to NODE` moves it; " +
@@ -105,6 +105,16 @@ func DataOn(nodeID string, uses []state.ServiceVolume, sets ...*state.VolumeSet)
 		return "tasks will wait for the node; `meshswarm volume move " + volume +
 			" --to NODE` moves it while this node is up"
 	})...)
+}
+
+func hasCopy(s *state.VolumeSet) bool {
+	return slices.ContainsFunc(s.Places(), func(id string) bool { return s.Copy(id).Snapshot != "" })
+}
+
+// DrainMoves reports whether a set of named volumes is replicated and has a copy, so that a drain moves it safely.
+func DrainMoves(s *state.VolumeSet) bool {
+	isNamed := len(s.Volumes) > 0 && !s.Unnamed
+	return isNamed && !s.BackupOnly && s.Policy.Active() && hasCopy(s)
 }
 
 // uncopiedOn is the part of DataOn for the volumes that are not among copied. waiting says what becomes of the tasks

@@ -134,6 +134,7 @@ internal/lib:
 internal/logs:
 internal/ownapi: raft/state
 internal/ownapi/allowlist: internal/ownapi raft/state
+internal/reason:
 internal/runner:
 internal/snapshot:
 internal/stackimage:
@@ -177,6 +178,7 @@ var leaves = map[string]string{
 	"internal/checkout":            "",
 	"internal/lib":                 "",
 	"internal/logs":                "",
+	"internal/reason":              "",
 	"internal/snapshot":            "",
 	"internal/stackimage":          "",
 	"secrets/durable":              "",

@@ -3,6 +3,7 @@ package ownapi
 import (
 	"encoding/json"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -37,7 +38,17 @@ type DryRunResponse struct {
 type Refusal struct {
 	Change  int    `json:"Change"` // its index in the request
 	Message string `json:"Message"`
+	// Reasons belongs to Message.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 }
+
+// NewRefusal returns the refusal of the change with an index.
+func NewRefusal(change int, err error) Refusal {
+	return Refusal{Change: change, Message: err.Error(), Reasons: reason.TableOf(reason.FromError(err))}
+}
+
+// Reason returns why the change was refused.
+func (r Refusal) Reason() reason.Reason { return r.Reasons.Of(r.Message).Reason }
 
 // RotateResponse answers POST /meshswarm/secrets/{id}/rotate and /meshswarm/configs/{id}/rotate. The request's body is
 // the new content.

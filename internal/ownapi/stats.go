@@ -3,6 +3,7 @@ package ownapi
 import (
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -29,6 +30,8 @@ type Stats struct {
 	Paths []state.NodePath `json:"Paths,omitempty"`
 	// Rollbacks has the causes of the automatic rollbacks after which a service has not been updated, by its ID.
 	Rollbacks map[string]string `json:"Rollbacks,omitempty"`
+	// Reasons belongs to the texts of Rollbacks.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 	// LeftBehind has the services that a deploy which was interrupted has not given their images, by stack.
 	LeftBehind map[string][]string `json:"LeftBehind,omitempty"`
 	// FailedDeploys is absent unless the last deploy of a stack has failed.

@@ -49,7 +49,7 @@ func (Lister) Needs(string) bool { return false }
 // read sends the whole volume in a snapshot to the Selective that it gets, and returns that sink's errors.
 //
 // A hard link to a file outside the part becomes a copy of that file. Such links come last, out of order, and take a
-// second call of read. If a path is missing, the error wraps ErrNotFound, and End is not called.
+// second call of read. If a path is missing, the error wraps ErrNoPath, and End is not called.
 func Extract(paths []string, read func(Sink) error, sink Sink) error {
 	within := func(path string) bool {
 		return slices.ContainsFunc(paths, func(dir string) bool { return Within(path, dir) })
@@ -70,7 +70,7 @@ func Extract(paths []string, read func(Sink) error, sink Sink) error {
 	if err != nil {
 		return err
 	} else if len(missing) > 0 {
-		return fmt.Errorf("%q: %w", missing[0], ErrNotFound)
+		return fmt.Errorf("%q: %w", missing[0], ErrNoPath)
 	}
 	if len(links) > 0 {
 		if err := extractLinks(links, read, sink); err != nil {

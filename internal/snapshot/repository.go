@@ -17,10 +17,15 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // ErrNotFound is wrapped by errors about a snapshot, or a volume in it, that is not there.
 var ErrNotFound = errors.New("not found")
+
+// ErrNoPath is the ErrNotFound for a path that Extract is asked for.
+var ErrNoPath = fmt.Errorf("%w", ErrNotFound)
 
 // ErrSuperseded is wrapped by the error that a former holder gets from a repository with newer snapshots.
 var ErrSuperseded = errors.New("there are newer snapshots, from another holder")
@@ -42,6 +47,8 @@ type Header struct {
 	// Reason says why a snapshot was taken out of turn. Retention keeps the latest of those, and each that is Kept.
 	Reason string `json:"Reason,omitempty"`
 	Kept   bool   `json:"Kept,omitempty"`
+	// Reasons belongs to Reason. It needs state.ReasonLevel.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Postgres and WAL are set only if the set asks for WAL. WAL is nil if no run continues the snapshot.
 	Postgres *Postgres `json:"Postgres,omitempty"`
 	WAL      *WALStart `json:"WAL,omitempty"`
@@ -58,6 +65,9 @@ type Header struct {
 	// Root has the blocks of the list of the manifest's blocks.
 	Root []Hash `json:"Root"`
 }
+
+// Why returns the reason why the snapshot was taken out of turn, if it was.
+func (h *Header) Why() reason.Reason { return h.Reasons.Of(h.Reason).Reason }
 
 // Has reports whether the snapshot contains a volume.
 func (h *Header) Has(volume string) bool {

@@ -2,7 +2,8 @@ package state
 
 import (
 	"fmt"
-	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // cloneRefused begins the message of a node that is ready, and of which a clone has asked for a session.
@@ -14,5 +15,6 @@ func CopyRefused(addr, other string) string {
 		"join again", cloneRefused, addr, other)
 }
 
-// HasCopy reports whether the message in a node's status is from CopyRefused.
-func HasCopy(message string) bool { return strings.HasPrefix(message, cloneRefused) }
+// HasCopy reports whether the message in a node's status is from CopyRefused. It knows only the texts of released
+// versions.
+func HasCopy(message string) bool { return reason.FromText(message).Code == reason.Cloned }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // Labels of services about data that is not in named volumes.
@@ -48,7 +50,7 @@ const PathsLevel = 4
 const UnnamedWait = time.Minute
 
 // WhyKeptStopsFirst tells users why a start-first update has stopped a task with a PathKept first.
-const WhyKeptStopsFirst = "tasks that keep an unnamed volume stop first, so that it never has two writers"
+const WhyKeptStopsFirst = reason.WhyKeptVolume
 
 // PathKind says where the files of a DataPath are.
 type PathKind string

@@ -6,6 +6,8 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // OldLocksStatus is a key in the status of gVisor in the built-in engine's description. Its value has the IDs of the
@@ -67,5 +69,4 @@ func StopsFirst(old, next *swarm.TaskSpec, d *swarm.NodeDescription) bool {
 }
 
 // WhyStopsFirst tells users about TaskStopsFirst. Managers of 0.3 look for these words in the status of updates.
-const WhyStopsFirst = "tasks that write to a volume or folder in gVisor stop first, because its file locks do not " +
-	"hold between tasks"
+const WhyStopsFirst = reason.WhyFileLocks

@@ -1,6 +1,10 @@
 package state
 
-import "github.com/docker/docker/api/types/swarm"
+import (
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
+)
 
 // The errors of a task whose container was stopped from outside. Its node reports it as shut down, which every leader
 // replaces without counting an attempt.
@@ -9,7 +13,11 @@ const (
 	WhyInterrupted = "it was stopped with its machine or its container engine"
 )
 
-// Interrupted reports whether a task has ended together with its machine or its engine.
-func Interrupted(st swarm.TaskStatus) bool {
-	return st.State == swarm.TaskStateShutdown && (st.Err == WhyRebooted || st.Err == WhyInterrupted)
+// Interrupted reports whether a task has ended together with its machine or its engine. It knows only the texts of
+// released versions, so use Task.Interrupted for a stored task.
+func Interrupted(st swarm.TaskStatus) bool { return (&Task{Status: st}).Interrupted() }
+
+// Interrupted reports whether the task has ended together with its machine or its engine.
+func (t *Task) Interrupted() bool {
+	return t.Status.State == swarm.TaskStateShutdown && t.StatusErr().Code == reason.Interrupted
 }

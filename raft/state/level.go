@@ -28,7 +28,8 @@ import (
 //	   volumes in the swarm's backup, and a key for each set outside;
 //	   HabitPeers; HabitBinds, for which nodes report the sources of bind mounts;
 //	   snapshots that adapt to their cost, PostgreSQL's WAL between snapshots, restores to a point in time;
-//	   users who are limited to stacks, stopped stacks, the deploy of a task
+//	   users who are limited to stacks, stopped stacks, the deploy of a task;
+//	   the reasons and marks of messages
 //
 // What a released level means never changes. Whatever 0.4 does not store waits for level 5: a field, a kind of object,
 // an action of a batch. Managers of 0.4 would preserve a new field, but decide as if it were not there. All changes

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // Kind names a table of the store, and with it the type of the objects in it.
@@ -139,6 +141,8 @@ type Node struct {
 	// Description is what the node reported at its last session.
 	Description swarm.NodeDescription `json:"Description"`
 	Status      swarm.NodeStatus      `json:"Status"`
+	// Reasons belongs to the texts of Status. It needs ReasonLevel.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Down is when Status.State last became "down".
 	Down time.Time `json:"Down,omitzero"`
 	// Downs are the latest times at which the node failed (went silent without notice), oldest first, at most MaxDowns:
@@ -244,6 +248,8 @@ type Service struct {
 	// RollbackCause is why a rollback that has completed was begun; it is empty for one by hand. UpdateStatus has
 	// Swarm's message then, which says no more. It needs UnreachableLevel.
 	RollbackCause string `json:"RollbackCause,omitempty"`
+	// Reasons belongs to the texts of UpdateStatus and RollbackCause. It needs ReasonLevel.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Deploy is the number of the stack's deploy that gave the service its spec. Any other update resets it to 0,
 	// unless it only scales or restarts the service. It needs RunLevel.
 	Deploy int `json:"Deploy,omitempty"`
@@ -373,6 +379,8 @@ type Task struct {
 	// Stopped is set when the leader ended the task because its stack was stopped. Its place gets a new task when the
 	// stack starts, whatever the restart policy says. It needs StackLevel.
 	Stopped bool `json:"Stopped,omitempty"`
+	// Reasons belongs to the texts of Status. It needs ReasonLevel.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 
 // UnreachableLevel is the level from which the tasks of a node that is down are kept.

@@ -2,16 +2,11 @@ package state
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
-
-// NotAnswering begins the message of a task that listens, but has not passed the probe of a site.
-const NotAnswering = "does not answer "
-
-// PortsStay begins the warning about a task that keeps a site from moving to its new port.
-const PortsStay = "a site stays on its former port, because a task "
 
 // maxProbed limits the sites of a service that are probed, and with them the size of a task's status.
 const maxProbed = 16
@@ -35,10 +30,11 @@ type ProbeResult struct {
 }
 
 // Message describes a failure, with its remedies. Its subject is the task.
-func (r ProbeResult) Message() string {
+func (r ProbeResult) Message() reason.Message {
 	host, path, _ := strings.Cut(r.Route, "/")
-	return fmt.Sprintf("%sGET %s/%s on port %d: %s; check its logs, or if that is intended, add a health check or "+
-		"the label %s=false", NotAnswering, host, path, r.Port, r.Failure, LabelProbe)
+	m := reason.Sprintf("does not answer GET %s/%s on port %d: %s; check its logs, or if that is intended, add a "+
+		"health check or the label %s=false", host, path, r.Port, r.Failure, LabelProbe)
+	return m.With(reason.Reason{Code: reason.NotServing, Port: r.Port})
 }
 
 // probeEntry begins the names of the entries of a PortStatus that stand for a ProbeResult.
@@ -60,9 +56,9 @@ func (o Observed) Fails(route string, port uint16) bool {
 	return r.Failure != ""
 }
 
-// WhyPortsStay returns why a running task has to keep the former ports of its sites, or "" if it can serve them on the
-// ports in its service's labels. The subject is the task.
-func (o Observed) WhyPortsStay(labels map[string]string, former FormerPorts) string {
+// WhyPortsStay returns why a running task has to keep the former ports of its sites, or nothing if it can serve them
+// on the ports in its service's labels. The subject is the task.
+func (o Observed) WhyPortsStay(labels map[string]string, former FormerPorts) reason.Message {
 	probed := ProbedSites(labels)
 	for _, site := range SitesOf(labels) {
 		route, was := site.Route(), former.Site(site)
@@ -70,7 +66,8 @@ func (o Observed) WhyPortsStay(labels map[string]string, former FormerPorts) str
 			continue
 		}
 		if !slices.Contains(o.Listens, site.Port) {
-			return fmt.Sprint(NotListening, site.Port)
+			m := reason.Sprintf(NotListening+"%d", site.Port)
+			return m.With(reason.Reason{Code: reason.NotServing, Port: site.Port})
 		}
 		worksNow := slices.Contains(o.Listens, was) && !o.Fails(route, was)
 		if !worksNow || !slices.Contains(probed, site) {
@@ -80,7 +77,7 @@ func (o Observed) WhyPortsStay(labels map[string]string, former FormerPorts) str
 			return ProbeResult{route, site.Port, cmp.Or(r.Failure, NoResponse)}.Message()
 		}
 	}
-	return ""
+	return reason.Message{}
 }
 
 // NoResponse is the Failure of a probe that is still waiting, or has timed out.

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // DeployLevel is the level from which tasks have a Readiness and former ports, services an automatic order and sites on
@@ -32,11 +34,9 @@ const (
 	SiteNeedsPort = ", which its new site needs"
 )
 
-// DelaysStart reports whether the message of a task that is starting says what it waits for.
-func DelaysStart(message string) bool {
-	return strings.HasPrefix(message, NotListening) || strings.HasPrefix(message, NotAnswering) ||
-		strings.HasPrefix(message, NotHealthyYet)
-}
+// DelaysStart reports whether the message of a task that is starting says what it waits for. It knows only the texts of
+// released versions.
+func DelaysStart(message string) bool { return reason.FromText(message).DelaysStart() }
 
 // Observed is what a node has found out about a task, for the leader's decisions. It travels and is stored in the
 // PortStatus of the task's status, which the API never passes on.

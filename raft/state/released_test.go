@@ -55,6 +55,9 @@ var unreleased = map[string]string{
 	"service Deploy":                  "only a Run sets it",
 	"service Starting":                "it comes with Stopped",
 	"task Stopped":                    "only the tasks of a stopped service get it",
+	"task Reasons":                    "storedReasons returns none below ReasonLevel",
+	"service Reasons":                 "storedReasons returns none below ReasonLevel",
+	"node Reasons":                    "storedReasons returns none below ReasonLevel",
 	"task Readiness.Probe":            "sched/probe.go sets it from RunLevel",
 }
 

@@ -32,7 +32,7 @@ func Unreached(nodes []*Node) map[string]string {
 		if len(names) > named {
 			list += fmt.Sprintf(" and %d more", len(names)-named)
 		}
-		out[n.ID] = fmt.Sprintf("no way from %s to %s: clients there get other replicas, if there are any; "+
+		out[n.ID] = fmt.Sprintf("%s cannot reach %s: clients there get other replicas, if there are any; "+
 			"see `meshswarm doctor network`", list, n.Name())
 	}
 	return out

@@ -19,8 +19,8 @@ func TestUnreached(t *testing.T) {
 		node("a", up, "b", "dead", "removed"), node("e", up, "a"), node("b", up, "a"), node("c", up, "a"),
 		node("d", up, "a"), node("dead", down, "c"),
 	})
-	if len(got) != 2 || !strings.HasPrefix(got["a"], "no way from b, c, d and 1 more to a:") ||
-		!strings.HasPrefix(got["b"], "no way from a to b:") {
+	if len(got) != 2 || !strings.HasPrefix(got["a"], "b, c, d and 1 more cannot reach a:") ||
+		!strings.HasPrefix(got["b"], "a cannot reach b:") {
 		t.Error(got)
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // LabelUpdateOrder, whose only value is OrderAuto, has the leader choose the order for each task that it replaces:
@@ -53,4 +55,4 @@ func WhyNotBeside(spec *swarm.TaskSpec, e *swarm.EndpointSpec) string {
 }
 
 // WhyInTheWay tells users why a start-first update has stopped a task first.
-const WhyInTheWay = "a task stops first where it holds the host-mode port or the resources that the new one needs"
+const WhyInTheWay = reason.WhyInTheWay

@@ -29,7 +29,7 @@ func ready(n *state.Node) bool {
 // unavailable returns why a node gets no new work, or "".
 func unavailable(n *state.Node) string {
 	switch a := n.Spec.Availability; {
-	case n.Status.State != swarm.NodeStateReady && !state.WithoutTasks(n.Spec, n.Status):
+	case n.Status.State != swarm.NodeStateReady && !n.WithoutTasks():
 		return "is " + string(n.Status.State)
 	case n.Leaving:
 		return "is stopping"

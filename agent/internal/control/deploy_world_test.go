@@ -20,6 +20,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
@@ -172,6 +173,9 @@ func (w *world) runNodes(ctx context.Context) {
 			next := t.Clone()
 			next.Status, next.AppliedAt = status, time.Now()
 			next.Status.Timestamp = next.AppliedAt
+			if status.Message == noAnswer.String() {
+				next.Reasons = reason.TableOf(noAnswer)
+			}
 			if status.State == swarm.TaskStateRunning && t.RunningAt.IsZero() {
 				next.RunningAt = next.AppliedAt
 			}
@@ -212,7 +216,7 @@ func nextStatus(v state.View, t *state.Task) swarm.TaskStatus {
 		st.State, st.ContainerStatus = swarm.TaskStateStarting, &swarm.ContainerStatus{ContainerID: t.ID}
 	case st.State == swarm.TaskStateStarting && !t.Hook && behaviour == "slow" && time.Since(t.AppliedAt) < time.Minute:
 	case st.State == swarm.TaskStateStarting && behaviour == "error" && t.Readiness != nil && t.Readiness.Probe != nil:
-		st.Message = state.NotAnswering + "its site: 500"
+		st.Message = noAnswer.String()
 	case st.State == swarm.TaskStateStarting:
 		observed.Listens = []uint16{80}
 		st.State, st.Message, st.PortStatus = swarm.TaskStateRunning, "", observed.PortStatus()
@@ -402,3 +406,6 @@ func runningImages(v state.View, s *state.Service) (images []string) {
 	slices.Sort(images)
 	return images
 }
+
+// noAnswer is the message of a task that fails its probe.
+var noAnswer = reason.Public("does not answer its site: 500").As(reason.NotServing)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/docker/docker/api/server/httputils"
@@ -15,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -91,8 +91,8 @@ func unservedSite(v state.View, s *state.Service, applied, now time.Time) (why s
 			t.CreatedAt.After(applied.Add(updateLag)) {
 			continue
 		}
-		if text := tasks.notListening(t); strings.HasSuffix(text, state.SiteNeedsPort) {
-			why = text
+		if warning := tasks.notListening(t); warning.Code == reason.SiteUnserved {
+			why = warning.String()
 			if min(now.Sub(applied), now.Sub(t.RunningAt)) > ownapi.ListenWait {
 				return why, true
 			}

@@ -29,7 +29,7 @@ func (b *Backend) DryRun(req ownapi.DryRunRequest) (ownapi.DryRunResponse, error
 			continue
 		}
 		if err := trial.dryRun(c); err != nil {
-			answer.Refused = append(answer.Refused, ownapi.Refusal{Change: i, Message: err.Error()})
+			answer.Refused = append(answer.Refused, ownapi.NewRefusal(i, err))
 		}
 	}
 	return answer, nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
 )
@@ -160,5 +161,6 @@ func untilFilter(f filters.Args, now time.Time) (time.Time, error) {
 
 // NameTaken returns libnetwork's error.
 func NameTaken(name string) error {
-	return apierr.Conflict("network with name %s already exists", name)
+	exists := reason.Sprintf("network with name %s already exists", name).As(reason.NetworkExists)
+	return apierr.Conflict("%w", exists.Err())
 }

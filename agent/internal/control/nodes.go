@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
 )
@@ -94,10 +95,13 @@ func (v *nodeView) node(n *state.Node) swarm.Node {
 	out.Spec.Labels = validate.Labels(n.Spec.Labels)
 	out.Description.TLSInfo = v.tls.of(n)
 	out.Status.State = cmp.Or(out.Status.State, swarm.NodeStateUnknown)
-	if out.Status.State == swarm.NodeStateReady && out.Status.Message == "" {
-		out.Status.Message = v.held(n, v.now)
+	message := n.StatusMessage()
+	if out.Status.State == swarm.NodeStateReady && message.Empty() {
+		message = reason.Public(v.held(n, v.now))
 	}
-	if state.WithoutTasks(n.Spec, n.Status) {
+	out.Status.Message = message.String()
+	out.Description.Engine.Labels = reason.Labeled(n.Description.Engine.Labels, message)
+	if n.WithoutTasks() {
 		out.Status.State = swarm.NodeStateReady
 	}
 	if m, ok := v.members[n.ID]; ok {

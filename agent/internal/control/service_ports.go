@@ -212,11 +212,11 @@ func portConflict(want map[portKey]bool, ports []swarm.PortConfig, holder *state
 		switch {
 		case !asked || p.PublishedPort == 0:
 		case state.Ingress(p):
-			return apierr.Invalid("port '%d' is already in use by service '%s' (%s) as an ingress port",
-				p.PublishedPort, holder.Spec.Name, holder.ID)
+			return apierr.Invalid("port '%d' is already in use by service '%w' (%s) as an ingress port",
+				p.PublishedPort, takenBy(holder), holder.ID)
 		case wantIngress:
-			return apierr.Invalid("port '%d' is already in use by service '%s' (%s) as a host-published port",
-				p.PublishedPort, holder.Spec.Name, holder.ID)
+			return apierr.Invalid("port '%d' is already in use by service '%w' (%s) as a host-published port",
+				p.PublishedPort, takenBy(holder), holder.ID)
 		}
 	}
 	return nil

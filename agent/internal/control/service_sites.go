@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -135,8 +136,8 @@ func checkRoutes(v state.View, s *state.Service, sites []state.Site) error {
 		}
 		for _, site := range claimedSites(other) {
 			if own, ok := routes[site.Route()]; ok && !own.Standby && !site.Standby {
-				return apierr.Conflict("service %s cannot have the site %s, because service %s has it: %s",
-					s.Spec.Name, site.Route(), other.Spec.Name, takenSiteRemedy(s, other, site))
+				return apierr.Conflict("service %s cannot have the site %s, because service %w has it: %s",
+					s.Spec.Name, site.Route(), takenBy(other), takenSiteRemedy(s, other, site))
 			}
 			if err := sameCert(site, other.Spec.Name); err != nil {
 				return err
@@ -144,6 +145,11 @@ func checkRoutes(v state.View, s *state.Service, sites []state.Site) error {
 		}
 	}
 	return nil
+}
+
+// takenBy is the name of a service in an error which says that it has a site or a port. It gives that error its reason.
+func takenBy(s *state.Service) error {
+	return reason.Public(s.Spec.Name).With(reason.Reason{Code: reason.TakenByService, ID: s.Spec.Name}).Err()
 }
 
 // takenSiteRemedy says what to do about a site that another service has. If that belongs to another stack, this one is
@@ -196,8 +202,8 @@ func checkNotWebPorts(v state.View, serviceID string, ports []swarm.PortConfig) 
 			continue
 		}
 		if s := webPorts(v, settings, serviceID)[port]; s != nil {
-			return apierr.Invalid("port '%d' is already in use by the swarm's sites, such as those of service '%s': "+
-				"give the service a site with --web, or publish another port", port, s.Spec.Name)
+			return apierr.Invalid("port '%d' is already in use by the swarm's sites, such as those of service '%w': "+
+				"give the service a site with --web, or publish another port", port, takenBy(s))
 		}
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -264,6 +265,15 @@ func stopsFirstWarning(v state.View, s, old *state.Service, rollback bool) []str
 		"; that ends with the tasks that version 0.3 or earlier has started")
 }
 
+// level returns the swarm's level, or 0 on a node that is no manager.
+func (b *Backend) level() int {
+	c, err := b.Manager()
+	if err != nil {
+		return 0
+	}
+	return c.Store().View().Level()
+}
+
 // planHooks is state.Service.PlanHooks. The status says at once that a hook is due, so that no client takes the time
 // until the leader's next pass for its end.
 func (b *Backend) planHooks(s, old *state.Service, rollback bool) {
@@ -272,8 +282,7 @@ func (b *Backend) planHooks(s, old *state.Service, rollback bool) {
 	case b.restoring:
 		s.PreStart, s.UpdateStatus = nil, nil
 	case s.PreStart != nil && s.UpdateStatus == nil:
-		s.UpdateStatus = &swarm.UpdateStatus{
-			State: swarm.UpdateStateUpdating, StartedAt: new(b.Now()), Message: state.PreStartRuns,
-		}
+		st := swarm.UpdateStatus{State: swarm.UpdateStateUpdating, StartedAt: new(b.Now())}
+		s.SetUpdate(b.level(), st, reason.Public(state.PreStartRuns).As(reason.HookRuns), reason.Message{})
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -159,10 +160,15 @@ func checkStarted(s *state.Service) error {
 	return nil
 }
 
-// shownService is toService for clients, who find state.LabelStackState in it.
+// shownService is toService for clients, who find state.LabelStackState and reason.Label in it.
 func shownService(s *state.Service) swarm.Service {
 	out := toService(s)
-	out.Spec.Labels = shownLabels(s)
+	var message reason.Message
+	// Tools that compare specs see the label as a change, so it ends with the update.
+	if u := s.UpdateStatus; u != nil && u.CompletedAt == nil {
+		message = s.UpdateMessage()
+	}
+	out.Spec.Labels = reason.Labeled(shownLabels(s), message)
 	return out
 }
 

@@ -74,7 +74,7 @@ func isDown(n *state.Node) bool { return n == nil || n.Status.State == swarm.Nod
 func (v *taskView) deployService(s *state.Service) *deploy.Service {
 	out := &deploy.Service{
 		Service: toService(s), Deploy: s.Deploy, RollbackCause: s.RollbackCause, Stopped: !s.Stopped.IsZero(),
-		Login: s.RegistryAuth, PreviousLogin: s.PreviousRegistryAuth,
+		Reasons: s.Reasons, Login: s.RegistryAuth, PreviousLogin: s.PreviousRegistryAuth,
 	}
 	name := func(id string) string { return v.network(id).Spec.Name }
 	out.Spec = deploy.NameNetworks(out.Spec, name)

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"sort"
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -20,8 +20,8 @@ type taskView struct {
 	sets      []*state.VolumeSet
 	specs     map[string]swarm.TaskSpec // by revision key
 	networks  map[string]swarm.Network
-	ports     map[string][]string // ports that some node cannot serve, by service ID
-	unreached map[string]string   // state.Unreached; nil until it is needed
+	ports     map[string][]reason.Message // ports that some node cannot serve, by service ID
+	unreached map[string]string           // state.Unreached; nil until it is needed
 	// upToDateNodes reports, by revision key, on which nodes its tasks are up to date.
 	upToDateNodes map[string]func(n *state.Node) bool
 	// jobSlotsFromZero numbers the slots of replicated jobs from 0, as Docker's progress display expects. Docker's list
@@ -35,7 +35,7 @@ func newTaskView(v state.View) *taskView {
 		sets:          v.VolumeSets(),
 		specs:         map[string]swarm.TaskSpec{},
 		networks:      map[string]swarm.Network{},
-		ports:         map[string][]string{},
+		ports:         map[string][]reason.Message{},
 		upToDateNodes: map[string]func(*state.Node) bool{},
 	}
 }
@@ -104,38 +104,55 @@ func (v *taskView) task(t *state.Task) swarm.Task {
 	if unreachable(v.View, t) {
 		return v.asUnreachable(t, out)
 	}
-	// Docker's lists do not show the message. Without an error, users could not see why a task that is ready does not
-	// start.
-	if t.Crashes > 1 && t.DesiredState == swarm.TaskStateReady && out.Status.Err == "" {
-		out.Status.Err = fmt.Sprintf("crashed %d times in a row: waits before its next start", t.Crashes)
-	}
-	if out.Status.Err == "" {
-		out.Status.Err = failoverNote(v.View, v.sets, t)
-	}
 	if t.Status.State == swarm.TaskStateRunning {
 		out.Status.PortStatus.Ports = v.hostPorts(t)
 		v.publishAt(&out)
 	}
-	if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
-		out.Status.Err = cmp.Or(out.Status.Err, v.portErrors(t), v.notListening(t))
-		if v.unreached == nil {
-			v.unreached = state.Unreached(v.Nodes())
-		}
-		if out.Status.Err == "" && len(t.Networks) > 0 {
-			out.Status.Err = v.unreached[t.NodeID]
-		}
+	return withMessages(out, t.StatusMessage(), v.errorOf(t))
+}
+
+// withMessages returns a task with the texts of its status, and the label that belongs to them.
+func withMessages(t swarm.Task, message, failure reason.Message) swarm.Task {
+	t.Status.Message = message.String()
+	t.Status.Err = failure.String()
+	t.Labels = reason.Labeled(t.Labels, message, failure)
+	return t
+}
+
+// errorOf returns a task's own error, or else what the swarm knows against it.
+func (v *taskView) errorOf(t *state.Task) reason.Message {
+	if t.Status.Err != "" {
+		return t.StatusErr()
 	}
-	return out
+	// Docker's lists do not show the message. Without an error, users could not see why a task that is ready does not
+	// start.
+	if t.Crashes > 1 && t.DesiredState == swarm.TaskStateReady {
+		return reason.Sprintf("crashed %d times in a row: waits before its next start", t.Crashes)
+	}
+	if note := failoverNote(v.View, v.sets, t); note != "" {
+		return reason.Public(note)
+	}
+	if t.Status.State != swarm.TaskStateRunning || t.DesiredState != swarm.TaskStateRunning {
+		return reason.Message{}
+	}
+	if warning := cmp.Or(v.portErrors(t), v.notListening(t)); !warning.Empty() || len(t.Networks) == 0 {
+		return warning
+	}
+	if v.unreached == nil {
+		v.unreached = state.Unreached(v.Nodes())
+	}
+	return reason.Public(v.unreached[t.NodeID])
 }
 
 // notListening is the warning for a running task that does not listen on the port of a site that it has just got, or on
 // a published one for which the update has waited in vain.
-func (v *taskView) notListening(t *state.Task) string {
+func (v *taskView) notListening(t *state.Task) reason.Message {
 	observed := state.ObservedOf(t.Status)
 	listens := observed.Listens
 	if s := v.Service(t.ServiceID); s != nil && len(s.FormerPorts[t.SpecVersion]) > 0 && v.upToDate(s, t) {
-		if why := observed.WhyPortsStay(s.Spec.Labels, s.FormerPorts[t.SpecVersion]); why != "" {
-			return state.PortsStay + why
+		if why := observed.WhyPortsStay(s.Spec.Labels, s.FormerPorts[t.SpecVersion]); !why.Empty() {
+			m := reason.Sprintf("a site stays on its former port, because a task %s", why)
+			return m.With(reason.Reason{Code: reason.SiteUnserved, Port: why.Port})
 		}
 	}
 	if s := v.Service(t.ServiceID); s != nil && s.PreviousSpec != nil && v.Level() >= state.DeployLevel &&
@@ -144,19 +161,20 @@ func (v *taskView) notListening(t *state.Task) string {
 		for _, site := range s.Sites() {
 			if site.Port != 0 && !slices.Contains(listens, site.Port) && !slices.ContainsFunc(before,
 				func(o state.Site) bool { return o.Route() == site.Route() && o.Port == site.Port }) {
-				return fmt.Sprint("a task ", state.NotListening, site.Port, state.SiteNeedsPort)
+				m := reason.Sprintf("a task %s%d%s", state.NotListening, site.Port, state.SiteNeedsPort)
+				return m.With(reason.Reason{Code: reason.SiteUnserved, Port: site.Port})
 			}
 		}
 	}
 	if t.Readiness != nil {
 		for _, port := range t.Readiness.Published {
 			if !slices.Contains(listens, port) {
-				return fmt.Sprintf("a task %s%d, although the one before it did: its published port refuses clients",
-					state.NotListening, port)
+				return reason.Sprintf("a task %s%d, although the one before it did: its published port refuses "+
+					"clients", state.NotListening, port)
 			}
 		}
 	}
-	return ""
+	return reason.Message{}
 }
 
 // unreachable reports whether a task has not been told to stop, and its node cannot say whether it runs.
@@ -175,12 +193,12 @@ func (v *taskView) asUnreachable(t *state.Task, out swarm.Task) swarm.Task {
 	} else if t.Hook {
 		why = state.WhyHookWaits
 	}
-	st.State, st.Message = swarm.TaskStateAssigned, state.UnreachableMessage
-	st.Err = fmt.Sprintf("%s: node %s is %s; %s", st.Message, n.Name(), n.Status.State, why)
+	st.State = swarm.TaskStateAssigned
 	if !n.Down.IsZero() {
 		st.Timestamp = n.Down
 	}
-	return out
+	message := reason.Public(state.UnreachableMessage).As(reason.Unreachable)
+	return withMessages(out, message, reason.Sprintf("%s: node %s is %s; %s", message, n.Name(), n.Status.State, why))
 }
 
 // hostPorts returns the ports that a task's node publishes for this task only.
@@ -215,17 +233,17 @@ func (v *taskView) publishAt(t *swarm.Task) {
 
 // portErrors returns which published ports of a task's service some node cannot serve, and why. For host-mode ports,
 // only the task's own node counts.
-func (v *taskView) portErrors(t *state.Task) string {
+func (v *taskView) portErrors(t *state.Task) reason.Message {
 	s := v.Service(t.ServiceID)
 	if s == nil || !visibleService(s) {
-		return ""
+		return reason.Message{}
 	}
 	everywhere, known := v.ports[s.ID]
 	if !known {
-		var parts []string
+		var parts []reason.Message
 		for _, p := range s.Endpoint.Ports {
 			if why := state.NowherePublished(v.Nodes(), s.Spec.Labels, p); why != "" && state.Ingress(p) {
-				parts = append(parts, why)
+				parts = append(parts, reason.Public(why))
 			}
 			for _, n := range v.Nodes() {
 				if state.Ingress(p) {
@@ -233,7 +251,7 @@ func (v *taskView) portErrors(t *state.Task) string {
 				}
 			}
 		}
-		sort.Strings(parts)
+		slices.SortFunc(parts, func(a, b reason.Message) int { return cmp.Compare(a.String(), b.String()) })
 		everywhere = parts
 		v.ports[s.ID] = parts
 	}
@@ -243,17 +261,17 @@ func (v *taskView) portErrors(t *state.Task) string {
 			parts = appendPortError(parts, p, n)
 		}
 	}
-	return strings.Join(parts, "; ")
+	return reason.Join(parts, "; ")
 }
 
-func appendPortError(parts []string, p swarm.PortConfig, n *state.Node) []string {
+func appendPortError(parts []reason.Message, p swarm.PortConfig, n *state.Node) []reason.Message {
 	key := state.PortName(p)
 	why, ok := n.PortErrors[key]
 	if !ok || n.Status.State == swarm.NodeStateDown {
 		return parts
 	}
 	why = strings.TrimPrefix(why, fmt.Sprintf("port %d: ", p.PublishedPort))
-	return append(parts, fmt.Sprintf("port %s is not served on %s: %s", key, n.Name(), why))
+	return append(parts, reason.Sprintf("port %s is not served on %s: %s", key, n.Name(), reason.FromText(why)))
 }
 
 // upToDate reports whether a task follows its service's spec, as progress displays need it. Replicas that are about to

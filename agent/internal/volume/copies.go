@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -153,13 +154,26 @@ func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 	}
 }
 
+// setReason records why a snapshot of a set is taken. PolicyLevel is all that a holder knows of the swarm's level.
+func setReason(h *snapshot.Header, v *state.VolumeSet, why reason.Message) {
+	h.Reason = why.String()
+	if v.PolicyLevel >= state.ReasonLevel {
+		h.Reasons = reason.TableOf(why)
+	}
+}
+
 // takeNext takes a snapshot, for the first open request if there is one, and reports the outcome.
 func (s *set) takeNext(ctx context.Context, v *state.VolumeSet) error {
 	lull, _ := s.lull()
 	request, run := s.request(), s.wal.current()
 	h, err := s.takeSnapshot(ctx, v, func(h *snapshot.Header) {
 		if request.ID != "" && request.ID == s.request().ID { // else the change that waited for it has begun
-			h.Reason, h.Kept = request.Reason, request.Service == ""
+			why := reason.Public(request.Reason)
+			if request.Service != "" {
+				why = why.As(reason.BeforeChange)
+			}
+			setReason(h, v, why)
+			h.Kept = request.Service == ""
 		}
 	})
 	if ctx.Err() != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/lease"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -193,7 +194,7 @@ func (n *Node) Permit(t state.AssignedTask) error {
 			why = "neither the leader nor all nodes with their copies answer"
 		}
 		if why != "" {
-			return task.Temporary(fmt.Errorf("waits for the volumes %s: %s", strings.Join(s.Volumes, ", "), why))
+			return task.Temporary(reason.Errorf("waits for the volumes %s: %s", strings.Join(s.Volumes, ", "), why))
 		}
 	}
 	return nil

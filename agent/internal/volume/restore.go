@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -88,9 +89,13 @@ func (s *set) restoreInPlace(ctx context.Context, v *state.VolumeSet) {
 }
 
 func (s *set) replace(ctx context.Context, v *state.VolumeSet) error {
-	d, reason := s.n.cfg.Disk, "before the restore of "+v.Change.Snapshot
-	saved, err := s.takeSnapshot(ctx, v, func(h *snapshot.Header) { h.Reason, h.Kept = reason, true })
-	if newest, _, _ := s.newest(ctx); errors.Is(err, disk.ErrNoVolume) && newest.Reason == reason {
+	d := s.n.cfg.Disk
+	why := reason.Reason{Code: reason.BeforeRestore, ID: v.Change.Snapshot}
+	saved, err := s.takeSnapshot(ctx, v, func(h *snapshot.Header) {
+		setReason(h, v, reason.Sprintf("before the restore of %s", why.ID).With(why))
+		h.Kept = true
+	})
+	if newest, _, _ := s.newest(ctx); errors.Is(err, disk.ErrNoVolume) && newest.Why() == why {
 		saved, err = newest, nil // this node has restarted since
 	}
 	if err != nil {

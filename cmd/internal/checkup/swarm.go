@@ -7,6 +7,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/node"
+	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -76,9 +77,9 @@ func idleNodes(nodes []swarm.Node) (found []ownapi.Finding) {
 	for _, n := range nodes {
 		problem, fix := n.Status.Message, ""
 		switch {
-		case state.WithoutTasks(n.Spec, n.Status):
+		case health.WithoutTasks(&n):
 			continue
-		case state.CannotStart(n.Status):
+		case health.CannotStart(&n):
 			fix = "meshswarm doctor " + n.Description.Hostname + " says how to fix that; or keep it as a node " +
 				"without tasks: meshswarm node update --availability drain " + n.Description.Hostname
 		case n.Status.State == swarm.NodeStateDisconnected:

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/filters"
@@ -15,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -90,7 +90,7 @@ type Watch struct {
 	// hooked is set while the update waits for a hook.
 	hooked bool
 	// rollbackReason is the swarm's message when it began to roll back.
-	rollbackReason string
+	rollbackReason reason.Message
 	// warnings are problems of tasks that run anyway, such as a published port that their node cannot open.
 	warnings []string
 	// Failed is the task that the returned error is about.
@@ -131,7 +131,7 @@ func (w *Watch) Step(ctx context.Context) (done bool, err error) {
 		return false, nil
 	}
 	s.status = w.currentUpdate(s.service.UpdateStatus)
-	hookFailed := s.updateIs(swarm.UpdateStatePaused) && deploy.HookFailed(s.status.Message)
+	hookFailed := s.updateIs(swarm.UpdateStatePaused) && s.updateMessage().Code == reason.HookFailed
 	if w.Scale && hookFailed && s.service.PreviousSpec != nil {
 		s.status, s.earlier = nil, true
 	}
@@ -257,20 +257,23 @@ func (w *Watch) currentUpdate(status *swarm.UpdateStatus) *swarm.UpdateStatus {
 	return status
 }
 
+// updateMessage returns the message of s.status, which is not nil.
+func (s *snapshot) updateMessage() reason.Message { return reason.UpdateMessage(&s.service) }
+
 // updateStatus ends the wait if the update has ended in another way than with all tasks running.
 func (w *Watch) updateStatus(ctx context.Context, s *snapshot) (done bool, err error) {
 	if s.status == nil {
 		return false, nil
 	}
-	name, message := s.service.Spec.Name, s.status.Message
+	name, message := s.service.Spec.Name, s.updateMessage()
 	switch s.status.State {
 	case swarm.UpdateStateUpdating:
-		w.updated = w.updated || message != state.PreStartRuns
+		w.updated = w.updated || message.Code != reason.HookRuns
 	case swarm.UpdateStateCompleted:
 		w.updated = true
 		return w.lines == nil, nil // all tasks were ready before the first poll
 	case swarm.UpdateStatePaused:
-		if deploy.HookFailed(message) {
+		if message.Code == reason.HookFailed {
 			return false, w.hookFailure(ctx, s)
 		}
 		return false, fmt.Errorf("service update paused: %s%s\nThe other tasks stay as they were. See `meshswarm "+
@@ -279,7 +282,7 @@ func (w *Watch) updateStatus(ctx context.Context, s *snapshot) (done bool, err e
 			message, w.lastFailure(ctx, s), name, rollbackCommand(s.service))
 	case swarm.UpdateStateRollbackStarted:
 		w.updated, w.hooked, w.rollbackReason = true, false, message
-		w.show.Set("rollback", message)
+		w.show.Set("rollback", message.String())
 	case swarm.UpdateStateRollbackCompleted:
 		w.updated = true
 		if !w.Rollback {
@@ -351,7 +354,8 @@ func (w *Watch) lastFailure(ctx context.Context, s *snapshot) string {
 	var last *swarm.Task
 	for i, t := range tasks {
 		failed := t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
-		failed = failed || state.IsHook(&t) && strings.Contains(s.status.Message+w.rollbackReason, t.ID) // too slow
+		tooSlow := state.IsHook(&t) && t.ID == cmp.Or(s.updateMessage().ID, w.rollbackReason.ID)
+		failed = failed || tooSlow
 		failed = failed && t.Labels[state.LabelHook] != state.OneOffName
 		if failed && !t.CreatedAt.Before(*s.status.StartedAt) && (last == nil || last.CreatedAt.Before(t.CreatedAt)) {
 			last = &tasks[i]

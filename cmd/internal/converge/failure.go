@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -83,11 +84,12 @@ func rollbackCommand(s swarm.Service) string { return "meshswarm service rollbac
 
 // askRollbackReason asks for the cause of a rollback that has ended between two polls. Swarm's message lacks it.
 func (w *Watch) askRollbackReason(ctx context.Context, s *snapshot) {
-	if w.rollbackReason != "" {
+	if !w.rollbackReason.Empty() {
 		return
 	}
 	if stats, err := ownapi.New(w.node).Stats(ctx); err == nil && stats.Rollbacks[s.service.ID] != "" {
-		w.rollbackReason = "update rolled back due to " + stats.Rollbacks[s.service.ID]
+		cause := stats.Reasons.Of(stats.Rollbacks[s.service.ID])
+		w.rollbackReason = reason.Sprintf("update rolled back due to %s", cause)
 	}
 }
 

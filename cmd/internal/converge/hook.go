@@ -12,12 +12,13 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // showHook has a line for pre_start, while the update waits for it and afterwards. It reports whether it does wait.
 func (w *Watch) showHook(ctx context.Context, s *snapshot) bool {
-	waits := s.status != nil && s.status.Message == state.PreStartRuns
+	waits := s.status != nil && s.updateMessage().Code == reason.HookRuns
 	switch {
 	case waits:
 		w.show.Set(state.PreStartName, w.hookState(ctx, s))
@@ -38,7 +39,7 @@ func (w *Watch) hookState(ctx context.Context, s *snapshot) string {
 	for _, t := range tasks {
 		if t.Labels[state.LabelHook] != state.PreStartName {
 			continue
-		} else if t.Status.Message == state.UnreachableMessage {
+		} else if reason.TaskMessage(&t).Code == reason.Unreachable {
 			return t.Status.Err
 		} else if t.CreatedAt.After(last.CreatedAt) {
 			last = t

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -197,17 +198,14 @@ func (w *Watch) sortedSlots(s *snapshot, tasks map[state.Place]swarm.Task) []sta
 	})
 }
 
-// prepared is the worker's message for a task that is ready. It has no further information.
-const prepared = "prepared"
-
 // Preparation is the progress of copying a task's image to its node, or the port that it waits for; empty if the
 // worker's message says no more than the state.
 func Preparation(t swarm.Task) string {
-	if t.Status.State == swarm.TaskStateStarting && state.DelaysStart(t.Status.Message) {
+	message := reason.TaskMessage(&t)
+	if t.Status.State == swarm.TaskStateStarting && message.DelaysStart() {
 		return t.Status.Message
 	}
-	if t.Status.State != swarm.TaskStatePreparing || t.Status.Err != "" ||
-		t.Status.Message == string(swarm.TaskStatePreparing) {
+	if t.Status.State != swarm.TaskStatePreparing || t.Status.Err != "" || message.Code == reason.Step {
 		return ""
 	}
 	return t.Status.Message
@@ -217,7 +215,7 @@ func Preparation(t swarm.Task) string {
 func taskLine(t swarm.Task) string {
 	const width = 75
 	held := t.DesiredState == swarm.TaskStateReady && t.Status.State == swarm.TaskStateReady
-	if held && t.Status.Message != "" && t.Status.Message != prepared {
+	if held && t.Status.Message != "" && reason.TaskMessage(&t).Code != reason.Step {
 		// the message has the remaining restart delay
 		return output.Ellipsis(fmt.Sprintf("%-9s %s", t.Status.State, t.Status.Message), width)
 	}
@@ -243,12 +241,14 @@ func taskLine(t swarm.Task) string {
 // failedCheck returns what a task's status says about its failing health check, or "". It leaves out the words before
 // that, which would push the check's output off the line.
 func failedCheck(t swarm.Task) string {
-	const words = "health check exited with "
-	_, rest, found := strings.Cut(cmp.Or(t.Status.Err, Preparation(t)), ": the "+words)
-	if !found || t.Status.State == swarm.TaskStateRunning {
+	if t.Status.State == swarm.TaskStateRunning {
 		return ""
 	}
-	return words + strings.ReplaceAll(rest, "\n", " ")
+	message := reason.TaskErr(&t)
+	if message.Empty() && Preparation(t) != "" {
+		message = reason.TaskMessage(&t)
+	}
+	return strings.ReplaceAll(message.Cause().String(), "\n", " ")
 }
 
 func bar(n, of int) string {

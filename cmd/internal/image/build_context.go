@@ -139,9 +139,12 @@ func hasCRLFHeredoc(dockerfile []byte) bool {
 	return false
 }
 
+// stepHasFailed reports whether the program of a step has ended a build. The engines say that in words alone.
+func stepHasFailed(err error) bool { return strings.Contains(err.Error(), "exit code") }
+
 // noteLineEndings names the scripts with CRLF, unless the build has failed for another reason than a step's program.
 func (c *buildContext) noteLineEndings(w io.Writer, failure error) {
-	if len(c.crlf) > 0 && (failure == nil || strings.Contains(failure.Error(), "exit code")) {
+	if len(c.crlf) > 0 && (failure == nil || stepHasFailed(failure)) {
 		fmt.Fprintf(w, "note: scripts with Windows line endings (CRLF) fail on Linux, often with \"not found\": save "+
 			"them with LF: %s\n", strings.Join(c.crlf, ", "))
 	}

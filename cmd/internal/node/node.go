@@ -215,7 +215,7 @@ func nodeTasks(ctx context.Context, node *client.Client, list *command.ListFlags
 func (r *Row) Problem() string { return problem(r.n) }
 
 func problem(n swarm.Node) string {
-	if state.WithoutTasks(n.Spec, n.Status) {
+	if health.WithoutTasks(&n) {
 		return ""
 	}
 	return n.Status.Message
@@ -268,12 +268,26 @@ func dataOn(ctx context.Context, node *client.Client, name string, draining bool
 	if err != nil {
 		return nil
 	}
-	for _, text := range health.DataOfNode(&n, stats) {
-		if volume, _, moves := strings.Cut(text, " has copies: a drain moves it"); moves && draining {
-			warnings = append(warnings, "note: "+name+": "+volume+" is replicated, so the drain moves it")
-		} else {
-			warnings = append(warnings, "WARNING: "+name+": "+text)
+	if draining && n.Status.State != swarm.NodeStateDown {
+		for _, s := range slices.Clone(stats.VolumeSets) {
+			if s.Holder == n.ID && health.DrainMoves(s) {
+				note := health.OneLine("volume " + s.Name() + " is replicated, so the drain moves it")
+				warnings = append(warnings, "note: "+name+": "+note)
+				stats = withoutSet(stats, s)
+			}
 		}
 	}
+	for _, text := range health.DataOfNode(&n, stats) {
+		warnings = append(warnings, "WARNING: "+name+": "+text)
+	}
 	return warnings
+}
+
+// withoutSet removes a set and its volumes from stats.
+func withoutSet(stats ownapi.Stats, set *state.VolumeSet) ownapi.Stats {
+	stats.VolumeSets = slices.DeleteFunc(stats.VolumeSets, func(s *state.VolumeSet) bool { return s == set })
+	stats.Volumes = slices.DeleteFunc(stats.Volumes, func(v state.ServiceVolume) bool {
+		return slices.Contains(set.Volumes, v.Name)
+	})
+	return stats
 }

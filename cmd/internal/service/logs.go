@@ -28,6 +28,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -221,13 +222,10 @@ func serviceLogs(ctx context.Context, p *command.Program, node *client.Client, o
 // explainMissingLogs adds the next step to Swarm's error for logs on a node that does not answer. The error arrives as
 // text in the stream.
 func explainMissingLogs(err error) error {
-	if err == nil || !strings.Contains(err.Error(), "incomplete log stream") {
+	if err == nil || reason.FromText(err.Error()).Code != reason.LogsOutOfReach {
 		return err
 	}
 	text := strings.TrimSpace(err.Error())
-	if !strings.Contains(text, "is not available") && !strings.Contains(text, "no session with the leader") {
-		return err
-	}
 	return fmt.Errorf("%s\nLogs stay on their task's node, so they cannot be read while it is down or after its "+
 		"removal. To read only a running task, use its name from `meshswarm ps`, as in `meshswarm logs SERVICE.1`",
 		text)

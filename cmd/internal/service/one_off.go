@@ -26,6 +26,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -239,12 +240,12 @@ func (t oneOff) await(ctx context.Context, goal swarm.TaskState) (swarm.Task, er
 
 // hasRun reports whether a task's program has started, so that its output will have an end.
 func hasRun(t swarm.Task) bool {
-	return t.Status.State == swarm.TaskStateRunning || t.Status.State == swarm.TaskStateComplete ||
-		strings.HasPrefix(t.Status.Err, exitError)
+	switch reason.TaskErr(&t).Code {
+	case reason.Exited, reason.Killed, reason.NeverHealthy:
+		return true
+	}
+	return t.Status.State == swarm.TaskStateRunning || t.Status.State == swarm.TaskStateComplete
 }
-
-// exitError begins Swarm's error for a task that has ended with another exit code than 0.
-const exitError = "task: non-zero exit"
 
 // resultOf returns nil for a task that has completed. Otherwise the error has the task's exit code, or 1.
 func resultOf(t swarm.Task) error {
@@ -252,7 +253,7 @@ func resultOf(t swarm.Task) error {
 	switch {
 	case t.Status.State == swarm.TaskStateComplete:
 		return nil
-	case t.Status.Err == fmt.Sprintf("%s (%d)", exitError, code):
+	case reason.TaskErr(&t).Code == reason.Exited && code != 0:
 		return &command.StatusError{Code: code}
 	case t.Status.State == swarm.TaskStateShutdown && t.Status.Err == "":
 		t.Status.Err = "its service was removed or stopped, its volume has moved, or it could not start in time"

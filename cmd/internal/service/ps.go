@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -232,7 +233,7 @@ func (r *taskRow) DesiredState() string { return formatter.PrettyPrint(r.t.Desir
 
 func (r *taskRow) CurrentState() string {
 	age := strings.ToLower(units.HumanDuration(time.Since(r.t.Status.Timestamp)))
-	if r.t.Status.Message == state.UnreachableMessage {
+	if reason.TaskMessage(&r.t).Code == reason.Unreachable {
 		return "Unreachable for " + age
 	}
 	text := fmt.Sprintf("%s %s ago", formatter.PrettyPrint(r.t.Status.State), age)

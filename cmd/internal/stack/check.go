@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // maxCheck is the maximum size of a check's request, in bytes. It is the manager's limit.
@@ -77,7 +78,7 @@ func (plan *stackPlan) refusalErrors(steps []planStep, refused []ownapi.Refusal)
 			}
 			place = s.PlaceOf(r.Message)
 		}
-		if step.kind == "network" && strings.HasSuffix(r.Message, "already exists") {
+		if r.Reason().Code == reason.NetworkExists {
 			r.Message += " in the node's engine; if Compose runs this project there, stop that with `docker compose " +
 				"down`, without --volumes"
 		}
@@ -86,8 +87,11 @@ func (plan *stackPlan) refusalErrors(steps []planStep, refused []ownapi.Refusal)
 	}
 	listsAll := plan.restores == nil && plan.o.chosen == nil
 	for _, old := range plan.have.sortedServices() {
-		if name := old.Spec.Name; listsAll && plan.service(name) == nil && !plan.removes(name) &&
-			slices.ContainsFunc(refused, func(r ownapi.Refusal) bool { return strings.Contains(r.Message, name) }) {
+		name := old.Spec.Name
+		isInTheWay := func(r ownapi.Refusal) bool {
+			return r.Reason() == reason.Reason{Code: reason.TakenByService, ID: name}
+		}
+		if listsAll && plan.service(name) == nil && !plan.removes(name) && slices.ContainsFunc(refused, isInTheWay) {
 			errs = append(errs, fmt.Errorf("service %s is no longer in the files: with --prune, the deploy removes "+
 				"it, and moves its sites without downtime", name))
 		}

@@ -123,5 +123,6 @@ func (s *stackState) deployService(service swarm.Service) *deploy.Service {
 	if service.PreviousSpec != nil {
 		service.PreviousSpec = new(s.withNames(*service.PreviousSpec))
 	}
-	return &deploy.Service{Service: service, Stopped: s.stopped[service.Spec.Name]}
+	return &deploy.Service{Service: service, Stopped: s.stopped[service.Spec.Name],
+		Reasons: s.reasons[service.Spec.Name]}
 }

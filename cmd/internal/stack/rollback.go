@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -273,7 +274,7 @@ func (plan *stackPlan) noteSnapshots(ctx context.Context) {
 	list, err := ownapi.New(plan.node).Snapshots(ctx, "")
 	first := map[string]ownapi.Snapshot{}
 	for _, s := range list.Snapshots { // the newest first
-		if strings.HasPrefix(s.Reason, "before ") && s.Time.After(later[0].CreatedAt) && len(s.Volumes) > 0 &&
+		if s.Why().Code == reason.BeforeChange && s.Time.After(later[0].CreatedAt) && len(s.Volumes) > 0 &&
 			slices.ContainsFunc(s.Services, func(name string) bool { return plan.have.services[name].ID != "" }) {
 			first[s.Volumes[0].Name] = s
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -114,7 +115,7 @@ func (w *startWatch) failure(s *swarm.Service, tasks []swarm.Task) *swarm.Task {
 			continue
 		}
 		if state.IsHook(&t) {
-			if command.ValueOf(s.UpdateStatus).Message != state.PreStartRuns && isLastHook(t, tasks) {
+			if reason.UpdateMessage(s).Code != reason.HookRuns && isLastHook(t, tasks) {
 				return &tasks[i]
 			}
 			continue
@@ -144,7 +145,7 @@ func (w *startWatch) progress(s *swarm.Service, tasks []swarm.Task, now time.Tim
 		return progress{text: "waits for its next run", done: true}
 	case state.ModeOf(s.Spec.Mode).Job():
 		return progress{text: "started", done: true}
-	case command.ValueOf(s.UpdateStatus).Message == state.PreStartRuns:
+	case reason.UpdateMessage(s).Code == reason.HookRuns:
 		return progress{text: state.PreStartRuns}
 	}
 	running, wanted, isStable, why := 0, 0, true, "starting"

@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/secret"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -31,6 +32,7 @@ type stackState struct {
 	configs  []swarm.Secret             // all of the swarm
 	all      []swarm.Service            // all of the swarm
 	stopped  map[string]bool            // the stack's services that have not started since its stop, by name
+	reasons  map[string]reason.Table    // for the update messages of its services, by name
 }
 
 func readStack(ctx context.Context, node *client.Client, name string) (*stackState, error) {
@@ -40,6 +42,7 @@ func readStack(ctx context.Context, node *client.Client, name string) (*stackSta
 		networks: map[string]network.Summary{},
 		names:    map[string]string{},
 		stopped:  map[string]bool{},
+		reasons:  map[string]reason.Table{},
 	}
 	services, err := node.ServiceList(ctx, swarm.ServiceListOptions{})
 	if err != nil {
@@ -52,6 +55,8 @@ func readStack(ctx context.Context, node *client.Client, name string) (*stackSta
 				s.stopped[one.Spec.Name] = true
 				delete(one.Spec.Labels, state.LabelStackState) // it is no part of the spec
 			}
+			s.reasons[one.Spec.Name] = reason.Table(one.Spec.Labels[reason.Label])
+			delete(one.Spec.Labels, reason.Label)
 			s.services[one.Spec.Name] = one
 		}
 	}

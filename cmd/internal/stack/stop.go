@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -144,7 +145,7 @@ func stopProgress(tasks []swarm.Task) (_ progress, unconfirmed bool) {
 	for _, t := range tasks {
 		switch {
 		case state.Terminal(t.Status.State), isOneOff(t) && isWanted(t):
-		case t.Status.Message == state.UnreachableMessage:
+		case reason.TaskMessage(&t).Code == reason.Unreachable:
 			unconfirmed = true
 		case isWanted(t):
 			waiting++

@@ -20,6 +20,7 @@ import (
 
 	nodeprogram "github.com/meshswarm/meshswarm/agent/program"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -131,7 +132,7 @@ func newUpgradeStep(n swarm.Node, named bool) *upgradeStep {
 		s.role = "manager"
 	}
 	s.from.Version = state.ProgramOf(n.Description).Version
-	s.noStart, s.drained = state.CannotStart(n.Status), n.Spec.Availability == swarm.NodeAvailabilityDrain
+	s.noStart, s.drained = health.CannotStart(&n), n.Spec.Availability == swarm.NodeAvailabilityDrain
 	s.down = n.Status.State == swarm.NodeStateDown
 	switch {
 	case s.down && named:

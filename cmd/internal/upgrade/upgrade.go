@@ -19,8 +19,8 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -279,9 +279,9 @@ func (u upgrade) checkMember(ctx context.Context, s *upgradeStep) error {
 	switch {
 	case err != nil:
 		return err
-	case state.CannotStart(n.Status) && !s.noStart && !s.drained:
+	case health.CannotStart(&n) && !s.noStart && !s.drained:
 		return fmt.Errorf("%s; %w", n.Status.Message, errNoStart)
-	case n.Status.State != swarm.NodeStateReady && !state.CannotStart(n.Status):
+	case n.Status.State != swarm.NodeStateReady && !health.CannotStart(&n):
 		return fmt.Errorf("the node is %s", n.Status.State)
 	case n.ManagerStatus != nil && n.ManagerStatus.Reachability != swarm.ReachabilityReachable:
 		return fmt.Errorf("the manager is %s", n.ManagerStatus.Reachability)

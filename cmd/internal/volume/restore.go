@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -125,7 +126,8 @@ func restoreInPlace(ctx context.Context, p *command.Program, node *client.Client
 	}
 	list, _ := ownapi.New(node).Snapshots(ctx, name) // `volume snapshots` shows it, too
 	saved := func(s ownapi.Snapshot) bool {
-		return s.Kept && s.Epoch == set.Epoch && strings.HasSuffix(s.Reason, c.id)
+		why := s.Why()
+		return why.Code == reason.BeforeRestore && s.Epoch == set.Epoch && strings.HasSuffix(why.ID, c.id)
 	}
 	if i := slices.IndexFunc(list.Snapshots, saved); i >= 0 {
 		fmt.Fprintf(p.Out, "To undo that: meshswarm volume restore %s --in-place --snapshot %s\n", name,
@@ -202,8 +204,7 @@ func exportSnapshot(
 			return send(tar)
 		}
 		err := snapshot.Extract(paths, send, tar)
-		if errors.Is(err, snapshot.ErrNotFound) && slices.ContainsFunc(paths,
-			func(one string) bool { return strings.Contains(err.Error(), fmt.Sprintf("%q", one)) }) {
+		if errors.Is(err, snapshot.ErrNoPath) {
 			return fmt.Errorf("%w: %s", err, rootHint(name))
 		}
 		return err

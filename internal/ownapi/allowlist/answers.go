@@ -54,7 +54,7 @@ const (
 		Resources{Limits{NanoCPUs MemoryBytes Pids} Reservations{NanoCPUs MemoryBytes}}
 		RestartPolicy{Condition Delay MaxAttempts Window} Placement{MaxReplicas Platforms{Architecture OS}}`
 
-	serviceFields = metaFields + `
+	serviceFields = metaFields + `=Spec.Labels
 		Spec{Name Labels:l TaskTemplate{` + taskSpecFields + `} EndpointSpec{` + endpointSpec + `}
 			Mode{Replicated{Replicas} Global{} ReplicatedJob{MaxConcurrent TotalCompletions} GlobalJob{}}
 			UpdateConfig{` + updateFields + `} RollbackConfig{` + updateFields + `}}
@@ -63,7 +63,7 @@ const (
 		UpdateStatus{` + progress + `} ServiceStatus{RunningTasks DesiredTasks CompletedTasks}
 		JobStatus{JobIteration{Index} LastExecution}`
 
-	taskFields = metaFields + `Name Labels:l ServiceID Slot NodeID DesiredState JobIteration{Index}
+	taskFields = metaFields + `=Labels Name Labels:l ServiceID Slot NodeID DesiredState JobIteration{Index}
 		Spec{` + taskSpecFields + `}
 		Status{Timestamp State Message:t Err:t ContainerStatus{ContainerID ExitCode}
 			PortStatus{Ports{` + portFields + `}}}
@@ -72,7 +72,7 @@ const (
 
 	nodeFields = metaFields + `Spec{Name Labels:l Role Availability} Status{State Message:t Addr}
 		Description{Hostname Platform{Architecture OS} Resources{NanoCPUs MemoryBytes}
-			Engine{EngineVersion Plugins{Type Name}}}
+			Engine{EngineVersion Plugins{Type Name} Labels{}}} =Description.Engine.Labels
 		ManagerStatus{Leader Reachability Addr}`
 
 	networkFields = `Name Id Created Scope Driver EnableIPv4 EnableIPv6 Internal Attachable Ingress Labels:l
@@ -113,7 +113,7 @@ const (
 		com.docker.swarm.service.id com.docker.swarm.service.name com.docker.swarm.task.id com.docker.swarm.task.name}}`
 
 	explainFields = `ServiceID Service Mode Wanted Running Completed SpecVersion Summary:t Update{` + progress + `}
-		Rebalance{Requested Tasks} Tasks{ID Slot NodeID Node State DesiredState Crashes Reason:t Next}
+		Rebalance{Requested Tasks} Tasks{ID Slot NodeID Node State DesiredState Crashes Reason:t Next} =Reasons
 		Nodes{ID Hostname Order Fits Filters{Filter OK Detail:t} Failures ServiceTasks Tasks HeldUntil Volumes}`
 
 	runFields  = `{Iteration Due Started Ended Error:t ExitCode}`
@@ -135,7 +135,7 @@ const (
 		LogsNotKept TrafficBudget{Size Used Refusals Refusing}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
-		Backups{Last Err:t} BackupGaps{Cause Name Service} Rollbacks{*:t} LeftBehind{*}
+		Backups{Last Err:t} BackupGaps{Cause Name Service} Rollbacks{*:t} =Reasons LeftBehind{*}
 		FailedDeploys{Stack Number Service Undone Stayed CanRollBack}
 		Webhooks{` + webhookFields + `} FailingDisks{*:t} MetricsError:t
 		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient NeedsTask

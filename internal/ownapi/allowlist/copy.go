@@ -10,14 +10,14 @@ import (
 // Copy returns the listed part of a value, and leaves the value as it is. The result is the same as with Reduce, which
 // takes many times as long for a caller that has no JSON.
 func Copy[T any](l List, value T) (listed T) {
-	filter{}.copy(l.parse(), reflect.ValueOf(&listed).Elem(), reflect.ValueOf(&value).Elem())
+	newFilter().copy(l.parse(), reflect.ValueOf(&listed).Elem(), reflect.ValueOf(&value).Elem())
 	return listed
 }
 
 var textMarshaler = reflect.TypeFor[encoding.TextMarshaler]()
 
 // copy sets to, which is zero, to the listed part of from. It returns false if nothing may be left.
-func (texts filter) copy(f *fields, to, from reflect.Value) bool {
+func (texts *filter) copy(f *fields, to, from reflect.Value) bool {
 	if f == nil {
 		return false
 	}
@@ -55,7 +55,7 @@ func isScalar(v reflect.Value) bool {
 	return v.CanInt() || v.CanUint() || v.CanFloat() || v.Kind() == reflect.Bool || v.Type().Implements(textMarshaler)
 }
 
-func (texts filter) copySlice(f *fields, to, from reflect.Value) {
+func (texts *filter) copySlice(f *fields, to, from reflect.Value) {
 	items, kept := reflect.MakeSlice(from.Type(), from.Len(), from.Len()), 0
 	for i := range from.Len() {
 		if texts.copy(f, items.Index(kept), from.Index(i)) {
@@ -65,7 +65,7 @@ func (texts filter) copySlice(f *fields, to, from reflect.Value) {
 	to.Set(items.Slice(0, kept))
 }
 
-func (texts filter) copyMap(f *fields, to, from reflect.Value) {
+func (texts *filter) copyMap(f *fields, to, from reflect.Value) {
 	to.Set(reflect.MakeMap(from.Type()))
 	for key, value := range from.Seq2() {
 		item := reflect.New(value.Type()).Elem()
@@ -75,7 +75,10 @@ func (texts filter) copyMap(f *fields, to, from reflect.Value) {
 	}
 }
 
-func (texts filter) copyStruct(f *fields, to, from reflect.Value) {
+func (texts *filter) copyStruct(f *fields, to, from reflect.Value) {
+	if f.table != nil {
+		texts = texts.forObject(valueTable(from, f.table))
+	}
 	for i := range from.NumField() {
 		if !to.Field(i).CanSet() || from.Field(i).IsZero() {
 			continue
@@ -87,5 +90,8 @@ func (texts filter) copyStruct(f *fields, to, from reflect.Value) {
 			listed = f
 		}
 		texts.copy(listed, to.Field(i), from.Field(i))
+	}
+	if f.table != nil {
+		setValueTable(to, f.table, texts.shownTable())
 	}
 }

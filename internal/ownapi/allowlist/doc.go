@@ -1,9 +1,11 @@
 // Package allowlist decides what may leave the swarm. A viewer's answers, the dashboard, notifications and the support
-// bundle all pass through it, so a new field, label or message is hidden from all of them until it is listed here.
+// bundle all pass through it, so a new field or label is hidden from all of them until it is listed here. A message
+// needs no entry: its writer marks the private parts (internal/reason).
 //
 //	answers.go   the fields of each kind of object
 //	labels.go    the labels
-//	phrases.go   the words of messages; text.go applies them
+//	text.go      what is left of a message; reasons.go finds its marks
+//	phrases.go   the words of the messages that have no marks
 //	list.go      applies a list to JSON, and copy.go to a Go value
 //	log.go       applies them to a node's log
 //

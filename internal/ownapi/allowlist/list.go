@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // List is the part of a JSON value that may leave the swarm. It is written as a list of names:
@@ -14,8 +16,9 @@ import (
 //	Spec{Name}   these fields of an object, or of each object in a list
 //	Ways{*}      all keys of an object, with such values
 //	Labels:l     the labels that Label accepts
-//	Err:t        what Text leaves of a string, or of each in a list
+//	Err:t        what Shown leaves of a message, or of each in a list
 //	Source:n     a string that is the name of an object, and not a path
+//	=Spec.Labels where the object has the reason.Table for its messages: in a string, or among labels
 type List string
 
 // The kinds of fields that are not passed on as they are.
@@ -25,6 +28,8 @@ const kindLabels, kindText, kindName = "l", "t", "n"
 type fields struct {
 	below map[string]*fields
 	kind  string
+	// table is the path to the object's reason.Table, if it has one.
+	table []string
 }
 
 // parsed has the *fields of each List that was used.
@@ -45,6 +50,10 @@ func (l List) parse() *fields {
 		case "}":
 			stack = stack[:len(stack)-1]
 		default:
+			if path, ok := strings.CutPrefix(word, "="); ok {
+				stack[len(stack)-1].table = strings.Split(path, ".")
+				continue
+			}
 			name, kind, _ := strings.Cut(word, ":")
 			last = &fields{kind: kind}
 			stack[len(stack)-1].below[name] = last
@@ -85,19 +94,24 @@ func (f *fields) field(key string) *fields {
 func (f *fields) takesObject() bool { return f.below != nil || f.kind == kindLabels }
 func (f *fields) takesScalar() bool { return f.below == nil && f.kind == "" }
 
-// filter reduces one answer. It has the results of Text, because thousands of tasks have the same few messages.
-type filter map[string]string
+// filter reduces one answer.
+type filter struct {
+	// unmarked has the results of Text, because thousands of tasks have the same few messages.
+	unmarked map[string]string
+	// table is that of the object which is being reduced, and shown has what is left of its messages.
+	table reason.Table
+	shown []reason.Message
+}
+
+func newFilter() *filter { return &filter{unmarked: map[string]string{}} }
 
 var objectName = regexp.MustCompile(`^\w[\w.:-]*$`)
 
 // reduceString returns what is left of a string, and false if that is nothing.
-func (texts filter) reduceString(f *fields, s string) (string, bool) {
+func (texts *filter) reduceString(f *fields, s string) (string, bool) {
 	switch f.kind {
 	case kindText:
-		if _, ok := texts[s]; !ok {
-			texts[s] = Text(s)
-		}
-		return texts[s], true
+		return texts.reduceMessage(s), true
 	case kindName:
 		return s, objectName.MatchString(s)
 	}
@@ -116,7 +130,7 @@ func withoutLogin(text string) string {
 
 // Reduce returns the listed part of a JSON value as one line, or nothing if the value has another form than the list.
 func (l List) Reduce(answer []byte) ([]byte, error) {
-	f, texts := l.parse(), filter{}
+	f, texts := l.parse(), newFilter()
 	in := json.NewDecoder(bytes.NewReader(answer))
 	in.UseNumber()
 	if !bytes.HasPrefix(answer, []byte("[")) {
@@ -132,7 +146,7 @@ func (l List) Reduce(answer []byte) ([]byte, error) {
 }
 
 // reduceNext appends what is left of the next value to out, and end after it.
-func (texts filter) reduceNext(f *fields, in *json.Decoder, out []byte, end string) ([]byte, error) {
+func (texts *filter) reduceNext(f *fields, in *json.Decoder, out []byte, end string) ([]byte, error) {
 	var value any
 	if err := in.Decode(&value); err != nil {
 		return nil, err
@@ -146,7 +160,7 @@ func (texts filter) reduceNext(f *fields, in *json.Decoder, out []byte, end stri
 }
 
 // reduce removes what is not listed from a value of encoding/json. It returns false if nothing may be left.
-func (texts filter) reduce(f *fields, value any) (any, bool) {
+func (texts *filter) reduce(f *fields, value any) (any, bool) {
 	if f == nil {
 		return nil, false
 	}
@@ -160,12 +174,18 @@ func (texts filter) reduce(f *fields, value any) (any, bool) {
 		}
 		return kept, true
 	case map[string]any:
+		if f.table != nil {
+			texts = texts.forObject(jsonTable(v, f.table))
+		}
 		for key, item := range v {
 			if item, ok := texts.reduce(f.field(key), item); ok {
 				v[key] = item
 			} else {
 				delete(v, key)
 			}
+		}
+		if f.table != nil {
+			setJSONTable(v, f.table, texts.shownTable())
 		}
 		return v, f.takesObject()
 	case string:

@@ -41,7 +41,7 @@ var (
 // listed attributes, and the stacks of crashes. Its first line may be incomplete.
 func Log(log string) string {
 	var kept []string
-	lines, texts := strings.Split(log, "\n"), filter{}
+	lines, texts := strings.Split(log, "\n"), newFilter()
 	for i, line := range lines {
 		beforeSource := i+1 < len(lines) && sourceLine.MatchString(lines[i+1])
 		switch {
@@ -87,7 +87,7 @@ func parseRecord(line string) (record []attr) {
 	return record
 }
 
-func (texts filter) reduceRecord(record []attr) string {
+func (texts *filter) reduceRecord(record []attr) string {
 	last := map[string]string{}
 	for _, a := range record {
 		last[a.key] = a.value

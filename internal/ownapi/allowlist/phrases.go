@@ -1,5 +1,8 @@
 package allowlist
 
+// These lists are for texts without marks: those of versions up to 0.4, and of other programs. Add nothing to them:
+// build a new message with package reason, and mark its private parts.
+//
 // The lists have alternatives of a regular expression, separated by | or a line break. # is a number or a duration, @
 // the name or ID of an object, and % a path in a container.
 
@@ -15,8 +18,6 @@ out of memory: the container reached its memory limit, or the node ran out
 image @: not on this node and cannot be (pulled|copied)
 crashed # times in a row|waits before its next start|restart in #(, by the delay of the restart policy)?
 waits until task @ has stopped, which uses the same files|the task before it runs until this one is prepared
-waits to update the files in volume @ until (@ has stopped|task @ of service @ has ended)
-waits while the files in volume @ are updated
 port #/[a-z]+ is not served on @|no way from @(, @)*( and # more)? to @
 no suitable node|# nodes? not available for new tasks|max replicas per node limit exceed
 down|leaving|drained|paused|without a container engine

@@ -6,12 +6,13 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Messages quote what must stay in the swarm: an engine names the command that it cannot start, the scheduler the
-// constraint that no node meets, and a failed hook its output. So a message is kept only as far as it consists of known
-// phrases. A phrase that is reworded elsewhere is hidden until it is reworded in phrases.go.
+// constraint that no node meets, and a failed hook its output. Their writers mark those parts, and Shown leaves them
+// out. A text without marks is kept only as far as it consists of the phrases in phrases.go.
 
 // Hidden ends a text of which a part is left out.
 const Hidden = "(details are for admins)"
@@ -41,7 +42,50 @@ var (
 	})
 )
 
-// Text returns the known beginning of a message and, if there is more, the known causes in the rest and Hidden.
+// Shown returns a message without its private parts. It ends with Hidden if any are left out.
+func Shown(m reason.Message) string {
+	var shown string
+	hidden := false
+	for part, mark := range m.Parts() {
+		switch {
+		case mark == reason.MarkUnknown:
+			part = Text(part)
+		case mark != reason.MarkPublic && strings.HasSuffix(shown, ": "):
+			part = withCauses("", part)
+		case mark != reason.MarkPublic:
+			part = Hidden
+		}
+		if rest, isCut := strings.CutSuffix(part, Hidden); isCut {
+			hidden = true
+			part = strings.TrimSuffix(rest, " ")
+			if part == "" {
+				shown = withGap(shown)
+			}
+		}
+		shown += part
+	}
+	if hidden {
+		return strings.TrimSpace(shown + " " + Hidden)
+	}
+	return shown
+}
+
+// withGap ends a text before a part that is left out. A detail or an item of a list just disappears, and a part of a
+// sentence becomes an ellipsis.
+func withGap(text string) string {
+	for _, separator := range []string{": ", ", ", "; "} {
+		if before, ok := strings.CutSuffix(text, separator); ok {
+			return before
+		}
+	}
+	if text == "" {
+		return ""
+	}
+	return text + "…"
+}
+
+// Text is Shown for a text without marks. It returns the known beginning and, if there is more, the known causes in the
+// rest and Hidden.
 func Text(message string) string {
 	if message == "" {
 		return ""

@@ -17,9 +17,9 @@ func TestTextKeepsKnownMessages(t *testing.T) {
 		"ended (failed: task: non-zero exit (1)) and is not restarted: the 3 attempts are used up",
 		"has nodes for only 0 of 1 copies: the swarm has no further node", state.SetDNSProvider,
 		"update paused due to task q1w2, which was not running after 10s: it " +
-			state.ProbeResult{Route: "a.test/api", Port: 80, Failure: "500 Internal Server Error"}.Message(),
+			state.ProbeResult{Route: "a.test/api", Port: 80, Failure: "500 Internal Server Error"}.Message().String(),
 		"update rolled back due to a site's new port, which was not ready after 3s: task q1w2 " +
-			state.ProbeResult{Route: "*.a.test", Port: 80, Failure: state.NoResponse}.Message(),
+			state.ProbeResult{Route: "*.a.test", Port: 80, Failure: state.NoResponse}.Message().String(),
 		"a site stays on its former port, because a task does not listen on port 81",
 		"current", "current; rollback to 2", "superseded by deploy 8",
 		"undone except for shop_db, shop_kv; service shop_web: update paused",

@@ -33,6 +33,7 @@ func withoutReport(t state.AssignedTask) state.AssignedTask {
 	if !state.Terminal(t.Task.Status.State) {
 		t.Task.Status, t.Task.AppliedAt, t.Task.RunningAt = swarm.TaskStatus{}, time.Time{}, time.Time{}
 		t.Task.Modified, t.Task.UpdatedAt = 0, time.Time{}
+		t.Task.Reasons = ""
 	}
 	return t
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -25,18 +26,18 @@ func (m *Map) Single(serviceID string) bool {
 
 // dataNodes infers the nodes on which a task finds its data, or none if there is none. If no node is right, hold says
 // why, and what a user can do.
-func (m *Map) dataNodes(r *Spec, t *state.Task, sharers []Sharer) (nodes []Place, hold string) {
+func (m *Map) dataNodes(r *Spec, t *state.Task, sharers []Sharer) (nodes []Place, hold reason.Message) {
 	nodes = m.volumeNodes(r, t, sharers)
 	single := m.Single(r.ServiceID)
 	if single && len(m.ownVolumeNode(r, t)) == 0 &&
 		len(SeparateVolumes(m.view, m.services[r.ServiceID], m.rules)) > 0 {
 		nodes = nil // its constraints place it
 	} else if single {
-		if nodes, hold = m.chooseDuplicate(r, t, sharers, nodes); len(nodes) == 0 && hold == "" {
+		if nodes, hold = m.chooseDuplicate(r, t, sharers, nodes); len(nodes) == 0 && hold.Empty() {
 			nodes = m.linkedVolumeNode(r)
 		}
 	}
-	if len(nodes) == 0 && hold == "" && len(m.projectVolumesOf(r)) > 0 {
+	if len(nodes) == 0 && hold.Empty() && len(m.projectVolumesOf(r)) > 0 {
 		nodes = m.projectNode(r)
 		if len(nodes) == 0 {
 			nodes = m.linkedVolumeNode(r)
@@ -47,7 +48,7 @@ func (m *Map) dataNodes(r *Spec, t *state.Task, sharers []Sharer) (nodes []Place
 		case len(back) == 0:
 			return nil, whyLost(l)
 		case len(back) == 1:
-			nodes, hold = back, ""
+			nodes, hold = back, reason.Message{}
 		case len(nodes) != 1 || !slices.ContainsFunc(back, func(c Place) bool { return c.Node.ID == nodes[0].Node.ID }):
 			return nil, whyChoose(back)
 		}
@@ -64,12 +65,12 @@ func (m *Map) dataNodes(r *Spec, t *state.Task, sharers []Sharer) (nodes []Place
 			return data(n.Node, name) == nil && !onNode(all, n.Node)
 		})
 		if len(nodes) == 0 {
-			return nil, fmt.Sprintf("waits because no node has all its volumes: %s is on %s, and %s on %s; bring "+
+			return nil, reason.Sprintf("waits because no node has all its volumes: %s is on %s, and %s on %s; bring "+
 				"them to one node with `meshswarm volume move %[3]s --to %[2]s` (`meshswarm volume create --node "+
 				"NODE VOLUME` creates an empty one)", first.Volume, first.Node.Name(), name, nodeNames(all))
 		}
 	}
-	return nodes, ""
+	return nodes, reason.Message{}
 }
 
 // wantedDuplicates returns the duplicates of a volume in whose place a single task must not get an empty one, including
@@ -120,16 +121,16 @@ func (m *Map) replacements(r *Spec, l *state.LostVolume) []Place {
 // chooseDuplicate corrects the nodes that volumeNodes found for a single task by the duplicates that it does not count.
 func (m *Map) chooseDuplicate(
 	r *Spec, t *state.Task, sharers []Sharer, found []Place,
-) (nodes []Place, hold string) {
+) (nodes []Place, hold reason.Message) {
 	for _, name := range r.volumes {
 		if !r.writes(name) && !r.declares(name) { // it has no data of its own there, wherever it ran before
 			if at := m.duplicatesInUse(r, name, true); len(at) == 1 && r.Allows(at[0].Node) {
-				return at, ""
+				return at, reason.Message{}
 			}
 		}
 	}
 	if len(m.lastVolumeNode(r, t)) > 0 {
-		return found, ""
+		return found, reason.Message{}
 	}
 	for _, name := range r.volumes {
 		allowed := slices.DeleteFunc(m.nodesWith(name), func(c Place) bool { return !r.Allows(c.Node) })
@@ -143,7 +144,7 @@ func (m *Map) chooseDuplicate(
 		found, sharers = nil, nil // its own volumes count more than one that it does not mount
 	}
 	if !own && slices.ContainsFunc(sharers, m.decided) {
-		return found, ""
+		return found, reason.Message{}
 	}
 	for _, name := range r.volumes {
 		all := slices.DeleteFunc(m.nodesWith(name), func(c Place) bool { return m.keptApart(r, c) })
@@ -152,17 +153,17 @@ func (m *Map) chooseDuplicate(
 			func(c Place) bool { return m.keptApart(r, c) })
 		switch {
 		case len(all) > 1 && len(allowed) == 1:
-			return allowed, ""
+			return allowed, reason.Message{}
 		case own && !slices.ContainsFunc(all, func(c Place) bool { return m.mayBeOwn(r, c, found[0]) }):
 		case len(inUse) == 1:
-			return inUse, ""
+			return inUse, reason.Message{}
 		case len(all) > 1 && !m.alike(all):
 			return nil, whyChoose(all)
 		case len(found) == 0:
 			found = all
 		}
 	}
-	return found, ""
+	return found, reason.Message{}
 }
 
 // mayBeStale reports whether one of several duplicates was made outside the swarm, so that nobody knows which is
@@ -173,14 +174,14 @@ func mayBeStale(all []Place) bool {
 		slices.ContainsFunc(all, func(c Place) bool { return !c.get().Created.Equal(all[0].get().Created) })
 }
 
-func whyLost(l *state.LostVolume) string {
-	return fmt.Sprintf("waits for its volume %s, which was on the removed node %s: let that node join again, or say "+
-		"where the data is now with `meshswarm volume create --node NODE %[1]s` (a new volume is empty; to fill it "+
-		"first, scale the service to 0)", l.Name, l.Node)
+func whyLost(l *state.LostVolume) reason.Message {
+	return reason.Sprintf("waits for its volume %s, which was on the removed node %s: let that node join again, "+
+		"or say where the data is now with `meshswarm volume create --node NODE %[1]s` (a new volume is empty; to "+
+		"fill it first, scale the service to 0)", l.Name, l.Node)
 }
 
-func whyChoose(all []Place) string {
-	return fmt.Sprintf("waits for you to choose a copy of volume %s, which is on %s: add the constraint "+
+func whyChoose(all []Place) reason.Message {
+	return reason.Sprintf("waits for you to choose a copy of volume %s, which is on %s: add the constraint "+
 		"node.hostname==NODE. To compare their files, use `meshswarm volume export --node NODE %[1]s`",
 		all[0].Volume, nodeNames(all))
 }

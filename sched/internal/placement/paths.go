@@ -1,11 +1,11 @@
 package placement
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/docker/docker/api/types/mount"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -18,7 +18,7 @@ type pathTie struct {
 	path state.DataPath
 	// loose is set while nothing is known to be written there. The task then goes there only if it can at once.
 	loose bool
-	hold  string
+	hold  reason.Message
 }
 
 // pathOn returns the path on a node that matters most to a task: a directory, then a kept volume with files.
@@ -108,7 +108,8 @@ func (m *Map) tieWithoutData(r *Spec, t *state.Task) pathTie {
 		if l.Service == t.ServiceName && (single || l.Slot == t.Slot) && !s.CreatedAt.After(l.Removed) &&
 			slices.ContainsFunc(r.binds, mounts) {
 			return pathTie{path: state.DataPath{Kind: state.PathDirectory, Path: l.Name},
-				hold: fmt.Sprintf("waits for its directory %s, which was on the removed node %s", l.Name, l.Node)}
+				hold: reason.Sprintf("waits for its directory %s, which was on the removed node %s",
+					reason.Private(l.Name), l.Node)}
 		}
 	}
 	if !single {

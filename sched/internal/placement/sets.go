@@ -2,11 +2,11 @@ package placement
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -69,7 +69,7 @@ func (m *Map) setTie(r *Spec, t *state.Task) Tie {
 	if set == nil {
 		return Tie{}
 	}
-	if hold := cmp.Or(m.setHold(r, t, set, volume), m.WhyNotOnHolder(r, t, set)); hold != "" {
+	if hold := cmp.Or(m.setHold(r, t, set, volume), m.WhyNotOnHolder(r, t, set)); !hold.Empty() {
 		return Tie{Hold: hold}
 	}
 	return Tie{Places: []Place{{Node: m.nodes[set.Holder], Volume: volume}}}
@@ -83,28 +83,29 @@ func (m *Map) NodeName(id string) string {
 	return id
 }
 
-// whyClosed returns what a task waits for while it cannot use a set's volume, or "" if the set is open.
-func (m *Map) whyClosed(s *state.VolumeSet, volume string) string {
+// whyClosed returns what a task waits for while it cannot use a set's volume, or nothing if the set is open.
+func (m *Map) whyClosed(s *state.VolumeSet, volume string) reason.Message {
 	switch {
 	case s.Open():
-		return ""
+		return reason.Message{}
 	case s.Change == nil && s.Behind():
-		return fmt.Sprintf("waits because its volume %s has changed nodes since the state to which the managers "+
+		return reason.Sprintf("waits because its volume %s has changed nodes since the state to which the managers "+
 			"were restored: see `meshswarm status`", volume)
 	case s.Change == nil:
-		return fmt.Sprintf("waits for its volume %s to arrive on node %s", volume, m.NodeName(s.Holder))
+		return reason.Sprintf("waits for its volume %s to arrive on node %s", volume, m.NodeName(s.Holder))
 	case s.Change.Kind == state.ChangeRestore:
-		return "waits for the restore of its volume " + volume
+		return reason.Public("waits for the restore of its volume " + volume)
 	}
 	return m.whyChanging(s, volume)
 }
 
-func (m *Map) whyChanging(s *state.VolumeSet, volume string) string {
-	return fmt.Sprintf("waits for the %s of its volume %s to node %s", s.Change.Kind, volume, m.NodeName(s.Change.To))
+func (m *Map) whyChanging(s *state.VolumeSet, volume string) reason.Message {
+	return reason.Sprintf("waits for the %s of its volume %s to node %s", s.Change.Kind, volume,
+		m.NodeName(s.Change.To))
 }
 
-// setHold returns why a task cannot start on the holder of its first set, apart from the filters, or "".
-func (m *Map) setHold(r *Spec, t *state.Task, first *state.VolumeSet, volume string) string {
+// setHold returns why a task cannot start on the holder of its first set, apart from the filters, or nothing.
+func (m *Map) setHold(r *Spec, t *state.Task, first *state.VolumeSet, volume string) reason.Message {
 	holder := m.nodes[first.Holder]
 	for _, name := range m.Volumes(r, t) {
 		s := m.view.VolumeSetOf(name)
@@ -112,40 +113,40 @@ func (m *Map) setHold(r *Spec, t *state.Task, first *state.VolumeSet, volume str
 		case s != nil && !s.Open():
 			return m.whyClosed(s, name)
 		case holder == nil:
-			return fmt.Sprintf("waits for its volume %s, which was on a removed node", volume)
+			return reason.Sprintf("waits for its volume %s, which was on a removed node", volume)
 		case s != nil && s.Holder != first.Holder,
 			s == nil && data(holder, name) == nil && len(elsewhere) > 0 && m.Single(t.ServiceID):
-			return fmt.Sprintf("waits because no node has all its volumes: move %s to %s, which has %s", name,
+			return reason.Sprintf("waits because no node has all its volumes: move %s to %s, which has %s", name,
 				holder.Name(), volume)
 		case s == nil || holder.Volume(name) != nil:
 		case len(elsewhere) > 0 && s.FormerOn(elsewhere[0].Node.ID) == nil:
-			return fmt.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
+			return reason.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
 				"%[1]s` continues from a copy, and `meshswarm volume create --node %[3]s %[1]s` with the one there",
 				name, holder.Name(), elsewhere[0].Node.Name())
 		default:
-			return fmt.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
+			return reason.Sprintf("waits for its volume %s, which node %s does not have: `meshswarm volume restore "+
 				"%[1]s` continues from a copy",
 				name, holder.Name())
 		}
 	}
 	if t.NodeID != "" && t.NodeID != first.Holder {
-		return fmt.Sprintf("its volume %s is on node %s, and has copies or is moving", volume, holder.Name())
+		return reason.Sprintf("its volume %s is on node %s, and has copies or is moving", volume, holder.Name())
 	}
-	return ""
+	return reason.Message{}
 }
 
 // WhyNotOnHolder returns why a single writer does not go to a set's holder: it has other data under the same name.
-func (m *Map) WhyNotOnHolder(r *Spec, t *state.Task, s *state.VolumeSet) string {
+func (m *Map) WhyNotOnHolder(r *Spec, t *state.Task, s *state.VolumeSet) reason.Message {
 	for _, last := range m.lastVolumeNode(r, t) {
 		id := last.Node.ID
 		moved := id == s.Holder || s.FormerOn(id) != nil || s.Last != nil && s.Last.From == id
 		if !moved && slices.Contains(s.Volumes, last.Volume) && r.writes(last.Volume) && m.Single(t.ServiceID) {
-			return fmt.Sprintf("waits because it has used volume %s on %s, and the one with copies is on %s: give it "+
-				"a volume with another name. `meshswarm volume export --node %[2]s %[1]s` saves its files",
+			return reason.Sprintf("waits because it has used volume %s on %s, and the one with copies is on %s: "+
+				"give it a volume with another name. `meshswarm volume export --node %[2]s %[1]s` saves its files",
 				last.Volume, last.Node.Name(), m.NodeName(s.Holder))
 		}
 	}
-	return ""
+	return reason.Message{}
 }
 
 // awaitsUnnamed holds a task back while the kept volumes of its slot are moving, or may have to.
@@ -160,13 +161,13 @@ func (m *Map) awaitsUnnamed(t *state.Task) Tie {
 		case !s.Open():
 			return Tie{Hold: m.whyClosed(s, s.Volumes[0])}
 		case restored && s.Policy.Active() && !holder.Answers():
-			return Tie{Hold: fmt.Sprintf("waits for its volume %s: `meshswarm volume restore %[1]s` brings it back "+
+			return Tie{Hold: reason.Sprintf("waits for its volume %s: `meshswarm volume restore %[1]s` brings it back "+
 				"from the backup", s.Volumes[0])}
 		case s.Change != nil && !s.Change.ByHand:
 			return Tie{Hold: m.whyChanging(s, s.Volumes[0])}
 		case s.Failed() && holder.Answers() && holder.Spec.Availability == swarm.NodeAvailabilityDrain:
-			return Tie{Hold: fmt.Sprintf("waits for another attempt to move its volume %s off node %s: %s",
-				s.Volumes[0], holder.Name(), s.Last.Err)}
+			return Tie{Hold: reason.Sprintf("waits for another attempt to move its volume %s off node %s: %s",
+				s.Volumes[0], holder.Name(), reason.FromText(s.Last.Err))}
 		}
 	}
 	return m.awaitsExamination(t)
@@ -188,7 +189,7 @@ func (m *Map) awaitsExamination(t *state.Task) Tie {
 		}
 		for _, p := range n.Paths {
 			if p.Provisional && m.usesPath(n, r, t, p) {
-				hold := fmt.Sprintf("waits until node %s has looked for files in %s", n.Name(), p.Path)
+				hold := reason.Sprintf("waits until node %s has looked for files in %s", n.Name(), p.Path)
 				return Tie{Hold: hold, Wait: state.UnnamedWait + stopGrace(r)}
 			}
 		}

@@ -1,9 +1,9 @@
 package placement
 
 import (
-	"fmt"
 	"slices"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -50,7 +50,7 @@ func (m *Map) ownTie(r *Spec, t *state.Task) Tie {
 	var all Tie
 	for _, tie := range ties {
 		switch {
-		case tie.Hold != "":
+		case !tie.Hold.Empty():
 			return tie
 		case !tie.Exists():
 		case !all.Exists():
@@ -59,9 +59,9 @@ func (m *Map) ownTie(r *Spec, t *state.Task) Tie {
 			first, next := all.Places[0], tie.Places[0]
 			all.Places = slices.DeleteFunc(all.Places, func(at Place) bool { return !onNode(tie.Places, at.Node) })
 			if len(all.Places) == 0 {
-				return Tie{Hold: fmt.Sprintf("waits because no node has all its volumes: %s is on %s, and %s on %s; "+
-					"bring them to one node with `meshswarm volume move %[3]s --to %[2]s`", first.Volume,
-					first.Node.Name(), next.Volume, nodeNames(tie.Places))}
+				return Tie{Hold: reason.Sprintf("waits because no node has all its volumes: %s is on %s, and %s "+
+					"on %s; bring them to one node with `meshswarm volume move %[3]s --to %[2]s`",
+					first.Volume, first.Node.Name(), next.Volume, nodeNames(tie.Places))}
 			}
 		}
 	}

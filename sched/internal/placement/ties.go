@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -15,7 +16,7 @@ type Tie struct {
 	// Places are the nodes with the data. Any of them will do. There are none if Hold is set.
 	Places []Place
 	// Hold is why no node is right, and what a user can do.
-	Hold string
+	Hold reason.Message
 	// Loose is set while there is no data yet. The task then goes there only if it can at once.
 	Loose bool
 	// Wait is how long after its creation the task gives up the data; zero for never.
@@ -27,7 +28,7 @@ type Tie struct {
 }
 
 // Exists reports whether the tie demands anything.
-func (t Tie) Exists() bool { return len(t.Places) > 0 || t.Hold != "" }
+func (t Tie) Exists() bool { return len(t.Places) > 0 || !t.Hold.Empty() }
 
 // MayTie reports whether tasks of a revision can have data at all.
 func (m *Map) MayTie(r *Spec) bool {
@@ -130,20 +131,20 @@ func (m *Map) besideVolumes(r *Spec, at pathTie, named Tie) pathTie {
 		}
 		return at
 	}
-	if named.Hold != "" || at.loose || at.path.Kind != state.PathDirectory {
+	if !named.Hold.Empty() || at.loose || at.path.Kind != state.PathDirectory {
 		return pathTie{}
 	}
 	volume := named.Places[0]
-	at.hold = fmt.Sprintf("waits because its directory %s is on %s, and its volume %s on %s: bring the volume "+
-		"with `meshswarm volume move %[3]s --to %[2]s`", at.path.Path, at.node.Name(), volume.Volume,
-		volume.Node.Name())
+	at.hold = reason.Sprintf("waits because its directory %s is on %s, and its volume %s on %s: bring the volume "+
+		"with `meshswarm volume move %[3]s --to %[2]s`", reason.Private(at.path.Path), at.node.Name(),
+		volume.Volume, volume.Node.Name())
 	return at
 }
 
 // tie returns the Tie for a task of a service.
 func (at pathTie) tie(s *state.Service) Tie {
 	tie := Tie{Hold: at.hold, Loose: at.loose}
-	if at.node != nil && at.hold == "" {
+	if at.node != nil && at.hold.Empty() {
 		tie.Places = []Place{{Node: at.node, Volume: at.path.Path}}
 	}
 	if !tie.Exists() {

@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/pkg/namesgenerator"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -24,7 +25,7 @@ func normalize(in swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 	if s.Name == "" {
 		s.Name = namesgenerator.GetRandomName(0)
 	}
-	s.Labels = Labels(s.Labels)
+	s.Labels = reason.Labeled(Labels(s.Labels))             // without the one of the API's answers
 	if _, shown := s.Labels[state.LabelStackState]; shown { // clients send back what they have read
 		s.Labels = maps.Clone(s.Labels)
 		delete(s.Labels, state.LabelStackState)

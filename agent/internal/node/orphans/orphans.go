@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -154,7 +155,7 @@ func (o *Orphans) Permit(ctx context.Context, t state.AssignedTask) error {
 	}
 	for _, other := range others {
 		if why := o.former(other.Node); why != "" {
-			return task.Temporary(fmt.Errorf("waits until container %s has stopped, which uses the same files: it "+
+			return task.Temporary(reason.Errorf("waits until container %s has stopped, which uses the same files: it "+
 				"is of node %s, %s", other.Name, other.Node, why))
 		}
 	}

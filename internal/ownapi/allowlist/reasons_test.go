@@ -1,0 +1,63 @@
+package allowlist
+
+import (
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
+)
+
+func TestShown(t *testing.T) {
+	secret := reason.Private("hunter2")
+	for want, m := range map[string]reason.Message{
+		"any new words on node1":                reason.Sprintf("any new words on %s", "node1"),
+		"no node (constraints; full) " + Hidden: reason.Sprintf("no node (constraints: %s, %s; full)", secret, secret),
+		"has its files in … on a " + Hidden:     reason.Sprintf("has its files in %s on a", secret),
+		"hook: exit code 3 " + Hidden:           reason.Sprintf("hook: %s", reason.Private("exit code 3: hunter2")),
+		"pull: access denied " + Hidden:         reason.Sprintf("pull: %v", errors.New("hunter2: access denied")),
+		Hidden:                                  reason.FromText("hunter2"),
+	} {
+		if got := Shown(m); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+// A viewer gets the public part and the reason of each message, and no digest of a private text.
+func TestReasonsPassTheFilter(t *testing.T) {
+	m := reason.Sprintf("new words: %s", reason.Private("hunter2")).As(reason.HookFailed)
+	labels := reason.Labeled(nil, m)
+	task := swarm.Task{Annotations: swarm.Annotations{Labels: labels}, Status: swarm.TaskStatus{Err: m.String()}}
+	checkFiltered(t, Task, task, m, reason.TaskErr)
+
+	service := swarm.Service{UpdateStatus: &swarm.UpdateStatus{Message: m.String()}}
+	service.Spec.Labels = labels
+	checkFiltered(t, Service, service, m, reason.UpdateMessage)
+
+	node := swarm.Node{Status: swarm.NodeStatus{Message: m.String()}}
+	node.Description.Engine.Labels = labels
+	checkFiltered(t, Node, node, m, reason.NodeMessage)
+}
+
+func checkFiltered[T any](t *testing.T, list List, object T, whole reason.Message, read func(*T) reason.Message) {
+	t.Helper()
+	text, _ := json.Marshal(object)
+	text, err := list.Reduce(text)
+	digest, _, _ := strings.Cut(string(reason.TableOf(whole)), ",")
+	if err != nil || strings.Contains(string(text), digest) {
+		t.Errorf("%v: %s", err, text)
+	}
+	var reduced T
+	if err := json.Unmarshal(text, &reduced); err != nil {
+		t.Fatal(err)
+	}
+	for _, filtered := range []T{reduced, Copy(list, object), Copy(list, reduced)} {
+		if got := read(&filtered); got.String() != "new words "+Hidden || got.Reason != whole.Reason {
+			t.Errorf("%T: got %q with %+v", object, got, got.Reason)
+		}
+	}
+}

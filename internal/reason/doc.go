@@ -1,0 +1,23 @@
+// Package reason keeps what a message means beside its text, so that no decision depends on an English sentence.
+//
+// A Message is a text for users, a Reason for programs, and marks that say which parts of the text are private.
+// Sprintf and Errorf build one:
+//
+//	reason.Sprintf("waits for node %s: %s", name, reason.Private(constraint))
+//	reason.Sprintf("failure of pre_start task %s", id).With(reason.Reason{Code: reason.HookFailed, ID: id})
+//
+// Docker's types have room only for the text. The rest is stored and sent in a Table beside it, and Table.Of puts the
+// two together again. A table finds its entry by the digest of the text. So whoever overwrites a text and forgets the
+// table, as an older manager does, cannot leave a wrong reason behind. The API shows an object's table as the Label.
+//
+// A text without an entry comes from a node of 0.4 or earlier, or from a swarm below state.ReasonLevel. FromText
+// derives its reason, and no other function reads the words of a message. A sentence that it matches must stay as it
+// is, because the commands and managers of those versions match it, too.
+//
+//	reason.go    the codes
+//	message.go   builds messages; errors.go carries them in errors
+//	table.go     stores them; objects.go reads them from the API's objects
+//	old.go       FromText
+//
+// internal/ownapi/allowlist turns a Message into what a viewer sees. All types are immutable values.
+package reason

@@ -1,0 +1,55 @@
+package reason
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"testing"
+)
+
+// bracketed puts brackets around the private parts of a message, and braces around the unmarked ones.
+func bracketed(m Message) (text string) {
+	formats := map[Mark]string{MarkPublic: "%s", MarkPrivate: "[%s]", MarkUnknown: "{%s}"}
+	for part, mark := range m.Parts() {
+		text += fmt.Sprintf(formats[mark], part)
+	}
+	return text
+}
+
+func TestMarks(t *testing.T) {
+	inner := Errorf("read %s: %w", Private("/srv"), io.EOF)
+	for want, m := range map[string]Message{
+		"[x] on a, 2 times, [x]":   Sprintf("%s on %s, %d times, %[1]s", Private("x"), "a", 2),
+		"task: read [/srv]: {EOF}": Sprintf("task: %v", inner),
+		"{task: read /srv: EOF}":   FromError(fmt.Errorf("task: %w", inner)),
+		"{old}":                    FromText("old"),
+	} {
+		if got := bracketed(TableOf(m).Of(m.String())); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	if !errors.Is(inner, io.EOF) {
+		t.Error("Errorf does not wrap")
+	}
+}
+
+func TestTable(t *testing.T) {
+	failure := Sprintf("task t1: %s", Private("output")).With(Reason{Code: TaskFailed, ID: "t 1,", Port: 80})
+	m := Sprintf("paused due to %s", failure.AsCause()).WithNote(NoteFileLocks).WithNote(NoteInTheWay)
+	table := TableOf(Public("other"), m)
+	if got := table.Of(m.String()); got != m {
+		t.Errorf("got %#v, want %#v", got, m)
+	}
+	if got := m.WithNote("").Cause(); got != failure {
+		t.Errorf("cause: got %#v, want %#v", got, failure)
+	}
+	if got := table.Of("a text that has replaced it"); got != FromText(got.String()) {
+		t.Errorf("the table is applied to another text: %#v", got)
+	}
+	for _, marks := range []string{"3o", "9o", "2o9999999999o", "-1o5o", ""} {
+		damaged := Table(digest("text") + ",marks=" + marks)
+		if got := bracketed(damaged.Of("text")); got != "{text}" {
+			t.Errorf("marks=%s: got %q", marks, got)
+		}
+	}
+}
