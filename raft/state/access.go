@@ -2,14 +2,14 @@ package state
 
 import "time"
 
-// Access is who may use the swarm from other machines (docs/guides/access.md). It exists from level 2 on, while there
-// is a person.
+// Access lists the users, who may use the swarm from other machines (docs/guides/access.md). It exists from level 2 on,
+// while there is a user.
 type Access struct {
-	// Cert and Key are the authority for people, PEM. It has nothing in common with the nodes' CA. Key never leaves the
+	// Cert and Key are the authority for users, PEM. It has nothing in common with the nodes' CA. Key never leaves the
 	// managers' encrypted storage.
 	Cert []byte `json:"Cert"`
 	Key  []byte `json:"Key"`
-	// Port is the TCP port on which each manager serves people.
+	// Port is the TCP port on which each manager serves users.
 	Port   uint16   `json:"Port"`
 	People []Person `json:"People"`
 }
@@ -17,7 +17,7 @@ type Access struct {
 // MaxPeople limits Access.People.
 const MaxPeople = 200
 
-// Person is the holder of one certificate of the authority for people.
+// Person is a user, who holds one certificate of the authority for users.
 type Person struct {
 	Name string `json:"Name"`
 	// Role is "admin", "viewer" or "deployer". Any other role has no rights.
@@ -33,7 +33,7 @@ type Person struct {
 	Fingerprint string    `json:"Fingerprint"`
 	Created     time.Time `json:"Created"`
 	Expires     time.Time `json:"Expires"`
-	// Hosts are names and addresses under which this person reaches managers, besides their own.
+	// Hosts are names and addresses under which this user reaches managers, besides their own.
 	Hosts []string `json:"Hosts,omitempty"`
 }
 
@@ -45,7 +45,7 @@ func (v View) Access() *Access {
 	return nil
 }
 
-// Holder returns the person whose certificate has a fingerprint, nil if there is none. a may be nil.
+// Holder returns the user whose certificate has a fingerprint, nil if there is none. a may be nil.
 func (a *Access) Holder(fingerprint string) *Person {
 	if a == nil {
 		return nil

@@ -4,7 +4,7 @@ import "time"
 
 // Backups says where the leader keeps backups of the swarm. Workers get only the credentials of its store.
 type Backups struct {
-	// Store is the file that describes the outside store, and Key the secrets.ArchiveKey, as JSON.
+	// Store is the file that describes the off-site store, and Key the secrets.ArchiveKey, as JSON.
 	Store []byte `json:"Store"`
 	Key   []byte `json:"Key"`
 	// Volumes is set if volumes go to the store, too: see WantsBackup. It needs BackupLevel.
@@ -20,7 +20,7 @@ type BackupStatus struct {
 }
 
 // LabelRestored is a label of a swarm that was restored from a backup, with the time of that. It may be a drill, beside
-// the swarm that made the backup, so it changes nothing in outside stores. The label is removed by a user, or when a
+// the swarm that made the backup, so it changes nothing in off-site stores. The label is removed by a user, or when a
 // node of the backup returns. It is no field, because the backup may be of an older level.
 const LabelRestored = "meshswarm.restored"
 

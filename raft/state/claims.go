@@ -70,7 +70,7 @@ func (e *edition) moveClaims(changes []Change) error {
 			moved = append(moved, ch)
 		}
 	}
-	moved = net(moved)
+	moved = coalesce(moved)
 	for _, ch := range moved {
 		if ch.Old == nil {
 			continue
@@ -106,15 +106,18 @@ func sameClaims(c Change) bool {
 		})
 	case *Node:
 		is, ok := c.New.(*Node)
-		return ok && was.Mesh.Addr == is.Mesh.Addr &&
-			was.Mesh.PublicKey == is.Mesh.PublicKey && was.Mesh.NextKey == is.Mesh.NextKey &&
-			was.Request == is.Request && was.Status.State == is.Status.State
+		if !ok {
+			return false
+		}
+		sameKeys := was.Mesh.PublicKey == is.Mesh.PublicKey && was.Mesh.NextKey == is.Mesh.NextKey
+		sameIdentity := sameKeys && was.Mesh.Addr == is.Mesh.Addr && was.Request == is.Request
+		return sameIdentity && was.Status.State == is.Status.State
 	}
 	return false
 }
 
-// net merges several changes of one object into one, in order of first appearance.
-func net(changes []Change) []Change {
+// coalesce merges several changes of one object into one, in order of first appearance.
+func coalesce(changes []Change) []Change {
 	if len(changes) < 2 {
 		return changes
 	}

@@ -66,8 +66,8 @@ func Exchange(s *swarm.ServiceSpec, k Kind, from, to string) {
 }
 
 const (
-	// secretFolder is the directory for secrets whose target is not an absolute path.
-	secretFolder = "/run/secrets"
+	// secretDir is the directory for secrets whose target is not an absolute path.
+	secretDir = "/run/secrets"
 
 	maxPath     = 4095 // PATH_MAX without the NUL
 	maxPathPart = 255  // NAME_MAX
@@ -78,7 +78,7 @@ func SecretPath(r *swarm.SecretReference) (string, error) {
 	if r.File == nil {
 		return "", fmt.Errorf("secret %s has no target", r.SecretName)
 	}
-	return contentPath(secretFolder, r.File.Name)
+	return contentPath(secretDir, r.File.Name)
 }
 
 // ConfigPath is the absolute path of a config in its container. For a target that cannot be a file, the error says why.
@@ -89,7 +89,7 @@ func ConfigPath(r *swarm.ConfigReference) (string, error) {
 	return contentPath("/", r.File.Name)
 }
 
-func contentPath(folder, target string) (string, error) {
+func contentPath(dir, target string) (string, error) {
 	wrong := func(why string) (string, error) {
 		if len(target) > 100 {
 			target = target[:100] + "…"
@@ -98,7 +98,7 @@ func contentPath(folder, target string) (string, error) {
 	}
 	p := target
 	if !path.IsAbs(target) {
-		p = folder + "/" + target
+		p = dir + "/" + target
 	}
 	if len(p) > maxPath {
 		return wrong(fmt.Sprintf("a path has at most %d bytes", maxPath))
@@ -106,8 +106,7 @@ func contentPath(folder, target string) (string, error) {
 	if strings.ContainsFunc(target, func(r rune) bool { return r < ' ' || r == 0x7f }) {
 		return wrong("a path has no control characters")
 	}
-	if last := path.Base(target); target == "" || last == "/" || last == "." || last == ".." ||
-		strings.HasSuffix(target, "/") {
+	if !namesFile(target) {
 		return wrong("it names no file")
 	}
 	for part := range strings.SplitSeq(target, "/") {
@@ -119,4 +118,13 @@ func contentPath(folder, target string) (string, error) {
 		return wrong("it leads out of the container")
 	}
 	return path.Clean(p), nil
+}
+
+// namesFile reports whether a path ends with the name of a file.
+func namesFile(p string) bool {
+	if strings.HasSuffix(p, "/") {
+		return false
+	}
+	last := path.Base(p) // "." for an empty path
+	return last != "." && last != ".."
 }

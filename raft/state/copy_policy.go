@@ -74,7 +74,7 @@ type CopyPolicy struct {
 	FixedMaxAge bool          `json:"FixedMaxAge,omitempty"`
 	// Outside is the name of the secret that describes a directory or bucket for the snapshots, or SwarmStore.
 	Outside string `json:"Outside,omitempty"`
-	// OutsideEvery is the time between two snapshots that are sent outside; zero sends each. OutsideKeep is the
+	// OutsideEvery is the time between two snapshots that are sent off-site; zero sends each. OutsideKeep is the
 	// retention there; "" is Keep.
 	OutsideEvery time.Duration `json:"OutsideEvery,omitempty"`
 	OutsideKeep  string        `json:"OutsideKeep,omitempty"`
@@ -103,17 +103,20 @@ func ParseCopyPolicyAt(labels map[string]string, level int) (CopyPolicy, error) 
 	text, counted := labels[LabelVolumeCopies]
 	if counted {
 		var err error
-		if p.Copies, err = strconv.Atoi(text); err != nil || p.Copies < 0 || p.Copies > maxCopies {
+		p.Copies, err = strconv.Atoi(text)
+		if err != nil || p.Copies < 0 || p.Copies > maxCopies {
 			return CopyPolicy{}, fmt.Errorf("label %s: %q is not a number from 0 to %d", LabelVolumeCopies, text,
 				maxCopies)
 		}
 	}
 	duration := func(label string, to *time.Duration, least, most time.Duration, example string) (err error) {
 		text, ok := labels[label]
-		if !ok || label == LabelVolumePause && text == PauseAuto {
+		isAuto := label == LabelVolumePause && text == PauseAuto
+		if !ok || isAuto {
 			return nil
 		}
-		if *to, err = time.ParseDuration(text); err != nil || *to < least || *to > most {
+		*to, err = time.ParseDuration(text)
+		if err != nil || *to < least || *to > most {
 			return fmt.Errorf("label %s: %q is not a time from %s to %s, such as %s", label, text, least, most, example)
 		}
 		return nil
@@ -141,7 +144,7 @@ func ParseCopyPolicyAt(labels map[string]string, level int) (CopyPolicy, error) 
 		p.FixedMaxAge = p.AutoEvery && p.MaxAge > 0
 		p.MaxAge = cmp.Or(p.MaxAge, defaultMaxAge(p.Failover, p.Every))
 	}
-	if err := cmp.Or(p.checkFailover(), p.checkOutside(labels)); err != nil {
+	if err := cmp.Or(p.checkFailover(), p.checkOffSite(labels)); err != nil {
 		return CopyPolicy{}, err
 	}
 	return p, nil
@@ -158,14 +161,14 @@ func (p *CopyPolicy) parseAdapting(labels map[string]string, byDefault bool) err
 		p.WAL = WALAlone
 	}
 	pause, fixedPause := labels[LabelVolumePause]
-	p.AutoPause = pause == PauseAuto || !fixedPause && byDefault
+	p.AutoPause = pause == PauseAuto || (!fixedPause && byDefault)
 	if _, fixedEvery := labels[LabelVolumeEvery]; !fixedEvery {
 		p.AutoEvery = byDefault || p.AutoPause || p.WAL == WALOn
 	}
 	return nil
 }
 
-func (p CopyPolicy) checkOutside(labels map[string]string) error {
+func (p CopyPolicy) checkOffSite(labels map[string]string) error {
 	const noStore = " has no effect without " + LabelVolumeOutside + ", or " + LabelVolumeBackup + "=true"
 	hasStore := p.Outside != "" || labels[LabelVolumeBackup] == "true"
 	switch {

@@ -105,8 +105,11 @@ func (p DataPath) KeptFor(spec *swarm.ServiceSpec) bool {
 
 // LeftBy reports whether p is a kept volume with files of a service that its spec no longer mounts, not even by name.
 func (p DataPath) LeftBy(spec *swarm.ServiceSpec) bool {
-	return p.Kind == PathKept && p.Service == spec.Name && !p.Unused && !p.KeptFor(spec) &&
-		!slices.Contains(LocalVolumes(spec.TaskTemplate.ContainerSpec), p.Volume)
+	hasItsFiles := p.Kind == PathKept && p.Service == spec.Name && !p.Unused
+	if !hasItsFiles || p.KeptFor(spec) {
+		return false
+	}
+	return !slices.Contains(LocalVolumes(spec.TaskTemplate.ContainerSpec), p.Volume)
 }
 
 // KeptRemedy tells users how a service goes on with a volume that it has left.
@@ -129,7 +132,8 @@ func UnnamedPaths(c *swarm.ContainerSpec, declared map[string]struct{}) (paths [
 		}
 	}
 	for _, m := range c.Mounts {
-		if m.Type == mount.TypeVolume && m.Source == "" && !m.ReadOnly && m.VolumeOptions == nil {
+		isUnnamed := m.Type == mount.TypeVolume && m.Source == ""
+		if isUnnamed && !m.ReadOnly && m.VolumeOptions == nil {
 			paths = append(paths, path.Clean(m.Target))
 		}
 	}
@@ -173,17 +177,24 @@ func TiedByDirectories(s *Service) bool {
 
 // DirectoriesOf returns the directories with data on a node that tie a service to it.
 func DirectoriesOf(s *Service, n *Node) (found []DataPath) {
-	if n == nil || len(n.Paths) == 0 || s.PendingDelete || !TiedByDirectories(s) {
+	if n == nil || len(n.Paths) == 0 {
+		return nil
+	}
+	if s.PendingDelete || !TiedByDirectories(s) {
 		return nil
 	}
 	binds := Binds(s.Spec.TaskTemplate.ContainerSpec)
 	for _, p := range n.Paths {
+		if p.Kind != PathDirectory || p.Unused {
+			continue
+		}
 		task := &Task{ServiceID: s.ID, ServiceName: s.Spec.Name, NodeID: n.ID, Slot: p.Slot}
 		names := NewPlaceholders(task, s.Spec.Labels, n.Description.Hostname, n.Description.Platform)
-		if p.Kind == PathDirectory && !p.Unused && slices.ContainsFunc(binds, func(m mount.Mount) bool {
+		mountsIt := func(m mount.Mount) bool {
 			source, _ := names.Expand(m.Source) // a task with a broken template is rejected
 			return source == p.Path
-		}) {
+		}
+		if slices.ContainsFunc(binds, mountsIt) {
 			found = append(found, p)
 		}
 	}
@@ -222,7 +233,8 @@ func (p DataPath) concerns(spec *swarm.ServiceSpec) bool {
 	case PathDropped, PathFork, PathConflict:
 		return true
 	}
-	return !p.Unused && p.KeptFor(spec) || p.LeftBy(spec)
+	inUse := !p.Unused && p.KeptFor(spec)
+	return inUse || p.LeftBy(spec)
 }
 
 // Disk is what a node reports about the file systems with its volumes and its snapshots.

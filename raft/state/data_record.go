@@ -53,8 +53,12 @@ func (n *Node) usedBy(service, volume string) bool {
 
 // MovesWith reports whether a set has the kept volumes of a task's slot.
 func (s *VolumeSet) MovesWith(t *Task) bool {
-	return s.Unnamed && len(s.Volumes) > 0 && !t.Hook &&
-		slices.ContainsFunc(s.Users, func(u VolumeUser) bool { return u.Service == t.ServiceName && u.Slot == t.Slot })
+	if !s.Unnamed || len(s.Volumes) == 0 || t.Hook {
+		return false
+	}
+	return slices.ContainsFunc(s.Users, func(u VolumeUser) bool {
+		return u.Service == t.ServiceName && u.Slot == t.Slot
+	})
 }
 
 // Failed reports whether the last change of a set's holder has failed, and no other has begun.

@@ -75,7 +75,8 @@ func (d *Deploy) Key() string { return fmt.Sprintf("%s/%010d", d.Stack, d.Number
 
 func (d *Deploy) setKey(key string) (err error) {
 	at := strings.LastIndexByte(key, '/')
-	if d.Number, err = strconv.Atoi(key[at+1:]); err != nil || at < 0 {
+	d.Number, err = strconv.Atoi(key[at+1:])
+	if err != nil || at < 0 {
 		return fmt.Errorf("%w: deploy key %q", ErrInvalid, key)
 	}
 	d.Stack = key[:at]
@@ -95,7 +96,7 @@ func (v View) Deploys(stack string) []*Deploy {
 	})
 }
 
-// SecretNames returns the names of the secrets that a service's tasks, sites and outside store use.
+// SecretNames returns the names of the secrets that a service's tasks, sites and off-site store use.
 func SecretNames(s *swarm.ServiceSpec) (names []string) {
 	if c := s.TaskTemplate.ContainerSpec; c != nil {
 		for _, r := range c.Secrets {

@@ -3,7 +3,7 @@ package state
 import (
 	"errors"
 	"fmt"
-	stdnet "net"
+	"net"
 	"net/netip"
 	"net/url"
 	"strconv"
@@ -37,10 +37,11 @@ type DNSProvider struct {
 func ParseDNSProvider(text string) (DNSProvider, error) {
 	wrong := errors.New("write the DNS provider as cloudflare:SECRET, or as SERVER[:PORT]:SECRET for RFC 2136, " +
 		"and put the API token or the TSIG key into that secret")
-	i := strings.LastIndexByte(text, ':')
 	if text == "" {
 		return DNSProvider{}, nil
-	} else if i < 1 || !secretName.MatchString(text[i+1:]) {
+	}
+	i := strings.LastIndexByte(text, ':')
+	if i < 1 || !secretName.MatchString(text[i+1:]) {
 		return DNSProvider{}, wrong
 	}
 	where, secret := text[:i], text[i+1:]
@@ -49,25 +50,29 @@ func ParseDNSProvider(text string) (DNSProvider, error) {
 	}
 	if u, err := url.Parse(where); err == nil && u.Host != "" {
 		a, _ := netip.ParseAddr(u.Hostname())
-		if u.User != nil || u.Scheme != "https" && (u.Scheme != "http" || !a.IsLoopback()) {
+		isLocal := u.Scheme == "http" && a.IsLoopback()
+		protectsToken := u.Scheme == "https" || isLocal
+		if u.User != nil || !protectsToken {
 			return DNSProvider{}, errors.New("the URL of a DNS provider's API has https:// and no password")
 		}
 		return DNSProvider{API: strings.TrimSuffix(where, "/"), Secret: secret}, nil
 	}
-	host, port, err := stdnet.SplitHostPort(where)
+	host, port, err := net.SplitHostPort(where)
 	if err != nil {
 		host, port = strings.Trim(where, "[]"), "53"
 	}
 	if _, err := netip.ParseAddr(host); err != nil {
+		host, err = parseHost(host)
 		// A single word is more likely the name of another provider than of a server.
-		if host, err = parseHost(host); err != nil || !strings.Contains(host, ".") && host != "localhost" {
+		namesServer := strings.Contains(host, ".") || host == "localhost"
+		if err != nil || !namesServer {
 			return DNSProvider{}, wrong
 		}
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 		return DNSProvider{}, wrong
 	}
-	return DNSProvider{Server: stdnet.JoinHostPort(host, port), Secret: secret}, nil
+	return DNSProvider{Server: net.JoinHostPort(host, port), Secret: secret}, nil
 }
 
 // DNSProvider returns the swarm's; the zero value if it has none.
@@ -87,7 +92,8 @@ func ParseWebAddresses(text string) (all []netip.Addr, err error) {
 	for field := range strings.SplitSeq(text, ",") {
 		a, err := netip.ParseAddr(strings.TrimSpace(field))
 		a = a.Unmap()
-		if err != nil || a.Zone() != "" || !a.IsGlobalUnicast() && !a.IsLoopback() {
+		isUnicast := a.IsGlobalUnicast() || a.IsLoopback()
+		if err != nil || a.Zone() != "" || !isUnicast {
 			return nil, fmt.Errorf(`%q is no address for clients: write IP addresses, separated by commas, or "none"`,
 				Clip(field, 64))
 		}

@@ -139,8 +139,9 @@ func TestReadersBesideApply(t *testing.T) {
 				default:
 				}
 				v := s.View()
-				if n, m := len(v.TasksByService("0")), len(v.TasksByNode("0"))+len(v.TasksByNode("1")); n != m ||
-					n != len(v.Tasks()) {
+				n := len(v.TasksByService("0"))
+				m := len(v.TasksByNode("0")) + len(v.TasksByNode("1"))
+				if n != m || n != len(v.Tasks()) {
 					t.Errorf("%d tasks of the service, %d of nodes", n, m)
 					return
 				}

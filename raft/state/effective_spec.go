@@ -33,8 +33,11 @@ func EffectiveSpec(spec swarm.TaskSpec, d *swarm.NodeDescription) (_ swarm.TaskS
 		}
 		return unsupported
 	}
-	c, gVisor := new(*spec.ContainerSpec), InGVisor(&spec, d)
-	spec.ContainerSpec, c.Mounts, c.Sysctls = c, slices.Clone(c.Mounts), maps.Clone(c.Sysctls)
+	gVisor := InGVisor(&spec, d)
+	c := new(*spec.ContainerSpec)
+	c.Mounts = slices.Clone(c.Mounts)
+	c.Sysctls = maps.Clone(c.Sysctls)
+	spec.ContainerSpec = c
 	maps.DeleteFunc(c.Sysctls, func(name, _ string) bool {
 		lacks := gVisor || name == "kernel.domainname"
 		if strings.HasPrefix(name, "net.") {
@@ -43,15 +46,16 @@ func EffectiveSpec(spec swarm.TaskSpec, d *swarm.NodeDescription) (_ swarm.TaskS
 		return ignore(lacks || strings.Contains(name, "/"), "sysctl", name)
 	})
 	for i, m := range c.Mounts {
-		if o := m.BindOptions; o != nil &&
-			ignore(strings.HasSuffix(string(o.Propagation), "shared"), "shared propagation of", m.Target) {
+		if o := m.BindOptions; o != nil && strings.HasSuffix(string(o.Propagation), "shared") {
+			ignored = append(ignored, "shared propagation of "+m.Target)
 			c.Mounts[i].BindOptions = new(*o)
 			c.Mounts[i].BindOptions.Propagation = ""
 		}
 	}
 	if p := c.Privileges; p != nil {
 		c.Privileges = new(*p)
-		if l := p.SELinuxContext; l != nil && ignore(l.User+l.Role+l.Type+l.Level != "", "SELinux", "labels") {
+		if l := p.SELinuxContext; l != nil && l.User+l.Role+l.Type+l.Level != "" {
+			ignored = append(ignored, "SELinux labels")
 			c.Privileges.SELinuxContext = nil
 		}
 	}

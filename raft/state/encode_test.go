@@ -83,8 +83,14 @@ func TestEncodeRefuses(t *testing.T) {
 		"huge delete ": {Op{Action: Delete, Object: big}, errNone},
 	} {
 		_, err := Batch{Ops: []Op{tt.op}}.Encode(1)
-		if tt.want == errNone && err != nil ||
-			tt.want != errNone && (err == nil || !errors.Is(err, tt.want) && tt.want != nil) {
+		asWanted := errors.Is(err, tt.want)
+		switch tt.want {
+		case errNone:
+			asWanted = err == nil
+		case nil: // any error
+			asWanted = err != nil
+		}
+		if !asWanted {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

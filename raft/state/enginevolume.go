@@ -54,7 +54,7 @@ type VolumeAnswer struct {
 	Users []string `json:"Users,omitempty"`
 }
 
-// Unclaimed is the Slot of a Volume that was created past the swarm, on the node's engine, and that no task uses.
+// Unclaimed is the Slot of a Volume that was created directly on the node's engine, and that no task uses.
 // Managers of 0.2 place no task by it.
 const Unclaimed = -1
 
@@ -81,13 +81,18 @@ type LostVolume struct {
 // creation does not tell alone: a global service creates its volumes on all nodes in the same second.
 func (l LostVolume) Is(n *Node) bool {
 	v := n.Volume(l.Name)
-	return v != nil && v.Created.Equal(l.Created) && (n.ID == l.Chosen || !n.CreatedAt.Before(l.Removed))
+	if v == nil || !v.Created.Equal(l.Created) {
+		return false
+	}
+	joinedSince := !n.CreatedAt.Before(l.Removed)
+	return n.ID == l.Chosen || joinedSince
 }
 
 // ReplacedBy reports whether a node's copy is the lost volume, or was created after the loss. Any other one is older.
 func (l LostVolume) ReplacedBy(n *Node) bool {
 	v := n.Volume(l.Name)
-	return l.Is(n) || v != nil && !v.Created.Before(l.Removed.Truncate(time.Second))
+	createdSince := v != nil && !v.Created.Before(l.Removed.Truncate(time.Second))
+	return createdSince || l.Is(n)
 }
 
 // SetVolumes replaces the node's volumes, and forgets the use of those that are gone: a later one with the name has

@@ -59,8 +59,11 @@ func WritableMounts(spec *swarm.TaskSpec) (out []mount.Mount) {
 // TaskStopsFirst reports whether a task of the spec old, on a node, must have stopped before its replacement of the
 // spec next starts, whatever the update's order: one of them writes to a mount, and has PrivateLocks.
 func TaskStopsFirst(id string, old, next *swarm.TaskSpec, d *swarm.NodeDescription) bool {
-	return len(WritableMounts(old)) > 0 && PrivateLocks(id, old, d) ||
-		len(WritableMounts(next)) > 0 && PrivateLocks("", next, d)
+	return writesWithPrivateLocks(id, old, d) || writesWithPrivateLocks("", next, d)
+}
+
+func writesWithPrivateLocks(id string, spec *swarm.TaskSpec, d *swarm.NodeDescription) bool {
+	return len(WritableMounts(spec)) > 0 && PrivateLocks(id, spec, d)
 }
 
 // StopsFirst is TaskStopsFirst for a task that the node's present version has started.

@@ -153,13 +153,17 @@ func (s *Service) OneOffRevision(v View, h Hook) *Revision {
 
 func (s *Service) hookRevision(h Hook, i int) *Revision {
 	r := s.Revision().Clone()
-	r.SpecVersion, r.Endpoint = s.SpecVersion+uint64(i+1)*hookVersions, nil
+	r.SpecVersion = s.SpecVersion + uint64(i+1)*hookVersions
+	r.Endpoint = nil
 	c := r.Spec.ContainerSpec
-	c.Args, c.Env = h.Command, slices.Concat(c.Env, h.Environment)
+	c.Args = h.Command
+	c.Env = slices.Concat(c.Env, h.Environment)
 	if len(h.Entrypoint) > 0 {
 		c.Command = h.Entrypoint
 	}
-	c.Image, c.User, c.Dir = cmp.Or(h.Image, c.Image), cmp.Or(h.User, c.User), cmp.Or(h.WorkingDir, c.Dir)
+	c.Image = cmp.Or(h.Image, c.Image)
+	c.User = cmp.Or(h.User, c.User)
+	c.Dir = cmp.Or(h.WorkingDir, c.Dir)
 	c.Healthcheck = &container.HealthConfig{Test: []string{"NONE"}}
 	maps.DeleteFunc(c.Labels, func(k, _ string) bool {
 		return k == LabelPreStart || k == LabelPostStart || k == LabelPreStop
@@ -185,7 +189,8 @@ func (s *Service) PlanHooks(old *Service, rollback bool) {
 	}
 	switch {
 	case rollback && old.PreStart != nil:
-		s.PreStart, s.PreviousSpec, s.PreviousRegistryAuth = nil, nil, ""
+		s.PreStart = nil
+		s.PreviousSpec, s.PreviousRegistryAuth = nil, ""
 	case rollback, len(PreStartHooks(&s.Spec)) == 0:
 		s.PreStart = nil
 	case old == nil:

@@ -6,8 +6,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
-// The errors of a task whose container was stopped from outside. Its node reports it as shut down, which every leader
-// replaces without counting an attempt.
+// The errors of a task whose container the node has not stopped itself. Its node reports it as shut down, which every
+// leader replaces without counting an attempt.
 const (
 	WhyRebooted    = "its machine restarted"
 	WhyInterrupted = "it was stopped with its machine or its container engine"

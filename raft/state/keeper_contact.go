@@ -28,16 +28,17 @@ type HolderStop struct {
 
 // noteContact replaces a keeper's entry in Contacts, and forgets those of nodes that are no keepers.
 func (s *VolumeSet) noteContact(node string, r VolumeSetReport, now time.Time) {
-	var was KeeperContact
 	i := slices.IndexFunc(s.Contacts, func(c KeeperContact) bool { return c.Node == node })
 	if i < 0 {
 		i = len(s.Contacts)
-		s.Contacts = append(s.Contacts, was)
+		s.Contacts = append(s.Contacts, KeeperContact{})
 	}
-	was, s.Contacts[i] = s.Contacts[i], KeeperContact{}
+	was := s.Contacts[i]
+	s.Contacts[i] = KeeperContact{}
 	if c := r.Contact; c != nil {
 		next := KeeperContact{Node: node, Heard: c.Heard.UTC(), Restart: Clip(c.Restart, maxReportText)}
-		next.Orderly, next.Since = c.Orderly, was.Since
+		next.Orderly = c.Orderly
+		next.Since = was.Since
 		if next.Restart != was.Restart {
 			next.Since = now
 		}

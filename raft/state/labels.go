@@ -29,7 +29,7 @@ const (
 	LabelVolumeWait = "meshswarm.volumes.wait"
 	// LabelRuntime, whose only value is GVisor, has the tasks run in gVisor, whatever their node's runtime is.
 	LabelRuntime = "meshswarm.runtime"
-	// LabelOwner (UID[:GID]) is the user to whom a task's files belong where the built-in engine pretends users.
+	// LabelOwner (UID[:GID]) is the user to whom a task's files belong where the built-in engine emulates users.
 	LabelOwner = "meshswarm.owner"
 )
 

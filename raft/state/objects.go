@@ -88,14 +88,14 @@ type Cluster struct {
 	RemovedNodes map[string]time.Time `json:"RemovedNodes,omitempty"`
 	// LostVolumes are those that tasks had on nodes which were removed, the oldest first, at most MaxVolumes.
 	LostVolumes []LostVolume `json:"LostVolumes,omitempty"`
-	// Access is nil while no person has access.
+	// Access is nil while the swarm has no users.
 	Access *Access `json:"Access,omitempty"`
 	// Webhooks are the receivers of notifications, at most MaxWebhooks.
 	Webhooks []Webhook `json:"Webhooks,omitempty"`
 	// SiteAuthority and ACMEAccount are nil until a site needs them.
 	SiteAuthority *SiteAuthority `json:"SiteAuthority,omitempty"`
 	ACMEAccount   *ACMEAccount   `json:"ACMEAccount,omitempty"`
-	// Backups is nil unless the leader keeps backups in an outside store.
+	// Backups is nil unless the leader keeps backups in an off-site store.
 	Backups *Backups `json:"Backups,omitempty"`
 	// Records has the hosts with the option dns, by name.
 	Records map[string]HostRecords `json:"Records,omitempty"`
@@ -162,8 +162,8 @@ type Node struct {
 	PortErrors map[string]string `json:"PortErrors,omitempty"`
 	// PortsElsewhere are the published ports with addresses that this node does not have (LabelPublish).
 	PortsElsewhere []string `json:"PortsElsewhere,omitempty"`
-	// Unreached are the IDs of nodes that are up, and to which this node has no way in the mesh. It is for display, and
-	// the node repeats it in each session, so it needs no level.
+	// Unreached are the IDs of nodes that are up, and to which this node has no path in the mesh. It is for display,
+	// and the node repeats it in each session, so it needs no level.
 	Unreached []string `json:"Unreached,omitempty"`
 	// CertExpiry is the end of the node's current certificate.
 	CertExpiry time.Time `json:"CertExpiry,omitzero"`
@@ -288,7 +288,8 @@ type Service struct {
 // Before returns the spec for a rollback of the service's next update, with its credentials: the current spec, or, if
 // its update was paused because tasks failed, or its hooks have not succeeded, the one before it, if any.
 func (s *Service) Before() (spec *swarm.ServiceSpec, registryAuth string) {
-	if s.PreStart != nil || s.PausedVersion == s.SpecVersion && s.PreviousSpec != nil {
+	updatePaused := s.PausedVersion == s.SpecVersion && s.PreviousSpec != nil
+	if s.PreStart != nil || updatePaused {
 		return s.PreviousSpec, s.PreviousRegistryAuth
 	}
 	spec = &swarm.ServiceSpec{}

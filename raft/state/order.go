@@ -23,7 +23,7 @@ func Ordered(spec swarm.TaskSpec) swarm.TaskSpec {
 	c.Mounts = sortedBy(c.Mounts, func(m mount.Mount) string { return m.Target })
 	for i := range c.Mounts {
 		if b := c.Mounts[i].BindOptions; b != nil {
-			c.Mounts[i].BindOptions = bound(*b)
+			c.Mounts[i].BindOptions = withoutCreateMountpoint(*b)
 		}
 	}
 	c.Env = sortedBy(c.Env, func(e string) string { // of two values for one name the last one counts
@@ -57,8 +57,8 @@ func ShownRestartPolicy(in *swarm.RestartPolicy) *swarm.RestartPolicy {
 	return &p
 }
 
-// bound returns bind options without CreateMountpoint, nil if no others are set.
-func bound(o mount.BindOptions) *mount.BindOptions {
+// withoutCreateMountpoint returns the other bind options, or nil if none is set.
+func withoutCreateMountpoint(o mount.BindOptions) *mount.BindOptions {
 	o.CreateMountpoint = false
 	if o == (mount.BindOptions{}) {
 		return nil
@@ -69,7 +69,8 @@ func bound(o mount.BindOptions) *mount.BindOptions {
 // OrderedService is Ordered for a whole service. Two specs that differ only in the order of lists where it does not
 // matter become equal.
 func OrderedService(s swarm.ServiceSpec) swarm.ServiceSpec {
-	s.TaskTemplate, s.EndpointSpec = Ordered(s.TaskTemplate), OrderedPorts(s.EndpointSpec)
+	s.TaskTemplate = Ordered(s.TaskTemplate)
+	s.EndpointSpec = OrderedPorts(s.EndpointSpec)
 	return s
 }
 

@@ -35,10 +35,12 @@ type Placeholders struct {
 // NewPlaceholders returns those of a task that has a node. labels are its service's.
 func NewPlaceholders(t *Task, labels map[string]string, hostname string, platform swarm.Platform) Placeholders {
 	var p Placeholders
-	p.Service.ID, p.Service.Name, p.Service.Labels = t.ServiceID, t.ServiceName, labels
+	p.Service.ID, p.Service.Name = t.ServiceID, t.ServiceName
+	p.Service.Labels = labels
 	p.Node.ID, p.Node.Hostname = t.NodeID, hostname
 	p.Node.Platform.Architecture, p.Node.Platform.OS = platform.Architecture, platform.OS
-	p.Task.ID, p.Task.Name, p.Task.Slot = t.ID, t.Name(), strconv.Itoa(t.Slot)
+	p.Task.ID, p.Task.Name = t.ID, t.Name()
+	p.Task.Slot = strconv.Itoa(t.Slot)
 	if t.Slot == 0 {
 		p.Task.Slot = t.NodeID
 	}
@@ -73,7 +75,8 @@ func (p Placeholders) ExpandContainer(spec *swarm.ContainerSpec) (err error) {
 	spec.Mounts = slices.Clone(spec.Mounts)
 	for i := range spec.Mounts {
 		m := &spec.Mounts[i]
-		m.Source, m.Target = do("mount source", m.Source), do("mount target", m.Target)
+		m.Source = do("mount source", m.Source)
+		m.Target = do("mount target", m.Target)
 		if m.VolumeOptions != nil {
 			v := *m.VolumeOptions
 			v.Labels = expandMap(v.Labels, "volume label", do)

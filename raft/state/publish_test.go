@@ -35,7 +35,7 @@ func TestParsePublishAt(t *testing.T) {
 	} {
 		got, err := ParsePublishAt(tt.value)
 		if !slices.Equal(got, tt.want) || (err != nil) != (tt.err != "") ||
-			err != nil && !strings.Contains(err.Error(), tt.err) {
+			(err != nil && !strings.Contains(err.Error(), tt.err)) {
 			t.Errorf("%q: %v, %v; want %v, %q", tt.value, got, err, tt.want, tt.err)
 		}
 	}

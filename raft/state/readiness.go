@@ -121,13 +121,17 @@ func (f FormerPorts) Target(p swarm.PortConfig) uint16 { return f[":"+PortName(p
 // leader moves their sites when the tasks answer on the new ports.
 func (s *Service) KeepPorts(old *Service, revisions []*Revision) {
 	s.FormerPorts = nil
-	next, before := s.Revision(), map[string]Site{}
+	next := s.Revision()
+	before := map[string]Site{}
 	for _, site := range SitesOf(old.Spec.Labels) {
 		before[site.Route()] = site
 	}
-	holds := Probes(s.Spec.Labels) && !s.Mode().Job()
+	awaitsProbes := Probes(s.Spec.Labels) && !s.Mode().Job()
 	for _, r := range revisions {
-		if r == nil || r.SpecVersion >= hookVersions || !holds && SameJSON(r.work(), next.work()) {
+		if r == nil || r.SpecVersion >= hookVersions {
+			continue
+		}
+		if !awaitsProbes && SameJSON(r.work(), next.work()) {
 			continue
 		}
 		ports := formerTargets(r.Endpoint, next.Endpoint)

@@ -64,10 +64,15 @@ func LoweredUlimits(spec *swarm.TaskSpec, d *swarm.NodeDescription) (all []Obsta
 		return nil
 	}
 	for _, u := range spec.ContainerSpec.Ulimits {
+		if u == nil {
+			continue
+		}
 		for _, p := range d.Engine.Plugins {
 			name, text, _ := strings.Cut(p.Name, "=")
-			most, err := strconv.ParseUint(text, 10, 64)
-			if p.Type == pluginMaxUlimit && err == nil && u != nil && u.Name == name && uint64(u.Hard) > most {
+			if p.Type != pluginMaxUlimit || name != u.Name {
+				continue
+			}
+			if most, err := strconv.ParseUint(text, 10, 64); err == nil && uint64(u.Hard) > most {
 				all = append(all, Obstacle{Kind: LacksUlimit, Name: name, Most: most})
 			}
 		}

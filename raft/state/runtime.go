@@ -28,8 +28,8 @@ const (
 
 // Runtime is how a node's built-in engine runs containers. It is empty for other engines.
 type Runtime struct {
-	// Name is GVisor, "gvisor-landlock", "gvisor-unconfined", "native", "crun" or "runc". Why says, for people, how the
-	// node came to it.
+	// Name is GVisor, "gvisor-landlock", "gvisor-unconfined", "native", "crun" or "runc". Why tells users how the
+	// node has chosen it.
 	Name, Why string
 	// CanGVisor is set if tasks that ask for gVisor can run there.
 	CanGVisor bool

@@ -31,7 +31,9 @@ type ServiceVolume struct {
 
 // OnlyOn reports whether the service's data is on this node and no other.
 func (u ServiceVolume) OnlyOn(nodeID string) bool {
-	return u.Used == nodeID && !u.ReadOnly || len(u.Nodes) == 1 && u.Nodes[0] == nodeID
+	wroteThere := u.Used == nodeID && !u.ReadOnly
+	hasOnlyCopy := len(u.Nodes) == 1 && u.Nodes[0] == nodeID
+	return wroteThere || hasOnlyCopy
 }
 
 // ServiceVolumes returns the volumes with data that nodes have reported and services mount, by name and service.
@@ -47,10 +49,11 @@ func ServiceVolumes(v View) (uses []ServiceVolume) {
 		}
 	}
 	for _, s := range v.Services() {
-		names, slots := LocalVolumes(s.Spec.TaskTemplate.ContainerSpec), map[string]int{}
+		names := LocalVolumes(s.Spec.TaskTemplate.ContainerSpec)
 		if s.PendingDelete || len(names) == 0 {
 			continue
 		}
+		slots := map[string]int{}
 		for _, x := range templated[s.Spec.Name] {
 			place := &Task{ServiceID: s.ID, ServiceName: s.Spec.Name, Slot: x.Slot}
 			own := NewPlaceholders(place, s.Spec.Labels, "", swarm.Platform{})
@@ -101,7 +104,8 @@ func serviceVolume(v View, s *Service, name string, slot int, nodes []*Node) Ser
 // WaitsForVolumes reports whether a service's tasks wait for their data, and whether it then has at most one task.
 func WaitsForVolumes(s *Service) (waits, single bool) {
 	wait, limited := VolumeWait(s)
-	waits = (!limited || wait > 0) && (s.Mode() == ModeReplicated || s.Mode() == ModeReplicatedJob)
+	acceptsEmpty := limited && wait <= 0
+	waits = !acceptsEmpty && !s.Mode().PerNode()
 	return waits, waits && RunsOnce(s)
 }
 
@@ -139,17 +143,23 @@ func LocalVolumes(c *swarm.ContainerSpec) []string {
 		if m.Type != mount.TypeVolume || m.Source == "" {
 			continue
 		}
-		if o := m.VolumeOptions; o != nil && o.DriverConfig != nil {
-			d := o.DriverConfig
-			if d.Name != "" && d.Name != "local" || d.Options["device"] != "" || d.Options["type"] != "" {
-				continue
-			}
+		if o := m.VolumeOptions; o != nil && !usesOwnDisk(o.DriverConfig) {
+			continue
 		}
 		if !slices.Contains(names, m.Source) {
 			names = append(names, m.Source)
 		}
 	}
 	return names
+}
+
+// usesOwnDisk reports whether a volume's driver, which may be nil, is the engine's default one without a device.
+func usesOwnDisk(d *mount.Driver) bool {
+	if d == nil {
+		return true
+	}
+	isDefault := d.Name == "" || d.Name == "local"
+	return isDefault && d.Options["device"] == "" && d.Options["type"] == ""
 }
 
 // VolumeWait returns how long tasks of a service wait for the node with their data, or false if they wait without
@@ -164,7 +174,8 @@ func VolumeWait(s *Service) (time.Duration, bool) {
 
 // TouchedDisk reports whether a task may have used its volumes.
 func TouchedDisk(t *Task) bool {
-	return !t.RunningAt.IsZero() || t.Status.ContainerStatus != nil && t.Status.ContainerStatus.ContainerID != ""
+	hadContainer := t.Status.ContainerStatus != nil && t.Status.ContainerStatus.ContainerID != ""
+	return hadContainer || !t.RunningAt.IsZero()
 }
 
 // RunsOnce reports whether a service has at most one task.

@@ -22,5 +22,6 @@ func Severable(at swarm.TaskState, spec *swarm.TaskSpec) bool {
 
 // outlivesTask reports whether a task can write to a mount, and what it writes there stays after its end.
 func outlivesTask(m mount.Mount) bool {
-	return m.Type != mount.TypeTmpfs && m.Type != mount.TypeImage && m.Source != "" && !m.ReadOnly
+	persists := m.Type != mount.TypeTmpfs && m.Type != mount.TypeImage && m.Source != ""
+	return persists && !m.ReadOnly
 }

@@ -121,19 +121,24 @@ func parseSite(text string) (s Site, err error) {
 		name, value, hasValue := strings.Cut(field, "=")
 		// A quote that is not closed would swallow the sites that follow. SetOption refuses a line break.
 		if strings.Contains(value, `"`) && !strings.Contains(value, "\n") {
-			if value, err = strconv.Unquote(value); err != nil || !strings.HasSuffix(field, `"`) {
+			value, err = strconv.Unquote(value)
+			if err != nil || !strings.HasSuffix(field, `"`) {
 				return s, fmt.Errorf(`option %s: put the whole value in double quotes, and write \" and \\ in it`,
 					Clip(name, 64))
 			}
 		}
-		if err := s.SetOption(name, value, hasValue); err != nil && !hasValue {
-			if before, _, _ := strings.Cut(fields[i], "="); slices.Contains(listOptions, before) {
-				return s, fmt.Errorf("%w; for several values, repeat the option: %s=A,%[2]s=B", err, before)
-			}
-			return s, s.afterHeader(err)
-		} else if err != nil {
+		err := s.SetOption(name, value, hasValue)
+		if err == nil {
+			continue
+		}
+		if hasValue {
 			return s, err
 		}
+		// A field without "=" may be the rest of the value before it.
+		if before, _, _ := strings.Cut(fields[i], "="); slices.Contains(listOptions, before) {
+			return s, fmt.Errorf("%w; for several values, repeat the option: %s=A,%[2]s=B", err, before)
+		}
+		return s, s.afterHeader(err)
 	}
 	return s, s.Check()
 }
@@ -158,7 +163,8 @@ func splitUnquoted(text string, separator func(rune) bool) (parts []string) {
 		case quoted:
 			escaped = r == '\\'
 		case separator(r):
-			parts, start = append(parts, text[start:i]), i+len(string(r))
+			parts = append(parts, text[start:i])
+			start = i + len(string(r))
 		}
 	}
 	return append(parts, text[start:])
@@ -170,27 +176,36 @@ func ParseRoute(text string) (host, prefix string, err error) {
 	name, wildcard := strings.CutPrefix(host, "*.")
 	if host, err = parseHost(name); err != nil {
 		return "", "", err
-	} else if wildcard {
+	}
+	if wildcard {
 		host = "*." + host
 	}
 	prefix = strings.TrimSuffix("/"+prefix, "/")
-	if len(prefix) > 255 || !sitePath.MatchString(prefix) ||
-		prefix != "" && (path.Clean(prefix) != prefix || prefix == "/") {
+	if !isSitePath(prefix) {
 		return "", "", errors.New("the path is a prefix such as /api, of letters, digits and . _ ~ @ + -")
 	}
 	return host, prefix, nil
 }
 
+// isSitePath reports whether a text can be Site.Path.
+func isSitePath(p string) bool {
+	if p == "" {
+		return true
+	}
+	isClean := p != "/" && path.Clean(p) == p
+	return isClean && len(p) <= 255 && sitePath.MatchString(p)
+}
+
 func parseHost(text string) (string, error) {
 	if strings.Contains(text, "://") {
 		return "", errors.New("leave out http:// and https://, and write only the host name")
-	} else if strings.Contains(text, "*") {
+	}
+	if strings.Contains(text, "*") {
 		return "", errors.New("a wildcard stands only for the first label of a site's host, as in *.example.org")
 	}
 	host := strings.ToLower(strings.TrimSuffix(text, "."))
-	if len(host) > 253 || slices.ContainsFunc(strings.Split(host, "."), func(l string) bool {
-		return len(l) > 63 || !hostLabel.MatchString(l)
-	}) {
+	isWrongLabel := func(l string) bool { return len(l) > 63 || !hostLabel.MatchString(l) }
+	if len(host) > 253 || slices.ContainsFunc(strings.Split(host, "."), isWrongLabel) {
 		return "", errors.New("a host name has letters, digits, hyphens and dots; " +
 			"write an international one as xn--…")
 	}
@@ -266,7 +281,8 @@ func ParseSites(value string) ([]Site, error) {
 		case len(out) == maxSites:
 			return nil, fmt.Errorf("a service can have %d sites", maxSites)
 		}
-		out, routes[s.Route()] = append(out, s), true
+		out = append(out, s)
+		routes[s.Route()] = true
 	}
 	blockInPlainHTTP(out)
 	return out, nil

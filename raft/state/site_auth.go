@@ -47,8 +47,10 @@ func (s Site) FindAuthSite(stack string, all []ServiceSite) (found int, byName b
 		}
 	}
 	for i, o := range all {
-		if o.Host == host && strings.HasPrefix(u.Path+"/", o.Path+"/") &&
-			(found < 0 || len(o.Path) > len(all[found].Path)) {
+		if o.Host != host || !strings.HasPrefix(u.Path+"/", o.Path+"/") {
+			continue
+		}
+		if found < 0 || len(o.Path) > len(all[found].Path) {
 			found = i
 		}
 	}
@@ -91,10 +93,11 @@ func ParseUsers(data []byte) (map[string]string, error) {
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		m := htpasswdLine.FindStringSubmatch(line)
 		if strings.Contains(line, ":$apr1$") || strings.Contains(line, ":{SHA}") {
 			return nil, fmt.Errorf("line %d has a hash of MD5 or SHA-1: %s", i+1, hint)
-		} else if m == nil || len(m[2]) != bcryptLength {
+		}
+		m := htpasswdLine.FindStringSubmatch(line)
+		if m == nil || len(m[2]) != bcryptLength {
 			return nil, fmt.Errorf("line %d is not USER:HASH: %s", i+1, hint)
 		}
 		users[m[1]] = m[2]

@@ -73,7 +73,10 @@ func (s Site) checkStatus() error {
 // blockInPlainHTTP gives the option http to the blocked paths of hosts whose other sites all have it. Otherwise
 // blocking a path would make the swarm order a certificate, and open the HTTPS port.
 func blockInPlainHTTP(sites []Site) {
-	isBlockedPath := func(s Site) bool { return s.Status != 0 && s.Path != "" && s.Cert == "" && !s.HSTS }
+	isBlockedPath := func(s Site) bool {
+		asksForHTTPS := s.Cert != "" || s.HSTS
+		return s.Status != 0 && s.Path != "" && !asksForHTTPS
+	}
 	if !slices.ContainsFunc(sites, isBlockedPath) {
 		return
 	}

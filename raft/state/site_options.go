@@ -120,21 +120,34 @@ func (s Site) NewOption() string {
 func (s Site) Inherit(was Site) (lacks []string, both Site) {
 	both = s
 	for _, o := range siteOptions {
-		_, repeats := o.field(&s).(*Lines)
 		for _, value := range o.values(&was) {
-			header, _, _ := strings.Cut(value, ":")
-			if slices.ContainsFunc(o.values(&s), func(own string) bool {
-				return !repeats || own == value || o.form == "NAME:VALUE" && strings.HasPrefix(own, header+":")
-			}) {
+			if o.overrides(&s, value) {
 				continue
 			}
 			lacks = append(lacks, strings.TrimSuffix(o.name+"="+quoteIfNeeded(value), "="))
-			if next := both; next.SetOption(o.name, value, o.form != "") == nil && next.Check() == nil {
+			next := both
+			err := next.SetOption(o.name, value, o.form != "")
+			if err == nil && next.Check() == nil {
 				both = next
 			}
 		}
 	}
 	return lacks, both
+}
+
+// overrides reports whether a site has a value of the option, or another one in its place.
+func (o siteOption) overrides(s *Site, value string) bool {
+	own := o.values(s)
+	if _, repeats := o.field(s).(*Lines); !repeats {
+		return len(own) > 0
+	}
+	if o.form != "NAME:VALUE" {
+		return slices.Contains(own, value)
+	}
+	header, _, _ := strings.Cut(value, ":")
+	return slices.ContainsFunc(own, func(line string) bool {
+		return line == value || strings.HasPrefix(line, header+":")
+	})
 }
 
 // SetOption gives the site an option. One that may be repeated gets another value.
@@ -286,12 +299,16 @@ func parseAuthURL(text string) (string, error) {
 	if !strings.Contains(text, "://") {
 		return "", errors.New("write a URL that begins with http://, as in http://SERVICE:PORT/PATH")
 	}
-	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil ||
-		strings.Contains(text, " ") {
+	if u, err := url.Parse(text); err != nil || !isWebURL(u) || strings.Contains(text, " ") {
 		return "", errors.New("write a URL without a password or a space, such as https://auth.example.org/verify")
 	}
 	return text, nil
+}
+
+// isWebURL reports whether a URL is for HTTP or HTTPS, and has a host and no login.
+func isWebURL(u *url.URL) bool {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	return isHTTP && u.Hostname() != "" && u.User == nil
 }
 
 // Check refuses options that contradict each other, or would have no effect.
@@ -299,18 +316,14 @@ func (s Site) Check() error {
 	if err := s.checkStatus(); err != nil {
 		return err
 	}
-	_, notIP := netip.ParseAddr(strings.TrimPrefix(s.Host, "*."))
+	if err := s.checkRedirect(); err != nil {
+		return err
+	}
+	_, err := netip.ParseAddr(strings.TrimPrefix(s.Host, "*."))
+	isAddress := err == nil
 	switch {
 	case s.Redirect == "" && s.Status == 0 && s.Port == 0:
 		return fmt.Errorf("add the port on which the tasks listen, as in %s:8080", s.Route())
-	case s.Redirect != "" && (s.Port != 0 || s.H2C || s.Auth != ""):
-		return errors.New("a redirect reaches no task: leave out the port, h2c and auth")
-	case s.Redirect != "" && (s.TLS || s.Sticky || s.Timeout != 0 || s.Compress || s.RequestHeaders != "" ||
-		s.AuthURL != ""):
-		return errors.New("a redirect reaches no task: leave out tls, sticky, timeout, compress, request-header and " +
-			"auth-url")
-	case s.Redirect != "" && s.MaxBody != 0:
-		return errors.New("a redirect reads no body: leave out max-body")
 	case s.Redirect == s.Host:
 		return errors.New("it would redirect to itself")
 	case s.Strip && s.Path == "":
@@ -325,10 +338,27 @@ func (s Site) Check() error {
 		return errors.New("h2c is HTTP/2 without TLS: with tls, gRPC gets HTTP/2 by itself")
 	case s.AuthHeaders != "" && s.AuthURL == "":
 		return errors.New("auth-header needs auth-url=URL, too")
-	case notIP == nil && (s.Wildcard() || s.DNS):
+	case isAddress && (s.Wildcard() || s.DNS):
 		return errors.New("a wildcard and the option dns need a host name, not an address")
-	case notIP == nil && !s.HTTP:
+	case isAddress && !s.HTTP:
 		return errors.New("HTTPS needs a host name: add the option http for an address")
+	}
+	return nil
+}
+
+// checkRedirect refuses what contradicts the option redirect.
+func (s Site) checkRedirect() error {
+	if s.Redirect == "" {
+		return nil
+	}
+	switch {
+	case s.Port != 0, s.H2C, s.Auth != "":
+		return errors.New("a redirect reaches no task: leave out the port, h2c and auth")
+	case s.TLS, s.Sticky, s.Timeout != 0, s.Compress, s.RequestHeaders != "", s.AuthURL != "":
+		return errors.New("a redirect reaches no task: leave out tls, sticky, timeout, compress, request-header and " +
+			"auth-url")
+	case s.MaxBody != 0:
+		return errors.New("a redirect reads no body: leave out max-body")
 	}
 	return nil
 }

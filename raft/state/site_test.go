@@ -119,8 +119,8 @@ func TestFindAuthSite(t *testing.T) {
 		"https://gone.test/":           "gone.test/ is not a site of this swarm",
 	} {
 		i, byName, err := Site{AuthURL: url}.FindAuthSite("shop", all)
-		if err == nil && fmt.Sprint(all[i].Route(), " ", byName) != want ||
-			err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil && fmt.Sprint(all[i].Route(), " ", byName) != want) ||
+			(err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %s, %v, %v; want %q", url, all[i].Route(), byName, err, want)
 		}
 	}

@@ -184,7 +184,8 @@ func (e edit) applyOp(op Op) (Change, error) {
 			return Change{}, fmt.Errorf("%s %s %s: %w", op.Action, kind, key, ErrNotFound)
 		}
 		at := old.Head().Modified
-		if op.Expected != at && (op.Action != Delete || op.Expected != 0) {
+		isUnconditional := op.Action == Delete && op.Expected == 0
+		if op.Expected != at && !isUnconditional {
 			return Change{}, fmt.Errorf("%s %s %s: %w: expected %d, is at %d", op.Action, kind, key, ErrSequence,
 				op.Expected, at)
 		}

@@ -38,7 +38,8 @@ func IngressSubnet(pools, taken []netip.Prefix) (netip.Prefix, bool) {
 		for a := quiet.Addr().As4(); quiet.Contains(netip.AddrFrom4(a)); {
 			p := netip.PrefixFrom(netip.AddrFrom4(a), ingressBits)
 			holds := func(pool netip.Prefix) bool { return pool.Bits() < ingressBits && pool.Overlaps(p) }
-			if (len(pools) == 0 || slices.ContainsFunc(pools, holds)) && !slices.ContainsFunc(taken, p.Overlaps) {
+			isAllowed := len(pools) == 0 || slices.ContainsFunc(pools, holds)
+			if isAllowed && !slices.ContainsFunc(taken, p.Overlaps) {
 				return p, true
 			}
 			a[2] += 1 << (24 - ingressBits)

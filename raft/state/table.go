@@ -85,7 +85,8 @@ func (t *table) insert(o Object) {
 func (t *table) replace(row uint64, old, o Object) {
 	t.rows.Set(row, o)
 	for _, i := range t.indexes {
-		if was, is := i.field(old), i.field(o); was != is {
+		was, is := i.field(old), i.field(o)
+		if was != is {
 			i.rows.Delete(prefixOf(was) | row)
 			i.rows.Insert(prefixOf(is) | row)
 		}

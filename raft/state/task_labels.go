@@ -26,7 +26,8 @@ func TaskSpecOf(s *swarm.ServiceSpec) swarm.TaskSpec {
 			c := *t.ContainerSpec
 			c.Labels = map[string]string{}
 			maps.Copy(c.Labels, t.ContainerSpec.Labels)
-			c.Labels[key], t.ContainerSpec = value, &c
+			c.Labels[key] = value
+			t.ContainerSpec = &c
 		}
 	}
 	return t

@@ -9,7 +9,7 @@ import (
 // MaxUnreached is how many nodes a node names in Node.Unreached.
 const MaxUnreached = 32
 
-// Unreached returns a sentence for each node that is up, and to which other nodes that are up have no way in the mesh,
+// Unreached returns a sentence for each node that is up, and to which other nodes that are up have no path in the mesh,
 // by its ID.
 func Unreached(nodes []*Node) map[string]string {
 	from := map[string][]string{}

@@ -31,7 +31,7 @@ type VolumeSet struct {
 	OutsideEnded time.Time `json:"OutsideEnded,omitzero"`
 	// BackupOnly is set if the snapshots are, or last were, taken only for the swarm's backup. It needs BackupLevel.
 	BackupOnly bool `json:"BackupOnly,omitempty"`
-	// OwnKey is set if the snapshots outside have a key that no other set has. It needs BackupLevel.
+	// OwnKey is set if the off-site snapshots have a key that no other set has. It needs BackupLevel.
 	OwnKey bool `json:"OwnKey,omitempty"`
 
 	Holder string `json:"Holder,omitempty"`
@@ -76,7 +76,7 @@ type VolumeSet struct {
 	Faults []NodeFault `json:"Faults,omitempty"`
 }
 
-// Outside stands for the directory or bucket of CopyPolicy.Outside where a node's ID is expected.
+// Outside stands for the off-site store (CopyPolicy.Outside) where a node's ID is expected.
 const Outside = "outside"
 
 // VolumeUser is a service that mounts volumes of a set.
@@ -331,7 +331,8 @@ func (s *VolumeSet) FormerOn(node string) *FormerHolder {
 
 // Open reports whether tasks may use the volumes on the holder.
 func (s *VolumeSet) Open() bool {
-	return !s.Arriving && !s.Behind() && (s.Change == nil || s.Change.Phase == PhaseCopying)
+	stoppedForChange := s.Change != nil && s.Change.Phase != PhaseCopying
+	return !s.Arriving && !s.Behind() && !stoppedForChange
 }
 
 // Behind reports whether the set has had a holder that the store has forgotten. What Holder has may then be stale.
@@ -341,7 +342,9 @@ func (s *VolumeSet) Behind() bool { return s.Later > s.Epoch }
 // something are taken back, because they may concern newer data by now, and the holder may follow any terms.
 func (s *VolumeSet) AfterRecovery() *VolumeSet {
 	s = s.Clone()
-	s.Recovered, s.Obeyed.Keepers, s.Requests = true, nil, nil
+	s.Recovered = true
+	s.Obeyed.Keepers = nil
+	s.Requests = nil
 	if s.Change != nil && s.Change.Kind == ChangeRestore {
 		s.Change = nil
 	}
@@ -349,7 +352,8 @@ func (s *VolumeSet) AfterRecovery() *VolumeSet {
 		s.Former[i].Fork = true
 	}
 	if len(s.Volumes) > 0 {
-		s.Keepers, s.Retired = append(s.Keepers, s.Retired...), nil
+		s.Keepers = append(s.Keepers, s.Retired...)
+		s.Retired = nil
 		s.Terms++
 	}
 	return s
@@ -357,7 +361,8 @@ func (s *VolumeSet) AfterRecovery() *VolumeSet {
 
 // Renewable reports whether the leader or a keeper may renew the lease of a node that asks as the holder at an epoch.
 func (s *VolumeSet) Renewable(node string, epoch uint64) bool {
-	return s.Holder == node && s.Epoch == epoch && (s.Change == nil || s.Change.Kind != ChangeFailover)
+	failsOver := s.Change != nil && s.Change.Kind == ChangeFailover
+	return s.Holder == node && s.Epoch == epoch && !failsOver
 }
 
 // Places returns where the set should have copies: its keepers, and Outside.
@@ -374,7 +379,8 @@ func (s *VolumeSet) CopiesText(name func(id string) string, now time.Time) strin
 	for _, id := range s.Places() {
 		c, text := s.Copy(id), "none yet"
 		// A holder that is lost or has stopped may not have been able to report that a copy has fallen behind.
-		if holderRuns := len(s.Contacts) == 0 && !s.Status.Stopping; c.Following && holderRuns {
+		holderRuns := len(s.Contacts) == 0 && !s.Status.Stopping
+		if c.Following && holderRuns {
 			text = "up to date"
 		} else if c.Snapshot != "" {
 			text = max(now.Sub(c.UpTo(s.heardBy(id))), 0).Round(time.Second).String() + " old"

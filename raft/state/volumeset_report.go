@@ -64,33 +64,29 @@ func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *V
 	if r.Epoch != s.Epoch {
 		return s
 	}
-	if later := min(r.Later, maxEpoch); s.Recovered && node == s.Holder {
+	byHolder := node == s.Holder
+	later := min(r.Later, maxEpoch)
+	if s.Recovered && byHolder {
 		s.Epoch = max(s.Epoch, later) // it has taken part in what the store has forgotten
 	} else if s.Recovered && slices.Contains(s.Keepers, node) {
 		s.Later = max(s.Later, later)
 	}
-	if r.Status != nil && node == s.Holder {
-		served := s.Status.Served
-		s.Status, s.Arriving = *r.Status, false
-		s.Status.Run, s.Status.Served = Clip(s.Status.Run, maxReportText), cmp.Or(s.Status.Served.UTC(), served)
-		s.Status.Err, s.Status.Final = Clip(s.Status.Err, maxReportText), Clip(s.Status.Final, maxReportText)
-		s.Status.WAL, s.Status.NoWAL = Clip(s.Status.WAL, maxReportText), Clip(s.Status.NoWAL, maxReportText)
-		if r.Terms == s.Terms {
-			s.Obeyed = Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
-		}
+	if r.Status != nil && byHolder {
+		s.noteStatus(*r.Status, r.Terms)
 	}
 	for _, c := range r.Copies {
-		keeps := slices.Contains(s.Keepers, c.Node)
-		if node == s.Holder && (keeps || c.Node == node || c.Node == Outside) || node == c.Node && keeps {
-			s.noteCopy(c, node == s.Holder, now)
+		if s.mayReportCopy(node, c.Node) {
+			s.noteCopy(c, byHolder, now)
 		}
 	}
 	s.noteContact(node, r, now)
 	s.noteStop(node, r.Stop)
 	for _, a := range r.Answers {
 		i := slices.IndexFunc(s.Requests, func(q SnapshotRequest) bool { return q.ID == a.ID && q.Pending() })
-		if i >= 0 && node == s.Holder {
-			a.Snapshot, a.Taken, a.Err = Clip(a.Snapshot, maxReportText), a.Taken.UTC(), Clip(a.Err, maxReportText)
+		if i >= 0 && byHolder {
+			a.Snapshot = Clip(a.Snapshot, maxReportText)
+			a.Taken = a.Taken.UTC()
+			a.Err = Clip(a.Err, maxReportText)
 			s.Requests[i].SnapshotAnswer = a
 		}
 	}
@@ -112,6 +108,28 @@ func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *V
 	return s
 }
 
+// noteStatus records the holder's status, and the terms that it obeys.
+func (s *VolumeSet) noteStatus(st HolderStatus, terms uint64) {
+	st.Served = cmp.Or(st.Served.UTC(), s.Status.Served)
+	for _, text := range []*string{&st.Run, &st.Err, &st.Final, &st.WAL, &st.NoWAL} {
+		*text = Clip(*text, maxReportText)
+	}
+	s.Status = st
+	s.Arriving = false
+	if terms == s.Terms {
+		s.Obeyed = Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
+	}
+}
+
+// mayReportCopy reports whether a node may report the copy in a place: the holder any of the set's, a keeper its own.
+func (s *VolumeSet) mayReportCopy(node, place string) bool {
+	onKeeper := slices.Contains(s.Keepers, place)
+	if node == s.Holder {
+		return onKeeper || place == node || place == Outside
+	}
+	return onKeeper && place == node
+}
+
 // noteFault replaces a node's fault, and forgets those of nodes that have left the set.
 func (s *VolumeSet) noteFault(f NodeFault) {
 	if i := slices.IndexFunc(s.Faults, func(o NodeFault) bool { return o.Node == f.Node }); i >= 0 {
@@ -131,18 +149,21 @@ func (s *VolumeSet) noteFault(f NodeFault) {
 func (s *VolumeSet) noteCopy(c VolumeCopy, byHolder bool, now time.Time) {
 	next := s.Copy(c.Node)
 	if c.Snapshot != "" && (byHolder || c.Taken.After(next.Taken)) {
-		next.Snapshot, next.Taken, next.Sent = Clip(c.Snapshot, maxReportText), c.Taken.UTC(), c.Sent
+		next.Snapshot = Clip(c.Snapshot, maxReportText)
 		next.SameAs = Clip(c.SameAs, maxReportText)
+		next.Taken = c.Taken.UTC()
+		next.Sent = c.Sent
 	}
 	if byHolder {
 		next.Following, next.WAL = c.Following, c.WAL.UTC()
-	}
-	if !byHolder {
+		next.Err = Clip(c.Err, maxReportText)
+		if next.Err == "" {
+			next.Failing = time.Time{}
+		} else if next.Failing.IsZero() {
+			next.Failing = now
+		}
+	} else {
 		next.Stored = max(c.Stored, 0)
-	} else if next.Err = Clip(c.Err, maxReportText); next.Err == "" {
-		next.Failing = time.Time{}
-	} else if next.Failing.IsZero() {
-		next.Failing = now
 	}
 	if i := slices.IndexFunc(s.Copies, func(o VolumeCopy) bool { return o.Node == c.Node }); i >= 0 {
 		s.Copies[i] = next
@@ -151,9 +172,11 @@ func (s *VolumeSet) noteCopy(c VolumeCopy, byHolder bool, now time.Time) {
 	}
 }
 
-// note records the progress of a change. The holder has no say in its own failover.
+// note records the progress of a change. The holder cannot report on its own failover.
 func (c *HolderChange) note(node string, r ChangeReport) {
-	if r.ID != c.ID || c.Err != "" || node != c.To && (node != c.From || c.Kind != ChangeMove) {
+	isSender := node == c.From && c.Kind == ChangeMove
+	takesPart := node == c.To || isSender
+	if r.ID != c.ID || c.Err != "" || !takesPart {
 		return
 	}
 	c.Err = Clip(r.Err, maxReportText)
@@ -171,7 +194,9 @@ func (c *HolderChange) note(node string, r ChangeReport) {
 	case PhaseRestoring:
 		c.Done = r.Done
 		if c.Done {
-			c.Snapshot, c.Taken, c.Epoch = Clip(r.Snapshot, maxReportText), r.Taken.UTC(), min(r.Epoch, maxEpoch)
+			c.Snapshot = Clip(r.Snapshot, maxReportText)
+			c.Taken = r.Taken.UTC()
+			c.Epoch = min(r.Epoch, maxEpoch)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func FuzzParseCopyPolicy(f *testing.F) {
 	f.Add("outside=s3 pause=9999999h")
 	f.Fuzz(func(t *testing.T, text string) {
 		p, _ := ParseCopyPolicy(copyLabels(text))
-		if p.Active() != (p != CopyPolicy{}) || p.Failover > 0 && (p.Copies == 0 || p.MaxAge <= p.Every) {
+		if p.Active() != (p != CopyPolicy{}) || (p.Failover > 0 && (p.Copies == 0 || p.MaxAge <= p.Every)) {
 			t.Errorf("%+v", p)
 		}
 	})

@@ -22,7 +22,7 @@ func TestWebhookCheck(t *testing.T) {
 	} {
 		err := (&Webhook{Name: "ops", URL: address, Type: WebhookJSON, Grace: time.Second}).Check()
 		if (err == nil) != (want == "") ||
-			err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "token")) {
+			(err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "token"))) {
 			t.Errorf("%.40q: %v, want %q and nothing of the address", address, err, want)
 		}
 	}
