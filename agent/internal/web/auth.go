@@ -55,9 +55,10 @@ func (e *exchange) authorize() bool {
 	status := http.StatusUnauthorized
 	if user, password, ok := e.in.BasicAuth(); ok {
 		if hash, exists := e.site.users[user]; exists {
-			e.user, status = user, e.server.logins.check(e.in.Context(), hash, password)
+			e.user = user
+			status = e.server.logins.check(e.in.Context(), hash, password)
 		} else {
-			for _, other := range e.site.users { // it takes as long as a wrong password, which hides who exists
+			for _, other := range e.site.users { // an unknown user takes as long as a wrong password
 				status = max(status, e.server.logins.check(e.in.Context(), other, rand.Text()))
 				break
 			}

@@ -59,7 +59,8 @@ func (b *balancer) pick(tasks, tried []*task, now time.Time) *task {
 		task *task
 		view
 	}
-	best, patience := make([]candidate, 0, 8), b.patience()
+	patience := b.patience()
+	best := make([]candidate, 0, 8)
 	nearest := time.Duration(math.MaxInt64)
 	for _, t := range tasks {
 		if slices.Contains(tried, t) {
@@ -73,10 +74,13 @@ func (b *balancer) pick(tasks, tried []*task, now time.Time) *task {
 			best, nearest = best[:0], v.distance
 		}
 		if len(best) == 0 || v.rank == best[0].rank {
-			best, nearest = append(best, candidate{t, v}), min(nearest, v.distance)
+			best = append(best, candidate{t, v})
+			nearest = min(nearest, v.distance)
 		}
 	}
-	equal, least, typical := best[:0], time.Duration(math.MaxInt64), b.typical()
+	typical := b.typical()
+	equal := best[:0] // the candidates with the least cost
+	least := time.Duration(math.MaxInt64)
 	for _, c := range best {
 		cost := time.Duration(c.load) * typical
 		if further := c.distance - nearest; further >= nearMargin+nearest/4 {
@@ -146,7 +150,7 @@ func (e *exchange) affinity() *affinity {
 	return a
 }
 
-// stick has the client come back to the task that has answered.
+// stick sets the cookie that brings the client back to the task that has answered.
 func (e *exchange) stick(resp *http.Response, a *affinity) {
 	if value := digest(e.task.id); value != a.cookie {
 		cookie := http.Cookie{

@@ -35,7 +35,7 @@ func offer(t *testing.T, perSecond int, models ...model) (shares []float64) {
 		of := map[*task]model{}
 		for _, m := range models {
 			one := new(task)
-			one.setWay(true, m.distance)
+			one.setPath(true, m.distance)
 			tasks, of[one], workers[one] = append(tasks, one), m, make(chan struct{}, cmp.Or(m.workers, 1000))
 		}
 		for range 60 * perSecond {
@@ -47,7 +47,7 @@ func offer(t *testing.T, perSecond int, models ...model) (shares []float64) {
 				m := of[to]
 				if m.takes < 0 {
 					<-time.After(5 * time.Second)
-					to.gaveUp(time.Now(), true)
+					to.gaveUp(requestLost)
 					return
 				}
 				workers[to] <- struct{}{}
@@ -109,7 +109,7 @@ func TestStanding(t *testing.T) {
 		}
 	}
 	s.ask(now)
-	s.gaveUp(now, false) // a visitor has clicked on
+	s.gaveUp(requestWithdrawn) // a visitor has clicked on
 	after(time.Hour, well, false)
 	for range hangRequests { // long polls
 		s.ask(now)
@@ -122,7 +122,7 @@ func TestStanding(t *testing.T) {
 	after(30*time.Second, hung, false)
 	s.ask(now) // the trial
 	for range hangRequests + 1 {
-		s.gaveUp(now, true)
+		s.gaveUp(requestLost)
 	}
 	after(time.Minute, hung, true)
 	s.ask(now)
@@ -182,7 +182,7 @@ func TestSilentButWell(t *testing.T) {
 			s.ask(now)
 		}
 		for range hangRequests {
-			s.gaveUp(now.Add(10*time.Second), true)
+			s.gaveUp(requestLost)
 		}
 		for _, d := range []time.Duration{10 * time.Second, waitsAfter} {
 			if s.hangs(now.Add(d)) {
@@ -213,7 +213,7 @@ func TestSessionStays(t *testing.T) {
 	abandon := func(own *task) {
 		for i := range hangRequests {
 			own.ask(now.Add(time.Duration(i-hangRequests) * lateAfter))
-			own.gaveUp(now, true)
+			own.gaveUp(requestLost)
 		}
 	}
 	fail := func(own *task) {
@@ -234,7 +234,7 @@ func TestSessionStays(t *testing.T) {
 		"closed without a response":  {fail, true, true, true},
 		"another request is refused": {refuse, false, true, false},
 		"this request is refused":    {refuse, true, false, false},
-		"the node is unreachable":    {func(own *task) { own.setWay(false, 0) }, false, false, false},
+		"the node is unreachable":    {func(own *task) { own.setPath(false, 0) }, false, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var b balancer

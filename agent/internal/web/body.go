@@ -50,7 +50,8 @@ func (e *exchange) limitBody() {
 		e.body.setDeadline(time.Now().Add(e.body.stall)) // net/http reads some of a body that nobody wants
 	} else {
 		ctx, refuse := context.WithCancelCause(e.in.Context())
-		e.in, e.body.refuse, e.body.conn = e.in.WithContext(ctx), refuse, e.conn
+		e.in = e.in.WithContext(ctx)
+		e.body.conn, e.body.refuse = e.conn, refuse
 		e.body.arrived = arrivedOf(e.body.from)
 		e.conn.addUpload(e.body)
 	}
@@ -68,7 +69,7 @@ func (b *body) Read(p []byte) (int, error) {
 		if !b.setDeadline(time.Now().Add(b.stall)) {
 			return 0, http.ErrBodyReadAfterClose
 		}
-		if !b.http1 { // there the deadline would also strike while the task is slow
+		if !b.http1 { // in HTTP/2 the deadline would also expire while the task is slow
 			defer b.setDeadline(time.Time{})
 		}
 	}

@@ -81,7 +81,8 @@ func (s *Server) admitAt(nc net.Conn, cost int64) *conn {
 		_ = nc.Close()
 		return nil
 	}
-	replaced, ok := s.clients.add(c, s.limits.all, s.clientLimit(s.routes.Load().trusts(c.addr)))
+	trusted := s.routes.Load().trusts(c.addr)
+	replaced, ok := s.clients.add(c, s.limits.all, s.clientLimit(trusted))
 	if replaced != nil {
 		_ = replaced.Conn.Close()
 	}
@@ -105,7 +106,10 @@ func (cs *clients) add(c *conn, all, perClient int) (replaced *conn, ok bool) {
 	prefix := budget.ClientOf(c.addr)
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	if known := cs.by[prefix]; cs.ended || known != nil && known.conns >= perClient {
+	if cs.ended {
+		return nil, false
+	}
+	if known := cs.by[prefix]; known != nil && known.conns >= perClient {
 		return nil, false
 	}
 	if len(cs.conns) >= all {
@@ -121,7 +125,8 @@ func (cs *clients) add(c *conn, all, perClient int) (replaced *conn, ok bool) {
 	if cs.by[prefix] == nil {
 		cs.by[prefix] = &client{prefix: prefix}
 	}
-	c.client, cs.conns[c] = cs.by[prefix], struct{}{}
+	cs.conns[c] = struct{}{}
+	c.client = cs.by[prefix]
 	c.client.conns++
 	return replaced, true
 }

@@ -112,15 +112,21 @@ func (c *compressor) Unwrap() http.ResponseWriter { return c.ResponseWriter }
 
 // compressible reports whether a response with a header is worth compressing, and may be.
 func compressible(h http.Header) bool {
-	if n, err := strconv.Atoi(h.Get("Content-Length")); err == nil && n < minCompressed ||
-		h["Content-Encoding"] != nil || mentions(h["Cache-Control"], "no-transform") {
+	if n, err := strconv.Atoi(h.Get("Content-Length")); err == nil && n < minCompressed {
+		return false
+	}
+	if h["Content-Encoding"] != nil || mentions(h["Cache-Control"], "no-transform") {
 		return false
 	}
 	kind, _, _ := strings.Cut(h.Get("Content-Type"), ";")
 	kind = strings.ToLower(strings.TrimSpace(kind))
-	return kind != "text/event-stream" && !strings.HasPrefix(kind, "application/grpc") &&
-		(strings.HasPrefix(kind, "text/") || strings.HasSuffix(kind, "+json") || strings.HasSuffix(kind, "+xml") ||
-			slices.Contains(compressibleTypes, kind))
+	switch {
+	case kind == "text/event-stream", strings.HasPrefix(kind, "application/grpc"):
+		return false
+	case strings.HasPrefix(kind, "text/"), strings.HasSuffix(kind, "+json"), strings.HasSuffix(kind, "+xml"):
+		return true
+	}
+	return slices.Contains(compressibleTypes, kind)
 }
 
 func varyByEncoding(h http.Header) {

@@ -107,7 +107,7 @@ func (e *exchange) cause() cause {
 
 // causeKind returns why a request gets a status of 500 or more.
 func (e *exchange) causeKind() string {
-	_, handshake := errors.AsType[handshakeError](e.err)
+	_, handshakeFailed := errors.AsType[handshakeError](e.err)
 	_, unsent := errors.AsType[dialError](e.err)
 	switch {
 	case e.overloaded():
@@ -118,7 +118,7 @@ func (e *exchange) causeKind() string {
 		return ownapi.CauseNode
 	case e.err == nil:
 		return ownapi.CauseTask
-	case handshake:
+	case handshakeFailed:
 		return ownapi.CauseHandshake
 	case errors.Is(e.err, errTimeout):
 		return ownapi.CauseTimeout

@@ -71,14 +71,24 @@ func (e *exchange) WriteHeader(status int) {
 		if _, ok := h["Content-Type"]; !ok {
 			h["Content-Type"] = nil // or net/http would guess one
 		}
-		// With HTTP/2 this header becomes GOAWAY. With HTTP/1 the rest of a body would precede the next request.
-		if e.server.retired.Load() || e.conn.leaving() ||
-			e.in.ProtoMajor == 1 && e.body != nil && !e.body.ended.Load() {
+		if e.endsConnection() { // with HTTP/2 this header becomes GOAWAY
 			h.Set("Connection", "close")
 		}
 	}
 	e.ResponseWriter.WriteHeader(status)
 }
+
+// endsConnection reports whether the client has to disconnect after this response.
+func (e *exchange) endsConnection() bool {
+	if e.server.retired.Load() || e.conn.leaving() {
+		return true
+	}
+	// With HTTP/1 the rest of a body would precede the next request.
+	return e.in.ProtoMajor == 1 && e.bodyUnread()
+}
+
+// bodyUnread reports whether the request has a body that has not been read to its end.
+func (e *exchange) bodyUnread() bool { return e.body != nil && !e.body.ended.Load() }
 
 // Write implements http.ResponseWriter. A response may take any time, but the client must not stall.
 func (e *exchange) Write(b []byte) (int, error) {
@@ -119,10 +129,11 @@ func (e *exchange) finish() {
 	if e.status != http.StatusSwitchingProtocols {
 		e.setWriteDeadline(time.Now().Add(e.server.limits.stall)) // for what net/http still has in its buffer
 	}
-	if e.site != nil {
-		e.record()
+	if e.site == nil {
+		return
 	}
-	if e.site != nil && e.site.Log {
+	e.record()
+	if e.site.Log {
 		e.logRequest()
 	}
 }

@@ -1,8 +1,6 @@
 package web
 
 import (
-	"errors"
-	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -84,10 +82,8 @@ func (e *exchange) taskIsStarting() bool {
 
 // dialCause returns why the request's task has taken no connection.
 func (e *exchange) dialCause() string {
-	netErr, isNetErr := errors.AsType[net.Error](e.err)
-	timedOut := isNetErr && netErr.Timeout()
 	switch {
-	case timedOut || e.task.look(time.Now(), 0).unreachable:
+	case timedOut(e.err) || e.task.look(time.Now(), 0).unreachable:
 		return ownapi.CauseUnreachable
 	case e.taskIsStarting():
 		return ownapi.CauseStarting

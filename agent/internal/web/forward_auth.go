@@ -95,14 +95,22 @@ func (e *exchange) askAuth() bool {
 			h[name] = values
 		}
 	}
-	// The client would look for a relative location on the protected host.
-	if to, err := url.Parse(h.Get("Location")); err == nil && h["Location"] != nil && !to.IsAbs() && !a.byName {
-		h.Set("Location", a.url.ResolveReference(to).String())
-	}
+	a.resolveLocation(h)
 	h.Set("Content-Length", strconv.Itoa(len(text)))
 	e.WriteHeader(resp.StatusCode)
 	_, _ = e.Write(text)
 	return false
+}
+
+// resolveLocation makes a relative Location in the service's answer absolute. The client would look for it on the
+// protected host. The name of a service means nothing to clients, so then it stays as it is.
+func (a *forwardAuth) resolveLocation(h http.Header) {
+	if a.byName || h["Location"] == nil {
+		return
+	}
+	if to, err := url.Parse(h.Get("Location")); err == nil && !to.IsAbs() {
+		h.Set("Location", a.url.ResolveReference(to).String())
+	}
 }
 
 // ask returns the final answer to a request, and its body.

@@ -21,9 +21,14 @@ var (
 
 // outgoing returns the request for a task.
 func (e *exchange) outgoing(ctx context.Context) *http.Request {
-	out, h, target := e.in.WithContext(ctx), make(http.Header, len(e.in.Header)+6), *e.in.URL
-	target.Scheme, target.Host, target.User = "http", "task", nil // each task has its own connections
-	out.URL, out.Header, out.Body, out.Trailer, out.Close = &target, h, nil, nil, false
+	target := *e.in.URL
+	target.Scheme, target.Host = "http", "task" // each task has its own connections
+	target.User = nil
+	h := make(http.Header, len(e.in.Header)+6)
+	out := e.in.WithContext(ctx)
+	out.URL, out.Header = &target, h
+	out.Body, out.Trailer = nil, nil
+	out.Close = false
 	copyEndToEnd(h, e.in.Header)
 	if httpguts.HeaderValuesContainsToken(e.in.Header["Te"], "trailers") {
 		h["Te"] = []string{"trailers"} // gRPC needs it
@@ -67,7 +72,7 @@ func strip(u *url.URL, prefix string) {
 	}
 }
 
-// setForwarded tells the task who the client is, and what it has asked for. Only a trusted proxy has a say in that.
+// setForwarded tells the task who the client is, and what it has asked for. Only a trusted proxy can change that.
 func (e *exchange) setForwarded(h http.Header) {
 	delete(h, "Forwarded")
 	for name := range h {
@@ -83,7 +88,8 @@ func (e *exchange) setForwarded(h http.Header) {
 		port = []string{named}
 	}
 	h["X-Forwarded-For"], h["X-Real-Ip"] = e.conn.from, e.conn.from
-	h["X-Forwarded-Proto"], h["X-Forwarded-Host"] = proto, []string{e.in.Host}
+	h["X-Forwarded-Proto"] = proto
+	h["X-Forwarded-Host"] = []string{e.in.Host}
 	if h["X-Forwarded-Port"] == nil {
 		h["X-Forwarded-Port"] = port
 	}
@@ -123,14 +129,20 @@ func (e *exchange) clientAddr() netip.Addr {
 		return addr
 	}
 	for _, text := range slices.Backward(strings.Split(strings.Join(e.in.Header["X-Forwarded-For"], ","), ",")) {
-		before, err := netip.ParseAddr(strings.TrimSpace(text))
-		if withPort, e := netip.ParseAddrPort(strings.TrimSpace(text)); e == nil { // as some load balancers write it
-			before, err = withPort.Addr(), nil
-		}
+		before, err := parseForwardedAddr(strings.TrimSpace(text))
 		if err != nil || !e.routes.trusts(addr) {
 			break
 		}
 		addr = before.Unmap().WithZone("")
 	}
 	return addr
+}
+
+// parseForwardedAddr reads an entry of X-Forwarded-For. Some load balancers write it with a port.
+func parseForwardedAddr(text string) (netip.Addr, error) {
+	if addr, err := netip.ParseAddr(text); err == nil {
+		return addr, nil
+	}
+	withPort, err := netip.ParseAddrPort(text)
+	return withPort.Addr(), err
 }

@@ -41,19 +41,29 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		e.page(http.StatusNotFound)
 	case r.Method == http.MethodConnect:
 		e.page(http.StatusMethodNotAllowed)
-	case r.URL.Opaque != "" || strings.Trim(port, "0123456789") != "" || name != e.site.Host && !validHost(name) ||
-		e.routes.ambiguous(host, r.URL.Path, e.site):
+	case e.malformed(name, port), e.routes.ambiguous(host, r.URL.Path, e.site):
 		e.page(http.StatusBadRequest)
-	case e.site.options != nil && !e.admit():
-	case e.site.Redirect != "" || !e.site.HTTP && !e.secure():
+	case e.site.options != nil && !e.admit(): // admit has answered
+	case e.site.Redirect != "" || e.needsHTTPS():
 		e.redirect(name, port)
-	case e.site.Auth != "" && !e.authorize():
+	case e.site.Auth != "" && !e.authorize(): // authorize has answered
 	case e.site.options != nil:
 		e.proxyWithOptions()
 	default:
 		e.proxy()
 	}
 }
+
+// malformed reports whether the request's target, or the name or port in its Host header, is invalid.
+func (e *exchange) malformed(name, port string) bool {
+	if e.in.URL.Opaque != "" || strings.Trim(port, "0123456789") != "" {
+		return true
+	}
+	return name != e.site.Host && !validHost(name)
+}
+
+// needsHTTPS reports whether the client has used plain HTTP for a site with HTTPS.
+func (e *exchange) needsHTTPS() bool { return !e.site.HTTP && !e.secure() }
 
 // splitHost returns the name in a Host header as a state.Site has it, and the port, if any.
 func splitHost(header string) (host, port string) {
@@ -76,7 +86,7 @@ func validHost(name string) bool {
 // redirect sends the client to HTTPS, or to the host of the option redirect, in one step. name and port are what the
 // client has named. Without a port it came to the usual one, perhaps through a router, and so finds the other, too.
 func (e *exchange) redirect(name, port string) {
-	host, target, secure := e.site.Host, *e.in.URL, e.secure()
+	host, target := e.site.Host, *e.in.URL
 	to := e.site
 	if e.site.Redirect != "" {
 		host = e.site.Redirect
@@ -89,22 +99,28 @@ func (e *exchange) redirect(name, port string) {
 	} else if e.site.Wildcard() {
 		host = name
 	}
-	if host == "" || host == name && e.site.Redirect != "" { // the latter would be a loop
+	wouldLoop := host == name && e.site.Redirect != ""
+	if host == "" || wouldLoop {
 		e.page(http.StatusNotFound)
 		return
 	}
 	// A proxy that has ended TLS for one site without a certificate does so for the other, too.
-	plain := to.HTTP && !(secure && e.trusted && e.in.Header.Get("X-Forwarded-Proto") != "")
-	scheme, swarms, usual := "https://", e.routes.settings.HTTPSPort, uint16(443)
+	secure := e.secure()
+	proxyEndedTLS := secure && e.trusted && e.in.Header.Get("X-Forwarded-Proto") != ""
+	plain := to.HTTP && !proxyEndedTLS
+	scheme := "https://"
+	swarmPort, usualPort := e.routes.settings.HTTPSPort, uint16(443)
 	if plain {
-		scheme, swarms, usual = "http://", e.routes.settings.HTTPPort, 80
+		scheme = "http://"
+		swarmPort, usualPort = e.routes.settings.HTTPPort, 80
 	}
 	switch {
-	case port == "" || e.routes.sitesOf(host) == nil && host != name:
+	case port == "":
+	case host != name && e.routes.sitesOf(host) == nil: // another server has its own ports
 	case secure != plain: // the scheme stays
 		host += ":" + port
-	case swarms != usual:
-		host += ":" + strconv.Itoa(int(swarms))
+	case swarmPort != usualPort:
+		host += ":" + strconv.Itoa(int(swarmPort))
 	}
 	e.Header().Set("Location", scheme+host+target.RequestURI())
 	e.page(http.StatusPermanentRedirect)

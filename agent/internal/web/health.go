@@ -21,19 +21,21 @@ type needs struct {
 
 // needsOf returns what the sites of each host need, and under "" what all of them need.
 func needsOf(a state.Assignments, self string, hosts map[string][]*site) map[string]needs {
-	serving, others := map[string]map[netip.Addr]bool{}, []netip.Addr(nil)
+	serving := map[string]map[netip.Addr]bool{} // nodes by service
 	for _, e := range a.Endpoints {
-		if node := a.Nodes[e.NodeID].Mesh.Addr; e.WebAddr.IsValid() && e.State == state.EndpointServing &&
-			(e.NodeID == self || node.IsValid()) {
-			if e.NodeID == self {
-				node = netip.Addr{}
-			}
-			if serving[e.ServiceID] == nil {
-				serving[e.ServiceID] = map[netip.Addr]bool{}
-			}
-			serving[e.ServiceID][node] = true
+		if !isRoutable(&a, self, e) || e.State != state.EndpointServing {
+			continue
 		}
+		var node netip.Addr
+		if e.NodeID != self {
+			node = a.Nodes[e.NodeID].Mesh.Addr
+		}
+		if serving[e.ServiceID] == nil {
+			serving[e.ServiceID] = map[netip.Addr]bool{}
+		}
+		serving[e.ServiceID][node] = true
 	}
+	var others []netip.Addr
 	for id, n := range a.Nodes {
 		if id != self && n.Mesh.Addr.IsValid() {
 			others = append(others, n.Mesh.Addr)
@@ -67,17 +69,20 @@ func needsOf(a state.Assignments, self string, hosts map[string][]*site) map[str
 }
 
 // canServe reports whether this node can serve the sites of a host, which may be "*.NAME". For "" or a host without a
-// site, one site is enough. It needs the keys or a node that has them, and a way to a task. It needs no leader, and the
-// tasks need not work: no other node would do better.
+// site, one site is enough. It needs the keys or a node that has them, and a path to a task. It needs no leader, and
+// the tasks need not work: no other node would do better.
 //
 // It does not wait. A node that is lost in a quiet time is noticed some seconds after a call, so call it regularly.
 func (s *Server) canServe(host string) bool {
 	rs := s.routes.Load()
-	n, ok := rs.needs[""]
+	n, hasSites := rs.needs[""]
 	if sites := rs.sitesOf(host); sites != nil {
 		n = rs.needs[sites[0].Host]
 	}
-	if !ok || s.retired.Load() || n.keys && (s.cfg.Keys == nil || !s.cfg.Keys.Available()) {
+	if !hasSites || s.retired.Load() {
+		return false
+	}
+	if n.keys && !s.reachesKeys() {
 		return false
 	}
 	reached := len(n.nodes) == 0 || slices.Contains(n.nodes, netip.Addr{})
@@ -88,6 +93,9 @@ func (s *Server) canServe(host string) bool {
 	}
 	return reached
 }
+
+// reachesKeys reports whether this node has the keys of sites, or reaches a node that has them.
+func (s *Server) reachesKeys() bool { return s.cfg.Keys != nil && s.cfg.Keys.Available() }
 
 // health answers healthPath. That is no request of a site: it is neither counted nor logged.
 func (e *exchange) health(host string) {

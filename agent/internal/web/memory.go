@@ -83,8 +83,8 @@ func (e *exchange) refuse() {
 // takeWideWindow reports whether a request of HTTP/2 may have a wide window, which it has until ctx ends. A slow client
 // would fill it. With a task that is near a narrow one is only somewhat slower, so few requests get a wide one there.
 func (t *task) takeWideWindow(ctx context.Context) bool {
-	few := t.wide.Add(1) <= maxNearWide
-	wanted := few || t.node.IsValid() && t.cfg.Distance(t.node) >= budget.NearRTT
+	wide := t.wide.Add(1)
+	wanted := wide <= maxNearWide || t.isFar()
 	if !wanted || t.cfg.Budget.Grow(0, wideWindow, wideWindow) == 0 {
 		t.wide.Add(-1)
 		return false
@@ -95,3 +95,6 @@ func (t *task) takeWideWindow(ctx context.Context) bool {
 	})
 	return true
 }
+
+// isFar reports whether the task is on another node with a long round trip.
+func (t *task) isFar() bool { return t.node.IsValid() && t.cfg.Distance(t.node) >= budget.NearRTT }

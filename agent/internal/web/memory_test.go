@@ -207,7 +207,7 @@ func TestRelayBuffer(t *testing.T) {
 		b.next(e)
 		e.server.writing.Store(tc.writing)
 		e.written = tc.written
-		if got := len(b.next(e)); got != tc.want || b.large != nil && b.small != nil {
+		if got := len(b.next(e)); got != tc.want || (b.large != nil && b.small != nil) {
 			t.Errorf("%s: a buffer of %d bytes, want only one of %d", name, got, tc.want)
 		}
 		b.release()

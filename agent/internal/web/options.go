@@ -116,7 +116,7 @@ func (e *exchange) admit() bool {
 // proxyWithOptions is proxy for a site with options.
 func (e *exchange) proxyWithOptions() {
 	switch {
-	case e.site.AuthURL != "" && !e.askAuth():
+	case e.site.AuthURL != "" && !e.askAuth(): // askAuth has answered
 	case e.site.Compress:
 		e.proxyCompressed()
 	default:
@@ -155,8 +155,11 @@ func (o *options) setRequestHeaders(out *http.Request, granted http.Header) {
 // aboutContent reports whether a header suits only the tasks' responses. With it, caches would keep the node's error
 // pages, or the redirect to a login page.
 func aboutContent(name string) bool {
-	return strings.HasSuffix(name, "Cache-Control") || name == "Surrogate-Control" || name == "Expires" ||
-		name == "Content-Type" || name == "Content-Disposition"
+	switch name {
+	case "Surrogate-Control", "Expires", "Content-Type", "Content-Disposition":
+		return true
+	}
+	return strings.HasSuffix(name, "Cache-Control")
 }
 
 // setResponseHeaders changes the header of the final response, whether that is a task's or the node's.

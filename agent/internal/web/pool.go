@@ -80,7 +80,8 @@ func (p *pool) set(tasks []*task, others bool) {
 	}
 	next := &serving{tasks: tasks, since: time.Now(), others: others, outdated: make(chan struct{})}
 	if same {
-		next.since, next.replacing = last.since, true
+		next.since = last.since
+		next.replacing = true
 	} else if last != nil && len(tasks) == 0 {
 		next.replacing = slices.ContainsFunc(last.tasks, func(t *task) bool { return t.draining.Load() })
 	}
@@ -97,15 +98,16 @@ func (p *pool) set(tasks []*task, others bool) {
 }
 
 // hold delays a request that finds no task, and reports whether it should look again.
-func (p *pool) hold(r *http.Request, now *serving, began time.Time) bool {
+func (p *pool) hold(r *http.Request, current *serving, began time.Time) bool {
+	held := p.held.Add(1)
 	defer p.held.Add(-1)
-	if p.held.Add(1) > maxHeld || !now.replacing {
+	if held > maxHeld || !current.replacing {
 		return false
 	}
 	select {
-	case <-now.outdated:
+	case <-current.outdated:
 		return true
-	case <-time.After(min(time.Until(now.holdEnd), holdTime-time.Since(began))):
+	case <-time.After(min(time.Until(current.holdEnd), holdTime-time.Since(began))):
 	case <-r.Context().Done():
 	}
 	return false
@@ -115,32 +117,44 @@ func (p *pool) hold(r *http.Request, now *serving, began time.Time) bool {
 // answered and the request is safe to repeat. sticky may be nil. t is the task that was tried last.
 func (s *site) roundTrip(r *http.Request, sticky *affinity) (resp *http.Response, t *task, err error) {
 	p, began := s.pool, time.Now()
-	var tried []*task
+	var (
+		tried     []*task
+		resends   int
+		fresh     bool // the next attempt needs a new connection
+		dialsLate bool // a dial has timed out in this round over the tasks
+	)
+	dialling := began
 	err = errNoTask
-	for resends, late, fresh, dialling, at := 0, false, false, began, began; ; at = time.Now() {
-		now := p.serving.Load()
+	for now := began; ; now = time.Now() {
+		current := p.serving.Load()
+		if len(current.tasks) == 0 {
+			if !p.hold(r, current, began) {
+				return nil, t, errNoTask
+			}
+			dialling = time.Now()
+			continue
+		}
 		var next *task
 		if sticky != nil {
-			next = p.pickSticky(now.tasks, tried, *sticky, at)
+			next = p.pickSticky(current.tasks, tried, *sticky, now)
 		} else {
-			next = p.pick(now.tasks, tried, at)
+			next = p.pick(current.tasks, tried, now)
 		}
-		if next == nil {
-			if len(now.tasks) == 0 {
-				if !p.hold(r, now, began) {
-					return nil, t, errNoTask
-				}
-				dialling = time.Now()
-				continue
-			}
-			if !late && time.Since(now.since) > startupTime || ctxtime.Sleep(r.Context(), retryPause) != nil {
+		if next == nil { // all have been tried
+			mayBeStarting := time.Since(current.since) <= startupTime
+			if !dialsLate && !mayBeStarting {
 				return nil, t, err
 			}
-			tried, late = tried[:0], false
+			if ctxtime.Sleep(r.Context(), retryPause) != nil {
+				return nil, t, err
+			}
+			tried = tried[:0]
+			dialsLate = false
 			continue
 		}
 		t = next
-		if resp, err = s.try(t, r, fresh, at); err == nil || r.Context().Err() != nil || errors.Is(err, errTimeout) {
+		resp, err = s.try(t, r, fresh, now)
+		if err == nil || r.Context().Err() != nil || errors.Is(err, errTimeout) {
 			return resp, t, err
 		}
 		_, unsent := errors.AsType[dialError](err)
@@ -148,9 +162,10 @@ func (s *site) roundTrip(r *http.Request, sticky *affinity) (resp *http.Response
 		switch {
 		case unsent && !consumed(r) && p.mayDialAgain(dialling, err):
 			t.refuse(time.Now())
-			late = late || timedOut(err) // a busy node is late, and a dead one leaves the assignments
+			dialsLate = dialsLate || timedOut(err) // a busy node is late, and a dead one leaves the assignments
 		case !unsent && repeatable(r) && resends < maxResends:
-			resends, fresh = resends+1, true
+			resends++
+			fresh = true
 		default:
 			return nil, t, err
 		}
@@ -189,11 +204,13 @@ func (s *site) try(t *task, r *http.Request, fresh bool, began time.Time) (*http
 	_, stale := errors.AsType[staleError](err)
 	switch {
 	case err == errTimeout:
-		t.gaveUp(now, true)
+		t.gaveUp(requestLost)
 	case r.Context().Err() != nil:
-		t.gaveUp(now, now.Sub(began) > s.pool.patience() && (upload == nil || upload.ended.Load()))
-	case unsent || stale || upload != nil && upload.broken.Load():
-		t.gaveUp(now, false)
+		hasWholeRequest := upload == nil || upload.ended.Load()
+		lost := hasWholeRequest && now.Sub(began) > s.pool.patience()
+		t.gaveUp(lost)
+	case unsent, stale, upload != nil && upload.broken.Load():
+		t.gaveUp(requestWithdrawn)
 	default:
 		s.pool.note(t, 0, began, now)
 	}

@@ -42,10 +42,12 @@ func Probe(
 	s := &site{Site: &of, options: newOptions(&of, nil)}
 	request := s.probeRequest(ctx)
 	p := s.protocol(t, request)
-	resp, err := t.roundTrip(request, p, true, time.Now())
-	if err != nil && ctx.Err() == nil && p.tls && !p.http2 {
+	const fresh = true
+	resp, err := t.roundTrip(request, p, fresh, time.Now())
+	mayNeedHTTP2 := p.tls && !p.http2
+	if err != nil && ctx.Err() == nil && mayNeedHTTP2 {
 		p.http2 = true // a gRPC server speaks nothing else, and the proxy chooses by the client's request
-		if second, secondErr := t.roundTrip(s.probeRequest(ctx), p, true, time.Now()); secondErr == nil {
+		if second, secondErr := t.roundTrip(s.probeRequest(ctx), p, fresh, time.Now()); secondErr == nil {
 			resp, err = second, nil
 		}
 	}
@@ -79,11 +81,10 @@ func (s *site) probeRequest(ctx context.Context) *http.Request {
 }
 
 func probeFailure(ctx context.Context, err error) string {
-	timeout, isNet := errors.AsType[net.Error](err)
 	_, noTLS := errors.AsType[handshakeError](err)
 	_, unsent := errors.AsType[dialError](err)
 	switch {
-	case ctx.Err() != nil, isNet && timeout.Timeout():
+	case ctx.Err() != nil, timedOut(err):
 		return state.NoResponse
 	case noTLS:
 		return "the TLS handshake failed"

@@ -107,7 +107,8 @@ var errNothingSent = errors.New("the proxy has sent nothing")
 
 // readProxyHeader returns what follows the header, if there is one. With LOCAL the proxy itself is the client.
 func readProxyHeader(nc net.Conn) (*proxied, error) {
-	r, stream := bufio.NewReaderSize(nc, proxyBuffer), &proxied{Conn: nc, client: nc.RemoteAddr()}
+	r := bufio.NewReaderSize(nc, proxyBuffer)
+	stream := &proxied{Conn: nc, client: nc.RemoteAddr()}
 	if _, err := r.Peek(1); err != nil {
 		return nil, errNothingSent
 	}

@@ -15,7 +15,8 @@ const reasonFixedStatus = "fixed-status"
 func (e *exchange) record() {
 	isFixed := e.status == e.site.Status
 	failed := e.status >= http.StatusInternalServerError && !isFixed
-	if e.server.cfg.Record == nil || !(failed || e.site.Log) {
+	wanted := failed || e.site.Log
+	if !wanted || e.server.cfg.Record == nil {
 		return
 	}
 	host, _ := splitHost(e.in.Host)

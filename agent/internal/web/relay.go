@@ -19,9 +19,7 @@ import (
 
 // proxy has a task answer. If the response breaks off, so does the one to the client.
 func (e *exchange) proxy() {
-	// HTTP/2 can carry spaces in these, with which a task would read another request line.
-	if e.in.ProtoMajor != 1 &&
-		(!httpguts.ValidHeaderFieldName(e.in.Method) || strings.Contains(e.in.URL.RawQuery, " ")) {
+	if e.breaksRequestLine() {
 		e.page(http.StatusBadRequest)
 		return
 	}
@@ -33,14 +31,15 @@ func (e *exchange) proxy() {
 	out, sticky := e.outgoing(ctx), e.affinity()
 	resp, task, err := e.site.roundTrip(out, sticky)
 	e.informing.Lock()
-	e.task, e.informed = task, true
+	e.task = task
+	e.informed = true
 	e.informing.Unlock()
 	if err != nil {
 		e.fail(err)
 		return
 	}
 	defer func() {
-		if e.body != nil && !e.body.ended.Load() {
+		if e.bodyUnread() {
 			e.body.cancel(nil) // or with HTTP/2, Close would wait for the client to send more
 		}
 		_ = resp.Body.Close()
@@ -56,9 +55,21 @@ func (e *exchange) proxy() {
 		if err := e.tunnel(resp, out.Header.Get("Upgrade")); err != nil {
 			e.fail(err)
 		}
-	} else if e.err = e.relay(resp); e.err != nil {
+		return
+	}
+	e.err = e.relay(resp)
+	if e.err != nil {
 		panic(http.ErrAbortHandler)
 	}
+}
+
+// breaksRequestLine reports whether a task would read another request line: HTTP/2 can carry spaces in the method and
+// in the query.
+func (e *exchange) breaksRequestLine() bool {
+	if e.in.ProtoMajor == 1 {
+		return false
+	}
+	return !httpguts.ValidHeaderFieldName(e.in.Method) || strings.Contains(e.in.URL.RawQuery, " ")
 }
 
 // inform passes on an informational response, such as early hints. HTTP/2 calls it in another goroutine.
@@ -83,12 +94,13 @@ func (e *exchange) relay(resp *http.Response) error {
 		h["Trailer"] = []string{strings.Join(announced, ", ")}
 	}
 	kind := h["Content-Type"]
-	stream := resp.ContentLength < 0 || len(kind) > 0 && strings.HasPrefix(kind[0], "text/event-stream")
+	isEvents := len(kind) > 0 && strings.HasPrefix(kind[0], "text/event-stream")
+	stream := resp.ContentLength < 0 || isEvents
 	e.WriteHeader(resp.StatusCode)
-	body, knows := resp.Body.(interface{ Buffered() int })
 	var buffers relayBuffer
 	defer buffers.release()
-	for flush := stream && !(knows && body.Buffered() > 0); ; flush = stream {
+	flush := stream && !hasBuffered(resp.Body) // the header waits only for a piece that has already arrived
+	for {
 		if flush {
 			if err := e.FlushError(); err != nil {
 				return err
@@ -107,6 +119,7 @@ func (e *exchange) relay(resp *http.Response) error {
 			_ = e.FlushError() // the client gets what there is
 			return err
 		}
+		flush = stream
 	}
 	if len(resp.Trailer) == 0 {
 		return nil
@@ -121,6 +134,12 @@ func (e *exchange) relay(resp *http.Response) error {
 	return err
 }
 
+// hasBuffered reports whether a body is known to have bytes that a Read returns without waiting.
+func hasBuffered(body io.Reader) bool {
+	b, ok := body.(interface{ Buffered() int })
+	return ok && b.Buffered() > 0
+}
+
 // tunnel connects the client with a task that has switched to another protocol, until that ends. It returns an error
 // only before the client has got anything.
 func (e *exchange) tunnel(resp *http.Response, wanted string) error {
@@ -128,7 +147,7 @@ func (e *exchange) tunnel(resp *http.Response, wanted string) error {
 	if got := upgradeOf(resp.Header); !ok || wanted == "" || !strings.EqualFold(got, wanted) {
 		return fmt.Errorf("the task has switched to the protocol %.32q, and the client wants %.32q", got, wanted)
 	}
-	if e.body != nil && !e.body.ended.Load() { // its reader still uses the client's connection
+	if e.bodyUnread() { // its reader still uses the client's connection
 		return errors.New("the task has switched protocols before the end of the request's body")
 	}
 	client, buffered, err := http.NewResponseController(e.ResponseWriter).Hijack()
@@ -167,7 +186,7 @@ func (e *exchange) tunnel(resp *http.Response, wanted string) error {
 	return nil
 }
 
-// halfOpen is the way to the client of a tunnel. A client that has closed its half looks the same as one that is gone.
+// halfOpen writes to the client of a tunnel. A client that has closed its half looks the same as one that is gone.
 // So from then on the task's silence has a limit, or a task that ignores the end would keep the tunnel for ever.
 type halfOpen struct {
 	io.Writer

@@ -49,7 +49,7 @@ func (s *Server) Assign(a state.Assignments) {
 	}
 	endpoints := map[string][]state.Endpoint{}
 	for _, e := range a.Endpoints {
-		if e.WebAddr.IsValid() && (e.NodeID == s.cfg.NodeID || a.Nodes[e.NodeID].Mesh.Addr.IsValid()) {
+		if isRoutable(&a, s.cfg.NodeID, e) {
 			endpoints[e.ServiceID] = append(endpoints[e.ServiceID], e)
 		}
 	}
@@ -78,18 +78,22 @@ func (s *Server) Assign(a state.Assignments) {
 					serving = append(serving, t)
 				}
 			}
-			site.pool.set(serving, len(endpoints[site.service]) > len(serving))
+			hasOthers := len(endpoints[site.service]) > len(serving)
+			site.pool.set(serving, hasOthers)
 		}
 	}
 	next.prepareOptions(a.Services)
 	for k, t := range last.tasks {
-		// One that has lost its route still answers the requests that it has.
-		if e := a.Endpoints[k.id]; next.tasks[k] == nil && e.WebAddr == k.addr.Addr() && e.State != state.EndpointUp {
+		// A task that has lost its route still answers the requests that it has.
+		e := a.Endpoints[k.id]
+		stillRuns := e.WebAddr == k.addr.Addr() && e.State != state.EndpointUp
+		if next.tasks[k] == nil && stillRuns {
 			t.draining.Store(true)
 			next.tasks[k] = t
 		}
 	}
-	next.defaultHost, next.needs = defaultOf(next.hosts), needsOf(a, s.cfg.NodeID, next.hosts)
+	next.defaultHost = defaultOf(next.hosts)
+	next.needs = needsOf(a, s.cfg.NodeID, next.hosts)
 	s.routes.Store(next)
 	for k, t := range last.tasks {
 		if next.tasks[k] == nil {
@@ -99,6 +103,11 @@ func (s *Server) Assign(a state.Assignments) {
 		}
 	}
 	wakeup.Send(s.changed)
+}
+
+// isRoutable reports whether the node self has the addresses that it needs to send a site's requests to an endpoint.
+func isRoutable(a *state.Assignments, self string, e state.Endpoint) bool {
+	return e.WebAddr.IsValid() && (e.NodeID == self || a.Nodes[e.NodeID].Mesh.Addr.IsValid())
 }
 
 func (rs *routes) addSites(service string, assigned *state.AssignedService, last *routes) {
@@ -115,10 +124,15 @@ func (rs *routes) addSites(service string, assigned *state.AssignedService, last
 		sites := rs.hosts[s.Host]
 		if i := slices.IndexFunc(sites, func(o *site) bool { return o.Path == s.Path }); i < 0 {
 			rs.hosts[s.Host] = append(sites, s)
-		} else if sites[i].Standby && (!s.Standby || service < sites[i].service) {
+		} else if s.displaces(sites[i]) {
 			sites[i] = s
 		}
 	}
+}
+
+// displaces reports whether s serves a route that another service's site has, too: see state.Site.Standby.
+func (s *site) displaces(other *site) bool {
+	return other.Standby && (!s.Standby || s.service < other.service)
 }
 
 // sitesOf returns the sites of a host: its own, or else those of a wildcard.

@@ -72,7 +72,7 @@ type view struct {
 	rank     rank
 	distance time.Duration
 	load     int
-	// unreachable: the mesh has no way to its node.
+	// unreachable: the mesh has no path to its node.
 	unreachable bool
 	// trial: it is silent, and it is time to try it again.
 	trial bool
@@ -89,7 +89,8 @@ func (s *standing) look(now time.Time, patience time.Duration) view {
 		v.rank = refused
 		return v
 	case s.hangs(now):
-		v.rank, quiet = hung, true
+		v.rank = hung
+		quiet = true
 	case now.Before(s.erringUntil):
 		v.rank = erring
 	case quiet:
@@ -100,8 +101,13 @@ func (s *standing) look(now time.Time, patience time.Duration) view {
 }
 
 func (s *standing) hangs(now time.Time) bool {
-	return s.lost >= hangRequests && now.Sub(s.since) >= hangsAfter && s.lostUpTo.Sub(s.since) >= lateAfter ||
-		s.waiting-s.uploads >= hangRequests && now.Sub(s.since) >= waitsAfter
+	if s.lost >= hangRequests {
+		lostLateRequest := s.lostUpTo.Sub(s.since) >= lateAfter
+		if lostLateRequest && now.Sub(s.since) >= hangsAfter {
+			return true
+		}
+	}
+	return s.waiting-s.uploads >= hangRequests && now.Sub(s.since) >= waitsAfter
 }
 
 // timedOut notes a request that has exceeded its site's timeout. If the task has answered another one meanwhile, only
@@ -146,7 +152,8 @@ func (s *standing) claimTrial(now time.Time) bool {
 	return true
 }
 
-func (s *standing) setWay(reachable bool, distance time.Duration) {
+// setPath notes whether the mesh reaches the task's node, and the round trip to it.
+func (s *standing) setPath(reachable bool, distance time.Duration) {
 	s.change(func() { s.unreachable, s.distance = !reachable, distance })
 }
 
@@ -159,7 +166,8 @@ func (s *standing) change(f func()) {
 // ask notes a request. answered or gaveUp must follow.
 func (s *standing) ask(now time.Time) {
 	s.change(func() {
-		s.waiting, s.askedAt = s.waiting+1, now
+		s.waiting++
+		s.askedAt = now
 		if s.since.IsZero() {
 			s.since = now
 		}
@@ -171,29 +179,41 @@ func (s *standing) ask(now time.Time) {
 func (s *standing) answered(now time.Time, status int, more time.Duration) time.Duration {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	s.timeouts, s.answeredAt = streak{}, now
-	s.waiting, s.lost, s.since = s.waiting-1, 0, now
+	s.timeouts = streak{}
+	s.answeredAt, s.since = now, now
+	s.lost = 0
+	s.waiting--
 	if s.waiting == 0 {
 		s.since = time.Time{}
 	}
 	if status != 0 && status < http.StatusInternalServerError {
-		s.errors, s.erringUntil, s.served = 0, time.Time{}, true
-	} else if s.errors++; s.errors >= errorStreak {
-		s.erringUntil = now.Add(avoidFor)
+		s.served = true
+		s.errors = 0
+		s.erringUntil = time.Time{}
+	} else {
+		s.errors++
+		if s.errors >= errorStreak {
+			s.erringUntil = now.Add(avoidFor)
+		}
 	}
-	if (status == 0 || status >= http.StatusBadRequest) && more > 0 {
+	failed := status == 0 || status >= http.StatusBadRequest
+	if failed && more > 0 {
 		s.early++
 		time.AfterFunc(more, func() { s.change(func() { s.early-- }) })
 	}
 	return s.distance
 }
 
+// The arguments of gaveUp.
+const requestLost, requestWithdrawn = true, false
+
 // gaveUp notes a request that has ended without an answer. It is lost if the task has had all of it for long enough.
-func (s *standing) gaveUp(_ time.Time, lost bool) {
+func (s *standing) gaveUp(lost bool) {
 	s.change(func() {
 		s.waiting--
 		if lost {
-			s.lost, s.lostUpTo = s.lost+1, s.askedAt
+			s.lost++
+			s.lostUpTo = s.askedAt
 		} else if s.waiting == 0 && s.lost == 0 {
 			s.since = time.Time{}
 		}

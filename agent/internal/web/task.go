@@ -138,7 +138,8 @@ func (t *task) takeIdle(p protocol, repeatable bool, now time.Time) *keptConn {
 		for i >= 0 && t.idle[i].protocol != p {
 			i--
 		}
-		if i < 0 || !repeatable && (!t.keeps || now.Sub(t.idle[i].idleSince) > certainFor) {
+		usable := i >= 0 && (repeatable || t.staysOpenLocked(t.idle[i], now))
+		if !usable {
 			t.mu.Unlock()
 			return nil
 		}
@@ -150,6 +151,11 @@ func (t *task) takeIdle(p protocol, repeatable bool, now time.Time) *keptConn {
 		}
 		_ = c.below.Close()
 	}
+}
+
+// staysOpenLocked reports whether the task is unlikely to close an idle connection just when a request is sent.
+func (t *task) staysOpenLocked(c *keptConn, now time.Time) bool {
+	return t.keeps && now.Sub(c.idleSince) <= certainFor
 }
 
 func (t *task) putIdle(c *keptConn) {
@@ -178,8 +184,7 @@ func (c *keptConn) quiet() bool {
 	_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // so that Read returns only what TLS has in its buffers
 	defer func() { _ = c.conn.SetReadDeadline(time.Time{}) }()
 	n, err := c.conn.Read(make([]byte, 1))
-	timeout, ok := errors.AsType[net.Error](err)
-	return n == 0 && ok && timeout.Timeout() && c.below.Quiet()
+	return n == 0 && timedOut(err) && c.below.Quiet()
 }
 
 // roundTripHTTP2 leaves the connections to an http.Transport, which repeats only what a task says it has not processed.
@@ -190,7 +195,8 @@ func (t *task) roundTripHTTP2(r *http.Request, p protocol) (*http.Response, erro
 	}
 	t.mu.Lock()
 	if t.h2 == nil {
-		t.h2, t.h2Made = map[int]*http.Transport{}, time.Now()
+		t.h2 = map[int]*http.Transport{}
+		t.h2Made = time.Now()
 	}
 	h2 := t.h2[window]
 	if h2 == nil {
@@ -200,8 +206,9 @@ func (t *task) roundTripHTTP2(r *http.Request, p protocol) (*http.Response, erro
 				return conn, err
 			}
 		}
+		overTLS := protocol{http2: true, tls: true, serverName: p.serverName}
 		h2 = &http.Transport{
-			DialContext: dial(protocol{}), DialTLSContext: dial(protocol{true, true, p.serverName}),
+			DialContext: dial(protocol{}), DialTLSContext: dial(overTLS),
 			Protocols: new(http.Protocols), DisableCompression: true, IdleConnTimeout: poolAge,
 			MaxResponseHeaderBytes: http1.MaxHeader, HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: window},
 		}
@@ -265,9 +272,9 @@ func (t *task) dial(ctx context.Context, p protocol) (net.Conn, *taskConn, error
 func (t *task) tend(now time.Time, retired bool) {
 	t.retired.Store(retired)
 	if t.node.IsValid() && !retired { // a retired agent has no mesh
-		t.setWay(t.cfg.Reachable(t.node), t.cfg.Distance(t.node))
+		t.setPath(t.cfg.Reachable(t.node), t.cfg.Distance(t.node))
 	} else {
-		t.setWay(true, 0)
+		t.setPath(true, 0)
 	}
 	t.closeIdle(now, t.leaving())
 }

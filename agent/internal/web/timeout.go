@@ -53,7 +53,7 @@ func (l *timeLimit) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// end stops the limit, and reports whether it has struck.
+// end stops the limit, and reports whether it has expired.
 func (l *timeLimit) end() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

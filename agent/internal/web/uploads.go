@@ -87,10 +87,12 @@ func (c *conn) settleUploadsLocked() {
 	u := &c.uploads
 	u.moved.Store(0)
 	for {
-		waiting, latest := int64(0), -1
+		var waiting int64
+		latest := -1
 		for i, b := range u.bodies {
 			if n := b.arrived.Len(); n > 0 {
-				waiting, latest = waiting+int64(n), i
+				waiting += int64(n)
+				latest = i
 			}
 		}
 		if more := waiting - u.charged; more <= 0 {

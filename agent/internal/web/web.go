@@ -186,9 +186,12 @@ func (s *Server) awaitHandlers() {
 
 // tend looks after the connections to tasks, and those of a retired Server's clients, until ctx ends.
 func (s *Server) tend(ctx context.Context) {
-	for b := new(gcpolicy.Ballast); ctxtime.Sleep(ctx, tendEvery) == nil; {
-		now, tasks, retired := time.Now(), s.routes.Load().tasks, s.retired.Load()
-		busy := b.Tend(now, s.requests.Swap(0))
+	ballast := new(gcpolicy.Ballast)
+	for ctxtime.Sleep(ctx, tendEvery) == nil {
+		now := time.Now()
+		tasks := s.routes.Load().tasks
+		retired := s.retired.Load()
+		busy := ballast.Tend(now, s.requests.Swap(0))
 		if retired {
 			s.clients.closeIdle(now.Add(-retiredIdle))
 		}
@@ -248,7 +251,7 @@ func (s *Server) ServePassed(ln net.Listener) error {
 	}
 }
 
-// Retire has the clients leave, for the agent that has taken over the ports.
+// Retire asks the clients to reconnect, because another agent has taken over the ports.
 func (s *Server) Retire() {
 	s.retired.Store(true)
 	wakeup.Send(s.changed)

@@ -94,9 +94,11 @@ func sign(a *state.SiteAuthority, host string, now time.Time) (chain, keyPEM []b
 }
 
 func newKey() (key crypto.Signer, text []byte, err error) {
-	if key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err == nil {
-		text, err = encodeKey(key)
+	key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, nil, err
 	}
+	text, err = encodeKey(key)
 	return key, text, err
 }
 

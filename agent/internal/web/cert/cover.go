@@ -19,7 +19,10 @@ const (
 // wildcardOf returns the wildcard whose certificate a host may use, or "". The swarm's authority has no limit to spare.
 func wildcardOf(v state.View, host string) string {
 	first, rest, ok := strings.Cut(host, ".")
-	if !ok || first == "*" || dnszone.IsPrivate(host) || v.Level() < coverLevel {
+	if !ok || first == "*" {
+		return ""
+	}
+	if dnszone.IsPrivate(host) || v.Level() < coverLevel {
 		return ""
 	}
 	return "*." + rest
@@ -28,7 +31,10 @@ func wildcardOf(v state.View, host string) string {
 // isTrusted reports whether c, which may be nil, is valid and from an ACME server. Other hosts never rely on a
 // certificate from a secret: only its owner knows which clients accept it, and for how long it is renewed.
 func isTrusted(c *state.Certificate, now time.Time) bool {
-	return c != nil && c.Ordered() && c.Secrets == "" && now.Before(c.NotAfter)
+	if c == nil {
+		return false
+	}
+	return c.Ordered() && c.Secrets == "" && now.Before(c.NotAfter)
 }
 
 // addWildcardsInUse adds the wildcards without a site whose certificates other hosts still depend on. These are served
@@ -36,7 +42,8 @@ func isTrusted(c *state.Certificate, now time.Time) bool {
 func addWildcardsInUse(v state.View, hosts map[string]state.Site, now time.Time) {
 	for host, site := range hosts {
 		wildcard, own := wildcardOf(v, host), v.Certificate(host)
-		if wildcard == "" || site.Cert != "" || own != nil && own.Chain != nil {
+		hasOwn := own != nil && own.Chain != nil
+		if wildcard == "" || site.Cert != "" || hasOwn {
 			continue
 		}
 		if _, ok := hosts[wildcard]; !ok && isTrusted(v.Certificate(wildcard), now) {
@@ -57,12 +64,17 @@ func (s step) covered(c *state.Certificate) bool {
 	if w == nil || !keepsFailing(w.Failure, s.now) {
 		return true
 	}
-	return w.Source == s.settings.Directory && s.now.Before(w.RenewAt.Add(w.NotAfter.Sub(w.RenewAt)/2))
+	halfway := w.RenewAt.Add(w.NotAfter.Sub(w.RenewAt) / 2)
+	return w.Source == s.settings.Directory && s.now.Before(halfway)
 }
 
 // keepsFailing reports whether f, which may be nil, is more than one failure that is about to be retried.
 func keepsFailing(f *state.Failure, now time.Time) bool {
-	return f != nil && (f.Refusals+f.Outages > 1 || f.RetryAt.IsZero() || f.RetryAt.Sub(now) > coverPatience)
+	if f == nil {
+		return false
+	}
+	retriesSoon := !f.RetryAt.IsZero() && f.RetryAt.Sub(now) <= coverPatience
+	return f.Refusals+f.Outages > 1 || !retriesSoon
 }
 
 // fromWildcard removes what a covered host has, once the wildcard's certificate is there. Nodes then serve that one.
@@ -85,10 +97,15 @@ func Of(v state.View, host string, now time.Time) *state.Certificate {
 	if wildcard == "" {
 		return own
 	}
-	switch w := v.Certificate(wildcard); {
-	case own == nil && w != nil && w.Secrets == "" && w.Unused.IsZero():
-		return w
-	case own != nil && own.Chain == nil && own.Secrets == "" && isTrusted(w, now):
+	w := v.Certificate(wildcard)
+	if own == nil {
+		if w != nil && w.Secrets == "" && w.Unused.IsZero() {
+			return w
+		}
+		return nil
+	}
+	awaitsFirst := own.Chain == nil && own.Secrets == ""
+	if awaitsFirst && isTrusted(w, now) {
 		c := *own
 		c.Source, c.Issuer, c.NotAfter = w.Source, w.Issuer, w.NotAfter
 		return &c

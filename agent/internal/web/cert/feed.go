@@ -84,7 +84,8 @@ func offerOf(v state.View, hosts map[string]state.Site) *offer {
 		if len(c.Chain) > 0 {
 			o.pairs[c.Host] = pair{c.Chain, c.PrivateKey, crc64.Checksum(c.Chain, crc64.MakeTable(crc64.ECMA))}
 		}
-		if (c.Order != nil || c.Failure != nil) && v.Level() >= state.SiteOptionsLevel {
+		isWaiting := c.Order != nil || c.Failure != nil
+		if isWaiting && v.Level() >= state.SiteOptionsLevel {
 			o.Challenges[ownToken] = ownAnswer(v)
 		}
 		if c.Order != nil && c.Order.KeyAuthorization != "" && len(o.Challenges) < maxChallenges {
@@ -111,7 +112,8 @@ func (o *offer) newsFor(node string, has inventory) (n news, outdated bool) {
 		switch {
 		case has.Sums[host] == p.Sum:
 		case size < maxNews:
-			n.Set[host], size = p, size+len(host)+len(p.Chain)+len(p.Key)
+			n.Set[host] = p
+			size += len(host) + len(p.Chain) + len(p.Key)
 		default:
 			// The holders change with the last keys: until then a new one passes streams on.
 			n.Public.Holders = has.Public.Holders

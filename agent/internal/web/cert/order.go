@@ -87,7 +87,10 @@ func followWindow(c *state.Certificate, info acme.RenewalInfo, now time.Time) {
 	c.CheckAt = now.Add(wait)
 	w := info.SuggestedWindow
 	inWindow := !c.RenewAt.Before(w.Start) && !c.RenewAt.After(w.End)
-	if !info.HasWindow() || inWindow && !first || !info.SelectedTime.Before(c.NotAfter) {
+	if inWindow && !first {
+		return
+	}
+	if !info.HasWindow() || !info.SelectedTime.Before(c.NotAfter) {
 		return
 	}
 	c.RenewAt = info.SelectedTime
@@ -177,7 +180,8 @@ func (a *attempt) lostOrder(ctx context.Context) string {
 	}
 	for _, url := range slices.Backward(urls[max(0, len(urls)-4*maxOrders):]) {
 		o, _ := a.client.GetOrder(ctx, a.account, acme.Order{Location: url})
-		if (o.Status == acme.StatusPending || o.Status == acme.StatusReady) && slices.Equal(o.Identifiers, a.names()) {
+		isOpen := o.Status == acme.StatusPending || o.Status == acme.StatusReady
+		if isOpen && slices.Equal(o.Identifiers, a.names()) {
 			return url
 		}
 	}
@@ -271,7 +275,8 @@ func (a *attempt) challengeTypes(ctx context.Context) []string {
 // tellNodes has all nodes answer a challenge.
 func (a *attempt) tellNodes(ctx context.Context, chosen acme.Challenge) error {
 	err := a.change(ctx, func(c *state.Certificate) {
-		c.Challenge, c.Order.KeyAuthorization = chosen.Type, chosen.KeyAuthorization
+		c.Challenge = chosen.Type
+		c.Order.KeyAuthorization = chosen.KeyAuthorization
 	})
 	if err != nil {
 		return err

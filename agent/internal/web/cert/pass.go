@@ -45,7 +45,11 @@ func (k *Keyring) PassOn(client net.Conn) bool {
 	var up sync.WaitGroup
 	defer up.Wait()
 	open, cancel := context.WithCancel(context.Background())
-	end := func() { cancel(); _, _ = client.Close(), holder.Close() }
+	end := func() {
+		cancel()
+		_ = client.Close()
+		_ = holder.Close()
+	}
 	defer end()
 	up.Go(func() { // the client cannot notice the loss: this node's kernel acknowledges all that it sends
 		for ctxtime.Sleep(open, watchEvery) == nil {
@@ -102,9 +106,11 @@ func (k *Keyring) Close() { close(k.closed) }
 func (k *Keyring) holders() (addrs []netip.Addr, lost int) {
 	nodes, ids := k.Nodes(), slices.Clone(k.ring.Load().Public.Holders)
 	rand.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
+	last := k.answered.Load()
 	var down []netip.Addr
 	for _, id := range ids {
-		switch n, last := nodes[id], k.answered.Load(); {
+		n := nodes[id]
+		switch {
 		case id == k.NodeID || !n.Mesh.Addr.IsValid():
 		case !k.Answers(n.Mesh.Addr):
 			lost++
@@ -182,7 +188,8 @@ func (k *Keyring) offerStream(ctx context.Context, to netip.Addr, client netip.A
 	if _, err = c.Write(slices.Concat(k.process[:], []byte{byte(len(addr))}, addr)); err == nil {
 		_, err = io.ReadFull(c, make([]byte, 1))
 	}
-	if !stop() || err != nil {
+	canceled := !stop()
+	if canceled || err != nil {
 		_ = c.Close()
 		return nil, fmt.Errorf("pass a stream to %s: %w", to, errors.Join(err, ctx.Err()))
 	}

@@ -40,11 +40,12 @@ type passedListener struct {
 }
 
 // admit reads the beginning of a stream, and hands the rest to Accept.
-func (l *passedListener) admit(ctx context.Context, c net.Conn, holds bool) {
+func (l *passedListener) admit(ctx context.Context, c net.Conn, holdsKeys bool) {
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	_ = c.SetDeadline(time.Now().Add(passTimeout))
 	process, client, err := readHead(c)
-	if stop() && holds && err == nil {
+	stillOpen := stop()
+	if stillOpen && holdsKeys && err == nil {
 		node, _, _ := net.SplitHostPort(c.RemoteAddr().String())
 		l.senders.Store(node, process)
 		replaced := func() bool { latest, _ := l.senders.Load(node); return latest != process }

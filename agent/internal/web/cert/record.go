@@ -88,7 +88,9 @@ func (a *attempt) addRecord(ctx context.Context, chosen acme.Challenge) error {
 		}
 	}
 	err = a.change(ctx, func(c *state.Certificate) {
-		c.Challenge, c.Record, c.Order.KeyAuthorization = chosen.Type, record, ""
+		c.Challenge = chosen.Type
+		c.Record = record
+		c.Order.KeyAuthorization = ""
 	})
 	if err != nil {
 		return err
@@ -157,7 +159,8 @@ func (a *attempt) removeRecord(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return nil
 	}
-	r.Failures, r.RetryAt = r.Failures+1, time.Now().Add(removePause)
+	r.Failures++
+	r.RetryAt = time.Now().Add(removePause)
 	if err != nil && (r.Failures == 1 || r.Failures == maxRemovals) {
 		a.leaveRecord(&r, err)
 	}

@@ -103,11 +103,12 @@ func judge(c *state.Certificate, seen []sight, now time.Time) {
 	same := func(s sight) bool { return s.addrs == last.addrs }
 	since := seen[slices.IndexFunc(seen, same):]
 	settled := len(since) > 1 && !slices.ContainsFunc(since, func(s sight) bool { return !same(s) })
+	moved := last.addrs != w.Addrs && last.addrs != ""
 	switch {
 	case last.signs > w.Signs:
 		w.Addrs, w.Signs = last.addrs, last.signs
 		hasten(c, maxEarly, now)
-	case settled && last.addrs != w.Addrs && last.addrs != "" && w.Early < maxGuesses:
+	case settled && moved && w.Early < maxGuesses:
 		w.Addrs, w.Signs = last.addrs, last.signs
 		hasten(c, maxGuesses, now)
 	case len(seen) > 1 && seen[len(seen)-2].signs == last.signs:

@@ -133,7 +133,7 @@ func (c *cloudflare) call(ctx context.Context, method, path string, body []byte,
 	return answer.Info.Total, nil
 }
 
-// clean makes a text from outside fit for an error.
+// clean shortens a text from Cloudflare or the network for an error, and removes the token.
 func (c *cloudflare) clean(text string) string {
 	return state.Clip(strings.ReplaceAll(text, c.token, "…"), 200)
 }

@@ -63,13 +63,17 @@ func canServe(n *state.Node, ports []uint16, holders []*state.Node, https bool) 
 			return false
 		}
 	}
-	return n.Answers() && (!https || n.HoldsKeys() || slices.ContainsFunc(holders, func(o *state.Node) bool {
-		return !slices.Contains(n.Unreached, o.ID)
-	}))
+	if !n.Answers() {
+		return false
+	}
+	if !https || n.HoldsKeys() {
+		return true
+	}
+	return slices.ContainsFunc(holders, func(o *state.Node) bool { return !slices.Contains(n.Unreached, o.ID) })
 }
 
 // entryAddresses returns the addresses of the entry nodes, by node ID: those of a node's label, or else the one that it
-// advertises, if that is public. The outside address of a NAT never counts, since nothing says that it forwards ports.
+// advertises, if that is public. The external address of a NAT never counts, since nothing says that it forwards ports.
 // Nodes that are down count, so that their loss does not make private addresses appear.
 func entryAddresses(nodes []*state.Node, private bool) map[string][]netip.Addr {
 	chosen, others := map[string][]netip.Addr{}, map[string][]netip.Addr{}
@@ -107,14 +111,16 @@ type history map[string]standing
 
 // observe returns the next history, and the entries.
 func (h history) observe(v state.View, d need, now time.Time) (history, entries) {
-	next, nodes, e := history{}, slices.Clone(v.Nodes()), entries{}
+	next, e := history{}, entries{}
+	nodes := slices.Clone(v.Nodes())
+	isNewTerm := h == nil
 	ports := v.WebSettings().Ports([]state.Site{{HTTP: !d.https}})
 	holders := slices.DeleteFunc(slices.Clone(nodes), func(n *state.Node) bool {
 		return !n.HoldsKeys() || !n.Answers()
 	})
 	for _, n := range nodes {
 		s := h[n.ID] // a node that has just joined is on hold, too: it is up before it has tried its ports
-		s.note(n, canServe(n, ports, holders, d.https), h == nil, now)
+		s.note(n, canServe(n, ports, holders, d.https), isNewTerm, now)
 		next[n.ID] = s
 	}
 	slices.SortStableFunc(nodes, func(a, b *state.Node) int { return next[a.ID].until.Compare(next[b.ID].until) })
@@ -126,7 +132,8 @@ func (h history) observe(v state.View, d need, now time.Time) (history, entries)
 		case s.serves && waits:
 			e.serving = append(e.serving, own...)
 		case s.serves:
-			e.serving, e.stable = append(e.serving, own...), append(e.stable, own...)
+			e.serving = append(e.serving, own...)
+			e.stable = append(e.stable, own...)
 		case waits:
 			e.doubtful = append(e.doubtful, own...)
 		}

@@ -86,7 +86,10 @@ type term struct {
 // look updates the hosts that are due, and stores the outcome.
 func (t *term) look(ctx context.Context, now time.Time) {
 	v := t.Store.View()
-	if v.Level() < state.SiteOptionsLevel || v.DNSProvider().Secret == "" && v.Cluster().Records == nil {
+	if v.Level() < state.SiteOptionsLevel {
+		return
+	}
+	if v.DNSProvider().Secret == "" && v.Cluster().Records == nil {
 		return
 	}
 	if v.Index() != t.index {
@@ -142,7 +145,7 @@ func (t *term) read(v state.View, now time.Time) {
 		}
 	})
 	for name := range t.needs {
-		t.needs[name] = (need{https[name], IsPrivate(name)})
+		t.needs[name] = need{https: https[name], private: IsPrivate(name)}
 		if t.hosts[name] == nil {
 			t.hosts[name] = &host{name: name, since: now}
 		}
@@ -150,7 +153,9 @@ func (t *term) read(v state.View, now time.Time) {
 	_, restored := v.Cluster().Restored()
 	secret := cmp.Or(v.SecretByName(v.DNSProvider().Secret), &state.Secret{})
 	if credential := fmt.Sprint(v.DNSProvider(), secret.ID, restored); credential != t.credential {
-		t.credential, t.check, t.retry, t.pause = credential, now, now, 0
+		t.credential = credential
+		t.check, t.retry = now, now
+		t.pause = 0
 		t.provider, t.unusable = Open(v)
 		if t.provider != nil {
 			t.provider.Dial = t.Dial
@@ -176,7 +181,8 @@ func (t *term) update(ctx context.Context, v state.View, due []*host) {
 	zones, before := map[string][]*host{}, map[*host]state.HostRecords{}
 	var outage error
 	for _, h := range due {
-		before[h], h.HostRecords = h.HostRecords, state.HostRecords{Zone: h.Zone, Addresses: h.Addresses}
+		before[h] = h.HostRecords
+		h.HostRecords = state.HostRecords{Zone: h.Zone, Addresses: h.Addresses}
 		if before[h].Problem != "" && t.pause > firstRetry { // the name may be in another zone by now
 			h.Zone = ""
 		}
@@ -231,10 +237,7 @@ func (t *term) store(ctx context.Context, now time.Time) {
 		records[name] = h.HostRecords
 	}
 	c := t.Store.View().Cluster()
-	if maps.EqualFunc(records, c.Records, func(a, b state.HostRecords) bool {
-		return a.Zone == b.Zone && slices.Equal(a.Addresses, b.Addresses) && a.Problem == b.Problem &&
-			a.Command == b.Command && a.Unused.Equal(b.Unused)
-	}) {
+	if maps.EqualFunc(records, c.Records, sameRecords) {
 		return
 	}
 	c = c.Clone()
@@ -247,4 +250,10 @@ func (t *term) store(ctx context.Context, now time.Time) {
 	if err != nil && ctx.Err() == nil && !errors.Is(err, state.ErrSequence) {
 		t.Logger.Warn("store address records", "err", err)
 	}
+}
+
+func sameRecords(a, b state.HostRecords) bool {
+	sameAddresses := a.Zone == b.Zone && slices.Equal(a.Addresses, b.Addresses)
+	sameProblem := a.Problem == b.Problem && a.Command == b.Command
+	return sameAddresses && sameProblem && a.Unused.Equal(b.Unused)
 }

@@ -103,7 +103,7 @@ func (s *fakeSwarm) after(d time.Duration, host, addresses, problem string) {
 		s.Fatalf("%s has %q, want %q; %+v", host, got, addresses, s.store.View().Cluster().Records[host])
 	}
 	if got := s.store.View().Cluster().Records[host].Problem; !strings.Contains(got, problem) ||
-		problem == "" && got != "" {
+		(problem == "" && got != "") {
 		s.Fatalf("%s has the problem %q, want %q", host, got, problem)
 	}
 }

@@ -112,7 +112,8 @@ func (h holdings) next(e entries) (s step) {
 			return s
 		}
 	}
-	has, present := addressesOf(h.own), addressesOf(slices.Concat(h.own, h.foreign))
+	has := addressesOf(h.own)
+	present := addressesOf(slices.Concat(h.own, h.foreign))
 	want := e.want(has)
 	for _, a := range want {
 		if slices.Contains(present, a) {
@@ -130,9 +131,11 @@ func (h holdings) next(e entries) (s step) {
 	for address, owner := range h.owners {
 		a, _ := netip.ParseAddr(address)
 		replaces := func(o netip.Addr) bool {
+			if !slices.Contains(e.serving, o) || !slices.Contains(want, o) {
+				return false
+			}
 			// Only an A record replaces an A record, unless there is to be none.
-			return slices.Contains(e.serving, o) && slices.Contains(want, o) &&
-				(o.Is4() || !a.Is4() || !slices.ContainsFunc(want, netip.Addr.Is4))
+			return o.Is4() || !a.Is4() || !slices.ContainsFunc(want, netip.Addr.Is4)
 		}
 		switch i := slices.IndexFunc(h.own, func(r record) bool { return r.data == address }); {
 		case slices.Contains(want, a):

@@ -86,7 +86,8 @@ func Open(v state.View) (*Provider, error) {
 
 // New returns a provider, given the content of its secret. It does no IO.
 func New(setting state.DNSProvider, secret []byte) (*Provider, error) {
-	p, text := &Provider{}, string(bytes.TrimSpace(bytes.TrimPrefix(secret, []byte("\ufeff"))))
+	p := &Provider{}
+	text := string(bytes.TrimSpace(bytes.TrimPrefix(secret, []byte("\ufeff"))))
 	var err error
 	if setting.API != "" {
 		p.backend, err = newCloudflare(p, setting.API, text)
@@ -157,7 +158,9 @@ func (p *Provider) DeleteRecords(ctx context.Context, zone string, recs []libdns
 
 // matches reports whether another record is r. An empty type or value of r stands for all.
 func (r record) matches(o record) bool {
-	return r.name == o.name && (r.kind == "" || r.kind == o.kind) && (r.data == "" || r.data == o.data)
+	kindMatches := r.kind == "" || r.kind == o.kind
+	dataMatches := r.data == "" || r.data == o.data
+	return r.name == o.name && kindMatches && dataMatches
 }
 
 // find converts records, and returns what the zone has at their names. A CNAME can lead a challenge to any name, where

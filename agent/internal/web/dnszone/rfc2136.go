@@ -58,7 +58,8 @@ func newNameServer(addr, file string) (*nameServer, error) {
 	if raw, err := base64.StdEncoding.DecodeString(s.secret); err != nil || len(raw) == 0 || !named {
 		return nil, errors.New("it must contain a TSIG key, as `tsig-keygen NAME` or `keymgr -t NAME` prints it")
 	}
-	s.key, s.algorithm = dns.CanonicalName(s.key), dns.CanonicalName(s.algorithm)
+	s.key = dns.CanonicalName(s.key)
+	s.algorithm = dns.CanonicalName(s.algorithm)
 	if !slices.Contains(algorithms, s.algorithm) {
 		return nil, errors.New("the algorithm of its TSIG key is not supported: make one with hmac-sha256")
 	}

@@ -52,10 +52,11 @@ func (t *term) updateZone(ctx context.Context, swarmID, zone string, hosts []*ho
 			}
 			return true
 		})
-		// A leader that was suspended may not know its successor yet, and would undo its changes.
 		if len(hosts) == 0 {
 			return
-		} else if err := t.Verify(ctx); err != nil {
+		}
+		// A leader that was suspended may not know its successor yet, and would undo its changes.
+		if err := t.Verify(ctx); err != nil {
 			for _, h := range hosts {
 				h.fail(err)
 			}
@@ -115,7 +116,8 @@ func together(hosts []*host, changes map[*host][]record, send func([]record) err
 			part, size = nil, 0
 		}
 		if n > 0 {
-			part, size = append(part, h), size+n
+			part = append(part, h)
+			size += n
 		}
 	}
 	try(part)

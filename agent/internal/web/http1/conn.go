@@ -48,7 +48,8 @@ type Conn struct {
 // else has been read. After any other end of a request the connection is closed.
 func New(conn net.Conn, idle func()) *Conn {
 	c := &Conn{conn: conn, limited: io.LimitedReader{R: conn}, out: sender{to: conn}, idle: idle}
-	c.r, c.w, c.close = bufio.NewReader(&c.limited), bufio.NewWriter(&c.out), func() { _ = conn.Close() }
+	c.r, c.w = bufio.NewReader(&c.limited), bufio.NewWriter(&c.out)
+	c.close = func() { _ = conn.Close() }
 	return c
 }
 
@@ -86,7 +87,8 @@ func (c *Conn) RoundTrip(req *http.Request) (*http.Response, error) {
 	case resp.Body == http.NoBody:
 		call.end(!resp.Close)
 	default:
-		call.body, call.keep, resp.Body = resp.Body, !resp.Close, call
+		call.body, call.keep = resp.Body, !resp.Close
+		resp.Body = call
 	}
 	return resp, nil
 }
@@ -116,8 +118,12 @@ func (c *Conn) writeGet(req *http.Request) {
 	line("GET ", req.URL.RequestURI(), " HTTP/1.1")
 	line("Host: ", cmp.Or(req.Host, req.URL.Host))
 	for name, values := range req.Header {
+		if name == "Host" || name == "Content-Length" {
+			continue
+		}
 		for _, value := range values {
-			if name != "Host" && name != "Content-Length" && (name != "User-Agent" || value != "") {
+			isSuppressed := name == "User-Agent" && value == ""
+			if !isSuppressed {
 				line(name, ": ", value)
 			}
 		}
@@ -202,7 +208,9 @@ func (c *call) Close() error {
 
 func (c *call) end(keep bool) {
 	c.ended = true
-	if c.unwatch() && keep && c.conn.r.Buffered() == 0 && c.upload.complete() {
+	stillOpen := c.unwatch() // otherwise the request's context has ended, which closes the connection
+	reusable := stillOpen && keep && c.conn.r.Buffered() == 0
+	if reusable && c.upload.complete() {
 		c.conn.idle()
 	} else {
 		c.conn.close()
@@ -227,10 +235,12 @@ type upload struct {
 }
 
 func (c *Conn) startUpload(req *http.Request) *upload {
-	up, out := &upload{body: req.Body, sent: make(chan error, 1)}, *req
+	up := &upload{body: req.Body, sent: make(chan error, 1)}
+	out := *req
 	out.Body = io.NopCloser(up)
 	if req.Header["Expect"] != nil {
-		up.wanted, up.waits = make(chan bool, 1), true
+		up.wanted = make(chan bool, 1)
+		up.waits = true
 	}
 	go func() {
 		err := c.write(&out)
