@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // KindCertificate is the kind of Certificate.
@@ -76,6 +78,10 @@ type ChallengeRecord struct {
 type Failure struct {
 	// Text is for users, and ends with the CA's own words.
 	Text string `json:"Text"`
+	// Code says how an attempt at the CA has failed; agent/internal/web/cert has the values. Validation has the parts
+	// of Text if the CA's validation has failed. Both need ReasonLevel.
+	Code       reason.Code      `json:"Code,omitempty"`
+	Validation FailedValidation `json:"Validation,omitzero"`
 	// Refusals and Outages count the attempts in a row that the CA has refused, or not answered.
 	Refusals int `json:"Refusals,omitempty"`
 	Outages  int `json:"Outages,omitempty"`
@@ -87,6 +93,15 @@ type Failure struct {
 	NotBefore time.Time `json:"NotBefore,omitzero"`
 	// Watch is set once a validation has failed. It needs SiteOptionsLevel.
 	Watch NameWatch `json:"Watch,omitzero"`
+}
+
+// FailedValidation describes a challenge that the CA could not validate.
+type FailedValidation struct {
+	// Advice says what the failure means for the user. Answer has the CA's words, and why DNS-01 has failed, if it has.
+	Advice string `json:"Advice,omitempty"`
+	Answer string `json:"Answer,omitempty"`
+	// Earlier has both for the attempt before, if that has failed its validation, too.
+	Earlier string `json:"Earlier,omitempty"`
 }
 
 // NameWatch has what the leader needs to end a pause early, when a name begins to lead to the swarm.
@@ -178,10 +193,10 @@ func ParseACMESettings(labels map[string]string) (ACMESettings, error) {
 		Email:     labels[LabelACMEEmail],
 		Roots:     labels[LabelACMERoots],
 	}
-	if u, err := url.Parse(s.Directory); err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil {
+	if !isDirectoryURL(s.Directory) {
 		return s, errors.New("the ACME directory is a URL with https:// and without a password, such as " + LetsEncrypt)
 	}
-	if a, err := mail.ParseAddress(s.Email); s.Email != "" && (err != nil || a.Address != s.Email) {
+	if s.Email != "" && !isEmailAddress(s.Email) {
 		return s, fmt.Errorf("%q is no email address", Clip(s.Email, 100))
 	}
 	if binding := labels[LabelACMEBinding]; binding != "" {
@@ -195,6 +210,20 @@ func ParseACMESettings(labels map[string]string) (ACMESettings, error) {
 		return s, errors.New("the CA of the ACME directory must be certificates in PEM, and no key")
 	}
 	return s, nil
+}
+
+func isDirectoryURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	return u.Scheme == "https" && u.Host != "" && u.User == nil
+}
+
+// isEmailAddress reports whether a text is a bare address, without a display name.
+func isEmailAddress(text string) bool {
+	a, err := mail.ParseAddress(text)
+	return err == nil && a.Address == text
 }
 
 func onlyCertificates(text []byte) bool {

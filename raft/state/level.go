@@ -14,10 +14,10 @@ import (
 // that needs a level waits until the swarm has it.
 //
 //	1  0.1
-//	2  0.2: managers preserve fields that they do not know (unknown.go); people; ports at single addresses
+//	2  0.2: managers preserve fields that they do not know (unknown.go); users; ports at single addresses
 //	3  0.3: volume sets, sites, schedules, hooks, webhooks; labels for a task's runtime and owner; nodes convert the
-//	   folders of their built-in engines
-//	4  0.4: final and requested snapshots, restores in place, the outside store's own interval and retention, backups
+//	   directories of their built-in engines
+//	4  0.4: final and requested snapshots, restores in place, the off-site store's own interval and retention, backups
 //	   there; the nodes' disks and data paths; the readiness of tasks, one-off commands, the history of stacks
 //	5  0.5, not released yet: a site's fixed status and body limit, load balancers that must send the PROXY protocol;
 //	   hosts use the certificate of their wildcard; updates probe sites; the leader carries out deploys, and undoes
@@ -25,11 +25,11 @@ import (
 //	   records of where data lives, volumes that all replicas share, moves of kept volumes;
 //	   volumes that start with a checkout's files, and large archives;
 //	   keepers report their restarts and the holder's stop; a final snapshot saves the fork;
-//	   volumes in the swarm's backup, and a key for each set outside;
+//	   volumes in the swarm's backup, and a key for each set in the off-site store;
 //	   HabitPeers; HabitBinds, for which nodes report the sources of bind mounts;
 //	   snapshots that adapt to their cost, PostgreSQL's WAL between snapshots, restores to a point in time;
 //	   users who are limited to stacks, stopped stacks, the deploy of a task;
-//	   the reasons and marks of messages
+//	   the reasons and marks of messages, the codes of certificates' failures
 //
 // What a released level means never changes. Whatever 0.4 does not store waits for level 5: a field, a kind of object,
 // an action of a batch. Managers of 0.4 would preserve a new field, but decide as if it were not there. All changes

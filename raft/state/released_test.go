@@ -58,6 +58,8 @@ var unreleased = map[string]string{
 	"task Reasons":                    "storedReasons returns none below ReasonLevel",
 	"service Reasons":                 "storedReasons returns none below ReasonLevel",
 	"node Reasons":                    "storedReasons returns none below ReasonLevel",
+	"certificate Failure.Code":        "agent/internal/web/cert sets it from ReasonLevel",
+	"certificate Failure.Validation":  "it comes with Failure.Code",
 	"task Readiness.Probe":            "sched/probe.go sets it from RunLevel",
 }
 

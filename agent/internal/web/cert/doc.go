@@ -11,7 +11,7 @@
 // step.go decides what comes next for a host. Each step of an order is stored before the next one, so a new leader
 // continues the same order. Nothing is ever ordered in a handshake. An ACME certificate is kept for a month after its
 // site is removed, because CAs limit duplicates. The pauses after failures are stored, too, and outlive a leader and a
-// site.
+// site. Each failure of an attempt has a code, so that the next leader need not read its text (outcome.go).
 //
 // While a host waits after a failed validation, the leader watches what its name resolves to, and ends the pause when
 // that changes (watch.go). With the swarm's DNS credential it also answers DNS-01 (record.go). The TXT record is stored

@@ -35,8 +35,6 @@ const (
 	cachePause = time.Minute
 	// maxWords limits what is kept of the CA's answer.
 	maxWords = 500
-	// These join the parts of a failed validation's text.
-	says, earlier = "; the CA says: ", "; before that: "
 )
 
 // refusal is the text of a failure that another attempt soon after would repeat.
@@ -65,54 +63,81 @@ func (a *attempt) fail(ctx context.Context, cause error) error {
 	return a.change(ctx, func(c *state.Certificate) { a.record(c, cause, time.Now()) })
 }
 
+// record writes the failure of an attempt into c.
 func (a *attempt) record(c *state.Certificate, cause error, now time.Time) {
 	f := cmp.Or(c.Failure, &state.Failure{})
-	c.Failure, f.Settings, f.NotBefore = f, a.settings.digest, a.transport.retryAfter
-	problem, isProblem := errors.AsType[acme.Problem](cause)
-	own, isOwn := errors.AsType[refusal](cause)
-	_, validated := problem.Resource.(acme.Authorization)
-	words, refused := wordsOf(cause), true
+	c.Failure = f
+	f.Settings = a.settings.digest
+	f.NotBefore = a.transport.retryAfter
 	f.Watch.Down = ""
 	if c.Order != nil && c.Order.URL == "" && a.transport.status != 0 {
 		c.Order = nil // the CA has answered, with no order
 	}
-	switch status := a.transport.status; {
-	case isOwn:
-		f.Text, c.Order = string(own), nil
-	case validated:
-		text := explain(problem.Type, c.Challenge) + says + words
-		if a.zoneErr != nil && !errors.Is(a.zoneErr, dnszone.ErrNoZone) {
-			text += "; " + a.zoneText()
-		}
-		if last, _, _ := strings.Cut(f.Text, earlier); strings.Contains(last, says) {
-			text += earlier + last // the other port's answer may tell more
-		}
-		f.Text, c.Order = text, nil
-		if a.settings.watch {
-			if f.Watch.Forgiven.IsZero() {
-				f.Watch.Addrs, f.Watch.Signs = a.sight.addrs, a.sight.signs
-			}
-			f.Watch.Forgiven = latest(f.Watch.Forgiven, now).Add(failureRefill)
-		}
+	result := a.outcomeOf(c, cause)
+	result.storeIn(f, a.settings)
+	switch result.code {
+	case codeRefused:
+		c.Order = nil
+	case codeValidationFailed:
+		c.Order = nil
 		c.Challenge = a.nextType(c.Challenge, f.Refusals)
-	case problem.Type == acme.ProblemTypeRateLimited, status == http.StatusTooManyRequests:
-		f.Text = "the CA's rate limit is reached: " + words
-	case a.refused(), isProblem && status/100 == 2: // the second: the order has become invalid
-		f.Text, c.Order = "the CA refuses: "+words, nil
-	default:
-		f.Text, refused = "the CA does not answer: "+words, false
-	}
-	if refused {
-		f.RetryAt = latest(now.Add(refusalPauses[min(f.Refusals, len(refusalPauses)-1)]), allowedAt(f, 1))
-		if f.Refusals == 0 && f.Watch.Early > 0 {
-			f.RetryAt = latest(now.Add(cachePause), allowedAt(f, 0))
+		if a.settings.watch {
+			a.countValidation(&f.Watch, now)
 		}
-		f.Refusals, f.Outages = f.Refusals+1, 0
-	} else {
+	}
+	if result.code == codeNoAnswer {
 		f.RetryAt = now.Add(outageBackoff.Pause(f.Outages))
 		f.Outages++
+	} else {
+		f.RetryAt = retryAfterRefusal(f, now)
+		f.Refusals++
+		f.Outages = 0
 	}
 	f.RetryAt = latest(f.RetryAt, f.NotBefore)
+}
+
+// outcomeOf classifies the error of an attempt. c.Failure still describes the attempt before.
+func (a *attempt) outcomeOf(c *state.Certificate, cause error) outcome {
+	if own, ok := errors.AsType[refusal](cause); ok {
+		return outcome{code: codeRefused, text: string(own)}
+	}
+	problem, isProblem := errors.AsType[acme.Problem](cause)
+	_, validated := problem.Resource.(acme.Authorization)
+	words, status := wordsOf(cause), a.transport.status
+	orderIsInvalid := isProblem && status/100 == 2
+	switch {
+	case validated:
+		failed := state.FailedValidation{Advice: explain(problem.Type, c.Challenge), Answer: words}
+		if a.zoneErr != nil && !errors.Is(a.zoneErr, dnszone.ErrNoZone) {
+			failed.Answer += "; " + a.zoneText()
+		}
+		if before, ok := validationOf(c.Failure); ok { // the other port's answer may tell more
+			failed.Earlier = before.Advice + says + before.Answer
+		}
+		return outcome{code: codeValidationFailed, text: failed.Advice + says + answersOf(failed), validation: failed}
+	case problem.Type == acme.ProblemTypeRateLimited, status == http.StatusTooManyRequests:
+		return outcome{code: codeRateLimited, text: "the CA's rate limit is reached: " + words}
+	case a.refused(), orderIsInvalid:
+		return outcome{code: codeRefused, text: "the CA refuses: " + words}
+	}
+	return outcome{code: codeNoAnswer, text: "the CA does not answer: " + words}
+}
+
+// countValidation counts a failed validation against the CA's limit. The first one begins the watch of the name.
+func (a *attempt) countValidation(w *state.NameWatch, now time.Time) {
+	if w.Forgiven.IsZero() {
+		w.Addrs, w.Signs = a.sight.addrs, a.sight.signs
+	}
+	w.Forgiven = latest(w.Forgiven, now).Add(failureRefill)
+}
+
+// retryAfterRefusal returns the time of the attempt after a refusal that f does not count yet.
+func retryAfterRefusal(f *state.Failure, now time.Time) time.Time {
+	if f.Refusals == 0 && f.Watch.Early > 0 {
+		return latest(now.Add(cachePause), allowedAt(f, 0))
+	}
+	pause := refusalPauses[min(f.Refusals, len(refusalPauses)-1)]
+	return latest(now.Add(pause), allowedAt(f, 1))
 }
 
 // nextType returns the type of challenge that follows a failed one.
@@ -164,9 +189,9 @@ func addrsIn(text string) (addrs []netip.Addr) {
 func Explain(v state.View, f *state.Failure) string {
 	if addr, err := netip.ParseAddr(f.Watch.Down); err == nil {
 		if n := nodesByAddr(v)[addr]; n != nil {
-			_, words, _ := strings.Cut(f.Text, says)
+			failed, _ := validationOf(f)
 			return fmt.Sprintf("the name points at %s, the address of node %s, which is down: start the node, or "+
-				"remove that address from DNS%s%s", addr, n.Name(), says, words)
+				"remove that address from DNS%s%s", addr, n.Name(), says, answersOf(failed))
 		}
 	}
 	return f.Text

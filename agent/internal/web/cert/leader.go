@@ -115,8 +115,7 @@ func (l *Leader) Run(ctx context.Context) error {
 func matters(c state.Change) bool {
 	if old, ok := c.Old.(*state.Node); ok {
 		is, _ := c.New.(*state.Node)
-		return is == nil || old.HoldsKeys() != is.HoldsKeys() || old.Answers() != is.Answers() ||
-			!maps.Equal(old.PortErrors, is.PortErrors)
+		return is == nil || !servesAlike(old, is)
 	}
 	return slices.ContainsFunc([]state.Object{c.Old, c.New}, func(o state.Object) bool {
 		switch o := o.(type) {
@@ -127,6 +126,11 @@ func matters(c state.Change) bool {
 		}
 		return false
 	})
+}
+
+// servesAlike reports whether two versions of a node agree in all that certificates depend on.
+func servesAlike(a, b *state.Node) bool {
+	return a.HoldsKeys() == b.HoldsKeys() && a.Answers() == b.Answers() && maps.Equal(a.PortErrors, b.PortErrors)
 }
 
 // term belongs to the goroutine of Run.
@@ -162,7 +166,7 @@ func (t turns) yield() {
 	wakeup.Send(t.freed)
 }
 
-// settings are all that decides whether an order can succeed, apart from the world outside.
+// settings are all that decides whether an order can succeed, apart from DNS and the CA itself.
 type settings struct {
 	state.ACMESettings
 	bindingKey string
@@ -170,6 +174,8 @@ type settings struct {
 	private bool
 	// watch: the swarm's level allows for a state.NameWatch.
 	watch bool
+	// codes: the swarm's level allows for the code and the parts of a state.Failure.
+	codes bool
 	// dns stands for the DNS credential; "" without one.
 	dns string
 	// digest stands for all of them. It begins with ca, which stands for the directory.
@@ -181,6 +187,7 @@ func settingsOf(v state.View, loopback bool) (s settings) {
 	s.ACMESettings, _ = state.ParseACMESettings(labels) // wrong ones fail at the CA
 	s.private = loopback && labels[state.LabelACMEDirectory] == ""
 	s.watch = v.Level() >= state.SiteOptionsLevel
+	s.codes = v.Level() >= state.ReasonLevel
 	secretID := ""
 	if secret := v.SecretByName(s.BindingSecret); secret != nil {
 		s.bindingKey, secretID = strings.TrimSpace(string(secret.Spec.Data)), secret.ID
@@ -218,10 +225,13 @@ func (t *term) look(ctx context.Context) (next time.Time) {
 	hosts := hostsOf(v)
 	addWildcardsInUse(v, hosts, now)
 	t.publish(offerOf(v, hosts))
-	settings, closed := settingsOf(v, t.Loopback), PortsClosed(v)
+	settings := settingsOf(v, t.Loopback)
+	closed := PortsClosed(v)
 	for host, cancel := range t.busy {
 		site, ok := hosts[host]
-		if (!ok || site.Cert != "") && !t.cleaning[host] || settings.digest != t.settings.digest {
+		wantsOrder := ok && site.Cert == ""
+		isNeeded := wantsOrder || t.cleaning[host]
+		if !isNeeded || settings.digest != t.settings.digest {
 			cancel()
 		}
 	}
@@ -259,7 +269,8 @@ func (t *term) look(ctx context.Context) (next time.Time) {
 		case !s.at.IsZero() && s.at.Before(next):
 			next = s.at
 		}
-		if len(ops) == maxOps || s.op != nil && s.op.Object.Kind() == state.KindCluster {
+		changesCluster := s.op != nil && s.op.Object.Kind() == state.KindCluster
+		if len(ops) == maxOps || changesCluster {
 			break // the commit leads to the next look
 		}
 	}
@@ -273,7 +284,7 @@ func (t *term) look(ctx context.Context) (next time.Time) {
 	return now.Add(storePause)
 }
 
-// start has a goroutine work for a host, in a turn that the caller has taken.
+// start runs work for a host in a goroutine, in a turn that the caller has taken.
 func (t *term) start(term context.Context, host string, work func(*attempt, context.Context) error) {
 	ctx, cancel := context.WithCancel(term)
 	t.busy[host] = cancel

@@ -46,9 +46,10 @@ func (s step) decide() decision {
 	if old := s.view.Certificate(s.host); old != nil {
 		c = *old
 	}
-	needed := s.site.Host != "" && s.site.Cert == "" && c.Order != nil && c.Challenge == acme.ChallengeTypeDNS01
+	wantsOrder := s.site.Host != "" && s.site.Cert == ""
+	needsRecord := wantsOrder && c.Order != nil && c.Challenge == acme.ChallengeTypeDNS01
 	switch {
-	case c.Record != nil && !needed && !s.now.Before(c.Record.RetryAt):
+	case c.Record != nil && !needsRecord && !s.now.Before(c.Record.RetryAt):
 		return decision{clean: true}
 	case s.site.Host == "":
 		return s.retire(&c)
@@ -91,7 +92,8 @@ func (s step) fromSecrets(c *state.Certificate) decision {
 		return decision{}
 	}
 	if err := installOwn(c, s.view, s.site, s.now); err != nil {
-		c.Order, c.Failure = nil, &state.Failure{Text: "its own certificate cannot be used: " + err.Error()}
+		c.Order = nil
+		c.Failure = &state.Failure{Text: "its own certificate cannot be used: " + err.Error()}
 	}
 	c.Secrets = ids
 	return write(c)
@@ -99,7 +101,8 @@ func (s step) fromSecrets(c *state.Certificate) decision {
 
 func (s step) fromSwarm(c *state.Certificate) decision {
 	early := c.NotAfter.Sub(s.now) > siteLifetime+backdate // a clock was ahead when it was signed
-	if c.Source == state.SourceSwarm && c.Secrets == "" && s.now.Before(c.RenewAt) && !early {
+	signedBySwarm := c.Source == state.SourceSwarm && c.Secrets == ""
+	if signedBySwarm && s.now.Before(c.RenewAt) && !early {
 		return decision{at: c.RenewAt}
 	}
 	cluster := *s.view.Cluster()
@@ -133,6 +136,10 @@ func (s step) giveUp(c *state.Certificate, text string) decision {
 // unsignable are domains for examples and for multicast DNS. Let's Encrypt would refuse them, and is not asked.
 var unsignable = []string{"example", "example.com", "example.net", "example.org", "invalid", "local"}
 
+func isUnsignable(host string) bool {
+	return dnszone.Within(host, unsignable...) || !strings.Contains(host, ".")
+}
+
 func (s step) fromCA(c *state.Certificate) decision {
 	f, fresh := c.Failure, isFresh(c, s.settings, s.now)
 	outdated := f != nil && f.Settings != s.settings.digest
@@ -140,8 +147,7 @@ func (s step) fromCA(c *state.Certificate) decision {
 	case c.Modified == 0, c.Secrets != "":
 		c.Secrets, c.Failure = "", nil
 		return write(c)
-	case s.settings.Directory == state.LetsEncrypt &&
-		(dnszone.Within(s.host, unsignable...) || !strings.Contains(s.host, ".")):
+	case s.settings.Directory == state.LetsEncrypt && isUnsignable(s.host):
 		return s.giveUp(c, "no public CA signs this name: use one in a domain of yours, or one that ends in .internal")
 	case s.site.Wildcard() && s.settings.dns == "":
 		return s.giveUp(c, textNoCredential)
@@ -180,8 +186,9 @@ func (s step) pause(c *state.Certificate) decision {
 		hasten(c, maxEarly, s.now)
 		return write(c)
 	}
-	if _, words, _ := strings.Cut(f.Text, says); f.Watch.Down == "" && watched(c) {
-		for _, addr := range addrsIn(words) {
+	if f.Watch.Down == "" && watched(c) {
+		failed, _ := validationOf(&f)
+		for _, addr := range addrsIn(answersOf(failed)) {
 			if n := s.nodes[addr]; n != nil && n.Status.State == swarm.NodeStateDown {
 				f.Watch.Down = addr.String()
 				return write(c)
@@ -195,7 +202,8 @@ func (s step) pause(c *state.Certificate) decision {
 // use up the CA's limit, and be followed by a pause when the ports open.
 func PortsClosed(v state.View) (closed bool) {
 	ports := v.WebSettings()
-	plain, secure := fmt.Sprint(ports.HTTPPort, "/tcp"), fmt.Sprint(ports.HTTPSPort, "/tcp")
+	plain := fmt.Sprint(ports.HTTPPort, "/tcp")
+	secure := fmt.Sprint(ports.HTTPSPort, "/tcp")
 	for _, n := range v.Nodes() {
 		if !n.Answers() {
 			continue

@@ -1,0 +1,63 @@
+package cert
+
+import (
+	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// The values of state.Failure.Code. They are stored, so they never change.
+const (
+	codeValidationFailed reason.Code = "validation-failed"
+	codeRateLimited      reason.Code = "rate-limited"
+	// codeRefused is for any other failure that another attempt soon after would repeat.
+	codeRefused  reason.Code = "refused"
+	codeNoAnswer reason.Code = "no-answer"
+)
+
+// These join the parts of a failed validation's text. They must not change, because leaders of 0.4 split it there.
+const says, earlier = "; the CA says: ", "; before that: "
+
+// outcome is how an attempt has failed.
+type outcome struct {
+	code reason.Code
+	text string
+	// validation is set with codeValidationFailed.
+	validation state.FailedValidation
+}
+
+// storeIn writes as much of the outcome into f as the swarm's level allows.
+func (o outcome) storeIn(f *state.Failure, s settings) {
+	f.Text = o.text
+	if s.codes {
+		f.Code, f.Validation = o.code, o.validation
+	}
+}
+
+// validationOf returns the parts of a failed validation, or false if f has another cause.
+func validationOf(f *state.Failure) (state.FailedValidation, bool) {
+	if f.Code == "" {
+		return validationFromText(f.Text)
+	}
+	return f.Validation, f.Code == codeValidationFailed
+}
+
+// validationFromText is validationOf for a failure that was stored below state.ReasonLevel. No other function of this
+// package reads the words of a failure.
+func validationFromText(text string) (state.FailedValidation, bool) {
+	last, before, _ := strings.Cut(text, earlier)
+	advice, answer, ok := strings.Cut(last, says)
+	if !ok {
+		return state.FailedValidation{}, false
+	}
+	return state.FailedValidation{Advice: advice, Answer: answer, Earlier: before}, true
+}
+
+// answersOf returns what the CA has said about a validation, followed by the one before it.
+func answersOf(v state.FailedValidation) string {
+	if v.Earlier == "" {
+		return v.Answer
+	}
+	return v.Answer + earlier + v.Earlier
+}
