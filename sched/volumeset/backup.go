@@ -68,7 +68,8 @@ func (p *Planner) spreader(volume string, holder *state.Node) *state.Service {
 // backsUp reports whether a volume on a node belongs in a set that is BackupOnly.
 func (p *Planner) backsUp(volume string, holder *state.Node) bool {
 	v := holder.Volume(volume)
-	return v != nil && !v.Unchanged && p.wanted(volume) && p.spreader(volume, holder) == nil
+	hasData := v != nil && !v.Unchanged
+	return hasData && p.wanted(volume) && p.spreader(volume, holder) == nil
 }
 
 // backupHolder returns the node whose volume of a name would be backed up, or nil.
@@ -90,7 +91,10 @@ func (p *Planner) planBackups(taken map[string]bool) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.places)) {
 		hasSet := taken[name] || p.View.VolumeSetOf(name) != nil
-		if hasSet || slices.ContainsFunc(p.places[name], asksAt) || !p.wanted(name) || len(p.having(name)) == 0 {
+		if hasSet || slices.ContainsFunc(p.places[name], asksAt) {
+			continue
+		}
+		if !p.wanted(name) || len(p.having(name)) == 0 {
 			continue
 		}
 		holder := p.backupHolder(name)
@@ -170,8 +174,8 @@ func (p *Planner) addBackup(s *state.VolumeSet) {
 	s.BackupOnly = true
 }
 
-// outsideID returns the OutsideSecret for a set's policy, or "" if there is no such store.
-func (p *Planner) outsideID(s *state.VolumeSet) string {
+// offSiteSecretID returns the OutsideSecret for a set's policy, or "" if there is no such store.
+func (p *Planner) offSiteSecretID(s *state.VolumeSet) string {
 	if s.Policy.Outside == state.SwarmStore {
 		return p.storeID()
 	}

@@ -13,7 +13,9 @@ func (p *Planner) BackupGaps() (gaps []state.BackupGap) {
 	p.findPlaces()
 	for _, n := range p.View.Nodes() {
 		for _, v := range n.Volumes {
-			if s := p.View.VolumeSetOf(v.Name); v.Unchanged || s != nil && s.Policy.Outside != "" {
+			s := p.View.VolumeSetOf(v.Name)
+			goesOffSite := s != nil && s.Policy.Outside != ""
+			if v.Unchanged || goesOffSite {
 				continue
 			}
 			if cause, service := p.whyNoBackup(n, v); service != nil {

@@ -18,8 +18,11 @@ func (p *Planner) backUpKept(s *state.VolumeSet) {
 	s.Policy, s.OutsideSecret = state.CopyPolicy{}, ""
 	for _, service := range p.services(s) {
 		if p.storeID() != "" && backsUpKept(service) {
-			s.Policy, s.OutsideSecret = state.BackupPolicy(service.Spec.Labels), p.storeID()
-			s.PolicyLevel, s.BackupOnly, s.OwnKey = state.BackupLevel, true, true
+			s.Policy = state.BackupPolicy(service.Spec.Labels)
+			s.PolicyLevel = state.BackupLevel
+			s.OutsideSecret = p.storeID()
+			s.BackupOnly = true
+			s.OwnKey = true
 			s.Users[0].Image = service.Spec.TaskTemplate.ContainerSpec.Image
 			s.Users[0].Before = service.Spec.Labels[state.LabelVolumeBefore]
 		}

@@ -30,6 +30,9 @@ const (
 	noFailover = "gets no failover by itself: %s"
 )
 
+// Values for the fork argument of handOver: whether the former holders keep their volumes as forks.
+const withForks, withoutForks = true, false
+
 func (p *Planner) begin(s *state.VolumeSet, kind state.ChangeKind, to string) *state.HolderChange {
 	s.Change = &state.HolderChange{
 		ID: p.NewID(), Kind: kind, From: s.Holder, To: to, Phase: state.PhaseCopying, Started: p.Now, Since: p.Now,
@@ -49,11 +52,11 @@ func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 	case c.Err != "":
 		p.end(s)
 		if replacing(c) && p.View.Node(c.To) != nil {
-			return p.handOver(s, c.To, false) // no task starts until the holder has found all volumes
+			return p.handOver(s, c.To, withoutForks) // no task starts until the holder has found all volumes
 		}
 	case c.Phase == state.PhaseStopping:
 		p.plan.Tasks = true
-		if !p.inUse(s, false) {
+		if !p.inUse(s) {
 			next(state.PhaseFinishing)
 		}
 	case !c.Done:
@@ -62,7 +65,7 @@ func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 		p.plan.Tasks = true
 	case c.Phase == state.PhaseCopying:
 		p.plan.Tasks = true
-		if !p.inUse(s, true) {
+		if !p.awaitsTask(s) {
 			next(state.PhaseStopping)
 		}
 	default:
@@ -90,8 +93,11 @@ func replacing(c *state.HolderChange) bool {
 
 // stillServes reports whether a holder that answers, and that no lease stops, has neither fenced nor ended its tasks.
 func (p *Planner) stillServes(s *state.VolumeSet) bool {
-	return unfenced(s, s.Change.To) && s.Holder != s.Change.To && p.View.Node(s.Holder).Answers() &&
-		!s.Status.Fenced && p.inUse(s, false)
+	to := s.Change.To
+	if s.Holder == to || !unfenced(s, to) {
+		return false
+	}
+	return p.View.Node(s.Holder).Answers() && !s.Status.Fenced && p.inUse(s)
 }
 
 func (p *Planner) end(s *state.VolumeSet) {
@@ -110,35 +116,50 @@ func Spare(s *state.VolumeSet, snapshot string) {
 func (p *Planner) obstacle(s *state.VolumeSet) string {
 	c := s.Change
 	from, to := p.View.Node(c.From), p.View.Node(c.To)
+	isMove := c.Kind == state.ChangeMove
+	isAutoFailover := c.Kind == state.ChangeFailover && !c.ByHand
 	switch {
-	case to == nil || from == nil && c.Kind == state.ChangeMove:
+	case to == nil, isMove && from == nil:
 		return "one of its nodes was removed"
-	case replacing(c) && (to.Status.State != swarm.NodeStateDown ||
-		!p.due(to.Down.Add(cmp.Or(s.Policy.Failover, keeperPatience)))):
+	case replacing(c) && !p.downFor(to, cmp.Or(s.Policy.Failover, keeperPatience)):
 		// The old volumes may be gone, so the node goes on if it is back soon.
 	case unavailable(to) != "":
 		return "node " + to.Name() + " " + unavailable(to)
-	case c.Kind == state.ChangeMove && !ready(from):
+	case isMove && !ready(from):
 		return "node " + from.Name() + " " + unavailable(from)
-	case s.Behind() && (c.Kind == state.ChangeMove || !c.ByHand):
+	case s.Behind() && (isMove || !c.ByHand):
 		return "the managers were restored to an earlier state"
-	case c.Kind == state.ChangeMove && p.outsider(s, from) != "":
-		return "its services have got the volume " + p.outsider(s, from) + " meanwhile, which has to move along"
-	case c.Kind == state.ChangeFailover && !c.ByHand && ready(from) && from.Disk.Err == "":
+	case isMove && p.strayVolume(s, from) != "":
+		return "its services have got the volume " + p.strayVolume(s, from) + " meanwhile, which has to move along"
+	case isAutoFailover && ready(from) && from.Disk.Err == "":
 		return "node " + from.Name() + " has returned in time"
 	}
 	return p.calledOff(s)
 }
 
-// inUse reports whether a task on the holder that mounts one of the volumes has not ended. With awaited, only those
-// count that a move lets finish while the others still serve: hooks, and for a while jobs and one-off commands.
-func (p *Planner) inUse(s *state.VolumeSet, awaited bool) bool {
+// inUse reports whether a task on the holder that mounts one of the volumes has not ended.
+func (p *Planner) inUse(s *state.VolumeSet) bool {
+	return slices.ContainsFunc(p.View.TasksByNode(s.Holder), func(t *state.Task) bool { return p.uses(t, s) })
+}
+
+// awaitsTask reports whether a move has to let a task finish while the others still serve. It waits for hooks, and for
+// a while for jobs and one-off commands.
+func (p *Planner) awaitsTask(s *state.VolumeSet) bool {
 	return slices.ContainsFunc(p.View.TasksByNode(s.Holder), func(t *state.Task) bool {
-		return !state.Terminal(t.Status.State) && state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned) &&
-			Mounts(p.View, t, s) &&
-			(!awaited || t.Hook && !t.OneOff ||
-				t.DesiredState == swarm.TaskStateComplete && !p.due(t.CreatedAt.Add(jobWait)))
+		if !p.uses(t, s) {
+			return false
+		}
+		if t.Hook && !t.OneOff {
+			return true
+		}
+		return t.DesiredState == swarm.TaskStateComplete && !p.due(t.CreatedAt.Add(jobWait))
 	})
+}
+
+// uses reports whether a task is assigned, has not ended, and mounts a volume of a set.
+func (p *Planner) uses(t *state.Task, s *state.VolumeSet) bool {
+	isAssigned := state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned)
+	return isAssigned && !state.Terminal(t.Status.State) && Mounts(p.View, t, s)
 }
 
 // Mounts reports whether a task that has a node mounts a volume of a set.
@@ -181,7 +202,9 @@ func (p *Planner) handOver(s *state.VolumeSet, to string, fork bool) (others []s
 			s.Copies[i].Following, s.Copies[i].WAL = false, c.UpTo(p.lastHeard(s))
 		}
 	}
-	s.Holder, s.Arriving, s.Contacts = to, true, nil
+	s.Holder = to
+	s.Arriving = true
+	s.Contacts = nil
 	s.Status = state.HolderStatus{Size: s.Status.Size, Pause: s.Status.Pause, Every: s.Status.Every}
 	s.Epoch = max(s.Epoch, s.Later) + 1
 	s.Terms++
@@ -203,29 +226,31 @@ func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
 		return nil
 	}
 	holder := p.View.Node(s.Holder)
-	if holder.Answers() && holder.Disk.Err != "" && s.Policy.Failover > 0 && !s.Arriving {
-		p.failOver(s) // its lease is no longer renewed then, and the target waits for the end of that
-		return nil
-	}
 	if holder.Answers() {
-		if ready(holder) && drained(holder) && s.Replicated() && !s.Arriving && hasAll(holder, s.Volumes) {
+		isDraining := ready(holder) && drained(holder)
+		switch {
+		case s.Arriving:
+		case holder.Disk.Err != "" && s.Policy.Failover > 0:
+			p.failOver(s) // its lease is no longer renewed then, and the target waits for the end of that
+		case isDraining && s.Replicated() && hasAll(holder, s.Volumes):
 			p.drain(s)
 		}
 		return nil
 	}
-	if c := s.Last; s.Arriving && c != nil && c.Kind == state.ChangeMove && c.Err == "" {
+	if c := s.Last; s.Arriving && isCompletedMove(c) {
 		// No task has used the moved volumes, and the old ones are still there. If both nodes are lost, the first to
 		// return goes on.
 		if f := s.FormerOn(c.From); f != nil && !f.Fork && p.View.Node(c.From).Answers() {
 			c.Err, c.Since = "node "+p.name(c.To)+" was lost", p.Now
-			return p.handOver(s, c.From, false)
+			return p.handOver(s, c.From, withoutForks)
 		}
 	}
 	if n := p.rejoined(s); holder == nil && n != nil {
 		return p.adopt(s, n)
 	}
 	ahead := time.Duration(min(max(s.Status.Size, 0)/restoreRate, 3600)) * time.Second
-	switch isLost := holder == nil || holder.Status.State == swarm.NodeStateDown; {
+	isLost := holder == nil || holder.Status.State == swarm.NodeStateDown
+	switch {
 	case s.Policy.Failover == 0 || !isLost:
 	case p.isStopped(s): // nothing needs the volumes, and the holder may return before anything does
 		problem(s, noFailover, "its stack is stopped")
@@ -235,6 +260,14 @@ func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
 		p.announceWait(s)
 	}
 	return nil
+}
+
+func isCompletedMove(c *state.HolderChange) bool {
+	return c != nil && c.Kind == state.ChangeMove && c.Err == ""
+}
+
+func isFailedFailover(c *state.HolderChange) bool {
+	return c != nil && c.Kind == state.ChangeFailover && c.Err != ""
 }
 
 // behind says what a user can do for a set that is Behind, as text that follows its name.
@@ -257,7 +290,7 @@ func (p *Planner) adopt(s *state.VolumeSet, n *state.Node) (others []state.Op) {
 		}
 	}
 	s.Last = nil
-	return p.handOver(s, n.ID, true)
+	return p.handOver(s, n.ID, withForks)
 }
 
 // waitEnds returns when a holder that is down will have been lost for the set's wait; zero for one that was removed.
@@ -276,8 +309,10 @@ func (p *Planner) rejoined(s *state.VolumeSet) *state.Node {
 			continue
 		}
 		for _, n := range p.having(l.Name) {
-			if l.Is(n) && s.FormerOn(n.ID) == nil && hasAll(n, s.Volumes) &&
-				(n.ID == l.Chosen || p.cannotRun(s, n, false) == "") {
+			if !l.Is(n) || s.FormerOn(n.ID) != nil || !hasAll(n, s.Volumes) {
+				continue
+			}
+			if n.ID == l.Chosen || p.cannotRun(s, n, ignoreRoom) == "" {
 				return n
 			}
 		}
@@ -305,7 +340,7 @@ func (p *Planner) drain(s *state.VolumeSet) {
 	}
 	var why []string
 	for _, n := range p.byNewestCopy(s) {
-		no := cmp.Or(p.cannotHold(s, n, true), p.cannotKeep(s, n), p.resting(s, n.ID, retryDrain))
+		no := cmp.Or(p.cannotHold(s, n), p.cannotKeep(s, n), p.resting(s, n.ID, retryDrain))
 		if no == "" {
 			p.begin(s, state.ChangeMove, n.ID)
 			return
@@ -344,7 +379,8 @@ func (p *Planner) newestFor(s *state.VolumeSet, keeper string) state.VolumeCopy 
 		return newest
 	}
 	for _, id := range s.Places() {
-		reachable := id == state.Outside && s.OutsideSecret != "" || p.View.Node(id).Answers()
+		isUsableStore := id == state.Outside && s.OutsideSecret != ""
+		reachable := isUsableStore || p.View.Node(id).Answers()
 		isNewer := s.HasFinal(id) || s.Copy(id).UpTo(heard).After(newest.UpTo(heard))
 		if reachable && isNewer && !s.HasFinal(newest.Node) {
 			newest = s.Copy(id)
@@ -359,7 +395,8 @@ func (p *Planner) failOver(s *state.VolumeSet) {
 	oldest := heard.Add(-s.MaxCopyAge())
 	var why []string
 	for _, n := range p.keepers(s) {
-		no, c := p.cannotHold(s, n, true), p.newestFor(s, n.ID)
+		no := p.cannotHold(s, n)
+		c := p.newestFor(s, n.ID)
 		final := p.hasAllWrites(s, n.ID)
 		switch {
 		case no != "":
@@ -371,7 +408,7 @@ func (p *Planner) failOver(s *state.VolumeSet) {
 			no = p.awaitsHolder(s, n.ID)
 		case unfenced(s, n.ID):
 			no = "is not known to fence the lost node"
-		case s.Last != nil && s.Last.Err != "" && s.Last.Kind == state.ChangeFailover && cramped(s, n) != "":
+		case isFailedFailover(s.Last) && cramped(s, n) != "":
 			no = cramped(s, n) // another attempt would only fill its disk again
 		case p.resting(s, n.ID, retryFailover) != "":
 			no = p.resting(s, n.ID, retryFailover)

@@ -26,6 +26,11 @@ func ready(n *state.Node) bool {
 	return n != nil && n.Status.State == swarm.NodeStateReady && !n.Leaving
 }
 
+// downFor reports whether a node has been down for at least d.
+func (p *Planner) downFor(n *state.Node, d time.Duration) bool {
+	return n.Status.State == swarm.NodeStateDown && p.due(n.Down.Add(d))
+}
+
 // unavailable returns why a node gets no new work, or "".
 func unavailable(n *state.Node) string {
 	switch a := n.Spec.Availability; {
@@ -64,8 +69,11 @@ func cramped(s *state.VolumeSet, n *state.Node) string {
 
 // weak reports whether a keeper should be replaced if a better node is found.
 func (p *Planner) weak(s *state.VolumeSet, id string) bool {
+	if cramped(s, p.View.Node(id)) != "" {
+		return true
+	}
 	failing := s.Copy(id).Failing
-	return cramped(s, p.View.Node(id)) != "" || !failing.IsZero() && p.due(failing.Add(keeperPatience))
+	return !failing.IsZero() && p.due(failing.Add(keeperPatience))
 }
 
 // lastOf moves the elements that satisfy f to the end, and keeps the order otherwise.
@@ -88,6 +96,9 @@ func occupied(s *state.VolumeSet, n *state.Node) string {
 	return ""
 }
 
+// Values for the room argument of Filters.Refuses: whether the resources that other tasks use count.
+const needRoom, ignoreRoom = true, false
+
 // cannotRun returns why a node could not run the set's services, or "".
 func (p *Planner) cannotRun(s *state.VolumeSet, n *state.Node, room bool) string {
 	if why := p.Filters.Refuses(n, p.services(s), room); why != "" {
@@ -97,19 +108,19 @@ func (p *Planner) cannotRun(s *state.VolumeSet, n *state.Node, room bool) string
 }
 
 // cannotHold returns why a node cannot become the holder now, or "".
-func (p *Planner) cannotHold(s *state.VolumeSet, n *state.Node, room bool) string {
-	return cmp.Or(unavailable(n), occupied(s, n), p.cannotRun(s, n, room))
+func (p *Planner) cannotHold(s *state.VolumeSet, n *state.Node) string {
+	return cmp.Or(unavailable(n), occupied(s, n), p.cannotRun(s, n, needRoom))
 }
 
 // cannotKeep returns why a node should have no copies, or "".
 func (p *Planner) cannotKeep(s *state.VolumeSet, n *state.Node) string {
-	if drained(n) || n.Disk.Err != "" || n.Status.State == swarm.NodeStateDown && p.due(n.Down.Add(keeperPatience)) {
+	if drained(n) || n.Disk.Err != "" || p.downFor(n, keeperPatience) {
 		return unavailable(n)
 	}
 	if s.Policy.Keepers != "" && !p.Filters.Satisfies(n, strings.Split(s.Policy.Keepers, ",")) {
 		return "does not satisfy " + s.Policy.Keepers
 	}
-	return p.cannotRun(s, n, false)
+	return p.cannotRun(s, n, ignoreRoom)
 }
 
 // chooseKeepers adds keepers until enough are suitable. The others retire when those have a copy, never before.
@@ -119,8 +130,12 @@ func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 	}
 	var good []string
 	for _, id := range s.Keepers {
-		// A former holder that was lost is not waited for.
-		if n, f := p.View.Node(id), s.FormerOn(id); n != nil && p.cannotKeep(s, n) == "" && (f == nil || n.Answers()) {
+		n := p.View.Node(id)
+		if n == nil || p.cannotKeep(s, n) != "" {
+			continue
+		}
+		isLostHolder := s.FormerOn(id) != nil && !n.Answers() // the set does not wait for it
+		if !isLostHolder {
 			good = append(good, id)
 		}
 	}
@@ -140,10 +155,11 @@ func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 	if len(short) > 0 && len(short) == len(good) {
 		problem(s, "fits on none of its keepers: %s; free some space there, or add a node", reasons(short, ""))
 	}
-	if s.Policy.Failover > 0 && !slices.ContainsFunc(s.Keepers, func(id string) bool {
+	canTakeOver := func(id string) bool {
 		n := p.View.Node(id)
 		return n != nil && (s.FormerOn(id) != nil || occupied(s, n) == "")
-	}) {
+	}
+	if s.Policy.Failover > 0 && !slices.ContainsFunc(s.Keepers, canTakeOver) {
 		if n := p.View.Node(s.Keepers[0]); n != nil {
 			problem(s, "has no node for a failover: %s %s", n.Name(), occupied(s, n))
 		}
@@ -158,14 +174,17 @@ func (p *Planner) addKeepers(s *state.VolumeSet, good []string) (_, why []string
 		return good, nil
 	}
 	for _, n := range lastOf(p.candidates(s), func(n *state.Node) bool { return cramped(s, n) != "" }) {
-		no, roomy := cmp.Or(unavailable(n), p.cannotKeep(s, n)), cramped(s, n) == ""
+		no := cmp.Or(unavailable(n), p.cannotKeep(s, n))
+		roomy := cramped(s, n) == ""
 		replaces := roomy && strong < s.Policy.Copies && len(good) <= 2*s.Policy.Copies
+		isNeeded := len(good) < s.Policy.Copies || replaces
 		switch {
-		case len(good) >= s.Policy.Copies && !replaces || slices.Contains(good, n.ID):
+		case !isNeeded || slices.Contains(good, n.ID):
 		case no != "":
 			why = append(why, n.Name()+" "+no)
 		case !slices.Contains(s.Retired, n.ID):
-			good, s.Keepers = append(good, n.ID), append(s.Keepers, n.ID)
+			good = append(good, n.ID)
+			s.Keepers = append(s.Keepers, n.ID)
 			if roomy {
 				strong++
 			}
@@ -174,12 +193,13 @@ func (p *Planner) addKeepers(s *state.VolumeSet, good []string) (_, why []string
 	return good, why
 }
 
-// retireKeepers retires those that are not needed. Of too many, those stay that work, and have had snapshots for the
-// longest time. A weak one stays, and so does its replacement, until that has a copy.
+// retireKeepers retires the keepers that are not needed. It prefers to keep those that work and have had snapshots for
+// the longest time. A weak keeper and its replacement both stay until the replacement has a copy.
 func (p *Planner) retireKeepers(s *state.VolumeSet, good []string) {
 	weak := func(id string) bool { return p.weak(s, id) }
 	with := slices.DeleteFunc(slices.Clone(good), func(id string) bool { return s.Copy(id).Snapshot == "" })
-	if len(with) < s.Policy.Copies || s.Policy.Copies == 0 && s.Copy(state.Outside).Snapshot == "" {
+	awaitsOffSiteCopy := s.Policy.Copies == 0 && s.Copy(state.Outside).Snapshot == ""
+	if len(with) < s.Policy.Copies || awaitsOffSiteCopy {
 		return
 	}
 	with = lastOf(with, func(id string) bool { return !p.View.Node(id).Answers() || s.Copy(id).Err != "" })
@@ -209,7 +229,7 @@ func (p *Planner) candidates(s *state.VolumeSet) []*state.Node {
 	}
 	nodes := slices.DeleteFunc(p.View.Nodes(), func(n *state.Node) bool { return n.ID == s.Holder })
 	for _, n := range nodes {
-		if p.cannotHold(s, n, true) != "" {
+		if p.cannotHold(s, n) != "" {
 			load[n.ID] += 2 * (len(sets) + 1)
 		}
 		if s.Policy.Failover > 0 && n.Role == swarm.NodeRoleManager {

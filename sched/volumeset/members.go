@@ -20,7 +20,8 @@ type place struct {
 
 // asks reports whether a service asks for copies.
 func asks(s *state.Service) bool {
-	if s.PendingDelete || s.Spec.Labels[state.LabelVolumeCopies]+s.Spec.Labels[state.LabelVolumeOutside] == "" {
+	hasLabel := s.Spec.Labels[state.LabelVolumeCopies] != "" || s.Spec.Labels[state.LabelVolumeOutside] != ""
+	if s.PendingDelete || !hasLabel {
 		return false
 	}
 	policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
@@ -48,7 +49,8 @@ func (p *Planner) findPlaces() {
 				continue
 			}
 			if o := newest[t.Slot]; o == nil || o.Version.Index < t.Version.Index {
-				newest[t.Slot], slots = t, append(slots, t.Slot)
+				newest[t.Slot] = t
+				slots = append(slots, t.Slot)
 			}
 		}
 		slices.Sort(slots)
@@ -92,17 +94,29 @@ func (p *Planner) having(name string) []*state.Node {
 }
 
 // holderOf returns the node that has all volumes of a place: that of its task, or else the only one, if the
-// service may run there. A worker can report any volume, and a holder gets the secret of the outside store.
+// service may run there. A worker can report any volume, and a holder gets the secret of the off-site store.
 func (p *Planner) holderOf(at *place) *state.Node {
 	n := p.View.Node(at.node)
-	if all := p.having(at.volumes[0]); n == nil && len(all) == 1 && !p.lost(at.volumes) &&
-		p.Filters.Refuses(all[0], []*state.Service{at.service}, false) == "" {
-		n = all[0]
+	if n == nil {
+		n = p.onlyNodeFor(at)
 	}
 	if !hasAll(n, at.volumes) {
 		return nil
 	}
 	return n
+}
+
+// onlyNodeFor returns the only node with the first volume of a place, if the service may run there and none of the
+// volumes is lost. Otherwise it returns nil.
+func (p *Planner) onlyNodeFor(at *place) *state.Node {
+	all := p.having(at.volumes[0])
+	if len(all) != 1 || p.lost(at.volumes) {
+		return nil
+	}
+	if p.Filters.Refuses(all[0], []*state.Service{at.service}, ignoreRoom) != "" {
+		return nil
+	}
+	return all[0]
 }
 
 func hasAll(n *state.Node, volumes []string) bool {
@@ -119,8 +133,8 @@ func (p *Planner) others(s *state.VolumeSet) (names []string) {
 	return names
 }
 
-// outsider returns a volume on the holder that the set's users mount and that is in no set, or "".
-func (p *Planner) outsider(s *state.VolumeSet, holder *state.Node) string {
+// strayVolume returns a volume on the holder that the set's users mount and that is in no set, or "".
+func (p *Planner) strayVolume(s *state.VolumeSet, holder *state.Node) string {
 	for _, at := range p.users(s) {
 		for _, name := range at.volumes {
 			if holder.Volume(name) != nil && p.View.VolumeSetOf(name) == nil {
@@ -188,8 +202,12 @@ func (p *Planner) joinVolumes(s *state.VolumeSet, taken map[string]bool, accept 
 	for i := 0; i < len(s.Volumes); i++ {
 		for _, at := range p.places[s.Volumes[i]] {
 			for _, name := range at.volumes {
-				if !taken[name] && holder.Volume(name) != nil && p.View.VolumeSetOf(name) == nil && accept(name) {
-					s.Volumes, taken[name] = append(s.Volumes, name), true
+				if taken[name] || holder.Volume(name) == nil {
+					continue
+				}
+				if p.View.VolumeSetOf(name) == nil && accept(name) {
+					s.Volumes = append(s.Volumes, name)
+					taken[name] = true
 				}
 			}
 		}
@@ -205,12 +223,13 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 	if len(users) == 0 && p.awaitsFinal(s) {
 		s.Policy.Failover, s.Policy.MaxAge = 0, 0
 		// If the secret is gone, the holder may still have its content.
-		s.OutsideSecret = cmp.Or(p.outsideID(s), s.OutsideSecret)
+		s.OutsideSecret = cmp.Or(p.offSiteSecretID(s), s.OutsideSecret)
 		return false
 	}
 	defer p.chooseKey(s, s.Policy.Outside)
 	level := s.PolicyLevel
-	if isNew := !s.Policy.Active() && !hasSnapshots(s); isNew && p.View.Level() >= state.AdaptLevel {
+	isNew := !s.Policy.Active() && !hasSnapshots(s)
+	if isNew && p.View.Level() >= state.AdaptLevel {
 		level = p.View.Level()
 	}
 	s.Policy, s.OutsideSecret = state.CopyPolicy{}, ""
@@ -220,9 +239,7 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 			Service: name, Slot: at.slot, Image: at.service.Spec.TaskTemplate.ContainerSpec.Image,
 			Before: labels[state.LabelVolumeBefore],
 		})
-		if n := p.View.Node(at.node); n != nil && n.ID != s.Holder && s.FormerOn(n.ID) == nil && !s.Behind() &&
-			slices.ContainsFunc(at.volumes,
-				func(v string) bool { return slices.Contains(s.Volumes, v) && n.Volume(v) != nil }) {
+		if n := p.View.Node(at.node); hasOtherFiles(s, n, at.volumes) {
 			problem(s, "has copies only of its files on %s: service %s has other files under that name on %s, "+
 				"and needs a volume with another name", p.name(s.Holder), name, n.Name())
 		}
@@ -231,8 +248,7 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 			released = released || labels[state.LabelVolumeCopies] == "0"
 			continue
 		}
-		if o := s.Policy; differ(o.Outside, own.Outside) || differ(o.Keep, own.Keep) ||
-			differ(o.Keepers, own.Keepers) || differ(o.OutsideKeep, own.OutsideKeep) {
+		if conflicts(s.Policy, own) {
 			problem(s, "does not get the outside, keep or keepers that service %s asks for, because another of its "+
 				"services asks for others: give them the same labels", name)
 		}
@@ -255,15 +271,34 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 		s.Policy.Failover, s.Policy.MaxAge = 0, 0
 	}
 	p.addBackup(s)
-	s.OutsideSecret = p.outsideID(s)
+	s.OutsideSecret = p.offSiteSecretID(s)
 	if s.OutsideSecret == "" && s.Policy.Outside != "" {
 		problem(s, "has no copies outside, because there is no secret %s", s.Policy.Outside)
 	}
 	return released && !s.Policy.Active()
 }
 
+// hasOtherFiles reports whether a node other than the holder has its own files under the name of one of the volumes
+// that belong to a set.
+func hasOtherFiles(s *state.VolumeSet, n *state.Node, volumes []string) bool {
+	if n == nil || n.ID == s.Holder {
+		return false
+	}
+	if s.FormerOn(n.ID) != nil || s.Behind() {
+		return false
+	}
+	return slices.ContainsFunc(volumes,
+		func(name string) bool { return slices.Contains(s.Volumes, name) && n.Volume(name) != nil })
+}
+
 // Unfenced reports whether tasks in one of the engine's own networks can have clients that the node cannot cut off.
 func Unfenced(ownNetwork string) bool { return ownNetwork != "" && ownNetwork != "none" }
+
+// conflicts reports whether two policies disagree in a setting that merge cannot combine.
+func conflicts(a, b state.CopyPolicy) bool {
+	offSite := differ(a.Outside, b.Outside) || differ(a.OutsideKeep, b.OutsideKeep)
+	return offSite || differ(a.Keep, b.Keep) || differ(a.Keepers, b.Keepers)
+}
 
 func differ(a, b string) bool { return a != "" && b != "" && a != b }
 
@@ -272,23 +307,30 @@ func merge(a, b state.CopyPolicy) state.CopyPolicy {
 	if !a.Active() {
 		return b
 	}
-	a.Copies, a.Every = max(a.Copies, b.Copies), min(a.Every, b.Every)
+	a.Copies = max(a.Copies, b.Copies)
+	a.Every = min(a.Every, b.Every)
 	if !b.AutoPause && (a.AutoPause || b.Pause < a.Pause) { // a pause that adapts accepts any limit
 		a.Pause = b.Pause
 	}
-	a.AutoEvery, a.AutoPause = a.AutoEvery && b.AutoEvery, a.AutoPause && b.AutoPause
+	a.AutoEvery = a.AutoEvery && b.AutoEvery
+	a.AutoPause = a.AutoPause && b.AutoPause
 	if a.WAL != state.WALOn && b.WAL != state.WALAlone { // a label counts more than the default
 		a.WAL = b.WAL
 	}
 	if b.Failover > a.Failover {
 		a.Failover, a.MaxAge, a.FixedMaxAge = b.Failover, b.MaxAge, b.FixedMaxAge
 	}
-	if a.Outside+b.Outside == "" { // it is for the swarm's store
+	switch {
+	case a.Outside == "" && b.Outside == "": // the interval is for the swarm's store
 		a.OutsideEvery = min(cmp.Or(a.OutsideEvery, b.OutsideEvery), cmp.Or(b.OutsideEvery, a.OutsideEvery))
-	} else if a.Outside == "" || b.Outside != "" && b.OutsideEvery < a.OutsideEvery {
+	case a.Outside == "":
 		a.OutsideEvery = b.OutsideEvery
+	case b.Outside != "":
+		a.OutsideEvery = min(a.OutsideEvery, b.OutsideEvery)
 	}
 	a.OutsideKeep = cmp.Or(a.OutsideKeep, b.OutsideKeep)
-	a.Keep, a.Outside, a.Keepers = cmp.Or(a.Keep, b.Keep), cmp.Or(a.Outside, b.Outside), cmp.Or(a.Keepers, b.Keepers)
+	a.Keep = cmp.Or(a.Keep, b.Keep)
+	a.Outside = cmp.Or(a.Outside, b.Outside)
+	a.Keepers = cmp.Or(a.Keepers, b.Keepers)
 	return a
 }

@@ -37,7 +37,8 @@ func TestMerge(t *testing.T) {
 	} {
 		c.want.Copies = 1
 		a, b := parse(c.a), parse(c.b)
-		if ab, ba := merge(a, b), merge(b, a); ab != c.want || ba != c.want {
+		ab, ba := merge(a, b), merge(b, a)
+		if ab != c.want || ba != c.want {
 			t.Errorf("%q with %q: %+v, and in the other order %+v", c.a, c.b, ab, ba)
 		}
 	}

@@ -10,14 +10,17 @@ import (
 
 // awaitsFinal reports whether a set whose services are gone keeps its policy, because a place lacks their last writes.
 func (p *Planner) awaitsFinal(s *state.VolumeSet) bool {
-	if p.View.Level() < FinalLevel || !s.Policy.Active() || !s.Arriving && !hasAll(p.View.Node(s.Holder), s.Volumes) {
+	if p.View.Level() < FinalLevel || !s.Policy.Active() {
+		return false
+	}
+	if !s.Arriving && !hasAll(p.View.Node(s.Holder), s.Volumes) {
 		return false
 	}
 	if s.Policy.Outside == state.SwarmStore && p.storeID() == "" {
 		return false
 	}
 	p.plan.Tasks = true
-	return p.inUse(s, false) || !s.HasFinal(s.Holder) ||
+	return p.inUse(s) || !s.HasFinal(s.Holder) ||
 		slices.ContainsFunc(s.Places(), func(id string) bool { return !s.HasFinal(id) })
 }
 

@@ -84,7 +84,7 @@ func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
 	if why := p.leftBehind(s); why != "" {
 		return op, fmt.Errorf("volume %s cannot move: %s", volume, why)
 	}
-	if why := p.cannotHold(s, to, true); why != "" {
+	if why := p.cannotHold(s, to); why != "" {
 		return op, fmt.Errorf("node %s %s", to.Name(), why)
 	}
 	p.begin(s, state.ChangeMove, to.ID).ByHand = true
@@ -113,7 +113,7 @@ func (p *Planner) busy(s *state.VolumeSet, volume string) error {
 
 // FailOver returns the change that lets a set continue from a snapshot, however old, because its holder or its volumes
 // are lost. to may be nil, and snapshot "" for the newest.
-func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outside bool) (state.Op, error) {
+func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, offSite bool) (state.Op, error) {
 	if s := p.View.VolumeSetOf(volume); s != nil && s.Change == nil && !s.Behind() {
 		if holder := p.View.Node(s.Holder); ready(holder) && hasAll(holder, s.Volumes) && holder.Disk.Err == "" {
 			return state.Op{}, fmt.Errorf("volume %s is in use on node %s: take it back to a snapshot with "+
@@ -122,18 +122,18 @@ func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, outsi
 				holder.Name())
 		}
 	}
-	return p.replaceHolder(volume, to, snapshot, outside)
+	return p.replaceHolder(volume, to, snapshot, offSite)
 }
 
 // ForceFailOver is FailOver for a holder that may be ready, and have the volumes.
-func (p *Planner) ForceFailOver(volume string, to *state.Node, snapshot string, outside bool) (state.Op, error) {
+func (p *Planner) ForceFailOver(volume string, to *state.Node, snapshot string, offSite bool) (state.Op, error) {
 	if p.View.Level() < FinalLevel {
 		return state.Op{}, errOldNode
 	}
-	return p.replaceHolder(volume, to, snapshot, outside)
+	return p.replaceHolder(volume, to, snapshot, offSite)
 }
 
-func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, outside bool) (state.Op, error) {
+func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, offSite bool) (state.Op, error) {
 	s := p.View.VolumeSetOf(volume).Clone()
 	if s == nil {
 		return state.Op{}, notFound("volume " + volume + " has no copies in this swarm: see `meshswarm volume ls`, " +
@@ -146,8 +146,8 @@ func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, 
 		return state.Op{}, p.busy(s, volume)
 	case s.Behind() && len(p.others(s)) > 0:
 		return state.Op{}, fmt.Errorf("volume %s %s", volume, p.behind(s))
-	case outside && s.OutsideSecret == "":
-		return state.Op{}, fmt.Errorf("volume %s has no copies outside (%s)", volume, state.LabelVolumeOutside)
+	case offSite && s.OutsideSecret == "":
+		return state.Op{}, fmt.Errorf("volume %s has no off-site copies (%s)", volume, state.LabelVolumeOutside)
 	}
 	keepers := p.keepers(s)
 	sources := slices.DeleteFunc(slices.Clone(keepers),
@@ -156,7 +156,7 @@ func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, 
 		sources = append(sources, holder) // its snapshots are apart from the volumes that it has lost
 	}
 	source := state.Outside
-	if len(sources) > 0 && !outside {
+	if len(sources) > 0 && !offSite {
 		source = sources[0].ID
 	} else if s.OutsideSecret == "" {
 		return state.Op{}, fmt.Errorf("no node that answers has a copy of volume %s", volume)
@@ -168,10 +168,11 @@ func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, 
 			targets = slices.Insert(targets, 0, holder) // it has lost only the volumes
 		}
 	}
+	isSilent := holder != nil && !holder.Answers()
 	var why []string
 	for _, n := range targets {
-		no := p.cannotHold(s, n, true)
-		if holder != nil && !holder.Answers() && s.Obeyed.Wait > 0 && unfenced(s, n.ID) {
+		no := p.cannotHold(s, n)
+		if isSilent && s.Obeyed.Wait > 0 && unfenced(s, n.ID) {
 			no = cmp.Or(no, "cannot fence "+holder.Name()+": remove that node first")
 		}
 		if no == "" {
@@ -195,7 +196,8 @@ func (p *Planner) Adopt(volume string, n *state.Node) []state.Op {
 		return nil
 	}
 	holder := p.View.Node(s.Holder)
-	lost := holder == nil || s.Behind() || holder.Answers() && !s.Arriving && holder.Volume(volume) == nil
+	holderLacksIt := holder.Answers() && !s.Arriving && holder.Volume(volume) == nil
+	lost := holder == nil || s.Behind() || holderLacksIt
 	rest := slices.DeleteFunc(slices.Clone(s.Volumes), func(name string) bool { return name == volume })
 	if !lost || !hasAll(n, rest) {
 		return nil
@@ -213,7 +215,9 @@ func (p *Planner) Removed(volume, node string) (ops []state.Op) {
 		s := old.Clone()
 		s.Forks = slices.DeleteFunc(s.Forks, func(f state.Fork) bool { return f.Node == node && f.Volume == volume })
 		i := slices.Index(s.Volumes, volume)
-		if i >= 0 && s.Change == nil && (node == "" || node == s.Holder && !elsewhere && !s.Behind()) {
+		wasOnlyOnHolder := node == s.Holder && !elsewhere && !s.Behind()
+		isGone := node == "" || wasOnlyOnHolder
+		if i >= 0 && s.Change == nil && isGone {
 			s.Volumes = slices.Delete(s.Volumes, i, i+1)
 			if len(s.Volumes) == 0 {
 				dissolve(s)

@@ -51,7 +51,10 @@ func exposure(v state.View, s *state.VolumeSet, service *state.Service, mounts b
 		user := v.ServiceByName(u.Service)
 		return user != nil && user.Spec.Labels[state.LabelStack] == stack
 	}
-	if service.PreStart != nil && (mounts || stack != "" && slices.ContainsFunc(s.Users, inStack)) {
+	if service.PreStart == nil {
+		return entries
+	}
+	if mounts || (stack != "" && slices.ContainsFunc(s.Users, inStack)) {
 		entries["hooks of "+name] = fmt.Sprint(service.ID, ".", service.SpecVersion)
 	}
 	return entries
@@ -70,7 +73,10 @@ func reasonFor(v state.View, s *state.VolumeSet, entries map[string]string) (rea
 			reason = "before " + service + " ran " + image
 		}
 	}
-	if reason == "" || v.Level() < FinalLevel || !hasSnapshots(s) || cannotSnapshot(v, s) != "" {
+	if reason == "" || v.Level() < FinalLevel {
+		return ""
+	}
+	if !hasSnapshots(s) || cannotSnapshot(v, s) != "" {
 		return ""
 	}
 	return reason
@@ -79,7 +85,10 @@ func reasonFor(v state.View, s *state.VolumeSet, entries map[string]string) (rea
 // AwaitsSnapshot reports whether the tasks of a service's present spec have to wait for a snapshot of a set. mounts
 // says whether they mount it.
 func AwaitsSnapshot(v state.View, s *state.VolumeSet, service *state.Service, mounts bool) bool {
-	return reasonFor(v, s, exposure(v, s, service, mounts)) != "" || slices.ContainsFunc(s.Requests,
+	if reasonFor(v, s, exposure(v, s, service, mounts)) != "" {
+		return true
+	}
+	return slices.ContainsFunc(s.Requests,
 		func(q state.SnapshotRequest) bool { return q.Pending() && q.Service == service.Spec.Name })
 }
 
@@ -95,7 +104,8 @@ func (p *Planner) guard(s *state.VolumeSet) {
 	users, current := p.services(s), map[string]string{}
 	for _, service := range p.View.Services() {
 		mounts := slices.Contains(users, service)
-		if service.PendingDelete || !mounts && service.PreStart == nil {
+		mayAffectSet := mounts || service.PreStart != nil
+		if service.PendingDelete || !mayAffectSet {
 			continue
 		}
 		entries := exposure(p.View, s, service, mounts)

@@ -36,7 +36,10 @@ func (p *Planner) keptVolumes(n *state.Node, slot state.VolumeUser) (names []str
 	for _, path := range n.Paths {
 		ofSlot := path.KeptFor(&service.Spec) && path.Slot == slot.Slot
 		movable := state.IsKept(path.Volume) && n.Volume(path.Volume) != nil
-		if ofSlot && movable && !path.Unused && p.View.VolumeSetOf(path.Volume) == nil {
+		if !ofSlot || !movable {
+			continue
+		}
+		if !path.Unused && p.View.VolumeSetOf(path.Volume) == nil {
 			names = append(names, path.Volume)
 		}
 	}
@@ -97,7 +100,7 @@ func (p *Planner) followTask(s *state.VolumeSet) {
 	}
 	holder := p.View.Node(s.Holder)
 	target, stays := p.otherData(s, services[0])
-	if stays || target == "" && !drained(holder) {
+	if stays || (target == "" && !drained(holder)) {
 		return
 	}
 	p.plan.Tasks = true // one that ends may make room
@@ -111,7 +114,7 @@ func (p *Planner) followTask(s *state.VolumeSet) {
 		if target != "" && n.ID != target {
 			continue
 		}
-		no := cmp.Or(p.cannotHold(s, n, true), p.resting(s, n.ID, retryDrain))
+		no := cmp.Or(p.cannotHold(s, n), p.resting(s, n.ID, retryDrain))
 		if no == "" {
 			p.begin(s, state.ChangeMove, n.ID)
 			p.leaving[s.Holder] = n.ID
@@ -174,18 +177,25 @@ func (p *Planner) namedVolumes(s *state.VolumeSet, service *state.Service) []str
 func (p *Planner) otherData(s *state.VolumeSet, service *state.Service) (movedTo string, stays bool) {
 	holder := p.View.Node(s.Holder)
 	for _, name := range p.namedVolumes(s, service) {
-		if set := p.View.VolumeSetOf(name); set != nil && set.Holder != s.Holder {
+		set := p.View.VolumeSetOf(name)
+		if set != nil && set.Holder != s.Holder {
 			return set.Holder, false
-		} else if v := holder.Volume(name); set != nil || v != nil && !v.Unchanged {
+		}
+		v := holder.Volume(name)
+		hasData := v != nil && !v.Unchanged
+		if set != nil || hasData {
 			return "", true
 		}
 	}
 	for _, o := range p.View.VolumeSets() {
 		sameSlot := o.ID != s.ID && o.MovesWith(&state.Task{ServiceName: service.Spec.Name, Slot: s.Users[0].Slot})
-		if sameSlot && o.Change != nil {
+		if !sameSlot {
+			continue
+		}
+		if o.Change != nil {
 			return "", true
 		}
-		if sameSlot && o.Holder != s.Holder && o.Last != nil && o.Last.From == s.Holder {
+		if o.Holder != s.Holder && o.Last != nil && o.Last.From == s.Holder {
 			return o.Holder, false
 		}
 	}
@@ -201,7 +211,10 @@ func (p *Planner) sharersNode(s *state.VolumeSet, service *state.Service) string
 	for _, name := range named {
 		for _, at := range p.places[name] {
 			n := p.View.Node(at.node)
-			if n != nil && n.ID != s.Holder && state.SharesVolumes(&at.service.Spec) && p.cannotRun(s, n, false) == "" {
+			if n == nil || n.ID == s.Holder {
+				continue
+			}
+			if state.SharesVolumes(&at.service.Spec) && p.cannotRun(s, n, ignoreRoom) == "" {
 				return n.ID
 			}
 		}

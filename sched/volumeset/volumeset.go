@@ -59,9 +59,8 @@ type Plan struct {
 // Plan returns the next step for every set, and the sets to create.
 func (p *Planner) Plan() Plan {
 	sets := p.View.VolumeSets()
-	due := len(sets) > 0 || slices.ContainsFunc(p.View.Services(), asks) ||
-		slices.ContainsFunc(p.View.Nodes(), hasKeptToMove) || p.storeID() != ""
-	if p.View.Level() < Level || !due {
+	hasWork := len(sets) > 0 || p.mayNeedSet()
+	if p.View.Level() < Level || !hasWork {
 		return Plan{}
 	}
 	p.findPlaces()
@@ -81,10 +80,10 @@ func (p *Planner) Plan() Plan {
 			p.plan.Batches = append(p.plan.Batches, ops)
 		}
 	}
+	hasSet := func(volume string) bool { return p.View.VolumeSetOf(volume) != nil }
 	for _, name := range slices.Sorted(maps.Keys(p.places)) {
 		for _, at := range p.places[name] {
-			if !asks(at.service) || taken[name] ||
-				slices.ContainsFunc(at.volumes, func(v string) bool { return p.View.VolumeSetOf(v) != nil }) {
+			if !asks(at.service) || taken[name] || slices.ContainsFunc(at.volumes, hasSet) {
 				continue
 			}
 			holder := p.holderOf(at)
@@ -101,6 +100,13 @@ func (p *Planner) Plan() Plan {
 	p.planBackups(taken)
 	p.planUnnamed()
 	return p.plan
+}
+
+// mayNeedSet reports whether a service, a drained node or the swarm's backup may call for a new set.
+func (p *Planner) mayNeedSet() bool {
+	return slices.ContainsFunc(p.View.Services(), asks) ||
+		slices.ContainsFunc(p.View.Nodes(), hasKeptToMove) ||
+		p.storeID() != ""
 }
 
 // step brings a set up to date. It returns the changes of other objects that belong to this.
@@ -126,9 +132,13 @@ func (p *Planner) step(s *state.VolumeSet, taken map[string]bool) (others []stat
 	released := p.adjustPolicy(s)
 	holder := p.View.Node(s.Holder)
 	// While the volumes are not whole, no copy can be made, and the existing ones count all the more.
-	whole := holder.Answers() && !s.Behind() && (s.Arriving || hasAll(holder, s.Volumes))
-	if len(s.Volumes) == 0 || holder == nil && !s.Arriving && len(s.Places()) == 0 ||
-		released && whole && !s.Arriving && len(s.Former) == 0 && (hasSnapshots(s) || len(s.Keepers) > 0) {
+	hasVolumes := s.Arriving || hasAll(holder, s.Volumes)
+	whole := holder.Answers() && !s.Behind() && hasVolumes
+	isBeyondRecovery := holder == nil && !s.Arriving && len(s.Places()) == 0
+	isSettled := whole && !s.Arriving && len(s.Former) == 0
+	hasCopies := hasSnapshots(s) || len(s.Keepers) > 0
+	dropsCopies := released && isSettled && hasCopies
+	if len(s.Volumes) == 0 || isBeyondRecovery || dropsCopies {
 		dissolve(s)
 		return others
 	}
@@ -174,7 +184,10 @@ func (p *Planner) forgetGone(s *state.VolumeSet) {
 	s.Former = slices.DeleteFunc(s.Former, func(f state.FormerHolder) bool { return p.View.Node(f.Node) == nil })
 	s.Forks = slices.DeleteFunc(s.Forks, func(f state.Fork) bool {
 		n := p.View.Node(f.Node)
-		return n == nil || n.Volume(f.Volume) == nil && p.due(f.Time.Add(linger))
+		if n == nil {
+			return true
+		}
+		return n.Volume(f.Volume) == nil && p.due(f.Time.Add(linger))
 	})
 }
 
@@ -185,7 +198,7 @@ func keepFormer(s *state.VolumeSet) {
 	}
 }
 
-// dissolve ends a set whose volumes are gone or need no copies. The nodes delete its snapshots; those outside stay.
+// dissolve ends a set whose volumes are gone or need no copies. The nodes delete its snapshots; off-site ones stay.
 func dissolve(s *state.VolumeSet) {
 	retired := slices.Concat(s.Retired, s.Keepers, []string{s.Holder})
 	slices.Sort(retired)
@@ -197,9 +210,17 @@ func dissolve(s *state.VolumeSet) {
 
 // over reports whether nothing is left that a set has to remember.
 func (p *Planner) over(s *state.VolumeSet) bool {
-	return !s.Policy.Active() && s.Change == nil && !s.Arriving && !hasSnapshots(s) &&
-		len(s.Keepers)+len(s.Retired)+len(s.Former)+len(s.Forks) == 0 &&
-		(s.Last == nil || p.due(s.Last.Since.Add(linger))) && !p.awaited(s)
+	isChanging := s.Change != nil || s.Arriving
+	if s.Policy.Active() || isChanging || hasSnapshots(s) {
+		return false
+	}
+	if len(s.Keepers)+len(s.Retired)+len(s.Former)+len(s.Forks) > 0 {
+		return false
+	}
+	if s.Last != nil && !p.due(s.Last.Since.Add(linger)) {
+		return false
+	}
+	return !p.awaited(s)
 }
 
 func hasSnapshots(s *state.VolumeSet) bool {
