@@ -97,7 +97,7 @@ func (d directory) call(ctx context.Context, f func() error) error {
 	go func() {
 		defer d.mounted.leave()
 		if _, err := os.Stat(d.root); err != nil {
-			done <- fmt.Errorf("the outside directory must exist: %v", err) // not to be taken for a missing object
+			done <- fmt.Errorf("the off-site directory must exist: %v", err) // not to be taken for a missing object
 			return
 		}
 		done <- f()
@@ -223,7 +223,7 @@ func (d ownDisk) get(ctx context.Context, name string, offset, length int64) ([]
 }
 
 // ErrReadOnly is the error of each change in a store that ReadOnly describes.
-var ErrReadOnly = errors.New("this swarm was restored from a backup, and only reads its outside stores: unless this " +
+var ErrReadOnly = errors.New("this swarm was restored from a backup, and only reads its off-site stores: unless this " +
 	"is a drill, run `meshswarm swarm take-over`")
 
 // readOnly is a backend that refuses changes.

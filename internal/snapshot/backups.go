@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// An outside store also keeps backups of swarms. They are encrypted already, with a key that the store's file lacks.
+// An off-site store also keeps backups of swarms. They are encrypted already, with a key that the store's file lacks.
 
 // keepBackups is their retention: a mistake may be noticed only after further backups.
 var keepBackups = Keep{Last: 5, Daily: 7}
@@ -18,7 +18,7 @@ var keepBackups = Keep{Last: 5, Daily: 7}
 // maxBackup limits the size of a backup, which is sent and read in one request.
 const maxBackup = 1 << 30
 
-// Backup is a backup of a swarm in an outside store.
+// Backup is a backup of a swarm in an off-site store.
 type Backup struct {
 	// ID is the millisecond of Time, as a decimal number.
 	ID   string

@@ -13,7 +13,7 @@ import (
 
 func TestBackups(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()
-	o := outsideIn(t, dir)
+	o := offSiteIn(t, dir)
 	check(t, o.PutBackup(ctx, "other", noon.Add(-time.Hour), []byte("of another swarm")))
 	for i := range 8 { // the clock runs backwards
 		check(t, o.PutBackup(ctx, "swarm", noon.Add(-time.Duration(i)*time.Second), fmt.Append(nil, "backup ", i)))
@@ -87,7 +87,7 @@ func (b counted) list(ctx context.Context, prefix string) (map[string]int64, err
 
 // The daily copy of an unchanged volume makes few requests, even if all its packs are due for their check.
 func TestIdleRequests(t *testing.T) {
-	holder, o := newDir(t), outsideIn(t, t.TempDir())
+	holder, o := newDir(t), offSiteIn(t, t.TempDir())
 	requests := make(chan struct{}, 1<<16)
 	o.backend = counted{o.backend, requests}
 	r, seeds := o.Open("set"), []uint64{}
@@ -100,7 +100,7 @@ func TestIdleRequests(t *testing.T) {
 		send(noon, false)
 	}
 	before := len(requests)
-	send(noon.Add(scrubPeriodOutside), true)
+	send(noon.Add(scrubPeriodOffSite), true)
 	if n := len(requests) - before; n > 30 {
 		t.Errorf("%d requests", n)
 	}

@@ -72,13 +72,14 @@ func passBlock(_ Hash, frame []byte) (block, error) { return block{frame: frame}
 
 func decompress(h Hash, frame, dst []byte) (block, error) {
 	data, err := decompressor().DecodeAll(frame, dst)
-	if err != nil || len(data) == 0 || len(data) > BlockSize || sha256.Sum256(data) != h {
+	hasValidSize := len(data) > 0 && len(data) <= BlockSize
+	if err != nil || !hasValidSize || sha256.Sum256(data) != h {
 		return block{}, damaged("block %x does not match its hash", h[:8])
 	}
 	return block{data, frame}, nil
 }
 
-// sealer encrypts what goes outside. Its zero value leaves everything as it is.
+// sealer encrypts what goes off-site. Its zero value leaves everything as it is.
 type sealer struct{ aead cipher.AEAD }
 
 // blocksOf is the name to which the blocks of a pack are bound. It differs from that of the table, because users choose

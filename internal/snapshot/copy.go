@@ -22,7 +22,7 @@ func Copy(ctx context.Context, dst *Repository, src Source, id string) (sent int
 	}
 	defer done()
 	return dst.receive(ctx, h, read, func(newest *Header) error {
-		if dst.outside() && newest.Epoch > h.Epoch {
+		if dst.isOffSite() && newest.Epoch > h.Epoch {
 			return fmt.Errorf("epoch %d: %w (epoch %d)", h.Epoch, ErrSuperseded, newest.Epoch)
 		}
 		return nil
@@ -43,7 +43,7 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 	if err != nil {
 		return 0, err
 	}
-	if r.outside() && newest.Epoch < h.Epoch {
+	if r.isOffSite() && newest.Epoch < h.Epoch {
 		if err := r.inherit(ctx, newest.Epoch, h, fetch); err != nil {
 			return 0, err
 		}
@@ -52,7 +52,7 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 	if err != nil {
 		return 0, err
 	}
-	in := receiver{packer: packer{store: store, fits: r.fits}, fetch: fetch, local: !r.outside()}
+	in := receiver{packer: packer{store: store, fits: r.fits}, fetch: fetch, local: !r.isOffSite()}
 	var lacking []Hash
 	manifest := func(hashes []Hash, _ opener) ([]block, error) { return in.manifest(ctx, hashes) }
 	err = walk(h, manifest, func(it item) (err error) {
@@ -86,7 +86,7 @@ func (r *Repository) receive(ctx context.Context, h *Header, fetch readFunc, adm
 	return in.sent, r.writeHeader(ctx, h)
 }
 
-// inherit gives a new epoch outside its own copies of the last epoch's packs that have blocks of h. The store makes
+// inherit gives a new off-site epoch its own copies of the last epoch's packs that have blocks of h. The store makes
 // them itself. Where it cannot, or the former holder has just removed a pack, the blocks are sent like any others.
 func (r *Repository) inherit(ctx context.Context, last uint64, h *Header, fetch readFunc) error {
 	old, err := r.store(ctx, last)

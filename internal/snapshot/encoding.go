@@ -47,7 +47,9 @@ type recordWriter struct {
 func (w *recordWriter) record(tag byte, body, more []byte) error {
 	w.head = w.head[:0]
 	if !w.begun {
-		w.begun, w.sum, w.head = true, 0, append(append(w.head, w.magic...), Version)
+		w.begun = true
+		w.sum = 0
+		w.head = append(append(w.head, w.magic...), Version)
 	}
 	w.head = binary.AppendUvarint(append(w.head, tag), uint64(len(body)+len(more)))
 	for _, part := range [][]byte{w.head, body, more} {

@@ -19,7 +19,7 @@ func TestGolden(t *testing.T) {
 func TestFormat1(t *testing.T) {
 	dir, err := filepath.Abs("testdata/format1")
 	check(t, err)
-	for _, r := range []*Repository{OpenDir(dir+"/node", "set"), outsideIn(t, dir+"/outside").Open("set")} {
+	for _, r := range []*Repository{OpenDir(dir+"/node", "set"), offSiteIn(t, dir+"/outside").Open("set")} {
 		all := ids(t, r)
 		if len(all) != 1 {
 			t.Fatalf("found the snapshots %v", all)

@@ -29,7 +29,9 @@ func ParseKeep(text string) (Keep, error) {
 			name, value = "last", name
 		}
 		n, err := strconv.Atoi(value)
-		if counts[name] == nil || *counts[name] != 0 || err != nil || n < 1 || n > 1000 {
+		isUnsetRule := counts[name] != nil && *counts[name] == 0
+		isValidCount := err == nil && n >= 1 && n <= 1000
+		if !isUnsetRule || !isValidCount {
 			return Keep{}, fmt.Errorf("%q is not a retention: give last, hourly, daily, weekly or monthly once each, "+
 				"with a number from 1 to 1000, as in %s", text, DefaultKeep)
 		}
@@ -38,7 +40,7 @@ func ParseKeep(text string) (Keep, error) {
 	return k, nil
 }
 
-// formerEpochs limits how many former holders' last snapshots are retained: outside, each takes a whole copy's space.
+// formerEpochs limits how many former holders' last snapshots are retained: off-site, each takes a whole copy's space.
 const formerEpochs = 8
 
 // withReason limits how many snapshots are retained for their Reason, besides those that are Kept.
@@ -62,7 +64,8 @@ func (k Keep) retained(headers []Header, now time.Time) map[string]bool {
 		if h.Reason != "" && !h.Kept {
 			automatic++
 		}
-		if h.Kept || h.Reason != "" && automatic <= withReason {
+		isRecentWithReason := h.Reason != "" && automatic <= withReason
+		if h.Kept || isRecentWithReason {
 			ids[h.ID] = true
 		}
 	}
@@ -113,7 +116,7 @@ func (r Retention) Wants(own, offered []Header) (wanted []Header) {
 		return slices.ContainsFunc(own[:len(own)-1], func(o Header) bool { return before[o.ID] && !after[o.ID] })
 	}
 	for _, h := range offered {
-		if slices.Contains(r.Spared, h.ID) || withAll[h.ID] && !displaces(h) {
+		if slices.Contains(r.Spared, h.ID) || (withAll[h.ID] && !displaces(h)) {
 			wanted = append(wanted, h)
 		}
 	}

@@ -127,7 +127,8 @@ func (c *chunker) Write(p []byte) (int, error) {
 	for _, b := range p {
 		c.buf = append(c.buf, b)
 		c.sum = c.sum<<1 + (uint64(b)+1)*0x9e3779b97f4a7c15
-		if len(c.buf) >= 2048 && c.sum>>51 == 0 || len(c.buf) == BlockSize {
+		atBoundary := len(c.buf) >= 2048 && c.sum>>51 == 0
+		if atBoundary || len(c.buf) == BlockSize {
 			if err := c.flush(); err != nil {
 				return 0, err
 			}

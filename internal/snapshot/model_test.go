@@ -190,7 +190,7 @@ func ids(t testing.TB, src Source) (all []string) {
 
 func newDir(t testing.TB) *Repository { return OpenDir(t.TempDir(), "set") }
 
-func outsideIn(t testing.TB, dir string) *OffSite {
+func offSiteIn(t testing.TB, dir string) *OffSite {
 	t.Helper()
 	o, err := ParseOffSite([]byte(snapshottest.Key + "directory=" + dir))
 	check(t, err)

@@ -49,8 +49,8 @@ func ReadOffSite(path string) (_ *OffSite, file []byte, _ error) {
 	return o, file, nil
 }
 
-// ParseOffSite reads the file that describes an outside store: lines of NAME=VALUE, as docs/guides/backups.md has them.
-// It does no IO, and its errors repeat nothing of the file.
+// ParseOffSite reads the file that describes an off-site store: lines of NAME=VALUE, as docs/guides/backups.md has
+// them. It does no IO, and its errors repeat nothing of the file.
 func ParseOffSite(file []byte) (*OffSite, error) {
 	file, onlyReads := bytes.CutSuffix(file, []byte(readOnlyLine))
 	settings, err := parseSettings(file)

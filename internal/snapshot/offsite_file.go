@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-var outsideSettings = []string{"key", "directory", "endpoint", "bucket", "prefix", "region", "access-key-id",
+var offSiteSettings = []string{"key", "directory", "endpoint", "bucket", "prefix", "region", "access-key-id",
 	"secret-access-key"}
 
 // ErrKey is the error for a store's file without a valid key. It does not advise making one: the user may be in the
@@ -38,9 +38,9 @@ func parseSettings(file []byte) (map[string]string, error) {
 		}
 		name, value, isPair := strings.Cut(exported.ReplaceAllString(line, ""), "=")
 		name = strings.TrimSpace(name)
-		if !isPair || !slices.Contains(outsideSettings, name) {
+		if !isPair || !slices.Contains(offSiteSettings, name) {
 			return nil, fmt.Errorf("line %d is not NAME=VALUE with one of the names %s", i+1,
-				strings.Join(outsideSettings, ", "))
+				strings.Join(offSiteSettings, ", "))
 		}
 		if set[name] != "" {
 			return nil, fmt.Errorf("line %d sets %s again", i+1, name)

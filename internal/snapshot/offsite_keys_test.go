@@ -24,7 +24,7 @@ func upload(t *testing.T, granted []byte, set string, m *model) Header {
 // TestOwnKeys: a holder's key opens only its own set, while the user's opens all, also those of earlier releases.
 func TestOwnKeys(t *testing.T) {
 	dir := t.TempDir()
-	user, file := outsideIn(t, dir), []byte(snapshottest.Key+"directory="+dir)
+	user, file := offSiteIn(t, dir), []byte(snapshottest.Key+"directory="+dir)
 	grants := map[string][]byte{
 		"a": user.Grant("a", OwnKey), "b": user.Grant("b", OwnKey), "old": user.Grant("old", SharedKey),
 	}
@@ -69,7 +69,7 @@ func TestOwnKeys(t *testing.T) {
 }
 
 func TestSnapshotInTheNameOfAnotherSet(t *testing.T) {
-	user := outsideIn(t, t.TempDir())
+	user := offSiteIn(t, t.TempDir())
 	real := upload(t, user.Grant("a", OwnKey), "a", database(1))
 	upload(t, user.Grant("b", OwnKey), "a", database(2))
 	headers, unreadable, err := user.Snapshots(t.Context())
@@ -79,7 +79,7 @@ func TestSnapshotInTheNameOfAnotherSet(t *testing.T) {
 }
 
 func TestReadOnlyGrant(t *testing.T) {
-	user := outsideIn(t, t.TempDir())
+	user := offSiteIn(t, t.TempDir())
 	h := upload(t, user.Grant("a", OwnKey), "a", database(1))
 	r, err := OpenGrant(ReadOnly(user.Grant("a", OwnKey)), "a")
 	check(t, err)

@@ -43,16 +43,16 @@ func TestS3(t *testing.T) {
 		check(t, err)
 		return o
 	}
-	holder, outside := OpenDir(t.TempDir(), "private-set"), open("", "").Open("private-set")
+	holder, offSite := OpenDir(t.TempDir(), "private-set"), open("", "").Open("private-set")
 	var h Header
 	for _, m := range []*model{database(1, 2, 3, 4), database(1, 5)} {
 		h = header(1, noon)
 		h.Services = []string{"private-service"}
 		h = commit(t, holder, m, h)
-		copyTo(t, outside, holder, h.ID)
+		copyTo(t, offSite, holder, h.ID)
 	}
-	check(t, outside.Prune(t.Context(), Retention{Epoch: 1, Now: noon}))
-	if size := packBytes(t, outside); size > 3*BlockSize {
+	check(t, offSite.Prune(t.Context(), Retention{Epoch: 1, Now: noon}))
+	if size := packBytes(t, offSite); size > 3*BlockSize {
 		t.Errorf("pruning has left %d bytes", size)
 	}
 
@@ -137,7 +137,7 @@ func TestS3Failures(t *testing.T) {
 
 // TestFormerHolderOutside: a former holder that goes on pruning takes nothing from its successor, and is then refused.
 func TestFormerHolderOutside(t *testing.T) {
-	o, old, successor := outsideIn(t, t.TempDir()), newDir(t), newDir(t)
+	o, old, successor := offSiteIn(t, t.TempDir()), newDir(t), newDir(t)
 	former := o.Open("set")
 	copyTo(t, former, old, commit(t, old, database(1, 2), header(1, noon)).ID)
 	last := commit(t, old, database(3), header(1, noon))
@@ -158,7 +158,7 @@ func TestFormerHolderOutside(t *testing.T) {
 	check(t, r.Prune(t.Context(), Retention{Epoch: 2, Now: noon}))
 	wantRestored(t, r, last.ID, database(3))
 	check(t, r.backend.remove(t.Context(), r.headerName(last.ID))) // as after many more holders
-	check(t, r.Prune(t.Context(), Retention{Epoch: 2, Now: noon.Add(scrubPeriodOutside)}))
+	check(t, r.Prune(t.Context(), Retention{Epoch: 2, Now: noon.Add(scrubPeriodOffSite)}))
 	if size := packBytes(t, r); size > 3*BlockSize {
 		t.Errorf("%d bytes are left for two blocks", size)
 	}
@@ -173,7 +173,7 @@ func TestSuccessorSendsChanges(t *testing.T) {
 	h := commit(t, successor, m, header(2, noon))
 	for allowed := range int32(5) { // two clones, a pack and the header
 		dir := t.TempDir()
-		o := outsideIn(t, dir)
+		o := offSiteIn(t, dir)
 		for _, b := range before {
 			copyTo(t, o.Open("set"), old, b.ID)
 		}
@@ -205,7 +205,7 @@ type unlinked struct{ backend }
 func (unlinked) clone(context.Context, string, string) error { return errors.ErrUnsupported }
 
 func TestSuccessorWithoutClones(t *testing.T) {
-	r, holder := outsideIn(t, t.TempDir()).Open("set"), newDir(t)
+	r, holder := offSiteIn(t, t.TempDir()).Open("set"), newDir(t)
 	r.backend = unlinked{r.backend}
 	for epoch := range uint64(2) {
 		h := commit(t, holder, database(1), header(epoch, noon))
@@ -214,9 +214,9 @@ func TestSuccessorWithoutClones(t *testing.T) {
 	}
 }
 
-// TestSecondWriterOutside: a holder of the same epoch, as in a copy of the swarm, sweeps while a copy is under way.
-func TestSecondWriterOutside(t *testing.T) {
-	o, holder := outsideIn(t, t.TempDir()), newDir(t)
+// TestSecondWriterOffSite: a holder of the same epoch, as in a copy of the swarm, sweeps while a copy is under way.
+func TestSecondWriterOffSite(t *testing.T) {
+	o, holder := offSiteIn(t, t.TempDir()), newDir(t)
 	r, other := o.Open("set"), o.Open("set")
 	first := commit(t, holder, database(1), header(1, noon))
 	copyTo(t, r, holder, first.ID)
@@ -236,7 +236,7 @@ func TestSecondWriterOutside(t *testing.T) {
 // TestSwappedObjects: no object is taken for another one, and equal content does not look equal.
 func TestSwappedObjects(t *testing.T) {
 	dir, holder := t.TempDir(), newDir(t)
-	o := outsideIn(t, dir)
+	o := offSiteIn(t, dir)
 	r := o.Open("set")
 	a, b := commit(t, holder, database(1), header(1, noon)), commit(t, holder, database(2), header(1, noon))
 	copyTo(t, r, holder, a.ID)
@@ -275,7 +275,7 @@ func TestSwappedObjects(t *testing.T) {
 func TestOtherFilesStay(t *testing.T) {
 	dir, holder := t.TempDir(), newDir(t)
 	h := commit(t, holder, database(1), header(1, noon))
-	copyTo(t, outsideIn(t, dir).Open("set"), holder, h.ID)
+	copyTo(t, offSiteIn(t, dir).Open("set"), holder, h.ID)
 	files := map[string]bool{dir + "/snapshots/.profile": true, dir + "/snapshots/." + h.ID + ".123": false}
 	for name := range files {
 		check(t, errors.Join(os.WriteFile(name, nil, 0o600), os.Chtimes(name, time.Unix(1, 0), time.Unix(1, 0))))
@@ -288,7 +288,7 @@ func TestOtherFilesStay(t *testing.T) {
 	if _, _, err := wrong.Snapshots(t.Context()); !strings.Contains(fmt.Sprint(err), "the key fits none") {
 		t.Errorf("a wrong key: %v", err)
 	}
-	wantRestored(t, outsideIn(t, dir).Open("set"), h.ID, database(1))
+	wantRestored(t, offSiteIn(t, dir).Open("set"), h.ID, database(1))
 	for name, stays := range files {
 		if _, err := os.Stat(name); (err == nil) != stays {
 			t.Errorf("%s: %v", name, err)
@@ -350,10 +350,10 @@ func TestS3StallsMidway(t *testing.T) {
 	}
 }
 
-func TestOutsideDirectoryMustExist(t *testing.T) {
+func TestOffSiteDirectoryMustExist(t *testing.T) {
 	holder, dir := newDir(t), filepath.Join(t.TempDir(), "unmounted")
 	h := commit(t, holder, database(1), header(1, noon))
-	_, err := Copy(t.Context(), outsideIn(t, dir).Open("set"), holder, h.ID)
+	_, err := Copy(t.Context(), offSiteIn(t, dir).Open("set"), holder, h.ID)
 	if _, created := os.Stat(dir); !strings.Contains(fmt.Sprint(err), "must exist") || created == nil {
 		t.Errorf("got %v, and the directory: %v", err, created)
 	}

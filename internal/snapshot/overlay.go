@@ -80,13 +80,18 @@ func (o *overlay) pending() (bool, error) {
 		}
 		c := o.queue[0]
 		data, err := c.data()
-		if err != nil || len(data) > 0 && (c.lsn() < o.lsn || c.lsn() > 1<<63) {
+		if err != nil {
 			return false, ShortWAL{o.valid}
 		}
 		if len(data) > 0 {
+			if c.lsn() < o.lsn || c.lsn() > 1<<63 {
+				return false, ShortWAL{o.valid}
+			}
 			o.data, o.lsn = data, c.lsn()
 		}
-		o.queue, o.next, o.valid = o.queue[1:], o.next+1, c.end()
+		o.queue = o.queue[1:]
+		o.next++
+		o.valid = c.end()
 	}
 	return len(o.data) > 0, nil
 }
@@ -137,8 +142,11 @@ func (o *overlay) addBefore(path string) error {
 			return err
 		}
 		o.patching = false
-		if more, err := o.pending(); !more || path != "" && ComparePaths(o.segment(), path) >= 0 {
+		if more, err := o.pending(); !more {
 			return err
+		}
+		if path != "" && ComparePaths(o.segment(), path) >= 0 {
+			return nil
 		}
 		if o.like.Type != File {
 			return damaged("the snapshot has no database in %.200q", o.start.Dir)

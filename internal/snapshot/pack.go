@@ -223,6 +223,11 @@ func missingBlock(h Hash) error {
 	return missingError{damaged("block %x is missing or does not match its hash", h[:8]), h}
 }
 
+// isNear reports whether a later row is close enough to be read together with r.
+func (r row) isNear(next row) bool {
+	return next.pack == r.pack && next.offset <= r.offset+r.length+BlockSize/2
+}
+
 // runs sorts rows, and groups those that are near each other in one pack.
 func runs(rows []row) (all [][]row) {
 	slices.SortFunc(rows, func(a, b row) int {
@@ -230,9 +235,11 @@ func runs(rows []row) (all [][]row) {
 	})
 	start := 0
 	for i, r := range rows {
-		if next := i + 1; next == len(rows) || rows[next].pack != r.pack ||
-			rows[next].offset > r.offset+r.length+BlockSize/2 || r.offset-rows[start].offset > 1<<20 {
-			all, start = append(all, rows[start:next]), next
+		next := i + 1
+		isLong := r.offset-rows[start].offset > 1<<20
+		if next == len(rows) || !r.isNear(rows[next]) || isLong {
+			all = append(all, rows[start:next])
+			start = next
 		}
 	}
 	return all

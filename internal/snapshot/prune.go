@@ -16,7 +16,7 @@ import (
 // Each pack is read and verified about once in this time. Providers charge for what is read from a bucket.
 const (
 	scrubPeriod        = 24 * time.Hour
-	scrubPeriodOutside = 30 * 24 * time.Hour
+	scrubPeriodOffSite = 30 * 24 * time.Hour
 )
 
 // idlePacks is how many packs a Prune verifies at most if nothing has changed.
@@ -47,11 +47,16 @@ type pruneState struct {
 	damaged string
 }
 
-// mended reports whether the damage that the last sweep has found is gone.
-func (s *pruneState) mended(store *blockStore, kept []Header) bool {
+// repaired reports whether the damage that the last sweep has found is gone.
+func (s *pruneState) repaired(store *blockStore, kept []Header) bool {
+	if s.damage == nil {
+		return false
+	}
+	if h, _ := findHeader(kept, s.damaged); h == nil {
+		return true
+	}
 	missing, ok := errors.AsType[missingError](s.damage)
-	h, _ := findHeader(kept, s.damaged)
-	return s.damage != nil && (h == nil || ok && store.index.has(missing.hash))
+	return ok && store.index.has(missing.hash)
 }
 
 // Prune removes the snapshots that are not retained, and verifies a share of the packs that depends on the time since
@@ -69,7 +74,7 @@ func (r *Repository) Prune(ctx context.Context, keep Retention) error {
 	if err != nil {
 		return err
 	}
-	if r.outside() && len(headers) > 0 && headers[0].Epoch > keep.Epoch {
+	if r.isOffSite() && len(headers) > 0 && headers[0].Epoch > keep.Epoch {
 		return fmt.Errorf("epoch %d: %w (epoch %d)", keep.Epoch, ErrSuperseded, headers[0].Epoch)
 	}
 	if len(unreadable) > 0 {
@@ -87,8 +92,8 @@ func (r *Repository) Prune(ctx context.Context, keep Retention) error {
 		return err
 	}
 	period, state := scrubPeriod, &r.pruned
-	if r.outside() {
-		period = scrubPeriodOutside
+	if r.isOffSite() {
+		period = scrubPeriodOffSite
 	}
 	share := float64(keep.Now.Sub(cmp.Or(state.last, keep.Now))) / float64(period)
 	state.last = keep.Now
@@ -100,11 +105,16 @@ func (r *Repository) Prune(ctx context.Context, keep Retention) error {
 	packs, size := store.index.list()
 	grown := size > state.size+state.size/4 || len(packs) > state.packs+64
 	harmed := unread(packs) > state.unread || slices.ContainsFunc(packs, func(p pack) bool { return p.damaged })
-	if !store.full.Swap(false) && !dropped && !grown && !harmed && !state.mended(store, kept) &&
-		(keep.Idle || keep.Now.Sub(state.swept) < period/24) {
-		return state.damage
+	wasFull := store.full.Swap(false)
+	needsSpace := wasFull || dropped || grown
+	isDue := !keep.Idle && keep.Now.Sub(state.swept) >= period/24
+	if needsSpace || harmed || isDue {
+		return r.sweep(ctx, store, kept, keep)
 	}
-	return r.sweep(ctx, store, kept, keep)
+	if state.repaired(store, kept) { // only a sweep clears the damage
+		return r.sweep(ctx, store, kept, keep)
+	}
+	return state.damage
 }
 
 // removeHeaders returns the headers that stay, and whether one of the others was dropped.
@@ -114,7 +124,8 @@ func (r *Repository) removeHeaders(
 	drops := func(h Header) bool { return h.ID != headers[0].ID && slices.Contains(keep.Dropped, h.ID) }
 	retained := keep.Keep.retained(slices.DeleteFunc(slices.Clone(headers), drops), keep.Now)
 	for _, h := range headers {
-		if retained[h.ID] || slices.Contains(keep.Spared, h.ID) && !drops(h) {
+		isSpared := slices.Contains(keep.Spared, h.ID) && !drops(h)
+		if retained[h.ID] || isSpared {
 			kept = append(kept, h)
 		} else if err := r.backend.remove(ctx, r.headerName(h.ID)); err != nil {
 			return nil, false, err
@@ -176,7 +187,7 @@ func (r *Repository) dropUnused(ctx context.Context, store *blockStore, epoch ui
 func (r *Repository) sweep(ctx context.Context, store *blockStore, kept []Header, keep Retention) error {
 	kept = append(kept, r.beingRead(keep.Now)...)
 	waste := 0.25
-	if r.outside() {
+	if r.isOffSite() {
 		waste = 0.5 // so rewriting sends no more than has changed
 		if err := r.removeEpochs(ctx, kept, keep.Epoch); err != nil {
 			return err
@@ -193,7 +204,8 @@ func (r *Repository) sweep(ctx context.Context, store *blockStore, kept []Header
 		lacking, err := store.mark(&h, store.reader(ctx))
 		if errors.Is(err, ErrDamaged) {
 			// What the rest of this manifest names would be removed, so the damage has to be seen twice.
-			state.broken[h.ID], sure = true, sure && before[h.ID]
+			state.broken[h.ID] = true
+			sure = sure && before[h.ID]
 		} else if err != nil {
 			return err
 		}
@@ -213,7 +225,10 @@ func (r *Repository) sweep(ctx context.Context, store *blockStore, kept []Header
 		return err
 	}
 	packs, size := store.index.list()
-	state.swept, state.size, state.packs, state.unread = keep.Now, size, len(packs), unread(packs)
+	state.swept = keep.Now
+	state.size = size
+	state.packs = len(packs)
+	state.unread = unread(packs)
 	return found
 }
 

@@ -46,10 +46,10 @@ func (b misreading) get(ctx context.Context, name string, offset, length int64) 
 	return data, err
 }
 
-// TestReaderOutsideBesidePrune: the reader follows blocks that a sweep moves, and does not call a removal damage.
-func TestReaderOutsideBesidePrune(t *testing.T) {
+// TestReaderOffSiteBesidePrune: the reader follows blocks that a sweep moves, and does not call a removal damage.
+func TestReaderOffSiteBesidePrune(t *testing.T) {
 	for _, removed := range []bool{false, true} {
-		o, holder := outsideIn(t, t.TempDir()), newDir(t)
+		o, holder := offSiteIn(t, t.TempDir()), newDir(t)
 		writer, reader := o.Open("set"), o.Open("set")
 		var all []string
 		for _, m := range []*model{database(1, 2, 3, 4), database(1), database(5)} {

@@ -92,7 +92,8 @@ func parseHeader(raw []byte) (h Header, err error) {
 	if h.Version > Version {
 		return h, fmt.Errorf("a snapshot has format %d: %w", h.Version, ErrVersion)
 	}
-	if err != nil || h.Version != Version || !ValidID(h.ID) || len(h.Volumes) == 0 {
+	isComplete := h.Version == Version && ValidID(h.ID) && len(h.Volumes) > 0
+	if err != nil || !isComplete {
 		return h, damaged("the header of a snapshot is malformed")
 	}
 	if h.WAL != nil && !h.WAL.valid() {
@@ -108,7 +109,7 @@ type Repository struct {
 	backend backend
 	sealer  sealer
 	set     string
-	// dir is the directory of a repository on a node, and empty outside. There, setDir is the set's part of the names.
+	// dir is the directory of a repository on a node, and empty off-site. There, setDir is the set's part of the names.
 	dir, setDir string
 	space       func(dir string) (free, total uint64)
 
@@ -141,7 +142,7 @@ func (r *Repository) ReadOnly() bool {
 	return is
 }
 
-func (r *Repository) outside() bool { return r.dir == "" }
+func (r *Repository) isOffSite() bool { return r.dir == "" }
 
 // store is cachedStore with a fresh index.
 func (r *Repository) store(ctx context.Context, epoch uint64) (*blockStore, error) {
@@ -161,7 +162,7 @@ func (r *Repository) cachedStore(epoch uint64) *blockStore {
 }
 
 func (r *Repository) packPrefix(epoch uint64) string {
-	if r.outside() {
+	if r.isOffSite() {
 		return "packs/" + r.setDir + strconv.FormatUint(epoch, 10) + "/"
 	}
 	return "packs/"

@@ -23,10 +23,10 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// TestRandomHistory: whatever the passes change, the holder, a keeper and the outside restore the same volumes.
+// TestRandomHistory: whatever the passes change, the holder, a keeper and the off-site store restore the same volumes.
 func TestRandomHistory(t *testing.T) {
 	random, m := rand.New(rand.NewPCG(1, 2)), newModel()
-	holder, keeper, outside := newDir(t), newDir(t), outsideIn(t, t.TempDir()).Open("set")
+	holder, keeper, offSite := newDir(t), newDir(t), offSiteIn(t, t.TempDir()).Open("set")
 	remote, parent := serve(t, keeper), ""
 	for i := range 40 {
 		now := noon.Add(time.Duration(i) * 10 * time.Hour)
@@ -45,8 +45,8 @@ func TestRandomHistory(t *testing.T) {
 		}
 		_, err = remote.Push(t.Context(), holder, h.ID)
 		check(t, err)
-		copyTo(t, outside, remote, h.ID)
-		for _, r := range []*Repository{holder, keeper, outside} {
+		copyTo(t, offSite, remote, h.ID)
+		for _, r := range []*Repository{holder, keeper, offSite} {
 			check(t, r.Prune(t.Context(), Retention{Keep: Keep{Last: 2}, Epoch: 1, Now: now}))
 			wantRestored(t, r, h.ID, m)
 		}
@@ -221,7 +221,7 @@ func TestEveryWriteMayFail(t *testing.T) {
 		return r.Prune(t.Context(), Retention{Spared: all[:1], Epoch: 1, Now: noon})
 	}
 	for allowed := 0; ; allowed++ {
-		o := outsideIn(t, t.TempDir())
+		o := offSiteIn(t, t.TempDir())
 		for _, id := range all[:3] {
 			copyTo(t, o.Open("set"), holder, id)
 		}

@@ -24,7 +24,7 @@ func Restore(ctx context.Context, src Source, id string, names map[string]string
 	if err = walk(h, read, r.take); err == nil {
 		err = r.flush()
 	}
-	if errors.Is(err, ErrDamaged) { // outside, nothing tells the holder of a reader
+	if errors.Is(err, ErrDamaged) { // off-site, nothing tells the holder of a reader
 		headers, failed := src.Snapshots(ctx)
 		if _, gone := findHeader(headers, id); failed == nil && gone != nil {
 			return fmt.Errorf("%w: retention has removed it while it was read; choose one that is kept longer", gone)
@@ -62,7 +62,8 @@ func (r *restorer) take(it item) error {
 	if it.entry != nil && !r.skip {
 		r.bare = !Needs(r.sink, it.entry.Path)
 	}
-	if r.skip || r.bare && it.entry == nil {
+	isUnneededBlock := r.bare && it.entry == nil
+	if r.skip || isUnneededBlock {
 		return nil
 	}
 	r.queue = append(r.queue, it)

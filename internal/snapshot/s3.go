@@ -60,13 +60,13 @@ func newBucket(set map[string]string) (*bucket, error) {
 		}
 	}
 	u, err := url.Parse(set["endpoint"])
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.User != nil || u.RawQuery != "" ||
-		strings.Trim(u.Path, "/") != "" {
+	if err != nil || !isEndpoint(u) {
 		return nil, errors.New("endpoint must be https://HOST[:PORT] or http://HOST[:PORT]")
 	}
 	prefix := strings.Trim(set["prefix"], "/")
-	if !plainPath.MatchString(set["bucket"]) || strings.Contains(set["bucket"], "/") ||
-		prefix != "" && !plainPath.MatchString(prefix) {
+	isValidBucket := plainPath.MatchString(set["bucket"]) && !strings.Contains(set["bucket"], "/")
+	isValidPrefix := prefix == "" || plainPath.MatchString(prefix)
+	if !isValidBucket || !isValidPrefix {
 		return nil, errors.New("bucket and prefix may have letters, digits, '.', '_' and '-', and prefix also '/'")
 	}
 	if prefix != "" {
@@ -91,11 +91,18 @@ func (e *s3Error) Error() string {
 
 func (e *s3Error) Is(target error) bool { return target == fs.ErrNotExist && e.Code == "NoSuchKey" }
 
+// isEndpoint reports whether a URL names an HTTP server, without credentials, a query or a path.
+func isEndpoint(u *url.URL) bool {
+	isHTTP := u.Scheme == "https" || u.Scheme == "http"
+	hasExtras := u.User != nil || u.RawQuery != "" || strings.Trim(u.Path, "/") != ""
+	return isHTTP && u.Host != "" && !hasExtras
+}
+
 // mayPass reports whether a request that has failed may succeed when it is repeated.
 func mayPass(err error) bool {
 	if e, refused := errors.AsType[*s3Error](err); refused {
-		return e.status >= 500 || e.status == http.StatusTooManyRequests || e.status == http.StatusRequestTimeout ||
-			e.Code == "RequestTimeout"
+		timedOut := e.status == http.StatusRequestTimeout || e.Code == "RequestTimeout"
+		return e.status >= 500 || e.status == http.StatusTooManyRequests || timedOut
 	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	return !untrusted
@@ -133,6 +140,7 @@ func (b *bucket) remedy(err error, u *url.URL) (text string) {
 	endpoint := func(host string) string {
 		return "write endpoint=" + b.url.Scheme + "://" + printable(strings.TrimPrefix(host, name))
 	}
+	listsAtBucketHost := u.Path == b.url.Path && strings.HasPrefix(u.Host, name)
 	switch {
 	case !refused:
 	case e.Endpoint != "":
@@ -142,7 +150,7 @@ func (b *bucket) remedy(err error, u *url.URL) (text string) {
 		}
 	case e.region != "" && e.status/100 == 3:
 		text = "; in the store's file, write region=" + printable(e.region) + " and the endpoint of that region"
-	case u.Path == b.url.Path && strings.HasPrefix(u.Host, name) && (e.Code == "NoSuchKey" || e.Code == "AccessDenied"):
+	case listsAtBucketHost && (e.Code == "NoSuchKey" || e.Code == "AccessDenied"):
 		// Such a host takes a listing for a request of an object. But a server may also be named like its bucket.
 		text = "; if the endpoint includes the bucket's name, " + endpoint(u.Host)
 	}
@@ -157,7 +165,8 @@ func (b *bucket) try(ctx context.Context, method string, u *url.URL, header http
 		return nil, err
 	}
 	if len(body) > 0 {
-		req.Body, req.ContentLength = io.NopCloser(watched{bytes.NewReader(body), dog.progress}), int64(len(body))
+		req.Body = io.NopCloser(watched{bytes.NewReader(body), dog.progress})
+		req.ContentLength = int64(len(body))
 		sum := md5.Sum(body) // a bucket with Object Lock demands it
 		req.Header.Set("Content-MD5", base64.StdEncoding.EncodeToString(sum[:]))
 	}

@@ -11,7 +11,7 @@ const minReserve, maxReserve = 256 << 20, 2 << 30
 
 // fits returns an error if a new pack would use up the reserve.
 func (r *Repository) fits(size int) error {
-	if r.outside() {
+	if r.isOffSite() {
 		return nil
 	}
 	free, total := r.space(r.dir)

@@ -49,7 +49,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	small, large := database(1), database(seeds...)
 	take := func(r *Repository, m *model) (Header, error) {
-		if r.outside() {
+		if r.isOffSite() {
 			h := commit(t, source, m, header(1, noon))
 			_, err := Copy(t.Context(), r, source, h.ID)
 			return h, err
@@ -64,7 +64,7 @@ func TestFullDisk(t *testing.T) {
 		}
 		return w.Commit(header(1, noon))
 	}
-	for _, r := range []*Repository{OpenDir(disk+"/node", "set"), outsideIn(t, disk).Open("set")} {
+	for _, r := range []*Repository{OpenDir(disk+"/node", "set"), offSiteIn(t, disk).Open("set")} {
 		good, err := take(r, small)
 		check(t, err)
 		fails := func(m *model) {
@@ -72,7 +72,7 @@ func TestFullDisk(t *testing.T) {
 			if _, err := take(r, m); !errors.Is(err, syscall.ENOSPC) || !slices.Equal(ids(t, r), []string{good.ID}) {
 				t.Fatalf("got %v, and the snapshots %v", err, ids(t, r))
 			}
-			if !r.outside() { // as the holder does after a failure
+			if !r.isOffSite() { // as the holder does after a failure
 				check(t, r.Prune(t.Context(), Retention{Now: noon}))
 			}
 			wantRestored(t, r, good.ID, small)
@@ -93,10 +93,10 @@ func TestFullDisk(t *testing.T) {
 }
 
 // BenchmarkMillionFiles reports the peak memory of the process, so run it alone. It takes a snapshot of a million small
-// files, and copies that outside.
+// files, and copies that off-site.
 func BenchmarkMillionFiles(b *testing.B) {
 	for b.Loop() {
-		r, outside := newDir(b), outsideIn(b, b.TempDir()).Open("set")
+		r, offSite := newDir(b), offSiteIn(b, b.TempDir()).Open("set")
 		w, err := r.NewWriter(b.Context(), "")
 		check(b, err)
 		err = w.Entry(&Entry{Path: "v", Type: Dir})
@@ -108,9 +108,9 @@ func BenchmarkMillionFiles(b *testing.B) {
 		h, err := w.Commit(header(1, noon))
 		check(b, err)
 		w.Close()
-		copyTo(b, outside, r, h.ID)
+		copyTo(b, offSite, r, h.ID)
 		keep := Retention{Epoch: 1, Now: noon}
-		check(b, errors.Join(r.Prune(b.Context(), keep), outside.Prune(b.Context(), keep)))
+		check(b, errors.Join(r.Prune(b.Context(), keep), offSite.Prune(b.Context(), keep)))
 		var usage syscall.Rusage
 		check(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
 		b.ReportMetric(float64(usage.Maxrss)/1024, "peak-MiB")

@@ -131,7 +131,8 @@ func Below(path, dir string) bool {
 
 func validPath(path string) bool {
 	for name := range strings.SplitSeq(path, "/") {
-		if name == "" || name == "." || name == ".." || len(name) > maxName {
+		isSpecial := name == "" || name == "." || name == ".."
+		if isSpecial || len(name) > maxName {
 			return false
 		}
 	}
@@ -144,8 +145,9 @@ func (e *Entry) Check() error {
 	size := 0
 	for i, x := range e.Xattrs {
 		size += len(x.Name) + len(x.Value) + 1
-		if x.Name == "" || strings.Contains(x.Name, "\x00") || size > maxXattrs ||
-			i > 0 && x.Name <= e.Xattrs[i-1].Name {
+		hasValidName := x.Name != "" && !strings.Contains(x.Name, "\x00")
+		isInOrder := i == 0 || x.Name > e.Xattrs[i-1].Name
+		if !hasValidName || !isInOrder || size > maxXattrs {
 			return damaged("%.200q has invalid extended attributes", e.Path)
 		}
 	}
@@ -156,14 +158,29 @@ func (e *Entry) Check() error {
 		return damaged("%.200q has the unknown type %q", e.Path, rune(e.Type))
 	case e.Path == e.Volume() && e.Type != Dir && e.Type != Removed:
 		return damaged("the root of volume %q is not a directory", e.Path)
-	case e.Mode > 0o7777 || e.Size < 0 || e.Size > maxSize || e.Size > 0 && e.Type != File:
+	case e.Mode > 0o7777 || !e.hasValidSize():
 		return damaged("%.200q has an invalid mode or size", e.Path)
-	case (e.Link != "") != (e.Type == Symlink || e.Type == HardLink),
-		len(e.Link) > maxPath, strings.Contains(e.Link, "\x00"),
-		e.Type == HardLink && (!validPath(e.Link) || !Below(e.Link, e.Volume()) || e.Link == e.Path):
+	case !e.hasValidLink():
 		return damaged("%.200q has the invalid link target %.200q", e.Path, e.Link)
 	}
 	return nil
+}
+
+func (e *Entry) hasValidSize() bool {
+	if e.Type != File {
+		return e.Size == 0
+	}
+	return e.Size >= 0 && e.Size <= maxSize
+}
+
+func (e *Entry) hasValidLink() bool {
+	switch e.Type {
+	case Symlink:
+		return e.Link != "" && len(e.Link) <= maxPath && !strings.Contains(e.Link, "\x00")
+	case HardLink:
+		return validPath(e.Link) && Below(e.Link, e.Volume()) && e.Link != e.Path
+	}
+	return e.Link == ""
 }
 
 // cursor checks that blocks belong to the last entry, and that their indexes rise.

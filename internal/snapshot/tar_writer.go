@@ -113,10 +113,13 @@ func (t *TarWriter) Block(index int64, data []byte) error {
 	var w io.Writer = t.out
 	start, end := index*BlockSize, index*BlockSize+int64(len(data))
 	if t.scratch != nil {
-		if n := len(t.extents); n == 0 || start > t.position && n < maxExtents {
-			t.extents, t.position = append(t.extents, [2]int64{start, end}), start
+		skipsHole := start > t.position && len(t.extents) < maxExtents
+		if len(t.extents) == 0 || skipsHole {
+			t.extents = append(t.extents, [2]int64{start, end})
+			t.position = start
 		}
-		w, t.extents[len(t.extents)-1][1] = t.scratch, end
+		t.extents[len(t.extents)-1][1] = end
+		w = t.scratch
 	}
 	if err := writeZeros(w, start-t.position); err != nil {
 		return err

@@ -40,7 +40,8 @@ type WALStart struct {
 }
 
 func (s *WALStart) valid() bool {
-	return ValidID(s.Run) && s.Index >= 0 && validPath(s.Dir) && pgwal.ValidSegmentSize(s.SegmentSize)
+	hasValidPosition := ValidID(s.Run) && s.Index >= 0
+	return hasValidPosition && validPath(s.Dir) && pgwal.ValidSegmentSize(s.SegmentSize)
 }
 
 // NewRun returns the ID for a run.
@@ -85,8 +86,10 @@ func newChunk(index int64, read time.Time, lsn uint64, data []byte) chunk {
 
 func (c chunk) valid() bool {
 	end := len(c) - chunkTrailer
-	return end >= chunkHead && crc32.Checksum(c[:end], castagnoli) == binary.BigEndian.Uint32(c[end:]) &&
-		c.index() >= 0 && c.index() < maxSize && c.time().Unix() > 0
+	if end < chunkHead || crc32.Checksum(c[:end], castagnoli) != binary.BigEndian.Uint32(c[end:]) {
+		return false
+	}
+	return c.index() >= 0 && c.index() < maxSize && c.time().Unix() > 0
 }
 
 func (c chunk) index() int64    { return int64(binary.BigEndian.Uint64(c)) }
@@ -116,10 +119,14 @@ func (s sealer) openChunks(stored []byte, name string) (chunks []chunk) {
 			break
 		}
 		c := chunk(s.open(stored[4:][:length], name))
-		if !c.valid() || len(chunks) > 0 && c.index() != chunks[len(chunks)-1].index()+1 {
+		if !c.valid() {
 			break
 		}
-		chunks, stored = append(chunks, c), stored[4+length:]
+		if len(chunks) > 0 && c.index() != chunks[len(chunks)-1].index()+1 {
+			break
+		}
+		chunks = append(chunks, c)
+		stored = stored[4+length:]
 	}
 	return chunks
 }

@@ -202,7 +202,7 @@ func (r *Repository) WALFrom(ctx context.Context, run string, index int64) (WALB
 
 // PushWAL stores a batch in an off-site store, with one request. A batch may be repeated with further chunks.
 func (r *Repository) PushWAL(ctx context.Context, b WALBatch) error {
-	if !r.outside() {
+	if !r.isOffSite() {
 		return r.storeWAL(ctx, b.run, b.chunks, durably)
 	}
 	name := r.walName(objectFor(b.run, b.chunks[0]))
@@ -212,7 +212,7 @@ func (r *Repository) PushWAL(ctx context.Context, b WALBatch) error {
 // pruneWAL removes the WAL that none of the kept snapshots needs, and that of older ones beyond the limits. all has the
 // headers from before the retention.
 func (r *Repository) pruneWAL(ctx context.Context, all, kept []Header, now time.Time) error {
-	if r.outside() && !slices.ContainsFunc(all, func(h Header) bool { return h.WAL != nil }) {
+	if r.isOffSite() && !slices.ContainsFunc(all, func(h Header) bool { return h.WAL != nil }) {
 		return nil // listings cost money
 	}
 	r.tail.mu.Lock()
@@ -256,7 +256,7 @@ func firstWith(objects []walObject, index int64) int {
 // neededWAL returns, by run, the index from which on the WAL stays.
 func (r *Repository) neededWAL(w *WAL, kept []Header, now time.Time) map[string]int64 {
 	needed, sizes := map[string]int64{}, map[string]int64{}
-	tight := !r.outside() && r.Tight()
+	tight := !r.isOffSite() && r.Tight()
 	for i, h := range kept {
 		if i > 0 && (tight || now.Sub(kept[i-1].Time) > walAge) { // its WAL ends about where the next snapshot begins
 			break

@@ -147,7 +147,7 @@ func wantReplayed(t *testing.T, src Source, h Header, until time.Time, want map[
 // Every place restores the WAL as it was at any time, from any earlier snapshot.
 func TestWALHistory(t *testing.T) {
 	random, p := rand.New(rand.NewPCG(3, 4)), newPostgres(t, newDir(t))
-	keeperDir, outside := t.TempDir(), outsideIn(t, t.TempDir()).Open("set")
+	keeperDir, offSite := t.TempDir(), offSiteIn(t, t.TempDir()).Open("set")
 	remote := serve(t, OpenDir(keeperDir, "set"))
 	p.write(noise(0, 1000))
 	var headers []Header
@@ -160,7 +160,7 @@ func TestWALHistory(t *testing.T) {
 			headers = append(headers, p.snapshot(1, start))
 			_, err := remote.Push(t.Context(), p.holder, headers[i/8].ID)
 			check(t, err)
-			copyTo(t, outside, p.holder, headers[i/8].ID)
+			copyTo(t, offSite, p.holder, headers[i/8].ID)
 		}
 		if i%7 == 6 { // the server skips the rest of a file
 			p.lsn += testSegment - p.lsn%testSegment
@@ -169,12 +169,12 @@ func TestWALHistory(t *testing.T) {
 			remote, sent = serve(t, OpenDir(keeperDir, "set")), sent-1
 		}
 		p.push(remote, sent)
-		sent = p.push(outside, sent)
+		sent = p.push(offSite, sent)
 		if i%6 == 5 {
 			states[p.now] = p.state()
 		}
 	}
-	for _, src := range []Source{p.holder, remote, outside} {
+	for _, src := range []Source{p.holder, remote, offSite} {
 		for at, want := range states {
 			h := headers[random.IntN(1+int(at.Sub(headers[0].Time).Seconds())/8)]
 			if reach := wantReplayed(t, src, h, at.Add(time.Second/2), want); !reach.Time.Equal(at) {
@@ -298,13 +298,13 @@ func TestWALRetention(t *testing.T) {
 func TestFormatOfWAL(t *testing.T) {
 	dir, err := filepath.Abs("testdata/wal")
 	check(t, err)
-	p, outside := newPostgres(t, newDir(t)), outsideIn(t, dir).Open("set")
+	p, offSite := newPostgres(t, newDir(t)), offSiteIn(t, dir).Open("set")
 	p.write([]byte("first"))
 	p.write(nil)
 	p.write([]byte("second"))
-	headers, err := outside.Snapshots(t.Context())
+	headers, err := offSite.Snapshots(t.Context())
 	check(t, err)
-	if reach := wantReplayed(t, outside, headers[0], time.Time{}, p.files); reach != (WALPoint{3, p.now}) {
+	if reach := wantReplayed(t, offSite, headers[0], time.Time{}, p.files); reach != (WALPoint{3, p.now}) {
 		t.Errorf("reached %+v", reach)
 	}
 }

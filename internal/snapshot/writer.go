@@ -35,8 +35,8 @@ type Writer struct {
 // If NewWriter or Commit return ErrNotFound or ErrDamaged, the parent is of no use: start again without one. That
 // stores only the blocks that are missing, which also repairs older snapshots.
 func (r *Repository) NewWriter(ctx context.Context, parent string) (_ *Writer, err error) {
-	if r.outside() {
-		return nil, errors.New("snapshots get outside by Copy")
+	if r.isOffSite() {
+		return nil, errors.New("snapshots get off-site only by Copy")
 	}
 	if err := r.writing.enter(ctx); err != nil {
 		return nil, err
@@ -140,7 +140,11 @@ func (w *Writer) Commit(h Header) (Header, error) {
 		return Header{}, w.err
 	}
 	w.err = errors.New("the snapshot has been committed")
-	h.Version, h.ID, h.Set, h.Changed, h.Root = Version, randomName(6), w.repo.set, w.changed, nil
+	h.Version = Version
+	h.ID = randomName(6)
+	h.Set = w.repo.set
+	h.Changed = w.changed
+	h.Root = nil
 	h.Time, h.Sequence = h.Time.UTC(), h.Time.UnixMilli()
 	if err := w.writeManifest(&h); err != nil {
 		return Header{}, fmt.Errorf("write the manifest: %w", err)

@@ -1,2 +1,2 @@
-// Package snapshottest runs a real S3 server on loopback for tests of outside stores.
+// Package snapshottest runs a real S3 server on loopback for tests of off-site stores.
 package snapshottest

@@ -14,11 +14,11 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-// Key is a valid line with the key of an outside store.
+// Key is a valid line with the key of an off-site store.
 const Key = "key=MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"
 
 // S3 runs rclone's S3 server, which checks signatures, until the test ends. It returns the text of a file that
-// describes an outside store there, and the directory that has the bucket's objects.
+// describes an off-site store there, and the directory that has the bucket's objects.
 func S3(t testing.TB) (file, objects string) {
 	t.Helper()
 	help, _ := exec.Command("rclone", "serve", "s3", "--help").Output()
