@@ -102,7 +102,7 @@ func (d *Disk) exportTar(ctx context.Context, w http.ResponseWriter, name string
 	if err != nil {
 		return err
 	}
-	defer done(false)
+	defer done(removeDir)
 	pass := func(tar snapshot.Sink) error { return d.Scan(ctx, names, tar) }
 	if len(writers) > 0 {
 		repo := snapshot.OpenDir(dir, "export")

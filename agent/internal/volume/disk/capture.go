@@ -114,7 +114,9 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 	inDoubt := false // whether the pause fits
 	beside := func() (copier.Result, error) {
 		r, err := s.scanBeside(ctx, copier.Request{Trial: inDoubt})
-		inDoubt = inDoubt || o.Stretch == nil && r.Work > o.Budget/2
+		if o.Stretch == nil && r.Work > o.Budget/2 {
+			inDoubt = true
+		}
 		return r, err
 	}
 	for try := 1; ; try++ {
@@ -153,11 +155,18 @@ func converge(budget time.Duration, incremental bool, scan func() (copier.Result
 	var before copier.Result
 	for pass := 1; ; pass++ {
 		r, err := scan()
-		small := r.Sent < littleLeft && r.Work < budget/20 || incremental && r.Work < budget/2
-		shrinks := pass == 1 || r.Sent >= littleLeft && r.Sent < before.Sent/2 ||
-			r.Work > budget/2 && (pass == 2 || r.Work < before.Work*3/4)
-		if err != nil || small || !shrinks || pass == maxPasses {
+		if err != nil || pass == maxPasses {
 			return r, err
+		}
+		isTiny := r.Sent < littleLeft && r.Work < budget/20
+		fitsBudget := incremental && r.Work < budget/2
+		if isTiny || fitsBudget {
+			return r, nil
+		}
+		bytesShrink := r.Sent >= littleLeft && r.Sent < before.Sent/2
+		workShrinks := r.Work > budget/2 && (pass == 2 || r.Work < before.Work*3/4)
+		if pass > 1 && !bytesShrink && !workShrinks {
+			return r, nil
 		}
 		before = r
 	}

@@ -170,6 +170,9 @@ func (d *Disk) engineNames(ctx context.Context, names []string) (inEngine []stri
 	return inEngine, nil
 }
 
+// removeDir is the argument of work's done function for an operation that leaves nothing to Run.
+const removeDir = false
+
 // work makes a directory for one operation. done removes it, or with keep leaves it to Run.
 func (d *Disk) work() (dir string, done func(keep bool), err error) {
 	dir = filepath.Join(d.cfg.Dir, workDir, rand.Text()[:12])
@@ -186,7 +189,7 @@ func (d *Disk) work() (dir string, done func(keep bool), err error) {
 		}
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		done(false)
+		done(removeDir)
 		return "", nil, err
 	}
 	return dir, done, nil
@@ -195,7 +198,8 @@ func (d *Disk) work() (dir string, done func(keep bool), err error) {
 // Run ends the pauses, and removes the containers, files and unsealed volumes, that a crash or a failure has left. It
 // returns when ctx ends.
 func (d *Disk) Run(ctx context.Context) error {
-	for logged := false; ; {
+	logged := false
+	for {
 		if err := errors.Join(d.clearWork(ctx), d.clearMarks(ctx)); err != nil {
 			if !logged && ctx.Err() == nil {
 				d.cfg.Logger.Warn("clean up after an interrupted copy of volumes; trying again", "err", err)

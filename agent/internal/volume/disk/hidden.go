@@ -50,8 +50,8 @@ func hiddenPaths(mounted []container.MountPoint, asked []mount.Mount, names []st
 		for _, inner := range mounted {
 			at := path.Clean(inner.Destination)
 			wanted := slices.ContainsFunc(asked, func(m mount.Mount) bool { return path.Clean(m.Target) == at })
-			if (anonymous(inner.Name) && !wanted || state.IsKept(inner.Name)) &&
-				strings.HasPrefix(at, path.Clean(outer.Destination)+"/") {
+			fromImage := (anonymous(inner.Name) && !wanted) || state.IsKept(inner.Name)
+			if fromImage && strings.HasPrefix(at, path.Clean(outer.Destination)+"/") {
 				out = append(out, Hidden{Path: at, Volume: outer.Name})
 			}
 		}

@@ -58,8 +58,10 @@ func (d *Disk) marks() (all []mark) {
 	dir := filepath.Join(d.cfg.Dir, marksDir)
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
-		if m, path := (mark{}), filepath.Join(dir, e.Name()); jsonfile.Read(path, &m) == nil &&
-			path == d.markPath(m.Tag) {
+		var m mark
+		path := filepath.Join(dir, e.Name())
+		err := jsonfile.Read(path, &m)
+		if err == nil && path == d.markPath(m.Tag) {
 			all = append(all, m)
 		}
 	}
@@ -167,7 +169,7 @@ func (d *Disk) create(ctx context.Context, tag string, volumes []Volume) (contex
 		return nil, nil, err
 	}
 	if err = in.create(ctx, volumes); err == nil {
-		in.process, err = d.start(ctx, volumes, true)
+		in.process, err = d.start(ctx, volumes, readWrite)
 	}
 	if err != nil {
 		_ = in.Close() // Run tries again
@@ -181,11 +183,14 @@ func (d *Disk) create(ctx context.Context, tag string, volumes []Volume) (contex
 
 func (in *Incoming) create(ctx context.Context, volumes []Volume) error {
 	d, m := in.disk, mark{Tag: in.mark.Tag, Token: rand.Text()}
-	if old, err := d.mark(m.Tag); err != nil {
+	old, err := d.mark(m.Tag)
+	if err != nil {
 		return err
-	} else if old != nil && old.Sealed {
+	}
+	if old != nil && old.Sealed {
 		return errSealed
-	} else if err := d.discard(ctx, old); err != nil {
+	}
+	if err := d.discard(ctx, old); err != nil {
 		return err
 	}
 	for _, v := range volumes {
@@ -246,7 +251,8 @@ func (in *Incoming) write(part func() error) error {
 		if err != nil {
 			return err
 		}
-		in.pipe, in.out, in.whole = w, snapshot.NewEncoder(w), false
+		in.pipe, in.out = w, snapshot.NewEncoder(w)
+		in.whole = false
 		err = in.process.request(copier.Request{Apply: true}, r)
 		_ = r.Close()
 		if err != nil {
@@ -303,7 +309,8 @@ func (in *Incoming) End() error {
 		in.result, err = in.wait()
 	}
 	_ = in.pipe.Close()
-	in.pipe, in.whole = nil, err == nil
+	in.pipe = nil
+	in.whole = err == nil
 	return err
 }
 

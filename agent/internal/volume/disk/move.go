@@ -94,7 +94,7 @@ func (d *Disk) Send(ctx context.Context, conn net.Conn, o SendOptions) error {
 	if a, err := s.await(ctx); err != nil || a.Sealed {
 		return err
 	}
-	p, err := d.start(ctx, volumes, false)
+	p, err := d.start(ctx, volumes, readOnly)
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
@@ -122,8 +122,10 @@ func (d *Disk) Send(ctx context.Context, conn net.Conn, o SendOptions) error {
 // before each, because the last one has to wait for it.
 func (s *sender) whileRunning(ctx context.Context, p *process) error {
 	pass := func() (copier.Result, error) { return s.pass(ctx, p, copier.Request{}) }
-	_, err := converge(moveEstimate, false, pass)
-	for rest := heartbeat; err == nil; {
+	const incremental = false // the first pass sends everything
+	_, err := converge(moveEstimate, incremental, pass)
+	rest := heartbeat
+	for err == nil {
 		s.now.Ready = true
 		s.show()
 		select {
@@ -233,8 +235,11 @@ func (d *Disk) Receive(ctx context.Context, conn net.Conn, tag string, names []s
 	err := d.receive(ctx, conn, tag, names, say)
 	if err == nil {
 		say(answer{OK: true, Sealed: true})
-	} else if err = cmp.Or(context.Cause(ctx), err); ctx.Err() == nil {
-		say(answer{Error: fmt.Sprintf("%.4000s", err)})
+	} else {
+		err = cmp.Or(context.Cause(ctx), err)
+		if ctx.Err() == nil {
+			say(answer{Error: fmt.Sprintf("%.4000s", err)})
+		}
 	}
 	// To close with unread data would reset the connection, and the sender might not get the answer.
 	_ = conn.SetReadDeadline(time.Now().Add(silence))

@@ -42,19 +42,24 @@ type process struct {
 	close func()
 }
 
+// Values for the write argument of start.
+const readWrite, readOnly = true, false
+
 // start runs a copier for volumes that exist.
 func (d *Disk) start(ctx context.Context, volumes []Volume, write bool) (_ *process, err error) {
 	dir, done, err := d.work()
 	if err != nil {
 		return nil, err
 	}
-	p, id := &process{dir: dir}, ""
+	p := &process{dir: dir}
+	var id string // of the container
 	p.close = func() {
 		if p.conn != nil {
 			_ = p.conn.Close()
 		}
 		_ = p.base.Close()
-		done(id == "" || d.helpers.Stop(context.WithoutCancel(ctx), id) != nil)
+		isStopped := id != "" && d.helpers.Stop(context.WithoutCancel(ctx), id) == nil
+		done(!isStopped)
 	}
 	defer func() {
 		if err != nil {
@@ -131,7 +136,7 @@ func (d *Disk) read(ctx context.Context, names []string) (*process, []Volume, er
 	if err != nil {
 		return nil, nil, err
 	}
-	p, err := d.start(ctx, volumes, false)
+	p, err := d.start(ctx, volumes, readOnly)
 	return p, volumes, err
 }
 
@@ -167,6 +172,9 @@ func freeSpace(dir string) int64 {
 
 func nearlyFull(dir string) bool { return freeSpace(dir) < lowSpace }
 
+// Values for the orMemory argument of tempFile.
+const diskOrMemory, diskOnly = true, false
+
 // tempFile returns a file without a name. With orMemory it is in memory if the disk is nearly full, so that
 // volumes can be moved off such a disk.
 func (p *process) tempFile(orMemory bool) (*os.File, error) {
@@ -183,7 +191,7 @@ func (p *process) tempFile(orMemory bool) (*os.File, error) {
 
 // scanTo writes the changes since the last scan to out. sent, if not nil, is called when the copier has out.
 func (p *process) scanTo(ctx context.Context, r copier.Request, out *os.File, sent func()) (copier.Result, error) {
-	next, err := p.tempFile(true)
+	next, err := p.tempFile(diskOrMemory)
 	if err == nil {
 		files := []*os.File{out, next}
 		if p.base != nil {
@@ -214,7 +222,8 @@ func (p *process) scan(ctx context.Context, r copier.Request, read func(io.Reade
 	defer in.Close()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stream, failed := &endReader{r: in}, make(chan error, 1)
+	stream := &endReader{r: in}
+	failed := make(chan error, 1)
 	go func() {
 		err := read(stream)
 		if err != nil && !stream.ended {

@@ -28,7 +28,7 @@ type spool struct {
 }
 
 func newSpool(p *process, sink snapshot.Sink) (*spool, error) {
-	file, err := p.tempFile(false)
+	file, err := p.tempFile(diskOnly)
 	return &spool{copier: p, sink: sink, file: file, limit: min(maxSpool, freeSpace(p.dir)/4)}, err
 }
 

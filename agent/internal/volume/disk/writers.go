@@ -47,10 +47,13 @@ func (d *Disk) writers(ctx context.Context, names []string) (out []writer, err e
 			continue
 		}
 		found, err := d.api.ContainerInspect(ctx, c.ID)
-		if cerrdefs.IsNotFound(err) || err == nil && !found.State.Running && !found.State.Paused {
+		switch {
+		case cerrdefs.IsNotFound(err):
 			continue
-		} else if err != nil {
+		case err != nil:
 			return nil, fmt.Errorf("inspect container %.12s: %w", c.ID, err)
+		case !found.State.Running && !found.State.Paused:
+			continue
 		}
 		w := writer{Container: pause.Container{
 			ID: c.ID, Name: strings.TrimPrefix(found.Name, "/"), Pid: found.State.Pid,
@@ -58,8 +61,10 @@ func (d *Disk) writers(ctx context.Context, names []string) (out []writer, err e
 		if engine.Builtin() {
 			w.Dir = strings.TrimSuffix(found.LogPath, "/"+shim.LogFile)
 		}
-		h := found.State.Health
-		w.starting = w.Pid == 0 || !engine.Builtin() && !engine.Podman && h != nil && h.Status == container.Starting
+		isDocker := !engine.Builtin() && !engine.Podman
+		health := found.State.Health
+		awaitsHealth := isDocker && health != nil && health.Status == container.Starting
+		w.starting = w.Pid == 0 || awaitsHealth
 		d.mu.Lock()
 		w.paused = found.State.Paused || d.held[c.ID]
 		d.mu.Unlock()
@@ -140,7 +145,7 @@ func (d *Disk) pause(
 	}
 	p, err := pause.Start(plan)
 	if p == nil {
-		done(false)
+		done(removeDir)
 		return nil, nil, err
 	}
 	paused, cancel := context.WithCancel(ctx)

@@ -102,16 +102,23 @@ func (c *Copy) HoldsNoData() bool { return !c.Changed && !c.Unknown }
 
 // AllowsStartFirst reports whether a task with the copy may run beside one with another copy.
 func (c *Copy) AllowsStartFirst() bool {
-	return c.HoldsNoData() && !c.Foreign && (!c.ForData || c.Quiet)
+	mayWriteAtStop := c.ForData && !c.Quiet
+	return c.HoldsNoData() && !c.Foreign && !mayWriteAtStop
 }
 
 // NeedsLook reports whether a task may have changed the copy since it was last compared.
-func (c *Copy) NeedsLook() bool { return c.Used && !c.Changed && (c.Running || !c.Examined) }
+func (c *Copy) NeedsLook() bool {
+	isExaminedAtRest := c.Examined && !c.Running
+	return c.Used && !c.Changed && !isExaminedAtRest
+}
 
 // NeedsUpdate reports whether a service's task brings its version into the copy. One that follows a crash does not, so
 // that it never undoes the update of another service.
 func (c *Copy) NeedsUpdate(service string, r Release) bool {
-	return c.Version == "" || c.Version != r.Version && c.Releases[service] != r
+	if c.Version == "" {
+		return true
+	}
+	return c.Version != r.Version && c.Releases[service] != r
 }
 
 // PathOf returns the path in the container of one of the copy's files, or its name if it is outside the mount.
@@ -179,7 +186,10 @@ func (all Copies) Exclusive(version, mounted string) *Copy {
 
 // Only is Exclusive for a service that has one copy for all its versions.
 func (all Copies) Only() *Copy {
-	usable := func(c *Copy) bool { return c.Changed || !c.Adopted && (c.Used || c.Version != "") }
+	usable := func(c *Copy) bool {
+		isFilled := c.Used || c.Version != ""
+		return c.Changed || (isFilled && !c.Adopted)
+	}
 	return Copies(slices.DeleteFunc(slices.Clone(all), func(c *Copy) bool { return !usable(c) })).Current()
 }
 
@@ -188,9 +198,13 @@ func (all Copies) Forks() (forks Copies) {
 	for _, c := range all {
 		replaces := func(other *Copy) bool {
 			isLater := other.Started > c.Started
-			return other.Running && (isLater || other.Changed) || isLater && other.Changed
+			if other.Running {
+				return isLater || other.Changed
+			}
+			return isLater && other.Changed
 		}
-		if c.Changed && !c.Running && !c.Adopted && slices.ContainsFunc(all, replaces) {
+		hasIdleData := c.Changed && !c.Running
+		if hasIdleData && !c.Adopted && slices.ContainsFunc(all, replaces) {
 			forks = append(forks, c)
 		}
 	}
@@ -209,7 +223,12 @@ func (all Copies) Obsolete() (obsolete Copies) {
 }
 
 // IsDisposable reports whether the copy was never used, or was found unchanged with its tasks stopped.
-func (c *Copy) IsDisposable() bool { return !c.Changed && !c.Running && (c.Examined || !c.Used) }
+func (c *Copy) IsDisposable() bool {
+	if c.Changed || c.Running {
+		return false
+	}
+	return c.Examined || !c.Used
+}
 
 // NextStart returns the Started of a copy with which a task starts at a time, even if the clock has gone back.
 func (all Copies) NextStart(now int64) int64 {

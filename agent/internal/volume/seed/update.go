@@ -182,6 +182,7 @@ func (m *merge) writeAll(r *tar.Reader) error {
 func (m *merge) mergeEntry(name string, h *tar.Header, content io.Reader) error {
 	wanted := m.Seed[name]
 	found, err := m.look(name)
+	staysOut := m.Changed && wanted.NeverAdded && m.Record.Files[name].Kind == ""
 	switch {
 	case err != nil:
 		return err
@@ -190,7 +191,7 @@ func (m *merge) mergeEntry(name string, h *tar.Header, content io.Reader) error 
 	case found.Kind == "" && m.wasRemovedByTask(name):
 		m.leave(name)
 		return nil
-	case found.Kind == "" && m.Changed && wanted.NeverAdded && m.Record.Files[name].Kind == "":
+	case found.Kind == "" && staysOut:
 		return nil
 	case found.Kind == Directory, found.Kind != "" && !m.isOurs(name, found):
 		m.leave(name)

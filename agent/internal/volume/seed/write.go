@@ -45,11 +45,13 @@ func (m *merge) write(name string, found Entry, h *tar.Header, content io.Reader
 func (m *merge) restoreParents(name string) (bool, error) {
 	for dir := range parents(name) {
 		found, err := stat(m.root, dir)
-		if err != nil || found.Kind != Directory && found.Kind != "" {
+		switch {
+		case err != nil:
 			return false, err
-		}
-		if found.Kind == Directory {
+		case found.Kind == Directory:
 			continue
+		case found.Kind != "":
+			return false, nil
 		}
 		if written, err := m.write(dir, found, nil, nil); !written {
 			return false, err

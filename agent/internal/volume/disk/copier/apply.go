@@ -63,9 +63,14 @@ func (a *applier) result() Result {
 	return r
 }
 
+// graveLoss is the argument of lose for more than the owner of a symbolic link, pipe or socket (Result.Grave).
+const graveLoss = true
+
+// lose records metadata that this node cannot keep.
 func (a *applier) lose(grave bool, format string, args ...any) {
 	a.lost++
-	if a.lost == 1 || grave && !a.grave {
+	isFirstGrave := grave && !a.grave
+	if a.lost == 1 || isFirstGrave {
 		a.firstLost, a.grave = fmt.Sprintf(format, args...), grave
 	}
 }
@@ -245,13 +250,14 @@ func (a *applier) Block(index int64, data []byte) error {
 
 // Patch implements snapshot.Patcher.
 func (a *applier) Patch(index int64, mask byte, pages []byte) error {
-	for at := index * snapshot.BlockSize; mask != 0; at, mask = at+snapshot.PageSize, mask>>1 {
+	for at := index * snapshot.BlockSize; mask != 0; at += snapshot.PageSize {
 		if mask&1 != 0 {
 			if err := a.write(at, pages[:snapshot.PageSize]); err != nil {
 				return err
 			}
 			pages = pages[snapshot.PageSize:]
 		}
+		mask >>= 1
 	}
 	return nil
 }
@@ -272,7 +278,8 @@ func (a *applier) write(at int64, data []byte) error {
 		} else if err != nil {
 			return fmt.Errorf("write %q: %w", a.entry.Path, err)
 		}
-		data, at = data[n:], at+int64(n)
+		data = data[n:]
+		at += int64(n)
 	}
 	return nil
 }
@@ -353,7 +360,8 @@ func (a *applier) End() error {
 // makeRoom empties the volumes after they have filled the disk. They are of no use then, and an engine needs some room
 // to remove them.
 func (a *applier) makeRoom() {
-	_, _ = a.finishFile(), a.leave("")
+	_ = a.finishFile()
+	_ = a.leave("")
 	for _, v := range a.volumes {
 		entries, _ := os.ReadDir(v.Dir)
 		for _, e := range entries {
@@ -378,7 +386,9 @@ func (a *applier) setMetadata(f *file, e *snapshot.Entry) (err error) {
 	standIn := isDevice(e.Type) && f.fd >= 0
 	switch {
 	case standIn:
-		kept.Device, kept.Major, kept.Minor, uid, gid, mode = byte(e.Type), e.Major, e.Minor, 0, 0, 0o600
+		kept.Device = byte(e.Type)
+		kept.Major, kept.Minor = e.Major, e.Minor
+		uid, gid, mode = 0, 0, 0o600
 	case a.bare && e.Type == snapshot.Dir: // later entries and passes write to it
 		mode = owners.Unlocked(mode, unix.S_IFDIR)
 	case a.bare && e.Type == snapshot.File:
@@ -398,23 +408,30 @@ func (a *applier) setMetadata(f *file, e *snapshot.Entry) (err error) {
 			return err
 		}
 	}
-	if kept.Xattrs, err = a.setXattrs(f, e.Xattrs); err != nil || !a.single && !standIn && kept.Xattrs == nil {
+	if kept.Xattrs, err = a.setXattrs(f, e.Xattrs); err != nil {
 		return err
+	}
+	needsRecord := a.single || standIn || kept.Xattrs != nil
+	if !needsRecord {
+		return nil
 	}
 	err = unix.EPERM // only files and directories can have the attribute
 	if f.fd >= 0 && (a.single || rootsAlone(uid, mode)) {
 		err = f.setXattr(owners.Attribute, kept.Encode(mode))
 	}
-	switch parent := a.dirs[len(a.dirs)-1].owner; {
+	parent := a.dirs[len(a.dirs)-1].owner
+	switch {
 	case err == nil:
 	case standIn:
-		a.lose(true, "the device %.200q", e.Path)
+		a.lose(graveLoss, "the device %.200q", e.Path)
 	case kept.Xattrs != nil:
-		a.lose(true, "the attribute %.200q of %.200q", kept.Xattrs[0].Name, e.Path)
+		a.lose(graveLoss, "the attribute %.200q of %.200q", kept.Xattrs[0].Name, e.Path)
 	case mode != e.Mode:
-		a.lose(true, "the mode %04o of %.200q", e.Mode, e.Path)
-	case f.fd >= 0 && e.UID|e.GID != 0, f.fd < 0 && parent != nil && *parent != Owner{e.UID, e.GID}:
-		a.lose(f.fd >= 0, "the owner %d:%d of %.200q", e.UID, e.GID, e.Path)
+		a.lose(graveLoss, "the mode %04o of %.200q", e.Mode, e.Path)
+	case f.fd >= 0 && e.UID|e.GID != 0:
+		a.lose(graveLoss, "the owner %d:%d of %.200q", e.UID, e.GID, e.Path)
+	case f.fd < 0 && parent != nil && *parent != Owner{e.UID, e.GID}:
+		a.lose(!graveLoss, "the owner %d:%d of %.200q", e.UID, e.GID, e.Path)
 	}
 	return nil
 }

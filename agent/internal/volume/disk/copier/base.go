@@ -37,7 +37,9 @@ func ValidBase(f *os.File) bool {
 	if err != nil {
 		return false
 	}
-	sum, magic, want := xxhash.New(), make([]byte, len(baseMagic)), make([]byte, 8)
+	sum := xxhash.New()
+	magic := make([]byte, len(baseMagic))
+	want := make([]byte, 8)
 	_, first := f.ReadAt(magic, 0)
 	_, last := f.ReadAt(want, info.Size()-8)
 	_, err = io.Copy(sum, io.NewSectionReader(f, 0, info.Size()-8))
@@ -161,7 +163,8 @@ func (b *baseReader) take(limit int64) (hash uint64, count int64) {
 		}
 	}
 	count = min(limit, b.holes)
-	b.holes, b.left = b.holes-count, b.left-count
+	b.holes -= count
+	b.left -= count
 	return 0, count
 }
 

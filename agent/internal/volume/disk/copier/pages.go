@@ -35,7 +35,8 @@ func (p pageHashes) changed(old, hash uint64, data []byte) (mask byte, pages []b
 		page := data[i*snapshot.PageSize:][:snapshot.PageSize]
 		hashes[i] = xxhash.Sum64(page)
 		if !known || hashes[i] != was {
-			mask, pages = mask|1<<i, append(pages, page...)
+			mask |= 1 << i
+			pages = append(pages, page...)
 		}
 	}
 	p[hash] = hashes

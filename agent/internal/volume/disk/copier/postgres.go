@@ -32,7 +32,8 @@ func (s *scanner) noteDir(path string, names []string, other string) {
 		}
 	}
 	if p := &s.Postgres; len(p.Dirs) < maxDataDirs && len(path) <= maxDataPath && utf8.ValidString(path) {
-		p.Dirs, p.Other = append(p.Dirs, path), other
+		p.Dirs = append(p.Dirs, path)
+		p.Other = other
 	}
 }
 

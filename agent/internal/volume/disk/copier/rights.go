@@ -46,13 +46,15 @@ func (s *scanner) unlock(f *file, path string, owner Owner) error {
 		return err
 	}
 	note := func() {
-		if st := (unix.Stat_t{}); unix.Fstat(fd, &st) == nil {
+		var st unix.Stat_t
+		if unix.Fstat(fd, &st) == nil {
 			s.unlocked[inode{uint64(st.Dev), st.Ino}] = st.Ctim.Nano()
 		}
 	}
 	relock := owners.Unlock(owners.Path(fd), (*owners.Owner)(&owner))
 	note()
-	f.lockedMode, f.relock = f.stat.Mode&0o7777, func() {
+	f.lockedMode = f.stat.Mode & 0o7777
+	f.relock = func() {
 		relock()
 		note()
 		_ = unix.Close(fd)

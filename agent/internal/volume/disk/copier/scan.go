@@ -171,11 +171,10 @@ func (s *scanner) visit(dir int, name, path string, parent Owner) error {
 	err := unix.Fstatat(dir, name, &f.stat, unix.AT_SYMLINK_NOFOLLOW)
 	if err == nil && f.is(unix.S_IFREG) {
 		s.noteFile(path)
-	}
-	if err == nil && f.is(unix.S_IFREG) && f.stat.Nlink == 1 && s.base.path == path &&
-		s.base.signature == s.signature(&f.stat) {
-		s.keep()
-		return nil
+		if f.stat.Nlink == 1 && s.base.path == path && s.base.signature == s.signature(&f.stat) {
+			s.keep()
+			return nil
+		}
 	}
 	var e *snapshot.Entry
 	if err == nil {
@@ -236,9 +235,13 @@ func (s *scanner) checkStill(f *file, path string) error {
 	}
 	var now unix.Stat_t
 	err := unix.Fstatat(f.dir, f.name, &now, unix.AT_SYMLINK_NOFOLLOW)
+	changedAt := now.Ctim.Nano()
+	if err != nil || now.Ino != f.stat.Ino || changedAt != f.stat.Ctim.Nano() {
+		return s.spoiled(path)
+	}
 	// A time in the future is from before the clock was set back.
-	if at := now.Ctim.Nano(); err != nil || now.Ino != f.stat.Ino || at != f.stat.Ctim.Nano() ||
-		at > s.since && at <= clock(unix.CLOCK_REALTIME) && at != s.unlocked[inode{uint64(now.Dev), now.Ino}] {
+	duringPass := changedAt > s.since && changedAt <= clock(unix.CLOCK_REALTIME)
+	if duringPass && changedAt != s.unlocked[inode{uint64(now.Dev), now.Ino}] {
 		return s.spoiled(path)
 	}
 	return nil
@@ -282,7 +285,8 @@ func (s *scanner) describe(f *file, path string, parent Owner) (*snapshot.Entry,
 	st := &f.stat
 	e := &snapshot.Entry{Path: path, Type: types[st.Mode&unix.S_IFMT]}
 	if first := s.links[inode{uint64(st.Dev), st.Ino}]; first != nil && e.Type != snapshot.Dir {
-		e.Type, e.Link, e.ModTime = snapshot.HardLink, first.path, time.Unix(st.Mtim.Unix())
+		e.Type, e.Link = snapshot.HardLink, first.path
+		e.ModTime = time.Unix(st.Mtim.Unix())
 		e.Mode, e.UID, e.GID = first.mode, first.owner.UID, first.owner.GID
 		return e, nil
 	}
@@ -310,7 +314,9 @@ func (s *scanner) describe(f *file, path string, parent Owner) (*snapshot.Entry,
 		return nil, err
 	}
 	owner, kept := s.unrecorded(st, parent) // it may have changed before the file was open
-	e.Mode, e.UID, e.GID, e.ModTime = st.Mode&0o7777, owner.UID, owner.GID, time.Unix(st.Mtim.Unix())
+	e.Mode = st.Mode & 0o7777
+	e.UID, e.GID = owner.UID, owner.GID
+	e.ModTime = time.Unix(st.Mtim.Unix())
 	if e.Xattrs, err = f.xattrs(s.block); err != nil {
 		return nil, err
 	}
@@ -350,7 +356,8 @@ func (s *scanner) emit(f *file, e *snapshot.Entry) error {
 			return fmt.Errorf("write %q to the disk: %w", e.Path, err)
 		}
 	}
-	s.Files, s.Size = s.Files+1, s.Size+r.size
+	s.Files++
+	s.Size += r.size
 	s.next.record(r)
 	sent := false
 	announce := func() error {

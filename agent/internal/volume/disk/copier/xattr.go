@@ -97,11 +97,14 @@ func restoreKept(e *snapshot.Entry, believe bool) {
 		return
 	}
 	was := *e
-	e.UID, e.GID, e.Xattrs = kept.UID, kept.GID, slices.Clone(e.Xattrs)
+	e.UID, e.GID = kept.UID, kept.GID
+	e.Xattrs = slices.Clone(e.Xattrs)
 	if kept.Device == 0 {
 		e.Mode = kept.Mode
 	} else if e.Type == snapshot.File && e.Size == 0 {
-		e.Type, e.Mode, e.Major, e.Minor = snapshot.Type(kept.Device), kept.Mode, kept.Major, kept.Minor
+		e.Type = snapshot.Type(kept.Device)
+		e.Mode = kept.Mode
+		e.Major, e.Minor = kept.Major, kept.Minor
 	}
 	for _, x := range kept.Xattrs {
 		e.Xattrs = append(e.Xattrs, snapshot.Xattr(x))

@@ -77,7 +77,8 @@ func guard() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		close(released)
 	}()
-	out, begun := json.NewEncoder(os.Stdout), time.Now()
+	out := json.NewEncoder(os.Stdout)
+	begun := time.Now()
 	budget := context.Background()
 	if p.Budget > 0 {
 		var cancel context.CancelFunc
@@ -85,7 +86,8 @@ func guard() {
 		defer cancel()
 	}
 	stopped, err := p.pause(budget)
-	r, complete := report{Stopped: stopped}, err == nil && budget.Err() == nil
+	complete := err == nil && budget.Err() == nil
+	r := report{Stopped: stopped}
 	if err != nil {
 		r.Error = err.Error()
 	}
@@ -152,8 +154,11 @@ func Start(plan Plan) (*Pause, error) {
 		var last report
 		if answers.Decode(&last) != nil { // it was killed
 			p.err = plan.resume(first.Stopped)
-		} else if p.outcome = last.Outcome; last.Error != "" {
-			p.err = errors.New(last.Error)
+		} else {
+			p.outcome = last.Outcome
+			if last.Error != "" {
+				p.err = errors.New(last.Error)
+			}
 		}
 		_ = cmd.Wait()
 	}()

@@ -85,8 +85,11 @@ func (t *target) pause(ctx context.Context, stopProcesses func(first int) error)
 		return err
 	}
 	err := t.api.ContainerPause(ctx, t.ID)
-	// A rootless engine without control groups cannot. Its processes are this account's.
-	if err != nil && !cerrdefs.IsConflict(err) && !cerrdefs.IsNotFound(err) && t.reachable() {
+	if err == nil || cerrdefs.IsConflict(err) || cerrdefs.IsNotFound(err) {
+		return err
+	}
+	// A rootless engine without control groups cannot pause, but its processes belong to this account.
+	if t.reachable() {
 		return stopProcesses(t.Pid)
 	}
 	return err
