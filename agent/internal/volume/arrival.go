@@ -13,12 +13,14 @@ import (
 // than that, because the only copy may be on the machine that is being replaced.
 func (s *set) awaitStart(ctx context.Context, v *state.VolumeSet) {
 	isStarting := func(t state.AssignedTask) bool {
-		return !stops(t) && !state.Terminal(t.Task.Status.State) && s.n.cfg.RunningSince(t.Task.ID).IsZero()
+		return isLive(t) && s.n.cfg.RunningSince(t.Task.ID).IsZero()
 	}
-	for began := time.Now(); time.Since(began) < min(v.Policy.Every, startTime) && s.request().ID == ""; {
+	began := time.Now()
+	for time.Since(began) < min(v.Policy.Every, startTime) && s.request().ID == "" {
 		now, _ := s.lull()
 		isUnassigned := now == noWriterYet && len(v.Users) > 0
-		if !isUnassigned && (now != writing || !slices.ContainsFunc(s.tasks(v), isStarting)) {
+		hasStartingTask := now == writing && slices.ContainsFunc(s.tasks(v), isStarting)
+		if !isUnassigned && !hasStartingTask {
 			return
 		}
 		if ctxtime.Sleep(ctx, min(lookEvery, v.Policy.Every)) != nil {

@@ -44,7 +44,8 @@ func (s *set) send(ctx context.Context, v *state.VolumeSet) {
 		return
 	}
 	conn, err := s.dialTarget(ctx, v.Change)
-	for until := time.Now().Add(meetTime); err != nil && time.Now().Before(until) && ctx.Err() == nil; {
+	until := time.Now().Add(meetTime)
+	for err != nil && time.Now().Before(until) && ctx.Err() == nil {
 		if errors.Is(err, errPreparing) {
 			until = time.Now().Add(meetTime)
 		}
@@ -72,8 +73,10 @@ func (s *set) send(ctx context.Context, v *state.VolumeSet) {
 	var told time.Time
 	ready := false
 	progress := func(p disk.Progress) {
-		if p.Ready && !ready || time.Since(told) >= time.Second {
-			told, ready = time.Now(), ready || p.Ready
+		becameReady := p.Ready && !ready
+		if becameReady || time.Since(told) >= time.Second {
+			told = time.Now()
+			ready = ready || p.Ready
 			s.tellChange(v, state.ChangeReport{Phase: state.PhaseCopying, Done: ready, Bytes: p.Sent, Total: p.Size})
 		}
 	}

@@ -48,7 +48,7 @@ type contacts struct {
 	restart string
 }
 
-// loadContacts reads the contacts of the node's previous process. Without them, that counts as having crashed.
+// loadContacts reads the contacts of the node's previous process. If there are none, it counts as crashed.
 func (n *Node) loadContacts() {
 	var stored map[string]contact
 	err := jsonfile.Read(filepath.Join(n.cfg.Dir, contactsFile), &stored)
@@ -187,13 +187,14 @@ func (n *Node) hearQuestion(from string, q lease.Question) {
 
 // tellContact reports, on a keeper, what it knows about a holder that is down.
 func (s *set) tellContact(v *state.VolumeSet) {
-	isLost := len(s.n.up([]string{v.Holder})) == 0
+	isLost := !s.n.isUp(v.Holder)
 	isAsked := isLost && v.Policy.Failover > 0 && slices.Contains(v.Keepers, s.n.cfg.NodeID)
 	c := s.n.contacts.get(s.id)
 	s.tell(v, func(r *state.VolumeSetReport) {
 		r.Contact, r.Stop = nil, state.HolderStop{}
 		if isAsked {
-			r.Contact, r.Stop = &state.KeeperContact{Heard: c.Heard, Restart: c.Restart, Orderly: c.Orderly}, c.Stop
+			r.Contact = &state.KeeperContact{Heard: c.Heard, Restart: c.Restart, Orderly: c.Orderly}
+			r.Stop = c.Stop
 		}
 	})
 }
@@ -219,7 +220,8 @@ func (s *set) noteAlive(status *state.HolderStatus, isUnseen bool) {
 func (f *Fence) missesKeeper(id string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	l, due := f.leases[id], f.cfg.Now()-lease.Time(2*maxAskPause+askTimeout)
+	l := f.leases[id]
+	due := f.cfg.Now() - lease.Time(2*maxAskPause+askTimeout)
 	return l != nil && slices.ContainsFunc(f.assigned.VolumeSets[id].Keepers,
 		func(keeper string) bool { return l.Keepers[keeper] < due })
 }
@@ -227,7 +229,8 @@ func (f *Fence) missesKeeper(id string) bool {
 // withStop adds to a question for a keeper that this node is stopping, and which snapshots have all its writes.
 func (n *Node) withStop(q lease.Question) lease.Question {
 	n.mu.Lock()
-	stopping, stopped, sets := n.lulls.stopping, n.lulls.stopped, maps.Clone(n.sets)
+	stopping, stopped := n.lulls.stopping, n.lulls.stopped
+	sets := maps.Clone(n.sets)
 	n.mu.Unlock()
 	if !stopping {
 		return q

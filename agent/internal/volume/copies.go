@@ -20,11 +20,14 @@ import (
 // In the directory of a set: its snapshots, and what the holder knows of its volumes at the last one.
 const repoDir, baseDir = "repository", "base"
 
-// startTime is the most that is left to the tasks on a new holder before its first snapshot.
+// startTime is how long a new holder's first snapshot waits at most for its tasks to start.
 const startTime = 15 * time.Second
 
 // The names of the faults that prune finds.
-const checkOwn, checkOutside = "maintain its snapshots", "maintain the snapshots outside"
+const (
+	checkOwn     = "maintain its snapshots"
+	checkOffSite = "maintain the off-site snapshots"
+)
 
 // coverAll names the fault that covered finds.
 const coverAll = "copy all files"
@@ -108,7 +111,9 @@ func errorText(err error) string {
 func (s *set) tellFailure(v *state.VolumeSet, err error) {
 	was := ""
 	s.tell(v, func(r *state.VolumeSetReport) {
-		was, r.Status.Err, r.Status.OverBudget = r.Status.Err, errorText(err), errors.Is(err, disk.ErrBudget)
+		was = r.Status.Err
+		r.Status.Err = errorText(err)
+		r.Status.OverBudget = errors.Is(err, disk.ErrBudget)
 	})
 	if err != nil && err.Error() != was {
 		s.log.Warn("take a snapshot", "volumes", v.Volumes, "err", err)
@@ -119,7 +124,8 @@ func (s *set) tellFailure(v *state.VolumeSet, err error) {
 func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 	defer s.fault(checkOwn, nil)
 	defer s.fault(coverAll, nil)
-	every, wait := v.Policy.Every, time.Duration(0)
+	every := v.Policy.Every
+	var wait time.Duration
 	var pace *pace
 	s.tell(v, func(r *state.VolumeSetReport) { pace = newPace(v.Policy, *r.Status) })
 	if h, _, _ := s.newest(ctx); h.Epoch == v.Epoch && hasAll(&h, v.Volumes) {
@@ -131,7 +137,8 @@ func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 	} else {
 		s.awaitWriters(ctx, v)
 	}
-	for due := time.Now().Add(wait); s.awaitTurn(ctx, v, time.Until(due)) == nil; {
+	due := time.Now().Add(wait)
+	for s.awaitTurn(ctx, v, time.Until(due)) == nil {
 		a := attempt{began: time.Now()}
 		s.paused = 0
 		err := s.takeNext(ctx, v)
@@ -165,7 +172,8 @@ func setReason(h *snapshot.Header, v *state.VolumeSet, why reason.Message) {
 // takeNext takes a snapshot, for the first open request if there is one, and reports the outcome.
 func (s *set) takeNext(ctx context.Context, v *state.VolumeSet) error {
 	lull, _ := s.lull()
-	request, run := s.request(), s.wal.current()
+	request := s.request()
+	run := s.wal.current()
 	h, err := s.takeSnapshot(ctx, v, func(h *snapshot.Header) {
 		if request.ID != "" && request.ID == s.request().ID { // else the change that waited for it has begun
 			why := reason.Public(request.Reason)
@@ -216,11 +224,14 @@ func (s *set) request() state.SnapshotRequest {
 func (s *set) awaitWriters(ctx context.Context, v *state.VolumeSet) {
 	starting := func(t state.AssignedTask) bool {
 		since := s.n.cfg.RunningSince(t.Task.ID)
-		return !stops(t) && !state.Terminal(t.Task.Status.State) && (since.IsZero() || time.Since(since) < startTime)
+		return isLive(t) && (since.IsZero() || time.Since(since) < startTime)
 	}
-	for began := time.Now(); time.Since(began) < v.Policy.Every && slices.ContainsFunc(s.tasks(v), starting); {
-		if now, _ := s.lull(); now != writing || s.request().ID != "" ||
-			ctxtime.Sleep(ctx, min(lookEvery, v.Policy.Every)) != nil {
+	began := time.Now()
+	for time.Since(began) < v.Policy.Every && slices.ContainsFunc(s.tasks(v), starting) {
+		if now, _ := s.lull(); now != writing || s.request().ID != "" {
+			return
+		}
+		if ctxtime.Sleep(ctx, min(lookEvery, v.Policy.Every)) != nil {
 			return
 		}
 	}
@@ -272,10 +283,12 @@ func (s *set) runBefore(ctx context.Context, v *state.VolumeSet, u state.VolumeU
 		}
 	})()
 	for _, t := range s.tasks(v) {
-		if t.Task.ServiceName == u.Service && t.Task.Slot == u.Slot && !t.Task.Hook && !stops(t) {
-			if err := s.n.cfg.Exec(ctx, t.Task.ID, u.Before); err != nil {
-				return err
-			}
+		inSlot := t.Task.ServiceName == u.Service && t.Task.Slot == u.Slot
+		if !inSlot || t.Task.Hook || stops(t) {
+			continue
+		}
+		if err := s.n.cfg.Exec(ctx, t.Task.ID, u.Before); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -308,7 +321,8 @@ func (s *set) capture(
 	}
 	tie.committed(h)
 	s.tell(v, func(r *state.VolumeSetReport) {
-		r.Status.Size, r.Status.Pause = got.Size, cmp.Or(got.Pause, r.Status.Pause)
+		r.Status.Size = got.Size
+		r.Status.Pause = cmp.Or(got.Pause, r.Status.Pause)
 	})
 	if err := disk.KeepBase(base, h.ID); err != nil {
 		s.log.Warn("the next snapshot has to read more", "err", err)
@@ -329,8 +343,8 @@ func (s *set) stretch(v *state.VolumeSet) *disk.Stretch {
 	}}
 }
 
-// outside opens the set's repository outside.
-func (s *set) outside(ctx context.Context) (*snapshot.Repository, error) {
+// openOffSite opens the set's repository in the off-site store.
+func (s *set) openOffSite(ctx context.Context) (*snapshot.Repository, error) {
 	grant, err := s.n.cfg.Outside(ctx, s.id)
 	if err != nil {
 		return nil, fmt.Errorf("get the key of the off-site store: %w", err)

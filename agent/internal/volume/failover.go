@@ -51,7 +51,7 @@ type offer struct {
 	snapshot.Header
 	place  string
 	source snapshot.Source
-	// wal is the place's, and takes the snapshot to reach.
+	// wal is the WAL in that place. Replaying it takes the snapshot to the point reach.
 	wal   *snapshot.WAL
 	reach snapshot.WALPoint
 }
@@ -73,9 +73,9 @@ func sortOffers(offers []offer) {
 	})
 }
 
-// search returns the snapshots of all places that answer, the newest first, and of equal ones this node's. The leader
-// may not know the newest: a holder that is cut off from the swarm can still reach the store. unlisted is about the
-// first place that has not answered.
+// search returns the snapshots of all places that answer, the newest first. Among equal ones, this node's comes first.
+// The leader may not know the newest: a holder that is cut off from the swarm can still reach the off-site store.
+// unlisted is the error of the first place that has not answered.
 func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, unlisted error) {
 	places := []string{s.n.cfg.NodeID}
 	others := s.n.up(append([]string{v.Holder}, v.Keepers...))
@@ -104,7 +104,8 @@ func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, u
 	offers = slices.Concat(found...)
 	for i, o := range offers {
 		if c := v.Copy(o.place); c.Snapshot == o.ID && c.SameAs != "" { // it shows that later instant, too
-			offers[i].Time, offers[i].Sequence = c.Taken, max(o.Sequence, c.Taken.UnixMilli())
+			offers[i].Time = c.Taken
+			offers[i].Sequence = max(o.Sequence, c.Taken.UnixMilli())
 		}
 	}
 	if !v.Recovered && v.Change.Snapshot == "" { // later epochs then come from a swarm restored from our backup
@@ -117,7 +118,7 @@ func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, u
 func (s *set) offersOf(ctx context.Context, c *state.HolderChange, place string) (offers []offer, err error) {
 	var src snapshot.Source
 	if place == state.Outside {
-		src, err = s.outside(ctx)
+		src, err = s.openOffSite(ctx)
 	} else {
 		src, err = s.n.Source(place, s.id)
 	}
@@ -126,18 +127,27 @@ func (s *set) offersOf(ctx context.Context, c *state.HolderChange, place string)
 	}
 	headers, err := src.Snapshots(ctx)
 	// Another node may hear of the failover later than this one.
-	for tries := 3; err != nil && place == c.Source && tries > 0 && ctxtime.Sleep(ctx, minRetry) == nil; tries-- {
+	for range 3 {
+		if err == nil || place != c.Source {
+			break
+		}
+		if ctxtime.Sleep(ctx, minRetry) != nil {
+			break
+		}
 		headers, err = src.Snapshots(ctx)
 	}
 	for _, h := range headers {
 		offers = append(offers, offer{Header: h, place: place, source: src})
 	}
-	if err != nil || c.Snapshot != "" && c.Until.IsZero() {
+	withoutWAL := c.Snapshot != "" && c.Until.IsZero()
+	if err != nil || withoutWAL {
 		return offers, err
 	}
 	wal, err := snapshot.OpenWAL(ctx, src, headers)
 	for i := range offers {
-		if o := &offers[i]; err == nil && (c.Snapshot == "" || c.Snapshot == o.ID) {
+		o := &offers[i]
+		isEligible := c.Snapshot == "" || c.Snapshot == o.ID
+		if err == nil && isEligible {
 			o.wal = wal
 			o.reach, err = wal.Reach(ctx, &o.Header, c.Until)
 		}
@@ -209,7 +219,8 @@ func (s *set) restore(ctx context.Context, v *state.VolumeSet, offers []offer) (
 				sortOffers(left)
 			}
 			if !errors.Is(err, snapshot.ErrDamaged) {
-				if err == nil || o.place == self || c.ByHand || ctx.Err() != nil {
+				canSkipPlace := o.place != self && !c.ByHand
+				if err == nil || !canSkipPlace || ctx.Err() != nil {
 					return o, err
 				}
 				lost = append(lost, o.place)
@@ -231,7 +242,8 @@ func (s *set) restoreOne(ctx context.Context, v *state.VolumeSet, o offer, tag s
 	names := map[string]string{}
 	for _, x := range o.Volumes {
 		if slices.Contains(v.Volumes, x.Name) {
-			volumes, names[x.Name] = append(volumes, disk.Volume{Name: x.Name, Labels: x.Labels}), x.Name
+			volumes = append(volumes, disk.Volume{Name: x.Name, Labels: x.Labels})
+			names[x.Name] = x.Name
 		}
 	}
 	in, err := s.n.cfg.Disk.Create(ctx, tag, volumes)
@@ -239,9 +251,10 @@ func (s *set) restoreOne(ctx context.Context, v *state.VolumeSet, o offer, tag s
 		return err
 	}
 	defer in.Close()
-	if err := o.send(ctx, names, &counter{Sink: in, tell: func(bytes int64) {
+	progress := func(bytes int64) {
 		s.tellChange(v, state.ChangeReport{Phase: state.PhaseRestoring, Bytes: bytes, Total: o.Size})
-	}}); err != nil {
+	}
+	if err := o.send(ctx, names, &counter{Sink: in, tell: progress}); err != nil {
 		return err
 	}
 	if note := in.Note(); note != "" { // the service is needed more than these attributes

@@ -73,7 +73,7 @@ const testKey = "key=AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\n"
 // aheadOf returns a swarm whose holder has sent its last snapshot to a place, but not to the keeper.
 func aheadOf(t *testing.T, place string) (w *testSwarm, last, kept string) {
 	w = newTestSwarm(t, func(s *state.VolumeSet) { s.Policy.Keep = "1000" })
-	w.with(func() { w.outside = testKey + "directory=" + t.TempDir() })
+	w.with(func() { w.offSite = testKey + "directory=" + t.TempDir() })
 	w.copied()
 	// A node that is no keeper gets no more snapshots, and deletes none.
 	w.update(func(s *state.VolumeSet) {
@@ -128,7 +128,7 @@ func TestFailoverWithoutTheStore(t *testing.T) {
 	defer silent.Close()
 	w, _, kept := aheadOf(t, state.Outside)
 	w.with(func() {
-		w.outside = fmt.Sprintf("%sendpoint=http://%s\nbucket=b\naccess-key-id=a\nsecret-access-key=s", testKey,
+		w.offSite = fmt.Sprintf("%sendpoint=http://%s\nbucket=b\naccess-key-id=a\nsecret-access-key=s", testKey,
 			silent.Addr())
 	})
 	if c := w.failOver("lost"); c.Snapshot != kept {

@@ -102,11 +102,13 @@ func (f *Fence) Assign(a state.Assignments) {
 		wakeup.Send(f.wake)
 	}
 	f.assigned, f.users, f.leases = a, users, leases
-	// A task that is to stop gets no new life from the end of its set or its assignment.
+	// A task that has to stop stays fenced, even if its set or its assignment has ended.
 	until := maps.Clone(*f.until.Load())
 	maps.DeleteFunc(until, func(id string, _ lease.Time) bool {
-		t, ok := a.Tasks[id]
-		return ok && !stops(t) || !ok && !slices.Contains(attached, id)
+		if t, isAssigned := a.Tasks[id]; isAssigned {
+			return !stops(t)
+		}
+		return !slices.Contains(attached, id)
 	})
 	f.publishLocked(until)
 }
@@ -117,7 +119,11 @@ func (f *Fence) publishLocked(until map[string]lease.Time) {
 	for id, tasks := range f.users {
 		end := f.endLocked(id)
 		for _, t := range tasks {
-			if other, ok := ends[t.Task.ID]; ok && end < other || !ok && end < lease.Forever {
+			earliest, ok := ends[t.Task.ID]
+			if !ok {
+				earliest = lease.Forever
+			}
+			if end < earliest {
 				ends[t.Task.ID] = end
 			}
 		}
@@ -132,7 +138,9 @@ func (f *Fence) endLocked(id string) lease.Time {
 	former := s.FormerOn(f.cfg.NodeID)
 	replaced := s.Holder == f.cfg.NodeID && !s.Renewable(s.Holder, s.Epoch)
 	switch {
-	case former != nil && former.Fork, replaced && (l == nil || s.Change.ByHand):
+	case former != nil && former.Fork:
+		return 0
+	case replaced && (l == nil || s.Change.ByHand):
 		return 0
 	case l != nil: // also in a failover that the leader has begun: it is dropped when the holder is heard again
 		return l.Until(s.Policy.Failover, s.Keepers)
@@ -210,7 +218,7 @@ func (f *Fence) questions() (map[string]lease.Question, time.Duration) {
 	return questions, pause
 }
 
-// ask asks a keeper, or the leader for "". A failure is no event: it is the lease's end that is reported.
+// ask asks a keeper, or the leader for "". A failure is not reported; the end of the lease is.
 func (f *Fence) ask(ctx context.Context, keeper string, q lease.Question) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -229,7 +237,8 @@ func (f *Fence) ask(ctx context.Context, keeper string, q lease.Question) {
 		switch l := f.leases[id]; {
 		case l == nil || l.Epoch != q.Epochs[id]:
 		case keeper == "":
-			l.Leader, l.backed = max(l.Leader, asked), true
+			l.Leader = max(l.Leader, asked)
+			l.backed = true
 		case l.Keepers == nil:
 			l.Keepers = map[string]lease.Time{keeper: asked}
 		default:
@@ -258,6 +267,9 @@ func mounts(t state.AssignedTask, s *state.VolumeSet, hostname string) bool {
 	names := state.TaskVolumes(&t.Task, t.Spec.ContainerSpec, t.ServiceLabels, node)
 	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(s.Volumes, name) })
 }
+
+// isLive reports whether a task has neither ended nor been ordered to stop.
+func isLive(t state.AssignedTask) bool { return !stops(t) && !state.Terminal(t.Task.Status.State) }
 
 // stops reports whether a task was ordered to stop.
 func stops(t state.AssignedTask) bool {

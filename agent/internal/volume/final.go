@@ -32,7 +32,7 @@ const (
 type lull uint64
 
 const (
-	// writing is no lull.
+	// writing means that a task can write, so there is no lull.
 	writing lull = iota
 	// noWriterYet lasts from the node's start, or the set's arrival, until its first writer.
 	noWriterYet
@@ -228,7 +228,8 @@ func (n *Node) Flush(ctx context.Context) error {
 func (s *set) flush(ctx context.Context, watch *keeperWatch) string {
 	v, _ := s.view()
 	why, pending := s.unsent(v, watch)
-	for able := time.Now(); pending; why, pending = s.unsent(v, watch) {
+	able := time.Now()
+	for pending {
 		if v.Open() && s.n.Fence.serves(s.id) {
 			able = time.Now()
 		} else if time.Since(able) > flushPatience {
@@ -238,10 +239,12 @@ func (s *set) flush(ctx context.Context, watch *keeperWatch) string {
 			return err.Error()
 		}
 		v, _ = s.view()
+		why, pending = s.unsent(v, watch)
 	}
 	// A failover needs the leader to know the final snapshot.
 	s.tellKeepers(ctx, v, watch)
-	for began := time.Now(); v.Policy.Failover > 0 && !s.reported() && time.Since(began) < flushPatience; {
+	began := time.Now()
+	for v.Policy.Failover > 0 && !s.reported() && time.Since(began) < flushPatience {
 		if ctxtime.Sleep(ctx, flushLook) != nil {
 			break
 		}
@@ -265,7 +268,7 @@ func (s *set) unsent(v *state.VolumeSet, watch *keeperWatch) (why string, pendin
 		s.mu.Unlock()
 		switch {
 		case sent.snapshot == final.snapshot && sent.err == nil:
-		case place != state.Outside && len(s.n.up([]string{place})) == 0:
+		case s.n.isKeeperDown(place):
 			lacks = append(lacks, s.n.name(place)+" is down")
 		case sent.snapshot == final.snapshot:
 			lacks = append(lacks, fmt.Sprintf("copy to %s: %v", s.n.name(place), sent.err))

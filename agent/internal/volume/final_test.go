@@ -149,7 +149,7 @@ func TestFinalSnapshotOutlivesTheSecret(t *testing.T) {
 	w := newTestSwarm(t, func(s *state.VolumeSet) {
 		s.Epoch, s.Policy.Every, s.Users = 2, 0, []state.VolumeUser{{Service: "db"}}
 	})
-	w.with(func() { w.outside, w.starting = testKey+"directory="+t.TempDir(), 1<<30 })
+	w.with(func() { w.offSite, w.starting = testKey+"directory="+t.TempDir(), 1<<30 })
 	w.update(func(s *state.VolumeSet) {
 		s.Policy.Every, s.Policy.Outside, s.OutsideSecret = 24*time.Hour, "store", "id"
 	})
@@ -160,7 +160,7 @@ func TestFinalSnapshotOutlivesTheSecret(t *testing.T) {
 		w.with(func() { asked = w.asked })
 		return asked
 	})
-	w.with(func() { w.outside = "" })
+	w.with(func() { w.offSite = "" })
 	w.changeWriter(func(t *state.AssignedTask) { t.Task.Status.State = swarm.TaskStateShutdown })
-	w.await("the final snapshot outside", func(s *state.VolumeSet) bool { return s.HasFinal(state.Outside) })
+	w.await("the final snapshot off-site", func(s *state.VolumeSet) bool { return s.HasFinal(state.Outside) })
 }

@@ -23,8 +23,8 @@ import (
 // handOnTime is how long a retired node waits for the others before it reports that.
 const handOnTime = 10 * time.Minute
 
-// maxShedded limits how many snapshots a holder remembers not to fetch again.
-const maxShedded = 1024
+// maxShed limits how many snapshots a holder remembers not to fetch again.
+const maxShed = 1024
 
 func retention(v *state.VolumeSet, text string) (snapshot.Retention, error) {
 	keep, err := snapshot.ParseKeep(text)
@@ -40,7 +40,7 @@ func (s *set) retention() (snapshot.Retention, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	keep.Dropped = slices.Concat(keep.Dropped, s.shedded)
+	keep.Dropped = slices.Concat(keep.Dropped, s.givenUp)
 	return keep, err
 }
 
@@ -64,7 +64,7 @@ func (s *set) prune(ctx context.Context) {
 	}
 }
 
-// shed has the next prune give up the holder's older snapshots that a keeper or the outside store has, because the
+// shed has the next prune give up the holder's older snapshots that a keeper or the off-site store has, because the
 // volumes and new snapshots need the space.
 func (s *set) shed(ctx context.Context, v *state.VolumeSet) {
 	own, _ := s.repository().Snapshots(ctx) // prune meets the same error
@@ -74,7 +74,8 @@ func (s *set) shed(ctx context.Context, v *state.VolumeSet) {
 	ctx, cancel := context.WithTimeout(ctx, searchTime)
 	defer cancel()
 	now, _ := s.view()
-	places, older := s.n.up(now.Keepers), own[1:]
+	places := s.n.up(now.Keepers)
+	older := own[1:]
 	if len(places) == 0 && now.Policy.Outside != "" && !own[0].SameFiles(&own[len(own)-1]) { // listings cost money
 		places = []string{state.Outside}
 	}
@@ -89,11 +90,11 @@ func (s *set) shed(ctx context.Context, v *state.VolumeSet) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.shedded) == 0 && len(ids) > 0 {
+	if len(s.givenUp) == 0 && len(ids) > 0 {
 		s.log.Warn("the disk is nearly full: this node gives up the older snapshots that other places have",
 			"volumes", v.Volumes)
 	}
-	s.shedded = append(s.shedded[max(0, len(s.shedded)-maxShedded):], ids...)
+	s.givenUp = append(s.givenUp[max(0, len(s.givenUp)-maxShed):], ids...)
 }
 
 // behind reports whether the newest of own is older than the newest of other.
@@ -111,8 +112,13 @@ func (s *set) fetchHistory(ctx context.Context, peer string) {
 		if err := s.fetchOlder(ctx, peer); err == nil {
 			failures = 0
 			s.fault(what, nil)
-		} else if again, failures = time.After(backoff.Pause(failures)), failures+1; failures > 2 && ctx.Err() == nil {
-			s.fault(what, err) // not at once: the other node may just have pruned a snapshot, or not know this one yet
+		} else {
+			again = time.After(backoff.Pause(failures))
+			failures++
+			// Not at once: the other node may just have pruned a snapshot, or not know this one yet.
+			if failures > 2 && ctx.Err() == nil {
+				s.fault(what, err)
+			}
 		}
 		select {
 		case <-ctx.Done():
@@ -157,7 +163,7 @@ func (s *set) retire(ctx context.Context, v *state.VolumeSet) {
 		err := errors.Join(os.RemoveAll(filepath.Join(s.dir, repoDir)), os.RemoveAll(filepath.Join(s.dir, baseDir)))
 		_ = os.Remove(s.dir) // unless a fork is being made
 		s.mu.Lock()
-		s.repo, s.shedded = nil, nil
+		s.repo, s.givenUp = nil, nil
 		s.mu.Unlock()
 		s.fault(what, err)
 		if err == nil {
@@ -173,8 +179,8 @@ func (s *set) retire(ctx context.Context, v *state.VolumeSet) {
 	})
 }
 
-// handedOn returns an error while a keeper that is up, or without one the holder, wants a snapshot of this node. Nobody
-// can fetch a damaged one: whole has those that were checked.
+// handedOn returns an error while a keeper that is up wants a snapshot of this node. If no keeper is up, the holder
+// counts instead. No node can fetch a damaged snapshot, so whole remembers the result for each that was checked.
 func (s *set) handedOn(ctx context.Context, whole map[string]bool) error {
 	v, _ := s.view()
 	if v.ID != "" && len(v.Volumes) == 0 {
@@ -189,9 +195,11 @@ func (s *set) handedOn(ctx context.Context, whole map[string]bool) error {
 		_, has, err := s.n.list(ctx, node, s.id)
 		if err != nil {
 			return fmt.Errorf("ask %s for its own: %w", s.n.name(node), err)
-		} else if behind(has, own) {
+		}
+		if behind(has, own) {
 			return fmt.Errorf("%s has no newer one yet", s.n.name(node))
-		} else if node == v.Holder && len(s.n.up(v.Keepers)) > 0 {
+		}
+		if node == v.Holder && len(s.n.up(v.Keepers)) > 0 {
 			continue // it fetches them from the keepers, if it has the space
 		}
 		for _, h := range keep.Wants(has, own) {

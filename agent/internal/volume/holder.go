@@ -32,7 +32,8 @@ func (s *set) pause(ctx context.Context, v *state.VolumeSet) {
 
 // giveUp removes a former holder's volumes. If they may have data that the new holder lacks, it makes forks first.
 func (s *set) giveUp(ctx context.Context, v *state.VolumeSet) {
-	former, began := v.FormerOn(s.n.cfg.NodeID), time.Now()
+	former := v.FormerOn(s.n.cfg.NodeID)
+	began := time.Now()
 	retry(ctx, func() error {
 		var forks []string
 		for _, name := range former.Volumes {
@@ -69,14 +70,15 @@ func (s *set) giveUp(ctx context.Context, v *state.VolumeSet) {
 	})
 }
 
-// forkFile has the end of the names of the forks that are being made, so that a restart goes on with the same. It
+// forkFile stores the name suffix of the forks that are being made, so that a restart continues with the same. It
 // is removed before the node can hold the set again: the forks of a later failover must not count as made.
 const forkFile = "fork"
 
 // fork renames or copies a volume to its fork, unless that was done before. It returns "" if there is neither. size is
 // the approximate size of the whole set.
 func (s *set) fork(ctx context.Context, name string, size int64) (string, error) {
-	path, d := filepath.Join(s.dir, forkFile), s.n.cfg.Disk
+	d := s.n.cfg.Disk
+	path := filepath.Join(s.dir, forkFile)
 	suffix, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		suffix = []byte(time.Now().UTC().Format("-fork-20060102-150405"))

@@ -24,7 +24,7 @@ type keeperWatch struct {
 	missed map[string]int
 }
 
-// run probes a keeper until ctx ends. The probes overlap, so that a line with long delays passes, too.
+// run probes a keeper until ctx ends. The probes overlap, so that a link with a long delay passes, too.
 func (w *keeperWatch) run(ctx context.Context, n *Node, keeper string) {
 	var probes sync.WaitGroup
 	defer probes.Wait()

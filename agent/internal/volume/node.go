@@ -79,7 +79,7 @@ type Config struct {
 	// Leader asks the leader about leases, and Report reports to it.
 	Leader Ask
 	Report func(context.Context, state.VolumeSetReport) error
-	// Outside returns the secret that describes the outside store of a set.
+	// Outside returns the secret that describes the off-site store of a set.
 	Outside func(ctx context.Context, setID string) ([]byte, error)
 	// Save writes the assignments to disk: after a restart the node follows these, or newer ones.
 	Save func() error
@@ -270,6 +270,12 @@ func (n *Node) up(ids []string) []string {
 	gone := func(id string) bool { return a.Nodes[id].ID == "" || a.Nodes[id].Down }
 	return slices.DeleteFunc(slices.Clone(ids), gone)
 }
+
+// isUp reports whether a node is in the swarm, and not down.
+func (n *Node) isUp(id string) bool { return len(n.up([]string{id})) > 0 }
+
+// isKeeperDown reports whether a place is a node that is not up. The off-site store never counts as down.
+func (n *Node) isKeeperDown(place string) bool { return place != state.Outside && !n.isUp(place) }
 
 func (n *Node) name(id string) string {
 	a, _ := n.assignments()

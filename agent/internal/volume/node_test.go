@@ -162,8 +162,8 @@ type testSwarm struct {
 	// These are the results of Config's functions.
 	exec, save, prefetch error
 	prefetches           int
-	outside              string
-	asked                bool // for outside
+	offSite              string
+	asked                bool // for offSite
 	starting             int  // how often the tasks are still found not to be healthy
 }
 
@@ -237,7 +237,7 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 			return err
 		},
 		Outside: func(context.Context, string) (file []byte, _ error) {
-			w.with(func() { file, w.asked = []byte(w.outside), true })
+			w.with(func() { file, w.asked = []byte(w.offSite), true })
 			return file, nil
 		},
 		RunningSince: func(string) (since time.Time) {

@@ -58,12 +58,14 @@ func (p *pace) next(base time.Duration, a attempt) time.Duration {
 	if a.pause > 0 {
 		p.rested = a.ended.Add(p.restAfter(a.pause))
 	}
-	took, rest := a.ended.Sub(a.began), max(p.rested.Sub(a.ended), 0)
+	took := a.ended.Sub(a.began)
+	rest := max(p.rested.Sub(a.ended), 0)
 	// Writers that are paused for each snapshot get time between two, however long those take.
 	usual := max(base-took, base/10)
 	if a.err == nil {
 		p.pause = cmp.Or(a.pause, p.pause) // a snapshot without writers says nothing about the cost
-		p.before, p.every, p.failures = p.every, p.interval(base), 0
+		p.before, p.every = p.every, p.interval(base)
+		p.failures = 0
 		if p.every > base {
 			p.every += took.Round(time.Second)
 		}
@@ -74,7 +76,8 @@ func (p *pace) next(base time.Duration, a attempt) time.Duration {
 	if postponed(a.err) {
 		return rest
 	}
-	if refused := errors.Is(a.err, disk.ErrBudget) && a.pause == 0; refused && p.failures > 0 {
+	refused := errors.Is(a.err, disk.ErrBudget) && a.pause == 0
+	if refused && p.failures > 0 {
 		rest = max(rest, restPerRefusal*took)
 	}
 	retry := ctxtime.Backoff{First: maxRetry, Max: 1024 * maxRetry}.Pause(p.failures)

@@ -32,7 +32,7 @@ func (s *set) reported() bool {
 	return !s.unreported
 }
 
-// fault has `status` say that this node cannot do what, until it is called without an error.
+// fault makes `status` show that this node cannot do what. A call without an error clears the fault.
 func (s *set) fault(what string, err error) {
 	s.mu.Lock()
 	was := s.faults[what]
@@ -81,10 +81,14 @@ func (s *set) sendReports(ctx context.Context) {
 			}
 		}
 		s.fault("store the terms of its lease", unsaved)
-		if err := errors.Join(unsaved, s.n.cfg.Report(ctx, r)); err == nil {
+		err := errors.Join(unsaved, s.n.cfg.Report(ctx, r))
+		if err == nil {
 			sent = string(encoded)
 			wakeup.Send(s.dirty) // to see whether it is still the newest
-		} else if sent = ""; ctxtime.Sleep(ctx, lookEvery) == nil { // it may have arrived all the same
+			continue
+		}
+		sent = "" // the report may have arrived despite the error
+		if ctxtime.Sleep(ctx, lookEvery) == nil {
 			s.log.Debug("report to the leader", "err", err)
 			wakeup.Send(s.dirty)
 		}

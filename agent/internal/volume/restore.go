@@ -36,7 +36,7 @@ func (s *set) prepareRestore(ctx context.Context, v *state.VolumeSet) {
 func (s *set) fetchWhole(ctx context.Context, v *state.VolumeSet) error {
 	id := v.Change.Snapshot
 	s.mu.Lock()
-	s.shedded = slices.DeleteFunc(s.shedded, func(o string) bool { return o == id })
+	s.givenUp = slices.DeleteFunc(s.givenUp, func(o string) bool { return o == id })
 	s.mu.Unlock()
 	offers, unlisted := s.search(ctx, v)
 	var failed error
@@ -101,14 +101,15 @@ func (s *set) replace(ctx context.Context, v *state.VolumeSet) error {
 	if err != nil {
 		return fmt.Errorf("save the present files: %w", err)
 	}
+	isChosen := func(o offer) bool { return o.ID == v.Change.Snapshot }
 	offers, err := s.offersOf(ctx, v.Change, s.n.cfg.NodeID)
-	if err != nil || !slices.ContainsFunc(offers, func(o offer) bool { return o.ID == v.Change.Snapshot }) {
+	if err != nil || !slices.ContainsFunc(offers, isChosen) {
 		return cmp.Or(err, errors.New("the snapshot was removed meanwhile"))
 	}
 	if until := v.Change.Until; !until.IsZero() { // the WAL may be elsewhere
 		offers, _ = s.search(ctx, v) // the next check says what is missing
 		offers = slices.DeleteFunc(offers, func(o offer) bool { return o.checkReach(until) != nil })
-		if !slices.ContainsFunc(offers, func(o offer) bool { return o.ID == v.Change.Snapshot }) {
+		if !slices.ContainsFunc(offers, isChosen) {
 			return errors.New("the WAL was removed meanwhile, or its node does not answer")
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// idleEvery is how often an unchanged volume is sent outside all the same, which shows that the store still has it.
+// idleEvery is how often an unchanged volume is sent off-site anyway, which shows that the store still has it.
 const idleEvery = 24 * time.Hour
 
 // sender gives the holder's snapshots to one place: a keeper, or state.Outside.
@@ -26,7 +26,7 @@ type sender struct {
 	at   time.Time
 }
 
-// copyTo sends each newest snapshot of the holder to a keeper, or outside. A slow place leaves some out.
+// copyTo sends each newest snapshot of the holder to a keeper, or off-site. A slow place skips some.
 func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 	// A keeper that is retired and chosen again has lost its copy.
 	defer s.tell(v, func(r *state.VolumeSetReport) {
@@ -36,7 +36,7 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 	defer s.wal.noteSnapshot(place, snapshot.Header{})
 	to := &sender{set: s, v: v, place: place}
 	if place == state.Outside {
-		defer s.fault(checkOutside, nil)
+		defer s.fault(checkOffSite, nil)
 		// The first snapshot may be the final one of a stack whose secret has been removed with it.
 		_ = to.open(ctx) // send tries again, and reports the error
 	}
@@ -56,7 +56,7 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 			again = time.After(backoff.Pause(failures))
 			if errors.Is(err, snapshot.ErrReadOnly) {
 				again = time.After(backoff.Pause(min(failures, 1)))
-			} else if place != state.Outside && len(s.n.up([]string{place})) == 0 {
+			} else if s.n.isKeeperDown(place) {
 				err = errors.New("that node is down")
 			}
 			failures++
@@ -77,16 +77,19 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 
 // deliver brings the place up to date with h and reports that, or returns how long the place is not due.
 func (to *sender) deliver(ctx context.Context, h snapshot.Header) (wait time.Duration, err error) {
-	report, unchanged := copyOf(to.place, h), to.store != nil && h.SameFiles(&to.last)
+	report := copyOf(to.place, h)
+	unchanged := to.store != nil && h.SameFiles(&to.last)
 	list, err := to.marked(ctx, h)
-	if final, _ := to.final(to.v); err == nil && len(list) == 0 && to.store != nil {
+	final, _ := to.final(to.v)
+	if err == nil && len(list) == 0 && to.store != nil {
 		if unchanged && time.Since(to.at) < idleEvery {
 			report.Snapshot, report.SameAs = to.last.ID, h.ID
 			to.settled(report, h.ID, nil)
 			return 0, nil
 		}
 		beginsRun := h.Run() != "" && h.Run() != to.last.Run() // no WAL follows until it has arrived
-		if wait := time.Until(to.at.Add(to.v.Policy.OutsideEvery)); wait > 0 && final.snapshot != h.ID && !beginsRun {
+		isUrgent := final.snapshot == h.ID || beginsRun
+		if wait := time.Until(to.at.Add(to.v.Policy.OutsideEvery)); wait > 0 && !isUrgent {
 			return wait, nil
 		}
 	}
@@ -130,8 +133,10 @@ func (to *sender) settled(report state.VolumeCopy, id string, err error) {
 func (to *sender) marked(ctx context.Context, h snapshot.Header) ([]snapshot.Header, error) {
 	list, err := to.repository().Snapshots(ctx)
 	list = slices.DeleteFunc(list, func(m snapshot.Header) bool {
-		return m.Reason == "" || snapshot.NewestFirst(m, h) < 0 || slices.Contains(to.v.Dropped, m.ID) ||
-			to.place != state.Outside && m.Epoch != h.Epoch
+		isMarked := m.Reason != "" && !slices.Contains(to.v.Dropped, m.ID)
+		isNewer := snapshot.NewestFirst(m, h) < 0
+		keeperFetches := to.place != state.Outside && m.Epoch != h.Epoch
+		return !isMarked || isNewer || keeperFetches
 	})
 	if err != nil || len(list) == 0 {
 		return nil, err
@@ -144,16 +149,19 @@ func (to *sender) marked(ctx context.Context, h snapshot.Header) ([]snapshot.Hea
 	}
 	slices.Reverse(list)
 	return slices.DeleteFunc(list, func(m snapshot.Header) bool {
-		return len(has) == 0 && m.Epoch != h.Epoch || len(has) > 0 && snapshot.NewestFirst(m, has[0]) >= 0
+		if len(has) == 0 {
+			return m.Epoch != h.Epoch
+		}
+		return snapshot.NewestFirst(m, has[0]) >= 0
 	}), nil
 }
 
-// open opens the store. One that may only be read is asked for again each time, and gets no request.
+// open opens the off-site store. A read-only store gets no request, and is opened again by the next call.
 func (to *sender) open(ctx context.Context) error {
 	if to.store != nil {
 		return nil
 	}
-	store, err := to.outside(ctx)
+	store, err := to.openOffSite(ctx)
 	if err == nil && store.ReadOnly() {
 		return snapshot.ErrReadOnly
 	}
@@ -186,7 +194,7 @@ func (to *sender) send(ctx context.Context, id string) (sent int64, err error) {
 	return snapshot.Copy(ctx, to.store, to.repository(), id)
 }
 
-// pruneStore applies the outside store's retention, and checks it.
+// pruneStore applies the off-site store's retention, and checks it.
 func (to *sender) pruneStore(ctx context.Context, idle bool) {
 	v, _ := to.view()
 	if to.store == nil || !v.Policy.Active() {
@@ -198,6 +206,6 @@ func (to *sender) pruneStore(ctx context.Context, idle bool) {
 		err = to.store.Prune(ctx, keep)
 	}
 	if ctx.Err() == nil {
-		to.fault(checkOutside, err)
+		to.fault(checkOffSite, err)
 	}
 }

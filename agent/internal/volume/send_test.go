@@ -15,10 +15,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// withStore gives the set an outside store, and returns a function that lists the IDs there.
+// withStore gives the set an off-site store, and returns a function that lists the IDs there.
 func (w *testSwarm) withStore(change func(*state.CopyPolicy)) (list func() []string) {
 	file := testKey + "directory=" + w.t.TempDir()
-	w.with(func() { w.outside = file })
+	w.with(func() { w.offSite = file })
 	w.update(func(s *state.VolumeSet) {
 		s.Policy.Outside, s.OutsideSecret = "store", "id"
 		change(&s.Policy)
@@ -36,10 +36,10 @@ func (w *testSwarm) withStore(change func(*state.CopyPolicy)) (list func() []str
 	}
 }
 
-func (w *testSwarm) copiedOutside() state.VolumeCopy {
+func (w *testSwarm) copiedOffSite() state.VolumeCopy {
 	w.t.Helper()
 	since := time.Now()
-	s := w.await("a copy outside", func(s *state.VolumeSet) bool { return s.Copy(state.Outside).Taken.After(since) })
+	s := w.await("a copy off-site", func(s *state.VolumeSet) bool { return s.Copy(state.Outside).Taken.After(since) })
 	return s.Copy(state.Outside)
 }
 
@@ -57,23 +57,23 @@ func (w *testSwarm) endWriter() {
 	w.changeWriter(func(t *state.AssignedTask) { t.Task.Status.State = swarm.TaskStateShutdown })
 }
 
-func TestUnchangedVolumeIsNotSentOutside(t *testing.T) {
+func TestUnchangedVolumeIsNotSentOffSite(t *testing.T) {
 	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Users = []state.VolumeUser{{Service: "db"}} })
 	d := w.disks["self"]
 	d.with(func() { d.still = true })
 	w.copied()
 	list := w.withStore(func(p *state.CopyPolicy) { p.OutsideKeep = "1000" })
-	first := w.copiedOutside().Snapshot
+	first := w.copiedOffSite().Snapshot
 	w.endWriter()
-	w.await("all writes outside", func(s *state.VolumeSet) bool { return s.HasFinal(state.Outside) })
-	if c := w.copiedOutside(); c.Snapshot != first || c.SameAs == "" || len(list()) != 1 {
+	w.await("all writes off-site", func(s *state.VolumeSet) bool { return s.HasFinal(state.Outside) })
+	if c := w.copiedOffSite(); c.Snapshot != first || c.SameAs == "" || len(list()) != 1 {
 		t.Errorf("the store has %v, and counts as %+v", list(), c)
 	}
 	d.with(func() { d.still = false })
 	polltest.Until(t, "its own retention", func() bool { return len(list()) > 4 })
 }
 
-func TestOutsideHasItsOwnInterval(t *testing.T) {
+func TestOffSiteHasItsOwnInterval(t *testing.T) {
 	w := newTestSwarm(t, nil)
 	list := w.withStore(func(p *state.CopyPolicy) { p.OutsideEvery, p.OutsideKeep = time.Hour, "1000" })
 	w.await("the first copy", func(s *state.VolumeSet) bool { return s.Copy(state.Outside).Snapshot != "" })
@@ -83,15 +83,15 @@ func TestOutsideHasItsOwnInterval(t *testing.T) {
 		t.Errorf("within one interval, the store got %v", list())
 	}
 	asked := w.request().Snapshot
-	polltest.Until(t, "the requested snapshot outside", func() bool { return slices.Contains(list(), asked) })
+	polltest.Until(t, "the requested snapshot off-site", func() bool { return slices.Contains(list(), asked) })
 	w.endWriter()
-	w.await("the final snapshot outside", func(s *state.VolumeSet) bool { return s.HasFinal(state.Outside) })
+	w.await("the final snapshot off-site", func(s *state.VolumeSet) bool { return s.HasFinal(state.Outside) })
 }
 
 func TestRequestedSnapshotIsKept(t *testing.T) {
 	w := newTestSwarm(t, nil)
 	list := w.withStore(func(*state.CopyPolicy) {})
-	w.copiedOutside()
+	w.copiedOffSite()
 	asked, later := w.request().Snapshot, w.copied().Snapshot
 	everywhere := func(id string) string {
 		return fmt.Sprint(w.has("self", id), w.has("keeper", id), slices.Contains(list(), id))

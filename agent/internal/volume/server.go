@@ -111,7 +111,9 @@ func (n *Node) find(r *http.Request) (*set, state.VolumeSet) {
 // target of a failover. A retired node may only list them.
 func (n *Node) serveSnapshots(w http.ResponseWriter, r *http.Request) {
 	s, v := n.find(r)
-	switch from, action := n.caller(r), r.PathValue("action"); {
+	from := n.caller(r)
+	action := r.PathValue("action")
+	switch {
 	case s == nil || from.ID == "":
 	case action == "push" || action == snapshot.ActionPushWAL:
 		if !n.keepsFor(v.ID, from.ID, v.Epoch) {
@@ -130,21 +132,25 @@ func (n *Node) serveSnapshots(w http.ResponseWriter, r *http.Request) {
 			s.noteStored()
 		}
 		return
-	case from.ControlAddr != "", from.ID == v.Holder, slices.Contains(v.Keepers, from.ID),
-		v.Change != nil && v.Change.To == from.ID,
-		slices.Contains(v.Retired, from.ID) && action == "snapshots":
+	case mayRead(&v, from), slices.Contains(v.Retired, from.ID) && action == "snapshots":
 		s.repository().Serve(w, r, nil)
 		return
 	}
 	http.Error(w, "this node keeps no such snapshots for the caller", http.StatusForbidden)
 }
 
+// mayRead reports whether a node may read the snapshots of a set.
+func mayRead(v *state.VolumeSet, node state.AssignedNode) bool {
+	isManager := node.ControlAddr != ""
+	isTarget := v.Change != nil && v.Change.To == node.ID
+	return isManager || isTarget || holdsOrKeeps(v, node.ID)
+}
+
 // serveMove gives the connection of a move's holder to the job that receives the volumes.
 func (n *Node) serveMove(w http.ResponseWriter, r *http.Request) {
 	s, v := n.find(r)
 	c := v.Change
-	if s == nil || c == nil || c.ID != r.PathValue("change") || c.Kind != state.ChangeMove ||
-		c.To != n.cfg.NodeID || c.From != n.caller(r).ID {
+	if s == nil || !n.expectsMove(c, r) {
 		http.Error(w, "this node is not the target of such a move", http.StatusForbidden)
 		return
 	}
@@ -168,6 +174,14 @@ func (n *Node) serveMove(w http.ResponseWriter, r *http.Request) {
 	_ = conn.Close()
 }
 
+// expectsMove reports whether c is the move that a request names, from its caller to this node.
+func (n *Node) expectsMove(c *state.HolderChange, r *http.Request) bool {
+	if c == nil || c.ID != r.PathValue("change") || c.Kind != state.ChangeMove {
+		return false
+	}
+	return c.To == n.cfg.NodeID && c.From == n.caller(r).ID
+}
+
 // dialTarget returns a connection to the job that receives the volumes of a move.
 func (s *set) dialTarget(ctx context.Context, c *state.HolderChange) (net.Conn, error) {
 	addr, err := s.n.addrOf(c.To)
@@ -184,11 +198,13 @@ func (s *set) dialTarget(ctx context.Context, c *state.HolderChange) (net.Conn, 
 	_, _ = fmt.Fprintf(conn, "POST /moves/%s/%s HTTP/1.1\r\nHost: %s\r\nContent-Length: 0\r\n\r\n", s.id, c.ID, addr)
 	r := bufio.NewReader(conn)
 	answer, err := http.ReadResponse(r, nil)
-	if err == nil && answer.StatusCode == http.StatusSwitchingProtocols {
+	switch {
+	case err != nil:
+	case answer.StatusCode == http.StatusSwitchingProtocols:
 		return bufferedConn{conn, r}, nil
-	} else if err == nil && answer.StatusCode == http.StatusServiceUnavailable {
+	case answer.StatusCode == http.StatusServiceUnavailable:
 		err = errPreparing
-	} else if err == nil {
+	default:
 		text, _ := io.ReadAll(io.LimitReader(answer.Body, 200))
 		err = errors.New(strings.TrimSpace(string(text)))
 	}

@@ -52,8 +52,8 @@ type set struct {
 	sent   map[string]outcome // by place
 	// walCopies has what was last told of each place's WAL.
 	walCopies map[string]walCopy
-	// shedded are the snapshots that this node has given up for their space.
-	shedded []string
+	// givenUp has the snapshots that this node has shed to free space.
+	givenUp []string
 	// unreported is set from a change of the report until the leader has it.
 	unreported bool
 }
@@ -86,9 +86,11 @@ func (s *set) view() (*state.VolumeSet, <-chan struct{}) {
 // job is one kind of work. It gets the set as it was when the job began.
 type job func(ctx context.Context, v *state.VolumeSet)
 
-// jobs returns what has to run. A job's name has all that it must begin again for.
+// jobs returns what has to run. A job restarts when its name changes, so the name includes all that it depends on.
 func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
-	self, jobs := s.n.cfg.NodeID, map[string]job{}
+	self := s.n.cfg.NodeID
+	isMember := holdsOrKeeps(v, self)
+	jobs := map[string]job{}
 	add := func(j job, name ...any) { jobs[fmt.Sprintln(v.Epoch, name)] = j }
 	switch c := v.Change; {
 	case c == nil:
@@ -103,19 +105,19 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 	case c.Kind == state.ChangeRestore && c.To == self && c.Phase == state.PhaseFinishing:
 		add(s.restoreInPlace, "restore", c.ID)
 	}
-	if len(v.Dropped) > 0 && v.Change == nil && (v.Holder == self || slices.Contains(v.Keepers, self)) {
+	if len(v.Dropped) > 0 && v.Change == nil && isMember {
 		add(func(ctx context.Context, _ *state.VolumeSet) { s.prune(ctx) }, "drop", v.Dropped)
 	}
 	if f := v.FormerOn(self); f != nil && (f.Fork || !v.Arriving) {
 		add(s.giveUp, "give up", f.Fork, f.Final, f.Volumes)
 	}
-	if v.Recovered && (v.Holder == self || slices.Contains(v.Keepers, self)) {
+	if v.Recovered && isMember {
 		add(s.tellLater, "later")
 	}
 	if slices.Contains(v.Keepers, self) && v.Policy.Failover > 0 {
 		add(s.keepImages, "images", v.Users)
 	}
-	if v.Policy.Active() && v.Change == nil && (v.Holder == self || slices.Contains(v.Keepers, self)) {
+	if v.Policy.Active() && v.Change == nil && isMember {
 		for _, peer := range s.n.up(slices.Concat([]string{v.Holder}, v.Keepers, v.Retired)) {
 			if peer != self {
 				add(func(ctx context.Context, _ *state.VolumeSet) { s.fetchHistory(ctx, peer) }, "history", peer)
@@ -135,7 +137,7 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 		}
 		if v.Policy.Outside != "" {
 			add(func(ctx context.Context, v *state.VolumeSet) { s.copyTo(ctx, v, state.Outside) },
-				"outside", v.OwnKey, v.OutsideSecret, v.Policy.OutsideEvery, v.Dropped)
+				"off-site", v.OwnKey, v.OutsideSecret, v.Policy.OutsideEvery, v.Dropped)
 		}
 		if followsWAL(v) {
 			add(s.followWAL, "follow WAL", v.Volumes, v.Policy.WAL)
@@ -144,15 +146,20 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 			}
 			if v.Policy.Outside != "" {
 				add(func(ctx context.Context, v *state.VolumeSet) { s.sendWAL(ctx, v, state.Outside) },
-					"WAL outside", v.OutsideSecret)
+					"WAL off-site", v.OutsideSecret)
 			}
 		}
 	case slices.Contains(v.Keepers, self) && v.Change == nil:
 		add(s.keep, "keep")
-	case slices.Contains(v.Retired, self) && v.Holder != self && !slices.Contains(v.Keepers, self) && v.Change == nil:
+	case slices.Contains(v.Retired, self) && !isMember && v.Change == nil:
 		add(s.retire, "retire", len(v.Volumes) == 0)
 	}
 	return jobs
+}
+
+// holdsOrKeeps reports whether a node is the holder or a keeper of a set.
+func holdsOrKeeps(v *state.VolumeSet, node string) bool {
+	return v.Holder == node || slices.Contains(v.Keepers, node)
 }
 
 // mustStop reports whether a task was ordered to stop, and has not done so as far as the leader knows.
@@ -190,11 +197,14 @@ func (s *set) run(ctx context.Context) {
 		}
 		var again <-chan time.Time
 		err := s.settle(ctx, v)
-		if ctx.Err() != nil || err == nil && v.ID == "" {
+		isOver := err == nil && v.ID == ""
+		if ctx.Err() != nil || isOver {
 			return
 		}
 		s.fault("finish a change of holder", err)
-		if v.Change == nil && (v.Holder != s.n.cfg.NodeID || v.Last == nil || time.Since(v.Last.Since) > inexactTime) {
+		isHolder := v.Holder == s.n.cfg.NodeID
+		arrivedLately := isHolder && v.Last != nil && time.Since(v.Last.Since) <= inexactTime
+		if v.Change == nil && !arrivedLately {
 			s.fault(restoreExactly, nil)
 		}
 		s.tellContact(v) // each epoch gets a report, which ends the faults of the last
@@ -208,7 +218,8 @@ func (s *set) run(ctx context.Context) {
 				}
 			}
 		}
-		if again == nil && v.Holder == s.n.cfg.NodeID && (v.Policy.Failover > 0 || v.Change != nil) {
+		mayBeFenced := isHolder && (v.Policy.Failover > 0 || v.Change != nil)
+		if again == nil && mayBeFenced {
 			again = time.After(lookEvery)
 		}
 		select {
@@ -262,10 +273,13 @@ func parseTag(tag string) (setID, change string, ok bool) {
 // have failed. A new holder then checks that it has all volumes: the old one removes its own on this node's word.
 func (s *set) settle(ctx context.Context, v *state.VolumeSet) (err error) {
 	self, d := s.n.cfg.NodeID, s.n.cfg.Disk
+	isNewHolder := v.Holder == self && v.Arriving
 	for _, tag := range d.Sealed() {
-		switch id, change, _ := parseTag(tag); {
-		case id != s.id || v.Change != nil && v.Change.ID == change:
-		case v.Holder == self && v.Arriving:
+		id, change, _ := parseTag(tag)
+		isUnderWay := v.Change != nil && v.Change.ID == change
+		switch {
+		case id != s.id || isUnderWay:
+		case isNewHolder:
 			err = errors.Join(err, d.Commit(ctx, tag))
 		case v.FormerOn(self) != nil:
 			failed := d.Commit(ctx, tag)
@@ -282,10 +296,10 @@ func (s *set) settle(ctx context.Context, v *state.VolumeSet) (err error) {
 			err = errors.Join(err, gone)
 		}
 	}
-	if err == nil && v.Holder == self && v.Arriving {
+	if err == nil && isNewHolder {
 		_, err = d.Describe(ctx, v.Volumes)
 	}
-	if v.Holder == self && v.Arriving && len(v.Volumes) > 0 && errors.Is(err, disk.ErrNoVolume) {
+	if isNewHolder && len(v.Volumes) > 0 && errors.Is(err, disk.ErrNoVolume) {
 		if v.Last != nil && v.Last.Kind == state.ChangeRestore {
 			return fmt.Errorf("%w; `meshswarm volume restore %s` brings back the files from before the restore", err,
 				v.Volumes[0])
@@ -302,7 +316,8 @@ func (s *set) tellTerms(v *state.VolumeSet, fenced bool) {
 	if v.Holder != s.n.cfg.NodeID {
 		return
 	}
-	terms, was := s.n.Fence.obeys(s.id), false
+	terms := s.n.Fence.obeys(s.id)
+	var wasFenced bool
 	isUnseen := s.hearSelf(v) && s.n.Fence.missesKeeper(s.id)
 	s.tell(v, func(r *state.VolumeSetReport) {
 		if r.Status == nil { // what was true before a restart stays for now
@@ -317,12 +332,14 @@ func (s *set) tellTerms(v *state.VolumeSet, fenced bool) {
 		}
 		s.noteFinalLocked(v, r.Status)
 		s.noteAlive(r.Status, isUnseen)
-		was, r.Status.Fenced, r.Terms = r.Status.Fenced, fenced, terms
+		wasFenced = r.Status.Fenced
+		r.Status.Fenced = fenced
+		r.Terms = terms
 	})
-	if fenced && !was {
+	if fenced && !wasFenced {
 		s.log.Warn("this node has no lease for its volumes: their tasks are cut off and paused, because another node "+
 			"may replace them", "volumes", v.Volumes)
-	} else if was && !fenced {
+	} else if wasFenced && !fenced {
 		s.log.Info("this node has a lease for its volumes again: their tasks go on", "volumes", v.Volumes)
 	}
 }

@@ -203,5 +203,6 @@ func (w *walState) replacesSnapshot(v *state.VolumeSet) bool {
 	defer w.mu.Unlock()
 	alone := len(v.Volumes) == 1 && w.postgres != nil && w.postgres.Other == ""
 	covered := w.run.live() && !w.run.outgrows(w.base) && len(w.refusing) == 0
-	return v.Policy.AutoEvery && alone && covered && time.Since(w.taken) < walSnapshotEvery
+	walHasAll := alone && covered
+	return v.Policy.AutoEvery && walHasAll && time.Since(w.taken) < walSnapshotEvery
 }

@@ -103,7 +103,8 @@ func (f *walFollower) step(ctx context.Context) (more bool, why error) {
 	} else if f.run.live() {
 		f.failures = 0
 	}
-	if f.failure != nil || now != writing && !more { // the copier would keep the volume from being removed
+	isDrained := now != writing && !more
+	if f.failure != nil || isDrained { // the copier would keep the volume from being removed
 		f.close()
 	}
 	return more, f.failure
@@ -116,7 +117,8 @@ func (f *walFollower) directories() ([]string, error) {
 	f.wal.mu.Unlock()
 	const optIn = "which would be older than the database after a failover; to accept that, set " +
 		state.LabelVolumeWAL + "=true"
-	switch asked := f.v.Policy.WAL == state.WALOn; {
+	asked := f.v.Policy.WAL == state.WALOn
+	switch {
 	case found == nil && looked && asked:
 		return nil, errors.New("the last snapshot has found no data directory of PostgreSQL")
 	case found == nil:
@@ -161,7 +163,9 @@ func (f *walFollower) read(ctx context.Context, dirs []string) (more bool, err e
 		}
 	}
 	if len(b.Data) > 0 {
-		run.written, run.bytes, run.records = run.Index, run.bytes+int64(len(b.Data)), run.records+int64(b.Records)
+		run.written = run.Index
+		run.bytes += int64(len(b.Data))
+		run.records += int64(b.Records)
 	}
 	f.publish(run)
 	return b.More, nil

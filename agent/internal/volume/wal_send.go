@@ -13,9 +13,9 @@ import (
 
 // Tests shorten these.
 var (
-	// walOutsideEvery is the least time between two batches for an off-site store, which charges for each.
-	walOutsideEvery = time.Minute
-	// walLate is how long WAL may wait, beyond walOutsideEvery off-site, while a place still counts as following.
+	// walOffSiteEvery is the least time between two batches for an off-site store, which charges for each.
+	walOffSiteEvery = time.Minute
+	// walLate is how long WAL may wait, beyond walOffSiteEvery off-site, while a place still counts as following.
 	walLate = 30 * time.Second
 )
 
@@ -75,8 +75,7 @@ func (s *set) sendWAL(ctx context.Context, v *state.VolumeSet, place string) {
 // noteError reports the outcome of a step, unless a failure is still new. The copy of the snapshots reports a keeper
 // that is down.
 func (to *walSender) noteError(err error) {
-	isUp := to.place == state.Outside || len(to.n.up([]string{to.place})) > 0
-	if !isUp || time.Since(to.caughtUp) < walLate {
+	if to.n.isKeeperDown(to.place) || time.Since(to.caughtUp) < walLate {
 		err = nil
 	}
 	to.fault("send the WAL to "+to.name, err)
@@ -104,7 +103,7 @@ func (to *walSender) interval() time.Duration {
 	if to.place != state.Outside {
 		return 0
 	}
-	return walOutsideEvery
+	return walOffSiteEvery
 }
 
 // state returns the run that is being sent, if the holder still knows it, and where the place's last snapshot begins.
@@ -143,7 +142,8 @@ func (to *walSender) step(ctx context.Context) (again bool, err error) {
 		err = to.push(ctx, b)
 	}
 	if errors.Is(err, snapshot.ErrNotFound) { // one of the two has pruned it, so only a later snapshot can go on
-		if start == nil || start.Run == to.run && start.Index <= to.next {
+		hasLaterSnapshot := start != nil && (start.Run != to.run || start.Index > to.next)
+		if !hasLaterSnapshot {
 			return false, nil
 		}
 		to.run, to.next = start.Run, start.Index
@@ -151,7 +151,8 @@ func (to *walSender) step(ctx context.Context) (again bool, err error) {
 	} else if err != nil {
 		return false, err
 	}
-	to.next, to.upTo, to.sent = b.End().Index, b.End().Time, time.Now()
+	to.next, to.upTo = b.End().Index, b.End().Time
+	to.sent = time.Now()
 	if to.next >= wanted {
 		to.caughtUp = to.sent
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 func init() {
-	walEvery, walOutsideEvery, walSnapshotGap, walLate = 5*time.Millisecond, 20*time.Millisecond, 0, time.Second
+	walEvery, walOffSiteEvery, walSnapshotGap, walLate = 5*time.Millisecond, 20*time.Millisecond, 0, time.Second
 }
 
 // fakePostgres is the database in a fakeDisk, whose lock guards it.
@@ -111,7 +111,7 @@ func TestWALReplacesSnapshots(t *testing.T) {
 	first := w.following("keeper", "")
 	w.withStore(func(p *state.CopyPolicy) { p.OutsideEvery = time.Hour })
 	w.following(state.Outside, "")
-	store, _ := snapshot.ParseOffSite([]byte(w.outside))
+	store, _ := snapshot.ParseOffSite([]byte(w.offSite))
 	for range 5 { // each batch for the store takes an interval of the snapshots
 		w.commit("a commit", store.Open("s"))
 		w.commit("another", w.repository("keeper"))
@@ -206,7 +206,8 @@ func TestSnapshotForNewRun(t *testing.T) {
 	w.looked = true
 	for start := range 5 {
 		w.run = walRun{WALStart: snapshot.WALStart{Run: snapshot.NewRun()}}
-		if got, want := w.needsSnapshot(v), start <= pausesAhead; got != want {
+		want := start <= pausesAhead
+		if got := w.needsSnapshot(v); got != want {
 			t.Errorf("start %d gets a snapshot at once: %t", start, got)
 		}
 		w.noteAttempt(w.run, v.Status.Pause)
