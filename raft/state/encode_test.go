@@ -77,6 +77,7 @@ func TestEncodeRefuses(t *testing.T) {
 		want error
 	}{
 		"no object":    {Op{Action: Create}, ErrInvalid},
+		"nil deploy":   {Op{Action: Create, Object: (*Deploy)(nil)}, ErrInvalid},
 		"no action":    {Op{Object: big}, ErrInvalid},
 		"too large":    {create(big), ErrTooLarge},
 		"year 10000":   {create(late), nil},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 	"sync"
 	"time"
@@ -222,29 +223,6 @@ func (e edit) keep(old Object, op Op) Object {
 
 // isNil also recognizes typed nil pointers, which an interface comparison does not.
 func isNil(o Object) bool {
-	switch p := o.(type) {
-	case nil:
-		return true
-	case *Cluster:
-		return p == nil
-	case *Node:
-		return p == nil
-	case *Service:
-		return p == nil
-	case *Revision:
-		return p == nil
-	case *Task:
-		return p == nil
-	case *Network:
-		return p == nil
-	case *Secret:
-		return p == nil
-	case *Config:
-		return p == nil
-	case *VolumeSet:
-		return p == nil
-	case *ClusterVolume:
-		return p == nil
-	}
-	return false
+	v := reflect.ValueOf(o)
+	return !v.IsValid() || (v.Kind() == reflect.Pointer && v.IsNil())
 }
