@@ -79,7 +79,8 @@ func Walk(archive io.Reader, maxSize int64, visit Visitor) error {
 		h := plainHeader(read)
 		_, twice := isDir[h.Name]
 		hasParent := h.Name == "." || isDir[path.Dir(h.Name)]
-		if !fs.ValidPath(h.Name) || twice || !hasParent || !hasValidType(h) {
+		hasValidName := fs.ValidPath(h.Name) && !twice && hasParent
+		if !hasValidName || !hasValidType(h) {
 			return fmt.Errorf("its entry %q is no file, directory or link of the archive", read.Name)
 		}
 		if h.Size > maxSize || len(isDir) == MaxEntries {

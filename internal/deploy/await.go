@@ -96,12 +96,15 @@ func (r *run) meets(c state.Condition, dependent string) (bool, *failure) {
 	case converged:
 		return v.ready, v.failure
 	case Completed:
-		return v.ready && v.wanted == 0 || v.wanted > 0 && v.completed >= v.wanted, v.failure
+		return v.hasCompleted(), v.failure
 	}
 	if state.ModeOf(s.Spec.Mode).Job() {
 		return v.ready, v.failure
 	}
-	if v.ready || v.running > 0 || c.Is == Started && r.startSuffices(dependent, v.starting) {
+	if v.ready || v.running > 0 {
+		return true, nil
+	}
+	if c.Is == Started && r.startSuffices(dependent, v.starting) {
 		return true, nil
 	}
 	return false, v.failure
@@ -110,20 +113,24 @@ func (r *run) meets(c state.Condition, dependent string) (bool, *failure) {
 // hooksPassed is meets for HooksPassed.
 func (r *run) hooksPassed(s *Service) (bool, *failure) {
 	if s.awaitsHook() {
-		if why := hookState(s); why != hookRunning {
+		if why, isHeldUp := hookState(s); isHeldUp {
 			r.note("note: %s.%s: %s", s.Spec.Name, state.PreStartName, why)
 		}
 		return false, nil
 	}
 	f := r.judge(s).failure
-	if f != nil && (f.ofHook || updateFailure(s) != nil && r.change(s.Spec.Name) != nil) {
+	if f == nil {
+		return true, nil
+	}
+	ownUpdateFailed := r.change(s.Spec.Name) != nil && updateFailure(s) != nil
+	if f.ofHook || ownUpdateFailed {
 		return false, f
 	}
 	return true, nil
 }
 
-// startSuffices reports whether a service may go ahead although its dependency, which has been starting since a time,
-// is not healthy yet. The dependency's check may need the service, unless that runs already.
+// startSuffices reports whether a new service may go ahead although its dependency is not healthy yet, because the
+// dependency's health check may need the service. since is when the dependency's task started.
 func (r *run) startSuffices(service string, since time.Time) bool {
 	if r.sw.Services[service] != nil || since.IsZero() {
 		return false

@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// What neither an undo nor a rollback may do to data.
+// This file keeps an undo or a rollback from damaging data.
 
 // whyItStays returns why the change of a service is not taken back, or "".
 func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
@@ -33,16 +33,22 @@ func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
 	}
 	started, exited, runs := false, false, false
 	for _, t := range s.Tasks {
-		if !state.IsHook(&t.Task) && valueOf(t.Spec.ContainerSpec).Image == image && !t.CreatedAt.Before(c.First) {
-			started = started || t.started()
-			exited = exited || t.started() && t.failed()
-			runs = runs || t.runs()
+		hasNewImage := valueOf(t.Spec.ContainerSpec).Image == image && !t.CreatedAt.Before(c.First)
+		if state.IsHook(&t.Task) || !hasNewImage || !t.started() {
+			continue
 		}
+		started = true
+		exited = exited || t.failed()
+		runs = runs || t.runs()
+	}
+	if !started {
+		return ""
 	}
 	servesSite := len(state.FormerPorts{}.Sites(s.Spec.Labels)) > 0
-	isApplication := servesSite || valueOf(listed).Built && !s.mountsDatabase()
+	isOwnCode := valueOf(listed).Built && !s.mountsDatabase()
+	isApplication := servesSite || isOwnCode
 	isDown := exited && !runs
-	if !started || isApplication && isDown {
+	if isApplication && isDown {
 		return ""
 	}
 	return "its new image has started on a volume, and may have converted the data"
@@ -101,11 +107,11 @@ func HasOutgrown(now, old *swarm.ServiceSpec) bool {
 	if !database.IsServer(image) || image == now.TaskTemplate.ContainerSpec.Image {
 		return false
 	}
-	return writesOutside(now, old) && writesOutside(old, now)
+	return writesElsewhere(now, old) && writesElsewhere(old, now)
 }
 
-// writesOutside reports whether service a writes to a volume or directory that b does not write to.
-func writesOutside(a, b *swarm.ServiceSpec) bool {
+// writesElsewhere reports whether service a writes to a volume or directory that b does not write to.
+func writesElsewhere(a, b *swarm.ServiceSpec) bool {
 	theirs := state.WritableMounts(&b.TaskTemplate)
 	return slices.ContainsFunc(state.WritableMounts(&a.TaskTemplate), func(m mount.Mount) bool {
 		return !slices.ContainsFunc(theirs, func(o mount.Mount) bool { return o.Source == m.Source })
@@ -125,15 +131,15 @@ func KeepData(spec, now *swarm.ServiceSpec) (lost []mount.Mount) {
 			spec.Labels[key] = value
 		}
 	}
-	noData := func(m mount.Mount) bool { return m.Type == mount.TypeTmpfs || m.Type == mount.TypeBind && m.ReadOnly }
 	c, present := spec.TaskTemplate.ContainerSpec, now.TaskTemplate.ContainerSpec
 	kept := slices.DeleteFunc(slices.Clone(present.Mounts), func(m mount.Mount) bool {
-		return noData(m) || isAddedSetting(m, c)
+		return holdsNoData(m) || isAddedSetting(m, c)
 	})
 	all := slices.Clone(kept)
 	for _, m := range c.Mounts {
 		i := slices.IndexFunc(kept, func(o mount.Mount) bool { return o.Target == m.Target })
-		if i < 0 && (noData(m) || state.IsSeeded(m) || state.HasArchiveAt(present, m.Target)) {
+		canReturn := holdsNoData(m) || state.IsSeeded(m) || state.HasArchiveAt(present, m.Target)
+		if i < 0 && canReturn {
 			all = append(all, m)
 		} else if i < 0 || kept[i].Source != m.Source {
 			lost = append(lost, m)
@@ -151,10 +157,15 @@ func KeepData(spec, now *swarm.ServiceSpec) (lost []mount.Mount) {
 	return lost
 }
 
+// holdsNoData reports whether tasks cannot write anything lasting to a mount.
+func holdsNoData(m mount.Mount) bool {
+	return m.Type == mount.TypeTmpfs || (m.Type == mount.TypeBind && m.ReadOnly)
+}
+
 // isAddedSetting reports whether a mount has files of the checkout that are most likely configuration, and an earlier
 // container had no mount there.
 func isAddedSetting(m mount.Mount, earlier *swarm.ContainerSpec) bool {
-	isSetting := state.IsSeededFile(m) || state.IsSeeded(m) && m.ReadOnly
+	isSetting := state.IsSeededFile(m) || (state.IsSeeded(m) && m.ReadOnly)
 	return isSetting && !slices.ContainsFunc(earlier.Mounts, func(o mount.Mount) bool { return o.Target == m.Target })
 }
 

@@ -17,16 +17,40 @@ import (
 	"github.com/meshswarm/meshswarm/sched"
 )
 
-// Diff describes how a service's present spec differs from a new one, with values only if they are short and not
-// secret. Both must name their networks. It compares secrets and configs by name, and ignores what the swarm fills in.
-func Diff(have, want swarm.ServiceSpec) (fields []string) {
-	walkDiff("", specTree(have), specTree(want), func(path string, old, now any) {
-		fields = append(fields, describeChange(path, old, now))
-	})
-	if addsFolderCreation(have, want) {
-		fields = append(fields, "missing directories of bind mounts are created")
+// Difference is one difference between two specs.
+type Difference struct {
+	// What names the field that differs.
+	What string
+	// Values is "OLD → NEW". It is empty if a value is long or may be secret.
+	Values string
+}
+
+// String returns the difference as a plan shows it.
+func (d Difference) String() string {
+	if d.Values == "" {
+		return d.What
 	}
-	return fields
+	return d.What + " " + d.Values
+}
+
+// Differences returns how a service's present spec differs from a new one. Both must name their networks. It compares
+// secrets and configs by name, and ignores what the swarm fills in.
+func Differences(have, want swarm.ServiceSpec) (all []Difference) {
+	walkDiff("", specTree(have), specTree(want), func(path string, old, now any) {
+		all = append(all, describeChange(path, old, now))
+	})
+	if addsDirCreation(have, want) {
+		all = append(all, Difference{What: "missing directories of bind mounts are created"})
+	}
+	return all
+}
+
+// Diff returns the Differences as texts.
+func Diff(have, want swarm.ServiceSpec) (texts []string) {
+	for _, d := range Differences(have, want) {
+		texts = append(texts, d.String())
+	}
+	return texts
 }
 
 // ReplacesTasks reports whether an update between the specs replaces tasks, wherever they run.
@@ -55,9 +79,9 @@ func withoutEmpty(tree map[string]any) map[string]any {
 	return tree
 }
 
-// addsFolderCreation reports whether an update lets engines create the directories of mounts that the service already
+// addsDirCreation reports whether an update lets engines create the directories of mounts that the service already
 // has. Such a change replaces no tasks.
-func addsFolderCreation(have, want swarm.ServiceSpec) bool {
+func addsDirCreation(have, want swarm.ServiceSpec) bool {
 	creates := func(m mount.Mount) bool { return valueOf(m.BindOptions).CreateMountpoint }
 	old := valueOf(have.TaskTemplate.ContainerSpec).Mounts
 	return slices.ContainsFunc(valueOf(want.TaskTemplate.ContainerSpec).Mounts, func(m mount.Mount) bool {
@@ -131,9 +155,9 @@ func walkDiff(path string, a, b any, report func(path string, old, now any)) {
 	if empty(a) && empty(b) {
 		return
 	}
-	x, ok1 := a.(map[string]any)
-	y, ok2 := b.(map[string]any)
-	if (ok1 || a == nil) && (ok2 || b == nil) {
+	x, aIsTree := asTree(a)
+	y, bIsTree := asTree(b)
+	if aIsTree && bIsTree {
 		keys := maps.Clone(x)
 		if keys == nil {
 			keys = map[string]any{}
@@ -149,9 +173,15 @@ func walkDiff(path string, a, b any, report func(path string, old, now any)) {
 	}
 }
 
+// asTree returns the fields of a value. A missing value counts as a tree without fields.
+func asTree(v any) (fields map[string]any, isTree bool) {
+	fields, isTree = v.(map[string]any)
+	return fields, isTree || v == nil
+}
+
 // describeChange describes a change with the field's name in the Engine API, without its path. For environment
 // variables it prints only the names: they may contain passwords, and plans end up in logs.
-func describeChange(path string, old, now any) string {
+func describeChange(path string, old, now any) Difference {
 	for _, prefix := range []string{"TaskTemplate.ContainerSpec.", "TaskTemplate.", "EndpointSpec.",
 		"Mode.Replicated."} {
 		if rest, ok := strings.CutPrefix(path, prefix); ok {
@@ -160,29 +190,23 @@ func describeChange(path string, old, now any) string {
 		}
 	}
 	if path == "Env" {
-		return "Env (" + strings.Join(changedNames(old, now), ", ") + ")"
+		return Difference{What: "Env (" + strings.Join(changedNames(old, now), ", ") + ")"}
 	}
 	if path == "Secrets" || path == "Configs" {
-		return describeReferences(path, changedReferences(old, now))
+		return Difference{What: describeReferences(path, changedReferences(old, now))}
 	}
-	a, ok1 := short(old)
-	b, ok2 := short(now)
-	if !ok1 || !ok2 || strings.Contains(path, "Labels") && path != "Labels."+state.LabelWeb {
-		return path
+	before, oldFits := short(old)
+	after, newFits := short(now)
+	mayBeSecret := strings.Contains(path, "Labels") && path != "Labels."+state.LabelWeb
+	if !oldFits || !newFits || mayBeSecret {
+		return Difference{What: path}
 	}
-	return fmt.Sprintf("%s %s → %s", path, a, b)
+	return Difference{What: path, Values: before + " → " + after}
 }
 
 // changedNames are the variables that differ between two lists.
 func changedNames(old, now any) []string {
-	a, b := map[string]string{}, map[string]string{}
-	for list, into := range map[*any]map[string]string{&old: a, &now: b} {
-		values, _ := (*list).([]any)
-		for _, v := range values {
-			name, _, _ := strings.Cut(v.(string), "=")
-			into[name] = v.(string)
-		}
-	}
+	a, b := variablesByName(old), variablesByName(now)
 	var names []string
 	for name := range a {
 		if b[name] != a[name] {
@@ -196,6 +220,17 @@ func changedNames(old, now any) []string {
 	}
 	slices.Sort(names)
 	return names
+}
+
+// variablesByName returns the NAME=value entries of an environment by their names.
+func variablesByName(env any) map[string]string {
+	byName := map[string]string{}
+	entries, _ := env.([]any)
+	for _, entry := range entries {
+		name, _, _ := strings.Cut(entry.(string), "=")
+		byName[name] = entry.(string)
+	}
+	return byName
 }
 
 // changedReferences are the references to secrets or configs that a service gains or loses.

@@ -35,7 +35,7 @@ func TestSpecDiffLabels(t *testing.T) {
 
 // A stack that was deployed when engines created no directories gets that change without new tasks, and keeps it when
 // the directory exists later.
-func TestNewFoldersReplaceNoTask(t *testing.T) {
+func TestNewDirectoriesReplaceNoTask(t *testing.T) {
 	withMounts := func(m mount.Mount) swarm.ServiceSpec {
 		container := &swarm.ContainerSpec{Mounts: []mount.Mount{m}}
 		return swarm.ServiceSpec{TaskTemplate: swarm.TaskSpec{ContainerSpec: container}}

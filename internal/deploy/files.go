@@ -8,8 +8,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A volume that started with a checkout's files, and that tasks have changed, has one version of those files. The
-// first task of a service with another version brings that, and so does the first one after a restart of the service.
+// A volume that started with a checkout's files, and that tasks have changed, holds only one version of those files.
+// A service installs its own version with its first task after an update or a restart.
 
 // canRestart reports whether a restart of the service would start a task now, and disturb no update.
 func (s *Service) canRestart() bool {
@@ -26,8 +26,8 @@ func (p *planner) isLeftAlone(s *listed) bool {
 	return p.d.Restores != 0 && (slices.ContainsFunc(p.d.Services, isOnce) || HasCompleted(s.spec, s.have.apiTasks()))
 }
 
-// displaced returns the services that a failed deploy has not come to, although it has replaced their files. The node
-// may not have reported that yet, but their tasks were stopped for it.
+// displaced returns the services that a failed deploy has not reached, although it has replaced their files. The node
+// may not have reported the replacement yet, so stopped tasks count as a sign of it.
 func (r *run) displaced() (all []*Service) {
 	for _, s := range r.sw.sorted() {
 		_, want := r.wanted(s.Spec.Name)
@@ -38,7 +38,8 @@ func (r *run) displaced() (all []*Service) {
 		if s.updateIs(swarm.UpdateStatePaused, swarm.UpdateStateRollbackPaused) || r.hasFailedFiles(s) {
 			continue
 		}
-		if s.LacksFiles || s.MergesFiles && !slices.ContainsFunc(s.Tasks, Task.runs) {
+		stoppedForFiles := s.MergesFiles && !slices.ContainsFunc(s.Tasks, Task.runs)
+		if s.LacksFiles || stoppedForFiles {
 			all = append(all, s)
 		}
 	}

@@ -40,7 +40,8 @@ func (r *run) keepGuards(earlier map[string]*swarm.ServiceSpec) {
 			case site.Route() == present.Route():
 				SetSitesOf(spec, state.MergeSites(sites, guarded))
 			default: // the deploy has added a route, whose requests would fall back to a wider one
-				guarded.Host, guarded.Path, guarded.Default = present.Host, present.Path, false
+				guarded.Host, guarded.Path = present.Host, present.Path
+				guarded.Default = false
 				guarded.Strip = false
 				SetSitesOf(spec, append(sites, guarded))
 			}
@@ -48,8 +49,8 @@ func (r *run) keepGuards(earlier map[string]*swarm.ServiceSpec) {
 	}
 }
 
-// guardedFromOthers returns the sites of a service that keep clients out whom a service that the deploy has not
-// changed would let in.
+// guardedFromOthers returns the sites of a service that are stricter than the site of an unchanged service which would
+// otherwise get their requests.
 func (r *run) guardedFromOthers(s *Service) (guarded []state.Site) {
 	unchanged := map[string]*swarm.ServiceSpec{}
 	for name, other := range r.sw.Services {
@@ -74,7 +75,8 @@ func siteAfterUndo(earlier map[string]*swarm.ServiceSpec, present state.Site) (*
 		for _, name := range slices.Sorted(maps.Keys(earlier)) {
 			for _, site := range state.SitesOf(earlier[name].Labels) {
 				covers := site.Host == host && strings.HasPrefix(present.Path+"/", site.Path+"/")
-				if covers && !site.Standby && (owner == nil || len(site.Path) > len(best.Path)) {
+				isCloser := owner == nil || len(site.Path) > len(best.Path)
+				if covers && !site.Standby && isCloser {
 					owner, best = earlier[name], site
 				}
 			}
@@ -95,12 +97,15 @@ func withGuards(site, newer state.Site) state.Site {
 		return state.Site{Host: site.Host, Path: site.Path, HTTP: site.HTTP && newer.HTTP, Status: newer.Status,
 			Cert: site.Cert, Key: site.Key, Default: site.Default}
 	}
-	site.Auth, site.Allow = cmp.Or(newer.Auth, site.Auth), cmp.Or(newer.Allow, site.Allow)
+	site.Auth = cmp.Or(newer.Auth, site.Auth)
+	site.Allow = cmp.Or(newer.Allow, site.Allow)
 	if newer.AuthURL != "" {
 		site.AuthURL, site.AuthHeaders = newer.AuthURL, newer.AuthHeaders
 	}
 	if site.HTTP && !newer.HTTP {
-		site.HTTP, site.Cert, site.Key, site.HSTS = false, newer.Cert, newer.Key, newer.HSTS
+		site.HTTP = false
+		site.Cert, site.Key = newer.Cert, newer.Key
+		site.HSTS = newer.HSTS
 	}
 	return site
 }

@@ -73,9 +73,10 @@ func (h *handover) findGivers(site state.Site, to string) {
 			continue
 		}
 		s := h.byName[name]
-		if s != nil && !serves(state.SitesOf(s.spec.Labels), site) || slices.Contains(h.removed, old) {
+		dropsRoute := s != nil && !serves(state.SitesOf(s.spec.Labels), site)
+		if dropsRoute || slices.Contains(h.removed, old) {
 			had[i].Default = had[i].Default && site.Default // the giver may have another default host by then
-			h.moves = append(h.moves, routeMove{had[i], name, to})
+			h.moves = append(h.moves, routeMove{site: had[i], from: name, to: to})
 		}
 	}
 }

@@ -17,7 +17,7 @@ func Current(history []*state.Deploy) int {
 			return d.Number
 		case run.Undone:
 			return run.Previous
-		case run.Began.IsZero(), len(run.Changes) == 0 && d.Applied.IsZero():
+		case run.Began.IsZero(), len(run.Changes) == 0 && d.Applied.IsZero(): // it has had no effect
 		default:
 			return d.Number
 		}
@@ -68,7 +68,8 @@ func Size(d *state.Deploy, sw *Swarm) int {
 	total, largest := 0, 0
 	add := func(spec swarm.ServiceSpec) {
 		text, _ := json.Marshal(spec) // plain data
-		total, largest = total+len(text), max(largest, len(text))
+		total += len(text)
+		largest = max(largest, len(text))
 	}
 	for i, s := range d.Services {
 		add(s.Spec)

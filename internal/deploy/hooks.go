@@ -17,7 +17,8 @@ func (p *planner) beforeHooks() (first []*listed, hooks []string) {
 	var migrating []*listed
 	for _, s := range p.listed {
 		if p.d.Restores == 0 && s.hooked() {
-			migrating, hooks = append(migrating, s), append(hooks, s.Name)
+			migrating = append(migrating, s)
+			hooks = append(hooks, s.Name)
 		}
 	}
 	seen := map[*listed]bool{}
@@ -67,15 +68,20 @@ func (p *planner) beforeHooks() (first []*listed, hooks []string) {
 // precedes reports whether other depends on s, or takes a published port from it.
 func (s *listed) precedes(other *listed) bool {
 	depends := slices.ContainsFunc(other.After, func(c state.Condition) bool { return c.Service == s.Name })
-	return depends || s.have != nil && sharesPort(&s.have.Spec, other.spec)
+	takesPort := s.have != nil && sharesPort(&s.have.Spec, other.spec)
+	return depends || takesPort
 }
 
 // supports reports whether a service could be one that hooks need, such as a database: neither it nor its dependencies
 // run the application's code, which may expect what the hooks do, unless the hooks' settings name them.
 func (p *planner) supports(s *listed, migrating []*listed) bool {
-	code := s.Built || slices.ContainsFunc(migrating, func(h *listed) bool { return h.repository() == s.repository() })
-	named := slices.ContainsFunc(migrating, func(h *listed) bool { return p.mentions(h, s) })
-	if s.hooked() || state.ModeOf(s.spec.Mode).Job() || code && !named {
+	if s.hooked() || state.ModeOf(s.spec.Mode).Job() {
+		return false
+	}
+	sharesImage := slices.ContainsFunc(migrating, func(h *listed) bool { return h.repository() == s.repository() })
+	isApplication := s.Built || sharesImage
+	isMentioned := slices.ContainsFunc(migrating, func(h *listed) bool { return p.mentions(h, s) })
+	if isApplication && !isMentioned {
 		return false
 	}
 	return !slices.ContainsFunc(s.After, func(c state.Condition) bool {

@@ -33,6 +33,14 @@ type verdict struct {
 	warnings []string
 }
 
+// hasCompleted reports whether all tasks that the service wants have completed.
+func (v verdict) hasCompleted() bool {
+	if v.wanted == 0 {
+		return v.ready
+	}
+	return v.completed >= v.wanted
+}
+
 // failure is why a deploy has failed.
 type failure struct {
 	summary string
@@ -66,7 +74,8 @@ func (r *run) judge(s *Service) verdict {
 	case state.Scheduled(&s.Spec):
 		return verdict{ready: true, detail: "waits for its next run"}
 	case s.awaitsHook():
-		return verdict{detail: state.PreStartName + ": " + hookState(s)}
+		doing, _ := hookState(s)
+		return verdict{detail: state.PreStartName + ": " + doing}
 	}
 	v := r.count(s, since)
 	switch {
@@ -106,7 +115,8 @@ func updateFailure(s *Service) *failure {
 	for i, t := range s.Tasks {
 		tooSlow := t.ID == message.ID
 		ofUpdate := !t.CreatedAt.Before(s.updateBegan()) && t.Labels[state.LabelHook] != state.OneOffName
-		if (t.failed() || tooSlow) && ofUpdate && (last == nil || last.CreatedAt.Before(t.CreatedAt)) {
+		isCause := ofUpdate && (t.failed() || tooSlow)
+		if isCause && t.isNewerThan(last) {
 			last = &s.Tasks[i]
 		}
 	}
@@ -118,24 +128,24 @@ func updateFailure(s *Service) *failure {
 	return f
 }
 
-// hookState says why an update waits for its hook.
-func hookState(s *Service) string {
+// hookState says why an update waits for its hook. isHeldUp is false if the hook is simply running.
+func hookState(s *Service) (text string, isHeldUp bool) {
 	for _, t := range s.Tasks {
 		if t.isHook() && reason.TaskMessage(&t.Task).Code == reason.Unreachable {
-			return t.Status.Err
+			return t.Status.Err, true
 		}
 	}
 	switch last := s.lastHook(); {
 	case last == nil:
 	case last.failed():
-		return "tried again while its stack starts: " + strings.TrimPrefix(Reason(&last.Task), "task: ")
+		return "tried again while its stack starts: " + strings.TrimPrefix(Reason(&last.Task), "task: "), true
 	case last.unplaceable():
-		return last.Status.Err
+		return last.Status.Err, true
 	}
-	return hookRunning
+	return "running", false
 }
 
-const hookRunning, waitsToStart = "running", "waits for its dependencies"
+const waitsToStart = "waits for its dependencies"
 
 // count returns the verdict on a service by its tasks alone.
 func (r *run) count(s *Service, since time.Time) verdict {
@@ -152,7 +162,8 @@ func (r *run) count(s *Service, since time.Time) verdict {
 			v.completed++
 		case t.runs() && !isJob:
 			v.running++
-			stable = stable && (r.sw.Now.Sub(t.Since) >= monitor || t.CreatedAt.Before(monitored))
+			passedMonitor := r.sw.Now.Sub(t.Since) >= monitor || t.CreatedAt.Before(monitored)
+			stable = stable && passedMonitor
 			if t.Status.Err != "" && !slices.Contains(v.warnings, t.Status.Err) {
 				v.warnings = append(v.warnings, t.Status.Err)
 			}
@@ -169,7 +180,9 @@ func (r *run) count(s *Service, since time.Time) verdict {
 		}
 	}
 	if v.running >= v.wanted {
-		v.ready, v.failure, v.detail = stable, nil, "checking that they keep running"
+		v.ready = stable
+		v.failure = nil
+		v.detail = "checking that they keep running"
 	}
 	return v
 }
@@ -186,8 +199,11 @@ func wantedTasks(s *Service, places []place) int {
 	}
 	nodes := map[string]bool{}
 	for _, t := range s.Tasks {
+		if state.IsHook(&t.Task) || t.NodeDown {
+			continue
+		}
 		endedItself := t.UpToDate && (t.failed() || t.Status.State == swarm.TaskStateComplete)
-		if !state.IsHook(&t.Task) && !t.NodeDown && (t.wanted() || endedItself) {
+		if t.wanted() || endedItself {
 			nodes[t.NodeID] = true
 		}
 	}
@@ -209,8 +225,8 @@ func taskFailure(s *Service, last *Task, times int) *failure {
 		often, last.Status.State, why)
 }
 
-// mayNeedOthers reports whether a new service that keeps crashing gets more tries, because a service that it may
-// need is still starting. That is one with data which the deploy has created, too.
+// mayNeedOthers reports whether a new service that keeps crashing gets more tries, because it may need another new
+// service that is still starting.
 func (r *run) mayNeedOthers(s *Service, f *failure) bool {
 	crashed := slices.ContainsFunc(s.Tasks, func(t Task) bool {
 		return t.ID == f.Task && t.Status.State == swarm.TaskStateFailed &&
@@ -221,17 +237,27 @@ func (r *run) mayNeedOthers(s *Service, f *failure) bool {
 	}
 	for _, c := range r.Changes {
 		other := r.sw.Services[c.Name]
-		if !c.Created || other == nil || other == s || slices.ContainsFunc(other.Tasks, Task.failed) {
-			continue
-		}
-		for _, t := range other.Tasks {
-			comes := t.wanted() && !t.ended() && !t.unplaceable()
-			if comes && (!t.runs() || other.hasData() && r.sw.Now.Sub(t.Since) < warmUp) {
-				return true
-			}
+		isAnotherNewService := c.Created && other != nil && other != s
+		if isAnotherNewService && other.isWarmingUp(r.sw.Now) {
+			return true
 		}
 	}
 	return false
+}
+
+// isWarmingUp reports whether a service has not failed, and has a task that is about to run or, if the service has
+// data, has only just started.
+func (s *Service) isWarmingUp(now time.Time) bool {
+	if slices.ContainsFunc(s.Tasks, Task.failed) {
+		return false
+	}
+	return slices.ContainsFunc(s.Tasks, func(t Task) bool {
+		if !t.wanted() || t.ended() || t.unplaceable() {
+			return false
+		}
+		mayCreateFiles := s.hasData() && now.Sub(t.Since) < warmUp
+		return !t.runs() || mayCreateFiles
+	})
 }
 
 // overdue returns the failure of a service whose tasks have not come to run within its update timeout, or nil. A job
@@ -267,7 +293,8 @@ func (r *run) checkSitePorts(s *Service, since time.Time, v *verdict) {
 		return
 	}
 	t := &s.Tasks[i]
-	v.ready, v.detail = false, t.Status.Err
+	v.ready = false
+	v.detail = t.Status.Err
 	if min(r.sw.Now.Sub(since), r.sw.Now.Sub(t.Since)) > ownapi.ListenWait {
 		warning := reason.TaskErr(&t.Task)
 		v.failure = failureOf(s, t, "service %s: %s: %s", s.Spec.Name, warning, formerPort(s, warning.Port))

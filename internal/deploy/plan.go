@@ -163,7 +163,8 @@ func CloneSpec(spec swarm.ServiceSpec) (out swarm.ServiceSpec) {
 func NextSpec(want swarm.ServiceSpec, have *swarm.ServiceSpec, sites *string) swarm.ServiceSpec {
 	if have != nil {
 		want.TaskTemplate.ForceUpdate = have.TaskTemplate.ForceUpdate
-		if want.Mode.Replicated != nil && want.Mode.Replicated.Replicas == nil && have.Mode.Replicated != nil {
+		omitsReplicas := want.Mode.Replicated != nil && want.Mode.Replicated.Replicas == nil
+		if omitsReplicas && have.Mode.Replicated != nil {
 			want.Mode.Replicated = have.Mode.Replicated
 		}
 	}
@@ -229,7 +230,8 @@ func (p *planner) addService(s *listed) {
 	p.steps = append(p.steps, p.removals(func(old *Service) bool { return InTheWay(&old.Spec, &next) })...)
 	step := state.DeployStep{Do: Create, Kind: KindService, Name: s.Name, After: s.After, Sites: s.sites}
 	if have != nil {
-		step.Do, step.Version = Update, s.have.Version.Index
+		step.Do = Update
+		step.Version = s.have.Version.Index
 		step.Restart = s.have.LacksFiles && s.have.canRestart() && !p.isLeftAlone(s)
 		if len(Diff(*have, next)) == 0 {
 			step.Why = p.whyResumed(s.have)
@@ -249,10 +251,11 @@ func (p *planner) addService(s *listed) {
 func InTheWay(old, next *swarm.ServiceSpec) bool {
 	had := state.SitesOf(old.Labels)
 	hadDefault := slices.ContainsFunc(had, func(s state.Site) bool { return s.Default })
-	return sharesPort(old, next) || SharesData(old, next) ||
-		slices.ContainsFunc(state.SitesOf(next.Labels), func(site state.Site) bool {
-			return !site.Standby && (serves(had, site) || site.Default && hadDefault)
-		})
+	takesRoute := slices.ContainsFunc(state.SitesOf(next.Labels), func(site state.Site) bool {
+		takesDefault := site.Default && hadDefault
+		return !site.Standby && (serves(had, site) || takesDefault)
+	})
+	return takesRoute || sharesPort(old, next) || SharesData(old, next)
 }
 
 // whyResumed returns why a service is updated although its spec stays the same, or "".

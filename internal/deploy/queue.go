@@ -68,7 +68,8 @@ func giveWay(history []*state.Deploy, sw *Swarm) (all Result) {
 			continue
 		}
 		heir.inherit(r)
-		if f := r.changedFailure(); r.Phase == state.PhaseRunning && r.d.Outcome == "" && f != nil {
+		isUndecided := r.Phase == state.PhaseRunning && r.d.Outcome == ""
+		if f := r.changedFailure(); f != nil && isUndecided {
 			r.record(f)
 		}
 		switch {
@@ -90,7 +91,9 @@ func giveWay(history []*state.Deploy, sw *Swarm) (all Result) {
 func (r *run) inherit(from *run) {
 	isOpen := !from.Undone && from.d.Outcome != state.DeploySucceeded
 	if isOpen && len(from.Changes) > 0 {
-		r.Changes, r.Previous, r.dirty = slices.Clone(from.Changes), from.Previous, true
+		r.Changes = slices.Clone(from.Changes)
+		r.Previous = from.Previous
+		r.dirty = true
 	}
 }
 

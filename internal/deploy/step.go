@@ -53,9 +53,11 @@ type run struct {
 }
 
 func newRun(old *state.Deploy, history []*state.Deploy, sw *Swarm) *run {
-	d, progress := *old, valueOf(old.Run)
+	d := *old
+	progress := valueOf(old.Run)
 	progress.Changes = slices.Clone(progress.Changes)
-	progress.Messages, progress.Stayed = slices.Clip(progress.Messages), slices.Clip(progress.Stayed)
+	progress.Messages = slices.Clip(progress.Messages)
+	progress.Stayed = slices.Clip(progress.Stayed)
 	if progress.Failure != nil {
 		progress.Failure = new(*progress.Failure)
 	}
@@ -87,7 +89,15 @@ func (r *run) wanted(service string) (*state.ListedService, *state.DeployedServi
 }
 
 func (r *run) enter(phase state.DeployPhase) {
-	r.Phase, r.Moved, r.Waiting, r.dirty = phase, r.sw.Now, "", true
+	r.Phase = phase
+	r.markMoved()
+}
+
+// markMoved records that the deploy has just made progress, and no longer waits.
+func (r *run) markMoved() {
+	r.Moved = r.sw.Now
+	r.Waiting = ""
+	r.dirty = true
 }
 
 // wait records what the deploy waits for.
@@ -128,13 +138,17 @@ func (r *run) advance() {
 		}
 		step := r.Steps[r.Next]
 		if step.Do == Verify && r.d.Applied.IsZero() {
-			r.d.Applied, r.dirty = r.sw.Now, true
+			r.d.Applied = r.sw.Now
+			r.dirty = true
 		}
-		if r.needsView(step) || !r.await(step) || !r.make(step) {
+		if r.needsView(step) || !r.await(step) {
+			return
+		}
+		if done := r.make(step); !done {
 			return
 		}
 		r.Next++
-		r.Moved, r.Waiting, r.dirty = r.sw.Now, "", true
+		r.markMoved()
 	}
 }
 
@@ -144,7 +158,8 @@ func (r *run) needsView(step state.DeployStep) bool {
 		return false
 	}
 	awaitsTouched := slices.ContainsFunc(step.After, func(c state.Condition) bool { return r.touched[c.Service] })
-	return awaitsTouched || r.touched[step.Name] || r.size > batchBytes || step.Do == Verify
+	viewIsStale := awaitsTouched || r.touched[step.Name] || step.Do == Verify
+	return viewIsStale || r.size > batchBytes
 }
 
 var doing = map[string]string{Create: "Creating", Update: "Updating", Remove: "Removing", Move: "Moving"}
@@ -193,8 +208,9 @@ func (r *run) apply(step state.DeployStep, s *Service) {
 	if s != nil {
 		a.Do, have = Update, &s.Spec
 	}
-	meanwhile := s != nil && s.Version.Index != step.Version && s.Deploy == 0
-	if a.Do != step.Do || meanwhile && r.Moved.After(r.Began) {
+	createdOrRemoved := a.Do != step.Do
+	updatedByHand := s != nil && s.Version.Index != step.Version && s.Deploy == 0
+	if createdOrRemoved || (updatedByHand && r.Moved.After(r.Began)) {
 		r.note("warning: service %s was changed by hand during this deploy, which now gives it the spec of the files",
 			step.Name)
 	}
@@ -209,12 +225,15 @@ func (r *run) apply(step state.DeployStep, s *Service) {
 
 // act adds an action on a service.
 func (r *run) act(a Action, service string) {
-	a.Kind, a.Name, a.Undoes = KindService, service, r.Phase == state.PhaseUndoing
+	a.Kind, a.Name = KindService, service
+	a.Undoes = r.Phase == state.PhaseUndoing
 	if s := r.sw.Services[service]; s != nil {
 		a.ID, a.Version = s.ID, s.Version.Index
 	}
 	text, _ := json.Marshal([]any{a.Spec, valueOf(r.sw.Services[service]).Spec}) // plain data
-	r.actions, r.size, r.dirty = append(r.actions, a), r.size+len(text)/2, true
+	r.actions = append(r.actions, a)
+	r.size += len(text) / 2
+	r.dirty = true
 	r.touched[service] = true
 }
 
@@ -236,11 +255,13 @@ func (r *run) recordChange(name string, s *Service) *state.ServiceChange {
 			})
 		}
 	}
-	c.Deploy, c.At, c.Removed = r.d.Number, r.sw.Now, false
+	c.Deploy = r.d.Number
+	c.At = r.sw.Now
+	c.Removed = false
 	return c
 }
 
-// changedByHand reports whether somebody has updated, removed or created a service after the deploy had changed it.
+// changedByHand reports whether a user has updated, removed or created a service after the deploy had changed it.
 func (r *run) changedByHand(service string) bool {
 	c, s := r.change(service), r.sw.Services[service]
 	switch {
@@ -290,7 +311,8 @@ func Abandon(history []*state.Deploy, sw *Swarm, bug string) (ended []*state.Dep
 // end ends a deploy that has its outcome, and deletes what only the run needed.
 func (r *run) end() {
 	r.enter(state.PhaseEnded)
-	r.Steps, r.Next, r.Unused = nil, 0, nil
+	r.Steps, r.Next = nil, 0
+	r.Unused = nil
 	r.Listed = slices.Clone(r.Listed)
 	for i := range r.Listed {
 		r.Listed[i].Login = ""

@@ -96,7 +96,8 @@ func (s *Service) hookIsStuck() bool {
 func (s *Service) lastHook() (last *Task) {
 	for i := range s.Tasks {
 		t := &s.Tasks[i]
-		if t.isHook() && !t.CreatedAt.Before(s.updateBegan()) && (last == nil || t.CreatedAt.After(last.CreatedAt)) {
+		ofUpdate := !t.CreatedAt.Before(s.updateBegan())
+		if t.isHook() && ofUpdate && t.isNewerThan(last) {
 			last = t
 		}
 	}
@@ -111,7 +112,10 @@ func (s *Service) updateIs(states ...swarm.UpdateState) bool {
 
 // neverRan reports whether a service, which may be nil, is new or has been held back by its hooks since its creation.
 func (s *Service) neverRan() bool {
-	return s == nil || s.PreviousSpec == nil && s.hookPending()
+	if s == nil {
+		return true
+	}
+	return s.PreviousSpec == nil && s.hookPending()
 }
 
 // Running returns the spec that the service's tasks are meant to run with, and its login. That is the previous spec

@@ -71,7 +71,16 @@ func (t Task) unplaceable() bool {
 
 // runsHook reports whether the task is a hook that is running, or is about to.
 func (t Task) runsHook() bool {
-	return t.isHook() && !t.ended() && !t.unplaceable() && (t.wanted() || t.NodeID != "" && !t.NodeDown)
+	if !t.isHook() || t.ended() || t.unplaceable() {
+		return false
+	}
+	onLiveNode := t.NodeID != "" && !t.NodeDown
+	return t.wanted() || onLiveNode
+}
+
+// isNewerThan reports whether the task was created after another one. Any task is newer than nil.
+func (t Task) isNewerThan(other *Task) bool {
+	return other == nil || t.CreatedAt.After(other.CreatedAt)
 }
 
 // name is the task's name for users.
@@ -133,13 +142,18 @@ func (p place) failure(s *Service, since time.Time) (last *Task, times int) {
 	givenUp := newest.ended() && !newest.wanted()
 	for i, t := range p {
 		exitedUnasked := t.Status.State == swarm.TaskStateComplete && !isJob && !Finished(&s.Spec, &t.Task)
-		if (t.failed() || exitedUnasked) && (givenUp || !t.Since.Before(since)) {
-			last, times = &p[i], max(times+1, t.Crashes+1)
+		counts := givenUp || !t.Since.Before(since)
+		if counts && (t.failed() || exitedUnasked) {
+			last = &p[i]
+			times = max(times+1, t.Crashes+1)
 		}
 	}
-	switch {
-	case last == nil:
-	case givenUp && last.ID == newest.ID, !givenUp && times >= Attempts(&s.Spec, &last.Task):
+	if last == nil {
+		return nil, 0
+	}
+	failedForGood := givenUp && last.ID == newest.ID
+	keepsFailing := !givenUp && times >= Attempts(&s.Spec, &last.Task)
+	if failedForGood || keepsFailing {
 		return last, times
 	}
 	return nil, 0

@@ -117,9 +117,13 @@ func (r *run) findStaying() {
 		}
 	}
 	for _, c := range r.Changes {
+		wouldReturn := c.Removed && c.Before != nil && !c.Restored
+		if !wouldReturn {
+			continue
+		}
 		for _, other := range slices.Clone(r.Stayed) {
 			s := r.sw.Services[other.Name]
-			if c.Removed && c.Before != nil && !c.Restored && s != nil && InTheWay(&s.Spec, c.Before) {
+			if s != nil && InTheWay(&s.Spec, c.Before) {
 				r.stay(c.Name, "service "+other.Name+" has its port, volume or site, so it stays removed")
 			}
 		}
@@ -160,7 +164,7 @@ func (r *run) inAnothersWay(name string, spec *swarm.ServiceSpec) bool {
 }
 
 // releaseRoutes puts the routes on standby that services have to get back from each other, since neither could go
-// first. It reports whether there are such.
+// first. It reports whether it has released any.
 func (r *run) releaseRoutes(gains []*state.ServiceChange, earlier map[string]*swarm.ServiceSpec) bool {
 	for _, c := range gains {
 		s := r.sw.Services[c.Name]
@@ -196,7 +200,9 @@ func (r *run) sharesWithStopping(c *state.ServiceChange) bool {
 // restore takes back one change. spec is nil for a service that the deploy has created.
 func (r *run) restore(c *state.ServiceChange, spec *swarm.ServiceSpec) {
 	s := r.sw.Services[c.Name]
-	c.Restored, c.At, r.dirty = true, r.sw.Now, true
+	c.Restored = true
+	c.At = r.sw.Now
+	r.dirty = true
 	if c.Created {
 		if s != nil {
 			r.say(state.DeployMessage{Text: "Undoing: removing service " + c.Name})

@@ -18,7 +18,7 @@ const (
 	allTasks = "all tasks to run"
 )
 
-// verify reports whether the deploy has succeeded. If it has another outcome, it gives it that.
+// verify reports whether the deploy has succeeded. It records any other outcome.
 func (r *run) verify() bool {
 	if f := r.changedFailure(); f != nil {
 		r.fail(f)
@@ -32,7 +32,9 @@ func (r *run) verify() bool {
 		if s == nil || r.changedByHand(l.Name) {
 			continue
 		}
-		if _, want := r.wanted(l.Name); r.d.Restores != 0 && want.Once && r.change(l.Name) == nil {
+		_, want := r.wanted(l.Name)
+		isKeptMigration := want.Once && r.change(l.Name) == nil
+		if r.d.Restores != 0 && isKeptMigration {
 			continue // a rollback does not repeat a migration, so it cannot repair a failed one
 		}
 		v := r.judge(s)
@@ -70,7 +72,8 @@ func (r *run) conclude() (succeeded bool) {
 			r.stay(step.Name, byHand)
 			r.d.Outcome = state.DeploySuperseded
 			r.d.Error = "superseded by a change of service " + step.Name + " by hand"
-		case step.Do != Keep || step.Sites != nil || s != nil && s.Version.Index == step.Version:
+		case step.Do != Keep || step.Sites != nil: // the deploy has given it its spec
+		case s != nil && s.Version.Index == step.Version: // nobody has touched it
 		case s == nil || len(Diff(s.Spec, NextSpec(want.Spec, &s.Spec, nil))) > 0:
 			r.stay(step.Name, byHand)
 		}
@@ -90,10 +93,10 @@ func (r *run) conclude() (succeeded bool) {
 // changedFailure returns the failure of a listed service that the deploy has changed, or nil.
 func (r *run) changedFailure() (found *failure) {
 	for _, c := range r.Changes {
-		if l, _ := r.wanted(c.Name); l == nil || c.Removed || r.changedByHand(c.Name) {
+		if !r.answersFor(c) {
 			continue
 		}
-		// One without a task may only follow from another.
+		// A failure without a task may be only a consequence of another one.
 		if f := r.judge(r.sw.Services[c.Name]).failure; f != nil && (found == nil || found.Task == "") {
 			found = f
 		}
@@ -101,10 +104,20 @@ func (r *run) changedFailure() (found *failure) {
 	return found
 }
 
+// answersFor reports whether a changed service counts for the deploy's outcome: it is listed, and still has the spec
+// that the deploy gave it.
+func (r *run) answersFor(c state.ServiceChange) bool {
+	listed, _ := r.wanted(c.Name)
+	return listed != nil && !c.Removed && !r.changedByHand(c.Name)
+}
+
 // record gives the deploy the outcome of a failure.
 func (r *run) record(f *failure) {
-	r.d.Outcome, r.d.Error, r.Failure = state.DeployFailed, state.Clip(f.summary, maxText), &f.DeployFailure
-	f.Cause, r.dirty = state.Clip(f.Cause, maxText), true
+	f.Cause = state.Clip(f.Cause, maxText)
+	r.d.Outcome = state.DeployFailed
+	r.d.Error = state.Clip(f.summary, maxText)
+	r.Failure = &f.DeployFailure
+	r.dirty = true
 	for _, step := range r.Steps[r.Next:] {
 		if doing[step.Do] != "" {
 			f.Left = append(f.Left, step.Do+" "+step.Kind+" "+step.Name)
@@ -125,7 +138,8 @@ func (r *run) fail(f *failure) {
 
 func (r *run) stay(service, why string) {
 	if !r.stays(service) {
-		r.Stayed, r.dirty = append(r.Stayed, state.StayedService{Name: service, Why: state.Clip(why, maxText)}), true
+		r.Stayed = append(r.Stayed, state.StayedService{Name: service, Why: state.Clip(why, maxText)})
+		r.dirty = true
 	}
 }
 
@@ -146,7 +160,7 @@ func lateFailure(d *state.Deploy, sw *Swarm) Result {
 	}
 	r := newRun(d, nil, sw)
 	for _, c := range r.Changes {
-		if l, _ := r.wanted(c.Name); l == nil || c.Removed || r.changedByHand(c.Name) {
+		if !r.answersFor(c) {
 			continue
 		}
 		s := sw.Services[c.Name]
@@ -186,7 +200,8 @@ func Progress(d *state.Deploy, sw *Swarm, from int) ownapi.DeployProgress {
 			p.Undone = append(p.Undone, c.Name)
 		}
 	}
-	if sw == nil || !p.Applied || d.Outcome != "" && d.Outcome != state.DeploySucceeded {
+	wentWrong := d.Outcome != "" && d.Outcome != state.DeploySucceeded
+	if sw == nil || !p.Applied || wentWrong {
 		return p
 	}
 	r := newRun(d, nil, sw)

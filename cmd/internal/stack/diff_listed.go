@@ -2,7 +2,6 @@ package stack
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -15,11 +14,13 @@ func listedDiff(have, want swarm.ServiceSpec) []string {
 	listed := func(s swarm.ServiceSpec) swarm.ServiceSpec {
 		return allowlist.Copy(allowlist.Service, swarm.Service{Spec: s}).Spec
 	}
-	diff, visible := deploy.Diff(have, want), deploy.Diff(listed(have), listed(want))
-	for i, change := range diff {
-		if strings.Contains(change, " → ") && !slices.Contains(visible, change) {
-			diff[i], _, _ = strings.Cut(change, " ")
+	visible := deploy.Differences(listed(have), listed(want))
+	var texts []string
+	for _, d := range deploy.Differences(have, want) {
+		if !slices.Contains(visible, d) {
+			d.Values = ""
 		}
+		texts = append(texts, d.String())
 	}
-	return diff
+	return texts
 }
