@@ -29,7 +29,7 @@
 // appears once (notes.go).
 //
 // To add a key, decide in keys.go how it is handled, add a file with its golden result to testdata/corpus, and add a
-// row to docs/reference/compose.md. A new habit of Compose also needs cmd/internal/stack/project.go, and its name in
+// row to docs/reference/compose.md. A new habit of Compose also needs cmd/internal/stack/habits.go, and its name in
 // raft/state/project.go. Tests check the manual's table of keys, and load the examples of its pages on sites.
 //
 //	UPDATE=1 go test ./cmd/compose -run Corpus

@@ -25,7 +25,8 @@ import (
 func checkBuilds(ctx context.Context, node *client.Client, stack *compose.Stack, o *Options) (err error) {
 	o.deployer = image.DeployerScope(ctx, node) != nil
 	if !o.build {
-		if o.unbuilt, err = findUnbuilt(ctx, node, stack, o); err != nil || len(o.unbuilt) == 0 {
+		o.unbuilt, err = findUnbuilt(ctx, node, stack, o)
+		if err != nil || len(o.unbuilt) == 0 {
 			return err
 		}
 	}
@@ -170,7 +171,8 @@ func shareBuilds(stack *compose.Stack, o *Options) {
 		s := &stack.Services[i]
 		if from := builderOf(stack, s); o.builds(from) {
 			task, built := &s.Spec.TaskTemplate, from.Spec.TaskTemplate
-			task.ContainerSpec.Image, task.Placement.Platforms = built.ContainerSpec.Image, built.Placement.Platforms
+			task.ContainerSpec.Image = built.ContainerSpec.Image
+			task.Placement.Platforms = built.Placement.Platforms
 		}
 	}
 }
@@ -182,9 +184,12 @@ func builderOf(stack *compose.Stack, s *compose.Service) *compose.Service {
 		return s
 	}
 	image := fullName(s.Spec.Labels[compose.LabelImage])
+	namesImage := func(tag string) bool { return fullName(tag) == image }
 	for i, o := range slices.Backward(stack.Services) {
-		if o.Build != nil && slices.ContainsFunc(append([]string{o.Build.Tag}, o.Build.Tags...),
-			func(tag string) bool { return fullName(tag) == image }) {
+		if o.Build == nil {
+			continue
+		}
+		if namesImage(o.Build.Tag) || slices.ContainsFunc(o.Build.Tags, namesImage) {
 			return &stack.Services[i]
 		}
 	}

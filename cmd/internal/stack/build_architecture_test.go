@@ -25,7 +25,7 @@ func TestArchitectureNote(t *testing.T) {
 			got := architectureNote([]string{"web"}, "x86_64", []swarm.Node{n})
 			const want = "service web has an image that was built for amd64 only, which keeps tasks and copies of " +
 				"their volumes off pi:"
-			if c.noted && !strings.Contains(got, want) || !c.noted && got != "" {
+			if (c.noted && !strings.Contains(got, want)) || (!c.noted && got != "") {
 				t.Errorf("got %q", got)
 			}
 		})

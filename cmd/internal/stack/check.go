@@ -37,7 +37,8 @@ func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 			return err
 		}
 		change.Do, change.Kind = s.do, s.kind
-		steps, request.Changes = append(steps, s), append(request.Changes, change)
+		steps = append(steps, s)
+		request.Changes = append(request.Changes, change)
 	}
 	if len(steps) == 0 {
 		return nil
@@ -70,9 +71,7 @@ func (plan *stackPlan) refusalErrors(steps []planStep, refused []ownapi.Refusal)
 	var errs []error
 	for _, r := range refused {
 		step, place := steps[r.Change], ""
-		if i := slices.IndexFunc(plan.stack.Services,
-			func(s compose.Service) bool { return s.Spec.Name == step.name }); step.kind == "service" && i >= 0 {
-			s := &plan.stack.Services[i]
+		if s := plan.service(step.name); s != nil && step.kind == "service" {
 			if slices.ContainsFunc(references(&s.Spec), func(what string) bool { return missing[what] }) {
 				continue
 			}
@@ -91,7 +90,8 @@ func (plan *stackPlan) refusalErrors(steps []planStep, refused []ownapi.Refusal)
 		isInTheWay := func(r ownapi.Refusal) bool {
 			return r.Reason() == reason.Reason{Code: reason.TakenByService, ID: name}
 		}
-		if listsAll && plan.service(name) == nil && !plan.removes(name) && slices.ContainsFunc(refused, isInTheWay) {
+		isLeftOver := listsAll && plan.service(name) == nil && !plan.removes(name)
+		if isLeftOver && slices.ContainsFunc(refused, isInTheWay) {
 			errs = append(errs, fmt.Errorf("service %s is no longer in the files: with --prune, the deploy removes "+
 				"it, and moves its sites without downtime", name))
 		}

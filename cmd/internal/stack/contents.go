@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/containerd/errdefs"
@@ -25,11 +26,8 @@ func (plan *stackPlan) planContents(ctx context.Context) error {
 		}
 	}
 	for _, c := range plan.stack.Configs {
-		if err := plan.planContent(ctx, &stackConfigs, c.External, swarm.SecretSpec{
-			Annotations: c.Spec.Annotations,
-			Data:        c.Spec.Data,
-			Templating:  c.Spec.Templating,
-		}); err != nil {
+		spec := swarm.SecretSpec{Annotations: c.Spec.Annotations, Data: c.Spec.Data, Templating: c.Spec.Templating}
+		if err := plan.planContent(ctx, &stackConfigs, c.External, spec); err != nil {
 			return err
 		}
 	}
@@ -54,9 +52,11 @@ func (plan *stackPlan) planContent(ctx context.Context, k *stackContent, externa
 		if err != nil {
 			return fmt.Errorf("%s %s: %w", k.Name, have.Spec.Name, err)
 		}
-		if same && command.DriverName(have.Spec.Templating) == command.DriverName(want.Templating) &&
-			command.DriverName(have.Spec.Driver) == command.DriverName(want.Driver) {
-			plan.current[key], plan.ids[k.Name+" "+have.Spec.Name] = have.Spec.Name, have.ID
+		sameTemplating := command.DriverName(have.Spec.Templating) == command.DriverName(want.Templating)
+		sameDriver := command.DriverName(have.Spec.Driver) == command.DriverName(want.Driver)
+		if same && sameTemplating && sameDriver {
+			plan.current[key] = have.Spec.Name
+			plan.ids[k.Name+" "+have.Spec.Name] = have.ID
 			plan.keepContent(k, have, want)
 			return nil
 		}
@@ -109,7 +109,7 @@ func (plan *stackPlan) keepContent(k *stackContent, have swarm.Secret, want swar
 		want.Labels = withLabel(want.Labels, state.LabelVersionOf, base)
 	}
 	want.Name = have.Spec.Name
-	if sameLabels(have.Spec.Labels, want.Labels) {
+	if maps.Equal(have.Spec.Labels, want.Labels) {
 		plan.add(planStep{do: doKeep, kind: k.Name, name: have.Spec.Name})
 		return
 	}
@@ -137,7 +137,7 @@ func versionPrefix(base string) string { return fmt.Sprintf("%.53s-", base) }
 // isVersionOf reports whether a name belongs to a version of base, even if that version is gone.
 func isVersionOf(name, base string) bool {
 	suffix, later := strings.CutPrefix(name, versionPrefix(base))
-	return name == base || later && len(suffix) == suffixLength
+	return name == base || (later && len(suffix) == suffixLength)
 }
 
 func withLabel(labels map[string]string, key, value string) map[string]string {
@@ -148,15 +148,6 @@ func withLabel(labels map[string]string, key, value string) map[string]string {
 		}
 	}
 	return out
-}
-
-func sameLabels(a, b map[string]string) bool {
-	for k, v := range a {
-		if w, there := b[k]; !there || w != v {
-			return false
-		}
-	}
-	return len(a) == len(b)
 }
 
 // removeLeftovers removes versions that no service uses, and that none would use after a rollback of a service or the
@@ -170,6 +161,9 @@ func (plan *stackPlan) removeLeftovers() {
 	})
 	for _, k := range stackContents {
 		for _, c := range *k.listIn(plan.have) {
+			if c.Spec.Labels[compose.LabelStack] != plan.stack.Name || used[c.ID] {
+				continue
+			}
 			current, declared := plan.current[k.Name+" "+baseName(c)]
 			why := "this version is no longer used"
 			if !declared {
@@ -177,8 +171,9 @@ func (plan *stackPlan) removeLeftovers() {
 			}
 			declared = declared || c.Spec.Labels[state.LabelProjectPath] != "" // the files never declare those
 			switch {
-			case c.Spec.Labels[compose.LabelStack] != plan.stack.Name, used[c.ID], declared && current == c.Spec.Name,
-				!declared && !plan.o.Prune, declared && plan.inHistory(k, c.Spec.Name):
+			case declared && (current == c.Spec.Name || plan.inHistory(k, c.Spec.Name)):
+				continue
+			case !declared && !plan.o.Prune:
 				continue
 			case plan.inHistory(k, c.Spec.Name):
 				plan.add(planStep{do: doKeep, kind: k.Name, name: c.Spec.Name, why: fmt.Sprintf("it stays while a "+

@@ -61,9 +61,11 @@ func checkRights(ctx context.Context, node *client.Client, o *Options) error {
 // describeDenial returns a denial in the words of the files.
 func describeDenial(files *compose.Project, d ownapi.Denial) error {
 	key := cmp.Or(keyInFiles(files.Stack, d.Kind, d.Name), d.Name)
-	path, what := []string{string(d.Kind) + "s", key}, fmt.Sprintf("%s %s", d.Kind, key)
+	path := []string{string(d.Kind) + "s", key}
+	what := fmt.Sprintf("%s %s", d.Kind, key)
 	if d.Key != "" {
-		path, what = append(path, strings.Split(d.Key, ".")...), what+": "+d.Key
+		path = append(path, strings.Split(d.Key, ".")...)
+		what += ": " + d.Key
 	}
 	item := d.Item
 	if slices.Contains([]string{"networks", "secrets", "configs"}, d.Key) {
@@ -129,7 +131,8 @@ func (plan *stackPlan) checkAdoptions(ctx context.Context) error {
 	}
 	var refusals []string
 	for what, stack := range owners {
-		if i := slices.IndexFunc(users.People, func(p state.Person) bool { return p.Scope.HasStack(stack) }); i >= 0 {
+		controlsStack := func(user state.Person) bool { return user.Scope.HasStack(stack) }
+		if i := slices.IndexFunc(users.People, controlsStack); i >= 0 {
 			refusals = append(refusals, fmt.Sprintf("%s belongs to stack %s, which deployer %s controls: rename it in "+
 				"this stack, or write `external: true` to share it", what, stack, users.People[i].Name))
 		}

@@ -3,11 +3,11 @@
 // (internal/deploy), and the command only watches.
 //
 //	the commands        deploy.go, remove.go, rollback.go, history_list.go; stack.go has the others
-//	loading             project.go makes a stack behave like the Compose project; build.go and
-//	                    build_missing.go build its images
+//	loading             project.go loads the Compose project; build.go and build_missing.go build its images
 //	the plan            state.go and history.go read the swarm; plan.go, contents.go, networks.go and services.go
 //	                    compare the files with it
-//	parts of the plan   images.go, sites.go, publish.go, volumes.go, shared_volumes.go, unnamed_volumes.go
+//	parts of the plan   images.go, sites.go, publish.go, volumes.go, shared_volumes.go, unnamed_volumes.go;
+//	                    habits.go adds Compose's defaults
 //	checking first      check.go asks the managers for a dry run; network_room.go counts addresses;
 //	                    deployer.go asks what a deployer may not deploy
 //	the deploy          request.go describes it, submit.go sends it and follow.go watches it; report.go explains

@@ -62,8 +62,10 @@ func (plan *stackPlan) follow(ctx context.Context, first ownapi.DeployProgress, 
 	f := &follower{stackPlan: plan}
 	f.show(first)
 	var took time.Duration
-	for quiet, heard := 0, time.Now(); !f.hasSeenEnough(); quiet++ {
-		if ctxtime.Sleep(watch, max(asking.Pause(quiet), min(10*took, converge.Poll))) != nil {
+	heard := time.Now()
+	for quiet := 0; !f.hasSeenEnough(); quiet++ {
+		pause := max(asking.Pause(quiet), min(10*took, converge.Poll))
+		if ctxtime.Sleep(watch, pause) != nil {
 			return f.leave(context.Cause(watch))
 		}
 		asked := time.Now()
@@ -94,7 +96,8 @@ func (f *follower) noteSilence(heard time.Time) {
 	if time.Since(heard) < longSilence || f.silenceNoted {
 		return
 	}
-	f.silenceNoted, f.display = true, nil
+	f.silenceNoted = true
+	f.display = nil
 	fmt.Fprintln(f.p.Err, "note: the node does not answer; this command keeps trying for a minute")
 }
 
@@ -111,11 +114,13 @@ func (f *follower) hasSeenEnough() bool {
 }
 
 func (f *follower) show(p ownapi.DeployProgress) {
-	f.last, f.told = p, f.told+len(p.Messages)
+	f.last = p
+	f.told += len(p.Messages)
 	if len(p.Services) > 0 && f.o.until == untilOutcome {
 		if f.display == nil {
 			f.print(p.Messages)
-			p.Messages, f.display = nil, output.NewDisplay(f.p.Out, f.o.Quiet)
+			p.Messages = nil
+			f.display = output.NewDisplay(f.p.Out, f.o.Quiet)
 		}
 		for _, s := range p.Services {
 			f.display.Set(s.Name, output.OneLine(s.Text))
@@ -154,7 +159,8 @@ func (f *follower) finish(ctx context.Context) error {
 	if !p.Applied {
 		fmt.Fprintln(f.p.Out, f.goesOn())
 	}
-	if p.Phase != state.PhaseEnded && f.safe && f.restores == nil && len(f.removed) > 0 {
+	prunesAfterSuccess := f.safe && f.restores == nil && len(f.removed) > 0
+	if prunesAfterSuccess && p.Phase != state.PhaseEnded {
 		fmt.Fprintln(f.p.Err, "note: --prune removes the remaining services when the deploy has succeeded")
 	}
 	f.printSites(ctx)

@@ -22,7 +22,7 @@ type stackHistory struct {
 	wanted []state.DeployedService
 }
 
-// readHistory reads the stack's deploys, if the swarm keeps such.
+// readHistory reads the stack's deploys, if the swarm keeps a history.
 func (plan *stackPlan) readHistory(ctx context.Context) (err error) {
 	plan.history, err = ownapi.New(plan.node).Deploys(ctx, plan.stack.Name)
 	plan.recorded = err == nil

@@ -138,13 +138,7 @@ func goneImages(ctx context.Context, node *client.Client, have *stackState,
 		for _, image := range slices.DeleteFunc(imagesOf(d), func(image string) bool { return asked[image] }) {
 			asked[image] = true
 			g.Go(func() error {
-				if _, err := node.ImageInspect(ctx, image); !errdefs.IsNotFound(err) {
-					return nil // it is there, or a viewer asks
-				}
-				_, err := node.DistributionInspect(ctx, image, "")
-				private := (errdefs.IsUnauthorized(err) || errdefs.IsPermissionDenied(err)) &&
-					strings.Contains(image, "/") && strings.Contains(image, "@")
-				if err != nil && !private && !errdefs.IsConflict(err) && ctx.Err() == nil {
+				if isImageGone(ctx, node, image) {
 					gone.Store(image, true)
 				}
 				return nil
@@ -160,6 +154,21 @@ func goneImages(ctx context.Context, node *client.Client, have *stackState,
 		}
 		return names
 	}
+}
+
+// isImageGone reports whether neither the managers nor a registry have an image. In doubt it reports false.
+func isImageGone(ctx context.Context, node *client.Client, image string) bool {
+	if _, err := node.ImageInspect(ctx, image); !errdefs.IsNotFound(err) {
+		return false // it is there, or a viewer asks
+	}
+	_, err := node.DistributionInspect(ctx, image, "")
+	if err == nil || errdefs.IsConflict(err) || ctx.Err() != nil {
+		return false
+	}
+	needsLogin := errdefs.IsUnauthorized(err) || errdefs.IsPermissionDenied(err)
+	cameFromRegistry := strings.Contains(image, "/") && strings.Contains(image, "@")
+	isPrivate := needsLogin && cameFromRegistry
+	return !isPrivate
 }
 
 // goneContents names the secrets and configs of a deploy that have been removed.

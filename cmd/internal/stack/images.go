@@ -20,10 +20,12 @@ import (
 // chooseImage pins a service's image to the digest that the registry has now. If the registry gives no answer, or
 // --resolve-image says not to ask it, a service whose tag is unchanged keeps the digest that it has.
 func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have *swarm.ServiceSpec) error {
-	task, image := &s.Spec.TaskTemplate, s.Spec.Labels[compose.LabelImage]
+	task := &s.Spec.TaskTemplate
+	image := s.Spec.Labels[compose.LabelImage]
 	user := service.TagUser{Name: s.Spec.Name}
 	if have != nil && have.TaskTemplate.ContainerSpec != nil {
-		user.Has, user.Unchanged = &have.TaskTemplate, have.Labels[compose.LabelImage] == image
+		user.Has = &have.TaskTemplate
+		user.Unchanged = have.Labels[compose.LabelImage] == image
 	}
 	if task.ContainerSpec.Image != image {
 		return plan.keepSameBuild(ctx, task, user)
@@ -42,8 +44,9 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 	builder := builderOf(plan.stack, s)
 	built := plan.o.builds(builder) // --dry-run: it would be
 	keepsBuild := builder != nil && builder.Build.Alone && user.Unchanged
-	asks := plan.o.Resolve == ResolveAlways || plan.o.Resolve == resolveChanged && !user.Unchanged
-	if asks && !pinned && !built && !keepsBuild {
+	isChosen := pinned || built || keepsBuild
+	resolves := plan.o.Resolve == ResolveAlways || (plan.o.Resolve == resolveChanged && !user.Unchanged)
+	if resolves && !isChosen {
 		return plan.pinImage(ctx, task, image, user)
 	}
 	if user.Unchanged {
@@ -90,7 +93,9 @@ func (plan *stackPlan) pinImage(ctx context.Context, task *swarm.TaskSpec, image
 		return err
 	}
 	// `service update` may have given the service the tag before the files did.
-	user.Unchanged = user.Unchanged || user.Has != nil && service.IsPinnedTo(*user.Has, image)
+	if user.Has != nil && service.IsPinnedTo(*user.Has, image) {
+		user.Unchanged = true
+	}
 	if plan.chooseWithoutRegistry(ctx, task, tag, user) {
 		return nil
 	}

@@ -50,13 +50,16 @@ func (plan *stackPlan) chooseWithoutRegistry(
 		runs = user.Has.ContainerSpec.Image
 	}
 	runsOwn := stackimage.StackOf(runs) == plan.stack.Name
-	own, built, isBuilt := "", registry.DistributionInspect{}, false
+	var own string
+	var built registry.DistributionInspect
+	var isBuilt bool
 	if plan.o.deployer {
 		own, built, isBuilt = findInStack(ctx, plan.node, plan.stack.Name, tag.Name)
 	}
 	if !isBuilt {
 		// The service may run a build of the other kind of user, which the tag does not know.
-		runsOtherBuild := runsOwn || (plan.o.deployer && runs != "" && !strings.Contains(runs, "@"))
+		mayRunAdminsBuild := plan.o.deployer && runs != "" && !strings.Contains(runs, "@")
+		runsOtherBuild := runsOwn || mayRunAdminsBuild
 		if !runsOtherBuild || (tag.Err == nil && plan.isNewer(ctx, tag.Found, runs)) {
 			return false
 		}
@@ -67,7 +70,11 @@ func (plan *stackPlan) chooseWithoutRegistry(
 	unique, _ := uniqueTag(own, id) // own is a valid tag
 	runsIt := runs == unique || runs == own+"@"+id
 	runsNewer := runs != "" && !runsOwn && !plan.isNewer(ctx, built, runs)
-	if runsIt || runsNewer || (runs != "" && plan.isSameImage(ctx, own, runs)) {
+	keepsImage := runsIt || runsNewer
+	if !keepsImage && runs != "" {
+		keepsImage = plan.isSameImage(ctx, own, runs)
+	}
+	if keepsImage {
 		service.TakeImage(task, user.Has)
 		return true
 	}

@@ -66,10 +66,11 @@ func largerNetwork(n compose.Network, exists bool) string {
 
 // addressesIn returns how many addresses all services of the swarm take in a network, before and after the deploy.
 func (plan *stackPlan) addressesIn(name string) (before, after int) {
+	attaches := func(a swarm.NetworkAttachmentConfig) bool {
+		return cmp.Or(plan.have.names[a.Target], a.Target) == name
+	}
 	count := func(spec *swarm.ServiceSpec) int {
-		if !slices.ContainsFunc(spec.TaskTemplate.Networks, func(a swarm.NetworkAttachmentConfig) bool {
-			return cmp.Or(plan.have.names[a.Target], a.Target) == name
-		}) {
+		if !slices.ContainsFunc(spec.TaskTemplate.Networks, attaches) {
 			return 0
 		}
 		virtual, tasks := state.AddressesOf(spec)
@@ -102,7 +103,8 @@ func roomIn(ipam network.IPAM) (room int, known bool) {
 		if r, err := netip.ParsePrefix(c.IPRange); err == nil && r.Bits() > subnet.Bits() {
 			usable = r
 		}
-		known, room = true, room+1<<(32-usable.Bits())
+		known = true
+		room += 1 << (32 - usable.Bits())
 		reserved := map[netip.Addr]bool{subnet.Addr(): true, broadcast(subnet): true}
 		gateway, _ := netip.ParseAddr(c.Gateway)
 		reserved[cmp.Or(gateway, subnet.Addr().Next())] = true

@@ -37,7 +37,8 @@ type driver struct {
 func (plan *stackPlan) drive(ctx context.Context, request ownapi.DeployRequest) error {
 	request.Safe, plan.safe = false, false
 	dr := &driver{stackPlan: plan, d: request.Deploy(plan.stack.Name), sw: plan.view(), heard: time.Now()}
-	dr.d.Number, dr.seen = 1, map[taskState]time.Time{}
+	dr.d.Number = 1
+	dr.seen = map[taskState]time.Time{}
 	dr.record(ctx)
 	first, err := dr.progress(ctx, 0, false)
 	if err == nil {
@@ -73,7 +74,7 @@ func (dr *driver) progress(ctx context.Context, from int, services bool) (ownapi
 	if len(result.Deploys) > 0 {
 		dr.d = result.Deploys[0]
 	}
-	run, view := dr.d.Run, dr.sw
+	view := dr.sw
 	if !dr.stale || len(result.Actions) > 0 || !services {
 		view = nil
 	}
@@ -82,7 +83,7 @@ func (dr *driver) progress(ctx context.Context, from int, services bool) (ownapi
 		dr.applied = true
 		dr.recordEnd(ctx, ownapi.DeployEnd{Applied: true})
 	}
-	if f := run.Failure; f != nil && f.Task != "" {
+	if f := dr.d.Run.Failure; f != nil && f.Task != "" {
 		f.Log = dr.lastLines(ctx, f)
 	}
 	return deploy.Progress(dr.d, view, from), nil
@@ -143,7 +144,8 @@ func (dr *driver) record(ctx context.Context) {
 	last := len(dr.history) - 1
 	repeats := last >= 0 && !dr.history[last].Applied.IsZero() &&
 		deploy.SameServices(dr.history[last].Services, dr.wanted)
-	if !dr.recorded || repeats && !changes {
+	isRedundant := repeats && !changes
+	if !dr.recorded || isRedundant {
 		return
 	}
 	var err error

@@ -30,7 +30,8 @@ func (dr *driver) look(ctx context.Context) error {
 			continue
 		}
 		shown := dr.have.deployService(s)
-		shown.Tasks, shown.Deploy = tasks[s.ID], dr.d.Number // the API does not tell who has changed it
+		shown.Tasks = tasks[s.ID]
+		shown.Deploy = dr.d.Number // the API does not tell who has changed it
 		if u := s.UpdateStatus; u != nil && u.State == swarm.UpdateStateRollbackCompleted {
 			stats, _ := ownapi.New(dr.node).Stats(ctx) // it only adds a detail
 			shown.RollbackCause = stats.Rollbacks[s.ID]

@@ -101,7 +101,8 @@ func TestSafeStacksPruneLast(t *testing.T) {
 	plan := planOver(t, loadServices(t, "a: {image: a, ports: ['80:80']}"),
 		"old: {image: old}, port: {image: old, ports: ['80:80']}")
 	plan.o.Prune, plan.safe = true, true
-	if got, want := stepsOf(t, plan), "remove port, create a, remove old"; got != want {
+	want := "remove port, create a, remove old"
+	if got := stepsOf(t, plan); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 }
@@ -121,7 +122,8 @@ func TestWhatARollbackKeeps(t *testing.T) {
 	}
 	plan.restores = &plan.history[0]
 	plan.restoreServices([]swarm.Task{{ServiceID: "seed", Status: swarm.TaskStatus{State: swarm.TaskStateComplete}}})
-	if got, want := stepsOf(t, plan), "remove added, keep migrate, keep seed, update web"; got != want {
+	want := "remove added, keep migrate, keep seed, update web"
+	if got := stepsOf(t, plan); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 	web := plan.service("s_web").Spec
@@ -154,7 +156,7 @@ func TestChooseDeploy(t *testing.T) {
 			}
 			all = append(all, d)
 		}
-		if got, err := chooseDeploy(all, ""); (err != nil) != (want == 0) || err == nil && got.Number != want {
+		if got, err := chooseDeploy(all, ""); (err != nil) != (want == 0) || (err == nil && got.Number != want) {
 			t.Errorf("%s: %+v, %v; want %d", history, got, err, want)
 		}
 	}

@@ -85,7 +85,8 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 	})
 	for _, s := range plan.have.sortedServices() {
 		if o.Prune && plan.service(s.Spec.Name) == nil {
-			plan.removed, plan.whyRemoved = append(plan.removed, s), "it is not in the files"
+			plan.removed = append(plan.removed, s)
+			plan.whyRemoved = "it is not in the files"
 		}
 	}
 	for _, step := range []func(context.Context) error{plan.readHistory, plan.askLeader, plan.checkAdoptions,

@@ -58,7 +58,8 @@ func removeStack(ctx context.Context, p *command.Program, node *client.Client, n
 	var failed []error
 	history, err := ownapi.New(node).Deploys(ctx, name)
 	if len(history) > 0 {
-		found, err = true, ownapi.New(node).RemoveDeploys(ctx, name)
+		found = true
+		err = ownapi.New(node).RemoveDeploys(ctx, name)
 	}
 	if err != nil && !ownapi.NoHistory(err) {
 		failed = append(failed, fmt.Errorf("remove the history: %w", err))
@@ -111,8 +112,8 @@ func removeFreeNetwork(ctx context.Context, node *client.Client, have *stackStat
 	deadline := time.Now().Add(networkWait)
 	for {
 		err := node.NetworkRemove(ctx, n.ID)
-		if err == nil || errdefs.IsNotFound(err) || client.IsErrConnectionFailed(err) || ctx.Err() != nil ||
-			time.Now().After(deadline) {
+		mayBeInUse := err != nil && !errdefs.IsNotFound(err) && !client.IsErrConnectionFailed(err)
+		if !mayBeInUse || ctx.Err() != nil || time.Now().After(deadline) {
 			return err
 		}
 		if ctxtime.Sleep(ctx, converge.Poll) != nil {

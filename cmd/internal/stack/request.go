@@ -27,7 +27,8 @@ func (plan *stackPlan) request() ownapi.DeployRequest {
 		}
 		entry := deploy.Unlisted(plan.have.withNames(s.Spec))
 		entry.Once = entry.Once || plan.runsOnce(&s)
-		r.Listed, r.Services = append(r.Listed, listed), append(r.Services, entry)
+		r.Listed = append(r.Listed, listed)
+		r.Services = append(r.Services, entry)
 	}
 	if plan.restores != nil {
 		r.Restores = plan.restores.Number

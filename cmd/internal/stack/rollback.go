@@ -114,7 +114,8 @@ func hasHooks(d state.Deploy) bool {
 // rollBack prints the plan that restores a deploy, and carries it out.
 func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 	d := plan.restores
-	plan.recorded, plan.whyRemoved = true, fmt.Sprintf("deploy %d did not have it", d.Number)
+	plan.recorded = true
+	plan.whyRemoved = fmt.Sprintf("deploy %d did not have it", d.Number)
 	fmt.Fprintf(plan.p.Out, "Rollback of stack %s to deploy %d, of %s:\n", d.Stack, d.Number,
 		(&deployRow{d: *d}).Time())
 	tasks, err := plan.node.TaskList(ctx, swarm.TaskListOptions{Filters: ofStack(d.Stack)})
@@ -140,7 +141,8 @@ func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 	plan.noteSnapshots(ctx)
 	var risks []string
 	for _, loss := range plan.losses() {
-		if risk := "warning: this rollback removes " + loss.what; loss.protection {
+		risk := "warning: this rollback removes " + loss.what
+		if loss.protection {
 			risks = append(risks, risk)
 		} else {
 			plan.p.Warn([]string{risk})
@@ -195,14 +197,11 @@ func (plan *stackPlan) restoreServices(tasks []swarm.Task) {
 		plan.stack.Services = append(plan.stack.Services, compose.Service{Key: spec.Name, Spec: spec})
 	}
 	for _, s := range plan.have.sortedServices() {
-		has := func(d state.DeployedService) bool { return d.Spec.Name == s.Spec.Name }
-		if plan.service(s.Spec.Name) != nil || !slices.ContainsFunc(plan.history, func(d state.Deploy) bool {
-			return d.Number > plan.restores.Number && slices.ContainsFunc(d.Services, has)
-		}) {
+		if plan.service(s.Spec.Name) != nil || !plan.inLaterDeploy(s.Spec.Name) {
 			continue // no deploy has added it
 		}
-		if deploy.HasCopies(&s.Spec) && !slices.ContainsFunc(plan.stack.Services,
-			func(o compose.Service) bool { return deploy.SharesData(&o.Spec, &s.Spec) }) {
+		sharesData := func(o compose.Service) bool { return deploy.SharesData(&o.Spec, &s.Spec) }
+		if deploy.HasCopies(&s.Spec) && !slices.ContainsFunc(plan.stack.Services, sharesData) {
 			note("service %s stays, so that its volumes keep their copies; `meshswarm service rm %[1]s` removes it",
 				s.Spec.Name)
 		} else {
@@ -217,6 +216,14 @@ func (plan *stackPlan) restoreServices(tasks []swarm.Task) {
 	for _, s := range plan.stack.Services {
 		plan.fillIDs(s.Spec.TaskTemplate.ContainerSpec)
 	}
+}
+
+// inLaterDeploy reports whether a deploy after the restored one has a service.
+func (plan *stackPlan) inLaterDeploy(service string) bool {
+	isService := func(s state.DeployedService) bool { return s.Spec.Name == service }
+	return slices.ContainsFunc(plan.history, func(d state.Deploy) bool {
+		return d.Number > plan.restores.Number && slices.ContainsFunc(d.Services, isService)
+	})
 }
 
 func tasksOf(s swarm.Service, tasks []swarm.Task) []swarm.Task {
@@ -264,8 +271,8 @@ func (plan *stackPlan) keepRotated(spec *swarm.ServiceSpec) (kept []string) {
 
 // noteSnapshots says that the migrations since the restored deploy stay, and names the first snapshot from before them.
 func (plan *stackPlan) noteSnapshots(ctx context.Context) {
-	later := plan.history[slices.IndexFunc(plan.history,
-		func(d state.Deploy) bool { return d.Number == plan.restores.Number })+1:]
+	restored := slices.IndexFunc(plan.history, func(d state.Deploy) bool { return d.Number == plan.restores.Number })
+	later := plan.history[restored+1:]
 	if len(later) == 0 {
 		return
 	}
@@ -273,9 +280,10 @@ func (plan *stackPlan) noteSnapshots(ctx context.Context) {
 	defer cancel()
 	list, err := ownapi.New(plan.node).Snapshots(ctx, "")
 	first := map[string]ownapi.Snapshot{}
+	inStack := func(service string) bool { return plan.have.services[service].ID != "" }
 	for _, s := range list.Snapshots { // the newest first
-		if s.Why().Code == reason.BeforeChange && s.Time.After(later[0].CreatedAt) && len(s.Volumes) > 0 &&
-			slices.ContainsFunc(s.Services, func(name string) bool { return plan.have.services[name].ID != "" }) {
+		precedesLaterChange := s.Why().Code == reason.BeforeChange && s.Time.After(later[0].CreatedAt)
+		if precedesLaterChange && len(s.Volumes) > 0 && slices.ContainsFunc(s.Services, inStack) {
 			first[s.Volumes[0].Name] = s
 		}
 	}

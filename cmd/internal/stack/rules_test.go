@@ -24,7 +24,8 @@ func literal(e ast.Expr) string {
 			return text
 		}
 	case *ast.BinaryExpr:
-		if left, right := literal(e.X), literal(e.Y); left != "" && right != "" {
+		left, right := literal(e.X), literal(e.Y)
+		if left != "" && right != "" {
 			return left + right
 		}
 	}
@@ -380,10 +381,8 @@ func TestRefusedBefore(t *testing.T) {
 		{"ContainerSpec: %q is not a valid", `  b: {image: busy box}`, `image "busy box"`},
 		{"ContainerSpec: stop-grace-period", `    stop_grace_period: -1s`, "stop-grace-period cannot be negative"},
 		{"ContainerSpec: name server", `    dns: [resolver]`, `name server "resolver"`},
-		{
-			"ContainerSpec: invalid %w", `    environment: {A: "{{.Task.Nope}}"}`,
-			"invalid template in environment variable A",
-		},
+		{"ContainerSpec: invalid %w", `    environment: {A: "{{.Task.Nope}}"}`,
+			"invalid template in environment variable A"},
 		{"ContainerSpec: unknown capability", "    cap_add: [NET_ADMINN]", `unknown capability "CAP_NET_ADMINN"`},
 		{"ContainerSpec: unknown stop signal", "    stop_signal: SIGSTOPIT", `unknown stop signal "SIGSTOPIT"`},
 		{

@@ -74,7 +74,8 @@ func (plan *stackPlan) serviceStep(ctx context.Context, s *compose.Service, step
 		return out
 	case doCreate:
 		spec := deploy.NextSpec(s.Spec, nil, step.Sites)
-		out.why, out.change = imageNote(s), changeTo(&spec)
+		out.why = imageNote(s)
+		out.change = changeTo(&spec)
 		if order, _ := plan.describeOrder(ctx, &spec, nil); order != "" {
 			out.why += " (its updates are " + order + ")"
 		}
@@ -86,7 +87,8 @@ func (plan *stackPlan) serviceStep(ctx context.Context, s *compose.Service, step
 	if plan.p.Manager != nil { // the plan goes to the dashboard
 		compare = listedDiff
 	}
-	out.why, out.change = cmp.Or(step.Why, strings.Join(compare(old, spec), "; ")), changeOf(have, &spec)
+	out.why = cmp.Or(step.Why, strings.Join(compare(old, spec), "; "))
+	out.change = changeOf(have, &spec)
 	if deploy.ReplacesTasks(old, spec) && !state.Scheduled(&spec) {
 		order, stopsFirst := plan.describeOrder(ctx, &spec, &old)
 		out.why += " (" + strings.TrimSuffix("its tasks are replaced "+order, " ") + ")"
@@ -101,9 +103,10 @@ func (plan *stackPlan) serviceStep(ctx context.Context, s *compose.Service, step
 // chooseProbes gives a service with sites its state.LabelProbe, unless the files set it. old is its spec, or nil.
 func (plan *stackPlan) chooseProbes(spec, old *swarm.ServiceSpec) {
 	_, given := spec.Labels[state.LabelProbe]
-	hasSites := len(state.FormerPorts{}.Sites(spec.Labels)) > 0
 	optedOut := plan.stack.SafeDeploys != nil && !*plan.stack.SafeDeploys
-	if given || !plan.leaderRuns || !hasSites || optedOut || state.ModeOf(spec.Mode).Job() {
+	hasSites := len(state.FormerPorts{}.Sites(spec.Labels)) > 0
+	canBeProbed := plan.leaderRuns && hasSites && !state.ModeOf(spec.Mode).Job()
+	if given || optedOut || !canBeProbed {
 		return
 	}
 	if plan.safe || old == nil || state.Probes(old.Labels) {

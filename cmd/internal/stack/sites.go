@@ -55,15 +55,21 @@ func (plan *stackPlan) losses() []loss {
 	for _, s := range plan.have.sortedServices() {
 		before = append(before, state.SitesOf(s.Spec.Labels)...)
 		// The managers warn of an update that ends copies, but only when it is made.
-		if deploy.HasCopies(&s.Spec) && (plan.o.DryRun || plan.removes(s.Spec.Name)) &&
-			!slices.ContainsFunc(plan.wanted, func(w state.DeployedService) bool {
-				return deploy.HasCopies(&w.Spec) && (w.Spec.Name == s.Spec.Name || deploy.SharesData(&w.Spec, &s.Spec))
-			}) {
+		managersWarn := !plan.o.DryRun && !plan.removes(s.Spec.Name)
+		if !managersWarn && plan.endsCopies(&s.Spec) {
 			copies = append(copies, loss{what: "the replication of the volumes of service " + s.Spec.Name,
 				remedy: "give the service x-copies"})
 		}
 	}
 	return append(siteLosses(before, after), copies...)
+}
+
+// endsCopies reports whether the volumes of an existing service are replicated now, and no longer after the deploy.
+func (plan *stackPlan) endsCopies(have *swarm.ServiceSpec) bool {
+	keepsCopies := func(w state.DeployedService) bool {
+		return deploy.HasCopies(&w.Spec) && (w.Spec.Name == have.Name || deploy.SharesData(&w.Spec, have))
+	}
+	return deploy.HasCopies(have) && !slices.ContainsFunc(plan.wanted, keepsCopies)
 }
 
 func siteLosses(before, after []state.Site) (losses []loss) {
@@ -79,7 +85,8 @@ func siteLosses(before, after []state.Site) (losses []loss) {
 				l.what += ", which is then open to all"
 			}
 		case now == nil || now.Path != was.Path:
-			l.what, l.protection = "the site "+was.Route(), false
+			l.what = "the site " + was.Route()
+			l.protection = false
 		case !was.HTTP && now.HTTP:
 			l.what = "HTTPS from " + was.Route()
 		default:

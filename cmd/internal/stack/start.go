@@ -148,7 +148,9 @@ func (w *startWatch) progress(s *swarm.Service, tasks []swarm.Task, now time.Tim
 	case reason.UpdateMessage(s).Code == reason.HookRuns:
 		return progress{text: state.PreStartRuns}
 	}
-	running, wanted, isStable, why := 0, 0, true, "starting"
+	running, wanted := 0, 0
+	isStable := true
+	why := "starting"
 	var newest swarm.Task
 	for _, t := range tasks {
 		if state.IsHook(&t) {

@@ -65,7 +65,8 @@ func readStack(ctx context.Context, node *client.Client, name string) (*stackSta
 		return nil, err
 	}
 	for _, n := range networks {
-		s.networks[n.Name], s.names[n.ID] = n, n.Name
+		s.networks[n.Name] = n
+		s.names[n.ID] = n.Name
 	}
 	for _, k := range stackContents {
 		list, err := k.List(ctx, node, filters.NewArgs())

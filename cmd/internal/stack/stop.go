@@ -108,14 +108,14 @@ func (w *switching) requestStop(ctx context.Context, force bool) error {
 		if ownapi.StatusOf(err) != http.StatusConflict {
 			return w.explain(ctx, err)
 		}
-		reason := strings.TrimPrefix(err.Error(), "Error response from daemon: ")
+		why := strings.TrimPrefix(err.Error(), "Error response from daemon: ")
 		if !told {
 			told = true
-			fmt.Fprintf(w.p.Err, "note: waiting, because %s; --force interrupts it\n", reason)
+			fmt.Fprintf(w.p.Err, "note: waiting, because %s; --force interrupts it\n", why)
 		}
 		// Each try is an entry in the audit log.
 		if ctxtime.Sleep(ctx, ctxtime.Backoff{First: converge.Poll, Max: 5 * time.Second}.Pause(pause)) != nil {
-			return fmt.Errorf("%w: nothing was stopped, because %s", context.Cause(ctx), reason)
+			return fmt.Errorf("%w: nothing was stopped, because %s", context.Cause(ctx), why)
 		}
 	}
 }
@@ -182,7 +182,8 @@ func (w *switching) watch(ctx context.Context, verb string,
 		} else if err != nil {
 			return err
 		}
-		heard, left = time.Now(), nil
+		heard = time.Now()
+		left = nil
 		for _, s := range services {
 			p, err := look(&s, tasksOf(s, tasks))
 			if err != nil {

@@ -88,9 +88,12 @@ func (plan *stackPlan) auth(ref string) (string, error) {
 
 // renewLogins sends the user's logins for the services that stay as they are, as Docker does: theirs may have expired.
 func (plan *stackPlan) renewLogins(ctx context.Context) error {
+	if !plan.o.auth {
+		return nil
+	}
 	for _, step := range plan.steps {
 		have, there := plan.have.services[step.name]
-		if !plan.o.auth || step.kind != "service" || step.do != doKeep || !there {
+		if step.kind != "service" || step.do != doKeep || !there {
 			continue
 		}
 		name := have.Spec.TaskTemplate.ContainerSpec.Image

@@ -106,7 +106,10 @@ func (plan *stackPlan) stats(ctx context.Context) (ownapi.Stats, error) {
 // warnDropped names the unnamed volumes that running tasks have, and that the tasks of this deploy will not get.
 func (plan *stackPlan) warnDropped(ctx context.Context, s *compose.Service) error {
 	have, exists := plan.have.services[s.Spec.Name]
-	if !exists || !plan.leaderRuns || plan.o.renewUnnamed || have.Spec.Labels[state.LabelUnnamedGeneration] != "" {
+	if !exists || !plan.leaderRuns || plan.o.renewUnnamed {
+		return nil
+	}
+	if have.Spec.Labels[state.LabelUnnamedGeneration] != "" { // it keeps them
 		return nil
 	}
 	old := plan.have.withNames(have.Spec)
@@ -235,7 +238,8 @@ func (plan *stackPlan) noteUnnamed(ctx context.Context, s *compose.Service) {
 	target, volume := paths[0], "NAME"
 	kept, _ := plan.keptWithData(ctx, s) // checkKept reports the error
 	if i := slices.IndexFunc(kept, func(p state.NodePath) bool { return p.KeptFor(&s.Spec) }); i >= 0 {
-		target, volume = kept[i].Path, "`NAME: {name: "+kept[i].Volume+"}`, which has the present files,"
+		target = kept[i].Path
+		volume = "`NAME: {name: " + kept[i].Volume + "}`, which has the present files,"
 	}
 	fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("note: %sservice %s has a volume without a name at %s: %s; "+
 		"for data that matters, write `NAME:%s`, and add %s to the top-level volumes", at(s), s.Spec.Name,

@@ -98,7 +98,7 @@ func TestNewVolumeDoesNotHideFiles(t *testing.T) {
 			said.WriteString(err.Error())
 		}
 		plan.noteUnnamed(t.Context(), s)
-		if got := said.String(); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := said.String(); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)
 		}
 	}

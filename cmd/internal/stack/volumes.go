@@ -59,8 +59,8 @@ func (plan *stackPlan) keepVolume(have *volume.Volume, want volume.CreateOptions
 	step := planStep{do: doKeep, kind: "volume", name: want.Name, why: volumeDrift(have, want)}
 	old, now := have.ClusterVolume.Spec.Availability, want.ClusterVolumeSpec.Availability
 	if now != "" && now != old {
-		step.do, step.why = doUpdate, strings.TrimSuffix(fmt.Sprintf("Availability %s → %s; %s", old, now, step.why),
-			"; ")
+		step.do = doUpdate
+		step.why = strings.TrimSuffix(fmt.Sprintf("Availability %s → %s; %s", old, now, step.why), "; ")
 		step.run = func(ctx context.Context) error {
 			// Read the version again: it changes whenever the volume gets to a node.
 			v, err := plan.node.VolumeInspect(ctx, have.ClusterVolume.ID)
