@@ -179,8 +179,9 @@ func (w *Watch) readTasks(ctx context.Context, s *snapshot) error {
 		return err
 	}
 	for _, t := range tasks {
-		if job := s.service.JobStatus; !state.IsHook(&t) && (job == nil || t.JobIteration == nil ||
-			t.JobIteration.Index == job.JobIteration.Index) {
+		job := s.service.JobStatus
+		ofOtherRun := job != nil && t.JobIteration != nil && t.JobIteration.Index != job.JobIteration.Index
+		if !state.IsHook(&t) && !ofOtherRun {
 			s.tasks = append(s.tasks, t)
 		}
 	}
@@ -250,8 +251,12 @@ func (s *snapshot) updateIs(states ...swarm.UpdateState) bool {
 
 // currentUpdate returns the update's status, or nil if it belongs to the previous update.
 func (w *Watch) currentUpdate(status *swarm.UpdateStatus) *swarm.UpdateStatus {
-	if old := w.PreviousUpdate; old != nil && status != nil && old.State == status.State &&
-		command.ValueOf(old.StartedAt).Equal(command.ValueOf(status.StartedAt)) {
+	old := w.PreviousUpdate
+	if old == nil || status == nil {
+		return status
+	}
+	sameStart := command.ValueOf(old.StartedAt).Equal(command.ValueOf(status.StartedAt))
+	if sameStart && old.State == status.State {
 		return nil
 	}
 	return status
@@ -355,9 +360,9 @@ func (w *Watch) lastFailure(ctx context.Context, s *snapshot) string {
 	for i, t := range tasks {
 		failed := t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
 		tooSlow := state.IsHook(&t) && t.ID == cmp.Or(s.updateMessage().ID, w.rollbackReason.ID)
-		failed = failed || tooSlow
-		failed = failed && t.Labels[state.LabelHook] != state.OneOffName
-		if failed && !t.CreatedAt.Before(*s.status.StartedAt) && (last == nil || last.CreatedAt.Before(t.CreatedAt)) {
+		ofUpdate := !t.CreatedAt.Before(*s.status.StartedAt) && t.Labels[state.LabelHook] != state.OneOffName
+		isCause := ofUpdate && (failed || tooSlow)
+		if isCause && (last == nil || last.CreatedAt.Before(t.CreatedAt)) {
 			last = &tasks[i]
 		}
 	}

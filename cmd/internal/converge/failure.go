@@ -43,9 +43,10 @@ func (w *Watch) persistentFailure(s *snapshot) error {
 	alive := map[state.Place]bool{}
 	for _, t := range s.tasks {
 		key := placeOf(t)
+		completedJob := isJob(s.service) && t.Status.State == swarm.TaskStateComplete
+		works := live(t) && (!Ended(t.Status.State) || completedJob)
 		switch {
-		case live(t) && (!Ended(t.Status.State) || isJob(s.service) && t.Status.State == swarm.TaskStateComplete),
-			deploy.Finished(&s.service.Spec, &t):
+		case works, deploy.Finished(&s.service.Spec, &t):
 			alive[key] = true
 		case !Ended(t.Status.State) || t.Status.State == swarm.TaskStateShutdown:
 		case first && t.CreatedAt.Before(w.since.Add(-state.DefaultMonitor)):

@@ -29,7 +29,8 @@ func (w *Watch) updateLines(s *snapshot) {
 	w.warnings = nil
 	for _, key := range w.sortedSlots(s, newest) {
 		t := newest[key]
-		if live(t) && t.Status.State == swarm.TaskStateRunning || deploy.Finished(&s.service.Spec, &t) {
+		runs := live(t) && t.Status.State == swarm.TaskStateRunning
+		if runs || deploy.Finished(&s.service.Spec, &t) {
 			s.running++
 			if t.Status.Err != "" && !slices.Contains(w.warnings, t.Status.Err) {
 				w.warnings = append(w.warnings, t.Status.Err)
@@ -73,8 +74,8 @@ func (w *Watch) moved(s *snapshot) int {
 	newest := currentTasks(s)
 	n := 0
 	for _, m := range w.Moves {
-		if t, there := newest[state.Place{Slot: m.Slot}]; there && t.ID != m.TaskID &&
-			t.Status.State == swarm.TaskStateRunning {
+		t, there := newest[state.Place{Slot: m.Slot}]
+		if there && t.ID != m.TaskID && t.Status.State == swarm.TaskStateRunning {
 			n++
 		}
 	}
@@ -125,7 +126,7 @@ func (s *snapshot) nodeName(id string) string {
 func NodeName(nodes map[string]swarm.Node, id string) string {
 	name := nodes[id].Description.Hostname
 	for other, n := range nodes {
-		if name == "" || other != id && n.Description.Hostname == name {
+		if other != id && n.Description.Hostname == name {
 			return formatter.TruncateID(id)
 		}
 	}
@@ -179,16 +180,20 @@ func currentTasks(s *snapshot) map[state.Place]swarm.Task {
 			continue
 		}
 		key := placeOf(t)
-		old, ok := newest[key]
-		if !ok || cmp.Or(
-			cmp.Compare(stateRank(t.DesiredState), stateRank(old.DesiredState)),
-			cmp.Compare(stateRank(t.Status.State), stateRank(old.Status.State)),
-			old.CreatedAt.Compare(t.CreatedAt),
-		) < 0 {
+		if old, ok := newest[key]; !ok || isMoreCurrent(t, old) {
 			newest[key] = t
 		}
 	}
 	return newest
+}
+
+// isMoreCurrent reports whether currentTasks prefers task a to task b.
+func isMoreCurrent(a, b swarm.Task) bool {
+	return cmp.Or(
+		cmp.Compare(stateRank(a.DesiredState), stateRank(b.DesiredState)),
+		cmp.Compare(stateRank(a.Status.State), stateRank(b.Status.State)),
+		b.CreatedAt.Compare(a.CreatedAt),
+	) < 0
 }
 
 // sortedSlots sorts by slot, then by the name of the node.

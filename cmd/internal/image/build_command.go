@@ -48,7 +48,8 @@ func BuildCommand(p *command.Program) *cli.Command {
 		},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) (err error) {
 			b.Context = c.Args().First()
-			b.Args, b.Labels = opts.ConvertKVStringsToMapWithNil(args), opts.ConvertKVStringsToMap(labels)
+			b.Args = opts.ConvertKVStringsToMapWithNil(args)
+			b.Labels = opts.ConvertKVStringsToMap(labels)
 			for _, flag := range secrets {
 				if err := readSecret(flag, b.Secrets); err != nil {
 					return command.UsageError(c.Command.HelpName, "--secret: %w", err)
@@ -136,12 +137,14 @@ func readSecret(flag string, secrets map[string][]byte) (err error) {
 		}
 	}
 	id, kind := f["id"], f["type"]
-	if id == "" || kind != "" && kind != "env" && kind != "file" {
+	isKnownKind := kind == "" || kind == "env" || kind == "file"
+	if id == "" || !isKnownKind {
 		return errors.New(forms)
 	}
 	// Without a source, the ID names a variable if there is one, and otherwise a file.
 	_, set := os.LookupEnv(id)
-	if kind == "env" || f["env"] != "" || kind == "" && f["src"] == "" && set {
+	idNamesVariable := kind == "" && f["src"] == "" && set
+	if kind == "env" || f["env"] != "" || idNamesVariable {
 		name := cmp.Or(f["env"], f["src"], id)
 		value, set := os.LookupEnv(name)
 		if !set {

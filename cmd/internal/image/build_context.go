@@ -187,10 +187,11 @@ func ignored(dir, dockerfile string) (*patternmatcher.PatternMatcher, error) {
 // mayInclude reports whether a pattern with "!" could match something in a directory.
 func mayInclude(m *patternmatcher.PatternMatcher, dir string) bool {
 	return slices.ContainsFunc(m.Patterns(), func(p *patternmatcher.Pattern) bool {
-		start := filepath.ToSlash(p.String())
-		wild := strings.IndexAny(start, `*?[\`)
-		return p.Exclusion() &&
-			(strings.HasPrefix(start, dir+"/") || wild >= 0 && strings.HasPrefix(dir+"/", start[:wild]))
+		pattern := filepath.ToSlash(p.String())
+		wild := strings.IndexAny(pattern, `*?[\`)
+		namesDir := strings.HasPrefix(pattern, dir+"/")
+		mayMatchDir := wild >= 0 && strings.HasPrefix(dir+"/", pattern[:wild])
+		return p.Exclusion() && (namesDir || mayMatchDir)
 	})
 }
 
@@ -208,10 +209,11 @@ func (c *buildContext) addDirectory(part, dir, dockerfile string) error {
 		e := contextEntry{part: part, name: filepath.ToSlash(name), path: file}
 		skip, err := m.MatchesOrParentMatches(name)
 		skip = skip && name != "."
+		isIgnoredDir := skip && d.IsDir()
 		switch {
 		case err != nil:
 			return fmt.Errorf(".dockerignore: %w", err)
-		case skip && d.IsDir() && (!mayInclude(m, e.name) || errors.Is(failed, fs.ErrPermission)):
+		case isIgnoredDir && (!mayInclude(m, e.name) || errors.Is(failed, fs.ErrPermission)):
 			return fs.SkipDir
 		case failed != nil:
 			return unreadable(failed)
@@ -220,23 +222,27 @@ func (c *buildContext) addDirectory(part, dir, dockerfile string) error {
 			runtime.GOOS == "darwin" && !d.IsDir() && strings.HasPrefix(d.Name(), "._"): // AppleDouble
 			return nil
 		}
-		if e.info, err = d.Info(); skip && errors.Is(err, fs.ErrPermission) {
+		e.info, err = d.Info()
+		if skip && errors.Is(err, fs.ErrPermission) {
 			return fs.SkipDir
 		} else if err != nil {
 			return unreadable(err)
 		}
 		if d.Type()&(fs.ModeSymlink|fs.ModeIrregular) != 0 { // on Windows, junctions and files of a cloud are irregular
-			if e.link, err = os.Readlink(file); err != nil && d.Type() == fs.ModeSymlink {
+			e.link, err = os.Readlink(file)
+			if err != nil && d.Type() == fs.ModeSymlink {
 				return err
 			}
 		}
 		if id, shared := sharedInode(e.info); shared {
-			e.link, firstNames[id] = firstNames[id], cmp.Or(firstNames[id], e.name)
+			e.link = firstNames[id]
+			firstNames[id] = cmp.Or(e.link, e.name)
 		}
 		above = slices.DeleteFunc(above, func(a contextEntry) bool { return !strings.HasPrefix(e.name, a.name+"/") })
 		above = append(above, e)
 		if !skip {
-			c.entries, above = append(c.entries, above...), above[:0]
+			c.entries = append(c.entries, above...)
+			above = above[:0]
 			c.size += e.size()
 		}
 		return nil
@@ -252,10 +258,12 @@ func (e contextEntry) size() int64 {
 
 // checkSize refuses a context that is over a limit, and names its largest parts.
 func (c *buildContext) checkSize(maxBytes int64, maxFiles int) error {
-	total, limit, weigh := c.size, maxBytes, contextEntry.size
+	total, limit := c.size, maxBytes
+	weigh := contextEntry.size
 	format := func(n int64) string { return units.BytesSize(float64(n)) }
 	if total <= limit {
-		total, limit, weigh = int64(len(c.entries)), int64(maxFiles), func(contextEntry) int64 { return 1 }
+		total, limit = int64(len(c.entries)), int64(maxFiles)
+		weigh = func(contextEntry) int64 { return 1 }
 		format = func(n int64) string { return fmt.Sprint(n, " files") }
 	}
 	if total <= limit {
@@ -303,7 +311,8 @@ func (e contextEntry) header(goos string) *tar.Header {
 		return h
 	}
 	mode := e.info.Mode()
-	h.Mode, h.ModTime = int64(mode.Perm()), e.info.ModTime().Truncate(time.Second)
+	h.Mode = int64(mode.Perm())
+	h.ModTime = e.info.ModTime().Truncate(time.Second)
 	for i, bit := range []fs.FileMode{fs.ModeSticky, fs.ModeSetgid, fs.ModeSetuid} {
 		if mode&bit != 0 {
 			h.Mode |= 0o1000 << i
@@ -331,12 +340,15 @@ func (c *buildContext) writeFile(t *tar.Writer, e contextEntry, r *bufio.Reader)
 	defer f.Close()
 	r.Reset(struct{ io.Reader }{f}) // the file's own WriteTo would allocate a buffer
 	start, _ := r.Peek(int(min(e.size(), 256)))
-	if line, _, _ := bytes.Cut(start, []byte("\n")); bytes.HasPrefix(line, []byte("#!")) &&
-		bytes.HasSuffix(line, []byte("\r")) && len(c.crlf) < 5 {
+	line, _, _ := bytes.Cut(start, []byte("\n"))
+	isScriptWithCRLF := bytes.HasPrefix(line, []byte("#!")) && bytes.HasSuffix(line, []byte("\r"))
+	if isScriptWithCRLF && len(c.crlf) < 5 {
 		c.crlf = append(c.crlf, e.name)
 	}
 	n, err := r.WriteTo(t)
-	if errors.Is(err, tar.ErrWriteTooLong) || err == nil && n != e.size() {
+	hasGrown := errors.Is(err, tar.ErrWriteTooLong)
+	hasShrunk := err == nil && n != e.size()
+	if hasGrown || hasShrunk {
 		return errors.New("it changed during the upload: build again, or add it to .dockerignore")
 	}
 	return err

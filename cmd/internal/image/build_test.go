@@ -134,8 +134,8 @@ func TestModesAndLineEndings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if linux, windows := c.entries[1].header("linux").Mode, c.entries[1].header("windows").Mode; linux != 0o4666 ||
-		windows != 0o755 {
+	linux, windows := c.entries[1].header("linux").Mode, c.entries[1].header("windows").Mode
+	if linux != 0o4666 || windows != 0o755 {
 		t.Errorf("modes %o and %o", linux, windows)
 	}
 	sent(t, c)
@@ -221,7 +221,7 @@ func TestRefusals(t *testing.T) {
 		{builtin, compose.Build{Context: directory(t, "Dockerfile=", ".dockerignore=[")}, ".dockerignore: "},
 	} {
 		_, err := NewBuild(&c.build, c.engine)
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%+v: %v, want %q", c.build, err, c.want)
 		}
 	}

@@ -43,7 +43,9 @@ func Command(p *command.Program) *cli.Command {
 // showProgress prints the engine's messages about an image, and returns the error among them.
 func showProgress(p *command.Program, body io.ReadCloser, quiet bool) error {
 	defer body.Close()
-	out, fd, terminal := output.Allowing(p.Out, output.ProgressCodes), uintptr(0), false
+	out := output.Allowing(p.Out, output.ProgressCodes)
+	var fd uintptr
+	var terminal bool
 	if f := output.File(p.Out); f != nil {
 		fd, terminal = f.Fd(), term.IsTerminal(f.Fd())
 	}
@@ -183,14 +185,23 @@ func loadCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// suggestImport adds a hint to what the built-in engine and Docker say about an archive that is no saved image.
+// suggestImport adds a hint to the error about an archive that is no saved image.
 func suggestImport(err error) error {
-	for _, text := range []string{"the archive has no image", "the archive has a link", "/json: no such file"} {
-		if err != nil && strings.Contains(err.Error(), text) {
-			return fmt.Errorf("%w\nIf the archive is a root file system, use `meshswarm image import`", err)
-		}
+	if err != nil && isNoSavedImage(err) {
+		return fmt.Errorf("%w\nIf the archive is a root file system, use `meshswarm image import`", err)
 	}
 	return err
+}
+
+// isNoSavedImage reports whether an engine has refused to load an archive because it is no saved image. The Engine API
+// carries only a text for that: the first two are the built-in engine's, the last one is Docker's.
+func isNoSavedImage(err error) bool {
+	for _, text := range []string{"the archive has no image", "the archive has a link", "/json: no such file"} {
+		if strings.Contains(err.Error(), text) {
+			return true
+		}
+	}
+	return false
 }
 
 func saveCommand(p *command.Program) *cli.Command {

@@ -52,7 +52,8 @@ func (a *adapter) reportRestrictionsOf(s *compose.Service) {
 		if len(holders) == 0 || len(holders) == len(candidates) {
 			continue // reportObstacles reports a path that no node has or creates
 		}
-		left, paths = slices.DeleteFunc(left, lacks), append(paths, a.Binds[i].Path)
+		left = slices.DeleteFunc(left, lacks)
+		paths = append(paths, a.Binds[i].Path)
 		a.Conversions = append(a.Conversions, Conversion{
 			Do: "limit", Path: a.Binds[i].Path, Known: a.swarm.deployedMount(s, m.Target).Type == mount.TypeBind,
 			Text: fmt.Sprintf("service %s runs only on the nodes that have this path: %s", s.Key,

@@ -76,7 +76,7 @@ func TestPlanNamesRestrictions(t *testing.T) {
 			for _, line := range report.Conversions {
 				got += line.Path + ": " + line.Text + "\n"
 			}
-			if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			if !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 				t.Errorf("%q, want %q", got, c.want)
 			}
 		})

@@ -72,7 +72,7 @@ func TestNoteOfCapabilities(t *testing.T) {
 				t.Fatal(err, refused)
 			}
 			got := strings.Join(report.Notes, "\n")
-			if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			if !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 				t.Errorf("notes: %q, want %q", got, c.want)
 			}
 		})

@@ -30,11 +30,11 @@ func (a *adapter) byContest(p *place, volume string) (kind string, _ error) {
 		directory.Path, directory.Source = p.former.Source, p.former.Source
 	}
 	var where string
-	if n := a.swarm.holder(directory.Source, true); n != nil {
+	if n := a.swarm.nodeWithFiles(directory.Source); n != nil {
 		where = fmt.Sprintf("the directory %s, which has files on node %s", directory.Source, n.name())
 	} else if n := a.silentNode(p.binds...); n != nil {
 		where = fmt.Sprintf("the directory %s, which may have files on node %s", directory.Source, n.name())
-	} else if a.swarm.holder(directory.Source, false) != nil {
+	} else if a.swarm.nodeWithPath(directory.Source) != nil {
 		where = fmt.Sprintf("the empty directory %s", directory.Source)
 	} else {
 		a.note(p.Bind, "%s gets its volume %s back: no node has the directory %s, which was deployed in its place",

@@ -122,7 +122,8 @@ func (a *adapter) omit(b compose.Bind) {
 	mounts := a.container(b).Mounts
 	for i, m := range mounts {
 		_, isBelow := below(path.Clean(b.Target), m.Target)
-		if isBelow && m.Type == mount.TypeVolume && m.Source == "" && m.VolumeOptions == nil {
+		isUnnamed := m.Type == mount.TypeVolume && m.Source == ""
+		if isBelow && isUnnamed && m.VolumeOptions == nil {
 			mounts[i].VolumeOptions = &mount.VolumeOptions{}
 		}
 	}
@@ -147,9 +148,16 @@ func (a *adapter) noteUnused() {
 		_, exists := a.volumes[a.volumeName(p.root)]
 		return p.root != "" && p.err == nil && !exists
 	})
+	if i < 0 {
+		return
+	}
 	for _, name := range slices.Sorted(maps.Keys(a.volumes)) {
-		if stands := a.volumes[name]; i >= 0 && stands != "" && name == a.volumeName(stands) && !a.isPristine(name) &&
-			!slices.ContainsFunc(a.places, func(p *place) bool { return p.root == stands }) {
+		stands := a.volumes[name]
+		if stands == "" || name != a.volumeName(stands) {
+			continue
+		}
+		isMounted := slices.ContainsFunc(a.places, func(p *place) bool { return p.root == stands })
+		if !isMounted && !a.isPristine(name) {
 			a.Notes = append(a.Notes, fmt.Sprintf("warning: %s%s gets a new%s volume, and no service mounts %s, "+
 				"which has the files of %s; to use those, write that path", a.places[i].At, a.places[i].Path,
 				map[string]string{compose.MountVolume: ", empty"}[a.places[i].kind], name, stands))
@@ -221,7 +229,8 @@ func (a *adapter) mountNested(p *place) {
 			continue // it would hide the file that the plain volume may have
 		}
 		for _, b := range p.binds {
-			c, m := a.container(b), a.volumeMount(o, path.Join(b.Target, name), b.ReadOnly)
+			c := a.container(b)
+			m := a.volumeMount(o, path.Join(b.Target, name), b.ReadOnly)
 			if !slices.Contains(mountTargets(c), m.Target) {
 				c.Mounts = append(c.Mounts, m)
 			}
@@ -283,7 +292,7 @@ func (a *adapter) keep(p *place) {
 		return
 	}
 	why := "a deployed service mounts it"
-	if n := a.swarm.holder(p.Source, false); n != nil {
+	if n := a.swarm.nodeWithPath(p.Source); n != nil {
 		why = "node " + n.name() + " has it"
 	}
 	a.Conversions = append(a.Conversions, Conversion{Do: "bind", Path: p.Path, Text: fmt.Sprintf("it stays the path "+
@@ -326,10 +335,10 @@ func (a *adapter) mountVolume(p *place) {
 		text = "its files are in " + sub + " of volume " + name
 	}
 	a.Conversions = append(a.Conversions, Conversion{Do: "mount", Path: p.Path, Text: text, Known: p.known})
-	if _, exists := a.volumes[name]; p.root != p.Path || !a.Machine.Remote || !isDir(p.Source) ||
-		!hasFiles(p.Source, nil) {
+	if p.root != p.Path || !a.Machine.Remote || !isDirWithFiles(p.Source) {
 		return
-	} else if exists {
+	}
+	if _, exists := a.volumes[name]; exists {
 		remedy := "`meshswarm cp` adds to them"
 		if !a.swarm.Guesses {
 			remedy += "; to get your edits there, write " + line(p.Bind, compose.MountCopy)

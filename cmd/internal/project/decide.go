@@ -67,13 +67,16 @@ func (a *adapter) findPlaces() {
 		}
 		i := slices.IndexFunc(a.places, func(p *place) bool { return p.Path == b.Path })
 		if i < 0 {
-			i, a.places = len(a.places), append(a.places, &place{Bind: b})
+			i = len(a.places)
+			a.places = append(a.places, &place{Bind: b})
 		}
 		p := a.places[i]
 		if b.As != "" && p.As != "" && b.As != p.As {
 			p.err = fmt.Errorf("it has `x-mount: %s`, and %s in service %s: keep one of them", p.As, b.As, b.Service)
 		}
-		p.binds, p.writes, p.As = append(p.binds, b), p.writes || !b.ReadOnly, cmp.Or(p.As, b.As)
+		p.binds = append(p.binds, b)
+		p.writes = p.writes || !b.ReadOnly
+		p.As = cmp.Or(p.As, b.As)
 	}
 	slices.SortStableFunc(a.places, func(x, y *place) int { return cmp.Compare(x.Path+"/", y.Path+"/") })
 }
@@ -130,7 +133,7 @@ func (p *place) isVolume() bool { return p.kind == compose.MountVolume || p.kind
 
 // likely returns the value of x-mount that is most likely meant.
 func (a *adapter) likely(p *place) string {
-	hasFiles := isFile(p.Source) || isDir(p.Source) && hasFiles(p.Source, nil)
+	hasFiles := isFile(p.Source) || isDirWithFiles(p.Source)
 	if hasFiles && p.writes && !a.swarm.Guesses {
 		return compose.MountCopy
 	}
@@ -142,7 +145,10 @@ func (a *adapter) likely(p *place) string {
 
 // namesFile reports whether a place is a file, or is missing and should be one.
 func namesFile(p *place) bool {
-	return isFile(p.Source) || !isDir(p.Source) && looksLikeFile(p.Path, p.Target)
+	if isFile(p.Source) {
+		return true
+	}
+	return !isDir(p.Source) && looksLikeFile(p.Path, p.Target)
 }
 
 func isFile(source string) bool {
@@ -189,15 +195,18 @@ func (a *adapter) silentNode(binds ...compose.Bind) *Node {
 // byHistory returns the kind that x-mount, earlier deploys or the nodes' disks demand, or "".
 func (a *adapter) byHistory(p *place) (kind string, _ error) {
 	root := a.existingRoot(p.Path)
-	volume, sent := root != "" && !isFile(p.Source), a.wasSent(p.Path)
+	volume := root != "" && !isFile(p.Source)
+	sent := a.wasSent(p.Path)
 	switch {
 	case a.swarm.Old && p.As != "" && p.As != compose.MountNode:
 		return "", fmt.Errorf("`x-mount: %s` needs meshswarm 0.4 on all nodes: upgrade them first", p.As)
 	case a.swarm.Guesses && p.As == compose.MountCopy:
 		return "", fmt.Errorf("`x-mount: %s` needs meshswarm 0.5 on all nodes: upgrade them first", p.As)
 	case p.As != "":
-		p.known = p.As == compose.MountSend && sent || p.As == compose.MountVolume && volume ||
-			p.As == compose.MountCopy && root != ""
+		deployedAs := map[string]bool{
+			compose.MountSend: sent, compose.MountVolume: volume, compose.MountCopy: root != "",
+		}
+		p.known = deployedAs[p.As]
 		return p.As, nil
 	case a.swarm.Old, !a.isOwn(p):
 		return compose.MountNode, nil
@@ -205,7 +214,8 @@ func (a *adapter) byHistory(p *place) (kind string, _ error) {
 		p.known = true
 		return compose.MountSend, nil
 	}
-	inVolume, bound := volume && (root == p.Path || !namesFile(p)), a.isBound(p)
+	inVolume := volume && (root == p.Path || !namesFile(p))
+	bound := a.isBound(p)
 	isSeeded := root != "" && a.seeded[a.volumeName(root)] != ""
 	switch {
 	case bound && inVolume && a.volumes[a.volumeName(root)] != "":
@@ -256,7 +266,7 @@ func (a *adapter) byVolume(p *place, root string) (kind string, _ error) {
 		return m.Source == name && state.ProjectPath(m) != "" &&
 			path.Join(root, m.VolumeOptions.Subpath) == path.Clean(p.Path)
 	})
-	labelled, onNode := a.volumes[name] != "", a.swarm.holder(p.Source, true) != nil
+	labelled, onNode := a.volumes[name] != "", a.swarm.nodeWithFiles(p.Source) != nil
 	switch {
 	case mounted, labelled && root == p.Path:
 	// A volume without the label was imported for this path, or is a former named volume.
@@ -290,7 +300,7 @@ func (a *adapter) isBound(p *place) bool {
 	for _, b := range p.binds {
 		m := a.swarm.deployedMount(a.Service(b.Service), b.Target)
 		if m.Type == mount.TypeBind && a.Machine.Remote && p.ends(m.Source) {
-			if a.swarm.holder(p.Source, true) == nil {
+			if a.swarm.nodeWithFiles(p.Source) == nil {
 				p.former = &m
 			}
 			return true
@@ -302,7 +312,9 @@ func (a *adapter) isBound(p *place) bool {
 // isBelowBound reports whether a place is inside of one that stays a path of the nodes.
 func (a *adapter) isBelowBound(p *place) bool {
 	for _, o := range a.places {
-		if name, ok := below(o.Path, p.Path); ok && o.kind == compose.MountNode && o.As == "" && a.isOwn(o) {
+		name, isBelow := below(o.Path, p.Path)
+		staysOnNodes := o.kind == compose.MountNode && o.As == ""
+		if isBelow && staysOnNodes && a.isOwn(o) {
 			if o.former != nil {
 				p.former = &mount.Mount{Source: path.Join(o.former.Source, name), BindOptions: o.former.BindOptions}
 			}
@@ -366,7 +378,11 @@ func (a *adapter) deployedArchive(secret string) *swarm.SecretReference {
 func (a *adapter) existingRoot(p string) string {
 	for own := p; own != ""; own = own[:max(0, strings.LastIndexByte(own, '/'))] {
 		stands, exists := a.volumes[a.volumeName(own)]
-		if stands == own || exists && stands == "" && (own == p || a.isMounted(own)) {
+		if stands == own {
+			return own
+		}
+		isUnlabelled := exists && stands == ""
+		if isUnlabelled && (own == p || a.isMounted(own)) {
 			return own
 		}
 	}
@@ -407,7 +423,7 @@ func (a *adapter) checkVolume(p *place) error {
 		}
 	}
 	for _, source := range sources {
-		if n := a.swarm.holder(source, true); n != nil {
+		if n := a.swarm.nodeWithFiles(source); n != nil {
 			return fmt.Errorf("node %s has files at %s, and the volume would be empty: stop what writes there, and "+
 				"run `tar -C %[2]s -c . | meshswarm volume import %s` on that node; for an empty volume, run "+
 				"`meshswarm volume create %[3]s`", n.name(), source, a.volumeName(p.root))

@@ -9,7 +9,7 @@ import (
 )
 
 // The .gitignore files are read here, and not by git, so that a project gives the same archive on every machine: with
-// or without git, a repository or personal excludes. The syntax follows gitignore(5).
+// or without git, a repository or the user's own excludes. The syntax follows gitignore(5).
 
 // ignoreRule is a line of a .gitignore file.
 type ignoreRule struct {
@@ -54,7 +54,7 @@ func parseIgnoreRules(dir, text string) (rules ignoreRules) {
 func (rules ignoreRules) ignores(file string, kind os.FileMode) bool {
 	for _, r := range slices.Backward(rules) {
 		rel, err := filepath.Rel(r.dir, file)
-		if err != nil || r.onlyDirectories && !kind.IsDir() {
+		if err != nil || (r.onlyDirectories && !kind.IsDir()) {
 			continue
 		}
 		if matchParts(r.parts, strings.Split(filepath.ToSlash(rel), "/")) {
@@ -72,7 +72,7 @@ func matchParts(pattern, name []string) bool {
 		next := make([]bool, len(matched))
 		for n := range next {
 			if part == "**" {
-				next[n] = matched[n] || n > 0 && next[n-1]
+				next[n] = matched[n] || (n > 0 && next[n-1])
 			} else if n > 0 && matched[n-1] {
 				next[n], _ = path.Match(part, name[n-1]) // as in git, a malformed pattern matches nothing
 			}

@@ -25,13 +25,20 @@ func (a *adapter) isCode(b compose.Bind) bool {
 	if !a.swarm.Guesses && !wasGuessed {
 		return false
 	}
-	if b.As != "" || !b.InProject() || !a.Machine.Remote || a.swarm.Old || a.swarm.holder(b.Source, false) != nil ||
-		a.swarm.deployedMount(s, b.Target).Type != "" {
+	chosenByUser := b.As != ""
+	canBeSent := b.InProject() && a.Machine.Remote && !a.swarm.Old
+	if chosenByUser || !canBeSent {
 		return false
 	}
-	if c := a.swarm.Deployed[s.Spec.Name].TaskTemplate.ContainerSpec; c == nil && a.silentNode(b) != nil ||
-		c != nil && state.HasArchiveAt(c, b.Target) {
+	if a.swarm.nodeWithPath(b.Source) != nil || a.swarm.deployedMount(s, b.Target).Type != "" {
 		return false
+	}
+	c := deployed.TaskTemplate.ContainerSpec
+	if c == nil && a.silentNode(b) != nil {
+		return false // that node may have the path
+	}
+	if c != nil && state.HasArchiveAt(c, b.Target) {
+		return false // an earlier deploy has sent the files
 	}
 	return slices.ContainsFunc(a.Services, func(o compose.Service) bool {
 		return o.Build != nil && o.Spec.Labels[compose.LabelImage] == s.Spec.Labels[compose.LabelImage] &&
@@ -102,8 +109,12 @@ func (a *adapter) byContent(p *place) (kind string) {
 	var separate []string
 	writes := p.writes
 	for _, o := range a.places {
-		if o.isBelow(p.Path) && (o.kind == compose.MountVolume || p.writes && isFile(o.Source)) {
-			separate, writes = append(separate, o.Source), true
+		if !o.isBelow(p.Path) {
+			continue
+		}
+		if o.kind == compose.MountVolume || (p.writes && isFile(o.Source)) {
+			separate = append(separate, o.Source)
+			writes = true
 		}
 	}
 	switch missing := isMissing(p.Source); {

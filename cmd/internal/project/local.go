@@ -18,7 +18,11 @@ var placeholders = []string{".gitkeep", ".keep", ".gitignore"}
 
 // litter reports whether a file is never sent, because it differs between checkouts of a project.
 func litter(name string) bool {
-	return name == ".git" || name == ".DS_Store" || name == "Thumbs.db" || strings.HasPrefix(name, "._")
+	switch name {
+	case ".git", ".DS_Store", "Thumbs.db":
+		return true
+	}
+	return strings.HasPrefix(name, "._")
 }
 
 // hasFiles reports whether a directory has more than placeholders, or cannot be read. It leaves out some paths.
@@ -59,12 +63,15 @@ func isInside(dir, file string) bool {
 var fileType = regexp.MustCompile(
 	`^\.env|.\.(conf|cfg|cnf|ini|json|ya?ml|toml|xml|properties|env|pem|crt|key|sql|sqlite3?|db|sh|py|txt|html)$`)
 
+func isDirWithFiles(dir string) bool { return isDir(dir) && hasFiles(dir, nil) }
+
 // looksLikeFile reports whether the names of a mount whose source is missing are those of a file.
 func looksLikeFile(source, target string) bool {
 	name := path.Base(source)
 	ext := path.Ext(name)
-	return fileType.MatchString(name) || strings.HasSuffix(name, "file") && name == path.Base(target) ||
-		len(ext) > 2 && ext != name && ext == path.Ext(target)
+	likeCaddyfile := strings.HasSuffix(name, "file") && name == path.Base(target)
+	sameExtension := len(ext) > 2 && ext != name && ext == path.Ext(target)
+	return fileType.MatchString(name) || likeCaddyfile || sameExtension
 }
 
 // dataFile matches the names of files that programs keep their data in.

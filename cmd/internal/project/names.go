@@ -23,10 +23,16 @@ func hash(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(te
 func (a *adapter) volumeName(p string) string {
 	name := a.Name + "_" + slug(p)
 	longer := name + "-" + hash(p)
-	_, exists := a.volumes[longer]
+	if _, exists := a.volumes[longer]; exists {
+		return longer
+	}
 	stands := a.volumes[name]
-	if exists || stands != p && (stands != "" || slices.Contains(a.VolumeNames, name) ||
-		slices.ContainsFunc(a.places, func(o *place) bool { return o.Path < p && slug(o.Path) == slug(p) })) {
+	if stands == p {
+		return name
+	}
+	isTaken := stands != "" || slices.Contains(a.VolumeNames, name)
+	hasPriorClaim := func(o *place) bool { return o.Path < p && slug(o.Path) == slug(p) }
+	if isTaken || slices.ContainsFunc(a.places, hasPriorClaim) {
 		return longer
 	}
 	return name

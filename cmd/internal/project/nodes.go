@@ -176,10 +176,20 @@ func (s *Swarm) deployedMount(service *compose.Service, target string) mount.Mou
 	return mount.Mount{}
 }
 
-// holder returns a node that has a path, or nil. With filled, an empty directory does not count.
-func (s *Swarm) holder(source string, filled bool) *Node {
+// nodeWithPath returns a node that has a path, or nil.
+func (s *Swarm) nodeWithPath(source string) *Node {
 	for i, n := range s.Nodes {
-		if has := n.Paths[source]; has.Exists && !(filled && has.Empty) {
+		if n.Paths[source].Exists {
+			return &s.Nodes[i]
+		}
+	}
+	return nil
+}
+
+// nodeWithFiles is nodeWithPath, except that an empty directory does not count.
+func (s *Swarm) nodeWithFiles(source string) *Node {
+	for i, n := range s.Nodes {
+		if has := n.Paths[source]; has.Exists && !has.Empty {
 			return &s.Nodes[i]
 		}
 	}

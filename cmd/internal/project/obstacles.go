@@ -30,7 +30,8 @@ func (a *adapter) reportObstacles() {
 		sure := true
 		for _, n := range a.swarm.Nodes {
 			if n.admits(&s.Spec) && len(n.Tasks) == 2*len(a.Services) {
-				nodes, found = append(nodes, n), append(found, slices.Concat(n.Tasks[2*i], missingPaths(s, &n)))
+				nodes = append(nodes, n)
+				found = append(found, slices.Concat(n.Tasks[2*i], missingPaths(s, &n)))
 			} else if n.admits(&s.Spec) {
 				sure = false
 			}
@@ -94,7 +95,8 @@ func missingPaths(s *compose.Service, n *Node) (all []state.Obstacle) {
 	for _, m := range s.Spec.TaskTemplate.ContainerSpec.Mounts {
 		found, asked := n.Paths[m.Source]
 		creates := m.BindOptions != nil && m.BindOptions.CreateMountpoint && found.Creatable
-		if m.Type == mount.TypeBind && asked && !found.Exists && !creates && !strings.Contains(m.Target, "{{") {
+		lacksSource := asked && !found.Exists && !creates
+		if m.Type == mount.TypeBind && lacksSource && !strings.Contains(m.Target, "{{") {
 			all = append(all, state.Obstacle{Kind: noPath, Name: m.Target})
 		}
 	}
@@ -152,7 +154,7 @@ func (a *adapter) describePath(s *compose.Service, target, who string, n *Node) 
 	case strings.HasSuffix(name, ".sock"), strings.HasPrefix(source, "/dev/"):
 	case isFile(b.Source) && !b.ReadOnly && !a.swarm.Guesses:
 		remedy += ", or start a volume with your local copy with " + line(b, compose.MountCopy)
-	case isFile(b.Source) || b.ReadOnly && isDir(b.Source):
+	case isFile(b.Source), b.ReadOnly && isDir(b.Source):
 		remedy += ", or send your local copy with " + line(b, compose.MountSend)
 	case !b.ReadOnly:
 		remedy += ", or keep the data in a volume with " + line(b, compose.MountVolume)

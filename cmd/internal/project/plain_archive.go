@@ -55,7 +55,8 @@ func (a *adapter) sendPlain(p *place) error {
 
 // checkPacked adds the remedy to an error of packing, and refuses to send a database that a service would write to.
 func (a *adapter) checkPacked(p *place, packed *archive, err error) error {
-	if err == nil && packed.database != "" && p.writes && p.As == "" {
+	writesByDefault := p.writes && p.As == ""
+	if err == nil && packed.database != "" && writesByDefault {
 		err = fmt.Errorf("%s is a program's data, and what is sent is read-only", packed.database)
 	}
 	switch {

@@ -137,7 +137,7 @@ func (d deploy) run(t *testing.T, deployed *compose.Stack) (*compose.Stack, stri
 	})
 	lines := report.Notes
 	for _, c := range report.Conversions {
-		if d.onNode && c.Do == "bind" || !d.guesses {
+		if (d.onNode && c.Do == "bind") || !d.guesses {
 			lines = append(lines, c.Path+": "+c.Text)
 		}
 	}

@@ -80,10 +80,10 @@ func (a *adapter) checkoutWins(p *place) bool {
 
 // isOnNode reports whether a path stays a bind mount because a node has it.
 func (a *adapter) isOnNode(p *place) bool {
-	if a.swarm.holder(p.Source, false) == nil || a.checkoutWins(p) {
+	if a.swarm.nodeWithPath(p.Source) == nil || a.checkoutWins(p) {
 		return false
 	}
-	isEmptyThere := a.swarm.holder(p.Source, true) == nil
+	isEmptyThere := a.swarm.nodeWithFiles(p.Source) == nil
 	hasFilesHere := isDir(p.Source) && hasContent(p.Source, nil)
 	return a.swarm.Guesses || !isEmptyThere || !hasFilesHere
 }
@@ -94,13 +94,16 @@ func (a *adapter) adoptVolumes() {
 	for _, p := range a.places {
 		volume := a.volumeName(p.Path)
 		stands, exists := a.volumes[volume]
-		isPlain := exists && a.seeded[volume] == "" && (stands == "" || stands == p.Path)
+		isForPath := stands == "" || stands == p.Path
+		isPlain := exists && isForPath && a.seeded[volume] == ""
 		if !isPlain || a.swarm.Guesses || !isDir(p.Source) {
 			continue
 		}
-		isImportedCode := stands == "" && p.As == "" && p.writes && a.isSourceTree(p.Source)
-		isSent := a.Machine.Remote && a.isOwn(p) && a.swarm.holder(p.Source, true) == nil
-		needsEdits := isImportedCode && isSent && !a.wasSent(p.Path) && !a.isBound(p)
+		isImported := stands == "" && p.As == ""
+		isImportedCode := isImported && p.writes && a.isSourceTree(p.Source)
+		isSent := a.Machine.Remote && a.isOwn(p) && a.swarm.nodeWithFiles(p.Source) == nil
+		isNewCode := isImportedCode && isSent && !a.wasSent(p.Path)
+		needsEdits := isNewCode && !a.isBound(p)
 		if p.As == compose.MountCopy || needsEdits {
 			a.seeded[volume] = "true"
 			a.adopted = append(a.adopted, volume)
@@ -150,7 +153,7 @@ func (a *adapter) checkCopy(p *place) error {
 			return fmt.Errorf("node %s does not answer, and may have files at %s: deploy when it is back or removed",
 				n.name(), m.Source)
 		}
-		if n := a.swarm.holder(m.Source, true); n != nil {
+		if n := a.swarm.nodeWithFiles(m.Source); n != nil {
 			return fmt.Errorf("service %s may have written to %s on node %s, and the volume would lack that: copy "+
 				"what you need into your checkout, and remove the service first", b.Service, m.Source, n.name())
 		}
@@ -163,7 +166,10 @@ func (a *adapter) isFileVolume(p *place) bool {
 	if p.kind != compose.MountCopy || p.root != p.Path {
 		return false
 	}
-	return isFile(p.Source) || isMissing(p.Source) && a.seeded[a.volumeName(p.root)] == state.SeededFile
+	if isMissing(p.Source) {
+		return a.seeded[a.volumeName(p.root)] == state.SeededFile
+	}
+	return isFile(p.Source)
 }
 
 // isFileVolume reports the same for a mount.
@@ -186,11 +192,16 @@ func (a *adapter) keepNested() (nested []compose.Bind) {
 			isMounted := slices.ContainsFunc(a.Binds, func(o compose.Bind) bool {
 				return o.Path == state.ProjectPath(m)
 			})
-			if !isNested || isMounted || a.isPristine(m.Source) || slices.Contains(mountTargets(c), m.Target) {
+			if !isNested || isMounted {
+				continue
+			}
+			if a.isPristine(m.Source) || slices.Contains(mountTargets(c), m.Target) {
 				continue
 			}
 			inner := b
-			inner.Path, inner.Target, inner.As = state.ProjectPath(m), m.Target, compose.MountVolume
+			inner.Path = state.ProjectPath(m)
+			inner.Target = m.Target
+			inner.As = compose.MountVolume
 			inner.Source = filepath.Join(b.Source, name)
 			c.Mounts = append(c.Mounts, mount.Mount{Target: m.Target})
 			nested = append(nested, inner)

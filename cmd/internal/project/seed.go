@@ -193,10 +193,13 @@ func (a *adapter) readSeed(p *place, source string, uses []volumeUse) (*tree, er
 			continue
 		}
 		t.require(subpath)
+		if !use.ReadOnly {
+			continue
+		}
 		// An engine cannot create a mount point in a read-only mount.
 		for _, m := range use.container.Mounts {
 			inner, isBelow := below(path.Clean(use.Target), path.Clean(m.Target))
-			if isBelow && use.ReadOnly && m.Type != mount.TypeBind && !state.IsSeededFile(m) {
+			if isBelow && m.Type != mount.TypeBind && !state.IsSeededFile(m) {
 				t.require(path.Join(subpath, inner))
 			}
 		}
@@ -225,7 +228,8 @@ func (a *adapter) noteConflicts(p *place, t *tree) {
 	for _, n := range a.swarm.Nodes {
 		for name, seeded := range n.ChangedFiles[volume] {
 			e := local[name]
-			isLocalData := t.isLeftOut(name) || seeded == "" && checkout.NeverAdded(&e.Header)
+			neverSent := seeded == "" && checkout.NeverAdded(&e.Header)
+			isLocalData := t.isLeftOut(name) || neverSent
 			if e.hash != seeded && !isLocalData {
 				conflicts[name] = true
 			}

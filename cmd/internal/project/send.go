@@ -76,10 +76,14 @@ func (a *adapter) checkSource(p *place, source string) error {
 		return fmt.Errorf("%s %w", source, errGit)
 	}
 	project, err := filepath.EvalSymlinks(a.Dir)
-	if err == nil && p.As == "" && isInside(a.Dir, source) && !isInside(project, resolved) {
+	if err != nil {
+		return err
+	}
+	leavesProject := isInside(a.Dir, source) && !isInside(project, resolved)
+	if leavesProject && p.As == "" {
 		return fmt.Errorf("%s %w out of the project", source, errLink)
 	}
-	return err
+	return nil
 }
 
 var errGit = errors.New("would send the project's .git")

@@ -70,7 +70,8 @@ type tree struct {
 // isDatabase reports whether a file has a program's data.
 func isDatabase(file string) bool {
 	if beside := journalFile.FindStringSubmatch(file); beside != nil {
-		return isDatabase(beside[1]) || isMissing(beside[1]) && looksLikeDatabase(beside[1])
+		owner := beside[1] // the file whose journal this is
+		return isDatabase(owner) || (isMissing(owner) && looksLikeDatabase(owner))
 	}
 	f, err := os.Open(file)
 	if err != nil {
@@ -79,7 +80,10 @@ func isDatabase(file string) bool {
 	defer f.Close()
 	const sqlite = "SQLite format 3\x00"
 	head, _ := io.ReadAll(io.LimitReader(f, int64(len(sqlite))))
-	return string(head) == sqlite || len(head) > 0 && dataFile.MatchString(filepath.Base(file))
+	if string(head) == sqlite {
+		return true
+	}
+	return len(head) > 0 && dataFile.MatchString(filepath.Base(file))
 }
 
 func looksLikeDatabase(file string) bool {
@@ -116,7 +120,8 @@ type position struct {
 
 func (t *tree) add(at position, info fs.FileInfo) (err error) {
 	e := entry{Header: tar.Header{Name: at.name, Mode: t.mode(info.Mode())}}
-	if t.isSeed && at.name != "." && (at.ignored || looksLikeDatabase(at.file)) {
+	isInSeed := t.isSeed && at.name != "."
+	if isInSeed && (at.ignored || looksLikeDatabase(at.file)) {
 		checkout.MarkNeverAdded(&e.Header)
 	}
 	if len(t.entries) >= checkout.MaxEntries {
@@ -233,11 +238,14 @@ func (t *tree) addFile(e entry, file string, info fs.FileInfo) error {
 	if err != nil {
 		return err
 	}
-	e.Typeflag, e.Size = tar.TypeReg, int64(len(head))+rest
-	e.file, e.hash = file, fmt.Sprintf("%x", hash.Sum(nil))
-	looksSecret := secretFile.MatchString(filepath.Base(file)) ||
-		bytes.Contains(head, []byte("PRIVATE KEY")) && privateKey.Match(head)
-	e.isSecret = looksSecret && rest == 0 || slices.Contains(t.secretFiles, file)
+	e.Typeflag = tar.TypeReg
+	e.Size = int64(len(head)) + rest
+	e.file = file
+	e.hash = fmt.Sprintf("%x", hash.Sum(nil))
+	hasPrivateKey := bytes.Contains(head, []byte("PRIVATE KEY")) && privateKey.Match(head)
+	looksSecret := hasPrivateKey || secretFile.MatchString(filepath.Base(file))
+	isSmall := rest == 0
+	e.isSecret = (looksSecret && isSmall) || slices.Contains(t.secretFiles, file)
 	if t.machine.System == "windows" && t.machine.Executable(info.Mode(), head) {
 		e.Mode = 0o755
 	}
@@ -257,10 +265,11 @@ func (t *tree) require(name string) {
 	}
 	i := slices.IndexFunc(t.entries, func(e entry) bool { return e.Name == name })
 	parent := slices.IndexFunc(t.entries, func(e entry) bool { return e.Name == path.Dir(name) })
+	parentIsDir := parent >= 0 && t.entries[parent].Typeflag == tar.TypeDir
 	switch {
 	case i >= 0 && t.entries[i].Typeflag == tar.TypeDir:
 		t.entries[i].PAXRecords = nil
-	case i < 0 && (name == "." || parent >= 0 && t.entries[parent].Typeflag == tar.TypeDir):
+	case i < 0 && (name == "." || parentIsDir):
 		t.entries = append(t.entries, entry{Header: tar.Header{Typeflag: tar.TypeDir, Name: name, Mode: 0o755}})
 	}
 }
