@@ -134,11 +134,14 @@ func onlyForBuilds(l *load, key string) (only bool) {
 	uses := func(s types.ServiceSecretConfig) bool { return s.Source == key }
 	for _, s := range l.project.Services {
 		// Sites and copies name their secrets in extensions and labels.
-		if slices.ContainsFunc(s.Secrets, uses) || strings.Contains(fmt.Sprint(s.Extensions), key) ||
-			s.Deploy != nil && strings.Contains(fmt.Sprint(s.Deploy.Labels), key) {
+		inExtensions := strings.Contains(fmt.Sprint(s.Extensions), key)
+		inLabels := s.Deploy != nil && strings.Contains(fmt.Sprint(s.Deploy.Labels), key)
+		if slices.ContainsFunc(s.Secrets, uses) || inExtensions || inLabels {
 			return false
 		}
-		only = only || s.Build != nil && slices.ContainsFunc(s.Build.Secrets, uses)
+		if s.Build != nil && slices.ContainsFunc(s.Build.Secrets, uses) {
+			only = true
+		}
 	}
 	return only
 }

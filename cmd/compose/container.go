@@ -196,14 +196,18 @@ func (l *load) absoluteProfiles(service map[string]any) {
 		option, _ := one.(string)
 		file, ok := strings.CutPrefix(option, "seccomp")
 		file = strings.TrimLeft(file, ":=")
-		if ok && file != "" && !slices.Contains(seccompWords, file) &&
-			!filepath.IsAbs(file) {
+		if ok && file != "" && isRelativeProfile(file) {
 			list[i] = "seccomp=" + filepath.Join(l.dir, file)
 		}
 	}
 }
 
 var seccompWords = []string{"unconfined", "builtin"}
+
+// isRelativeProfile reports whether the value of a seccomp option is the relative path of a file.
+func isRelativeProfile(value string) bool {
+	return !slices.Contains(seccompWords, value) && !filepath.IsAbs(value)
+}
 
 // seccomp is a profile: a file, or one of the engine's words.
 func (l *load) seccomp(value string) (*swarm.SeccompOpts, error) {

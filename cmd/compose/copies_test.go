@@ -34,7 +34,7 @@ func TestCopies(t *testing.T) {
 				got = append(got, key+"="+text)
 			}
 		}
-		if strings.Join(got, " ") != want || len(stack.Secrets) != 1 && strings.Contains(want, "outside") {
+		if strings.Join(got, " ") != want || (len(stack.Secrets) != 1 && strings.Contains(want, "outside")) {
 			t.Errorf("%s: %s, want %s; %d secrets", value, got, want, len(stack.Secrets))
 		}
 	}

@@ -107,7 +107,7 @@ func valueStart(line string) int {
 
 // closingQuote is where a quoted value ends, -1 if it does not end or is not quoted.
 func closingQuote(value string) int {
-	if value == "" || value[0] != '"' && value[0] != '\'' {
+	if value == "" || (value[0] != '"' && value[0] != '\'') {
 		return -1
 	}
 	for i := 1; i < len(value); i++ {
@@ -141,7 +141,8 @@ func (f *envFile) add(line int, text string) error {
 	name, value := text, ""
 	separator := strings.IndexAny(text, "=:")
 	if separator >= 0 {
-		name, value = strings.TrimSpace(text[:separator]), strings.TrimSpace(text[separator+1:])
+		name = strings.TrimSpace(text[:separator])
+		value = strings.TrimSpace(text[separator+1:])
 	}
 	if !variableName.MatchString(name) {
 		return errors.New("this is not a variable: write NAME=value, and put a value of several lines in quotes")
@@ -231,7 +232,8 @@ func (f *envFile) escape(line int, name, text string) (escaped string, grown int
 		}
 		value, there := f.find(m[1] + m[2])
 		grown += len(value)
-		if there || m[2] != "" && m[3] == "" { // ${NAME:-…} has a default itself
+		hasDefault := m[2] != "" && m[3] == "" // as in ${NAME:-…}
+		if there || hasDefault {
 			return m[0]
 		}
 		f.note(line, name, keptDollar)

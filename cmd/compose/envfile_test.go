@@ -142,8 +142,8 @@ func TestSecretBytes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if secret, config := string(stack.Secrets[0].Spec.Data),
-			string(stack.Configs[0].Spec.Data); secret != content || config != content {
+		secret, config := string(stack.Secrets[0].Spec.Data), string(stack.Configs[0].Spec.Data)
+		if secret != content || config != content {
 			t.Errorf("%q became %q and %q", content, secret, config)
 		}
 	}

@@ -27,12 +27,15 @@ func yamlError(f *sourceFile, text string, err error) error {
 	if v.Kind() != reflect.Struct || !v.FieldByName("Mark").IsValid() {
 		return fmt.Errorf("%s: %w", f.name, err)
 	}
-	at, begin := lineOfMark(v.FieldByName("Mark"), text), lineOfMark(v.FieldByName("ContextMark"), text)
-	what, context := v.FieldByName("Message").String(), v.FieldByName("ContextMessage").String()
+	at := lineOfMark(v.FieldByName("Mark"), text)
+	begin := lineOfMark(v.FieldByName("ContextMark"), text)
+	what := v.FieldByName("Message").String()
+	context := v.FieldByName("ContextMessage").String()
 	open := context != "" && at > 1+strings.Count(strings.TrimSpace(text), "\n")
 	switch {
 	case open: // the construct that began there is not closed
-		at, what = begin, what+", "+context
+		at = begin
+		what += ", " + context
 	case begin > 0 && begin != at:
 		what += fmt.Sprintf(", %s that begins in line %d", context, begin)
 	}
@@ -43,7 +46,8 @@ func yamlError(f *sourceFile, text string, err error) error {
 		}
 	}
 	near := strings.Join(lines[max(0, at-2):min(at, len(lines))], "\n")
-	structure := open || context != "" && v.Type().Name() == "ParserError"
+	fromParser := context != "" && v.Type().Name() == "ParserError"
+	structure := open || fromParser
 	return f.errorf(at, "invalid YAML: %s (%s)", what, yamlHint(near, structure))
 }
 
@@ -83,7 +87,8 @@ func (l *load) checkSections() error {
 	for _, f := range l.sources.files {
 		for _, doc := range f.docs {
 			top := root(doc)
-			if top.Kind == yaml.SequenceNode || top.Kind == yaml.ScalarNode && top.Tag != "!!null" {
+			isPlainValue := top.Kind == yaml.ScalarNode && top.Tag != "!!null"
+			if top.Kind == yaml.SequenceNode || isPlainValue {
 				wrong = append(wrong, f.errorf(top.Line, `a Compose file begins with a key: write "services:"`))
 			}
 			for _, section := range []string{"services", "jobs", "networks", "volumes", "secrets", "configs"} {

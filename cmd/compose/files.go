@@ -65,7 +65,10 @@ func (l *load) dotEnv() error {
 	}
 	path := filepath.Join(l.dir, ".env")
 	off, _ := strconv.ParseBool(l.env[consts.ComposeDisableDefaultEnvFile])
-	if info, err := os.Stat(path); len(l.EnvFiles) > 0 || off || l.dotEnvRead == path || err != nil || info.IsDir() {
+	if len(l.EnvFiles) > 0 || off || l.dotEnvRead == path {
+		return nil
+	}
+	if info, err := os.Stat(path); err != nil || info.IsDir() {
 		return nil
 	}
 	l.dotEnvRead = path

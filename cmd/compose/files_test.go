@@ -70,7 +70,7 @@ func TestFilesChosen(t *testing.T) {
 			env:   []string{"COMPOSE_FILE=compose.yml"},
 			want:  "shop: web",
 		},
-		"other folder": {
+		"other directory": {
 			files: map[string]string{"prod/compose.yml": "name: ${WHO}\nservices: {web: {image: x}}\n",
 				"prod/.env": "WHO=there\nB=2\n", ".env": "COMPOSE_FILE=prod/compose.yml\nB=1\n"},
 			want: "there: web",
@@ -128,7 +128,7 @@ func TestFilesChosen(t *testing.T) {
 			env:   []string{"COMPOSE_DISABLE_ENV_FILE=1"},
 			want:  "shop: web",
 		},
-		".env is a folder": {files: map[string]string{"compose.yml": named, ".env/bin/python": ""}, want: "shop: web"},
+		".env is a dir": {files: map[string]string{"compose.yml": named, ".env/bin/python": ""}, want: "shop: web"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Chdir(t.TempDir())

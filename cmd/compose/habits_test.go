@@ -18,7 +18,7 @@ func TestBracesInVariables(t *testing.T) {
 		"{{if .Task.Slot}}yes{{end}}": "yes", "{{.Task.Slto}}": "",
 	} {
 		got, err := p.Expand(literalBraces([]string{"A=" + value})[0])
-		if want != "" && got != "A="+want || want == "" && err == nil {
+		if (want != "" && got != "A="+want) || (want == "" && err == nil) {
 			t.Errorf("%s: %q, %v", value, got, err)
 		}
 	}

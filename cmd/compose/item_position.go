@@ -11,7 +11,8 @@ import (
 // ItemAt returns the file and line, with ": ", of the entry of the list or mapping at a path that mentions an item. In
 // a service's volumes, the item is a target. Without such an entry, it returns the position of the path.
 func (p *Project) ItemAt(path []string, item string) string {
-	if len(path) == 3 && path[0] == "services" && path[2] == "volumes" && item != "" {
+	isMountList := len(path) == 3 && path[0] == "services" && path[2] == "volumes"
+	if isMountList && item != "" {
 		at, _ := p.sources.mountAt(path[1], strings.TrimSuffix(item, "/"))
 		return at
 	}

@@ -96,7 +96,8 @@ func jobsToServices(l *load, model map[string]any) {
 		delete(job, "triggers")
 		delete(job, jobDeploy)
 		delete(job, jobTimeout)
-		job["deploy"], services[name] = deploy, job
+		job["deploy"] = deploy
+		services[name] = job
 	}
 }
 
@@ -176,7 +177,9 @@ func addHooks(l *load, name string, s *types.ServiceConfig, labels map[string]st
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		for i, hook := range maplist(service[key]) {
 			for _, k := range slices.Sorted(maps.Keys(hook)) {
-				if !slices.Contains(hookKeys, k) && !strings.HasPrefix(k, "x-") && hook[k] != nil && hook[k] != false {
+				isAllowed := slices.Contains(hookKeys, k) || strings.HasPrefix(k, "x-")
+				isSet := hook[k] != nil && hook[k] != false
+				if isSet && !isAllowed {
 					l.errorAt([]string{"services", name, key, strconv.Itoa(i), k}, "service %s: %s: %s is not "+
 						"supported in a swarm: a hook has the service's settings, and may change its command, user, "+
 						"working_dir and environment; pre_start also its image and entrypoint", name, key, k)

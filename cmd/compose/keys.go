@@ -185,7 +185,8 @@ func (t *keyTree) below(key string) *keyTree {
 func (t *keyTree) check(n *yaml.Node, path []string, seen map[*yaml.Node]bool,
 	report func(k *yaml.Node, path []string)) {
 	n = resolved(n)
-	if n == nil || seen[n] || t == nil || t.named == nil && t.any == nil {
+	allowsAll := t == nil || (t.named == nil && t.any == nil)
+	if n == nil || seen[n] || allowsAll {
 		return
 	}
 	seen[n] = true

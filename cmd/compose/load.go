@@ -205,8 +205,11 @@ func (l *load) merge(ctx context.Context) (err error) {
 	}
 	options := []func(*loader.Options){func(o *loader.Options) {
 		o.SetProjectName(cmp.Or(loader.NormalizeProjectName(l.Stack), "stack"), true)
-		o.SkipNormalization, o.SkipConsistencyCheck, o.SkipDefaultValues = true, true, true
-		o.SkipResolveEnvironment, o.SkipResolveLabels = true, true
+		o.SkipNormalization = true
+		o.SkipConsistencyCheck = true
+		o.SkipDefaultValues = true
+		o.SkipResolveEnvironment = true
+		o.SkipResolveLabels = true
 		o.SkipInterpolation = l.Raw
 		l.interpolation = &interpolation.Options{
 			Substitute: l.substitute, LookupValue: l.lookup, TypeCastMapping: o.Interpolate.TypeCastMapping,

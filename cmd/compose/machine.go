@@ -42,12 +42,14 @@ func (m Machine) CheckMount(of mount.Mount, dirs ...string) (note string, err er
 		})
 	}
 	own := within(m.Home) || within(dirs...)
-	switch linux := cmp.Or(m.System, "linux") == "linux"; {
+	linux := cmp.Or(m.System, "linux") == "linux"
+	onlyOnLaptops := !strings.HasPrefix(source, "/") || within("/Users", "/Volumes", "/c/Users", "/mnt/c/Users")
+	switch {
 	case source == "" || strings.HasPrefix(source, "{{"):
 	case linux && own && m.Remote:
 		return source + " is not sent to the swarm: the task's node needs that path, too. Files under " +
 			"`configs:` are sent; data belongs in a volume", nil
-	case !linux && (own || source[0] != '/' || within("/Users", "/Volumes", "/c/Users", "/mnt/c/Users")):
+	case !linux && (own || onlyOnLaptops):
 		return "", fmt.Errorf("%s is a path of this machine, which no node has: use a config or a secret for a "+
 			"file, a volume for data, an image for code, or an absolute path of the node", source)
 	}

@@ -122,8 +122,8 @@ func TestContentInTheFormOfWindows(t *testing.T) {
 		if string(stack.Secrets[0].Spec.Data) != c.data {
 			t.Errorf("%q has become %q", c.data, stack.Secrets[0].Spec.Data)
 		}
-		if notes := strings.Join(stack.Notes, "\n"); c.note == "" && notes != "" ||
-			c.note != "" && strings.Count(notes, c.note) != 2 {
+		notes := strings.Join(stack.Notes, "\n")
+		if (c.note == "" && notes != "") || (c.note != "" && strings.Count(notes, c.note) != 2) {
 			t.Errorf("%q on %s: %q", c.data, c.on.System, notes)
 		}
 	}

@@ -188,8 +188,11 @@ func (l *load) plainVolumes(service string, list []map[string]any) []any {
 // mount whose directory is created, and for a source with a variable, which may be a name or a path.
 func (l *load) shortVolume(v map[string]any, makes bool) any {
 	source, _ := v["source"].(string)
-	open := l.Raw && strings.Contains(source, "$") && v["bind"] == nil && v["volume"] == nil
-	if bind, _ := v["bind"].(map[string]any); !open && (!makes || len(bind) > 1 || strings.Contains(source, ":")) {
+	bind, _ := v["bind"].(map[string]any)
+	hasOptions := v["bind"] != nil || v["volume"] != nil
+	isNameOrPath := l.Raw && strings.Contains(source, "$") && !hasOptions
+	isPlainBind := makes && len(bind) <= 1 && !strings.Contains(source, ":")
+	if !isNameOrPath && !isPlainBind {
 		return v
 	}
 	if v["consistency"] != nil || v[mountKey] != nil {
@@ -205,8 +208,7 @@ func (l *load) shortVolume(v map[string]any, makes bool) any {
 // profilePath makes the path of a seccomp profile absolute, like those of other files.
 func (l *load) profilePath(option string) string {
 	name, path, _ := strings.Cut(strings.Replace(option, ":", "=", 1), "=")
-	if name != "seccomp" || slices.Contains([]string{"unconfined", "builtin"}, path) || filepath.IsAbs(path) ||
-		strings.HasPrefix(path, "$") {
+	if name != "seccomp" || !isRelativeProfile(path) || strings.HasPrefix(path, "$") {
 		return option
 	}
 	return "seccomp=" + filepath.Join(l.dir, path)
@@ -216,7 +218,8 @@ func (l *load) profilePath(option string) string {
 func onlyStarted(on map[string]any) bool {
 	for _, d := range on {
 		d, ok := d.(map[string]any)
-		if !ok || d["condition"] != Started || d["required"] != true || d["restart"] == true {
+		hasDefaults := d["condition"] == Started && d["required"] == true && d["restart"] != true
+		if !ok || !hasDefaults {
 			return false
 		}
 	}

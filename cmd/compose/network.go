@@ -156,7 +156,8 @@ func (l *load) attachments(name string, s *types.ServiceConfig) []swarm.NetworkA
 // noteUnsupportedAttachment adds notes on settings of a service in a network that a swarm does not support.
 func (l *load) noteUnsupportedAttachment(service, key string, c *types.ServiceNetworkConfig) {
 	at := []string{"services", service, "networks", key}
-	if c.Ipv4Address != "" || c.Ipv6Address != "" || c.MacAddress != "" || len(c.LinkLocalIPs) > 0 {
+	hasIP := c.Ipv4Address != "" || c.Ipv6Address != "" || len(c.LinkLocalIPs) > 0
+	if hasIP || c.MacAddress != "" {
 		l.noteAt(at, "service %s: addresses in network %s have no effect in a swarm: each task gets its own, and the "+
 			"service's name resolves to all of them", service, key)
 	}

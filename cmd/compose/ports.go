@@ -74,10 +74,12 @@ func (a *publishedPorts) addOne(p swarm.PortConfig, ip string, files bool) error
 	name := portName(p)
 	at := a.at[name]
 	i := slices.IndexFunc(a.list, func(o swarm.PortConfig) bool { return p.PublishedPort != 0 && portName(o) == name })
+	sameTarget := i >= 0 && a.list[i].TargetPort == p.TargetPort && onHost(a.list[i]) == onHost(p)
+	bothHaveAddresses := ip != "" && len(at) > 0
 	switch {
 	case i < 0:
 		a.list = append(a.list, p)
-	case ip != "" && len(at) > 0 && a.list[i].TargetPort == p.TargetPort && onHost(a.list[i]) == onHost(p):
+	case sameTarget && bothHaveAddresses:
 		if !slices.Contains(at, ip) {
 			a.at[name] = append(at, ip)
 		}

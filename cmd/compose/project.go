@@ -108,16 +108,19 @@ func (l *load) pathOf(source, written string) string {
 	}
 	own := slices.ContainsFunc(append([]string{l.dir}, l.sources.ownDirs(l.dir)...), func(dir string) bool {
 		_, has := below(dir, source)
-		_, wide := below(dir, l.Machine.Home) // not all that is in the home directory belongs to a project there
-		return has && (!wide && dir != filepath.Dir(dir) || strings.HasPrefix(written, "."))
+		// A project in the home or root directory owns only the paths that its files write as relative ones.
+		_, containsHome := below(dir, l.Machine.Home)
+		isWide := containsHome || dir == filepath.Dir(dir)
+		return has && (!isWide || strings.HasPrefix(written, "."))
 	})
 	rel, inside := below(l.dir, source)
 	private, atHome := below(l.Machine.Home, source)
 	own = own && !l.Sealed && rel != ""
+	isDotFileAtHome := atHome && strings.HasPrefix(private, ".")
 	switch {
 	case own && inside && rel != ".":
 		return "./" + rel
-	case own && (inside || !atHome || !strings.HasPrefix(private, ".")): // ../.ssh is not the project's
+	case own && (inside || !isDotFileAtHome): // ../.ssh is not the project's
 		return rel
 	case atHome:
 		return strings.TrimSuffix("~/"+private, "/.")

@@ -52,14 +52,17 @@ var (
 func (p *proxyLabels) read() (routed bool) {
 	traefik := !strings.EqualFold(p.labels["traefik.enable"], "false")
 	for _, key := range slices.Sorted(maps.Keys(p.labels)) {
-		value, lower, known := strings.TrimSpace(p.labels[key]), strings.ToLower(key), true
+		value := strings.TrimSpace(p.labels[key])
+		lower := strings.ToLower(key)
+		known := true
 		if m := traefikRouter.FindStringSubmatch(lower); m != nil && traefik {
 			routed = routed || m[1] == "rule"
 			known = p.readRouter(m[1], value)
 		} else if m := traefikBalancer.FindStringSubmatch(lower); m != nil && traefik {
 			known = p.readBalancer(m[1], value)
 		} else if m := caddyLabel.FindStringSubmatch(key); m != nil {
-			routed = routed || m[2] == "" && value != ""
+			namesSite := m[2] == "" && value != ""
+			routed = routed || namesSite
 			known = p.readCaddy(m[1], m[2], value)
 		}
 		if !known {
@@ -81,9 +84,10 @@ func (p *proxyLabels) readRouter(setting, value string) bool {
 		return each(value, p.harmlessMiddleware)
 	case "service":
 		return !strings.Contains(value, "@") // such as Traefik's own dashboard
+	case "priority", "tls", "tls.certresolver":
+		return true
 	}
-	return setting == "priority" || setting == "tls" || setting == "tls.certresolver" ||
-		strings.HasPrefix(setting, "tls.domains")
+	return strings.HasPrefix(setting, "tls.domains")
 }
 
 // harmlessMiddleware reports whether the service's own labels define a middleware as one that protects nothing.

@@ -125,11 +125,11 @@ func (l *load) validateService(key string, spec swarm.ServiceSpec) {
 		return // the managers check it again, when it is known whether the service is new
 	}
 	refuse := l.refusalReporter()
-	suspects, service := slices.Clone(specParts), valueAt(l.model["services"], key)
+	suspects := slices.Clone(specParts)
+	service := valueAt(l.model["services"], key)
 	for err := l.Rules.Service(spec); err != nil; {
 		i := slices.IndexFunc(suspects, func(p specPart) bool {
-			next := l.Rules.Service(without(spec, p))
-			return next == nil || next.Error() != err.Error()
+			return !isSameRefusal(err, l.Rules.Service(without(spec, p)))
 		})
 		if i < 0 {
 			refuse(err, spec.Name, "services", key)
@@ -156,6 +156,9 @@ func asNewService(spec swarm.ServiceSpec) swarm.ServiceSpec {
 	spec.Labels = labels
 	return spec
 }
+
+// isSameRefusal reports whether the rules have repeated an error. It only compares, so no wording matters.
+func isSameRefusal(err, again error) bool { return again != nil && again.Error() == err.Error() }
 
 // refusalReporter returns a function that reports errors of the rules, except for places that already have another
 // problem, because that is the cause.

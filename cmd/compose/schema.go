@@ -62,7 +62,7 @@ func (l *load) invalid(value any, path ...string) []error {
 		return nil
 	}
 	prefix := strings.Join(path, ".")
-	rest, ok := strings.CutPrefix(err.Error(), prefix)
+	below, what, ok := parseViolation(err, prefix)
 	switch name := path[len(path)-1]; {
 	case ok:
 	case keyName.MatchString(name): // the schema only validates texts, and does not say which one is wrong
@@ -72,17 +72,25 @@ func (l *load) invalid(value any, path ...string) []error {
 		return []error{fmt.Errorf("%s%s: the name %q may have letters, digits, \".\", \"_\" and \"-\" only",
 			l.sources.position(path...), path[0], path[len(path)-1])}
 	}
-	below, what, _ := strings.Cut(rest, " ")
 	for _, part := range strings.Split(below, ".")[1:] {
 		path = append(slices.Clone(path), part)
 		value = valueAt(value, part)
 	}
-	what = strings.NewReplacer("a array", "a list", "a integer", "a whole number").Replace(what)
 	hint := typeHint(value, path)
-	if job, ok := value.(map[string]any); ok && len(path) == 2 && path[0] == "jobs" && job["triggers"] == nil {
+	isJob := len(path) == 2 && path[0] == "jobs"
+	if job, ok := value.(map[string]any); ok && isJob && job["triggers"] == nil {
 		hint = `: write triggers: {schedule: ["0 3 * * *"]}, or triggers: {manual: true}`
 	}
 	return []error{fmt.Errorf("%s%s%s %s%s", l.sources.position(path...), prefix, below, what, hint)}
+}
+
+// parseViolation splits an error of compose-go's schema, which offers only a text, into the place below a path, such
+// as ".0.target", and what is wrong there. ok is false if the error names no place at or below that path.
+func parseViolation(err error, path string) (below, what string, ok bool) {
+	rest, ok := strings.CutPrefix(err.Error(), path)
+	below, what, _ = strings.Cut(rest, " ")
+	what = strings.NewReplacer("a array", "a list", "a integer", "a whole number").Replace(what)
+	return below, what, ok
 }
 
 func validate(value any, path []string) error {

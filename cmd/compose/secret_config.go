@@ -39,8 +39,9 @@ func (l *load) secretsAndConfigs() {
 			} else if note := l.Machine.NoteText(data); note != "" {
 				l.noteAt([]string{"secrets", key}, "secret %s: %s", key, note)
 			}
-			out.Spec.Labels, out.Spec.Data, out.Spec.Templating = l.stack.labels(o.Labels), data,
-				driver(o.TemplateDriver, nil)
+			out.Spec.Labels = l.stack.labels(o.Labels)
+			out.Spec.Data = data
+			out.Spec.Templating = driver(o.TemplateDriver, nil)
 			out.Spec.Driver = driver(o.Driver, o.DriverOpts)
 		}
 		l.stack.Secrets = append(l.stack.Secrets, out)
@@ -56,8 +57,9 @@ func (l *load) secretsAndConfigs() {
 			} else if note := l.Machine.NoteText(data); note != "" {
 				l.noteAt([]string{"configs", key}, "config %s: %s", key, note)
 			}
-			out.Spec.Labels, out.Spec.Data, out.Spec.Templating = l.stack.labels(o.Labels), data,
-				driver(o.TemplateDriver, nil)
+			out.Spec.Labels = l.stack.labels(o.Labels)
+			out.Spec.Data = data
+			out.Spec.Templating = driver(o.TemplateDriver, nil)
 		}
 		l.stack.Configs = append(l.stack.Configs, out)
 	}

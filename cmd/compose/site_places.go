@@ -57,11 +57,18 @@ func (p sitePlaces) position(path ...string) string {
 // PlaceOf returns the position for an error about the service, as "compose.yaml:12: ", or "". If the error names a
 // site, it is the position of that site or of its option.
 func (s *Service) PlaceOf(message string) string {
-	route, rest, _ := strings.Cut(strings.TrimPrefix(message, "site "), " ")
-	if at := s.SitesAt[strings.TrimSuffix(route, ":")+" "+namedOption.FindString(rest)]; at != "" || s.At == "" {
+	route, option := siteNamedIn(message)
+	if at := s.SitesAt[route+" "+option]; at != "" || s.At == "" {
 		return at
 	}
 	return s.At + ": "
+}
+
+// siteNamedIn returns the route and the option, if any, that a refusal of a site names. The managers send only a text,
+// and only the line number in the error depends on it.
+func siteNamedIn(message string) (route, option string) {
+	route, rest, _ := strings.Cut(strings.TrimPrefix(message, "site "), " ")
+	return strings.TrimSuffix(route, ":"), namedOption.FindString(rest)
 }
 
 var namedOption = regexp.MustCompile(`\b(auth-url|dns|default)\b`)
@@ -83,7 +90,8 @@ func (p sitePlaces) checkCommas(item map[string]any, report func(error, ...strin
 		headers, _ := item[key].(map[string]any)
 		for _, name := range slices.Sorted(maps.Keys(headers)) {
 			all, n := p[placeKey(key)].node, p[placeKey(key, name)].node
-			if n != nil && all.Style&yaml.FlowStyle != 0 && n.ShortTag() == "!!null" && n.Value == "" {
+			lacksValue := n != nil && n.ShortTag() == "!!null" && n.Value == ""
+			if lacksValue && all.Style&yaml.FlowStyle != 0 {
 				report(fmt.Errorf("%q has no value: put a value with a comma in quotes, or write `%[1]s: null` to "+
 					"remove a header", name), key, name)
 			}

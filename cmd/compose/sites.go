@@ -64,14 +64,16 @@ func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]st
 			was := sites[slices.IndexFunc(sites, func(o state.Site) bool { return o.Route() == site.Route() })]
 			twice := fmt.Sprintf("site %s is listed twice, at %s and %s", site.Route(),
 				strings.TrimSuffix(first.position(), ": "), strings.TrimSuffix(here.position(), ": "))
-			protected := was.Auth != "" || was.Allow != "" || was.AuthURL != "" || was.Status != 0 || was.MaxBody != 0
+			checksClients := was.Auth != "" || was.Allow != "" || was.AuthURL != ""
+			protected := checksClients || was.Status != 0 || was.MaxBody != 0
 			if was != site && protected {
 				report(fmt.Errorf("%s, and the first would lose its protection: put all options in one entry", twice))
 			} else if was != site {
 				l.noteAt(at, "service %s: %s: %s, and only the second takes effect", name, webKey, twice)
 			}
 		}
-		sites, places[site.Route()] = state.MergeSites(sites, site), here
+		sites = state.MergeSites(sites, site)
+		places[site.Route()] = here
 	}
 	if len(sites) > 0 {
 		labels[state.LabelWeb] = state.FormatSites(sites)

@@ -201,8 +201,7 @@ func TestBombs(t *testing.T) {
 			if m.Sys-m.HeapReleased > most {
 				t.Errorf("the process has %d MiB", (m.Sys-m.HeapReleased)>>20)
 			}
-			if bomb.want == "" && err != nil || bomb.want != "" &&
-				(err == nil || !strings.Contains(err.Error(), bomb.want)) {
+			if (err == nil) != (bomb.want == "") || (err != nil && !strings.Contains(err.Error(), bomb.want)) {
 				t.Errorf("got %.500v, want an error with %q", err, bomb.want)
 			}
 		})

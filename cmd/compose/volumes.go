@@ -106,8 +106,8 @@ func (l *load) clusterVolumes() {
 		case made && (v.Driver == "" || v.Driver == "local"):
 			err = errors.New("a cluster volume needs a CSI plugin: write driver: NAME")
 		case made:
-			out.Options.Driver, out.Options.DriverOpts, out.Options.Labels = v.Driver, v.DriverOpts,
-				l.stack.labels(v.Labels)
+			out.Options.Driver, out.Options.DriverOpts = v.Driver, v.DriverOpts
+			out.Options.Labels = l.stack.labels(v.Labels)
 			out.Options.ClusterVolumeSpec, err = l.clusterSpec(spec)
 		}
 		if err != nil {
@@ -132,7 +132,7 @@ func (l *load) clusterSpec(raw any) (*volume.ClusterVolumeSpec, error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	if err := d.Decode(out); err != nil {
-		if wrong := (*json.UnmarshalTypeError)(nil); errors.As(err, &wrong) {
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 			return nil, fmt.Errorf("%s: a %s is not allowed there", fileWords(wrong.Field), wrong.Value)
 		}
 		return nil, err
@@ -142,7 +142,8 @@ func (l *load) clusterSpec(raw any) (*volume.ClusterVolumeSpec, error) {
 		return nil, fmt.Errorf("%s.access_mode needs either mount_volume: {} (tasks get a directory) or "+
 			"block_volume: {} (a device)", clusterSpec)
 	}
-	m.Scope, m.Sharing = cmp.Or(m.Scope, volume.ScopeSingleNode), cmp.Or(m.Sharing, volume.SharingNone)
+	m.Scope = cmp.Or(m.Scope, volume.ScopeSingleNode)
+	m.Sharing = cmp.Or(m.Sharing, volume.SharingNone)
 	for _, w := range []struct {
 		key, is string
 		may     []string
