@@ -104,8 +104,7 @@ func (l *load) build(name string, s *types.ServiceConfig) *Build {
 func noteIgnoredBuildKeys(l *load, service string, b *types.BuildConfig) {
 	note := func(key string, given bool, why string) {
 		if given {
-			l.noteAt([]string{"services", service, "build", key}, "service %s: build.%s has no effect: %s",
-				service, key, why)
+			l.noteAbout([]string{"services", service, "build", key}, "build.%s has no effect: %s", key, why)
 		}
 	}
 	note("isolation", b.Isolation != "" && b.Isolation != "default", "it is for Windows containers")

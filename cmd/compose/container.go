@@ -21,11 +21,11 @@ func (l *load) container(name, image string, s *types.ServiceConfig) *swarm.Cont
 	at := func(key string) []string { return []string{"services", name, key} }
 	health, err := healthcheck(s.HealthCheck)
 	if err != nil {
-		l.errorAt(at("healthcheck"), "service %s: %w", name, err)
+		l.errorAbout(at("healthcheck"), "%w", err)
 	}
 	privileges, err := l.privileges(name, s.SecurityOpt)
 	if err != nil {
-		l.errorAt(at("security_opt"), "service %s: %w", name, err)
+		l.errorAbout(at("security_opt"), "%w", err)
 	}
 	capAdd, capDrop := opts.EffectiveCapAddCapDrop(s.CapAdd, s.CapDrop)
 	return &swarm.ContainerSpec{
@@ -178,8 +178,8 @@ func (l *load) privileges(service string, list []string) (*swarm.Privileges, err
 				return out, err
 			}
 		case "systempaths", "writable-cgroups":
-			l.noteAt([]string{"services", service, "security_opt"}, "service %s: security_opt: %s has no effect in "+
-				"a swarm: the containers run without this permission", service, option)
+			l.noteAbout([]string{"services", service, "security_opt"},
+				"security_opt: %s has no effect in a swarm: the containers run without this permission", option)
 		default:
 			return out, fmt.Errorf("security_opt: %s is unknown: write no-new-privileges, seccomp, apparmor or label",
 				option)
@@ -245,8 +245,8 @@ func (l *load) mounts(name string, s *types.ServiceConfig) []mount.Mount {
 	out := make([]mount.Mount, 0, len(s.Volumes))
 	taken := map[string]bool{}
 	if s.Extensions[mountKey] != nil {
-		l.errorAt([]string{"services", name, mountKey}, "service %s: %s belongs in a mount: write `- {type: bind, "+
-			"source: PATH, target: PATH, %[2]s: volume}` under volumes", name, mountKey)
+		l.errorAbout([]string{"services", name, mountKey}, "%s belongs in a mount: write `- {type: bind, source: "+
+			"PATH, target: PATH, %[1]s: volume}` under volumes", mountKey)
 	}
 	for _, v := range s.Volumes {
 		m, err := l.mount(v)
@@ -255,7 +255,7 @@ func (l *load) mounts(name string, s *types.ServiceConfig) []mount.Mount {
 			err = l.addBind(name, v, m)
 		}
 		if err != nil {
-			l.errorAt([]string{"services", name, "volumes"}, "service %s: volume %s: %w", name, v.Target, err)
+			l.errorAbout([]string{"services", name, "volumes"}, "volume %s: %w", v.Target, err)
 			continue
 		}
 		taken[v.Target] = true
@@ -264,7 +264,7 @@ func (l *load) mounts(name string, s *types.ServiceConfig) []mount.Mount {
 	for _, text := range s.Tmpfs {
 		m, err := tmpfs(text)
 		if err != nil {
-			l.errorAt([]string{"services", name, "tmpfs"}, "service %s: tmpfs %s: %w", name, text, err)
+			l.errorAbout([]string{"services", name, "tmpfs"}, "tmpfs %s: %w", text, err)
 			continue
 		}
 		taken[m.Target] = true

@@ -34,21 +34,20 @@ func addBackup(l *load, name string, s *types.ServiceConfig, labels map[string]s
 	isStray := s.Deploy != nil && s.Deploy.Extensions[backupKey] != nil
 	switch value := s.Extensions[backupKey]; {
 	case isStray:
-		l.noteAt([]string{"services", name, "deploy", backupKey}, "service %s: %s has no effect under deploy: indent "+
-			"it like image", name, backupKey)
+		l.noteAbout([]string{"services", name, "deploy", backupKey},
+			"%s has no effect under deploy: indent it like image", backupKey)
 	case value == nil:
 		hasOptions := labels[state.LabelVolumeOutsideEvery]+labels[state.LabelVolumeOutsideKeep] != ""
 		if hasOptions && !labeled && labels[state.LabelVolumeOutside] == "" {
 			labels[state.LabelVolumeBackup] = "true"
 		}
 	case labeled:
-		l.errorAt(at, "service %s: %s: deploy.labels has %s, too: keep one of them", name, backupKey,
-			state.LabelVolumeBackup)
+		l.errorAbout(at, "%s: deploy.labels has %s, too: keep one of them", backupKey, state.LabelVolumeBackup)
 	case value == true, value == false, value == "true", value == "false":
 		labels[state.LabelVolumeBackup] = fmt.Sprint(value)
 	default: // other tools may use the key, and earlier releases ignored it
-		l.noteAt(at, "service %s: %s has no effect unless it is true or false: set the interval and retention in %s",
-			name, backupKey, copiesKey)
+		l.noteAbout(at,
+			"%s has no effect unless it is true or false: set the interval and retention in %s", backupKey, copiesKey)
 	}
 }
 
@@ -68,7 +67,7 @@ func addCopies(l *load, name string, s *types.ServiceConfig, labels map[string]s
 			err = fmt.Errorf("deploy.labels has %s, too: keep one of them", copyKeys[key])
 		}
 		if err != nil {
-			l.errorAt([]string{"services", name, copiesKey}, "service %s: %s.%s: %w", name, copiesKey, key, err)
+			l.errorAbout([]string{"services", name, copiesKey}, "%s.%s: %w", copiesKey, key, err)
 			return
 		}
 		labels[copyKeys[key]] = text
@@ -77,8 +76,8 @@ func addCopies(l *load, name string, s *types.ServiceConfig, labels map[string]s
 	case !counted && (labels[state.LabelVolumeOutside] == "" || labels[state.LabelVolumeFailover] != ""):
 		labels[state.LabelVolumeCopies] = "1"
 	case count == "0" && fields["failover"] != nil: // the swarm would delete the snapshots that a failover needs
-		l.errorAt([]string{"services", name, copiesKey}, "service %s: %s.failover needs a copy on another node: "+
-			"set count to 1, or remove failover", name, copiesKey)
+		l.errorAbout([]string{"services", name, copiesKey},
+			"%s.failover needs a copy on another node: set count to 1, or remove failover", copiesKey)
 	}
 }
 

@@ -20,18 +20,18 @@ func (l *load) dependencies() {
 			d := on[key]
 			if l.stack.Service(key) == nil {
 				if d.Required {
-					l.errorAt(at, "service %s depends on %s, which is not in the files or in a profile that is "+
-						"not enabled", s.Key, key)
+					l.errorAt(at, "%s depends on %s, which is not in the files or in a profile that is "+
+						"not enabled", l.subject(at), key)
 				}
 				continue
 			}
 			if state.Scheduled(&l.stack.Service(key).Spec) {
-				l.errorAt(at, "service %s depends on job %s, which a deploy does not run: for a step before the "+
-					"service, write pre_start", s.Key, key)
+				l.errorAt(at, "%s depends on job %s, which a deploy does not run: for a step before the "+
+					"service, write pre_start", l.subject(at), key)
 			}
 			if d.Restart {
-				l.addNote(noEffect, at, "service %s: depends_on.%s.restart has no effect in a swarm: tasks are not "+
-					"restarted when a dependency is updated", s.Key, key)
+				l.noteNoEffect(at, "depends_on.%s.restart has no effect in a swarm: tasks are not restarted when a "+
+					"dependency is updated", key)
 			}
 			s.After = append(s.After, Dependency{Service: key, Condition: d.Condition, Required: d.Required})
 			if d.Condition == Completed {

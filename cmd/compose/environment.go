@@ -68,7 +68,7 @@ func (l *load) readValues(service, key string, f types.EnvFile, lookup template.
 		}
 	}
 	if err != nil && (bool(f.Required) || !errors.Is(err, fs.ErrNotExist)) {
-		l.errorAt([]string{"services", service, key}, "service %s: %s: %w", service, key, err)
+		l.errorAbout([]string{"services", service, key}, "%s: %w", key, err)
 	}
 }
 

@@ -105,7 +105,7 @@ func jobsToServices(l *load, model map[string]any) {
 func triggerLabels(l *load, name string, job map[string]any) map[string]any {
 	check := func(err error, keys ...string) bool {
 		if err != nil {
-			l.errorAt(append([]string{"jobs", name}, keys...), "job %s: %w", name, err)
+			l.errorAbout(append([]string{"jobs", name}, keys...), "%w", err)
 		}
 		return err == nil
 	}
@@ -180,9 +180,9 @@ func addHooks(l *load, name string, s *types.ServiceConfig, labels map[string]st
 				isAllowed := slices.Contains(hookKeys, k) || strings.HasPrefix(k, "x-")
 				isSet := hook[k] != nil && hook[k] != false
 				if isSet && !isAllowed {
-					l.errorAt([]string{"services", name, key, strconv.Itoa(i), k}, "service %s: %s: %s is not "+
-						"supported in a swarm: a hook has the service's settings, and may change its command, user, "+
-						"working_dir and environment; pre_start also its image and entrypoint", name, key, k)
+					l.errorAbout([]string{"services", name, key, strconv.Itoa(i), k}, "%s: %s is not supported in a "+
+						"swarm: a hook has the service's settings, and may change its command, user, working_dir and "+
+						"environment; pre_start also its image and entrypoint", key, k)
 				}
 			}
 		}

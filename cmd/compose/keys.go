@@ -85,7 +85,7 @@ var serviceKeys = map[string]keySupport{
 	"volumes_from": {refuse: oneHost + ": name the volume in both services"},
 }
 
-// topKeys are top-level keys that are not supported.
+// topKeys are the top-level keys that are refused.
 var topKeys = map[string]keySupport{
 	"models": {refuse: "is not supported in a swarm: run the model as a service"},
 }
@@ -240,7 +240,7 @@ func (t *keyTree) near(path []string, wrong string) string {
 func (l *load) checkServiceKeys(model map[string]any) {
 	for _, key := range slices.Sorted(maps.Keys(topKeys)) {
 		if _, there := model[key]; there {
-			l.reportKey(topKeys[key], key, key)
+			l.errorAt([]string{key}, "%s %s", key, topKeys[key].refuse)
 		}
 	}
 	services, _ := model["services"].(map[string]any)
@@ -258,23 +258,37 @@ func (l *load) checkServiceKeys(model map[string]any) {
 			case !known:
 				v = keySupport{refuse: "is not known to this version"}
 			}
-			l.reportKey(v, fmt.Sprintf("service %s: %s", name, key), "services", name, key)
+			l.reportKey(v, name, key)
 		}
 	}
 }
 
-func (l *load) reportKey(v keySupport, what string, path ...string) {
+func (l *load) reportKey(v keySupport, service, key string) {
+	path := []string{"services", service, key}
 	switch {
 	case v.refuse != "":
-		l.errorAt(path, "%s %s", what, v.refuse)
+		l.errorAbout(path, "%s %s", key, v.refuse)
 	case v.warn != "":
-		l.noteAt(path, "%s %s", what, v.warn)
+		l.noteAbout(path, "%s %s", key, v.warn)
 	case v.note != "":
-		l.addNote(noEffect, path, "%s %s", what, v.note)
+		l.noteNoEffect(path, "%s %s", key, v.note)
 	}
 }
 
-// errorAt adds an error with its place in the files. If it begins with "service NAME" and that is a job, it says so.
+// subject returns what the files call the object at the start of a path: "service web", "job backup", "volume data".
+func (l *load) subject(path []string) string {
+	if path[0] == "services" {
+		return kindOf(path[1], l.sources.files...) + " " + path[1]
+	}
+	return strings.TrimSuffix(path[0], "s") + " " + path[1]
+}
+
+// errorAbout is errorAt for an error about the object at the start of the path. It names that object first.
+func (l *load) errorAbout(path []string, format string, args ...any) {
+	l.errorAt(path, "%s: %w", l.subject(path), fmt.Errorf(format, args...))
+}
+
+// errorAt adds an error with its place in the files.
 func (l *load) errorAt(path []string, format string, args ...any) {
 	l.errorAtPlace(l.sources.position(path...), path, format, args...)
 }
@@ -282,10 +296,5 @@ func (l *load) errorAt(path []string, format string, args ...any) {
 // errorAtPlace is errorAt for a caller that knows a better position.
 func (l *load) errorAtPlace(position string, path []string, format string, args ...any) {
 	l.problemPaths = append(l.problemPaths, path)
-	err := fmt.Errorf(format, args...)
-	if len(path) > 1 && strings.HasPrefix(err.Error(), "service "+path[1]) &&
-		kindOf(path[1], l.sources.files...) == "job" {
-		err = errors.New("job" + strings.TrimPrefix(err.Error(), "service"))
-	}
-	l.problems = append(l.problems, fmt.Errorf("%s%w", position, err))
+	l.problems = append(l.problems, fmt.Errorf("%s%w", position, fmt.Errorf(format, args...)))
 }

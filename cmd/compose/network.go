@@ -62,8 +62,8 @@ func (l *load) networks() {
 	for name, s := range l.project.Services {
 		for _, key := range networksOf(&s) {
 			if _, there := l.project.Networks[key]; !there && key != defaultNetwork {
-				l.errorAt([]string{"services", name, "networks"}, "service %s: network %s is not defined: add it to "+
-					"the top-level networks", name, key)
+				l.errorAbout([]string{"services", name, "networks"},
+					"network %s is not defined: add it to the top-level networks", key)
 				continue
 			}
 			used[key] = true
@@ -89,12 +89,11 @@ func (l *load) networks() {
 			case overlay:
 			case network.NetworkBridge: // Compose's default, written out
 				out.Options.Driver = overlay
-				l.addNote(noEffect, []string{"networks", key, "driver"}, "network %s: driver: bridge has no effect "+
-					"in a swarm: the network is an overlay, which connects all nodes", key)
+				l.noteNoEffect([]string{"networks", key, "driver"},
+					"driver: bridge has no effect in a swarm: the network is an overlay, which connects all nodes")
 			default:
-				l.errorAt([]string{"networks", key, "driver"}, "network %s: a service cannot use a network with "+
-					"driver %s: leave out driver, or name an existing overlay network with external: true", key,
-					n.Driver)
+				l.errorAbout([]string{"networks", key, "driver"}, "a service cannot use a network with driver %s: "+
+					"leave out driver, or name an existing overlay network with external: true", n.Driver)
 			}
 		}
 		l.stack.Networks = append(l.stack.Networks, out)
@@ -132,8 +131,8 @@ func (l *load) attachments(name string, s *types.ServiceConfig) []swarm.NetworkA
 	out := []swarm.NetworkAttachmentConfig{}
 	if own := nodeNetwork(s); own != "" {
 		if len(s.Networks) > 0 {
-			l.noteAt([]string{"services", name, "networks"}, "service %s: networks have no effect together with "+
-				"network_mode: %s: keep one of them", name, own)
+			l.noteAbout([]string{"services", name, "networks"},
+				"networks have no effect together with network_mode: %s: keep one of them", own)
 		}
 		return append(out, swarm.NetworkAttachmentConfig{Target: own})
 	}
@@ -158,14 +157,14 @@ func (l *load) noteUnsupportedAttachment(service, key string, c *types.ServiceNe
 	at := []string{"services", service, "networks", key}
 	hasIP := c.Ipv4Address != "" || c.Ipv6Address != "" || len(c.LinkLocalIPs) > 0
 	if hasIP || c.MacAddress != "" {
-		l.noteAt(at, "service %s: addresses in network %s have no effect in a swarm: each task gets its own, and the "+
-			"service's name resolves to all of them", service, key)
+		l.noteAbout(at, "addresses in network %s have no effect in a swarm: each task gets its own, and the service's "+
+			"name resolves to all of them", key)
 	}
 	if c.GatewayPriority != 0 || c.Priority != 0 {
-		l.noteAt(at, "service %s: the priority of network %s has no effect in a swarm: tasks reach the outside "+
-			"through the first network that is not internal", service, key)
+		l.noteAbout(at, "the priority of network %s has no effect in a swarm: tasks reach the outside through the "+
+			"first network that is not internal", key)
 	}
 	if c.InterfaceName != "" {
-		l.addNote(noEffect, at, "service %s: interface_name in network %s has no effect in a swarm", service, key)
+		l.noteNoEffect(at, "interface_name in network %s has no effect in a swarm", key)
 	}
 }

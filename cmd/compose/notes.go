@@ -40,20 +40,28 @@ func names(kind string, list []string) string {
 	return kind + "s " + strings.Join(list[:last], ", ") + " and " + list[last]
 }
 
-// noteAt adds a note on a place in the files. If the text begins with the object at that path ("service web: …"), it is
-// combined with the same note on other objects.
+// noteAt adds a note on a place in the files.
 func (l *load) noteAt(path []string, format string, args ...any) {
-	l.addNote(differs, path, format, args...)
+	l.addNote(note{weight: differs, at: l.sources.position(path...), text: fmt.Sprintf(format, args...)})
 }
 
-func (l *load) addNote(w weight, path []string, format string, args ...any) {
-	n := note{weight: w, at: l.sources.position(path...), text: fmt.Sprintf(format, args...)}
-	if len(path) > 1 {
-		kind := strings.TrimSuffix(path[0], "s")
-		if text, ok := strings.CutPrefix(n.text, kind+" "+path[1]+": "); ok {
-			n.kind, n.subject, n.text = kind, []string{path[1]}, text
-		}
-	}
+// noteAbout adds a note on the object at the start of a path, such as a service. The note names that object first, and
+// is combined with the same note on other objects.
+func (l *load) noteAbout(path []string, format string, args ...any) {
+	l.addNote(l.objectNote(differs, path, fmt.Sprintf(format, args...)))
+}
+
+// noteNoEffect is noteAbout for a key that most services do not miss.
+func (l *load) noteNoEffect(path []string, format string, args ...any) {
+	l.addNote(l.objectNote(noEffect, path, fmt.Sprintf(format, args...)))
+}
+
+func (l *load) objectNote(w weight, path []string, text string) note {
+	kind := strings.TrimSuffix(path[0], "s")
+	return note{weight: w, at: l.sources.position(path...), kind: kind, subject: []string{path[1]}, text: text}
+}
+
+func (l *load) addNote(n note) {
 	for i := range l.placeNotes {
 		same := &l.placeNotes[i]
 		if same.weight != n.weight || same.kind != n.kind || same.text != n.text {

@@ -31,12 +31,12 @@ func (l *load) ports(service string, s *types.ServiceConfig, labels map[string]s
 	where := []string{"services", service, "ports"}
 	for _, p := range s.Ports {
 		if s.NetworkMode == network.NetworkHost && addressOf(p) != "" {
-			l.noteAt(where, "service %s: port %s: address %s has no effect: with network_mode host the program "+
-				"itself chooses where it listens", service, p.Published, p.HostIP)
+			l.noteAbout(where, "port %s: address %s has no effect: with network_mode host the program itself chooses "+
+				"where it listens", p.Published, p.HostIP)
 			p.HostIP = ""
 		}
 		if err := all.add(p, len(l.config.ConfigFiles) > 1); err != nil {
-			l.errorAt(where, "service %s: %w", service, err)
+			l.errorAbout(where, "%w", err)
 		}
 	}
 	for port, at := range all.at {
@@ -157,8 +157,8 @@ func (l *load) sharedPorts() {
 				taken[k] = now
 			case !told && !(first.host && now.host):
 				told = true
-				l.errorAt([]string{"services", s.Key, "ports"}, "service %s: port %d/%s is also published by service "+
-					"%s: choose another port", s.Key, k.port, k.protocol, first.service)
+				l.errorAbout([]string{"services", s.Key, "ports"}, "port %d/%s is also published by service %s: "+
+					"choose another port", k.port, k.protocol, first.service)
 			}
 		}
 	}

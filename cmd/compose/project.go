@@ -150,9 +150,9 @@ func (l *load) adapt() {
 				continue
 			}
 			if note, err := l.Machine.CheckMount(m, l.sources.ownDirs(l.dir)...); err != nil {
-				l.errorAt(at, "service %s: volume %s: %w", s.Key, m.Target, err)
+				l.errorAbout(at, "volume %s: %w", m.Target, err)
 			} else if note != "" && (l.Adapt == nil || m.Type != mount.TypeBind) {
-				l.noteAt(at, "service %s: %s", s.Key, note)
+				l.noteAbout(at, "%s", note)
 			}
 		}
 	}

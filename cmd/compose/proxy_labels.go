@@ -22,7 +22,8 @@ func noteProxyLabels(l *load, name string, s *types.ServiceConfig, serviceLabels
 		return
 	}
 	const found = "service %s has labels for a proxy, which the swarm's sites do not read; to do without the proxy, "
-	if at := []string{"services", name}; p.unknown != nil {
+	at := []string{"services", name}
+	if p.unknown != nil {
 		l.noteAt(at, found+"translate them by hand, since a plain site would not honor %s: see \"Coming from "+
 			"Traefik or Caddy\" in docs/guides/sites.md", name, strings.Join(p.unknown, ", "))
 	} else {

@@ -167,7 +167,7 @@ func (l *load) refusalReporter() func(err error, name string, path ...string) {
 	return func(err error, name string, path ...string) {
 		within := func(fault []string) bool { return len(fault) >= len(path) && slices.Equal(fault[:len(path)], path) }
 		if err != nil && !slices.ContainsFunc(known, within) {
-			l.errorAt(path, "%s %s: %s", strings.TrimSuffix(path[0], "s"), path[1], inFiles(err, name))
+			l.errorAbout(path, "%s", inFiles(err, name))
 		}
 	}
 }

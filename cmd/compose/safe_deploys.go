@@ -37,7 +37,7 @@ func (l *load) safeDeploys() *bool {
 // noteStraySafeDeploys points out a safeDeploysKey in a service, since Compose accepts any key with "x-".
 func (l *load) noteStraySafeDeploys(service string) {
 	if _, stray := l.project.Services[service].Extensions[safeDeploysKey]; stray {
-		l.noteAt([]string{"services", service, safeDeploysKey}, "service %s: %s has no effect in a service: write "+
-			"it at the top level, for the whole stack", service, safeDeploysKey)
+		l.noteAbout([]string{"services", service, safeDeploysKey},
+			"%s has no effect in a service: write it at the top level, for the whole stack", safeDeploysKey)
 	}
 }

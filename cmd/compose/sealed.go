@@ -63,10 +63,8 @@ func (l *load) checkSealed(model map[string]any) error {
 		for _, one := range mounts {
 			m, _ := one.(map[string]any)
 			if source, _ := m["source"].(string); m["type"] == "bind" && !path.IsAbs(source) {
-				l.errorAt([]string{"services", name, "volumes"},
-					"service %s: the file has no directory that %s could be relative to: write the absolute path on "+
-						"the node",
-					name, source)
+				l.errorAbout([]string{"services", name, "volumes"}, "the file has no directory that %s could be "+
+					"relative to: write the absolute path on the node", source)
 			}
 		}
 	})

@@ -35,9 +35,9 @@ func (l *load) secretsAndConfigs() {
 		if !out.External {
 			data, err := l.content(o, maxSecret)
 			if err != nil {
-				l.errorAt([]string{"secrets", key}, "secret %s: %w", key, err)
+				l.errorAbout([]string{"secrets", key}, "%w", err)
 			} else if note := l.Machine.NoteText(data); note != "" {
-				l.noteAt([]string{"secrets", key}, "secret %s: %s", key, note)
+				l.noteAbout([]string{"secrets", key}, "%s", note)
 			}
 			out.Spec.Labels = l.stack.labels(o.Labels)
 			out.Spec.Data = data
@@ -53,9 +53,9 @@ func (l *load) secretsAndConfigs() {
 		if !out.External {
 			data, err := l.content(o, maxConfig)
 			if err != nil {
-				l.errorAt([]string{"configs", key}, "config %s: %w", key, err)
+				l.errorAbout([]string{"configs", key}, "%w", err)
 			} else if note := l.Machine.NoteText(data); note != "" {
-				l.noteAt([]string{"configs", key}, "config %s: %s", key, note)
+				l.noteAbout([]string{"configs", key}, "%s", note)
 			}
 			out.Spec.Labels = l.stack.labels(o.Labels)
 			out.Spec.Data = data
@@ -184,9 +184,9 @@ func (l *load) noteDecimalModes(service, section string) {
 					continue
 				}
 				n, _ := strconv.Atoi(m.Value)
-				l.noteAt([]string{"services", service, section}, "service %s: mode: %s of %s %s is a decimal number "+
-					"and gives %s: did you mean 0%[2]s?",
-					service, m.Value, strings.TrimSuffix(section, "s"), scalar(child(grant, "source")), os.FileMode(n))
+				l.noteAbout([]string{"services", service, section}, "mode: %s of %s %s is a decimal number and gives "+
+					"%s: did you mean 0%[1]s?",
+					m.Value, strings.TrimSuffix(section, "s"), scalar(child(grant, "source")), os.FileMode(n))
 			}
 		}
 	}
@@ -198,8 +198,8 @@ func (l *load) secretReferences(service string, list []types.ServiceSecretConfig
 	for _, r := range lastOfEach(l, list, func(r types.ServiceSecretConfig) string { return r.Source }) {
 		o, there := l.project.Secrets[r.Source]
 		if !there {
-			l.errorAt([]string{"services", service, "secrets"}, "service %s: secret %s is not defined: add it to the "+
-				"top-level secrets", service, r.Source)
+			l.errorAbout([]string{"services", service, "secrets"},
+				"secret %s is not defined: add it to the top-level secrets", r.Source)
 			continue
 		}
 		out = append(out, &swarm.SecretReference{
@@ -217,8 +217,8 @@ func (l *load) configReferences(service string, list []types.ServiceConfigObjCon
 	for _, r := range lastOfEach(l, list, func(r types.ServiceConfigObjConfig) string { return r.Source }) {
 		o, there := l.project.Configs[r.Source]
 		if !there {
-			l.errorAt([]string{"services", service, "configs"}, "service %s: config %s is not defined: add it to the "+
-				"top-level configs", service, r.Source)
+			l.errorAbout([]string{"services", service, "configs"},
+				"config %s is not defined: add it to the top-level configs", r.Source)
 			continue
 		}
 		out = append(out, &swarm.ConfigReference{

@@ -27,8 +27,8 @@ func containerLabels(l *load, service string, s *types.ServiceConfig) map[string
 		if name, _ := value.(string); secretVariable.MatchString(name) {
 			pairs = append(pairs, name+"="+cmp.Or(r.Target, r.Source))
 		} else if there {
-			l.errorAt([]string{"services", service, "secrets"}, "service %s: secret %s: %s is the name of one "+
-				"variable, such as DB_PASSWORD", service, r.Source, secretEnvKey)
+			l.errorAbout([]string{"services", service, "secrets"},
+				"secret %s: %s is the name of one variable, such as DB_PASSWORD", r.Source, secretEnvKey)
 		}
 	}
 	if len(pairs) == 0 {

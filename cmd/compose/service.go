@@ -51,11 +51,11 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 	at := func(keys ...string) []string { return append([]string{"services", name}, keys...) }
 	full := strings.ReplaceAll(l.stack.scope(name), ".", "-") // its key remains a name in its networks
 	if i := slices.IndexFunc(l.stack.Services, func(o Service) bool { return o.Spec.Name == full }); i >= 0 {
-		l.errorAt(at(), "service %s: it would be called %s, like %s: rename one", name, full, l.stack.Services[i].Key)
+		l.errorAbout(at(), "it would be called %s, like %s: rename one", full, l.stack.Services[i].Key)
 	}
 	if !swarmName.MatchString(full) || len(full) > maxServiceName {
-		l.errorAt(at(), "service %s: %q is not a valid name for a service: it may have %d letters, digits, - and _, "+
-			"and must begin and end with a letter or digit", name, full, maxServiceName)
+		l.errorAbout(at(), "%q is not a valid name for a service: it may have %d letters, digits, - and _, and must "+
+			"begin and end with a letter or digit", full, maxServiceName)
 	}
 	d := cmp.Or(s.Deploy, &types.DeployConfig{})
 	out := Service{Key: name, Build: l.build(name, s), At: strings.TrimSuffix(l.sources.position(at()...), ": "),
@@ -65,18 +65,18 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 		image = out.Build.Tag
 	}
 	if image == "" {
-		l.errorAt(at(), "service %s has neither an image nor a build", name)
+		l.errorAt(at(), "%s has neither an image nor a build", l.subject(at()))
 	} else if _, err := reference.ParseAnyReference(image); err != nil {
-		l.errorAt(at("image"), "service %s: image %q: %w", name, image, err)
+		l.errorAbout(at("image"), "image %q: %w", image, err)
 	}
 	resources, err := resources(s, d)
 	if err != nil {
-		l.errorAt(at("deploy", "resources"), "service %s: %w", name, err)
+		l.errorAbout(at("deploy", "resources"), "%w", err)
 	}
 	out.Corrections.Labels = l.swapLabels(name, s, resources)
 	mode, err := mode(s, d)
 	if err != nil {
-		l.errorAt(at("deploy", "mode"), "service %s: %w", name, err)
+		l.errorAbout(at("deploy", "mode"), "%w", err)
 	}
 	restart, err := l.restartPolicy(name, s.Restart, d.RestartPolicy)
 	if err != nil {
@@ -84,7 +84,7 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 		if d.RestartPolicy != nil {
 			where = at("deploy", "restart_policy", "condition")
 		}
-		l.errorAt(where, "service %s: %w", name, err)
+		l.errorAbout(where, "%w", err)
 	}
 	labels := l.stack.labels(d.Labels)
 	addHooks(l, name, s, labels)
@@ -160,9 +160,8 @@ func (l *load) restartPolicy(name, restart string, p *types.RestartPolicy) (*swa
 	if p != nil {
 		condition := p.Condition
 		if condition == "always" || condition == "unless-stopped" { // the words of restart
-			l.addNote(noEffect, []string{"services", name, "deploy", "restart_policy", "condition"},
-				"service %s: restart_policy.condition: %s is called any in a swarm, and treated as that",
-				name, condition)
+			l.noteNoEffect([]string{"services", name, "deploy", "restart_policy", "condition"},
+				"restart_policy.condition: %s is called any in a swarm, and treated as that", condition)
 			condition = string(swarm.RestartPolicyConditionAny)
 		}
 		if !slices.Contains([]string{"", "none", "on-failure", "any"}, condition) {
@@ -291,15 +290,15 @@ func (l *load) placement(name, platform string, p types.Placement) *swarm.Placem
 	out := &swarm.Placement{Constraints: p.Constraints, MaxReplicas: p.MaxReplicas}
 	for _, c := range p.Constraints {
 		if key, value, ok := strings.Cut(c, "="); ok && strings.Trim(value, "= ") == "" {
-			l.errorAt([]string{"services", name, "deploy", "placement", "constraints"},
-				"service %s: constraint %q has no value: write what %s must be", name, c, strings.TrimRight(key, "! "))
+			l.errorAbout([]string{"services", name, "deploy", "placement", "constraints"},
+				"constraint %q has no value: write what %s must be", c, strings.TrimRight(key, "! "))
 		}
 	}
 	for _, pref := range p.Preferences {
 		if !spreadable.MatchString(pref.Spread) {
-			l.noteAt([]string{"services", name, "deploy", "placement", "preferences"},
-				"service %s: spread: %s has no effect in a swarm: replicas are spread over all nodes anyway "+
-					"(node.labels.NAME and engine.labels.NAME make groups of them)", name, pref.Spread)
+			l.noteAbout([]string{"services", name, "deploy", "placement", "preferences"}, "spread: %s has no effect "+
+				"in a swarm: replicas are spread over all nodes anyway (node.labels.NAME and engine.labels.NAME make "+
+				"groups of them)", pref.Spread)
 		}
 		out.Preferences = append(out.Preferences,
 			swarm.PlacementPreference{Spread: &swarm.SpreadOver{SpreadDescriptor: pref.Spread}})

@@ -28,7 +28,7 @@ func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]st
 		return nil
 	}
 	if _, both := labels[state.LabelWeb]; both {
-		l.errorAt(at, "service %s: %s: deploy.labels has %s, too: keep one of them", name, webKey, state.LabelWeb)
+		l.errorAbout(at, "%s: deploy.labels has %s, too: keep one of them", webKey, state.LabelWeb)
 		return nil
 	}
 	var sites []state.Site
@@ -38,7 +38,7 @@ func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]st
 		report := func(err error, path ...string) {
 			if err != nil {
 				place := cmp.Or(here.position(path...), l.sources.position(at...))
-				l.errorAtPlace(place, at, "service %s: %s: %w", name, webKey, err)
+				l.errorAtPlace(place, at, "%s: %s: %w", l.subject(at), webKey, err)
 			}
 		}
 		var site state.Site
@@ -69,7 +69,7 @@ func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]st
 			if was != site && protected {
 				report(fmt.Errorf("%s, and the first would lose its protection: put all options in one entry", twice))
 			} else if was != site {
-				l.noteAt(at, "service %s: %s: %s, and only the second takes effect", name, webKey, twice)
+				l.noteAbout(at, "%s: %s, and only the second takes effect", webKey, twice)
 			}
 		}
 		sites = state.MergeSites(sites, site)
@@ -87,14 +87,13 @@ var nearWebKey = regexp.MustCompile(`(?i)^x-(web.?|we|wb|wbe|ewb|(web.?)?sites?)
 func noteStrayWebKeys(l *load, name string, s *types.ServiceConfig, labels map[string]string) {
 	for _, key := range slices.Sorted(maps.Keys(s.Extensions)) {
 		if key != webKey && nearWebKey.MatchString(key) {
-			l.noteAt([]string{"services", name, key}, "service %s: %s has no effect (did you mean %s?)", name, key,
-				webKey)
+			l.noteAbout([]string{"services", name, key}, "%s has no effect (did you mean %s?)", key, webKey)
 		}
 	}
 	note := func(there bool, path ...string) {
 		if there {
-			l.noteAt(slices.Concat([]string{"services", name}, path, []string{webKey}), "service %s: %s does not "+
-				"create a site under %s: indent it like image", name, webKey, strings.Join(path, "."))
+			l.noteAbout(slices.Concat([]string{"services", name}, path, []string{webKey}),
+				"%s does not create a site under %s: indent it like image", webKey, strings.Join(path, "."))
 		}
 	}
 	note(s.Deploy != nil && s.Deploy.Extensions[webKey] != nil, "deploy")
@@ -112,8 +111,8 @@ func noteSiteLabels(l *load, name string, s *types.ServiceConfig, labels map[str
 		if sites == nil {
 			sites = []string{value}
 		}
-		l.noteAt([]string{"services", name, "labels"}, "service %s: the label %s does not create a site under "+
-			"labels, which are the container's: write `%s: %s`", name, state.LabelWeb, webKey, siteList(sites))
+		l.noteAbout([]string{"services", name, "labels"}, "the label %s does not create a site under labels, which "+
+			"are the container's: write `%s: %s`", state.LabelWeb, webKey, siteList(sites))
 	}
 	if labels[state.LabelWeb] == "" {
 		noteProxyLabels(l, name, s, labels)

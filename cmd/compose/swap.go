@@ -22,8 +22,8 @@ func (l *load) swapLabels(name string, s *types.ServiceConfig, r *swarm.Resource
 	case both == -1:
 		labels[state.LabelSwap] = "-1"
 	case memory == 0 || both < memory:
-		l.noteAt([]string{"services", name, "memswap_limit"}, "service %s: memswap_limit has no effect: it needs a "+
-			"mem_limit, and includes that amount", name)
+		l.noteAbout([]string{"services", name, "memswap_limit"},
+			"memswap_limit has no effect: it needs a mem_limit, and includes that amount")
 	default:
 		labels[state.LabelSwap] = strconv.FormatInt(both-memory, 10)
 	}
@@ -32,8 +32,8 @@ func (l *load) swapLabels(name string, s *types.ServiceConfig, r *swarm.Resource
 	switch n := int64(s.MemSwappiness); {
 	case written["mem_swappiness"] == nil, n == -1:
 	case n < 0 || n > 100:
-		l.noteAt([]string{"services", name, "mem_swappiness"}, "service %s: mem_swappiness has no effect: write a "+
-			"number from 0 to 100", name)
+		l.noteAbout([]string{"services", name, "mem_swappiness"},
+			"mem_swappiness has no effect: write a number from 0 to 100")
 	default:
 		labels[state.LabelSwappiness] = strconv.FormatInt(n, 10)
 	}

@@ -111,7 +111,7 @@ func (l *load) clusterVolumes() {
 			out.Options.ClusterVolumeSpec, err = l.clusterSpec(spec)
 		}
 		if err != nil {
-			l.errorAt([]string{"volumes", key}, "volume %s: %w", key, err)
+			l.errorAbout([]string{"volumes", key}, "%w", err)
 		}
 		l.stack.Volumes = append(l.stack.Volumes, out)
 	}
