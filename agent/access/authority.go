@@ -31,7 +31,7 @@ const (
 // ErrRequest means that a certificate request is invalid.
 var ErrRequest = errors.New("bad certificate request: it must be PEM, for an ECDSA P-256 key, and signed with it")
 
-// Authority signs the certificates of people, which are for clients only, and those of managers' APIs, which are for
+// Authority signs the certificates of users, which are for clients only, and those of managers' APIs, which are for
 // servers only.
 type Authority struct {
 	cert *x509.Certificate
@@ -45,7 +45,7 @@ func NewAuthority(now time.Time) (certPEM, keyPEM []byte, err error) {
 		return nil, nil, err
 	}
 	template := &x509.Certificate{
-		Subject:               pkix.Name{CommonName: "meshswarm people"},
+		Subject:               pkix.Name{CommonName: "meshswarm people"}, // as in released versions
 		NotBefore:             now.Add(-backdate),
 		NotAfter:              now.Add(authorityValidity),
 		KeyUsage:              x509.KeyUsageCertSign,
@@ -69,7 +69,7 @@ func ParseAuthority(certPEM, keyPEM []byte) (*Authority, error) {
 	return &Authority{cert: pair.Leaf, key: pair.PrivateKey}, nil
 }
 
-// NewKey returns a person's key, and the request for its certificate, PEM.
+// NewKey returns a user's key, and the request for its certificate, PEM.
 func NewKey() (keyPEM, requestPEM []byte, err error) {
 	key, keyPEM, err := newKey()
 	if err != nil {
@@ -82,7 +82,7 @@ func NewKey() (keyPEM, requestPEM []byte, err error) {
 	return keyPEM, encode(typeRequest, der), nil
 }
 
-// Sign returns a person's certificate for the key of a request, and its Fingerprint. The names in the request are
+// Sign returns a user's certificate for the key of a request, and its Fingerprint. The names in the request are
 // ignored. An error about the request is ErrRequest.
 func (a *Authority) Sign(requestPEM []byte, name string, now, expires time.Time) ([]byte, string, error) {
 	block, _ := pem.Decode(requestPEM)
@@ -124,11 +124,11 @@ func (a *Authority) ServerTLS(hosts []string, now time.Time) (*tls.Config, error
 	if err != nil {
 		return nil, fmt.Errorf("sign the API's certificate: %w", err)
 	}
-	people := x509.NewCertPool()
-	people.AddCert(a.cert)
+	users := x509.NewCertPool()
+	users.AddCert(a.cert)
 	return &tls.Config{
 		Certificates:           []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
-		ClientCAs:              people,
+		ClientCAs:              users,
 		ClientAuth:             tls.RequireAndVerifyClientCert,
 		MinVersion:             tls.VersionTLS13,
 		SessionTicketsDisabled: true,

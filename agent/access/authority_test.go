@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// newFile returns a new authority, and a person's file of it.
+// newFile returns a new authority, and a user's file of it.
 func newFile(t testing.TB) (*Authority, *File) {
 	t.Helper()
 	now := time.Now()
@@ -36,10 +36,10 @@ func newFile(t testing.TB) (*Authority, *File) {
 		Managers: []Manager{{Name: "one", Addr: "192.0.2.1:2378"}, {Name: "two", Addr: "[2001:db8::2]:2378"}}}
 }
 
-// TestCertificateUses: a person cannot pose as a manager, a manager's certificate is no person's, and it has its hosts.
+// TestCertificateUses: a user cannot pose as a manager, a manager's certificate is no user's, and it has its hosts.
 func TestCertificateUses(t *testing.T) {
 	a, f := newFile(t)
-	person, err := tls.X509KeyPair(f.Cert, f.Key)
+	user, err := tls.X509KeyPair(f.Cert, f.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,8 +58,8 @@ func TestCertificateUses(t *testing.T) {
 		host  string
 		valid bool
 	}{
-		"person as client":   {person.Leaf, asClient, "", true},
-		"person as server":   {person.Leaf, asServer, "", false},
+		"user as client":     {user.Leaf, asClient, "", true},
+		"user as server":     {user.Leaf, asServer, "", false},
 		"manager as client":  {server, asClient, "", false},
 		"manager by address": {server, asServer, "2001:db8::2", true},
 		"manager by name":    {server, asServer, "swarm.example", true},
@@ -92,7 +92,7 @@ func TestRequestCheck(t *testing.T) {
 	} {
 		r := Request{Rights: Rights{Name: "ada", Role: Viewer}, Validity: time.Hour}
 		change(&r)
-		if err := r.Check(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := r.Check(); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}

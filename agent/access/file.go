@@ -12,10 +12,10 @@ import (
 	"net"
 )
 
-// File is what a person needs to reach a swarm. On disk it is an exported docker context for the first manager, so
+// File is what a user needs to reach a swarm. On disk it is an exported docker context for the first manager, so
 // `docker context import` accepts it.
 type File struct {
-	// Name is the person's.
+	// Name is the user's.
 	Name     string
 	Managers []Manager
 	// CA, Cert and Key are PEM.
@@ -104,7 +104,10 @@ func ReadFile(r io.Reader) (*File, error) {
 		}
 	}
 	var c Context
-	if json.Unmarshal(meta, &c) != nil || len(c.Metadata.Managers) == 0 || len(f.CA) == 0 || len(f.Cert) == 0 {
+	if json.Unmarshal(meta, &c) != nil || len(c.Metadata.Managers) == 0 {
+		return nil, ErrFile
+	}
+	if len(f.CA) == 0 || len(f.Cert) == 0 {
 		return nil, ErrFile
 	}
 	f.Name, f.Managers = c.Name, c.Metadata.Managers

@@ -21,7 +21,7 @@ const (
 	MaxHosts        = ownapi.MaxHosts
 )
 
-// The roles of people. An admin may do what the account of a manager may do, and a viewer may read the fields that
+// The roles of users. An admin may do what the account of a manager may do, and a viewer may read the fields that
 // viewer.go lists.
 const (
 	Admin  = ownapi.RoleAdmin
@@ -31,17 +31,17 @@ const (
 type (
 	// Rights are who a caller is, and what it may do.
 	Rights = ownapi.Rights
-	// Request asks for access for one person.
+	// Request asks for access for one user.
 	Request = ownapi.AccessRequest
 	// Grant is what a File needs besides the key.
 	Grant = ownapi.AccessGrant
 	// List has everybody who has access, and the managers' addresses.
 	List = ownapi.AccessList
-	// Manager is where one manager serves people.
+	// Manager is where one manager serves users.
 	Manager = ownapi.AccessManager
 )
 
-// RightsOf returns what a person may do.
+// RightsOf returns what a user may do.
 func RightsOf(p *state.Person) Rights {
 	operates := p.Role == Admin || p.Role == ownapi.RoleDeployer
 	return Rights{Name: p.Name, Role: p.Role, Logs: operates || p.Logs, Exec: operates || p.Exec, Scope: p.Scope}

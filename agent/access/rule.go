@@ -58,8 +58,9 @@ func Admit(who Rights, r *http.Request, route, rest string) (*Rule, error) {
 		}
 	}
 	rule := rules()[r.Method+" "+route]
+	upgrades := r.Header.Get("Upgrade") != ""
 	switch {
-	case rule == nil || who.Role != Viewer || r.Header.Get("Upgrade") != "" && !rule.upgrades:
+	case rule == nil, who.Role != Viewer, upgrades && !rule.upgrades:
 		return nil, fmt.Errorf("%s is a %s, and this is for admins", who.Name, who.Role)
 	case rule.needs == needsLogs && !who.Logs, rule.needs == needsExec && !who.Exec:
 		return nil, fmt.Errorf("%s is a viewer without %s: an admin allows that with `meshswarm access add --%[2]s`",
@@ -110,14 +111,16 @@ func (rule *Rule) readBody(r *http.Request) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("read the request: %w", err)
-	case len(body) > maxViewerBody || len(body) > 0 && r.Method != http.MethodPost:
+	case len(body) > maxViewerBody, len(body) > 0 && r.Method != http.MethodPost:
 		return errors.New("the request's body is too large for a viewer")
 	case rule.body != nil:
 		if body, err = rule.body(body); err != nil {
 			return err
 		}
 	}
-	r.Body, r.ContentLength, r.TransferEncoding = http.NoBody, int64(len(body)), nil
+	r.Body = http.NoBody
+	r.ContentLength = int64(len(body))
+	r.TransferEncoding = nil
 	if len(body) > 0 {
 		r.Body = io.NopCloser(bytes.NewReader(body))
 	}
@@ -142,8 +145,11 @@ func (rule *Rule) Whole() bool { return rule.fields == "" }
 // Reduce returns what a viewer gets of a successful answer, or of one line of a stream: one line, or nothing.
 func (rule *Rule) Reduce(answer []byte) ([]byte, error) {
 	line, err := rule.fields.Reduce(answer)
-	if err != nil || rule.keeps != nil && !rule.keeps(line) {
+	if err != nil {
 		return nil, err
+	}
+	if rule.keeps != nil && !rule.keeps(line) {
+		return nil, nil
 	}
 	return line, nil
 }
@@ -173,6 +179,9 @@ func visibleEvent(line []byte) bool {
 	if json.Unmarshal(line, &e) != nil {
 		return false
 	}
+	if e.Scope == "swarm" {
+		return true
+	}
 	ofTask := e.Type == events.ContainerEventType && e.Actor.Attributes[state.LabelTask] != ""
-	return e.Scope == "swarm" || ofTask && slices.Contains(taskActions, string(e.Action))
+	return ofTask && slices.Contains(taskActions, string(e.Action))
 }

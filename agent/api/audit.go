@@ -41,8 +41,10 @@ func (s *Server) serveAudit(_ context.Context, w http.ResponseWriter, r *http.Re
 // it out.
 func (s *Server) audited(w http.ResponseWriter, r *http.Request, path string) (http.ResponseWriter, func()) {
 	upgrades := r.Header.Get("Upgrade") != ""
-	reads := r.Method == http.MethodHead || r.Method == http.MethodGet && !strings.HasSuffix(path, "/task/archive")
-	if s.audit.Dir == "" || reads && !upgrades {
+	copiesFiles := strings.HasSuffix(path, "/task/archive")
+	reads := r.Method == http.MethodHead || (r.Method == http.MethodGet && !copiesFiles)
+	onlyReads := reads && !upgrades
+	if s.audit.Dir == "" || onlyReads {
 		return w, func() {}
 	}
 	kind, verb, object := describeChange(r, path)
@@ -60,7 +62,7 @@ func (s *Server) audited(w http.ResponseWriter, r *http.Request, path string) (h
 		e.Via = access.ViaAPIAddr
 		e.From, _, _ = net.SplitHostPort(r.RemoteAddr)
 	}
-	if isPerson(r) {
+	if isUser(r) {
 		e.Via = access.ViaAccess
 	}
 	record := func() {

@@ -8,15 +8,15 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
 )
 
-type personKey struct{}
+type userKey struct{}
 
-// isPerson reports whether a request has come to the port for people.
-func isPerson(r *http.Request) bool { return r.Context().Value(personKey{}) != nil }
+// isUser reports whether a request has come to the port for users.
+func isUser(r *http.Request) bool { return r.Context().Value(userKey{}) != nil }
 
-// callerOf returns who has sent a request: a person (users_server.go), the holder of a certificate at the address of
+// callerOf returns who has sent a request: a user (users_server.go), the holder of a certificate at the address of
 // TCP, or an account at the socket. The last two are admins.
 func callerOf(r *http.Request) access.Rights {
-	if rights, ok := r.Context().Value(personKey{}).(access.Rights); ok {
+	if rights, ok := r.Context().Value(userKey{}).(access.Rights); ok {
 		return rights
 	}
 	rights := access.Rights{Role: access.Admin, Logs: true, Exec: true}

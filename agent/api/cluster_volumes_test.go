@@ -86,7 +86,7 @@ func TestClusterVolumes(t *testing.T) {
 	}
 	found := false
 	for _, v := range list.Volumes {
-		found = found || v.ClusterVolume != nil && v.Name == "data"
+		found = found || (v.ClusterVolume != nil && v.Name == "data")
 	}
 	if !found {
 		t.Errorf("the list is %+v", list.Volumes)

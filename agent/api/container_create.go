@@ -109,7 +109,8 @@ func (s *containerServer) createContainer(
 	if body, err = joinSandbox(body, a, s.attachedLabels()); err != nil {
 		return err
 	}
-	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	r.ContentLength = int64(len(body))
 	return s.engine.proxy(ctx, w, r, vars)
 }
 

@@ -61,6 +61,8 @@ func (s *containerServer) hasExited(ctx context.Context, vars map[string]string,
 	}
 	var c runningContainer
 	id, _ := state.AttachedTo(&r.Spec)
-	err := s.engine.container(ctx, vars["version"], id, &c)
-	return isMissing(err) || err == nil && !c.State.Running
+	if err := s.engine.container(ctx, vars["version"], id, &c); err != nil {
+		return isMissing(err)
+	}
+	return !c.State.Running
 }

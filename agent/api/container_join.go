@@ -25,7 +25,9 @@ var errNoSwarm = errors.New("this node is not part of a swarm")
 
 // join adds one of the networks of a to a container that runs.
 func (s *containerServer) join(ctx context.Context, a state.AttachedContainer, n state.AttachedNetwork) error {
-	a.Joins, a.Sandbox, a.Networks = true, attachedSandbox+state.NewID(), []state.AttachedNetwork{n}
+	a.Joins = true
+	a.Sandbox = attachedSandbox + state.NewID()
+	a.Networks = []state.AttachedNetwork{n}
 	a.Ports, a.PublishAt = nil, nil
 	m, _ := s.member()
 	if m.Attacher == nil {
@@ -39,9 +41,12 @@ func (s *containerServer) join(ctx context.Context, a state.AttachedContainer, n
 func (s *containerServer) provider(id, started, networkID string) (state.AssignedTask, bool) {
 	for _, t := range s.node.Assignments().Tasks {
 		of, joins := state.AttachedTo(&t.Spec)
-		if _, in := control.Attachment(&t.Task, networkID); in && of == id && !state.Terminal(t.Task.Status.State) &&
-			t.Task.DesiredState == swarm.TaskStateRunning &&
-			(!joins || started == "" || t.Spec.ContainerSpec.Labels[state.LabelStarted] == started) {
+		_, inNetwork := control.Attachment(&t.Task, networkID)
+		live := !state.Terminal(t.Task.Status.State) && t.Task.DesiredState == swarm.TaskStateRunning
+		if of != id || !inNetwork || !live {
+			continue
+		}
+		if !joins || started == "" || t.Spec.ContainerSpec.Labels[state.LabelStarted] == started {
 			return t, true
 		}
 	}

@@ -52,7 +52,8 @@ func attachedPorts(bindings nat.PortMap) ([]swarm.PortConfig, map[string]string,
 // hostPort returns the node's port for a number, a range, or none.
 func hostPort(protocol, wanted string, taken []swarm.PortConfig) (int, error) {
 	first, last, err := nat.ParsePortRangeToInt(wanted)
-	if err != nil || first == last && first != 0 {
+	isFixed := first == last && first != 0
+	if err != nil || isFixed {
 		return first, err
 	}
 	for try := range max(last-first+1, maxAttached) {

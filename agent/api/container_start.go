@@ -54,7 +54,10 @@ func (s *containerServer) attachedContainer(
 		return c, a, false // the engine reports what is wrong
 	}
 	now, ok := connectionOf(s.connections.connected(), c.ID, c.Config.Labels)
-	if !ok || now.Swarm != "" && now.Swarm != s.attachedLabels()[state.LabelSwarm] {
+	if !ok {
+		return c, a, false
+	}
+	if now.Swarm != "" && now.Swarm != s.attachedLabels()[state.LabelSwarm] {
 		return c, a, false
 	}
 	return c, now.request(c.ID, c.Name, c.State.StartedAt), true
@@ -64,7 +67,10 @@ func (s *containerServer) attachedContainer(
 func (c connection) request(engineID, name, started string) state.AttachedContainer {
 	a, id := c.Attached, cmp.Or(c.FirstID, engineID)
 	id = id[:min(hostnameLen, len(id))]
-	a.Container, a.Name, a.Started, a.Joins = engineID, strings.TrimPrefix(name, "/"), started, c.Swarm != ""
+	a.Container = engineID
+	a.Name = strings.TrimPrefix(name, "/")
+	a.Started = started
+	a.Joins = c.Swarm != ""
 	a.Hostname = cmp.Or(a.Hostname, id)
 	// As with the engine's networks, the first characters of its ID are a name of the container, too.
 	a.Networks = slices.Clone(a.Networks)
@@ -128,7 +134,9 @@ func (s *containerServer) restartContainer(
 		return err
 	}
 	start := r.Clone(ctx)
-	start.URL.Path, start.URL.RawPath, start.URL.RawQuery = strings.TrimSuffix(r.URL.Path, "/restart")+"/start", "", ""
+	start.URL.Path = strings.TrimSuffix(r.URL.Path, "/restart") + "/start"
+	start.URL.RawPath = ""
+	start.URL.RawQuery = ""
 	return s.startContainer(ctx, w, start, vars)
 }
 
@@ -161,9 +169,14 @@ func (s *containerServer) restartPending(ctx context.Context) bool {
 		return false
 	}
 	return slices.ContainsFunc(list, func(found containerSummary) bool {
-		var c runningContainer
 		ours := st.NodeID == "" || found.Labels[state.LabelNode] == st.NodeID
-		return ours && found.State == container.StateExited && s.engine.container(ctx, "", found.ID, &c) == nil &&
-			(c.HostConfig.RestartPolicy.IsAlways() || c.HostConfig.RestartPolicy.IsUnlessStopped())
+		if !ours || found.State != container.StateExited {
+			return false
+		}
+		var c runningContainer
+		if s.engine.container(ctx, "", found.ID, &c) != nil {
+			return false
+		}
+		return c.HostConfig.RestartPolicy.IsAlways() || c.HostConfig.RestartPolicy.IsUnlessStopped()
 	})
 }

@@ -46,7 +46,8 @@ func (s *containerServer) containerStats(
 	}
 	_, task := c.Config.Labels[state.LabelTask]
 	_, attached := c.Config.Labels[state.LabelAttached]
-	if !task && !attached || !strings.HasPrefix(c.HostConfig.NetworkMode, "container:") {
+	inSandbox := (task || attached) && strings.HasPrefix(c.HostConfig.NetworkMode, "container:")
+	if !inSandbox {
 		return s.engine.proxy(ctx, w, r, vars)
 	}
 	first, err := s.usage(&c)
@@ -55,7 +56,8 @@ func (s *containerServer) containerStats(
 	}
 	w.Header().Set("Content-Type", "application/json")
 	rc, out := http.NewResponseController(w), json.NewEncoder(w)
-	stream, oneShot := httputils.BoolValueOrDefault(r, "stream", true), httputils.BoolValue(r, "one-shot")
+	stream := httputils.BoolValueOrDefault(r, "stream", true)
+	oneShot := httputils.BoolValue(r, "one-shot")
 	if !stream && (oneShot || c.State.Pid == 0) {
 		if first == nil {
 			first = &container.StatsResponse{ID: c.ID, Name: c.Name}

@@ -155,9 +155,13 @@ func endpoint(a *state.Assignments, t *state.Task, at state.Attachment, running 
 			}
 		}
 		if p.Addr().Is4() {
-			out.IPAddress, out.IPPrefixLen, out.Gateway = p.Addr().String(), p.Bits(), gateway
+			out.IPAddress = p.Addr().String()
+			out.IPPrefixLen = p.Bits()
+			out.Gateway = gateway
 		} else {
-			out.GlobalIPv6Address, out.GlobalIPv6PrefixLen, out.IPv6Gateway = p.Addr().String(), p.Bits(), gateway
+			out.GlobalIPv6Address = p.Addr().String()
+			out.GlobalIPv6PrefixLen = p.Bits()
+			out.IPv6Gateway = gateway
 		}
 	}
 	return out
@@ -260,7 +264,9 @@ func (c *shownContainer) inspectAttached(o jsonObject) error {
 	a := c.attached.Attached
 	host, config := map[string]any{"ExtraHosts": a.Hosts}, map[string]any{}
 	if d := a.DNS; d != nil {
-		host["Dns"], host["DnsOptions"], host["DnsSearch"] = d.Nameservers, d.Options, d.Search
+		host["Dns"] = d.Nameservers
+		host["DnsOptions"] = d.Options
+		host["DnsSearch"] = d.Search
 	}
 	if a.Hostname != "" {
 		config["Hostname"] = a.Hostname
@@ -278,9 +284,11 @@ func (c *shownContainer) showID(o jsonObject) error {
 
 // addLocalEndpoints adds a container's addresses in the engine's networks, which the engine knows as its sandbox's.
 func (s *containerServer) addLocalEndpoints(ctx context.Context, c *shownContainer, running bool) {
+	if c.attached == nil || len(c.attached.Attached.Local) == 0 || !running {
+		return
+	}
 	var box connectTarget
-	if c.attached == nil || len(c.attached.Attached.Local) == 0 || !running ||
-		s.engine.container(ctx, "", c.attached.Attached.Sandbox, &box) != nil {
+	if s.engine.container(ctx, "", c.attached.Attached.Sandbox, &box) != nil {
 		return
 	}
 	maps.Copy(c.networks, box.NetworkSettings.Networks)

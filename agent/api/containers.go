@@ -194,20 +194,26 @@ func splitFilters(f filters.Args) (wanted func(*containerSummary) bool, rest fil
 			rest.Del(key, value)
 		}
 	}
+	isWantedPort := func(p container.Port) bool {
+		return published[fmt.Sprintf("%d/%s", p.PublicPort, p.Type)] ||
+			exposed[fmt.Sprintf("%d/%s", p.PrivatePort, p.Type)]
+	}
 	return func(c *containerSummary) bool {
 		_, task := c.Labels[swarmTaskLabel]
-		return (!byTask || task == isTask) && (len(networks) == 0 || slices.ContainsFunc(networks, c.in)) &&
-			(!byPort || slices.ContainsFunc(c.Ports, func(p container.Port) bool {
-				return published[fmt.Sprintf("%d/%s", p.PublicPort, p.Type)] ||
-					exposed[fmt.Sprintf("%d/%s", p.PrivatePort, p.Type)]
-			}))
+		if byTask && task != isTask {
+			return false
+		}
+		if len(networks) > 0 && !slices.ContainsFunc(networks, c.in) {
+			return false
+		}
+		return !byPort || slices.ContainsFunc(c.Ports, isWantedPort)
 	}, rest, nil
 }
 
 // in reports whether a container is in the network with this name, or with an ID that starts with term.
 func (c *containerSummary) in(term string) bool {
 	for name, n := range c.NetworkSettings.Networks {
-		if name == term || n.NetworkID != "" && strings.HasPrefix(n.NetworkID, term) {
+		if name == term || (n.NetworkID != "" && strings.HasPrefix(n.NetworkID, term)) {
 			return true
 		}
 	}
@@ -328,7 +334,8 @@ func (s *containerServer) inspectContainer(
 func (s *containerServer) resolveHostname(r *http.Request, path string) (*http.Request, string) {
 	segs := segments(path)
 	m, _ := s.member()
-	if m.Dialer == nil || segs[0] != "containers" || len(segs) < 2 || len(segs[1]) != hostnameLen {
+	mayBeHostname := segs[0] == "containers" && len(segs) >= 2 && len(segs[1]) == hostnameLen
+	if m.Dialer == nil || !mayBeHostname {
 		return r, path
 	}
 	for task := range s.node.Assignments().Tasks {

@@ -71,15 +71,15 @@ func TestRotate(t *testing.T) {
 	}
 	for _, vol := range v.ClusterVolumes() { // the old version is deleted when no service needs it
 		if got, err := v.VolumeSecrets(vol); err != nil || got["k"] != "two" ||
-			vol.ID == "by-id" && vol.Spec.Secrets[0].Secret != next.ID {
+			(vol.ID == "by-id" && vol.Spec.Secrets[0].Secret != next.ID) {
 			t.Errorf("volume %s has the secrets %v, %v", vol.ID, got, err)
 		}
 	}
 	for id, version := range map[string]uint64{web: 2, sums: 2, other.ID: 1} {
 		s := v.Service(id)
-		if s.SpecVersion != version || v.Revision(id, version) == nil || version == 2 &&
+		if s.SpecVersion != version || v.Revision(id, version) == nil || (version == 2 &&
 			(!state.Uses(&s.Spec, state.KindSecret, next.ID) ||
-				!state.Uses(s.PreviousSpec, state.KindSecret, first.ID)) {
+				!state.Uses(s.PreviousSpec, state.KindSecret, first.ID))) {
 			t.Errorf("service %s: version %d, %+v",
 				s.Spec.Name, s.SpecVersion, s.Spec.TaskTemplate.ContainerSpec.Secrets)
 		}

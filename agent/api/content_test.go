@@ -48,7 +48,7 @@ func TestSecrets(t *testing.T) {
 	} {
 		k, v, _ := strings.Cut(f, "=")
 		l, err := c.SecretList(ctx, swarm.SecretListOptions{Filters: filters.NewArgs(filters.Arg(k, v))})
-		if err != nil || len(l) != want || want > 0 && l[0].Spec.Data != nil {
+		if err != nil || len(l) != want || (want > 0 && l[0].Spec.Data != nil) {
 			t.Errorf("%s: %d secrets, %v", f, len(l), err)
 		}
 	}

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"io"
@@ -91,7 +90,7 @@ func (s *Server) forwardedDeployer(r *http.Request, path string) (*http.Request,
 	if json.Unmarshal([]byte(r.Header.Get(deployerHeader)), &who) != nil || who.Scope == nil || d == nil {
 		return r, nil
 	}
-	return r.WithContext(context.WithValue(r.Context(), personKey{}, who)), &d.route
+	return r.WithContext(context.WithValue(r.Context(), userKey{}, who)), &d.route
 }
 
 // matchDeployer is match for a deployer. It returns nil if the route is for admins.
@@ -120,7 +119,7 @@ func forAdmins(who access.Rights, what string) error {
 
 // serveDeployer serves the request of a deployer, or returns why it is refused. held has an item for each of the
 // user's requests and answers in memory.
-func (p *peopleServer) serveDeployer(
+func (p *usersServer) serveDeployer(
 	w http.ResponseWriter, r *http.Request, who access.Rights, held chan struct{},
 ) error {
 	version, path := splitVersion(r.URL.Path)
@@ -189,6 +188,6 @@ func holdBody(w http.ResponseWriter, r *http.Request, limit int64) error {
 
 // setBody replaces a request's body. It is never a form, from which handlers would take further parameters.
 func setBody(r *http.Request, body []byte) {
-	r.Body, r.ContentLength, r.TransferEncoding = io.NopCloser(bytes.NewReader(body)), int64(len(body)), nil
+	replaceBody(r, body)
 	r.Header.Set("Content-Type", "application/json")
 }

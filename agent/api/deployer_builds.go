@@ -51,7 +51,9 @@ func (s *Server) buildForDeployer(
 	defer builder.close()
 	query.Set("stack", stack)
 	out := r.Clone(ctx)
-	out.URL.RawQuery, out.Form, out.PostForm, out.Trailer = query.Encode(), nil, nil, nil
+	out.URL.RawQuery = query.Encode()
+	out.Form, out.PostForm = nil, nil
+	out.Trailer = nil
 	out.Header = http.Header{
 		"Content-Type":      {"application/x-tar"},
 		"X-Registry-Config": {r.Header.Get("X-Registry-Config")},

@@ -112,12 +112,12 @@ type imageSwarm struct {
 	*imageEngine
 	cluster *fakeCluster
 	socket  string
-	ci      person
+	ci      userClient
 }
 
 func newImageSwarm(t *testing.T) imageSwarm {
 	s := imageSwarm{imageEngine: &imageEngine{}, cluster: newFakeCluster(t)}
-	engine, n := startEngine(t, s.imageEngine), peopleNode(t, s.cluster)
+	engine, n := startEngine(t, s.imageEngine), usersNode(t, s.cluster)
 	s.addr = engine.DaemonHost()
 	describe := func(_ context.Context, name string) (none registry.DistributionInspect, _ error) {
 		_, pinned, _ := strings.Cut(name, "@")
@@ -135,7 +135,7 @@ func newImageSwarm(t *testing.T) imageSwarm {
 	})
 	setLevel(t, s.cluster, state.StackLevel)
 	s.socket = socketOf(c)
-	s.ci = addPerson(t, s.socket, n, deployerOf("shop", "preview-*"))
+	s.ci = addUser(t, s.socket, n, deployerOf("shop", "preview-*"))
 	return s
 }
 

@@ -37,7 +37,7 @@ type stacks struct {
 	leader *fakeCluster
 	admin  *client.Client
 	server *Server
-	ci     person
+	ci     userClient
 	// asked counts the requests to that manager's engine.
 	asked *atomic.Int32
 }
@@ -140,7 +140,7 @@ func startStacks(t *testing.T) stacks {
 	sw := stacks{leader: newFakeCluster(t), asked: new(atomic.Int32)}
 	follower := newFakeCluster(t)
 	follower.self, follower.store = testWorker, sw.leader.store
-	n := peopleNode(t, follower)
+	n := usersNode(t, follower)
 	n.cluster = stacksCluster{follower}
 	first, admin := start(t, Config{Node: managerNode(stacksCluster{sw.leader})})
 	forward := httptest.NewServer(first.Handler())
@@ -163,7 +163,7 @@ func startStacks(t *testing.T) stacks {
 	})
 	sw.addStack(t, "shop", "shop", "shop.test")
 	sw.addStack(t, "shop_eu", hidden, "eu.test")
-	sw.ci = addPerson(t, socketOf(admin), n, deployerOf("shop"))
+	sw.ci = addUser(t, socketOf(admin), n, deployerOf("shop"))
 	sw.ci.kept = &http.Transport{TLSClientConfig: sw.ci.secure}
 	t.Cleanup(sw.ci.kept.CloseIdleConnections)
 	return sw

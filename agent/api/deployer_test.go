@@ -16,13 +16,13 @@ func deployerOf(stacks ...string) access.Rights {
 func TestDeployerNeedsLevel(t *testing.T) {
 	t.Parallel()
 	fc := newFakeCluster(t)
-	n := peopleNode(t, fc)
+	n := usersNode(t, fc)
 	_, c := start(t, Config{Node: n})
 	if _, code, answer := askForAccess(t, socketOf(c), access.Request{Rights: deployerOf("shop")}); code != 503 {
 		t.Errorf("below the level: %d %s", code, answer)
 	}
 	setLevel(t, fc, state.StackLevel)
-	ci := addPerson(t, socketOf(c), n, deployerOf("shop"))
+	ci := addUser(t, socketOf(c), n, deployerOf("shop"))
 	ci.want(t, "GET "+access.PathSelf, 200, `"Role":"deployer","Logs":true,"Exec":true,"Scope":{"Stacks":["shop"]}`)
 	ci.want(t, "GET /v1.47/info", 200, `"ControlAvailable":true`)
 	ci.want(t, "GET /_ping?new=1", 403, "the parameter new is for admins")

@@ -42,7 +42,7 @@ func TestHistoryOfAStack(t *testing.T) {
 		for _, d := range history {
 			got += fmt.Sprintf("%d:%.4s ", d.Number, d.Outcome)
 		}
-		if err != nil || got != outcomes || len(history) > 0 && history[0].User == "" {
+		if err != nil || got != outcomes || (len(history) > 0 && history[0].User == "") {
 			t.Errorf("%s%v, want %s", got, err, outcomes)
 		}
 	}

@@ -155,7 +155,8 @@ func loginsOf(services []*state.Service, name string) (logins []string) {
 	}
 	for _, s := range services {
 		c := s.Spec.TaskTemplate.ContainerSpec
-		if c == nil || s.PendingDelete || s.RegistryAuth == "" || slices.Contains(logins, s.RegistryAuth) {
+		hasNewLogin := s.RegistryAuth != "" && !slices.Contains(logins, s.RegistryAuth)
+		if c == nil || s.PendingDelete || !hasNewLogin {
 			continue
 		}
 		if runs, err := reference.ParseNormalizedNamed(c.Image); err == nil && runs.Name() == wanted.Name() {
@@ -192,8 +193,12 @@ func (s *Server) askRegistry(ctx context.Context, direct AskRegistry, version, n
 	if answered, ok := a.err.(*engineError); ok {
 		code = answered.code
 	}
-	a.withheld = code == http.StatusTooManyRequests ||
-		direct == nil && (code == http.StatusServiceUnavailable || code == http.StatusUnauthorized)
+	switch code {
+	case http.StatusTooManyRequests:
+		a.withheld = true
+	case http.StatusServiceUnavailable, http.StatusUnauthorized:
+		a.withheld = direct == nil
+	}
 	if a.err == nil || direct == nil || strings.HasPrefix(name, "localhost/") { // Podman's name for what it builds
 		return a
 	}

@@ -134,7 +134,7 @@ func TestTagWithStoredLogin(t *testing.T) {
 			t.Fatal(err)
 		}
 		d, err := c.DistributionInspect(t.Context(), tag, "")
-		if !tt.want(err) || err == nil && d.Descriptor.Digest.String() != theirDigest {
+		if !tt.want(err) || (err == nil && d.Descriptor.Digest.String() != theirDigest) {
 			t.Errorf("beside %s with the password %q: %+v, %v", tt.image, tt.password, d, err)
 		}
 	}

@@ -191,8 +191,10 @@ func (e *engine) localNetwork(name string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	var n struct{ Name, Scope string }
-	return name != "" && e.query(ctx, "", http.MethodGet, "/networks/"+url.PathEscape(name), nil, &n) == nil &&
-		n.Name == name && n.Scope != validate.ScopeSwarm
+	if name == "" || e.query(ctx, "", http.MethodGet, "/networks/"+url.PathEscape(name), nil, &n) != nil {
+		return false
+	}
+	return n.Name == name && n.Scope != validate.ScopeSwarm
 }
 
 // engineError is an error response of the engine, which the client gets as it is.

@@ -86,8 +86,10 @@ func (v raised) response(resp *http.Response, path string) error {
 	if v.crosses("1.42") && resp.Header.Get("Content-Type") == types.MediaTypeMultiplexedStream {
 		resp.Header.Set("Content-Type", types.MediaTypeRawStream) // only the name is new
 	}
-	if !v.crosses("1.44") || resp.StatusCode != http.StatusOK ||
-		resp.Request.Method != http.MethodGet || !imagePaths.MatchString(path) {
+	if !v.crosses("1.44") || resp.StatusCode != http.StatusOK {
+		return nil
+	}
+	if resp.Request.Method != http.MethodGet || !imagePaths.MatchString(path) {
 		return nil
 	}
 	defer resp.Body.Close()
@@ -108,7 +110,8 @@ func (v raised) response(resp *http.Response, path string) error {
 		one["VirtualSize"] = one["Size"]
 		body, err = json.Marshal(one)
 	}
-	resp.Body, resp.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	resp.Body = io.NopCloser(bytes.NewReader(body))
+	resp.ContentLength = int64(len(body))
 	resp.Header.Set("Content-Length", strconv.Itoa(len(body)))
 	return err
 }

@@ -221,14 +221,24 @@ func (e *engine) createEngineNetwork(
 	if err := e.proxy(ctx, made, r, vars); err != nil {
 		return err
 	}
-	// This is the response of an engine that would need the managers of a swarm of its own. Docker 20.10 gives it
-	// the status of any failure, so only its text tells it apart. Docker 29 creates the network instead.
-	if req.Driver != "" && (made.Code == http.StatusServiceUnavailable ||
-		made.Code == http.StatusInternalServerError && strings.Contains(made.String(), "not a swarm manager") ||
-		made.Code == http.StatusCreated && e.removeGlobalNetwork(ctx, made.Bytes())) {
+	if req.Driver != "" && e.rejectGlobalNetwork(ctx, made) {
 		return apierr.NotSupported("the network driver %q is not supported in swarm mode: use overlay", req.Driver)
 	}
 	return made.CopyTo(w)
+}
+
+// rejectGlobalNetwork reports whether the engine's response is that for a network which would need the managers of a
+// swarm of its own. Docker 29 creates such a network, so it is removed again.
+func (e *engine) rejectGlobalNetwork(ctx context.Context, made *listen.Buffer) bool {
+	switch made.Code {
+	case http.StatusServiceUnavailable:
+		return true
+	case http.StatusInternalServerError: // Docker 20.10 gives it the status of any failure, so only the text tells
+		return strings.Contains(made.String(), "not a swarm manager")
+	case http.StatusCreated:
+		return e.removeGlobalNetwork(ctx, made.Bytes())
+	}
+	return false
 }
 
 // removeGlobalNetwork removes a new network of the engine if its driver has global scope, and reports whether it has.

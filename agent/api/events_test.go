@@ -63,7 +63,8 @@ func TestEvents(t *testing.T) {
 		events.ListOptions{Filters: filters.NewArgs(filters.Arg("type", "service"), filters.Arg("service", "web"))},
 	)
 	for _, next := range []func() string{all, services} { // the engine filters its own
-		if got, want := next(), "container start c1 map[name:web]"; got != want {
+		const want = "container start c1 map[name:web]"
+		if got := next(); got != want {
 			t.Fatalf("%s, not %s", got, want)
 		}
 	}

@@ -111,7 +111,8 @@ func (f *forwarder) awaitManager(ctx context.Context) (control.Cluster, error) {
 	for {
 		c, err := f.backend.Manager()
 		st := f.node.Status()
-		if err == nil || !st.Manager || st.State != swarm.LocalNodeStateActive || st.Error != "" {
+		healthyManager := st.Manager && st.State == swarm.LocalNodeStateActive && st.Error == ""
+		if err == nil || !healthyManager {
 			return c, err
 		}
 		if ctxtime.Sleep(wait, leaderPoll) != nil {
@@ -142,7 +143,9 @@ func (f *forwarder) forwardToLeader(
 	for {
 		done, err := here()
 		m, _ := f.member()
-		if id, addr := c.Leader(); !done && addr != "" && id != self && m.Forward != nil {
+		id, addr := c.Leader()
+		otherLeads := addr != "" && id != self
+		if !done && otherLeads && m.Forward != nil {
 			done, err = f.forward(ctx, m.Forward, c, addr, w, r, body)
 			if done {
 				f.metrics.forwards.WithLabelValues("answered").Inc()

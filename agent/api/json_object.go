@@ -91,8 +91,16 @@ func changeBody(r *http.Request, change func(jsonObject) error) error {
 	if body, err = json.Marshal(o); err != nil {
 		return err
 	}
-	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	r.ContentLength = int64(len(body))
 	return nil
+}
+
+// replaceBody gives a request another body, of a known length.
+func replaceBody(r *http.Request, body []byte) {
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	r.ContentLength = int64(len(body))
+	r.TransferEncoding = nil
 }
 
 // peek reads a small JSON body into v, and leaves the body as it was for the proxy.

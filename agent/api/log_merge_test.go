@@ -63,10 +63,12 @@ func TestServiceLogsAreInOrder(t *testing.T) {
 		}
 		return strings.Join(strings.Fields(out), " ")
 	}
-	if got, want := read(container.LogsOptions{}), "c10 a11 b12 b13 a14 c15 c16 a17 b18"; got != want {
+	want := "c10 a11 b12 b13 a14 c15 c16 a17 b18"
+	if got := read(container.LogsOptions{}); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
-	if got, want := read(container.LogsOptions{Tail: "4"}), "c15 c16 a17 b18"; got != want {
+	want = "c15 c16 a17 b18"
+	if got := read(container.LogsOptions{Tail: "4"}); got != want {
 		t.Errorf("tail: %s, want %s", got, want)
 	}
 	if got := read(container.LogsOptions{Tail: "0"}); got != "" {

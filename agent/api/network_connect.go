@@ -72,8 +72,10 @@ func (s *containerServer) connectNetwork(
 	}
 	leaves := strings.HasSuffix(r.URL.Path, "/disconnect")
 	n, ofSwarm, err := s.connectedNetwork(ctx, vars, &c.Attached, leaves)
+	createdInSandbox := attached && c.Swarm == ""
+	engineDoesIt := !createdInSandbox && !ofSwarm
 	switch {
-	case (!attached || c.Swarm != "") && !ofSwarm && (err == nil || isMissing(err)):
+	case engineDoesIt && (err == nil || isMissing(err)):
 		return s.engine.proxy(ctx, w, r, vars)
 	case err != nil:
 		return err

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -42,7 +41,7 @@ func (s *Server) withNewerFields(rt *route, next httputils.APIFunc) httputils.AP
 		if err != nil {
 			return err
 		}
-		r.Body, r.ContentLength, r.TransferEncoding = io.NopCloser(bytes.NewReader(body)), int64(len(body)), nil
+		replaceBody(r, body)
 		return next(ctx, w, r, vars)
 	}
 }

@@ -34,7 +34,9 @@ func (e *engine) proxy(ctx context.Context, w http.ResponseWriter, r *http.Reque
 	var failed error
 	p := &httputil.ReverseProxy{
 		Rewrite: func(pr *httputil.ProxyRequest) {
-			pr.Out.URL.Scheme, pr.Out.URL.Host, pr.Out.Host = "http", client.DummyHost, client.DummyHost
+			pr.Out.URL.Scheme = "http"
+			pr.Out.URL.Host = client.DummyHost
+			pr.Out.Host = client.DummyHost
 			endAtLength(pr.Out)
 			pr.Out.URL.Path = withVersion(pr.In.URL.Path, version)
 			if pr.In.URL.RawPath != "" {

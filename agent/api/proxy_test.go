@@ -257,7 +257,7 @@ func TestCopyContainers(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			var out bytes.Buffer
 			err := copyContainers(&out, strings.NewReader(tt.in), 0, showPlain)
-			if (err == nil) != (tt.want != "") || err == nil && out.String() != tt.want {
+			if (err == nil) != (tt.want != "") || (err == nil && out.String() != tt.want) {
 				t.Errorf("%q, %v", out.String(), err)
 			}
 		})

@@ -15,7 +15,8 @@ type statusRecorder struct {
 }
 
 func (w *statusRecorder) WriteHeader(code int) {
-	if w.code == 0 && code >= 200 || code == http.StatusSwitchingProtocols {
+	firstFinal := w.code == 0 && code >= 200
+	if firstFinal || code == http.StatusSwitchingProtocols {
 		w.code = code
 	}
 	w.ResponseWriter.WriteHeader(code)

@@ -246,8 +246,10 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 		handler = s.leader.caughtUp(handler)
 	}
 	// A program is not held in memory, and has a limit of its own. Neither is an archive, which the disk limits.
-	archive := rt.path == ownapi.PathNodeImport || rt.path == ownapi.PathTask && r.Method == http.MethodPut
-	if (rt.servedBy != byNode || swarmRoots[segments(rt.path)[0]]) && rt.path != ownapi.PathNodeProgram && !archive {
+	archive := rt.path == ownapi.PathNodeImport || (rt.path == ownapi.PathTask && r.Method == http.MethodPut)
+	streamed := archive || rt.path == ownapi.PathNodeProgram
+	forSwarm := rt.servedBy != byNode || swarmRoots[segments(rt.path)[0]]
+	if forSwarm && !streamed {
 		r.Body = http.MaxBytesReader(rw, r.Body, maxSwarmBody)
 		leave, err := s.acquireBody(r)
 		if err != nil {

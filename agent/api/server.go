@@ -267,7 +267,7 @@ func (s *Server) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
-		(&peopleServer{Server: s, conns: &peopleConns{}}).run(gctx)
+		(&usersServer{Server: s, conns: &connsByUser{}}).run(gctx)
 		return nil
 	})
 	err := g.Wait()

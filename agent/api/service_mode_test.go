@@ -65,7 +65,7 @@ func TestModeDefaults(t *testing.T) {
 	} {
 		s := inspect(t, c, create(t, c, spec(tt.name, tt.edit)))
 		if got := state.ModeOf(s.Spec.Mode); got != tt.mode ||
-			got == state.ModeReplicated && *s.Spec.Mode.Replicated.Replicas != 1 {
+			(got == state.ModeReplicated && *s.Spec.Mode.Replicated.Replicas != 1) {
 			t.Errorf("%s: mode %s, %+v", tt.name, got, s.Spec.Mode.Replicated)
 		}
 		if j := s.Spec.Mode.ReplicatedJob; j != nil &&
@@ -73,7 +73,7 @@ func TestModeDefaults(t *testing.T) {
 			t.Errorf("%s: %d of %d at a time", tt.name, *j.TotalCompletions, *j.MaxConcurrent)
 		}
 		if (s.JobStatus != nil) != state.ModeOf(s.Spec.Mode).Job() ||
-			s.JobStatus != nil && (s.JobStatus.JobIteration.Index != 0 || s.JobStatus.LastExecution.IsZero()) {
+			(s.JobStatus != nil && (s.JobStatus.JobIteration.Index != 0 || s.JobStatus.LastExecution.IsZero())) {
 			t.Errorf("%s: job status %+v", tt.name, s.JobStatus)
 		}
 		defaults, _, err := c.ServiceInspectWithRaw(t.Context(), s.ID,

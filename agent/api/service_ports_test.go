@@ -49,7 +49,7 @@ func TestPublishAt(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			setLevel(t, fc, tt.level)
 			_, err := c.ServiceCreate(t.Context(), spec("x", tt.edits...), swarm.ServiceCreateOptions{})
-			if (err != nil) != (tt.want != "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+			if (err != nil) != (tt.want != "") || (err != nil && !strings.Contains(err.Error(), tt.want)) {
 				t.Errorf("%v, want %q", err, tt.want)
 			}
 			if err == nil {

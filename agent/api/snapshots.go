@@ -79,7 +79,7 @@ func (s snapshotRoutes) find(
 	all.Warnings = slices.Compact(all.Warnings)
 	if volume != "" && own == nil && len(all.Snapshots) == 0 {
 		return all, apierr.NotFound("volume %s has no snapshots in this swarm: the label %s of a service makes "+
-			"them, and --outside FILE reads those outside", volume, state.LabelVolumeCopies)
+			"them, and --outside FILE reads the off-site ones", volume, state.LabelVolumeCopies)
 	}
 	return all, nil
 }
@@ -90,7 +90,8 @@ func (s snapshotRoutes) ofSet(
 ) (list ownapi.SnapshotList) {
 	nodes := slices.DeleteFunc(append([]string{set.Holder}, set.Keepers...),
 		func(id string) bool { return v.Node(id) == nil })
-	headers, errs := make([][]snapshot.Header, len(nodes)), make([]error, len(nodes))
+	headers := make([][]snapshot.Header, len(nodes))
+	errs := make([]error, len(nodes))
 	points := make([]map[string]snapshot.WALPoint, len(nodes))
 	var asking sync.WaitGroup
 	for i, id := range nodes {
@@ -133,7 +134,7 @@ func (s snapshotRoutes) ofSet(
 	}
 	if len(list.Snapshots) == 0 && set.Copy(state.Outside).Snapshot != "" {
 		list.Warnings = append(list.Warnings,
-			fmt.Sprintf("volume %s has snapshots outside: --outside FILE lists them", set.Name()))
+			fmt.Sprintf("volume %s has off-site snapshots: --outside FILE lists them", set.Name()))
 	}
 	slices.SortFunc(list.Snapshots, func(a, b ownapi.Snapshot) int { return snapshot.NewestFirst(a.Header, b.Header) })
 	return list

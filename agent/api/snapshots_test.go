@@ -33,11 +33,11 @@ func TestSnapshotsOfRemovedVolume(t *testing.T) {
 		Snapshots: func(string, string) (snapshot.Source, error) { return repo, nil },
 	})})
 	fc.setLevel(t, 3)
-	outside := []state.VolumeCopy{{Node: state.Outside, Snapshot: "s"}}
+	offSite := []state.VolumeCopy{{Node: state.Outside, Snapshot: "s"}}
 	fc.apply(t,
 		state.Op{Action: state.Create, Object: &state.VolumeSet{ID: "set", Volumes: []string{"new"}, Holder: testNode}},
 		state.Op{Action: state.Create, Object: &state.VolumeSet{
-			ID: "lost", Volumes: []string{"lost"}, Holder: "removed", Copies: outside,
+			ID: "lost", Volumes: []string{"lost"}, Holder: "removed", Copies: offSite,
 		}})
 	own := ownapi.New(c)
 	if list, err := own.Snapshots(ctx, "old"); err != nil || len(list.Snapshots) != 1 {
@@ -51,7 +51,7 @@ func TestSnapshotsOfRemovedVolume(t *testing.T) {
 	wantText(t, err, "has no snapshots in this swarm")
 	if list, err := own.Snapshots(ctx, "lost"); err != nil ||
 		!strings.Contains(strings.Join(list.Warnings, ""), "--outside FILE lists them") {
-		t.Errorf("with snapshots only outside: %+v, %v", list, err)
+		t.Errorf("with only off-site snapshots: %+v, %v", list, err)
 	}
 }
 
@@ -82,7 +82,7 @@ func TestRemovalSparesSnapshots(t *testing.T) {
 		"the last volume": {[]string{"data"}, testWorker, false, true},
 		"with force":      {[]string{"data"}, testWorker, true, false},
 		"one of two":      {[]string{"data", "wal"}, testWorker, false, false},
-		"only outside":    {[]string{"data"}, state.Outside, false, false},
+		"only off-site":   {[]string{"data"}, state.Outside, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fc, client := startManager(t)

@@ -66,7 +66,9 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 
 // addServiceFacts adds what a view knows about its services.
 func (s *Server) addServiceFacts(out *ownapi.Stats, v state.View) {
-	out.Volumes, out.VolumeSets, out.Paths = state.ServiceVolumes(v), v.VolumeSets(), state.ServicePaths(v)
+	out.Volumes = state.ServiceVolumes(v)
+	out.VolumeSets = v.VolumeSets()
+	out.Paths = state.ServicePaths(v)
 	out.Rollbacks = map[string]string{}
 	var causes []reason.Message
 	for _, service := range v.Services() {
@@ -76,7 +78,8 @@ func (s *Server) addServiceFacts(out *ownapi.Stats, v state.View) {
 		}
 	}
 	out.Reasons = reason.TableOf(causes...)
-	out.LeftBehind, out.FailedDeploys = control.LeftBehind(v, s.cfg.Now()), control.FailedDeploys(v)
+	out.LeftBehind = control.LeftBehind(v, s.cfg.Now())
+	out.FailedDeploys = control.FailedDeploys(v)
 	if c := v.Cluster(); c != nil && c.Backups != nil {
 		out.Backups = &c.Backups.BackupStatus
 	}

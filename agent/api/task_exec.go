@@ -1,9 +1,7 @@
 package api
 
 import (
-	"bytes"
 	"encoding/json"
-	"io"
 	"net/http"
 
 	"github.com/docker/docker/api/server/httputils"
@@ -23,6 +21,6 @@ func execWithSecrets(w http.ResponseWriter, r *http.Request) error {
 		o.Cmd, o.Env = secretenv.Exec(o.Cmd, o.Env)
 	}
 	body, err := json.Marshal(o)
-	r.Body, r.ContentLength, r.TransferEncoding = io.NopCloser(bytes.NewReader(body)), int64(len(body)), nil
+	replaceBody(r, body)
 	return err
 }

@@ -74,8 +74,9 @@ func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.R
 			return err
 		}
 	}
-	if t.Status.State != swarm.TaskStateRunning && t.Status.State != swarm.TaskStateStarting &&
-		(!t.OneOff || t.Status.State != swarm.TaskStateReady) {
+	started := t.Status.State == swarm.TaskStateRunning || t.Status.State == swarm.TaskStateStarting
+	readyOneOff := t.OneOff && t.Status.State == swarm.TaskStateReady
+	if !started && !readyOneOff {
 		return apierr.Conflict("task %s does not run: it is %s", t.ID, t.Status.State)
 	}
 	path := "/tasks/" + t.ID + "/" + vars["path"]
@@ -170,11 +171,7 @@ func (s *Server) proxyTaskEngine(
 	if v, ok := strings.CutPrefix(rest[0], "v"); ok && len(rest) > 1 {
 		version, rest = v, rest[1:]
 	}
-	if !slices.ContainsFunc(proxiedRequests, func(what string) bool {
-		method, path, _ := strings.Cut(what, " ")
-		return method == r.Method &&
-			slices.EqualFunc(segments(path), rest, func(p, s string) bool { return p == s || p == "*" && s != "" })
-	}) {
+	if !isProxied(r.Method, rest) {
 		return apierr.NotFound("page not found")
 	}
 	id, err := d.TaskContainer(ctx, task)
@@ -210,6 +207,15 @@ func (s *Server) proxyTaskEngine(
 		return s.containers.containerStats(ctx, w, r, vars)
 	}
 	return s.engine.proxy(ctx, w, r, vars)
+}
+
+// isProxied reports whether proxiedRequests has a request with this method and these segments of a path.
+func isProxied(method string, path []string) bool {
+	matches := func(pattern, segment string) bool { return pattern == segment || (pattern == "*" && segment != "") }
+	return slices.ContainsFunc(proxiedRequests, func(request string) bool {
+		wantMethod, wantPath, _ := strings.Cut(request, " ")
+		return wantMethod == method && slices.EqualFunc(segments(wantPath), path, matches)
+	})
 }
 
 // upgradeTo turns the request's connection into the connection to a task that dial returns.

@@ -16,8 +16,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// servePerson serves a request at the port for people. TLS has verified that the authority signed the certificate.
-func (p *peopleServer) servePerson(w http.ResponseWriter, r *http.Request) {
+// serveUser serves a request at the port for users. TLS has verified that the authority signed the certificate.
+func (p *usersServer) serveUser(w http.ResponseWriter, r *http.Request) {
 	if err := p.admit(w, r); err != nil {
 		w.Header().Set("Api-Version", MaxVersion)
 		_ = httputils.WriteJSON(w, httpstatus.FromError(err), &types.ErrorResponse{Message: err.Error()})
@@ -25,7 +25,7 @@ func (p *peopleServer) servePerson(w http.ResponseWriter, r *http.Request) {
 }
 
 // admit serves a request, or returns why it is refused.
-func (p *peopleServer) admit(w http.ResponseWriter, r *http.Request) error {
+func (p *usersServer) admit(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Connection", "close") // unless it is known to end with the access
 	if r.Header.Get("Origin") != "" {
 		return apierr.Forbidden("requests of web pages are not answered")
@@ -37,37 +37,38 @@ func (p *peopleServer) admit(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	fingerprint, conn := access.Fingerprint(r.TLS.PeerCertificates[0].Raw), listen.ConnOf(r)
+	fingerprint := access.Fingerprint(r.TLS.PeerCertificates[0].Raw)
+	conn := listen.ConnOf(r)
 	conns, end, ok := p.conns.begin(fingerprint, conn)
 	if !ok {
-		return apierr.Unavailable("one person may have %d requests open at a manager", maxPersonRequests)
+		return apierr.Unavailable("one user may have %d requests open at a manager", maxUserRequests)
 	}
 	defer end()
 	if err := p.leader.confirm(ctx); err != nil {
 		return err
 	}
-	person := p.holder(fingerprint)
+	user := p.holder(fingerprint)
 	switch {
-	case person == nil:
-	case rt.path == ownapi.PathUser && person.Name == vars["name"]: // admins who remove themselves get their answer
+	case user == nil:
+	case rt.path == ownapi.PathUser && user.Name == vars["name"]: // admins who remove themselves get their answer
 		ctx = context.WithoutCancel(ctx)
 	default:
 		p.conns.expose(conns, conn, cancel)
-		person = p.holder(fingerprint) // a removal is either seen now, or closes the connection
+		user = p.holder(fingerprint) // a removal is either seen now, or closes the connection
 		w.Header().Del("Connection")
 	}
-	if person == nil {
+	if user == nil {
 		return apierr.Forbidden("the access of %s has been removed or has expired: ask an admin for a new file",
 			commonName(r.TLS))
 	}
-	rights := access.RightsOf(person)
-	r = r.WithContext(context.WithValue(ctx, personKey{}, rights))
+	rights := access.RightsOf(user)
+	r = r.WithContext(context.WithValue(ctx, userKey{}, rights))
 	switch {
 	case rights.Role == ownapi.RoleDeployer && rights.Scope != nil:
 		return p.serveDeployer(w, r, rights, conns.answers)
 	case rights.Role != access.Admin:
 		return p.serveViewer(w, r, rights, rt.path, vars["path"], conns.answers)
-	case localSwarmPaths[rt.path] || rt.path == ownapi.PathDown: // a person does not choose which manager answers
+	case localSwarmPaths[rt.path] || rt.path == ownapi.PathDown: // a user does not choose which manager answers
 		return apierr.Forbidden("this is about one node, and works only at its socket: use --host ssh://user@machine")
 	}
 	p.serveSocket(w, r)
@@ -86,7 +87,8 @@ func (f *forwarder) confirm(ctx context.Context) error {
 	answer := &indexAnswer{}
 	err = f.viaLeader(f.index)(ctx, answer, req, nil)
 	c, manager := f.node.Cluster()
-	if err != nil || answer.Code != http.StatusNoContent || !manager || c.Store().Index() < answer.index {
+	answered := err == nil && answer.Code == http.StatusNoContent
+	if !answered || !manager || c.Store().Index() < answer.index {
 		return apierr.Unavailable("manager %s reaches no leader, so it cannot tell who has access: try another "+
 			"manager, or its socket", f.node.Status().Hostname)
 	}
@@ -107,26 +109,26 @@ func noteIndex(w http.ResponseWriter, header string) {
 	}
 }
 
-// Limits for one person at one manager.
+// Limits for one user at one manager.
 const (
-	// maxPersonRequests keeps a person's streams from using up the port's connections.
-	maxPersonRequests = 128
+	// maxUserRequests keeps a user's streams from using up the port's connections.
+	maxUserRequests = 128
 	// maxViewerAnswers limits the answers that are held in memory to be reduced. Further requests wait.
 	maxViewerAnswers = 4
 )
 
-// peopleConns knows whose connections are open, so that they can end with the access. The zero value is ready.
-type peopleConns struct {
-	mu     sync.Mutex
-	people map[string]*personConns // by fingerprint
+// connsByUser knows whose connections are open, so that they can end with the access. The zero value is ready.
+type connsByUser struct {
+	mu    sync.Mutex
+	users map[string]*userConns // by fingerprint
 }
 
-// personConns are the connections of one person.
-type personConns struct {
+// userConns are the connections of one user.
+type userConns struct {
 	// answers has an item for each answer in memory.
 	answers chan struct{}
 
-	// The fields below are guarded by peopleConns.mu. conns has what ends the last request of each connection, or nil
+	// The fields below are guarded by connsByUser.mu. conns has what ends the last request of each connection, or nil
 	// while the connection is spared.
 	conns    map[*listen.Conn]context.CancelFunc
 	requests int
@@ -134,18 +136,18 @@ type personConns struct {
 
 // begin records a request on a connection, and returns the function that records its end; false at the limit. The
 // connection is spared until expose is called.
-func (c *peopleConns) begin(fingerprint string, conn *listen.Conn) (p *personConns, end func(), ok bool) {
+func (c *connsByUser) begin(fingerprint string, conn *listen.Conn) (p *userConns, end func(), ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.people == nil {
-		c.people = map[string]*personConns{}
+	if c.users == nil {
+		c.users = map[string]*userConns{}
 	}
-	p = c.people[fingerprint]
+	p = c.users[fingerprint]
 	if p == nil {
-		p = &personConns{answers: make(chan struct{}, maxViewerAnswers), conns: map[*listen.Conn]context.CancelFunc{}}
-		c.people[fingerprint] = p
+		p = &userConns{answers: make(chan struct{}, maxViewerAnswers), conns: map[*listen.Conn]context.CancelFunc{}}
+		c.users[fingerprint] = p
 	}
-	if p.requests >= maxPersonRequests {
+	if p.requests >= maxUserRequests {
 		return nil, nil, false
 	}
 	p.requests++
@@ -157,15 +159,15 @@ func (c *peopleConns) begin(fingerprint string, conn *listen.Conn) (p *personCon
 	}, true
 }
 
-// expose has cancel called, and the connection closed, when the person's access ends.
-func (c *peopleConns) expose(p *personConns, conn *listen.Conn, cancel context.CancelFunc) {
+// expose has cancel called, and the connection closed, when the user's access ends.
+func (c *connsByUser) expose(p *userConns, conn *listen.Conn, cancel context.CancelFunc) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p.conns[conn] = cancel
 }
 
-// closeUnless ends the requests and connections of all people who are not allowed, and forgets closed connections.
-func (c *peopleConns) closeUnless(allowed func(fingerprint string) bool) {
+// closeUnless ends the requests and connections of all users who are not allowed, and forgets closed connections.
+func (c *connsByUser) closeUnless(allowed func(fingerprint string) bool) {
 	for _, fingerprint := range c.fingerprints() {
 		for conn, cancel := range c.take(fingerprint, !allowed(fingerprint)) {
 			cancel()
@@ -174,21 +176,21 @@ func (c *peopleConns) closeUnless(allowed func(fingerprint string) bool) {
 	}
 }
 
-func (c *peopleConns) fingerprints() (all []string) {
+func (c *connsByUser) fingerprints() (all []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for fingerprint := range c.people {
+	for fingerprint := range c.users {
 		all = append(all, fingerprint)
 	}
 	return all
 }
 
-// take forgets the closed connections of a person. With all, it also forgets those that are not spared, and returns
+// take forgets the closed connections of a user. With all, it also forgets those that are not spared, and returns
 // them.
-func (c *peopleConns) take(fingerprint string, all bool) map[*listen.Conn]context.CancelFunc {
+func (c *connsByUser) take(fingerprint string, all bool) map[*listen.Conn]context.CancelFunc {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p, taken := c.people[fingerprint], map[*listen.Conn]context.CancelFunc{}
+	p, taken := c.users[fingerprint], map[*listen.Conn]context.CancelFunc{}
 	for conn, cancel := range p.conns {
 		if all && cancel != nil {
 			taken[conn] = cancel
@@ -198,7 +200,7 @@ func (c *peopleConns) take(fingerprint string, all bool) map[*listen.Conn]contex
 		delete(p.conns, conn)
 	}
 	if len(p.conns) == 0 && p.requests == 0 {
-		delete(c.people, fingerprint)
+		delete(c.users, fingerprint)
 	}
 	return taken
 }

@@ -20,15 +20,15 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// peoplePoll is how often the port for people is checked without a change in the store: the node's role, its address,
+// usersPoll is how often the port for users is checked without a change in the store: the node's role, its address,
 // the leader and the time change without one.
-const peoplePoll = time.Second
+const usersPoll = time.Second
 
-// peopleServer keeps a manager's port for people open while somebody has access, and ends the connections of those who
+// usersServer keeps a manager's port for users open while somebody has access, and ends the connections of those who
 // have lost it. Only run's goroutine uses its fields, except for conns and secure.
-type peopleServer struct {
+type usersServer struct {
 	*Server
-	conns  *peopleConns
+	conns  *connsByUser
 	secure atomic.Pointer[tls.Config]
 	// secureFor is the authority and the hosts that secure was made for.
 	secureFor string
@@ -42,13 +42,13 @@ type peopleServer struct {
 }
 
 // run follows the store until ctx ends.
-func (p *peopleServer) run(ctx context.Context) {
+func (p *usersServer) run(ctx context.Context) {
 	defer p.close()
 	for ctx.Err() == nil {
 		c, manager := p.cfg.Node.Cluster()
 		if !manager {
 			p.reconcile(ctx, nil)
-			_ = ctxtime.Sleep(ctx, peoplePoll)
+			_ = ctxtime.Sleep(ctx, usersPoll)
 			continue
 		}
 		view, watch := c.Store().ViewAndWatch()
@@ -58,7 +58,7 @@ func (p *peopleServer) run(ctx context.Context) {
 			p.leaderless = time.Now()
 		}
 		p.reconcile(ctx, view.Access())
-		wait, cancel := context.WithTimeout(ctx, peoplePoll)
+		wait, cancel := context.WithTimeout(ctx, usersPoll)
 		awaitClusterChange(wait, watch, view.Cluster())
 		cancel()
 		watch.Close()
@@ -75,10 +75,11 @@ func awaitClusterChange(ctx context.Context, watch *state.Watch, old *state.Clus
 }
 
 // reconcile makes the port and the connections follow a, which is nil if nobody is served.
-func (p *peopleServer) reconcile(ctx context.Context, a *state.Access) {
+func (p *usersServer) reconcile(ctx context.Context, a *state.Access) {
 	p.conns.closeUnless(func(fingerprint string) bool {
 		// A manager without a leader would not hear of a removal.
-		return (p.leaderless.IsZero() || time.Since(p.leaderless) <= p.leader.wait) && p.holder(fingerprint) != nil
+		cutOff := !p.leaderless.IsZero() && time.Since(p.leaderless) > p.leader.wait
+		return !cutOff && p.holder(fingerprint) != nil
 	})
 	if a == nil {
 		p.close()
@@ -98,10 +99,10 @@ func (p *peopleServer) reconcile(ctx context.Context, a *state.Access) {
 }
 
 // renew makes the API's certificate, if the authority or an address has changed.
-func (p *peopleServer) renew(a *state.Access, st control.Status) error {
+func (p *usersServer) renew(a *state.Access, st control.Status) error {
 	hosts := []string{st.NodeAddr, st.Hostname, "localhost", "127.0.0.1"} // the last two for tunnels
-	for _, person := range a.People {
-		hosts = append(hosts, person.Hosts...)
+	for _, user := range a.People {
+		hosts = append(hosts, user.Hosts...)
 	}
 	hosts = slices.Compact(slices.Sorted(slices.Values(hosts)))
 	want := string(a.Cert) + strings.Join(hosts, " ")
@@ -121,7 +122,7 @@ func (p *peopleServer) renew(a *state.Access, st control.Status) error {
 	return nil
 }
 
-func (p *peopleServer) listen(ctx context.Context, addr netip.AddrPort) error {
+func (p *usersServer) listen(ctx context.Context, addr netip.AddrPort) error {
 	select {
 	case <-p.servers.Draining(): // the port is the next agent's
 		return nil
@@ -135,7 +136,7 @@ func (p *peopleServer) listen(ctx context.Context, addr netip.AddrPort) error {
 	p.log.Info("serving users who have access", "addr", addr)
 	ctx, cancel := context.WithCancel(ctx)
 	var g errgroup.Group
-	p.servers.Serve(ctx, &g, ln, http.HandlerFunc(p.servePerson), &tls.Config{
+	p.servers.Serve(ctx, &g, ln, http.HandlerFunc(p.serveUser), &tls.Config{
 		MinVersion:         tls.VersionTLS13,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return p.secure.Load(), nil },
 	})
@@ -149,16 +150,16 @@ func (p *peopleServer) listen(ctx context.Context, addr netip.AddrPort) error {
 	return nil
 }
 
-func (p *peopleServer) close() {
+func (p *usersServer) close() {
 	if p.stop != nil {
 		p.stop()
 		p.addr, p.stop = netip.AddrPort{}, nil
 	}
 }
 
-// holder returns the person whose access a certificate is, by this manager's store; nil if there is none, or its time
+// holder returns the user whose access a certificate is, by this manager's store; nil if there is none, or its time
 // is over.
-func (p *peopleServer) holder(fingerprint string) *state.Person {
+func (p *usersServer) holder(fingerprint string) *state.Person {
 	c, manager := p.cfg.Node.Cluster()
 	if !manager {
 		return nil

@@ -30,21 +30,21 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-var lastPeopleAddr atomic.Uint32
+var lastUsersAddr atomic.Uint32
 
-// peopleNode is a manager of a swarm at level 2, with an address that no other test has.
-func peopleNode(t *testing.T, fc *fakeCluster) *fakeNode {
+// usersNode is a manager of a swarm at level 2, with an address that no other test has.
+func usersNode(t *testing.T, fc *fakeCluster) *fakeNode {
 	t.Helper()
 	c := fc.store.View().Cluster().Clone()
 	c.Level = 2
 	fc.change(t, c)
 	n := managerNode(fc)
-	n.status.ListenAddr = netip.AddrFrom4([4]byte{127, 78, byte(os.Getpid()), byte(lastPeopleAddr.Add(1)%250 + 1)})
+	n.status.ListenAddr = netip.AddrFrom4([4]byte{127, 78, byte(os.Getpid()), byte(lastUsersAddr.Add(1)%250 + 1)})
 	n.status.NodeID, n.status.NodeAddr = fc.self, n.status.ListenAddr.String()
 	return n
 }
 
-func peopleAddr(n *fakeNode) string {
+func usersAddr(n *fakeNode) string {
 	return fmt.Sprintf("%s:%d", n.status.NodeAddr, access.DefaultPort)
 }
 
@@ -56,8 +56,8 @@ func listens(addr string) bool {
 	return err == nil
 }
 
-// person is a client at the port for people.
-type person struct {
+// userClient is a client at the port for users.
+type userClient struct {
 	addr   string
 	secure *tls.Config
 	// kept, if it is set, keeps connections for later requests.
@@ -80,8 +80,8 @@ func askForAccess(t *testing.T, socket string, req access.Request) (key []byte, 
 	return key, code, answer
 }
 
-// addPerson gives somebody access, and returns a client of node n when that serves it.
-func addPerson(t *testing.T, socket string, n *fakeNode, rights access.Rights) person {
+// addUser gives somebody access, and returns a client of node n when that serves it.
+func addUser(t *testing.T, socket string, n *fakeNode, rights access.Rights) userClient {
 	t.Helper()
 	key, code, answer := askForAccess(t, socket, access.Request{Rights: rights})
 	var g access.Grant
@@ -92,8 +92,8 @@ func addPerson(t *testing.T, socket string, n *fakeNode, rights access.Rights) p
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := person{addr: peopleAddr(n), secure: secure}
-	polltest.Until(t, "the port for people", func() bool {
+	p := userClient{addr: usersAddr(n), secure: secure}
+	polltest.Until(t, "the port for users", func() bool {
 		code, _ := p.do(t, "GET "+access.PathSelf, "")
 		return code == http.StatusOK
 	})
@@ -101,7 +101,7 @@ func addPerson(t *testing.T, socket string, n *fakeNode, rights access.Rights) p
 }
 
 // open sends "METHOD /path", with headers as "Name: value".
-func (p person) open(t *testing.T, request, body string, headers ...string) (*http.Response, error) {
+func (p userClient) open(t *testing.T, request, body string, headers ...string) (*http.Response, error) {
 	method, path, _ := strings.Cut(request, " ")
 	req, err := http.NewRequestWithContext(t.Context(), method, "https://"+p.addr+path, strings.NewReader(body))
 	if err != nil {
@@ -115,7 +115,7 @@ func (p person) open(t *testing.T, request, body string, headers ...string) (*ht
 }
 
 // do returns the status and the body of an answer, or 0 and the error.
-func (p person) do(t *testing.T, request, body string, headers ...string) (int, string) {
+func (p userClient) do(t *testing.T, request, body string, headers ...string) (int, string) {
 	resp, err := p.open(t, request, body, headers...)
 	if err != nil {
 		return 0, err.Error()
@@ -125,7 +125,7 @@ func (p person) do(t *testing.T, request, body string, headers ...string) (int, 
 	return resp.StatusCode, string(text)
 }
 
-func (p person) want(t *testing.T, request string, code int, text string, headers ...string) {
+func (p userClient) want(t *testing.T, request string, code int, text string, headers ...string) {
 	t.Helper()
 	if got, answer := p.do(t, request, "", headers...); got != code || !strings.Contains(answer, text) {
 		t.Errorf("%s: %d %s, want %d %s", request, got, answer, code, text)
@@ -133,7 +133,7 @@ func (p person) want(t *testing.T, request string, code int, text string, header
 }
 
 // connection returns an open connection on which one request has been answered, up to the body.
-func (p person) connection(t *testing.T, path string) io.Reader {
+func (p userClient) connection(t *testing.T, path string) io.Reader {
 	t.Helper()
 	conn, err := tls.Dial("tcp", p.addr, p.secure)
 	if err != nil {
@@ -167,16 +167,16 @@ func endlessEngine() http.Handler {
 	})
 }
 
-// TestPortForPeople: the port is open only while somebody has access, and only to the certificates in the store.
-func TestPortForPeople(t *testing.T) {
+// TestPortForUsers: the port is open only while somebody has access, and only to the certificates in the store.
+func TestPortForUsers(t *testing.T) {
 	t.Parallel()
 	fc := newFakeCluster(t)
-	n := peopleNode(t, fc)
+	n := usersNode(t, fc)
 	_, c := start(t, Config{Node: n})
-	if listens(peopleAddr(n)) {
+	if listens(usersAddr(n)) {
 		t.Error("the port is open before anybody has access")
 	}
-	ada := addPerson(t, socketOf(c), n, access.Rights{Name: "ada", Role: access.Admin})
+	ada := addUser(t, socketOf(c), n, access.Rights{Name: "ada", Role: access.Admin})
 	ada.want(t, "GET "+access.PathSelf, 200, `{"Name":"ada","Role":"admin","Logs":true,"Exec":true}`)
 	ada.want(t, "GET /v1.41/swarm", 200, "SWMTKN")
 	ada.want(t, "GET /v1.41/swarm", 403, "web pages", "Origin: https://example.org")
@@ -190,8 +190,8 @@ func TestPortForPeople(t *testing.T) {
 	_, err := c.ServiceCreate(t.Context(), spec("web", publish(access.DefaultPort, "")), swarm.ServiceCreateOptions{})
 	wantError(t, err, cerrdefs.IsInvalidArgument, "for users who have access")
 
-	// Whoever has had the authority's key, like a former manager, still cannot make a person.
-	signedBy := func(ca, caKey []byte) person {
+	// Whoever has had the authority's key, like a former manager, still cannot make a user.
+	signedBy := func(ca, caKey []byte) userClient {
 		authority, _ := access.ParseAuthority(ca, caKey)
 		key, csr, _ := access.NewKey()
 		cert, _, _ := authority.Sign(csr, "ada", time.Now(), time.Now().Add(time.Hour))
@@ -199,20 +199,20 @@ func TestPortForPeople(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return person{addr: ada.addr, secure: secure}
+		return userClient{addr: ada.addr, secure: secure}
 	}
 	a := fc.store.View().Access()
 	signedBy(a.Cert, a.Key).want(t, "GET /_ping", 403, "has been removed")
 	ca, caKey, _ := access.NewAuthority(time.Now())
 	signedBy(ca, caKey).want(t, "GET /_ping", 0, "")
-	person{addr: ada.addr, secure: &tls.Config{RootCAs: ada.secure.RootCAs}}.want(t, "GET /_ping", 0, "")
+	userClient{addr: ada.addr, secure: &tls.Config{RootCAs: ada.secure.RootCAs}}.want(t, "GET /_ping", 0, "")
 
 	ada.want(t, "DELETE /meshswarm/access/ada", 204, "")
 	polltest.Until(t, "the closed port", func() bool { return !listens(ada.addr) })
 	if fc.store.View().Access() != nil {
-		t.Error("the authority outlives the last person")
+		t.Error("the authority outlives the last user")
 	}
-	addPerson(t, socketOf(c), n, access.Rights{Name: "ada", Role: access.Viewer})
+	addUser(t, socketOf(c), n, access.Rights{Name: "ada", Role: access.Viewer})
 	ada.want(t, "GET /_ping", 0, "certificate")
 }
 
@@ -228,7 +228,7 @@ func TestAccessRefused(t *testing.T) {
 	}
 	ada := access.Rights{Name: "ada", Role: access.Viewer}
 	refused("older meshswarm", access.Request{Rights: ada})
-	peopleNode(t, fc)
+	usersNode(t, fc)
 	create(t, c, spec("web", publish(8080, "")))
 	refused("invalid name", access.Request{})
 	refused("bad certificate request", access.Request{Rights: ada, CSR: "x"})
@@ -247,12 +247,12 @@ func TestAccessRefused(t *testing.T) {
 }
 
 // TestRevocation: a removal at the leader ends the streams and idle connections at another manager, and only those of
-// that person. So does the end of the access's time.
+// that user. So does the end of the access's time.
 func TestRevocation(t *testing.T) {
 	t.Parallel()
 	leader, follower := newFakeCluster(t), newFakeCluster(t)
 	follower.self = testWorker
-	first, second := peopleNode(t, leader), peopleNode(t, follower)
+	first, second := usersNode(t, leader), usersNode(t, follower)
 	replicate(t, leader, follower)
 	ls, c := start(t, Config{Node: first})
 	hs := httptest.NewServer(ls.Handler())
@@ -262,8 +262,8 @@ func TestRevocation(t *testing.T) {
 		Engine: startEngine(t, endlessEngine()),
 		Now:    func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }})
 
-	ada := addPerson(t, socketOf(c), second, access.Rights{Name: "ada", Role: access.Viewer})
-	bob := addPerson(t, socketOf(c), second, access.Rights{Name: "bob", Role: access.Admin})
+	ada := addUser(t, socketOf(c), second, access.Rights{Name: "ada", Role: access.Viewer})
+	bob := addUser(t, socketOf(c), second, access.Rights{Name: "bob", Role: access.Admin})
 	stream, idle, others := ada.connection(t, "/events"), ada.connection(t, "/_ping"), bob.connection(t, "/events")
 	raw(t, socketOf(c), http.MethodDelete, "/meshswarm/access/ada", "")
 	ada.want(t, "GET /_ping", 403, "the access of ada has been removed")
@@ -274,7 +274,7 @@ func TestRevocation(t *testing.T) {
 	for in := bufio.NewReader(others); ; {
 		line, err := in.ReadString('\n')
 		if err != nil {
-			t.Fatalf("another person's stream: %v", err)
+			t.Fatalf("another user's stream: %v", err)
 		}
 		if strings.Contains(line, `"later"`) {
 			break
@@ -289,7 +289,7 @@ func TestRevocation(t *testing.T) {
 func TestCutOffManager(t *testing.T) {
 	t.Parallel()
 	fc := newFakeCluster(t)
-	n := peopleNode(t, fc)
+	n := usersNode(t, fc)
 	s, err := New(Config{Socket: shortDir(t) + "/s", Node: n, Engine: startEngine(t, endlessEngine())})
 	if err != nil {
 		t.Fatal(err)
@@ -301,7 +301,7 @@ func TestCutOffManager(t *testing.T) {
 	defer func() { cancel(); <-done }()
 	<-s.Listening()
 
-	ada := addPerson(t, s.cfg.Socket, n, access.Rights{Name: "ada", Role: access.Admin})
+	ada := addUser(t, s.cfg.Socket, n, access.Rights{Name: "ada", Role: access.Admin})
 	stream := ada.connection(t, "/events")
 	fc.setLeader("")
 	ada.want(t, "GET /containers/json", 503, "reaches no leader")
@@ -311,18 +311,18 @@ func TestCutOffManager(t *testing.T) {
 		func() bool { code, _ := ada.do(t, "GET /_ping", ""); return code == 200 })
 }
 
-// TestPersonLimit: one person's requests leave room for others.
-func TestPersonLimit(t *testing.T) {
-	var conns peopleConns
+// TestUserLimit: one user's requests leave room for others.
+func TestUserLimit(t *testing.T) {
+	var conns connsByUser
 	var end func()
-	for range maxPersonRequests {
+	for range maxUserRequests {
 		_, end, _ = conns.begin("ada", &listen.Conn{})
 	}
 	if _, _, ok := conns.begin("ada", &listen.Conn{}); ok {
 		t.Error("a request above the limit is admitted")
 	}
 	if _, _, ok := conns.begin("bob", &listen.Conn{}); !ok {
-		t.Error("another person is refused")
+		t.Error("another user is refused")
 	}
 	end()
 	if _, _, ok := conns.begin("ada", &listen.Conn{}); !ok {
@@ -334,11 +334,11 @@ func TestPersonLimit(t *testing.T) {
 func TestAudit(t *testing.T) {
 	t.Parallel()
 	fc := newFakeCluster(t)
-	n, dir := peopleNode(t, fc), t.TempDir()
+	n, dir := usersNode(t, fc), t.TempDir()
 	_, c := start(t, Config{Node: n, DataDir: dir, Engine: startEngine(t, endlessEngine())})
 	id := create(t, c, spec("web", func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Env = []string{hidden} }))
 	addTask(t, fc, id, "task1", 1, swarm.TaskStateRunning, swarm.TaskStateRunning)
-	ada := addPerson(t, socketOf(c), n, access.Rights{Name: "ada", Role: access.Admin})
+	ada := addUser(t, socketOf(c), n, access.Rights{Name: "ada", Role: access.Admin})
 	ada.do(t, "POST /secrets/create", `{"Name":"pw","Data":"aGlkZGVu"}`)
 	ada.do(t, "GET /services", "")
 	ada.do(t, "POST /meshswarm/dry-run", "{}")

@@ -347,7 +347,7 @@ func TestServiceSpecs(t *testing.T) {
 			}
 			err = json.Unmarshal([]byte(text), &answer)
 			if said := answer.Message + strings.Join(answer.Warnings, "\n"); err != nil || code != tt.code ||
-				!strings.Contains(said, tt.text) || said != "" && tt.text == "" {
+				!strings.Contains(said, tt.text) || (said != "" && tt.text == "") {
 				t.Errorf("%d %s, want %d %s", code, text, tt.code, tt.text)
 			}
 			if code == http.StatusCreated {

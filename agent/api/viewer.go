@@ -26,8 +26,8 @@ const (
 )
 
 // serveViewer serves the request of somebody who is no admin, or returns why it is refused. answers has an item for
-// each of the person's answers in memory.
-func (p *peopleServer) serveViewer(
+// each of the user's answers in memory.
+func (p *usersServer) serveViewer(
 	w http.ResponseWriter, r *http.Request, who access.Rights, route, rest string, answers chan struct{},
 ) error {
 	rc := http.NewResponseController(w)
@@ -75,7 +75,8 @@ func (v *viewerWriter) Header() http.Header { return v.w.Header() }
 
 // passing reports whether the response is passed on while it is written.
 func (v *viewerWriter) passing() bool {
-	return v.code >= 200 && v.code < 300 && (v.rule.Whole() || v.rule.Stream)
+	succeeded := v.code >= 200 && v.code < 300
+	return succeeded && (v.rule.Whole() || v.rule.Stream)
 }
 
 func (v *viewerWriter) WriteHeader(code int) {
@@ -149,7 +150,7 @@ func (v *viewerWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 // finish sends what is held.
 func (v *viewerWriter) finish() {
 	switch {
-	case v.code == http.StatusSwitchingProtocols || v.passing() && v.broken:
+	case v.code == http.StatusSwitchingProtocols, v.passing() && v.broken:
 		return
 	case v.passing():
 		_ = v.passLine(v.held)

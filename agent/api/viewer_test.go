@@ -173,11 +173,11 @@ func viewerEngine(asked *atomic.Int32) http.Handler {
 }
 
 // viewerSwarm starts a manager with an object of each kind. It returns the server, and a client for each kind of
-// person.
-func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]person) {
+// user.
+func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]userClient) {
 	t.Helper()
 	fc := newFakeCluster(t)
-	n := peopleNode(t, fc)
+	n := usersNode(t, fc)
 	s, c := start(t, Config{
 		Node: n, Engine: startEngine(t, viewerEngine(asked)),
 		Member:  memberWith(Member{Dialer: fakeDialer{task: "task1"}}),
@@ -242,24 +242,25 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]person)
 		}
 		return io.NopCloser(bytes.NewReader(engineLog(line))), false, nil
 	})
-	people := map[string]person{"admin": addPerson(t, socketOf(c), n, access.Rights{Name: "admin", Role: access.Admin})}
+	admin := addUser(t, socketOf(c), n, access.Rights{Name: "admin", Role: access.Admin})
+	users := map[string]userClient{"admin": admin}
 	for _, name := range []string{"viewer", "logs", "exec"} {
-		people[name] = addPerson(t, socketOf(c), n,
+		users[name] = addUser(t, socketOf(c), n,
 			access.Rights{Name: name, Role: access.Viewer, Logs: name == "logs", Exec: name == "exec"})
 	}
-	for name, p := range people {
+	for name, p := range users {
 		p.kept = &http.Transport{TLSClientConfig: p.secure}
 		t.Cleanup(p.kept.CloseIdleConnections)
-		people[name] = p
+		users[name] = p
 	}
-	return s, people
+	return s, users
 }
 
 // TestAccessTable: each route has a decision, a viewer gets only what its row allows, and no answer has a hidden value.
 func TestAccessTable(t *testing.T) {
 	t.Parallel()
 	var asked atomic.Int32
-	s, people := viewerSwarm(t, &asked)
+	s, users := viewerSwarm(t, &asked)
 	decided := map[*route]bool{}
 	send := func(who, request string) (int, string) {
 		method, target, _ := strings.Cut(request, " ")
@@ -267,7 +268,7 @@ func TestAccessTable(t *testing.T) {
 		rt, _ := s.match(method, path)
 		decided[rt] = true
 		body := map[bool]string{true: "{}"}[method == http.MethodPost]
-		return people[who].do(t, method+" /v1.47"+strings.ReplaceAll(target, `"`, url.QueryEscape(`"`)), body)
+		return users[who].do(t, method+" /v1.47"+strings.ReplaceAll(target, `"`, url.QueryEscape(`"`)), body)
 	}
 	refused := func(who, request string) {
 		before := asked.Load()
@@ -304,25 +305,25 @@ func TestAccessTable(t *testing.T) {
 
 	exec := "POST " + inTask + "containers/task/exec"
 	for _, body := range []string{`{"privileged":true}`, "{", `{"Cmd":["` + strings.Repeat("x", 64<<10) + `"]}`} {
-		if code, text := people["exec"].do(t, exec, body); code != http.StatusForbidden {
+		if code, text := users["exec"].do(t, exec, body); code != http.StatusForbidden {
 			t.Errorf("exec with %.20s: %d %s", body, code, text)
 		}
 	}
-	people["viewer"].want(t, "GET /volumes/data", 403, "for admins", "Connection: Upgrade", "Upgrade: tcp")
-	people["viewer"].want(t, "GET /services/shop", 404, "service shop not found")
+	users["viewer"].want(t, "GET /volumes/data", 403, "for admins", "Connection: Upgrade", "Upgrade: tcp")
+	users["viewer"].want(t, "GET /services/shop", 404, "service shop not found")
 }
 
 // TestOneOffIsPrivate: only an admin who asks for its task gets the output of a one-off command.
 func TestOneOffIsPrivate(t *testing.T) {
 	t.Parallel()
-	_, people := viewerSwarm(t, new(atomic.Int32))
+	_, users := viewerSwarm(t, new(atomic.Int32))
 	const refusal, inCommand = "one-off command is for admins", " /meshswarm/tasks/command/engine/containers/task/"
-	people["admin"].want(t, "GET /tasks/command/logs?stdout=1", 200, "dump of")
-	people["logs"].want(t, "GET /tasks/command/logs?stdout=1", 403, refusal)
-	people["logs"].want(t, "GET /tasks/comm/logs?stdout=1&follow=1", 403, refusal)
-	people["exec"].want(t, "GET"+inCommand+"top", 403, refusal)
+	users["admin"].want(t, "GET /tasks/command/logs?stdout=1", 200, "dump of")
+	users["logs"].want(t, "GET /tasks/command/logs?stdout=1", 403, refusal)
+	users["logs"].want(t, "GET /tasks/comm/logs?stdout=1&follow=1", 403, refusal)
+	users["exec"].want(t, "GET"+inCommand+"top", 403, refusal)
 	for _, who := range []string{"admin", "logs"} {
-		if _, text := people[who].do(t, "GET /services/web/logs?stdout=1", ""); strings.Contains(text, "dump of") ||
+		if _, text := users[who].do(t, "GET /services/web/logs?stdout=1", ""); strings.Contains(text, "dump of") ||
 			!strings.Contains(text, "hello") {
 			t.Errorf("%s reads %q", who, text)
 		}
@@ -366,7 +367,7 @@ func TestViewerStats(t *testing.T) {
 func TestViewerSeesWhyTaskWaits(t *testing.T) {
 	t.Parallel()
 	fc := newFakeCluster(t)
-	n := peopleNode(t, fc)
+	n := usersNode(t, fc)
 	_, c := start(t, Config{Node: n})
 	const public = "waits for node node1, which has its volume pgdata: insufficient resources on 1 node"
 	why := reason.Sprintf(public+": %s", reason.Private(hidden))
@@ -375,7 +376,7 @@ func TestViewerSeesWhyTaskWaits(t *testing.T) {
 		task.NodeID = ""
 		task.SetMessages(state.ReasonLevel, task.StatusMessage(), why)
 	})
-	viewer := addPerson(t, socketOf(c), n, access.Rights{Name: "viewer", Role: access.Viewer})
+	viewer := addUser(t, socketOf(c), n, access.Rights{Name: "viewer", Role: access.Viewer})
 	for _, request := range []string{"GET /tasks", "GET /meshswarm/services/db/explain"} {
 		_, text := viewer.do(t, request, "")
 		if !strings.Contains(text, public+" "+access.Hidden) || strings.Contains(text, hidden) {

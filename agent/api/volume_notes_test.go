@@ -56,7 +56,7 @@ func TestVolumeWarnings(t *testing.T) {
 		}
 		made, err := c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
 		got := strings.Join(made.Warnings, "\n")
-		if err != nil || !strings.Contains(got, tt.want) || tt.want == "" && got != "" {
+		if err != nil || !strings.Contains(got, tt.want) || (tt.want == "" && got != "") {
 			t.Errorf("%s: %q, %v; want %q", tt.name, got, err, tt.want)
 		}
 	}

@@ -215,8 +215,7 @@ func (e *engine) pruneAnonymous(ctx context.Context, f filters.Args) (volume.Pru
 	}
 	var failed error
 	for _, v := range unused.Volumes {
-		if !anonymousVolume.MatchString(v.Name) || f.Contains("label") && !f.MatchKVList("label", v.Labels) ||
-			f.Contains("label!") && f.MatchKVList("label!", v.Labels) {
+		if !anonymousVolume.MatchString(v.Name) || !control.MatchPruneLabels(f, v.Labels) {
 			continue
 		}
 		err := e.send(ctx, "", http.MethodDelete, "/volumes/"+v.Name, nil, nil, nil)

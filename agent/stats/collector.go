@@ -182,7 +182,8 @@ func (c *Collector) record(last, s *snapshot) {
 func (c *Collector) Stats() ownapi.Stats {
 	stats, l := c.snapshot().stats(), c.listener.Load()
 	stats.MetricsAddr, stats.MetricsError = l.addr, l.problem
-	stats.TroubledSites, stats.TroubledRecords = c.troubledSites(), control.TroubledRecords(c.cfg.Store.View())
+	stats.TroubledSites = c.troubledSites()
+	stats.TroubledRecords = control.TroubledRecords(c.cfg.Store.View())
 	return stats
 }
 

@@ -27,7 +27,10 @@ func readMachine(root fs.FS, builtin bool, r *Report) {
 			cpu.Cores, cpu.Busy = cores, busy
 		}
 	}
-	r.Cores, r.CPU, r.MemoryTotal, r.Memory = uint16(cpu.Cores), cpu.Busy, total, since(total, available)
+	r.Cores = uint16(cpu.Cores)
+	r.CPU = cpu.Busy
+	r.MemoryTotal = total
+	r.Memory = since(total, available)
 }
 
 // readCgroup measures a container by its control group, of either version. It reports whether the container has one of

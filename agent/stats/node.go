@@ -107,8 +107,10 @@ func newNode(v state.View, id string, r *Report, last *node, now time.Time) *nod
 		perSecond = 1e9 / float64(r.Clock-last.report.Clock)
 	}
 	n := &node{report: *r, at: now, tasks: make(map[string]*task, len(r.Tasks)), pairs: map[pair]share{}}
-	n.report.Tasks, n.report.Pairs, n.report.Sites, n.perSecond = nil, nil, nil, perSecond
-	n.report.Relayed, n.report.Unreached = knownNodes(v, r.Relayed), knownNodes(v, r.Unreached)
+	n.report.Tasks, n.report.Pairs, n.report.Sites = nil, nil, nil
+	n.perSecond = perSecond
+	n.report.Relayed = knownNodes(v, r.Relayed)
+	n.report.Unreached = knownNodes(v, r.Unreached)
 	n.cpu = float64(since(r.CPU, last.report.CPU)) * perSecond / 1e9
 	for _, t := range r.Tasks {
 		if stored := v.Task(t.ID); stored != nil && stored.NodeID == id && !stored.Single() {

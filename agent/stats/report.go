@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"unicode"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
@@ -140,11 +141,13 @@ func readReport(from io.Reader) (*Report, error) {
 
 // clip leaves out what is beyond the limits.
 func (r *Report) clip() {
-	r.Tasks, r.Pairs = first(r.Tasks, maxReportTasks), first(r.Pairs, maxReportPairs)
+	r.Tasks = first(r.Tasks, maxReportTasks)
+	r.Pairs = first(r.Pairs, maxReportPairs)
 	r.Sites = first(r.Sites, maxReportSites)
 	r.Unreached = first(r.Unreached, maxReportWays)
 	r.Relayed = first(r.Relayed, maxReportWays-len(r.Unreached))
-	r.EngineError, r.Disks = line(r.EngineError), first(r.Disks, maxReportDisks)
+	r.EngineError = line(r.EngineError)
+	r.Disks = first(r.Disks, maxReportDisks)
 	for i := range r.Disks {
 		r.Disks[i].Path = line(r.Disks[i].Path)
 	}
@@ -153,7 +156,7 @@ func (r *Report) clip() {
 // line shortens a text, and replaces its control characters.
 func line(text string) string {
 	return string(bytes.Map(func(c rune) rune {
-		if c < ' ' || c >= 0x7f && c < 0xa0 {
+		if unicode.IsControl(c) {
 			return ' '
 		}
 		return c

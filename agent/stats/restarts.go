@@ -63,8 +63,14 @@ func (r *restarts) follow(ctx context.Context, store *state.Store, w *state.Watc
 func endedEarly(v state.View, c state.Change) *state.Task {
 	old, _ := c.Old.(*state.Task)
 	t, _ := c.New.(*state.Task)
-	if old == nil || t == nil || t.Single() || t.Hook || t.Evicted || state.Terminal(old.Status.State) ||
-		state.Rank(old.DesiredState) > state.Rank(swarm.TaskStateComplete) {
+	if old == nil || t == nil {
+		return nil
+	}
+	if t.Single() || t.Hook || t.Evicted {
+		return nil
+	}
+	toldToStop := state.Rank(old.DesiredState) > state.Rank(swarm.TaskStateComplete)
+	if state.Terminal(old.Status.State) || toldToStop {
 		return nil
 	}
 	switch t.Status.State {

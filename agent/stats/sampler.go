@@ -87,7 +87,9 @@ func (s *Sampler) measure(now time.Time, last *Report) *Report {
 	for id, c := range s.cfg.Containers() {
 		// A sum over processes misses one that ends while it is read, and must not fall because of that.
 		use, old := s.resources(c), before[id]
-		use.CPU, use.Read, use.Written = max(use.CPU, old.CPU), max(use.Read, old.Read), max(use.Written, old.Written)
+		use.CPU = max(use.CPU, old.CPU)
+		use.Read = max(use.Read, old.Read)
+		use.Written = max(use.Written, old.Written)
 		r.Tasks = append(r.Tasks, TaskReport{ID: id, Resources: use, Counts: counts[id]})
 	}
 	r.clip()

@@ -97,12 +97,15 @@ func (s *snapshot) addPairs(last *snapshot) {
 	for id, n := range s.reports {
 		fresh := last.reports[id] != n
 		for key, share := range n.pairs {
+			if !share.involved {
+				continue
+			}
 			t := s.pairs[key]
-			if t == nil && share.involved && fresh && len(s.pairs) < maxPairs {
+			if t == nil && fresh && len(s.pairs) < maxPairs {
 				t = &traffic{active: s.time}
 				s.pairs[key] = t
 			}
-			if t == nil || !share.involved {
+			if t == nil {
 				continue
 			}
 			reported[key] = true

@@ -26,7 +26,8 @@ func TableOf(messages ...Message) Table {
 	seen := map[string]bool{}
 	for _, m := range messages {
 		isBare := m == Message{text: m.text}
-		if m.Empty() || m.derived || isBare || seen[m.text] {
+		needsEntry := !m.Empty() && !m.derived && !isBare
+		if !needsEntry || seen[m.text] {
 			continue
 		}
 		seen[m.text] = true

@@ -85,7 +85,9 @@ func withSetting(c *state.Cluster, s ownapi.BackupSetting) *state.Backups {
 		b = *c.Backups
 	}
 	if s.Store != "" {
-		b.Store, b.Key, b.BackupStatus = []byte(s.Store), s.Key, state.BackupStatus{}
+		b.Store = []byte(s.Store)
+		b.Key = s.Key
+		b.BackupStatus = state.BackupStatus{}
 	}
 	if s.Volumes != nil {
 		b.Volumes = *s.Volumes

@@ -116,8 +116,8 @@ func (v tlsView) of(n *state.Node) swarm.TLSInfo {
 		return swarm.TLSInfo{}
 	}
 	info := v.known[n.Issuer]
-	if slices.Equal(n.Trusts, v.cluster.Trusted()) ||
-		v.cluster.Rotation != nil && slices.Contains(n.Trusts, v.cluster.RootID) {
+	rotatesFromRoot := v.cluster.Rotation != nil && slices.Contains(n.Trusts, v.cluster.RootID)
+	if slices.Equal(n.Trusts, v.cluster.Trusted()) || rotatesFromRoot {
 		info.TrustRoot = string(v.cluster.RootCert)
 	}
 	return info

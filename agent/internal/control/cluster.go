@@ -82,7 +82,7 @@ type Status struct {
 	Hostname string
 	// PublishAddr is the address on which the node opens published ports; the zero value means all addresses.
 	PublishAddr netip.Addr
-	// ListenAddr is the address on which a manager opens its control port, and the one for people.
+	// ListenAddr is the address on which a manager opens its control port, and the one for users.
 	ListenAddr netip.Addr
 	// Manager reports whether the node's certificate has the role of a manager.
 	Manager bool

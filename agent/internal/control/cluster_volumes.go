@@ -56,10 +56,18 @@ func FindClusterVolume(v state.View, term string) (*state.ClusterVolume, error) 
 // MatchVolume applies Docker's volume filters. A volume that is published on no node is dangling.
 func MatchVolume(f filters.Args, c *state.ClusterVolume) bool {
 	dangling, err := f.GetBoolOrDefault("dangling", false)
-	return err == nil && (!f.Contains("dangling") || dangling == (len(c.Published) == 0)) &&
-		(!f.Contains("driver") || f.ExactMatch("driver", c.Spec.Driver)) &&
-		(!f.Contains("name") || f.Match("name", c.Spec.Name)) &&
-		(!f.Contains("label") || f.MatchKVList("label", c.Spec.Labels))
+	if err != nil {
+		return false
+	}
+	if f.Contains("dangling") && dangling != (len(c.Published) == 0) {
+		return false
+	}
+	return matchVolumeSpec(f, c.Spec.Driver, c.Spec.Name, c.Spec.Labels)
+}
+
+// matchVolumeSpec applies the filters driver, name and label.
+func matchVolumeSpec(f filters.Args, driver, name string, labels map[string]string) bool {
+	return f.ExactMatch("driver", driver) && f.Match("name", name) && f.MatchKVList("label", labels)
 }
 
 // CreateClusterVolume stores the spec. The plugin creates the volume later; if that fails, the volume's status says

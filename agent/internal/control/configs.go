@@ -82,7 +82,8 @@ func (b *Backend) UpdateConfig(id string, version uint64, spec swarm.ConfigSpec)
 		if old.Version.Index != version {
 			return nil, outOfSequence()
 		}
-		if spec.Name != old.Spec.Name || spec.Data != nil && !bytes.Equal(spec.Data, old.Spec.Data) {
+		changesData := spec.Data != nil && !bytes.Equal(spec.Data, old.Spec.Data)
+		if spec.Name != old.Spec.Name || changesData {
 			return nil, errOnlyLabels("config", old.Spec.Name)
 		}
 		c := old.Clone()

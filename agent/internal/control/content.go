@@ -38,8 +38,9 @@ func contentInUse(v state.View, o state.Content) error {
 		if !visibleService(s) {
 			continue
 		}
-		if _, site := siteWith(s, o); site ||
-			state.Uses(&s.Spec, o.Kind(), o.Key()) || updating(s) && state.Uses(s.PreviousSpec, o.Kind(), o.Key()) {
+		_, usedBySite := siteWith(s, o)
+		usedByRollback := updating(s) && state.Uses(s.PreviousSpec, o.Kind(), o.Key())
+		if usedBySite || state.Uses(&s.Spec, o.Kind(), o.Key()) || usedByRollback {
 			names = append(names, s.Spec.Name)
 		}
 	}

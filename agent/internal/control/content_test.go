@@ -32,8 +32,9 @@ func TestContentInUse(t *testing.T) {
 			secret := &state.Secret{ID: "id", Spec: swarm.SecretSpec{Annotations: swarm.Annotations{Name: "s"}}}
 			v := viewOf(t, &tt.s, secret)
 			err := contentInUse(v, v.Secret("id"))
-			if want := "secret 's' is in use by the following service: web"; tt.used &&
-				(err == nil || err.Error() != want) || !tt.used && err != nil {
+			const want = "secret 's' is in use by the following service: web"
+			refused := err != nil && err.Error() == want
+			if (tt.used && !refused) || (!tt.used && err != nil) {
 				t.Errorf("%v", errors.Unwrap(err))
 			}
 		})

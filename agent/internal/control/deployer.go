@@ -136,7 +136,10 @@ func (d *deployer) try(draft *draftCluster, a deploy.Action, limit *state.Scope)
 		limit = nil
 	}
 	b := *d.For(limit)
-	b.Node, b.action, b.restoring, b.ResolveImage = draftNode{b.Node, draft}, &a, a.NoHooks, nil
+	b.Node = draftNode{b.Node, draft}
+	b.action = &a
+	b.restoring = a.NoHooks
+	b.ResolveImage = nil
 	switch {
 	case a.Kind != deploy.KindService:
 		remove := b.RemoveSecret

@@ -60,7 +60,9 @@ func (b *Backend) submit(stack, user string, req ownapi.DeployRequest) (p ownapi
 		if v.Level() < state.RunLevel {
 			return nil, errNoRuns
 		}
-		d, history, sw := req.Deploy(stack), v.Deploys(stack), b.stackView(v, stack)
+		d := req.Deploy(stack)
+		history := v.Deploys(stack)
+		sw := b.stackView(v, stack)
 		d.User, d.Run.Scope = user, b.scope
 		if size := deploy.Size(d, sw); size > deploy.MaxBytes {
 			return nil, apierr.Invalid("the deploy takes %d bytes, and the leader can keep %d", size, deploy.MaxBytes)
@@ -78,7 +80,9 @@ func (b *Backend) submit(stack, user string, req ownapi.DeployRequest) (p ownapi
 				p = deploy.Progress(last, nil, 0)
 				return nil, nil
 			case isNeedless(v, last, planned, sw):
-				planned.Outcome, planned.Applied, planned.Run.Phase = state.DeploySucceeded, sw.Now, state.PhaseEnded
+				planned.Outcome = state.DeploySucceeded
+				planned.Applied = sw.Now
+				planned.Run.Phase = state.PhaseEnded
 				p = deploy.Progress(planned, sw, 0)
 				return nil, nil
 			}
@@ -86,7 +90,8 @@ func (b *Backend) submit(stack, user string, req ownapi.DeployRequest) (p ownapi
 			found := &state.Deploy{Stack: stack, Number: 1, Found: true, Services: deploy.Found(d, sw),
 				Applied: sw.Now, Outcome: state.DeploySucceeded}
 			noteSecrets(v, found)
-			history, ops = append(history, found), append(ops, state.Op{Action: state.Create, Object: found})
+			history = append(history, found)
+			ops = append(ops, state.Op{Action: state.Create, Object: found})
 		}
 		ops = slices.Concat(ops, b.appendDeploy(v, history, d), starts)
 		p = deploy.Progress(d, nil, 0)
@@ -157,8 +162,8 @@ func checkEntry(stack string, services []state.DeployedService) error {
 	}
 	for _, s := range services {
 		c := s.Spec.TaskTemplate.ContainerSpec
-		if c == nil || s.Spec.Labels[state.LabelStack] != stack || slices.Contains(c.Secrets, nil) ||
-			slices.Contains(c.Configs, nil) {
+		wellFormed := c != nil && !slices.Contains(c.Secrets, nil) && !slices.Contains(c.Configs, nil)
+		if !wellFormed || s.Spec.Labels[state.LabelStack] != stack {
 			return apierr.Invalid("service %s is not a service of stack %s", state.Clip(s.Spec.Name, 64), stack)
 		}
 	}

@@ -49,8 +49,7 @@ func outcomeOf(v state.View, d *state.Deploy, now time.Time) (state.Outcome, str
 			continue
 		}
 		u := s.UpdateStatus
-		ours := u != nil && u.StartedAt != nil && !u.StartedAt.Before(d.CreatedAt) &&
-			u.StartedAt.Before(d.Applied.Add(updateLag))
+		ours := startedUpdate(d, u)
 		switch {
 		case ours && u.State == swarm.UpdateStateUpdating:
 			outcome = state.DeployInProgress
@@ -59,9 +58,7 @@ func outcomeOf(v state.View, d *state.Deploy, now time.Time) (state.Outcome, str
 		case s.CreatedAt.Before(d.CreatedAt):
 		default:
 			for _, t := range v.TasksByService(s.ID) {
-				// A crash loop that began later is not the deploy's fault.
-				if shouldRun(t) && t.Crashes > 1 && now.Sub(d.Applied) < time.Duration(t.Crashes)*crashCycle &&
-					(t.RunningAt.IsZero() || now.Sub(t.RunningAt) < state.DefaultMonitor) {
+				if crashesSince(t, d.Applied, now) {
 					return state.DeployFailed, fmt.Sprintf("service %s: its tasks keep failing", s.Spec.Name)
 				}
 				if shouldRun(t) && state.Rank(t.Status.State) < state.Rank(swarm.TaskStateRunning) {
@@ -81,14 +78,39 @@ func outcomeOf(v state.View, d *state.Deploy, now time.Time) (state.Outcome, str
 	return outcome, ""
 }
 
+// startedUpdate reports whether an update began because of a deploy. u may be nil.
+func startedUpdate(d *state.Deploy, u *swarm.UpdateStatus) bool {
+	if u == nil || u.StartedAt == nil {
+		return false
+	}
+	return !u.StartedAt.Before(d.CreatedAt) && u.StartedAt.Before(d.Applied.Add(updateLag))
+}
+
+// crashesSince reports whether a task is in a crash loop that began when a deploy was applied. One that began later is
+// not the deploy's fault.
+func crashesSince(t *state.Task, applied, now time.Time) bool {
+	if !shouldRun(t) || t.Crashes <= 1 {
+		return false
+	}
+	beganWithDeploy := now.Sub(applied) < time.Duration(t.Crashes)*crashCycle
+	recovered := !t.RunningAt.IsZero() && now.Sub(t.RunningAt) >= state.DefaultMonitor
+	return beganWithDeploy && !recovered
+}
+
+// isSending reports whether an entry belongs to a command that carries out its deploy itself, and has not sent all of
+// its changes yet.
+func isSending(d *state.Deploy) bool {
+	return d.Run == nil && d.Outcome == "" && d.Applied.IsZero()
+}
+
 // unservedSite returns the warning of a task that does not listen for a new or changed site, and whether its time for
 // that is over. No update reports this, because a change of sites replaces no task. A task that was created long after
 // the deploy was applied says nothing about the deploy.
 func unservedSite(v state.View, s *state.Service, applied, now time.Time) (why string, overdue bool) {
 	tasks := newTaskView(v)
 	for _, t := range v.TasksByService(s.ID) {
-		if t.Status.State != swarm.TaskStateRunning || t.DesiredState != swarm.TaskStateRunning || unreachable(v, t) ||
-			t.CreatedAt.After(applied.Add(updateLag)) {
+		runs := t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning
+		if !runs || unreachable(v, t) || t.CreatedAt.After(applied.Add(updateLag)) {
 			continue
 		}
 		if warning := tasks.notListening(t); warning.Code == reason.SiteUnserved {
@@ -107,7 +129,7 @@ func LeftBehind(v state.View, now time.Time) map[string][]string {
 	for _, d := range slices.Backward(v.Deploys("")) {
 		newest := !seen[d.Stack]
 		seen[d.Stack] = true
-		if !newest || d.Run != nil || d.Outcome != "" || !d.Applied.IsZero() {
+		if !newest || !isSending(d) {
 			continue
 		}
 		active, exists := now.Sub(d.CreatedAt) < quietDeploy, false
@@ -164,7 +186,10 @@ func (r request) createDeploy() (any, error) {
 		d := &state.Deploy{Stack: r.object, User: r.URL.Query().Get(ownapi.ParamUser),
 			Origin: state.Clip(spec.Origin, 64), Restores: spec.Restores, Services: spec.Services}
 		if spec.Found {
-			d.User, d.Found, d.Applied, d.Outcome = "", true, r.Now(), state.DeploySucceeded
+			d.User = ""
+			d.Found = true
+			d.Applied = r.Now()
+			d.Outcome = state.DeploySucceeded
 		}
 		history := v.Deploys(d.Stack)
 		if len(history) > 0 {

@@ -54,7 +54,9 @@ func (b *Backend) checkHookGoesOn(v state.View, s, old *state.Service) error {
 // olderCommandWarning warns of an update from a client that knows nothing of probes, and so turns them off.
 func (b *Backend) olderCommandWarning(s, old *state.Service) []string {
 	_, kept := s.Spec.Labels[state.LabelProbe]
-	if b.action != nil || kept || !state.Probes(old.Spec.Labels) || old.Spec.Labels[state.LabelStack] == "" {
+	losesProbes := !kept && state.Probes(old.Spec.Labels)
+	inStack := old.Spec.Labels[state.LabelStack] != ""
+	if b.action != nil || !losesProbes || !inStack {
 		return nil
 	}
 	return warnings("warning: service " + s.Spec.Name + " loses the label " + state.LabelProbe + ", so a broken " +

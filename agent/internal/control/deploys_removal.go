@@ -56,7 +56,7 @@ func hasServices(v state.View, stack string) bool {
 // every service that stays.
 func isRemoving(d *state.Deploy, service string) bool {
 	stays := slices.ContainsFunc(d.Services, func(s state.DeployedService) bool { return s.Spec.Name == service })
-	return d.Run == nil && d.Outcome == "" && d.Applied.IsZero() && !stays
+	return isSending(d) && !stays
 }
 
 // orphanedDeploys deletes one history whose stack has long been without services, as after a failed deploy.

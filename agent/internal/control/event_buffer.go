@@ -349,9 +349,10 @@ func updateState(s *state.Service) string {
 
 // MatchEvent reports whether an event of the swarm matches the filters of Docker's client.
 func MatchEvent(f filters.Args, e events.Message) bool {
-	if !f.ExactMatch("type", string(e.Type)) || !f.ExactMatch("event", string(e.Action)) ||
-		!f.ExactMatch("scope", e.Scope) ||
-		f.Contains("label") && !f.MatchKVList("label", e.Actor.Attributes) {
+	if !f.ExactMatch("type", string(e.Type)) || !f.ExactMatch("event", string(e.Action)) {
+		return false
+	}
+	if !f.ExactMatch("scope", e.Scope) || !f.MatchKVList("label", e.Actor.Attributes) {
 		return false
 	}
 	for _, kind := range []events.Type{

@@ -154,7 +154,9 @@ func matchAny(f filters.Args, field, value string) bool {
 func matchLabels(f filters.Args, field string, labels map[string]string) bool {
 	for _, kv := range f.Get(field) {
 		k, want, _ := strings.Cut(kv, "=")
-		if have, ok := labels[k]; !ok || want != "" && want != have {
+		have, ok := labels[k]
+		matches := ok && (want == "" || want == have)
+		if !matches {
 			return false
 		}
 	}

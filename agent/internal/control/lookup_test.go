@@ -28,7 +28,7 @@ func TestFindWorkingNode(t *testing.T) {
 	}
 	for term, want := range map[string]string{"replaced": "new", "twin": "", "lost": "c", "old": "old"} {
 		n, err := FindWorkingNode(store.View(), term)
-		if (err != nil) != (want == "") || err == nil && n.ID != want {
+		if (err != nil) != (want == "") || (err == nil && n.ID != want) {
 			t.Errorf("%s: %v, %v; want %q", term, n, err, want)
 		}
 	}

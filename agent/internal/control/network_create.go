@@ -128,10 +128,11 @@ func (b *Backend) PruneNetworks(f filters.Args) (network.PruneReport, error) {
 		report.NetworksDeleted = []string{}
 		var ops []state.Op
 		for _, n := range v.Networks() {
-			if !visibleNetwork(n) || n.Spec.Ingress || usedBy(v, n) != "" ||
-				!until.IsZero() && n.CreatedAt.After(until) ||
-				f.Contains("label") && !f.MatchKVList("label", n.Spec.Labels) ||
-				f.Contains("label!") && f.MatchKVList("label!", n.Spec.Labels) {
+			if !visibleNetwork(n) || n.Spec.Ingress || usedBy(v, n) != "" {
+				continue
+			}
+			tooNew := !until.IsZero() && n.CreatedAt.After(until)
+			if tooNew || !MatchPruneLabels(f, n.Spec.Labels) {
 				continue
 			}
 			ops = append(ops, removal(n))
@@ -140,6 +141,12 @@ func (b *Backend) PruneNetworks(f filters.Args) (network.PruneReport, error) {
 		return ops, nil
 	})
 	return report, err
+}
+
+// MatchPruneLabels applies the filters label and label! of a request to prune.
+func MatchPruneLabels(f filters.Args, labels map[string]string) bool {
+	excluded := f.Contains("label!") && f.MatchKVList("label!", labels)
+	return f.MatchKVList("label", labels) && !excluded
 }
 
 func untilFilter(f filters.Args, now time.Time) (time.Time, error) {

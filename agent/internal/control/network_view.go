@@ -135,8 +135,9 @@ func FilterNetworks(in []network.Inspect, f filters.Args, used func() map[string
 		if f.Contains("dangling") && inUse[n.ID] == dangling {
 			continue
 		}
-		if f.ExactMatch("driver", n.Driver) && f.ExactMatch("scope", n.Scope) && f.Match("name", n.Name) &&
-			f.Match("id", n.ID) && (!f.Contains("label") || f.MatchKVList("label", n.Labels)) {
+		matchesKind := f.ExactMatch("driver", n.Driver) && f.ExactMatch("scope", n.Scope)
+		matchesName := f.Match("name", n.Name) && f.Match("id", n.ID)
+		if matchesKind && matchesName && f.MatchKVList("label", n.Labels) {
 			out = append(out, n)
 		}
 	}

@@ -132,24 +132,36 @@ func volumeOwner(v state.View, n *state.Node, name string) string {
 	if i < 0 {
 		return ""
 	}
-	if s := v.ServiceByName(n.Volumes[i].Service); s != nil &&
-		(mountsVolume(s, name, true) || state.IsKept(name) && !s.PendingDelete) {
-		return s.Spec.Name
+	if creator := v.ServiceByName(n.Volumes[i].Service); creator != nil && !creator.PendingDelete {
+		if mountsVolume(creator, name) || mountsTemplate(creator) || state.IsKept(name) {
+			return creator.Spec.Name
+		}
 	}
 	for _, s := range v.Services() {
-		if mountsVolume(s, name, false) {
+		if mountsVolume(s, name) {
 			return s.Spec.Name
 		}
 	}
 	return ""
 }
 
-// mountsVolume reports whether a service mounts a volume of this name. With templates, it also counts mounts whose
-// names only the tasks know.
-func mountsVolume(s *state.Service, name string, templates bool) bool {
+// mountsVolume reports whether a service mounts a volume of this name.
+func mountsVolume(s *state.Service, name string) bool {
+	return hasVolumeSource(s, func(source string) bool { return source == name })
+}
+
+// mountsTemplate reports whether a service mounts a volume whose name only its tasks know.
+func mountsTemplate(s *state.Service) bool {
+	return hasVolumeSource(s, func(source string) bool { return strings.Contains(source, "{{") })
+}
+
+func hasVolumeSource(s *state.Service, matches func(source string) bool) bool {
 	c := s.Spec.TaskTemplate.ContainerSpec
-	return !s.PendingDelete && c != nil && slices.ContainsFunc(c.Mounts, func(m mount.Mount) bool {
-		return m.Type == mount.TypeVolume && (m.Source == name || templates && strings.Contains(m.Source, "{{"))
+	if s.PendingDelete || c == nil {
+		return false
+	}
+	return slices.ContainsFunc(c.Mounts, func(m mount.Mount) bool {
+		return m.Type == mount.TypeVolume && matches(m.Source)
 	})
 }
 
@@ -170,10 +182,11 @@ func (r request) listSwarmVolumes() (any, error) {
 	out := swarmVolumes(r.Context(), r.cluster, nodes, list)
 	out.Volumes = withSets(r.view, r.visibleVolumes(r.view, out.Volumes), !f.Contains("node"))
 	out.Volumes = slices.DeleteFunc(out.Volumes, func(x ownapi.SwarmVolume) bool {
-		return f.Contains("dangling") && (x.Away || (len(x.UsedBy) == 0) != dangling) ||
-			f.Contains("driver") &&
-				!f.ExactMatch("driver", x.Driver) || f.Contains("name") && !f.Match("name", x.Name) ||
-			f.Contains("label") && !f.MatchKVList("label", x.Labels)
+		unused := len(x.UsedBy) == 0
+		if f.Contains("dangling") && (x.Away || unused != dangling) {
+			return true
+		}
+		return !matchVolumeSpec(f, x.Driver, x.Name, x.Labels)
 	})
 	if !f.Contains("node") {
 		out.Volumes = append(out.Volumes, swarmVolumesOf(r.view, f)...)

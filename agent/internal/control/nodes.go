@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
@@ -41,13 +42,21 @@ func (b *Backend) GetNodes(opts swarm.NodeListOptions) ([]swarm.Node, error) {
 	}
 	out, nv := []swarm.Node{}, b.nodeView(c, v)
 	for _, n := range v.Nodes() {
-		if matchPrefix(f, "id", n.ID) && matchPrefix(f, "name", n.Description.Hostname) &&
-			matchLabels(f, "label", n.Description.Engine.Labels) && matchLabels(f, "node.label", n.Spec.Labels) &&
-			matchFold(f.Get("role"), string(n.Role)) && matchFold(f.Get("membership"), "accepted") {
+		if matchNode(f, n) {
 			out = append(out, nv.node(n))
 		}
 	}
 	return out, nil
+}
+
+// matchNode applies Docker's node filters.
+func matchNode(f filters.Args, n *state.Node) bool {
+	return matchPrefix(f, "id", n.ID) &&
+		matchPrefix(f, "name", n.Description.Hostname) &&
+		matchLabels(f, "label", n.Description.Engine.Labels) &&
+		matchLabels(f, "node.label", n.Spec.Labels) &&
+		matchFold(f.Get("role"), string(n.Role)) &&
+		matchFold(f.Get("membership"), "accepted")
 }
 
 func matchFold(values []string, want string) bool {
@@ -147,7 +156,8 @@ func KeepsQuorum(c Cluster, id string) bool {
 
 // UpdateNode implements swarm.Backend. It only stores a change of the role; the leader carries it out.
 func (b *Backend) UpdateNode(id string, version uint64, spec swarm.NodeSpec) error {
-	spec.Role, spec.Availability = validate.Lowercase(spec.Role), validate.Lowercase(spec.Availability)
+	spec.Role = validate.Lowercase(spec.Role)
+	spec.Availability = validate.Lowercase(spec.Availability)
 	if spec.Role != swarm.NodeRoleManager && spec.Role != swarm.NodeRoleWorker {
 		return apierr.Invalid("invalid Role: %q", spec.Role)
 	}
@@ -177,8 +187,9 @@ func (b *Backend) UpdateNode(id string, version uint64, spec swarm.NodeSpec) err
 		if old.Version.Index != version {
 			return nil, outOfSequence()
 		}
-		if spec.Role == swarm.NodeRoleManager && old.Spec.Role != spec.Role &&
-			old.Status.State == swarm.NodeStateUnknown && old.Issuer == "" {
+		promotes := spec.Role == swarm.NodeRoleManager && old.Spec.Role != spec.Role
+		neverStarted := old.Status.State == swarm.NodeStateUnknown && old.Issuer == ""
+		if promotes && neverStarted {
 			return nil, apierr.Invalid("node %s has joined and never started: start it, or remove it with `meshswarm "+
 				"node rm --force %s`", old.ID, old.ID)
 		}

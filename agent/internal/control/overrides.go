@@ -20,7 +20,9 @@ func (o Overrides) Apply(b *Backend) { b.overrides = o }
 
 // override returns given if it is a function with the signature of standard, and otherwise standard.
 func override[F any](given any, standard F) F {
-	if v, t := reflect.ValueOf(given), reflect.TypeFor[F](); v.Kind() == reflect.Func && !v.IsNil() && v.CanConvert(t) {
+	v := reflect.ValueOf(given)
+	t := reflect.TypeFor[F]()
+	if v.Kind() == reflect.Func && !v.IsNil() && v.CanConvert(t) {
 		return v.Convert(t).Interface().(F)
 	}
 	return standard
@@ -45,11 +47,13 @@ func (o Overrides) explain(v state.View, id string, now time.Time) (any, error) 
 
 // upToDate is sched.UpToDate, in which Placeable judges a change of the placement.
 func (o Overrides) upToDate(old, now *state.Revision) func(*state.Node) bool {
-	if o.Placeable == nil || old == nil || now == nil || sched.UpToDate(old, now)(nil) {
+	canJudge := o.Placeable != nil && old != nil && now != nil
+	if !canJudge || sched.UpToDate(old, now)(nil) {
 		return sched.UpToDate(old, now)
 	}
 	placed := *old
 	placed.Spec.Placement = now.Spec.Placement
-	same, fits := sched.UpToDate(&placed, now), override(o.Placeable, sched.Placeable)(now.Spec.Placement)
+	same := sched.UpToDate(&placed, now)
+	fits := override(o.Placeable, sched.Placeable)(now.Spec.Placement)
 	return func(n *state.Node) bool { return n != nil && same(n) && fits(n) }
 }

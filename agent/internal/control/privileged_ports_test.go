@@ -50,7 +50,7 @@ func TestPrivilegedPorts(t *testing.T) {
 			s.Spec.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.id==" + tc.on}}
 		}
 		err := checkPrivileged(store.View(), s, []swarm.PortConfig{p})
-		if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+		if (err == nil) != (tc.want == "") || (err != nil && !strings.Contains(err.Error(), tc.want)) {
 			t.Errorf("%+v: %v", tc, err)
 		}
 	}

@@ -36,9 +36,9 @@ func (b *Backend) Routes() []router.Route {
 	add := func(method, path string, status int, answer func(request) (any, error)) {
 		all = append(all, router.NewRoute(method, path, b.handler(status, answer)))
 	}
-	add(http.MethodGet, ownapi.PathUsers, http.StatusOK, request.listPeople)
-	add(http.MethodPost, ownapi.PathAddUser, http.StatusCreated, request.addPerson)
-	add(http.MethodDelete, ownapi.PathUser, http.StatusNoContent, request.removePerson)
+	add(http.MethodGet, ownapi.PathUsers, http.StatusOK, request.listUsers)
+	add(http.MethodPost, ownapi.PathAddUser, http.StatusCreated, request.addUser)
+	add(http.MethodDelete, ownapi.PathUser, http.StatusNoContent, request.removeUser)
 	add(http.MethodGet, ownapi.PathSites, http.StatusOK, request.listSites)
 	add(http.MethodGet, ownapi.PathSiteAuthority, http.StatusOK, request.siteAuthority)
 	add(http.MethodPost, ownapi.PathRetrySite, http.StatusNoContent, request.retryCertificate)

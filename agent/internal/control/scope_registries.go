@@ -37,7 +37,9 @@ type imageQuestion struct{ stack, name, login string }
 
 // limitRegistries makes a deployer's backend resolve tags with its own logins and images only.
 func (b *Backend) limitRegistries() {
-	checks, resolve, inScope := &registryChecks{}, b.ResolveInStacks, b.scope.HasStack
+	checks := &registryChecks{}
+	resolve := b.ResolveInStacks
+	inScope := b.scope.HasStack
 	b.registries = checks
 	if b.ResolveImage != nil {
 		b.ResolveImage = func(ctx context.Context, _, name, _ string) (registry.DistributionInspect, error) {

@@ -89,8 +89,9 @@ func (b *Backend) UpdateSecret(id string, version uint64, spec swarm.SecretSpec)
 		if old.Version.Index != version {
 			return nil, outOfSequence()
 		}
-		if spec.Name != old.Spec.Name || spec.Driver != nil && !reflect.DeepEqual(spec.Driver, old.Spec.Driver) ||
-			spec.Data != nil && subtle.ConstantTimeCompare(spec.Data, old.Spec.Data) == 0 {
+		changesDriver := spec.Driver != nil && !reflect.DeepEqual(spec.Driver, old.Spec.Driver)
+		changesData := spec.Data != nil && subtle.ConstantTimeCompare(spec.Data, old.Spec.Data) == 0
+		if spec.Name != old.Spec.Name || changesDriver || changesData {
 			return nil, errOnlyLabels("secret", old.Spec.Name)
 		}
 		s := old.Clone()
@@ -110,7 +111,7 @@ func (b *Backend) RemoveSecret(id string) error {
 }
 
 // compareSecret reports whether a secret has the content that the client sends, so that a deploy can be planned without
-// changes. It reveals no more than UpdateSecret does. With the fingerprint of an outside store, it compares that
+// changes. It reveals no more than UpdateSecret does. With the fingerprint of an off-site store, it compares that
 // instead. A difference is then a conflict, so that clients can tell it from the answer of an older manager.
 func (r request) compareSecret() (any, error) {
 	isSwarmStore := r.view.Cluster() != nil && r.object != "" && r.object == r.view.Cluster().Backups.StoreID()

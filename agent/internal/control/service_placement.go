@@ -87,7 +87,10 @@ func ignoredOptions(v state.View, s *swarm.ServiceSpec) (bySome, byAll []string)
 	if s == nil {
 		return nil, nil
 	}
-	spec, fits, nodes, count := state.TaskSpecOf(s), sched.Placeable(s.TaskTemplate.Placement), 0, map[string]int{}
+	spec := state.TaskSpecOf(s)
+	fits := sched.Placeable(s.TaskTemplate.Placement)
+	nodes := 0
+	count := map[string]int{}
 	for _, n := range v.Nodes() {
 		if fits(n) {
 			nodes++

@@ -61,17 +61,20 @@ func checkPrivileged(v state.View, s *state.Service, ports []swarm.PortConfig) e
 		return cmp.Compare(x.PublishedPort, y.PublishedPort)
 	}) {
 		var unable []string
-		able, at := false, state.PublishedAt(s.Spec.Labels, p)
+		able := false
+		at := state.PublishedAt(s.Spec.Labels, p)
 		for _, n := range v.Nodes() {
 			switch {
-			case p.PublishedPort == 0 || !n.Answers() || !opensAt(n, at) || !state.Ingress(p) && !fits(n):
+			case p.PublishedPort == 0 || !n.Answers() || !opensAt(n, at):
+			case !state.Ingress(p) && !fits(n): // only the nodes of its tasks open a host-mode port
 			case p.PublishedPort < uint32(n.MinPort):
 				unable = append(unable, n.Name())
 			default:
 				able = true
 			}
 		}
-		if len(unable) == 0 || able && !state.Ingress(p) && !everywhere { // the scheduler chooses one that is able
+		schedulerChoosesAble := able && !state.Ingress(p) && !everywhere
+		if len(unable) == 0 || schedulerChoosesAble {
 			continue
 		}
 		slices.Sort(unable)
@@ -179,7 +182,8 @@ func assignedPorts(v state.View, s *state.Service) []swarm.PortConfig {
 func checkPublishAt(v state.View, s, old *state.Service) error {
 	for _, k := range slices.Sorted(maps.Keys(s.Spec.Labels)) {
 		name, ours := strings.CutPrefix(k, state.LabelPublish)
-		if !ours || old != nil && old.Spec.Labels[k] == s.Spec.Labels[k] {
+		unchanged := old != nil && old.Spec.Labels[k] == s.Spec.Labels[k]
+		if !ours || unchanged {
 			continue
 		}
 		published := s.Spec.EndpointSpec != nil &&

@@ -115,7 +115,11 @@ func checkSiteSecret(s *state.Secret, auth, dryRun bool) error {
 func checkRoutes(v state.View, s *state.Service, sites []state.Site) error {
 	routes, certs := map[string]state.Site{}, map[string]state.Site{}
 	sameCert := func(site state.Site, service string) error {
-		if own, ok := certs[site.Host]; ok && site.Cert != "" && (own.Cert != site.Cert || own.Key != site.Key) {
+		own, ok := certs[site.Host]
+		if !ok || site.Cert == "" {
+			return nil
+		}
+		if own.Cert != site.Cert || own.Key != site.Key {
 			return apierr.Invalid("host %s cannot have two certificates, %s of service %s and %s of service %s: name "+
 				"one, at any of its sites", site.Host, own.Cert, s.Spec.Name, site.Cert, service)
 		}
@@ -198,7 +202,8 @@ func checkNotWebPorts(v state.View, serviceID string, ports []swarm.PortConfig) 
 	settings := v.WebSettings()
 	for _, p := range ports {
 		port := uint16(p.PublishedPort)
-		if state.Protocol(p) != swarm.PortConfigProtocolTCP || port != settings.HTTPPort && port != settings.HTTPSPort {
+		isWebPort := port == settings.HTTPPort || port == settings.HTTPSPort
+		if state.Protocol(p) != swarm.PortConfigProtocolTCP || !isWebPort {
 			continue
 		}
 		if s := webPorts(v, settings, serviceID)[port]; s != nil {

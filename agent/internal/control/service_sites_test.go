@@ -41,7 +41,7 @@ func siteView(t *testing.T, level int, objects ...state.Object) state.View {
 
 func wantRefusal(t *testing.T, what string, err error, want string) {
 	t.Helper()
-	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+	if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 		t.Errorf("%s: got %v, want %q", what, err, want)
 	}
 }

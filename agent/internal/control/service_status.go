@@ -30,20 +30,27 @@ func finished(v state.View, s *state.Service) bool {
 	case m.ReplicatedJob != nil && m.ReplicatedJob.MaxConcurrent != nil:
 		wanted = *m.ReplicatedJob.MaxConcurrent
 	}
-	if wanted == 0 || uint64(len(newest)) < wanted || s.Rebalance != nil || state.Scheduled(&s.Spec) {
+	if wanted == 0 || uint64(len(newest)) < wanted {
 		return false // scaled to 0, which is not finished, or still starting
 	}
+	if s.Rebalance != nil || state.Scheduled(&s.Spec) {
+		return false // more tasks will follow
+	}
 	for _, t := range newest {
-		job := s.JobStatus != nil
-		if t.SpecVersion != s.SpecVersion || job && t.Iteration != s.JobStatus.JobIteration.Index {
+		if t.SpecVersion != s.SpecVersion || ofOtherIteration(s, t) {
 			return false // an update will replace it
 		}
-		if state.Rank(t.DesiredState) < state.Rank(swarm.TaskStateShutdown) &&
-			!(job && t.Status.State == swarm.TaskStateComplete) {
+		completedJob := s.JobStatus != nil && t.Status.State == swarm.TaskStateComplete
+		if state.Rank(t.DesiredState) < state.Rank(swarm.TaskStateShutdown) && !completedJob {
 			return false // the leader has not handled its end yet
 		}
 	}
 	return true
+}
+
+// ofOtherIteration reports whether a task belongs to another run of a job than the present one.
+func ofOtherIteration(s *state.Service, t *state.Task) bool {
+	return s.JobStatus != nil && t.Iteration != s.JobStatus.JobIteration.Index
 }
 
 // serviceStatus counts the tasks for `service ls`. For a job, only the present iteration counts, and the desired number
@@ -52,7 +59,7 @@ func serviceStatus(v state.View, s *state.Service) *swarm.ServiceStatus {
 	st := &swarm.ServiceStatus{}
 	last := map[string]*state.Task{} // of each node
 	for _, t := range v.TasksByService(s.ID) {
-		if t.Hook || s.JobStatus != nil && t.Iteration != s.JobStatus.JobIteration.Index {
+		if t.Hook || ofOtherIteration(s, t) {
 			continue
 		}
 		switch {
@@ -61,8 +68,7 @@ func serviceStatus(v state.View, s *state.Service) *swarm.ServiceStatus {
 		case t.Status.State == swarm.TaskStateRunning && shouldRun(t) && !unreachable(v, t):
 			st.RunningTasks++
 		}
-		if l := last[t.NodeID]; l == nil || l.Version.Index < t.Version.Index ||
-			l.Version.Index == t.Version.Index && shouldRun(t) {
+		if l := last[t.NodeID]; l == nil || isLater(t, l) {
 			last[t.NodeID] = t
 		}
 	}
@@ -83,6 +89,14 @@ func serviceStatus(v state.View, s *state.Service) *swarm.ServiceStatus {
 		st.DesiredTasks = 0
 	}
 	return st
+}
+
+// isLater reports whether a task has changed after another. Within one commit, the task that should run is the later.
+func isLater(t, other *state.Task) bool {
+	if t.Version.Index == other.Version.Index {
+		return shouldRun(t)
+	}
+	return t.Version.Index > other.Version.Index
 }
 
 func shouldRun(t *state.Task) bool {

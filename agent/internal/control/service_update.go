@@ -104,7 +104,9 @@ func (b *Backend) keepDigest(
 	}
 	_, dryRun := b.Node.(trialNode)
 	old, _ := FindService(v, id) // the update reports it
-	if old == nil || dryRun || b.restoring || b.ResolveImage == nil || opts.Rollback == rollbackPrevious {
+	rollsBack := b.restoring || opts.Rollback == rollbackPrevious
+	asksRegistry := b.ResolveImage != nil && !dryRun
+	if old == nil || rollsBack || !asksRegistry {
 		return "", nil
 	}
 	was, is := old.Spec.TaskTemplate.ContainerSpec, spec.TaskTemplate.ContainerSpec
@@ -253,10 +255,14 @@ func stopsFirstWarning(v state.View, s, old *state.Service, rollback bool) []str
 	}
 	stops := slices.ContainsFunc(v.TasksByService(old.ID), func(t *state.Task) bool {
 		r, n := v.Revision(t.ServiceID, t.SpecVersion), v.Node(t.NodeID)
-		return r != nil && n != nil && !state.Terminal(t.Status.State) &&
-			state.TaskStopsFirst(t.ID, &r.Spec, &next, &n.Description) &&
-			!(state.SameJSON(state.Ordered(r.Spec), state.Ordered(next)) &&
-				state.SameJSON(r.Endpoint, s.Spec.EndpointSpec))
+		if r == nil || n == nil || state.Terminal(t.Status.State) {
+			return false
+		}
+		if !state.TaskStopsFirst(t.ID, &r.Spec, &next, &n.Description) {
+			return false
+		}
+		sameTask := state.SameJSON(state.Ordered(r.Spec), state.Ordered(next))
+		return !sameTask || !state.SameJSON(r.Endpoint, s.Spec.EndpointSpec)
 	})
 	if !stops {
 		return nil

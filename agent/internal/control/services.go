@@ -10,6 +10,7 @@ import (
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
@@ -29,9 +30,7 @@ func (b *Backend) GetServices(opts swarm.ServiceListOptions) ([]swarm.Service, e
 	}
 	out := []swarm.Service{}
 	for _, s := range v.Services() {
-		if !visibleService(s) || !matchPrefix(f, "name", s.Spec.Name) || !matchPrefix(f, "id", s.ID) ||
-			!matchLabels(f, "label", shownLabels(s)) || !matchAny(f, "mode", string(state.ModeOf(s.Spec.Mode))) ||
-			!matchAny(f, "runtime", string(swarm.RuntimeContainer)) {
+		if !visibleService(s) || !matchService(f, s) {
 			continue
 		}
 		svc := shownService(s)
@@ -41,6 +40,15 @@ func (b *Backend) GetServices(opts swarm.ServiceListOptions) ([]swarm.Service, e
 		out = append(out, svc)
 	}
 	return out, nil
+}
+
+// matchService applies Docker's service filters.
+func matchService(f filters.Args, s *state.Service) bool {
+	return matchPrefix(f, "name", s.Spec.Name) &&
+		matchPrefix(f, "id", s.ID) &&
+		matchLabels(f, "label", shownLabels(s)) &&
+		matchAny(f, "mode", string(state.ModeOf(s.Spec.Mode))) &&
+		matchAny(f, "runtime", string(swarm.RuntimeContainer))
 }
 
 // GetService implements swarm.Backend.

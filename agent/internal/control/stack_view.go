@@ -57,7 +57,9 @@ func seededFiles(v state.View, s *state.Service) (merges, lacks bool) {
 		files, volume := state.SeedOf(c, m), v.Node(newest.NodeID).Volume(m.Source)
 		if files != nil && volume != nil && !volume.Unchanged {
 			merges = true
-			lacks = lacks || volume.Seed != "" && volume.Seed != files.SecretID
+			if volume.Seed != "" && volume.Seed != files.SecretID {
+				lacks = true
+			}
 		}
 	}
 	return merges, lacks

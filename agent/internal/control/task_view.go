@@ -155,12 +155,13 @@ func (v *taskView) notListening(t *state.Task) reason.Message {
 			return m.With(reason.Reason{Code: reason.SiteUnserved, Port: why.Port})
 		}
 	}
-	if s := v.Service(t.ServiceID); s != nil && s.PreviousSpec != nil && v.Level() >= state.DeployLevel &&
-		s.Spec.Labels[state.LabelWeb] != s.PreviousSpec.Labels[state.LabelWeb] && v.upToDate(s, t) {
+	if s := v.Service(t.ServiceID); s != nil && v.sitesChanged(s) && v.upToDate(s, t) {
 		before := state.SitesOf(s.PreviousSpec.Labels)
 		for _, site := range s.Sites() {
-			if site.Port != 0 && !slices.Contains(listens, site.Port) && !slices.ContainsFunc(before,
-				func(o state.Site) bool { return o.Route() == site.Route() && o.Port == site.Port }) {
+			existed := slices.ContainsFunc(before, func(o state.Site) bool {
+				return o.Route() == site.Route() && o.Port == site.Port
+			})
+			if site.Port != 0 && !existed && !slices.Contains(listens, site.Port) {
 				m := reason.Sprintf("a task %s%d%s", state.NotListening, site.Port, state.SiteNeedsPort)
 				return m.With(reason.Reason{Code: reason.SiteUnserved, Port: site.Port})
 			}
@@ -177,11 +178,24 @@ func (v *taskView) notListening(t *state.Task) reason.Message {
 	return reason.Message{}
 }
 
+// sitesChanged reports whether the last update of a service has changed its sites. No change counts below
+// state.DeployLevel.
+func (v *taskView) sitesChanged(s *state.Service) bool {
+	if s.PreviousSpec == nil || v.Level() < state.DeployLevel {
+		return false
+	}
+	return s.Spec.Labels[state.LabelWeb] != s.PreviousSpec.Labels[state.LabelWeb]
+}
+
 // unreachable reports whether a task has not been told to stop, and its node cannot say whether it runs.
 func unreachable(v state.View, t *state.Task) bool {
 	n := v.Node(t.NodeID)
-	return n != nil && (t.Unreachable || shouldRun(t) && n.Status.State == swarm.NodeStateDown) &&
-		state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned) && !state.Terminal(t.Status.State)
+	if n == nil {
+		return false
+	}
+	onDownNode := shouldRun(t) && n.Status.State == swarm.NodeStateDown
+	mayRun := state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned) && !state.Terminal(t.Status.State)
+	return mayRun && (t.Unreachable || onDownNode)
 }
 
 // asUnreachable does not list such a task as running, so that no client counts it or sends it requests.
@@ -298,6 +312,6 @@ func (v *taskView) upToDate(s *state.Service, t *state.Task) bool {
 // Docker's progress display would wait forever for that node to run it again.
 func (v *taskView) nodeLeft(t *state.Task) bool {
 	n := v.Node(t.NodeID)
-	return !shouldRun(t) &&
-		(n == nil || n.Status.State == swarm.NodeStateDown || n.Spec.Availability == swarm.NodeAvailabilityDrain)
+	left := isDown(n) || n.Spec.Availability == swarm.NodeAvailabilityDrain
+	return left && !shouldRun(t)
 }

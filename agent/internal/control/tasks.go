@@ -51,8 +51,9 @@ func (b *Backend) GetTasks(opts swarm.TaskListOptions) ([]swarm.Task, error) {
 	tv.overrides = b.overrides
 	tv.jobSlotsFromZero = f.Contains("_up-to-date") // only progress displays use this filter
 	for _, t := range candidateTasks(v, services, nodes) {
-		if (len(nodes) == 0 || slices.Contains(nodes, t.NodeID)) &&
-			(len(desired) == 0 || slices.Contains(desired, t.DesiredState)) && tv.match(f, t) {
+		matchesNode := len(nodes) == 0 || slices.Contains(nodes, t.NodeID)
+		matchesState := len(desired) == 0 || slices.Contains(desired, t.DesiredState)
+		if matchesNode && matchesState && tv.match(f, t) {
 			out = append(out, tv.task(t))
 		}
 	}
@@ -81,20 +82,26 @@ func (v *taskView) match(f filters.Args, t *state.Task) bool {
 	if !matchPrefix(f, "id", t.ID) || !matchPrefix(f, "name", t.Name()) {
 		return false
 	}
-	// As in Docker, attached containers are only listed if the filter asks for their runtime.
-	runtime := swarm.RuntimeContainer
-	if t.Single() {
-		runtime = swarm.RuntimeNetworkAttachment
-	}
-	if runtimes := f.Get("runtime"); !slices.Contains(runtimes, string(runtime)) &&
-		(t.Single() || len(runtimes) > 0 && !slices.Contains(runtimes, "")) {
+	if !matchRuntime(f.Get("runtime"), t) {
 		return false
 	}
 	s := v.Service(t.ServiceID)
 	if f.Contains("label") && (s == nil || !matchLabels(f, "label", s.Spec.Labels)) {
 		return false
 	}
-	return !f.Contains("_up-to-date") || s != nil && v.upToDate(s, t)
+	if f.Contains("_up-to-date") {
+		return s != nil && v.upToDate(s, t)
+	}
+	return true
+}
+
+// matchRuntime applies the filter runtime. As in Docker, attached containers are only listed if it asks for theirs.
+func matchRuntime(runtimes []string, t *state.Task) bool {
+	if t.Single() {
+		return slices.Contains(runtimes, string(swarm.RuntimeNetworkAttachment))
+	}
+	unfiltered := len(runtimes) == 0 || slices.Contains(runtimes, "")
+	return unfiltered || slices.Contains(runtimes, string(swarm.RuntimeContainer))
 }
 
 func resolve(terms []string, find func(string) (string, error)) ([]string, error) {

@@ -18,7 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// managersAt returns where the managers serve people, by name.
+// managersAt returns where the managers serve users, by name.
 func managersAt(v state.View, port uint16) []access.Manager {
 	all := []access.Manager{}
 	for _, n := range v.Nodes() {
@@ -30,8 +30,8 @@ func managersAt(v state.View, port uint16) []access.Manager {
 	return all
 }
 
-// checkNewPerson returns why the swarm cannot grant a request.
-func checkNewPerson(v state.View, req *access.Request) error {
+// checkNewUser returns why the swarm cannot grant a request.
+func checkNewUser(v state.View, req *access.Request) error {
 	a := v.Access()
 	switch {
 	case v.Level() < 2:
@@ -75,7 +75,7 @@ func checkAccessPort(v state.View, port uint16) error {
 	return nil
 }
 
-// grantAccess adds a person to c, and the authority before the first one.
+// grantAccess adds a user to c, and the authority before the first one.
 func grantAccess(c *state.Cluster, req *access.Request, creator string, now time.Time) (g access.Grant, err error) {
 	if c.Access == nil {
 		c.Access = &state.Access{Port: cmp.Or(req.Port, access.DefaultPort)}
@@ -100,7 +100,7 @@ func grantAccess(c *state.Cluster, req *access.Request, creator string, now time
 	return access.Grant{Person: p, CA: string(c.Access.Cert), Cert: string(cert), Port: c.Access.Port}, err
 }
 
-func (r request) listPeople() (any, error) {
+func (r request) listUsers() (any, error) {
 	list := access.List{People: []state.Person{}, Managers: []access.Manager{}}
 	if a := r.view.Access(); a != nil {
 		list = access.List{People: a.People, Managers: managersAt(r.view, a.Port)}
@@ -108,7 +108,7 @@ func (r request) listPeople() (any, error) {
 	return list, nil
 }
 
-func (r request) addPerson() (any, error) {
+func (r request) addUser() (any, error) {
 	var req access.Request
 	if err := httputils.ReadJSON(r.Request, &req); err != nil {
 		return nil, err
@@ -119,7 +119,7 @@ func (r request) addPerson() (any, error) {
 	var grant access.Grant
 	engines := r.askEnginesOnce()
 	err := r.transaction(func(_ Cluster, v state.View) (ops []state.Op, err error) {
-		if err := checkNewPerson(v, &req); err != nil {
+		if err := checkNewUser(v, &req); err != nil {
 			return nil, err
 		}
 		c := v.Cluster().Clone()
@@ -142,8 +142,8 @@ func (r request) addPerson() (any, error) {
 	return grant, err
 }
 
-// removePerson revokes a person's access. The authority goes with the last one, and the managers close their ports.
-func (r request) removePerson() (any, error) {
+// removeUser revokes a user's access. The authority goes with the last one, and the managers close their ports.
+func (r request) removeUser() (any, error) {
 	named := func(p state.Person) bool { return p.Name == r.object }
 	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		if a := v.Access(); a == nil || !slices.ContainsFunc(a.People, named) {

@@ -69,7 +69,10 @@ func copyLosses(v state.View, s, old *state.Service) (notes []string) {
 	}
 	if was.OutsideKeep+now.OutsideKeep == "" {
 		shortened(was.Keep, now.Keep, "on the nodes and off-site")
-	} else if shortened(was.Keep, now.Keep, "on the nodes"); was.Outside != "" && now.Outside != "" {
+		return notes
+	}
+	shortened(was.Keep, now.Keep, "on the nodes")
+	if was.Outside != "" && now.Outside != "" {
 		shortened(cmp.Or(was.OutsideKeep, was.Keep), cmp.Or(now.OutsideKeep, now.Keep), "in the off-site store")
 	}
 	return notes
@@ -97,7 +100,8 @@ func volumeNotes(v state.View, s *state.Service, isNew bool) []string {
 		byHand := true
 		for _, n := range v.Nodes() {
 			if x := n.Volume(name); x != nil && !x.Unchanged {
-				on, byHand = append(on, n.Name()), byHand && x.Service == "" && x.Slot != state.Unclaimed
+				on = append(on, n.Name())
+				byHand = byHand && x.Service == "" && x.Slot != state.Unclaimed
 			}
 		}
 		slices.Sort(on)
@@ -107,6 +111,8 @@ func volumeNotes(v state.View, s *state.Service, isNew bool) []string {
 		}
 		waits, single := state.WaitsForVolumes(s)
 		single = single || state.SharesVolumes(&s.Spec)
+		onlyOnSome := len(on) > 0 && len(on) < len(v.Nodes())
+		followsData := single || (waits && byHand)
 		switch {
 		case isNew && slices.Contains(sched.SeparateVolumes(v, s), name):
 			notes = append(notes, fmt.Sprintf("service %s gets a new, empty volume %s of its own, because its "+
@@ -118,7 +124,7 @@ func volumeNotes(v state.View, s *state.Service, isNew bool) []string {
 			notes = append(notes, fmt.Sprintf("volume %s is on %s, each with its own files: service %s gets the "+
 				"volume that was used last, or waits until you choose one (`meshswarm status`)",
 				name, where, s.Spec.Name))
-		case len(on) > 0 && len(on) < len(v.Nodes()) && !single && (!waits || !byHand):
+		case onlyOnSome && !followsData:
 			notes = append(notes, fmt.Sprintf("volume %s is only on %s: a task of service %s on another node gets a "+
 				"new, empty one; to prevent that, add a constraint such as node.hostname==%s", name, where,
 				s.Spec.Name, on[0]))
@@ -129,14 +135,21 @@ func volumeNotes(v state.View, s *state.Service, isNew bool) []string {
 
 // expectsData reports whether a service mounts a volume read-only or as an external one, and no service fills it.
 func expectsData(v state.View, s *state.Service, name string) bool {
-	return !strings.Contains(name, "{{") &&
-		!slices.ContainsFunc(s.Spec.TaskTemplate.ContainerSpec.Mounts, func(m mount.Mount) bool {
-			declared := m.VolumeOptions != nil && m.VolumeOptions.Labels[state.LabelStack] != ""
-			return m.Source == name && (declared || !m.ReadOnly && s.Spec.Labels[state.LabelStack] == "")
-		}) &&
-		!slices.ContainsFunc(v.Services(), func(o *state.Service) bool {
-			return o.ID != s.ID && mountsVolume(o, name, false)
-		})
+	if strings.Contains(name, "{{") {
+		return false
+	}
+	inStack := s.Spec.Labels[state.LabelStack] != ""
+	fillsIt := func(m mount.Mount) bool {
+		declared := m.VolumeOptions != nil && m.VolumeOptions.Labels[state.LabelStack] != ""
+		writesWithoutStack := !m.ReadOnly && !inStack
+		return m.Source == name && (declared || writesWithoutStack)
+	}
+	if slices.ContainsFunc(s.Spec.TaskTemplate.ContainerSpec.Mounts, fillsIt) {
+		return false
+	}
+	return !slices.ContainsFunc(v.Services(), func(o *state.Service) bool {
+		return o.ID != s.ID && mountsVolume(o, name)
+	})
 }
 
 // onlyEnded reports whether none of the containers that use a volume runs.

@@ -158,18 +158,29 @@ func (r request) spareSnapshot() (any, error) {
 const finalTime = 30 * time.Second
 
 // afterFinalSnapshot returns a view in which the final snapshot of a volume whose services were just removed has been
-// sent, or has failed. Until then the volume is being read, and the outside store lacks its last writes.
+// sent, or has failed. Until then the volume is being read, and the off-site store lacks its last writes.
 func (r request) afterFinalSnapshot(name string) state.View {
 	ctx, cancel := context.WithTimeout(r.Context(), finalTime)
 	defer cancel()
 	for v := r.view; ; v = r.cluster.Store().View() {
-		s := v.VolumeSetOf(name)
-		due := func(place string) bool { return !s.HasFinal(place) && s.Copy(place).Err == "" }
-		if s == nil || len(s.Users) > 0 || !s.Policy.Active() || s.Status.Err != "" || !v.Node(s.Holder).Answers() ||
-			!due(s.Holder) && !slices.ContainsFunc(s.Places(), due) || ctxtime.Sleep(ctx, 50*time.Millisecond) != nil {
+		if !awaitsFinalSnapshot(v, name) || ctxtime.Sleep(ctx, 50*time.Millisecond) != nil {
 			return v
 		}
 	}
+}
+
+// awaitsFinalSnapshot reports whether no service uses a volume, and its holder is still to take or send the final
+// snapshot.
+func awaitsFinalSnapshot(v state.View, volume string) bool {
+	s := v.VolumeSetOf(volume)
+	if s == nil || len(s.Users) > 0 || !s.Policy.Active() {
+		return false
+	}
+	if s.Status.Err != "" || !v.Node(s.Holder).Answers() {
+		return false
+	}
+	due := func(place string) bool { return !s.HasFinal(place) && s.Copy(place).Err == "" }
+	return due(s.Holder) || slices.ContainsFunc(s.Places(), due)
 }
 
 // giveUpVolume forgets a volume that no node has any more, with its snapshots.
@@ -293,14 +304,18 @@ func copyNotes(v state.View, s *state.Service) (notes []string) {
 // failoverNote returns, for a task that was lost with its node, how old the copy was from which its service continues.
 func failoverNote(v state.View, sets []*state.VolumeSet, t *state.Task) string {
 	for _, s := range sets {
-		c := s.Last
-		if c == nil || c.From != t.NodeID || s.FailoverText() == "" || t.RunningAt.IsZero() ||
-			t.CreatedAt.After(c.Started) || state.Terminal(t.Status.State) && t.Status.Timestamp.Before(c.Taken) {
-			continue
-		}
-		if volumeset.Mounts(v, t, s) {
-			return c.Name() + ": " + s.FailoverText()
+		if s.FailoverText() != "" && wasLostIn(s.Last, t) && volumeset.Mounts(v, t, s) {
+			return s.Last.Name() + ": " + s.FailoverText()
 		}
 	}
 	return ""
+}
+
+// wasLostIn reports whether a task ran on the former holder between the copy of a failover and the failover itself.
+func wasLostIn(failover *state.HolderChange, t *state.Task) bool {
+	if failover.From != t.NodeID || t.RunningAt.IsZero() {
+		return false
+	}
+	endedBeforeCopy := state.Terminal(t.Status.State) && t.Status.Timestamp.Before(failover.Taken)
+	return !endedBeforeCopy && !t.CreatedAt.After(failover.Started)
 }

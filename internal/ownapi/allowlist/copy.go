@@ -52,7 +52,8 @@ func (texts *filter) copy(f *fields, to, from reflect.Value) bool {
 
 // isScalar reports whether a value is a number, a boolean, or a text in JSON, such as a time or an address.
 func isScalar(v reflect.Value) bool {
-	return v.CanInt() || v.CanUint() || v.CanFloat() || v.Kind() == reflect.Bool || v.Type().Implements(textMarshaler)
+	isNumber := v.CanInt() || v.CanUint() || v.CanFloat()
+	return isNumber || v.Kind() == reflect.Bool || v.Type().Implements(textMarshaler)
 }
 
 func (texts *filter) copySlice(f *fields, to, from reflect.Value) {

@@ -1,6 +1,6 @@
-// Package backups keeps backups of the swarm in an outside store, while state.Cluster.Backups asks for that. The leader
-// makes one after each change that a recovery would miss, and otherwise once a day. Tasks, job runs and the ages of
-// copies are not such changes.
+// Package backups keeps backups of the swarm in an off-site store, while state.Cluster.Backups asks for that. The
+// leader makes one after each change that a recovery would miss, and otherwise once a day. Tasks, job runs and the ages
+// of copies are not such changes.
 package backups
 
 import (
@@ -70,8 +70,12 @@ func (k *Keeper) step(ctx context.Context, now time.Time) {
 		k.saved = sum
 	} else if ctx.Err() != nil {
 		return
-	} else if status, k.next = (state.BackupStatus{Last: b.Last, Err: err.Error()}), now.Add(retryEvery); b.Err == "" {
-		k.Logger.Warn("write an off-site backup", "err", err)
+	} else {
+		status = state.BackupStatus{Last: b.Last, Err: err.Error()}
+		k.next = now.Add(retryEvery)
+		if b.Err == "" {
+			k.Logger.Warn("write an off-site backup", "err", err)
+		}
 	}
 	c := k.Cluster.Store().View().Cluster().Clone()
 	if c.Backups == nil || !bytes.Equal(c.Backups.Key, b.Key) || c.Backups.BackupStatus == status {
@@ -105,7 +109,9 @@ func fingerprint(v state.View) (sum [sha256.Size]byte) {
 	hash := sha256.New()
 	add := func(values ...any) { _ = json.NewEncoder(hash).Encode(values) } // all of them are stored as JSON
 	c := v.Cluster().Clone()
-	c.Header, c.Backups.BackupStatus, c.Records = state.Header{}, state.BackupStatus{}, nil
+	c.Header = state.Header{}
+	c.Backups.BackupStatus = state.BackupStatus{}
+	c.Records = nil
 	add(c)
 	for _, n := range v.Nodes() {
 		add(n.ID, n.Spec, n.Role, n.Description.Hostname, n.ControlAddr, n.Volumes)

@@ -70,7 +70,7 @@ func TestWhenBackupsAreMade(t *testing.T) {
 		k.step(t.Context(), now)
 		status := l.store.View().Cluster().Backups.BackupStatus
 		if (written > before) != step.backup || (now.Sub(status.Last) < time.Second) != step.backup ||
-			step.err == nil && status.Err != "" || step.err != nil && status.Err != step.err.Error() {
+			(step.err == nil && status.Err != "") || (step.err != nil && status.Err != step.err.Error()) {
 			t.Errorf("%s: %d backups, and %+v", step.name, written-before, status)
 		}
 	}

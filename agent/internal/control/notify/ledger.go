@@ -126,8 +126,14 @@ func (l *ledger) due() (n news, ok bool) {
 	}
 	for _, s := range l.present {
 		was, told := l.told[s.key]
-		worse := told && was.Severity != health.Error && s.Severity == health.Error
-		if !told && ripe(s.since) || worse && ripe(s.errorSince) {
+		var isDue bool
+		switch {
+		case !told:
+			isDue = ripe(s.since)
+		case was.Severity != health.Error && s.Severity == health.Error:
+			isDue = ripe(s.errorSince)
+		}
+		if isDue {
 			n.begun = append(n.begun, s)
 		}
 	}

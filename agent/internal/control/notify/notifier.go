@@ -265,7 +265,10 @@ func (l *loop) save(ctx context.Context, o *outbox) {
 func (l *loop) store(ctx context.Context, o *outbox) error {
 	old, reported := l.Cluster.Store().View().Cluster(), o.ledger.reported()
 	i := slices.IndexFunc(old.Webhooks, func(w state.Webhook) bool { return keyOf(w, false) == o.outboxKey })
-	if i < 0 || old.Webhooks[i].Failure == o.failure && slices.Equal(old.Webhooks[i].Reported, reported) {
+	if i < 0 {
+		return nil
+	}
+	if stored := old.Webhooks[i]; stored.Failure == o.failure && slices.Equal(stored.Reported, reported) {
 		return nil
 	}
 	next := old.Clone()

@@ -122,7 +122,7 @@ func TestPingFallsBackToGet(t *testing.T) {
 			methods += " " + <-seen
 		}
 		if methods != c.methods || (err == nil) != (c.wrong == "") ||
-			err != nil && !strings.Contains(err.Error(), c.wrong) {
+			(err != nil && !strings.Contains(err.Error(), c.wrong)) {
 			t.Errorf("%s: %s, %v; want %s, %q", name, methods, err, c.methods, c.wrong)
 		}
 	}

@@ -106,7 +106,9 @@ func getInstead(client *http.Client, post *http.Request, first *http.Response) (
 		return first, nil
 	}
 	get := post.Clone(post.Context())
-	get.Method, get.Body, get.GetBody, get.ContentLength = http.MethodGet, nil, nil, 0
+	get.Method = http.MethodGet
+	get.Body, get.GetBody = nil, nil
+	get.ContentLength = 0
 	get.Header.Del("Content-Type")
 	second, err := client.Do(get)
 	if err == nil && second.StatusCode == http.StatusMethodNotAllowed { // so it was right to use POST

@@ -120,7 +120,7 @@ func (c *Checker) owns(labels map[string]string) bool {
 
 // uses takes a spec apart.
 func (c *Checker) uses(s *swarm.ServiceSpec) []use {
-	all := slices.Concat(fieldUses(s), labelUses(s), c.networkUses(s), c.portUses(s), c.siteUses(s), c.outsideUses(s))
+	all := slices.Concat(fieldUses(s), labelUses(s), c.networkUses(s), c.portUses(s), c.siteUses(s), c.offSiteUses(s))
 	if container := s.TaskTemplate.ContainerSpec; container != nil {
 		all = slices.Concat(all, kernelUses(container), c.mountUses(s), c.contentUses(s))
 	}
@@ -199,8 +199,8 @@ func (c *Checker) MountsNodePath() bool {
 
 // Warnings tells an admin what a new or changed service gives the swarm's deployers. v has the service's earlier spec.
 func Warnings(v state.View, s *swarm.ServiceSpec) (warnings []string) {
-	people := deployers(v)
-	if len(people) == 0 {
+	users := deployers(v)
+	if len(users) == 0 {
 		return nil
 	}
 	specs := []*swarm.ServiceSpec{}
@@ -209,7 +209,7 @@ func Warnings(v state.View, s *swarm.ServiceSpec) (warnings []string) {
 			specs = append(specs, &have.Spec)
 		}
 	}
-	for _, p := range people {
+	for _, p := range users {
 		before := newChecker(v, p.Scope, nil, specs).Exits()
 		after := newChecker(v, p.Scope, nil, append(slices.Clip(specs), s))
 		for _, exit := range append(after.Exits(), after.reachedByAuthURL(s)...) {
@@ -223,13 +223,13 @@ func Warnings(v state.View, s *swarm.ServiceSpec) (warnings []string) {
 }
 
 // deployers returns the users who have a scope.
-func deployers(v state.View) (people []state.Person) {
+func deployers(v state.View) (users []state.Person) {
 	for _, p := range valueOf(v.Access()).People {
 		if p.Scope != nil {
-			people = append(people, p)
+			users = append(users, p)
 		}
 	}
-	return people
+	return users
 }
 
 func stackOf(s *swarm.ServiceSpec) string { return s.Labels[state.LabelStack] }

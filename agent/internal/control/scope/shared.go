@@ -82,8 +82,8 @@ func (c *Checker) contentUse(s *swarm.ServiceSpec, ref contentRef, key string) u
 	return u
 }
 
-// outsideUses returns a service's own off-site store. Its secret may name any address, or a directory of the nodes.
-func (c *Checker) outsideUses(s *swarm.ServiceSpec) []use {
+// offSiteUses returns a service's own off-site store. Its secret may name any address, or a directory of the nodes.
+func (c *Checker) offSiteUses(s *swarm.ServiceSpec) []use {
 	name := s.Labels[state.LabelVolumeOutside]
 	if name == "" {
 		return nil

@@ -66,7 +66,8 @@ func projectUse(m mount.Mount) []any { return []any{state.ProjectPath(m), state.
 func isPlain(m mount.Mount) bool {
 	driver := valueOf(valueOf(m.VolumeOptions).DriverConfig)
 	isLocal := driver.Name == "" || driver.Name == "local"
-	return m.Type == mount.TypeVolume && isLocal && len(driver.Options) == 0 && !isTemplate(m.Source)
+	onOwnDisk := isLocal && len(driver.Options) == 0
+	return m.Type == mount.TypeVolume && onOwnDisk && !isTemplate(m.Source)
 }
 
 func (c *Checker) volumeUse(m mount.Mount, s *swarm.ServiceSpec) use {

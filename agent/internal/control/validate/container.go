@@ -224,7 +224,8 @@ func validateTmpfs(o *mount.TmpfsOptions) error {
 // checkTmpfs rejects tmpfs options while nodes run 0.1, because their engines may silently ignore them. A service that
 // already has such options keeps them.
 func checkTmpfs(v state.View, s, old *state.Service) error {
-	if v.Level() >= 2 || !hasTmpfsOptions(&s.Spec) || old != nil && hasTmpfsOptions(&old.Spec) {
+	hadOptions := old != nil && hasTmpfsOptions(&old.Spec)
+	if v.Level() >= 2 || !hasTmpfsOptions(&s.Spec) || hadOptions {
 		return nil
 	}
 	return apierr.Unavailable("service %s: options of a tmpfs, such as exec and uid, work when all nodes run "+
@@ -240,8 +241,7 @@ func hasTmpfsOptions(s *swarm.ServiceSpec) bool {
 // checkVolumeName rejects a name that every node would reject. Other drivers have their own rules, and templates are
 // expanded later.
 func checkVolumeName(m mount.Mount) error {
-	if o := m.VolumeOptions; m.Source == "" || strings.Contains(m.Source, "{{") ||
-		o != nil && o.DriverConfig != nil && o.DriverConfig.Name != "" && o.DriverConfig.Name != "local" {
+	if m.Source == "" || strings.Contains(m.Source, "{{") || hasOtherDriver(m) {
 		return nil
 	}
 	if !volumeName.MatchString(m.Source) {
@@ -249,6 +249,15 @@ func checkVolumeName(m mount.Mount) error {
 			"letter or digit first. For a directory on the node use type=bind and an absolute path", m.Source)
 	}
 	return nil
+}
+
+// hasOtherDriver reports whether a mount names a volume driver other than local.
+func hasOtherDriver(m mount.Mount) bool {
+	if m.VolumeOptions == nil || m.VolumeOptions.DriverConfig == nil {
+		return false
+	}
+	name := m.VolumeOptions.DriverConfig.Name
+	return name != "" && name != "local"
 }
 
 // relative reports whether a path is relative. A path that starts with a template may be absolute.

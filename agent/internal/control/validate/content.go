@@ -156,12 +156,15 @@ type fileTarget struct {
 }
 
 func (f fileTargets) add(kind, name, path string, at *swarm.SecretReferenceFileTarget, err error) error {
-	who, archive := kind+" "+name, kind == "secret" && at.Mode == state.ArchiveMode
+	who := kind + " " + name
+	archive := kind == "secret" && at.Mode == state.ArchiveMode
 	if err != nil {
 		return apierr.Invalid("%s: %w", who, err)
 	}
 	for _, id := range []string{at.UID, at.GID} {
-		if _, err := strconv.ParseUint(id, 10, 32); id != "" && err != nil || id == strconv.Itoa(math.MaxUint32) {
+		_, err := strconv.ParseUint(id, 10, 32)
+		malformed := id != "" && err != nil
+		if malformed || id == strconv.Itoa(math.MaxUint32) {
 			return apierr.Invalid("%s: invalid uid or gid %q: it must be a number", who, id)
 		}
 	}
@@ -202,7 +205,7 @@ func checkReferences(v state.View, c *swarm.ContainerSpec) error {
 // matchesName reports whether a reference may use this name. Services still refer to an old version by the name that it
 // had.
 func matchesName(o state.Content, name string) bool {
-	return o.Annotations().Name == name || name != "" && o.Line().Name == name
+	return o.Annotations().Name == name || (name != "" && o.Line().Name == name)
 }
 
 func missing(kind string, names []string) error {

@@ -45,8 +45,8 @@ func TestReferences(t *testing.T) {
 		{"file in a file", []*swarm.SecretReference{secretRef("s1", "a/b"), secretRef("s2", "a")}, nil,
 			"one path is inside the other, which is a file"},
 		{"upwards", []*swarm.SecretReference{secretRef("s1", "../../../etc/shadow")}, nil, "leads out of the"},
-		{"upwards to a folder", nil, []*swarm.ConfigReference{configRef("c1", "/a/b/..")}, "names no file"},
-		{"folder", []*swarm.SecretReference{secretRef("s1", "a/")}, nil, "names no file"},
+		{"upwards to a directory", nil, []*swarm.ConfigReference{configRef("c1", "/a/b/..")}, "names no file"},
+		{"directory", []*swarm.SecretReference{secretRef("s1", "a/")}, nil, "names no file"},
 		{"root", nil, []*swarm.ConfigReference{configRef("c1", "/")}, "names no file"},
 		{"NUL", []*swarm.SecretReference{secretRef("s1", "a\x00b")}, nil, "control characters"},
 		{"long name", []*swarm.SecretReference{secretRef("s1", strings.Repeat("a", 256))}, nil, "at most 255 bytes"},
@@ -63,7 +63,7 @@ func TestReferences(t *testing.T) {
 			if err == nil {
 				err = checkReferences(store.View(), c)
 			}
-			if tt.err == "" && err != nil || tt.err != "" && (err == nil || !strings.Contains(err.Error(), tt.err)) {
+			if (err == nil) != (tt.err == "") || (err != nil && !strings.Contains(err.Error(), tt.err)) {
 				t.Errorf("%v, want %q", err, tt.err)
 			}
 		})

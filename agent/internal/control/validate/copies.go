@@ -82,7 +82,7 @@ func validateBackupLabels(labels map[string]string) error {
 	withStore := maps.Clone(labels)
 	withStore[state.LabelVolumeOutside] = state.SwarmStore
 	if _, fixed := labels[state.LabelVolumeEvery]; !fixed {
-		withStore[state.LabelVolumeEvery] = "1s" // it follows the interval outside
+		withStore[state.LabelVolumeEvery] = "1s" // it follows the off-site interval
 	}
 	if _, err := state.ParseCopyPolicy(withStore); err != nil {
 		return apierr.Invalid("invalid %w", err)

@@ -60,7 +60,9 @@ func validateKernel(c *swarm.ContainerSpec) error {
 
 // validateSignal accepts numbers, and names with and without SIG.
 func validateSignal(signal string) error {
-	if n, err := strconv.Atoi(signal); signal == "" || err == nil && n > 0 && n <= 64 {
+	n, err := strconv.Atoi(signal)
+	isNumber := err == nil && n > 0 && n <= 64
+	if signal == "" || isNumber {
 		return nil
 	}
 	name := "SIG" + strings.TrimPrefix(strings.ToUpper(signal), "SIG")

@@ -116,8 +116,9 @@ func validateTaskLabels(s *swarm.ServiceSpec) error {
 	if err := state.CheckTaskLabels(all); err != nil {
 		return apierr.Invalid("invalid label %w", err)
 	}
-	if r := s.TaskTemplate.Resources; all[state.LabelSwap] != "" &&
-		(r == nil || r.Limits == nil || r.Limits.MemoryBytes == 0) {
+	r := s.TaskTemplate.Resources
+	limitsMemory := r != nil && r.Limits != nil && r.Limits.MemoryBytes != 0
+	if all[state.LabelSwap] != "" && !limitsMemory {
 		return apierr.Invalid("a swap limit (SwapBytes, label %s) needs a memory limit: set one, or remove the label",
 			state.LabelSwap)
 	}
@@ -165,7 +166,9 @@ func checkTaskLabels(v state.View, s *state.Service) error {
 
 // ContainerRuntime refuses state.LabelRuntime on a container that is no task, where nothing would honour it.
 func ContainerRuntime(r *container.CreateRequest) error {
-	if r.Config == nil || r.Labels[state.LabelRuntime] == "" || r.HostConfig != nil && r.HostConfig.Runtime == "runsc" {
+	hasLabel := r.Config != nil && r.Labels[state.LabelRuntime] != ""
+	runsInGVisor := r.HostConfig != nil && r.HostConfig.Runtime == "runsc"
+	if !hasLabel || runsInGVisor {
 		return nil
 	}
 	return apierr.Invalid("label %s is for services: a container gets gVisor with --runtime runsc", state.LabelRuntime)

@@ -37,7 +37,7 @@ func TestLabelsAreDocumented(t *testing.T) {
 	for _, label := range labels {
 		_, found := rows[label]
 		for name := range rows {
-			found = found || strings.HasSuffix(label, ".") && strings.HasPrefix(name, label)
+			found = found || (strings.HasSuffix(label, ".") && strings.HasPrefix(name, label))
 		}
 		if !found {
 			t.Errorf("the table has no row for %s; if it is not a label, add it to notLabels", label)
@@ -49,7 +49,7 @@ func TestLabelsAreDocumented(t *testing.T) {
 		}
 		ofService, ofTask := strings.HasPrefix(row.object, "service"), row.object == "service or container"
 		// Managers accept any label without the prefix.
-		if strings.HasPrefix(name, state.LabelPrefix) && ofService != knownOnServices(name) ||
+		if (strings.HasPrefix(name, state.LabelPrefix) && ofService != knownOnServices(name)) ||
 			ofTask != slices.Contains(state.TaskLabels, name) {
 			t.Errorf("the table has the wrong object for %s: %q", name, row.object)
 		}

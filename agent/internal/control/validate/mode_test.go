@@ -40,7 +40,7 @@ func TestTaskLimit(t *testing.T) {
 		"a job, all at once": {s: job(50_001, 50_001), want: "Maximum concurrent jobs must be at most 50000"},
 	} {
 		err := checkTaskCount(tt.s, tt.old)
-		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+		if (err == nil) != (tt.want == "") || (err != nil && !strings.Contains(err.Error(), tt.want)) {
 			t.Errorf("%s: got %v, want %q", name, err, tt.want)
 		}
 	}

@@ -78,7 +78,7 @@ func unsupportedNetwork(req network.CreateRequest) error {
 	case req.Driver != Overlay && req.Driver != "":
 		return apierr.NotSupported("a swarm network with driver %q is not supported in swarm mode: use overlay",
 			req.Driver)
-	case req.ConfigOnly || req.ConfigFrom != nil && req.ConfigFrom.Network != "":
+	case req.ConfigOnly, req.ConfigFrom != nil && req.ConfigFrom.Network != "":
 		return apierr.NotSupported("a swarm network by configuration (--config-only, --config-from) is not supported " +
 			"yet")
 	case req.EnableIPv4 != nil && !*req.EnableIPv4:

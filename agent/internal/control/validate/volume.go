@@ -61,11 +61,18 @@ func Volume(s *state.VolumeSpec) error {
 	default:
 		return apierr.Invalid("invalid sharing %q: use none, readonly, onewriter or all", m.Sharing)
 	}
-	if r := s.CapacityRange; r != nil &&
-		(r.RequiredBytes < 0 || r.LimitBytes < 0 || r.LimitBytes > 0 && r.LimitBytes < r.RequiredBytes) {
+	if r := s.CapacityRange; r != nil && !isValidCapacity(r) {
 		return apierr.Invalid("invalid capacity: at least %d bytes and at most %d", r.RequiredBytes, r.LimitBytes)
 	}
 	return Availability(&s.Availability)
+}
+
+// isValidCapacity reports whether a volume can have a size in the range. A limit of 0 is none.
+func isValidCapacity(r *volume.CapacityRange) bool {
+	if r.RequiredBytes < 0 || r.LimitBytes < 0 {
+		return false
+	}
+	return r.LimitBytes == 0 || r.LimitBytes >= r.RequiredBytes
 }
 
 // Availability checks a volume's availability, and fills in the default.

@@ -47,7 +47,7 @@ func TestVolumePlacement(t *testing.T) {
 			spec.Labels = map[string]string{state.LabelVolumePlacement: tt.rule}
 			spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Image: tt.image, Mounts: []mount.Mount{tt.mount}}
 			err := validateOwnLabels(spec)
-			if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+			if (err == nil) != (tt.want == "") || (err != nil && !strings.Contains(err.Error(), tt.want)) {
 				t.Errorf("got %v, want %q", err, tt.want)
 			}
 		})
