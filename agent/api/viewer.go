@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 const (
@@ -46,6 +47,7 @@ func (p *usersServer) serveViewer(
 		}
 	}
 	r.Header.Del("Accept-Encoding")
+	r.Header.Set("User-Agent", r.UserAgent()+" "+reason.UserAgentToken) // the rule needs the marks of messages
 	if strings.HasSuffix(route, "/logs") {
 		r.URL.RawQuery += "&" + control.BareLogs + "=1"
 	}

@@ -8,7 +8,8 @@
 //
 // Docker's types have room only for the text. The rest is stored and sent in a Table beside it, and Table.Of puts the
 // two together again. A table finds its entry by the digest of the text. So whoever overwrites a text and forgets the
-// table, as an older manager does, cannot leave a wrong reason behind. The API shows an object's table as the Label.
+// table, as an older manager does, cannot leave a wrong reason behind. The API shows an object's table as the Label,
+// and a service's only to the clients that send UserAgentToken.
 //
 // A text without an entry comes from a node of 0.4 or earlier, or from a swarm below state.ReasonLevel. FromText
 // derives its reason, and no other function reads the words of a message. A sentence that it matches must stay as it

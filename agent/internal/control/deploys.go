@@ -56,6 +56,7 @@ func (b *Backend) submit(stack, user string, req ownapi.DeployRequest) (p ownapi
 		return p, err
 	}
 	req.Origin = state.Clip(req.Origin, 64)
+	dropEntryReasons(req.Services)
 	err = b.transaction(func(_ Cluster, v state.View) (ops []state.Op, _ error) {
 		if v.Level() < state.RunLevel {
 			return nil, errNoRuns

@@ -178,6 +178,7 @@ func (r request) createDeploy() (any, error) {
 	if err := checkEntry(r.object, spec.Services); err != nil {
 		return nil, err
 	}
+	dropEntryReasons(spec.Services)
 	var made ownapi.DeployEnd
 	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		if v.Level() < state.DeployLevel {

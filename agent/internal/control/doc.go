@@ -6,7 +6,7 @@
 // command shows.
 //
 //	services          services.go, service_update.go, service_status.go; service_ports.go and service_placement.go
-//	                  check a spec against the swarm
+//	                  check a spec against the swarm; service_reasons.go: who gets the label with reason codes
 //	tasks             tasks.go, task_view.go; one_off.go: meshswarm run; runs.go: scheduled jobs; logs.go, log_*.go
 //	stacks            deploys.go: the history and the queue; deployer.go carries deploys out, on stack_view.go;
 //	                  deploys_hand.go: changes beside them; deploys_commands.go: those of older commands; dry_run.go

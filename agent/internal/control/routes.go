@@ -8,7 +8,6 @@ import (
 
 	"github.com/docker/docker/api/server/httputils"
 	"github.com/docker/docker/api/server/router"
-	swarmrouter "github.com/docker/docker/api/server/router/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -27,7 +26,7 @@ type request struct {
 // Routes returns the routes that b answers: Docker's swarm routes, and the own ones that change or explain the swarm.
 func (b *Backend) Routes() []router.Route {
 	var all []router.Route
-	for _, r := range swarmrouter.NewRouter(b).Routes() {
+	for _, r := range b.dockerRoutes() {
 		if strings.HasSuffix(r.Path(), "/logs") {
 			r = router.NewRoute(r.Method(), r.Path(), withUntil(r.Handler()))
 		}

@@ -164,8 +164,7 @@ func checkStarted(s *state.Service) error {
 func shownService(s *state.Service) swarm.Service {
 	out := toService(s)
 	var message reason.Message
-	// Tools that compare specs see the label as a change, so it ends with the update.
-	if u := s.UpdateStatus; u != nil && u.CompletedAt == nil {
+	if u := s.UpdateStatus; u != nil && u.CompletedAt == nil { // the label ends with the update
 		message = s.UpdateMessage()
 	}
 	out.Spec.Labels = reason.Labeled(shownLabels(s), message)

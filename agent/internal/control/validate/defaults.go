@@ -25,8 +25,9 @@ func normalize(in swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 	if s.Name == "" {
 		s.Name = namesgenerator.GetRandomName(0)
 	}
-	s.Labels = reason.Labeled(Labels(s.Labels))             // without the one of the API's answers
-	if _, shown := s.Labels[state.LabelStackState]; shown { // clients send back what they have read
+	// Clients send back what they have read, so drop the labels that only the API's answers have.
+	s.Labels = reason.Labeled(Labels(s.Labels))
+	if _, shown := s.Labels[state.LabelStackState]; shown {
 		s.Labels = maps.Clone(s.Labels)
 		delete(s.Labels, state.LabelStackState)
 	}
