@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"testing"
 )
 
@@ -52,4 +53,34 @@ func TestTable(t *testing.T) {
 			t.Errorf("marks=%s: got %q", marks, got)
 		}
 	}
+}
+
+// FuzzTable: any entry from a worker gives a message with its text, whose own entry is small and means the same.
+func FuzzTable(f *testing.F) {
+	f.Add("task t1: output", "code=task-failed,id=t1,port=80,cause=6,marks=9o6x")
+	f.Add("text", "note=file-locks,cause=99,port=70000,later=1,marks=2u2u")
+	f.Add("text", "code=%zz,marks=2o9999999999o")
+	f.Add("update paused due to failure of pre_start task t1", "id="+strings.Repeat("/", maxValue+1))
+	f.Fuzz(func(t *testing.T, text, entry string) {
+		m := Table(digest(text) + "," + entry).Of(text)
+		var joined string
+		for part := range m.Parts() {
+			joined += part
+		}
+		if m.String() != text || joined != text {
+			t.Fatalf("got %q in the parts %q, want %q", m, joined, text)
+		}
+		if cause := m.Cause().String(); !strings.HasSuffix(text, cause) {
+			t.Errorf("the cause %q does not end the text", cause)
+		}
+		m.WithNote("").Cause() // must not panic, even if the text lacks its note
+
+		stored := TableOf(m)
+		if len(stored) > 2048 {
+			t.Errorf("the table has %d bytes", len(stored))
+		}
+		if again := stored.Of(text); bracketed(again) != bracketed(m) {
+			t.Errorf("stored as %q, want %q", bracketed(again), bracketed(m))
+		}
+	})
 }
