@@ -156,9 +156,16 @@ func NoLeader(c Cluster) error {
 	return apierr.Unavailable(textNoLeader)
 }
 
-// updateOp returns the op that updates an object, which was read from a view and then changed.
-func updateOp(o state.Object, specChange bool) state.Op {
-	return state.Op{Action: state.Update, Object: o, Expected: o.Head().Modified, SpecChange: specChange}
+// updateOp stores a changed copy of an object, unless the object has changed meanwhile.
+func updateOp(o state.Object) state.Op {
+	return state.Op{Action: state.Update, Object: o, Expected: o.Head().Modified}
+}
+
+// specUpdateOp is updateOp for a change of the object's spec.
+func specUpdateOp(o state.Object) state.Op {
+	op := updateOp(o)
+	op.SpecChange = true
+	return op
 }
 
 func deleteOp(o state.Object) state.Op {

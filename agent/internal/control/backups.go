@@ -123,7 +123,7 @@ func (r request) changeBackups(change func(*state.Cluster) error) error {
 		if err := change(c); err != nil {
 			return nil, err
 		}
-		return []state.Op{updateOp(c, false)}, nil
+		return []state.Op{updateOp(c)}, nil
 	})
 }
 

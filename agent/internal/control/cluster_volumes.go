@@ -124,7 +124,7 @@ func (b *Backend) UpdateClusterVolume(term string, version uint64, spec *volume.
 		}
 		c := old.Clone()
 		c.Spec.Availability = spec.Availability
-		return []state.Op{updateOp(c, true)}, nil
+		return []state.Op{specUpdateOp(c)}, nil
 	})
 }
 
@@ -142,7 +142,7 @@ func (b *Backend) RemoveClusterVolume(id string, force bool) error {
 		}
 		c := old.Clone()
 		c.PendingDelete, c.Forced = true, old.Forced || force
-		return []state.Op{updateOp(c, true)}, nil
+		return []state.Op{specUpdateOp(c)}, nil
 	})
 }
 

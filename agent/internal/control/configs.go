@@ -88,7 +88,7 @@ func (b *Backend) UpdateConfig(id string, version uint64, spec swarm.ConfigSpec)
 		}
 		c := old.Clone()
 		c.Spec.Labels = validate.Labels(spec.Labels)
-		return []state.Op{updateOp(c, true)}, nil
+		return []state.Op{specUpdateOp(c)}, nil
 	})
 }
 

@@ -157,7 +157,7 @@ func (r request) rotateContent(k state.Kind) (any, error) {
 			users = append(users, state.ExchangeVolumeSecret(v, old.Key(), answer.ID)...)
 		}
 		next.Line().Rotation = &state.Rotation{From: old.Key(), Services: slices.Clone(answer.Services)}
-		return append([]state.Op{updateOp(retired, true), {Action: state.Create, Object: next}}, users...), nil
+		return append([]state.Op{specUpdateOp(retired), {Action: state.Create, Object: next}}, users...), nil
 	})
 	if errors.Is(err, state.ErrTooLarge) {
 		err = apierr.Invalid("%s %s and its next version are too large to be changed in one step: create another %s "+

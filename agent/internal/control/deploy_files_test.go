@@ -109,5 +109,5 @@ func (w *world) reportFiles(v state.View) {
 	}
 	n = n.Clone()
 	n.Volumes = []state.Volume{volume}
-	_ = w.propose(updateOp(n, false))
+	_ = w.propose(updateOp(n))
 }

@@ -179,7 +179,7 @@ func (w *world) runNodes(ctx context.Context) {
 			if status.State == swarm.TaskStateRunning && t.RunningAt.IsZero() {
 				next.RunningAt = next.AppliedAt
 			}
-			ops = append(ops, updateOp(next, false))
+			ops = append(ops, updateOp(next))
 		}
 		w.reportFiles(v)
 		if len(ops) > 0 && w.propose(ops...) == nil { // after a conflict, the next tick tries again

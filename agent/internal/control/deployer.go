@@ -173,7 +173,7 @@ func (d *deployer) commit(ctx context.Context, c Cluster, ops []state.Op, entrie
 	v := c.Store().View()
 	var decided []*state.Deploy
 	for _, entry := range entries {
-		ops = append(ops, updateOp(entry, false))
+		ops = append(ops, updateOp(entry))
 		for _, old := range v.Deploys(entry.Stack) {
 			if old.Number == entry.Number && old.Outcome != entry.Outcome {
 				decided = append(decided, entry)

@@ -185,7 +185,7 @@ func (b *Backend) appendDeploy(v state.View, history []*state.Deploy, d *state.D
 			if last.Outcome == state.DeployInProgress {
 				last.Outcome = state.DeploySuperseded
 			}
-			history[len(history)-1], ops = last, append(ops, updateOp(last, false))
+			history[len(history)-1], ops = last, append(ops, updateOp(last))
 		}
 	}
 	if len(history) >= state.MaxDeploys {

@@ -166,7 +166,7 @@ func keepFailure(v state.View, s *state.Service, now time.Time) []state.Op {
 	if last.Outcome != state.DeployFailed {
 		return nil
 	}
-	return []state.Op{updateOp(last.Clone(), false)}
+	return []state.Op{updateOp(last.Clone())}
 }
 
 // createDeploy adds an entry to the history of a stack, and deletes those that are too old.
@@ -225,7 +225,7 @@ func (r request) endDeploy() (any, error) {
 		} else if end.Succeeded {
 			d.Outcome, d.Error = state.DeploySucceeded, ""
 		}
-		return []state.Op{updateOp(d, false)}, nil
+		return []state.Op{updateOp(d)}, nil
 	})
 }
 

@@ -67,7 +67,7 @@ func withIngressSubnet(v state.View, old *state.Network, subnet string) (*state.
 		}
 	}
 	n.IPAM.Configs = slices.Insert(n.IPAM.Configs, 0, config)
-	return n, append(ops, updateOp(n, true)), nil
+	return n, append(ops, specUpdateOp(n)), nil
 }
 
 // freeIngressSubnet returns a subnet that no network has and no node routes. If the swarm has Docker's default pool,
@@ -86,7 +86,7 @@ func freeIngressSubnet(v state.View) (netip.Prefix, []state.Op, error) {
 	if slices.Equal(c.DefaultAddrPool, []netip.Prefix{state.SwarmPool}) && c.SubnetSize >= 20 {
 		c = c.Clone()
 		c.DefaultAddrPool[0] = state.DefaultPool(routes)
-		ops = append(ops, updateOp(c, false))
+		ops = append(ops, updateOp(c))
 	}
 	for _, pools := range [][]netip.Prefix{c.DefaultAddrPool, nil} {
 		if p, ok := state.IngressSubnet(pools, taken); ok {
@@ -167,7 +167,7 @@ func (r request) replaceLeaving(v state.View, n *state.Network, move *ownapi.Ing
 	for id, tasks := range replace {
 		s := v.Service(id).Clone()
 		s.Rebalance = &state.Rebalance{Requested: r.Now(), Tasks: tasks}
-		ops = append(ops, updateOp(s, false))
+		ops = append(ops, updateOp(s))
 		if len(ops) == maxMovesAtOnce {
 			break
 		}

@@ -99,7 +99,7 @@ func (b *Backend) RemoveNetwork(term string) error {
 func removal(old *state.Network) state.Op {
 	n := old.Clone()
 	n.PendingDelete = true
-	return updateOp(n, false)
+	return updateOp(n)
 }
 
 func needsIngress(s *state.Service) bool {

@@ -196,13 +196,13 @@ func (b *Backend) UpdateNode(id string, version uint64, spec swarm.NodeSpec) err
 		n := old.Clone()
 		n.Spec = spec
 		n.Spec.Labels = validate.Labels(spec.Labels)
-		ops := []state.Op{updateOp(n, true)}
+		ops := []state.Op{specUpdateOp(n)}
 		if old.Spec.Role == swarm.NodeRoleManager && spec.Role == swarm.NodeRoleWorker {
 			if err := checkDemotion(c, v, old); err != nil {
 				return nil, err
 			}
 			// Of two concurrent demotions, the second is decided again: together they could leave no manager.
-			ops = append(ops, updateOp(v.Cluster().Clone(), false))
+			ops = append(ops, updateOp(v.Cluster().Clone()))
 		}
 		return ops, nil
 	})
@@ -300,7 +300,7 @@ func (b *Backend) RemoveNode(id string, force bool) error {
 			if v.Level() >= 3 {
 				next.LostVolumes = state.LostWith(v, n.ID, b.Now())
 			}
-			ops = append(ops, updateOp(next, false))
+			ops = append(ops, updateOp(next))
 		}
 		return ops, nil
 	})

@@ -95,7 +95,7 @@ func (r request) removeOneOff() (any, error) {
 		}
 		t := old.Clone()
 		t.DesiredState = swarm.TaskStateRemove
-		return []state.Op{updateOp(t, false)}, nil
+		return []state.Op{updateOp(t)}, nil
 	})
 }
 
@@ -107,7 +107,7 @@ func (r request) changeOneOff(edit func(*state.Task)) error {
 		}
 		t := old.Clone()
 		edit(t)
-		return []state.Op{updateOp(t, false)}, nil
+		return []state.Op{updateOp(t)}, nil
 	})
 }
 

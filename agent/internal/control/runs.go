@@ -44,7 +44,7 @@ func (r request) startRun() (any, error) {
 		s := old.Clone()
 		s.StartRun(time.Time{}, r.Now())
 		run = s.Runs.Current
-		return []state.Op{updateOp(s, false)}, nil
+		return []state.Op{updateOp(s)}, nil
 	})
 	return run, err
 }

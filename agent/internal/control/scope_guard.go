@@ -208,5 +208,5 @@ func recordOwners(v state.View, ops []state.Op, claims []state.Owner) ([]state.O
 	}
 	c := v.Cluster().Clone()
 	c.Owners = scope.WithoutDevices(v, owners, newSpecs(v, ops))
-	return append(ops, updateOp(c, false)), nil
+	return append(ops, updateOp(c)), nil
 }

@@ -96,7 +96,7 @@ func (b *Backend) UpdateSecret(id string, version uint64, spec swarm.SecretSpec)
 		}
 		s := old.Clone()
 		s.Spec.Labels = validate.Labels(spec.Labels)
-		return []state.Op{updateOp(s, true)}, nil
+		return []state.Op{specUpdateOp(s)}, nil
 	})
 }
 

@@ -37,6 +37,6 @@ func (r request) renewLogin() (any, error) {
 		if uses(s.PreviousSpec) {
 			s.PreviousRegistryAuth = auth
 		}
-		return []state.Op{updateOp(s, false)}, nil
+		return []state.Op{updateOp(s)}, nil
 	})
 }

@@ -76,7 +76,7 @@ func (r request) rebalance() (any, error) {
 			s.Rebalance.Tasks = append(s.Rebalance.Tasks, m.TaskID)
 		}
 		// This does not count as a change of the spec, so that it does not put a user's update out of sequence.
-		return []state.Op{updateOp(s, false)}, nil
+		return []state.Op{updateOp(s)}, nil
 	})
 	return ownapi.RebalanceResponse{Moves: moves}, err
 }

@@ -240,7 +240,7 @@ func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op
 			State: swarm.UpdateStateUpdating, StartedAt: &now, Message: "update in progress",
 		}
 	}
-	ops[0] = updateOp(s, true)
+	ops[0] = specUpdateOp(s)
 	return ops
 }
 

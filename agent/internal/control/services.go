@@ -167,7 +167,7 @@ func (b *Backend) RemoveService(id string) error {
 	err := change(b, FindService, id, func(_ state.View, old *state.Service) ([]state.Op, error) {
 		removed = old.Clone()
 		removed.PendingDelete = true
-		return []state.Op{updateOp(removed, false)}, nil
+		return []state.Op{updateOp(removed)}, nil
 	})
 	if err != nil {
 		return err

@@ -35,7 +35,7 @@ func (b *Backend) stop(stack string, force bool) error {
 			return nil, apierr.Conflict("%s of stack %s is in progress", what, stack)
 		}
 		for _, d := range deploy.Interrupt(history, sw) {
-			ops = append(ops, updateOp(d, false))
+			ops = append(ops, updateOp(d))
 		}
 		for _, old := range services {
 			if old.StackState() == state.StackStopped {
@@ -46,12 +46,12 @@ func (b *Backend) stop(stack string, force bool) error {
 			}
 			s := old.Clone()
 			s.Stopped, s.Starting, s.Rebalance = b.Now(), false, nil
-			ops = append(ops, updateOp(s, false))
+			ops = append(ops, updateOp(s))
 			for _, t := range v.TasksByService(s.ID) {
 				if t.OneOff && shouldRun(t) {
 					t = t.Clone()
 					endOneOff(t)
-					ops = append(ops, updateOp(t, false))
+					ops = append(ops, updateOp(t))
 				}
 			}
 		}
@@ -102,7 +102,7 @@ func startOps(services []*state.Service) (ops []state.Op) {
 		if old.StackState() == state.StackStopped {
 			s := old.Clone()
 			s.Starting = true
-			ops = append(ops, updateOp(s, false))
+			ops = append(ops, updateOp(s))
 		}
 	}
 	return ops

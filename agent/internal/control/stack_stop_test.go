@@ -60,7 +60,7 @@ func TestStopIsRefused(t *testing.T) {
 				w := newWorld(t)
 				w.command("deploy: db=pg:1")
 				if c.prepare != nil {
-					w.must(w.propose(updateOp(c.prepare(w.store.View()), false)))
+					w.must(w.propose(updateOp(c.prepare(w.store.View()))))
 				}
 				err := w.backend.stop(c.stack, false)
 				if !c.is(err) || w.store.View().ServiceByName("db").StackState() != "" {

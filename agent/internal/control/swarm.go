@@ -181,7 +181,7 @@ func (b *Backend) Update(version uint64, spec swarm.Spec, flags swarm.UpdateFlag
 		if err := b.lock(c, flags.RotateManagerUnlockKey); err != nil {
 			return nil, err
 		}
-		return []state.Op{updateOp(c, true)}, nil
+		return []state.Op{specUpdateOp(c)}, nil
 	})
 }
 

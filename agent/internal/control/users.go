@@ -137,7 +137,7 @@ func (r request) addUser() (any, error) {
 			return nil, err
 		}
 		grant.Managers, grant.Warnings = managersAt(v, grant.Port), warnings
-		return []state.Op{updateOp(c, false)}, nil
+		return []state.Op{updateOp(c)}, nil
 	})
 	return grant, err
 }
@@ -154,7 +154,7 @@ func (r request) removeUser() (any, error) {
 		if len(c.Access.People) == 0 {
 			c.Access = nil
 		}
-		return []state.Op{updateOp(c, false)}, nil
+		return []state.Op{updateOp(c)}, nil
 	})
 	return nil, err
 }

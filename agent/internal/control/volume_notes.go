@@ -173,7 +173,7 @@ func (r request) changeLostVolumes(name string, change func(l *state.LostVolume)
 				c.LostVolumes = append(c.LostVolumes, l)
 			}
 		}
-		return []state.Op{updateOp(c, false)}, nil
+		return []state.Op{updateOp(c)}, nil
 	})
 	return found, err
 }

@@ -135,7 +135,7 @@ func (r request) cancelMove() (any, error) {
 				"restore the snapshot that was taken before", r.object)
 		}
 		s.Change.Err = cmp.Or(s.Change.Err, "it was cancelled")
-		return []state.Op{updateOp(s, false)}, nil
+		return []state.Op{updateOp(s)}, nil
 	})
 }
 
@@ -150,7 +150,7 @@ func (r request) spareSnapshot() (any, error) {
 			return nil, apierr.NotFound("volume %s has no copies", r.object)
 		}
 		volumeset.Spare(s, id)
-		return []state.Op{updateOp(s, false)}, nil
+		return []state.Op{updateOp(s)}, nil
 	})
 }
 

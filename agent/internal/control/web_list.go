@@ -123,7 +123,7 @@ func (r request) retryCertificate() (any, error) {
 		}
 		c = v.Certificate(c.Host).Clone()
 		c.Failure.RetryAt = r.Now()
-		return []state.Op{updateOp(c, false)}, nil
+		return []state.Op{updateOp(c)}, nil
 	})
 }
 

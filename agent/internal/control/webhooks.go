@@ -48,7 +48,7 @@ func (r request) createWebhook() (any, error) {
 		}
 		c := v.Cluster().Clone()
 		c.Webhooks = append(c.Webhooks, *w)
-		return []state.Op{updateOp(c, false)}, nil
+		return []state.Op{updateOp(c)}, nil
 	})
 	return ownapi.WebhooksOf(*w)[0], err
 }
@@ -57,7 +57,7 @@ func (r request) removeWebhook() (any, error) {
 	return nil, change(r.Backend, findWebhook, r.object, func(v state.View, i int) ([]state.Op, error) {
 		c := v.Cluster().Clone()
 		c.Webhooks = slices.Delete(c.Webhooks, i, i+1)
-		return []state.Op{updateOp(c, false)}, nil
+		return []state.Op{updateOp(c)}, nil
 	})
 }
 
@@ -80,7 +80,7 @@ func (r request) testWebhook() (any, error) {
 		}
 		c := v.Cluster().Clone()
 		c.Webhooks[i].Failure = failure
-		return []state.Op{updateOp(c, false)}, nil
+		return []state.Op{updateOp(c)}, nil
 	})
 	if failure != "" {
 		return nil, apierr.Conflict("webhook %s did not receive the message: %s", r.object, failure)
