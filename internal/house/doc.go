@@ -6,6 +6,9 @@
 // The rules, by file:
 //
 //   - form_test.go: gofmt, comments on packages and exported names, no marks of unfinished work;
+//   - conditions_test.go: the header of an if or a switch only declares values, or assigns results of which it tests
+//     the last; && inside || has parentheses;
+//   - reasons_test.go: no code searches the text of a status;
 //   - size_test.go: the lengths of files, lines and functions;
 //   - imports_test.go: which room may import which, and modules that only some rooms may import;
 //   - layers_test.go: nothing below the agent depends on agent or cmd, and the rooms have no cycle;
