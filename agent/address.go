@@ -14,7 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
-// The advertised address is looked up again every lookupEvery, and every lookupLost while a way is gone.
+// The advertised address is looked up again every lookupEvery, and every lookupLost while the node has lost its
+// address, its session or the path to another node.
 const lookupEvery, lookupLost = 10 * time.Second, 2 * time.Second
 
 // addrWatcher follows the address that a member advertises.
@@ -34,9 +35,10 @@ type addrWatcher struct {
 // connections do not notice that; a manager joins raft again with the new address.
 func (w *addrWatcher) run(ctx context.Context) error {
 	s := w.settings
-	w.lost()
+	w.lost() // records the address that the machine has at the start
 	for last := time.Now(); ctxtime.Sleep(ctx, lookupLost) == nil; {
-		if !w.lost() && w.connected() && len(w.unreached()) == 0 && time.Since(last) < lookupEvery {
+		networkWorks := !w.lost() && w.connected() && len(w.unreached()) == 0
+		if networkWorks && time.Since(last) < lookupEvery {
 			continue
 		}
 		last = time.Now()
@@ -72,8 +74,8 @@ type leaveOrder struct{ *order }
 
 func (*leaveOrder) Error() string { return "the node is to leave its swarm" }
 
-// awaitMember is becomeMember with patience: after a machine boots, its networks may come up and its clock may be set
-// later than the node starts. Whoever started the node is told about the wait.
+// awaitMember retries becomeMember: after a machine boots, its networks may come up and its clock may be set later than
+// the node starts. The caller that started the node is told about the wait.
 func (d *daemon) awaitMember(ctx context.Context, o *order, ready func(config.Info)) (*member, error) {
 	late := time.After(readyTimeout)
 	last := ""

@@ -31,7 +31,8 @@ const (
 // Status implements control.LocalNode.
 func (d *daemon) Status() control.Status {
 	d.mu.Lock()
-	m, st, problem, returning := d.current, d.state, d.problem, d.wasMember && time.Since(d.startedAt) < returnTime
+	m, st, problem := d.current, d.state, d.problem
+	returning := d.wasMember && time.Since(d.startedAt) < returnTime
 	d.mu.Unlock()
 	if m == nil {
 		return control.Status{
@@ -43,7 +44,8 @@ func (d *daemon) Status() control.Status {
 	}
 	out := m.status.get()
 	_, open := m.status.cluster()
-	out.Rejoining = returning && (st == swarm.LocalNodeStatePending || out.Manager && !open)
+	managerStarting := out.Manager && !open
+	out.Rejoining = returning && (st == swarm.LocalNodeStatePending || managerStarting)
 	if out.State == swarm.LocalNodeStateActive {
 		out.State = st // pending until it is ready
 	}

@@ -159,14 +159,15 @@ func IsBuiltin(e Engine) bool { return e.Builtin() }
 
 // openBuiltin opens the built-in engine with the runtime of this start.
 func (d *daemon) openBuiltin(old config.Stored) error {
-	dataDir, next := d.cfg.DataDir, d.cfg.Parent != nil && d.cfg.Parent.Next
+	dataDir := d.cfg.DataDir
+	upgrading := d.cfg.Parent != nil && d.cfg.Parent.Next
 	c, changes, err := old.ChooseRuntime(dataDir, d.cfg.OCIRuntime, config.RuntimeCheck(dataDir))
 	if err != nil {
 		return err
 	}
 	// A node that could run nothing chooses again, but not in an upgrade: the old program may have to take over again,
 	// and would not know this runtime.
-	if next && changes && engine.IsPlain(c.Runtime) {
+	if upgrading && changes && engine.IsPlain(c.Runtime) {
 		c.Runtime, changes = "", false
 	}
 	if changes { // the leader, and the owner, take the node's runtime for that of all its containers
@@ -179,8 +180,9 @@ func (d *daemon) openBuiltin(old config.Stored) error {
 		return fmt.Errorf("keep the choice of the runtime: %w", err)
 	}
 	// A node that is about to join may come into a swarm of 0.2.
-	free := !d.wasMember && !next && (d.cfg.Join == "" || c.Runtime == engine.NativeRuntime)
-	if free || old.Level >= config.ConversionLevel {
+	joinsUnconverted := d.cfg.Join != "" && c.Runtime != engine.NativeRuntime
+	mayNeedOldFormat := d.wasMember || upgrading || joinsUnconverted
+	if !mayNeedOldFormat || old.Level >= config.ConversionLevel {
 		allowConversion(d.cfg)
 	}
 	if d.builtin, err = newBuiltin(dataDir, d.cfg.Version, c.Runtime, d.cfg.Logger); err == nil {

@@ -128,7 +128,7 @@ func TestForcedNewClusterImpossibleAfterCrash(t *testing.T) {
 	}
 	m = restarted(t, m.settings)
 	if err := m.forceNewClusterAtStart(t.Context(), true, refuseLoss); err == nil {
-		t.Error("a person who asks for it is not told")
+		t.Error("a user who asks for it is not told")
 	}
 	err := m.forceNewClusterAtStart(t.Context(), false, refuseLoss)
 	if err != nil || m.member.raftDamage() == nil {

@@ -106,7 +106,8 @@ func (d *daemon) handOver(ctx context.Context, m *membership, r release, next *h
 		if err := m.assignments.SaveNow(); err != nil {
 			log.Warn("keep the assignments on disk", "err", err)
 		}
-		r.Unlock, r.Tasks = m.identity.unlockKey(), m.plane.Tasks.Attached()
+		r.Unlock = m.identity.unlockKey()
+		r.Tasks = m.plane.Tasks.Attached()
 	}
 	for next != nil {
 		if err := d.handTo(ctx, m, r, next); err != nil && ctx.Err() == nil {

@@ -48,7 +48,7 @@ func TestIdentityLock(t *testing.T) {
 	}
 	lock := secrets.Lock{Key: key, Version: 1}
 	late := renewed(b.get(), secrets.RoleManager)
-	if err := os.WriteFile(b.dir+".x", nil, 0o600); err != nil { // a folder that cannot be made
+	if err := os.WriteFile(b.dir+".x", nil, 0o600); err != nil { // a directory that cannot be made
 		t.Fatal(err)
 	}
 	dir := b.dir

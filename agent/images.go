@@ -168,7 +168,7 @@ func (u *imageUpkeep) collectImages(ctx context.Context) error {
 	for ctxtime.Sleep(ctx, collectImagesEvery) == nil {
 		var s unix.Statfs_t
 		if unix.Statfs(u.executor.RootDir(), &s) != nil {
-			_ = unix.Statfs(u.dataDir, &s) // this account cannot see the engine's folder
+			_ = unix.Statfs(u.dataDir, &s) // this account cannot see the engine's directory
 		}
 		round, cancel := context.WithTimeout(ctx, 10*time.Minute)
 		err := u.exchange.Collect(round, float64(s.Bavail) < tightDisk*float64(s.Blocks), time.Now())
@@ -199,15 +199,24 @@ func needsImage(v state.View, keys []string) bool {
 	if stacksNeed(v, keys) {
 		return true
 	}
-	has := func(t *swarm.TaskSpec) bool { return slices.Contains(keys, image.Key(imageOf(t))) }
-	return slices.ContainsFunc(v.Services(), func(s *state.Service) bool {
-		return has(&s.Spec.TaskTemplate) || s.PreviousSpec != nil && has(&s.PreviousSpec.TaskTemplate) ||
-			slices.ContainsFunc(v.Revisions(s.ID), func(r *state.Revision) bool {
-				return has(&r.Spec) && slices.ContainsFunc(v.TasksByService(s.ID), func(t *state.Task) bool {
-					return t.SpecVersion == r.SpecVersion && !state.Terminal(t.Status.State)
-				})
-			})
-	})
+	return slices.ContainsFunc(v.Services(), func(s *state.Service) bool { return serviceNeedsImage(v, s, keys) })
+}
+
+// serviceNeedsImage is needsImage for one service's specs and tasks.
+func serviceNeedsImage(v state.View, s *state.Service, keys []string) bool {
+	hasImage := func(t *swarm.TaskSpec) bool { return slices.Contains(keys, image.Key(imageOf(t))) }
+	if hasImage(&s.Spec.TaskTemplate) {
+		return true
+	}
+	if s.PreviousSpec != nil && hasImage(&s.PreviousSpec.TaskTemplate) {
+		return true
+	}
+	inUse := func(r *state.Revision) bool {
+		return slices.ContainsFunc(v.TasksByService(s.ID), func(t *state.Task) bool {
+			return t.SpecVersion == r.SpecVersion && !state.Terminal(t.Status.State)
+		})
+	}
+	return slices.ContainsFunc(v.Revisions(s.ID), func(r *state.Revision) bool { return hasImage(&r.Spec) && inUse(r) })
 }
 
 // stacksNeed reports whether a hook, or a deploy in the history, has a deployer's image with one of the keys. No

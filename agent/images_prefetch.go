@@ -35,7 +35,9 @@ func (u *imageUpkeep) prefetchImages(ctx context.Context) error {
 			_ = ctxtime.Sleep(ctx, roleLook)
 			continue
 		}
-		v, start, current := c.Store().View(), time.Now(), map[serviceUpdate]context.CancelFunc{}
+		v := c.Store().View()
+		start := time.Now()
+		current := map[serviceUpdate]context.CancelFunc{}
 		for _, s := range v.Services() {
 			if !isUpdating(s) {
 				continue

@@ -156,7 +156,11 @@ func (d *daemon) submit(ctx context.Context, from swarm.LocalNodeState, o *order
 func (d *daemon) enqueue(from swarm.LocalNodeState, o *order) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.current != nil || d.state != from && !(o.purge && d.awaitsAddr) {
+	if d.current != nil {
+		return false
+	}
+	leavesWhileWaiting := o.purge && d.awaitsAddr
+	if d.state != from && !leavesWhileWaiting {
 		return false
 	}
 	d.setStateLocked(swarm.LocalNodeStatePending, "")

@@ -94,7 +94,8 @@ func checkToken(ctx context.Context, s config.Settings, old config.Stored, ident
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
 	id, err := rpc.SwarmOf(ctx, s.Join, token)
-	if id == identity.SwarmID() || err != nil && slices.Contains(old.Managers, s.Join) {
+	ownManagerFails := err != nil && slices.Contains(old.Managers, s.Join)
+	if id == identity.SwarmID() || ownManagerFails {
 		return nil
 	}
 	return fmt.Errorf("this node is in swarm %s, and the token is of another: start it without --join and --token, "+

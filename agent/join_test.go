@@ -54,7 +54,7 @@ func TestTokenOfMember(t *testing.T) {
 	} {
 		s := config.Settings{Config: config.Config{Join: tc.join, Token: tc.token}}
 		err := checkToken(t.Context(), s, config.Stored{Managers: []string{known}}, id)
-		if tc.refused != (err != nil) || err != nil && !strings.Contains(err.Error(), "meshswarm leave --force") {
+		if tc.refused != (err != nil) || (err != nil && !strings.Contains(err.Error(), "meshswarm leave --force")) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -96,7 +96,7 @@ func TestPortsTaken(t *testing.T) {
 }
 
 // TestMemberWaitsForItsNetwork: after a machine's start its addresses may come later than the node. Only a member waits
-// for them: at a first start a person reads what is wrong.
+// for them: at a first start a user reads what is wrong.
 func TestMemberWaitsForItsNetwork(t *testing.T) {
 	for _, listen := range []string{"192.0.2.77:2377", "nosuch0:2377"} {
 		for _, member := range []bool{true, false} {

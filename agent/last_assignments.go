@@ -30,7 +30,8 @@ func (l *lastAssignments) load(s config.Settings, seal *secrets.Sealer, nodeID s
 		s.Logger.Warn("cannot read the last assignments; the leader sends them again", "err", err)
 	}
 	was, now := last.Nodes[nodeID].Mesh.Endpoint.Addr(), s.MeshAt.Addr()
-	if !upgrade && was.IsValid() && was != now && !now.IsUnspecified() {
+	moved := was.IsValid() && was != now && !now.IsUnspecified()
+	if moved && !upgrade {
 		l.held = last
 		l.assignments.Hold(last)
 	} else {

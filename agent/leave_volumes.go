@@ -33,9 +33,12 @@ type volumeSets interface {
 func (l *leaver) guardsVolumes() bool {
 	c := l.cluster()
 	copied, moving := l.sets.Held()
+	if len(copied)+len(moving) > 0 {
+		return true
+	}
+	onlyManager := c != nil && len(c.Members()) == 1
 	failsOver := func(s *state.VolumeSet) bool { return s.Policy.Failover > 0 }
-	return len(copied)+len(moving) > 0 ||
-		c != nil && len(c.Members()) == 1 && slices.ContainsFunc(c.Store().View().VolumeSets(), failsOver)
+	return onlyManager && slices.ContainsFunc(c.Store().View().VolumeSets(), failsOver)
 }
 
 // awaitMoves waits while volumes are moving away from this node, as after a drain. Without a leader they never arrive.

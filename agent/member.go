@@ -57,7 +57,8 @@ func (m *member) newSwarm() *manager.NewSwarm {
 func (m *member) setJoined() error {
 	m.mu.Lock()
 	was, first := m.RaftMember, m.creating != nil
-	m.RaftMember, m.creating = true, nil
+	m.RaftMember = true
+	m.creating = nil
 	m.mu.Unlock()
 	switch {
 	case was:
@@ -73,7 +74,9 @@ func (m *member) removeManagerState() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.RaftMember || m.RaftDamage != "" || m.ForcingNewCluster {
-		m.RaftMember, m.RaftDamage, m.ForcingNewCluster = false, "", false
+		m.RaftMember = false
+		m.RaftDamage = ""
+		m.ForcingNewCluster = false
 		if err := m.Save(m.settings.DataDir); err != nil {
 			return fmt.Errorf("keep the membership: %w", err)
 		}
@@ -114,7 +117,13 @@ func (m *member) setLevel(level int) {
 // setRaftDamage records on disk that the manager's raft files cannot be used, and why. An empty reason means that the
 // files are gone and the node is not a member of raft.
 func (m *member) setRaftDamage(why string) error {
-	return m.update(func() { m.RaftDamage, m.ForcingNewCluster, m.RaftMember = why, false, m.RaftMember && why != "" })
+	return m.update(func() {
+		m.RaftDamage = why
+		m.ForcingNewCluster = false
+		if why == "" {
+			m.RaftMember = false
+		}
+	})
 }
 
 // setForcingNewCluster records on disk whether a new cluster is being made from this manager's state.
@@ -134,6 +143,7 @@ func (m *member) raftDamage() *raft.StorageError {
 	if m.RaftDamage == "" {
 		return nil
 	}
-	dir, err := m.settings.Path(datadir.Raft), errors.New(m.RaftDamage)
+	dir := m.settings.Path(datadir.Raft)
+	err := errors.New(m.RaftDamage)
 	return &raft.StorageError{File: dir, Doing: "use the swarm's state", Damaged: true, Err: err}
 }

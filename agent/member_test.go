@@ -33,6 +33,6 @@ func TestRemoveManagerState(t *testing.T) {
 	}
 	left, err := os.ReadDir(s.DataDir)
 	if err != nil || len(left) != 1 {
-		t.Errorf("in the folder: %v, %v", left, err)
+		t.Errorf("in the directory: %v, %v", left, err)
 	}
 }

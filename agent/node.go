@@ -44,7 +44,8 @@ func (n *Node) Run(ctx context.Context) error {
 		t, err = awaitRelease(ctx, n.cfg)
 		if ctx.Err() != nil {
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -182,7 +183,8 @@ func (d *daemon) serve(ctx context.Context) (err error) {
 	err = g.Wait()
 	if errors.Is(err, errDown) {
 		d.cfg.Logger.Info("node is down", "err", err)
-		d.wentDown, err = true, nil
+		d.wentDown = true
+		err = nil
 		if d.builtin != nil {
 			err = stopContainers(context.WithoutCancel(ctx), d.engine)
 		}
@@ -284,7 +286,7 @@ func (d *daemon) started(ctx context.Context, i config.Info, err error) {
 	} else if d.cfg.OCIRuntime == config.RuntimeBuiltin {
 		i.RuntimeLimits = "They do not run in gVisor: --oci-runtime is for the built-in engine (--runtime builtin)"
 	}
-	if i.NodeID == "" { // it will be when it becomes a member
+	if i.NodeID == "" { // the node will be drained when it becomes a member
 		i.Drained = !d.wasMember && d.cfg.Availability == swarm.NodeAvailabilityDrain
 	}
 	i.StartError = d.builtin.startError()
@@ -310,7 +312,8 @@ func (d *daemon) setState(state swarm.LocalNodeState, problem string) {
 
 // setStateLocked is setState for callers that hold mu.
 func (d *daemon) setStateLocked(state swarm.LocalNodeState, problem string) {
-	d.state, d.problem, d.awaitsAddr = state, problem, false
+	d.state, d.problem = state, problem
+	d.awaitsAddr = false
 	close(d.stateChanged)
 	d.stateChanged = make(chan struct{})
 }

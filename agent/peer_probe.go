@@ -24,7 +24,8 @@ const (
 func (d meshDialer) ProbePeers(ctx context.Context, o ownapi.ProbeOptions) []ownapi.PeerProbe {
 	var out []ownapi.PeerProbe
 	for id, n := range d.plane.Assignments.Get().Nodes {
-		if id == d.self || o.Node != "" && id != o.Node {
+		selected := o.Node == "" || id == o.Node
+		if id == d.self || !selected {
 			continue
 		}
 		probe := ownapi.PeerProbe{ID: id, Hostname: n.Hostname, Down: n.Down}
@@ -56,32 +57,38 @@ func (d meshDialer) ProbePeers(ctx context.Context, o ownapi.ProbeOptions) []own
 		})
 	}
 	_ = g.Wait()
-	d.addWays(out)
+	d.addPaths(out)
 	return out
 }
 
-// measure records the quality of the way to a node.
+// measure records the quality of the path to a node.
 func (d meshDialer) measure(ctx context.Context, probe *ownapi.PeerProbe) {
 	key, err := mesh.ParsePublicKey(d.plane.Assignments.Get().Nodes[probe.ID].Mesh.PublicKey)
 	if err != nil {
 		return // it has just been removed
 	}
 	got := d.plane.Mesh.Measure(ctx, key)
-	probe.Pings, probe.Lost, probe.RTT, probe.MTU = got.Sent, got.Sent-got.Answered, got.RTT, got.MTU
+	probe.Pings = got.Sent
+	probe.Lost = got.Sent - got.Answered
+	probe.RTT = got.RTT
+	probe.MTU = got.MTU
 }
 
-// addWays records the ways that the mesh uses to the nodes.
-func (d meshDialer) addWays(probes []ownapi.PeerProbe) {
-	nodes, own := d.plane.Assignments.Get().Nodes, d.plane.Mesh.NAT().String()
-	ways := d.plane.Paths()
+// addPaths records the paths that the mesh uses to the nodes.
+func (d meshDialer) addPaths(probes []ownapi.PeerProbe) {
+	nodes := d.plane.Assignments.Get().Nodes
+	ownNAT := d.plane.Mesh.NAT().String()
+	paths := d.plane.Paths()
 	for i := range probes {
 		p := &probes[i]
-		way := ways[nodes[p.ID].Mesh.PublicKey]
-		p.RTT, p.NAT, p.OwnNAT, p.Avoided = cmp.Or(p.RTT, way.RTT), way.NAT.String(), own, way.Avoided
-		if way.Relay != "" {
-			p.Relay = cmp.Or(nodes[way.Relay].Hostname, way.Relay)
-		} else if way.Endpoint.IsValid() && p.Err == "" {
-			p.Direct = way.Endpoint.String()
+		path := paths[nodes[p.ID].Mesh.PublicKey]
+		p.RTT = cmp.Or(p.RTT, path.RTT)
+		p.NAT, p.OwnNAT = path.NAT.String(), ownNAT
+		p.Avoided = path.Avoided
+		if path.Relay != "" {
+			p.Relay = cmp.Or(nodes[path.Relay].Hostname, path.Relay)
+		} else if path.Endpoint.IsValid() && p.Err == "" {
+			p.Direct = path.Endpoint.String()
 		}
 	}
 }

@@ -92,7 +92,9 @@ func writeRestored(ctx context.Context, dataDir string, store *state.Store, stor
 	if err != nil {
 		return err
 	}
-	now, c, nodeID := time.Now(), store.View().Cluster(), state.NewID()
+	now := time.Now()
+	c := store.View().Cluster()
+	nodeID := state.NewID()
 	signed, err := dispatch.Sign(ctx, c, cfssl.New(nil, slog.New(slog.DiscardHandler)), csr, nodeID,
 		swarm.NodeRoleManager, now)
 	if err != nil {

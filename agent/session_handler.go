@@ -79,7 +79,7 @@ func labelFilter(in map[string][]string) filters.Args {
 	return f
 }
 
-// matchLabels is Docker's way with "label" and "label!".
+// matchLabels applies the filters "label" and "label!" as Docker does.
 func matchLabels(f filters.Args, labels map[string]string) bool {
 	return f.MatchKVList("label", labels) && (!f.Contains("label!") || !f.MatchKVList("label!", labels))
 }

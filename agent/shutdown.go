@@ -32,8 +32,11 @@ func (d *daemon) downAtShutdown(ctx context.Context) (_ context.Context, release
 	stop := context.AfterFunc(ctx, func() {
 		defer end(context.Cause(ctx))
 		m := d.membership()
-		if d.builtin == nil && (m == nil || !m.leaver.guardsVolumes()) || d.cfg.ShuttingDown == nil ||
-			errors.Is(context.Cause(ctx), dataplane.ErrHandover) {
+		stopsContainers := d.builtin != nil || (m != nil && m.leaver.guardsVolumes())
+		if !stopsContainers || d.cfg.ShuttingDown == nil {
+			return
+		}
+		if errors.Is(context.Cause(ctx), dataplane.ErrHandover) {
 			return
 		}
 		if down, err := d.cfg.ShuttingDown(later); !down {

@@ -59,17 +59,18 @@ func (m nodeMeter) traffic() (map[string]stats.Counts, []stats.PairReport) {
 		}
 	}
 	t := m.plane.Stack.Traffic()
-	tasks, pairs := make(map[string]stats.Counts, len(t.Tasks)), make([]stats.PairReport, 0, len(t.Pairs))
+	tasks := make(map[string]stats.Counts, len(t.Tasks))
 	for id, c := range t.Tasks {
 		tasks[id] = counts(c)
 	}
+	pairs := make([]stats.PairReport, 0, len(t.Pairs))
 	for p, c := range t.Pairs {
 		pairs = append(pairs, stats.PairReport{From: p.From, To: p.To, Counts: counts(c)})
 	}
 	return tasks, pairs
 }
 
-// describe adds the node's disk, engine, sites and ways to a report.
+// describe adds the node's disk, engine, sites and paths to a report.
 func (m nodeMeter) describe(r *stats.Report) {
 	r.DiskFree = uint64(freeBytes(m.dataDir))
 	r.NoBoot = config.NoBoot(m.dataDir)
@@ -85,13 +86,13 @@ func (m nodeMeter) describe(r *stats.Report) {
 	r.TrafficBudget = ownapi.TrafficBudget{
 		Size: uint64(budget.Size), Used: uint64(budget.Used), Refusals: budget.Refusals, Refusing: budget.Refusing,
 	}
-	ways := m.plane.Paths()
+	paths := m.plane.Paths()
 	for id, n := range m.plane.Assignments.Get().Nodes {
 		switch {
 		case id == m.nodeID:
 		case n.Down || !m.plane.Mesh.Reachable(n.Mesh.Addr):
 			r.Unreached = append(r.Unreached, id)
-		case ways[n.Mesh.PublicKey].Relay != "":
+		case paths[n.Mesh.PublicKey].Relay != "":
 			r.Relayed = append(r.Relayed, id)
 		}
 	}

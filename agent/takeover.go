@@ -52,7 +52,8 @@ func awaitRelease(ctx context.Context, c config.Config) (*takeover, error) {
 	switch {
 	case errors.Is(err, io.EOF):
 		c.Logger.Warn("the old agent has ended before its handover: starting without")
-		t.old, t.DrainTimeout = nil, ownapi.DefaultDrainTimeout
+		t.old = nil
+		t.DrainTimeout = ownapi.DefaultDrainTimeout
 		return t, old.Close()
 	case err != nil:
 		return nil, fmt.Errorf("take over from the old agent: %w", err)
@@ -135,7 +136,8 @@ func (d *daemon) health() (h health) {
 	others := false
 	for id, n := range m.assignments.Get().Nodes {
 		if id != st.NodeID && !n.Down && n.Mesh.Addr.IsValid() {
-			others, h.Mesh = true, h.Mesh || m.plane.Mesh.Reachable(n.Mesh.Addr)
+			others = true
+			h.Mesh = h.Mesh || m.plane.Mesh.Reachable(n.Mesh.Addr)
 		}
 	}
 	h.Mesh = h.Mesh || !others

@@ -9,7 +9,7 @@ import (
 
 func TestReadLastMembership(t *testing.T) {
 	if got := ReadLastMembership(t.TempDir()); got != (LastMembership{}) {
-		t.Errorf("an empty folder: %+v", got)
+		t.Errorf("an empty directory: %+v", got)
 	}
 	m := lostManager(t)
 	nodes := map[string]state.AssignedNode{"a": {ControlAddr: "a:2377"}, "b": {ControlAddr: "b:2377"}, "w": {}}

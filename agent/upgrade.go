@@ -67,7 +67,8 @@ func (u *upgrader) Program(ctx context.Context, inspect bool) (p ownapi.Program,
 		return p, err
 	}
 	in := u.programs.Inspect(ctx)
-	p.Path, p.NotReplaceable, p.NotReloadable = u.programs.Installed, in.NotReplaceable, in.NotReloadable
+	p.Path = u.programs.Installed
+	p.NotReplaceable, p.NotReloadable = in.NotReplaceable, in.NotReloadable
 	if err := u.d.checkRestart(ctx); err != nil {
 		p.NotReady = err.Error()
 	}
@@ -114,7 +115,9 @@ func (u *upgrader) Upgrade(ctx context.Context, r ownapi.Upgrade) error {
 	u.mu.Lock()
 	busy := u.busy
 	if !busy {
-		u.busy, u.request, u.failure = true, r, ""
+		u.busy = true
+		u.request = r
+		u.failure = ""
 	}
 	u.mu.Unlock()
 	if busy {
@@ -228,8 +231,7 @@ func (d *daemon) checkRestart(ctx context.Context) error {
 	if err == nil && kept.APIAddr != "" {
 		err = listen.TCP{Certs: kept.APICerts}.Check()
 	}
-	if err == nil && d.builtin != nil && kept.OCIRuntime != "" && kept.OCIRuntime != config.RuntimeBuiltin &&
-		!engine.IsPlain(kept.OCIRuntime) {
+	if err == nil && d.builtin != nil && namesHostKernelRuntime(kept.OCIRuntime) {
 		_, err = engine.FindNative(kept.OCIRuntime)
 	}
 	if err == nil {
@@ -239,4 +241,10 @@ func (d *daemon) checkRestart(ctx context.Context) error {
 		return fmt.Errorf("no new agent could start now: %w", err)
 	}
 	return nil
+}
+
+// namesHostKernelRuntime reports whether an --oci-runtime names a runtime other than gVisor: the native one, crun or
+// runc.
+func namesHostKernelRuntime(flag string) bool {
+	return flag != "" && flag != config.RuntimeBuiltin && !engine.IsPlain(flag)
 }

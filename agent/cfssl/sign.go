@@ -139,12 +139,13 @@ func parseAnswer(status int, body []byte) ([]byte, error) {
 		} `json:"errors"`
 	}
 	err := json.Unmarshal(body, &answer)
+	hasCertificate := err == nil && answer.Success && answer.Result.Certificate != ""
 	switch {
 	case err == nil && len(answer.Errors) > 0:
 		return nil, fmt.Errorf("%w: %s", ErrRefused, answer.Errors[0].Message)
 	case status == http.StatusNotFound:
 		return nil, fmt.Errorf("%w: nothing is at this path: CFSSL signs at /api/v1/cfssl/sign", ErrRefused)
-	case status != http.StatusOK || err != nil || !answer.Success || answer.Result.Certificate == "":
+	case status != http.StatusOK || !hasCertificate:
 		excerpt := strings.Join(strings.Fields(strings.ToValidUTF8(string(body[:min(len(body), maxExcerpt)]), "")), " ")
 		return nil, fmt.Errorf("%w: HTTP %d without a certificate: %s", ErrRefused, status, excerpt)
 	}

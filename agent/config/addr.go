@@ -36,7 +36,8 @@ func (s *Settings) MeshAddrs() error {
 			bind = at
 		}
 	}
-	s.MeshBind, s.MeshAt = netip.AddrPortFrom(bind, s.DataPathPort), netip.AddrPortFrom(at, s.DataPathPort)
+	s.MeshBind = netip.AddrPortFrom(bind, s.DataPathPort)
+	s.MeshAt = netip.AddrPortFrom(at, s.DataPathPort)
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -110,12 +111,19 @@ type Flags struct {
 func (f Flags) or(last Flags) Flags {
 	now, before := reflect.ValueOf(&f).Elem(), reflect.ValueOf(last)
 	for i := range now.NumField() {
-		field := now.Field(i)
-		if kind := field.Kind(); field.IsZero() || (kind == reflect.Map || kind == reflect.Slice) && field.Len() == 0 {
+		if field := now.Field(i); isUnset(field) {
 			field.Set(before.Field(i))
 		}
 	}
 	return f
+}
+
+// isUnset reports whether a field of Flags is zero, or an empty map or slice.
+func isUnset(field reflect.Value) bool {
+	if kind := field.Kind(); kind == reflect.Map || kind == reflect.Slice {
+		return field.Len() == 0
+	}
+	return field.IsZero()
 }
 
 // Config is what a node needs before it starts. The zero value of every field but DataDir and Socket has a default.
@@ -245,7 +253,7 @@ func NewSettings(c Config) (Settings, error) {
 		return s, fmt.Errorf("--runtime %s: write auto, docker or builtin", s.Runtime)
 	}
 	for _, name := range s.NoOffloads {
-		if name != OffloadSend && name != OffloadReceive && name != OffloadTasks && name != OffloadNone {
+		if !slices.Contains([]string{OffloadSend, OffloadReceive, OffloadTasks, OffloadNone}, name) {
 			return s, fmt.Errorf("--no-offload %s: write send, receive, tasks or none", name)
 		}
 	}
@@ -315,13 +323,16 @@ func NewSettings(c Config) (Settings, error) {
 func checkResources(list []swarm.GenericResource) error {
 	counted, named := map[string]bool{}, map[string]bool{}
 	for _, r := range list {
-		switch d, n := r.DiscreteResourceSpec, r.NamedResourceSpec; {
-		case d != nil && n == nil && d.Kind != "" && d.Value >= 0:
+		d, n := r.DiscreteResourceSpec, r.NamedResourceSpec
+		validNumber := d != nil && d.Kind != "" && d.Value >= 0
+		validName := n != nil && n.Kind != "" && n.Value != ""
+		switch {
+		case validNumber && n == nil:
 			if counted[d.Kind] {
 				return fmt.Errorf("--generic-resource %s=%d: its number is given twice", d.Kind, d.Value)
 			}
 			counted[d.Kind] = true
-		case n != nil && d == nil && n.Kind != "" && n.Value != "":
+		case validName && d == nil:
 			if named[n.Kind+"="+n.Value] {
 				return fmt.Errorf("--generic-resource %s=%s is given twice", n.Kind, n.Value)
 			}

@@ -75,7 +75,7 @@ func TestRuntimeIsKept(t *testing.T) {
 }
 
 // A restored directory chooses its engine like a new one.
-func TestRestoredFolderHasNotRun(t *testing.T) {
+func TestRestoredDirectoryHasNotRun(t *testing.T) {
 	dir := t.TempDir()
 	id := secretstest.Identity(t, secretstest.Authority(t), "n1", secrets.RoleManager)
 	restored := Stored{RaftMember: true}

@@ -46,7 +46,8 @@ func TestEngineIsReplaced(t *testing.T) {
 				t.Errorf("%v, %s: %v", r, name, err)
 			}
 		}
-		if got, want := refusals.Load(), int64(1+min(i, 1)); got != want {
+		got, want := refusals.Load(), int64(1+min(i, 1))
+		if got != want {
 			t.Errorf("%v: %d requests were refused, want %d", r, got, want)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 )
 
-// folderOf02 returns a data directory whose engine version 0.2 has made.
-func folderOf02(t *testing.T) string {
+// dataDirOf02 returns a data directory whose engine version 0.2 has made.
+func dataDirOf02(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	for _, part := range []string{"images", "c"} {
@@ -87,7 +87,7 @@ func TestChooseRuntime(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir, m := t.TempDir(), Stored{Flags: Flags{OCIRuntime: c.kept}}
 			if c.of02 {
-				dir = folderOf02(t)
+				dir = dataDirOf02(t)
 			}
 			for i, s := range c.starts {
 				choice, changes, err := m.ChooseRuntime(dir, s.flag, without(s.cannot))

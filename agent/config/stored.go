@@ -122,9 +122,11 @@ func (c Config) Complete() (old Stored, whole Config, s Settings, err error) {
 	whole = c
 	whole.Flags = c.Flags.or(old.Flags)
 	s, err = NewSettings(whole)
-	if errors.Is(err, host.ErrAddrMissing) &&
-		(c.NoSwarm && errors.Is(err, host.ErrAmbiguousAddr) || datadir.IsMember(c.DataDir)) {
-		err = nil // a member waits for its addresses
+	if errors.Is(err, host.ErrAddrMissing) {
+		choosesLater := c.NoSwarm && errors.Is(err, host.ErrAmbiguousAddr)
+		if choosesLater || datadir.IsMember(c.DataDir) { // a member waits for its addresses
+			err = nil
+		}
 	}
 	if err == nil {
 		err = whole.chooseEngine(c.Flags)

@@ -27,9 +27,11 @@ const (
 	announceTimeout = 3 * time.Second
 	// Nodes without a session are called often at first, when many wait for a leader, and then seldom: they may be
 	// down.
-	announceFirst, announceOften, announceSeldom = time.Second, 250 * time.Millisecond, 30 * time.Second
-	dialTimeout                                  = time.Second
-	announceAtOnce                               = 16
+	announceFirst  = time.Second
+	announceOften  = 250 * time.Millisecond
+	announceSeldom = 30 * time.Second
+	dialTimeout    = time.Second
+	announceAtOnce = 16
 	// joinTime is how long a new node may take for its first session.
 	joinTime = 10 * time.Second
 )
@@ -76,7 +78,8 @@ func (a *Announcer) round(ctx context.Context, began time.Time) {
 	var g errgroup.Group
 	g.SetLimit(announceAtOnce)
 	for _, n := range a.Store.View().Nodes() {
-		if n.ID == a.NodeID || a.HasSession(n.ID) || joining(n, began) || !n.Mesh.Addr.IsValid() || ctx.Err() != nil {
+		knowsLeader := n.ID == a.NodeID || a.HasSession(n.ID) || joining(n, began)
+		if knowsLeader || !n.Mesh.Addr.IsValid() || ctx.Err() != nil {
 			continue
 		}
 		g.Go(func() error {

@@ -79,8 +79,11 @@ func (g *Gossip) learn(from string, w managerAddrs) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for id, addr := range w {
-		if a, err := netip.ParseAddrPort(addr); err != nil || a.Addr().IsUnspecified() || id == g.NodeID ||
-			nodes[id].ControlAddr == "" {
+		if a, err := netip.ParseAddrPort(addr); err != nil || a.Addr().IsUnspecified() {
+			continue
+		}
+		isOtherManager := id != g.NodeID && nodes[id].ControlAddr != ""
+		if !isOtherManager {
 			continue
 		}
 		reports := g.reports[id]

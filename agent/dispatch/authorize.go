@@ -121,7 +121,10 @@ func (t *term) checkLevel(r *http.Request, id string) error {
 	}
 	t.refuse(id, "session", "session refused: the node's program is too old", "addr", r.RemoteAddr, "err", refusal)
 	old := view.Node(id)
-	if old == nil || old.Status.State != swarm.NodeStateDown || old.Status.Message == refusal.Error() {
+	if old == nil || old.Status.State != swarm.NodeStateDown {
+		return refusal
+	}
+	if old.Status.Message == refusal.Error() { // already stored
 		return refusal
 	}
 	n := old.Clone()

@@ -121,7 +121,10 @@ func (t *term) requestRenewals(left []string, ca string, renewing map[string]tim
 // finishRotation makes the next CA the swarm's: from then on nodes trust no other, and join tokens have its digest.
 func (t *term) finishRotation(ctx context.Context, old *state.Cluster) error {
 	c := old.Clone()
-	c.RootCert, c.RootKey, c.RootID, c.Rotation = old.Rotation.Cert, old.Rotation.Key, old.Rotation.ID, nil
+	c.RootCert = old.Rotation.Cert
+	c.RootKey = old.Rotation.Key
+	c.RootID = old.Rotation.ID
+	c.Rotation = nil
 	digest, err := secrets.RootDigest(c.RootCert)
 	if err != nil {
 		return fmt.Errorf("change to another authority: %w", err)

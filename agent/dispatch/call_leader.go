@@ -35,7 +35,8 @@ func withLeader(ctx context.Context, managers []string, call func(ctx context.Co
 			defer cancel()
 			return call(ctx, addr)
 		})
-		if err == nil || errors.Is(err, rpc.ErrRemoved) || errors.Is(err, rpc.ErrNotFound) || ctx.Err() != nil {
+		finalAnswer := err == nil || errors.Is(err, rpc.ErrRemoved) || errors.Is(err, rpc.ErrNotFound)
+		if finalAnswer || ctx.Err() != nil {
 			return err
 		}
 	}

@@ -174,7 +174,8 @@ func (c *Client) Run(ctx context.Context) error {
 
 // keepSession opens a new session whenever there is none.
 func (c *Client) keepSession(ctx context.Context) error {
-	pauses, timeout, failed := 0, openTimeout, 0
+	pauses, failed := 0, 0
+	timeout := openTimeout
 	for attempt := 0; ctx.Err() == nil; attempt++ {
 		addr := c.pickManager(attempt)
 		welcomed, err := c.connectUnlessMoved(ctx, addr, timeout)
@@ -295,7 +296,8 @@ func newLatestAssignments() *latestAssignments {
 
 func (l *latestAssignments) put(a state.Assignments, index uint64) {
 	l.mu.Lock()
-	l.assignments, l.index, l.isSet = a, index, true
+	l.assignments, l.index = a, index
+	l.isSet = true
 	l.mu.Unlock()
 	wakeup.Send(l.ready)
 }

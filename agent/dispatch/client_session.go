@@ -165,7 +165,8 @@ func (s *clientSession) send(facts Facts) error {
 			facts := s.cfg.Facts()
 			err = s.stream.Send(upMessage{Facts: &facts})
 			if wait := factsPace.Reserve().Delay(); wait > 0 {
-				factsChanged, factsAllowed = nil, time.After(wait)
+				factsChanged = nil
+				factsAllowed = time.After(wait)
 			}
 		case <-factsAllowed:
 			factsChanged, factsAllowed = s.factsChanged, nil

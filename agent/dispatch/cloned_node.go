@@ -34,7 +34,8 @@ const (
 // alive reports whether the node goes on sending in this session. It waits for two messages with a pause between them,
 // because the last ones of a dead session may be late.
 func (s *session) alive(ctx context.Context) bool {
-	period, asked := s.term.cfg.Period, time.Now()
+	period := s.term.cfg.Period
+	asked := time.Now()
 	for first := (time.Time{}); ; {
 		s.mu.Lock()
 		heard := s.heard
@@ -53,7 +54,7 @@ func (s *session) alive(ctx context.Context) bool {
 	}
 }
 
-// machine returns what tells the machines of two sessions apart, and the address that people know.
+// machine returns what tells the machines of two sessions apart, and the address that users know.
 func (s *session) machine() (key [3]string, addr string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,7 +119,10 @@ func (d *Dispatcher) CheckControlAddr(ctx context.Context, nodeID, addr string) 
 		defer s.mu.Unlock()
 		return s.facts.ControlAddr != "" && fillHost(s.facts.ControlAddr, s.addr) != addr
 	}
-	if s != nil && differs() && s.alive(ctx) && differs() {
+	if s == nil || !differs() {
+		return context.Cause(ctx)
+	}
+	if s.alive(ctx) && differs() { // the node may have reported addr while alive waited
 		_, there := s.machine()
 		return cloneError(there)
 	}

@@ -21,7 +21,7 @@ import (
 const maxContent = 1 << 20
 
 // ContentRequest requests a secret, a config or a cluster volume for a task that was granted it. With
-// state.KindVolumeSet and no task, it requests the secret that describes the outside store of a set.
+// state.KindVolumeSet and no task, it requests the secret that describes the off-site store of a set.
 type ContentRequest struct {
 	TaskID string     `json:"TaskID"`
 	Kind   state.Kind `json:"Kind"` // state.KindSecret, state.KindConfig, state.KindVolume
@@ -79,11 +79,10 @@ func (d *Dispatcher) ServeContent(w http.ResponseWriter, r *http.Request) {
 // granted returns what a node requests, if one of its own tasks refers to it and is supposed to run.
 func granted(v state.View, node string, req ContentRequest) (Content, error) {
 	if req.Kind == state.KindVolumeSet {
-		return grantedOutside(v, node, req.ID)
+		return grantedOffSite(v, node, req.ID)
 	}
 	t := v.Task(req.TaskID)
-	if t == nil || t.NodeID != node || state.Terminal(t.Status.State) ||
-		state.Rank(t.DesiredState) > state.Rank(swarm.TaskStateComplete) {
+	if t == nil || !shouldRunOn(t, node) {
 		return Content{}, rpc.ErrForbidden.With("task %q is not one that this node should run",
 			state.Clip(req.TaskID, 64))
 	}
@@ -108,6 +107,14 @@ func granted(v state.View, node string, req ContentRequest) (Content, error) {
 		return Content{}, rpc.ErrNotFound.With("the config was removed")
 	}
 	return Content{}, rpc.ErrForbidden.With("task %s was not granted that %s", req.TaskID, req.Kind)
+}
+
+// shouldRunOn reports whether a task is assigned to the node, has not ended, and has not been told to stop.
+func shouldRunOn(t *state.Task, node string) bool {
+	if t.NodeID != node || state.Terminal(t.Status.State) {
+		return false
+	}
+	return state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateComplete)
 }
 
 func refersToSecret(spec *swarm.ContainerSpec, id string) bool {

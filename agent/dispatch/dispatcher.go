@@ -92,8 +92,7 @@ type Dispatcher struct {
 
 // New returns a Dispatcher.
 func New(cfg Config) (*Dispatcher, error) {
-	switch {
-	case cfg.Store == nil, cfg.Proposer == nil, cfg.Leader == nil:
+	if cfg.Store == nil || cfg.Proposer == nil || cfg.Leader == nil {
 		return nil, errors.New("dispatch: a Dispatcher needs Store, Proposer and Leader")
 	}
 	if cfg.Acknowledges == nil {

@@ -29,7 +29,9 @@ type updateEncoder struct {
 
 // encode sends an update in as many messages as it needs. It changes seq.
 func (e *updateEncoder) encode(u *assign.Update) error {
-	e.index, e.first, e.rest = u.Index, u, u.Shares
+	e.index = u.Index
+	e.first = u
+	e.rest = u.Shares
 	if err := e.begin(); err != nil {
 		return err
 	}
@@ -71,8 +73,14 @@ func (e *updateEncoder) encode(u *assign.Update) error {
 			}
 		}
 	}
-	return e.end(false)
+	return e.end(lastPart)
 }
+
+// The arguments of updateEncoder.end.
+const (
+	lastPart        = false
+	morePartsFollow = true
+)
 
 func (e *updateEncoder) begin() error {
 	e.seq++
@@ -96,7 +104,8 @@ func (e *updateEncoder) begin() error {
 			e.buf = append(append(e.buf, `,"Forget":`...), forget...)
 		}
 	}
-	e.field, e.section, e.empty = "", "", true
+	e.field, e.section = "", ""
+	e.empty = true
 	return nil
 }
 
@@ -106,7 +115,7 @@ func (e *updateEncoder) item(field, section string, open byte, data []byte) erro
 		return fmt.Errorf("one object of the assignments takes %d bytes: %w", len(data), rpc.ErrMessageSize)
 	}
 	if !e.empty && len(e.buf)+len(data) > maxPart {
-		if err := e.end(true); err != nil {
+		if err := e.end(morePartsFollow); err != nil {
 			return err
 		}
 		if err := e.begin(); err != nil {

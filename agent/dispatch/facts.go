@@ -109,13 +109,14 @@ func (f *Facts) check() error {
 			return fmt.Errorf("control address: %w", err)
 		}
 	}
-	if !isMeshKey(f.MeshKey) || !isMeshKey(f.NextMeshKey) || f.MeshKey == f.NextMeshKey && f.MeshKey != "" {
+	if !f.hasValidMeshKeys() {
 		return errors.New("mesh key: not a WireGuard public key")
 	}
 	for k, v := range f.PortErrors {
 		f.PortErrors[k] = state.Clip(v, maxText)
 	}
-	f.EngineError, f.StartError = state.Clip(f.EngineError, maxText), state.Clip(f.StartError, maxText)
+	f.EngineError = state.Clip(f.EngineError, maxText)
+	f.StartError = state.Clip(f.StartError, maxText)
 	f.Disk.Err = state.Clip(f.Disk.Err, maxText)
 	return nil
 }
@@ -137,6 +138,14 @@ func (f Facts) withoutSeeds() Facts {
 	return f
 }
 
+// hasValidMeshKeys reports whether the present and the next key are well-formed, and differ unless both are empty.
+func (f *Facts) hasValidMeshKeys() bool {
+	if !isMeshKey(f.MeshKey) || !isMeshKey(f.NextMeshKey) {
+		return false
+	}
+	return f.MeshKey != f.NextMeshKey || f.MeshKey == ""
+}
+
 // isMeshKey reports whether text is a WireGuard public key, or empty. Only one spelling of a key is valid, because the
 // store compares keys as text.
 func isMeshKey(text string) bool {
@@ -144,8 +153,11 @@ func isMeshKey(text string) bool {
 		return true
 	}
 	key, err := base64.StdEncoding.DecodeString(text)
-	return err == nil && len(key) == meshKeySize && !bytes.Equal(key, make([]byte, meshKeySize)) &&
-		base64.StdEncoding.EncodeToString(key) == text
+	if err != nil || len(key) != meshKeySize {
+		return false
+	}
+	allZero := bytes.Equal(key, make([]byte, meshKeySize))
+	return !allZero && base64.StdEncoding.EncodeToString(key) == text
 }
 
 // register stores the node's facts, and that it is ready, if the store differs.
@@ -186,11 +198,14 @@ func (s *session) register(ctx context.Context) error {
 			}
 		}
 		if len(ops) == 0 && reflect.DeepEqual(old, n) {
-			s.storedAs, s.storedVersion, s.storedLevel = old.Modified, version, view.Level()
+			s.storedAs = old.Modified
+			s.storedVersion = version
+			s.storedLevel = view.Level()
 			s.storedWatched = watched
 			return nil
 		}
-		if (n.Mesh.PublicKey != old.Mesh.PublicKey || n.Mesh.NextKey != old.Mesh.NextKey) && keyTaken(view, n) {
+		keysChanged := n.Mesh.PublicKey != old.Mesh.PublicKey || n.Mesh.NextKey != old.Mesh.NextKey
+		if keysChanged && keyTaken(view, n) {
 			s.term.refuse(s.node, "mesh_key", "node claims the mesh key of another one", "addr", s.addr)
 			return errMeshKey
 		}
@@ -198,7 +213,8 @@ func (s *session) register(ctx context.Context) error {
 			Ops:  append(ops, state.Op{Action: state.Update, Object: n, Expected: old.Modified}),
 			Time: s.term.cfg.Clock.Now(),
 		})
-		if retry(err) || errors.Is(err, state.ErrTaken) && n.Mesh.NextKey != "" {
+		keyChangeCollided := errors.Is(err, state.ErrTaken) && n.Mesh.NextKey != ""
+		if retry(err) || keyChangeCollided {
 			continue
 		}
 		if err != nil {
@@ -215,7 +231,7 @@ func (s *session) register(ctx context.Context) error {
 	}
 }
 
-// endDrill returns the change that lets a restored swarm write to its outside stores, if n is a node of the backup. A
+// endDrill returns the change that lets a restored swarm write to its off-site stores, if n is a node of the backup. A
 // drill has none of those.
 func endDrill(c *state.Cluster, n *state.Node) []state.Op {
 	if at, restored := c.Restored(); !restored || !n.CreatedAt.Before(at) {
@@ -306,13 +322,15 @@ func (s *session) describe(old *state.Node, f Facts) *state.Node {
 	case !manages && !isManager(n.Role):
 		n.Former = false
 	}
-	n.Mesh.PublicKey, n.Mesh.NextKey, n.Mesh.Endpoint = f.MeshKey, f.NextMeshKey, f.Endpoint
+	n.Mesh.PublicKey, n.Mesh.NextKey = f.MeshKey, f.NextMeshKey
+	n.Mesh.Endpoint = f.Endpoint
 	if addr := f.Endpoint.Addr(); f.Endpoint.IsValid() && addr.IsUnspecified() {
 		if callerAddr, err := netip.ParseAddr(s.addr); err == nil {
 			n.Mesh.Endpoint = netip.AddrPortFrom(callerAddr.Unmap().WithZone(""), f.Endpoint.Port())
 		}
 	}
-	n.HostPrefixes, n.MinPort = f.HostPrefixes, min(f.MinPort, maxMinPort)
+	n.HostPrefixes = f.HostPrefixes
+	n.MinPort = min(f.MinPort, maxMinPort)
 	n.PortErrors, n.PortsElsewhere = f.PortErrors, f.PortsElsewhere
 	if !slices.Equal(n.Unreached, f.Unreached) {
 		n.Unreached = f.Unreached

@@ -338,7 +338,8 @@ func managersOf(view state.View, first string) []string {
 		list = append(list, first)
 	}
 	for _, n := range view.Nodes() {
-		if isManager(n.Role) && n.ControlAddr != "" && n.ControlAddr != first && n.Answers() {
+		hasControlPort := isManager(n.Role) && n.ControlAddr != ""
+		if hasControlPort && n.ControlAddr != first && n.Answers() {
 			list = append(list, n.ControlAddr)
 		}
 	}

@@ -187,7 +187,11 @@ func (l *lowWater) addSession(s *session) {
 	if p.session != nil {
 		l.waiting.Remove(p.session)
 	}
-	p.session, p.seen, p.sent, p.applied, p.concerned = s, 0, unsent, 0, unsent
+	p.session = s
+	p.applied = 0
+	p.sent = unsent
+	p.seen = 0
+	p.concerned = unsent
 	l.update(s.node, p)
 }
 
@@ -204,7 +208,11 @@ func (l *lowWater) removeSession(s *session) {
 	if p.upToDate() {
 		applied = max(applied, l.index)
 	}
-	p.session, p.applied, p.sent, p.seen, p.concerned = nil, applied, unsent, 0, unsent
+	p.session = nil
+	p.applied = applied
+	p.sent = unsent
+	p.seen = 0
+	p.concerned = unsent
 	l.update(s.node, p)
 }
 

@@ -152,7 +152,8 @@ func (r *Renewer) request(ctx context.Context, old *secrets.Identity, csr []byte
 	var resp renewResponse
 	expired := old.CheckTime(r.cfg.Clock.Now())
 	if expired == nil {
-		return resp, callLeader(ctx, r.cfg.RPC, r.cfg.Managers(), rpc.PathRenew, renewRequest{CSR: csr}, &resp)
+		err := callLeader(ctx, r.cfg.RPC, r.cfg.Managers(), rpc.PathRenew, renewRequest{CSR: csr}, &resp)
+		return resp, err
 	}
 	proof, err := old.Prove(csr)
 	if err != nil {
@@ -162,7 +163,8 @@ func (r *Renewer) request(ctx context.Context, old *secrets.Identity, csr []byte
 		return r.cfg.RPC.CallAnonymous(ctx, addr, rpc.PathReturn, renewRequest{CSR: csr, Proof: &proof}, &resp)
 	})
 	var refusal *rpc.Error
-	if err == nil || r.cfg.Self == nil || errors.As(err, &refusal) && refusal.Status == http.StatusForbidden {
+	forbidden := errors.As(err, &refusal) && refusal.Status == http.StatusForbidden
+	if err == nil || r.cfg.Self == nil || forbidden {
 		return resp, err
 	}
 	signed, selfErr := r.cfg.Self(ctx, csr)

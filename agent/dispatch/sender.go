@@ -159,14 +159,14 @@ func (t *term) acquireFull(ctx context.Context) (release func(), err error) {
 }
 
 // sendIdentity sends the swarm's level, the CAs to trust, and whether the node needs another certificate: for its role,
-// or during a CA rotation (rotation.go).
+// or during a CA rotation (ca_rotation.go).
 func (s *session) sendIdentity(view state.View) error {
 	n, c := view.Node(s.node), view.Cluster()
 	if n == nil {
 		return errGone
 	}
-	if c != nil && len(n.Trusts) > 0 && !slices.Equal(n.Trusts, c.Trusted()) &&
-		!slices.Equal(s.sentTrusts, c.Trusted()) {
+	trustsOutdated := c != nil && len(n.Trusts) > 0 && !slices.Equal(n.Trusts, c.Trusted())
+	if trustsOutdated && !slices.Equal(s.sentTrusts, c.Trusted()) {
 		s.sentTrusts = c.Trusted()
 		if err := s.send(downMessage{Roots: rootsOf(c)}); err != nil {
 			return err
@@ -181,7 +181,8 @@ func (s *session) sendIdentity(view state.View) error {
 	s.mu.Lock()
 	mustRenew := s.mustRenew
 	s.mu.Unlock()
-	if !mustRenew && (s.peer.Role == secrets.RoleManager) == isManager(n.Role) {
+	certHasRole := (s.peer.Role == secrets.RoleManager) == isManager(n.Role)
+	if !mustRenew && certHasRole {
 		s.toldToRenew = false
 		return nil
 	}

@@ -271,7 +271,8 @@ func accept(task *state.Task, node string, st swarm.TaskStatus) (*state.Task, ve
 
 // trim shortens what a node puts into the store.
 func trim(st swarm.TaskStatus) swarm.TaskStatus {
-	st.Message, st.Err = state.Clip(st.Message, maxStatusText), state.Clip(st.Err, maxStatusText)
+	st.Message = state.Clip(st.Message, maxStatusText)
+	st.Err = state.Clip(st.Err, maxStatusText)
 	if c := st.ContainerStatus; c != nil {
 		c := *c
 		c.ContainerID = state.Clip(c.ContainerID, 128)

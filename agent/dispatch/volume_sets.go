@@ -45,13 +45,19 @@ func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.Vo
 		}
 		s := old.WithReport(node, r, now.UTC().Round(0))
 		if v.Level() < volumeset.FinalLevel {
-			s.Status.Stopping, s.Status.Final, s.Status.Stored = false, "", 0
+			s.Status.Stopping = false
+			s.Status.Final = ""
+			s.Status.Stored = 0
 			for i := range s.Copies {
-				s.Copies[i].SameAs, s.Copies[i].Stored, s.Copies[i].Failing = "", 0, time.Time{}
+				s.Copies[i].SameAs = ""
+				s.Copies[i].Stored = 0
+				s.Copies[i].Failing = time.Time{}
 			}
 		}
 		if v.Level() < state.AdaptLevel {
-			s.Contacts, s.Status.Run, s.Status.Served = nil, "", time.Time{}
+			s.Contacts = nil
+			s.Status.Run = ""
+			s.Status.Served = time.Time{}
 		}
 		if reflect.DeepEqual(old, s) {
 			return nil
@@ -68,12 +74,11 @@ func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.Vo
 	}
 }
 
-// grantedOutside returns what opens a set's snapshots outside, to its holder and to the target of its failover, which
+// grantedOffSite returns what opens a set's off-site snapshots, to its holder and to the target of its failover, which
 // looks there for the newest snapshot.
-func grantedOutside(v state.View, node, id string) (Content, error) {
+func grantedOffSite(v state.View, node, id string) (Content, error) {
 	s := v.VolumeSet(id)
-	if s == nil || s.Holder != node &&
-		(s.Change == nil || s.Change.To != node || s.Change.Kind != state.ChangeFailover) {
+	if s == nil || !holdsOrTakesOver(s, node) {
 		return Content{}, rpc.ErrForbidden.With("this node does not hold the volume set %q", state.Clip(id, 64))
 	}
 	data, err := grantFor(v, s)
@@ -81,6 +86,14 @@ func grantedOutside(v state.View, node, id string) (Content, error) {
 		data = snapshot.ReadOnly(data)
 	}
 	return Content{Data: data}, err
+}
+
+// holdsOrTakesOver reports whether the node is the set's holder, or the target of its failover.
+func holdsOrTakesOver(s *state.VolumeSet, node string) bool {
+	if s.Holder == node {
+		return true
+	}
+	return s.Change != nil && s.Change.To == node && s.Change.Kind == state.ChangeFailover
 }
 
 // grantFor returns what snapshot.OpenGrant takes. Nodes of 0.4 need the store's file, with the user's key.

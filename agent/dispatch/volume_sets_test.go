@@ -75,7 +75,7 @@ func TestVolumeSets(t *testing.T) {
 	})
 }
 
-// A restored swarm may be a drill: its holders only read outside, until a node of the backup returns.
+// A restored swarm may be a drill: its holders only read the off-site store, until a node of the backup returns.
 func TestRestoredSwarmOnlyReads(t *testing.T) {
 	t.Parallel()
 	f := newSwarm(t)
@@ -106,7 +106,7 @@ func TestRestoredSwarmOnlyReads(t *testing.T) {
 }
 
 // A holder never gets the user's key, unless the swarm has nodes of 0.4. Those need the store's file.
-func TestGrantedOutside(t *testing.T) {
+func TestGrantedOffSite(t *testing.T) {
 	t.Parallel()
 	file := []byte(snapshottest.Key + "directory=/backups")
 	user, err := snapshot.ParseOffSite(file)
@@ -138,10 +138,10 @@ func TestGrantedOutside(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := grantedOutside(store.View(), "n1", "s"); string(got.Data) != string(c.want) {
+		if got, err := grantedOffSite(store.View(), "n1", "s"); string(got.Data) != string(c.want) {
 			t.Errorf("%s: got %s, %v", name, got.Data, err)
 		}
-		if got, err := grantedOutside(store.View(), "n2", "s"); err == nil {
+		if got, err := grantedOffSite(store.View(), "n2", "s"); err == nil {
 			t.Errorf("%s: another node gets %s", name, got.Data)
 		}
 	}

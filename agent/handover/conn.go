@@ -104,7 +104,8 @@ func (c *Conn) Receive(v any) (fds []int, err error) {
 		case len(data) > maxMessage:
 			err = errors.New("the message is too long")
 		default:
-			data, last = append(data, part[1:n]...), part[0] == lastPart
+			data = append(data, part[1:n]...)
+			last = part[0] == lastPart
 		}
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, unix.ECONNRESET) {

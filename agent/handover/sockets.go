@@ -95,7 +95,8 @@ func (s *Sockets) Kept() (names []string, fds []int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for name, fd := range s.kept {
-		names, fds = append(names, name), append(fds, fd)
+		names = append(names, name)
+		fds = append(fds, fd)
 	}
 	return names, fds
 }

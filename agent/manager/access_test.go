@@ -95,7 +95,7 @@ func TestAccess(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for pattern, access := range wantAccess {
-				may := access <= c.most || access == rpc.AccessRaft && c.raft
+				may := access <= c.most || (access == rpc.AccessRaft && c.raft)
 				if err := c.call(t, addr, pattern); may && err != nil {
 					t.Errorf("%s (for %s): refused: %v", pattern, access, err)
 				} else if !may && err == nil {

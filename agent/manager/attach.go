@@ -126,7 +126,8 @@ func (c *Cluster) awaitSubnets(ctx context.Context) {
 	defer cancel()
 	_ = c.await(ctx, func(v state.View) bool {
 		return !slices.ContainsFunc(v.Networks(), func(n *state.Network) bool {
-			return n.Spec.Attachable && !n.PendingDelete && n.IPAM == nil && time.Since(n.CreatedAt) < addressPatience
+			needsSubnet := n.Spec.Attachable && !n.PendingDelete && n.IPAM == nil
+			return needsSubnet && time.Since(n.CreatedAt) < addressPatience
 		})
 	})
 }
@@ -197,24 +198,30 @@ func contains(got []state.Attachment, asked state.Attachment) bool {
 func (c *Cluster) detachPrevious(ctx context.Context, node string, spec swarm.TaskSpec) error {
 	ctx, cancel := context.WithTimeout(ctx, endPatience)
 	defer cancel()
-	old := func(v state.View) []*state.Task {
-		return slices.DeleteFunc(v.TasksByNode(node), func(t *state.Task) bool {
-			r := v.Revision(t.ServiceID, t.SpecVersion)
-			return !t.Single() || state.Terminal(t.Status.State) || r == nil ||
-				r.Spec.NetworkAttachmentSpec == nil || spec.NetworkAttachmentSpec == nil ||
-				!strings.HasPrefix(r.Spec.NetworkAttachmentSpec.ContainerID+"/",
-					spec.NetworkAttachmentSpec.ContainerID+"/")
-		})
+	previous := func(v state.View) []*state.Task {
+		return slices.DeleteFunc(v.TasksByNode(node), func(t *state.Task) bool { return !isPrevious(v, t, spec) })
 	}
-	for _, t := range old(c.store.View()) {
+	for _, t := range previous(c.store.View()) {
 		if err := c.detach(ctx, node, t.ID); err != nil {
 			return err
 		}
 	}
-	if err := c.await(ctx, func(v state.View) bool { return len(old(v)) == 0 }); err != nil {
+	if err := c.await(ctx, func(v state.View) bool { return len(previous(v)) == 0 }); err != nil {
 		return refused("the container still has its place in networks from before: %v", err)
 	}
 	return nil
+}
+
+// isPrevious reports whether t has not ended, and attaches the container that spec is about to attach again.
+func isPrevious(v state.View, t *state.Task, spec swarm.TaskSpec) bool {
+	if !t.Single() || state.Terminal(t.Status.State) {
+		return false
+	}
+	r := v.Revision(t.ServiceID, t.SpecVersion)
+	if r == nil || r.Spec.NetworkAttachmentSpec == nil || spec.NetworkAttachmentSpec == nil {
+		return false
+	}
+	return strings.HasPrefix(r.Spec.NetworkAttachmentSpec.ContainerID+"/", spec.NetworkAttachmentSpec.ContainerID+"/")
 }
 
 // detach has a node's task removed. One that is gone is no error.
@@ -231,7 +238,8 @@ func (c *Cluster) detach(ctx context.Context, node, id string) error {
 func (c *Cluster) changeAttachment(ctx context.Context, node, id string, change func(*state.Task)) error {
 	for {
 		t := c.store.View().Task(id)
-		if t == nil || !t.Single() || t.NodeID != node || t.DesiredState == swarm.TaskStateRemove {
+		attachedByNode := t != nil && t.Single() && t.NodeID == node
+		if !attachedByNode || t.DesiredState == swarm.TaskStateRemove {
 			return nil
 		}
 		next := t.Clone()
@@ -251,13 +259,14 @@ func newAttachmentTask(v state.View, node string, req AttachRequest) (*state.Tas
 			singles++
 		}
 	}
+	validName := req.Name != "" && len(req.Name) <= 255
 	switch {
 	case v.Node(node) == nil:
 		return nil, nil, refused("the node is no member of the swarm")
 	case singles >= maxAttachmentTasks:
 		return nil, nil, refused("the node has %d containers in the swarm's networks already: run more as a service",
 			singles)
-	case req.Name == "" || len(req.Name) > 255 || len(req.Networks) > maxAttached || len(req.Ports) > maxAttached:
+	case !validName || len(req.Networks) > maxAttached || len(req.Ports) > maxAttached:
 		return nil, nil, rpc.ErrBadRequest.With("a container needs a name, and has at most %d networks and ports",
 			maxAttached)
 	}
@@ -268,7 +277,8 @@ func newAttachmentTask(v state.View, node string, req AttachRequest) (*state.Tas
 		Status:       swarm.TaskStatus{Timestamp: time.Now().UTC(), State: swarm.TaskStateNew, Message: "created"},
 	}
 	spec := req.Spec
-	spec.Runtime, spec.Networks, spec.Placement, spec.Resources = swarm.RuntimeNetworkAttachment, nil, nil, nil
+	spec.Runtime = swarm.RuntimeNetworkAttachment
+	spec.Networks, spec.Placement, spec.Resources = nil, nil, nil
 	for _, a := range req.Networks {
 		n := v.Network(a.ID)
 		switch {
@@ -322,8 +332,9 @@ func publisher(v state.View, node, name string, want swarm.PortConfig) string {
 		}
 	}
 	for _, t := range v.TasksByNode(node) {
-		if state.Terminal(t.Status.State) || state.Rank(t.DesiredState) > state.Rank(swarm.TaskStateRunning) ||
-			t.Single() && t.ServiceName == name {
+		ending := state.Terminal(t.Status.State) || state.Rank(t.DesiredState) > state.Rank(swarm.TaskStateRunning)
+		earlierRun := t.Single() && t.ServiceName == name
+		if ending || earlierRun {
 			continue
 		}
 		r := v.Revision(t.ServiceID, t.SpecVersion)

@@ -37,8 +37,11 @@ func applyAutolock(
 		return true, nil // called again when there is a cluster
 	}
 	l, err := dispatch.LockOf(c)
-	if err != nil || !leads && l.Version < current.Version {
+	if err != nil {
 		return false, err
+	}
+	if !leads && l.Version < current.Version {
+		return false, nil
 	}
 	err = lock(l)
 	return err == nil, err

@@ -37,10 +37,10 @@ func TestAutolock(t *testing.T) {
 			var got *secrets.Lock
 			lock := func(l secrets.Lock) error { got = &l; return c.fails }
 			done, err := applyAutolock(c.current, lock, c.cluster, c.leads)
-			if done != c.done || c.fails != nil && !errors.Is(err, c.fails) {
+			if done != c.done || (c.fails != nil && !errors.Is(err, c.fails)) {
 				t.Errorf("done %t, %v", done, err)
 			}
-			if (got == nil) != (c.want == nil) || got != nil && !got.Equal(*c.want) {
+			if (got == nil) != (c.want == nil) || (got != nil && !got.Equal(*c.want)) {
 				t.Errorf("the key's lock is %v, not %v", got, c.want)
 			}
 		})

@@ -128,7 +128,11 @@ func rotateCA(ctx context.Context, external ExternalCA, c *state.Cluster, certPE
 // testSign requests a certificate and discards it, if the managers cannot sign themselves: better a failure now than
 // when a node needs a certificate.
 func testSign(ctx context.Context, external ExternalCA, c *state.Cluster) error {
-	if c.Rotation == nil && len(c.RootKey) > 0 || c.Rotation != nil && len(c.Rotation.Key) > 0 {
+	signingKey := c.RootKey
+	if c.Rotation != nil {
+		signingKey = c.Rotation.Key
+	}
+	if len(signingKey) > 0 {
 		return nil
 	}
 	_, csr, err := secrets.NewKey()

@@ -119,8 +119,11 @@ func (c Client) FindLeader(ctx context.Context, self string) (f LeaderSearch) {
 func (c Client) AwaitLeader(ctx context.Context, self string, patience time.Duration) (f LeaderSearch) {
 	for until := time.Now().Add(patience); ; {
 		f = c.FindLeader(ctx, self)
-		if f.Leader != "" || f.Rejected != nil || !f.others || time.Now().After(until) ||
-			ctxtime.Sleep(ctx, electionLook) != nil {
+		mayBeElecting := f.Leader == "" && f.Rejected == nil && f.others
+		if !mayBeElecting || time.Now().After(until) {
+			return f
+		}
+		if ctxtime.Sleep(ctx, electionLook) != nil {
 			return f
 		}
 	}

@@ -69,8 +69,11 @@ func (c *Cluster) serveLease(_ context.Context, node string, r *http.Request) (a
 	}
 	left, ok := promises.Left(q.Set, func() (time.Duration, bool) {
 		s := c.store.View().VolumeSet(q.Set)
-		if s == nil || s.Change == nil || s.Change.ID != q.Change || s.Change.To != node ||
-			s.Change.Kind != state.ChangeFailover {
+		if s == nil || s.Change == nil || s.Change.ID != q.Change {
+			return 0, false
+		}
+		failsOverToNode := s.Change.To == node && s.Change.Kind == state.ChangeFailover
+		if !failsOverToNode {
 			return 0, false
 		}
 		return s.Obeyed.Wait, true

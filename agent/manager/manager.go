@@ -156,12 +156,13 @@ func (m *Manager) buildLeader() (err error) {
 		return err
 	}
 	m.cluster = &Cluster{nodeID: m.NodeID, store: m.store, raft: m.raft, nodes: m.dispatcher, log: m.Logger}
-	if m.leader, err = sched.New(sched.Config{
+	m.leader, err = sched.New(sched.Config{
 		Store:    m.store,
 		Proposer: m.raft,
 		Logger:   m.Logger,
 		Registry: m.Registry,
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 	var dialDNS func(context.Context, string, string) (net.Conn, error)

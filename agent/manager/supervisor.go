@@ -156,7 +156,8 @@ func (s *Supervisor) Run(ctx context.Context) error {
 	for failures := 0; ; starting = false {
 		up := false
 		storageFailed, err := s.runOnce(ctx, func() { up, starting = true, false })
-		if ctx.Err() != nil || err != nil && starting && !storageFailed {
+		failsNode := err != nil && starting && !storageFailed
+		if ctx.Err() != nil || failsNode {
 			return err
 		}
 		if up {
@@ -166,7 +167,8 @@ func (s *Supervisor) Run(ctx context.Context) error {
 		if err != nil {
 			pause := restartBackoff.Pause(failures)
 			s.log.Error("this node does not manage the swarm at present; its tasks go on", "err", err, "dur", pause)
-			again, failures = time.After(pause), failures+1
+			again = time.After(pause)
+			failures++
 		}
 		select {
 		case <-ctx.Done():

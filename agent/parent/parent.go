@@ -58,8 +58,8 @@ func (s state) fds() []int {
 	return fds
 }
 
-// Main runs the parent if this process was started as one, and does not return then. An agent it prepares for Connect.
-// It must be called while packages are initialized, which happens on the main thread.
+// Main runs the parent if this process was started as one, and does not return then. In an agent, it prepares for
+// Connect. It must be called while packages are initialized, which happens on the main thread.
 func Main() {
 	if name, ok := os.LookupEnv(agentEnv); ok {
 		_ = os.Unsetenv(agentEnv)
@@ -229,12 +229,15 @@ func (p *parent) adopt(pid, fd int) (*agent, error) {
 	a := &agent{pid: pid, conn: conn}
 	p.agents = append(p.agents, a)
 	go func() {
-		for end := false; !end; {
+		for {
 			r := received{from: a}
 			fds, err := conn.Receive(&r.message)
 			handover.Close(fds...)
-			r.end, end = err != nil, err != nil
+			r.end = err != nil
 			p.messages <- r
+			if r.end {
+				return
+			}
 		}
 	}()
 	return a, nil

@@ -65,7 +65,13 @@ func (p *parent) replace(from *agent, program, kind string, timeout time.Duratio
 	from.send(message{Kind: kindHandOver}, theirs)
 	a.send(message{Kind: kindTakeOver}, its)
 	handover.Close(theirs, its)
-	return a, true, p.await(a, limit, func() bool { return a.last.Kind == kind || a.tookOver && kind == kindTookOver })
+	hasReported := func() bool {
+		if kind == kindTookOver && a.tookOver { // a later report may have replaced that one in a.last
+			return true
+		}
+		return a.last.Kind == kind
+	}
+	return a, true, p.await(a, limit, hasReported)
 }
 
 // await handles events until done. It kills an agent that hangs.

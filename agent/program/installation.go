@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Installation says what prevents an upgrade, and what a person can do. Both are empty if nothing does.
+// Installation says what prevents an upgrade, and what the user can do. Both are empty if nothing does.
 type Installation struct {
 	// NotReplaceable is about a new program in place of the installed one.
 	NotReplaceable string

@@ -41,7 +41,7 @@ func Sum(path string) (string, error) {
 	return hex.EncodeToString(h.Sum(nil)), err
 }
 
-// Describe runs a program, and asks it what it is.
+// Describe runs a program to get its Version.
 func Describe(ctx context.Context, path string) (v Version, err error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()

@@ -48,11 +48,14 @@ func (s *Store) InstalledSum() (string, error) {
 	return sum, err
 }
 
-// Runs reports whether the running program is the installed one, and has a sum unless that is empty.
+// Runs reports whether the running program is the installed one, and has the given sum, unless that is empty.
 func (s *Store) Runs(sum string) bool {
 	running, err := s.RunningSum()
 	installed, _ := s.InstalledSum()
-	return err == nil && running == installed && (sum == "" || sum == running)
+	if err != nil || running != installed {
+		return false
+	}
+	return sum == "" || sum == running
 }
 
 // fileVersion identifies the content of a file.
@@ -121,7 +124,8 @@ func (s *Store) Receive(sum string, r io.Reader) error {
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {
-		_, _ = os.Remove(f.Name()), os.Remove(s.Dir)
+		_ = os.Remove(f.Name())
+		_ = os.Remove(s.Dir)
 	}
 	return err
 }
@@ -219,6 +223,6 @@ func (s *Store) keepRunning() error {
 func (s *Store) Clear() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_ = os.Remove(s.staged()) // there is none in a folder that is not the account's
+	_ = os.Remove(s.staged()) // there is none in a directory that is not the account's
 	return os.RemoveAll(s.Dir)
 }

@@ -38,7 +38,7 @@ type ClientConfig struct {
 	// Dial opens TCP connections; nil means DialTCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// Reached returns the control addresses of managers that can be reached at present: through them the Client reaches
-	// the others. Nil: it tries the direct way only.
+	// the others. If nil, the Client only connects directly.
 	Reached func() []string
 }
 
@@ -191,7 +191,10 @@ func (c *Client) Do(addr string, req *http.Request) (*http.Response, error) {
 	req = req.WithContext(req.Context()) // not Clone: a trailer is filled in while the body is sent
 	u := *req.URL
 	u.Scheme, u.Host = "https", addr
-	req.URL, req.Host, req.RequestURI, req.Header = &u, addr, "", withLevel(req.Header)
+	req.URL = &u
+	req.Host = addr
+	req.RequestURI = ""
+	req.Header = withLevel(req.Header)
 	resp, err := c.current().RoundTrip(req)
 	if err != nil {
 		return nil, c.explain(addr, err)

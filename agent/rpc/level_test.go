@@ -42,7 +42,7 @@ func TestLevel(t *testing.T) {
 				t.Errorf("level %d: 0.1 gets %d at %s", swarm, status, path)
 			}
 			err := c.Call(t.Context(), h.addr, path, nil, nil)
-			if (err == nil) != tt.here || err != nil && !errors.Is(err, ErrOutdated) {
+			if (err == nil) != tt.here || (err != nil && !errors.Is(err, ErrOutdated)) {
 				t.Errorf("level %d: %s: %v", swarm, path, err)
 			}
 		}

@@ -105,7 +105,9 @@ func (t *connTracker) oldestLocked() *conn {
 	var most int
 	var oldest *conn
 	for _, l := range t.sources {
-		if c := l.Front().Value.(*conn); l.Len() > most || l.Len() == most && c.number < oldest.number {
+		c := l.Front().Value.(*conn)
+		winsTie := l.Len() == most && c.number < oldest.number
+		if l.Len() > most || winsTie {
 			most, oldest = l.Len(), c
 		}
 	}
@@ -174,7 +176,10 @@ func (t *connTracker) forget(c *conn) []func() {
 	delete(t.conns, c)
 	if c.node == "" {
 		t.dropAnonymousLocked(c)
-	} else if delete(t.nodes[c.node], c); len(t.nodes[c.node]) == 0 {
+		return c.callbacks
+	}
+	delete(t.nodes[c.node], c)
+	if len(t.nodes[c.node]) == 0 {
 		delete(t.nodes, c.node)
 	}
 	return c.callbacks

@@ -34,7 +34,7 @@ func (a Access) String() string {
 	return [...]string{"anyone", "member", "manager", "raft"}[a]
 }
 
-// Error is an error that the control port answers with: an HTTP status, a code for programs and a sentence for people.
+// Error is an error that the control port answers with: an HTTP status, a code for programs and a sentence for users.
 // For errors.Is two Errors are equal if their codes are.
 type Error struct {
 	Status  int    `json:"-"`

@@ -13,12 +13,12 @@ import (
 
 // A node that cannot reach a manager directly connects to it through another manager (ProtoTunnel): it sends the
 // address of the one that it wants, after the length in one byte, and gets one byte: tunnelOpen, or tunnelClosed if
-// there is no way. Then the connection is as if it were a direct one: the node and the manager have a TLS connection of
-// their own in it.
+// that manager cannot be reached. The node and the manager then run their own TLS connection inside the tunnel, as they
+// would on a direct one.
 const (
 	tunnelOpen   = 1
 	tunnelClosed = 0
-	// directTime is how long the direct way to a manager is tried alone.
+	// directTime is how long the direct connection to a manager is tried alone.
 	directTime = 400 * time.Millisecond
 )
 
@@ -50,9 +50,9 @@ func (s *Server) serveTunnel(c *tls.Conn) error {
 	}
 	_ = c.SetDeadline(time.Time{})
 	var copying sync.WaitGroup
-	for _, way := range [][2]net.Conn{{c, other}, {other, c}} {
+	for _, direction := range [][2]net.Conn{{c, other}, {other, c}} {
 		copying.Go(func() {
-			_, _ = io.Copy(way[0], way[1])
+			_, _ = io.Copy(direction[0], direction[1])
 			_ = c.Close()
 			_ = other.Close()
 		})
@@ -122,7 +122,7 @@ func dialOrTunnel(ctx context.Context, dial dialFunc, cfg func() *tls.Config, ad
 	go try(addr, func() (net.Conn, error) { return dial(ctx, "tcp", addr) })
 	late := time.NewTicker(directTime)
 	defer late.Stop()
-	var failed error // of the direct way
+	var failed error // of the direct connection
 	for pending, tried := map[string]bool{addr: true}, map[string]bool{}; len(pending) > 0; {
 		select {
 		case r := <-results:
@@ -136,8 +136,9 @@ func dialOrTunnel(ctx context.Context, dial dialFunc, cfg func() *tls.Config, ad
 		case <-late.C:
 			clear(tried) // a load balancer may choose another manager next time
 		}
-		for _, via := range others() { // one more each time: most often the first one does it
-			if via != addr && !pending[via] && !tried[via] && ctx.Err() == nil {
+		for _, via := range others() { // one more in each round: usually the first succeeds
+			untried := via != addr && !pending[via] && !tried[via]
+			if untried && ctx.Err() == nil {
 				pending[via], tried[via] = true, true
 				go try(via, func() (net.Conn, error) { return dialTunnel(ctx, dial, cfg(), via, addr) })
 				break

@@ -140,7 +140,8 @@ func (s *Server) issue(template *x509.Certificate, public crypto.PublicKey) ([]b
 		return nil, err
 	}
 	template.SerialNumber = serial
-	template.NotBefore, template.NotAfter = time.Now().Add(-5*time.Minute), time.Now().Add(365*24*time.Hour)
+	template.NotBefore = time.Now().Add(-5 * time.Minute)
+	template.NotAfter = time.Now().Add(365 * 24 * time.Hour)
 	return x509.CreateCertificate(rand.Reader, template, s.cert, public, s.key)
 }
 
@@ -190,7 +191,9 @@ func (s *Server) answer(r *http.Request) ([]byte, error) {
 		}
 	}
 	if req.Profile == cfssl.ProfileCA { // the endpoint does not read extensions
-		template.IsCA, template.KeyUsage, template.ExtKeyUsage = true, x509.KeyUsageCertSign|x509.KeyUsageCRLSign, nil
+		template.IsCA = true
+		template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
+		template.ExtKeyUsage = nil
 	}
 	client := ""
 	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {

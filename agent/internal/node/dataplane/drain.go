@@ -55,7 +55,7 @@ func (d drainer) drain(ctx context.Context, t state.AssignedTask) error {
 	if err := d.awaitApplied(ctx, t.Task.Modified); err != nil {
 		return fmt.Errorf("wait until all nodes know that the task stops: %w", err)
 	}
-	// What was sent by older tables arrives soon; where the news took long, packets may, too.
+	// Packets that were routed by older tables are still in flight. If the update took long, so may they.
 	if err := ctxtime.Sleep(ctx, min(2*time.Since(begin), maxLag)); err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (d drainer) drain(ctx context.Context, t state.AssignedTask) error {
 	soon, cancel := context.WithTimeoutCause(ctx, limit, errSteadyClients)
 	defer cancel()
 	g, soon := errgroup.WithContext(soon)
-	g.Go(func() error { return d.awaitIdle(soon, addrs, false, true) })
+	g.Go(func() error { return d.awaitIdleUDP(soon, addrs) })
 	g.Go(func() error { return d.answered(soon, t.Task.ID, addrs) })
 	err := g.Wait()
 	if errors.Is(context.Cause(soon), errSteadyClients) {
@@ -87,6 +87,16 @@ func (d drainer) drain(ctx context.Context, t state.AssignedTask) error {
 		return fmt.Errorf("wait until the task's clients have their answers: %w", err)
 	}
 	return nil
+}
+
+func (d drainer) awaitIdleTCP(ctx context.Context, addrs []netip.Addr) error {
+	const tcp, udp = true, false
+	return d.awaitIdle(ctx, addrs, tcp, udp)
+}
+
+func (d drainer) awaitIdleUDP(ctx context.Context, addrs []netip.Addr) error {
+	const tcp, udp = false, true
+	return d.awaitIdle(ctx, addrs, tcp, udp)
 }
 
 // delivered waits until no answer flows any more, as long as another task serves the new clients.
@@ -114,7 +124,7 @@ func (d drainer) answered(ctx context.Context, task string, addrs []netip.Addr) 
 		}
 		t, err = d.traffic(ctx, task)
 		if err != nil {
-			return d.awaitIdle(ctx, addrs, true, false)
+			return d.awaitIdleTCP(ctx, addrs)
 		}
 		silent := time.Duration(t.Silent) * time.Millisecond
 		switch {

@@ -13,14 +13,14 @@ import (
 func (v view) addHabits(t *netstack.Tables, tasks map[string][]state.Endpoint) {
 	for id, own := range v.Tasks {
 		e, ok := v.Endpoints[id]
-		if !ok || own.Task.Hook || own.Task.OneOff || !state.HabitNames.In(own.ServiceLabels) {
+		isReplica := !own.Task.Hook && !own.Task.OneOff
+		if !ok || !isReplica || !state.HabitNames.In(own.ServiceLabels) {
 			continue
 		}
 		v.addFallback(t, &own.Task, e)
 		// Replicas that call their own service spread their requests, once they serve.
-		if e.State == state.EndpointUp || !slices.ContainsFunc(tasks[e.ServiceID], func(o state.Endpoint) bool {
-			return o.TaskID != id && o.State == state.EndpointServing
-		}) {
+		otherServing := func(o state.Endpoint) bool { return o.TaskID != id && o.State == state.EndpointServing }
+		if e.State == state.EndpointUp || !slices.ContainsFunc(tasks[e.ServiceID], otherServing) {
 			v.addOwnNames(t, e)
 		}
 	}

@@ -19,7 +19,7 @@ func TestHostPortsArePermitted(t *testing.T) {
 			if len(at) > 0 {
 				return fmt.Errorf("port %d: this host has no address %s to publish on", port, at[0])
 			}
-			if protocol == "tcp" && port == 80 || port == 53 {
+			if (protocol == "tcp" && port == 80) || port == 53 {
 				return errors.New("port 80: address already in use by docker-proxy (pid 7)")
 			}
 			return nil

@@ -75,7 +75,8 @@ type Plane struct {
 
 // New constructs a data plane, and reads or makes the node's mesh key. Nothing runs yet.
 func New(c Config) (*Plane, error) {
-	s, p := c.Settings, &Plane{cfg: c, Budget: budget.ForMemory(usage.OwnMemory(os.DirFS("/")).Total)}
+	s := c.Settings
+	p := &Plane{cfg: c, Budget: budget.ForMemory(usage.OwnMemory(os.DirFS("/")).Total)}
 	if err := p.buildMesh(); err != nil {
 		return nil, err
 	}
@@ -173,8 +174,8 @@ func (p *Plane) buildMesh() (err error) {
 	return err
 }
 
-// Start starts it. afterMesh lets the stack begin only when the mesh is open: after a takeover, clients wait
-// already, and their first packets would be lost.
+// Start starts the data plane. afterMesh lets the stack begin only when the mesh is open: after a takeover, clients
+// wait already, and their first packets would be lost.
 func (p *Plane) Start(ctx context.Context, afterMesh bool) {
 	p.ended, p.meshEnded = make(chan struct{}), make(chan struct{})
 	ctx, p.stop = context.WithCancel(context.WithoutCancel(ctx))

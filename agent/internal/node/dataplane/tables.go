@@ -192,16 +192,19 @@ func (v view) names(n *netstack.Network, endpoints []state.Endpoint) {
 // peers.NAME. The last tasks of a removed service keep their names until they have ended, except names that another
 // service of the stack has taken. starting has the addresses of the tasks with Endpoint.Starting.
 func (v view) serviceNames(n *netstack.Network, s state.AssignedService, tasks byState, starting []netip.Addr) {
-	vips, running := s.VIPs[n.ID], tasks.first(state.EndpointServing, state.EndpointDraining)
-	if len(vips)+len(tasks)+len(s.Aliases[n.ID]) == 0 || s.Removed && len(running) == 0 {
+	vips := s.VIPs[n.ID]
+	running := tasks.first(state.EndpointServing, state.EndpointDraining)
+	inNetwork := len(vips)+len(tasks)+len(s.Aliases[n.ID]) > 0
+	gone := s.Removed && len(running) == 0
+	if !inNetwork || gone {
 		return
 	}
-	face := vips
-	if len(face) == 0 {
-		face = running
+	addrs := vips
+	if len(addrs) == 0 {
+		addrs = running
 	}
-	if len(face) == 0 {
-		face = starting
+	if len(addrs) == 0 {
+		addrs = starting
 	}
 	peers := slices.Concat(tasks[state.EndpointServing], tasks[state.EndpointUp])
 	for _, name := range append([]string{s.Name}, s.Aliases[n.ID]...) {
@@ -210,7 +213,7 @@ func (v view) serviceNames(n *netstack.Network, s state.AssignedService, tasks b
 			return o.Owner != s.ID && other.Stack == s.Stack && !other.Removed
 		})
 		if !s.Removed || !taken {
-			addName(n.Names, name, netstack.Name{Owner: s.ID, Stack: s.Stack, Addrs: face})
+			addName(n.Names, name, netstack.Name{Owner: s.ID, Stack: s.Stack, Addrs: addrs})
 			addName(n.Names, "tasks."+name, netstack.Name{Owner: s.ID, Stack: s.Stack, Addrs: tasks.best()})
 			addName(n.Names, "peers."+name, netstack.Name{Owner: s.ID, Stack: s.Stack, Addrs: peers})
 		}
@@ -241,7 +244,8 @@ func (v view) taskNames(n *netstack.Network, tasks []state.Endpoint) {
 				continue
 			}
 			if addrs[k] == nil {
-				order, addrs[k] = append(order, k), byState{}
+				order = append(order, k)
+				addrs[k] = byState{}
 			}
 			addrs[k][e.State] = append(addrs[k][e.State], e.Addrs[n.ID]...)
 		}

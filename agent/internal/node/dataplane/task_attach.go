@@ -115,7 +115,8 @@ func (a *TaskAttacher) shared(att *attachment) (networks []string, internal bool
 	defer a.mu.Unlock()
 	for _, o := range a.tasks {
 		if o.container == att.container && o != att {
-			networks, internal = append(networks, o.networks...), internal && o.internal
+			networks = append(networks, o.networks...)
+			internal = internal && o.internal
 		}
 	}
 	if len(networks) > len(att.networks) {

@@ -59,7 +59,8 @@ func (f *Facts) watchDisk(ctx context.Context) {
 	case <-f.looked:
 	}
 	for probe := (diskProbe{}); ; {
-		was, dir := f.Disk(), f.Engine.VolumesDir()
+		was := f.Disk()
+		dir := f.Engine.VolumesDir()
 		now := freeSpace(dir, f.Settings.DataDir)
 		if near(now.Volumes, was.Volumes) && near(now.Snapshots, was.Snapshots) { // each change is a commit
 			now = was
@@ -134,11 +135,17 @@ type diskProbe struct {
 // note takes a result, and returns state.Disk.Err.
 func (p *diskProbe) note(dir string, err error) string {
 	readOnly := errors.Is(err, unix.EROFS)
-	p.worked = p.worked || !readOnly && dir != ""
-	if !errors.Is(err, unix.EIO) && !(readOnly && p.worked) {
-		p.failures = 0
-	} else if p.failures++; p.failures >= lasting {
-		return fmt.Sprintf("write in %s: %v", dir, err)
+	if !readOnly && dir != "" {
+		p.worked = true
 	}
-	return ""
+	becameReadOnly := readOnly && p.worked
+	if !errors.Is(err, unix.EIO) && !becameReadOnly {
+		p.failures = 0
+		return ""
+	}
+	p.failures++
+	if p.failures < lasting {
+		return ""
+	}
+	return fmt.Sprintf("write in %s: %v", dir, err)
 }

@@ -101,7 +101,8 @@ func TestRunWaitsForTheDisk(t *testing.T) {
 				if err := f.Run(ctx); err != nil {
 					t.Error(err)
 				}
-				if got, want := time.Since(began), min(takes, diskPatience); got != want {
+				got, want := time.Since(began), min(takes, diskPatience)
+				if got != want {
 					t.Errorf("Run has returned after %v, want %v", got, want)
 				}
 				<-time.After(2 * takes)

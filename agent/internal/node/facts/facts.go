@@ -26,7 +26,8 @@ import (
 const (
 	// factsEvery is how often a node looks at itself again, as Swarm's nodes do.
 	factsEvery = 20 * time.Second
-	// glanceEvery is how often it looks at what costs nothing, and what people change and then try at once.
+	// glanceEvery is how often the node checks the facts that are cheap to read, and that users change and then try at
+	// once.
 	glanceEvery = time.Second
 	// firstLook is how long a session waits for the first look. Without that, a node that resumes would look to the
 	// leader as if it had lost its CPUs and labels, and its tasks would be moved.
@@ -103,7 +104,7 @@ func New(c Config) *Facts {
 	}
 }
 
-// Get returns the facts for the session, at its start and after changed was called. It waits for the first look, but
+// Get returns the facts for the session, at its start and after Changed was called. It waits for the first look, but
 // not long.
 func (f *Facts) Get() dispatch.Facts {
 	select {
@@ -155,7 +156,7 @@ func (f *Facts) SetAddr(a netip.AddrPort) {
 	})
 }
 
-// SetUnreached takes the IDs of the nodes that no way reaches.
+// SetUnreached takes the IDs of the nodes that the mesh does not reach.
 func (f *Facts) SetUnreached(nodes []string) {
 	f.mu.Lock()
 	same := slices.Equal(f.current.Unreached, nodes)
@@ -167,18 +168,18 @@ func (f *Facts) SetUnreached(nodes []string) {
 }
 
 // SetPorts takes the data plane's report on published ports ("tcp/80"); the API writes them "80/tcp".
-func (f *Facts) SetPorts(errors map[string]string, elsewhere []string) {
-	turned := func(key string) string {
+func (f *Facts) SetPorts(errs map[string]string, elsewhere []string) {
+	apiKey := func(key string) string {
 		proto, port, _ := strings.Cut(key, "/")
 		return port + "/" + proto
 	}
-	ports := make(map[string]string, len(errors))
-	for k, v := range errors {
-		ports[turned(k)] = v
+	ports := make(map[string]string, len(errs))
+	for k, v := range errs {
+		ports[apiKey(k)] = v
 	}
 	var others []string
 	for _, k := range elsewhere[:min(len(elsewhere), maxElsewhere)] {
-		others = append(others, turned(k))
+		others = append(others, apiKey(k))
 	}
 	f.update(func(c *dispatch.Facts) { c.PortErrors, c.PortsElsewhere = ports, others })
 }
@@ -247,7 +248,7 @@ func (f *Facts) glance(name string, port uint16) bool {
 	return !same
 }
 
-// VolumesChanged makes run list the volumes soon.
+// VolumesChanged makes Run list the volumes soon.
 func (f *Facts) VolumesChanged() {
 	wakeup.Send(f.volumes)
 }

@@ -175,7 +175,8 @@ func Prefixes() ([]netip.Prefix, error) {
 		addr, ok := netip.AddrFromSlice(r.Dst.IP)
 		ones, _ := r.Dst.Mask.Size()
 		p := netip.PrefixFrom(addr.Unmap(), ones)
-		if !ok || !state.IsNarrowRoute(p) || addr.IsLoopback() || addr.IsMulticast() || addr.IsLinkLocalUnicast() {
+		specialPurpose := addr.IsLoopback() || addr.IsMulticast() || addr.IsLinkLocalUnicast()
+		if !ok || !state.IsNarrowRoute(p) || specialPurpose {
 			continue
 		}
 		out = append(out, p.Masked())

@@ -18,7 +18,7 @@ func TestChooseAddr(t *testing.T) {
 		name   string
 		v4, v6 string // sources of the default routes
 		own    []netip.Addr
-		want   string // empty: a person has to choose
+		want   string // empty: the user has to choose
 	}{
 		{"default route", "192.0.2.7", "2001:db8::7", addrs(loopback4, "192.0.2.7", "2001:db8::7"), "192.0.2.7"},
 		{"IPv6 only", "", "2001:db8::7", addrs(loopback4, loopback6, link, "2001:db8::7"), "2001:db8::7"},
@@ -37,7 +37,11 @@ func TestChooseAddr(t *testing.T) {
 			v6 = netip.MustParseAddr(c.v6)
 		}
 		got, err := chooseAddr(v4, v6, c.own)
-		if c.want == "" && !errors.Is(err, ErrAmbiguousAddr) || c.want != "" && (err != nil || got.String() != c.want) {
+		asWanted := err == nil && got.String() == c.want
+		if c.want == "" {
+			asWanted = errors.Is(err, ErrAmbiguousAddr)
+		}
+		if !asWanted {
 			t.Errorf("%s: %v, %v, want %q", c.name, got, err, c.want)
 		}
 	}

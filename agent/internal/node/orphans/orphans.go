@@ -147,8 +147,9 @@ func (o *Orphans) Permit(ctx context.Context, t state.AssignedTask) error {
 		return task.Temporary(err)
 	}
 	others = slices.DeleteFunc(others, func(other docker.ForeignContainer) bool {
-		return !other.Running || other.Service != t.Task.ServiceName || other.Slot != t.Task.Slot ||
-			!slices.ContainsFunc(other.Writes, func(w string) bool { return slices.Contains(mounted, w) })
+		sameSlot := other.Service == t.Task.ServiceName && other.Slot == t.Task.Slot
+		sameFiles := slices.ContainsFunc(other.Writes, func(w string) bool { return slices.Contains(mounted, w) })
+		return !other.Running || !sameSlot || !sameFiles
 	})
 	if others, err = o.end(ctx, others); err != nil {
 		return task.Temporary(err)
@@ -185,7 +186,8 @@ func writes(t state.AssignedTask) (out []string) {
 		return nil
 	}
 	for _, m := range t.Spec.ContainerSpec.Mounts {
-		if !m.ReadOnly && m.Source != "" && (m.Type == mount.TypeVolume || m.Type == mount.TypeBind) {
+		onDisk := m.Type == mount.TypeVolume || m.Type == mount.TypeBind
+		if onDisk && !m.ReadOnly && m.Source != "" {
 			out = append(out, m.Source)
 		}
 	}

@@ -49,11 +49,19 @@ func Read(path string, actual uint32) (r Record, found bool, err error) {
 		value = make([]byte, maxValue)
 		n, err = unix.Getxattr(path, Attribute, value)
 	}
-	if errors.Is(err, unix.ENODATA) || refused(err) || errors.Is(err, unix.EACCES) && !listed(path) {
+	if meansNoRecord(err, path) {
 		err = nil
 	}
 	r, found = Parse(value[:max(n, 0)], actual)
 	return r, found, err
+}
+
+// meansNoRecord reports whether an error from reading a file's attribute only says that the file has none.
+func meansNoRecord(err error, path string) bool {
+	if errors.Is(err, unix.ENODATA) || refused(err) {
+		return true
+	}
+	return errors.Is(err, unix.EACCES) && !listed(path)
 }
 
 // listed reports whether a file has the attribute. That takes no permission.
@@ -89,9 +97,12 @@ func Unlocked(mode, actual uint32) uint32 { return harmless(mode, actual) | forO
 // the record's owner and the real mode says the rest, the file is left without the attribute. With ErrNotKept the file
 // has only got the mode, without the bits that set a user or a group.
 func Write(path string, actual uint32, r Record, implied *Owner) error {
-	now, mode := actual&0o7777, harmless(r.Mode, actual)|forOwner(0o400, actual)
+	now := actual & 0o7777
+	mode := harmless(r.Mode, actual) | forOwner(0o400, actual)
 	change := func() error { return unix.Setxattr(path, Attribute, r.Encode(mode), 0) }
-	if implied != nil && *implied == r.Owner && mode == r.Mode && r.Device == 0 && len(r.Xattrs) == 0 {
+	ownerImplied := implied != nil && *implied == r.Owner
+	modeSaysRest := mode == r.Mode && r.Device == 0 && len(r.Xattrs) == 0
+	if ownerImplied && modeSaysRest {
 		change = func() error {
 			if _, found, err := Read(path, actual); !found && err == nil {
 				return nil

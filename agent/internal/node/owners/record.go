@@ -75,7 +75,10 @@ type reader struct {
 
 func (d *reader) number() uint64 {
 	v, n := binary.Uvarint(d.rest)
-	d.rest, d.bad = d.rest[max(n, 0):], d.bad || n <= 0
+	if n <= 0 {
+		d.bad = true
+	}
+	d.rest = d.rest[max(n, 0):]
 	return v
 }
 
@@ -92,11 +95,15 @@ func (d *reader) text() (s string) {
 // mode.
 func Parse(value []byte, actual uint32) (r Record, ok bool) {
 	d := reader{rest: value}
-	path, _ := d.text(), d.text()
+	path := d.text()
+	_ = d.text() // the link
 	var numbers [fields]uint32
 	for i := range numbers {
 		n := d.number()
-		numbers[i], d.bad = uint32(n), d.bad || n >= math.MaxUint32 && i != fieldSeconds // chown(2) ignores -1
+		numbers[i] = uint32(n)
+		if n >= math.MaxUint32 && i != fieldSeconds { // chown(2) ignores -1
+			d.bad = true
+		}
 	}
 	for len(d.rest) > 0 && !d.bad {
 		r.Xattrs = append(r.Xattrs, Xattr{d.text(), d.text()})
@@ -106,7 +113,8 @@ func Parse(value []byte, actual uint32) (r Record, ok bool) {
 	}
 	r.Owner, r.Mode = Owner{numbers[fieldUID], numbers[fieldGID]}, numbers[fieldMode]
 	if t := numbers[fieldType]; t == 'c' || t == 'b' {
-		r.Device, r.Major, r.Minor = byte(t), numbers[fieldMajor], numbers[fieldMinor]
+		r.Device = byte(t)
+		r.Major, r.Minor = numbers[fieldMajor], numbers[fieldMinor]
 	} else if path != pathFor(actual) {
 		r.Mode = actual & 0o7777
 	}

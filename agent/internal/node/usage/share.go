@@ -68,11 +68,13 @@ func (m Memory) Counts(root fs.FS, pid int) bool {
 // OwnCPU returns how many of the machine's processors the quota of this process' control group, or of one above it,
 // amounts to, rounded up. busy is that group's processor time in nanoseconds. ok is false without a quota below all.
 func OwnCPU(root fs.FS, all int) (cores int, busy uint64, ok bool) {
-	own, cores := cgroupOf(root, "self"), all
+	own := cgroupOf(root, "self")
+	cores = all
 	for dir, version1 := range own.upwards("cpu") {
 		quota, period, _ := strings.Cut(Text(root, dir, "cpu.max"), " ")
 		if version1 {
-			quota, period = Text(root, dir, "cpu.cfs_quota_us"), Text(root, dir, "cpu.cfs_period_us")
+			quota = Text(root, dir, "cpu.cfs_quota_us")
+			period = Text(root, dir, "cpu.cfs_period_us")
 		}
 		if number(quota) == 0 || number(period) == 0 { // "max", or -1
 			continue
@@ -81,7 +83,8 @@ func OwnCPU(root fs.FS, all int) (cores int, busy uint64, ok bool) {
 		if n >= float64(cores) {
 			continue
 		}
-		cores, busy, ok = int(n), Table(root, dir, "cpu.stat")["usage_usec"]*1000, true
+		cores, ok = int(n), true
+		busy = Table(root, dir, "cpu.stat")["usage_usec"] * 1000
 		if version1 {
 			busy = number(Text(root, strings.Replace(dir, "/cpu", "/cpuacct", 1), "cpuacct.usage"))
 		}

@@ -60,7 +60,9 @@ func ReadCPU(root fs.FS) (c CPU) {
 		if f := strings.Fields(line); f[0] != "cpu" {
 			c.Cores++
 		} else if len(f) > 8 { // user (with guests), nice, system, idle, iowait, irq, softirq, steal
-			c.Busy, c.Idle, c.Stolen = uint64(ticks(f, 1, 2, 3, 6, 7)), uint64(ticks(f, 4, 5)), uint64(ticks(f, 8))
+			c.Busy = uint64(ticks(f, 1, 2, 3, 6, 7))
+			c.Idle = uint64(ticks(f, 4, 5))
+			c.Stolen = uint64(ticks(f, 8))
 		}
 	}
 	return c
