@@ -42,8 +42,8 @@ func TestListeners(t *testing.T) {
 	lab.AnswerOf(t, "http://"+published)
 	s := attack{t: t}
 	defer s.end()
-	people := lab.Addr(1) + ":2378"
-	s.garbage("tcp", control, metrics, published, people)
+	users := lab.Addr(1) + ":2378"
+	s.garbage("tcp", control, metrics, published, users)
 	s.garbage("udp", lab.Addr(1)+":4789")
 	s.garbage("unix", socket)
 	s.bodies(s.anonymous("https://"+control+"/v1/join"), s.anonymous("https://"+control+"/v1/session"),
@@ -53,7 +53,7 @@ func TestListeners(t *testing.T) {
 	// 9,000 connections from a hundred addresses to the control port, and fewer to the others. All stay open.
 	room := descriptors(t)
 	s.hold("tcp", control, room*9/13, "")
-	s.hold("tcp", people, room/13, "")
+	s.hold("tcp", users, room/13, "")
 	s.hold("tcp", metrics, room/13, "GET /metrics HTTP/1.1\r\nHost: x\r\nX-")
 	s.hold("tcp", published, room/13, "")
 	s.hold("unix", socket, room/13, "POST /v1.41/services/create HTTP/1.1\r\nHost: x\r\nX-")

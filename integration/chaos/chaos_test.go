@@ -109,11 +109,12 @@ func (s *shop) find(r round) (node int) {
 			hook := state.IsHook(&t) && t.Spec.ContainerSpec.Labels["version"] == strconv.Itoa(s.version) &&
 				state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateRunning)
 			hooks = hooks || hook
-			if hook && r.victim == "hook" || runs(t) && nameOf(all, t) == r.victim {
+			if (hook && r.victim == "hook") || (runs(t) && nameOf(all, t) == r.victim) {
 				node = slices.Index(s.ids[:], t.NodeID)
 			}
 		}
-		if err == nil && (node == 0 || r.deploy && !hooks) {
+		awaitsHook := r.deploy && !hooks
+		if err == nil && (node == 0 || awaitsHook) {
 			err = fmt.Errorf("there is no %s, or no hook has begun", r.victim)
 		}
 		return err

@@ -19,7 +19,9 @@ func (s *shop) checkTasks(r round, victim string, before, after calm) {
 	excused := func(t swarm.Task) bool { return r.ends && t.NodeID == victim }
 	for _, t := range before.Tasks {
 		name := nameOf(before.Swarm, t)
-		moves := t.NodeID == victim && (name == "web" || name == "worker") || name == "web" && r.deploy
+		leavesVictim := t.NodeID == victim && (name == "web" || name == "worker")
+		redeployed := name == "web" && r.deploy
+		moves := leavesVictim || redeployed
 		if runs(t) && !moves && !excused(t) &&
 			!slices.ContainsFunc(after.Tasks, func(o swarm.Task) bool { return o.ID == t.ID && runs(o) }) {
 			s.t.Errorf("task %s of %s on node%d was restarted", t.ID, name, slices.Index(s.ids[:], t.NodeID))

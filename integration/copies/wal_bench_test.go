@@ -43,7 +43,8 @@ func BenchmarkWAL(b *testing.B) {
 	wal.label("copies=1", "failover=5m")
 	snapshots.label("copies=1", "failover=5m", "wal=false", "every=1m", "pause=30s") // no snapshot is given up
 	measureHour(b, both)
-	if got, want := len(snapshots.snapshots), int(duration.Minutes()*0.9)-1; got < want {
+	got, want := len(snapshots.snapshots), int(duration.Minutes()*0.9)-1
+	if got < want {
 		b.Errorf("the comparison is unfair: the keeper has got %d snapshots in %v", got, *duration)
 	}
 

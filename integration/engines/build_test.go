@@ -111,7 +111,9 @@ func testBuildExample(t *testing.T, n buildNode) {
 		return n.Do(t, "service", "inspect", "--format", "{{.Version.Index}} ", "hello_web") +
 			n.Do(t, "service", "ps", "--quiet", "hello_web")
 	}
-	if first, second := deploy(), deploy(); first != second {
+	first := deploy()
+	second := deploy()
+	if first != second {
 		t.Errorf("an unchanged build has changed the service from\n%s\nto\n%s", first, second)
 	}
 	if got := n.Do(t, "service", "inspect", "--format", "{{.Spec.TaskTemplate.Placement.Platforms}}",

@@ -52,7 +52,7 @@ func TestBuiltinRuntime(t *testing.T) {
 		t.Errorf("processes are left:\n%s", strings.Join(left, "\n"))
 	}
 	if _, err := os.Stat(l.Dir); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the lab's folder is left: %v", err)
+		t.Errorf("the lab's directory is left: %v", err)
 	}
 }
 

@@ -91,11 +91,11 @@ func TestConversionWaitsForLevel(t *testing.T) {
 	convertible := func(i int) bool { return builtin.Convertible(filepath.Join(l.Data(i), "engine")) }
 	l.On(t, 1, "upgrade", "--to", l.Binary, "node2")
 	if convertible(2) {
-		t.Fatal("the worker may convert its folder in a swarm of level 2")
+		t.Fatal("the worker may convert its directory in a swarm of level 2")
 	}
 	l.On(t, 1, "upgrade", "--to", old, "node2")
 	l.On(t, 1, "upgrade", "--to", l.Binary)
-	lab.Eventually(t, time.Minute, "both nodes may convert their folders", func() error {
+	lab.Eventually(t, time.Minute, "both nodes may convert their directories", func() error {
 		if !convertible(1) || !convertible(2) {
 			return fmt.Errorf("manager: %t, worker: %t", convertible(1), convertible(2))
 		}
@@ -164,7 +164,8 @@ func TestMachineShutsDown(t *testing.T) {
 	haveWritten := func(when, pattern string) {
 		t.Helper()
 		for file, kernel := range kernels {
-			if got, want := n.wrote(file), strings.ReplaceAll(pattern, "runs", kernel); got != want {
+			got, want := n.wrote(file), strings.ReplaceAll(pattern, "runs", kernel)
+			if got != want {
 				t.Errorf("%s, %s has written %q, want %q", when, file, got, want)
 			}
 		}

@@ -126,7 +126,7 @@ func TestReadyWithClosedProc(t *testing.T) {
 	matches(t, n.start(bind("-o ro /proc/sys /proc/sys")), "with gvisor-landlock.*/proc/sys is read-only")
 }
 
-// Pretended users need ptrace, and so does gVisor. Real users do not.
+// Emulated users need ptrace, and so does gVisor. Real users do not.
 func TestReadyWithoutPtrace(t *testing.T) {
 	n := newRestricted(t, lab.NewAccountNode)
 	n.takesNoTasks(n.start(closed.Args(closed.Ptrace)), "ptrace is forbidden.*range of user IDs")
@@ -156,7 +156,7 @@ func TestReadyOnNoexec(t *testing.T) {
 	matches(t, n.say("doctor"), "ok +runtime +the native runtime", "!broken +engine")
 }
 
-// Where newuidmap fails, a new node pretends users. One that has had real users waits for them.
+// Where newuidmap fails, a new node emulates users. One that has had real users waits for them.
 func TestReadyWithFailingNewuidmap(t *testing.T) {
 	n := newRestricted(t, lab.NewRangeNode)
 	noPrivileges := []string{"setpriv", "--no-new-privs"}

@@ -179,7 +179,7 @@ func killContainers(t *testing.T, dir string) {
 	})
 }
 
-// TestJoinOfMember: a node that has a swarm of its own does not pretend to have joined another.
+// TestJoinOfMember: a node that has a swarm of its own does not claim to have joined another.
 func TestJoinOfMember(t *testing.T) {
 	l := lab.Shared(t)
 	n := lab.NewSoleNode(t, l)

@@ -8,12 +8,12 @@ import (
 )
 
 func TestSortVersions(t *testing.T) {
-	list := []string{"6208dae", "ff8506e", next} // as a folder lists them
+	list := []string{"6208dae", "ff8506e", next} // as a directory lists them
 	if err := sortVersions(list); err != nil || !slices.Equal(list, []string{"ff8506e", "6208dae", next}) {
 		t.Errorf("the order is %v, %v", list, err)
 	}
 	if err := sortVersions([]string{"ff8506e", "nxet"}); err == nil {
-		t.Error("a folder that is no release has a place in the order")
+		t.Error("a directory that is no release has a place in the order")
 	}
 }
 

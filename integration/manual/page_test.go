@@ -37,7 +37,9 @@ func parsePage(page string) (steps []step, err error) {
 		paragraphs := strings.Split(strings.TrimSpace(page[end:at[0]]), "\n\n")
 		machines := boldMachine.FindAllStringSubmatch(paragraphs[len(paragraphs)-1], -1)
 		end = at[1]
-		switch action, domain := power.FindStringSubmatch(m[3]), pointing.FindStringSubmatch(m[3]); {
+		action := power.FindStringSubmatch(m[3])
+		domain := pointing.FindStringSubmatch(m[3])
+		switch {
 		case domain != nil:
 			steps = append(steps, step{Line: line, Machine: "laptop", Domain: domain[1]})
 			last = len(steps)

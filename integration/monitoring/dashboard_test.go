@@ -18,7 +18,7 @@ import (
 
 var picture = flag.String("picture", "", "have TestDashboard write the README's picture to this file, and nothing else")
 
-// TestDashboard has a person use the page in Chromium, with three managers. The steps are in testdata/browser.
+// TestDashboard uses the page in Chromium as a user would, with three managers. The steps are in testdata/browser.
 func TestDashboard(t *testing.T) {
 	const dir = "integration/monitoring/testdata/browser"
 	chromium := skiptest.Program(t, "chromium", "chromium")

@@ -106,7 +106,7 @@ func TestNetwork(t *testing.T) {
 					limit = silence
 				}
 				got := l.ProbeFor(t, limit, a, append([]string{"lookup"}, strings.Fields(tt.args)...)...)
-				if tt.want == "" && strings.HasPrefix(got, "NOERROR 10.") || tt.want != "" && got != tt.want {
+				if (tt.want == "" && strings.HasPrefix(got, "NOERROR 10.")) || (tt.want != "" && got != tt.want) {
 					t.Errorf("lookup %s: %q, want %q", tt.args, got, tt.want)
 				}
 			})

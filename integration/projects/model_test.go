@@ -140,7 +140,7 @@ func (m *model) view(t modelTask, mount modelMount) map[string]string {
 		name, isBelow := strings.CutPrefix(file, root+"/")
 		if file == root {
 			seen[mount.target] = file
-		} else if isBelow || root == "." && !strings.HasPrefix(file, "@") {
+		} else if isBelow || (root == "." && !strings.HasPrefix(file, "@")) {
 			seen[path.Join(mount.target, name)] = file
 		}
 	}

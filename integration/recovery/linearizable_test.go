@@ -49,7 +49,9 @@ func TestLinearizable(t *testing.T) {
 		injectFault(s, round)
 		answers, services := h.Len(), made.acknowledged.Load()
 		lab.Eventually(t, time.Minute, "responses after the last fault", func() error {
-			if n, m := h.Len()-answers, made.acknowledged.Load()-services; n < 20 || m < 1 {
+			n := h.Len() - answers
+			m := made.acknowledged.Load() - services
+			if n < 20 || m < 1 {
 				return fmt.Errorf("%d responses, %d services", n, m)
 			}
 			return nil

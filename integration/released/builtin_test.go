@@ -38,7 +38,7 @@ func TestReleasedBuiltin(t *testing.T) {
 		t.Run("images", n.testImages)
 		t.Run("containers", n.testContainers)
 		t.Run("service", n.testService)
-		t.Run("people", n.testPeople)
+		t.Run("people", n.testUsers)
 	})
 }
 
@@ -54,7 +54,7 @@ func needEngine(t *testing.T) {
 
 // node is this program on a released directory.
 type node struct {
-	folder        *releaseddatatest.DataDir
+	dataDir       *releaseddatatest.DataDir
 	program, host string
 }
 
@@ -71,7 +71,7 @@ func start(t *testing.T, f *releaseddatatest.DataDir) *node {
 // up runs a node on the directory until the test ends.
 func up(t *testing.T, f *releaseddatatest.DataDir, flags ...string) *node {
 	t.Helper()
-	n := &node{folder: f, program: lab.Binary(t), host: "unix://" + filepath.Join(f.Dir, "s")}
+	n := &node{dataDir: f, program: lab.Binary(t), host: "unix://" + filepath.Join(f.Dir, "s")}
 	n.do(t, append([]string{"up", "--detach", "--data-dir", f.Dir, "--socket", filepath.Join(f.Dir, "s")}, flags...)...)
 	t.Cleanup(func() {
 		if log, err := os.ReadFile(filepath.Join(f.Dir, "log")); err == nil && t.Failed() {
@@ -178,9 +178,9 @@ func (n *node) testRecords(t *testing.T) {
 		}
 		containers[name] = whole
 	}
-	n.folder.Compare(t, "engine images", images)
-	n.folder.Compare(t, "engine volumes", volumes)
-	n.folder.Compare(t, "engine containers", containers)
+	n.dataDir.Compare(t, "engine images", images)
+	n.dataDir.Compare(t, "engine volumes", volumes)
+	n.dataDir.Compare(t, "engine containers", containers)
 }
 
 // testImages: new containers run from the root file systems, and the layers can be saved and loaded again.
@@ -225,7 +225,7 @@ func (n *node) testService(t *testing.T) {
 
 // accessIsValid reports whether today is within the ten years for which the access files were issued.
 func (n *node) accessIsValid(t *testing.T) bool {
-	data, err := os.ReadFile(n.folder.AccessFiles["ada"])
+	data, err := os.ReadFile(n.dataDir.AccessFiles["ada"])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -247,35 +247,36 @@ func certificate(t *testing.T, text []byte) *x509.Certificate {
 	return cert
 }
 
-// testPeople: each access file allows what it did, and the audit log goes on.
-func (n *node) testPeople(t *testing.T) {
+// testUsers: each access file allows what it did, and the audit log goes on.
+func (n *node) testUsers(t *testing.T) {
+	ada := n.dataDir.AccessFiles["ada"]
 	if !n.accessIsValid(t) {
-		if out, err := lab.Command(n.program, nil, "--host", n.folder.AccessFiles["ada"], "service", "ls"); err == nil {
+		if out, err := lab.Command(n.program, nil, "--host", ada, "service", "ls"); err == nil {
 			t.Errorf("an access file works outside its validity period:\n%s", out)
 		}
 		return
 	}
-	// A manager opens the port for people up to a second after it is ready.
-	lab.Eventually(t, time.Minute, "the port for people", func() error {
-		if out, err := lab.Command(n.program, nil, "--host", n.folder.AccessFiles["ada"], "service", "ls"); err != nil {
+	// A manager opens the port for users up to a second after it is ready.
+	lab.Eventually(t, time.Minute, "the port for users", func() error {
+		if out, err := lab.Command(n.program, nil, "--host", ada, "service", "ls"); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil
 	})
 	for _, c := range []struct {
-		person, command, want string
-		refused               bool
+		user, command, want string
+		refused             bool
 	}{
-		{person: "bob", command: "service ls", want: "keeper"},
-		{person: "bob", command: "service logs keeper", want: "waiting"},
-		{person: "bob", command: "config rm remote", want: "bob is a viewer", refused: true},
-		{person: "eve", command: "service ls", want: "access", refused: true}, // she was removed
-		{person: "ada", command: "config rm remote", want: "remote"},
+		{user: "bob", command: "service ls", want: "keeper"},
+		{user: "bob", command: "service logs keeper", want: "waiting"},
+		{user: "bob", command: "config rm remote", want: "bob is a viewer", refused: true},
+		{user: "eve", command: "service ls", want: "access", refused: true}, // she was removed
+		{user: "ada", command: "config rm remote", want: "remote"},
 	} {
-		args := append([]string{"--host", n.folder.AccessFiles[c.person]}, strings.Fields(c.command)...)
+		args := append([]string{"--host", n.dataDir.AccessFiles[c.user]}, strings.Fields(c.command)...)
 		out, err := lab.Command(n.program, nil, args...)
 		if (err != nil) != c.refused || !strings.Contains(out, c.want) {
-			t.Errorf("%s: %s: %v, want %q in\n%s", c.person, c.command, err, c.want, out)
+			t.Errorf("%s: %s: %v, want %q in\n%s", c.user, c.command, err, c.want, out)
 		}
 	}
 	log := strings.Join(strings.Fields(n.do(t, "access", "log")), " ")

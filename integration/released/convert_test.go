@@ -26,7 +26,7 @@ func TestReleasedImagesConvert(t *testing.T) {
 		want := n.docker(t, strings.Fields(list)...)
 		lab.Eventually(t, time.Minute, "the swarm's level 3", func() error {
 			if !engine.Convertible(dir) {
-				return errors.New("the engine may not convert its folder")
+				return errors.New("the engine may not convert its directory")
 			}
 			return nil
 		})

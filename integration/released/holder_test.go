@@ -70,7 +70,9 @@ func (h *holder) testBuildCache(t *testing.T, sameIDs bool) {
 	if out := h.do(t, "build", context); strings.Count(out, "(cached)") != 4 {
 		t.Errorf("want four cached steps:\n%s", out)
 	}
-	if got, want := h.do(t, "build", "--quiet", context)+"\n", string(h.external.Read(t, "image-id")); got != want {
+	got := h.do(t, "build", "--quiet", context) + "\n"
+	want := string(h.external.Read(t, "image-id"))
+	if got != want {
 		t.Errorf("the image is %q, not %q", got, want)
 	}
 	more := "FROM first\n" + `RUN ["/small", "cat", "/built"]` + "\n"
@@ -87,7 +89,7 @@ func (h *holder) testBuildCache(t *testing.T, sameIDs bool) {
 // testSites: each site has its recorded certificate. The swarm's authority may replace one that is due.
 func (h *holder) testSites(t *testing.T) {
 	recorded := func(name string) *x509.Certificate { return certificate(t, h.external.Read(t, name)) }
-	for _, c := range releaseddatatest.Objects[state.Certificate](t, h.folder, "certificate") {
+	for _, c := range releaseddatatest.Objects[state.Certificate](t, h.dataDir, "certificate") {
 		var got *x509.Certificate
 		lab.Eventually(t, time.Minute, "a handshake with "+c.Host, func() error {
 			conn, err := tls.DialWithDialer(&net.Dialer{Timeout: 10 * time.Second}, "tcp", "127.0.0.65:18443",
@@ -126,7 +128,7 @@ func (h *holder) testSnapshots(t *testing.T) {
 
 // testSchedule: the job runs again by itself.
 func (h *holder) testSchedule(t *testing.T) {
-	services := releaseddatatest.Objects[state.Service](t, h.folder, "service")
+	services := releaseddatatest.Objects[state.Service](t, h.dataDir, "service")
 	job := services[slices.IndexFunc(services, func(s state.Service) bool { return s.Spec.Name == "tick" })]
 	c := lab.Connect(t, h.host)
 	lab.Eventually(t, time.Minute, "another run", func() error {

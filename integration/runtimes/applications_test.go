@@ -18,7 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-var applicationsOn = flag.String("applications-on", string(pretended), "the runtime of TestApplications")
+var applicationsOn = flag.String("applications-on", string(emulated), "the runtime of TestApplications")
 
 // stores are the services of testdata/compose.yaml that keep rows. nginx keeps them through php.
 var stores = []string{
@@ -262,7 +262,7 @@ func applicationImages(t *testing.T, only ...string) string {
 	var all []image
 	for _, app := range []struct {
 		name, user, volume string
-		id, owner          int // of the user, and of the volume's folder
+		id, owner          int // of the user, and of the volume's directory
 		stop               string
 	}{
 		{name: "postgres", user: "postgres", id: 999, volume: "data", owner: 999, stop: "SIGINT"},

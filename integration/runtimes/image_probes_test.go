@@ -30,7 +30,7 @@ func imageProbes() []probe {
 		{name: "relative volume", want: "written; write: read-only file system",
 			run: run("--read-only {relative} write:/data/a write:/a")},
 		{name: "relative volume under a mount", want: "content",
-			run: run("-v FOLDER:/data {relative} read:/data/a.conf")},
+			run: run("-v HOSTDIR:/data {relative} read:/data/a.conf")},
 	}
 	if runtime.GOARCH != "amd64" {
 		return all

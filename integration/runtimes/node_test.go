@@ -22,12 +22,12 @@ import (
 type kind string
 
 const (
-	docker    kind = "docker"
-	native    kind = "native"    // as root, so with real users
-	pretended kind = "pretended" // the native runtime, as an account without a range of user IDs
-	ranged    kind = "ranged"    // the native runtime, as an account with a range and the umask 077
-	gvisor    kind = "gvisor"    // as such an account
-	plain     kind = "plain"     // gVisor without namespaces, as such an account
+	docker   kind = "docker"
+	native   kind = "native"    // as root, so with real users
+	emulated kind = "pretended" // the native runtime, as an account without a range of user IDs
+	ranged   kind = "ranged"    // the native runtime, as an account with a range and the umask 077
+	gvisor   kind = "gvisor"    // as such an account
+	plain    kind = "plain"     // gVisor without namespaces, as such an account
 )
 
 // patience is the time for a step that takes a second on an idle machine.

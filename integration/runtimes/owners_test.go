@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-// ownerProbes run the cases of testdata/owners.sh. With pretended users, their flags give the files to a user whom one
+// ownerProbes run the cases of testdata/owners.sh. With emulated users, their flags give the files to a user whom one
 // of the programs would refuse.
 var ownerProbes = []probe{
 	{name: "supervisord with nginx and cron", want: "job of www-data",
@@ -27,7 +27,7 @@ var ownerProbes = []probe{
 	{name: "setfacl", want: "640", run: run("-v VOLUME:/data {daemons} setfacl")},
 	{name: "start-stop-daemon", want: "stopped; runs", run: run("--init -e PUID=1000 {daemons} start-stop-daemon")},
 	{name: "PostgreSQL without a hint", want: "postgres; Peer authentication failed", run: run("{daemons} postgres")},
-	{name: "a program that needs gVisor", want: "git", run: followWarning, only: pretended},
+	{name: "a program that needs gVisor", want: "git", run: followWarning, only: emulated},
 	{name: "Nextcloud's cron", want: "33 33", early: true,
 		run: nextMinute("-v VOLUME:/var/www/html {daemons} nextcloud")},
 	{name: "linuxserver's layout", want: "0; 1000", early: true, run: nextMinute("-e PUID=1000 {daemons} linuxserver")},
@@ -37,7 +37,7 @@ var ownerProbes = []probe{
 func TestSeveralOwners(t *testing.T) {
 	skiptest.Long(t)
 	lab.AsRoot(t, "compare nodes of several accounts")
-	compare(t, daemonsImage(t), []string{string(docker), string(ranged), string(pretended)}, ownerProbes)
+	compare(t, daemonsImage(t), []string{string(docker), string(ranged), string(emulated)}, ownerProbes)
 }
 
 // nextMinute is like run, for containers that wait for BusyBox's crond. All of them wait at once.

@@ -35,7 +35,7 @@ type difference struct{ result, reason string }
 
 func (d difference) is(got string) bool {
 	start, open := strings.CutSuffix(d.result, "…")
-	return got == d.result || open && strings.HasPrefix(got, start)
+	return got == d.result || (open && strings.HasPrefix(got, start))
 }
 
 var kinds = flag.String("kinds", "docker,native,pretended,ranged,gvisor,plain", "the runtimes of TestProbes")
@@ -62,7 +62,9 @@ func compare(t *testing.T, archive string, kinds []string, probes []probe) {
 	}
 	for _, p := range probes {
 		for k, n := range nodes {
-			if k == docker && p.recorded || p.only != "" && k != p.only || k == p.except {
+			isRecorded := k == docker && p.recorded
+			isForOtherKind := p.only != "" && k != p.only
+			if isRecorded || isForOtherKind || k == p.except {
 				continue
 			}
 			if k == plain && skiptest.Once() && !p.isAboutPlain() { // it would repeat gvisor
@@ -146,7 +148,7 @@ func probeImages(t *testing.T) string {
 	return save(t, images...)
 }
 
-// run returns a probe that is one container; see node.start. FOLDER stands for a directory with the file a.conf, and
+// run returns a probe that is one container; see node.start. HOSTDIR stands for a directory with the file a.conf, and
 // VOLUME for a new volume.
 func run(line string) func(*testing.T, node) string {
 	return func(t *testing.T, n node) string { return n.start(t, n.fill(t, line)).result() }
@@ -161,10 +163,10 @@ func service(line string) func(*testing.T, node) string {
 func (n node) fill(t *testing.T, line string) string {
 	t.Helper()
 	for word, create := range map[string]func() string{
-		"FOLDER": func() string { return filepath.Dir(put(t, n.MountDir(t), "a.conf", "content")) },
-		"VOLUME": func() string { return n.volume(t) },
-		"SECRET": func() string { return n.store(t, "secret") },
-		"CONFIG": func() string { return n.store(t, "config") },
+		"HOSTDIR": func() string { return filepath.Dir(put(t, n.MountDir(t), "a.conf", "content")) },
+		"VOLUME":  func() string { return n.volume(t) },
+		"SECRET":  func() string { return n.store(t, "secret") },
+		"CONFIG":  func() string { return n.store(t, "config") },
 	} {
 		if strings.Contains(line, word) {
 			line = strings.ReplaceAll(line, word, create())

@@ -13,7 +13,7 @@ const (
 	// team is a supplementary group of the nodes' accounts.
 	team = 4321
 
-	ownFolder = "the account's own folder must stay usable, as it is without a range"
+	ownDir = "the account's own directory must stay usable, as it is without a range"
 )
 
 // rangeProbes are what an account's range of IDs or its umask could break. Only these also run on the kind ranged.
@@ -29,9 +29,9 @@ var rangeProbes = []probe{
 		run: run("-e PUID=1000680000 -v VOLUME:/data {probe} mkdir:/data/a chown:/data/a:1000680000 " +
 			"become:1000680000 owner:/data/a write:/data/a/b")},
 	{name: "bind mount on the folder of the image's user", want: "access: permission denied; write: permission denied",
-		run: run("-v FOLDER:/store {nobody} access:/store write:/store/a"),
+		run: run("-v HOSTDIR:/store {nobody} access:/store write:/store/a"),
 		differs: map[kind]difference{
-			ranged: {"written", ownFolder}, pretended: {"written", oneUser}, gvisor: {"written", oneOwner},
+			ranged: {"written", ownDir}, emulated: {"written", oneUser}, gvisor: {"written", oneOwner},
 		}},
 	{name: "bind mount of a supplementary group", want: "content", run: readAsTeam},
 	{name: "ICMP socket of a task's user", want: "opened", run: service("--user 1000:1000 {probe} icmp")},
@@ -49,7 +49,7 @@ func readAsTeam(t *testing.T, n node) string {
 
 // newModes returns the modes of the directories that the engine makes for mounts.
 func newModes(t *testing.T, n node) string {
-	line := n.fill(t, "--init --user 1000 -v VOLUME:/a -v FOLDER/new:/b --mount dst=/c,volume-opt=type=tmpfs,"+
+	line := n.fill(t, "--init --user 1000 -v VOLUME:/a -v HOSTDIR/new:/b --mount dst=/c,volume-opt=type=tmpfs,"+
 		"volume-opt=device=tmpfs {probe} owner:/a owner:/b owner:/c")
 	modes := strings.Split(n.start(t, line).result(), "; ")
 	for i, m := range modes {

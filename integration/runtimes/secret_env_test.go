@@ -50,7 +50,7 @@ func TestSecretsAsVariables(t *testing.T) {
 			t.Parallel()
 			marker := rand.Text()
 			n.withoutShell(t, marker)
-			if everyRuntime || n.kind == pretended {
+			if everyRuntime || n.kind == emulated {
 				n.withPostgres(t, marker)
 			}
 			n.checkNowhere(t, marker)

@@ -13,7 +13,7 @@ const (
 	oneOwner     = "the account has one user ID, so all files have one owner"
 	noAttributes = "gVisor reads no extended attributes from an image"
 	asBefore     = "services of version 0.2 may rely on that"
-	oneUser      = "the kernel checks permissions for the account's only user ID, not for the pretended one"
+	oneUser      = "the kernel checks permissions for the account's only user ID, not for the emulated one"
 )
 
 var sharingProbes = []probe{
@@ -34,11 +34,11 @@ var sharingProbes = []probe{
 
 var mountProbes = []probe{
 	{name: "file in a volume", want: "content; written",
-		run: run("-v VOLUME:/data -v FOLDER/a.conf:/data/a.conf {probe} read:/data/a.conf write:/data/b")},
+		run: run("-v VOLUME:/data -v HOSTDIR/a.conf:/data/a.conf {probe} read:/data/a.conf write:/data/b")},
 	{name: "file before its volume", want: "content; written",
-		run: run("-v FOLDER/a.conf:/data/a.conf -v VOLUME:/data {probe} read:/data/a.conf write:/data/b")},
+		run: run("-v HOSTDIR/a.conf:/data/a.conf -v VOLUME:/data {probe} read:/data/a.conf write:/data/b")},
 	{name: "folder in the image's volume", want: "content; written",
-		run: run("-v FOLDER:/data/conf {volume} read:/data/conf/a.conf write:/data/b")},
+		run: run("-v HOSTDIR:/data/conf {volume} read:/data/conf/a.conf write:/data/b")},
 	{name: "config in a volume", want: "content",
 		run: service("--config src=CONFIG,target=/data/a.conf --mount src=VOLUME,dst=/data {probe} read:/data/a.conf")},
 	{name: "config in the image's volume", want: "content",
@@ -56,7 +56,7 @@ var mountProbes = []probe{
 	{name: "read-only without the working directory", want: "/missing; write: read-only file system",
 		run: run("--read-only {workdir} cwd write:a")},
 	{name: "read-only mount", want: "content; write: read-only file system",
-		run: run("-v FOLDER:/data:ro {probe} read:/data/a.conf write:/data/b")},
+		run: run("-v HOSTDIR:/data:ro {probe} read:/data/a.conf write:/data/b")},
 	{name: "root folder with mode 0700", want: "written", run: run("--user 1000 {private} write:/tmp/a")},
 }
 
@@ -71,25 +71,25 @@ var userProbes = []probe{
 		run: run("-v VOLUME:/data {probe} mkdir:/data/a chown:/data/a:1000 become:1000 write:/data/a/b")},
 	{name: "two owners in a volume, for the next container", want: "7:7 700; 0:0 700; write: permission denied",
 		run:     ownersStay,
-		differs: map[kind]difference{pretended: {"8:8 700; 8:8 700; written", oneOwner}}},
+		differs: map[kind]difference{emulated: {"8:8 700; 8:8 700; written", oneOwner}}},
 	{name: "owners of two secrets", want: "101:101 400; 102:103 440; read: permission denied",
 		run: service("--user 101:101 --secret src=SECRET,target=a,uid=101,gid=101,mode=0400 " +
 			"--config src=CONFIG,target=/b,uid=102,gid=103,mode=0440 {probe} owner:/run/secrets/a owner:/b read:/b"),
-		differs: map[kind]difference{pretended: {"101:101 400; 101:101 440; content", oneOwner}}},
+		differs: map[kind]difference{emulated: {"101:101 400; 101:101 440; content", oneOwner}}},
 	{name: "root's secret and volume for another user", want: "read: permission denied; write: permission denied",
 		run: service("--user 101 --secret src=SECRET,target=a,mode=0400 --mount src=VOLUME,dst=/data {probe} " +
 			"read:/run/secrets/a write:/data/a"),
 		differs: map[kind]difference{
-			pretended: {"content; written", oneOwner}, gvisor: {"content; written", asBefore}, plain: {},
+			emulated: {"content; written", oneOwner}, gvisor: {"content; written", asBefore}, plain: {},
 		}},
 	{name: "two owners", want: "7:7 700; 8:8 700",
 		run:     run("{probe} mkdir:/a mkdir:/b chown:/a:7 chown:/b:8 owner:/a owner:/b"),
-		differs: map[kind]difference{pretended: {"0:0 700; 0:0 700", oneOwner}}},
+		differs: map[kind]difference{emulated: {"0:0 700; 0:0 700", oneOwner}}},
 	{name: "a folder of another user", want: "write: permission denied",
 		run:     run("{probe} mkdir:/a become:1000 write:/a/b"),
-		differs: map[kind]difference{pretended: {"written", oneUser}}},
+		differs: map[kind]difference{emulated: {"written", oneUser}}},
 	{name: "owner by label", want: "1000:1000 700; written",
-		run: run("--label meshswarm.owner=1000:1000 -v FOLDER:/data {probe} " +
+		run: run("--label meshswarm.owner=1000:1000 -v HOSTDIR:/data {probe} " +
 			"mkdir:/data/a chown:/data/a:1000 become:1000 owner:/data/a write:/data/a/b")},
 	{name: "no way back to root",
 		run:  run("{probe} become:1000 effective:0 exec:/probe ids"),
@@ -105,8 +105,8 @@ var userProbes = []probe{
 	{name: "file capabilities", want: "0x0; 0x400",
 		run: run("--user 1000 {probe} capabilities exec:/setcap capabilities"),
 		differs: map[kind]difference{
-			gvisor:    {"0x0; 0x0", noAttributes},
-			pretended: {"0x0; 0x0", "file capabilities need a user namespace with a root, and only a task has one"},
+			gvisor:   {"0x0; 0x0", noAttributes},
+			emulated: {"0x0; 0x0", "file capabilities need a user namespace with a root, and only a task has one"},
 		}},
 	{name: "file capabilities in a task", want: "0x0; 0x400",
 		run:     service("--user 1000 {probe} capabilities exec:/setcap capabilities"),
@@ -159,7 +159,7 @@ var limitProbes = []probe{
 		differs: map[kind]difference{gvisor: {
 			"exit 137; OOMKilled true", "gVisor does not say which process has the memory",
 		}}},
-	{name: "memory of a task's greedy child", want: "signal: killed", run: loseChildOfTask, only: pretended},
+	{name: "memory of a task's greedy child", want: "signal: killed", run: loseChildOfTask, only: emulated},
 	// A limit without control groups is checked at intervals, so the container stays for some of them.
 	{name: "files are not memory", want: "filled; filled",
 		run: run("--memory 128m {probe} fill:/a:136 fill:/tmp/a:136 wait:3")},

@@ -11,11 +11,11 @@ import (
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 )
 
-// TestUsersOutliveAgent: a task with pretended users gets the right IDs while its agent is replaced, stopped and
+// TestUsersOutliveAgent: a task with emulated users gets the right IDs while its agent is replaced, stopped and
 // killed.
 func TestUsersOutliveAgent(t *testing.T) {
 	lab.AsRoot(t, "start a node of another account")
-	n := startNode(t, pretended, 1, probeImages(t))
+	n := startNode(t, emulated, 1, probeImages(t))
 	dir := n.MountDir(t)
 	n.Do(t, "service", "create", "--detach", "--name", "steady", "--mount", "type=bind,dst=/data,src="+dir,
 		"--stop-grace-period", "0s", named("probe"), "become:1000", "steady:/data", "say:end", "wait:600")

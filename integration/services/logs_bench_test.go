@@ -164,7 +164,8 @@ func BenchmarkLogsSearch(b *testing.B) {
 		fmt.Printf("| %s | %.2f s | %.2f s | %.1f MB | %.0f MB | %.0f |\n", cases[i][0], lab.Median(r[0]),
 			lab.Median(r[1]), lab.Median(r[2]), lab.Median(r[3]), lab.Median(r[4]))
 	}
-	if want, got := results[0][4][0], results[1][4][0]; got != want {
+	want, got := results[0][4][0], results[1][4][0]
+	if got != want {
 		b.Errorf("the search finds %.0f lines, and grep %.0f", got, want)
 	}
 	b.ReportMetric(lab.Median(results[1][0])/lab.Median(results[0][0]), "times-grep")

@@ -150,7 +150,8 @@ func (a *audit) checkStatesGrow(was, is *state.Task) {
 	if state.Rank(is.Status.State) < state.Rank(was.Status.State) {
 		a.add("%s: task %s: state went from %s back to %s", a.name, is.Name(), was.Status.State, is.Status.State)
 	}
-	if was.NodeID != "" && is.NodeID != was.NodeID || is.Slot != was.Slot || is.ServiceID != was.ServiceID {
+	changedNode := was.NodeID != "" && is.NodeID != was.NodeID
+	if changedNode || is.Slot != was.Slot || is.ServiceID != was.ServiceID {
 		a.add("%s: task %s moved", a.name, is.Name())
 	}
 }

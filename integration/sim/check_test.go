@@ -142,7 +142,7 @@ func (s *simulation) checkWorld(v state.View, truth Truth) {
 		node, runs := world[t.ID]
 		delete(world, t.ID)
 		wanted := t.Status.State == swarm.TaskStateRunning
-		if runs != wanted || runs && node != t.NodeID {
+		if runs != wanted || (runs && node != t.NodeID) {
 			s.Errorf("%s: the store has %s on %s, but it runs: %v on %q", t.Name(), t.Status.State, t.NodeID, runs,
 				node)
 		}

@@ -94,7 +94,7 @@ func (r *report) stopwatch() (stop func(what string)) {
 
 func round(f float64) float64 { return float64(int(f*1000+0.5)) / 1000 }
 
-// table returns the report as text for people.
+// table returns the report as readable text.
 func (r *report) table() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()

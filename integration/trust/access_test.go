@@ -34,7 +34,7 @@ func TestAccess(t *testing.T) {
 	t.Setenv("DOCKER_HOST", "")
 	if c, err := net.Dial("tcp", lab.Addr(1)+":2378"); err == nil {
 		c.Close()
-		t.Error("the port for people is open before anybody has access")
+		t.Error("the port for users is open before anybody has access")
 	}
 	dir := t.TempDir()
 	viewer, admin := filepath.Join(dir, "viewer"), filepath.Join(dir, "admin")
@@ -152,7 +152,7 @@ func followLogs(t *testing.T, dockerContext string) <-chan error {
 	return ended
 }
 
-// checkAuthoritiesApart offers an admin's certificate at the control port, and a manager's at the port for people.
+// checkAuthoritiesApart offers an admin's certificate at the control port, and a manager's at the port for users.
 // It also looks for keys in the managers' directories.
 func checkAuthoritiesApart(t *testing.T, l *lab.Lab, file string) {
 	t.Helper()
@@ -161,7 +161,7 @@ func checkAuthoritiesApart(t *testing.T, l *lab.Lab, file string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	person, err := tls.X509KeyPair(f.Cert, f.Key)
+	admin, err := tls.X509KeyPair(f.Cert, f.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -184,7 +184,7 @@ func checkAuthoritiesApart(t *testing.T, l *lab.Lab, file string) {
 		}
 	}
 	for _, protocol := range []string{rpc.ProtoHTTP, rpc.ProtoRaft, rpc.ProtoRelay, rpc.ProtoTunnel} {
-		refused(lab.Addr(1)+":2377", protocol, &person)
+		refused(lab.Addr(1)+":2377", protocol, &admin)
 	}
 	refused(lab.Addr(1)+":2378", "http/1.1", &manager.ClientTLS().Certificates[0])
 

@@ -187,7 +187,7 @@ func TestEachKeyHasASecret(t *testing.T) {
 	for _, key := range composeKeys(t) {
 		isListed := slices.ContainsFunc(listed, func(entry string) bool {
 			above, all := strings.CutSuffix(entry, "**")
-			return entry == key || all && strings.HasPrefix(key, above)
+			return entry == key || (all && strings.HasPrefix(key, above))
 		})
 		if !isListed && !file.has(key) {
 			t.Errorf("%s: give it a secret in testdata/values.yaml, or list it in keys_test.go", key)

@@ -16,13 +16,13 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// TestCommandBeforeSnapshot: what the command writes is in the snapshot outside, and its failure is in `status`.
+// TestCommandBeforeSnapshot: what the command writes is in the off-site snapshot, and its failure is in `status`.
 func TestCommandBeforeSnapshot(t *testing.T) {
 	name := volumeName(t)
 	l := lab.New(t, 1, 1)
 	file := fmt.Appendf(nil, "directory=%s\nkey=%s\n", t.TempDir(), strings.Repeat("A", 43)+"=")
 	path := filepath.Join(t.TempDir(), "outside")
-	outside, err := snapshot.ParseOffSite(file)
+	offSite, err := snapshot.ParseOffSite(file)
 	if err := errors.Join(err, os.WriteFile(path, file, 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -32,13 +32,13 @@ func TestCommandBeforeSnapshot(t *testing.T) {
 		"--label", state.LabelVolumePause+"=1m", "--label", state.LabelVolumeBefore+"=echo 'the dump' >/data/dump",
 		images.Tools, "sleep", "3600")
 	lab.Eventually(t, 2*time.Minute, "the dump outside", func() error {
-		headers, _, err := outside.Snapshots(t.Context())
+		headers, _, err := offSite.Snapshots(t.Context())
 		if len(headers) == 0 {
 			return lab.ErrOr(err)
 		}
 		var stream bytes.Buffer
 		h := headers[0]
-		from, err := outside.Find(t.Context(), &h)
+		from, err := offSite.Find(t.Context(), &h)
 		if err != nil {
 			return err
 		}

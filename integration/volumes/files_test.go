@@ -162,7 +162,7 @@ func listArchive(t *testing.T, archive string) (lines []string) {
 func TestFilesOfVolumes(t *testing.T) {
 	k := newKindsOfNodes(t)
 	t.Run("moves keep everything", k.movesKeepEverything)
-	t.Run("owner as the container sees it", k.pretendedOwner)
+	t.Run("owner as the container sees it", k.emulatedOwner)
 	t.Run("capabilities for bind mounts", k.capabilitiesForBinds)
 	t.Run("bad imports", k.badImports)
 	t.Run("killed during an import", k.killedDuringImport)
@@ -206,7 +206,7 @@ func (k kindsOfNodes) movesKeepEverything(t *testing.T) {
 	}
 }
 
-func (k kindsOfNodes) pretendedOwner(t *testing.T) {
+func (k kindsOfNodes) emulatedOwner(t *testing.T) {
 	name := k.volume(t)
 	defer k.service(t, "owner", name, "echo 1 >/data/made; sleep 1000", "--user", "999:998",
 		"--constraint", "node.hostname==single")()

@@ -47,7 +47,9 @@ func (k kindsOfNodes) besideWriter(t *testing.T, node string) {
 		eachFile(t, archive, func(h *tar.Header, data []byte) {
 			counts[filepath.Base(h.Name)], _ = strconv.Atoi(strings.TrimSpace(string(data[:min(20, len(data))])))
 		})
-		if a, z := counts["a"], counts["z"]; said != "" || a != z && a != z+1 || z <= last {
+		a, z := counts["a"], counts["z"]
+		consistent := a == z || a == z+1
+		if said != "" || !consistent || z <= last {
 			t.Errorf("the counts are %d and %d, after %d: %s", a, z, last, said)
 		}
 		last = counts["z"]

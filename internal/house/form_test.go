@@ -86,8 +86,10 @@ func TestExportedDocumented(t *testing.T) {
 func undocumented(decl ast.Decl) []*ast.Ident {
 	switch d := decl.(type) {
 	case *ast.FuncDecl:
-		if d.Doc == nil && d.Name.IsExported() &&
-			(d.Recv == nil || exportedReceiver(d.Recv) && !wellKnown[d.Name.Name]) {
+		if d.Doc != nil || !d.Name.IsExported() {
+			return nil
+		}
+		if d.Recv == nil || (exportedReceiver(d.Recv) && !wellKnown[d.Name.Name]) {
 			return []*ast.Ident{d.Name}
 		}
 	case *ast.GenDecl:

@@ -15,8 +15,8 @@ var (
 	upper = []string{"agent", "cmd"}
 )
 
-func withinAny(dir string, folders []string) bool {
-	return slices.ContainsFunc(folders, func(folder string) bool { return within(dir, folder) })
+func withinAny(dir string, parents []string) bool {
+	return slices.ContainsFunc(parents, func(parent string) bool { return within(dir, parent) })
 }
 
 // TestLayers: no file of a lower package imports agent or cmd, not even a test, and not through other packages.

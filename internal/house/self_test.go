@@ -60,7 +60,7 @@ func TestRulesFindViolations(t *testing.T) {
 		"golang.zx2c4.com/wireguard/device": "mesh", "golang.zx2c4.com/wireguard/tun": "netstack",
 		"github.com/docker/docker/api/server": "", "github.com/docker/docker/libnetwork/ipam": "",
 	} {
-		if permitted("sched", imported) || allowed != "" && !permitted(allowed, imported) {
+		if permitted("sched", imported) || (allowed != "" && !permitted(allowed, imported)) {
 			t.Errorf("%s is not only for %q", imported, allowed)
 		}
 	}

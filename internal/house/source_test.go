@@ -38,8 +38,8 @@ func (s source) forTests() bool {
 	return s.test() || strings.HasSuffix(s.dir(), "test") || within(s.dir(), lab)
 }
 
-// within reports whether dir is the directory, or below it.
-func within(dir, folder string) bool { return dir == folder || strings.HasPrefix(dir, folder+"/") }
+// within reports whether dir is parent, or below it.
+func within(dir, parent string) bool { return dir == parent || strings.HasPrefix(dir, parent+"/") }
 
 func (s source) imports() []string {
 	var list []string

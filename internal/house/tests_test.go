@@ -87,7 +87,7 @@ func skips(s source) []ast.Node {
 	var found []ast.Node
 	ast.Inspect(s.tree, func(n ast.Node) bool {
 		if sel, ok := n.(*ast.SelectorExpr); ok {
-			if name := sel.Sel.Name; name == "Skipf" || name == "SkipNow" || name == "Skip" && inTest {
+			if name := sel.Sel.Name; name == "Skipf" || name == "SkipNow" || (name == "Skip" && inTest) {
 				found = append(found, n)
 			}
 		}
