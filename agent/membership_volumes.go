@@ -36,7 +36,7 @@ func (m *membership) buildVolumes() {
 			return m.managers.leader().Lease(ctx, q)
 		},
 		Report: func(ctx context.Context, r state.VolumeSetReport) error { return m.session.ReportVolumeSet(ctx, r) },
-		Outside: func(ctx context.Context, set string) ([]byte, error) {
+		OffSite: func(ctx context.Context, set string) ([]byte, error) {
 			data, _, err := m.session.content(ctx, "", state.KindVolumeSet, set)
 			return data, err
 		},

@@ -186,7 +186,7 @@ var leaves = map[string]string{
 
 func mayImport(from, to string) bool {
 	above, leaf := leaves[to]
-	return from == to || slices.Contains(rooms[from], to) || leaf && strings.HasPrefix(from, above)
+	return from == to || slices.Contains(rooms[from], to) || (leaf && strings.HasPrefix(from, above))
 }
 
 func parseRooms(table string) map[string][]string {
@@ -208,7 +208,7 @@ func parseRooms(table string) map[string][]string {
 
 // integrationTest reports whether the file is an integration test or a part of their lab.
 func (s source) integrationTest() bool {
-	return s.test() && room(s.dir()) == "integration" || within(s.dir(), lab)
+	return (s.test() && room(s.dir()) == "integration") || within(s.dir(), lab)
 }
 
 // TestImportOrder: a room imports only the rooms that are listed for it. Only tests may use the in-memory doubles
@@ -217,7 +217,7 @@ func TestImportOrder(t *testing.T) {
 	for _, s := range sources(t) {
 		from := room(s.dir())
 		if from == "" {
-			t.Errorf("%s belongs to no room: put its folder into rooms and ARCHITECTURE.md", s.path)
+			t.Errorf("%s belongs to no room: put its directory into rooms and ARCHITECTURE.md", s.path)
 			continue
 		}
 		if s.integrationTest() {

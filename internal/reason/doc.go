@@ -12,8 +12,8 @@
 // and a service's only to the clients that send UserAgentToken.
 //
 // A text without an entry comes from a node of 0.4 or earlier, or from a swarm below state.ReasonLevel. FromText
-// derives its reason, and no other function reads the words of a message. A sentence that it matches must stay as it
-// is, because the commands and managers of those versions match it, too.
+// derives its reason, and no other function reads the words of such a message. A sentence that it matches must stay as
+// it is, because the commands and managers of those versions match it, too.
 //
 //	reason.go    the codes
 //	message.go   builds messages; errors.go carries them in errors

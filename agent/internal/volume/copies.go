@@ -345,7 +345,7 @@ func (s *set) stretch(v *state.VolumeSet) *disk.Stretch {
 
 // openOffSite opens the set's repository in the off-site store.
 func (s *set) openOffSite(ctx context.Context) (*snapshot.Repository, error) {
-	grant, err := s.n.cfg.Outside(ctx, s.id)
+	grant, err := s.n.cfg.OffSite(ctx, s.id)
 	if err != nil {
 		return nil, fmt.Errorf("get the key of the off-site store: %w", err)
 	}

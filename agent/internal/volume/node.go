@@ -79,8 +79,8 @@ type Config struct {
 	// Leader asks the leader about leases, and Report reports to it.
 	Leader Ask
 	Report func(context.Context, state.VolumeSetReport) error
-	// Outside returns the secret that describes the off-site store of a set.
-	Outside func(ctx context.Context, setID string) ([]byte, error)
+	// OffSite returns the secret that describes the off-site store of a set.
+	OffSite func(ctx context.Context, setID string) ([]byte, error)
 	// Save writes the assignments to disk: after a restart the node follows these, or newer ones.
 	Save func() error
 	// Exec runs a shell command in a task, if that is running.

@@ -236,7 +236,7 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 			w.with(func() { w.prefetches++; err = w.prefetch })
 			return err
 		},
-		Outside: func(context.Context, string) (file []byte, _ error) {
+		OffSite: func(context.Context, string) (file []byte, _ error) {
 			w.with(func() { file, w.asked = []byte(w.offSite), true })
 			return file, nil
 		},
