@@ -13,6 +13,7 @@ import (
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/task"
@@ -62,25 +63,25 @@ var errNeverStarted = errors.New("the container was not started")
 
 // attachmentController runs an attachment: it keeps a sandbox for a container that a user starts.
 type attachmentController struct {
-	e         *Executor
+	api        *client.Client
+	owner      identity
+	containers *containers
+	events     *eventWatcher
+	network    *sandboxNetwork
+	remover    *taskRemover
+
 	sandbox   taskSandbox
 	container string // ID
 	started   string // when it was last started before
 	joins     bool   // see attachment_join.go
 }
 
-func (e *Executor) attachment(t state.AssignedTask) (*attachmentController, error) {
-	spec, of := t.Spec.ContainerSpec, t.Spec.NetworkAttachmentSpec
-	if spec == nil || of == nil || of.ContainerID == "" || spec.Labels[sandboxLabel] == "" {
-		return nil, errors.New("the task names no container to connect")
+// namesContainer reports whether the spec of an attachment has a container and its sandbox.
+func namesContainer(t *swarm.TaskSpec) bool {
+	if t.ContainerSpec == nil || t.NetworkAttachmentSpec == nil {
+		return false
 	}
-	a := &attachmentController{e: e, started: spec.Labels[startedLabel]}
-	a.container, a.joins = state.AttachedTo(&t.Spec)
-	a.sandbox = taskSandbox{
-		e: e, id: t.Task.ID, task: &t, name: spec.Labels[sandboxLabel], isAttachment: true,
-		log: e.log.With("task", t.Task.ID, "container", of.ContainerID),
-	}
-	return a, nil
+	return t.NetworkAttachmentSpec.ContainerID != "" && t.ContainerSpec.Labels[sandboxLabel] != ""
 }
 
 // Prepare implements task.Controller.
@@ -108,14 +109,14 @@ func (a *attachmentController) awaitOldSandbox(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, oldSandboxTimeout)
 	defer cancel()
 	for {
-		found, err := a.e.inspectContainer(ctx, a.sandbox.name)
+		found, err := a.containers.inspect(ctx, a.sandbox.name)
 		if cerrdefs.IsNotFound(err) {
 			return nil
 		}
 		if err != nil {
 			return wrap("look for the container's sandbox", err)
 		}
-		if a.e.owns(found.Config.Labels, a.sandbox.id) {
+		if a.owner.owns(found.Config.Labels, a.sandbox.id) {
 			return nil
 		}
 		if ctxtime.Sleep(ctx, oldSandboxPoll) != nil {
@@ -126,7 +127,7 @@ func (a *attachmentController) awaitOldSandbox(ctx context.Context) error {
 
 // Start implements task.Controller: it waits until the user, or the engine, starts the container.
 func (a *attachmentController) Start(ctx context.Context) error {
-	kicked, stop := a.e.watch(a.container)
+	kicked, stop := a.events.watch(a.container)
 	defer stop()
 	late := time.NewTimer(startTimeout)
 	defer late.Stop()
@@ -155,11 +156,11 @@ func (a *attachmentController) Start(ctx context.Context) error {
 
 // Wait implements task.Controller.
 func (a *attachmentController) Wait(ctx context.Context) error {
-	kicked, stop := a.e.watch(a.container)
+	kicked, stop := a.events.watch(a.container)
 	defer stop()
 	var sandboxKicked <-chan struct{}
 	if a.joins {
-		sandboxKicked, stop = a.e.watch(a.sandbox.id)
+		sandboxKicked, stop = a.events.watch(a.sandbox.id)
 		defer stop()
 	}
 	for {
@@ -218,14 +219,14 @@ func (a *attachmentController) restart(ctx context.Context, found *container.Ins
 	if err := a.Prepare(ctx); err != nil {
 		return err
 	}
-	return a.e.startContainer(ctx, a.container)
+	return a.containers.start(ctx, a.container)
 }
 
 // find inspects the container; nil if it does not exist.
 func (a *attachmentController) find(ctx context.Context) (*container.InspectResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	found, err := a.e.inspectContainer(ctx, a.container)
+	found, err := a.containers.inspect(ctx, a.container)
 	switch {
 	case cerrdefs.IsNotFound(err):
 		return nil, nil
@@ -239,16 +240,12 @@ func (a *attachmentController) find(ctx context.Context) (*container.InspectResp
 
 // stopContainer stops the container with its own stop signal and timeout.
 func (a *attachmentController) stopContainer(ctx context.Context) error {
-	err := a.e.api.ContainerStop(ctx, a.container, container.StopOptions{})
+	err := a.api.ContainerStop(ctx, a.container, container.StopOptions{})
 	if cerrdefs.IsNotFound(err) {
 		return nil
 	}
 	return wrap("stop container", err)
 }
-
-// Disconnect makes attachments end without stopping their containers from now on. The containers are the user's: they
-// stay when the node leaves the swarm.
-func (e *Executor) Disconnect() { e.disconnects.Store(true) }
 
 // Shutdown implements task.Controller. It stops the container, which has lost its network.
 func (a *attachmentController) Shutdown(ctx context.Context) error {
@@ -256,7 +253,7 @@ func (a *attachmentController) Shutdown(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if found != nil && found.State.Running && !a.e.disconnects.Load() &&
+	if found != nil && found.State.Running && !a.network.disconnects.Load() &&
 		found.HostConfig.NetworkMode == container.NetworkMode("container:"+a.sandbox.name) {
 		if err := a.stopContainer(ctx); err != nil {
 			return err
@@ -264,7 +261,7 @@ func (a *attachmentController) Shutdown(ctx context.Context) error {
 	}
 	a.sandbox.linger(ctx)
 	if a.joins { // it restores resolv.conf, and gets no more queries, before the node stops answering them
-		err := a.e.api.ContainerStop(ctx, a.sandbox.name, container.StopOptions{})
+		err := a.api.ContainerStop(ctx, a.sandbox.name, container.StopOptions{})
 		if err != nil && !cerrdefs.IsNotFound(err) {
 			return wrap("stop sandbox", err)
 		}
@@ -275,7 +272,7 @@ func (a *attachmentController) Shutdown(ctx context.Context) error {
 // Remove implements task.Controller.
 func (a *attachmentController) Remove(ctx context.Context) error {
 	a.sandbox.attached = false
-	return a.e.Remove(ctx, a.sandbox.id)
+	return a.remover.remove(ctx, a.sandbox.id)
 }
 
 // Status implements task.Controller.

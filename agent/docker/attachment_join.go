@@ -1,8 +1,6 @@
 package docker
 
 import (
-	"context"
-	"fmt"
 	"slices"
 
 	"github.com/docker/docker/api/types/container"
@@ -34,29 +32,4 @@ func (sb *taskSandbox) configureJoin(s sandbox.Spec, cfg *container.Config, host
 	if s.ResolvConf != "" { // at the same path, because the built-in engine mounts nothing for a sandbox
 		host.Mounts = append(host.Mounts, mount.Mount{Type: mount.TypeBind, Source: s.ResolvConf, Target: s.ResolvConf})
 	}
-}
-
-// RemoveDevice takes a network away from the sandbox that a container was started in. release gives the addresses back
-// to the swarm. If it fails, nothing changes.
-func (e *Executor) RemoveDevice(
-	ctx context.Context, t state.AssignedTask, networkID string, release func() error,
-) error {
-	id := t.Task.ID
-	err := sandbox.RemoveDevice(ctx, e.dir(id), "") // sandboxes of 0.2 refuse that
-	if err == nil {
-		err = release()
-	}
-	if err != nil {
-		return fmt.Errorf("%w: stop the container, disconnect it, and start it again", err)
-	}
-	e.removedDevices.Store([2]string{id, networkID}, true)
-	if err := sandbox.RemoveDevice(ctx, e.dir(id), networkID); err != nil {
-		return err
-	}
-	h, err := sandbox.RequestHandover(ctx, e.dir(id))
-	if err != nil {
-		return err
-	}
-	e.cfg.Network.Detach(id) // the other devices get their flows back, as after a restart of the node
-	return e.cfg.Network.Attach(ctx, t, h)
 }

@@ -89,11 +89,11 @@ func (sb *taskSandbox) connectLocal(ctx context.Context, id string) error {
 			}
 		}
 		if i == 0 { // it was created in that one, without these settings
-			if err := sb.e.api.NetworkDisconnect(ctx, n.Name, id, false); err != nil {
+			if err := sb.engine.api.NetworkDisconnect(ctx, n.Name, id, false); err != nil {
 				return wrap("prepare network "+n.Name, err)
 			}
 		}
-		if err := sb.e.api.NetworkConnect(ctx, n.Name, id, e); err != nil {
+		if err := sb.engine.api.NetworkConnect(ctx, n.Name, id, e); err != nil {
 			return wrap("connect to network "+n.Name, err)
 		}
 	}

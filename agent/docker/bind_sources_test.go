@@ -20,7 +20,7 @@ func TestBindSource(t *testing.T) {
 	if err := os.Symlink("nowhere", at("link")); err != nil {
 		t.Fatal(err)
 	}
-	e := &Executor{directories: directories{file: at(directoriesFile)}}
+	e := assemble(Config{Dir: at(".")})
 	created := []state.DataPath{
 		{Path: at("placeholder"), Unused: true}, {Path: at("filled"), Unused: true}, {Path: at("written")},
 	}

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/docker/docker/api/types/container"
-	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sys/unix"
@@ -20,29 +18,38 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Check says which paths this node has, and which options of tasks it would refuse.
-func (e *Executor) Check(ctx context.Context, check state.NodeCheck) (found state.NodeFindings, _ error) {
+// checker answers what a dry run asks the node.
+type checker struct {
+	engine      *engineClient
+	images      *imageFetcher
+	helpers     *helperContainers
+	directories *directories
+	copies      *volumeCopies
+}
+
+// check implements Executor.Check.
+func (ch *checker) check(ctx context.Context, check state.NodeCheck) (found state.NodeFindings, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	info, err := e.engine(ctx)
+	info, err := ch.engine.info(ctx)
 	if err != nil {
 		return found, err
 	}
 	found.Paths = map[string]state.PathInfo{}
 	for _, path := range check.Paths {
-		if found.Paths[path], err = e.pathInfo(ctx, path, info); err != nil {
+		if found.Paths[path], err = ch.pathInfo(ctx, path, info); err != nil {
 			return found, err
 		}
 	}
 	found.RangeAccount = info.rangeAccount()
 	if found.RangeAccount != 0 {
-		found.ImageUsers = e.imageUsers(ctx, check.Images)
+		found.ImageUsers = ch.imageUsers(ctx, check.Images)
 	}
-	if found.Directories, err = e.directories.withData(); err != nil {
+	if found.Directories, err = ch.directories.withData(); err != nil {
 		return found, err
 	}
-	found.ChangedFiles = e.findChangedFiles(ctx, check.Volumes)
-	plugins := append(e.plugins(ctx, info.Info), e.builtinPlugins(info)...)
+	found.ChangedFiles = ch.copies.findChangedFiles(ctx, check.Volumes)
+	plugins := append(ch.engine.plugins(ctx, info.Info), ch.engine.builtinPlugins(info)...)
 	for _, t := range check.Tasks {
 		found.Tasks = append(found.Tasks, obstacles(&t, info, plugins))
 	}
@@ -61,21 +68,21 @@ func (e Engine) rangeAccount() int {
 }
 
 // imageUsers returns the users of those images that the engine has and can describe.
-func (e *Executor) imageUsers(ctx context.Context, names []string) map[string]string {
+func (ch *checker) imageUsers(ctx context.Context, names []string) map[string]string {
 	users := map[string]string{}
 	for _, name := range names {
-		found, err := e.lookupImage(ctx, image.Name(name))
+		found, err := ch.images.lookup(ctx, image.Name(name))
 		if err != nil || found.name == "" {
 			continue
 		}
-		if config, err := e.imageConfig(ctx, found.name); err == nil {
+		if config, err := ch.engine.imageConfig(ctx, found.name); err == nil {
 			users[name] = config.User
 		}
 	}
 	return users
 }
 
-func (e *Executor) pathInfo(ctx context.Context, path string, info Engine) (state.PathInfo, error) {
+func (ch *checker) pathInfo(ctx context.Context, path string, info Engine) (state.PathInfo, error) {
 	ownRights := info.Builtin() || hasSecurityOption(info.Info, "rootless")
 	switch _, err := os.Stat(path); {
 	case !filepath.IsAbs(path):
@@ -95,30 +102,10 @@ func (e *Executor) pathInfo(ctx context.Context, path string, info Engine) (stat
 		}
 		return state.PathInfo{Creatable: unix.Access(parent+"/", unix.W_OK|unix.X_OK) == nil}, nil
 	case errors.Is(err, fs.ErrPermission):
-		exists, err := e.engineHas(ctx, path)
+		exists, err := ch.helpers.engineHas(ctx, path)
 		return state.PathInfo{Exists: exists, Creatable: !exists}, err
 	}
 	return state.PathInfo{Creatable: true}, nil
-}
-
-// engineHas asks an engine that has more rights than the node for a path: it creates no container with a missing one.
-func (e *Executor) engineHas(ctx context.Context, path string) (bool, error) {
-	name, err := e.ensureSandboxImage(ctx)
-	if err != nil {
-		return false, err
-	}
-	made, err := e.api.ContainerCreate(ctx,
-		&container.Config{Image: name, Entrypoint: []string{"/none"}, Labels: Labels(e.cfg.SwarmID, e.cfg.NodeID)},
-		&container.HostConfig{NetworkMode: "none", Mounts: []mount.Mount{
-			{Type: mount.TypeBind, Source: path, Target: "/path", ReadOnly: true},
-		}}, nil, nil, "")
-	switch {
-	case err == nil:
-		return true, e.removeContainer(context.WithoutCancel(ctx), made.ID)
-	case isMissingSource(err):
-		return false, nil
-	}
-	return false, wrap("look for "+path, err)
 }
 
 // obstacles returns the options for which an engine with these plugins would not start a task, and the ulimits

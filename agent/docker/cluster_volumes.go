@@ -29,7 +29,7 @@ type ClusterVolumes interface {
 func (c *controller) mountClusterVolumes(
 	ctx context.Context, spec *swarm.ContainerSpec,
 ) ([]container.DeviceMapping, error) {
-	devices, err := c.e.cfg.ClusterVolumes.Mount(ctx, c.task, spec)
+	devices, err := c.clusterVolumes.Mount(ctx, c.task, spec)
 	c.mounted = err == nil
 	return devices, err
 }

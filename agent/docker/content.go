@@ -4,25 +4,19 @@ import (
 	"archive/tar"
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/system"
-	"github.com/docker/docker/api/types/volume"
 	"github.com/moby/sys/user"
-	"golang.org/x/sync/errgroup"
 
-	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -117,11 +111,7 @@ func (sb *taskSandbox) contentVolume(info system.Info) mount.Mount {
 	}
 	return mount.Mount{Type: mount.TypeVolume, Target: contentMount, VolumeOptions: &mount.VolumeOptions{
 		NoCopy: true,
-		Labels: map[string]string{
-			state.LabelSwarm: sb.e.cfg.SwarmID,
-			state.LabelNode:  sb.e.cfg.NodeID,
-			state.LabelTask:  sb.id,
-		},
+		Labels: sb.owner.taskLabels(sb.id),
 		DriverConfig: &mount.Driver{Name: "local", Options: map[string]string{
 			"type": kind, "device": kind, "o": "mode=0700,nosuid,nodev",
 		}},
@@ -136,35 +126,13 @@ func (sb *taskSandbox) largeVolume(info system.Info) mount.Mount {
 	return m
 }
 
-// removeContent removes a task's volumes for secrets and configs that are left. After a restart, an engine keeps the
-// volumes of containers that ended before, even if a container is removed together with its volumes.
-func (e *Executor) removeContent(ctx context.Context, taskID string) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	f := e.mine()
-	f.Add("label", state.LabelTask+"="+taskID)
-	left, err := e.api.VolumeList(ctx, volume.ListOptions{Filters: f})
-	if err != nil {
-		return wrap("list volumes", err)
-	}
-	for _, v := range left.Volumes {
-		if !e.owns(v.Labels, taskID) { // Podman lists what has one of the labels
-			continue
-		}
-		if err := e.api.VolumeRemove(ctx, v.Name, false); err != nil && !cerrdefs.IsNotFound(err) {
-			return wrap("remove the volume of secrets and configs", err)
-		}
-	}
-	return nil
-}
-
 // writeContent writes the task's secrets and configs to the sandbox's volume, and returns the mounts for the container.
 func (c *controller) writeContent(ctx context.Context, spec *swarm.ContainerSpec) ([]mount.Mount, error) {
 	files, err := contentFiles(spec)
 	if err != nil || len(files) == 0 {
 		return nil, err
 	}
-	if err := c.e.fetchContent(ctx, c.id, files...); err != nil {
+	if err := c.content.fetch(ctx, c.id, files...); err != nil {
 		return nil, err
 	}
 	p, err := c.placeholders(ctx)
@@ -185,8 +153,8 @@ func (c *controller) writeContent(ctx context.Context, spec *swarm.ContainerSpec
 		return nil, c.sandbox.check(ctx, sb)
 	}
 	files = slices.DeleteFunc(files, func(f *contentFile) bool { return f.isSeed })
-	volumes := taskVolumes{e: c.e, task: &c.task, image: c.image, log: c.log}
-	u := &unpacker{e: c.e, sandbox: sb, targets: mountTargets(files, spec.Mounts),
+	volumes := c.volumes.withImage(c.image)
+	u := &unpacker{api: c.engine.api, content: c.content, sandbox: sb, targets: mountTargets(files, spec.Mounts),
 		serviceUser: sync.OnceValues(func() (*user.ExecUser, error) { return volumes.serviceUser(ctx) })}
 	mounts, files, err := u.unpackAllLarge(ctx, files)
 	if err != nil || len(files) == 0 {
@@ -200,28 +168,6 @@ func (c *controller) writeContent(ctx context.Context, spec *swarm.ContainerSpec
 		mounts = append(mounts, m)
 	}
 	return mounts, u.upload(ctx, files)
-}
-
-// fetchContent gets the data from a manager. If no manager answers, the error is temporary.
-func (e *Executor) fetchContent(ctx context.Context, taskID string, files ...*contentFile) error {
-	if e.cfg.Content == nil {
-		return errors.New("this node has nowhere to get secrets and configs from")
-	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(4)
-	for _, f := range files {
-		g.Go(func() (err error) {
-			f.data, f.isTemplate, err = e.cfg.Content(ctx, taskID, f.kind, f.id)
-			switch {
-			case errors.Is(err, fs.ErrNotExist):
-				return fmt.Errorf("%s: it was removed", f)
-			case err != nil:
-				return task.Temporary(fmt.Errorf("waiting for the content of %s: %w", f, err))
-			}
-			return nil
-		})
-	}
-	return g.Wait()
 }
 
 // expandTemplates expands the templates. A reference to another file gives that file's original text, as in Swarm.
@@ -278,7 +224,7 @@ func (u *unpacker) upload(ctx context.Context, files []*contentFile) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err := u.e.api.CopyToContainer(ctx, u.sandbox.ID, contentMount, &archive, container.CopyToContainerOptions{})
+	err := u.api.CopyToContainer(ctx, u.sandbox.ID, contentMount, &archive, container.CopyToContainerOptions{})
 	return wrap("hand secrets and configs to the engine", err)
 }
 

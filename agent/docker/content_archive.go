@@ -18,6 +18,7 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/client"
 	"github.com/moby/sys/user"
 
 	"github.com/meshswarm/meshswarm/internal/checkout"
@@ -32,7 +33,8 @@ const largeMount = "/run/files"
 
 // unpacker hands the archives of one task to the engine.
 type unpacker struct {
-	e       *Executor
+	api     *client.Client
+	content *contentSource
 	sandbox *container.InspectResponse
 	// serviceUser is called only if an archive has private files.
 	serviceUser func() (*user.ExecUser, error)
@@ -74,7 +76,7 @@ func (u *unpacker) unpackLarge(
 	ctx context.Context, f *contentFile, large *checkout.Large, name string,
 ) (secrets []*contentFile, _ error) {
 	walk := func(visit checkout.Visitor) error {
-		return u.e.walkImage(ctx, large, func(h *tar.Header, content io.Reader) error {
+		return u.content.walkImage(ctx, large, func(h *tar.Header, content io.Reader) error {
 			target := path.Join(f.path, h.Name)
 			data, isSecret := large.Secret[h.Name]
 			err := visit(h, content)
@@ -86,7 +88,7 @@ func (u *unpacker) unpackLarge(
 		})
 	}
 	archive := streamArchive(func(w *tar.Writer) error { return u.write(w, f, name, walk) })
-	err := u.e.api.CopyToContainer(ctx, u.sandbox.ID, largeMount, io.NopCloser(archive),
+	err := u.api.CopyToContainer(ctx, u.sandbox.ID, largeMount, io.NopCloser(archive),
 		container.CopyToContainerOptions{})
 	archive.Close()
 	if archive.err != nil && !errors.Is(archive.err, io.ErrClosedPipe) {

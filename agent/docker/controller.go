@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -32,12 +33,26 @@ var (
 
 // controller runs the container of one task.
 type controller struct {
-	e       *Executor
+	owner          identity
+	engine         *engineClient
+	containers     *containers
+	events         *eventWatcher
+	images         *imageFetcher
+	content        *contentSource
+	secretEnv      *secretEnvBinary
+	engineVolumes  *engineVolumes
+	copies         *volumeCopies
+	remover        *taskRemover
+	clusterVolumes ClusterVolumes
+	nodeName       func() string // Config.Renamed
+	publishAddr    netip.Addr
+
 	id      string
 	name    string
 	task    state.AssignedTask
 	log     *slog.Logger
 	sandbox taskSandbox
+	volumes taskVolumes // without an image; see withImage
 	status  statusCache
 
 	mounted bool        // this process has mounted the cluster volumes
@@ -72,12 +87,12 @@ func (c *controller) Prepare(ctx context.Context) error {
 			return c.sandbox.attach(ctx)
 		}
 		// The container joined a namespace that is gone: create both again.
-		if err := c.e.removeContainer(ctx, found.ID); err != nil {
+		if err := c.containers.remove(ctx, found.ID); err != nil {
 			return err
 		}
 	}
 	if c.image.name == "" {
-		if c.image, err = c.e.fetchImage(ctx, image.Name(spec.Image), c.task.RegistryAuth); err != nil {
+		if c.image, err = c.images.fetch(ctx, image.Name(spec.Image), c.task.RegistryAuth); err != nil {
 			return err
 		}
 	}
@@ -85,7 +100,7 @@ func (c *controller) Prepare(ctx context.Context) error {
 		return err
 	}
 	// A task that waits here leaves its predecessor running, and does not claim the volume.
-	if err := c.e.checkWriters(ctx, spec); err != nil {
+	if err := c.checkWriters(ctx, spec); err != nil {
 		return err
 	}
 	if err := c.sandbox.ensure(ctx, spec, sb); err != nil {
@@ -112,7 +127,7 @@ func (c *controller) inspectAll(
 		return err
 	})
 	g.Go(func() (err error) {
-		c.image, err = c.e.lookupImage(ctx, image.Name(spec.Image))
+		c.image, err = c.images.lookup(ctx, image.Name(spec.Image))
 		return err
 	})
 	err = g.Wait()
@@ -121,7 +136,7 @@ func (c *controller) inspectAll(
 
 // create creates the task's container.
 func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) error {
-	info, err := c.e.engine(ctx)
+	info, err := c.engine.info(ctx)
 	if err != nil {
 		return err
 	}
@@ -151,18 +166,18 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	if err != nil {
 		return err
 	}
-	volumes := taskVolumes{e: c.e, task: &c.task, image: c.image, log: c.log}
+	volumes := c.volumes.withImage(c.image)
 	if spec, err = volumes.prepare(ctx, spec); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	if len(state.Binds(spec)) > 0 {
-		defer c.e.volumesChanged() // the engine may create their directories
+		defer c.engineVolumes.changed() // the engine may create their directories
 	}
 	cfg, host := c.containerConfig(spec), c.hostConfig(spec)
 	host.Devices = devices
-	if effective, ignored := c.e.effectiveSpec(&c.task, info); len(ignored) > 0 {
+	if effective, ignored := c.engine.effectiveSpec(&c.task, info); len(ignored) > 0 {
 		c.log.Warn("the task runs without options that the engine does not support", "options", ignored)
 		host.LogConfig.Config = cmp.Or(effective.LogDriver, &swarm.Driver{}).Options
 	}
@@ -215,7 +230,7 @@ func (c *controller) Start(ctx context.Context) error {
 }
 
 func (c *controller) start(ctx context.Context) error {
-	kicked, stop := c.e.watch(c.id)
+	kicked, stop := c.events.watch(c.id)
 	defer stop()
 	found, err := c.inspect(ctx)
 	if err != nil {
@@ -254,7 +269,7 @@ func (c *controller) start(ctx context.Context) error {
 		done, err := c.started(ctx)
 		if done || err != nil {
 			if slices.ContainsFunc(found.Mounts, unnamed) {
-				c.e.volumesChanged()
+				c.engineVolumes.changed()
 			}
 			return err
 		}
@@ -296,7 +311,7 @@ func (c *controller) started(ctx context.Context) (bool, error) {
 // Wait implements task.Controller.
 func (c *controller) Wait(ctx context.Context) error {
 	c.status.take()
-	kicked, stop := c.e.watch(c.id)
+	kicked, stop := c.events.watch(c.id)
 	defer stop()
 	defer c.runHealthChecks(ctx)()
 	var warning string
@@ -313,7 +328,7 @@ func (c *controller) Wait(ctx context.Context) error {
 		case failsChecks(found):
 			return c.unhealthy(ctx, unhealthyError(found.State))
 		case found.State.Error != warning: // other engines keep the error of a start that has failed before
-			if info, err := c.e.engine(ctx); err == nil && info.Builtin() {
+			if info, err := c.engine.info(ctx); err == nil && info.Builtin() {
 				warning = found.State.Error
 				task.Warn(ctx, warning)
 			}
@@ -382,7 +397,7 @@ func (c *controller) Shutdown(ctx context.Context) error {
 	if err := c.stop(ctx); err != nil {
 		return err
 	}
-	if err := c.e.cfg.ClusterVolumes.TaskStopped(c.id); err != nil {
+	if err := c.clusterVolumes.TaskStopped(c.id); err != nil {
 		return err
 	}
 	c.examineCopies(ctx)
@@ -414,7 +429,7 @@ func (c *controller) stop(ctx context.Context) error {
 	seconds := c.preStop(ctx, found.ID)
 	stopCtx, cancel := context.WithTimeout(ctx, time.Duration(seconds)*time.Second+killMargin)
 	defer cancel()
-	err = c.e.api.ContainerStop(stopCtx, found.ID, container.StopOptions{Timeout: &seconds})
+	err = c.engine.api.ContainerStop(stopCtx, found.ID, container.StopOptions{Timeout: &seconds})
 	if err == nil || cerrdefs.IsNotFound(err) {
 		return nil
 	}
@@ -424,7 +439,7 @@ func (c *controller) stop(ctx context.Context) error {
 	c.log.Warn("container did not stop, killing it", "err", err)
 	killCtx, cancelKill := context.WithTimeout(ctx, callTimeout)
 	defer cancelKill()
-	if kerr := c.e.api.ContainerKill(killCtx, found.ID, "KILL"); kerr != nil && !cerrdefs.IsNotFound(kerr) &&
+	if kerr := c.engine.api.ContainerKill(killCtx, found.ID, "KILL"); kerr != nil && !cerrdefs.IsNotFound(kerr) &&
 		!cerrdefs.IsConflict(kerr) {
 		return wrap("stop container", errors.Join(err, kerr))
 	}
@@ -435,29 +450,10 @@ func (c *controller) stop(ctx context.Context) error {
 func (c *controller) Remove(ctx context.Context) error {
 	c.status.take()
 	c.sandbox.attached = false
-	return c.e.Remove(ctx, c.id)
+	return c.remover.remove(ctx, c.id)
 }
 
 // inspect inspects the task's container; nil if there is none.
 func (c *controller) inspect(ctx context.Context) (*container.InspectResponse, error) {
-	return c.e.inspect(ctx, c.name, c.id)
-}
-
-// inspect inspects a container by its name; nil if there is none. A container that is not the task's is an error.
-func (e *Executor) inspect(ctx context.Context, name, taskID string) (*container.InspectResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	found, err := e.inspectContainer(ctx, name)
-	switch {
-	case cerrdefs.IsNotFound(err):
-		return nil, nil
-	case err != nil:
-		return nil, wrap("inspect container", err)
-	case found.ContainerJSONBase == nil || found.State == nil || found.Config == nil:
-		return nil, fmt.Errorf("inspect container %s: the engine's answer is incomplete", name)
-	case !e.owns(found.Config.Labels, taskID):
-		return nil, fmt.Errorf("container name %s is taken by a container that is not this task's: "+
-			"remove or rename it", name)
-	}
-	return &found, nil
+	return c.containers.inspectOwn(ctx, c.name, c.id)
 }

@@ -5,27 +5,35 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
+	"log/slog"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
-	"sync"
+	"strings"
 	"time"
 
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/volume"
+	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
+	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // A volume that starts with files may have several copies in the engine; package seed explains why. This file finds
-// them, and guards their records.
+// and creates them.
 
 const (
 	// seedsDir, in the data directory, has the records. It outlives the node's membership, as the volumes do.
 	seedsDir = "seeds"
 	// labelCopy has a random text, which ties a volume to its record.
 	labelCopy = "meshswarm.copy"
+	// labelKeptAt is on an unnamed volume that a slot keeps, and has its path in the container.
+	labelKeptAt = "meshswarm.kept-at"
 	// labelSeedVersion is on a volume that was moved or restored, and has the version of its seed at that time.
 	labelSeedVersion = "meshswarm.seed-version"
 )
@@ -33,119 +41,37 @@ const (
 // copySuffix ends the name of a copy if the volume's own name was taken.
 var copySuffix = regexp.MustCompile(`\.(copy|fork)-[0-9a-z]{8}$`)
 
-// copyGuard coordinates the work on copies.
-type copyGuard struct {
-	mu sync.Mutex
-	// locks has a channel for each volume that is locked. It is closed at the unlock.
-	locks map[seed.Key]chan struct{}
-	// claims has the ID of the last task that got each copy, whose container may not exist yet.
-	claims map[string]string
-	// nextLook is when a copy that is in use may be examined again.
-	nextLook map[string]time.Time
+// volumeCopies keeps the records of the volumes that started with files. A record is changed only while guard has its
+// volume locked, which withLocked does.
+type volumeCopies struct {
+	api           *client.Client
+	owner         identity
+	log           *slog.Logger
+	containers    *containers
+	helpers       *helperContainers
+	engineVolumes *engineVolumes
+
+	records seed.Store
+	guard   *copyGuard
 }
 
-func newCopyGuard() *copyGuard {
-	return &copyGuard{
-		locks: map[seed.Key]chan struct{}{}, claims: map[string]string{}, nextLook: map[string]time.Time{},
-	}
-}
-
-// tryLock locks all of the volumes, or else returns a channel that is closed when it is worth trying again.
-func (g *copyGuard) tryLock(keys ...seed.Key) (busy <-chan struct{}) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, key := range keys {
-		if held := g.locks[key]; held != nil {
-			return held
-		}
-	}
-	for _, key := range keys {
-		g.locks[key] = make(chan struct{})
-	}
-	return nil
-}
-
-func (g *copyGuard) lock(ctx context.Context, keys ...seed.Key) error {
-	for busy := g.tryLock(keys...); busy != nil; busy = g.tryLock(keys...) {
-		select {
-		case <-busy:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	return nil
-}
-
-func (g *copyGuard) unlock(keys ...seed.Key) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, key := range keys {
-		if held := g.locks[key]; held != nil {
-			close(held)
-			delete(g.locks, key)
-		}
-	}
-}
-
-func (g *copyGuard) claim(volume, taskID string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.claims[volume] = taskID
-}
-
-func (g *copyGuard) isClaimed(volume string) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.claims[volume] != ""
-}
-
-func (g *copyGuard) release(taskID string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	maps.DeleteFunc(g.claims, func(_, id string) bool { return id == taskID })
-}
-
-// lookPause is how many times as long as a look at a copy has taken the node waits before the next routine one.
-const lookPause = 50
-
-func (g *copyGuard) noteLook(volume string, began time.Time) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	maps.DeleteFunc(g.nextLook, func(_ string, at time.Time) bool { return at.Before(began) })
-	g.nextLook[volume] = time.Now().Add(lookPause * time.Since(began))
-}
-
-func (g *copyGuard) isLookDue(volume string) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return !time.Now().Before(g.nextLook[volume])
-}
-
-// inventory is the engine's volumes at one moment, under the engine's names.
-type inventory struct {
-	volumes []*volume.Volume
-	users   map[string][]volumeUser
-	// copies has the volumes that started with files, including forks.
-	copies map[string]*seed.Copy
-}
-
-func (e *Executor) inventory(ctx context.Context) (*inventory, error) {
-	recorded, err := e.seeds.Volumes()
+func (vc *volumeCopies) inventory(ctx context.Context) (*inventory, error) {
+	recorded, err := vc.records.Volumes()
 	if err != nil {
 		return nil, err
 	}
 	inv := &inventory{copies: map[string]*seed.Copy{}}
-	if inv.volumes, inv.users, err = e.engineVolumes(ctx); err != nil {
+	if inv.volumes, inv.users, err = vc.engineVolumes.list(ctx); err != nil {
 		return nil, err
 	}
 	for _, v := range inv.volumes {
 		var c *seed.Copy
 		if recorded[v.Name] {
-			if c, err = e.seeds.Copy(v.Name, v.Labels); err != nil {
+			if c, err = vc.records.Copy(v.Name, v.Labels); err != nil {
 				return nil, err
 			}
 		}
-		if key, isCopy := keyOf(v); c == nil && isCopy && !e.foreign(v) {
+		if key, isCopy := keyOf(v); c == nil && isCopy && !vc.engineVolumes.isForeign(v) {
 			c = foreignCopy(v, key)
 		}
 		if c != nil {
@@ -153,6 +79,164 @@ func (e *Executor) inventory(ctx context.Context) (*inventory, error) {
 		}
 	}
 	return inv, nil
+}
+
+// mayBeCopy reports cheaply whether a name, of the engine or of the swarm, may belong to a recorded copy.
+func (vc *volumeCopies) mayBeCopy(name string) (bool, error) {
+	recorded, err := vc.records.Volumes()
+	base := copySuffix.ReplaceAllString(name, "")
+	for volume := range recorded {
+		if copySuffix.ReplaceAllString(volume, "") == base {
+			return true, nil
+		}
+	}
+	return false, err
+}
+
+// withLocked calls do with the volumes locked, and with an inventory in which their copies are settled.
+func (vc *volumeCopies) withLocked(ctx context.Context, keys []seed.Key, do func(*inventory) error) error {
+	if err := vc.guard.lock(ctx, keys...); err != nil {
+		return err
+	}
+	defer vc.engineVolumes.changed()
+	defer vc.guard.unlock(keys...)
+	inv, err := vc.inventory(ctx)
+	if err != nil {
+		return err
+	}
+	for _, key := range keys {
+		if err := vc.settle(ctx, inv, key); err != nil {
+			return err
+		}
+	}
+	return do(inv)
+}
+
+// settleTimeout bounds the routine look, for which the node's report waits.
+const settleTimeout = time.Minute
+
+// settledInventory is the routine look at all copies. It leaves out those that a task is busy with.
+func (vc *volumeCopies) settledInventory(ctx context.Context) (*inventory, error) {
+	inv, err := vc.inventory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var locked []seed.Key
+	for _, c := range inv.sorted() {
+		if vc.needsSettling(inv, c) && vc.guard.tryLock(c.Of) == nil {
+			locked = append(locked, c.Of)
+		}
+	}
+	if len(locked) == 0 {
+		return inv, nil
+	}
+	if inv, err = vc.inventory(ctx); err != nil {
+		vc.guard.unlock(locked...)
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	defer cancel()
+	for _, key := range locked {
+		if err := vc.settle(ctx, inv, key); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
+			vc.log.Warn("examine a volume that started with files", "volume", describeKey(key), "err", err)
+		}
+		vc.guard.unlock(key)
+	}
+	return inv, nil
+}
+
+// create creates an empty volume, which the claimant keeps until its release. The record comes first, so that the
+// volume is never seen without one.
+func (vc *volumeCopies) create(
+	ctx context.Context, inv *inventory, c *seed.Copy, claimant string, files seed.Files,
+) error {
+	vc.guard.claim(c.Volume, claimant)
+	c.Labels[labelCopy] = randomSuffix()
+	vc.owner.labelVolume(c.Labels)
+	if err := vc.records.SaveRecord(c, seed.Record{Files: files}); err != nil {
+		return err
+	}
+	if err := vc.records.SaveCopy(c); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	v, err := vc.api.VolumeCreate(ctx, volume.CreateOptions{Name: c.Volume, Labels: c.Labels})
+	if err != nil {
+		return wrap("create volume "+c.Volume, err)
+	}
+	if v.Labels[labelCopy] != c.Labels[labelCopy] {
+		return task.Temporary(reason.Errorf("something else has just created volume %s", c.Volume))
+	}
+	inv.volumes = append(inv.volumes, &v)
+	inv.add(c)
+	return nil
+}
+
+// take keeps a copy for a task's container, and stores its record.
+func (vc *volumeCopies) take(c *seed.Copy, taskID string) error {
+	vc.guard.claim(c.Volume, taskID)
+	return vc.records.SaveCopy(c)
+}
+
+// release ends a task's claims on copies.
+func (vc *volumeCopies) release(taskID string) { vc.guard.release(taskID) }
+
+// recognize restores the record of a copy that has arrived from another node with the same version of its seed, and
+// then settles the volume. With another version, the copy counts as changed, and the next update makes the record.
+func (vc *volumeCopies) recognize(
+	ctx context.Context, inv *inventory, key seed.Key, version string, list func() (seed.Files, error),
+) error {
+	for _, c := range inv.of(key) {
+		if !c.Foreign {
+			continue
+		}
+		if c.Labels[labelSeedVersion] == version {
+			files, err := list()
+			if err != nil {
+				return err
+			}
+			if err := vc.records.SaveRecord(c, seed.Record{Files: files}); err != nil {
+				return err
+			}
+			c.Foreign, c.Version, c.Changed, c.Examined, c.Unknown = false, version, false, false, true
+		}
+		if c.NeedsLook() {
+			if err := vc.examine(ctx, inv, c); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// hasData implements Executor.HasVolumes.
+func (vc *volumeCopies) hasData(ctx context.Context, taskID string) (bool, error) {
+	found, err := vc.containers.ofTask(ctx, taskID)
+	if err != nil {
+		return false, err
+	}
+	var harmless []string
+	byPath := func(a, b container.MountPoint) int { return strings.Compare(a.Destination, b.Destination) }
+	for _, m := range slices.SortedFunc(slices.Values(found.Mounts), byPath) {
+		if m.Type != mount.TypeVolume || !seed.Writes(m) {
+			continue
+		}
+		c, err := vc.recorded(m)
+		switch {
+		case err != nil:
+			return false, err
+		case c != nil && c.AllowsStartFirst():
+			harmless = append(harmless, m.Destination)
+		case c != nil, !randomName.MatchString(m.Name), !isBelowAny(m.Destination, harmless):
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+func isBelowAny(at string, dirs []string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(at, path.Clean(dir)+"/") })
 }
 
 // keyOf tells by its labels what a volume without a record is a copy of.
@@ -184,117 +268,15 @@ func createdAt(v *volume.Volume) time.Time {
 	return created.UTC()
 }
 
-func (inv *inventory) add(c *seed.Copy) {
-	c.Running = slices.ContainsFunc(inv.users[c.Volume], func(u volumeUser) bool { return u.works })
-	inv.copies[c.Volume] = c
-}
-
-// volume returns the engine's volume with a name, or nil.
-func (inv *inventory) volume(name string) *volume.Volume {
-	if i := slices.IndexFunc(inv.volumes, func(v *volume.Volume) bool { return v.Name == name }); i >= 0 {
-		return inv.volumes[i]
-	}
-	return nil
-}
-
-// sorted returns all copies by their names.
-func (inv *inventory) sorted() seed.Copies {
-	return slices.SortedFunc(maps.Values(inv.copies), func(a, b *seed.Copy) int {
-		return cmp.Compare(a.Volume, b.Volume)
-	})
-}
-
-// of returns the copies of a volume, without its forks.
-func (inv *inventory) of(key seed.Key) seed.Copies {
-	return slices.DeleteFunc(inv.sorted(), func(c *seed.Copy) bool { return c.Of != key || c.Fork != "" })
-}
-
-// publicName returns the name by which the swarm knows a copy, or "" if another copy stands for its volume.
-func (inv *inventory) publicName(c *seed.Copy) string {
-	switch {
-	case c.Fork != "":
-		return c.Fork
-	case c != inv.of(c.Of).Current():
-		return ""
-	}
-	return cmp.Or(c.Of.Name, c.Volume)
-}
-
-// named returns the copy that the swarm knows by a name, or nil.
-func (inv *inventory) named(name string) *seed.Copy {
-	for _, c := range inv.sorted() {
-		mayHaveName := name == c.Volume || name == c.Of.Name || name == c.Fork
-		if mayHaveName && inv.publicName(c) == name {
-			return c
-		}
-	}
-	return nil
-}
-
-// mayBeCopy reports cheaply whether a name, of the engine or of the swarm, may belong to a recorded copy.
-func (e *Executor) mayBeCopy(name string) (bool, error) {
-	recorded, err := e.seeds.Volumes()
-	base := copySuffix.ReplaceAllString(name, "")
-	for volume := range recorded {
-		if copySuffix.ReplaceAllString(volume, "") == base {
-			return true, nil
-		}
-	}
-	return false, err
-}
-
-// withCopies calls do with the volumes locked, and with an inventory in which their copies are settled.
-func (e *Executor) withCopies(ctx context.Context, keys []seed.Key, do func(*inventory) error) error {
-	if err := e.copies.lock(ctx, keys...); err != nil {
-		return err
-	}
-	defer e.volumesChanged()
-	defer e.copies.unlock(keys...)
-	inv, err := e.inventory(ctx)
-	if err != nil {
-		return err
-	}
-	for _, key := range keys {
-		if err := e.settle(ctx, inv, key); err != nil {
-			return err
-		}
-	}
-	return do(inv)
-}
-
-// settleTimeout bounds the routine look, for which the node's report waits.
-const settleTimeout = time.Minute
-
-// settledInventory is the routine look at all copies. It leaves out those that a task is busy with.
-func (e *Executor) settledInventory(ctx context.Context) (*inventory, error) {
-	inv, err := e.inventory(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var locked []seed.Key
-	for _, c := range inv.sorted() {
-		if e.needsSettling(inv, c) && e.copies.tryLock(c.Of) == nil {
-			locked = append(locked, c.Of)
-		}
-	}
-	if len(locked) == 0 {
-		return inv, nil
-	}
-	if inv, err = e.inventory(ctx); err != nil {
-		e.copies.unlock(locked...)
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
-	defer cancel()
-	for _, key := range locked {
-		if err := e.settle(ctx, inv, key); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
-			e.log.Warn("examine a volume that started with files", "volume", describeKey(key), "err", err)
-		}
-		e.copies.unlock(key)
-	}
-	return inv, nil
-}
-
 func describeKey(key seed.Key) string {
 	return cmp.Or(key.Name, fmt.Sprintf("%s of %s.%d", key.Path, key.Service, key.Slot))
+}
+
+func newKept(key seed.Key, stack string) *seed.Copy {
+	labels := map[string]string{labelKeptAt: key.Path, state.LabelStack: stack}
+	if key.Renewal != "" {
+		labels[state.LabelUnnamedGeneration] = key.Renewal
+	}
+	name := fmt.Sprintf("%s.%d.unnamed-%s", key.Service, key.Slot, randomSuffix())
+	return &seed.Copy{Volume: name, Labels: labels, Of: key, Target: key.Path}
 }

@@ -3,6 +3,7 @@ package docker
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -95,6 +96,18 @@ func (d *directories) withData() ([]state.DataPath, error) {
 	return out, nil
 }
 
+// isPlaceholder reports whether a path is a directory that was created for a task, and has stayed empty and unused.
+func (d *directories) isPlaceholder(path string) (bool, error) {
+	d.mu.Lock()
+	all, err := d.load()
+	d.mu.Unlock()
+	if !slices.ContainsFunc(all, func(p state.DataPath) bool { return p.Path == path && p.Unused }) {
+		return false, err
+	}
+	filled, err := hasEntries(path)
+	return err == nil && !filled, nil // a directory that cannot be listed may have files
+}
+
 func visible(path string) bool {
 	_, err := os.Lstat(path)
 	return err == nil
@@ -109,4 +122,16 @@ func onNetwork(path string) bool {
 	return slices.Contains([]uint32{
 		unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.CEPH_SUPER_MAGIC,
 	}, uint32(s.Type))
+}
+
+func hasEntries(dir string) (bool, error) {
+	f, err := os.Open(dir)
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	if _, err = f.Readdirnames(1); err == io.EOF {
+		return false, nil
+	}
+	return err == nil, err
 }

@@ -16,31 +16,44 @@
 //
 // Podman has the same API. The differences are in podman.go, and where Engine.Podman is checked.
 //
-// Only this package runs the containers of tasks. The Executor has what all tasks share:
+// Only this package runs the containers of tasks. The Executor (executor.go, config.go) connects the parts that all
+// tasks share, and passes its calls on to them. Each part owns its state and its lock, and uses only parts above it:
 //
-//	executor.go, events.go, plugins.go      the node's description, and the engine's events
-//	reconcile.go                            a regular look at all containers, in case an event was lost
-//	image_fetch.go                          images: pulled, or from other nodes; a pull that fails ends the task
-//	check.go                                what a dry run asks the node
-//	logs.go, stats.go, exec.go              output and its default limit; resource usage; commands in a container
-//	helper.go, forks.go                     containers that work on volumes for the node; a former holder's data
-//	directories.go                          directories that were created for bind mounts
-//	foreign_containers.go                   what other nodes have created in the engine
+//	identity          identity.go            the labels of this node's containers and volumes
+//	engineClient      engine_client.go       the engine's version and description; engine_plugins.go: what it can do
+//	containers        containers*.go         finds, starts and removes containers; their output; commands in them
+//	eventWatcher      event_watcher.go       the engine's events, and a regular look in case one was lost
+//	imageFetcher      image_fetch.go         images: pulled, or from other nodes; a pull that fails ends the task
+//	contentSource     content_source.go      the data of secrets and configs, and a project's files from an image
+//	secretEnvBinary   secret_env.go          the program that sets secrets as environment variables
+//	sandboxImage      sandbox_image.go       the image with the node's binary
+//	sandboxDirs       sandbox_dirs.go        the directories that the node shares with sandboxes
+//	sandboxNetwork    sandbox_network.go     the node's network, and the devices that were removed from sandboxes
+//	helperContainers  helper_containers.go   containers that work on files for the node; helpers.go exports them
+//	directories       directories.go         directories that were created for bind mounts
+//	bindSources       bind_sources.go        what is at the source of a bind mount
+//	engineVolumes     engine_volumes.go      volumes by the engine's names, and their sizes
+//	volumeCopies      copies*.go             the copies of volumes that start with files: changes, forks and names;
+//	                                         copy_guard.go has their locks, and inventory.go one look at all of them
+//	nodeVolumes       node_volumes.go        volumes by the swarm's names, for users and for the leader
+//	directoryMaker    directory_maker.go     directories in a project's volumes
+//	pathSummaries     unnamed.go             what images have at their volumes' paths
+//	taskRemover       task_remover.go        removes what is left of a task
+//	checker           check.go               what a dry run asks the node
 //
-// Each task has a controller for its container:
+// Each task has a controller for its container, with a taskSandbox and taskVolumes. They get the parts that they use,
+// and no part knows them:
 //
-//	controller.go, containers.go            create, start, wait and stop; status.go: why the container has ended
-//	spec.go, ownnetwork.go                  from Swarm's spec to the engine's; tasks in the engine's own networks
+//	controller.go, status.go                create, start, wait and stop; why the container has ended
+//	spec.go, ownnetwork.go, log_limit.go    from Swarm's spec to the engine's; the engine's own networks; log rotation
 //	hooks.go, unhealthy.go, paused.go       post_start and pre_stop; failed health checks
 //	content.go, content_archive.go          secrets and configs, which never reach a disk; directories of a project
-//	project_files.go                        reading a project's files, from a secret or an image; the task's user
-//	secret_env.go                           secrets as environment variables
-//	sandbox.go, sandbox_image.go            taskSandbox; etc_files.go: the hosts and resolv.conf that it writes
-//	volumes.go                              taskVolumes, and the node's volumes; cluster_volumes.go: CSI plugins
+//	project_files.go                        a project's files as an archive; the task's user
+//	sandbox.go, etc_files.go                taskSandbox, and the hosts and resolv.conf that it writes
+//	task_volumes.go, cluster_volumes.go     taskVolumes; volumes of CSI plugins
 //	unnamed.go, project_volumes.go          unnamed volumes that a slot keeps; volumes for a project's directories
 //	unnamed_adopt.go                        unnamed volumes that tasks of 0.4 have, and would lose
-//	seeded.go                               volumes that start with a project's files
-//	copies*.go                              the copies of volumes that start with files: changes, forks and names
+//	seeded.go, task_copies.go               volumes that start with a project's files; copies at a start and a stop
 //	volume_writers.go                       containers of Compose and Swarm that write to a task's volumes
 //
 // A container of `docker run --network` is created so that it joins a sandbox by name. Its start requests a task

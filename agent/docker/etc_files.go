@@ -4,17 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
-	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/system"
 
@@ -46,7 +42,7 @@ func (sb *taskSandbox) etcMounts(spec *swarm.ContainerSpec, content []mount.Moun
 		if slices.ContainsFunc(own, func(o mount.Mount) bool { return filepath.Clean(o.Target) == m.Target }) {
 			continue
 		}
-		m.Type, m.Source, m.ReadOnly = mount.TypeBind, filepath.Join(sb.e.dir(sb.id), m.Source), spec.ReadOnly
+		m.Type, m.Source, m.ReadOnly = mount.TypeBind, filepath.Join(sb.dirs.of(sb.id), m.Source), spec.ReadOnly
 		mounts = append(mounts, m)
 	}
 	return mounts
@@ -89,7 +85,7 @@ func (sb *taskSandbox) writeEtcFiles(ctx context.Context, spec *swarm.ContainerS
 		hostnameFile: sb.hostname(spec) + "\n",
 		resolvFile:   resolvConf(spec.DNSConfig, search, sb.alone()),
 	} {
-		path := filepath.Join(sb.e.dir(sb.id), name)
+		path := filepath.Join(sb.dirs.of(sb.id), name)
 		// All users in the task may read it, whatever the umask of this process is.
 		if err := errors.Join(os.WriteFile(path, []byte(text), 0o644), os.Chmod(path, 0o644)); err != nil {
 			return fmt.Errorf("write the task's %s: %w", name, err)
@@ -122,7 +118,7 @@ func (sb *taskSandbox) hosts(ctx context.Context, spec *swarm.ContainerSpec) (st
 			continue
 		}
 		if fields[0] == hostGateway {
-			if fields[0], err = sb.e.hostGateway(ctx); err != nil {
+			if fields[0], err = sb.network.hostGateway(ctx); err != nil {
 				return "", fmt.Errorf("extra host %s: %w", fields[1], err)
 			}
 		}
@@ -134,47 +130,6 @@ func (sb *taskSandbox) hosts(ctx context.Context, spec *swarm.ContainerSpec) (st
 		fmt.Fprintf(&b, "%s\t%s\n", devices[0].Addrs[0].Addr(), sb.hostname(spec))
 	}
 	return b.String(), nil
-}
-
-// hostGateway returns an address at which tasks reach the machine.
-func (e *Executor) hostGateway(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	bridge, err := e.api.NetworkInspect(ctx, "bridge", network.InspectOptions{})
-	if err != nil && !cerrdefs.IsNotFound(err) { // Podman's has another name
-		return "", wrap("look for the engine's default network", err)
-	}
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		return "", fmt.Errorf("list this machine's addresses: %w", err)
-	}
-	var own []netip.Addr
-	for _, a := range addrs {
-		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().Is4() && !p.Addr().IsLoopback() &&
-			!p.Addr().IsLinkLocalUnicast() {
-			own = append(own, p.Addr())
-		}
-	}
-	if len(own) == 0 {
-		return "", errors.New("this machine has no address that tasks reach")
-	}
-	return pickGateway(own, bridge.IPAM.Config, e.cfg.HostAddr).String(), nil
-}
-
-// pickGateway chooses one of the machine's own addresses: the one in the engine's default network, because some
-// programs listen only there, or otherwise the one by which others know the machine. The gateway that the engine
-// reports may be in a network namespace that tasks cannot reach.
-func pickGateway(own []netip.Addr, bridge []network.IPAMConfig, known netip.Addr) netip.Addr {
-	for _, c := range bridge {
-		subnet, err := netip.ParsePrefix(c.Subnet)
-		if i := slices.IndexFunc(own, subnet.Contains); err == nil && i >= 0 {
-			return own[i]
-		}
-	}
-	if slices.Contains(own, known) {
-		return known
-	}
-	return own[0]
 }
 
 // resolvConf returns the task's resolv.conf(5): the node's own name server, and the service's options. A service
@@ -213,7 +168,7 @@ func resolvConf(d *swarm.DNSConfig, search []string, alone bool) string {
 // alone reports whether the task is in no network in which other tasks have names.
 func (sb *taskSandbox) alone() bool {
 	return !slices.ContainsFunc(sb.task.Task.Networks, func(a state.Attachment) bool {
-		n, ok := sb.e.cfg.Networks(a.NetworkID)
+		n, ok := sb.network.find(a.NetworkID)
 		return !ok || !n.Ingress
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/docker/docker/api/types/system"
 
 	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func TestResolvConf(t *testing.T) {
@@ -98,7 +99,7 @@ func TestLowPorts(t *testing.T) {
 	if got := netSysctls(map[string]string{key: "1024"}, sandbox.Spec{})[key]; got != "1024" {
 		t.Errorf("the service's is %q", got)
 	}
-	c := &controller{e: &Executor{}}
+	c := assemble(Config{}).controller(state.AssignedTask{})
 	for own, want := range map[string]string{network.NetworkBridge: "0", network.NetworkHost: ""} {
 		var h container.HostConfig
 		c.joinOwnNetwork(own, &swarm.ContainerSpec{}, &container.Config{}, &h)
@@ -124,7 +125,7 @@ func TestHostSearch(t *testing.T) {
 
 // Mounts of the service replace the node's files.
 func TestEtcMounts(t *testing.T) {
-	sb := &taskSandbox{e: &Executor{cfg: Config{Dir: "/data"}}, id: "t"}
+	sb := &taskSandbox{dirs: assemble(Config{Dir: "/data"}).dirs, id: "t"}
 	own := []mount.Mount{{Type: mount.TypeBind, Source: "/own", Target: "/etc/hosts/"}}
 	got := sb.etcMounts(&swarm.ContainerSpec{Mounts: own, ReadOnly: true}, nil)
 	want := []mount.Mount{

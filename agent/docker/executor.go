@@ -4,130 +4,46 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"io"
 	"log/slog"
-	"maps"
-	"net/netip"
-	"os"
 	"path/filepath"
-	"slices"
-	"strings"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/docker/docker/api/types/container"
-	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/docker/docker/client"
-	"github.com/prometheus/client_golang/prometheus"
+	"github.com/docker/docker/api/types/volume"
 
+	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
-	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-const (
-	callTimeout = 30 * time.Second
-	defaultMTU  = 1420
-	sandboxDir  = "sandboxes"
-)
-
-// Network connects tasks with each other and with the outside.
-type Network interface {
-	// Attach connects the sandbox's devices and DNS sockets. It owns the files from then on, even after an error. It
-	// replaces an earlier attachment of the task.
-	Attach(ctx context.Context, t state.AssignedTask, h *sandbox.Handover) error
-	// Detach disconnects a task, if it is attached.
-	Detach(taskID string)
-}
-
-// Config is what an Executor needs.
-type Config struct {
-	// Client is the engine's client. It must negotiate its version.
-	Client                    *client.Client
-	NodeID, SwarmID, Hostname string
-	// Renamed returns the node's name at present, for templates. Optional: without it, that is Hostname.
-	Renamed func() string
-	// RuntimeWhy is state.Runtime.Why, for the built-in engine.
-	RuntimeWhy string
-	// Dir is the node's data directory. A sandbox and the node share the directory Dir/sandboxes/TASKID.
-	Dir string
-	// Binary is the node's own static executable, which becomes the sandbox image. Default: /proc/self/exe.
-	Binary string
-	// Networks finds a network of the assignment by its ID.
-	Networks func(id string) (state.AssignedNetwork, bool)
-	// MTU is for devices in networks without an MTU of their own. Default: 1420.
-	MTU     int
-	Network Network
-	// PublishAddr is where the engine opens the ports of tasks in its own networks. Zero: on all addresses.
-	PublishAddr netip.Addr
-	// HostAddr is the address by which others know this machine. It need not be an address of this machine.
-	HostAddr netip.Addr
-	// Kind is for all devices. Empty: TUN if it works, otherwise packet sockets. With KindPacket, sandboxes do not get
-	// /dev/net/tun.
-	Kind sandbox.Kind
-	// SandboxTimeout is how long a running sandbox may be silent before its task fails. Default: 30 s.
-	SandboxTimeout time.Duration
-	// Content fetches the data of secrets and configs. Optional: without it, tasks that have some are rejected.
-	Content Content
-	// ClusterVolumes mounts cluster volumes. Optional: without it, tasks that have some are rejected.
-	ClusterVolumes ClusterVolumes
-	// Images copies images from other nodes. Optional: without it, images are only pulled.
-	Images Images
-	// Pulling is called before a pull, and its result with the image's ID after it (image.Exchange.Fetching). Optional.
-	Pulling func(ctx context.Context, name string) (arrived func(id string))
-	// Answered gets the result of calls to the engine: nil, or why it does not answer. It must not block. Optional.
-	Answered func(err error)
-	// BeforeRemoval is called before a task's container is removed, which stays after an error. Optional.
-	BeforeRemoval func(context.Context, container.Summary) error
-	// VolumesChanged is called when the result of DataVolumes may have changed. It must not block. Optional.
-	VolumesChanged func()
-	// Incomplete returns the names of volumes that are being filled. They are not listed, and tasks wait for them.
-	// Optional.
-	Incomplete func() []string
-	Logger     *slog.Logger
-	Registry   prometheus.Registerer
-}
-
-// Executor runs tasks on one engine.
+// Executor runs tasks on one engine. It only connects its parts, which own all state, and passes calls on to them.
 type Executor struct {
-	cfg   Config
-	api   *client.Client
-	log   *slog.Logger
-	image sandboxImage
-	// secretEnv is the program that sets secrets as variables.
-	secretEnv secretEnvBinary
-	pulls     *prometheus.CounterVec
-	// renegotiated is the result of versioned after the engine was away.
-	renegotiated atomic.Pointer[client.Client]
-	// disconnects: see Disconnect.
-	disconnects atomic.Bool
-	// noLogLimit: the engine's own configuration does not limit logs.
-	noLogLimit atomic.Bool
+	cfg Config
+	log *slog.Logger
 
-	mu        sync.Mutex
-	watchers  map[string]map[chan struct{}]struct{} // by task ID
-	fetches   map[wantedImage]*fetch                // images that are being fetched
-	info      *Engine                               // nil before the first request, and after the engine was away
-	noSysctls []string                              // see noteMissingSysctl
-
-	directories directories
-	sizes       sizeCache
-	// hiddenSources has a hiddenSource for each path that only the engine may look at.
-	hiddenSources sync.Map
-	// seeds has the records of volumes that started with files, and copies guards them.
-	seeds  seed.Store
-	copies *copyGuard
-	// imagePaths has a pathSummary for paths, after their images' IDs.
-	imagePaths sync.Map
-	// preparing is held while the directories of project volumes are created.
-	preparing sync.Mutex
-
-	adopted sync.Map // the times of creation of other nodes' volumes that count as this one's, by name
-	// removedDevices has the pairs of task and network of RemoveDevice, which a controller's task still lists.
-	removedDevices sync.Map
+	// Each part uses only those above it.
+	owner          identity
+	engine         *engineClient
+	containers     *containers
+	events         *eventWatcher
+	images         *imageFetcher
+	content        *contentSource
+	secretEnv      *secretEnvBinary
+	sandboxImage   *sandboxImage
+	dirs           sandboxDirs
+	network        *sandboxNetwork
+	helpers        *helperContainers
+	directories    *directories
+	bindSources    *bindSources
+	engineVolumes  *engineVolumes
+	copies         *volumeCopies
+	volumes        *nodeVolumes
+	directoryMaker *directoryMaker
+	imagePaths     *pathSummaries
+	remover        *taskRemover
+	checker        *checker
 }
 
 var _ task.Executor = (*Executor)(nil)
@@ -144,37 +60,67 @@ func New(cfg Config) (*Executor, error) {
 	case cfg.Network == nil || cfg.Networks == nil:
 		return nil, errors.New("docker executor: no network")
 	}
-	cfg.MTU = cmp.Or(cfg.MTU, defaultMTU)
-	cfg.SandboxTimeout = cmp.Or(cfg.SandboxTimeout, defaultSandboxTimeout)
-	cfg.Binary = cmp.Or(cfg.Binary, "/proc/self/exe")
-	if cfg.ClusterVolumes == nil {
-		cfg.ClusterVolumes = noClusterVolumes{}
-	}
-	if cfg.Renamed == nil {
-		cfg.Renamed = func() string { return cfg.Hostname }
-	}
-	if cfg.Answered == nil {
-		cfg.Answered = func(error) {}
-	}
-	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	e := &Executor{
-		cfg: cfg, api: cfg.Client, log: cfg.Logger.With("component", "docker"),
-		image:       sandboxImage{path: cfg.Binary},
-		directories: directories{file: filepath.Join(cfg.Dir, directoriesFile), log: cfg.Logger},
-		seeds:       seed.Store{Dir: filepath.Join(cfg.Dir, seedsDir), Logger: cfg.Logger},
-		copies:      newCopyGuard(),
-		watchers:    map[string]map[chan struct{}]struct{}{},
-		fetches:     map[wantedImage]*fetch{},
-		pulls: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "meshswarm_docker_pulls_total", Help: "Images pulled, by result.",
-		}, []string{"result"}),
-	}
+	e := assemble(cfg)
 	if cfg.Registry != nil {
-		if err := cfg.Registry.Register(e.pulls); err != nil {
+		if err := cfg.Registry.Register(e.images.pulls); err != nil {
 			return nil, err
 		}
 	}
 	return e, nil
+}
+
+// assemble creates the parts in their order.
+func assemble(cfg Config) *Executor {
+	cfg = cfg.withDefaults()
+	api, log := cfg.Client, cfg.Logger.With("component", "docker")
+	e := &Executor{cfg: cfg, log: log}
+
+	e.owner = identity{swarmID: cfg.SwarmID, nodeID: cfg.NodeID, hostname: cfg.Hostname}
+	e.engine = &engineClient{api: api, log: log, runtimeWhy: cfg.RuntimeWhy}
+	e.containers = &containers{engine: e.engine, owner: e.owner, log: log, beforeRemoval: cfg.BeforeRemoval}
+	e.events = &eventWatcher{
+		engine: e.engine, containers: e.containers, log: log, answered: cfg.Answered,
+		watchers: map[string]map[chan struct{}]struct{}{},
+	}
+
+	e.images = newImageFetcher(cfg, log)
+	e.content = &contentSource{api: api, images: e.images, get: cfg.Content}
+	e.secretEnv = &secretEnvBinary{original: cfg.Binary, path: filepath.Join(cfg.Dir, secretEnvFile)}
+
+	e.sandboxImage = &sandboxImage{api: api, log: log, path: cfg.Binary}
+	e.dirs = sandboxDirs(filepath.Join(cfg.Dir, sandboxDir))
+	e.network = &sandboxNetwork{
+		api: api, dirs: e.dirs, plane: cfg.Network, find: cfg.Networks,
+		kind: cfg.Kind, mtu: cfg.MTU, hostAddr: cfg.HostAddr,
+	}
+	e.helpers = &helperContainers{api: api, owner: e.owner, containers: e.containers, sandboxImage: e.sandboxImage}
+
+	e.directories = &directories{file: filepath.Join(cfg.Dir, directoriesFile), log: cfg.Logger}
+	e.bindSources = &bindSources{engine: e.engine, helpers: e.helpers, directories: e.directories}
+	e.engineVolumes = &engineVolumes{
+		api: api, owner: e.owner, log: log, beingFilled: cfg.Incomplete, onChange: cfg.VolumesChanged,
+	}
+	e.copies = &volumeCopies{
+		api: api, owner: e.owner, log: log, containers: e.containers, helpers: e.helpers,
+		engineVolumes: e.engineVolumes,
+		records:       seed.Store{Dir: filepath.Join(cfg.Dir, seedsDir), Logger: cfg.Logger},
+		guard:         newCopyGuard(),
+	}
+	e.volumes = &nodeVolumes{
+		engine: e.engine, owner: e.owner, log: log, containers: e.containers, directories: e.directories,
+		engineVolumes: e.engineVolumes, copies: e.copies,
+	}
+	e.directoryMaker = &directoryMaker{api: api, containers: e.containers}
+	e.imagePaths = &pathSummaries{}
+
+	e.remover = &taskRemover{
+		containers: e.containers, dirs: e.dirs, network: e.network, engineVolumes: e.engineVolumes, copies: e.copies,
+		clusterVolumes: cfg.ClusterVolumes,
+	}
+	e.checker = &checker{
+		engine: e.engine, images: e.images, helpers: e.helpers, directories: e.directories, copies: e.copies,
+	}
+	return e
 }
 
 // Controller implements task.Executor.
@@ -185,182 +131,247 @@ func (e *Executor) Controller(t state.AssignedTask) (task.Controller, error) {
 	if err := checkSpec(t); err != nil {
 		return nil, err
 	}
+	return e.controller(t), nil
+}
+
+// controller returns the controller for a task of a service.
+func (e *Executor) controller(t state.AssignedTask) *controller {
 	log := e.log.With("task", t.Task.ID, "service", t.Task.ServiceName, "slot", t.Task.Slot)
-	c := &controller{e: e, id: t.Task.ID, task: t, name: t.Task.Name(), log: log}
-	c.sandbox = taskSandbox{e: e, id: c.id, name: sandboxName(c.id), task: &c.task, log: log}
-	return c, nil
+	c := &controller{
+		owner: e.owner, engine: e.engine, containers: e.containers, events: e.events, images: e.images,
+		content: e.content, secretEnv: e.secretEnv, engineVolumes: e.engineVolumes, copies: e.copies,
+		remover: e.remover, clusterVolumes: e.cfg.ClusterVolumes,
+		nodeName: e.cfg.Renamed, publishAddr: e.cfg.PublishAddr,
+		id: t.Task.ID, task: t, name: t.Task.Name(), log: log,
+	}
+	c.sandbox = e.sandbox(&c.task, sandboxName(c.id), log)
+	c.volumes = taskVolumes{
+		owner: e.owner, engine: e.engine, containers: e.containers, content: e.content, dirs: e.dirs,
+		helpers: e.helpers, directories: e.directories, engineVolumes: e.engineVolumes, copies: e.copies,
+		directoryMaker: e.directoryMaker, imagePaths: e.imagePaths,
+		task: &c.task, log: log,
+	}
+	return c
+}
+
+// attachment returns the controller for a task that connects a user's container.
+func (e *Executor) attachment(t state.AssignedTask) (*attachmentController, error) {
+	if !namesContainer(&t.Spec) {
+		return nil, errors.New("the task names no container to connect")
+	}
+	labels := t.Spec.ContainerSpec.Labels
+	log := e.log.With("task", t.Task.ID, "container", t.Spec.NetworkAttachmentSpec.ContainerID)
+	a := &attachmentController{
+		api: e.engine.api, owner: e.owner, containers: e.containers, events: e.events, network: e.network,
+		remover: e.remover,
+		sandbox: e.sandbox(&t, labels[sandboxLabel], log), started: labels[startedLabel],
+	}
+	a.sandbox.isAttachment = true
+	a.container, a.joins = state.AttachedTo(&t.Spec)
+	return a, nil
+}
+
+// sandbox returns the sandbox of a task. name is that of its container.
+func (e *Executor) sandbox(t *state.AssignedTask, name string, log *slog.Logger) taskSandbox {
+	return taskSandbox{
+		owner: e.owner, engine: e.engine, containers: e.containers, sandboxImage: e.sandboxImage, dirs: e.dirs,
+		network: e.network, engineVolumes: e.engineVolumes, timeout: e.cfg.SandboxTimeout,
+		id: t.Task.ID, name: name, task: t, log: log,
+	}
 }
 
 // Describe implements task.Executor.
 func (e *Executor) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	var info Engine
-	// Podman's description costs a second of processor time, and stays the same.
-	if known := e.cachedInfo(); known != nil && known.Podman {
-		info = *known
-	} else if fresh, err := e.fetchInfo(ctx); err != nil {
-		return swarm.NodeDescription{}, err
-	} else {
-		info = fresh
+	d, err := e.engine.describeNode(ctx)
+	if err != nil {
+		return d, err
 	}
-	d := swarm.NodeDescription{
-		Hostname:  cmp.Or(e.cfg.Hostname, info.Name),
-		Platform:  swarm.Platform{Architecture: info.Architecture, OS: info.OSType},
-		Resources: swarm.Resources{NanoCPUs: int64(info.NCPU) * 1e9, MemoryBytes: info.MemTotal},
-		Engine:    swarm.EngineDescription{EngineVersion: info.ServerVersion, Labels: map[string]string{}},
-	}
-	for _, l := range info.Labels {
-		k, v, _ := strings.Cut(l, "=")
-		d.Engine.Labels[k] = v
-	}
-	d.Resources.GenericResources = info.GenericResources
-	d.Engine.Plugins = append(e.plugins(ctx, info.Info), e.builtinPlugins(info)...)
+	d.Hostname = cmp.Or(e.cfg.Hostname, d.Hostname)
 	d.CSIInfo = e.cfg.ClusterVolumes.Describe(ctx)
 	return d, nil
 }
 
-// Labels are for containers that are not a task's, but have an attachment: they say whose it is.
-func Labels(swarmID, nodeID string) map[string]string {
-	return map[string]string{state.LabelSwarm: swarmID, state.LabelNode: nodeID}
+// Run follows the engine's events until ctx ends. Without it, controllers do not notice the end of containers. If the
+// engine is away, Run waits for it.
+func (e *Executor) Run(ctx context.Context) error {
+	return e.events.run(ctx)
 }
 
 // Leftovers implements task.Executor.
 func (e *Executor) Leftovers(ctx context.Context) ([]string, error) {
-	list, err := e.list(ctx, "")
-	if err != nil {
-		return nil, err
-	}
-	found := map[string]bool{}
-	for _, c := range list {
-		found[c.Labels[state.LabelTask]] = true
-	}
-	for _, id := range e.cfg.ClusterVolumes.Tasks() {
-		found[id] = true
-	}
-	entries, err := os.ReadDir(filepath.Join(e.cfg.Dir, sandboxDir))
-	if err != nil && !os.IsNotExist(err) {
-		return nil, err
-	}
-	for _, entry := range entries {
-		found[entry.Name()] = true
-	}
-	return slices.Sorted(maps.Keys(found)), nil
+	return e.remover.leftovers(ctx)
 }
 
 // Remove implements task.Executor.
 func (e *Executor) Remove(ctx context.Context, taskID string) error {
-	e.cfg.Network.Detach(taskID)
-	list, err := e.list(ctx, taskID)
-	if err != nil {
-		return err
-	}
-	// The task's container first, because it has joined the sandbox's namespace.
-	slices.SortFunc(list, sandboxesLast)
-	for _, c := range list {
-		if err := e.rescueAdopted(ctx, c); err != nil {
-			return err
-		}
-		if err := e.keepLog(ctx, c); err != nil {
-			return err
-		}
-		if err := e.removeContainer(ctx, c.ID); err != nil {
-			return err
-		}
-	}
-	e.copies.release(taskID)
-	if err := e.cfg.ClusterVolumes.TaskStopped(taskID); err != nil {
-		return err
-	}
-	if err := e.removeContent(ctx, taskID); err != nil {
-		return err
-	}
-	return e.removeDir(taskID)
+	return e.remover.remove(ctx, taskID)
 }
 
-// sandboxesLast sorts containers.
-func sandboxesLast(a, b container.Summary) int {
-	return cmp.Compare(a.Labels[state.LabelSandbox], b.Labels[state.LabelSandbox])
+// Permit is task.Config.Permit: a task waits while a container of Compose or of Docker's swarm writes to one of the
+// volumes that it writes to. Prepare checks that, too, but a prepared task may be held for minutes.
+func (e *Executor) Permit(ctx context.Context, t state.AssignedTask) error {
+	if t.Task.Single() || t.Spec.ContainerSpec == nil || len(writtenVolumes(t.Spec.ContainerSpec)) == 0 {
+		return nil
+	}
+	return e.controller(t).permit(ctx)
 }
 
-// list returns the containers of this node: those of one task, or with "" those of all tasks.
-func (e *Executor) list(ctx context.Context, taskID string) ([]container.Summary, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	f := e.mine()
-	f.Add("label", state.LabelTask)
-	if taskID != "" {
-		f.Add("label", state.LabelTask+"="+taskID)
-	}
-	list, err := e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: f})
-	list = slices.DeleteFunc(list, func(c container.Summary) bool {
-		return !e.owns(c.Labels, cmp.Or(taskID, c.Labels[state.LabelTask]))
-	})
-	return list, wrap("list containers", err)
+// Container returns the engine's ID of a task's container, or fs.ErrNotExist.
+func (e *Executor) Container(ctx context.Context, taskID string) (string, error) {
+	return e.containers.idOf(ctx, taskID)
+}
+
+// Logs implements task.Executor.
+func (e *Executor) Logs(
+	ctx context.Context, taskID string, o container.LogsOptions,
+) (r io.ReadCloser, tty bool, err error) {
+	return e.containers.logs(ctx, taskID, o)
+}
+
+// Exec runs a command in a task's container, and waits for its end. If its exit code is not 0, the error has the end of
+// its standard error. Engines cannot end such a command: it goes on when ctx ends.
+func (e *Executor) Exec(ctx context.Context, taskID string, command []string) error {
+	return e.containers.exec(ctx, taskID, command)
+}
+
+// HasHealthCheck is task.Config.HasHealthCheck.
+func (e *Executor) HasHealthCheck(ctx context.Context, taskID string) (bool, error) {
+	return e.containers.hasHealthCheck(ctx, taskID)
 }
 
 // Publisher returns the name of the engine's running container that has a port of the host. It need not be this node's.
 // The result is "" if there is none, or the engine does not report it.
 func (e *Executor) Publisher(ctx context.Context, protocol string, port uint16) string {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	f := filters.NewArgs(filters.Arg("publish", fmt.Sprintf("%d/%s", port, protocol)))
-	list, err := e.api.ContainerList(ctx, container.ListOptions{Filters: f})
-	if err != nil || len(list) == 0 || len(list[0].Names) == 0 {
-		return ""
+	return e.containers.publisher(ctx, protocol, port)
+}
+
+// ForeignContainers lists the containers of other nodes' tasks, each task's before its sandbox.
+func (e *Executor) ForeignContainers(ctx context.Context) ([]ForeignContainer, error) {
+	return e.containers.foreign(ctx)
+}
+
+// RemoveForeign stops another node's container, with its own stop timeout, and removes it.
+func (e *Executor) RemoveForeign(ctx context.Context, o ForeignContainer) error {
+	return e.containers.removeForeign(ctx, o)
+}
+
+// RemoveDevice takes a network away from the sandbox that a container was started in. release gives the addresses back
+// to the swarm. If it fails, nothing changes.
+func (e *Executor) RemoveDevice(
+	ctx context.Context, t state.AssignedTask, networkID string, release func() error,
+) error {
+	return e.network.removeDevice(ctx, t, networkID, release)
+}
+
+// Disconnect makes attachments end without stopping their containers from now on. The containers are the user's: they
+// stay when the node leaves the swarm.
+func (e *Executor) Disconnect() { e.network.disconnects.Store(true) }
+
+// Prefetch fetches the image of a task that may come to this node, without a login, and loads that of its sandbox.
+func (e *Executor) Prefetch(ctx context.Context, name string) error {
+	if _, err := e.sandboxImage.ensure(ctx); err != nil {
+		return err
 	}
-	return strings.TrimPrefix(list[0].Names[0], "/")
+	_, err := e.images.fetch(ctx, image.Name(name), "")
+	return err
 }
 
-// mine is the filter for what this node owns.
-func (e *Executor) mine() filters.Args {
-	return filters.NewArgs(
-		filters.Arg("label", state.LabelSwarm+"="+e.cfg.SwarmID),
-		filters.Arg("label", state.LabelNode+"="+e.cfg.NodeID),
-	)
+// Fetch fetches an image with a login, unless the engine has it.
+func (e *Executor) Fetch(ctx context.Context, name, auth string) error {
+	_, err := e.images.fetch(ctx, name, auth)
+	return err
 }
 
-// owns reports whether a container with these labels belongs to this node and the task.
-func (e *Executor) owns(labels map[string]string, taskID string) bool {
-	return labels[state.LabelSwarm] == e.cfg.SwarmID && labels[state.LabelNode] == e.cfg.NodeID &&
-		labels[state.LabelTask] == taskID
+// HidesOrigin reports whether the engine lists a registry's digest even for images that were built or loaded.
+func (e *Executor) HidesOrigin(ctx context.Context) bool {
+	return e.engine.hidesOrigin(ctx)
 }
 
-func (e *Executor) dir(taskID string) string {
-	return filepath.Join(e.cfg.Dir, sandboxDir, taskID)
+// RootDir returns the directory in which the engine keeps its images, or "" while that is unknown.
+func (e *Executor) RootDir() string {
+	return e.engine.rootDir()
 }
 
-func (e *Executor) setInfo(info *Engine) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.info = info
-	if info == nil {
-		e.noLogLimit.Store(false) // it may return with another configuration
-	}
+// Check says which paths this node has, and which options of tasks it would refuse.
+func (e *Executor) Check(ctx context.Context, check state.NodeCheck) (found state.NodeFindings, _ error) {
+	return e.checker.check(ctx, check)
 }
 
-// cachedInfo returns the engine's last description; nil before the first request, and after the engine was away.
-func (e *Executor) cachedInfo() *Engine {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.info
+// BindSource reports what a task would find at the source of a bind mount. It is cheap enough to be called every few
+// seconds, but blocks as long as the path's file system does.
+func (e *Executor) BindSource(ctx context.Context, path string) (state.BindSource, error) {
+	return e.bindSources.look(ctx, path)
 }
 
-// engine returns the engine's description. It is requested once per connection.
-func (e *Executor) engine(ctx context.Context) (Engine, error) {
-	if known := e.cachedInfo(); known != nil {
-		return *known, nil
-	}
-	return e.fetchInfo(ctx)
+// Volumes lists the engine's volumes by name, except those that other nodes on the engine created, and those that
+// hold the secrets and configs of tasks.
+func (e *Executor) Volumes(ctx context.Context) ([]state.EngineVolume, error) {
+	return e.volumes.list(ctx)
 }
 
-func (e *Executor) fetchInfo(ctx context.Context) (Engine, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	info, err := InspectEngine(ctx, e.api)
-	if err != nil {
-		return Engine{}, wrap("ask the engine about itself", err)
-	}
-	e.setInfo(&info)
-	return info, nil
+// AddVolumeSizes sets UsageData in a result of Volumes, for the volumes that the engine has measured.
+func (e *Executor) AddVolumeSizes(ctx context.Context, list []state.EngineVolume) error {
+	return e.volumes.addSizes(ctx, list)
+}
+
+// DataVolumes lists the named volumes with data of services on this node's own disk, by name: those that were created
+// for tasks or by CreateVolume, others that tasks use, and the rest as state.Unclaimed. Of more than state.MaxVolumes,
+// the unclaimed and then the oldest are left out.
+func (e *Executor) DataVolumes(ctx context.Context) ([]state.Volume, error) {
+	return e.volumes.withData(ctx)
+}
+
+// DataPaths lists where tasks have data on this node apart from named volumes: directories that were created for them,
+// kept volumes, and the other unnamed volumes of running tasks in stacks. It adds forks and conflicts.
+func (e *Executor) DataPaths(ctx context.Context) ([]state.DataPath, error) {
+	return e.volumes.dataPaths(ctx)
+}
+
+// HasVolumes is task.Config.HasVolumes. Copies that hold no data do not count, nor do unnamed volumes below them.
+func (e *Executor) HasVolumes(ctx context.Context, taskID string) (bool, error) {
+	return e.copies.hasData(ctx, taskID)
+}
+
+// UnnamedVolumes is task.Leaderless.UnnamedVolumes.
+func (e *Executor) UnnamedVolumes(ctx context.Context, taskID string) (names []string, err error) {
+	return e.containers.unnamedVolumes(ctx, taskID)
+}
+
+// CreateVolume creates a volume for a user. Tasks that mount a volume of this name run on this node.
+func (e *Executor) CreateVolume(ctx context.Context, o volume.CreateOptions) (state.EngineVolume, error) {
+	return e.volumes.create(ctx, o)
+}
+
+// RenameVolume gives a volume another name and other labels, after removing the containers of ended tasks that have it.
+// Only the built-in engine can do that; with others the error is errors.ErrUnsupported.
+func (e *Executor) RenameVolume(ctx context.Context, from, to string, labels map[string]string) error {
+	return e.volumes.rename(ctx, from, to, labels)
+}
+
+// RemoveVolume removes a volume. If containers use it, the error names them. With force, it first removes the
+// containers if all are those of tasks that have ended. Their unnamed volumes stay: they may have data that was in no
+// copy of this one.
+func (e *Executor) RemoveVolume(ctx context.Context, name string, force bool) error {
+	return e.volumes.remove(ctx, name, force)
+}
+
+// PruneVolumes removes the volumes of the engine's local driver that no container uses and that match. Named volumes
+// are only removed with all, and forks and those in keep never. It returns the removed volumes, and their size in
+// bytes if the engine reports it.
+func (e *Executor) PruneVolumes(
+	ctx context.Context, all bool, keep []string, matches func(*volume.Volume) bool,
+) (removed []state.EngineVolume, reclaimed uint64, _ error) {
+	return e.volumes.prune(ctx, all, keep, matches)
+}
+
+// VolumeIdle returns an error that names a container with a volume, if one runs or is paused.
+func (e *Executor) VolumeIdle(ctx context.Context, name string) error {
+	return e.volumes.checkIdle(ctx, name)
+}
+
+// VolumesDir returns a directory on the file system where the engine keeps volumes; "" while that is unknown.
+func (e *Executor) VolumesDir() string {
+	return e.engine.volumesDir()
 }

@@ -2,7 +2,6 @@ package docker
 
 import (
 	"encoding/json"
-	"log/slog"
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -25,7 +24,7 @@ func TestGolden(t *testing.T) {
 			if err := json.Unmarshal(data, &spec); err != nil {
 				return state.AttachedContainer{}, err
 			}
-			a, err := (&Executor{log: slog.New(slog.DiscardHandler)}).attachment(state.AssignedTask{Spec: spec})
+			a, err := assemble(Config{}).attachment(state.AssignedTask{Spec: spec})
 			if err != nil {
 				return state.AttachedContainer{}, err
 			}
@@ -50,7 +49,7 @@ func TestGolden(t *testing.T) {
 	}, attached)
 	goldentest.CheckWords(t, map[string]any{
 		"meshswarm-sandbox-ID": sandboxName("ID"),
-		"DIR/sandboxes/ID":     (&Executor{cfg: Config{Dir: "DIR"}}).dir("ID"),
+		"DIR/sandboxes/ID":     assemble(Config{Dir: "DIR"}).dirs.of("ID"),
 		"/run/content":         contentMount,
 	})
 }

@@ -4,15 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	dockerimage "github.com/docker/docker/api/types/image"
+	"github.com/docker/docker/client"
 	"github.com/docker/go-units"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/stackimage"
 )
 
@@ -34,7 +38,7 @@ type wantedImage struct{ name, auth string }
 // fetch is the transfer of an image to this node, for all tasks that wait for it. It is cancelled when none does.
 type fetch struct {
 	cancel   context.CancelFunc
-	waiting  int // guarded by Executor.mu
+	waiting  int // guarded by imageFetcher.mu
 	progress atomic.Pointer[string]
 
 	done chan struct{}
@@ -47,34 +51,41 @@ func (f *fetch) report(message string) { f.progress.Store(&message) }
 // engineImage is an image in the engine. A name may move to another image later; the ID does not.
 type engineImage struct{ name, id string }
 
-// lookupImage finds an image in the engine. The result is the zero value if the engine does not have it.
-func (e *Executor) lookupImage(ctx context.Context, name string) (engineImage, error) {
+// imageFetcher gets the images of tasks into the engine, from a registry or from other nodes.
+type imageFetcher struct {
+	api     *client.Client
+	log     *slog.Logger
+	peers   Images                                                           // may be nil
+	pulling func(ctx context.Context, name string) (arrived func(id string)) // Config.Pulling
+	pulls   *prometheus.CounterVec
+
+	mu      sync.Mutex
+	fetches map[wantedImage]*fetch // images that are being fetched
+}
+
+func newImageFetcher(cfg Config, log *slog.Logger) *imageFetcher {
+	return &imageFetcher{
+		api: cfg.Client, log: log, peers: cfg.Images, pulling: cfg.Pulling,
+		pulls: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "meshswarm_docker_pulls_total", Help: "Images pulled, by result.",
+		}, []string{"result"}),
+		fetches: map[wantedImage]*fetch{},
+	}
+}
+
+// lookup finds an image in the engine. The result is the zero value if the engine does not have it.
+func (im *imageFetcher) lookup(ctx context.Context, name string) (engineImage, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	found, use, err := image.Lookup(ctx, e.api, name)
+	found, use, err := image.Lookup(ctx, im.api, name)
 	return engineImage{use, found.ID}, wrap("ask the engine for images", err)
 }
 
-// Prefetch fetches the image of a task that may come to this node, without a login, and loads that of its sandbox.
-func (e *Executor) Prefetch(ctx context.Context, name string) error {
-	if _, err := e.ensureSandboxImage(ctx); err != nil {
-		return err
-	}
-	_, err := e.fetchImage(ctx, image.Name(name), "")
-	return err
-}
-
-// Fetch fetches an image with a login, unless the engine has it.
-func (e *Executor) Fetch(ctx context.Context, name, auth string) error {
-	_, err := e.fetchImage(ctx, name, auth)
-	return err
-}
-
-// fetchImage fetches an image that the engine does not have, or joins the fetch of other tasks.
-func (e *Executor) fetchImage(ctx context.Context, name, auth string) (engineImage, error) {
+// fetch fetches an image that the engine does not have, or joins the fetch of other tasks.
+func (im *imageFetcher) fetch(ctx context.Context, name, auth string) (engineImage, error) {
 	key := wantedImage{name, auth}
-	f := e.joinFetch(key)
-	defer e.leaveFetch(key, f)
+	f := im.join(key)
+	defer im.leave(key, f)
 	tick := time.NewTicker(progressEvery)
 	defer tick.Stop()
 	for {
@@ -91,31 +102,31 @@ func (e *Executor) fetchImage(ctx context.Context, name, auth string) (engineIma
 	}
 }
 
-func (e *Executor) joinFetch(key wantedImage) *fetch {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	f := e.fetches[key]
+func (im *imageFetcher) join(key wantedImage) *fetch {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	f := im.fetches[key]
 	if f == nil {
 		ctx, cancel := context.WithCancel(context.Background()) // ends with the last task that waits for the image
 		f = &fetch{cancel: cancel, done: make(chan struct{})}
-		e.fetches[key] = f
+		im.fetches[key] = f
 		go func() {
 			defer close(f.done)
-			f.got, f.err = e.obtain(ctx, key, f.report)
+			f.got, f.err = im.obtain(ctx, key, f.report)
 		}()
 	}
 	f.waiting++
 	return f
 }
 
-func (e *Executor) leaveFetch(key wantedImage, f *fetch) {
-	e.mu.Lock()
+func (im *imageFetcher) leave(key wantedImage, f *fetch) {
+	im.mu.Lock()
 	f.waiting--
 	last := f.waiting == 0
-	if last && e.fetches[key] == f {
-		delete(e.fetches, key)
+	if last && im.fetches[key] == f {
+		delete(im.fetches, key)
 	}
-	e.mu.Unlock()
+	im.mu.Unlock()
 	if last {
 		f.cancel()
 		<-f.done
@@ -126,22 +137,22 @@ func (e *Executor) leaveFetch(key wantedImage, f *fetch) {
 // or loaded. It is copied without a try to pull it, so that all nodes run the same image. For the same reason a
 // registry is asked for the managers' image, and not for the name: an engine that does not report whether an image came
 // from a registry may have built it.
-func (e *Executor) obtain(ctx context.Context, want wantedImage, report func(string)) (engineImage, error) {
-	if have, err := e.lookupImage(ctx, want.name); err != nil || have.name != "" {
+func (im *imageFetcher) obtain(ctx context.Context, want wantedImage, report func(string)) (engineImage, error) {
+	if have, err := im.lookup(ctx, want.name); err != nil || have.name != "" {
 		return have, err // it arrived after this task had looked
 	}
-	if e.cfg.Images == nil {
-		got, err := e.pull(ctx, want.name, want, 0, report)
+	if im.peers == nil {
+		got, err := im.pull(ctx, want.name, want, 0, report)
 		return got, wrap(cannotPull(want.name), err)
 	}
-	found, err := e.cfg.Images.Find(ctx, want.name)
+	found, err := im.peers.Find(ctx, want.name)
 	if err != nil {
 		found = image.Image{ID: image.DigestOf(want.name)} // a worker may have it
 	}
 	copyErr := image.ErrNowhere
 	if found.Local {
 		var got engineImage
-		if got, copyErr = e.copyImage(ctx, found.ID, want.name, report); copyErr == nil {
+		if got, copyErr = im.copyImage(ctx, found.ID, want.name, report); copyErr == nil {
 			return got, nil
 		}
 	}
@@ -150,17 +161,17 @@ func (e *Executor) obtain(ctx context.Context, want wantedImage, report func(str
 	if others {
 		patience = registryTimeout
 	}
-	got, pullErr := e.pull(ctx, found.Reference(want.name), want, patience, report)
+	got, pullErr := im.pull(ctx, found.Reference(want.name), want, patience, report)
 	if pullErr == nil || ctx.Err() != nil {
 		return got, pullErr
 	}
 	if others {
-		if got, copyErr = e.copyImage(ctx, found.ID, want.name, report); copyErr == nil {
-			e.log.Warn("an image that could not be pulled came from another node", "image", want.name, "err", pullErr)
+		if got, copyErr = im.copyImage(ctx, found.ID, want.name, report); copyErr == nil {
+			im.log.Warn("an image that could not be pulled came from another node", "image", want.name, "err", pullErr)
 			return got, nil
 		}
 		if errors.Is(pullErr, errSilent) {
-			if got, pullErr = e.pull(ctx, found.Reference(want.name), want, 0, report); pullErr == nil ||
+			if got, pullErr = im.pull(ctx, found.Reference(want.name), want, 0, report); pullErr == nil ||
 				ctx.Err() != nil {
 				return got, pullErr
 			}
@@ -182,12 +193,12 @@ func cannotPull(name string) string {
 }
 
 // copyImage copies an image from another node. If the engine does not find it by its name afterwards, the ID is used.
-func (e *Executor) copyImage(ctx context.Context, id, name string, report func(string)) (engineImage, error) {
-	own, err := e.cfg.Images.Copy(ctx, id, name, report)
+func (im *imageFetcher) copyImage(ctx context.Context, id, name string, report func(string)) (engineImage, error) {
+	own, err := im.peers.Copy(ctx, id, name, report)
 	if err != nil {
 		return engineImage{}, err
 	}
-	if got, err := e.lookupImage(ctx, name); err != nil || got.id == own {
+	if got, err := im.lookup(ctx, name); err != nil || got.id == own {
 		return got, err
 	}
 	return engineImage{own, own}, nil
@@ -201,58 +212,45 @@ var errSilent = fmt.Errorf("the registry has said nothing for %v", registryTimeo
 
 // pull pulls an image by ref, which is the wanted name or a digest of its image. With patience, it gives up with
 // errSilent if the registry is silent for that long.
-func (e *Executor) pull(
+func (im *imageFetcher) pull(
 	ctx context.Context, ref string, want wantedImage, patience time.Duration, report func(string),
 ) (got engineImage, err error) {
 	if stackimage.IsReserved(ref) {
 		return got, errors.New("no registry has the images of deployers")
 	}
-	e.log.Info("pulling image", "image", ref)
+	im.log.Info("pulling image", "image", ref)
 	arrived := func(string) {}
-	if e.cfg.Pulling != nil {
-		arrived = e.cfg.Pulling(ctx, want.name)
+	if im.pulling != nil {
+		arrived = im.pulling(ctx, want.name)
 	}
-	err = e.pullOnce(ctx, ref, want.auth, patience, report)
+	err = im.pullOnce(ctx, ref, want.auth, patience, report)
 	switch {
 	case err == nil:
-		e.pulls.WithLabelValues("ok").Inc()
+		im.pulls.WithLabelValues("ok").Inc()
 	case ctx.Err() == nil:
-		e.pulls.WithLabelValues("failed").Inc()
+		im.pulls.WithLabelValues("failed").Inc()
 	}
 	if err != nil {
 		return got, loginHint(err, want.auth)
 	}
-	if got, err = e.lookupImage(ctx, ref); err != nil {
+	if got, err = im.lookup(ctx, ref); err != nil {
 		return got, err
 	}
 	if got.name == "" {
 		return got, task.Temporary(fmt.Errorf("image %s was removed as soon as it was here", ref))
 	}
 	if ref != want.name {
-		if err := image.Tag(ctx, e.api, got.id, want.name); err != nil {
-			e.log.Warn("name an image that was pulled", "image", want.name, "err", err)
+		if err := image.Tag(ctx, im.api, got.id, want.name); err != nil {
+			im.log.Warn("name an image that was pulled", "image", want.name, "err", err)
 		}
 	}
 	arrived(got.id)
 	return got, nil
 }
 
-// HidesOrigin reports whether the engine lists a registry's digest even for images that were built or loaded.
-func (e *Executor) HidesOrigin(ctx context.Context) bool {
-	info, err := e.engine(ctx)
-	return err == nil && (info.Podman || slices.Contains(info.DriverStatus,
-		[2]string{"driver-type", "io.containerd.snapshotter.v1"}))
-}
-
-// RootDir returns the directory in which the engine keeps its images, or "" while that is unknown.
-func (e *Executor) RootDir() string {
-	if info := e.cachedInfo(); info != nil {
-		return info.DockerRootDir
-	}
-	return ""
-}
-
-func (e *Executor) pullOnce(ctx context.Context, ref, auth string, patience time.Duration, report func(string)) error {
+func (im *imageFetcher) pullOnce(
+	ctx context.Context, ref, auth string, patience time.Duration, report func(string),
+) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	answered := func() bool { return true }
@@ -260,7 +258,7 @@ func (e *Executor) pullOnce(ctx context.Context, ref, auth string, patience time
 		answered = time.AfterFunc(patience, func() { cancel(errSilent) }).Stop
 	}
 	defer answered()
-	err := e.readPull(ctx, ref, auth, func() { answered() }, report)
+	err := im.readPull(ctx, ref, auth, func() { answered() }, report)
 	if err != nil && errors.Is(context.Cause(ctx), errSilent) {
 		return errSilent
 	}
@@ -268,8 +266,8 @@ func (e *Executor) pullOnce(ctx context.Context, ref, auth string, patience time
 }
 
 // readPull pulls an image, and calls answered for each message of the engine.
-func (e *Executor) readPull(ctx context.Context, ref, auth string, answered func(), report func(string)) error {
-	body, err := e.api.ImagePull(ctx, ref, dockerimage.PullOptions{RegistryAuth: auth})
+func (im *imageFetcher) readPull(ctx context.Context, ref, auth string, answered func(), report func(string)) error {
+	body, err := im.api.ImagePull(ctx, ref, dockerimage.PullOptions{RegistryAuth: auth})
 	if err != nil {
 		return err
 	}
@@ -287,4 +285,23 @@ func (e *Executor) readPull(ctx context.Context, ref, auth string, answered func
 		}
 		report(fmt.Sprintf("pulling the image: %s of %s", units.HumanSize(float64(n)), units.HumanSize(float64(all))))
 	})
+}
+
+// fetchFilesImage returns the engine's ID for the image of a large archive. No registry has such an image.
+func (im *imageFetcher) fetchFilesImage(ctx context.Context, name string) (id string, _ error) {
+	if image.DigestOf(name) == "" { // a name, or the beginning of an ID, could find the files of another stack
+		return "", fmt.Errorf("the name of their image, %.200q, has no ID: deploy the stack again", name)
+	}
+	if have, err := im.lookup(ctx, name); err != nil || have.id != "" {
+		return have.id, err
+	}
+	err := image.ErrNowhere
+	if im.peers != nil {
+		task.ProgressMessage(ctx, reason.Public("copying the project's files from another node"))
+		id, err = im.peers.Copy(ctx, image.DigestOf(name), name, func(string) {})
+	}
+	if err != nil {
+		return "", fmt.Errorf("they are not on this node, and cannot be copied (%w): deploy the stack again", err)
+	}
+	return id, nil
 }

@@ -26,7 +26,7 @@ func TestInspectWhileTheProcessExits(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer api.Close()
-		if _, err := (&Executor{api: api}).inspectContainer(t.Context(), "c"); (err == nil) != succeeds {
+		if _, err := assemble(Config{Client: api}).containers.inspect(t.Context(), "c"); (err == nil) != succeeds {
 			t.Errorf("after %d failures: %v", failures, err)
 		}
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/system"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // TestLogLimit creates two containers on each kind of engine, and compares the log options of all requests.
@@ -58,7 +60,7 @@ func TestLogLimit(t *testing.T) {
 						size[0])
 				},
 			})
-			c := &controller{e: &Executor{api: api}, name: "web.1"}
+			c := assemble(Config{Client: api}).controller(state.AssignedTask{})
 			for range 2 {
 				host := &container.HostConfig{LogConfig: tt.asked}
 				if _, err := c.createWithLogLimit(t.Context(), &container.Config{}, host, tt.info); err != nil {

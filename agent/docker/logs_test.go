@@ -27,9 +27,9 @@ func TestLastLine(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer api.Close()
-	e := &Executor{api: api}
+	e := assemble(Config{Client: api})
 	for id, want := range map[string]string{"box": "exec /meshswarm: no such file or directory", "gone": ""} {
-		if got := e.lastLine(t.Context(), id); got != want {
+		if got := e.containers.lastLine(t.Context(), id); got != want {
 			t.Errorf("%s said %q, want %q", id, got, want)
 		}
 	}

@@ -49,7 +49,7 @@ func (c *controller) joinOwnNetwork(
 	if e := c.task.EndpointSpec; e != nil && own == network.NetworkBridge {
 		cfg.ExposedPorts, host.PortBindings = nat.PortSet{}, nat.PortMap{}
 		at := ""
-		if a := c.e.cfg.PublishAddr; a.IsValid() && !a.IsUnspecified() {
+		if a := c.publishAddr; a.IsValid() && !a.IsUnspecified() {
 			at = a.String()
 		}
 		for _, p := range e.Ports {

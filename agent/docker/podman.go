@@ -106,7 +106,7 @@ func healthOf(s *container.State) *container.Health {
 // That is necessary for Podman only: it leaves them to systemd's timers, where those exist, and sends no events about
 // the results.
 func (c *controller) runHealthChecks(ctx context.Context) (stop func()) {
-	if engine, err := c.e.engine(ctx); err != nil || !engine.Podman {
+	if engine, err := c.engine.info(ctx); err != nil || !engine.Podman {
 		return func() {} // the caller also notices an engine that is away, and starts again
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -123,10 +123,10 @@ func (c *controller) runHealthChecks(ctx context.Context) (stop func()) {
 		}
 		for range ctxtime.Ticks(ctx, interval) {
 			path := "v4.0.0/libpod/containers/" + url.PathEscape(found.ID) + "/healthcheck"
-			if _, _, err := getRaw(ctx, c.e.api, path); err != nil {
+			if _, _, err := getRaw(ctx, c.engine.api, path); err != nil {
 				c.log.Debug("health check", "err", err)
 			}
-			c.e.kick(c.id)
+			c.events.kick(c.id)
 		}
 	}()
 	return func() {
@@ -143,7 +143,7 @@ func (sb *taskSandbox) createContentVolume(ctx context.Context, m *mount.Mount) 
 	if m.Target == largeMount { // a name like those of unnamed volumes, so that it does not count as data
 		m.Source = fmt.Sprintf("%x", sha256.Sum256([]byte(sb.name)))
 	}
-	_, err := sb.e.api.VolumeCreate(ctx, volume.CreateOptions{
+	_, err := sb.engine.api.VolumeCreate(ctx, volume.CreateOptions{
 		Name:       m.Source,
 		Labels:     o.Labels,
 		Driver:     o.DriverConfig.Name,

@@ -2,7 +2,6 @@ package docker
 
 import (
 	"encoding/json"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -93,8 +92,8 @@ func TestPodmanVolumes(t *testing.T) {
 			w.WriteHeader(http.StatusNoContent)
 		},
 	})
-	e := &Executor{cfg: Config{SwarmID: "swarm1", NodeID: "node1"}, api: api, log: slog.New(slog.DiscardHandler)}
-	if err := e.removeContent(t.Context(), "task1"); err != nil {
+	e := assemble(Config{Client: api, SwarmID: "swarm1", NodeID: "node1"})
+	if err := e.engineVolumes.removeContent(t.Context(), "task1"); err != nil {
 		t.Fatal(err)
 	}
 	if !slices.Equal(removed, []string{"secrets"}) {

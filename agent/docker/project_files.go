@@ -10,21 +10,14 @@ import (
 	"strings"
 	"time"
 
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/moby/sys/user"
 
-	"github.com/meshswarm/meshswarm/agent/image"
-	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/internal/checkout"
-	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // How the node reads the files of a project, which package checkout describes.
-
-// maxUserFile bounds an image's /etc/passwd and /etc/group, in bytes.
-const maxUserFile = 1 << 20
 
 // fetchProjectFiles fetches the images of the task's large archives. That may take longer than creating a container.
 func (c *controller) fetchProjectFiles(ctx context.Context, spec *swarm.ContainerSpec) error {
@@ -33,12 +26,12 @@ func (c *controller) fetchProjectFiles(ctx context.Context, spec *swarm.Containe
 			continue
 		}
 		f := &contentFile{kind: state.KindSecret, id: r.SecretID, name: r.SecretName}
-		if err := c.e.fetchContent(ctx, c.id, f); err != nil {
+		if err := c.content.fetch(ctx, c.id, f); err != nil {
 			return err
 		}
 		large, err := checkout.ParseLarge(f.data)
 		if large != nil {
-			_, err = c.e.fetchFilesImage(ctx, large.Image)
+			_, err = c.images.fetchFilesImage(ctx, large.Image)
 		}
 		if err != nil {
 			return fmt.Errorf("the files for %s: %w", r.File.Name, err)
@@ -47,66 +40,11 @@ func (c *controller) fetchProjectFiles(ctx context.Context, spec *swarm.Containe
 	return nil
 }
 
-// fetchFilesImage returns the engine's ID for the image of a large archive. No registry has such an image.
-func (e *Executor) fetchFilesImage(ctx context.Context, name string) (id string, _ error) {
-	if image.DigestOf(name) == "" { // a name, or the beginning of an ID, could find the files of another stack
-		return "", fmt.Errorf("the name of their image, %.200q, has no ID: deploy the stack again", name)
-	}
-	if have, err := e.lookupImage(ctx, name); err != nil || have.id != "" {
-		return have.id, err
-	}
-	err := image.ErrNowhere
-	if e.cfg.Images != nil {
-		task.ProgressMessage(ctx, reason.Public("copying the project's files from another node"))
-		id, err = e.cfg.Images.Copy(ctx, image.DigestOf(name), name, func(string) {})
-	}
-	if err != nil {
-		return "", fmt.Errorf("they are not on this node, and cannot be copied (%w): deploy the stack again", err)
-	}
-	return id, nil
-}
-
-// walkImage reads a large archive as its image has it, without the content of its secret files.
-func (e *Executor) walkImage(ctx context.Context, large *checkout.Large, visit checkout.Visitor) error {
-	id, err := e.fetchFilesImage(ctx, large.Image)
-	if err != nil {
-		return err
-	}
-	saved, err := e.api.ImageSave(ctx, []string{id})
-	if err != nil {
-		return wrap("read the image with the files", err)
-	}
-	defer saved.Close()
-	archive, err := checkout.FindArchive(saved)
-	if err != nil {
-		return err
-	}
-	return checkout.Walk(archive, checkout.MaxSize, visit)
-}
-
-// walkFiles reads all files that the content of a secret stands for.
-func (e *Executor) walkFiles(ctx context.Context, secret []byte, visit checkout.Visitor) error {
-	large, err := checkout.ParseLarge(secret)
-	if err != nil {
-		return err
-	}
-	if large == nil {
-		return checkout.Walk(bytes.NewReader(secret), int64(len(secret)), visit)
-	}
-	return e.walkImage(ctx, large, func(h *tar.Header, content io.Reader) error {
-		if data, isSecret := large.Secret[h.Name]; isSecret && h.Typeflag == tar.TypeReg {
-			h.Size = int64(len(data))
-			content = bytes.NewReader(data)
-		}
-		return visit(h, content)
-	})
-}
-
 // openSeed returns the files with which a volume starts, as a tar archive in the order of checkout.Walk. They belong to
 // the service's user. The caller closes the archive.
 func (tv *taskVolumes) openSeed(ctx context.Context, seed *swarm.SecretReference) (io.ReadCloser, error) {
 	f := &contentFile{kind: state.KindSecret, id: seed.SecretID, name: seed.SecretName}
-	if err := tv.e.fetchContent(ctx, tv.task.Task.ID, f); err != nil {
+	if err := tv.content.fetch(ctx, tv.task.Task.ID, f); err != nil {
 		return nil, err
 	}
 	who, err := tv.serviceUser(ctx)
@@ -115,7 +53,7 @@ func (tv *taskVolumes) openSeed(ctx context.Context, seed *swarm.SecretReference
 	}
 	now := time.Now()
 	return streamArchive(func(w *tar.Writer) error {
-		err := tv.e.walkFiles(ctx, f.data, func(h *tar.Header, content io.Reader) error {
+		err := tv.content.walkFiles(ctx, f.data, func(h *tar.Header, content io.Reader) error {
 			h.Uid, h.Gid, h.ModTime = who.Uid, who.Gid, now
 			return writeEntry(w, h, content)
 		})
@@ -167,7 +105,7 @@ func (s *archiveStream) Close() error {
 func (tv *taskVolumes) serviceUser(ctx context.Context) (*user.ExecUser, error) {
 	name := tv.task.Spec.ContainerSpec.User
 	if name == "" {
-		config, err := tv.e.imageConfig(ctx, tv.image.name)
+		config, err := tv.engine.imageConfig(ctx, tv.image.name)
 		if err != nil {
 			return nil, wrap("inspect image", err)
 		}
@@ -181,9 +119,9 @@ func (tv *taskVolumes) serviceUser(ctx context.Context) (*user.ExecUser, error) 
 	if err != nil {
 		return nil, wrap("create a container to look into the image", err)
 	}
-	defer tv.e.discard(ctx, made.ID)
-	passwd, passwdErr := tv.e.readUserFile(ctx, made.ID, "/etc/passwd")
-	groups, groupsErr := tv.e.readUserFile(ctx, made.ID, "/etc/group")
+	defer tv.containers.discard(ctx, made.ID)
+	passwd, passwdErr := tv.containers.readUserFile(ctx, made.ID, "/etc/passwd")
+	groups, groupsErr := tv.containers.readUserFile(ctx, made.ID, "/etc/group")
 	if err := cmp.Or(passwdErr, groupsErr); err != nil {
 		return nil, err
 	}
@@ -192,25 +130,4 @@ func (tv *taskVolumes) serviceUser(ctx context.Context) (*user.ExecUser, error) 
 		return nil, fmt.Errorf("user %q of the container: %w", name, err)
 	}
 	return who, nil
-}
-
-// readUserFile reads a container's list of users or groups. A missing one is empty.
-func (e *Executor) readUserFile(ctx context.Context, id, file string) ([]byte, error) {
-	archive, info, err := e.api.CopyFromContainer(ctx, id, file)
-	if err == nil && info.LinkTarget != "" {
-		archive.Close()
-		archive, _, err = e.api.CopyFromContainer(ctx, id, info.LinkTarget)
-	}
-	if cerrdefs.IsNotFound(err) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, wrap("read "+file, err)
-	}
-	defer archive.Close()
-	r := tar.NewReader(archive)
-	if _, err := r.Next(); err != nil {
-		return nil, wrap("read "+file, err)
-	}
-	return io.ReadAll(io.LimitReader(r, maxUserFile))
 }

@@ -1,19 +1,12 @@
 package docker
 
 import (
-	"archive/tar"
-	"bytes"
 	"cmp"
 	"context"
-	"fmt"
 	"path"
-	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	cerrdefs "github.com/containerd/errdefs"
-	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
@@ -51,7 +44,7 @@ func (tv *taskVolumes) prepareProject(ctx context.Context, spec *swarm.Container
 		if state.ProjectPath(m) == "" || state.IsSeeded(m) && !isDirectoryIn(m) {
 			continue
 		}
-		v, err := tv.e.api.VolumeInspect(ctx, m.Source)
+		v, err := tv.engine.api.VolumeInspect(ctx, m.Source)
 		if err != nil {
 			return wrap("inspect volume "+m.Source, err)
 		}
@@ -71,61 +64,5 @@ func (tv *taskVolumes) prepareProject(ctx context.Context, spec *swarm.Container
 	if err != nil {
 		return wrap("create a container to prepare its volumes", err)
 	}
-	return cmp.Or(tv.e.makeDirectories(ctx, made.ID, dirs), tv.e.removeContainer(ctx, made.ID))
-}
-
-// makeDirectories creates the directories that a container lacks in its volumes.
-func (e *Executor) makeDirectories(ctx context.Context, id string, dirs []string) error {
-	e.preparing.Lock()
-	defer e.preparing.Unlock()
-	found, err := e.inspectContainer(ctx, id)
-	if err != nil {
-		return wrap("inspect container", err)
-	}
-	user, group, _ := strings.Cut(found.Config.User, ":")
-	uid, gid, named := owner(user, group)
-	var missing []string
-	for _, dir := range dirs {
-		for ; dir != "/"; dir = path.Dir(dir) {
-			if untouched, err := e.untouched(ctx, id, dir); err != nil {
-				return err
-			} else if !untouched {
-				break
-			}
-			missing = append(missing, dir)
-		}
-	}
-	slices.Sort(missing)
-	if len(missing) == 0 {
-		return nil
-	}
-	var archive bytes.Buffer
-	w := tar.NewWriter(&archive)
-	for _, dir := range slices.Compact(missing) {
-		h := &tar.Header{Typeflag: tar.TypeDir, Name: dir[1:], Mode: 0o777, Uid: uid, Gid: gid, ModTime: time.Now()}
-		if err := w.WriteHeader(h); err != nil {
-			return fmt.Errorf("pack %s: %w", dir, err)
-		}
-	}
-	if err := w.Close(); err != nil {
-		return err
-	}
-	err = e.api.CopyToContainer(ctx, id, "/", bytes.NewReader(archive.Bytes()),
-		container.CopyToContainerOptions{CopyUIDGID: named != nil})
-	if err != nil && named != nil { // Docker cannot look up every user that it can run
-		err = e.api.CopyToContainer(ctx, id, "/", &archive, container.CopyToContainerOptions{})
-	}
-	return wrap("create the directories of its volumes", err)
-}
-
-// untouched reports whether a directory is missing, or is the top of a volume that is as the engine has created it.
-func (e *Executor) untouched(ctx context.Context, id, dir string) (bool, error) {
-	info, err := e.api.ContainerStatPath(ctx, id, dir)
-	if cerrdefs.IsNotFound(err) {
-		return true, nil
-	} else if err != nil || path.Dir(dir) != "/" || info.Mode.Perm() != 0o755 {
-		return false, wrap("look at the directories of its volumes", err)
-	}
-	filled, err := e.hasFiles(ctx, id, dir)
-	return !filled, err
+	return cmp.Or(tv.directoryMaker.create(ctx, made.ID, dirs), tv.containers.remove(ctx, made.ID))
 }

@@ -19,7 +19,6 @@ import (
 
 // An engine that sends no events at all: each task whose containers have changed is checked, and no other.
 func TestReconcile(t *testing.T) {
-	e := &Executor{cfg: Config{NodeID: "n", SwarmID: "s"}, watchers: map[string]map[chan struct{}]struct{}{}}
 	const well, starting, sick = "Up 1 hour (healthy)", "Up 1 second (health: starting)", "Up 1 hour (unhealthy)"
 	statuses := map[string][2]string{ // in the first list, and in later ones; "": there is no container
 		"well": {well, well}, "exited": {well, "Exited (1)"}, "removed": {well, ""}, "sick": {well, sick},
@@ -51,19 +50,20 @@ func TestReconcile(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(list)
 	}))
 	defer engine.Close()
-	var err error
-	if e.api, err = client.NewClientWithOpts(client.WithHost("tcp://" + engine.Listener.Addr().String())); err != nil {
+	api, err := client.NewClientWithOpts(client.WithHost("tcp://" + engine.Listener.Addr().String()))
+	if err != nil {
 		t.Fatal(err)
 	}
+	events := assemble(Config{Client: api, NodeID: "n", SwarmID: "s"}).events
 	kicks := map[string]<-chan struct{}{}
 	for id := range statuses {
-		kicks[id], _ = e.watch(id)
+		kicks[id], _ = events.watch(id)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
-	running.Go(func() { e.reconcile(ctx, time.Millisecond) })
+	running.Go(func() { events.reconcile(ctx, time.Millisecond) })
 	for i, want := range []string{"", "exited healed removed sick well", "exited healed removed sick",
 		"exited removed sick"} {
 		<-asked

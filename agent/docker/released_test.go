@@ -2,7 +2,6 @@ package docker
 
 import (
 	"encoding/json"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -42,10 +41,8 @@ func TestReleasedLabels(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer api.Close()
-	e := &Executor{
-		cfg: Config{SwarmID: "SWARM-ID", NodeID: "NODE-ID", Hostname: "HOST"}, api: api,
-		info: &Engine{Info: system.Info{OSType: "linux", Architecture: "x86_64"}}, log: slog.New(slog.DiscardHandler),
-	}
+	e := assemble(Config{Client: api, SwarmID: "SWARM-ID", NodeID: "NODE-ID", Hostname: "HOST"})
+	e.engine.setInfo(&Engine{Info: system.Info{OSType: "linux", Architecture: "x86_64"}})
 	spec := &swarm.ContainerSpec{
 		Image:  "web",
 		Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "data", Target: "/data"}},
@@ -60,7 +57,7 @@ func TestReleasedLabels(t *testing.T) {
 	c := made.(*controller)
 	add("container", c.labels(spec))
 	add("sandbox", c.sandbox.config("image", spec).Labels)
-	if err := (&taskVolumes{e: e, task: &c.task}).createNamed(t.Context(), spec); err != nil {
+	if err := c.volumes.createNamed(t.Context(), spec); err != nil {
 		t.Fatal(err)
 	}
 	releasedtest.Check(t, "labels", today, nil)

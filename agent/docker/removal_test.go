@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"log/slog"
 	"net/http"
 	"sync/atomic"
 	"testing"
@@ -13,14 +12,13 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/volume"
 
-	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// TestRemovalUnderWay: if the engine is already removing a container, removeContainer waits until it is gone.
+// TestRemovalUnderWay: if the engine is already removing a container, remove waits until it is gone.
 func TestRemovalUnderWay(t *testing.T) {
 	requests := 0
-	e := &Executor{api: podmanAPI(t, map[string]http.HandlerFunc{
+	e := assemble(Config{Client: podmanAPI(t, map[string]http.HandlerFunc{
 		"DELETE containers/one": func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
 			requests++
@@ -32,8 +30,8 @@ func TestRemovalUnderWay(t *testing.T) {
 			w.WriteHeader(http.StatusNotFound)
 			_, _ = w.Write([]byte(`{"message":"No such container: one"}`))
 		},
-	})}
-	if err := e.removeContainer(t.Context(), "one"); err != nil || requests != 3 {
+	})})
+	if err := e.containers.remove(t.Context(), "one"); err != nil || requests != 3 {
 		t.Errorf("%v after %d requests", err, requests)
 	}
 }
@@ -41,7 +39,7 @@ func TestRemovalUnderWay(t *testing.T) {
 func TestRemovalWhileTheProcessExits(t *testing.T) {
 	for failures, succeeds := range map[int]bool{1: true, removalTries: false} {
 		requests := 0
-		e := &Executor{api: podmanAPI(t, map[string]http.HandlerFunc{
+		e := assemble(Config{Client: podmanAPI(t, map[string]http.HandlerFunc{
 			"DELETE containers/one": func(w http.ResponseWriter, _ *http.Request) {
 				requests++
 				if requests <= failures {
@@ -50,8 +48,8 @@ func TestRemovalWhileTheProcessExits(t *testing.T) {
 				}
 				w.WriteHeader(http.StatusNoContent)
 			},
-		})}
-		if err := e.removeContainer(t.Context(), "one"); (err == nil) != succeeds {
+		})})
+		if err := e.containers.remove(t.Context(), "one"); (err == nil) != succeeds {
 			t.Errorf("after %d failures: %v", failures, err)
 		}
 	}
@@ -72,18 +70,17 @@ func TestLogIsKeptBeforeItsVolumeIsFreed(t *testing.T) {
 	for _, failure := range []error{nil, errors.New("interrupted")} {
 		var removed atomic.Bool
 		kept := false
-		e := &Executor{log: slog.New(slog.DiscardHandler), seeds: seed.Store{Dir: t.TempDir()}}
-		e.api = podmanAPI(t, map[string]http.HandlerFunc{
+		api := podmanAPI(t, map[string]http.HandlerFunc{
 			"GET volumes":           answer(volume.ListResponse{Volumes: []*volume.Volume{{Name: "data"}}}),
 			"GET containers/json":   answer([]container.Summary{ended}),
 			"DELETE containers/one": func(http.ResponseWriter, *http.Request) { removed.Store(true) },
 		})
-		e.cfg = Config{SwarmID: "swarm", NodeID: "node"}
-		e.cfg.BeforeRemoval = func(_ context.Context, c container.Summary) error {
+		cfg := Config{Client: api, Dir: t.TempDir(), SwarmID: "swarm", NodeID: "node"}
+		cfg.BeforeRemoval = func(_ context.Context, c container.Summary) error {
 			kept = c.ID == "one" && !removed.Load()
 			return failure
 		}
-		err := e.freeVolume(t.Context(), "data", true)
+		err := assemble(cfg).volumes.free(t.Context(), "data", true)
 		if !errors.Is(err, failure) || !kept || removed.Load() != (failure == nil) {
 			t.Errorf("with %v: %v, kept %t, removed %t", failure, err, kept, removed.Load())
 		}

@@ -46,7 +46,15 @@ func sandboxName(taskID string) string { return "meshswarm-sandbox-" + taskID }
 
 // taskSandbox is the sandbox of one task: its container, its directory, and its connection to the network.
 type taskSandbox struct {
-	e    *Executor
+	owner         identity
+	engine        *engineClient
+	containers    *containers
+	sandboxImage  *sandboxImage
+	dirs          sandboxDirs
+	network       *sandboxNetwork
+	engineVolumes *engineVolumes
+	timeout       time.Duration // Config.SandboxTimeout
+
 	id   string // of the task
 	name string // of the container
 	task *state.AssignedTask
@@ -61,7 +69,7 @@ type taskSandbox struct {
 
 // inspect inspects the sandbox's container; nil if there is none.
 func (sb *taskSandbox) inspect(ctx context.Context) (*container.InspectResponse, error) {
-	return sb.e.inspect(ctx, sb.name, sb.id)
+	return sb.containers.inspectOwn(ctx, sb.name, sb.id)
 }
 
 // ensure creates and starts the task's sandbox, if it is not running. found is its container.
@@ -72,7 +80,7 @@ func (sb *taskSandbox) ensure(
 		return nil
 	}
 	if found != nil {
-		if err := sb.e.removeContainer(ctx, found.ID); err != nil {
+		if err := sb.containers.remove(ctx, found.ID); err != nil {
 			return err
 		}
 	}
@@ -89,14 +97,14 @@ func (sb *taskSandbox) create(ctx context.Context, spec *swarm.ContainerSpec) er
 	if sb.joined == nil && ipv6only.Machine() { // a container that is joined has the engine's routes
 		addOutgoingIPv6(devices, spec.Sysctls)
 	}
-	dir := sb.e.dir(sb.id)
-	if err := sb.e.removeDir(sb.id); err != nil {
+	dir := sb.dirs.of(sb.id)
+	if err := sb.dirs.remove(sb.id); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("make the sandbox's directory: %w", err)
 	}
-	s := sandbox.Spec{Kind: sb.e.cfg.Kind, Devices: devices, BesideEngine: len(LocalNetworks(&sb.task.Spec)) > 0}
+	s := sandbox.Spec{Kind: sb.network.kind, Devices: devices, BesideEngine: len(LocalNetworks(&sb.task.Spec)) > 0}
 	s.TaskSockets = sb.taskSockets(spec)
 	s.Changes = sb.isAttachment
 	if sb.joined != nil {
@@ -105,7 +113,7 @@ func (sb *taskSandbox) create(ctx context.Context, spec *swarm.ContainerSpec) er
 	if err := s.Write(dir); err != nil {
 		return err
 	}
-	image, err := sb.e.ensureSandboxImage(ctx)
+	image, err := sb.sandboxImage.ensure(ctx)
 	if err != nil {
 		return err
 	}
@@ -116,8 +124,8 @@ func (sb *taskSandbox) create(ctx context.Context, spec *swarm.ContainerSpec) er
 	}
 	err = sb.run(ctx, image, spec, s, tun)
 	if cerrdefs.IsNotFound(err) { // the image was removed
-		sb.e.image.lost()
-		if image, err = sb.e.ensureSandboxImage(ctx); err != nil {
+		sb.sandboxImage.lost()
+		if image, err = sb.sandboxImage.ensure(ctx); err != nil {
 			return err
 		}
 		err = sb.run(ctx, image, spec, s, tun)
@@ -141,7 +149,7 @@ func (sb *taskSandbox) run(
 	}
 	cfg, host := sb.config(image, spec), sb.hostConfig(spec, s, tun)
 	if len(spec.Secrets)+len(spec.Configs) > 0 {
-		info, err := sb.e.engine(ctx)
+		info, err := sb.engine.info(ctx)
 		if err != nil {
 			return err
 		}
@@ -163,19 +171,19 @@ func (sb *taskSandbox) run(
 	} else if sb.isAttachment {
 		sb.configureEtcFiles(spec, cfg, host)
 	}
-	made, err := sb.e.api.ContainerCreate(ctx, cfg, host, nil, nil, sb.name)
+	made, err := sb.engine.api.ContainerCreate(ctx, cfg, host, nil, nil, sb.name)
 	if err != nil {
 		return wrap("create sandbox", err)
 	}
 	if err := sb.connectLocal(ctx, made.ID); err != nil {
-		return errors.Join(err, sb.e.removeContainer(ctx, made.ID))
+		return errors.Join(err, sb.containers.remove(ctx, made.ID))
 	}
-	if err := sb.e.api.ContainerStart(ctx, made.ID, container.StartOptions{}); err != nil {
+	if err := sb.engine.api.ContainerStart(ctx, made.ID, container.StartOptions{}); err != nil {
 		err = wrap("start sandbox", err)
 		if errors.Is(err, task.ErrTemporary) {
 			return err
 		}
-		removal, missing := sb.e.removeContainer(ctx, made.ID), sb.e.noteMissingSysctl(err)
+		removal, missing := sb.containers.remove(ctx, made.ID), sb.engine.noteMissingSysctl(err)
 		if _, asked := spec.Sysctls[missing]; !asked || removal != nil || sb.isAttachment {
 			return errors.Join(err, removal)
 		}
@@ -199,7 +207,7 @@ func (sb *taskSandbox) attach(ctx context.Context) error {
 	for _, w := range h.Warnings {
 		sb.log.Debug("sandbox: " + w)
 	}
-	if err := sb.e.cfg.Network.Attach(ctx, *sb.task, h); err != nil {
+	if err := sb.network.plane.Attach(ctx, *sb.task, h); err != nil {
 		return fmt.Errorf("attach to the network: %w", err)
 	}
 	sb.attached = true
@@ -209,11 +217,11 @@ func (sb *taskSandbox) attach(ctx context.Context) error {
 // handover gets the sandbox's descriptors. It waits while the sandbox is running, up to SandboxTimeout. A sandbox that
 // runs and cannot be reached, because its directory is gone, has no network for its task any more.
 func (sb *taskSandbox) handover(ctx context.Context) (*sandbox.Handover, error) {
-	patience, cancel := context.WithTimeout(ctx, sb.e.cfg.SandboxTimeout)
+	patience, cancel := context.WithTimeout(ctx, sb.timeout)
 	defer cancel()
 	for {
 		slice, done := context.WithTimeout(patience, askTimeout)
-		h, err := sandbox.RequestHandover(slice, sb.e.dir(sb.id))
+		h, err := sandbox.RequestHandover(slice, sb.dirs.of(sb.id))
 		done()
 		if err == nil {
 			return h, nil
@@ -250,9 +258,9 @@ func (sb *taskSandbox) check(ctx context.Context, found *container.InspectRespon
 		return fmt.Errorf("%w: out of memory", errSandboxDied)
 	}
 	reason := fmt.Sprintf("exit code %d", found.State.ExitCode)
-	if text, err := os.ReadFile(filepath.Join(sb.e.dir(sb.id), sandbox.ErrorFile)); err == nil && len(text) > 0 {
+	if text, err := os.ReadFile(filepath.Join(sb.dirs.of(sb.id), sandbox.ErrorFile)); err == nil && len(text) > 0 {
 		reason = strings.TrimSpace(string(text[:min(len(text), 1024)]))
-	} else if last := sb.e.lastLine(ctx, found.ID); last != "" {
+	} else if last := sb.containers.lastLine(ctx, found.ID); last != "" {
 		reason += ": " + last
 	}
 	return fmt.Errorf("%w: %s", errSandboxDied, reason)
@@ -264,7 +272,7 @@ func (sb *taskSandbox) linger(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, lingerTime)
 	defer cancel()
 	for {
-		t, err := sandbox.ReadTraffic(ctx, sb.e.dir(sb.id))
+		t, err := sandbox.ReadTraffic(ctx, sb.dirs.of(sb.id))
 		if err != nil || t.Leaving == 0 {
 			return // the sandbox is gone, or cannot report its connections
 		}
@@ -278,31 +286,31 @@ func (sb *taskSandbox) linger(ctx context.Context) {
 // joined its namespace. Its sandboxes are only stopped, which removes their files from memory, and removed together
 // with the task.
 func (sb *taskSandbox) remove(ctx context.Context) error {
-	sb.e.cfg.Network.Detach(sb.id)
+	sb.network.plane.Detach(sb.id)
 	sb.attached = false
 	found, err := sb.inspect(ctx)
 	if err != nil {
 		return err
 	}
 	if found != nil {
-		if engine, err := sb.e.engine(ctx); err != nil {
+		if engine, err := sb.engine.info(ctx); err != nil {
 			return err
 		} else if engine.Podman && !sb.isAttachment {
-			if err := sb.e.api.ContainerStop(ctx, found.ID, container.StopOptions{Timeout: new(0)}); err != nil {
+			if err := sb.engine.api.ContainerStop(ctx, found.ID, container.StopOptions{Timeout: new(0)}); err != nil {
 				return wrap("stop sandbox", err)
 			}
-			return sb.e.removeDir(sb.id)
+			return sb.dirs.remove(sb.id)
 		}
-		if err := sb.e.removeContainer(ctx, found.ID); err != nil && !cerrdefs.IsNotFound(err) {
+		if err := sb.containers.remove(ctx, found.ID); err != nil && !cerrdefs.IsNotFound(err) {
 			return err
 		}
 	}
 	if s := sb.task.Spec.ContainerSpec; len(s.Secrets)+len(s.Configs) > 0 {
-		if err := sb.e.removeContent(ctx, sb.id); err != nil {
+		if err := sb.engineVolumes.removeContent(ctx, sb.id); err != nil {
 			return err
 		}
 	}
-	return sb.e.removeDir(sb.id)
+	return sb.dirs.remove(sb.id)
 }
 
 // devices lists the sandbox's devices: first those of the task's own networks, then ingress. If there is an ingress
@@ -312,14 +320,14 @@ func (sb *taskSandbox) devices() ([]sandbox.DeviceSpec, error) {
 	var own, ingress []sandbox.DeviceSpec
 	defaultDone := false
 	for _, a := range sb.task.Task.Networks {
-		if _, removed := sb.e.removedDevices.Load([2]string{sb.id, a.NetworkID}); removed {
+		if sb.network.isRemoved(sb.id, a.NetworkID) {
 			continue
 		}
-		n, ok := sb.e.cfg.Networks(a.NetworkID)
+		n, ok := sb.network.find(a.NetworkID)
 		if !ok {
 			return nil, task.Temporary(reason.Errorf("network %s is not known to this node yet", a.NetworkID))
 		}
-		d := sandbox.DeviceSpec{NetworkID: a.NetworkID, Addrs: a.Addresses, MTU: cmp.Or(n.MTU, sb.e.cfg.MTU)}
+		d := sandbox.DeviceSpec{NetworkID: a.NetworkID, Addrs: a.Addresses, MTU: cmp.Or(n.MTU, sb.network.mtu)}
 		d.Gateways = gateways(a.Addresses, n.Gateways)
 		for _, p := range n.Subnets {
 			if !slices.ContainsFunc(a.Addresses, func(own netip.Prefix) bool { return p.Contains(own.Addr()) }) {
@@ -377,8 +385,8 @@ func (sb *taskSandbox) config(image string, spec *swarm.ContainerSpec) *containe
 		StopTimeout:     new(2),
 		User:            "0:0",
 		Labels: map[string]string{
-			state.LabelSwarm:   sb.e.cfg.SwarmID,
-			state.LabelNode:    sb.e.cfg.NodeID,
+			state.LabelSwarm:   sb.owner.swarmID,
+			state.LabelNode:    sb.owner.nodeID,
 			state.LabelTask:    sb.id,
 			state.LabelSandbox: sb.id,
 		},
@@ -399,7 +407,7 @@ func (sb *taskSandbox) hostConfig(spec *swarm.ContainerSpec, s sandbox.Spec, tun
 			Type:   "json-file",
 			Config: map[string]string{"max-size": "64k", "max-file": "1"},
 		},
-		Mounts:  []mount.Mount{{Type: mount.TypeBind, Source: sb.e.dir(sb.id), Target: sandbox.MountPoint}},
+		Mounts:  []mount.Mount{{Type: mount.TypeBind, Source: sb.dirs.of(sb.id), Target: sandbox.MountPoint}},
 		Sysctls: netSysctls(spec.Sysctls, s),
 	}
 	if tun {

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"runtime"
 	"sync"
@@ -28,6 +29,8 @@ const loadTimeout = 5 * time.Minute
 
 // sandboxImage is the image made of the node's own executable.
 type sandboxImage struct {
+	api  *client.Client
+	log  *slog.Logger
 	path string
 
 	mu     sync.Mutex // held while the image is loaded: one load at a time is enough
@@ -37,10 +40,9 @@ type sandboxImage struct {
 	loaded bool // the engine has it, as far as the node knows
 }
 
-// ensureSandboxImage loads the sandbox image if the engine does not have it, and returns its reference. It does not
+// ensure loads the sandbox image if the engine does not have it, and returns its reference. It does not
 // check again later. Callers that find the image missing call lost.
-func (e *Executor) ensureSandboxImage(ctx context.Context) (string, error) {
-	s := &e.image
+func (s *sandboxImage) ensure(ctx context.Context) (string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ref == "" {
@@ -53,7 +55,7 @@ func (e *Executor) ensureSandboxImage(ctx context.Context) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
-	_, err := e.api.ImageInspect(ctx, s.ref)
+	_, err := s.api.ImageInspect(ctx, s.ref)
 	if err == nil {
 		s.loaded = true
 		return s.ref, nil
@@ -61,10 +63,10 @@ func (e *Executor) ensureSandboxImage(ctx context.Context) (string, error) {
 	if !cerrdefs.IsNotFound(err) {
 		return "", wrap("look for the sandbox image", err)
 	}
-	if err := s.load(ctx, e.api); err != nil {
+	if err := s.load(ctx); err != nil {
 		return "", wrap("load the sandbox image", err)
 	}
-	e.log.Info("sandbox image loaded", "image", s.ref)
+	s.log.Info("sandbox image loaded", "image", s.ref)
 	s.loaded = true
 	return s.ref, nil
 }
@@ -124,14 +126,14 @@ func (c *counter) Write(p []byte) (int, error) {
 }
 
 // load streams the image to the engine in the format of "docker save" (OCI image spec v1 config inside).
-func (s *sandboxImage) load(ctx context.Context, api *client.Client) error {
+func (s *sandboxImage) load(ctx context.Context) error {
 	r, w := io.Pipe()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		w.CloseWithError(s.write(w))
 	}()
-	resp, err := api.ImageLoad(ctx, r, client.ImageLoadWithQuiet(true))
+	resp, err := s.api.ImageLoad(ctx, r, client.ImageLoadWithQuiet(true))
 	r.CloseWithError(errors.New("the engine stopped reading"))
 	<-done
 	if err != nil {

@@ -3,13 +3,10 @@ package docker
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 
@@ -28,22 +25,25 @@ const secretEnvFile = "secret-env"
 // secretEnvBinary writes that copy when the first task needs it, once for each process of the node. Running containers
 // keep the file that it replaces.
 type secretEnvBinary struct {
+	original string // the node's binary
+	path     string // of the copy
+
 	mu      sync.Mutex
 	written bool
 }
 
-func (b *secretEnvBinary) ensure(binary, path string) error {
+func (b *secretEnvBinary) ensure() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if _, err := os.Stat(path); err == nil && b.written {
+	if _, err := os.Stat(b.path); err == nil && b.written {
 		return nil
 	}
-	from, err := os.Open(binary)
+	from, err := os.Open(b.original)
 	if err != nil {
 		return err
 	}
 	defer from.Close()
-	to, err := os.Create(path + ".tmp")
+	to, err := os.Create(b.path + ".tmp")
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (b *secretEnvBinary) ensure(binary, path string) error {
 	if err := errors.Join(err, to.Chmod(0o755), to.Close()); err != nil {
 		return err
 	}
-	err = os.Rename(to.Name(), path)
+	err = os.Rename(to.Name(), b.path)
 	b.written = err == nil
 	return err
 }
@@ -84,7 +84,7 @@ func (c *controller) addSecretVariables(
 		}
 		cfg.Env = append(cfg.Env, secretenv.Variable(v.Name, file))
 	}
-	image, err := c.e.imageConfig(ctx, c.image.name)
+	image, err := c.engine.imageConfig(ctx, c.image.name)
 	if err != nil {
 		return nil, wrap("read the image's command", err)
 	}
@@ -94,31 +94,10 @@ func (c *controller) addSecretVariables(
 	}
 	cfg.Entrypoint, cfg.Cmd = secretenv.Command(nil), command
 	cfg.Healthcheck = checkWithVariables(cfg.Healthcheck, image)
-	path := filepath.Join(c.e.cfg.Dir, secretEnvFile)
-	if err := c.e.secretEnv.ensure(c.e.cfg.Binary, path); err != nil {
+	if err := c.secretEnv.ensure(); err != nil {
 		return nil, fmt.Errorf("copy the program that sets secrets as variables: %w", err)
 	}
-	return []mount.Mount{{Type: mount.TypeBind, Source: path, Target: secretenv.Path, ReadOnly: true}}, nil
-}
-
-// imageConfig returns an image's defaults. Podman has the health check only in the answer of its own API.
-func (e *Executor) imageConfig(ctx context.Context, name string) (*dockerspec.DockerOCIImageConfig, error) {
-	found, err := e.api.ImageInspect(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	config := cmp.Or(found.Config, &dockerspec.DockerOCIImageConfig{})
-	if engine, err := e.engine(ctx); err != nil || !engine.Podman || config.Healthcheck != nil {
-		return config, err
-	}
-	_, text, err := getRaw(ctx, e.api, "v4.0.0/libpod/images/"+url.PathEscape(found.ID)+"/json")
-	if err != nil {
-		return nil, err
-	}
-	var own struct{ Healthcheck *container.HealthConfig }
-	err = json.Unmarshal(text, &own)
-	config.Healthcheck = own.Healthcheck
-	return config, err
+	return []mount.Mount{{Type: mount.TypeBind, Source: c.secretEnv.path, Target: secretenv.Path, ReadOnly: true}}, nil
 }
 
 // commandOf returns what Docker would run: an entrypoint of the container replaces the image's command, too, and one

@@ -12,18 +12,15 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/docker/docker/api/types/versions"
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
-	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/internal/checkout"
-	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // A project's volume that starts with the checkout's files (state.IsSeeded). A new copy is filled while its task is
-// prepared. A changed one is updated when the task starts; see copies_start.go.
+// prepared. A changed one is updated when the task starts; see task_copies.go.
 
 // labelSeedOf, followed by the name of a volume, is on a container. It has the version of the seed that its task has.
 const labelSeedOf = "meshswarm.seed."
@@ -46,7 +43,7 @@ func (tv *taskVolumes) mountCopies(ctx context.Context, spec *swarm.ContainerSpe
 		if files := state.SeedOf(spec, m); files != nil {
 			spec.Mounts[i].Source, err = tv.chooseSeeded(ctx, m, files)
 		} else {
-			spec.Mounts[i].Source, err = tv.e.engineName(ctx, m.Source)
+			spec.Mounts[i].Source, err = tv.copies.engineName(ctx, m.Source)
 		}
 		if err != nil {
 			return err
@@ -60,15 +57,15 @@ func (tv *taskVolumes) chooseSeeded(
 	ctx context.Context, m mount.Mount, files *swarm.SecretReference,
 ) (name string, err error) {
 	key, version := seed.Key{Name: m.Source}, files.SecretID
-	err = tv.e.withCopies(ctx, []seed.Key{key}, func(inv *inventory) error {
-		if err := tv.e.checkComplete(m.Source); err != nil {
+	err = tv.copies.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
+		if err := tv.engineVolumes.checkComplete(m.Source); err != nil {
 			return err
 		}
 		if v := inv.volume(m.Source); v != nil && inv.copies[v.Name] == nil { // a user has created or imported it
 			inv.add(foreignCopy(v, key))
 		}
 		list := func() (seed.Files, error) { return tv.listSeed(ctx, files) }
-		if err := tv.e.recognize(ctx, inv, key, version, list); err != nil {
+		if err := tv.copies.recognize(ctx, inv, key, version, list); err != nil {
 			return err
 		}
 		c := inv.of(key).Shared(version, "")
@@ -90,37 +87,9 @@ func (tv *taskVolumes) chooseSeeded(
 		if _, isData := declared[path.Clean(m.Target)]; isData && !m.ReadOnly {
 			tv.expectData(inv, c)
 		}
-		return tv.take(c)
+		return tv.copies.take(c, tv.task.Task.ID)
 	})
 	return name, err
-}
-
-// recognize restores the record of a copy that has arrived from another node with the same version of its seed, and
-// then settles the volume. With another version, the copy counts as changed, and the next update makes the record.
-func (e *Executor) recognize(
-	ctx context.Context, inv *inventory, key seed.Key, version string, list func() (seed.Files, error),
-) error {
-	for _, c := range inv.of(key) {
-		if !c.Foreign {
-			continue
-		}
-		if c.Labels[labelSeedVersion] == version {
-			files, err := list()
-			if err != nil {
-				return err
-			}
-			if err := e.seeds.SaveRecord(c, seed.Record{Files: files}); err != nil {
-				return err
-			}
-			c.Foreign, c.Version, c.Changed, c.Examined, c.Unknown = false, version, false, false, true
-		}
-		if c.NeedsLook() {
-			if err := e.examine(ctx, inv, c); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }
 
 func (tv *taskVolumes) createSeeded(ctx context.Context, inv *inventory, m mount.Mount) (*seed.Copy, error) {
@@ -131,42 +100,12 @@ func (tv *taskVolumes) createSeeded(ctx context.Context, inv *inventory, m mount
 	return c, tv.createCopy(ctx, inv, c, nil)
 }
 
-// createCopy creates an empty volume for the task. Its record comes first, so that it is never seen without one.
+// createCopy creates an empty volume for the task.
 func (tv *taskVolumes) createCopy(ctx context.Context, inv *inventory, c *seed.Copy, files seed.Files) error {
 	t := &tv.task.Task
 	c.Labels[state.LabelService], c.Labels[state.LabelSlot] = t.ServiceName, strconv.Itoa(t.Slot)
 	c.Service, c.Slot = t.ServiceName, t.Slot
-	tv.e.copies.claim(c.Volume, t.ID)
-	return tv.e.createCopy(ctx, inv, c, files)
-}
-
-func (e *Executor) createCopy(ctx context.Context, inv *inventory, c *seed.Copy, files seed.Files) error {
-	c.Labels[labelCopy] = randomSuffix()
-	e.labelVolume(c.Labels)
-	if err := e.seeds.SaveRecord(c, seed.Record{Files: files}); err != nil {
-		return err
-	}
-	if err := e.seeds.SaveCopy(c); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	v, err := e.api.VolumeCreate(ctx, volume.CreateOptions{Name: c.Volume, Labels: c.Labels})
-	if err != nil {
-		return wrap("create volume "+c.Volume, err)
-	}
-	if v.Labels[labelCopy] != c.Labels[labelCopy] {
-		return task.Temporary(reason.Errorf("something else has just created volume %s", c.Volume))
-	}
-	inv.volumes = append(inv.volumes, &v)
-	inv.add(c)
-	return nil
-}
-
-// take keeps a copy for the task's container, and stores its record.
-func (tv *taskVolumes) take(c *seed.Copy) error {
-	tv.e.copies.claim(c.Volume, tv.task.Task.ID)
-	return tv.e.seeds.SaveCopy(c)
+	return tv.copies.create(ctx, inv, c, t.ID, files)
 }
 
 func (tv *taskVolumes) listSeed(ctx context.Context, files *swarm.SecretReference) (seed.Files, error) {
@@ -210,11 +149,11 @@ func (tv *taskVolumes) update(
 	if u.Seed, err = tv.listSeed(ctx, files); err != nil {
 		return err
 	}
-	if u.Record, err = tv.e.seeds.Record(c); err != nil {
+	if u.Record, err = tv.copies.records.Record(c); err != nil {
 		return err
 	}
 	if c.Version != files.SecretID {
-		if err := tv.e.seeds.Begin(c, u); err != nil {
+		if err := tv.copies.records.Begin(c, u); err != nil {
 			return err
 		}
 	}
@@ -233,47 +172,41 @@ func (tv *taskVolumes) update(
 	}
 	c.Claim, c.Service = claim, tv.task.Task.ServiceName
 	c.Target, c.Subpath = path.Clean(m.Target), m.VolumeOptions.Subpath
-	return tv.e.seeds.End(c, files.SecretID, result)
+	return tv.copies.records.End(c, files.SecretID, result)
 }
 
 // runUpdate applies an update in a helper.
 func (tv *taskVolumes) runUpdate(
 	ctx context.Context, v *volume.Volume, u seed.Update, archive io.Reader,
 ) (result seed.Result, err error) {
-	e, taskID := tv.e, tv.task.Task.ID
-	info, err := e.engine(ctx)
+	taskID := tv.task.Task.ID
+	info, err := tv.engine.info(ctx)
 	if err != nil {
 		return result, err
 	}
-	if err := os.MkdirAll(e.dir(taskID), 0o700); err != nil {
+	if err := os.MkdirAll(tv.dirs.of(taskID), 0o700); err != nil {
 		return result, err
 	}
 	helper := seed.Helper{Volume: volumeMount}
 	if info.Builtin() { // its helpers have the machine's files
 		helper.Volume = v.Mountpoint
 	}
-	if helper.Shared, err = os.MkdirTemp(e.dir(taskID), "seed"); err != nil {
+	if helper.Shared, err = os.MkdirTemp(tv.dirs.of(taskID), "seed"); err != nil {
 		return result, err
 	}
 	defer os.RemoveAll(helper.Shared)
-	labels := Labels(e.cfg.SwarmID, e.cfg.NodeID)
-	labels[state.LabelTask] = taskID // so it goes with the task at the latest
+	labels := tv.owner.taskLabels(taskID)
 	// An engine goes on with a request that is given up, and the container would then be left behind.
 	lasting, id := context.WithoutCancel(ctx), ""
 	helper.Start = func() (err error) {
-		id, err = Helpers{e}.Start(lasting, seed.Command, helper.Shared, []mount.Mount{ownMount(v.Name)}, labels)
+		id, err = tv.helpers.start(lasting, seed.Command, helper.Shared, []mount.Mount{ownMount(v.Name)}, labels)
 		return err
 	}
 	result, err = helper.Apply(ctx, u, archive)
 	if id != "" {
-		e.discard(ctx, id)
+		tv.containers.discard(ctx, id)
 	}
 	return result, err
-}
-
-// hasSubpaths reports whether the engine can mount a part of a volume.
-func (e *Executor) hasSubpaths() bool {
-	return !versions.LessThan(e.versioned().ClientVersion(), "1.45")
 }
 
 // canBind reports whether a bind mount can stand in for the subpath of a mount.
@@ -284,14 +217,14 @@ func canBind(m mount.Mount) bool {
 // bindSubpaths mounts single files from their volumes' directories, for an engine without subpaths. The container also
 // gets each volume, read-only, so that the engine knows it to be in use.
 func (tv *taskVolumes) bindSubpaths(ctx context.Context, spec *swarm.ContainerSpec) error {
-	if tv.e.hasSubpaths() {
+	if tv.engine.hasSubpaths() {
 		return nil
 	}
 	for i, m := range slices.Clone(spec.Mounts) {
 		if !canBind(m) {
 			continue
 		}
-		v, err := tv.e.api.VolumeInspect(ctx, m.Source)
+		v, err := tv.engine.api.VolumeInspect(ctx, m.Source)
 		if err != nil {
 			return wrap("inspect volume "+m.Source, err)
 		}
@@ -306,12 +239,12 @@ func (tv *taskVolumes) bindSubpaths(ctx context.Context, spec *swarm.ContainerSp
 
 // checkBindable refuses to bind a file that is a link, because the engine would follow that on the node.
 func (tv *taskVolumes) checkBindable(ctx context.Context, c *seed.Copy, m mount.Mount) error {
-	if tv.e.hasSubpaths() || !canBind(m) {
+	if tv.engine.hasSubpaths() || !canBind(m) {
 		return nil
 	}
-	return tv.e.withVolume(ctx, c.Volume, func(id string) error {
+	return tv.helpers.withVolume(ctx, c.Volume, func(id string) error {
 		name := m.VolumeOptions.Subpath
-		info, err := tv.e.api.ContainerStatPath(ctx, id, path.Join(volumeMount, name))
+		info, err := tv.engine.api.ContainerStatPath(ctx, id, path.Join(volumeMount, name))
 		if err == nil && !info.Mode.IsRegular() {
 			return fmt.Errorf("%s in volume %s is not a regular file", name, m.Source)
 		}

@@ -103,9 +103,9 @@ func checkRuntime(spec *swarm.TaskSpec, e Engine) error {
 
 // checkVersion rejects what an older engine would silently ignore.
 func (c *controller) checkVersion(s *swarm.ContainerSpec) error {
-	api := c.e.versioned().ClientVersion()
+	api := c.engine.versioned().ClientVersion()
 	for _, m := range s.Mounts {
-		if m.VolumeOptions != nil && m.VolumeOptions.Subpath != "" && !c.e.hasSubpaths() && !canBind(m) {
+		if m.VolumeOptions != nil && m.VolumeOptions.Subpath != "" && !c.engine.hasSubpaths() && !canBind(m) {
 			return fmt.Errorf("this node's engine (API %s) has no volume subpaths: they need API 1.45", api)
 		}
 	}
@@ -171,10 +171,10 @@ func (c *controller) labels(s *swarm.ContainerSpec) map[string]string {
 	out["com.docker.swarm.task"] = ""
 	out["com.docker.swarm.task.id"] = c.id
 	out["com.docker.swarm.task.name"] = c.name
-	out["com.docker.swarm.node.id"] = c.e.cfg.NodeID
+	out["com.docker.swarm.node.id"] = c.owner.nodeID
 	out["com.docker.swarm.service.id"] = c.task.Task.ServiceID
 	out["com.docker.swarm.service.name"] = c.task.Task.ServiceName
-	out[state.LabelSwarm], out[state.LabelNode], out[state.LabelTask] = c.e.cfg.SwarmID, c.e.cfg.NodeID, c.id
+	out[state.LabelSwarm], out[state.LabelNode], out[state.LabelTask] = c.owner.swarmID, c.owner.nodeID, c.id
 	if c.task.Task.Hook {
 		out[state.LabelHook] = c.task.Task.HookName()
 	}
@@ -224,7 +224,7 @@ func (c *controller) hostConfig(s *swarm.ContainerSpec) *container.HostConfig {
 	if d := cmp.Or(c.task.Spec.LogDriver, c.task.Task.LogDriver); d != nil {
 		h.LogConfig = container.LogConfig{Type: d.Name, Config: d.Options}
 	}
-	if versions.LessThan(c.e.versioned().ClientVersion(), "1.42") {
+	if versions.LessThan(c.engine.versioned().ClientVersion(), "1.42") {
 		createMountpoints(h)
 	}
 	return h
@@ -285,11 +285,11 @@ func securityOptions(p *swarm.Privileges) []string {
 // expand returns the task's container spec with the placeholders in environment values, host name and mounts expanded,
 // and without the options that the engine ignores.
 func (c *controller) expand(ctx context.Context) (*swarm.ContainerSpec, error) {
-	info, err := c.e.engine(ctx)
+	info, err := c.engine.info(ctx)
 	if err != nil {
 		return nil, err
 	}
-	effective, _ := c.e.effectiveSpec(&c.task, info)
+	effective, _ := c.engine.effectiveSpec(&c.task, info)
 	spec := *effective.ContainerSpec
 	if info.Podman {
 		spec.Env = withValues(spec.Env)
@@ -303,9 +303,9 @@ func (c *controller) expand(ctx context.Context) (*swarm.ContainerSpec, error) {
 }
 
 func (c *controller) placeholders(ctx context.Context) (state.Placeholders, error) {
-	info, err := c.e.engine(ctx)
+	info, err := c.engine.info(ctx)
 	platform := swarm.Platform{Architecture: info.Architecture, OS: info.OSType}
-	return state.NewPlaceholders(&c.task.Task, c.task.ServiceLabels, c.e.cfg.Renamed(), platform), err
+	return state.NewPlaceholders(&c.task.Task, c.task.ServiceLabels, c.nodeName(), platform), err
 }
 
 // createMountpoints is for engines without mount.BindOptions.CreateMountpoint, which came with API 1.42. It converts

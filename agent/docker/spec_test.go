@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"path"
@@ -47,7 +46,7 @@ func TestCheckLimits(t *testing.T) {
 // The built-in engine tells a hook from the service's own tasks by this label.
 func TestHookLabel(t *testing.T) {
 	for hook, want := range map[bool]string{false: "", true: state.PreStartName} {
-		c := &controller{e: &Executor{}}
+		c := assemble(Config{}).controller(state.AssignedTask{})
 		c.task.Task.Hook = hook
 		c.task.Spec.ContainerSpec = &swarm.ContainerSpec{}
 		if got := c.labels(&swarm.ContainerSpec{})[state.LabelHook]; got != want {
@@ -67,12 +66,12 @@ func TestSwap(t *testing.T) {
 		{system.Info{MemoryLimit: true, CgroupVersion: "1"}, "0", "0 true [its swap limit]"},
 		{system.Info{MemoryLimit: true, ID: BuiltinID, DefaultRuntime: "native"}, "-1", "-1 false [its swappiness]"},
 	} {
-		c := &controller{e: &Executor{}}
+		c := assemble(Config{}).controller(state.AssignedTask{})
 		c.task.Spec.Resources = &swarm.ResourceRequirements{Limits: &swarm.Limit{MemoryBytes: 100}}
 		c.task.Spec.ContainerSpec = &swarm.ContainerSpec{
 			Labels: map[string]string{state.LabelSwap: tt.swap, state.LabelSwappiness: "0"},
 		}
-		spec, ignored := c.e.effectiveSpec(&c.task, Engine{Info: tt.info})
+		spec, ignored := c.engine.effectiveSpec(&c.task, Engine{Info: tt.info})
 		r := c.resources(spec.ContainerSpec)
 		if got := fmt.Sprint(r.MemorySwap, r.MemorySwappiness != nil, ignored); got != tt.want {
 			t.Errorf("got %s, want %s", got, tt.want)
@@ -87,10 +86,11 @@ func TestSwapInDescription(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := &Executor{api: api, log: slog.New(slog.DiscardHandler)}
+	e := assemble(Config{Client: api})
 	for _, swaps := range []bool{false, true} {
 		hasSwap = func() bool { return swaps }
-		if got := e.plugins(t.Context(), system.Info{}); slices.Contains(got, state.NoLimit(state.LimitSwap)) != swaps {
+		got := e.engine.plugins(t.Context(), system.Info{})
+		if slices.Contains(got, state.NoLimit(state.LimitSwap)) != swaps {
 			t.Errorf("with swap space: %t; it reports %v", swaps, got)
 		}
 	}
@@ -123,7 +123,7 @@ func TestEngineUpgradedUnderTheNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer api.Close()
-	e := &Executor{api: api, log: slog.New(slog.DiscardHandler), cfg: Config{Answered: func(error) {}}}
+	e := assemble(Config{Client: api})
 	ctx, cancel := context.WithCancel(t.Context())
 	var run sync.WaitGroup
 	defer run.Wait()
@@ -131,14 +131,15 @@ func TestEngineUpgradedUnderTheNode(t *testing.T) {
 	api.NegotiateAPIVersion(ctx)
 	run.Go(func() { _ = e.Run(ctx) })
 	spec := &swarm.ContainerSpec{Healthcheck: &container.HealthConfig{StartInterval: time.Second}}
-	c, deadline := &controller{e: e}, time.Now().Add(time.Minute)
+	c := e.controller(state.AssignedTask{})
+	deadline := time.Now().Add(time.Minute)
 	for c.checkVersion(spec) != nil {
 		if time.Now().After(deadline) {
 			t.Fatal(c.checkVersion(spec))
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	err = e.runProcess(ctx, "c", container.ExecOptions{}, false)
+	err = e.containers.runProcess(ctx, "c", container.ExecOptions{}, false)
 	if len(started) == 0 || <-started != "/v1.51/exec/x/start" {
 		t.Errorf("the process was not started in API 1.51: %v", err)
 	}
@@ -234,11 +235,8 @@ func TestGlobalTask(t *testing.T) {
 			ContainerSpec: &swarm.ContainerSpec{Image: "web", Hostname: "{{.Service.Name}}-{{.Task.Slot}}"},
 		},
 	}
-	e := &Executor{
-		cfg:  Config{NodeID: "node1", Renamed: func() string { return "host1" }},
-		info: &Engine{Info: system.Info{OSType: "linux", Architecture: "x86_64"}},
-		log:  slog.New(slog.DiscardHandler),
-	}
+	e := assemble(Config{NodeID: "node1", Hostname: "host1"})
+	e.engine.setInfo(&Engine{Info: system.Info{OSType: "linux", Architecture: "x86_64"}})
 	made, err := e.Controller(at)
 	if err != nil {
 		t.Fatal(err)
@@ -293,18 +291,18 @@ func TestIgnoredOptions(t *testing.T) {
 			}
 		},
 	})
-	e := &Executor{api: api, info: &Engine{Info: system.Info{ID: BuiltinID, DefaultRuntime: gVisorRuntime}}}
-	e.cfg.Renamed, e.cfg.ClusterVolumes = func() string { return "node" }, noClusterVolumes{}
-	c := &controller{e: e, log: slog.New(slog.DiscardHandler)}
+	e := assemble(Config{Client: api, Hostname: "node"})
+	info := Engine{Info: system.Info{ID: BuiltinID, DefaultRuntime: gVisorRuntime}}
+	e.engine.setInfo(&info)
+	c := e.controller(state.AssignedTask{})
 	c.task.Task.LogDriver = &swarm.Driver{Options: map[string]string{"max-size": "1m", "path": "p"}}
 	c.task.Spec.ContainerSpec = &swarm.ContainerSpec{
 		Sysctls: map[string]string{"kernel.shmmax": "1", "net.gone": "1", "net.core.somaxconn": "1"},
 	}
-	c.sandbox = taskSandbox{e: e, task: &c.task, log: c.log}
 	err := c.sandbox.run(t.Context(), "image", c.task.Spec.ContainerSpec, sandbox.Spec{}, false)
 	if err != nil || last.HostConfig.Sysctls["net.core.somaxconn"] == "" ||
-		!slices.Contains(e.builtinPlugins(*e.info), state.NoSysctl("net.gone")) {
-		t.Fatalf("sandbox: %v, with %v; the node reports %v", err, last.HostConfig.Sysctls, e.noSysctls)
+		!slices.Contains(e.engine.builtinPlugins(info), state.NoSysctl("net.gone")) {
+		t.Fatalf("sandbox: %v, with %v; the node reports %v", err, last.HostConfig.Sysctls, e.engine.noSysctls)
 	}
 	c.task.Spec.Networks = []swarm.NetworkAttachmentConfig{{Target: "host"}}
 	spec, err := c.expand(t.Context())

@@ -1,7 +1,6 @@
 package docker
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -49,17 +48,4 @@ func (c *controller) unhealthyAtStart(ctx context.Context, found *container.Insp
 		task.ProgressMessage(ctx, message.As(reason.NotHealthyYet))
 	}
 	return nil
-}
-
-// HasHealthCheck is task.Config.HasHealthCheck.
-func (e *Executor) HasHealthCheck(ctx context.Context, taskID string) (bool, error) {
-	id, err := e.Container(ctx, taskID)
-	if err != nil {
-		return false, err
-	}
-	found, err := e.inspect(ctx, id, taskID)
-	if err != nil || found == nil {
-		return false, cmp.Or(err, errGone)
-	}
-	return healthOf(found.State) != nil, nil
 }

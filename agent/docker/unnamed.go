@@ -1,19 +1,12 @@
 package docker
 
 import (
-	"archive/tar"
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"maps"
-	"os"
 	"path"
 	"slices"
-	"strings"
 	"sync"
-	"unicode"
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
@@ -30,12 +23,6 @@ import (
 //
 // Where the image has regular files, the volume is kept only with state.LabelUnnamedGeneration, and never below a
 // project's mount. There it only shields the image's files, such as node_modules, and each task gets its own.
-
-// labelKeptAt is on such a volume, and has its path in the container.
-const labelKeptAt = "meshswarm.kept-at"
-
-// maxPathText is the longest path that the leader accepts.
-const maxPathText = 512
 
 func keepsUnnamed(t *state.AssignedTask) bool {
 	isGlobal := t.Task.Slot == 0
@@ -59,7 +46,7 @@ func (tv *taskVolumes) keepUnnamed(ctx context.Context, spec *swarm.ContainerSpe
 	spec.Mounts = slices.Clone(spec.Mounts)
 	for _, at := range paths {
 		key := tv.unnamedKey(at)
-		err := tv.e.withCopies(ctx, []seed.Key{key}, func(inv *inventory) error {
+		err := tv.copies.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
 			c, err := tv.chooseKept(ctx, inv, key)
 			if c == nil || err != nil {
 				return err
@@ -70,7 +57,7 @@ func (tv *taskVolumes) keepUnnamed(ctx context.Context, spec *swarm.ContainerSpe
 			if keepsImageFiles(tv.task) {
 				tv.expectData(inv, c)
 			}
-			return tv.take(c)
+			return tv.copies.take(c, tv.task.Task.ID)
 		})
 		if err != nil {
 			return err
@@ -88,7 +75,7 @@ func (tv *taskVolumes) unnamedPaths(ctx context.Context, spec *swarm.ContainerSp
 func (tv *taskVolumes) declaredVolumes(ctx context.Context) (map[string]struct{}, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	image, err := tv.e.api.ImageInspect(ctx, tv.image.name)
+	image, err := tv.engine.api.ImageInspect(ctx, tv.image.name)
 	if err != nil || image.Config == nil {
 		return nil, wrap("inspect image", err)
 	}
@@ -117,7 +104,7 @@ func (tv *taskVolumes) chooseKept(ctx context.Context, inv *inventory, key seed.
 	if err != nil {
 		return nil, err
 	}
-	if err := tv.e.recognize(ctx, inv, key, summary.version, at.list); err != nil {
+	if err := tv.copies.recognize(ctx, inv, key, summary.version, at.list); err != nil {
 		return nil, err
 	}
 	c := mountable().Exclusive(summary.version, "")
@@ -139,23 +126,17 @@ func (tv *taskVolumes) chooseKept(ctx context.Context, inv *inventory, key seed.
 	return c, tv.createCopy(ctx, inv, c, files)
 }
 
-func newKept(key seed.Key, stack string) *seed.Copy {
-	labels := map[string]string{labelKeptAt: key.Path, state.LabelStack: stack}
-	if key.Renewal != "" {
-		labels[state.LabelUnnamedGeneration] = key.Renewal
-	}
-	name := fmt.Sprintf("%s.%d.unnamed-%s", key.Service, key.Slot, randomSuffix())
-	return &seed.Copy{Volume: name, Labels: labels, Of: key, Target: key.Path}
-}
-
 // imagePath is what an image has at a path.
 type imagePath struct {
 	// list reads all of it, once.
 	list func() (seed.Files, error)
 	// summaries has the results of summary for all images, and key identifies this one.
-	summaries *sync.Map
+	summaries *pathSummaries
 	key       string
 }
+
+// pathSummaries has a pathSummary for each imagePath.key that any task of the node has looked at.
+type pathSummaries struct{ byKey sync.Map }
 
 type pathSummary struct {
 	version  string
@@ -173,11 +154,11 @@ func (tv *taskVolumes) imagePath(ctx context.Context, at string) imagePath {
 		}
 		return files, nil
 	}
-	return imagePath{list: sync.OnceValues(list), summaries: &tv.e.imagePaths, key: tv.image.id + at}
+	return imagePath{list: sync.OnceValues(list), summaries: tv.imagePaths, key: tv.image.id + at}
 }
 
 func (p imagePath) summary() (pathSummary, error) {
-	if known, found := p.summaries.Load(p.key); found {
+	if known, found := p.summaries.byKey.Load(p.key); found {
 		return known.(pathSummary), nil
 	}
 	files, err := p.list()
@@ -185,7 +166,7 @@ func (p imagePath) summary() (pathSummary, error) {
 		return pathSummary{}, err
 	}
 	summary := pathSummary{version: files.Digest(), hasFiles: files.HasFiles()}
-	p.summaries.Store(p.key, summary)
+	p.summaries.byKey.Store(p.key, summary)
 	return summary, nil
 }
 
@@ -195,32 +176,14 @@ func (tv *taskVolumes) listImage(ctx context.Context, at string) (files seed.Fil
 	if err != nil {
 		return nil, wrap("create a container to look into the image", err)
 	}
-	archive, _, err := tv.e.api.CopyFromContainer(ctx, made.ID, at+"/.")
+	archive, _, err := tv.engine.api.CopyFromContainer(ctx, made.ID, at+"/.")
 	if err == nil {
 		files, err = seed.Read(archive, nil)
 		archive.Close()
 	} else if cerrdefs.IsNotFound(err) {
 		err = nil
 	}
-	return files, cmp.Or(wrap("read "+at, err), tv.e.removeContainer(ctx, made.ID))
-}
-
-// hasFiles reports whether a container has a directory at a path that is not empty.
-func (e *Executor) hasFiles(ctx context.Context, id, at string) (bool, error) {
-	archive, _, err := e.api.CopyFromContainer(ctx, id, at+"/.")
-	if cerrdefs.IsNotFound(err) {
-		return false, nil
-	} else if err != nil {
-		return false, wrap("read "+at, err)
-	}
-	defer archive.Close()
-	for entries := tar.NewReader(archive); ; {
-		if h, err := entries.Next(); err == io.EOF {
-			return false, nil
-		} else if err != nil || path.Clean("/"+h.Name) != "/" {
-			return err == nil, err
-		}
-	}
+	return files, cmp.Or(wrap("read "+at, err), tv.containers.remove(ctx, made.ID))
 }
 
 // awaitKept returns a temporary error while another container runs with one of a container's kept volumes. One that
@@ -234,7 +197,7 @@ func (c *controller) awaitKept(ctx context.Context, mounts []container.MountPoin
 		if !state.IsKept(m.Name) || slices.Contains(shared, m.Name) {
 			continue
 		}
-		user, err := c.e.runningUser(ctx, m.Name)
+		user, err := c.containers.runningUser(ctx, m.Name)
 		if err != nil {
 			return task.Temporary(err)
 		}
@@ -244,76 +207,6 @@ func (c *controller) awaitKept(ctx context.Context, mounts []container.MountPoin
 		}
 	}
 	return nil
-}
-
-// UnnamedVolumes is task.Leaderless.UnnamedVolumes.
-func (e *Executor) UnnamedVolumes(ctx context.Context, taskID string) (names []string, err error) {
-	id, err := e.Container(ctx, taskID)
-	if err != nil {
-		return nil, err
-	}
-	found, err := e.inspect(ctx, id, taskID)
-	if err != nil {
-		return nil, err
-	}
-	if found == nil {
-		return nil, errGone
-	}
-	for _, m := range found.Mounts {
-		if unnamed(m) {
-			names = append(names, m.Name)
-		}
-	}
-	return names, nil
-}
-
-// DataPaths lists where tasks have data on this node apart from named volumes: directories that were created for them,
-// kept volumes, and the other unnamed volumes of running tasks in stacks. It adds forks and conflicts.
-func (e *Executor) DataPaths(ctx context.Context) ([]state.DataPath, error) {
-	dirs, unread := e.directories.withData()
-	inv, err := e.settledInventory(ctx)
-	if err := cmp.Or(unread, err); err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	f := e.mine()
-	f.Add("label", state.LabelStack)
-	running, err := e.api.ContainerList(ctx, container.ListOptions{Filters: f})
-	if err != nil {
-		return nil, wrap("list containers", err)
-	}
-	dropped := map[string]state.DataPath{}
-	for _, c := range running {
-		service := c.Labels["com.docker.swarm.service.name"]
-		isTask := service != "" && c.Labels[state.LabelSandbox] == "" && e.owns(c.Labels, c.Labels[state.LabelTask])
-		for _, m := range c.Mounts {
-			if isTask && m.RW && randomName.MatchString(m.Name) && inv.copies[m.Name] == nil {
-				dropped[service+m.Destination] =
-					state.DataPath{Kind: state.PathDropped, Path: m.Destination, Service: service}
-			}
-		}
-	}
-	all := slices.Concat(dirs, inv.paths())
-	for _, key := range slices.Sorted(maps.Keys(dropped)) {
-		all = append(all, dropped[key])
-	}
-	all = slices.DeleteFunc(all, func(p state.DataPath) bool {
-		return len(p.Path) > maxPathText || strings.ContainsFunc(p.Path, unicode.IsControl)
-	})
-	return all[:min(len(all), state.MaxVolumes)], nil
-}
-
-func hasEntries(dir string) (bool, error) {
-	f, err := os.Open(dir)
-	if err != nil {
-		return false, err
-	}
-	defer f.Close()
-	if _, err = f.Readdirnames(1); err == io.EOF {
-		return false, nil
-	}
-	return err == nil, err
 }
 
 // unnamed reports whether a task writes to an unnamed volume there, kept or not.

@@ -4,10 +4,6 @@ import (
 	"context"
 	"sync"
 	"time"
-
-	"github.com/docker/docker/api/types/volume"
-
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -64,29 +60,4 @@ func (c *sizeCache) walk(ctx context.Context, measure func(context.Context) map[
 	c.last = measuredSizes{bytes: sizes, at: began}
 	c.busy, c.next = false, time.Now().Add(max(sizeRestFactor*time.Since(began), minSizeRest))
 	close(c.walking)
-}
-
-// AddVolumeSizes sets UsageData in a result of Volumes, for the volumes that the engine has measured.
-func (e *Executor) AddVolumeSizes(ctx context.Context, list []state.EngineVolume) error {
-	if len(list) == 0 {
-		return nil
-	}
-	sizes := e.sizes.get(ctx, e.volumeSizes)
-	inv, err := e.inventory(ctx)
-	if err != nil {
-		return err
-	}
-	for i := range list {
-		v, inEngine := &list[i], list[i].Name
-		if c := inv.named(v.Name); c != nil {
-			inEngine = c.Volume
-		}
-		size, measured := sizes.bytes[inEngine]
-		created, _ := time.Parse(time.RFC3339, v.CreatedAt)
-		// A newer volume only has the name of the one that was measured.
-		if measured && !created.After(sizes.at) {
-			v.UsageData = &volume.UsageData{Size: int64(size), RefCount: int64(len(v.UsedBy))}
-		}
-	}
-	return nil
 }

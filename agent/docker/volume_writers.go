@@ -3,7 +3,6 @@ package docker
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
@@ -14,46 +13,38 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Permit is task.Config.Permit: a task waits while a container of Compose or of Docker's swarm writes to one of the
-// volumes that it writes to. Prepare checks that, too, but a prepared task may be held for minutes.
-func (e *Executor) Permit(ctx context.Context, t state.AssignedTask) error {
-	if t.Task.Single() || t.Spec.ContainerSpec == nil || len(writtenVolumes(t.Spec.ContainerSpec)) == 0 {
-		return nil
-	}
-	spec, err := (&controller{e: e, task: t}).expand(ctx)
+// permit implements Executor.Permit.
+func (c *controller) permit(ctx context.Context) error {
+	spec, err := c.expand(ctx)
 	if err != nil {
 		return err
 	}
-	return e.checkWriters(ctx, spec)
+	return c.checkWriters(ctx, spec)
 }
 
 // checkWriters returns a temporary error while a container of Compose or of Docker's swarm writes to a volume that the
 // spec writes to. They name volumes as a stack does, and a database's lock file does not hold between containers.
-func (e *Executor) checkWriters(ctx context.Context, spec *swarm.ContainerSpec) error {
+func (c *controller) checkWriters(ctx context.Context, spec *swarm.ContainerSpec) error {
 	names := writtenVolumes(spec)
 	if len(names) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	running, err := e.api.ContainerList(ctx, container.ListOptions{}) // with those that are paused or restarting
+	running, err := c.engine.api.ContainerList(ctx, container.ListOptions{}) // with those that are paused or restarting
 	if err != nil {
 		return task.Temporary(wrap("list containers", err))
 	}
-	for _, c := range running {
-		owner, remedy := orchestratorOf(c.Labels, e.cfg.Renamed())
-		i := slices.IndexFunc(c.Mounts, func(m container.MountPoint) bool {
+	for _, other := range running {
+		owner, remedy := orchestratorOf(other.Labels, c.nodeName())
+		i := slices.IndexFunc(other.Mounts, func(m container.MountPoint) bool {
 			return m.Type == mount.TypeVolume && m.RW && slices.Contains(names, m.Name)
 		})
 		if owner == "" || i < 0 {
 			continue
 		}
-		name := c.ID
-		if len(c.Names) > 0 {
-			name = strings.TrimPrefix(c.Names[0], "/")
-		}
 		return task.Temporary(reason.Errorf("waits because container %s of %s writes to volume %s: run %s, or mount "+
-			"the volume read-only", reason.Private(name), reason.Private(owner), c.Mounts[i].Name,
+			"the volume read-only", reason.Private(nameOf(other)), reason.Private(owner), other.Mounts[i].Name,
 			reason.Private(remedy)))
 	}
 	return nil

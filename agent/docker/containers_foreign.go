@@ -3,7 +3,6 @@ package docker
 import (
 	"context"
 	"slices"
-	"strings"
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
@@ -25,12 +24,12 @@ type ForeignContainer struct {
 	Writes []string
 }
 
-// ForeignContainers lists the containers of other nodes' tasks, each task's before its sandbox.
-func (e *Executor) ForeignContainers(ctx context.Context) ([]ForeignContainer, error) {
+// foreign implements Executor.ForeignContainers.
+func (cs *containers) foreign(ctx context.Context) ([]ForeignContainer, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	list, err := e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: filters.NewArgs(
-		filters.Arg("label", state.LabelSwarm+"="+e.cfg.SwarmID), filters.Arg("label", state.LabelTask),
+	list, err := cs.engine.api.ContainerList(ctx, container.ListOptions{All: true, Filters: filters.NewArgs(
+		filters.Arg("label", state.LabelSwarm+"="+cs.owner.swarmID), filters.Arg("label", state.LabelTask),
 	)})
 	if err != nil {
 		return nil, wrap("list containers", err)
@@ -38,20 +37,17 @@ func (e *Executor) ForeignContainers(ctx context.Context) ([]ForeignContainer, e
 	slices.SortStableFunc(list, sandboxesLast)
 	var out []ForeignContainer
 	for _, c := range list {
-		if c.Labels[state.LabelSwarm] != e.cfg.SwarmID || c.Labels[state.LabelNode] == e.cfg.NodeID {
+		if c.Labels[state.LabelSwarm] != cs.owner.swarmID || c.Labels[state.LabelNode] == cs.owner.nodeID {
 			continue
 		}
 		o := ForeignContainer{
 			ID:      c.ID,
-			Name:    c.ID,
+			Name:    nameOf(c),
 			Node:    c.Labels[state.LabelNode],
 			Running: c.State == container.StateRunning || c.State == container.StatePaused,
 		}
 		o.Service = c.Labels["com.docker.swarm.service.name"]
 		o.Slot = slotOf(c.Labels["com.docker.swarm.task.name"], o.Service)
-		if len(c.Names) > 0 {
-			o.Name = strings.TrimPrefix(c.Names[0], "/")
-		}
 		for _, m := range c.Mounts {
 			switch {
 			case !m.RW || c.Labels[state.LabelSandbox] != "":
@@ -66,10 +62,10 @@ func (e *Executor) ForeignContainers(ctx context.Context) ([]ForeignContainer, e
 	return out, nil
 }
 
-// RemoveForeign stops another node's container, with its own stop timeout, and removes it.
-func (e *Executor) RemoveForeign(ctx context.Context, o ForeignContainer) error {
-	if err := e.api.ContainerStop(ctx, o.ID, container.StopOptions{}); err != nil && !cerrdefs.IsNotFound(err) {
+// removeForeign implements Executor.RemoveForeign.
+func (cs *containers) removeForeign(ctx context.Context, o ForeignContainer) error {
+	if err := cs.engine.api.ContainerStop(ctx, o.ID, container.StopOptions{}); err != nil && !cerrdefs.IsNotFound(err) {
 		return wrap("stop container "+o.Name, err)
 	}
-	return e.removeContainer(ctx, o.ID)
+	return cs.remove(ctx, o.ID)
 }

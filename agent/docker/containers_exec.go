@@ -14,14 +14,13 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
-// Exec runs a command in a task's container, and waits for its end. If its exit code is not 0, the error has the end of
-// its standard error. Engines cannot end such a command: it goes on when ctx ends.
-func (e *Executor) Exec(ctx context.Context, taskID string, command []string) error {
-	id, err := e.Container(ctx, taskID)
+// exec implements Executor.Exec.
+func (cs *containers) exec(ctx context.Context, taskID string, command []string) error {
+	id, err := cs.idOf(ctx, taskID)
 	if err != nil {
 		return err
 	}
-	found, err := e.inspect(ctx, id, taskID)
+	found, err := cs.inspectOwn(ctx, id, taskID)
 	if err != nil {
 		return err
 	}
@@ -30,18 +29,20 @@ func (e *Executor) Exec(ctx context.Context, taskID string, command []string) er
 	}) {
 		command = secretenv.Command(command)
 	}
-	return e.runProcess(ctx, id, container.ExecOptions{Cmd: command}, false)
+	return cs.runProcess(ctx, id, container.ExecOptions{Cmd: command}, false)
 }
 
 // runProcess runs a process in a container, and waits for its end. The error of one that fails has the end of its
 // standard error, mixed with its standard output if quoteStdout is set.
-func (e *Executor) runProcess(ctx context.Context, id string, options container.ExecOptions, quoteStdout bool) error {
+func (cs *containers) runProcess(
+	ctx context.Context, id string, options container.ExecOptions, quoteStdout bool,
+) error {
 	options.AttachStdout, options.AttachStderr = true, true
-	exec, err := e.api.ContainerExecCreate(ctx, id, options)
+	exec, err := cs.engine.api.ContainerExecCreate(ctx, id, options)
 	if err != nil {
 		return wrap("create the process", err)
 	}
-	streams, err := e.versioned().ContainerExecAttach(ctx, exec.ID, container.ExecAttachOptions{})
+	streams, err := cs.engine.versioned().ContainerExecAttach(ctx, exec.ID, container.ExecAttachOptions{})
 	if err != nil {
 		return wrap("start the process", err)
 	}
@@ -56,7 +57,7 @@ func (e *Executor) runProcess(ctx context.Context, id string, options container.
 		return wrap("read its output", err)
 	}
 	for {
-		st, err := e.api.ContainerExecInspect(ctx, exec.ID)
+		st, err := cs.engine.api.ContainerExecInspect(ctx, exec.ID)
 		switch {
 		case err != nil:
 			return wrap("inspect the process", err)

@@ -41,9 +41,9 @@ func (c *controller) startWithCopies(ctx context.Context, found *container.Inspe
 		if err := c.awaitKept(ctx, found.Mounts); err != nil {
 			return err
 		}
-		return c.e.startContainer(ctx, found.ID)
+		return c.containers.start(ctx, found.ID)
 	}
-	keys, err := c.e.keysOf(found.Mounts)
+	keys, err := c.copies.keysOf(found.Mounts)
 	if err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (c *controller) startWithCopies(ctx context.Context, found *container.Inspe
 	if s.spec, err = c.expand(ctx); err != nil {
 		return err
 	}
-	return c.e.withCopies(ctx, keys, func(inv *inventory) error {
+	return c.copies.withLocked(ctx, keys, func(inv *inventory) error {
 		for _, step := range []func(context.Context, *inventory, *seed.Copy) error{s.check, s.refresh, s.noteStart} {
 			for _, mounted := range inv.mountedBy(found) {
 				if err := step(ctx, inv, mounted); err != nil {
@@ -68,14 +68,7 @@ func (c *controller) startWithCopies(ctx context.Context, found *container.Inspe
 
 // volumesOf returns the volumes of a task whose container an earlier process may have created.
 func (c *controller) volumesOf(found *container.InspectResponse) taskVolumes {
-	return taskVolumes{e: c.e, task: &c.task, image: engineImage{name: found.Image, id: found.Image}, log: c.log}
-}
-
-// mountedBy returns a container's copies.
-func (inv *inventory) mountedBy(found *container.InspectResponse) seed.Copies {
-	return slices.DeleteFunc(inv.sorted(), func(c *seed.Copy) bool {
-		return !slices.ContainsFunc(found.Mounts, func(m container.MountPoint) bool { return m.Name == c.Volume })
-	})
+	return c.volumes.withImage(engineImage{name: found.Image, id: found.Image})
 }
 
 // namedMounts returns the mounts of the spec that name a copy.
@@ -179,7 +172,7 @@ func (s starter) noteStart(_ context.Context, inv *inventory, c *seed.Copy) erro
 	c.Used, c.Examined = true, false
 	c.Started = inv.of(c.Of).NextStart(time.Now().UnixNano())
 	c.AddMountPoints(mountPointsIn(s.found, c.Volume))
-	return s.e.seeds.SaveCopy(c)
+	return s.copies.records.SaveCopy(c)
 }
 
 // mountPointsIn returns the paths in a volume that the engine creates for a container.
@@ -214,7 +207,7 @@ func (c *controller) recreate(ctx context.Context) error {
 		return err
 	}
 	if found != nil {
-		if err := c.e.removeContainer(ctx, found.ID); err != nil {
+		if err := c.containers.remove(ctx, found.ID); err != nil {
 			return err
 		}
 	}
@@ -233,7 +226,7 @@ func (c *controller) examineCopies(ctx context.Context) {
 	}
 	found, err := c.inspect(ctx)
 	if found != nil {
-		err = c.e.settleMounts(ctx, found.Mounts, func(inv *inventory) error {
+		err = c.copies.settleMounts(ctx, found.Mounts, func(inv *inventory) error {
 			if !c.stopped || found.State.ExitCode == killedCode {
 				return nil
 			}
@@ -253,7 +246,7 @@ func (c *controller) noteQuiet(inv *inventory, found *container.InspectResponse)
 		}
 		for _, other := range inv.of(left.Of) {
 			other.Quiet = true
-			err = errors.Join(err, c.e.seeds.SaveCopy(other))
+			err = errors.Join(err, c.copies.records.SaveCopy(other))
 		}
 	}
 	return err
@@ -271,40 +264,4 @@ func (tv *taskVolumes) expectData(inv *inventory, c *seed.Copy) {
 	hasClients := tv.task.ServiceLabels[state.LabelWeb] != "" || len(ports) > 0 && !isDatabase
 	c.ForData = true
 	c.Quiet = hasClients || slices.ContainsFunc(inv.of(c.Of), func(other *seed.Copy) bool { return other.Quiet })
-}
-
-// HasVolumes is task.Config.HasVolumes. Copies that hold no data do not count, nor do unnamed volumes below them.
-func (e *Executor) HasVolumes(ctx context.Context, taskID string) (bool, error) {
-	id, err := e.Container(ctx, taskID)
-	if err != nil {
-		return false, err
-	}
-	found, err := e.inspect(ctx, id, taskID)
-	if err != nil {
-		return false, err
-	}
-	if found == nil {
-		return false, errGone
-	}
-	var harmless []string
-	byPath := func(a, b container.MountPoint) int { return strings.Compare(a.Destination, b.Destination) }
-	for _, m := range slices.SortedFunc(slices.Values(found.Mounts), byPath) {
-		if m.Type != mount.TypeVolume || !seed.Writes(m) {
-			continue
-		}
-		c, err := e.recordedCopy(m)
-		switch {
-		case err != nil:
-			return false, err
-		case c != nil && c.AllowsStartFirst():
-			harmless = append(harmless, m.Destination)
-		case c != nil, !randomName.MatchString(m.Name), !isBelowAny(m.Destination, harmless):
-			return true, nil
-		}
-	}
-	return false, nil
-}
-
-func isBelowAny(at string, dirs []string) bool {
-	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(at, path.Clean(dir)+"/") })
 }

@@ -1,81 +1,15 @@
 package docker
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"fmt"
-	"io"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
 
 	"github.com/docker/docker/api/types/container"
-	"github.com/docker/docker/pkg/stdcopy"
-
-	"github.com/meshswarm/meshswarm/agent/task"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
-
-// Logs implements task.Executor.
-func (e *Executor) Logs(
-	ctx context.Context, taskID string, o container.LogsOptions,
-) (r io.ReadCloser, tty bool, err error) {
-	id, err := e.Container(ctx, taskID)
-	if err != nil {
-		return nil, false, err
-	}
-	found, err := e.inspectContainer(ctx, id)
-	if err != nil {
-		return nil, false, wrap("inspect container", err)
-	}
-	body, err := e.api.ContainerLogs(ctx, id, o)
-	if err != nil {
-		return nil, false, wrap("read logs", err)
-	}
-	return body, found.Config != nil && found.Config.Tty, nil
-}
-
-// Container returns the engine's ID of a task's container, or fs.ErrNotExist.
-func (e *Executor) Container(ctx context.Context, taskID string) (string, error) {
-	list, err := e.list(ctx, taskID)
-	if err != nil {
-		return "", err
-	}
-	for _, c := range list {
-		if _, ok := c.Labels[state.LabelSandbox]; !ok {
-			return c.ID, nil
-		}
-	}
-	return "", fmt.Errorf("task %s: this node has no container of it: %w", taskID, fs.ErrNotExist)
-}
-
-// keepLog lets the node copy the rest of a container's log. The container has to stay after an error.
-func (e *Executor) keepLog(ctx context.Context, c container.Summary) error {
-	if e.cfg.BeforeRemoval == nil {
-		return nil
-	}
-	if err := e.cfg.BeforeRemoval(ctx, c); err != nil {
-		return task.Temporary(fmt.Errorf("keep the container's log: %w", err))
-	}
-	return nil
-}
-
-// lastLine returns the last output of a container that has ended, "" if there is none or the engine does not return it.
-func (e *Executor) lastLine(ctx context.Context, id string) string {
-	body, err := e.api.ContainerLogs(ctx, id, container.LogsOptions{ShowStdout: true, ShowStderr: true, Tail: "1"})
-	if err != nil {
-		return ""
-	}
-	defer body.Close()
-	var out bytes.Buffer
-	_, _ = stdcopy.StdCopy(&out, &out, io.LimitReader(body, 64<<10))
-	text := strings.TrimSpace(out.String())
-	return text[:min(len(text), 1024)]
-}
 
 // A task's log has at most logFiles files of logSize, unless its service or its engine says otherwise.
 const (
@@ -110,26 +44,26 @@ func (c *controller) createWithLogLimit(
 	ctx context.Context, cfg *container.Config, host *container.HostConfig, info Engine,
 ) (container.CreateResponse, error) {
 	create := func() (container.CreateResponse, error) {
-		return c.e.versioned().ContainerCreate(ctx, cfg, host, nil, nil, c.name)
+		return c.engine.versioned().ContainerCreate(ctx, cfg, host, nil, nil, c.name)
 	}
 	if !unlimitedLog(host.LogConfig, info) || info.Podman && podmanLimitsLogs() {
 		return create()
 	}
 	// Docker's options apply only to its default driver.
-	if !info.Builtin() && !info.Podman && info.LoggingDriver == "json-file" && !c.e.noLogLimit.Load() {
+	if !info.Builtin() && !info.Podman && info.LoggingDriver == "json-file" && !c.engine.noLogLimit.Load() {
 		made, err := create()
 		if err != nil {
 			return made, err
 		}
-		found, err := c.e.inspectContainer(ctx, made.ID)
+		found, err := c.containers.inspect(ctx, made.ID)
 		if err != nil || found.ContainerJSONBase == nil || found.HostConfig == nil ||
 			!unlimitedLog(found.HostConfig.LogConfig, info) {
 			return made, err
 		}
-		if err := c.e.removeContainer(ctx, made.ID); err != nil {
+		if err := c.containers.remove(ctx, made.ID); err != nil {
 			return made, err
 		}
-		c.e.noLogLimit.Store(true)
+		c.engine.noLogLimit.Store(true)
 	}
 	host.LogConfig = limitLog(host.LogConfig, info)
 	return create()

@@ -29,7 +29,7 @@ var pluginTypes = map[string]string{
 
 // plugins lists what the engine has, in Swarm's form: its drivers and old plugins by name, managed plugins by name and
 // tag.
-func (e *Executor) plugins(ctx context.Context, info system.Info) []swarm.PluginDescription {
+func (ec *engineClient) plugins(ctx context.Context, info system.Info) []swarm.PluginDescription {
 	var out []swarm.PluginDescription
 	add := func(kind string, names ...string) {
 		for _, n := range names {
@@ -48,9 +48,9 @@ func (e *Executor) plugins(ctx context.Context, info system.Info) []swarm.Plugin
 		out = append(out, missingSwapLimits(Engine{Info: info})...)
 	}
 	// Engines that are not Docker's have no managed plugins.
-	managed, err := e.api.PluginList(ctx, filters.NewArgs(filters.Arg("enabled", "true")))
+	managed, err := ec.api.PluginList(ctx, filters.NewArgs(filters.Arg("enabled", "true")))
 	if err != nil {
-		e.log.Debug("list the engine's plugins", "err", err)
+		ec.log.Debug("list the engine's plugins", "err", err)
 	}
 	for _, p := range managed {
 		for _, t := range p.Config.Interface.Types {
@@ -84,7 +84,7 @@ func missingSwapLimits(info Engine) (out []swarm.PluginDescription) {
 }
 
 // builtinPlugins returns the entries that describe the built-in engine, and none for other engines.
-func (e *Executor) builtinPlugins(info Engine) []swarm.PluginDescription {
+func (ec *engineClient) builtinPlugins(info Engine) []swarm.PluginDescription {
 	if !info.Builtin() {
 		return nil
 	}
@@ -92,21 +92,21 @@ func (e *Executor) builtinPlugins(info Engine) []swarm.PluginDescription {
 	if name == gVisorRuntime {
 		name = state.GVisor
 	}
-	out := state.Runtime{Name: name, Why: e.cfg.RuntimeWhy, CanGVisor: info.hasGVisor()}.Plugins()
+	out := state.Runtime{Name: name, Why: ec.runtimeWhy, CanGVisor: info.hasGVisor()}.Plugins()
 	out = append(out, state.SharedLocks(strings.Fields(info.Runtimes[gVisorRuntime].Status[state.OldLocksStatus]))...)
 	out = append(out, state.MaxUlimits(usage.MaxUlimits(os.DirFS("/")))...) // the engine is in this process
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	for _, name := range e.noSysctls {
+	ec.mu.Lock()
+	defer ec.mu.Unlock()
+	for _, name := range ec.noSysctls {
 		out = append(out, state.NoSysctl(name))
 	}
 	return out
 }
 
 // effectiveSpec returns a task's spec, with the swarm's default log driver, as the engine can run it.
-func (e *Executor) effectiveSpec(t *state.AssignedTask, info Engine) (_ swarm.TaskSpec, ignored []string) {
+func (ec *engineClient) effectiveSpec(t *state.AssignedTask, info Engine) (_ swarm.TaskSpec, ignored []string) {
 	spec, d := t.Spec, swarm.NodeDescription{}
-	d.Engine.Plugins = append(e.builtinPlugins(info), missingSwapLimits(info)...)
+	d.Engine.Plugins = append(ec.builtinPlugins(info), missingSwapLimits(info)...)
 	spec.LogDriver = cmp.Or(spec.LogDriver, t.Task.LogDriver)
 	return state.EffectiveSpec(spec, &d)
 }
@@ -119,15 +119,15 @@ const maxNoSysctls = 64
 
 // noteMissingSysctl returns the sysctl whose absence made a start fail, or "", and records it for the node's
 // description. Only a start can tell: a new network namespace has fewer sysctls than the node's own.
-func (e *Executor) noteMissingSysctl(err error) string {
+func (ec *engineClient) noteMissingSysctl(err error) string {
 	m := missingSysctl.FindStringSubmatch(fmt.Sprint(err))
 	if m == nil {
 		return ""
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if !slices.Contains(e.noSysctls, m[1]) {
-		e.noSysctls = append(e.noSysctls[max(0, len(e.noSysctls)+1-maxNoSysctls):], m[1])
+	ec.mu.Lock()
+	defer ec.mu.Unlock()
+	if !slices.Contains(ec.noSysctls, m[1]) {
+		ec.noSysctls = append(ec.noSysctls[max(0, len(ec.noSysctls)+1-maxNoSysctls):], m[1])
 	}
 	return m[1]
 }

@@ -1,0 +1,75 @@
+package docker
+
+import (
+	"context"
+	"io"
+	"strconv"
+
+	"github.com/docker/docker/api/types/container"
+
+	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/secrets/durable"
+)
+
+// The end of an adoption, which unnamed_adopt.go explains and begins.
+
+// rescueAdopted saves the adopted volumes of a container that is about to be removed with them.
+func (vc *volumeCopies) rescueAdopted(ctx context.Context, c container.Summary) error {
+	for _, m := range c.Mounts {
+		recorded, err := vc.recorded(m)
+		if err != nil {
+			return err
+		}
+		if recorded == nil || !recorded.Adopted {
+			continue
+		}
+		if err := vc.api.ContainerStop(ctx, c.ID, container.StopOptions{}); err != nil {
+			return wrap("stop container", err)
+		}
+		return vc.settleMounts(ctx, c.Mounts, nil)
+	}
+	return nil
+}
+
+// endAdoption saves the files of an adopted volume whose task has ended, if the task has changed them.
+func (vc *volumeCopies) endAdoption(ctx context.Context, inv *inventory, adopted *seed.Copy) error {
+	if adopted.Changed {
+		if err := vc.saveAdopted(ctx, inv, adopted); err != nil {
+			return err
+		}
+	}
+	delete(inv.copies, adopted.Volume)
+	return vc.records.Forget(adopted.Volume)
+}
+
+// saveAdopted copies an adopted volume. Until that is complete, the new volume counts as unused, and no task gets it.
+func (vc *volumeCopies) saveAdopted(ctx context.Context, inv *inventory, adopted *seed.Copy) error {
+	key := adopted.Of
+	c := newKept(key, adopted.Stack)
+	c.Labels[state.LabelService], c.Labels[state.LabelSlot] = key.Service, strconv.Itoa(key.Slot)
+	c.Service, c.Slot = key.Service, key.Slot
+	defer vc.guard.release(adopted.Volume)
+	if err := vc.create(ctx, inv, c, adopted.Volume, nil); err != nil {
+		return err
+	}
+	err := vc.helpers.withVolume(ctx, c.Volume, func(id string) error {
+		return vc.helpers.readVolume(ctx, adopted.Volume, func(archive io.Reader) error {
+			err := vc.api.CopyToContainer(ctx, id, volumeMount, archive, container.CopyToContainerOptions{})
+			return wrap("save the files of "+describeKey(key), err)
+		})
+	})
+	if err != nil {
+		return err
+	}
+	saved, err := vc.api.VolumeInspect(ctx, c.Volume)
+	if err == nil {
+		err = durable.SyncFileSystems(saved.Mountpoint) // the adopted volume is removed next
+	}
+	if err != nil {
+		return wrap("save the files of "+describeKey(key), err)
+	}
+	c.Used, c.Changed, c.Started = true, true, adopted.Started
+	vc.log.Info("the files of an unnamed volume are kept from now on", "service", key.Service, "volume", c.Volume)
+	return vc.records.SaveCopy(c)
+}

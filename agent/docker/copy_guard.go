@@ -1,0 +1,98 @@
+package docker
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
+)
+
+// copyGuard coordinates the work on copies.
+type copyGuard struct {
+	mu sync.Mutex
+	// locks has a channel for each volume that is locked. It is closed at the unlock.
+	locks map[seed.Key]chan struct{}
+	// claims has the ID of the last task that got each copy, whose container may not exist yet.
+	claims map[string]string
+	// nextLook is when a copy that is in use may be examined again.
+	nextLook map[string]time.Time
+}
+
+func newCopyGuard() *copyGuard {
+	return &copyGuard{
+		locks: map[seed.Key]chan struct{}{}, claims: map[string]string{}, nextLook: map[string]time.Time{},
+	}
+}
+
+// tryLock locks all of the volumes, or else returns a channel that is closed when it is worth trying again.
+func (g *copyGuard) tryLock(keys ...seed.Key) (busy <-chan struct{}) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, key := range keys {
+		if held := g.locks[key]; held != nil {
+			return held
+		}
+	}
+	for _, key := range keys {
+		g.locks[key] = make(chan struct{})
+	}
+	return nil
+}
+
+func (g *copyGuard) lock(ctx context.Context, keys ...seed.Key) error {
+	for busy := g.tryLock(keys...); busy != nil; busy = g.tryLock(keys...) {
+		select {
+		case <-busy:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+func (g *copyGuard) unlock(keys ...seed.Key) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, key := range keys {
+		if held := g.locks[key]; held != nil {
+			close(held)
+			delete(g.locks, key)
+		}
+	}
+}
+
+func (g *copyGuard) claim(volume, taskID string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.claims[volume] = taskID
+}
+
+func (g *copyGuard) isClaimed(volume string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.claims[volume] != ""
+}
+
+func (g *copyGuard) release(taskID string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	maps.DeleteFunc(g.claims, func(_, id string) bool { return id == taskID })
+}
+
+// lookPause is how many times as long as a look at a copy has taken the node waits before the next routine one.
+const lookPause = 50
+
+func (g *copyGuard) noteLook(volume string, began time.Time) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	maps.DeleteFunc(g.nextLook, func(_ string, at time.Time) bool { return at.Before(began) })
+	g.nextLook[volume] = time.Now().Add(lookPause * time.Since(began))
+}
+
+func (g *copyGuard) isLookDue(volume string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return !time.Now().Before(g.nextLook[volume])
+}

@@ -1,0 +1,81 @@
+package docker
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/client"
+)
+
+// directoryMaker creates the directories in a project's volumes; see project_volumes.go.
+type directoryMaker struct {
+	api        *client.Client
+	containers *containers
+
+	mu sync.Mutex // held during create, because tasks share these volumes
+}
+
+// create creates the directories that a container lacks in its volumes.
+func (dm *directoryMaker) create(ctx context.Context, id string, dirs []string) error {
+	dm.mu.Lock()
+	defer dm.mu.Unlock()
+	found, err := dm.containers.inspect(ctx, id)
+	if err != nil {
+		return wrap("inspect container", err)
+	}
+	user, group, _ := strings.Cut(found.Config.User, ":")
+	uid, gid, named := owner(user, group)
+	var missing []string
+	for _, dir := range dirs {
+		for ; dir != "/"; dir = path.Dir(dir) {
+			if untouched, err := dm.isUntouched(ctx, id, dir); err != nil {
+				return err
+			} else if !untouched {
+				break
+			}
+			missing = append(missing, dir)
+		}
+	}
+	slices.Sort(missing)
+	if len(missing) == 0 {
+		return nil
+	}
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	for _, dir := range slices.Compact(missing) {
+		h := &tar.Header{Typeflag: tar.TypeDir, Name: dir[1:], Mode: 0o777, Uid: uid, Gid: gid, ModTime: time.Now()}
+		if err := w.WriteHeader(h); err != nil {
+			return fmt.Errorf("pack %s: %w", dir, err)
+		}
+	}
+	if err := w.Close(); err != nil {
+		return err
+	}
+	err = dm.api.CopyToContainer(ctx, id, "/", bytes.NewReader(archive.Bytes()),
+		container.CopyToContainerOptions{CopyUIDGID: named != nil})
+	if err != nil && named != nil { // Docker cannot look up every user that it can run
+		err = dm.api.CopyToContainer(ctx, id, "/", &archive, container.CopyToContainerOptions{})
+	}
+	return wrap("create the directories of its volumes", err)
+}
+
+// isUntouched reports whether a directory is missing, or is the top of a volume that is as the engine has created it.
+func (dm *directoryMaker) isUntouched(ctx context.Context, id, dir string) (bool, error) {
+	info, err := dm.api.ContainerStatPath(ctx, id, dir)
+	if cerrdefs.IsNotFound(err) {
+		return true, nil
+	} else if err != nil || path.Dir(dir) != "/" || info.Mode.Perm() != 0o755 {
+		return false, wrap("look at the directories of its volumes", err)
+	}
+	filled, err := dm.containers.hasFiles(ctx, id, dir)
+	return !filled, err
+}

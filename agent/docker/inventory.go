@@ -1,0 +1,149 @@
+package docker
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/volume"
+
+	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// inventory is the engine's volumes at one moment, under the engine's names.
+type inventory struct {
+	volumes []*volume.Volume
+	users   map[string][]volumeUser
+	// copies has the volumes that started with files, including forks.
+	copies map[string]*seed.Copy
+}
+
+func (inv *inventory) add(c *seed.Copy) {
+	c.Running = slices.ContainsFunc(inv.users[c.Volume], func(u volumeUser) bool { return u.works })
+	inv.copies[c.Volume] = c
+}
+
+// volume returns the engine's volume with a name, or nil.
+func (inv *inventory) volume(name string) *volume.Volume {
+	if i := slices.IndexFunc(inv.volumes, func(v *volume.Volume) bool { return v.Name == name }); i >= 0 {
+		return inv.volumes[i]
+	}
+	return nil
+}
+
+// sorted returns all copies by their names.
+func (inv *inventory) sorted() seed.Copies {
+	return slices.SortedFunc(maps.Values(inv.copies), func(a, b *seed.Copy) int {
+		return cmp.Compare(a.Volume, b.Volume)
+	})
+}
+
+// of returns the copies of a volume, without its forks.
+func (inv *inventory) of(key seed.Key) seed.Copies {
+	return slices.DeleteFunc(inv.sorted(), func(c *seed.Copy) bool { return c.Of != key || c.Fork != "" })
+}
+
+// publicName returns the name by which the swarm knows a copy, or "" if another copy stands for its volume.
+func (inv *inventory) publicName(c *seed.Copy) string {
+	switch {
+	case c.Fork != "":
+		return c.Fork
+	case c != inv.of(c.Of).Current():
+		return ""
+	}
+	return cmp.Or(c.Of.Name, c.Volume)
+}
+
+// named returns the copy that the swarm knows by a name, or nil.
+func (inv *inventory) named(name string) *seed.Copy {
+	for _, c := range inv.sorted() {
+		mayHaveName := name == c.Volume || name == c.Of.Name || name == c.Fork
+		if mayHaveName && inv.publicName(c) == name {
+			return c
+		}
+	}
+	return nil
+}
+
+// public returns the volumes by the names that the swarm knows, and their users. The users of all copies of a volume
+// count as its own.
+func (inv *inventory) public() ([]*volume.Volume, map[string][]volumeUser) {
+	var volumes []*volume.Volume
+	users := map[string][]volumeUser{}
+	for _, v := range inv.volumes {
+		c := inv.copies[v.Name]
+		if c == nil || c.Adopted {
+			volumes = append(volumes, v)
+			users[v.Name] = inv.users[v.Name]
+			continue
+		}
+		renamed := *v
+		renamed.Name = inv.publicName(c)
+		if renamed.Name == "" {
+			continue
+		}
+		if c.Fork != "" {
+			renamed.Labels = map[string]string{LabelForkOf: cmp.Or(c.Of.Name, c.Volume)}
+			maps.Copy(renamed.Labels, v.Labels)
+			delete(renamed.Labels, state.LabelProjectPath)
+		}
+		volumes = append(volumes, &renamed)
+		for _, part := range inv.parts(c) {
+			users[renamed.Name] = append(users[renamed.Name], inv.users[part.Volume]...)
+		}
+	}
+	slices.SortFunc(volumes, func(a, b *volume.Volume) int { return cmp.Compare(a.Name, b.Name) })
+	return volumes, users
+}
+
+// parts returns the copies that make up the volume that c stands for.
+func (inv *inventory) parts(c *seed.Copy) seed.Copies {
+	if c.Fork != "" || c.Adopted {
+		return seed.Copies{c}
+	}
+	return slices.DeleteFunc(inv.of(c.Of), func(part *seed.Copy) bool { return part.Adopted })
+}
+
+func (inv *inventory) remove(c *seed.Copy) {
+	delete(inv.copies, c.Volume)
+	inv.volumes = slices.DeleteFunc(inv.volumes, func(v *volume.Volume) bool { return v.Name == c.Volume })
+}
+
+// paths returns the kept volumes, the forks and the conflicts. The newest come first.
+func (inv *inventory) paths() (paths []state.DataPath) {
+	for _, c := range inv.sorted() {
+		name, v := inv.publicName(c), inv.volume(c.Volume)
+		if name == "" || v == nil {
+			continue
+		}
+		p := state.DataPath{Path: c.Target, Volume: name, Service: c.Service, Slot: c.Slot}
+		if created := createdAt(v); !created.IsZero() {
+			p.Created = created.Unix()
+		}
+		switch {
+		case c.Fork != "":
+			p.Kind = state.PathFork
+			paths = append(paths, p)
+		case c.Of.Name == "":
+			p.Kind, p.Renewal, p.Unused = state.PathKept, c.Of.Renewal, c.HoldsNoData()
+			p.Provisional = p.Unused && c.NeedsLook()
+			paths = append(paths, p)
+		default:
+			for _, file := range c.Conflicts {
+				p.Kind, p.Path = state.PathConflict, c.PathOf(file)
+				paths = append(paths, p)
+			}
+		}
+	}
+	slices.SortStableFunc(paths, func(a, b state.DataPath) int { return cmp.Compare(b.Created, a.Created) })
+	return paths
+}
+
+// mountedBy returns a container's copies.
+func (inv *inventory) mountedBy(found *container.InspectResponse) seed.Copies {
+	return slices.DeleteFunc(inv.sorted(), func(c *seed.Copy) bool {
+		return !slices.ContainsFunc(found.Mounts, func(m container.MountPoint) bool { return m.Name == c.Volume })
+	})
+}

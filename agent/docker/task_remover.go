@@ -1,0 +1,73 @@
+package docker
+
+import (
+	"context"
+	"maps"
+	"os"
+	"slices"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// taskRemover finds and removes all that is left of tasks, whether or not they have a controller.
+type taskRemover struct {
+	containers     *containers
+	dirs           sandboxDirs
+	network        *sandboxNetwork
+	engineVolumes  *engineVolumes
+	copies         *volumeCopies
+	clusterVolumes ClusterVolumes
+}
+
+// leftovers implements Executor.Leftovers.
+func (r *taskRemover) leftovers(ctx context.Context) ([]string, error) {
+	list, err := r.containers.list(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	found := map[string]bool{}
+	for _, c := range list {
+		found[c.Labels[state.LabelTask]] = true
+	}
+	for _, id := range r.clusterVolumes.Tasks() {
+		found[id] = true
+	}
+	entries, err := os.ReadDir(string(r.dirs))
+	if err != nil && !os.IsNotExist(err) {
+		return nil, err
+	}
+	for _, entry := range entries {
+		found[entry.Name()] = true
+	}
+	return slices.Sorted(maps.Keys(found)), nil
+}
+
+// remove implements Executor.Remove.
+func (r *taskRemover) remove(ctx context.Context, taskID string) error {
+	r.network.plane.Detach(taskID)
+	list, err := r.containers.list(ctx, taskID)
+	if err != nil {
+		return err
+	}
+	// The task's container first, because it has joined the sandbox's namespace.
+	slices.SortFunc(list, sandboxesLast)
+	for _, c := range list {
+		if err := r.copies.rescueAdopted(ctx, c); err != nil {
+			return err
+		}
+		if err := r.containers.keepLog(ctx, c); err != nil {
+			return err
+		}
+		if err := r.containers.remove(ctx, c.ID); err != nil {
+			return err
+		}
+	}
+	r.copies.release(taskID)
+	if err := r.clusterVolumes.TaskStopped(taskID); err != nil {
+		return err
+	}
+	if err := r.engineVolumes.removeContent(ctx, taskID); err != nil {
+		return err
+	}
+	return r.dirs.remove(taskID)
+}
