@@ -127,7 +127,11 @@ func (t *term) apply(v state.View, ch state.Change, affected map[string]struct{}
 		}
 	case *state.Node:
 		old, _ := ch.Old.(*state.Node)
-		if old == nil || ch.New != nil && old.Status.State == o.Status.State {
+		if old == nil {
+			return
+		}
+		isRemoved := ch.New == nil
+		if !isRemoved && old.Status.State == o.Status.State {
 			return
 		}
 		for _, x := range v.ClusterVolumes() { // the node is back, or removed: volumes may have waited for that

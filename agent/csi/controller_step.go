@@ -51,7 +51,9 @@ func (s step) do(ctx context.Context) (moved bool, err error) {
 		return false, errors.Join(failed...)
 	}
 	for _, node := range s.wanted {
-		if p := c.On(node); p != nil && p.State == volume.StatePublished || s.view.Node(node) == nil {
+		p := c.On(node)
+		isPublished := p != nil && p.State == volume.StatePublished
+		if isPublished || s.view.Node(node) == nil {
 			continue
 		}
 		if err := s.attach(ctx, node); err != nil {
@@ -115,7 +117,7 @@ func (s step) create(ctx context.Context) (bool, error) {
 	}
 	switch {
 	case err == nil:
-	case c.PendingDelete && (s.force || errors.Is(err, errNoPlugin) || isCode(err, nothingMade...)):
+	case c.PendingDelete && s.mayForget(err):
 		return true, s.forget(ctx)
 	default:
 		return false, err
@@ -125,6 +127,11 @@ func (s step) create(ctx context.Context) (bool, error) {
 		c.Info = info
 		return true
 	})
+}
+
+// mayForget reports whether the record of a deleted volume may go after its creation has failed with err.
+func (s step) mayForget(err error) bool {
+	return s.force || errors.Is(err, errNoPlugin) || isCode(err, nothingMade...)
 }
 
 // volumeInfo checks a plugin's description of a volume that it has created.

@@ -196,7 +196,7 @@ func topologies(list []volume.Topology) []*spec.Topology {
 }
 
 func capacity(r *volume.CapacityRange) *spec.CapacityRange {
-	if r == nil || r.RequiredBytes == 0 && r.LimitBytes == 0 {
+	if r == nil || (r.RequiredBytes == 0 && r.LimitBytes == 0) {
 		return nil
 	}
 	return &spec.CapacityRange{RequiredBytes: r.RequiredBytes, LimitBytes: r.LimitBytes}

@@ -94,7 +94,8 @@ func (a *attachmentController) Prepare(ctx context.Context) error {
 		return err
 	}
 	if a.joins {
-		if a.sandbox.joined, err = a.find(ctx); err != nil || a.sandbox.joined == nil {
+		a.sandbox.joined, err = a.find(ctx)
+		if err != nil || a.sandbox.joined == nil {
 			return cmp.Or(err, errGone)
 		}
 	}
@@ -253,8 +254,7 @@ func (a *attachmentController) Shutdown(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if found != nil && found.State.Running && !a.network.disconnects.Load() &&
-		found.HostConfig.NetworkMode == container.NetworkMode("container:"+a.sandbox.name) {
+	if a.runsInSandbox(found) && !a.network.disconnects.Load() {
 		if err := a.stopContainer(ctx); err != nil {
 			return err
 		}
@@ -267,6 +267,14 @@ func (a *attachmentController) Shutdown(ctx context.Context) error {
 		}
 	}
 	return a.sandbox.remove(ctx)
+}
+
+// runsInSandbox reports whether a container runs in the namespace of the attachment's sandbox. found may be nil.
+func (a *attachmentController) runsInSandbox(found *container.InspectResponse) bool {
+	if found == nil || !found.State.Running {
+		return false
+	}
+	return found.HostConfig.NetworkMode == container.NetworkMode("container:"+a.sandbox.name)
 }
 
 // Remove implements task.Controller.
@@ -297,8 +305,10 @@ func (sb *taskSandbox) attachmentHosts(spec *swarm.ContainerSpec) []string {
 // configureEtcFiles makes the engine write /etc/hosts, /etc/hostname and /etc/resolv.conf. Containers that join the
 // sandbox get these files.
 func (sb *taskSandbox) configureEtcFiles(spec *swarm.ContainerSpec, cfg *container.Config, host *container.HostConfig) {
-	cfg.NetworkDisabled, host.ExtraHosts = false, sb.attachmentHosts(spec)
-	host.DNS, host.DNSOptions = []string{sandbox.DNSAddr}, []string{"ndots:0"}
+	cfg.NetworkDisabled = false
+	host.ExtraHosts = sb.attachmentHosts(spec)
+	host.DNS = []string{sandbox.DNSAddr}
+	host.DNSOptions = []string{"ndots:0"}
 	if d := spec.DNSConfig; d != nil {
 		host.DNSSearch = d.Search
 		host.DNSOptions = append(host.DNSOptions, d.Options...)

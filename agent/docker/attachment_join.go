@@ -17,15 +17,19 @@ import (
 func (sb *taskSandbox) joinSpec(s *sandbox.Spec) {
 	s.Joins = true
 	ownFile := func(m container.MountPoint) bool { return m.Destination == "/etc/resolv.conf" }
-	if _, ok := sb.joined.Config.Labels[state.LabelAttached]; !ok && !slices.ContainsFunc(sb.joined.Mounts, ownFile) {
-		s.ResolvConf, s.BesideEngine = sb.joined.ResolvConfPath, true
+	_, isAttached := sb.joined.Config.Labels[state.LabelAttached]
+	if !isAttached && !slices.ContainsFunc(sb.joined.Mounts, ownFile) {
+		s.ResolvConf = sb.joined.ResolvConfPath
+		s.BesideEngine = true
 	}
 }
 
 // configureJoin changes the container of such a sandbox.
 func (sb *taskSandbox) configureJoin(s sandbox.Spec, cfg *container.Config, host *container.HostConfig) {
-	cfg.Hostname, cfg.NetworkDisabled = "", false
-	host.NetworkMode, host.Sysctls = container.NetworkMode("container:"+sb.joined.ID), nil
+	cfg.Hostname = ""
+	cfg.NetworkDisabled = false
+	host.NetworkMode = container.NetworkMode("container:" + sb.joined.ID)
+	host.Sysctls = nil
 	if s.HasIPv6() {
 		host.Sysctls = map[string]string{"net.ipv6.conf.default.disable_ipv6": "0"}
 	}

@@ -59,7 +59,8 @@ func (sb *taskSandbox) configureLocal(host *container.HostConfig) {
 		return
 	}
 	// With an option ndots, some engines would not pass short names on.
-	host.DNS, host.DNSOptions = []string{sandbox.SecondDNSAddr}, host.DNSOptions[1:]
+	host.DNSOptions = host.DNSOptions[1:]
+	host.DNS = []string{sandbox.SecondDNSAddr}
 	host.NetworkMode = container.NetworkMode(local[0].Name)
 	for _, key := range []string{"net.ipv6.conf.all.disable_ipv6", "net.ipv6.conf.default.disable_ipv6"} {
 		if _, own := sb.task.Spec.ContainerSpec.Sysctls[key]; !own && host.Sysctls[key] == "1" {

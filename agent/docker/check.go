@@ -117,10 +117,12 @@ func obstacles(t *swarm.TaskSpec, info Engine, plugins []swarm.PluginDescription
 		}
 	}
 	lacksPlugin := func(kind, name string) bool {
-		return name != "" && name != "none" && name != "local" &&
-			!slices.ContainsFunc(plugins, func(p swarm.PluginDescription) bool {
-				return p.Type == kind && (p.Name == name || p.Name == name+":latest")
-			})
+		if name == "" || name == "none" || name == "local" {
+			return false
+		}
+		return !slices.ContainsFunc(plugins, func(p swarm.PluginDescription) bool {
+			return p.Type == kind && (p.Name == name || p.Name == name+":latest")
+		})
 	}
 	for _, l := range state.LimitsOf(t.Resources) {
 		add(slices.Contains(missingLimits(info.Info), l), state.LacksLimit, string(l))
@@ -138,8 +140,8 @@ func obstacles(t *swarm.TaskSpec, info Engine, plugins []swarm.PluginDescription
 		}
 		d := m.VolumeOptions.DriverConfig
 		add(lacksPlugin("Volume", d.Name), state.LacksVolumeDriver, d.Name)
-		add(info.Builtin() && len(d.Options) > 0 && d.Options["type"] != "tmpfs" && d.Options["type"] != "ramfs",
-			state.LacksVolumeOptions, m.Source)
+		inMemory := d.Options["type"] == "tmpfs" || d.Options["type"] == "ramfs"
+		add(info.Builtin() && len(d.Options) > 0 && !inMemory, state.LacksVolumeOptions, m.Source)
 	}
 	node := swarm.NodeDescription{Engine: swarm.EngineDescription{Plugins: plugins}}
 	return append(all, state.LoweredUlimits(t, &node)...)

@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// removalPoll is how often removeContainer checks whether the engine has finished a removal.
+	// removalPoll is how often containers.remove checks whether the engine has finished a removal.
 	removalPoll = 100 * time.Millisecond
 	// removalTries is how often it asks an engine that answers with internal errors.
 	removalTries = 5
@@ -212,15 +212,21 @@ func (cs *containers) hasFiles(ctx context.Context, id, at string) (bool, error)
 	archive, _, err := cs.engine.api.CopyFromContainer(ctx, id, at+"/.")
 	if cerrdefs.IsNotFound(err) {
 		return false, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return false, wrap("read "+at, err)
 	}
 	defer archive.Close()
-	for entries := tar.NewReader(archive); ; {
-		if h, err := entries.Next(); err == io.EOF {
+	entries := tar.NewReader(archive)
+	for {
+		h, err := entries.Next()
+		switch {
+		case err == io.EOF:
 			return false, nil
-		} else if err != nil || path.Clean("/"+h.Name) != "/" {
-			return err == nil, err
+		case err != nil:
+			return false, err
+		case path.Clean("/"+h.Name) != "/":
+			return true, nil
 		}
 	}
 }

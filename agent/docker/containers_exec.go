@@ -29,13 +29,21 @@ func (cs *containers) exec(ctx context.Context, taskID string, command []string)
 	}) {
 		command = secretenv.Command(command)
 	}
-	return cs.runProcess(ctx, id, container.ExecOptions{Cmd: command}, false)
+	return cs.runProcess(ctx, id, container.ExecOptions{Cmd: command}, quoteStderr)
 }
 
+// quotedOutput says which streams of a process that has failed its error quotes.
+type quotedOutput int
+
+const (
+	quoteStderr quotedOutput = iota
+	quoteBoth
+)
+
 // runProcess runs a process in a container, and waits for its end. The error of one that fails has the end of its
-// standard error, mixed with its standard output if quoteStdout is set.
+// output.
 func (cs *containers) runProcess(
-	ctx context.Context, id string, options container.ExecOptions, quoteStdout bool,
+	ctx context.Context, id string, options container.ExecOptions, quote quotedOutput,
 ) error {
 	options.AttachStdout, options.AttachStderr = true, true
 	exec, err := cs.engine.api.ContainerExecCreate(ctx, id, options)
@@ -50,7 +58,7 @@ func (cs *containers) runProcess(
 	defer context.AfterFunc(ctx, streams.Close)()
 	var end tail
 	stdout := io.Discard
-	if quoteStdout {
+	if quote == quoteBoth {
 		stdout = &end
 	}
 	if _, err := stdcopy.StdCopy(stdout, &end, streams.Reader); err != nil {

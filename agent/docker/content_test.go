@@ -173,7 +173,7 @@ func TestContentRefused(t *testing.T) {
 		{"template", secret("template", "a", 0o400), "secret target no not found"},
 		{"upwards", secret("a", "../../../a", 0o400), "leads out of the container"},
 		{"below proc", secret("a", "/proc/a", 0o400), "/proc"},
-		{"over a folder", secret("a", "/proc", 0o400), "proc"},
+		{"over a directory", secret("a", "/proc", 0o400), "proc"},
 		{"no target", &swarm.SecretReference{SecretID: "a", SecretName: "a-name"}, "secret a-name has no target"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -200,9 +200,11 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	}
 	made, err := c.createWithLogLimit(ctx, cfg, host, info)
 	if cerrdefs.IsConflict(err) {
-		if found, ferr := c.inspect(ctx); ferr != nil {
-			return ferr
-		} else if found != nil {
+		found, inspectErr := c.inspect(ctx)
+		if inspectErr != nil {
+			return inspectErr
+		}
+		if found != nil {
 			return nil // from an earlier attempt that was interrupted
 		}
 	}
@@ -239,8 +241,7 @@ func (c *controller) start(ctx context.Context) error {
 	if found == nil {
 		return cmp.Or(c.interrupted(ctx, nil), errGone)
 	}
-	// Without a process, the built-in engine is still busy with an earlier request, which may yet fail.
-	if st := found.State; st.Status == container.StateCreated || st.Status == container.StateRunning && st.Pid == 0 {
+	if needsStart(found.State) {
 		if c.image.id != "" && found.Image != c.image.id {
 			return fmt.Errorf("the name %s was given to another image while the container was made", c.image.name)
 		}
@@ -280,6 +281,12 @@ func (c *controller) start(ctx context.Context) error {
 		case <-c.patience:
 		}
 	}
+}
+
+// needsStart reports whether a container has yet to be started. If it runs without a process, the built-in engine is
+// still busy with an earlier request, which may yet fail.
+func needsStart(st *container.State) bool {
+	return st.Status == container.StateCreated || (st.Status == container.StateRunning && st.Pid == 0)
 }
 
 // started reports whether a container that was started counts as running.
@@ -439,11 +446,11 @@ func (c *controller) stop(ctx context.Context) error {
 	c.log.Warn("container did not stop, killing it", "err", err)
 	killCtx, cancelKill := context.WithTimeout(ctx, callTimeout)
 	defer cancelKill()
-	if kerr := c.engine.api.ContainerKill(killCtx, found.ID, "KILL"); kerr != nil && !cerrdefs.IsNotFound(kerr) &&
-		!cerrdefs.IsConflict(kerr) {
-		return wrap("stop container", errors.Join(err, kerr))
+	killErr := c.engine.api.ContainerKill(killCtx, found.ID, "KILL")
+	if killErr == nil || cerrdefs.IsNotFound(killErr) || cerrdefs.IsConflict(killErr) {
+		return nil
 	}
-	return nil
+	return wrap("stop container", errors.Join(err, killErr))
 }
 
 // Remove implements task.Controller.

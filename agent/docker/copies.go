@@ -41,8 +41,8 @@ const (
 // copySuffix ends the name of a copy if the volume's own name was taken.
 var copySuffix = regexp.MustCompile(`\.(copy|fork)-[0-9a-z]{8}$`)
 
-// volumeCopies keeps the records of the volumes that started with files. A record is changed only while guard has its
-// volume locked, which withLocked does.
+// volumeCopies keeps the records of the volumes that started with files. Work on the copies of a volume needs its
+// lock in guard, which withLocked takes.
 type volumeCopies struct {
 	api           *client.Client
 	owner         identity
@@ -199,7 +199,9 @@ func (vc *volumeCopies) recognize(
 			if err := vc.records.SaveRecord(c, seed.Record{Files: files}); err != nil {
 				return err
 			}
-			c.Foreign, c.Version, c.Changed, c.Examined, c.Unknown = false, version, false, false, true
+			c.Foreign = false
+			c.Version = version
+			c.Changed, c.Examined, c.Unknown = false, false, true
 		}
 		if c.NeedsLook() {
 			if err := vc.examine(ctx, inv, c); err != nil {

@@ -69,7 +69,8 @@ func (vc *volumeCopies) saveAdopted(ctx context.Context, inv *inventory, adopted
 	if err != nil {
 		return wrap("save the files of "+describeKey(key), err)
 	}
-	c.Used, c.Changed, c.Started = true, true, adopted.Started
+	c.Used, c.Changed = true, true
+	c.Started = adopted.Started
 	vc.log.Info("the files of an unnamed volume are kept from now on", "service", key.Service, "volume", c.Volume)
 	return vc.records.SaveCopy(c)
 }

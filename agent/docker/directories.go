@@ -34,9 +34,10 @@ type directories struct {
 // load returns the records. A damaged file is set aside: the directories then count as the user's.
 func (d *directories) load() (all []state.DataPath, _ error) {
 	err := jsonfile.Read(d.file, &all)
-	if _, unreadable := errors.AsType[*fs.PathError](err); err == nil || errors.Is(err, fs.ErrNotExist) {
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return all, nil
-	} else if unreadable {
+	}
+	if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
 		return nil, err
 	}
 	d.log.Error("the record of the directories that were created for tasks is damaged: they no longer tie their "+
@@ -69,8 +70,10 @@ func (d *directories) note(t *state.Task, spec *swarm.ContainerSpec) error {
 					state.DataPath{Kind: state.PathDirectory, Path: dir, Created: time.Now().Unix(), Unused: true})
 			}
 		}
-		if i := find(m.Source); i >= 0 && all[i].Unused && !m.ReadOnly && t.Slot > 0 { // global tasks never move
-			all[i].Service, all[i].Slot, all[i].Unused = t.ServiceName, t.Slot, false
+		leavesData := !m.ReadOnly && t.Slot > 0 // global tasks never move
+		if i := find(m.Source); i >= 0 && all[i].Unused && leavesData {
+			all[i].Service, all[i].Slot = t.ServiceName, t.Slot
+			all[i].Unused = false
 		}
 	}
 	if slices.Equal(old, all) {

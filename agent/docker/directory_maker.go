@@ -33,13 +33,16 @@ func (dm *directoryMaker) create(ctx context.Context, id string, dirs []string) 
 		return wrap("inspect container", err)
 	}
 	user, group, _ := strings.Cut(found.Config.User, ":")
-	uid, gid, named := owner(user, group)
+	uid, gid, err := owner(user, group)
+	hasName := err != nil // only the engine can look up such a user
 	var missing []string
 	for _, dir := range dirs {
 		for ; dir != "/"; dir = path.Dir(dir) {
-			if untouched, err := dm.isUntouched(ctx, id, dir); err != nil {
+			untouched, err := dm.isUntouched(ctx, id, dir)
+			if err != nil {
 				return err
-			} else if !untouched {
+			}
+			if !untouched {
 				break
 			}
 			missing = append(missing, dir)
@@ -61,8 +64,8 @@ func (dm *directoryMaker) create(ctx context.Context, id string, dirs []string) 
 		return err
 	}
 	err = dm.api.CopyToContainer(ctx, id, "/", bytes.NewReader(archive.Bytes()),
-		container.CopyToContainerOptions{CopyUIDGID: named != nil})
-	if err != nil && named != nil { // Docker cannot look up every user that it can run
+		container.CopyToContainerOptions{CopyUIDGID: hasName})
+	if err != nil && hasName { // Docker cannot look up every user that it can run
 		err = dm.api.CopyToContainer(ctx, id, "/", &archive, container.CopyToContainerOptions{})
 	}
 	return wrap("create the directories of its volumes", err)
@@ -73,7 +76,8 @@ func (dm *directoryMaker) isUntouched(ctx context.Context, id, dir string) (bool
 	info, err := dm.api.ContainerStatPath(ctx, id, dir)
 	if cerrdefs.IsNotFound(err) {
 		return true, nil
-	} else if err != nil || path.Dir(dir) != "/" || info.Mode.Perm() != 0o755 {
+	}
+	if err != nil || path.Dir(dir) != "/" || info.Mode.Perm() != 0o755 {
 		return false, wrap("look at the directories of its volumes", err)
 	}
 	filled, err := dm.containers.hasFiles(ctx, id, dir)

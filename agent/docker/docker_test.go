@@ -324,7 +324,7 @@ func TestRestartKeepsConnections(t *testing.T) {
 }
 
 // A task whose sandbox runs but cannot be reached has no network after a restart of the node, so it fails.
-func TestRestartWithoutTheSandboxFolder(t *testing.T) {
+func TestRestartWithoutTheSandboxDirectory(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, engine(t), nil)
 	at := attach(tasktest.NewTask("run"), "net1", "10.0.16.9/24")

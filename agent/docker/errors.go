@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -38,12 +39,20 @@ func wrap(doing string, err error) error {
 	return wrapped
 }
 
+// lostConnection has the errors of a connection that has ended, or never came about.
+var lostConnection = []error{
+	io.EOF, io.ErrUnexpectedEOF, context.DeadlineExceeded, syscall.ECONNRESET, syscall.EPIPE, syscall.ECONNREFUSED,
+}
+
 // away reports whether the engine did not answer, as opposed to an answer with an error.
 func away(err error) bool {
-	_, network := errors.AsType[net.Error](err)
-	return network || client.IsErrConnectionFailed(err) || cerrdefs.IsUnavailable(err) ||
-		errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, context.DeadlineExceeded) ||
-		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNREFUSED)
+	if _, isNetwork := errors.AsType[net.Error](err); isNetwork {
+		return true
+	}
+	if client.IsErrConnectionFailed(err) || cerrdefs.IsUnavailable(err) {
+		return true
+	}
+	return slices.ContainsFunc(lostConnection, func(target error) bool { return errors.Is(err, target) })
 }
 
 // isMissingSource reports whether an engine has refused a bind mount because its source is missing. Docker and Podman

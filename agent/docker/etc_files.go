@@ -42,7 +42,9 @@ func (sb *taskSandbox) etcMounts(spec *swarm.ContainerSpec, content []mount.Moun
 		if slices.ContainsFunc(own, func(o mount.Mount) bool { return filepath.Clean(o.Target) == m.Target }) {
 			continue
 		}
-		m.Type, m.Source, m.ReadOnly = mount.TypeBind, filepath.Join(sb.dirs.of(sb.id), m.Source), spec.ReadOnly
+		m.Type = mount.TypeBind
+		m.Source = filepath.Join(sb.dirs.of(sb.id), m.Source)
+		m.ReadOnly = spec.ReadOnly
 		mounts = append(mounts, m)
 	}
 	return mounts
@@ -98,17 +100,17 @@ func (sb *taskSandbox) writeEtcFiles(ctx context.Context, spec *swarm.ContainerS
 func (sb *taskSandbox) hosts(ctx context.Context, spec *swarm.ContainerSpec) (string, error) {
 	var b strings.Builder
 	b.WriteString("127.0.0.1\tlocalhost\n")
-	six := false
+	hasIPv6 := false
 	for _, a := range sb.task.Task.Networks {
 		for _, p := range a.Addresses {
-			six = six || p.Addr().Is6()
+			hasIPv6 = hasIPv6 || p.Addr().Is6()
 		}
 	}
 	devices, err := sb.devices()
 	if err != nil {
 		return "", err
 	}
-	if six {
+	if hasIPv6 {
 		b.WriteString("::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\tip6-localnet\n" +
 			"ff00::0\tip6-mcastprefix\nff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n")
 	}

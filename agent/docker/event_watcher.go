@@ -159,8 +159,9 @@ func (w *eventWatcher) reconcile(ctx context.Context, every time.Duration) {
 func wellTasks(list []container.Summary) map[string]bool {
 	running, well := map[string]int{}, map[string]bool{}
 	for _, c := range list {
-		if id := c.Labels[state.LabelTask]; c.State == container.StateRunning &&
-			!strings.Contains(c.Status, container.Unhealthy) && !strings.Contains(c.Status, container.Starting) {
+		lacksHealth := strings.Contains(c.Status, container.Unhealthy) || strings.Contains(c.Status, container.Starting)
+		if c.State == container.StateRunning && !lacksHealth {
+			id := c.Labels[state.LabelTask]
 			running[id]++
 			well[id] = running[id] == 2
 		}

@@ -72,7 +72,7 @@ func (c *controller) runHooks(ctx context.Context, id, label string, limit time.
 		if state.HasSecretVariables(&c.task.Spec) {
 			options.Cmd, options.Env = secretenv.Exec(options.Cmd, options.Env)
 		}
-		switch err := c.containers.runProcess(ctx, id, options, true); {
+		switch err := c.containers.runProcess(ctx, id, options, quoteBoth); {
 		case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
 			return fmt.Errorf("%s has not finished after %s", h.Command[0], limit)
 		case err != nil:

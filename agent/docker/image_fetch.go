@@ -171,8 +171,8 @@ func (im *imageFetcher) obtain(ctx context.Context, want wantedImage, report fun
 			return got, nil
 		}
 		if errors.Is(pullErr, errSilent) {
-			if got, pullErr = im.pull(ctx, found.Reference(want.name), want, 0, report); pullErr == nil ||
-				ctx.Err() != nil {
+			got, pullErr = im.pull(ctx, found.Reference(want.name), want, 0, report)
+			if pullErr == nil || ctx.Err() != nil {
 				return got, pullErr
 			}
 		}
@@ -281,7 +281,8 @@ func (im *imageFetcher) readPull(ctx context.Context, ref, auth string, answered
 		layers[m.ID] = m
 		var n, all int64
 		for _, l := range layers {
-			n, all = n+l.ProgressDetail.Current, all+l.ProgressDetail.Total
+			n += l.ProgressDetail.Current
+			all += l.ProgressDetail.Total
 		}
 		report(fmt.Sprintf("pulling the image: %s of %s", units.HumanSize(float64(n)), units.HumanSize(float64(all))))
 	})

@@ -21,8 +21,17 @@ const (
 // here. Podman does not report its default driver.
 func unlimitedLog(c container.LogConfig, info Engine) bool {
 	driver := cmp.Or(c.Type, info.LoggingDriver)
-	inFile := driver == "json-file" || info.Podman && (driver == "" || driver == "k8s-file")
+	isPodmanFile := info.Podman && (driver == "" || driver == "k8s-file")
+	inFile := driver == "json-file" || isPodmanFile
 	return inFile && c.Config["max-size"] == ""
+}
+
+// hasUnlimitedLog is unlimitedLog for a container that the engine has created.
+func hasUnlimitedLog(found container.InspectResponse, info Engine) bool {
+	if found.ContainerJSONBase == nil || found.HostConfig == nil {
+		return false
+	}
+	return unlimitedLog(found.HostConfig.LogConfig, info)
 }
 
 // limitLog returns a configuration with the default limit. Podman has only one file, which it empties when it is full.
@@ -46,18 +55,18 @@ func (c *controller) createWithLogLimit(
 	create := func() (container.CreateResponse, error) {
 		return c.engine.versioned().ContainerCreate(ctx, cfg, host, nil, nil, c.name)
 	}
-	if !unlimitedLog(host.LogConfig, info) || info.Podman && podmanLimitsLogs() {
+	if !unlimitedLog(host.LogConfig, info) || (info.Podman && podmanLimitsLogs()) {
 		return create()
 	}
+	isDocker := !info.Builtin() && !info.Podman
 	// Docker's options apply only to its default driver.
-	if !info.Builtin() && !info.Podman && info.LoggingDriver == "json-file" && !c.engine.noLogLimit.Load() {
+	if isDocker && info.LoggingDriver == "json-file" && !c.engine.noLogLimit.Load() {
 		made, err := create()
 		if err != nil {
 			return made, err
 		}
 		found, err := c.containers.inspect(ctx, made.ID)
-		if err != nil || found.ContainerJSONBase == nil || found.HostConfig == nil ||
-			!unlimitedLog(found.HostConfig.LogConfig, info) {
+		if err != nil || !hasUnlimitedLog(found, info) {
 			return made, err
 		}
 		if err := c.containers.remove(ctx, made.ID); err != nil {

@@ -61,7 +61,8 @@ func (nv *nodeVolumes) list(ctx context.Context) ([]state.EngineVolume, error) {
 	}
 	out := []state.EngineVolume{}
 	for _, v := range all {
-		if nv.engineVolumes.isForeign(v) || anonymous(v) && v.Labels[state.LabelTask] != "" {
+		holdsContent := anonymous(v) && v.Labels[state.LabelTask] != ""
+		if holdsContent || nv.engineVolumes.isForeign(v) {
 			continue
 		}
 		var users []string
@@ -110,7 +111,7 @@ func (nv *nodeVolumes) withData(ctx context.Context) ([]state.Volume, error) {
 	all, used := inv.public()
 	out := []state.Volume{}
 	for _, v := range all {
-		if v.Driver != "local" || v.Options["device"] != "" || v.Options["type"] != "" || anonymous(v) {
+		if !isOnOwnDisk(v) || anonymous(v) {
 			continue
 		}
 		d := state.Volume{Name: v.Name, Service: v.Labels[state.LabelService]}
@@ -144,6 +145,11 @@ func (nv *nodeVolumes) withData(ctx context.Context) ([]state.Volume, error) {
 	}
 	slices.SortFunc(out, func(a, b state.Volume) int { return cmp.Compare(a.Name, b.Name) })
 	return out, nil
+}
+
+// isOnOwnDisk reports whether a volume is a plain directory of the engine, and not a mount of something else.
+func isOnOwnDisk(v *volume.Volume) bool {
+	return v.Driver == "local" && v.Options["device"] == "" && v.Options["type"] == ""
 }
 
 // dataPaths implements Executor.DataPaths.
@@ -276,12 +282,16 @@ func (nv *nodeVolumes) prune(
 	defer cancel()
 	sizes := nv.engineVolumes.measure(measuring)
 	for _, v := range list {
-		if v.Driver != "local" || len(used[v.Name]) > 0 || nv.engineVolumes.isForeign(v) || !all && !anonymous(v) ||
-			slices.Contains(keep, v.Name) || v.Labels[LabelForkOf] != "" || !matches(v) {
+		if v.Driver != "local" || len(used[v.Name]) > 0 || nv.engineVolumes.isForeign(v) {
 			continue
 		}
-		if rerr := nv.copies.removeNamed(ctx, v.Name, false); rerr != nil {
-			nv.log.Warn("prune a volume", "volume", v.Name, "err", rerr)
+		isProtected := slices.Contains(keep, v.Name) || v.Labels[LabelForkOf] != ""
+		isInScope := all || anonymous(v)
+		if isProtected || !isInScope || !matches(v) {
+			continue
+		}
+		if err := nv.copies.removeNamed(ctx, v.Name, false); err != nil {
+			nv.log.Warn("prune a volume", "volume", v.Name, "err", err)
 			continue
 		}
 		removed = append(removed, state.EngineVolume{Volume: *v})

@@ -19,7 +19,8 @@ import (
 
 // checkOwnNetwork rejects ports that clients cannot reach: the host network of a rootless engine is not the machine's.
 func checkOwnNetwork(own string, e *swarm.EndpointSpec, info system.Info) error {
-	if own == network.NetworkHost && hasSecurityOption(info, "rootless") && e != nil && len(e.Ports) > 0 {
+	publishes := e != nil && len(e.Ports) > 0
+	if publishes && own == network.NetworkHost && hasSecurityOption(info, "rootless") {
 		return fmt.Errorf("this node's engine is rootless: its host network is a namespace of its own, where nobody "+
 			"reaches port %d; publish it from a network of the swarm", e.Ports[0].TargetPort)
 	}
@@ -44,7 +45,9 @@ func (c *controller) joinOwnNetwork(
 		}
 	}
 	if d := spec.DNSConfig; d != nil {
-		host.DNS, host.DNSSearch, host.DNSOptions = d.Nameservers, d.Search, d.Options
+		host.DNS = d.Nameservers
+		host.DNSSearch = d.Search
+		host.DNSOptions = d.Options
 	}
 	if e := c.task.EndpointSpec; e != nil && own == network.NetworkBridge {
 		cfg.ExposedPorts, host.PortBindings = nat.PortSet{}, nat.PortMap{}
@@ -56,8 +59,8 @@ func (c *controller) joinOwnNetwork(
 			inside := nat.Port(fmt.Sprintf("%d/%s", p.TargetPort, p.Protocol))
 			cfg.ExposedPorts[inside] = struct{}{}
 			for _, ip := range state.PublishedIPs(c.task.ServiceLabels, p, at) {
-				at := nat.PortBinding{HostIP: ip, HostPort: fmt.Sprint(p.PublishedPort)}
-				host.PortBindings[inside] = append(host.PortBindings[inside], at)
+				binding := nat.PortBinding{HostIP: ip, HostPort: fmt.Sprint(p.PublishedPort)}
+				host.PortBindings[inside] = append(host.PortBindings[inside], binding)
 			}
 		}
 	}

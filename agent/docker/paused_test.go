@@ -24,7 +24,9 @@ func TestPauseIsNoFailedCheck(t *testing.T) {
 			},
 			Config: &container.Config{Healthcheck: &container.HealthConfig{Retries: c.retries}},
 		}
-		if fails, again := failsChecks(found), recheck(found) != nil; fails != c.fails || again != c.again {
+		fails := failsChecks(found)
+		again := recheck(found) != nil
+		if fails != c.fails || again != c.again {
 			t.Errorf("%+v: fails %v, is checked again %v", c, fails, again)
 		}
 	}

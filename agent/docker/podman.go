@@ -65,7 +65,8 @@ func InspectEngine(ctx context.Context, api *client.Client) (Engine, error) {
 	if answer.Rootless {
 		e.SecurityOptions = append(e.SecurityOptions, "name=rootless")
 		if e.CgroupVersion == "1" { // Podman reports limits that it does not enforce
-			e.CgroupDriver, e.MemoryLimit, e.CPUCfsQuota, e.PidsLimit = "none", false, false, false
+			e.CgroupDriver = "none"
+			e.MemoryLimit, e.CPUCfsQuota, e.PidsLimit = false, false, false
 		}
 	}
 	return e, nil
@@ -114,7 +115,10 @@ func (c *controller) runHealthChecks(ctx context.Context) (stop func()) {
 	go func() {
 		defer close(done)
 		found, err := c.inspect(ctx)
-		if err != nil || found == nil || healthOf(found.State) == nil || found.Config.Healthcheck == nil {
+		if err != nil || found == nil {
+			return
+		}
+		if healthOf(found.State) == nil || found.Config.Healthcheck == nil {
 			return
 		}
 		interval := found.Config.Healthcheck.Interval

@@ -41,7 +41,10 @@ func (tv *taskVolumes) prepareProject(ctx context.Context, spec *swarm.Container
 	var mounts []mount.Mount
 	var dirs []string
 	for _, m := range spec.Mounts {
-		if state.ProjectPath(m) == "" || state.IsSeeded(m) && !isDirectoryIn(m) {
+		if state.ProjectPath(m) == "" {
+			continue
+		}
+		if state.IsSeeded(m) && !isDirectoryIn(m) { // the seed provides it
 			continue
 		}
 		v, err := tv.engine.api.VolumeInspect(ctx, m.Source)

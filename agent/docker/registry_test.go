@@ -127,7 +127,7 @@ func TestPullWithCredentials(t *testing.T) {
 			t.Fatal(err)
 		}
 		err = c.Prepare(t.Context())
-		if got := fmt.Sprint(err); tt.problem == "" && err != nil || !strings.Contains(got, tt.problem) ||
+		if got := fmt.Sprint(err); (tt.problem == "" && err != nil) || !strings.Contains(got, tt.problem) ||
 			strings.Contains(got, registryPassword) ||
 			strings.Contains(got, "--with-registry-auth") != (tt.password == "") {
 			t.Errorf("password %q: %v", tt.password, err)

@@ -183,9 +183,10 @@ func (sb *taskSandbox) run(
 		if errors.Is(err, task.ErrTemporary) {
 			return err
 		}
-		removal, missing := sb.containers.remove(ctx, made.ID), sb.engine.noteMissingSysctl(err)
-		if _, asked := spec.Sysctls[missing]; !asked || removal != nil || sb.isAttachment {
-			return errors.Join(err, removal)
+		removeErr := sb.containers.remove(ctx, made.ID)
+		missing := sb.engine.noteMissingSysctl(err)
+		if _, asked := spec.Sysctls[missing]; !asked || removeErr != nil || sb.isAttachment {
+			return errors.Join(err, removeErr)
 		}
 		without := *spec
 		without.Sysctls = maps.Clone(spec.Sysctls)
@@ -293,9 +294,11 @@ func (sb *taskSandbox) remove(ctx context.Context) error {
 		return err
 	}
 	if found != nil {
-		if engine, err := sb.engine.info(ctx); err != nil {
+		info, err := sb.engine.info(ctx)
+		if err != nil {
 			return err
-		} else if engine.Podman && !sb.isAttachment {
+		}
+		if info.Podman && !sb.isAttachment {
 			if err := sb.engine.api.ContainerStop(ctx, found.ID, container.StopOptions{Timeout: new(0)}); err != nil {
 				return wrap("stop sandbox", err)
 			}
@@ -340,7 +343,8 @@ func (sb *taskSandbox) devices() ([]sandbox.DeviceSpec, error) {
 		}
 		own = append(own, d)
 		if !n.Internal && (!defaultDone || sb.isAttachment) { // a container may leave the first
-			own[len(own)-1].Default, defaultDone = true, true
+			own[len(own)-1].Default = true
+			defaultDone = true
 		}
 	}
 	for i := range ingress {

@@ -20,7 +20,8 @@ func addOutgoingIPv6(devices []sandbox.DeviceSpec, sysctls map[string]string) {
 	for i := range devices {
 		d := &devices[i]
 		hasIPv6 := slices.ContainsFunc(d.Addrs, func(p netip.Prefix) bool { return p.Addr().Is6() })
-		if !d.Default || hasIPv6 || len(d.Gateways) == 0 || d.MTU < ipv6only.MinMTU {
+		hasDefaultRoute := d.Default && len(d.Gateways) > 0
+		if !hasDefaultRoute || hasIPv6 || d.MTU < ipv6only.MinMTU {
 			continue
 		}
 		// The addresses belong to the assignment, so they are copied.

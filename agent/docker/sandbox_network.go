@@ -80,8 +80,7 @@ func (sn *sandboxNetwork) hostGateway(ctx context.Context) (string, error) {
 	}
 	var own []netip.Addr
 	for _, a := range addrs {
-		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().Is4() && !p.Addr().IsLoopback() &&
-			!p.Addr().IsLinkLocalUnicast() {
+		if p, err := netip.ParsePrefix(a.String()); err == nil && isReachableIPv4(p.Addr()) {
 			own = append(own, p.Addr())
 		}
 	}
@@ -90,6 +89,9 @@ func (sn *sandboxNetwork) hostGateway(ctx context.Context) (string, error) {
 	}
 	return pickGateway(own, bridge.IPAM.Config, sn.hostAddr).String(), nil
 }
+
+// isReachableIPv4 reports whether tasks can reach the machine at one of its addresses.
+func isReachableIPv4(a netip.Addr) bool { return a.Is4() && !a.IsLoopback() && !a.IsLinkLocalUnicast() }
 
 // pickGateway chooses one of the machine's own addresses: the one in the engine's default network, because some
 // programs listen only there, or otherwise the one by which others know the machine. The gateway that the engine

@@ -122,12 +122,15 @@ func checkWithVariables(own *container.HealthConfig, image *dockerspec.DockerOCI
 	if own != nil {
 		h = *own
 	}
-	if its := image.Healthcheck; its != nil && len(h.Test) == 0 {
-		h.Test = its.Test
-		h.Interval, h.Timeout = cmp.Or(h.Interval, its.Interval), cmp.Or(h.Timeout, its.Timeout)
-		h.StartPeriod, h.Retries = cmp.Or(h.StartPeriod, its.StartPeriod), cmp.Or(h.Retries, its.Retries)
+	if inherited := image.Healthcheck; inherited != nil && len(h.Test) == 0 {
+		h.Test = inherited.Test
+		h.Interval = cmp.Or(h.Interval, inherited.Interval)
+		h.Timeout = cmp.Or(h.Timeout, inherited.Timeout)
+		h.StartPeriod = cmp.Or(h.StartPeriod, inherited.StartPeriod)
+		h.Retries = cmp.Or(h.Retries, inherited.Retries)
 	}
-	if len(h.Test) < 2 || h.Test[0] != "CMD" && h.Test[0] != "CMD-SHELL" {
+	runsCommand := len(h.Test) >= 2 && (h.Test[0] == "CMD" || h.Test[0] == "CMD-SHELL")
+	if !runsCommand {
 		return own
 	}
 	command := h.Test[1:]

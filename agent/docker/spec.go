@@ -105,7 +105,8 @@ func checkRuntime(spec *swarm.TaskSpec, e Engine) error {
 func (c *controller) checkVersion(s *swarm.ContainerSpec) error {
 	api := c.engine.versioned().ClientVersion()
 	for _, m := range s.Mounts {
-		if m.VolumeOptions != nil && m.VolumeOptions.Subpath != "" && !c.engine.hasSubpaths() && !canBind(m) {
+		hasSubpath := m.VolumeOptions != nil && m.VolumeOptions.Subpath != ""
+		if hasSubpath && !c.engine.hasSubpaths() && !canBind(m) {
 			return fmt.Errorf("this node's engine (API %s) has no volume subpaths: they need API 1.45", api)
 		}
 	}
@@ -174,7 +175,7 @@ func (c *controller) labels(s *swarm.ContainerSpec) map[string]string {
 	out["com.docker.swarm.node.id"] = c.owner.nodeID
 	out["com.docker.swarm.service.id"] = c.task.Task.ServiceID
 	out["com.docker.swarm.service.name"] = c.task.Task.ServiceName
-	out[state.LabelSwarm], out[state.LabelNode], out[state.LabelTask] = c.owner.swarmID, c.owner.nodeID, c.id
+	maps.Copy(out, c.owner.taskLabels(c.id))
 	if c.task.Task.Hook {
 		out[state.LabelHook] = c.task.Task.HookName()
 	}
@@ -326,9 +327,11 @@ func createMountpoints(h *container.HostConfig) {
 // bindOption returns a bind mount whose directory may be missing as SOURCE:TARGET:OPTIONS.
 func bindOption(m mount.Mount) (string, bool) {
 	o := m.BindOptions
-	if m.Type != mount.TypeBind || o == nil ||
-		*o != (mount.BindOptions{CreateMountpoint: true, Propagation: o.Propagation}) ||
-		strings.Contains(m.Source+m.Target, ":") {
+	if m.Type != mount.TypeBind || o == nil {
+		return "", false
+	}
+	onlyCreates := *o == mount.BindOptions{CreateMountpoint: true, Propagation: o.Propagation}
+	if !onlyCreates || strings.Contains(m.Source+m.Target, ":") {
 		return "", false
 	}
 	mode := "rw"

@@ -139,7 +139,7 @@ func TestEngineUpgradedUnderTheNode(t *testing.T) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	err = e.containers.runProcess(ctx, "c", container.ExecOptions{}, false)
+	err = e.containers.runProcess(ctx, "c", container.ExecOptions{}, quoteStderr)
 	if len(started) == 0 || <-started != "/v1.51/exec/x/start" {
 		t.Errorf("the process was not started in API 1.51: %v", err)
 	}
@@ -163,7 +163,7 @@ func TestCheckSpec(t *testing.T) {
 			spec := swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: "web"}}
 			c.change(&spec)
 			err := checkSpec(state.AssignedTask{Spec: spec})
-			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
 		})

@@ -14,17 +14,20 @@ import (
 )
 
 // CgroupStats reads what the control group of a process uses, in the form of the engine's API. Engines report nothing
-// for containers that share the network of a sandbox whose network is disabled (sandboxConfig). root is the machine's
-// "/", of which only /proc and /sys/fs/cgroup are read. Both versions of control groups are supported. Values that the
-// kernel does not count stay 0.
+// for containers that share the network of a sandbox whose network is disabled (taskSandbox.config). root is the
+// machine's "/", of which only /proc and /sys/fs/cgroup are read. Both versions of control groups are supported. Values
+// that the kernel does not count stay 0.
 func CgroupStats(root fs.FS, pid int) (*container.StatsResponse, error) {
 	group := usage.CgroupOf(root, pid)
 	if len(group) == 0 {
 		return nil, fmt.Errorf("find the control group of process %d: %w", pid, fs.ErrNotExist)
 	}
-	out, cpu := group.Stats(root), usage.ReadCPU(root)
-	out.Read, out.Networks = time.Now(), networkStats(root, pid)
-	out.CPUStats.SystemUsage, out.CPUStats.OnlineCPUs = cpu.Busy+cpu.Idle+cpu.Stolen, uint32(cpu.Cores)
+	out := group.Stats(root)
+	cpu := usage.ReadCPU(root)
+	out.Read = time.Now()
+	out.Networks = networkStats(root, pid)
+	out.CPUStats.SystemUsage = cpu.Busy + cpu.Idle + cpu.Stolen
+	out.CPUStats.OnlineCPUs = uint32(cpu.Cores)
 	memory, _, _ := usage.ReadMemory(root)
 	out.MemoryStats.Limit = min(cmp.Or(out.MemoryStats.Limit, memory), memory)
 	return &out, nil

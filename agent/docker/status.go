@@ -138,8 +138,10 @@ func isLostRecord(own *container.State, sb *container.InspectResponse) bool {
 // interruption returns task.ErrRebooted or task.ErrInterrupted if a container was stopped with its machine or engine,
 // and otherwise nil. sb is its sandbox, or nil. watched is controller.watched.
 func interruption(own *container.State, sb *container.InspectResponse, watched bool, boot time.Time) error {
-	// With another code than killed, it has only lost a child to its memory limit.
-	if sb == nil || sb.State.Running || sb.State.OOMKilled || own.OOMKilled && own.ExitCode == killed {
+	if sb == nil || sb.State.Running || sb.State.OOMKilled {
+		return nil
+	}
+	if own.OOMKilled && own.ExitCode == killed { // with another code, it has only lost a child to its memory limit
 		return nil
 	}
 	asked := sb.State.ExitCode == 0 || sb.State.ExitCode == 128+int(syscall.SIGTERM)
@@ -192,8 +194,7 @@ func (c *controller) interrupted(ctx context.Context, own *container.State) erro
 // ended returns the result of a container that has run. If that may be the last task of its place, it first gives an
 // engine that is stopping the time to stop the sandbox, too.
 func (c *controller) ended(ctx context.Context, own *container.State) error {
-	if p := c.task.Spec.RestartPolicy; c.watched && p != nil && (p.MaxAttempts != nil && *p.MaxAttempts > 0 ||
-		p.Condition == swarm.RestartPolicyConditionOnFailure && own.ExitCode == 0) {
+	if c.watched && mayBeLastTask(c.task.Spec.RestartPolicy, own.ExitCode) {
 		if err := ctxtime.Sleep(ctx, stopSpread); err != nil {
 			return err
 		}
@@ -202,4 +203,14 @@ func (c *controller) ended(ctx context.Context, own *container.State) error {
 		return err
 	}
 	return exitError(own, nil)
+}
+
+// mayBeLastTask reports whether a restart policy may start no other task after one that has ended with an exit code.
+func mayBeLastTask(p *swarm.RestartPolicy, exitCode int) bool {
+	if p == nil {
+		return false
+	}
+	isLimited := p.MaxAttempts != nil && *p.MaxAttempts > 0
+	isComplete := p.Condition == swarm.RestartPolicyConditionOnFailure && exitCode == 0
+	return isLimited || isComplete
 }

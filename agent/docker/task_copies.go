@@ -158,7 +158,9 @@ func (s starter) refresh(ctx context.Context, inv *inventory, c *seed.Copy) erro
 		}
 	}
 	if !m.ReadOnly && !s.task.Task.Hook { // conflicts are reported for a service that runs, and not for a migration
-		c.Service, c.Target, c.Subpath = s.task.Task.ServiceName, path.Clean(m.Target), m.VolumeOptions.Subpath
+		c.Service = s.task.Task.ServiceName
+		c.Target = path.Clean(m.Target)
+		c.Subpath = m.VolumeOptions.Subpath
 	}
 	if c.Releases == nil {
 		c.Releases = map[string]seed.Release{}
@@ -261,7 +263,7 @@ func (tv *taskVolumes) expectData(inv *inventory, c *seed.Copy) {
 	ports := state.PublishedTCP(tv.task.EndpointSpec)
 	isRedis := slices.ContainsFunc(ports, func(p swarm.PortConfig) bool { return p.TargetPort == redisPort })
 	isDatabase := isRedis || database.IsServer(tv.task.Spec.ContainerSpec.Image)
-	hasClients := tv.task.ServiceLabels[state.LabelWeb] != "" || len(ports) > 0 && !isDatabase
+	hasClients := tv.task.ServiceLabels[state.LabelWeb] != "" || (len(ports) > 0 && !isDatabase)
 	c.ForData = true
 	c.Quiet = hasClients || slices.ContainsFunc(inv.of(c.Of), func(other *seed.Copy) bool { return other.Quiet })
 }

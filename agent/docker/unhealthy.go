@@ -29,8 +29,10 @@ func (c *controller) unhealthy(ctx context.Context, cause error) error {
 
 // unhealthyAtStart stops a container that has failed its checks before it has passed one, unless it has more time.
 func (c *controller) unhealthyAtStart(ctx context.Context, found *container.InspectResponse) error {
-	cause, check := unhealthyError(found.State), found.Config.Healthcheck
-	if !state.HabitSlowStart.In(c.task.ServiceLabels) || check != nil && check.StartPeriod > 0 {
+	cause := unhealthyError(found.State)
+	check := found.Config.Healthcheck
+	hasStartPeriod := check != nil && check.StartPeriod > 0
+	if hasStartPeriod || !state.HabitSlowStart.In(c.task.ServiceLabels) {
 		return c.unhealthy(ctx, reason.Errorf("%w; correct the check, or for a slow start raise its start_period",
 			cause))
 	}

@@ -25,8 +25,11 @@ import (
 // project's mount. There it only shields the image's files, such as node_modules, and each task gets its own.
 
 func keepsUnnamed(t *state.AssignedTask) bool {
+	if !state.KeepsUnnamed(t.ServiceLabels) || t.Task.Hook {
+		return false
+	}
 	isGlobal := t.Task.Slot == 0
-	return state.KeepsUnnamed(t.ServiceLabels) && !t.Task.Hook && (!isGlobal || keepsImageFiles(t))
+	return !isGlobal || keepsImageFiles(t)
 }
 
 // keepsImageFiles reports whether the task's service keeps unnamed volumes even where its image has files.
@@ -53,7 +56,8 @@ func (tv *taskVolumes) keepUnnamed(ctx context.Context, spec *swarm.ContainerSpe
 			}
 			others := slices.DeleteFunc(spec.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == at })
 			spec.Mounts = append(others, mount.Mount{Type: mount.TypeVolume, Source: c.Volume, Target: at})
-			c.ForData, c.Quiet = true, c.Quiet && keepsImageFiles(tv.task)
+			c.ForData = true
+			c.Quiet = c.Quiet && keepsImageFiles(tv.task)
 			if keepsImageFiles(tv.task) {
 				tv.expectData(inv, c)
 			}
@@ -96,8 +100,11 @@ func (tv *taskVolumes) chooseKept(ctx context.Context, inv *inventory, key seed.
 	mountable := func() seed.Copies {
 		return slices.DeleteFunc(inv.of(key), func(c *seed.Copy) bool { return c.Adopted })
 	}
-	if c := mountable().Only(); c != nil && (!keepsImageFiles(tv.task) || c.Changed && !c.Foreign) {
-		return c, nil
+	if c := mountable().Only(); c != nil {
+		hasKnownChanges := c.Changed && !c.Foreign
+		if hasKnownChanges || !keepsImageFiles(tv.task) {
+			return c, nil
+		}
 	}
 	at := tv.imagePath(ctx, key.Path)
 	summary, err := at.summary()

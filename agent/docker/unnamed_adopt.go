@@ -57,7 +57,8 @@ func (tv *taskVolumes) adopt(ctx context.Context, found *container.InspectRespon
 			return nil
 		}
 		c := foreignCopy(v, key)
-		c.Foreign, c.Adopted, c.Service = false, true, key.Service
+		c.Foreign, c.Adopted = false, true
+		c.Service = key.Service
 		c.Stack = tv.task.ServiceLabels[state.LabelStack]
 		c.AddMountPoints(mountPointsIn(found, m.Name))
 		inv.add(c)

@@ -17,23 +17,23 @@ import (
 
 // A directory that a mount may create exists when the task starts, whatever the engine's version. Other directories
 // must exist.
-func TestMissingFolders(t *testing.T) {
+func TestMissingDirectories(t *testing.T) {
 	t.Parallel()
 	e, dir := newNode(t, engine(t), nil).life(t), t.TempDir()
 	at := tasktest.NewTask("print", "/proc/mounts")
 	at.Spec.ContainerSpec.Mounts = []mount.Mount{
 		{
 			Type:        mount.TypeBind,
-			Source:      dir + "/new/folder",
+			Source:      dir + "/new/dir",
 			Target:      "/made",
 			BindOptions: &mount.BindOptions{CreateMountpoint: true},
 		},
 	}
 	if got := ended(t, e, run(t, e, at), at); !strings.Contains(got, " /made ") {
-		t.Errorf("the folder is not mounted:\n%s", got)
+		t.Errorf("the directory is not mounted:\n%s", got)
 	}
-	if is, err := os.Stat(dir + "/new/folder"); err != nil || !is.IsDir() {
-		t.Errorf("the folder was not made: %v, %v", is, err)
+	if is, err := os.Stat(dir + "/new/dir"); err != nil || !is.IsDir() {
+		t.Errorf("the directory was not made: %v, %v", is, err)
 	}
 	at = tasktest.NewTask("print", "/proc/mounts")
 	at.Spec.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: dir + "/missing", Target: "/in"}}
@@ -43,7 +43,7 @@ func TestMissingFolders(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = c.Remove(context.Background()) })
 	if err := c.Prepare(t.Context()); err == nil || !strings.Contains(err.Error(), dir+"/missing") {
-		t.Errorf("a folder that is missing: %v", err)
+		t.Errorf("a directory that is missing: %v", err)
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 )
 
 // directories returns dir and the directories where Docker looks. runtime is the account's XDG_RUNTIME_DIR.
-func folders(dir, runtime string) (sockets, specs []string) {
+func directories(dir, runtime string) (sockets, specs []string) {
 	sockets, specs = []string{dir}, []string{dir}
 	if runtime != "" {
 		sockets = append(sockets, filepath.Join(runtime, "docker", "plugins"))

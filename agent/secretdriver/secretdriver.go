@@ -38,7 +38,7 @@ func New(engine *client.Client, dir string) *Drivers {
 	d := &Drivers{Managed: func(ctx context.Context) (types.PluginsListResponse, error) {
 		return engine.PluginList(ctx, filters.NewArgs())
 	}}
-	d.Sockets, d.Specs = folders(dir, os.Getenv("XDG_RUNTIME_DIR"))
+	d.Sockets, d.Specs = directories(dir, os.Getenv("XDG_RUNTIME_DIR"))
 	return d
 }
 

@@ -83,7 +83,7 @@ func TestSecret(t *testing.T) {
 		got, err := d.Get(t.Context(), c.driver, secretdriver.Request{SecretName: c.secret, TaskID: "t1"})
 		failed := c.err != ""
 		if string(got) != c.want || (err != nil) != failed ||
-			failed && (!strings.Contains(err.Error(), c.err) || strings.Contains(err.Error(), "hunter2")) {
+			(failed && (!strings.Contains(err.Error(), c.err) || strings.Contains(err.Error(), "hunter2"))) {
 			t.Errorf("%s of %s: %.20q, %v, want %q %q", c.secret, c.driver, got, err, c.want, c.err)
 		}
 	}
@@ -147,8 +147,8 @@ func TestDescribedInJSON(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := d.Get(t.Context(), name, secretdriver.Request{})
-		if c.err == "" && (err != nil || string(got) != "x") ||
-			c.err != "" && (err == nil || !strings.Contains(err.Error(), c.err)) {
+		if (c.err == "" && (err != nil || string(got) != "x")) ||
+			(c.err != "" && (err == nil || !strings.Contains(err.Error(), c.err))) {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
 	}

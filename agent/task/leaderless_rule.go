@@ -83,7 +83,7 @@ func (t endedTask) hasVolumeInSet(a state.Assignments) bool {
 	for _, set := range a.VolumeSets {
 		for _, name := range set.Volumes {
 			// A kept volume is in a set only while it moves, and may be this task's.
-			if slices.Contains(named, name) || t.unnamed.kept && state.IsKept(name) {
+			if slices.Contains(named, name) || (t.unnamed.kept && state.IsKept(name)) {
 				return true
 			}
 		}

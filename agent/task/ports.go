@@ -54,7 +54,8 @@ func (r *runner) start(ctx context.Context) error {
 			return 0, false
 		}
 		isNews := lacks.String() != r.status.Message
-		if waited > quietWait && isNews && messages < maxMessages && ctx.Err() == nil {
+		mayReport := waited > quietWait && messages < maxMessages
+		if isNews && mayReport && ctx.Err() == nil {
 			messages++
 			r.setMessage(lacks)
 		}
@@ -120,7 +121,7 @@ func (r *runner) wait(ctx context.Context) error {
 		if !slices.Equal(was.Ports, r.status.PortStatus.Ports) {
 			r.publish()
 		}
-		if r.w.cfg.Listeners == nil || !missing() && probing {
+		if r.w.cfg.Listeners == nil || (!missing() && probing) {
 			return 0, true
 		}
 		return min(max(time.Since(began)/10, 5*minLook), maxLook), true

@@ -149,8 +149,10 @@ func (r *runner) step(ctx context.Context, f func(context.Context) error) error 
 	r.mu.Lock()
 	r.cancel = nil
 	r.mu.Unlock()
-	if cause := context.Cause(ctx); err != nil && !errors.Is(err, errFinished) &&
-		(errors.Is(cause, errOrder) || errors.Is(cause, errOverdue)) {
+	if err == nil || errors.Is(err, errFinished) {
+		return err
+	}
+	if cause := context.Cause(ctx); errors.Is(cause, errOrder) || errors.Is(cause, errOverdue) {
 		return cause
 	}
 	return err
@@ -261,7 +263,8 @@ var errDrainOver = errors.New("the time to drain is over")
 // drain waits until a running task can be stopped without failed requests, at most for its grace period. It does so
 // once.
 func (r *runner) drain(ctx context.Context, o order) {
-	if r.w.cfg.Drain == nil || r.drained || r.status.State != swarm.TaskStateRunning || len(o.task.Task.Networks) == 0 {
+	mayHaveFlows := r.status.State == swarm.TaskStateRunning && len(o.task.Task.Networks) > 0
+	if r.w.cfg.Drain == nil || r.drained || !mayHaveFlows {
 		return
 	}
 	grace := state.DefaultStopGrace

@@ -175,22 +175,21 @@ func (r *runner) shutdown(ctx context.Context, o order) error {
 	if ctx.Err() != nil {
 		return errOrder
 	}
-	if err := ctl.Shutdown(ctx); errors.Is(err, ErrPreStop) {
+	err = ctl.Shutdown(ctx)
+	switch {
+	case err == nil:
+		r.set(ctx, swarm.TaskStateShutdown, "shutdown")
+	case errors.Is(err, ErrPreStop):
 		r.setWithError(ctx, swarm.TaskStateShutdown, "shutdown", describe(err))
-		return nil
-	} else if err != nil {
-		if ctx.Err() != nil {
-			return errOrder
-		}
-		if r.sever(err, o) {
-			r.unfreed = true
-			r.setWithError(ctx, swarm.TaskStateShutdown, "shutdown", severed)
-			return nil
-		}
+	case ctx.Err() != nil:
+		return errOrder
+	case r.sever(err, o):
+		r.unfreed = true
+		r.setWithError(ctx, swarm.TaskStateShutdown, "shutdown", severed)
+	default:
 		r.setError(describe(err))
 		return err
 	}
-	r.set(ctx, swarm.TaskStateShutdown, "shutdown")
 	return nil
 }
 
@@ -201,8 +200,10 @@ var severed = reason.Public("its container engine does not answer: the container
 // sever cuts off a task that cannot be stopped because the node has given up its engine. It reports whether another
 // task may replace it.
 func (r *runner) sever(err error, o order) bool {
-	return errors.Is(err, ErrTemporary) && state.Severable(r.status.State, &o.task.Spec) &&
-		r.w.cfg.Sever != nil && r.w.cfg.Sever(r.id)
+	if !errors.Is(err, ErrTemporary) || !state.Severable(r.status.State, &o.task.Spec) {
+		return false
+	}
+	return r.w.cfg.Sever != nil && r.w.cfg.Sever(r.id)
 }
 
 // remove ends a task that is no longer assigned. Its status is not reported any more.

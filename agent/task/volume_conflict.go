@@ -29,11 +29,12 @@ func (w *Worker) conflicting(t state.AssignedTask) (id string) {
 	defer w.mu.Unlock()
 	for id, r := range w.runners {
 		other, stops := r.ordered()
-		started := state.Rank(w.statuses[id].State) >= state.Rank(swarm.TaskStateStarting)
+		now := w.statuses[id].State
+		if id == t.Task.ID || terminal(now) {
+			continue
+		}
 		replaced := stops && other.Task.ServiceName == t.Task.ServiceName && other.Task.Place() == t.Task.Place()
-		// Of two such hooks that have not started, the lower ID comes first.
-		alone := t.Task.Alone && started || other.Task.Alone && (!t.Task.Alone || id < t.Task.ID)
-		if id == t.Task.ID || terminal(w.statuses[id].State) || !replaced && !alone {
+		if !replaced && !waitsBecauseOfHook(&t.Task, &other.Task, now) {
 			continue
 		}
 		if slices.ContainsFunc(writables(other), func(d writable) bool { return slices.Contains(files, d) }) {
@@ -41,6 +42,17 @@ func (w *Worker) conflicting(t state.AssignedTask) (id string) {
 		}
 	}
 	return ""
+}
+
+// waitsBecauseOfHook reports whether t waits for another task with the same files because one of the two must be alone.
+func waitsBecauseOfHook(t, other *state.Task, otherState swarm.TaskState) bool {
+	if !t.Alone {
+		return other.Alone
+	}
+	if state.Rank(otherState) >= state.Rank(swarm.TaskStateStarting) {
+		return true
+	}
+	return other.Alone && other.ID < t.ID // of two such hooks that have not started, the lower ID comes first
 }
 
 // ordered returns the runner's task, and whether it was ordered to stop.
@@ -62,7 +74,8 @@ func writables(t state.AssignedTask) (files []writable) {
 		return nil
 	}
 	for _, m := range t.Spec.ContainerSpec.Mounts {
-		if (m.Type == mount.TypeVolume || m.Type == mount.TypeBind) && m.Source != "" && !m.ReadOnly {
+		outlivesTask := (m.Type == mount.TypeVolume || m.Type == mount.TypeBind) && m.Source != ""
+		if outlivesTask && !m.ReadOnly {
 			files = append(files, writable{m.Type, m.Source})
 		}
 	}

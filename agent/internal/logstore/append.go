@@ -209,7 +209,9 @@ func (a *appender) writeFrame() error {
 	}
 	a.text = a.text[:0]
 	a.extent.Size += int64(len(a.packed))
-	a.extent.Last, a.extent.Same, a.extent.Lines = a.index.last, a.position.Same, a.position.Lines
+	a.extent.Last = a.index.last
+	a.extent.Same = a.position.Same
+	a.extent.Lines = a.position.Lines
 	return nil
 }
 

@@ -88,7 +88,9 @@ func (s *scanner) release() {
 
 // begin finds the frames with wanted times.
 func (s *scanner) begin() {
-	s.begun, s.matcher, s.buffers = true, logs.NewMatcher(s.view.query), bufferPool.Get().(*buffers)
+	s.begun = true
+	s.matcher = logs.NewMatcher(s.view.query)
+	s.buffers = bufferPool.Get().(*buffers)
 	f := s.open()
 	if f == nil {
 		return

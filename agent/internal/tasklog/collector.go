@@ -206,7 +206,10 @@ func interval(grown int64, in time.Duration, fileSize int64) time.Duration {
 // logFailure logs a failure, unless the node already reports it for its engine or its Store.
 func (c *Collector) logFailure(ctx context.Context, t listed, err error) {
 	harmless := err == nil || errors.Is(err, errUnreadable) || cerrdefs.IsNotFound(err)
-	if harmless || ctx.Err() != nil || t.warned || c.cfg.Store.Failure() != nil {
+	if harmless || ctx.Err() != nil {
+		return
+	}
+	if t.warned || c.cfg.Store.Failure() != nil {
 		return
 	}
 	t.warned = true

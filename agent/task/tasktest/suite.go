@@ -332,8 +332,10 @@ func saidHello(t *testing.T, e task.Executor, taskID string) string {
 func testDescribe(t *testing.T, s Subject) {
 	d, err := s.New(t).Describe(t.Context())
 	must(t, "describe", err)
-	if d.Hostname == "" || d.Platform.OS != "linux" || d.Platform.Architecture == "" ||
-		d.Resources.NanoCPUs < 1e9 || d.Resources.MemoryBytes == 0 || d.Engine.EngineVersion == "" {
+	hasPlatform := d.Platform.OS == "linux" && d.Platform.Architecture != ""
+	hasResources := d.Resources.NanoCPUs >= 1e9 && d.Resources.MemoryBytes != 0
+	isNamed := d.Hostname != "" && d.Engine.EngineVersion != ""
+	if !isNamed || !hasPlatform || !hasResources {
 		t.Errorf("description: %+v", d)
 	}
 }
