@@ -2,7 +2,6 @@ package docker
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/secretenv"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // exec implements Executor.Exec.
@@ -73,10 +73,10 @@ func (cs *containers) runProcess(
 		case st.ExitCode == 0:
 			return nil
 		case len(end) == 0:
-			return fmt.Errorf("exit code %d", st.ExitCode)
+			return reason.Errorf("exit code %d", st.ExitCode)
 		default:
 			words := strings.Fields(strings.ToValidUTF8(string(end), ""))
-			return fmt.Errorf("exit code %d: %s", st.ExitCode, strings.Join(words, " "))
+			return reason.Errorf("exit code %d: %s", st.ExitCode, reason.Private(strings.Join(words, " ")))
 		}
 		if err := ctxtime.Sleep(ctx, removalPoll); err != nil {
 			return err

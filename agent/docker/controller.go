@@ -26,9 +26,9 @@ import (
 const killMargin = 15 * time.Second
 
 var (
-	errGone      = errors.New("the task's container is gone")
+	errGone      = reason.Errorf("the task's container is gone")
 	errUnhealthy = reason.Errorf("dockerexec: unhealthy container") // Swarm's text
-	errMemory    = errors.New("out of memory: the container reached its memory limit, or the node ran out")
+	errMemory    = reason.Errorf("out of memory: the container reached its memory limit, or the node ran out")
 )
 
 // controller runs the container of one task.
@@ -140,19 +140,10 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	if err != nil {
 		return err
 	}
-	if err := checkLimits(c.task.Spec.Resources, info.Info); err != nil {
-		return err
-	}
-	if err := checkRuntime(&c.task.Spec, info); err != nil {
-		return err
-	}
-	if err := c.checkVersion(spec); err != nil {
+	if err := c.checkEngine(spec, info); err != nil {
 		return err
 	}
 	own := state.OwnNetworkOf(&c.task.Spec)
-	if err := checkOwnNetwork(own, c.task.EndpointSpec, info.Info); err != nil {
-		return err
-	}
 	if own == "" {
 		if err := c.sandbox.writeEtcFiles(ctx, spec); err != nil {
 			return err
@@ -329,7 +320,7 @@ func (c *controller) Wait(ctx context.Context) error {
 		}
 		switch {
 		case found.State.Status == container.StateCreated:
-			return cmp.Or(c.interrupted(ctx, found.State), errors.New("the task's container was never started"))
+			return cmp.Or(c.interrupted(ctx, found.State), reason.Errorf("the task's container was never started"))
 		case !found.State.Running:
 			return c.ended(ctx, found.State)
 		case failsChecks(found):

@@ -3,7 +3,6 @@ package docker
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"regexp"
@@ -15,6 +14,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // engineError is an engine's error without the prefix that the client adds.
@@ -26,13 +26,17 @@ type engineError struct {
 func (e engineError) Error() string { return e.text }
 func (e engineError) Unwrap() error { return e.err }
 
-// wrap adds what was being done, and marks errors that pass when the engine is back as temporary.
-func wrap(doing string, err error) error {
+// wrap adds what was being done, and marks errors that pass when the engine is back as temporary. A viewer sees doing,
+// so it may have names, but no path of the machine and no value from a spec.
+func wrap(doing string, err error) error { return wrapMessage(reason.Public(doing), err) }
+
+// wrapMessage is wrap for words that have a private part.
+func wrapMessage(doing reason.Message, err error) error {
 	if err == nil {
 		return nil
 	}
 	text := strings.TrimPrefix(err.Error(), "Error response from daemon: ")
-	wrapped := fmt.Errorf("%s: %w", doing, engineError{text: text, err: err})
+	wrapped := reason.Errorf("%s: %w", doing, engineError{text: text, err: err})
 	if away(err) {
 		return task.Temporary(wrapped)
 	}
@@ -69,7 +73,7 @@ func loginHint(err error, auth string) error {
 	if auth != "" || !deniedPull.MatchString(err.Error()) {
 		return err
 	}
-	return fmt.Errorf("%w (the service has no login: for a private image, deploy or update it with "+
+	return reason.Errorf("%w (the service has no login: for a private image, deploy or update it with "+
 		"--with-registry-auth)", err)
 }
 

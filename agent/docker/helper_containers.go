@@ -12,6 +12,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -115,7 +116,7 @@ func (h *helperContainers) engineHas(ctx context.Context, path string) (bool, er
 	case isMissingSource(err):
 		return false, nil
 	}
-	return false, wrap("look for "+path, err)
+	return false, wrapMessage(reason.Sprintf("look for %s", reason.Private(path)), err)
 }
 
 func ownMount(volume string) mount.Mount {

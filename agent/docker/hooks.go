@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/secretenv"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -25,7 +26,7 @@ func (c *controller) postStart(ctx context.Context, id string) error {
 	if _, has := c.task.Spec.ContainerSpec.Labels[state.LabelPostStart]; !has || c.postStarted {
 		return nil
 	}
-	task.Progress(ctx, "running post_start")
+	task.ProgressMessage(ctx, reason.Public("running post_start"))
 	failure := c.runHooks(ctx, id, state.LabelPostStart, postStartLimit)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -38,7 +39,7 @@ func (c *controller) postStart(ctx context.Context, id string) error {
 		if err := c.stop(ctx); err != nil {
 			return err
 		}
-		return fmt.Errorf("post_start failed: %v", failure) // never temporary: the container is stopped
+		return reason.Errorf("post_start failed: %v", failure) // never temporary: the container is stopped
 	}
 	c.postStarted = true
 	return nil
@@ -54,7 +55,7 @@ func (c *controller) preStop(ctx context.Context, id string) (left int) {
 	c.preStopped = true
 	start := time.Now()
 	if err := c.runHooks(ctx, id, state.LabelPreStop, time.Duration(grace)*time.Second); err != nil {
-		c.preStopErr = fmt.Errorf("%w: %v", task.ErrPreStop, err)
+		c.preStopErr = reason.Errorf("%w: %v", task.ErrPreStop, err)
 	}
 	return max(grace-int(time.Since(start).Seconds()), min(grace, leastGrace))
 }
@@ -72,11 +73,12 @@ func (c *controller) runHooks(ctx context.Context, id, label string, limit time.
 		if state.HasSecretVariables(&c.task.Spec) {
 			options.Cmd, options.Env = secretenv.Exec(options.Cmd, options.Env)
 		}
-		switch err := c.containers.runProcess(ctx, id, options, quoteBoth); {
+		err := c.containers.runProcess(ctx, id, options, quoteBoth)
+		switch {
 		case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
-			return fmt.Errorf("%s has not finished after %s", h.Command[0], limit)
+			return reason.Private(fmt.Sprintf("%s has not finished after %s", h.Command[0], limit)).Err()
 		case err != nil:
-			return fmt.Errorf("%s: %w", h.Command[0], err)
+			return reason.Errorf("%s: %w", reason.Private(h.Command[0]), err)
 		}
 	}
 	return nil

@@ -32,6 +32,9 @@ type Images interface {
 // progressEvery is the shortest time between two messages about an image that is being fetched.
 const progressEvery = 5 * time.Second
 
+// progressFunc gets the messages about a fetch, from any goroutine.
+type progressFunc func(reason.Message)
+
 // wantedImage is the key of a fetch. Tasks with different credentials do not share a fetch.
 type wantedImage struct{ name, auth string }
 
@@ -39,14 +42,14 @@ type wantedImage struct{ name, auth string }
 type fetch struct {
 	cancel   context.CancelFunc
 	waiting  int // guarded by imageFetcher.mu
-	progress atomic.Pointer[string]
+	progress atomic.Pointer[reason.Message]
 
 	done chan struct{}
 	got  engineImage // after done
 	err  error
 }
 
-func (f *fetch) report(message string) { f.progress.Store(&message) }
+func (f *fetch) report(message reason.Message) { f.progress.Store(&message) }
 
 // engineImage is an image in the engine. A name may move to another image later; the ID does not.
 type engineImage struct{ name, id string }
@@ -96,7 +99,7 @@ func (im *imageFetcher) fetch(ctx context.Context, name, auth string) (engineIma
 			return engineImage{}, context.Cause(ctx)
 		case <-tick.C:
 			if m := f.progress.Load(); m != nil {
-				task.Progress(ctx, *m)
+				task.ProgressMessage(ctx, *m)
 			}
 		}
 	}
@@ -137,7 +140,7 @@ func (im *imageFetcher) leave(key wantedImage, f *fetch) {
 // or loaded. It is copied without a try to pull it, so that all nodes run the same image. For the same reason a
 // registry is asked for the managers' image, and not for the name: an engine that does not report whether an image came
 // from a registry may have built it.
-func (im *imageFetcher) obtain(ctx context.Context, want wantedImage, report func(string)) (engineImage, error) {
+func (im *imageFetcher) obtain(ctx context.Context, want wantedImage, report progressFunc) (engineImage, error) {
 	if have, err := im.lookup(ctx, want.name); err != nil || have.name != "" {
 		return have, err // it arrived after this task had looked
 	}
@@ -179,11 +182,12 @@ func (im *imageFetcher) obtain(ctx context.Context, want wantedImage, report fun
 	}
 	switch {
 	case errors.Is(copyErr, image.ErrNowhere):
-		err = fmt.Errorf("%w; and no manager has it: %s", wrap(cannotPull(want.name), pullErr), pullRemedy(pullErr))
+		err = reason.Errorf("%w; and no manager has it: %s",
+			wrap(cannotPull(want.name), pullErr), pullRemedy(pullErr))
 	case found.Local: // the registry was only the last resort, so its error is not the reason
-		err = fmt.Errorf("image %s: not on this node and cannot be copied: %w", want.name, copyErr)
+		err = reason.Errorf("image %s: not on this node and cannot be copied: %w", want.name, copyErr)
 	default:
-		err = fmt.Errorf("%w; and it cannot be copied: %w", wrap(cannotPull(want.name), pullErr), copyErr)
+		err = reason.Errorf("%w; and it cannot be copied: %w", wrap(cannotPull(want.name), pullErr), copyErr)
 	}
 	return engineImage{}, err
 }
@@ -193,8 +197,8 @@ func cannotPull(name string) string {
 }
 
 // copyImage copies an image from another node. If the engine does not find it by its name afterwards, the ID is used.
-func (im *imageFetcher) copyImage(ctx context.Context, id, name string, report func(string)) (engineImage, error) {
-	own, err := im.peers.Copy(ctx, id, name, report)
+func (im *imageFetcher) copyImage(ctx context.Context, id, name string, report progressFunc) (engineImage, error) {
+	own, err := im.peers.Copy(ctx, id, name, func(text string) { report(reason.FromText(text)) })
 	if err != nil {
 		return engineImage{}, err
 	}
@@ -208,15 +212,15 @@ func (im *imageFetcher) copyImage(ctx context.Context, id, name string, report f
 // half a minute and longer if packets to the registry are dropped.
 const registryTimeout = 5 * time.Second
 
-var errSilent = fmt.Errorf("the registry has said nothing for %v", registryTimeout)
+var errSilent = reason.Errorf("the registry has said nothing for %v", registryTimeout)
 
 // pull pulls an image by ref, which is the wanted name or a digest of its image. With patience, it gives up with
 // errSilent if the registry is silent for that long.
 func (im *imageFetcher) pull(
-	ctx context.Context, ref string, want wantedImage, patience time.Duration, report func(string),
+	ctx context.Context, ref string, want wantedImage, patience time.Duration, report progressFunc,
 ) (got engineImage, err error) {
 	if stackimage.IsReserved(ref) {
-		return got, errors.New("no registry has the images of deployers")
+		return got, reason.Errorf("no registry has the images of deployers")
 	}
 	im.log.Info("pulling image", "image", ref)
 	arrived := func(string) {}
@@ -249,7 +253,7 @@ func (im *imageFetcher) pull(
 }
 
 func (im *imageFetcher) pullOnce(
-	ctx context.Context, ref, auth string, patience time.Duration, report func(string),
+	ctx context.Context, ref, auth string, patience time.Duration, report progressFunc,
 ) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -266,7 +270,7 @@ func (im *imageFetcher) pullOnce(
 }
 
 // readPull pulls an image, and calls answered for each message of the engine.
-func (im *imageFetcher) readPull(ctx context.Context, ref, auth string, answered func(), report func(string)) error {
+func (im *imageFetcher) readPull(ctx context.Context, ref, auth string, answered func(), report progressFunc) error {
 	body, err := im.api.ImagePull(ctx, ref, dockerimage.PullOptions{RegistryAuth: auth})
 	if err != nil {
 		return err
@@ -284,7 +288,8 @@ func (im *imageFetcher) readPull(ctx context.Context, ref, auth string, answered
 			n += l.ProgressDetail.Current
 			all += l.ProgressDetail.Total
 		}
-		report(fmt.Sprintf("pulling the image: %s of %s", units.HumanSize(float64(n)), units.HumanSize(float64(all))))
+		report(reason.Sprintf("pulling the image: %s of %s",
+			units.HumanSize(float64(n)), units.HumanSize(float64(all))))
 	})
 }
 

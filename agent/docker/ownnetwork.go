@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/system"
 	"github.com/docker/go-connections/nat"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -21,8 +22,8 @@ import (
 func checkOwnNetwork(own string, e *swarm.EndpointSpec, info system.Info) error {
 	publishes := e != nil && len(e.Ports) > 0
 	if publishes && own == network.NetworkHost && hasSecurityOption(info, "rootless") {
-		return fmt.Errorf("this node's engine is rootless: its host network is a namespace of its own, where nobody "+
-			"reaches port %d; publish it from a network of the swarm", e.Ports[0].TargetPort)
+		return reason.Errorf("this node's engine is rootless: its host network is a namespace of its own, where "+
+			"nobody reaches port %d; publish it from a network of the swarm", e.Ports[0].TargetPort)
 	}
 	return nil
 }

@@ -38,8 +38,8 @@ const (
 )
 
 var (
-	errSandboxDied   = errors.New("sandbox died")
-	errSandboxSilent = errors.New("sandbox does not answer")
+	errSandboxDied   = reason.Errorf("sandbox died")
+	errSandboxSilent = reason.Errorf("sandbox does not answer")
 )
 
 func sandboxName(taskID string) string { return "meshswarm-sandbox-" + taskID }
@@ -209,7 +209,7 @@ func (sb *taskSandbox) attach(ctx context.Context) error {
 		sb.log.Debug("sandbox: " + w)
 	}
 	if err := sb.network.plane.Attach(ctx, *sb.task, h); err != nil {
-		return fmt.Errorf("attach to the network: %w", err)
+		return reason.Errorf("attach to the network: %w", err)
 	}
 	sb.attached = true
 	return nil
@@ -232,7 +232,7 @@ func (sb *taskSandbox) handover(ctx context.Context) (*sandbox.Handover, error) 
 		}
 		switch {
 		case patience.Err() != nil: // not %w: a deadline would mean "try again", and that was done
-			return nil, fmt.Errorf("%w: %v", errSandboxSilent, err)
+			return nil, reason.Errorf("%w: %v", errSandboxSilent, err)
 		case !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, os.ErrDeadlineExceeded):
 			return nil, fmt.Errorf("ask the sandbox for its devices: %w", err)
 		}
@@ -252,19 +252,20 @@ func (sb *taskSandbox) alive(ctx context.Context) error {
 func (sb *taskSandbox) check(ctx context.Context, found *container.InspectResponse) error {
 	switch {
 	case found == nil:
-		return fmt.Errorf("%w: its container is gone", errSandboxDied)
+		return reason.Errorf("%w: its container is gone", errSandboxDied)
 	case found.State.Running:
 		return nil
 	case found.State.OOMKilled:
-		return fmt.Errorf("%w: out of memory", errSandboxDied)
+		return reason.Errorf("%w: out of memory", errSandboxDied)
 	}
-	reason := fmt.Sprintf("exit code %d", found.State.ExitCode)
 	if text, err := os.ReadFile(filepath.Join(sb.dirs.of(sb.id), sandbox.ErrorFile)); err == nil && len(text) > 0 {
-		reason = strings.TrimSpace(string(text[:min(len(text), 1024)]))
-	} else if last := sb.containers.lastLine(ctx, found.ID); last != "" {
-		reason += ": " + last
+		why := strings.TrimSpace(string(text[:min(len(text), 1024)]))
+		return reason.Errorf("%w: %s", errSandboxDied, reason.Private(why))
 	}
-	return fmt.Errorf("%w: %s", errSandboxDied, reason)
+	if last := sb.containers.lastLine(ctx, found.ID); last != "" {
+		return reason.Errorf("%w: exit code %d: %s", errSandboxDied, found.State.ExitCode, reason.Private(last))
+	}
+	return reason.Errorf("%w: exit code %d", errSandboxDied, found.State.ExitCode)
 }
 
 // linger waits a moment until the task's clients have received what it sent before its end. The kernel continues to

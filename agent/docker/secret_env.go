@@ -16,6 +16,7 @@ import (
 	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/agent/secretenv"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -90,7 +91,7 @@ func (c *controller) addSecretVariables(
 	}
 	command := commandOf(cfg, image)
 	if len(command) == 0 {
-		return nil, errors.New("neither the service nor its image has a command")
+		return nil, reason.Errorf("neither the service nor its image has a command")
 	}
 	cfg.Entrypoint, cfg.Cmd = secretenv.Command(nil), command
 	cfg.Healthcheck = checkWithVariables(cfg.Healthcheck, image)

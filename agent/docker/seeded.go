@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -248,6 +249,6 @@ func (tv *taskVolumes) checkBindable(ctx context.Context, c *seed.Copy, m mount.
 		if err == nil && !info.Mode.IsRegular() {
 			return fmt.Errorf("%s in volume %s is not a regular file", name, m.Source)
 		}
-		return wrap("look for "+name+" in volume "+m.Source, err)
+		return wrapMessage(reason.Sprintf("look for %s in volume %s", reason.Private(name), m.Source), err)
 	})
 }

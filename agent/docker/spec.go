@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/binds"
 	"github.com/meshswarm/meshswarm/agent/internal/tasklog"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -77,9 +78,9 @@ func checkLimits(r *swarm.ResourceRequirements, info system.Info) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	return fmt.Errorf("this node's engine cannot limit %s (cgroup v%s, driver %s): a rootless engine needs cgroup v2 "+
-		"with delegation; remove the limit or place the service elsewhere",
-		strings.Join(missing, " and "), info.CgroupVersion, info.CgroupDriver)
+	return reason.Errorf("this node's engine cannot limit %s (cgroup v%s, driver %s): a rootless engine needs "+
+		"cgroup v2 with delegation; remove the limit or place the service elsewhere",
+		strings.Join(missing, " and "), reason.Private(info.CgroupVersion), reason.Private(info.CgroupDriver))
 }
 
 // gVisorRuntime is the built-in engine's name of gVisor.
@@ -95,10 +96,24 @@ func (e Engine) hasGVisor() bool {
 // checkRuntime rejects a task that would get less isolation than it asks for. The scheduler avoids such nodes.
 func checkRuntime(spec *swarm.TaskSpec, e Engine) error {
 	if state.WantsGVisor(spec) && !e.hasGVisor() {
-		return fmt.Errorf("the service asks for gVisor (%s), and this node's engine cannot run it: place it on a node "+
-			"with the built-in engine, where `meshswarm doctor` finds nothing against gVisor", state.LabelRuntime)
+		return reason.Errorf("the service asks for gVisor (%s), and this node's engine cannot run it: place it on a "+
+			"node with the built-in engine, where `meshswarm doctor` finds nothing against gVisor", state.LabelRuntime)
 	}
 	return nil
+}
+
+// checkEngine rejects a task that this node's engine would not run as its spec says.
+func (c *controller) checkEngine(spec *swarm.ContainerSpec, info Engine) error {
+	if err := checkLimits(c.task.Spec.Resources, info.Info); err != nil {
+		return err
+	}
+	if err := checkRuntime(&c.task.Spec, info); err != nil {
+		return err
+	}
+	if err := c.checkVersion(spec); err != nil {
+		return err
+	}
+	return checkOwnNetwork(state.OwnNetworkOf(&c.task.Spec), c.task.EndpointSpec, info.Info)
 }
 
 // checkVersion rejects what an older engine would silently ignore.

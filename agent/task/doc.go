@@ -18,6 +18,9 @@
 // Config.Drain is called between the order to stop and the stop signal. It waits until no node sends the task new
 // flows, and the old ones have ended. The task's grace period bounds it, and if it fails, the task stops anyway.
 //
+// The error in a status is a reason.Message, so that a viewer sees the node's own words and nothing that they quote. An
+// executor builds its errors with reason.Errorf for that.
+//
 // The node observes which ports a task listens on, and which volumes it has (ports.go). These observations travel in
 // the PortStatus of the task's status. So they arrive with the state that they belong to, and need no second channel,
 // retry or record.

@@ -89,15 +89,15 @@ func (t temporary) Unwrap() []error { return []error{t.error, ErrTemporary} }
 
 // Errors of Start and Wait for a container that has not ended by itself, whatever its exit code is.
 var (
-	ErrRebooted    = errors.New(state.WhyRebooted)
-	ErrInterrupted = errors.New(state.WhyInterrupted)
+	ErrRebooted    = reason.Public(state.WhyRebooted).Err()
+	ErrInterrupted = reason.Public(state.WhyInterrupted).Err()
 )
 
 // ErrOldTasksRun is matched by a temporary error of Start for a task that needs older tasks on its node to stop.
 var ErrOldTasksRun = errors.New("older tasks still run")
 
 // ErrPreStop is wrapped by the error of a Shutdown that has stopped the task although its pre_stop hook failed.
-var ErrPreStop = errors.New(state.PreStopFailed)
+var ErrPreStop = reason.Public(state.PreStopFailed).Err()
 
 // ExitError is the end of a task with an exit code other than 0. The text is Swarm's.
 type ExitError struct {

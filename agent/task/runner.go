@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -161,7 +160,7 @@ func (r *runner) step(ctx context.Context, f func(context.Context) error) error 
 // lastLook is how long a step of a hook may take after its time is over: it may have finished while the node restarted.
 const lastLook = 2 * time.Second
 
-var errOverdue = errors.New("not finished")
+var errOverdue = reason.Errorf("not finished")
 
 // limitHook ends a step of a hook at the hook's timeout. The leader relies on that if it does not hear from this node,
 // and starts no second run until then.
@@ -174,7 +173,7 @@ func (r *runner) limitHook(t state.AssignedTask, cancel context.CancelCauseFunc)
 		r.hookEnd = r.status.Timestamp.Add(limit) // it has begun to start then, perhaps under an earlier process
 	}
 	return time.AfterFunc(max(time.Until(r.hookEnd), lastLook), func() {
-		cancel(fmt.Errorf("%w after %s", errOverdue, limit))
+		cancel(reason.Errorf("%w after %s", errOverdue, limit))
 	}).Stop
 }
 
