@@ -102,7 +102,7 @@ func (r *runner) task() state.AssignedTask {
 func (r *runner) run(ctx context.Context) {
 	r.log.Debug("task assigned", "state", r.status.State)
 	if known := r.task().Task.Status; r.status.State != known.State {
-		r.w.report(r.id, r.status) // the managers may have missed it
+		r.w.report(r.id, state.PackReasons(r.status, r.reasons)) // the managers may have missed it
 	}
 	for ctx.Err() == nil {
 		r.mu.Lock()
