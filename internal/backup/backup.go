@@ -23,13 +23,17 @@ type Header struct {
 
 // Open reads the header of a backup.
 func Open(in io.Reader) (a *secrets.Archive, about Header, err error) {
-	if a, err = secrets.OpenArchive(in); err == nil && (json.Unmarshal(a.About, &about) != nil || about.SwarmID == "") {
-		err = secrets.ErrArchiveDamaged
+	a, err = secrets.OpenArchive(in)
+	if err != nil {
+		return a, about, err
 	}
-	return a, about, err
+	if err := json.Unmarshal(a.About, &about); err != nil || about.SwarmID == "" {
+		return a, about, secrets.ErrArchiveDamaged
+	}
+	return a, about, nil
 }
 
-// Key seals one backup, with a passphrase or a key that a person keeps.
+// Key seals one backup, with a passphrase or a key that a user keeps.
 type Key struct{ key secrets.ArchiveKey }
 
 // minPassphrase prevents backups that are easy to open: they hold the swarm's CA key and all secrets.

@@ -53,7 +53,8 @@ func Parse(text string) (*Schedule, error) {
 // Zone returns the time zone with a name of the IANA database.
 func Zone(name string) (*time.Location, error) {
 	zone, err := time.LoadLocation(name)
-	if err != nil || name == "" || name == "Local" || name == "localtime" {
+	isMachineZone := name == "Local" || name == "localtime" // it may differ between managers
+	if err != nil || name == "" || isMachineZone {
 		return nil, fmt.Errorf("time zone %q is not known: write a name such as Europe/Berlin or UTC", name)
 	}
 	return zone, nil

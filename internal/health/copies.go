@@ -47,8 +47,11 @@ func copyProblems(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) (o
 func followsMove(service string, sets []*state.VolumeSet) bool {
 	return slices.ContainsFunc(sets, func(s *state.VolumeSet) bool {
 		change := cmp.Or(s.Change, s.Last)
-		return !s.Open() && change != nil && change.Kind != state.ChangeFailover && change.Err == "" &&
-			slices.ContainsFunc(s.Users, func(u state.VolumeUser) bool { return u.Service == service })
+		if s.Open() || change == nil {
+			return false
+		}
+		isMove := change.Kind != state.ChangeFailover && change.Err == ""
+		return isMove && slices.ContainsFunc(s.Users, func(u state.VolumeUser) bool { return u.Service == service })
 	})
 }
 

@@ -84,8 +84,8 @@ func runsElsewhere(s *swarm.Service, tasks []*swarm.Task, p state.NodePath) (nod
 		case p.Kind == state.PathKept && t.Slot != p.Slot:
 		case t.NodeID == p.NodeID:
 			return ""
-		case t.Status.State == swarm.TaskStateRunning && (shared || t.Slot == p.Slot) &&
-			(p.Kind != state.PathDirectory || !pinned(s)):
+		case p.Kind == state.PathDirectory && pinned(s): // the user has chosen the node
+		case t.Status.State == swarm.TaskStateRunning && (shared || t.Slot == p.Slot):
 			node = t.NodeID
 		}
 	}
@@ -113,7 +113,9 @@ func isScaledAway(tasks []*swarm.Task, p state.NodePath) bool {
 		if t.Slot == p.Slot && t.DesiredState != swarm.TaskStateRemove {
 			return false
 		}
-		others = others || t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning
+		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
+			others = true
+		}
 	}
 	return others
 }
@@ -121,8 +123,9 @@ func isScaledAway(tasks []*swarm.Task, p state.NodePath) bool {
 // hasOlder reports whether a node has a kept volume for the slot and path of p that was created before p.
 func hasOlder(paths []state.NodePath, node string, p state.NodePath) bool {
 	return slices.ContainsFunc(paths, func(o state.NodePath) bool {
-		return o.NodeID == node && o.Kind == p.Kind && o.Service == p.Service && o.Slot == p.Slot && o.Path == p.Path &&
-			o.Created < p.Created
+		sameReplica := o.Service == p.Service && o.Slot == p.Slot
+		sameVolume := sameReplica && o.Kind == p.Kind && o.Path == p.Path
+		return sameVolume && o.NodeID == node && o.Created < p.Created
 	})
 }
 

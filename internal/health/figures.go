@@ -32,7 +32,8 @@ func refusalProblems(services []swarm.Service, traffic []ownapi.Traffic) (found 
 	}
 	for _, s := range services {
 		refused := clients[s.ID]
-		if len(refused) == 0 || s.ServiceStatus != nil && s.ServiceStatus.RunningTasks == 0 {
+		isDown := s.ServiceStatus != nil && s.ServiceStatus.RunningTasks == 0
+		if len(refused) == 0 || isDown {
 			continue
 		}
 		slices.SortFunc(refused, naturalCompare)

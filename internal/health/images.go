@@ -47,23 +47,30 @@ func loginProblems(services []swarm.Service, refused []ownapi.RefusedLogin) (fou
 	return found
 }
 
+// topicRollback is the Topic of a rollback that has completed, and whose cause is known.
+const topicRollback = "rollback"
+
 // withCause adds to the problem of an update that was paused or rolled back why its task has failed, and what to do.
 // The old tasks may still run, so that nothing else names the cause for long. failed are the swarm's failed deploys.
 // rollback is the cause of a rollback that has completed.
 func withCause(
 	p Problem, s *swarm.Service, rollback reason.Message, tasks []*swarm.Task, failed ...ownapi.FailedDeploy,
 ) Problem {
-	if s.UpdateStatus == nil || s.UpdateStatus.State != swarm.UpdateStatePaused && p.Topic != "rollback" {
+	if s.UpdateStatus == nil {
+		return p
+	}
+	wasRolledBack := p.Topic == topicRollback
+	if s.UpdateStatus.State != swarm.UpdateStatePaused && !wasRolledBack {
 		return p
 	}
 	failedTask := cmp.Or(reason.UpdateMessage(s).ID, rollback.ID)
 	for _, t := range tasks {
 		if t.ID != "" && t.Status.Err != "" && t.ID == failedTask {
 			p.Text = fmt.Sprintf("%s: %s; fix that", p.Text, taskText(t))
-			if p.Topic == "rollback" || !state.IsHook(t) {
+			if wasRolledBack || !state.IsHook(t) {
 				p.Command = explains(t)
 			}
-			if p.Topic == "rollback" {
+			if wasRolledBack {
 				p.Text += ", and deploy again"
 			} else if command := wayBack(s, failed); command != "" {
 				p.Text += ", or roll back with `" + command + "`"

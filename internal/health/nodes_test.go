@@ -20,7 +20,7 @@ func TestWrongClock(t *testing.T) {
 		stats := ownapi.Stats{Nodes: []ownapi.NodeStats{{ID: "n1", ClockAhead: ahead}}}
 		got := Problems(nodes, nil, nil, stats, time.Now())
 		if (len(got) == 0) != (want == "") ||
-			want != "" && (got[0].Name != "vm1" || !strings.Contains(got[0].Text, want)) {
+			(want != "" && (got[0].Name != "vm1" || !strings.Contains(got[0].Text, want))) {
 			t.Errorf("%v s: %+v, want %q", ahead, got, want)
 		}
 	}

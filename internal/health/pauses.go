@@ -23,7 +23,8 @@ func (c *setCheck) overBudget(command string) {
 
 // pauses shows the pause and the interval once the pause is no longer brief.
 func (c *setCheck) pauses(command string) {
-	pause, every := c.Status.Pause.Round(10*time.Millisecond), max(c.Policy.Every, c.Status.Every)
+	pause := c.Status.Pause.Round(10 * time.Millisecond)
+	every := max(c.Policy.Every, c.Status.Every)
 	percent := 100 * pause.Seconds() / max(every, pause).Seconds()
 	const costs = "pauses its tasks for %s for each snapshot, "
 	switch {

@@ -17,7 +17,7 @@ import (
 
 // The severities of problems, the worst first.
 const (
-	// Error is something that does not run, and needs a person.
+	// Error is something that does not run, and needs the user's help.
 	Error = "error"
 	// Warning is something that runs, but is at risk or not as requested.
 	Warning = "warning"
@@ -119,7 +119,9 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = withoutStopped(found, services)
 	for i := range found {
 		p := &found[i]
-		p.Name, p.Text, p.Command = OneLine(p.Name), OneLine(p.Text), OneLine(p.Command)
+		p.Name = OneLine(p.Name)
+		p.Text = OneLine(p.Text)
+		p.Command = OneLine(p.Command)
 	}
 	severities := []string{Error, Warning, Info}
 	kinds := []string{KindSwarm, KindNode, KindVolume, KindService, KindSite}

@@ -10,12 +10,17 @@ import (
 
 // Unfinished reports whether an update or a rollback of the service is in progress, or has stopped before its end.
 func Unfinished(s *swarm.Service) bool {
-	u := s.UpdateStatus
-	return u != nil && u.State != "" && u.State != swarm.UpdateStateCompleted &&
-		u.State != swarm.UpdateStateRollbackCompleted
+	if s.UpdateStatus == nil {
+		return false
+	}
+	switch s.UpdateStatus.State {
+	case "", swarm.UpdateStateCompleted, swarm.UpdateStateRollbackCompleted:
+		return false
+	}
+	return true
 }
 
-// RunningImages tells people which images an Unfinished service runs, such as "shop:2 (wanted: shop:3)" or
+// RunningImages tells users which images an Unfinished service runs, such as "shop:2 (wanted: shop:3)" or
 // "shop:2, shop:3". It returns "" if no replica runs another image than the spec's. Other services' tasks are ignored.
 func RunningImages(s *swarm.Service, tasks []swarm.Task) string {
 	if !Unfinished(s) || s.Spec.TaskTemplate.ContainerSpec == nil {
@@ -26,8 +31,11 @@ func RunningImages(s *swarm.Service, tasks []swarm.Task) string {
 	var wantedRuns bool
 	for i := range tasks {
 		t := &tasks[i]
-		if t.ServiceID != s.ID || t.Status.State != swarm.TaskStateRunning || t.Spec.ContainerSpec == nil ||
-			t.DesiredState != swarm.TaskStateRunning || isUnreachable(t) {
+		if t.ServiceID != s.ID || t.Spec.ContainerSpec == nil {
+			continue
+		}
+		runs := t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning
+		if !runs || isUnreachable(t) {
 			continue
 		}
 		switch name, digest := splitImage(t.Spec.ContainerSpec.Image); {
@@ -50,7 +58,7 @@ func RunningImages(s *swarm.Service, tasks []swarm.Task) string {
 	return text + " (wanted: " + wanted + ")"
 }
 
-// splitImage returns an image's name as people write it, and its digest if it has one.
+// splitImage returns an image's name as users write it, and its digest if it has one.
 func splitImage(image string) (name, digest string) {
 	name, digest, _ = strings.Cut(image, "@")
 	if named, err := reference.ParseNormalizedNamed(name); err == nil {

@@ -54,7 +54,8 @@ func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 	seen, worked := map[state.Place]bool{}, map[state.Place]bool{} // by the newer tasks
 	for _, t := range slices.Backward(tasks) {
 		p := state.PlaceOf(t.Slot, t.NodeID)
-		last, fresh := !seen[p], now.Sub(t.Status.Timestamp) < recent
+		last := !seen[p]
+		fresh := now.Sub(t.Status.Timestamp) < recent
 		seen[p] = !last || t.DesiredState != swarm.TaskStateRemove
 		switch st := t.Status; {
 		case t.DesiredState == swarm.TaskStateRemove:
@@ -69,8 +70,7 @@ func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 			worked[p] = true
 			if last && t.DesiredState == swarm.TaskStateShutdown && lasting(t) {
 				c.ended = t
-			} else if fresh && !last && t.Spec.RestartPolicy == nil && t.JobIteration == nil &&
-				st.Timestamp.Sub(t.CreatedAt) < longRun {
+			} else if fresh && !last && looksLikeOneOff(t) {
 				c.repeats++
 			}
 		case reason.TaskErr(t).Code == reason.Interrupted:
@@ -106,9 +106,18 @@ func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 // lasting reports whether a task that has completed was meant to go on: it is no job's, and its policy restarts it
 // after a success, or it has run for longer than a one-off command does.
 func lasting(t *swarm.Task) bool {
-	p := cmp.Or(t.Spec.RestartPolicy, &swarm.RestartPolicy{})
-	return t.JobIteration == nil && (t.Status.Timestamp.Sub(t.CreatedAt) > longRun ||
-		p.Condition != swarm.RestartPolicyConditionNone && p.Condition != swarm.RestartPolicyConditionOnFailure)
+	if t.JobIteration != nil {
+		return false
+	}
+	when := cmp.Or(t.Spec.RestartPolicy, &swarm.RestartPolicy{}).Condition
+	alwaysRestarts := when != swarm.RestartPolicyConditionNone && when != swarm.RestartPolicyConditionOnFailure
+	return alwaysRestarts || t.Status.Timestamp.Sub(t.CreatedAt) > longRun
+}
+
+// looksLikeOneOff reports whether a task that has completed ran as briefly as a one-off command, although it belongs
+// to no job and has the default restart policy.
+func looksLikeOneOff(t *swarm.Task) bool {
+	return t.Spec.RestartPolicy == nil && t.JobIteration == nil && t.Status.Timestamp.Sub(t.CreatedAt) < longRun
 }
 
 // later returns the task whose status is newer. a may be nil.
@@ -242,13 +251,15 @@ func updateProblem(s *swarm.Service, rollbackCause string, now time.Time) Proble
 	case swarm.UpdateStateRollbackPaused:
 		p.Severity, p.Text = Error, because("has stopped in the middle of a rollback", u.Message)
 	case swarm.UpdateStateRollbackStarted:
-		p.Severity, p.Text, p.Topic = Warning, because("is being rolled back", u.Message), "" // its tasks have failed
+		p.Severity, p.Text = Warning, because("is being rolled back", u.Message)
+		p.Topic = "" // its tasks have failed
 	case swarm.UpdateStateRollbackCompleted:
 		const text = "was rolled back, and runs its previous version"
 		switch {
 		case u.CompletedAt == nil:
 		case rollbackCause != "" && now.Sub(*u.CompletedAt) < rolledBack:
-			p.Severity, p.Text, p.Topic = Warning, text+", due to "+rollbackCause, "rollback"
+			p.Severity, p.Text = Warning, text+", due to "+rollbackCause
+			p.Topic = topicRollback
 		case now.Sub(*u.CompletedAt) < recent:
 			p.Severity, p.Text = Info, text
 		}

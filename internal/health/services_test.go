@@ -67,7 +67,7 @@ func TestPresentReason(t *testing.T) {
 		}}
 		s.Spec.Name = "web"
 		got := strings.Join(lines(Problems(nil, []swarm.Service{s}, tc.tasks, ownapi.Stats{}, now)), "\n")
-		if !strings.HasPrefix(got, tc.want) || tc.want == "" && got != "" {
+		if !strings.HasPrefix(got, tc.want) || (tc.want == "" && got != "") {
 			t.Errorf("%s:\ngot  %s\nwant %s", name, got, tc.want)
 		}
 	}

@@ -47,7 +47,8 @@ func shortageProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) 
 				return
 			}
 			p := nodeWarning(nodes, n.ID, topic)
-			p.Severity, p.Text, p.Command = severity, text, "meshswarm "+command+nodeWord(nodes, p)
+			p.Severity, p.Text = severity, text
+			p.Command = "meshswarm " + command + nodeWord(nodes, p)
 			found = append(found, p)
 		}
 		const remedy = "delete what is not needed there, such as old images (`meshswarm image prune --all` on that " +

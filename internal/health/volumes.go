@@ -43,7 +43,8 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.S
 			others = append(others, cmp.Or(names[id], id))
 			// A copy that another service writes to may be meant so.
 			if !slices.ContainsFunc(uses, func(o state.ServiceVolume) bool {
-				return o.Name == u.Name && (!o.Single || o.Used == id && !o.ReadOnly && !u.ReadOnly)
+				bothWrite := o.Used == id && !o.ReadOnly && !u.ReadOnly
+				return o.Name == u.Name && (!o.Single || bothWrite)
 			}) {
 				p.Severity = Warning
 			}
@@ -99,7 +100,8 @@ func DataOn(nodeID string, uses []state.ServiceVolume, sets ...*state.VolumeSet)
 		default:
 			continue
 		}
-		copied, out = append(copied, s.Volumes...), append(out, OneLine("volume "+s.Name()+" "+text))
+		copied = append(copied, s.Volumes...)
+		out = append(out, OneLine("volume "+s.Name()+" "+text))
 	}
 	return append(out, uncopiedOn(nodeID, uses, copied, func(volume string) string {
 		return "tasks will wait for the node; `meshswarm volume move " + volume +
@@ -114,7 +116,8 @@ func hasCopy(s *state.VolumeSet) bool {
 // DrainMoves reports whether a set of named volumes is replicated and has a copy, so that a drain moves it safely.
 func DrainMoves(s *state.VolumeSet) bool {
 	isNamed := len(s.Volumes) > 0 && !s.Unnamed
-	return isNamed && !s.BackupOnly && s.Policy.Active() && hasCopy(s)
+	replicates := s.Policy.Active() && !s.BackupOnly
+	return isNamed && replicates && hasCopy(s)
 }
 
 // uncopiedOn is the part of DataOn for the volumes that are not among copied. waiting says what becomes of the tasks
@@ -128,8 +131,9 @@ func uncopiedOn(nodeID string, uses []state.ServiceVolume, copied []string,
 	var order []group
 	services := map[group][]string{}
 	for _, u := range uses {
-		if slices.Contains(copied, u.Name) ||
-			!u.OnlyOn(nodeID) && (u.Single || !u.Waits || !slices.Contains(u.Nodes, nodeID)) {
+		hasReplicaData := u.Waits && !u.Single && slices.Contains(u.Nodes, nodeID) // each replica has its own
+		hasUniqueData := u.OnlyOn(nodeID) || hasReplicaData
+		if !hasUniqueData || slices.Contains(copied, u.Name) {
 			continue
 		}
 		g := group{u.Name, u.Waits && u.OnlyOn(nodeID)}

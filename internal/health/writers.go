@@ -95,8 +95,11 @@ func clashes(writes []write) map[string][]string {
 	for _, outer := range writes {
 		prefix := strings.TrimSuffix(outer.where, "/") + "/"
 		for _, inner := range writes {
-			if outer.task != inner.task && (outer.privateLocks || inner.privateLocks) &&
-				(inner.where == outer.where || strings.HasPrefix(inner.where, prefix)) {
+			shareLocks := !outer.privateLocks && !inner.privateLocks
+			if outer.task == inner.task || shareLocks {
+				continue
+			}
+			if inner.where == outer.where || strings.HasPrefix(inner.where, prefix) {
 				names := append(out[inner.where], outer.service, inner.service)
 				slices.Sort(names)
 				out[inner.where] = slices.Compact(names)

@@ -30,7 +30,7 @@ func TestSharedWriters(t *testing.T) {
 	}{
 		"one volume":   {[2]string{"a gvisor v", "b gvisor v"}, "a, b can write to volume v at"},
 		"two replicas": {[2]string{"a gvisor v", "a gvisor v"}, "tasks of a can write to volume v"},
-		"nested folders": {
+		"nested directories": {
 			[2]string{"a gvisor /srv/db/", "b gvisor /srv"}, "a, b can write to directory /srv/db at",
 		},
 		"the root":          {[2]string{"a gvisor /", "b gvisor /srv"}, "directory /srv at"},

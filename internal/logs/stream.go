@@ -171,7 +171,9 @@ func (d *Decoder) Next() (Line, error) {
 func (d *Decoder) line(l Line, rest []byte) (Line, error) {
 	number, rest, hasNumber := cutNumber(rest)
 	nanos, text, hasTime := cutNumber(rest)
-	l.Time, l.Text, l.Source = time.Unix(0, nanos), text, d.sources[int(number)]
+	l.Time = time.Unix(0, nanos)
+	l.Text = text
+	l.Source = d.sources[int(number)]
 	if !hasNumber || !hasTime || l.Source == nil {
 		return Line{}, errRecord
 	}

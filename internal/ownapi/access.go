@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The roles of people.
+// The roles of users.
 const (
 	// RoleAdmin may do what the account of a manager may do.
 	RoleAdmin = "admin"
@@ -42,13 +42,13 @@ const (
 	MaxHosts          = 9
 )
 
-// AccessRequest asks for access for one person.
+// AccessRequest asks for access for one user.
 type AccessRequest struct {
 	Rights
 	// CSR is the request of access.NewKey. The key stays with the client.
 	CSR      string        `json:"CSR"`
 	Validity time.Duration `json:"Validity"`
-	// Port is where managers serve people. 0 is the present one, or DefaultAccessPort for the first person.
+	// Port is where managers serve users. 0 is the present one, or DefaultAccessPort for the first user.
 	Port uint16 `json:"Port,omitempty"`
 	// Hosts are names and IP addresses that the managers' certificates need besides their own.
 	Hosts []string `json:"Hosts,omitempty"`
@@ -74,7 +74,7 @@ type AccessList struct {
 	Managers []AccessManager `json:"Managers"`
 }
 
-// AccessManager is where one manager serves people.
+// AccessManager is where one manager serves users.
 type AccessManager struct {
 	Name string `json:"Name"`
 	// Addr is host:port.
@@ -82,8 +82,8 @@ type AccessManager struct {
 }
 
 var (
-	personName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.@+-]*$`)
-	hostName   = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_-]*(\.[a-zA-Z0-9_-]+)*$`)
+	userName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.@+-]*$`)
+	hostName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_-]*(\.[a-zA-Z0-9_-]+)*$`)
 )
 
 const maxName, maxHost = 64, 253
@@ -94,7 +94,7 @@ func ValidHost(host string) bool { return len(host) <= maxHost && hostName.Match
 // Check returns what is wrong with the request, apart from its CSR.
 func (r *AccessRequest) Check() error {
 	switch {
-	case len(r.Name) > maxName || !personName.MatchString(r.Name):
+	case len(r.Name) > maxName || !userName.MatchString(r.Name):
 		return fmt.Errorf("invalid name %.80q: write up to %d letters, digits and _.@+-, first a letter or digit",
 			r.Name, maxName)
 	case r.Role != RoleAdmin && r.Role != RoleViewer && r.Role != RoleDeployer:

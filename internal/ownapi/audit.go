@@ -28,8 +28,11 @@ type AuditEntry struct {
 
 // Printable returns the entry with texts that are safe on a terminal, whatever node has sent it.
 func (e AuditEntry) Printable() AuditEntry {
-	e.Who, e.Via, e.From = printable(e.Who), printable(e.Via), printable(e.From)
-	e.Action, e.Object = printable(e.Action), printable(e.Object)
+	e.Who = printable(e.Who)
+	e.Via = printable(e.Via)
+	e.From = printable(e.From)
+	e.Action = printable(e.Action)
+	e.Object = printable(e.Object)
 	return e
 }
 

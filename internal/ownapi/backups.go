@@ -10,7 +10,7 @@ import (
 
 // BackupSetting is the body of POST /meshswarm/backups.
 type BackupSetting struct {
-	// Store is the content of the file that describes the outside store.
+	// Store is the content of the file that describes the off-site store.
 	Store string `json:"Store"`
 	// Key is the body that POST /meshswarm/backup takes.
 	Key json.RawMessage `json:"Key"`
@@ -28,7 +28,7 @@ type BackupOutcome struct {
 	ReadOnly bool `json:"ReadOnly,omitempty"`
 }
 
-// KeepBackups has the leader keep backups of the swarm in an outside store. It returns the outcome of the first one.
+// KeepBackups has the leader keep backups of the swarm in an off-site store. It returns the outcome of the first one.
 func (c Client) KeepBackups(ctx context.Context, s BackupSetting) (BackupOutcome, error) {
 	return call[BackupOutcome](ctx, c, http.MethodPost, PathBackups, s)
 }

@@ -49,7 +49,7 @@ func TestResponses(t *testing.T) {
 				w.WriteHeader(tt.code)
 				io.WriteString(w, tt.body)
 			}).Machine(t.Context())
-			if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) ||
+			if (err == nil) != (tt.want == "") || (err != nil && !strings.Contains(err.Error(), tt.want)) ||
 				StatusOf(err) != tt.status || (m.Hostname == "node1") != (err == nil) {
 				t.Errorf("%+v, %v", m, err)
 			}
@@ -87,7 +87,8 @@ func TestDialTask(t *testing.T) {
 	if _, _, err := c.DialTask(t.Context(), "t2", 80); StatusOf(err) != http.StatusNotFound {
 		t.Errorf("another task: %v", err)
 	}
-	if got, want := c.TaskEngine("t1"), c.Node.DaemonHost()+"/meshswarm/tasks/t1/engine"; got != want {
+	want := c.Node.DaemonHost() + "/meshswarm/tasks/t1/engine"
+	if got := c.TaskEngine("t1"); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 }

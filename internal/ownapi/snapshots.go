@@ -93,9 +93,9 @@ func (c Client) ImportPass(
 }
 
 // ErrCannotCompare is the error of CompareStore from a manager that does not know fingerprints.
-var ErrCannotCompare = errors.New("the manager runs an older meshswarm, which cannot compare outside stores")
+var ErrCannotCompare = errors.New("the manager runs an older meshswarm, which cannot compare off-site stores")
 
-// CompareStore reports whether a secret describes an outside store, with the same key and credentials. It sends only
+// CompareStore reports whether a secret describes an off-site store, with the same key and credentials. It sends only
 // the store's fingerprint.
 func (c Client) CompareStore(ctx context.Context, secret string, store *snapshot.OffSite) (bool, error) {
 	path := Path(PathCompareSecret, secret, "store", store.Fingerprint())

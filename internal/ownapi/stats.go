@@ -38,7 +38,7 @@ type Stats struct {
 	FailedDeploys []FailedDeploy `json:"FailedDeploys,omitempty"`
 	// FailingDisks has the errors of the nodes that cannot write beside their volumes, by the nodes' IDs.
 	FailingDisks map[string]string `json:"FailingDisks,omitempty"`
-	// Backups is absent unless the leader keeps backups of the swarm in an outside store.
+	// Backups is absent unless the leader keeps backups of the swarm in an off-site store.
 	Backups *state.BackupStatus `json:"Backups,omitempty"`
 	// LostChanges is absent unless a repair has dropped changes, and no user has dismissed that.
 	LostChanges *LostChanges `json:"LostChanges,omitempty"`
