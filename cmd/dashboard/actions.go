@@ -24,7 +24,7 @@ type Deployment struct {
 	Prune, DryRun bool
 }
 
-// action is a change that the person has confirmed, or the plan of a deploy.
+// action is a change that the user has confirmed, or the plan of a deploy.
 type action struct {
 	Do string
 	// Target is an ID, or the name of a stack, volume, secret or config. Value is the one thing that some actions need.
@@ -67,7 +67,8 @@ func (a *action) args() ([]string, error) {
 	case a.Target == "":
 		return nil, errors.New("the action has no target")
 	}
-	args, fill := strings.Fields(line), strings.NewReplacer("{target}", a.Target, "{value}", a.Value)
+	args := strings.Fields(line)
+	fill := strings.NewReplacer("{target}", a.Target, "{value}", a.Value)
 	for i := range args {
 		args[i] = fill.Replace(args[i])
 	}
@@ -95,9 +96,11 @@ func (w outputWriter) Write(text []byte) (int, error) {
 
 // respond runs a command, and sends what it prints and how it ends.
 func respond(w http.ResponseWriter, input []byte, run func(Streams) error) {
-	out, end := newSender(w), output{Done: true}
+	out := newSender(w)
 	_ = out.send(output{}) // the page learns that the command has begun
-	if err := run(Streams{bytes.NewReader(input), outputWriter{out, false}, outputWriter{out, true}}); err != nil {
+	streams := Streams{In: bytes.NewReader(input), Out: outputWriter{to: out}, Err: outputWriter{to: out, stderr: true}}
+	end := output{Done: true}
+	if err := run(streams); err != nil {
 		end.Error = err.Error()
 	}
 	_ = out.send(end)

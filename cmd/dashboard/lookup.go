@@ -79,7 +79,8 @@ func (s *Server) lookup(w http.ResponseWriter, r *http.Request) {
 	}
 	what, known := lookups[r.PathValue("what")]
 	id := r.URL.Query().Get("id")
-	if !known || strings.Contains(what.path, "{id}") && !isID(id) {
+	lacksID := strings.Contains(what.path, "{id}") && !isID(id)
+	if !known || lacksID {
 		http.Error(w, "there is no such thing to look up", http.StatusNotFound)
 		return
 	}

@@ -36,7 +36,7 @@ const (
 	maxUpdates = 32
 )
 
-// rights is the row that says what the person may do. The managers enforce it; the page only hides the rest.
+// rights is the row that says what the user may do. The managers enforce it; the page only hides the rest.
 type rights struct {
 	Name, Role string
 	Logs, Exec bool
@@ -55,7 +55,7 @@ type reader struct {
 	stats           ownapi.Stats
 }
 
-// greet finds out who the manager is, and who the person is there.
+// greet finds out who the manager is, and who the user is there.
 func (r *reader) greet(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()

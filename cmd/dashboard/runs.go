@@ -49,8 +49,9 @@ func newRunsRow(s *swarm.Service, r state.Runs, tasks []swarm.Task) *runsRow {
 func runsOfTasks(service string, all []swarm.Task) map[uint64]runRow {
 	var tasks []*swarm.Task
 	for i := range all {
-		if t := &all[i]; t.ServiceID == service && t.JobIteration != nil && !state.IsHook(t) &&
-			t.DesiredState != swarm.TaskStateRemove {
+		t := &all[i]
+		belongsToRun := t.JobIteration != nil && !state.IsHook(t)
+		if t.ServiceID == service && belongsToRun && t.DesiredState != swarm.TaskStateRemove {
 			tasks = append(tasks, t)
 		}
 	}

@@ -55,7 +55,7 @@ type Config struct {
 	Interval time.Duration
 }
 
-// Server serves the page to the person who has one of its links.
+// Server serves the page to the user who has one of its links.
 type Server struct {
 	cfg      Config
 	host     string // the only one that requests may name

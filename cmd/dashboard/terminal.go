@@ -70,7 +70,8 @@ func (s *Server) exec(ctx context.Context, cancel func(), running *sync.WaitGrou
 	defer in.Close()
 	out := newScreen(func(f frame) error { return websocket.JSON.Send(conn, f) })
 	defer out.close()
-	keys, answers := make(chan string, maxPendingInput), make(chan string, maxPendingInput)
+	keys := make(chan string, maxPendingInput)
+	answers := make(chan string, maxPendingInput)
 	sizes := make(chan terminalInput, 1)
 	running.Go(func() { out.answer(answers) })
 	running.Go(func() {
@@ -139,7 +140,8 @@ func keepSize(ctx context.Context, sizes <-chan terminalInput, out *screen,
 		case <-ctx.Done():
 			return
 		case m := <-sizes:
-			m.Rows, m.Columns = min(m.Rows, maxRows), min(max(m.Columns, 2), maxColumns)
+			m.Rows = min(m.Rows, maxRows)
+			m.Columns = min(max(m.Columns, 2), maxColumns)
 			out.resize(m.Rows, m.Columns)
 			// A command that does not run yet has no terminal to resize.
 			for wait := 10 * time.Millisecond; resize(ctx, m.Rows, m.Columns) != nil && wait < time.Second; wait *= 2 {

@@ -41,6 +41,12 @@ type run struct {
 // wrapMark is on the last cell before a wrap, and moves with it. The emulator gets no other links.
 var wrapMark = uv.Link{URL: "wrap"}
 
+// What a frame does to the page's scrollback.
+const (
+	keepScrollback   = false
+	forgetScrollback = true
+)
+
 // flush sends a frame.
 func (s *screen) flush(forget bool) {
 	var rows []row
@@ -88,7 +94,7 @@ func newRow(line uv.Line) (r row) {
 		first := line[i]
 		var text strings.Builder
 		for start := i; i < len(line); i++ {
-			if i > start && (len(first.Content) != 1 || len(line[i].Content) != 1 || line[i].Style != first.Style) {
+			if i > start && !shareRun(&first, &line[i]) {
 				break
 			}
 			text.WriteString(line[i].Content)
@@ -101,6 +107,11 @@ func newRow(line uv.Line) (r row) {
 	return r
 }
 
+// shareRun reports whether two cells can be sent as one run: both have an ASCII character, in the same style.
+func shareRun(a, b *uv.Cell) bool {
+	return len(a.Content) == 1 && len(b.Content) == 1 && a.Style == b.Style
+}
+
 func newRun(text string, first uv.Cell) run {
 	style := first.Style
 	r := run{Text: text, Color: cssColor(style.Fg), Background: cssColor(style.Bg)}
@@ -108,7 +119,9 @@ func newRun(text string, first uv.Cell) run {
 		r.Cells = first.Width
 	}
 	if style.Attrs&uv.AttrReverse != 0 {
-		r.Color, r.Background = cmp.Or(r.Background, "var(--paper)"), cmp.Or(r.Color, "var(--ink)")
+		ink := cmp.Or(r.Color, "var(--ink)")
+		paper := cmp.Or(r.Background, "var(--paper)")
+		r.Color, r.Background = paper, ink
 	}
 	// The order is that of the bits. Nothing blinks.
 	for bit, class := range []string{"bold ", "dim ", "italic ", "", "", "", "concealed ", "struck "} {

@@ -22,8 +22,14 @@ const (
 // keptModes are the private modes that the emulator or the page knows. The emulator would store any number.
 var keptModes = []int{1, 6, 7, 25, 69, 1000, 1002, 1003, 1006, 1048, 2004}
 
+// alternateScreenModes are the private modes that switch to the alternate screen.
+var alternateScreenModes = []int{47, 1047, 1049}
+
+// insertMode is IRM, the only ANSI mode that has an effect here.
+const insertMode = 4
+
 // screen emulates a command's terminal, and sends the page what changes. The emulator trusts its input, so the output
-// of a task is parsed here first. That also mends what the emulator does differently from xterm.
+// of a task is parsed here first. That also corrects what the emulator does differently from xterm.
 type screen struct {
 	vt *vt.Emulator
 	// send is called with mu held: frames keep their order, and a slow page slows the command down.
@@ -108,7 +114,7 @@ func (s *screen) change(do func()) {
 		}
 	}()
 	do()
-	s.flush(false)
+	s.flush(keepScrollback)
 }
 
 func (s *screen) parse(output []byte) {
@@ -124,7 +130,7 @@ func (s *screen) emulate(codes string) {
 		_, _ = s.vt.WriteString(ansi.CursorPosition(at.X+1, at.Y+1))
 	}
 	if s.vt.ScrollbackLen() >= maxScrolled {
-		s.flush(false)
+		s.flush(keepScrollback)
 	}
 }
 
@@ -205,7 +211,7 @@ func (s *screen) sequence(cmd ansi.Cmd, params ansi.Params) {
 		}
 		s.move(ansi.EraseLineLeft)
 	case cmd == 'J' && first == 3: // and here the screen, too
-		s.flush(true)
+		s.flush(forgetScrollback)
 	case cmd < 0x100 && strings.IndexByte("@ABCDEFGILMPSTXZ`ade", cmd.Final()) >= 0: // a count of 0 means 1
 		s.move(csi(cmd, params, 1))
 	default:
@@ -233,14 +239,17 @@ func (s *screen) setMode(cmd ansi.Cmd, mode int) {
 	on := cmd.Final() == 'h'
 	switch {
 	case cmd.Prefix() != '?':
-		s.insert = mode == 4 && on || mode != 4 && s.insert
+		if mode == insertMode {
+			s.insert = on
+		}
 	case slices.Contains(keptModes, mode):
 		s.modes[mode] = on
 		s.emulate(fmt.Sprintf("\x1b[?%d%c", mode, cmd.Final()))
-	case mode != 47 && mode != 1047 && mode != 1049 || on == (s.main != nil):
+	case !slices.Contains(alternateScreenModes, mode): // it is ignored
+	case on == (s.main != nil): // that screen is shown already
 	// The emulator's own alternate screen has a scrollback of 10,000 rows, which can be neither read nor limited.
 	case on:
-		s.flush(false)
+		s.flush(keepScrollback)
 		s.main = s.picture()
 		s.move(ansi.EraseEntireDisplay)
 	default:

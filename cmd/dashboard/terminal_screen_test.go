@@ -190,11 +190,11 @@ func FuzzScreen(f *testing.F) {
 		v := newViewer(t, 3, 6)
 		v.play(output, int(size)+1, func(output []byte) {
 			v.parse(output)
-			v.flush(false)
+			v.flush(keepScrollback)
 		})
 		for _, r := range v.rows {
 			for _, run := range r.Runs {
-				if strings.ContainsAny(run.Text, "\x1b\r\n") || run.Cells > 0 && len(run.Text) > maxCluster {
+				if strings.ContainsAny(run.Text, "\x1b\r\n") || (run.Cells > 0 && len(run.Text) > maxCluster) {
 					t.Errorf("a row has %q", run.Text)
 				}
 			}

@@ -16,7 +16,7 @@ const (
 	connecting = "connecting"
 	live       = "live"
 	leaderless = "leaderless"
-	refused    = "refused" // the person's access has ended
+	refused    = "refused" // the user's access has ended
 	lost       = "lost"
 )
 

@@ -112,7 +112,7 @@ func TestAnotherManager(t *testing.T) {
 func TestNoLeader(t *testing.T) {
 	for name, unavailable := range map[string][]string{
 		"at its socket": {"/meshswarm/index", "/tasks"},
-		"for people":    {"/meshswarm/index", "/tasks", "/info"},
+		"for users":     {"/meshswarm/index", "/tasks", "/info"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, broken := newManager(t, "machine"), newManager(t, "broken")

@@ -1,4 +1,4 @@
-// Numbers and times for people. A value that is not known is a dash.
+// Numbers and times for users. A value that is not known is a dash.
 import { t } from './texts.js';
 
 const known = (format) => (value) => (value == null || Number.isNaN(value) ? '–' : format(value));

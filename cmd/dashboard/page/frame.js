@@ -94,7 +94,7 @@ const linkState = () => (store.session === 'gone' ? 'gone' : (store.one('link')?
 function Connection() {
   const state = linkState();
   const { Name, Role } = swarm.rights();
-  // A change of manager can be over before the person has seen the banner.
+  // A change of manager can be over before the user has seen the banner.
   const manager = state === 'live' && swarm.manager();
   const last = useRef();
   useEffect(() => {

@@ -69,7 +69,7 @@ export function Logs({ service }) {
   const log = useLog(service.ID, service.TTY);
   const [query, setQuery] = useState('');
   const [task, setTask] = useState('');
-  // The lines stand still while the person reads back.
+  // The lines stand still while the user reads back.
   const [held, setHeld] = useState();
   const lines = held ?? log.lines;
   const word = query.toLowerCase();
