@@ -44,7 +44,7 @@ var variables = []struct {
 		engine, err := config.EngineClient("")
 		return err == nil && engine.ClientVersion() == "1.45"
 	}},
-	{"DOCKER_CERT_PATH", "folder with the certificates for nodes and engines over TCP", func(t *testing.T) bool {
+	{"DOCKER_CERT_PATH", "directory with the certificates for nodes and engines over TCP", func(t *testing.T) bool {
 		t.Setenv("DOCKER_CERT_PATH", "/there")
 		return looksFor("/there/cert.pem")
 	}},
@@ -53,7 +53,7 @@ var variables = []struct {
 		t.Setenv("DOCKER_TLS_VERIFY", "1")
 		return looksFor("/there/ca.pem")
 	}},
-	{"DOCKER_CONFIG", "folder with Docker's config.json: logins, formats of lists", func(t *testing.T) bool {
+	{"DOCKER_CONFIG", "directory with Docker's config.json: logins, formats of lists", func(t *testing.T) bool {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, "config.json"), []byte(logins), 0o600); err != nil {
 			t.Fatal(err)
@@ -63,7 +63,7 @@ var variables = []struct {
 	{"DOCKER_AUTH_CONFIG", "logins, before those of config.json", func(t *testing.T) bool {
 		return logsIn(t, "DOCKER_AUTH_CONFIG="+logins)
 	}},
-	{"HOME", "the account's folder, for what no other variable places", func(t *testing.T) bool {
+	{"HOME", "the account's directory, for what no other variable places", func(t *testing.T) bool {
 		return strings.Contains(helpOf(t, "HOME=/there", "up"), `"/there/.local/share/meshswarm"`)
 	}},
 	{"XDG_DATA_HOME", "the node's data, of an account that is not root", func(t *testing.T) bool {

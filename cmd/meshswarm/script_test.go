@@ -77,7 +77,7 @@ func TestScripts(t *testing.T) {
 					&archive.TarOptions{NoLchown: true}))
 			},
 			// snapshot DIR SET REPOSITORY [STORE] takes a snapshot of a directory, which stands for a volume of its
-			// name. STORE is the file of an outside store that gets a copy.
+			// name. STORE is the file of an off-site store that gets a copy.
 			"snapshot": takeSnapshot,
 			// requests FILE writes the requests since the last call.
 			"requests": func(ts *testscript.TestScript, neg bool, args []string) {

@@ -98,14 +98,14 @@ func TestTerminalGetsText(t *testing.T) {
 	} {
 		for terminal, want := range map[bool]string{true: want.terminal, false: want.pipe} {
 			out, _ := runTyped(t, terminal, "", env, strings.Fields(line)...)
-			if !strings.Contains(out, want) || want != code && strings.Contains(out, "\x1b]") {
+			if !strings.Contains(out, want) || (want != code && strings.Contains(out, "\x1b]")) {
 				t.Errorf("%s, on a terminal %t: got %q, want %q", line, terminal, out, want)
 			}
 		}
 	}
 }
 
-// TestDownAsks: a person is asked before tasks stop, and a script is not.
+// TestDownAsks: a user is asked before tasks stop, and a script is not.
 func TestDownAsks(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {

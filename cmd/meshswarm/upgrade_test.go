@@ -191,7 +191,8 @@ func TestUpgradeCommand(t *testing.T) {
 			if (err != nil) != c.fails || !strings.Contains(out.String(), c.says) {
 				t.Errorf("want %q:\n%s", c.says, &out)
 			}
-			if got, want := strings.Join(s.changes, " "), strings.ReplaceAll(c.changes, "NEW", sum[:3]); got != want {
+			want := strings.ReplaceAll(c.changes, "NEW", sum[:3])
+			if got := strings.Join(s.changes, " "); got != want {
 				t.Errorf("changes: %s, want %s", got, want)
 			}
 		})

@@ -29,7 +29,7 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-const personTable = "table {{.Name}}\t{{.Role}}\t{{.Logs}}\t{{.Exec}}\t{{.Created}}\t{{.Expires}}\t" +
+const userTable = "table {{.Name}}\t{{.Role}}\t{{.Logs}}\t{{.Exec}}\t{{.Created}}\t{{.Expires}}\t" +
 	"{{.CreatedBy}}\t{{.Stacks}}\t{{.Domains}}"
 
 // Command is `access`.
@@ -105,7 +105,7 @@ func (o *accessOptions) complete(name string, hasPort bool) error {
 	switch {
 	case o.request.Role == "":
 		return errors.New("choose the user's role: --role viewer or --role admin, or --stack STACK for a deployer")
-	case o.port > 65535 || hasPort && o.port == 0:
+	case o.port > 65535, hasPort && o.port == 0:
 		return fmt.Errorf("--port %d: write a number from 1 to 65535", o.port)
 	}
 	o.request.Name, o.request.Port = name, uint16(o.port)
@@ -226,42 +226,42 @@ func listCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
-			header := &personRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
+			header := &userRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
 				"ID": formatter.NameHeader, "Name": formatter.NameHeader, "Role": "ROLE", "Logs": "LOGS",
 				"Exec": "EXEC", "Created": "CREATED", "Expires": "EXPIRES", "CreatedBy": "CREATED BY",
 				"Stacks": "STACKS", "Domains": "DOMAINS",
 			}}}
-			return output.Table(list.Formatter(p, personTable, ""), header, all.People,
-				func(person state.Person) formatter.SubContext { return &personRow{p: person} })
+			return output.Table(list.Formatter(p, userTable, ""), header, all.People,
+				func(user state.Person) formatter.SubContext { return &userRow{user: user} })
 		}),
 	}
 }
 
-// personRow has the columns of access ls; its methods are the fields of --format.
-type personRow struct {
+// userRow has the columns of access ls; its methods are the fields of --format.
+type userRow struct {
 	formatter.HeaderContext
-	p state.Person
+	user state.Person
 }
 
 // MarshalJSON implements json.Marshaler: an object of all columns.
-func (r *personRow) MarshalJSON() ([]byte, error) { return formatter.MarshalJSON(r) }
+func (r *userRow) MarshalJSON() ([]byte, error) { return formatter.MarshalJSON(r) }
 
-func (r *personRow) ID() string      { return r.p.Name }
-func (r *personRow) Name() string    { return r.p.Name }
-func (r *personRow) Role() string    { return r.p.Role }
-func (r *personRow) Logs() bool      { return access.RightsOf(&r.p).Logs }
-func (r *personRow) Exec() bool      { return access.RightsOf(&r.p).Exec }
-func (r *personRow) Created() string { return output.Ago(r.p.Created) }
+func (r *userRow) ID() string      { return r.user.Name }
+func (r *userRow) Name() string    { return r.user.Name }
+func (r *userRow) Role() string    { return r.user.Role }
+func (r *userRow) Logs() bool      { return access.RightsOf(&r.user).Logs }
+func (r *userRow) Exec() bool      { return access.RightsOf(&r.user).Exec }
+func (r *userRow) Created() string { return output.Ago(r.user.Created) }
 
-func (r *personRow) CreatedBy() string { return r.p.CreatedBy }
-func (r *personRow) Stacks() string    { return strings.Join(command.ValueOf(r.p.Scope).Stacks, ",") }
-func (r *personRow) Domains() string   { return strings.Join(command.ValueOf(r.p.Scope).Domains, ",") }
+func (r *userRow) CreatedBy() string { return r.user.CreatedBy }
+func (r *userRow) Stacks() string    { return strings.Join(command.ValueOf(r.user.Scope).Stacks, ",") }
+func (r *userRow) Domains() string   { return strings.Join(command.ValueOf(r.user.Scope).Domains, ",") }
 
-func (r *personRow) Expires() string {
-	if time.Now().After(r.p.Expires) {
+func (r *userRow) Expires() string {
+	if time.Now().After(r.user.Expires) {
 		return "expired"
 	}
-	return r.p.Expires.Local().Format("2006-01-02 15:04")
+	return r.user.Expires.Local().Format("2006-01-02 15:04")
 }
 
 func removeCommand(p *command.Program) *cli.Command {
@@ -289,12 +289,13 @@ func removeCommand(p *command.Program) *cli.Command {
 }
 
 // createdWarnings names the users who keep the access that removed users have given them.
-func createdWarnings(people []state.Person, removed []string) (warnings []string) {
+func createdWarnings(users []state.Person, removed []string) (warnings []string) {
 	for _, creator := range removed {
 		var names, described []string
-		for _, p := range people {
-			if p.CreatedBy == creator && !slices.Contains(removed, p.Name) {
-				names, described = append(names, p.Name), append(described, p.Name+" ("+p.Role+")")
+		for _, u := range users {
+			if u.CreatedBy == creator && !slices.Contains(removed, u.Name) {
+				names = append(names, u.Name)
+				described = append(described, u.Name+" ("+u.Role+")")
 			}
 		}
 		if len(names) > 0 {

@@ -59,8 +59,9 @@ func Command(p *command.Program, here Machine) *cli.Command {
 				return command.UsageError(c.Command.HelpName, "format %q: write table or json", format)
 			}
 			network := slices.Equal(names, []string{"network"})
+			namesNodes := len(names) > 0 && !network
 			for _, f := range ofMachine {
-				if name := f.Names()[0]; c.IsSet(name) && len(names) > 0 && !network {
+				if name := f.Names()[0]; c.IsSet(name) && namesNodes {
 					return command.UsageError(c.Command.HelpName, "--%s is about this machine: leave it out to "+
 						"check a node by its name", name)
 				}
@@ -107,7 +108,9 @@ func printTable(w io.Writer, lines []Line) error {
 	var shortened, fixes bool
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, l := range lines {
-		if len(machines) > 1 && l.Node != wholeSwarm && l.State == ownapi.FindingOK && l.Check != checkNode {
+		aboutMachine := l.Node != wholeSwarm
+		routine := l.State == ownapi.FindingOK && l.Check != checkNode
+		if len(machines) > 1 && aboutMachine && routine {
 			shortened = true
 			continue
 		}
@@ -118,7 +121,9 @@ func printTable(w io.Writer, lines []Line) error {
 		fmt.Fprintf(table, "%s%s\t%s\t%s\n", about, l.State, l.Check, strings.ReplaceAll(l.Found, "\n", " "))
 		if l.Fix != "" {
 			fmt.Fprintf(table, "%s\t\t-> %s\n", about, l.Fix)
-			fixes = fixes || about != "" && l.Node != wholeSwarm
+			if aboutMachine && l.Node != "" {
+				fixes = true
+			}
 		}
 	}
 	if shortened || fixes {
@@ -139,7 +144,9 @@ func lineOf(node string, f ownapi.Finding) Line {
 	if f.State != ownapi.FindingOK && f.State != ownapi.FindingLimited {
 		f.State = ownapi.FindingBroken
 	}
-	f.Check, f.Found, f.Fix = health.OneLine(f.Check), health.OneLine(f.Found), health.OneLine(f.Fix)
+	f.Check = health.OneLine(f.Check)
+	f.Found = health.OneLine(f.Found)
+	f.Fix = health.OneLine(f.Fix)
 	return Line{health.OneLine(node), f}
 }
 

@@ -98,9 +98,7 @@ func (p *Program) setCommandDefaults(path string, commands []*cli.Command) {
 		c.CustomHelpTemplate = commandHelp
 		full := path + " " + c.Name
 		c.OnUsageError = func(_ *cli.Context, err error, _ bool) error {
-			// Package flag writes one dash.
-			text := strings.NewReplacer(" for flag -", " for flag --", " for -", " for flag --").Replace(err.Error())
-			return UsageError(full, "%s", strings.Replace(text, ": parse error", flagValueHint(c, text), 1))
+			return UsageError(full, "%s", rewordFlagError(c, err))
 		}
 		if len(c.Subcommands) > 0 {
 			c.CustomHelpTemplate = groupHelp
@@ -260,10 +258,17 @@ func (p *Program) ForEachName(names []string, do func(name string) error) error 
 	return nil
 }
 
-// flagValueHint says which values the flag in an error message accepts.
-func flagValueHint(c *cli.Command, text string) string {
+// rewordFlagError rewrites an error of package flag, which has no error types. It puts two dashes before the flag's
+// name, and a hint in place of "parse error".
+func rewordFlagError(c *cli.Command, err error) string {
+	text := strings.NewReplacer(" for flag -", " for flag --", " for -", " for flag --").Replace(err.Error())
 	_, name, _ := strings.Cut(text, " for flag --")
 	name, _, _ = strings.Cut(name, ":")
+	return strings.Replace(text, ": parse error", flagValueHint(c, name), 1)
+}
+
+// flagValueHint says which values a flag accepts.
+func flagValueHint(c *cli.Command, name string) string {
 	for _, f := range c.Flags {
 		if !slices.Contains(f.Names(), name) {
 			continue

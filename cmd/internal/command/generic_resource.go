@@ -24,7 +24,8 @@ func checkGenericResource(term string) (string, error) {
 // plainWord reports whether a kind or name can be part of DOCKER_RESOURCE_KIND=NAME,NAME.
 func plainWord(s string) bool {
 	return s != "" && !strings.ContainsFunc(s, func(r rune) bool {
-		return r <= ' ' || r == '=' || r == ',' || r == 0x7f
+		invisible := r <= ' ' || r == 0x7f
+		return invisible || r == '=' || r == ','
 	})
 }
 
@@ -85,7 +86,7 @@ func GenericResource(r swarm.GenericResource) string {
 	return fmt.Sprintf("%s=%d", ResourceKind(r), ValueOf(r.DiscreteResourceSpec).Value)
 }
 
-// ResourceList formats resources for people.
+// ResourceList formats resources for users.
 func ResourceList(list []swarm.GenericResource) string {
 	words := make([]string, len(list))
 	for i, r := range list {

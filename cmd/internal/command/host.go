@@ -101,7 +101,9 @@ func (p *Program) endpoints() ([]endpoint, error) {
 	}
 	var one endpoint
 	var err error
-	switch name, host := p.ContextName(), p.Address(); {
+	name := p.ContextName()
+	host := p.Address()
+	switch {
 	case name != "":
 		p.AnnounceSwarm()
 		one, err = p.contextEndpoint(name)

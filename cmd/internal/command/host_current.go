@@ -108,7 +108,9 @@ func (p *Program) UseContext(name string) (err error) {
 // AnnounceSwarm tells the user once which swarm a command changes, if they have not named it themselves. Client does
 // that, too.
 func (p *Program) AnnounceSwarm() {
-	if name := p.ContextName(); name != "" && p.current.changes && p.Context == "" && name != os.Getenv(ContextEnv) {
+	name := p.ContextName()
+	namedByUser := p.Context != "" || name == os.Getenv(ContextEnv)
+	if name != "" && p.current.changes && !namedByUser {
 		p.current.announce.Do(func() { fmt.Fprintln(p.Err, "swarm:", name) })
 	}
 }

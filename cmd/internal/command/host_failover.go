@@ -80,6 +80,7 @@ func firstAnswering(ctx context.Context, all []endpoint) (*endpoint, error) {
 
 // managersEndpoint is the first of a context's ssh addresses at which a manager of its swarm answers.
 func (p *Program) managersEndpoint(name, swarmID string, hosts []string) (_ endpoint, err error) {
+	nothingToCheck := len(hosts) == 1 && swarmID == ""
 	all := make([]endpoint, len(hosts))
 	for i, host := range hosts {
 		all[i], err = p.sshEndpoint(host, func() []string {
@@ -88,7 +89,7 @@ func (p *Program) managersEndpoint(name, swarmID string, hosts []string) (_ endp
 			}
 			return append(hostKeyOptions(host), "-o", nextLoginAfter)
 		})
-		if err != nil || len(hosts) == 1 && swarmID == "" {
+		if err != nil || nothingToCheck {
 			return all[i], err
 		}
 	}
@@ -166,7 +167,8 @@ func (p *Program) OtherManager(ctx context.Context, account, swarmID, nodeID str
 			return nil, err
 		}
 		info, err := node.Info(ctx)
-		if s := info.Swarm; err == nil && s.ControlAvailable && s.NodeID != nodeID && ValueOf(s.Cluster).ID == swarmID {
+		managesSwarm := info.Swarm.ControlAvailable && ValueOf(info.Swarm.Cluster).ID == swarmID
+		if err == nil && managesSwarm && info.Swarm.NodeID != nodeID {
 			return node, nil
 		}
 		node.Close()

@@ -112,17 +112,20 @@ func sshSettings(host string) (string, error) {
 // ParseSSH checks an address of the form ssh://[user@]machine[:port][/path/to/socket].
 func ParseSSH(host string) (*ssh.Spec, error) {
 	spec, err := ssh.ParseURL(host)
-	// ssh puts both names into the shell commands of ProxyCommand and ProxyJump.
-	if err == nil && (strings.HasPrefix(spec.Host, "-") || strings.HasPrefix(spec.User, "-") ||
-		strings.ContainsFunc(spec.User+spec.Host, func(r rune) bool {
-			return r <= ' ' || strings.ContainsRune("'\"`$;&|<>(){}", r)
-		})) {
+	if err == nil && (isUnsafeName(spec.Host) || isUnsafeName(spec.User)) {
 		err = fmt.Errorf("%q does not name a user and a machine", host)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: write the host as ssh://user@machine[:port][/path/to/socket]", err)
 	}
 	return spec, nil
+}
+
+// isUnsafeName reports whether ssh could take the name of a user or a machine for an option, or a shell for code. ssh
+// puts both names into the shell commands of ProxyCommand and ProxyJump.
+func isUnsafeName(name string) bool {
+	isSpecial := func(r rune) bool { return r <= ' ' || strings.ContainsRune("'\"`$;&|<>(){}", r) }
+	return strings.HasPrefix(name, "-") || strings.ContainsFunc(name, isSpecial)
 }
 
 func sshArgs(host string, options, words []string) ([]string, error) {
@@ -206,27 +209,38 @@ func (l *Login) Failure() error {
 	}
 	said := strings.TrimSpace(string(l.said))
 	last := strings.TrimSpace(said[strings.LastIndexByte(said, '\n')+1:])
-	// ssh has one exit code for all its errors. Its text only selects the advice.
-	switch own := l.code == sshFailedCode; {
-	case own && strings.Contains(said, "IDENTIFICATION HAS CHANGED"):
-		spec, _ := ParseSSH(l.host)
+	if l.code == sshFailedCode {
+		if advice := adviseOnSSHError(l.host, said, last); advice != nil {
+			return advice
+		}
+	}
+	if last == "" || l.code < 0 { // after a signal, the text is that of login scripts
+		return errors.New("ssh exited without a response")
+	}
+	return errors.New(last)
+}
+
+// adviseOnSSHError recognizes the common errors of ssh by what it has said, because it has one exit code for all of
+// them. last is the last line of that. It returns nil for other errors.
+func adviseOnSSHError(host, said, last string) error {
+	switch {
+	case strings.Contains(said, "IDENTIFICATION HAS CHANGED"):
+		spec, _ := ParseSSH(host)
 		name := spec.Host
 		if spec.Port != "" && spec.Port != "22" {
 			name = "'[" + name + "]:" + spec.Port + "'"
 		}
 		return fmt.Errorf("the machine's host key has changed: if you know why, remove the old one with "+
 			"`ssh-keygen -R %s`", name)
-	case own && strings.Contains(last, "Host key verification failed"):
+	case strings.Contains(last, "Host key verification failed"):
 		return errors.New("the machine's host key is not known: log in once with ssh and compare it, or add it to " +
 			"~/.ssh/known_hosts")
-	case own && strings.Contains(last, "Permission denied ("):
+	case strings.Contains(last, "Permission denied ("):
 		return fmt.Errorf("the login was refused (%s): check the user's name, and add your key with ssh-copy-id, "+
 			"or name it with `node add -i`",
 			strings.TrimSuffix(last, "."))
-	case last == "" || l.code < 0: // after a signal, the text is that of login scripts
-		return errors.New("ssh exited without a response")
 	}
-	return errors.New(last)
+	return nil
 }
 
 // Close ends the process, and waits for it.

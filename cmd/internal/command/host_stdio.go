@@ -51,10 +51,10 @@ func (p *Program) DialStdioCommand() *cli.Command {
 				return node.Dialer()(ctx)
 			}
 			conn, err := dial(c.Context)
-			if last, none := datadir.LastOwner(DefaultDataDir()); err != nil && none == nil && !last.Locked &&
-				(!p.NamesNode() || p.Address() == "unix://"+last.Socket) {
+			if err != nil && p.meansStoppedNode() {
 				return errors.New("the node is not running: run `meshswarm node add` with this address again")
-			} else if err != nil {
+			}
+			if err != nil {
 				return fmt.Errorf("no meshswarm node answers at %s there: add the path of its socket to the "+
 					"address, and log in as the account that runs it", p.Address())
 			}
@@ -76,6 +76,15 @@ func (p *Program) DialStdioCommand() *cli.Command {
 			return err
 		},
 	}
+}
+
+// meansStoppedNode reports whether the command is for the default data directory's node, and that node has stopped.
+func (p *Program) meansStoppedNode() bool {
+	last, err := datadir.LastOwner(DefaultDataDir())
+	if err != nil || last.Locked {
+		return false
+	}
+	return !p.NamesNode() || p.Address() == "unix://"+last.Socket
 }
 
 // stdio is the standard streams as a connection. Closing it cannot interrupt a read, so it only reports the end.

@@ -40,7 +40,9 @@ func DefaultSocket() string {
 		return "/run/meshswarm/meshswarm.sock"
 	}
 	dir := xdg.RuntimeDir
-	if info, err := os.Stat(dir); os.Getenv("XDG_RUNTIME_DIR") == "" && (err != nil || !info.IsDir()) {
+	info, err := os.Stat(dir)
+	exists := err == nil && info.IsDir()
+	if !exists && os.Getenv("XDG_RUNTIME_DIR") == "" {
 		dir = filepath.Join(xdg.StateHome, "meshswarm", "run")
 	}
 	return filepath.Join(dir, "meshswarm", "meshswarm.sock")

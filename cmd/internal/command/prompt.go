@@ -120,7 +120,7 @@ func readLine(ctx context.Context, in *bufio.Reader) (string, error) {
 	}
 }
 
-// Attended reports whether a person can be asked.
+// Attended reports whether a user can be asked.
 func (p *Program) Attended() bool { return output.IsTerminal(p.In) && output.IsTerminal(p.Err) }
 
 // maxToken is the maximum length of a join token.

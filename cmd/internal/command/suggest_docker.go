@@ -269,7 +269,8 @@ func (r *Reader) flagHint(flag string) string {
 		return fmt.Sprintf(": it comes before the command: `meshswarm %s NAME%s`", flag,
 			strings.TrimPrefix(r.path, "meshswarm"))
 	}
-	if does == "" && (flag == "-o" || flag == "--output" || flag == "--json") && r.Find("format") != nil {
+	asksForFormat := flag == "-o" || flag == "--output" || flag == "--json"
+	if does == "" && asksForFormat && r.Find("format") != nil {
 		does = "--format json"
 	}
 	if strings.HasPrefix(does, "-") {

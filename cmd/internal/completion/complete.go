@@ -120,7 +120,8 @@ func (t *cursor) addWord(word string) {
 		return
 	}
 	t.command = t.commands[i]
-	t.path, t.commands, t.flags = append(t.path, t.command.Name), t.command.Subcommands, t.command.Flags
+	t.path = append(t.path, t.command.Name)
+	t.commands, t.flags = t.command.Subcommands, t.command.Flags
 }
 
 // find parses a flag. whole reports that its value is in the same word.
@@ -163,10 +164,11 @@ func (t *cursor) candidates(ctx context.Context, p *command.Program) []candidate
 	}
 	var fit []candidate
 	for _, o := range all {
-		if o.word == fileNames || strings.HasPrefix(o.word, t.word) && !slices.Contains(t.args, o.word) {
-			if o.word != fileNames {
-				o.word = t.prefix + o.word
-			}
+		switch {
+		case o.word == fileNames:
+			fit = append(fit, o)
+		case strings.HasPrefix(o.word, t.word) && !slices.Contains(t.args, o.word):
+			o.word = t.prefix + o.word
 			fit = append(fit, o)
 		}
 	}

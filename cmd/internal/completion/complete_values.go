@@ -109,7 +109,7 @@ func arguments(ctx context.Context, p *command.Program, t *cursor) []candidate {
 		switch {
 		case kind == "FILE":
 			all = append(all, candidate{fileNames, ""})
-		case strings.ToLower(kind) == kind && kind != "secret" && kind != "config" && kind != "notify" && kind != "-":
+		case isKeyword(kind):
 			all = append(all, candidate{word: kind})
 		case !slices.Contains([]string{"create", "add", "deploy"}, t.command.Name):
 			for _, o := range names(ctx, p, kind) {
@@ -121,6 +121,15 @@ func arguments(ctx context.Context, p *command.Program, t *cursor) []candidate {
 		}
 	}
 	return all
+}
+
+// isKeyword reports whether a kind of argument is typed as it stands, such as "worker", and is no placeholder.
+func isKeyword(kind string) bool {
+	switch kind {
+	case "secret", "config", "notify", "-":
+		return false
+	}
+	return strings.ToLower(kind) == kind
 }
 
 // names requests the names of all objects of a kind from the node. If the node does not answer, there are none.

@@ -13,7 +13,7 @@ func TestOpener(t *testing.T) {
 	} {
 		getenv := func(name string) string { return map[string]string{c.variable: "set"}[name] }
 		words, seen := opener(c.system, getenv)
-		if got := strings.Join(words, " "); seen != (c.want != "") || seen && got != c.want {
+		if got := strings.Join(words, " "); seen != (c.want != "") || (seen && got != c.want) {
 			t.Errorf("%s with %q: %q, not %q", c.system, c.variable, got, c.want)
 		}
 	}

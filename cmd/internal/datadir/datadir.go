@@ -70,7 +70,7 @@ func awaitLock(ctx context.Context, f *os.File) error {
 	ctx, cancel := context.WithTimeout(ctx, exitTimeout)
 	defer cancel()
 	for {
-		err := tryLock(f, true)
+		err := tryLock(f, exclusiveLock)
 		if !errors.Is(err, syscall.EWOULDBLOCK) {
 			return err
 		}
@@ -96,9 +96,15 @@ func LastOwner(dir string) (Owner, error) {
 	}
 	defer f.Close()
 	by, err := ownerOf(f)
-	by.Locked = tryLock(f, false) != nil
+	by.Locked = tryLock(f, sharedLock) != nil
 	return by, err
 }
+
+// The kinds of lock that tryLock takes.
+const (
+	sharedLock    = false
+	exclusiveLock = true
+)
 
 // Runs reports whether a result of LastOwner is still there. Otherwise another node may have its socket by now.
 func (o Owner) Runs(ctx context.Context) bool { return o.Locked && o.Answers(ctx) }

@@ -69,7 +69,9 @@ func (d *doctor) Select(c *cli.Context) bool {
 	p := d.p
 	d.namesDir = c.IsSet("data-dir")
 	if !strings.HasPrefix(p.Address(), "unix://") {
-		if !d.namesDir && !c.IsSet("docker-host") || c.NArg() > 0 && p.NamesNode() {
+		namesThisMachine := d.namesDir || c.IsSet("docker-host")
+		asksOtherNodes := c.NArg() > 0 && p.NamesNode()
+		if !namesThisMachine || asksOtherNodes {
 			return false
 		}
 		fmt.Fprintf(p.Err, "note: with --data-dir or --docker-host this machine is checked, and not %s\n", p.Address())

@@ -134,7 +134,7 @@ func findCgroups(groups fs.FS, uid int, lingers bool) (found, fix string, lacks 
 // checkPorts says which ports the node may open, and which published ports it cannot, because other programs use them.
 func (d *doctor) checkPorts(context.Context) []finding {
 	const check = "published ports"
-	first, ok := kernelNumber("net/ipv4/ip_unprivileged_port_start")
+	first, known := kernelNumber("net/ipv4/ip_unprivileged_port_start")
 	var out []finding
 	for _, port := range slices.Sorted(maps.Keys(d.node.PortErrors)) {
 		number, _, _ := strings.Cut(port, "/")
@@ -151,7 +151,7 @@ func (d *doctor) checkPorts(context.Context) []finding {
 	if len(out) > 0 {
 		return out
 	}
-	if command.IsRoot() || ok && first <= 80 {
+	if command.IsRoot() || (known && first <= 80) {
 		return oneFinding(check, stateOK, "", "all")
 	}
 	return oneFinding(check, stateLimited, state.AllowPorts(80),

@@ -89,7 +89,8 @@ func (d *doctor) canUseBuiltin(ctx context.Context) bool {
 }
 
 func describeEngine(addr string, info agent.Engine) string {
-	product, kind, limits := "Docker", "as root", "limits by "+info.CgroupDriver
+	product, kind := "Docker", "as root"
+	limits := "limits by " + info.CgroupDriver
 	switch {
 	case info.Podman:
 		product = "Podman"
@@ -147,7 +148,9 @@ func (d *doctor) checkDevice(ctx context.Context) []finding {
 		return oneFinding(check, stateLimited, fix, "veth with packet sockets, because there is no %s: somewhat "+
 			"slower", path)
 	}
-	if _, info, err := d.findEngine(ctx); (err != nil || rootlessEngine(info)) && !canOpen(path) {
+	_, info, err := d.findEngine(ctx)
+	opensAsAccount := err != nil || rootlessEngine(info)
+	if opensAsAccount && !canOpen(path) {
 		return oneFinding(check, stateLimited, "sudo chmod 0666 "+path,
 			"veth with packet sockets, because %s is not accessible to this account: somewhat slower", path)
 	}

@@ -39,7 +39,8 @@ func (d *doctor) checkRuntime(ctx context.Context) []finding {
 	}
 	can := config.RuntimeCheck(d.dataDir)
 	words := fmt.Sprintf("%s (%s)", local.RuntimeWords(name), c.Why)
-	if plain := engine.IsPlain(name); plain || name == "" && !c.Chosen() {
+	gVisorByDefault := name == "" && !c.Chosen()
+	if engine.IsPlain(name) || gVisorByDefault {
 		return slowFinding(words, cmp.Or(limits, "It is slower than the native runtime"),
 			can(engine.NativeRuntime), local.FindClosure())
 	}
@@ -83,8 +84,11 @@ func execMemFix(err error) string {
 // checkStart has a finding if the built-in engine can start no container. If it runs, it knows best: the node may have
 // other limits than this process.
 func (d *doctor) checkStart(ctx context.Context, runs bool) []finding {
+	if d.engine != "" {
+		return nil
+	}
 	why := d.node.StartError
-	if d.engine != "" || why == "" && (runs || !d.usesBuiltin(ctx)) {
+	if why == "" && (runs || !d.usesBuiltin(ctx)) {
 		return nil
 	}
 	o, err := config.FindObstacle(d.dataDir)

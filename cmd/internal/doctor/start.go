@@ -35,16 +35,18 @@ func (d *doctor) checkRootless(ctx context.Context) []finding {
 	}
 	users, freeUser := subIDs("/etc/subuid", me)
 	groups, freeGroup := subIDs("/etc/subgid", me)
-	missing, ranges, free := missingPrograms(), users && groups, max(freeUser, freeGroup)
+	hasRanges := users && groups
+	free := max(freeUser, freeGroup)
+	missing := missingPrograms()
 	release, _ := os.ReadFile("/etc/os-release")
 	if fix := installPodman(string(release)); fix != "" && len(missing) > 0 {
-		if !ranges {
+		if !hasRanges {
 			fix += " && " + addSubIDs(me.Username, free)
 		}
 		return oneFinding("rootless engine", stateLimited, fix+" && systemctl --user enable --now podman.socket",
 			"none is running: this distribution provides Podman")
 	}
-	return rootlessFinding(me.Username, missing, ranges, free)
+	return rootlessFinding(me.Username, missing, hasRanges, free)
 }
 
 // installPodman returns the command that installs Podman on the families of Ubuntu and Fedora, and "" on others.

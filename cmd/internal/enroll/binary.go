@@ -41,7 +41,9 @@ func (a *adding) chooseBinary(ctx context.Context, l *login, version string, man
 		return fileBinary(p.Path, p.Sum, "the release"), nil
 	}
 	var own binary
-	if !a.Laptop && l.arch == runtime.GOARCH && (version == "" || version == command.Version) {
+	runsThere := !a.Laptop && l.arch == runtime.GOARCH
+	fitsSwarm := version == "" || version == command.Version
+	if runsThere && fitsSwarm {
 		path, err := os.Executable()
 		if err != nil {
 			return own, err

@@ -30,8 +30,10 @@ var anonymous = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
 func onlyCopies(nodeID string, volumes []ownapi.SwarmVolume, stats ownapi.Stats) (data []string) {
 	for _, v := range volumes {
-		onDisk := v.Away || v.Driver == "local" && v.Options["device"] == "" && v.Options["type"] == ""
-		if v.NodeID == nodeID && onDisk && !anonymous.MatchString(v.Name) && !dispensable(v, stats) {
+		if v.NodeID != nodeID || !isOnDisk(v) {
+			continue
+		}
+		if !anonymous.MatchString(v.Name) && !dispensable(v, stats) {
 			data = append(data, "volume "+v.Name)
 		}
 	}
@@ -42,7 +44,9 @@ func onlyCopies(nodeID string, volumes []ownapi.SwarmVolume, stats ownapi.Stats)
 		others := slices.ContainsFunc(s.Places(), func(id string) bool {
 			return id != nodeID && s.Copy(id).Snapshot != ""
 		})
-		if len(s.Volumes) > 0 && s.Holder != nodeID && s.Copy(nodeID).Snapshot != "" && !held && !others {
+		keepsCopy := s.Holder != nodeID && s.Copy(nodeID).Snapshot != ""
+		existsElsewhere := held || others
+		if len(s.Volumes) > 0 && keepsCopy && !existsElsewhere {
 			data = append(data, "volume "+s.Name())
 		}
 	}
@@ -53,6 +57,12 @@ func onlyCopies(nodeID string, volumes []ownapi.SwarmVolume, stats ownapi.Stats)
 	}
 	slices.Sort(data)
 	return slices.Compact(data)
+}
+
+// isOnDisk reports whether a volume's files are on its node's own disk. If the node is away, it assumes so.
+func isOnDisk(v ownapi.SwarmVolume) bool {
+	mountsOtherStorage := v.Options["device"] != "" || v.Options["type"] != ""
+	return v.Away || (v.Driver == "local" && !mountsOtherStorage)
 }
 
 // dispensable reports whether a volume can go with its node: a drain moves it, it has moved, or it has no files.

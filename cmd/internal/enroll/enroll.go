@@ -158,12 +158,14 @@ func (a *adding) run(ctx context.Context, machines []machine) (failed error) {
 	a.AnnounceSwarm()
 	var err error
 	if first >= 0 {
-		if err = a.add(ctx, machines[first]); !errors.Is(err, errNoManager) {
+		err = a.add(ctx, machines[first])
+		if !errors.Is(err, errNoManager) {
 			report(machines[first], err)
 			machines = slices.Delete(machines, first, first+1)
 		}
 	}
-	if wasLost := errors.Is(err, errNoManager); a.swarm == nil && hadSwarm && len(machines) > 0 {
+	wasLost := errors.Is(err, errNoManager)
+	if a.swarm == nil && hadSwarm && len(machines) > 0 {
 		if a.swarm, err = a.Client(); err == nil {
 			_, err = a.swarm.SwarmInspect(ctx)
 		}

@@ -36,7 +36,7 @@ func TestParse(t *testing.T) {
 			a.role = c.role
 		}
 		_, err := a.parse(strings.Fields(c.args), c.advertise)
-		if (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+		if (err == nil) != (c.wantErr == "") || (err != nil && !strings.Contains(err.Error(), c.wantErr)) {
 			t.Errorf("%s: %v, want %q", c.args, err, c.wantErr)
 		}
 		if got := strings.Join(a.up, " "); err == nil && got != c.wantUp {

@@ -165,7 +165,8 @@ func (l *login) start(ctx context.Context, b binary) error {
 	if broken != nil {
 		_ = l.CloseWrite() // the script removes the part that it has
 	}
-	if _, err = l.ask(""); broken != nil && errors.Is(err, errChecksum) {
+	_, err = l.ask("")
+	if broken != nil && errors.Is(err, errChecksum) {
 		return fmt.Errorf("read the binary of %s: %w", b.from, broken)
 	}
 	return cmp.Or(err, broken)

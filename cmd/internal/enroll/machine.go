@@ -134,7 +134,8 @@ func (a *adding) invite(ctx context.Context, r *Request) (in invitation, err err
 	if in.nodes, err = a.swarm.NodeList(ctx, swarm.NodeListOptions{}); err != nil {
 		return in, err
 	}
-	r.SwarmID, r.DataPathPort, r.Token = cluster.ID, cluster.DataPathPort, cluster.JoinTokens.Worker
+	r.SwarmID, r.DataPathPort = cluster.ID, cluster.DataPathPort
+	r.Token = cluster.JoinTokens.Worker
 	if a.role == "manager" {
 		r.Token = cluster.JoinTokens.Manager
 	}
@@ -142,16 +143,19 @@ func (a *adding) invite(ctx context.Context, r *Request) (in invitation, err err
 		return in, errors.New("only an admin of the swarm may add nodes")
 	}
 	for _, n := range in.nodes {
-		status, program := command.ValueOf(n.ManagerStatus), state.ProgramOf(n.Description)
+		status := command.ValueOf(n.ManagerStatus)
 		if status.Reachability != swarm.ReachabilityReachable {
 			continue
 		}
-		if status.Leader && program.Level < level {
-			return in, errors.New("the swarm's version is too old for `node add`: run `meshswarm upgrade` first")
-		} else if status.Leader {
+		if status.Leader {
+			program := state.ProgramOf(n.Description)
+			if program.Level < level {
+				return in, errors.New("the swarm's version is too old for `node add`: run `meshswarm upgrade` first")
+			}
 			r.Version = program.Version
 		}
-		in.managers, r.Managers = append(in.managers, n), append(r.Managers, status.Addr)
+		in.managers = append(in.managers, n)
+		r.Managers = append(r.Managers, status.Addr)
 	}
 	if r.Version == "" {
 		return in, errors.New("the swarm has no leader: `meshswarm status` says why")
@@ -171,7 +175,8 @@ func (a *adding) invite(ctx context.Context, r *Request) (in invitation, err err
 			addr := net.JoinHostPort(name, port)
 			in.overSSH[addr] = m
 			if !slices.Contains(r.Managers, addr) {
-				r.Managers, r.Fallbacks = append(r.Managers, addr), append(r.Fallbacks, addr)
+				r.Managers = append(r.Managers, addr)
+				r.Fallbacks = append(r.Fallbacks, addr)
 			}
 		}
 	}
@@ -185,7 +190,7 @@ func (a *adding) request(ctx context.Context, l *login, m machine, r Request) (R
 		switch {
 		case err != nil:
 			return result, err
-		case result.Error != "" && (!result.AskPassword || !a.Attended() || try == passwordTries):
+		case result.Error != "" && (!result.AskPassword || !a.mayAskPassword(try)):
 			return result, errors.New(result.Error)
 		case result.Final() && result.NodeID == "":
 			return result, errNoManager
@@ -197,6 +202,9 @@ func (a *adding) request(ctx context.Context, l *login, m machine, r Request) (R
 		}
 	}
 }
+
+// mayAskPassword reports whether the user can be asked for sudo's password, after a number of tries.
+func (a *adding) mayAskPassword(tries int) bool { return a.Attended() && tries != passwordTries }
 
 // useSwarm has a manager's login carry the API, and saves its swarm as the current one if there was none.
 func (a *adding) useSwarm(ctx context.Context, l *login, m machine, socket string) (err error) {

@@ -142,8 +142,9 @@ func (a *adding) replace(ctx context.Context, m machine, old swarm.Node) error {
 // advertises that address. In a larger swarm that could cut nodes off, so the user decides: a worker can do without.
 func (a *adding) reachManagers(ctx context.Context, in invitation, at string) error {
 	addr, err := netip.ParseAddrPort(at)
-	if first := in.nodes[0]; err == nil && len(in.nodes) == 1 &&
-		state.ProgramOf(first.Description).Level >= restartLevel {
+	first := in.nodes[0]
+	canMove := len(in.nodes) == 1 && state.ProgramOf(first.Description).Level >= restartLevel
+	if err == nil && canMove {
 		if moved, err := a.moveManager(ctx, in.overSSH[at], first.ID, addr); moved || err != nil {
 			return err
 		}

@@ -40,7 +40,7 @@ func TestChooseAddr(t *testing.T) {
 	} {
 		ssh, _ := netip.ParseAddrPort(c.ssh)
 		s := Survey{Manager: c.manager, Addr: netip.MustParseAddrPort("10.0.0.2:2377"), FixedAddr: c.fixed, SSHPort: 22}
-		if got := chooseAddr(s, ssh, c.viaSSH); got.IsValid() != c.want || c.want && got != ssh.Addr() {
+		if got := chooseAddr(s, ssh, c.viaSSH); got.IsValid() != c.want || (c.want && got != ssh.Addr()) {
 			t.Errorf("%s: %v", c.name, got)
 		}
 	}

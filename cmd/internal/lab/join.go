@@ -44,14 +44,13 @@ func (l *lab) findJoinInfo(ctx context.Context) (from command.JoinInfo, err erro
 		if !n.Joined || !n.Process.Alive() {
 			continue
 		}
-		node, dialled := command.DialHost(n.host())
-		if dialled != nil {
-			return from, dialled
+		node, dialErr := command.DialHost(n.host())
+		if dialErr != nil {
+			return from, dialErr
 		}
 		defer node.Close()
-		if ping, err := node.Ping(ctx); err == nil && ping.SwarmStatus != nil &&
-			ping.SwarmStatus.NodeState == swarm.LocalNodeStateActive && !ping.SwarmStatus.ControlAvailable {
-			continue // a worker
+		if ping, err := node.Ping(ctx); err == nil && isWorker(ping.SwarmStatus) {
+			continue
 		}
 		if from, err = command.ReadJoinInfo(ctx, node); err == nil {
 			return from, nil
@@ -59,6 +58,11 @@ func (l *lab) findJoinInfo(ctx context.Context) (from command.JoinInfo, err erro
 		err = fmt.Errorf("read join tokens of %s: %w", n.Name, err)
 	}
 	return from, err
+}
+
+// isWorker reports whether the status in a node's answer to a ping, which may be nil, is that of a worker.
+func isWorker(s *swarm.Status) bool {
+	return s != nil && s.NodeState == swarm.LocalNodeStateActive && !s.ControlAvailable
 }
 
 // otherVersions names the running nodes whose version is not that of this program, which starts the other nodes; "" if

@@ -32,6 +32,12 @@ func flagLabDir(dir *string) cli.Flag {
 	return flags.String(dir, "dir", "Directory of the lab")
 }
 
+// What inLab does about a directory without a lab.
+const (
+	createIfMissing = true
+	mustExist       = false
+)
+
 // inLab opens the lab for one command.
 func inLab(dir string, create bool, do func(l *lab) error) error {
 	l, err := openLab(dir, create)
@@ -71,7 +77,7 @@ func upCommand(p *command.Program) *cli.Command {
 			if err := command.NoArgs(c); err != nil {
 				return err
 			}
-			return inLab(dir, true, func(l *lab) error {
+			return inLab(dir, createIfMissing, func(l *lab) error {
 				if err := l.chooseEngine(dockerHost, runtime); err != nil {
 					return err
 				}
@@ -117,7 +123,8 @@ func (l *lab) chooseEngine(dockerHost, runtime string) error {
 	case !ran:
 		l.DockerHost, l.Runtime = "", runtime // no node ever ran with the old ones, and they may be the reason
 	}
-	if l.Runtime == config.RuntimeBuiltin || ran && dockerHost == "" {
+	keepsAddress := ran && dockerHost == ""
+	if l.Runtime == config.RuntimeBuiltin || keepsAddress {
 		return nil
 	}
 	// The address is saved, because DOCKER_HOST may name a node of the lab when the lab is taken down.
@@ -127,7 +134,8 @@ func (l *lab) chooseEngine(dockerHost, runtime string) error {
 
 // chooseRuntime sets the --oci-runtime of the nodes, unless it is empty.
 func (l *lab) chooseRuntime(name string) (err error) {
-	if name, err = local.AbsRuntime(name); err != nil || name == "" || name == l.OCIRuntime {
+	name, err = local.AbsRuntime(name)
+	if err != nil || name == "" || name == l.OCIRuntime {
 		return err
 	}
 	if slices.ContainsFunc(l.Nodes, func(n *labNode) bool { return n.Joined }) {
@@ -206,7 +214,7 @@ func downCommand(p *command.Program) *cli.Command {
 			if err := command.NoArgs(c); err != nil {
 				return err
 			}
-			return inLab(dir, false, func(l *lab) error {
+			return inLab(dir, mustExist, func(l *lab) error {
 				if err := l.stopAll(c.Context); err != nil {
 					if saved := l.save(); saved != nil {
 						fmt.Fprintln(p.Err, saved)
@@ -268,7 +276,7 @@ func nodeCommand(p *command.Program, name, usage string,
 			if err := command.MinArgs(c, 1); err != nil {
 				return err
 			}
-			return inLab(dir, false, func(l *lab) error {
+			return inLab(dir, mustExist, func(l *lab) error {
 				var nodes []*labNode
 				for _, name := range c.Args().Slice() {
 					n, err := l.node(name)

@@ -69,7 +69,7 @@ func (n *labNode) host() string    { return "unix://" + n.socket() }
 func (n *labNode) logPath() string { return filepath.Join(n.dir, "log") }
 func (n *labNode) dataDir() string { return filepath.Join(n.dir, "data") }
 
-// role is the role for people.
+// role is the node's role as users see it.
 func (n *labNode) role() string {
 	if n.Manager {
 		return "manager"
@@ -88,8 +88,12 @@ func (n *labNode) status() string {
 func (n *labNode) options(s *labState) *local.UpOptions {
 	o := local.NewUpOptions()
 	o.DataDir, o.Socket = n.dataDir(), n.socket()
-	o.ListenAddr, o.AdvertiseAddr, o.PublishAddr = n.Addr+":"+command.ControlPort, n.Addr, n.Addr
-	o.Hostname, o.DockerHost, o.LogLevel, o.TaskDevice = n.Name, s.DockerHost, s.LogLevel, s.TaskDevice
+	o.Hostname = n.Name
+	o.ListenAddr = n.Addr + ":" + command.ControlPort
+	o.AdvertiseAddr, o.PublishAddr = n.Addr, n.Addr
+	o.DockerHost = s.DockerHost
+	o.LogLevel = s.LogLevel
+	o.TaskDevice = s.TaskDevice
 	o.Runtime, o.OCIRuntime = s.Runtime, s.OCIRuntime
 	if s.Metrics {
 		o.MetricsAddr = n.Addr + ":9464"

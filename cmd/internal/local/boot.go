@@ -168,7 +168,9 @@ func bootStatus(ctx context.Context) string {
 func runTool(ctx context.Context, input string, command ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	var said strings.Builder
-	cmd.Stdin, cmd.Stderr, cmd.Env = strings.NewReader(input), &said, append(os.Environ(), "LC_ALL=C")
+	cmd.Stdin = strings.NewReader(input)
+	cmd.Stderr = &said
+	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	out, err := cmd.Output()
 	if err != nil {
 		words := cmp.Or(output.OneLine(said.String()), err.Error())

@@ -14,8 +14,7 @@ type cron struct{}
 // read returns the node's line, and all others.
 func (cron) read(ctx context.Context) (own, others string, err error) {
 	table, err := runTool(ctx, "", "crontab", "-l")
-	// Only its words tell an empty table from one that cannot be read, and must not be replaced.
-	if err != nil && (strings.Contains(table, "no crontab for") || strings.Contains(table, "No such file")) {
+	if err != nil && saysNoCrontab(table) {
 		return "", "", nil
 	}
 	if err != nil {
@@ -30,6 +29,12 @@ func (cron) read(ctx context.Context) (own, others string, err error) {
 		}
 	}
 	return own, others, nil
+}
+
+// saysNoCrontab reports whether `crontab -l` complains that the account has no table yet. Only its words tell that from
+// a table that cannot be read, and must not be replaced.
+func saysNoCrontab(complaint string) bool {
+	return strings.Contains(complaint, "no crontab for") || strings.Contains(complaint, "No such file")
 }
 
 func (c cron) on(ctx context.Context, command []string) error {

@@ -140,7 +140,7 @@ func (s systemd) off(ctx context.Context) error {
 	text, _ := os.ReadFile(s.path)
 	own := strings.HasPrefix(string(text), bootMark)
 	// Without a reload, a node that runs keeps the unit's settings.
-	if s.status(ctx) != "" || own && s.booted {
+	if s.status(ctx) != "" || (own && s.booted) {
 		if _, err := s.control(ctx, "--no-reload", "disable", unitName); err != nil {
 			return err
 		}

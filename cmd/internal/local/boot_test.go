@@ -28,11 +28,11 @@ func TestBootRefusals(t *testing.T) {
 			}
 			s := systemd{booted: true, user: true, path: filepath.Join(dir, unitName)}
 			err := bootOn(t.Context(), []starter{s, cron{}}, dir)
-			if (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+			if (err == nil) != (c.wantErr == "") || (err != nil && !strings.Contains(err.Error(), c.wantErr)) {
 				t.Errorf("error: %v, want %q", err, c.wantErr)
 			}
 			got, _ := os.ReadFile(filepath.Join(dir, "crontab.new"))
-			if !strings.HasPrefix(string(got), c.wantTable) || c.wantTable == "" && got != nil {
+			if !strings.HasPrefix(string(got), c.wantTable) || (c.wantTable == "" && got != nil) {
 				t.Errorf("the new crontab: %q, want %q…", got, c.wantTable)
 			}
 			if unit, err := os.ReadFile(s.path); string(unit) != c.unit || err != nil {

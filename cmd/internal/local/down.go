@@ -159,7 +159,7 @@ func awaitExit(ctx context.Context, node *client.Client) error {
 	}
 }
 
-// confirmDown asks a person before `down` stops tasks, because Compose's `down` stops only one project.
+// confirmDown asks a user before `down` stops tasks, because Compose's `down` stops only one project.
 func confirmDown(ctx context.Context, p *command.Program, node *client.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second) // managers without a leader take longer
 	defer cancel()

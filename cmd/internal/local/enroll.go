@@ -17,6 +17,7 @@ import (
 
 	"github.com/adrg/xdg"
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
@@ -143,7 +144,8 @@ func (e *enrolment) run(ctx context.Context) (err error) {
 	}
 	member := agent.ReadLastMembership(e.o.DataDir)
 	last, _ := datadir.LastOwner(e.o.DataDir) // there may be none
-	runs, manager := last.Runs(ctx), ""
+	runs := last.Runs(ctx)
+	var manager string
 	e.Known = member.NodeID != ""
 	switch {
 	case e.OnlyManager && !member.Manager:
@@ -167,7 +169,9 @@ func (e *enrolment) run(ctx context.Context) (err error) {
 	}
 	e.useDefaults()
 	// A node that is there keeps its binary: replacing that is the job of `upgrade`.
-	if e.program, err = exec.LookPath("meshswarm"); err != nil || !e.Known && !runs {
+	hasNode := e.Known || runs
+	e.program, err = exec.LookPath("meshswarm")
+	if err != nil || !hasNode {
 		if e.program, err = os.Executable(); err != nil {
 			return err
 		}
@@ -298,7 +302,8 @@ func (e *enrolment) install() error {
 	if filepath.Base(e.program) == "meshswarm" {
 		return nil
 	}
-	to, list := filepath.Join(e.binDir, "meshswarm"), filepath.Join(filepath.Dir(e.binDir), installedList)
+	to := filepath.Join(e.binDir, "meshswarm")
+	list := filepath.Join(filepath.Dir(e.binDir), installedList)
 	for _, path := range []string{to, list} {
 		if _, err := os.Lstat(path); err != nil {
 			e.undo = append(e.undo, func() error { return os.RemoveAll(path) })
@@ -329,17 +334,12 @@ func (e *enrolment) join(ctx context.Context, manager string) error {
 		return err
 	}
 	defer node.Close()
-	// The socket answers before the node has looked for its membership.
-	info, err := node.Info(ctx)
-	for end := time.Now().Add(startTimeout); err == nil && info.Swarm.LocalNodeState == swarm.LocalNodeStatePending &&
-		!e.Known && time.Now().Before(end) && ctxtime.Sleep(ctx, 50*time.Millisecond) == nil; {
-		info, err = node.Info(ctx)
-	}
-	machine, _ := ownapi.New(node).Machine(ctx) // an error shows in info, too
+	nodeState, err := e.awaitState(ctx, node)
+	machine, _ := ownapi.New(node).Machine(ctx) // awaitState reports a node that does not answer
 	cannotStart := machine.StartError != "" && !machine.Drained && e.o.Availability != swarm.NodeAvailabilityDrain
 	switch {
 	case err != nil:
-	case info.Swarm.LocalNodeState == swarm.LocalNodeStateLocked:
+	case nodeState == swarm.LocalNodeStateLocked:
 		err = errors.New("it is locked: run `meshswarm swarm unlock` there")
 	case e.Known:
 	case cannotStart:
@@ -366,4 +366,18 @@ func (e *enrolment) join(ctx context.Context, manager string) error {
 		return errors.New("its node has left the swarm meanwhile: run the command again")
 	}
 	return nil
+}
+
+// awaitState returns the node's state. For a new node it waits while that is pending, because the socket answers before
+// the node has looked for its membership.
+func (e *enrolment) awaitState(ctx context.Context, node *client.Client) (swarm.LocalNodeState, error) {
+	info, err := node.Info(ctx)
+	deadline := time.Now().Add(startTimeout)
+	for err == nil && !e.Known && info.Swarm.LocalNodeState == swarm.LocalNodeStatePending {
+		if !time.Now().Before(deadline) || ctxtime.Sleep(ctx, 50*time.Millisecond) != nil {
+			break
+		}
+		info, err = node.Info(ctx)
+	}
+	return info.Swarm.LocalNodeState, err
 }

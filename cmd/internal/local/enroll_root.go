@@ -46,19 +46,20 @@ func (e *enrolment) prepareMachine(ctx context.Context, isNew bool) error {
 			return err
 		}
 	}
+	choseRuntime := e.o.OCIRuntime != "" || e.o.Runtime != ""
 	for _, f := range found {
 		text := strings.TrimSuffix(fmt.Sprintf("%s: %s: %s", f.Check, f.Found, f.Fix), ": ")
 		forTasks := f.Check == "engine" || f.Check == "runtime"
 		switch {
-		case forTasks && (noTasks || e.o.OCIRuntime != "" || e.o.Runtime != ""): // doctor does not know these flags
-		case f.State == "broken" && isNew:
+		case forTasks && (noTasks || choseRuntime): // doctor does not know these flags
+		case f.State == ownapi.FindingBroken && isNew:
 			// The other steps would not help.
 			e.ForRoot = slices.DeleteFunc(e.ForRoot, func(s enroll.RootStep) bool { return s.For != forNative })
 			if forTasks {
 				text = "it cannot run tasks: " + text + orNoTasks
 			}
 			return errors.New(text)
-		case f.State != "ok" && f.Check == "disk":
+		case f.State != ownapi.FindingOK && f.Check == "disk":
 			e.Notes = append(e.Notes, text)
 		}
 	}

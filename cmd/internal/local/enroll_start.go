@@ -159,7 +159,8 @@ func kills(settings, account string) bool {
 		key, value, _ := strings.Cut(line, "=")
 		values[key] = strings.Fields(value)
 	}
-	switch spared, only := values["KillExcludeUsers"], values["KillOnlyUsers"]; {
+	spared, only := values["KillExcludeUsers"], values["KillOnlyUsers"]
+	switch {
 	case slices.Contains(spared, account), len(spared) == 0 && account == "root":
 		return false
 	case len(only) > 0:

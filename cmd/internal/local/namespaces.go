@@ -36,7 +36,10 @@ func explainClosure(err error, root fs.FS, program string) *Closure {
 	if err == nil {
 		return nil
 	}
-	read := func(name string) string { text, _ := fs.ReadFile(root, name); return strings.TrimSpace(string(text)) }
+	read := func(name string) string {
+		text, _ := fs.ReadFile(root, name)
+		return strings.TrimSpace(string(text))
+	}
 	// A filter answers before the kernel looks at its settings, which in a container are the host's.
 	if errors.Is(err, userns.ErrRefused) && strings.Contains(read("proc/self/status"), "Seccomp:\t2") {
 		return &Closure{Cause: "refused by a seccomp filter, such as a container's default profile or a unit's " +
@@ -48,7 +51,8 @@ func explainClosure(err error, root fs.FS, program string) *Closure {
 		{"kernel.unprivileged_userns_clone", "1"},
 	} {
 		if read("proc/sys/"+strings.Replace(s[0], ".", "/", 1)) == "0" {
-			off, on = append(off, s[0]), append(on, s[0]+"="+s[1])
+			off = append(off, s[0])
+			on = append(on, s[0]+"="+s[1])
 		}
 	}
 	if len(off) > 0 {
@@ -60,8 +64,9 @@ func explainClosure(err error, root fs.FS, program string) *Closure {
 		return &Closure{cause, fmt.Sprintf(`printf '%%s\n' %s | sudo tee -a %s && sudo sysctl -p %[2]s`,
 			strings.Join(on, " "), usernsSettings)}
 	}
-	if read("proc/sys/kernel/apparmor_restrict_unprivileged_userns") == "1" ||
-		errors.Is(err, userns.ErrNoRights) && read("sys/module/apparmor/parameters/enabled") == "Y" {
+	restricted := read("proc/sys/kernel/apparmor_restrict_unprivileged_userns") == "1"
+	deniedByAppArmor := errors.Is(err, userns.ErrNoRights) && read("sys/module/apparmor/parameters/enabled") == "Y"
+	if restricted || deniedByAppArmor {
 		return &Closure{
 			"AppArmor denies accounts all privileges in them, unless " + program + " has a profile",
 			"echo '" + appArmorProfile(program) + "' | sudo tee /etc/apparmor.d/meshswarm && " +

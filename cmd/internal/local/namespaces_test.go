@@ -56,7 +56,7 @@ func TestExplainClosure(t *testing.T) {
 		for _, program := range []string{"/there/meshswarm", "/there/.meshswarm.add12"} {
 			got := explainClosure(c.err, root, program)
 			if !strings.Contains(got.Cause, c.cause) || !strings.Contains(got.Command, c.command) ||
-				c.command == "" && got.Command != "" {
+				(c.command == "" && got.Command != "") {
 				t.Errorf("%s: %+v", name, got)
 			}
 		}

@@ -22,7 +22,7 @@ import (
 
 // RestoreCommand is `restore`.
 func RestoreCommand(p *command.Program) *cli.Command {
-	var from, outside, id string
+	var from, offSite, id string
 	dataDir := command.DefaultDataDir()
 	return &cli.Command{
 		Name: "restore", Usage: "Restore a swarm from a backup, with this machine's node as its manager",
@@ -34,11 +34,11 @@ func RestoreCommand(p *command.Program) *cli.Command {
 		Flags: []cli.Flag{
 			flags.String(&id, "backup", `With --outside: the ID of a backup to use instead of the newest, or "list"`),
 			flags.String(&dataDir, "data-dir", "Data directory of the node"),
-			flags.String(&outside, "outside", "Read the backup from the directory or bucket that this file describes"),
+			flags.String(&offSite, "outside", "Read the backup from the directory or bucket that this file describes"),
 			flags.String(&from, "passphrase-file", swarm.PassphraseUsage),
 		},
 		Action: func(c *cli.Context) error {
-			in, path, storeFile, err := openBackup(c, p, outside, id)
+			in, path, storeFile, err := openBackup(c, p, offSite, id)
 			if in == nil {
 				return err
 			}
@@ -62,7 +62,7 @@ func RestoreCommand(p *command.Program) *cli.Command {
 // openBackup returns the backup that the command names, its name, and the file of its store if it has one. After a
 // listing it returns none of them, and no error.
 func openBackup(
-	c *cli.Context, p *command.Program, outside, id string,
+	c *cli.Context, p *command.Program, offSite, id string,
 ) (_ io.ReadCloser, name string, storeFile []byte, _ error) {
 	if !c.IsSet("outside") {
 		if c.IsSet("backup") {
@@ -77,7 +77,7 @@ func openBackup(
 		}
 		return f, f.Name(), nil, nil
 	}
-	store, storeFile, err := snapshot.ReadOffSite(outside)
+	store, storeFile, err := snapshot.ReadOffSite(offSite)
 	if err := cmp.Or(command.ExactArgs(c, 0), err); err != nil {
 		return nil, "", nil, err
 	}

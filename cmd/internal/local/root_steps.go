@@ -42,7 +42,7 @@ func RootSteps(ctx context.Context, found []ownapi.Finding, dataDir string, noTa
 // usesBuiltin reports whether doctor has found the built-in engine, or no engine that works.
 func usesBuiltin(found []ownapi.Finding) bool {
 	return slices.ContainsFunc(found, func(f ownapi.Finding) bool {
-		return f.Check == "runtime" || f.Check == "engine" && f.State == ownapi.FindingBroken
+		return f.Check == "runtime" || (f.Check == "engine" && f.State == ownapi.FindingBroken)
 	})
 }
 
@@ -56,12 +56,15 @@ func findingSteps(found []ownapi.Finding, noTasks bool) (steps []enroll.RootStep
 		} else if f.Check != "published ports" {
 			continue
 		}
-		if strings.Contains(f.Fix, "sudo ") && !slices.Contains(steps, step) {
+		if isRootCommand(f.Fix) && !slices.Contains(steps, step) {
 			steps = append(steps, step)
 		}
 	}
 	return steps
 }
+
+// isRootCommand reports whether a finding's fix is a shell command for root, and not advice in words.
+func isRootCommand(fix string) bool { return strings.Contains(fix, "sudo ") }
 
 // systemdSteps returns what the account's own systemd lacks.
 func systemdSteps(ctx context.Context) []enroll.RootStep {

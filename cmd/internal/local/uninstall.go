@@ -193,8 +193,9 @@ func removeNode(ctx context.Context, p *command.Program, dir string, last datadi
 		return fmt.Errorf("remove the node: %s: fix that, and run the command again", err) // not a node's error
 	}
 	// What cannot be removed here is not empty, and so not only the node's.
-	_, _ = os.Remove(filepath.Join(dir, logName)), os.Remove(filepath.Join(dir, logName+".1"))
-	if left, _ := os.ReadDir(dir); len(left) == 1 { // otherwise the lock marks the folder for another run
+	_ = os.Remove(filepath.Join(dir, logName))
+	_ = os.Remove(filepath.Join(dir, logName+".1"))
+	if left, _ := os.ReadDir(dir); len(left) == 1 { // otherwise the lock marks the directory for another run
 		_ = os.Remove(filepath.Join(dir, "lock"))
 	}
 	if !last.Answers(ctx) {

@@ -60,11 +60,14 @@ func checkNotNeeded(ctx context.Context, dir string, last datadir.Owner, member 
 		return nil
 	}
 	info, err := node.Info(ctx)
-	switch s := info.Swarm; {
-	case err == nil && s.LocalNodeState == swarm.LocalNodeStateLocked:
-		return refuse("%s", locked+unlock+demote)
-	case err != nil || !s.ControlAvailable && member.Managers < 2 || s.Nodes == 1:
+	if err != nil {
 		return err
+	}
+	switch s := info.Swarm; {
+	case s.LocalNodeState == swarm.LocalNodeStateLocked:
+		return refuse("%s", locked+unlock+demote)
+	case s.Nodes == 1, !s.ControlAvailable && member.Managers < 2:
+		return nil
 	case s.Managers == 1:
 		return refuse("this node is the only manager of a swarm with other nodes: %s", handOver)
 	}

@@ -302,11 +302,17 @@ func withPort(addr, port string) string {
 	return net.JoinHostPort(strings.Trim(addr, "[]"), port)
 }
 
-// checkUpIsMeant keeps a person from creating a swarm on the machine from which they use another one. A script only
+// checkUpIsMeant keeps a user from creating a swarm on the machine from which they use another one. A script only
 // gets a note.
 func checkUpIsMeant(c *cli.Context, p *command.Program, o *UpOptions) error {
 	elsewhere := (p.NamesNode() || p.ContextName() != "") && p.Address() != "unix://"+o.Socket
-	if !elsewhere || o.Join != "" || o.NoSwarm || o.readyFD != 0 || c.IsSet("data-dir") || c.IsSet("socket") {
+	createsSwarm := o.Join == "" && !o.NoSwarm
+	if !elsewhere || !createsSwarm {
+		return nil
+	}
+	isSpawned := o.readyFD != 0
+	namesOwnPaths := c.IsSet("data-dir") || c.IsSet("socket")
+	if isSpawned || namesOwnPaths {
 		return nil
 	}
 	if agent.ReadLastMembership(o.DataDir).NodeID != "" {

@@ -34,12 +34,8 @@ func (o *UpOptions) execParent(ctx context.Context) error {
 		return fmt.Errorf("find this binary: %w", err)
 	}
 	lock, err := datadir.Lock(ctx, o.DataDir, o.Socket)
-	if by, oerr := datadir.LastOwner(o.DataDir); err != nil && o.Join != "" && oerr == nil && by.Locked {
-		return fmt.Errorf("a node already runs with data directory %s: process %d. If it is in another swarm than "+
-			"the token's, run `meshswarm -H unix://%s leave --force`, which removes its tasks, and then join again",
-			o.DataDir, by.PID, by.Socket)
-	} else if err != nil {
-		return err
+	if err != nil {
+		return o.explainLockError(err)
 	}
 	defer lock.Close()
 	c := parent.Config{
@@ -70,6 +66,20 @@ func (o *UpOptions) execParent(ctx context.Context) error {
 		return context.Cause(ctx)
 	}
 	return parent.Become(c, argv)
+}
+
+// explainLockError tells a user who wants to join a swarm what to do about the node that has locked the data directory.
+func (o *UpOptions) explainLockError(lockErr error) error {
+	if o.Join == "" {
+		return lockErr
+	}
+	by, err := datadir.LastOwner(o.DataDir)
+	if err != nil || !by.Locked {
+		return lockErr
+	}
+	return fmt.Errorf("a node already runs with data directory %s: process %d. If it is in another swarm than "+
+		"the token's, run `meshswarm -H unix://%s leave --force`, which removes its tasks, and then join again",
+		o.DataDir, by.PID, by.Socket)
 }
 
 // passToken makes the token the standard input.

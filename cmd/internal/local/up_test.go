@@ -73,7 +73,7 @@ func TestNoCoreKeepsHardLimit(t *testing.T) {
 	}
 }
 
-// TestUpWithAnotherHost: a person who uses a swarm elsewhere does not get one here.
+// TestUpWithAnotherHost: a user who uses a swarm elsewhere does not get one here.
 func TestUpWithAnotherHost(t *testing.T) {
 	t.Parallel()
 	for _, terminal := range []bool{true, false} {

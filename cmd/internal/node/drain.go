@@ -102,8 +102,8 @@ func askDrain(ctx context.Context, node *client.Client, name string) (undrained,
 
 func leftOn(n swarm.Node, tasks []swarm.Task, sets []*state.VolumeSet) (left undrained) {
 	for _, t := range tasks { // those of a node that is down never report their end
-		if t.ServiceID != "" && !state.Terminal(t.Status.State) && n.Status.State != swarm.NodeStateDown &&
-			state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned) {
+		isActive := state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned) && !state.Terminal(t.Status.State)
+		if t.ServiceID != "" && isActive && n.Status.State != swarm.NodeStateDown {
 			left.tasks++
 		}
 	}

@@ -226,7 +226,7 @@ func anyProblem(nodes []swarm.Node) bool {
 	return slices.ContainsFunc(nodes, func(n swarm.Node) bool { return problem(n) != "" })
 }
 
-// nodeVersion is the version of meshswarm that a node runs, for people. newest is the highest level among the nodes.
+// nodeVersion is the version of meshswarm that a node runs, for users. newest is the highest level among the nodes.
 func nodeVersion(n swarm.Node, newest int) string {
 	program := state.ProgramOf(n.Description)
 	switch {
@@ -252,6 +252,12 @@ func SameVersion(nodes []swarm.Node) bool {
 	return !slices.ContainsFunc(nodes,
 		func(n swarm.Node) bool { return nodeVersion(n, newest) != nodeVersion(nodes[0], newest) })
 }
+
+// What dataOn warns of.
+const (
+	forDrain   = true
+	forRemoval = false
+)
 
 // dataOn returns warnings about the data that only a node has. There are none if the manager does not say.
 // A volume that the drain moves by itself gets only a note.

@@ -63,7 +63,10 @@ func newOnlyCopy(s *state.VolumeSet, keeper string, holderIsUp bool) *onlyCopy {
 func findOnlyCopy(ctx context.Context, api *client.Client, id string, sets []*state.VolumeSet) (*onlyCopy, error) {
 	var found *onlyCopy
 	for _, s := range sets {
-		if !hasOnlyCopy(s, id) || found != nil && found.obstacle == "" {
+		if found != nil && found.obstacle == "" {
+			break // it is being copied
+		}
+		if !hasOnlyCopy(s, id) {
 			continue
 		}
 		holder, _, err := api.NodeInspectWithRaw(ctx, s.Holder)

@@ -12,7 +12,7 @@ func TestOnlyCopyOnDrainedNode(t *testing.T) {
 	other := func(c state.VolumeCopy) func(*set) {
 		return func(s *set) { s.Keepers, s.Copies = append(s.Keepers, "k"), append(s.Copies, c) }
 	}
-	outside := func(s *set) { s.Copies = append(s.Copies, state.VolumeCopy{Node: state.Outside, Snapshot: "1"}) }
+	offSite := func(s *set) { s.Copies = append(s.Copies, state.VolumeCopy{Node: state.Outside, Snapshot: "1"}) }
 	failing := state.VolumeCopy{Node: "k", Err: "full"}
 	noNode := func(s *set) { s.Problem = "has no nodes" }
 	for name, c := range map[string]struct {
@@ -20,10 +20,10 @@ func TestOnlyCopyOnDrainedNode(t *testing.T) {
 		want    string
 	}{
 		"another keeper has one":  {[]func(*set){other(state.VolumeCopy{Node: "k", Snapshot: "1"})}, none},
-		"another keeper gets one": {[]func(*set){other(state.VolumeCopy{Node: "k"}), outside}, waits},
+		"another keeper gets one": {[]func(*set){other(state.VolumeCopy{Node: "k"}), offSite}, waits},
 		"that fails":              {[]func(*set){other(failing)}, "cannot be copied: full"},
 		"no node is left":         {[]func(*set){noNode}, "has no nodes"},
-		"only the off-site store": {[]func(*set){noNode, outside}, none},
+		"only the off-site store": {[]func(*set){noNode, offSite}, none},
 		"the volume arrives":      {[]func(*set){func(s *set) { s.Arriving = true }}, waits},
 		"its holder is down":      {[]func(*set){func(s *set) { s.Holder = "down" }}, "is on a node that is down"},
 		"the node has none":       {[]func(*set){func(s *set) { s.Copies = nil }}, none},

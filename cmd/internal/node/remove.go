@@ -46,7 +46,8 @@ func removeCommand(p *command.Program) *cli.Command {
 			flags.Bool(&r.volumes, "volumes", "Also delete the volumes and snapshots on the machine"),
 		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
-			if !slices.ContainsFunc(c.Args().Slice(), isMachine) && (r.volumes || r.key != "" || r.dataDir != "") {
+			needsMachine := r.volumes || r.key != "" || r.dataDir != ""
+			if needsMachine && !slices.ContainsFunc(c.Args().Slice(), isMachine) {
 				return command.UsageError(c.Command.HelpName, "--data-dir, --identity and --volumes need a machine: "+
 					"ssh://user@host[:port]")
 			}
@@ -70,7 +71,7 @@ func isMachine(arg string) bool {
 }
 
 func (r *removing) removeNode(ctx context.Context, name string) error {
-	warnings := append(dataOn(ctx, r.swarm, name, false), onlyCopiesOn(ctx, r.swarm, name)...)
+	warnings := append(dataOn(ctx, r.swarm, name, forRemoval), onlyCopiesOn(ctx, r.swarm, name)...)
 	err := r.swarm.NodeRemove(ctx, name, swarm.NodeRemoveOptions{Force: r.force})
 	if errdefs.IsInvalidArgument(err) { // such as a name that several nodes have
 		nodes, _ := r.swarm.NodeList(ctx, swarm.NodeListOptions{}) // without them, the refusal stands

@@ -28,7 +28,7 @@ func TestCheckDispensable(t *testing.T) {
 			nodes = append(nodes, swarm.Node{ID: string(rune('a' + i)), Spec: swarm.NodeSpec{Role: role}})
 		}
 		err := checkDispensable(nodes, nodes[0], c.force)
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

@@ -62,7 +62,7 @@ func updateCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			if availability == string(swarm.NodeAvailabilityDrain) {
-				p.Warn(dataOn(c.Context, node, name, true))
+				p.Warn(dataOn(c.Context, node, name, forDrain))
 			}
 			if wait {
 				if err := awaitDrain(c.Context, p, node, name); err != nil {

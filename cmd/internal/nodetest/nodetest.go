@@ -101,7 +101,7 @@ func (n *Node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	io.WriteString(w, text)
 }
 
-// record formats a request for people: method, path, query, indented JSON.
+// record formats a request as readable text: method, path, query, indented JSON.
 func (n *Node) record(r *http.Request, path string, body []byte) {
 	fmt.Fprintf(&n.recorded, "%s %s", r.Method, path)
 	if r.URL.RawQuery != "" {

@@ -55,8 +55,9 @@ func addCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return fmt.Errorf("read the address: %w", err)
 			}
+			spec.Name = c.Args().First()
 			// Editors of Windows begin a file with a byte order mark.
-			spec.Name, spec.URL = c.Args().First(), strings.TrimSpace(strings.TrimPrefix(string(address), "\ufeff"))
+			spec.URL = strings.TrimSpace(strings.TrimPrefix(string(address), "\ufeff"))
 			if err := spec.Webhook().Check(); err != nil {
 				return err
 			}

@@ -24,7 +24,7 @@ func Ellipsis(s string, width int) string {
 
 var bareShellWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
 
-// ShellWord quotes a word of a command that a person is to copy, if a shell would change it.
+// ShellWord quotes a word of a command that a user is to copy, if a shell would change it.
 func ShellWord(word string) string {
 	if bareShellWord.MatchString(word) {
 		return word

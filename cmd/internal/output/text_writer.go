@@ -12,9 +12,9 @@ import (
 	"github.com/moby/term"
 )
 
-// textWriter shows control characters as text. Names, labels, messages and logs are written by other people and
+// textWriter shows control characters as text. Names, labels, messages and logs are written by other users and
 // machines, and must not command the terminal. Both streams of the program are such writers, so a command has to ask
-// for anything else: with unfiltered, DataStream or allowing.
+// for anything else: with Unfiltered, DataStream or Allowing.
 //
 // It keeps no state, so a character or sequence that is split between two writes is shown as text, too.
 type textWriter struct {

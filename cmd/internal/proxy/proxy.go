@@ -78,7 +78,8 @@ func (e *dialError) Error() string { return e.text }
 func (n network) dial(ctx context.Context, addr string) (net.Conn, error) {
 	host, portText, err := net.SplitHostPort(addr)
 	port, _ := strconv.ParseUint(portText, 10, 32)
-	if err != nil || host == "" || port == 0 || port > 65535 {
+	validPort := port >= 1 && port <= 65535
+	if err != nil || host == "" || !validPort {
 		return nil, &dialError{replyFailure, "write a name and a port from 1 to 65535"}
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)

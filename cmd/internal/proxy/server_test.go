@@ -146,7 +146,8 @@ func TestPagesAreRefused(t *testing.T) {
 		"\x05\x01\x00\x05\x01\x00\x03\x03web\x00\x50" + inner,
 		"\x16\x03\x01\x00\x30\r\n" + inner,
 	} {
-		if got := f.say(t, false, text); got != "" && !strings.HasPrefix(got, "HTTP/1.1 400") || f.dials.Load() > 0 {
+		got := f.say(t, false, text)
+		if (got != "" && !strings.HasPrefix(got, "HTTP/1.1 400")) || f.dials.Load() > 0 {
 			t.Fatalf("%q: %q, %d connections", text, got, f.dials.Load())
 		}
 	}

@@ -48,7 +48,7 @@ func checkMounts(p *command.Program, on compose.Machine, mounts []mount.Mount) e
 func LimitDirectoryCreation(spec *swarm.ServiceSpec) {
 	mounts := command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts
 	for i, m := range mounts {
-		if !createsFolder(m) {
+		if !createsSource(m) {
 			continue
 		}
 		if _, err := os.Lstat(m.Source); errors.Is(err, fs.ErrNotExist) && !strings.HasSuffix(m.Source, ".sock") {
@@ -64,7 +64,7 @@ func LimitDirectoryCreation(spec *swarm.ServiceSpec) {
 	}
 }
 
-func createsFolder(m mount.Mount) bool { return m.BindOptions != nil && m.BindOptions.CreateMountpoint }
+func createsSource(m mount.Mount) bool { return m.BindOptions != nil && m.BindOptions.CreateMountpoint }
 
 // NoteEngineSocket prints a note if a service mounts the engine's socket, as the stack files of Traefik, Portainer and
 // Swarmpit do. The engine behind it is in no swarm; the swarm's API is on the node's own socket. That socket has to be

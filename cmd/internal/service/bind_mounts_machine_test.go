@@ -27,7 +27,7 @@ func TestMountFlagOnALaptop(t *testing.T) {
 		}
 		var said strings.Builder
 		err := checkMounts(&command.Program{Err: &said}, compose.Machine{System: c.system, Remote: true}, flag.Value())
-		if (err != nil) != (c.refusal != "") || err != nil && !strings.Contains(err.Error(), c.refusal) ||
+		if (err != nil) != (c.refusal != "") || (err != nil && !strings.Contains(err.Error(), c.refusal)) ||
 			(said.Len() > 0) != (c.note != "") || !strings.Contains(said.String(), c.note) {
 			t.Errorf("%s on %s: %q, %v", c.source, c.system, &said, err)
 		}

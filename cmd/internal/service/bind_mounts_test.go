@@ -14,7 +14,7 @@ func withMounts(mounts ...mount.Mount) swarm.ServiceSpec {
 	return swarm.ServiceSpec{TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Mounts: mounts}}}
 }
 
-func TestKeepFolders(t *testing.T) {
+func TestLimitDirectoryCreation(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "nginx.conf"), nil, 0o644); err != nil {
 		t.Fatal(err)

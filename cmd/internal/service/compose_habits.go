@@ -56,13 +56,21 @@ func servicesMeant(ctx context.Context, node *client.Client, name string) (names
 
 // suggestService adds the services that a name may stand for to the error that there is none with that name.
 func suggestService(ctx context.Context, node *client.Client, name string, err error) error {
-	switch names, stack := servicesMeant(ctx, node, name); {
-	case stack:
-		return fmt.Errorf("%w: that is a stack, with the services %s", err, strings.Join(names, ", "))
-	case len(names) > 0:
-		return fmt.Errorf("%w (did you mean %s?)", err, strings.Join(names, " or "))
+	if hint := serviceHint(ctx, node, name); hint != "" {
+		return fmt.Errorf("%w%s", err, hint)
 	}
 	return err
+}
+
+// serviceHint returns the words that suggestService adds, or "" if the name stands for no service.
+func serviceHint(ctx context.Context, node *client.Client, name string) string {
+	switch names, stack := servicesMeant(ctx, node, name); {
+	case stack:
+		return ": that is a stack, with the services " + strings.Join(names, ", ")
+	case len(names) > 0:
+		return " (did you mean " + strings.Join(names, " or ") + "?)"
+	}
+	return ""
 }
 
 // similarService returns " (did you mean NAME?)" if a name looks like a misspelled service, or "".

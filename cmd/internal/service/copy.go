@@ -63,7 +63,9 @@ func CopyCommand(p *command.Program) *cli.Command {
 // splitTaskPath splits NAME:PATH. A path of this machine, such as ./a:b or C:\a, has no name.
 func splitTaskPath(arg string) (name, at string) {
 	name, at, found := strings.Cut(arg, ":")
-	if !found || filepath.VolumeName(arg) != "" || strings.HasPrefix(name, ".") || strings.ContainsAny(name, `/\`) {
+	hasDrive := filepath.VolumeName(arg) != ""
+	beginsAsPath := strings.HasPrefix(name, ".") || strings.ContainsAny(name, `/\`)
+	if !found || hasDrive || beginsAsPath {
 		return "", arg
 	}
 	return name, at
@@ -77,6 +79,12 @@ type copier struct {
 	owners, follow bool
 }
 
+// What stat does with a symbolic link.
+const (
+	followLink = true
+	keepLink   = false
+)
+
 // stat describes a path in the task. With follow, it describes what a symbolic link there points to.
 func (c *copier) stat(ctx context.Context, at string, follow bool) (archive.CopyInfo, error) {
 	st, err := c.engine.ContainerStatPath(ctx, taskContainer, at)
@@ -84,7 +92,7 @@ func (c *copier) stat(ctx context.Context, at string, follow bool) (archive.Copy
 		if !path.IsAbs(st.LinkTarget) {
 			st.LinkTarget = path.Join(path.Dir(path.Clean(at)), st.LinkTarget)
 		}
-		return c.stat(ctx, st.LinkTarget, false)
+		return c.stat(ctx, st.LinkTarget, keepLink)
 	}
 	if errdefs.IsNotFound(err) {
 		err = fmt.Errorf("%s has no %s: %w", c.task, at, os.ErrNotExist)
@@ -123,7 +131,7 @@ func (c *copier) download(ctx context.Context, from, to string) error {
 }
 
 func (c *copier) upload(ctx context.Context, from, to string) error {
-	target, err := c.stat(ctx, to, true)
+	target, err := c.stat(ctx, to, followLink)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}

@@ -57,7 +57,7 @@ func explainCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// maxExplained is the maximum number of rows in a table for people.
+// maxExplained is the maximum number of rows in a table for users.
 const maxExplained = 100
 
 func printExplanation(p *command.Program, e *sched.Explanation) error {

@@ -158,7 +158,7 @@ func (r *Row) Image() string {
 	return cmp.Or(r.running, shortImage(command.ValueOf(r.s.Spec.TaskTemplate.ContainerSpec).Image))
 }
 
-// shortImage is an image's name as people write it, without its digest.
+// shortImage is an image's name as users write it, without its digest.
 func shortImage(image string) string {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {

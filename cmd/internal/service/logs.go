@@ -82,10 +82,11 @@ func suggestLogSource(ctx context.Context, node *client.Client, name string, err
 	if _, _, missing := node.ServiceInspectWithRaw(ctx, name, swarm.ServiceInspectOptions{}); missing == nil {
 		return err // only the task is unknown
 	}
-	if hinted := suggestService(ctx, node, name, err); hinted.Error() != err.Error() {
-		return hinted
+	hint := serviceHint(ctx, node, name)
+	if hint == "" {
+		hint = similarService(ctx, node, name)
 	}
-	return fmt.Errorf("%w%s", err, similarService(ctx, node, name))
+	return fmt.Errorf("%w%s", err, hint)
 }
 
 // logSource is a service or a task whose logs can be read.
@@ -182,7 +183,8 @@ func serviceLogs(ctx context.Context, p *command.Program, node *client.Client, o
 		return err
 	}
 	defer body.Close()
-	stdout, stderr := output.Allowing(p.Out, output.ColourCodes), output.Allowing(p.Err, output.ColourCodes)
+	stdout := output.Allowing(p.Out, output.ColourCodes)
+	stderr := output.Allowing(p.Err, output.ColourCodes)
 	if o.raw {
 		stdout, stderr = output.Unfiltered(p.Out), output.Unfiltered(p.Err)
 	}
@@ -301,7 +303,7 @@ func (n *taskNames) name(ctx context.Context, from logOrigin) (string, error) {
 	return name, nil
 }
 
-// logWriter formats lines "[time ]details line" for people. stdcopy passes it one line per Write.
+// logWriter formats lines "[time ]details line" for users. stdcopy passes it one line per Write.
 type logWriter struct {
 	ctx   context.Context
 	o     *logsOptions

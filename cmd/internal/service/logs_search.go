@@ -143,7 +143,9 @@ func (s *logSearch) resolveService(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	s.query.Stack, s.query.Service, s.names = service.Spec.Labels[state.LabelStack], service.Spec.Name, []string{name}
+	s.query.Stack = service.Spec.Labels[state.LabelStack]
+	s.query.Service = service.Spec.Name
+	s.names = []string{name}
 	if mode := service.Spec.Mode.Replicated; mode != nil {
 		s.slotWidth = digits(int(command.ValueOf(mode.Replicas)))
 	}
@@ -157,7 +159,9 @@ func (s *logSearch) resolveTask(ctx context.Context, name string) error {
 	}
 	// Without its service, a task is looked for in all stacks.
 	service, _, _ := s.node.ServiceInspectWithRaw(ctx, task.ServiceID, swarm.ServiceInspectOptions{})
-	s.query.Stack, s.query.Task, s.names = service.Spec.Labels[state.LabelStack], task.ID, []string{name}
+	s.query.Stack = service.Spec.Labels[state.LabelStack]
+	s.query.Task = task.ID
+	s.names = []string{name}
 	s.oneOff = task.Labels[state.LabelHook] == state.OneOffName
 	return nil
 }

@@ -81,7 +81,8 @@ func RunCommand(p *command.Program, profiles Profiles) *cli.Command {
 				return command.UsageError(c.Command.HelpName, "name the command to run, as in `meshswarm run %s sh`; "+
 					"`meshswarm service run` runs a job's own command", s.Spec.Name)
 			}
-			o.Tty = !noTTY && (o.Tty || output.IsTerminal(p.In) && output.IsTerminal(p.Out))
+			onTerminal := output.IsTerminal(p.In) && output.IsTerminal(p.Out)
+			o.Tty = !noTTY && (o.Tty || onTerminal)
 			spec.TTY, spec.Environment = o.Tty, o.Env.GetSlice()
 			if s.Spec.Labels[state.LabelStackState] == state.StackStopped && !noDeps {
 				fmt.Fprintf(p.Err, "note: service %s is stopped with its stack, and this command starts no other\n",
@@ -222,13 +223,16 @@ func (t oneOff) run(ctx context.Context, o *ExecOptions) (started bool, _ error)
 
 // await returns the task when it has reached a state, and says why if that has to wait.
 func (t oneOff) await(ctx context.Context, goal swarm.TaskState) (swarm.Task, error) {
-	for began, told := time.Now(), ""; ; {
+	began := time.Now()
+	var told string
+	for {
 		task, _, err := t.node.TaskInspectWithRaw(ctx, t.id)
-		if err != nil && !converge.Hiccup(err, began) || state.Rank(task.Status.State) >= state.Rank(goal) {
+		failed := err != nil && !converge.Hiccup(err, began)
+		if failed || state.Rank(task.Status.State) >= state.Rank(goal) {
 			return task, err
 		}
-		if why := cmp.Or(task.Status.Err, converge.Preparation(task)); why != "" && why != told &&
-			time.Since(began) > time.Second {
+		why := cmp.Or(task.Status.Err, converge.Preparation(task))
+		if why != "" && why != told && time.Since(began) > time.Second {
 			told = why
 			fmt.Fprintln(t.p.Err, "note: the command has to wait:", output.OneLine(why))
 		}

@@ -37,10 +37,16 @@ func psCommand(p *command.Program) *cli.Command {
 		Name: "ps", Usage: "Show the tasks of services", ArgsUsage: "SERVICE [SERVICE...]",
 		Flags: append(list.Flags("Print only the IDs"), list.TruncFlag(), list.ResolveFlag()),
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
-			return servicesTasks(c.Context, p, node, &list, c.Args().Slice(), false)
+			return servicesTasks(c.Context, p, node, &list, c.Args().Slice(), dockerNames)
 		}),
 	}
 }
+
+// Which names servicesTasks accepts.
+const (
+	dockerNames  = false
+	composeNames = true
+)
 
 // servicesTasks prints the tasks of the services that exist, and returns an error for the names that do not. With
 // loose, a name may also be what Compose takes: see servicesMeant.
@@ -277,7 +283,7 @@ func PsAllCommand(p *command.Program) *cli.Command {
 			flags.Bool(&all, "all,a", "Also list tasks that have ended")),
 		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
 			if c.Args().Present() {
-				return servicesTasks(c.Context, p, node, &list, c.Args().Slice(), true)
+				return servicesTasks(c.Context, p, node, &list, c.Args().Slice(), composeNames)
 			}
 			filter := list.Filter.Value()
 			if !all && !filter.Contains("desired-state") {

@@ -117,12 +117,14 @@ func TestPublishedHosts(t *testing.T) {
 		"meshswarm.publish.82/tcp": "127.0.0.1,::1"}
 	service := Row{s: swarm.Service{Endpoint: swarm.Endpoint{Ports: ports},
 		Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{Labels: labels}}}}
-	if got, want := service.Ports(), "*:80->80/tcp, 127.0.0.1:81-82->81-82/tcp, [::1]:81-82->81-82/tcp"; got != want {
+	want := "*:80->80/tcp, 127.0.0.1:81-82->81-82/tcp, [::1]:81-82->81-82/tcp"
+	if got := service.Ports(); got != want {
 		t.Errorf("service ls: %s, want %s", got, want)
 	}
 	task := taskRow{t: swarm.Task{Annotations: swarm.Annotations{Labels: labels},
 		Status: swarm.TaskStatus{PortStatus: swarm.PortStatus{Ports: ports[:2]}}}}
-	if got, want := task.Ports(), "*:80->80/tcp,127.0.0.1:81->81/tcp,[::1]:81->81/tcp"; got != want {
+	want = "*:80->80/tcp,127.0.0.1:81->81/tcp,[::1]:81->81/tcp"
+	if got := task.Ports(); got != want {
 		t.Errorf("service ps: %s, want %s", got, want)
 	}
 }

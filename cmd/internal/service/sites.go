@@ -73,7 +73,7 @@ func droppedOptions(sites, added []state.Site) (warnings []string, err error) {
 			warnings = append(warnings, fmt.Sprintf("warning: %s does not inherit %s of %s: each site has only its "+
 				"own options", now.Route(), strings.Join(guards, " and "), was.Route()))
 		case was.Path != now.Path || lacks == nil:
-		case now.Port != 0 && (was.Allow != "" && now.Allow == "" || was.AuthURL != "" && now.AuthURL == ""):
+		case now.Port != 0 && dropsAllowOrAuthURL(*was, now):
 			return nil, fmt.Errorf("%s\nTo remove %s on purpose, write\n    --web-rm %s --web-add %s", text,
 				strings.Join(guards, " and "), shellWord(now.Route()), shellWord(now.String()))
 		default:
@@ -81,6 +81,12 @@ func droppedOptions(sites, added []state.Site) (warnings []string, err error) {
 		}
 	}
 	return warnings, nil
+}
+
+func dropsAllowOrAuthURL(was, now state.Site) bool {
+	dropsAllow := was.Allow != "" && now.Allow == ""
+	dropsAuthURL := was.AuthURL != "" && now.AuthURL == ""
+	return dropsAllow || dropsAuthURL
 }
 
 func shellWord(text string) string {
@@ -93,8 +99,9 @@ func shellWord(text string) string {
 // SiteFor returns the one of sites that would get the requests for the route of another, or nil.
 func SiteFor(other state.Site, sites []state.Site) (found *state.Site) {
 	for i, s := range sites {
-		if s.Host == other.Host && strings.HasPrefix(other.Path+"/", s.Path+"/") &&
-			(found == nil || len(s.Path) > len(found.Path)) {
+		matches := s.Host == other.Host && strings.HasPrefix(other.Path+"/", s.Path+"/")
+		isLongest := found == nil || len(s.Path) > len(found.Path)
+		if matches && isLongest {
 			found = &sites[i]
 		}
 	}
@@ -195,8 +202,9 @@ func defaultProbe(ctx context.Context, node *client.Client, spec *swarm.ServiceS
 
 // DefaultOrder gives a new service the automatic order, if it has a site that reaches its tasks, and no order.
 func DefaultOrder(spec *swarm.ServiceSpec) {
-	if len(state.FormerPorts{}.Sites(spec.Labels)) > 0 && !state.ModeOf(spec.Mode).Job() &&
-		(spec.UpdateConfig == nil || spec.UpdateConfig.Order == "") {
+	hasSite := len(state.FormerPorts{}.Sites(spec.Labels)) > 0
+	hasOrder := spec.UpdateConfig != nil && spec.UpdateConfig.Order != ""
+	if hasSite && !hasOrder && !state.ModeOf(spec.Mode).Job() {
 		spec.Labels[state.LabelUpdateOrder] = cmp.Or(spec.Labels[state.LabelUpdateOrder], state.OrderAuto)
 	}
 }

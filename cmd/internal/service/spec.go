@@ -46,7 +46,8 @@ func (o *serviceOptions) spec(ctx context.Context, finder nameFinder,
 		return swarm.ServiceSpec{}, err
 	}
 	update, rollback := o.update.config(set), o.rollback.config(set)
-	if (mode.ReplicatedJob != nil || mode.GlobalJob != nil) && (update != nil || rollback != nil) {
+	isJob := mode.ReplicatedJob != nil || mode.GlobalJob != nil
+	if isJob && (update != nil || rollback != nil) {
 		return swarm.ServiceSpec{}, errors.New("update and rollback configuration is not supported for jobs")
 	}
 	networks, err := o.attachments(ctx, finder)
@@ -304,8 +305,8 @@ func (h *healthOptions) config() (*container.HealthConfig, error) {
 		Retries:     int(h.retries),
 		StartPeriod: command.ValueOf(h.startPeriod.Value()), StartInterval: command.ValueOf(h.startInterval.Value()),
 	}
-	given := h.cmd != "" || h.retries != 0 || config.Interval != 0 || config.Timeout != 0 || config.StartPeriod != 0 ||
-		config.StartInterval != 0
+	hasTimes := config.Interval != 0 || config.Timeout != 0 || config.StartPeriod != 0 || config.StartInterval != 0
+	given := h.cmd != "" || h.retries != 0 || hasTimes
 	switch {
 	case h.none && given:
 		return nil, errHealthConflict

@@ -44,7 +44,7 @@ type statusService struct {
 	Running, Desired                       uint64
 	Load                                   *statusLoad
 
-	// images is what people see instead of Image while tasks run other images.
+	// images is what users see instead of Image while tasks run other images.
 	images string
 }
 

@@ -7,7 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -97,11 +97,11 @@ func statusText(ctx context.Context, node *client.Client, render renderStatus) (
 
 // watchStatus goes on while the node does not answer, and says so.
 func watchStatus(
-	ctx context.Context, p *command.Program, node *client.Client, render renderStatus, forPeople bool,
+	ctx context.Context, p *command.Program, node *client.Client, render renderStatus, asTable bool,
 	pause time.Duration,
 ) error {
 	_, _, live := output.TerminalSize(p.Out)
-	live = live && forPeople
+	live = live && asTable
 	if live {
 		fmt.Fprint(output.Unfiltered(p.Out), "\x1b[H\x1b[2J")
 	}
@@ -124,7 +124,7 @@ func watchStatus(
 			width, height, _ := output.TerminalSize(p.Out)
 			fmt.Fprint(output.Unfiltered(p.Out), screen(text+failure, width, height))
 		case text+failure != last:
-			if last != "" && forPeople {
+			if last != "" && asTable {
 				fmt.Fprintln(p.Out)
 			}
 			fmt.Fprint(p.Out, text)
@@ -143,7 +143,7 @@ func screen(text string, width, height int) string {
 	width = max(width-1, 2*len(problemIndent))
 	for line := range strings.Lines(output.EscapeControls(text, output.LayoutCodes)) {
 		line = strings.TrimRight(line, " \n")
-		if problemLine.MatchString(line) {
+		if isProblemLine(line) {
 			lines = append(lines, wrap(line, width)...) // its reason is at the end
 		} else {
 			lines = append(lines, line)
@@ -162,7 +162,11 @@ func screen(text string, width, height int) string {
 // problemIndent is as wide as the severity before a problem.
 const problemIndent = "         "
 
-var problemLine = regexp.MustCompile(`^(error|warning|info):`)
+// isProblemLine reports whether a line begins with the severity of a problem.
+func isProblemLine(line string) bool {
+	label, _, found := strings.Cut(line, ":")
+	return found && slices.Contains([]string{health.Error, health.Warning, health.Info}, label)
+}
 
 // wrap breaks a problem at spaces into at most three lines.
 func wrap(line string, width int) (lines []string) {

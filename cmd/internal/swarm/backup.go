@@ -27,7 +27,7 @@ const PassphraseUsage = "File with the passphrase or key, - for standard input (
 
 // BackupCommand is `backup`.
 func BackupCommand(p *command.Program) *cli.Command {
-	var from, outside string
+	var from, offSite string
 	var stop, volumes bool
 	return &cli.Command{
 		Name: "backup", Usage: "Back up the swarm and its volumes off-site, or write its state to an encrypted file",
@@ -39,7 +39,7 @@ func BackupCommand(p *command.Program) *cli.Command {
 			"the certificate\nauthority, but no volumes. Any manager can write it, even one that has lost the " +
 			"others.\n`meshswarm restore` restores the swarm from either.",
 		Flags: []cli.Flag{
-			flags.String(&outside, "outside", "Keep backups in the directory or bucket that this file describes"),
+			flags.String(&offSite, "outside", "Keep backups in the directory or bucket that this file describes"),
 			flags.String(&from, "passphrase-file", PassphraseUsage),
 			flags.Bool(&stop, "stop", "Stop making off-site backups"),
 			flags.Bool(&volumes, "volumes", "Include the volumes of stacks in off-site backups, as new setups do; "+
@@ -74,7 +74,7 @@ func BackupCommand(p *command.Program) *cli.Command {
 				}
 				return err
 			case c.IsSet("outside"):
-				return keepBackups(c.Context, p, node, outside, from, withVolumes)
+				return keepBackups(c.Context, p, node, offSite, from, withVolumes)
 			case files == 0:
 				return switchVolumes(c.Context, p, node, withVolumes)
 			}
@@ -101,7 +101,7 @@ func BackupCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// newKey asks for the passphrase, once the node has answered. store is the file of an outside store, or nil.
+// newKey asks for the passphrase, once the node has answered. store is the file of an off-site store, or nil.
 func newKey(
 	ctx context.Context, p *command.Program, node *client.Client, from string, store []byte,
 ) (backup.Key, error) {

@@ -71,7 +71,8 @@ func switchVolumes(ctx context.Context, p *command.Program, node *client.Client,
 
 func setBackups(ctx context.Context, node *client.Client, s ownapi.BackupSetting) (ownapi.BackupOutcome, error) {
 	outcome, err := ownapi.New(node).KeepBackups(ctx, s)
-	if err == nil && s.Volumes != nil && *s.Volumes && !outcome.Volumes {
+	wantsVolumes := s.Volumes != nil && *s.Volumes
+	if err == nil && wantsVolumes && !outcome.Volumes {
 		err = errors.New("the leader runs an older meshswarm, and backs up only the swarm's state: upgrade all " +
 			"nodes, and run `meshswarm backup --volumes`")
 	}

@@ -68,9 +68,9 @@ func joinToken(ctx context.Context, p *command.Program, node *client.Client, rol
 	join.Print(p.Out, role)
 	own, _ := netip.ParseAddrPort(join.Addr)
 	if hosts := p.SSHHosts(); len(hosts) > 0 && !publicip.Is(own.Addr()) {
-		if outside := command.ResolveSSH(ctx, hosts[0]).Addr(); publicip.Is(outside) {
+		if overSSH := command.ResolveSSH(ctx, hosts[0]).Addr(); publicip.Is(overSSH) {
 			fmt.Fprintf(p.Err, "note: %s is a private address. For machines in other networks, first run `meshswarm "+
-				"node add --advertise-addr %s %s`\n", own.Addr(), outside, command.SSHAccount(hosts[0]))
+				"node add --advertise-addr %s %s`\n", own.Addr(), overSSH, command.SSHAccount(hosts[0]))
 		}
 	}
 	return nil

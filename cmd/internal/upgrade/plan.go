@@ -40,7 +40,7 @@ type upgradeStep struct {
 	noStart, drained bool
 	// sum is that of the node's next program. file is where it is here; empty if the node has it installed.
 	sum, file string
-	// skip is why the node is left out, and obstacle why nothing can be done until a person has helped.
+	// skip is why the node is left out, and obstacle why nothing can be done until a user has helped.
 	skip, obstacle string
 }
 
@@ -50,10 +50,11 @@ func (u upgrade) plan(
 	ctx context.Context, names []string, programs map[string]Binary, sums []string,
 ) ([]*upgradeStep, error) {
 	steps, err := u.findNodes(ctx, names)
-	if _, absent := os.Stat(strings.Join(names, " ")); err != nil && programs == nil && absent == nil {
-		return nil, fmt.Errorf("%s is a file, not a node: meshswarm upgrade --to %[1]s", strings.Join(names, " "))
-	}
 	if err != nil {
+		file := strings.Join(names, " ")
+		if _, statErr := os.Stat(file); statErr == nil && programs == nil {
+			return nil, fmt.Errorf("%s is a file, not a node: meshswarm upgrade --to %[1]s", file)
+		}
 		return nil, err
 	}
 	var g errgroup.Group
@@ -63,7 +64,7 @@ func (u upgrade) plan(
 			continue
 		}
 		g.Go(func() error {
-			if from, err := u.ask(ctx, s.id, true); err != nil {
+			if from, err := u.inspect(ctx, s.id); err != nil {
 				s.obstacle = u.DescribeError(err)
 			} else {
 				s.from = from
@@ -84,7 +85,8 @@ func (u upgrade) findNodes(ctx context.Context, names []string) (steps []*upgrad
 	alone := []*upgradeStep{{id: selfNode, name: "this node", role: "-"}}
 	onlySelf := slices.Equal(names, []string{selfNode})
 	if !info.Swarm.ControlAvailable {
-		if onlySelf || len(names) == 0 && info.Swarm.NodeID == "" {
+		inNoSwarm := info.Swarm.NodeID == ""
+		if onlySelf || (len(names) == 0 && inNoSwarm) {
 			return alone, nil
 		}
 		return nil, errors.New("this node is not a manager: run the command on one, or upgrade this node alone: " +

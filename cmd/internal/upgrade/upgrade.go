@@ -137,9 +137,10 @@ func brokenOff(ctx context.Context, s *upgradeStep, err error) error {
 func (u upgrade) draining(ctx context.Context, steps []*upgradeStep) (names []string) {
 	soon := time.Now().Add(time.Second)
 	for _, s := range steps {
-		now, err := u.ask(ctx, s.id, false)
-		for ; err == nil && now.Draining && time.Now().Before(soon); now, err = u.ask(ctx, s.id, false) {
+		now, err := u.ask(ctx, s.id)
+		for err == nil && now.Draining && time.Now().Before(soon) {
 			time.Sleep(upgradePoll)
+			now, err = u.ask(ctx, s.id)
 		}
 		if err == nil && now.Draining {
 			names = append(names, s.name)
@@ -180,14 +181,17 @@ func (u upgrade) goBack(ctx context.Context, done []*upgradeStep, failed *upgrad
 }
 
 // ask returns what a node says about its program.
-func (u upgrade) ask(ctx context.Context, id string, inspect bool) (ownapi.Program, error) {
-	limit := command.AskTimeout
-	if inspect {
-		limit = time.Minute + u.Timeout // the node reads its programs
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func (u upgrade) ask(ctx context.Context, id string) (ownapi.Program, error) {
+	ctx, cancel := context.WithTimeout(ctx, command.AskTimeout)
 	defer cancel()
-	return ownapi.New(u.node).Program(ctx, id, inspect)
+	return ownapi.New(u.node).Program(ctx, id, false)
+}
+
+// inspect is like ask, and has the node read its binaries, which takes longer.
+func (u upgrade) inspect(ctx context.Context, id string) (ownapi.Program, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute+u.Timeout)
+	defer cancel()
+	return ownapi.New(u.node).Program(ctx, id, true)
 }
 
 func (u upgrade) send(ctx context.Context, s *upgradeStep) error {
@@ -209,7 +213,7 @@ func (u upgrade) send(ctx context.Context, s *upgradeStep) error {
 // is removed by the next upgrade, or the node's next start.
 func (u upgrade) removePrograms(ctx context.Context, steps []*upgradeStep) {
 	for _, s := range steps {
-		if now, _ := u.ask(ctx, s.id, false); now.Upgrading {
+		if now, _ := u.ask(ctx, s.id); now.Upgrading {
 			return
 		}
 	}
@@ -234,7 +238,7 @@ func (u upgrade) change(ctx context.Context, s *upgradeStep, sum string) (now ow
 	defer tick.Stop()
 	late := time.After(u.Timeout)
 	for {
-		now, err = u.ask(ctx, s.id, false)
+		now, err = u.ask(ctx, s.id)
 		switch {
 		case client.IsErrConnectionFailed(err): // an upgrade does not close the socket
 			return now, err

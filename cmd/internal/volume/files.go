@@ -28,7 +28,7 @@ func filesCommand(p *command.Program) *cli.Command {
 		Flags: []cli.Flag{
 			choice.dataDirFlag(),
 			flags.String(&list.Format, "format", command.FormatUsage),
-			choice.outsideFlag(),
+			choice.offSiteFlag(),
 			flags.Bool(&list.Quiet, "quiet,q", "Print only the paths"),
 			choice.idFlag(),
 		},

@@ -29,7 +29,7 @@ func TestParseTime(t *testing.T) {
 	} {
 		at, err := parseTime(text, berlinNoon)
 		got := at.UTC().Format("15:04:05.999999")
-		if err != nil && !strings.Contains(err.Error(), want) || err == nil && got != want {
+		if (err != nil && !strings.Contains(err.Error(), want)) || (err == nil && got != want) {
 			t.Errorf("%s: %s (%v), want %s", text, got, err, want)
 		}
 	}
@@ -71,8 +71,8 @@ func TestLatest(t *testing.T) {
 	} {
 		s, err := latest(c.list, c.until)
 		s, _ = furthest(s)
-		if got := fmt.Sprint(s.ID, " ", s.Nodes); err == nil && got != c.want ||
-			err != nil && !strings.Contains(err.Error(), c.want) {
+		got := fmt.Sprint(s.ID, " ", s.Nodes)
+		if (err == nil && got != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: %s (%v), want %s", name, got, err, c.want)
 		}
 	}

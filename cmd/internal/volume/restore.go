@@ -23,83 +23,106 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// restoreOptions are the flags of volume restore.
+type restoreOptions struct {
+	choice snapshotChoice
+	// as is the name of a new volume, and on the node for the volume.
+	as, on                string
+	quiet, inPlace, force bool
+}
+
 func restoreCommand(p *command.Program) *cli.Command {
-	var choice snapshotChoice
-	var as, on string
-	var quiet, inPlace, force bool
+	var o restoreOptions
 	return &cli.Command{
 		Name: "restore", Usage: "Restore a volume from a snapshot", ArgsUsage: "VOLUME",
 		Description: "With --as, the snapshot becomes a new volume, and nothing else changes. With --in-place, the " +
 			"volume and the\nothers of its service go back to the snapshot; their present files are saved first. " +
 			"Without either, a lost\nvolume comes back with the others of its service, and the service continues.",
 		Flags: []cli.Flag{
-			flags.String(&as, "as", "Name of a new volume for the snapshot"),
-			choice.dataDirFlag(),
-			flags.Bool(&force, "force", "Restore on another node even if the volume's node is ready"),
-			flags.Bool(&inPlace, "in-place", "Stop the volume's tasks, and restore it to the snapshot"),
-			flags.String(&on, "node", "Node for the volume"),
-			choice.outsideFlag(),
-			flags.Bool(&quiet, "quiet,q", "Show no progress"),
-			choice.idFlag(),
-			choice.timeFlag(),
+			flags.String(&o.as, "as", "Name of a new volume for the snapshot"),
+			o.choice.dataDirFlag(),
+			flags.Bool(&o.force, "force", "Restore on another node even if the volume's node is ready"),
+			flags.Bool(&o.inPlace, "in-place", "Stop the volume's tasks, and restore it to the snapshot"),
+			flags.String(&o.on, "node", "Node for the volume"),
+			o.choice.offSiteFlag(),
+			flags.Bool(&o.quiet, "quiet,q", "Show no progress"),
+			o.choice.idFlag(),
+			o.choice.timeFlag(),
 		},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
-			ctx, name, swarm := c.Context, c.Args().First(), ownapi.New(node)
 			if err := notEmpty(c); err != nil {
 				return err
 			}
-			switch {
-			case inPlace && (force || as+on+choice.dataDir != "" || choice.file != "" && choice.time == ""):
-				return errors.New("--in-place can only be combined with --snapshot or --time: the volume's node " +
-					"finds the snapshot, even off-site")
-			case inPlace:
-				return restoreInPlace(ctx, p, node, name, choice)
-			case force && as+choice.dataDir != "":
-				return errors.New("--force replaces the volume's node: it cannot be combined with --as or --data-dir")
-			case as == "" && choice.file == "" && choice.dataDir == "" && choice.time == "":
-				f := ownapi.Failover{Node: on, Snapshot: choice.explicitID(), Force: force}
-				return suggestDataDir(ctx, node, failOver(ctx, p, node, name, f))
-			}
-			ctx = patient(ctx, p)
-			from, err := choice.choose(ctx, p, name)
-			if err != nil {
-				return err
-			}
-			from.warnIfEarly(p)
-			set, err := swarm.VolumeSet(ctx, name)
-			if err != nil && ownapi.StatusOf(err) != http.StatusNotFound {
-				return suggestDataDir(ctx, node, err)
-			}
-			ours := err == nil && set.ID == from.Set
-			if as == "" && ours && choice.dataDir != "" {
-				return fmt.Errorf("this swarm knows volume %s: leave out --data-dir to continue from the copies on "+
-					"its nodes, or restore with --as NAME", name)
-			} else if as == "" && ours {
-				f := ownapi.Failover{Node: on, Snapshot: from.ID, Until: from.upTo.Time, Force: force}
-				if outside, ok := from.catalog.store.(*snapshot.OffSite); ok {
-					if err := checkSameStore(ctx, swarm, &set, outside, choice.file); err != nil {
-						return err
-					}
-					f.Outside = true
-				}
-				return failOver(ctx, p, node, name, f)
-			} else if as == "" && err == nil {
-				return fmt.Errorf("this swarm's %s is not the volume that the snapshot was taken from: restore with "+
-					"--as NAME", name)
-			}
-			as = cmp.Or(as, name)
-			old := from.Volumes[slices.IndexFunc(from.Volumes, func(v snapshot.Volume) bool { return v.Name == name })]
-			return importVolume(ctx, p, node, as, on, func(on string) (ownapi.Imported, error) {
-				if ours {
-					if err := swarm.SpareSnapshot(ctx, name, from.ID); err != nil {
-						return ownapi.Imported{}, err
-					}
-				}
-				return swarm.ImportPass(ctx, on, snapshot.Volume{Name: as, Labels: old.Labels},
-					func(sink snapshot.Sink) error { return from.send(ctx, p, quiet, as, sink) })
-			})
+			return o.restore(c.Context, p, node, c.Args().First())
 		}),
 	}
+}
+
+func (o *restoreOptions) restore(ctx context.Context, p *command.Program, node *client.Client, name string) error {
+	c := o.choice
+	choosesPlace := o.force || o.as != "" || o.on != ""
+	// In place, --outside serves only to find the snapshot for --time.
+	choosesSource := c.dataDir != "" || (c.file != "" && c.time == "")
+	needsCatalog := c.file != "" || c.dataDir != "" || c.time != ""
+	switch {
+	case o.inPlace && (choosesPlace || choosesSource):
+		return errors.New("--in-place can only be combined with --snapshot or --time: the volume's node " +
+			"finds the snapshot, even off-site")
+	case o.inPlace:
+		return restoreInPlace(ctx, p, node, name, c)
+	case o.force && (o.as != "" || c.dataDir != ""):
+		return errors.New("--force replaces the volume's node: it cannot be combined with --as or --data-dir")
+	case o.as == "" && !needsCatalog:
+		f := ownapi.Failover{Node: o.on, Snapshot: c.explicitID(), Force: o.force}
+		return suggestDataDir(ctx, node, failOver(ctx, p, node, name, f))
+	}
+	return o.fromCatalog(patient(ctx, p), p, node, name)
+}
+
+// fromCatalog restores a snapshot that the command looks up itself. A volume that the swarm knows fails over to that
+// snapshot. Otherwise, or with --as, the command sends the files into a new volume.
+func (o *restoreOptions) fromCatalog(ctx context.Context, p *command.Program, node *client.Client, name string) error {
+	from, err := o.choice.choose(ctx, p, name)
+	if err != nil {
+		return err
+	}
+	from.warnIfEarly(p)
+	swarm := ownapi.New(node)
+	set, err := swarm.VolumeSet(ctx, name)
+	if err != nil && ownapi.StatusOf(err) != http.StatusNotFound {
+		return suggestDataDir(ctx, node, err)
+	}
+	known := err == nil
+	ours := known && set.ID == from.Set
+	if o.as == "" && known {
+		if !ours {
+			return fmt.Errorf("this swarm's %s is not the volume that the snapshot was taken from: restore with "+
+				"--as NAME", name)
+		}
+		if o.choice.dataDir != "" {
+			return fmt.Errorf("this swarm knows volume %s: leave out --data-dir to continue from the copies on "+
+				"its nodes, or restore with --as NAME", name)
+		}
+		f := ownapi.Failover{Node: o.on, Snapshot: from.ID, Until: from.upTo.Time, Force: o.force}
+		if offSite, ok := from.catalog.store.(*snapshot.OffSite); ok {
+			if err := checkSameStore(ctx, swarm, &set, offSite, o.choice.file); err != nil {
+				return err
+			}
+			f.Outside = true
+		}
+		return failOver(ctx, p, node, name, f)
+	}
+	as := cmp.Or(o.as, name)
+	old := from.Volumes[slices.IndexFunc(from.Volumes, func(v snapshot.Volume) bool { return v.Name == name })]
+	return importVolume(ctx, p, node, as, o.on, func(on string) (ownapi.Imported, error) {
+		if ours {
+			if err := swarm.SpareSnapshot(ctx, name, from.ID); err != nil {
+				return ownapi.Imported{}, err
+			}
+		}
+		return swarm.ImportPass(ctx, on, snapshot.Volume{Name: as, Labels: old.Labels},
+			func(sink snapshot.Sink) error { return from.send(ctx, p, o.quiet, as, sink) })
+	})
 }
 
 func restoreInPlace(ctx context.Context, p *command.Program, node *client.Client, name string, c snapshotChoice) error {
@@ -228,7 +251,8 @@ func (s *chosen) send(ctx context.Context, p *command.Program, quiet bool, as st
 			fmt.Fprintf(p.Err, "WARNING: %v; the next node continues\n", err)
 		}
 		once.seen = 0
-		if err = s.read(ctx, node, as, once); err == nil || once.err != nil || ctx.Err() != nil {
+		err = s.read(ctx, node, as, once)
+		if err == nil || once.err != nil || ctx.Err() != nil {
 			break
 		}
 	}

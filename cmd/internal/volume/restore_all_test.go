@@ -34,7 +34,9 @@ func TestLostSets(t *testing.T) {
 	if lost, unsure := lostSets(sets, nodes); names(lost) != "a b kept" || names(unsure) != "silent" {
 		t.Errorf("lost: %s; unsure: %s", names(lost), names(unsure))
 	}
-	if kept, a := siblingsNode(sets[0], sets, nodes), siblingsNode(sets[2], sets, nodes); kept != "ready" || a != "" {
+	kept := siblingsNode(sets[0], sets, nodes)
+	a := siblingsNode(sets[2], sets, nodes)
+	if kept != "ready" || a != "" {
 		t.Errorf("the sets go to %q and %q", kept, a)
 	}
 }

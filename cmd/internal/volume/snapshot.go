@@ -115,7 +115,7 @@ func watchSet(
 	}
 }
 
-// removeSnapshot removes a snapshot of the nodes, or one that only the outside store may have.
+// removeSnapshot removes a snapshot of the nodes, or one that only the off-site store may have.
 func removeSnapshot(ctx context.Context, p *command.Program, node *client.Client, name, id string) error {
 	swarm := ownapi.New(node)
 	list, err := swarm.Snapshots(ctx, name)

@@ -32,7 +32,7 @@ type snapshotChoice struct {
 	asTaken bool
 }
 
-func (c *snapshotChoice) outsideFlag() cli.Flag {
+func (c *snapshotChoice) offSiteFlag() cli.Flag {
 	return flags.String(&c.file, "outside", "Read snapshots from the directory or bucket that this file describes")
 }
 
@@ -62,7 +62,7 @@ func (c *snapshotChoice) explicitID() string {
 	return c.id
 }
 
-// store has snapshots that the command reads by itself: an outside store, or a node's data directory.
+// store has snapshots that the command reads by itself: an off-site store, or a node's data directory.
 type store interface {
 	fmt.Stringer
 	Snapshots(ctx context.Context) (headers []snapshot.Header, unreadable int, err error)
@@ -149,11 +149,11 @@ func (c *snapshotChoice) listLocally(ctx context.Context, p *command.Program, vo
 	case c.dataDir != "":
 		return listStore(ctx, p, snapshot.DataDir(c.dataDir), c.dataDir, volume)
 	}
-	outside, _, err := snapshot.ReadOffSite(c.file)
+	offSite, _, err := snapshot.ReadOffSite(c.file)
 	if err != nil {
 		return nil, err
 	}
-	return listStore(ctx, p, outside, state.Outside, volume)
+	return listStore(ctx, p, offSite, state.Outside, volume)
 }
 
 // suggestDataDir adds the way without a manager to the refusal of a node that is none.
@@ -275,7 +275,7 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 		Description: "It shows those on the nodes, or those in a directory or bucket. --outside and --data-dir need " +
 			"no swarm.",
 		Flags: []cli.Flag{choice.dataDirFlag(), flags.String(&list.Format, "format", command.FormatUsage),
-			choice.outsideFlag(), flags.Bool(&list.Quiet, "quiet,q", "Print only the IDs")},
+			choice.offSiteFlag(), flags.Bool(&list.Quiet, "quiet,q", "Print only the IDs")},
 		Action: func(c *cli.Context) error {
 			if err := cmp.Or(command.MaxArgs(c, 1), notEmpty(c)); err != nil {
 				return err

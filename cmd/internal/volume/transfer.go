@@ -48,7 +48,7 @@ func exportCommand(p *command.Program) *cli.Command {
 			choice.dataDirFlag(),
 			flags.String(&on, "node", "Node to read from, if several have a volume of this name"),
 			flags.String(&to, "output,o", "File to write (default: standard output)"),
-			choice.outsideFlag(),
+			choice.offSiteFlag(),
 			flags.List(&paths, "path", "Export only this file or directory of a snapshot, from the volume's root"),
 			flags.Duration(&pause, "pause", "Longest pause of the tasks that write to the volume; 0 for none"),
 			flags.Bool(&quiet, "quiet,q", "Show no progress"),
@@ -251,7 +251,9 @@ func (m *meter) String() string {
 
 // showProgress shows a meter on standard error until stop is called. A short transfer shows nothing.
 func showProgress(ctx context.Context, p *command.Program, quiet bool, name string) (m *meter, stop func()) {
-	m, display, period := &meter{}, output.NewDisplay(p.Err, quiet), plainProgress
+	m = &meter{}
+	display := output.NewDisplay(p.Err, quiet)
+	period := plainProgress
 	if output.IsTerminal(p.Err) {
 		period = liveProgress
 	}

@@ -203,9 +203,10 @@ func inspectCommand(p *command.Program) *cli.Command {
 }
 
 func createCommand(p *command.Program) *cli.Command {
-	var on, driver string
-	driver = "local"
-	labels, options := opts.NewListOpts(opts.ValidateLabel), opts.NewMapOpts(nil, nil)
+	var on string
+	driver := "local"
+	labels := opts.NewListOpts(opts.ValidateLabel)
+	options := opts.NewMapOpts(nil, nil)
 	flags := []cli.Flag{
 		flags.String(&driver, "driver,d", "Driver that provides the volume"),
 		flags.List(&labels, "label", "Label of the volume (key=value)"),
