@@ -16,6 +16,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // dialTimeout limits a TCP connection with its handshake.
@@ -235,13 +236,21 @@ func (e endpoint) client() (*client.Client, error) {
 	}
 	return client.NewClientWithOpts(client.WithHost(e.host), client.WithAPIVersionNegotiation(),
 		client.WithHTTPClient(&http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}),
-		client.WithUserAgent("meshswarm/"+Version))
+		client.WithUserAgent(userAgent()))
+}
+
+// userAgent asks for the reasons of services, by which commands tell why an update has failed.
+func userAgent() string { return "meshswarm/" + Version + " " + reason.UserAgentToken }
+
+// OmitReasons makes a client get services without reason.Label, so that their specs are as users wrote them.
+func OmitReasons(node *client.Client) error {
+	return client.WithUserAgent("meshswarm/" + Version)(node)
 }
 
 // DialHost returns a client for a socket or a tcp:// address. It does not connect yet.
 func DialHost(host string) (*client.Client, error) {
 	options := []client.Opt{client.WithHost(host), client.WithAPIVersionNegotiation(),
-		client.WithUserAgent("meshswarm/" + Version)}
+		client.WithUserAgent(userAgent())}
 	if strings.HasPrefix(host, "tcp://") { // DOCKER_CERT_PATH, as for the docker command
 		options = append([]client.Opt{client.WithTLSClientConfigFromEnv()}, options...)
 		options = append(options, client.WithDialContext(func(ctx context.Context, _, addr string) (net.Conn, error) {

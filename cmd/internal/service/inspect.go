@@ -37,6 +37,9 @@ func inspectCommand(p *command.Program) *cli.Command {
 			if pretty {
 				format = servicePretty
 			}
+			if err := command.OmitReasons(node); err != nil {
+				return err
+			}
 			return p.Inspect(c.Args().Slice(), format, pretty, func(name string) (any, []byte, error) {
 				s, raw, err := node.ServiceInspectWithRaw(c.Context, name,
 					swarm.ServiceInspectOptions{InsertDefaults: true})
