@@ -123,7 +123,7 @@ func sample() *model {
 		e.ModTime = noon.Add(123456789)
 		m.Entry(&e)
 		for i := range e.Blocks() {
-			if !e.Sparse || e.Path == "v/sparse" && (i == 2 || i == 3 || i == 20) {
+			if !e.Sparse || (e.Path == "v/sparse" && (i == 2 || i == 3 || i == 20)) {
 				m.Block(i, bytes.Repeat([]byte{byte('a' + i)}, e.BlockLen(i)))
 			}
 		}

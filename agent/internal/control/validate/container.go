@@ -224,8 +224,10 @@ func validateTmpfs(o *mount.TmpfsOptions) error {
 // checkTmpfs rejects tmpfs options while nodes run 0.1, because their engines may silently ignore them. A service that
 // already has such options keeps them.
 func checkTmpfs(v state.View, s, old *state.Service) error {
-	hadOptions := old != nil && hasTmpfsOptions(&old.Spec)
-	if v.Level() >= 2 || !hasTmpfsOptions(&s.Spec) || hadOptions {
+	if v.Level() >= 2 || !hasTmpfsOptions(&s.Spec) {
+		return nil
+	}
+	if old != nil && hasTmpfsOptions(&old.Spec) {
 		return nil
 	}
 	return apierr.Unavailable("service %s: options of a tmpfs, such as exec and uid, work when all nodes run "+

@@ -50,7 +50,9 @@ func TestCaptureIsOfOneInstant(t *testing.T) {
 	n.awaitCounting()
 	c, err := n.capture("copy", time.Minute)
 	check(t, err)
-	if a, z := n.count("copy/a"), n.count("copy/z"); z == 0 || a != z && a != z+1 || c.Pause <= 0 || c.Files != 4 {
+	a, z := n.count("copy/a"), n.count("copy/z")
+	consistent := z > 0 && (a == z || a == z+1)
+	if !consistent || c.Pause <= 0 || c.Files != 4 {
 		t.Errorf("the counts are %d and %d in %+v", a, z, c)
 	}
 	n.awaitCounting()
