@@ -6,6 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -45,5 +46,9 @@ func TestSiteKeepsItsPort(t *testing.T) {
 	if want := "a site stays on its former port, because a task does not listen on port 81"; err != nil ||
 		task.Status.Err != want {
 		t.Errorf("%q, %v, want %q", task.Status.Err, err, want)
+	}
+	// A site that is unserved would fail a deploy before the update's timeout.
+	if got, want := reason.TaskErr(&task).Reason, (reason.Reason{Code: reason.PortsStay, Port: 81}); got != want {
+		t.Errorf("the reason is %+v, want %+v", got, want)
 	}
 }

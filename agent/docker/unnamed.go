@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -210,7 +211,7 @@ func (c *controller) awaitKept(ctx context.Context, mounts []container.MountPoin
 		}
 		if user != "" {
 			return awaitOldTasks("waits to be the only writer of %s: volume %s is in use by %s",
-				m.Destination, m.Name, user)
+				m.Destination, m.Name, reason.Private(user))
 		}
 	}
 	return nil

@@ -287,7 +287,9 @@ func (r *run) overdue(s *Service, since time.Time, detail string) *failure {
 // has started long ago, so it does not get the whole update timeout.
 func (r *run) checkSitePorts(s *Service, since time.Time, v *verdict) {
 	i := slices.IndexFunc(s.Tasks, func(t Task) bool {
-		return t.UpToDate && t.runs() && reason.TaskErr(&t.Task).Code == reason.SiteUnserved
+		code := reason.TaskErr(&t.Task).Code
+		unserved := code == reason.SiteUnserved || code == reason.PortsStay
+		return t.UpToDate && t.runs() && unserved
 	})
 	if i < 0 {
 		return

@@ -41,6 +41,8 @@ const (
 	Severed Code = "severed"
 	// SiteUnserved is for a running task that does not serve the Port of a new or changed site.
 	SiteUnserved Code = "site-unserved"
+	// PortsStay is for a running task that keeps a site on its former port, because it does not serve the new Port.
+	PortsStay Code = "ports-stay"
 )
 
 // The codes of an update's message, and of the cause of a rollback.

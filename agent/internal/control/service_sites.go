@@ -114,19 +114,19 @@ func checkSiteSecret(s *state.Secret, auth, dryRun bool) error {
 // for one host.
 func checkRoutes(v state.View, s *state.Service, sites []state.Site) error {
 	routes, certs := map[string]state.Site{}, map[string]state.Site{}
-	sameCert := func(site state.Site, service string) error {
+	sameCert := func(site state.Site, owner *state.Service) error {
 		own, ok := certs[site.Host]
 		if !ok || site.Cert == "" {
 			return nil
 		}
 		if own.Cert != site.Cert || own.Key != site.Key {
-			return apierr.Invalid("host %s cannot have two certificates, %s of service %s and %s of service %s: name "+
-				"one, at any of its sites", site.Host, own.Cert, s.Spec.Name, site.Cert, service)
+			return apierr.Invalid("host %s cannot have two certificates, %s of service %s and %s of service %w: name "+
+				"one, at any of its sites", site.Host, own.Cert, s.Spec.Name, site.Cert, takenBy(owner))
 		}
 		return nil
 	}
 	for _, site := range sites {
-		if err := sameCert(site, s.Spec.Name); err != nil {
+		if err := sameCert(site, s); err != nil {
 			return err
 		}
 		routes[site.Route()] = site
@@ -143,7 +143,7 @@ func checkRoutes(v state.View, s *state.Service, sites []state.Site) error {
 				return apierr.Conflict("service %s cannot have the site %s, because service %w has it: %s",
 					s.Spec.Name, site.Route(), takenBy(other), takenSiteRemedy(s, other, site))
 			}
-			if err := sameCert(site, other.Spec.Name); err != nil {
+			if err := sameCert(site, other); err != nil {
 				return err
 			}
 		}

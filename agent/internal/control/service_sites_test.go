@@ -8,6 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -64,6 +65,12 @@ func TestCheckSites(t *testing.T) {
 		"a.test:80,cert=users,key=k": "secret k: it does not exist",
 	} {
 		wantRefusal(t, sites, checkSites(v, siteService("next", sites), true), want)
+	}
+	for _, sites := range []string{"shop.test:81", "shop.test/a:80,cert=users"} {
+		got := reason.FromError(checkSites(v, siteService("next", sites), true)).Reason
+		if want := (reason.Reason{Code: reason.TakenByService, ID: "shop"}); got != want {
+			t.Errorf("%s: the reason is %+v, want %+v", sites, got, want)
+		}
 	}
 	production, staging := siteService("shop_web", "shop.test:80"), siteService("staging_web", "shop.test:80")
 	production.Spec.Labels[state.LabelStack], staging.Spec.Labels[state.LabelStack] = "shop", "staging"

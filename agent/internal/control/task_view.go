@@ -152,7 +152,7 @@ func (v *taskView) notListening(t *state.Task) reason.Message {
 	if s := v.Service(t.ServiceID); s != nil && len(s.FormerPorts[t.SpecVersion]) > 0 && v.upToDate(s, t) {
 		if why := observed.WhyPortsStay(s.Spec.Labels, s.FormerPorts[t.SpecVersion]); !why.Empty() {
 			m := reason.Sprintf("a site stays on its former port, because a task %s", why)
-			return m.With(reason.Reason{Code: reason.SiteUnserved, Port: why.Port})
+			return m.With(reason.Reason{Code: reason.PortsStay, Port: why.Port})
 		}
 	}
 	if s := v.Service(t.ServiceID); s != nil && v.sitesChanged(s) && v.upToDate(s, t) {
