@@ -274,10 +274,11 @@ func (nv *nodeVolumes) free(ctx context.Context, name string, force bool) error 
 func (nv *nodeVolumes) prune(
 	ctx context.Context, all bool, keep []string, matches func(*volume.Volume) bool,
 ) (removed []state.EngineVolume, reclaimed uint64, _ error) {
-	list, used, err := nv.withUsers(ctx)
+	inv, err := nv.copies.inventory(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
+	list, used := inv.public()
 	measuring, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	sizes := nv.engineVolumes.measure(measuring)
@@ -295,10 +296,25 @@ func (nv *nodeVolumes) prune(
 			continue
 		}
 		removed = append(removed, state.EngineVolume{Volume: *v})
-		reclaimed += sizes[v.Name]
+		reclaimed += freedBytes(inv, v.Name, sizes)
 	}
 	nv.engineVolumes.changed()
 	return removed, reclaimed, nil
+}
+
+// freedBytes returns the size of what volumeCopies.removeNamed removes for a name of the swarm. sizes has the engine's
+// names.
+func freedBytes(inv *inventory, name string, sizes map[string]uint64) (sum uint64) {
+	c := inv.named(name)
+	if c == nil {
+		return sizes[name]
+	}
+	for _, part := range inv.parts(c) {
+		if part == c || !part.Changed {
+			sum += sizes[part.Volume]
+		}
+	}
+	return sum
 }
 
 // checkIdle implements Executor.VolumeIdle.
