@@ -56,6 +56,7 @@ type volumeUser struct {
 	summary   container.Summary
 }
 
+// String is also an entry of state.EngineVolume.UsedBy, where managers read the suffix, so it must not change.
 func (u volumeUser) String() string {
 	if u.running {
 		return u.container

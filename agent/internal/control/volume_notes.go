@@ -154,8 +154,12 @@ func expectsData(v state.View, s *state.Service, name string) bool {
 
 // onlyEnded reports whether none of the containers that use a volume runs.
 func onlyEnded(usedBy []string) bool {
-	return !slices.ContainsFunc(usedBy, func(c string) bool { return !strings.HasSuffix(c, " (stopped)") })
+	return !slices.ContainsFunc(usedBy, containerRuns)
 }
+
+// containerRuns reports whether an entry of state.EngineVolume.UsedBy is a running container. The suffix is part of the
+// wire format: nodes of every version send "NAME" or "NAME (stopped)", and no container's name has a space.
+func containerRuns(entry string) bool { return !strings.HasSuffix(entry, " (stopped)") }
 
 // changeLostVolumes replaces the entries of Cluster.LostVolumes with a name. change returns false to delete one.
 func (r request) changeLostVolumes(name string, change func(l *state.LostVolume) bool) (found bool, _ error) {
