@@ -46,6 +46,7 @@ type run struct {
 
 	dirty   bool
 	actions []Action
+	notSafe bool // Result.NotSafe
 	// touched has the services that the actions change, so that the view is out of date for them. size counts the
 	// bytes of their specs.
 	touched map[string]bool
@@ -69,7 +70,7 @@ func (r *run) result() Result {
 	if !r.dirty {
 		return Result{}
 	}
-	return Result{Deploys: []*state.Deploy{r.d}, Actions: r.actions}
+	return Result{Deploys: []*state.Deploy{r.d}, Actions: r.actions, NotSafe: r.notSafe}
 }
 
 // change returns the record of a service's change, or nil.

@@ -8,26 +8,24 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// NotSafe is DeployFailure.NotUndone for a stack that has not opted in.
-const NotSafe = "the stack does not have `x-safe-deploys: true`"
-
-// whyNotUndone returns why a failed deploy is left as it is, or "".
-func (r *run) whyNotUndone() string {
+// whyNotUndone returns why a failed deploy is left as it is, or "". notSafe is set if the reason is that the stack does
+// not have safe deploys.
+func (r *run) whyNotUndone() (why string, notSafe bool) {
 	_, failed := r.wanted(r.Failure.Service)
 	action := valueOf(valueOf(failed).Spec.UpdateConfig).FailureAction
 	switch {
 	case len(r.Changes) == 0:
-		return "it has changed no service"
+		return "it has changed no service", false
 	case r.d.Restores != 0:
-		return "it is a rollback"
+		return "it is a rollback", false
 	case !r.d.Safe:
-		return NotSafe
+		return "the stack does not have `x-safe-deploys: true`", true
 	case action == swarm.UpdateFailureActionPause, action == swarm.UpdateFailureActionContinue:
-		return "service " + r.Failure.Service + " has `failure_action: " + action + "`"
+		return "service " + r.Failure.Service + " has `failure_action: " + action + "`", false
 	case !r.hasWayBack(valueOf(r.change(r.Failure.Service))):
-		return "there is no earlier version to return to"
+		return "there is no earlier version to return to", false
 	}
-	return ""
+	return "", false
 }
 
 // hasWayBack reports whether a service had a version that worked: with its whole stack, or at least by itself.

@@ -128,7 +128,9 @@ func (r *run) record(f *failure) {
 // fail ends the deploy, or begins to undo it. The actions so far are still made.
 func (r *run) fail(f *failure) {
 	r.record(f)
-	f.NotUndone = cmp.Or(f.NotUndone, r.whyNotUndone())
+	if f.NotUndone == "" {
+		f.NotUndone, r.notSafe = r.whyNotUndone()
+	}
 	if f.NotUndone == "" {
 		r.enter(state.PhaseUndoing)
 	} else {

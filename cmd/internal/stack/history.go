@@ -16,6 +16,9 @@ type stackHistory struct {
 	history              []state.Deploy
 	// safe is state.Deploy.Safe for this deploy.
 	safe bool
+	// undoUnavailable is set if a deploy that the command has carried out is not undone for lack of safe deploys, which
+	// only the leader offers.
+	undoUnavailable bool
 	// restores is the entry that a rollback returns to; nil in other plans.
 	restores *state.Deploy
 	// wanted are the services of this deploy's entry.

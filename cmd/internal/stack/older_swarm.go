@@ -74,6 +74,9 @@ func (dr *driver) progress(ctx context.Context, from int, services bool) (ownapi
 	if len(result.Deploys) > 0 {
 		dr.d = result.Deploys[0]
 	}
+	if result.NotSafe {
+		dr.undoUnavailable = true
+	}
 	view := dr.sw
 	if !dr.stale || len(result.Actions) > 0 || !services {
 		view = nil

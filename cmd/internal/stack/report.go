@@ -50,7 +50,7 @@ func (plan *stackPlan) advice(p ownapi.DeployProgress) (lines []string) {
 	case f.NotUndone == "":
 		return []string{"Correct the cause, and deploy again. `meshswarm stack rollback --dry-run " + stack +
 			"` shows what a rollback could still restore."}
-	case !plan.leaderRuns && f.NotUndone == deploy.NotSafe:
+	case plan.undoUnavailable: // the reason names x-safe-deploys, which would not help
 	default:
 		lines = append(lines, "The deploy is not undone, because "+f.NotUndone+".")
 	}
