@@ -22,6 +22,8 @@ type Deployment struct {
 	// Variables are NAME=VALUE, the only ones that the file gets.
 	Variables     []string
 	Prune, DryRun bool
+	// OnLoaded, unless it is nil, gets the stack's name once the file has been read.
+	OnLoaded func(stack string)
 }
 
 // action is a change that the user has confirmed, or the plan of a deploy.
@@ -81,6 +83,8 @@ type output struct {
 	Stderr bool   `json:",omitempty"`
 	Done   bool   `json:",omitempty"`
 	Error  string `json:",omitempty"`
+	// Stack is the name of a deploy's stack, which the page does not know if only the file has it.
+	Stack string `json:",omitempty"`
 }
 
 // outputWriter sends what a command prints. It never fails, because a page that has gone must not break a change off.
@@ -95,8 +99,7 @@ func (w outputWriter) Write(text []byte) (int, error) {
 }
 
 // respond runs a command, and sends what it prints and how it ends.
-func respond(w http.ResponseWriter, input []byte, run func(Streams) error) {
-	out := newSender(w)
+func respond(out *sender, input []byte, run func(Streams) error) {
 	_ = out.send(output{}) // the page learns that the command has begun
 	streams := Streams{In: bytes.NewReader(input), Out: outputWriter{to: out}, Err: outputWriter{to: out, stderr: true}}
 	end := output{Done: true}
@@ -125,7 +128,9 @@ func (s *Server) act(ctx context.Context, w http.ResponseWriter, r *http.Request
 			http.Error(w, fmt.Sprintf("variable %d is not NAME=VALUE", i+1), http.StatusBadRequest)
 			return
 		}
-		respond(w, a.Content, func(streams Streams) error { return s.cfg.Commands.Deploy(ctx, manager, d, streams) })
+		out := newSender(w)
+		d.OnLoaded = func(stack string) { _ = out.send(output{Stack: stack}) }
+		respond(out, a.Content, func(streams Streams) error { return s.cfg.Commands.Deploy(ctx, manager, d, streams) })
 		return
 	}
 	args, err := a.args()
@@ -133,7 +138,9 @@ func (s *Server) act(ctx context.Context, w http.ResponseWriter, r *http.Request
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	respond(w, a.Content, func(streams Streams) error { return s.cfg.Commands.Run(ctx, manager, args, streams) })
+	respond(newSender(w), a.Content, func(streams Streams) error {
+		return s.cfg.Commands.Run(ctx, manager, args, streams)
+	})
 }
 
 // logs follows the log of all tasks of a service. With raw, which a service with a terminal needs, lines do not name
@@ -146,7 +153,7 @@ func (s *Server) logs(w http.ResponseWriter, r *http.Request) {
 	}
 	args := []string{"service", "logs", "--follow", "--timestamps", "--no-task-ids", "--tail=1000",
 		fmt.Sprint("--raw=", query.Has("raw")), "--", query.Get("id")}
-	respond(w, nil, func(streams Streams) error {
+	respond(newSender(w), nil, func(streams Streams) error {
 		return s.cfg.Commands.Run(r.Context(), s.watcher.manager(), args, streams)
 	})
 }

@@ -21,9 +21,9 @@ func TestActions(t *testing.T) {
 		`{"Do":"secret.rotate","Target":"a","Value":"/etc/passwd","Content":"bmV3"}`: `["secret" "rotate" ` +
 			`"--detach" "--" "a" "-"] new.`,
 		`{"Do":"node.remove","Target":"fail"}`:                                  `["node" "rm" "--" "fail"] it failed.`,
-		`{"Do":"stack.plan","Target":"a","Variables":["B=c"],"Content":"bmV3"}`: `{a [B=c] false true} new.`,
+		`{"Do":"stack.plan","Target":"a","Variables":["B=c"],"Content":"bmV3"}`: `<a>{a [B=c] false true} new.`,
 		`{"Do":"stack.plan","Variables":["B=","C"]}`:                            `variable 2 is not NAME=VALUE`,
-		`{"Do":"stack.deploy","Prune":true}`:                                    `{ [] true false} .`,
+		`{"Do":"stack.deploy","Prune":true}`:                                    `<from-file>{ [] true false} .`,
 		`{"Do":"swarm.leave","Target":"a"}`:                                     `there is no action "swarm.leave"`,
 		`{"Do":"service.remove"}`:                                               `the action has no target`,
 		`{"Do":`:                                                                `read the action: unexpected EOF`,
@@ -37,6 +37,9 @@ func TestActions(t *testing.T) {
 			var m output
 			if err := messages.Decode(&m); err != nil {
 				t.Fatal(err)
+			}
+			if m.Stack != "" {
+				got += "<" + m.Stack + ">"
 			}
 			got += m.Text + m.Error
 			if m.Done {

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -92,7 +93,8 @@ func (echoCommands) Run(_ context.Context, _ *client.Client, args []string, s St
 
 func (echoCommands) Deploy(_ context.Context, _ *client.Client, d Deployment, s Streams) error {
 	in, _ := io.ReadAll(s.In)
-	fmt.Fprintf(s.Out, "%v %s", d, in)
+	d.OnLoaded(cmp.Or(d.Stack, "from-file"))
+	fmt.Fprintf(s.Out, "{%s %v %v %v} %s", d.Stack, d.Variables, d.Prune, d.DryRun, in)
 	return nil
 }
 

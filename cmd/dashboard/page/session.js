@@ -46,12 +46,14 @@ export async function* messages(path, options) {
   }
 }
 
-// Runs an action. printed gets all output so far. The result is that output; a failure is thrown.
-export async function act(action, printed, lost) {
+// Runs an action. printed gets all output so far, and loaded the name of a deploy's stack. The result is the output; a
+// failure is thrown.
+export async function act(action, printed, lost, loaded) {
   const Content = action.Content && (await base64(action.Content));
   let text = '';
   for await (const batch of messages('action', { method: 'POST', body: JSON.stringify({ ...action, Content }) })) {
     for (const m of batch) {
+      if (m.Stack) loaded?.(m.Stack);
       printed((text += m.Text ?? ''));
       if (m.Error) throw new Error(m.Error);
       if (m.Done) return text;

@@ -103,7 +103,7 @@ func (c *pageCommands) Deploy(ctx context.Context, manager *client.Client, d das
 	p := c.program(manager, s)
 	return forPage(p, stack.Deploy(ctx, p, manager, &stack.Options{
 		Files: stack.StringList{"-"}, Sealed: true, Variables: d.Variables,
-		Prune: d.Prune, DryRun: d.DryRun, Quiet: true, Resolve: stack.ResolveAlways,
+		Prune: d.Prune, DryRun: d.DryRun, Quiet: true, Resolve: stack.ResolveAlways, OnLoaded: d.OnLoaded,
 	}, d.Stack))
 }
 

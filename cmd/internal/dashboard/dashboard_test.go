@@ -61,6 +61,24 @@ func TestPageDeployIsSealed(t *testing.T) {
 	}
 }
 
+func TestPageDeployNamesItsStack(t *testing.T) {
+	manager, err := client.NewClientWithOpts(client.WithHost("unix://" + filepath.Join(t.TempDir(), "none")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer manager.Close()
+	for typed, want := range map[string]string{"": "shop", "blog": "blog"} {
+		var got string
+		var out bytes.Buffer
+		d := dashboard.Deployment{Stack: typed, DryRun: true, OnLoaded: func(stack string) { got = stack }}
+		file := strings.NewReader("{name: shop, services: {web: {image: web}}}")
+		err := new(pageCommands).Deploy(t.Context(), manager, d, dashboard.Streams{In: file, Out: &out, Err: &out})
+		if got != want {
+			t.Errorf("with the name %q: stack %q, want %q (%v)", typed, got, want, err)
+		}
+	}
+}
+
 // TestPageCommandsRunTogether: commands use the manager that they are given, whatever --host says, and several can
 // run at once.
 func TestPageCommandsRunTogether(t *testing.T) {

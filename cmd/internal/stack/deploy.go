@@ -90,6 +90,9 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	if stack == nil {
 		return obstacles
 	}
+	if o.OnLoaded != nil {
+		o.OnLoaded(stack.Name)
+	}
 	if err := NeedsManager(ctx, node); err != nil {
 		return err
 	}

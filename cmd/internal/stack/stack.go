@@ -193,6 +193,8 @@ type Options struct {
 	// Sealed is for a Compose file from the dashboard: it gets variables, and nothing else of this machine.
 	Sealed    bool
 	Variables []string
+	// OnLoaded, unless it is nil, gets the stack's name once Deploy has read the files.
+	OnLoaded func(name string)
 
 	auth, Prune, wait, Quiet bool
 	until                    until

@@ -26,15 +26,19 @@ export function Deploy() {
   useEffect(() => void ((planned || error) && result.current.focus()), [planned, error]);
   if (!swarm.mayChange()) return html`<${Page} title=${t.frame.nowhere} />`;
 
+  // Returns what the command has printed and the name of the stack, or nothing if it has failed.
   async function run(Do) {
     let text = '';
+    let stack;
     const action = {
       Do, Target: form.name.trim(), Content: form.file, Prune: form.prune,
       Variables: form.variables.split('\n').map((line) => line.trim()).filter(Boolean),
     };
     setResult({ busy: true });
     try {
-      return await act(action, (all) => setResult({ busy: true, printed: (text = all) }), t.confirm.lost);
+      const show = (all) => setResult({ busy: true, printed: (text = all) });
+      await act(action, show, t.confirm.lost, (name) => (stack = name));
+      return { text, stack };
     } catch (e) {
       setResult({ printed: text, error: e.message });
       return undefined;
@@ -43,13 +47,14 @@ export function Deploy() {
 
   async function plan(event) {
     event.preventDefault();
-    const text = await run('stack.plan');
-    if (text !== undefined) setResult({ printed: text, planned: form });
+    const done = await run('stack.plan');
+    if (done) setResult({ printed: done.text, planned: form });
   }
 
   async function deploy() {
-    const stack = form.name.trim() || printed.match(/^Stack (\S+): /m)?.[1];
-    if ((await run('stack.deploy')) === undefined) return;
+    const done = await run('stack.deploy');
+    if (!done) return;
+    const { stack } = done;
     drafts.delete('');
     drafts.set(stack, form);
     for (let i = 0; i < 20 && !swarm.stacks().some((one) => one.Name === stack); i++) await pause(100);
