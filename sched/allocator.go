@@ -50,15 +50,13 @@ func (a *allocator) ipam(n *state.Network) (*swarm.IPAMOptions, error) {
 		asked = slices.Clone(o.Configs)
 	}
 	for _, f := range a.families(n) {
-		if slices.ContainsFunc(asked, func(c swarm.IPAMConfig) bool {
-			return c.Subnet != "" &&
-				addrOf(c.Subnet).Is4() == f.four
-		}) {
+		ofFamily := func(c swarm.IPAMConfig) bool { return c.Subnet != "" && addrOf(c.Subnet).Is4() == f.four }
+		if slices.ContainsFunc(asked, ofFamily) {
 			continue
 		}
-		p, ok := f.largestFree(a.taken(n.ID, true))
+		p, ok := f.largestFree(a.taken(n.ID, alsoAvoided))
 		if !ok { // a host that routes everything, or reports so, must not prevent networks
-			p, ok = f.largestFree(a.taken(n.ID, false))
+			p, ok = f.largestFree(a.taken(n.ID, onlyAllocated))
 		}
 		if !ok {
 			return nil, reason.Errorf("no free subnet of size /%d is left in the address pools %v: remove "+
@@ -106,7 +104,7 @@ func (a *allocator) overlapError(network string, p netip.Prefix) error {
 			}
 		}
 	}
-	for _, t := range a.taken(network, false) {
+	for _, t := range a.taken(network, onlyAllocated) {
 		if t.Overlaps(p) {
 			return reason.Errorf("%w: %s overlaps %s: remove this network and create it with another subnet",
 				ErrSubnet, p, t)
@@ -136,9 +134,9 @@ func (f family) largestFree(taken []netip.Prefix) (netip.Prefix, bool) {
 // families returns the address families that a network needs subnets of: IPv4 always.
 func (a *allocator) families(n *state.Network) []family {
 	c := a.b.cluster
-	out := []family{{true, c.DefaultAddrPool, c.SubnetSize, wantedSize(n, c.SubnetSize)}}
+	out := []family{{four: true, pools: c.DefaultAddrPool, size: c.SubnetSize, wanted: wantedSize(n, c.SubnetSize)}}
 	if n.Spec.IPv6Enabled {
-		out = append(out, family{false, []netip.Prefix{uniqueLocal(c.ID)}, 64, 64})
+		out = append(out, family{pools: []netip.Prefix{uniqueLocal(c.ID)}, size: 64, wanted: 64})
 	}
 	return out
 }
@@ -152,9 +150,16 @@ func uniqueLocal(swarmID string) netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom16(addr), 48)
 }
 
-// taken returns the prefixes that a network must not overlap: other networks, the mesh, and if hosts is set, also what
-// the hosts route.
-func (a *allocator) taken(network string, hosts bool) []netip.Prefix {
+// takenScope is which prefixes count as taken.
+type takenScope int
+
+const (
+	onlyAllocated takenScope = iota // the subnets of other networks, and that of the mesh
+	alsoAvoided                     // also those that users have requested, and those that the hosts route
+)
+
+// taken returns the prefixes that a network must not overlap.
+func (a *allocator) taken(network string, scope takenScope) []netip.Prefix {
 	var out []netip.Prefix
 	if m := a.b.cluster.MeshSubnet; m.IsValid() {
 		out = append(out, m)
@@ -163,11 +168,11 @@ func (a *allocator) taken(network string, hosts bool) []netip.Prefix {
 		if id == network {
 			continue
 		}
-		if i.network.IPAM != nil || hosts { // the subnet was requested by a user, so no other one is chosen
+		if i.network.IPAM != nil || scope == alsoAvoided {
 			out = append(out, Subnets(i.network)...)
 		}
 	}
-	if !hosts {
+	if scope == onlyAllocated {
 		return out
 	}
 	for _, i := range a.b.nodes {
@@ -212,7 +217,8 @@ func (a *allocator) tasks() {
 	ids := sorted(todo)
 	slices.SortFunc(ids, func(x, y string) int { return byAge(b.tasks[x].Task, b.tasks[y].Task) })
 	if b.freed && b.lacksAddress {
-		b.capacity, b.lacksAddress = true, false
+		b.capacity = true
+		b.lacksAddress = false
 	}
 	clear(b.newUnallocated)
 	b.freed = false
@@ -252,7 +258,8 @@ func (b *board) advance(l state.Attachment) {
 // attach returns a task's attachments.
 func (a *allocator) attach(t *taskInfo) ([]state.Attachment, error) {
 	s := a.b.service(t.ServiceID)
-	if s.service == nil && !t.Single() || t.rev == nil {
+	deleted := s.service == nil && !t.Single()
+	if deleted || t.rev == nil {
 		return nil, reason.Errorf("service %s is gone", t.ServiceName)
 	}
 	if !s.blocked.Empty() {
@@ -311,7 +318,7 @@ func (a *allocator) network(id string) (*networkInfo, error) {
 	return n, nil
 }
 
-// needsIngress reports whether tasks are attached to the ingress network, too: when a port is published on all nodes,
+// needsIngress returns the ingress network if tasks are attached to it, too: when a port is published on all nodes,
 // and when none of their own networks leads outside though they need it (no network at all, or host-mode ports).
 func (a *allocator) needsIngress(configs []swarm.NetworkAttachmentConfig, e *swarm.EndpointSpec) (*networkInfo, error) {
 	published, host := publishes(e)
@@ -321,7 +328,8 @@ func (a *allocator) needsIngress(configs []swarm.NetworkAttachmentConfig, e *swa
 			internal = false
 		}
 	}
-	if !published && len(configs) > 0 && (!internal || !host) {
+	needsWayOut := len(configs) == 0 || (internal && host)
+	if !published && !needsWayOut {
 		return nil, nil
 	}
 	in := a.b.ingress

@@ -6,9 +6,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// single removes a task without a service once it has ended, because it has no successor and needs no history. It
-// reports whether s stands for such a task.
-func (o *orchestrator) single(s *serviceInfo) bool {
+// reconcileSingle removes a task without a service once it has ended, because it has no successor and needs no history.
+// It reports whether s stands for such a task.
+func (o *orchestrator) reconcileSingle(s *serviceInfo) bool {
 	found := false
 	for _, p := range sortedPlaces(s.places) {
 		for _, t := range s.tasksIn(p) {

@@ -266,7 +266,9 @@ func (b *board) setCluster(c *state.Cluster) {
 			}
 		}
 	}
-	b.capacity = b.capacity || b.cluster != nil && !slices.Equal(b.cluster.LostVolumes, c.LostVolumes)
+	if b.cluster != nil && !slices.Equal(b.cluster.LostVolumes, c.LostVolumes) {
+		b.capacity = true
+	}
 	b.cluster = c
 	b.data.SetCluster(c)
 	b.freed = true

@@ -163,8 +163,7 @@ func (d *clusterVolumes) find(m mount.Mount, n *nodeInfo, chosen []state.VolumeU
 	}
 	ids := sorted(d.groups[group])
 	slices.SortStableFunc(ids, func(a, b string) int {
-		return cmp.Compare(len(d.volumes[a].uses),
-			len(d.volumes[b].uses))
+		return cmp.Compare(len(d.volumes[a].uses), len(d.volumes[b].uses))
 	})
 	no := &obstacle{noVolume, fmt.Sprintf("there is no cluster volume in group %s", group)}
 	for _, id := range ids {
@@ -317,7 +316,7 @@ func (e *enforcer) volumes() {
 	d := e.b.clusterVolumes
 	for _, id := range sorted(d.draining) {
 		for _, task := range sorted(d.volumes[id].uses) {
-			if t := e.b.tasks[task]; t != nil && (live(t.Task) || t.Unreachable) && !e.b.lost(t.Task) {
+			if t := e.b.tasks[task]; t != nil && liveOrUnreachable(t.Task) && !e.b.lost(t.Task) {
 				e.evict(t.Task, drainedMessage, drainedErr)
 			}
 		}

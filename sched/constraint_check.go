@@ -104,18 +104,19 @@ func (s *constraintSet) add(c constraint) (rivals []constraint) {
 // checkKey refuses keys that do not exist.
 func (c *constraint) checkKey() error {
 	key := c.canonical()
-	if !slices.ContainsFunc(knownKeys, func(k string) bool {
-		if strings.HasSuffix(k, ".") {
-			return strings.HasPrefix(key, k) && len(key) > len(k)
+	matches := func(known string) bool {
+		if strings.HasSuffix(known, ".") {
+			return strings.HasPrefix(key, known) && len(key) > len(known)
 		}
-		return k == key
-	}) {
-		if near := nearestKey(c.key); near != "" {
-			return fmt.Errorf("constraint %q: unknown key '%s': did you mean %s?", c.text, c.key, near)
-		}
-		return fmt.Errorf("constraint %q: unknown key '%s': the keys are %s", c.text, c.key, keyList())
+		return known == key
 	}
-	return nil
+	if slices.ContainsFunc(knownKeys, matches) {
+		return nil
+	}
+	if near := nearestKey(c.key); near != "" {
+		return fmt.Errorf("constraint %q: unknown key '%s': did you mean %s?", c.text, c.key, near)
+	}
+	return fmt.Errorf("constraint %q: unknown key '%s': the keys are %s", c.text, c.key, keyList())
 }
 
 // checkValue refuses values that no node can have.
@@ -202,7 +203,8 @@ func nearestKey(key string) string {
 		}
 		lower, compared := strings.ToLower(key), strings.ToLower(compared)
 		d := spelling.Distance(lower, compared)
-		if _, short, _ := strings.Cut(compared, "."); !strings.Contains(key, ".") || strings.HasPrefix(lower, "label") {
+		_, short, _ := strings.Cut(compared, ".")
+		if !strings.Contains(key, ".") || strings.HasPrefix(lower, "label") {
 			d = min(d, spelling.Distance(lower, short)) // the "node." may be missing
 		}
 		if d <= max(2, len(known)/4) && (best == "" || d < least) {

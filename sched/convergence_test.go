@@ -97,7 +97,7 @@ func checkGrowth(r *rapid.T, past map[string]*state.Task, v state.View) map[stri
 			r.Fatalf("task %s went back: from %s/%s to %s/%s", t.ID, was.DesiredState, was.Status.State, t.DesiredState,
 				t.Status.State)
 		}
-		if t.Slot != was.Slot || was.NodeID != "" && t.NodeID != was.NodeID || t.Iteration != was.Iteration ||
+		if t.Slot != was.Slot || (was.NodeID != "" && t.NodeID != was.NodeID) || t.Iteration != was.Iteration ||
 			t.SpecVersion != was.SpecVersion {
 			r.Fatalf("task %s became another: %+v, was %+v", t.ID, t, was)
 		}
@@ -125,7 +125,7 @@ func checkService(r *rapid.T, v state.View, s *state.Service) {
 			completed[t.Place()] = true
 		}
 		if n := v.Node(t.NodeID); t.Unreachable &&
-			(n == nil || !down(n) && successor(v.TasksByService(s.ID), t) == nil) {
+			(n == nil || (!down(n) && successor(v.TasksByService(s.ID), t) == nil)) {
 			r.Fatalf("task %s of %s is neither adopted nor stopped", t.ID, s.ID)
 		}
 		if !live(t) {
@@ -133,13 +133,13 @@ func checkService(r *rapid.T, v state.View, s *state.Service) {
 		}
 		live1[t.Place()]++
 		running++
-		if n := live1[t.Place()]; n > 2 || n > 1 && !updating && !replacedFirst[t.Place()] {
+		if n := live1[t.Place()]; n > 2 || (n > 1 && !updating && !replacedFirst[t.Place()]) {
 			r.Fatalf("service %s (%+v) has %d tasks in place %+v", s.ID, s.UpdateStatus, n, t.Place())
 		}
 		if m.PerNode() != (t.Slot == 0) {
 			r.Fatalf("task %s of %s has slot %d", t.ID, s.ID, t.Slot)
 		}
-		if n := v.Node(t.NodeID); m.PerNode() && (n == nil || down(n) && !m.Job() || drained(n)) {
+		if n := v.Node(t.NodeID); m.PerNode() && (n == nil || (down(n) && !m.Job()) || drained(n)) {
 			r.Fatalf("task %s of %s is on a node that must not have one: %+v\n%+v", t.ID, s.ID, n, t)
 		}
 		if m.Job() && (t.Iteration != s.JobStatus.JobIteration.Index || completed[t.Place()]) {
@@ -329,7 +329,7 @@ func (s *scenario) checkDone(r *rapid.T, v state.View, svc *state.Service, nodes
 	if len(has) != want {
 		r.Fatalf("service %s has %d tasks, want %d:\n%s%s", svc.ID, len(has), want, s.services(), s.tasks(""))
 	}
-	if svc.UpdateStatus != nil && svc.UpdateStatus.State != swarm.UpdateStateCompleted || svc.Rebalance != nil {
+	if (svc.UpdateStatus != nil && svc.UpdateStatus.State != swarm.UpdateStateCompleted) || svc.Rebalance != nil {
 		r.Fatalf("update of %s: %+v, rebalance %+v", svc.ID, svc.UpdateStatus, svc.Rebalance)
 	}
 	if rebalancesItself(svc) {

@@ -138,12 +138,14 @@ func (s *scheduler) follow(tie placement.Tie, r *revisionInfo, t *taskInfo, shar
 	j.lenient = !tie.Loose // there is no better node to wait for
 	if at := s.bestPlace(j, tie.Places, sharers); at.node != nil {
 		s.assignAll(at, t, r)
-		othersMayFollow := tie.Named && b.data.HasDuplicates() && b.data.Single(r.ServiceID)
-		b.capacity = b.capacity || othersMayFollow
+		if tie.Named && b.data.HasDuplicates() && b.data.Single(r.ServiceID) {
+			b.capacity = true // other tasks may follow this one
+		}
 		return true
 	}
 	end := b.past(t.CreatedAt).Add(tie.Wait)
-	if tie.Loose || tie.Wait > 0 && !end.After(b.now) {
+	waitIsOver := tie.Wait > 0 && !end.After(b.now)
+	if tie.Loose || waitIsOver {
 		return false
 	}
 	if tie.Named && tie.Hold.Empty() && s.regroup(t, r, tie.Places[0], sharers) {
@@ -175,7 +177,7 @@ func (j *filterRun) whyPlacesRefuse(n *nodeInfo, places []placement.Place) reaso
 			at.With)
 	}
 	switch {
-	case ready(n, nil):
+	case ready(n.node):
 		return reason.Sprintf("%s: %s", text, j.reasons())
 	case n.node.Status.State != swarm.NodeStateReady:
 		return reason.Sprintf("%s and is %s", text, n.node.Status.State)

@@ -21,7 +21,8 @@ func (b *board) waitingSharers(sharers []placement.Sharer) []*taskInfo {
 	var out []*taskInfo
 	for _, s := range sharers {
 		for _, t := range b.liveTasks(s.Spec.ServiceID) {
-			if t.waits == forNode && t.NodeID == "" && t.rev != nil && b.data.CanGoAlong(t.rev.data, t.Task) {
+			needsAnyNode := t.waits == forNode && t.NodeID == ""
+			if needsAnyNode && t.rev != nil && b.data.CanGoAlong(t.rev.data, t.Task) {
 				out = append(out, t)
 			}
 		}
@@ -61,7 +62,8 @@ func (s *scheduler) mostRoom(j *filterRun, nodes []*nodeInfo, waitingSharers []*
 		}
 		rank := j.r.rank(n, s.b.now)
 		along := s.b.fitBeside(n, j.r, waitingSharers)
-		if best.node == nil || len(along) > len(best.along) || len(along) == len(best.along) && rank.before(&first) {
+		winsTie := len(along) == len(best.along) && rank.before(&first)
+		if best.node == nil || len(along) > len(best.along) || winsTie {
 			best, first = nodeChoice{n, along}, rank
 		}
 	}
@@ -155,7 +157,11 @@ func (s *scheduler) regroup(t *taskInfo, r *revisionInfo, at placement.Place, sh
 	var all, leave []*taskInfo
 	for _, o := range sharers {
 		for _, t := range b.liveTasks(o.Spec.ServiceID) {
-			if t.rev == nil || t.NodeID != "" && t.NodeID != at.Node.ID || b.mayHaveStarted(t) || !b.replaceable(t) {
+			onOtherNode := t.NodeID != "" && t.NodeID != at.Node.ID
+			if t.rev == nil || onOtherNode {
+				return false
+			}
+			if b.mayHaveStarted(t) || !b.replaceable(t) {
 				return false
 			}
 			all = append(all, t)
@@ -165,9 +171,8 @@ func (s *scheduler) regroup(t *taskInfo, r *revisionInfo, at placement.Place, sh
 		}
 	}
 	j := newFilterRun(r, b.now)
-	if len(leave) == 0 ||
-		!slices.ContainsFunc(s.classes.nodes,
-			func(n *nodeInfo) bool { return j.fits(n) && len(b.fitBeside(n, r, all)) == len(all) }) {
+	fitsAll := func(n *nodeInfo) bool { return j.fits(n) && len(b.fitBeside(n, r, all)) == len(all) }
+	if len(leave) == 0 || !slices.ContainsFunc(s.classes.nodes, fitsAll) {
 		return false
 	}
 	for _, o := range leave {

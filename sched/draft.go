@@ -63,6 +63,7 @@ func (b *board) put(o state.Object) {
 	b.set(o)
 }
 
+// putTask is put for a task.
 func (b *board) putTask(t *state.Task) {
 	i := b.tasks[t.ID]
 	if i == nil {
@@ -96,6 +97,7 @@ func (b *board) drop(o state.Object) {
 	b.unset(o)
 }
 
+// remember records the version of an object from before the pass, unless the pass has changed it already.
 func (b *board) remember(o state.Object) {
 	if t, ok := o.(*state.Task); ok {
 		if i := b.tasks[t.ID]; i == nil || i.pass == b.pass {
@@ -127,9 +129,9 @@ func (b *board) setDesired(t *state.Task, s swarm.TaskState) *state.Task {
 		return t
 	}
 	c := *t
-	c.DesiredState, c.Unreachable = s, false
-	if state.Rank(s) >= state.Rank(swarm.TaskStateShutdown) &&
-		state.Rank(t.Status.State) < state.Rank(swarm.TaskStateAssigned) {
+	c.DesiredState = s
+	c.Unreachable = false
+	if state.Rank(s) >= state.Rank(swarm.TaskStateShutdown) && !wasAssigned(t) {
 		c.Status = swarm.TaskStatus{Timestamp: b.now, State: swarm.TaskStateShutdown,
 			Message: "shutdown before it was assigned", Err: t.Status.Err}
 	}
@@ -203,6 +205,7 @@ func (b *board) cut(entries []draftEntry, limit int) []batch {
 	return out
 }
 
+// op returns the change for an entry, or false if the pass has both created and deleted the object.
 func (b *board) op(e draftEntry) (state.Op, bool) {
 	is := b.get(e.any)
 	switch {
@@ -230,8 +233,9 @@ func (b *board) revert(r batch) {
 		o := e.was
 		if o != nil {
 			b.set(o)
-		} else if o = b.get(e.any); o != nil {
-			b.unset(o)
+		} else if created := b.get(e.any); created != nil {
+			b.unset(created)
+			o = created
 		}
 		switch o := o.(type) {
 		case *state.Task:

@@ -47,8 +47,7 @@ func (a *allocator) service(s *serviceInfo) {
 		}
 	}
 	is := s.service.Endpoint
-	if is.Spec.Mode == e.Spec.Mode && slices.Equal(is.Spec.Ports, e.Spec.Ports) && slices.Equal(is.Ports, e.Ports) &&
-		slices.Equal(is.VirtualIPs, e.VirtualIPs) {
+	if sameEndpoint(is, e) {
 		return
 	}
 	c := *s.service
@@ -62,6 +61,11 @@ func (a *allocator) service(s *serviceInfo) {
 			}
 		}
 	}
+}
+
+func sameEndpoint(a, b swarm.Endpoint) bool {
+	sameSpec := a.Spec.Mode == b.Spec.Mode && slices.Equal(a.Spec.Ports, b.Spec.Ports)
+	return sameSpec && slices.Equal(a.Ports, b.Ports) && slices.Equal(a.VirtualIPs, b.VirtualIPs)
 }
 
 // retry marks the service's waiting tasks to be tried again.
@@ -150,12 +154,15 @@ func (a *allocator) ports(s *serviceInfo) ([]swarm.PortConfig, error) {
 		if p.PublishedPort != 0 || !state.Ingress(*p) {
 			continue
 		}
-		if j := slices.IndexFunc(had, func(h swarm.PortConfig) bool {
-			return keepsPort(h, *p) &&
-				!mine[portKey{h.Protocol, h.PublishedPort}]
-		}); j >= 0 {
+		reusable := func(h swarm.PortConfig) bool {
+			return keepsPort(h, *p) && !mine[portKey{h.Protocol, h.PublishedPort}]
+		}
+		if j := slices.IndexFunc(had, reusable); j >= 0 {
 			p.PublishedPort = had[j].PublishedPort
-		} else if p.PublishedPort = a.dynamicPort(p.Protocol, mine); p.PublishedPort == 0 {
+		} else {
+			p.PublishedPort = a.dynamicPort(p.Protocol, mine)
+		}
+		if p.PublishedPort == 0 {
 			return nil, reason.Errorf("no %s port from %d to %d is free: choose the published port yourself",
 				p.Protocol, firstDynamic, lastDynamic)
 		}
@@ -166,8 +173,9 @@ func (a *allocator) ports(s *serviceInfo) ([]swarm.PortConfig, error) {
 
 // keepsPort reports whether h, which the service has, is the number that was allocated for p.
 func keepsPort(h, p swarm.PortConfig) bool {
-	return h.Protocol == p.Protocol && h.TargetPort == p.TargetPort && h.Name == p.Name && state.Ingress(h) &&
-		h.PublishedPort >= firstDynamic && h.PublishedPort <= lastDynamic
+	samePort := h.Protocol == p.Protocol && h.TargetPort == p.TargetPort && h.Name == p.Name
+	dynamic := h.PublishedPort >= firstDynamic && h.PublishedPort <= lastDynamic
+	return samePort && dynamic && state.Ingress(h)
 }
 
 func (a *allocator) dynamicPort(proto swarm.PortConfigProtocol, mine map[portKey]bool) uint32 {

@@ -32,12 +32,13 @@ func (e *enforcer) run() {
 	b := e.b
 	e.volumes()
 	for _, id := range sorted(b.changedNodes) {
-		i, was := b.nodes[id], b.changedNodes[id]
-		if i == nil || i.node == nil || down(i.node) ||
-			i.node.Spec.Availability != swarm.NodeAvailabilityActive && i.node.Spec.Availability != "" {
+		i := b.nodes[id]
+		if i == nil || i.node == nil {
 			continue
 		}
-		e.node(i, was)
+		if !down(i.node) && active(i.node) {
+			e.node(i, b.changedNodes[id])
+		}
 	}
 	clear(b.changedNodes)
 }
@@ -47,7 +48,7 @@ func (e *enforcer) run() {
 func (e *enforcer) node(i *nodeInfo, was *state.Node) {
 	var tasks []*taskInfo
 	for _, t := range i.tasks {
-		if (live(t.Task) || t.Unreachable) && !state.Terminal(t.Status.State) && !preassigned(t.Task) && t.rev != nil {
+		if liveOrUnreachable(t.Task) && usesNode(t.Task) && t.rev != nil {
 			tasks = append(tasks, t)
 		}
 	}
@@ -61,14 +62,13 @@ func (e *enforcer) node(i *nodeInfo, was *state.Node) {
 			e.evict(t.Task, evictedMessage, evictedErr)
 			continue
 		}
-		if old := outgoing(t.place.tasks, t.Task); old != nil && old.NodeID == t.NodeID &&
-			t.DesiredState == swarm.TaskStateReady {
+		old := outgoing(t.place.tasks, t.Task)
+		if old != nil && old.NodeID == t.NodeID && t.DesiredState == swarm.TaskStateReady {
 			continue // it gets the resources of the old task
 		}
-		lacks := t.rev.cpu > 0 && t.rev.cpu > has.NanoCPUs-cpu ||
-			t.rev.memory > 0 && t.rev.memory > has.MemoryBytes-memory ||
-			!offered.holds(t.Task, t.rev)
-		if lacks {
+		lacksCPU := t.rev.cpu > 0 && t.rev.cpu > has.NanoCPUs-cpu
+		lacksMemory := t.rev.memory > 0 && t.rev.memory > has.MemoryBytes-memory
+		if lacksCPU || lacksMemory || !offered.holds(t.Task, t.rev) {
 			e.evict(t.Task, evictedMessage, evictedErr)
 			continue
 		}
@@ -82,14 +82,15 @@ func (e *enforcer) node(i *nodeInfo, was *state.Node) {
 // Tasks that an update is going to move are left to the update.
 func (e *enforcer) misplaced(t *taskInfo, now, was *state.Node) bool {
 	s := e.b.service(t.ServiceID)
-	if s.service == nil || s.service.PendingDelete || s.service.Mode().PerNode() || s.revision() == nil {
+	if s.removed() || s.service.Mode().PerNode() || s.revision() == nil {
 		return false // the tasks of nodes are reconciled with these
 	}
 	r := s.revision()
 	if r.placeable(now) {
 		return false
 	}
-	return was != nil && r.placeable(was) || !t.rev.placeable(now)
+	wasPlaceable := was != nil && r.placeable(was)
+	return wasPlaceable || !t.rev.placeable(now)
 }
 
 func (e *enforcer) evict(t *state.Task, message, err string) {
@@ -136,8 +137,7 @@ func (s genericStock) holds(t *state.Task, r *revisionInfo) bool {
 func (b *board) nodeChanged(id string, old *state.Node, i *nodeInfo) {
 	n := i.node
 	known := old != nil && n != nil
-	if known && old.Status.State == n.Status.State && old.Spec.Availability == n.Spec.Availability &&
-		old.Leaving == n.Leaving && sameOffer(old, n) {
+	if known && sameAvailability(old, n) && sameOffer(old, n) {
 		return
 	}
 	b.touchNode(id)
@@ -147,6 +147,10 @@ func (b *board) nodeChanged(id string, old *state.Node, i *nodeInfo) {
 	if _, waits := b.changedNodes[id]; !waits && n != nil {
 		b.changedNodes[id] = old
 	}
+}
+
+func sameAvailability(a, b *state.Node) bool {
+	return a.Status.State == b.Status.State && a.Spec.Availability == b.Spec.Availability && a.Leaving == b.Leaving
 }
 
 // touchNode marks the services that have a task on each node, or are rebalanced automatically.
@@ -162,7 +166,8 @@ func (b *board) touchNode(id string) {
 // sameOffer reports whether two versions of a node are equal for constraints, platforms and reservations.
 func sameOffer(a, b *state.Node) bool {
 	x, y := &a.Description, &b.Description
-	return a.Role == b.Role && a.Status.Addr == b.Status.Addr && x.Hostname == y.Hostname && x.Platform == y.Platform &&
-		maps.Equal(a.Spec.Labels, b.Spec.Labels) && maps.Equal(x.Engine.Labels, y.Engine.Labels) &&
-		reflect.DeepEqual(x.Resources, y.Resources)
+	sameIdentity := a.Role == b.Role && a.Status.Addr == b.Status.Addr && x.Hostname == y.Hostname
+	sameLabels := maps.Equal(a.Spec.Labels, b.Spec.Labels) && maps.Equal(x.Engine.Labels, y.Engine.Labels)
+	sameMachine := x.Platform == y.Platform && reflect.DeepEqual(x.Resources, y.Resources)
+	return sameIdentity && sameLabels && sameMachine
 }

@@ -121,7 +121,7 @@ type TaskExplanation struct {
 func Explain(v state.View, serviceID string, now time.Time) (*Explanation, error) {
 	b := newBoard(v, now)
 	s := b.services[serviceID]
-	if s == nil || s.service == nil || s.service.PendingDelete {
+	if s == nil || s.removed() {
 		return nil, fmt.Errorf("service %s: %w", serviceID, state.ErrNotFound)
 	}
 	r := s.revision()
@@ -139,9 +139,9 @@ func Explain(v state.View, serviceID string, now time.Time) (*Explanation, error
 		SpecVersion: s.service.SpecVersion, Update: s.service.UpdateStatus, Rebalance: s.service.Rebalance,
 		Spread: r.spread,
 	}}
+	isRunning := func(t *state.Task) bool { return live(t) && !b.lost(t) && t.Status.State == swarm.TaskStateRunning }
 	for p := range s.places {
-		if slices.ContainsFunc(s.currentTasks(p),
-			func(t *state.Task) bool { return live(t) && !b.lost(t) && t.Status.State == swarm.TaskStateRunning }) {
+		if slices.ContainsFunc(s.currentTasks(p), isRunning) {
 			e.Running++
 		}
 	}
@@ -194,7 +194,8 @@ func (b *board) wantedTasks(s *serviceInfo) int {
 	default:
 		n := 0
 		for id := range b.nodes {
-			if c := b.coverage(s, id); c == wanted || c == kept && s.occupancy(state.Place{NodeID: id}) != vacant {
+			hasTask := s.occupancy(state.Place{NodeID: id}) != vacant
+			if c := b.coverage(s, id); c == wanted || (c == kept && hasTask) {
 				n++
 			}
 		}
@@ -202,6 +203,7 @@ func (b *board) wantedTasks(s *serviceInfo) int {
 	}
 }
 
+// explainNodes adds the filters' results and the rank of each node, and starts the summary.
 func (b *board) explainNodes(e *explanation, s *serviceInfo, r *revisionInfo) {
 	defer b.discount(r)() // as the scheduler does
 	j := newExplainingRun(r, b.now)

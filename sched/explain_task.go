@@ -45,7 +45,8 @@ func (b *board) explainMissing(e *explanation, s *serviceInfo) {
 	lostHook := func(t *state.Task) bool {
 		return !t.OneOff && t.DesiredState == swarm.TaskStateComplete && b.silent(t)
 	}
-	switch m, gate := s.service.Mode(), s.service.PreStart; {
+	gate := s.service.PreStart
+	switch m := s.service.Mode(); {
 	case gate != nil && slices.ContainsFunc(s.tasksIn(state.HookPlace), lostHook):
 		e.addTask(TaskExplanation{}, reason.Public(state.PreStartRuns+" on a node that is down: "+state.WhyHookWaits))
 	case s.service.Idle():
@@ -119,9 +120,10 @@ func (b *board) unmetReason(s *serviceInfo, t *state.Task) (why reason.Message, 
 	if _, moves := s.moving[t.ID]; moves {
 		return reason.Public("moves to another node by the rebalance"), next
 	}
-	if _, stale := s.stale[t.Place()]; b.specCheck(s).upToDate(t) {
+	if b.specCheck(s).upToDate(t) {
 		return reason.Message{}, next
-	} else if stale {
+	}
+	if _, stale := s.stale[t.Place()]; stale {
 		return s.whyStale(t), next
 	}
 	if p := t.Place(); p.NodeID != "" && b.coverage(s, p.NodeID) == kept {
@@ -131,7 +133,7 @@ func (b *board) unmetReason(s *serviceInfo, t *state.Task) (why reason.Message, 
 	return reason.Message{}, next
 }
 
-// whyNoEngine: the state of a task is unknown while its node's engine is down.
+// whyNoEngine explains a task whose state is unknown, because its node's engine is down.
 func (b *board) whyNoEngine(n *nodeInfo, t *state.Task) reason.Message {
 	why := reason.Sprintf("%s: %s", nodeName(n), n.node.StatusMessage())
 	switch {
@@ -144,7 +146,7 @@ func (b *board) whyNoEngine(n *nodeInfo, t *state.Task) reason.Message {
 		"good, remove the node", why)
 }
 
-// whyOver: the last task of a place has ended, and is not replaced.
+// whyOver explains the last task of a place that has ended, and is not replaced.
 func (s *serviceInfo) whyOver(t *state.Task) reason.Message {
 	ended := reason.Sprintf("ended (%s%s) and is not restarted: ", t.Status.State, because(t.StatusErr()))
 	r := s.revisions[t.SpecVersion]
@@ -162,7 +164,7 @@ func (s *serviceInfo) whyOver(t *state.Task) reason.Message {
 	return reason.Sprintf("%sthe %d attempts are used up", ended, r.maxAttempts())
 }
 
-// whyHeldBack: a replacement is ready on its node, and waits.
+// whyHeldBack explains a replacement that is ready on its node, and waits.
 func (b *board) whyHeldBack(s *serviceInfo, t *state.Task) (reason.Message, time.Time) {
 	at := b.startAt(s, t)
 	wait := at.Sub(b.now).Round(time.Second)
@@ -189,7 +191,7 @@ func (b *board) whyHeldBack(s *serviceInfo, t *state.Task) (reason.Message, time
 // predecessorStuck returns a task of the same place that cannot be stopped, or nil.
 func (b *board) predecessorStuck(s *serviceInfo, t *state.Task) *state.Task {
 	for _, p := range s.tasksIn(t.Place()) {
-		if p.ID != t.ID && !live(p) && byAge(p, t) < 0 && !state.Terminal(p.Status.State) && b.stuck(p) {
+		if byAge(p, t) < 0 && ending(p) && b.stuck(p) {
 			return p
 		}
 	}
@@ -199,14 +201,14 @@ func (b *board) predecessorStuck(s *serviceInfo, t *state.Task) *state.Task {
 // predecessorRuns reports whether a task of the same place has still to stop.
 func (b *board) predecessorRuns(s *serviceInfo, t *state.Task) bool {
 	for _, p := range s.tasksIn(t.Place()) {
-		if p.ID != t.ID && !live(p) && byAge(p, t) < 0 && !state.Terminal(p.Status.State) && !b.lost(p) {
+		if byAge(p, t) < 0 && ending(p) && !b.lost(p) {
 			return true
 		}
 	}
 	return false
 }
 
-// whyStale: a task runs, but does not follow the current spec.
+// whyStale explains a task that runs, but does not follow the current spec.
 func (s *serviceInfo) whyStale(t *state.Task) reason.Message {
 	runs := reason.Sprintf("runs version %d of the spec instead of %d", t.SpecVersion, s.service.SpecVersion)
 	if t.SpecVersion == s.service.SpecVersion {

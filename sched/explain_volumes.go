@@ -162,7 +162,9 @@ func (x *volumeSets) explain(e *explanation) {
 func (x *volumeSets) advice(t *state.Task, s *state.VolumeSet, volume string) string {
 	holder := x.view.Node(s.Holder)
 	switch {
-	case !s.Open() || holder.Answers() && holder.Volume(volume) == nil:
+	case !s.Open():
+		return ""
+	case holder.Answers() && holder.Volume(volume) == nil:
 		return ""
 	case !x.b.data.WhyNotOnHolder(x.b.tasks[t.ID].rev.data, t, s).Empty():
 		return ""

@@ -38,7 +38,7 @@ const filters = 15
 // fails.
 var pipeline = [filters]filter{
 	{
-		name: "ready", fits: func(_ *filterRun, n *nodeInfo) bool { return ready(n, nil) },
+		name: "ready", fits: func(_ *filterRun, n *nodeInfo) bool { return ready(n.node) },
 		text: func(n int) string {
 			if n == 1 {
 				return "1 node not available for new tasks"
@@ -174,7 +174,8 @@ func (j *filterRun) passesAll(which []int, n *nodeInfo) bool {
 }
 
 func (j *filterRun) passes(i int, n *nodeInfo) bool {
-	return j.lenient && pipeline[i].preferenceOnly || pipeline[i].fits(j, n)
+	waived := j.lenient && pipeline[i].preferenceOnly
+	return waived || pipeline[i].fits(j, n)
 }
 
 // unasked are the filters that apply to every revision.
@@ -185,7 +186,8 @@ var unasked = slices.DeleteFunc(slices.Clone(pipeline[:]), func(f filter) bool {
 func (r *revisionInfo) selectFilters() {
 	r.filters = make([]int, 0, filters)
 	r.lasting = make([]int, 0, filters)
-	r.changing, r.ask, r.class = nil, "", ""
+	r.changing = nil
+	r.ask, r.class = "", ""
 	for i := range pipeline {
 		f := &pipeline[i]
 		if f.asks != nil && !f.asks(r) {
@@ -241,10 +243,12 @@ func (j *filterRun) reasons() reason.Message {
 	return reason.Join(texts, "; ")
 }
 
-func ready(n *nodeInfo, _ *revisionInfo) bool {
-	s := n.node
-	return s != nil && s.Status.State == swarm.NodeStateReady && !s.Leaving &&
-		(s.Spec.Availability == swarm.NodeAvailabilityActive || s.Spec.Availability == "")
+// ready reports whether a node, which may be nil, accepts new tasks.
+func ready(n *state.Node) bool {
+	if n == nil || n.Leaving {
+		return false
+	}
+	return n.Status.State == swarm.NodeStateReady && active(n)
 }
 
 func whyNotReady(_ *filterRun, n *nodeInfo) reason.Message {
@@ -264,13 +268,17 @@ func whyNotReady(_ *filterRun, n *nodeInfo) reason.Message {
 const leastDisk = 16 << 20
 
 func badDisk(n *state.Node) bool {
-	return n.Disk.Err != "" || n.Disk.Volumes > 0 && n.Disk.Volumes < leastDisk
+	full := n.Disk.Volumes > 0 && n.Disk.Volumes < leastDisk
+	return full || n.Disk.Err != ""
 }
 
 // resourcesFit reports whether the unreserved resources of a node are enough for another task.
 func resourcesFit(n *nodeInfo, r *revisionInfo) bool {
 	has := &n.node.Description.Resources
-	if r.cpu > 0 && r.cpu > has.NanoCPUs-n.cpu || r.memory > 0 && r.memory > has.MemoryBytes-n.memory {
+	if r.cpu > 0 && r.cpu > has.NanoCPUs-n.cpu {
+		return false
+	}
+	if r.memory > 0 && r.memory > has.MemoryBytes-n.memory {
 		return false
 	}
 	for _, g := range r.generic {
@@ -324,9 +332,11 @@ func missingLimits(r *revisionInfo, n *nodeInfo) (out []string) {
 }
 
 func whyNoGVisor(_ *filterRun, n *nodeInfo) reason.Message {
-	if r := state.RuntimeOf(&n.node.Description); r.Name == "" {
+	r := state.RuntimeOf(&n.node.Description)
+	if r.Name == "" {
 		return reason.Public("only the built-in engine has gVisor")
-	} else if r.WithoutNamespaces() {
+	}
+	if r.WithoutNamespaces() {
 		return reason.Sprintf("its gVisor has no namespaces (%s), and isolates less: `meshswarm doctor` says "+
 			"what to do", r.Name)
 	}
@@ -339,15 +349,20 @@ func (i *revisionInfo) platformFits(n *state.Node) bool {
 	has := n.Description.Platform
 	offers := func(architecture string) bool {
 		return slices.ContainsFunc(i.platforms, func(p swarm.Platform) bool {
-			return (p.Architecture == "" || arch(p.Architecture) == architecture) &&
-				(p.OS == "" || strings.EqualFold(p.OS, has.OS))
+			archFits := p.Architecture == "" || arch(p.Architecture) == architecture
+			osFits := p.OS == "" || strings.EqualFold(p.OS, has.OS)
+			return archFits && osFits
 		})
 	}
 	if len(i.platforms) == 0 || offers(arch(has.Architecture)) {
 		return true
 	}
 	narrow, known := map[string]string{"amd64": "386", "arm64": "arm"}[arch(has.Architecture)]
-	return known && offers(narrow) && !offers("amd64") && !offers("arm64") && !state.InGVisor(&i.Spec, &n.Description)
+	if !known || !offers(narrow) {
+		return false
+	}
+	only32Bits := !offers("amd64") && !offers("arm64")
+	return only32Bits && !state.InGVisor(&i.Spec, &n.Description)
 }
 
 func whyNoPlatform(j *filterRun, n *nodeInfo) reason.Message {

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/docker/docker/api/types/swarm"
-
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -104,7 +102,7 @@ func (i *revisionInfo) survey(path string) (found pathSurvey) {
 		switch answer := n.BindSources[path]; {
 		case answer == state.SourcePresent && i.placeable(n) && !i.bindRule.mayLeave(n, path):
 			found.holder = first(found.holder, n)
-		case answer == "" && ready(&nodeInfo{node: n}, nil) && i.placeable(n):
+		case answer == "" && ready(n) && i.placeable(n):
 			found.silent = first(found.silent, n)
 		}
 	}
@@ -257,7 +255,7 @@ func coverageBySources(s *serviceInfo, n *state.Node) coverage {
 	}
 	for _, t := range s.tasksIn(state.Place{NodeID: n.ID}) {
 		r := s.revisions[t.SpecVersion]
-		if r != nil && live(t) && t.Status.State == swarm.TaskStateRunning && r.needsAll(lacked) {
+		if r != nil && serves(t) && r.needsAll(lacked) {
 			return kept
 		}
 	}
@@ -280,7 +278,8 @@ func (b *board) sourcesChanged(old, n *state.Node) {
 	if !hasAnswers(old) && !hasAnswers(n) {
 		return
 	}
-	if old != nil && n != nil && maps.Equal(old.BindSources, n.BindSources) && sameOffer(old, n) {
+	known := old != nil && n != nil
+	if known && maps.Equal(old.BindSources, n.BindSources) && sameOffer(old, n) {
 		return
 	}
 	for id := range b.global {

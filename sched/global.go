@@ -21,8 +21,9 @@ const (
 func (b *board) coverage(s *serviceInfo, node string) coverage {
 	n := b.nodes[node]
 	switch {
-	case n == nil, n.node == nil, down(n.node), n.node.Spec.Availability == swarm.NodeAvailabilityDrain,
-		!s.revision().placeable(n.node):
+	case n == nil, n.node == nil, down(n.node):
+		return unwanted
+	case n.node.Spec.Availability == swarm.NodeAvailabilityDrain, !s.revision().placeable(n.node):
 		return unwanted
 	case disconnected(n.node):
 		return kept // nothing else can run there either
@@ -30,8 +31,9 @@ func (b *board) coverage(s *serviceInfo, node string) coverage {
 		return unwanted
 	case coverageBySources(s, n.node) != wanted:
 		return coverageBySources(s, n.node)
-	case n.node.Spec.Availability == swarm.NodeAvailabilityPause, s.service.Idle(),
-		s.service.Mode() == state.ModeGlobalJob && n.node.Status.State != swarm.NodeStateReady:
+	case n.node.Spec.Availability == swarm.NodeAvailabilityPause, s.service.Idle():
+		return kept
+	case s.service.Mode() == state.ModeGlobalJob && n.node.Status.State != swarm.NodeStateReady:
 		return kept
 	}
 	return wanted

@@ -9,8 +9,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// handOverLook is how often the leader checks whether the replacement of a task on a drained node has found a node.
-const handOverLook = time.Second
+// pollInterval is how often the leader checks on something whose change does not mark the place that waits for it.
+const pollInterval = time.Second
 
 // handOver keeps a running task on a drained node until its replacement runs, if the service also starts the new task
 // first in updates. It reports whether the task should stay for now. It does not wait for a replacement that gets no
@@ -25,12 +25,12 @@ func (o *orchestrator) handOver(s *serviceInfo, p state.Place, t *state.Task) bo
 	case next == nil:
 		b.together()
 		b.put(o.newTask(s, p, swarm.TaskStateRunning, 0))
-		b.wakePlace(s.id, p, b.now.Add(handOverLook))
+		b.wakePlace(s.id, p, b.now.Add(pollInterval))
 		return true
 	case next.Status.State == swarm.TaskStateRunning, next.Crashes > freeCrashes:
 		return false
 	case next.NodeID == "":
-		b.wakePlace(s.id, p, b.now.Add(handOverLook))
+		b.wakePlace(s.id, p, b.now.Add(pollInterval))
 		return next.Status.Err == ""
 	}
 	end := b.past(next.CreatedAt).Add(updateTimeout(s.service))
@@ -40,11 +40,22 @@ func (o *orchestrator) handOver(s *serviceInfo, p state.Place, t *state.Task) bo
 
 // replacedFirst reports whether a task that has to leave its node is stopped only after its replacement runs.
 func (b *board) replacedFirst(s *serviceInfo, t *state.Task) bool {
-	return s.service != nil && s.service.Mode() == state.ModeReplicated &&
-		(updateConfig(s.service).Order == swarm.UpdateOrderStartFirst || autoOrder(s.service) && b.stateless(s, t)) &&
-		t.Status.State == swarm.TaskStateRunning && !b.lost(t) && b.onDrained(t) &&
-		!disconnected(b.nodes[t.NodeID].node) && s.shouldRestart(t) && !b.stopsFirst(s, t) &&
-		!b.sets.displaces(t)
+	if s.service == nil || s.service.Mode() != state.ModeReplicated {
+		return false
+	}
+	if t.Status.State != swarm.TaskStateRunning || b.lost(t) || !b.onDrained(t) {
+		return false
+	}
+	if disconnected(b.nodes[t.NodeID].node) || b.sets.displaces(t) {
+		return false
+	}
+	if !s.shouldRestart(t) || b.stopsFirst(s, t) {
+		return false
+	}
+	if updateConfig(s.service).Order == swarm.UpdateOrderStartFirst {
+		return true
+	}
+	return autoOrder(s.service) && b.stateless(s, t)
 }
 
 // inHandOver reports whether a place has two tasks because the older one is being handed over, which is not an update.

@@ -202,7 +202,7 @@ func runSharedHistory(t *testing.T, seed uint64) {
 	v := h.store.View()
 	for _, task := range v.Tasks() {
 		for _, name := range state.LocalVolumes(v.Revision(task.ServiceID, task.SpecVersion).Spec.ContainerSpec) {
-			if live(task) && (task.NodeID == "" || nodes[name] != "" && nodes[name] != task.NodeID) {
+			if live(task) && (task.NodeID == "" || (nodes[name] != "" && nodes[name] != task.NodeID)) {
 				t.Fatalf("history %d: task %s is not beside %s:\n%s\n%s%s", seed, task.ID, name,
 					strings.Join(lines, "\n"), h.placements(), h.tasks(task.ServiceName))
 			} else if live(task) {

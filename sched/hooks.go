@@ -25,7 +25,7 @@ func (h hooks) step(s *serviceInfo) bool {
 	mayRun := func(t *state.Task) bool { return h.mayRun(s, t) }
 	if gate := s.service.PreStart; gate != nil && !gate.Failed {
 		if !inState(s.service, swarm.UpdateStateUpdating) {
-			h.setStatus(s, swarm.UpdateStateUpdating, reason.Public(state.PreStartRuns).As(reason.HookRuns), false)
+			h.setStatus(s, swarm.UpdateStateUpdating, reason.Public(state.PreStartRuns).As(reason.HookRuns))
 		}
 		if !slices.ContainsFunc(s.tasksIn(state.HookPlace), mayRun) {
 			h.advance(s, *gate)
@@ -33,11 +33,12 @@ func (h hooks) step(s *serviceInfo) bool {
 	}
 	gate := s.service.PreStart
 	for _, t := range s.tasksIn(state.HookPlace) {
-		if t.OneOff {
-			if live(t) {
-				h.oneOff(s, h.b.tasks[t.ID])
-			}
-		} else if live(t) && (gate == nil || gate.Failed || gate.Task != t.ID) && !mayRun(t) {
+		isCurrent := gate != nil && !gate.Failed && gate.Task == t.ID
+		switch {
+		case !live(t):
+		case t.OneOff:
+			h.oneOff(s, h.b.tasks[t.ID])
+		case !isCurrent && !mayRun(t):
 			h.b.together()
 			h.b.setDesired(t, swarm.TaskStateShutdown)
 		}
@@ -73,59 +74,77 @@ func (h hooks) set(s *serviceInfo, gate *state.PreStart) {
 
 // advance makes one move with the current hook. Its commit causes the next one.
 func (h hooks) advance(s *serviceInfo, gate state.PreStart) {
-	b, t := h.b, h.b.tasks[gate.Task]
-	all := len(state.PreStartHooks(&s.service.Spec))
+	b := h.b
+	t := b.tasks[gate.Task]
+	allDone := gate.Done >= len(state.PreStartHooks(&s.service.Spec))
 	switch {
 	case t == nil && gate.Blocked != "":
 		h.fail(s, gate, "", reason.Sprintf("of service %s", gate.Blocked))
-	case gate.Done >= all && h.awaitsStack(s):
-		b.wakeAt(s.id, b.now.Add(handOverLook))
-	case gate.Done >= all:
+	case allDone && h.awaitsStack(s):
+		b.wakeAt(s.id, b.now.Add(pollInterval))
+	case allDone:
 		h.set(s, nil)
-	case t != nil && done(t.Task):
-		if end := b.past(endedAt(t.Task)).Add(volumeReport); end.After(b.now) && h.unreported(t) {
-			b.wakeAt(s.id, b.now.Add(handOverLook))
-		} else if gate.Done, gate.Task = gate.Done+1, ""; gate.Done < all || gate.Blocked != "" ||
-			h.awaitsStack(s) {
-			h.set(s, &gate)
-		} else {
-			h.set(s, nil)
-		}
-	case t != nil && endedItself(t.Task) && h.tooEarly(s, gate, t.Task):
+	case t == nil:
+		h.create(s, gate)
+	case done(t.Task):
+		h.succeed(s, gate, t)
+	case endedItself(t.Task) && h.tooEarly(s, gate, t.Task):
 		if at := b.past(endedAt(t.Task)).Add(state.DefaultRestartDelay); at.After(b.now) {
 			b.wakeAt(s.id, at)
 		} else {
 			h.create(s, gate)
 		}
-	case t != nil && endedItself(t.Task):
+	case endedItself(t.Task):
 		h.fail(s, gate, t.ID, reason.Sprintf("task %s", t.ID))
-	case t == nil || !live(t.Task) || state.Terminal(t.Status.State) || b.lost(t.Task) || b.sets.displaces(t.Task):
+	case !underway(t.Task), b.lost(t.Task), b.sets.displaces(t.Task):
 		// Nobody knows how far a lost one has got, nor which of the hooks a copy of its volumes has seen.
-		if t != nil {
-			if set, _ := b.sets.of(t.Task, nil); set != nil {
-				gate.Done = 0
-			}
+		if set, _ := b.sets.of(t.Task, nil); set != nil {
+			gate.Done = 0
 		}
 		h.create(s, gate)
 	default:
-		// The node enforces the timeout, too. So time in which the leader could not hear of the hook need not count.
-		limit, from := cmp.Or(t.Timeout, updateTimeout(s.service)), later(b.past(t.CreatedAt), b.since)
-		if n := b.nodes[t.NodeID]; n != nil && len(n.node.Downs) > 0 {
-			if fell := b.past(slices.MaxFunc(n.node.Downs, time.Time.Compare)); fell.After(from) {
-				from = fell.Add(t.rev.stopTimeout()) // as in mayRun
-			}
+		h.await(s, gate, t)
+	}
+}
+
+// succeed goes on to the next hook, or to the update, once the node has reported the volumes of a completed hook.
+func (h hooks) succeed(s *serviceInfo, gate state.PreStart, t *taskInfo) {
+	b := h.b
+	if end := b.past(endedAt(t.Task)).Add(volumeReport); end.After(b.now) && h.unreported(t) {
+		b.wakeAt(s.id, b.now.Add(pollInterval))
+		return
+	}
+	gate.Done++
+	gate.Task = ""
+	moreHooks := gate.Done < len(state.PreStartHooks(&s.service.Spec))
+	if moreHooks || gate.Blocked != "" || h.awaitsStack(s) {
+		h.set(s, &gate)
+	} else {
+		h.set(s, nil)
+	}
+}
+
+// await releases a hook when it is prepared, and fails it at its timeout.
+func (h hooks) await(s *serviceInfo, gate state.PreStart, t *taskInfo) {
+	b := h.b
+	// The node enforces the timeout, too. So time in which the leader could not hear of the hook need not count.
+	limit := cmp.Or(t.Timeout, updateTimeout(s.service))
+	from := later(b.past(t.CreatedAt), b.since)
+	if n := b.nodes[t.NodeID]; n != nil && len(n.node.Downs) > 0 {
+		if fell := b.past(slices.MaxFunc(n.node.Downs, time.Time.Compare)); fell.After(from) {
+			from = fell.Add(t.rev.stopTimeout()) // as in mayRun
 		}
-		end := from.Add(limit)
-		if !end.After(b.now) {
-			why := reason.Sprintf("task %s, which had not finished after %s%s", t.ID, limit, because(t.StatusErr()))
-			h.fail(s, gate, t.ID, why)
-			return
-		}
-		// The loss of its node, and the end of the tasks that it waits for, do not mark the hook.
-		b.wakeAt(s.id, b.now.Add(min(handOverLook, end.Sub(b.now))))
-		if t.DesiredState == swarm.TaskStateReady && t.Status.State == swarm.TaskStateReady {
-			h.release(s, gate, t)
-		}
+	}
+	end := from.Add(limit)
+	if !end.After(b.now) {
+		why := reason.Sprintf("task %s, which had not finished after %s%s", t.ID, limit, because(t.StatusErr()))
+		h.fail(s, gate, t.ID, why)
+		return
+	}
+	// The loss of its node, and the end of the tasks that it waits for, do not mark the hook.
+	b.wakeAt(s.id, b.now.Add(min(pollInterval, end.Sub(b.now))))
+	if t.DesiredState == swarm.TaskStateReady && t.Status.State == swarm.TaskStateReady {
+		h.release(s, gate, t)
 	}
 }
 
@@ -139,13 +158,16 @@ func (h hooks) unreported(t *taskInfo) bool {
 func (h hooks) create(s *serviceInfo, gate state.PreStart) {
 	slot := 0
 	for p := range s.places {
-		if p.Slot > 0 && (slot == 0 || p.Slot < slot) && len(s.currentTasks(p)) > 0 {
+		isLowest := slot == 0 || p.Slot < slot
+		if p.Slot > 0 && isLowest && len(s.currentTasks(p)) > 0 {
 			slot = p.Slot
 		}
 	}
 	r := s.service.HookRevision(gate.Done)
 	t := newTask(h.b, h.newID(), s, state.Place{Slot: cmp.Or(slot, 1)}, swarm.TaskStateReady)
-	t.Hook, t.SpecVersion, gate.Task = true, r.SpecVersion, t.ID
+	t.Hook = true
+	t.SpecVersion = r.SpecVersion
+	gate.Task = t.ID
 	if h.b.reached(state.UnreachableLevel) {
 		t.Timeout = updateTimeout(s.service)
 	}
@@ -163,8 +185,13 @@ func (h hooks) neighbours(t *taskInfo) (alone bool, beside []*taskInfo) {
 	alone = len(state.WritableMounts(&t.rev.Spec)) > 0 && state.PrivateLocks(t.ID, &t.rev.Spec, &n.node.Description)
 	for _, id := range sorted(n.tasks) {
 		o := n.tasks[id]
-		if id == t.ID || state.Terminal(o.Status.State) || o.rev == nil || !h.shares(t, o) ||
-			!alone && !state.PrivateLocks(id, &o.rev.Spec, &n.node.Description) {
+		if id == t.ID || state.Terminal(o.Status.State) || o.rev == nil {
+			continue
+		}
+		if !h.shares(t, o) {
+			continue
+		}
+		if !alone && !state.PrivateLocks(id, &o.rev.Spec, &n.node.Description) {
 			continue
 		}
 		alone = true
@@ -178,7 +205,8 @@ func (h hooks) neighbours(t *taskInfo) (alone bool, beside []*taskInfo) {
 // release starts a hook that is prepared. If it must be alone, or brings new files, the service's tasks that use its
 // files are stopped first. Their replacements wait until the hooks are over.
 func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
-	b, n := h.b, h.b.nodes[t.NodeID]
+	b := h.b
+	n := h.b.nodes[t.NodeID]
 	if b.stopping(s, state.HookPlace) {
 		return
 	}
@@ -202,9 +230,14 @@ func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 		gate.Node = n.id
 		h.set(s, &gate)
 	}
-	if slices.ContainsFunc(beside, func(o *taskInfo) bool {
-		return (o.OneOff || o.ServiceID != s.id && (!o.Hook || !c.Alone)) && live(o.Task)
-	}) {
+	mustEndFirst := func(o *taskInfo) bool {
+		if !live(o.Task) {
+			return false
+		}
+		nodeKeepsApart := o.Hook && c.Alone
+		return o.OneOff || (o.ServiceID != s.id && !nodeKeepsApart)
+	}
+	if slices.ContainsFunc(beside, mustEndFirst) {
 		return // a job or a one-off command ends by itself, and the service serves until then
 	}
 	for _, o := range beside {
@@ -221,7 +254,9 @@ func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 
 // shares reports whether a hook writes to a volume or directory that another task of its node mounts.
 func (h hooks) shares(hook, other *taskInfo) bool {
-	n, spec, name := h.b.nodeOfTask(hook.Task), other.rev.Spec.ContainerSpec, h.b.data.VolumeName
+	n := h.b.nodeOfTask(hook.Task)
+	spec := other.rev.Spec.ContainerSpec
+	name := h.b.data.VolumeName
 	return spec != nil && slices.ContainsFunc(state.WritableMounts(&hook.rev.Spec), func(w mount.Mount) bool {
 		return slices.ContainsFunc(spec.Mounts, func(m mount.Mount) bool {
 			return m.Type == w.Type && name(m.Source, n, other.Task) == name(w.Source, n, hook.Task)
@@ -235,11 +270,12 @@ func (h hooks) fail(s *serviceInfo, gate state.PreStart, taskID string, what rea
 	if gate.Blocked == "" {
 		h.failStack(s)
 	}
-	gate.Failed, gate.Node = true, ""
+	gate.Failed = true
+	gate.Node = ""
 	what = reason.Sprintf("%s %s", state.PreStartFailed, what).With(reason.Reason{Code: reason.HookFailed, ID: taskID})
 	// Paused, an update that another service's hook has blocked would go on with the next restart.
-	if (updateConfig(s.service).FailureAction == swarm.UpdateFailureActionRollback || gate.Blocked != "") &&
-		s.service.PreviousSpec != nil {
+	rollsBack := updateConfig(s.service).FailureAction == swarm.UpdateFailureActionRollback || gate.Blocked != ""
+	if rollsBack && s.service.PreviousSpec != nil {
 		h.rollBack(s, dueTo("update rolled back", what))
 		return
 	}
@@ -250,13 +286,17 @@ func (h hooks) fail(s *serviceInfo, gate state.PreStart, taskID string, what rea
 // heldByHook reports whether a task that is held at READY has to wait for a hook that needs its files alone.
 func (s *serviceInfo) heldByHook(t *state.Task) bool {
 	gate := s.service.PreStart
-	return gate != nil && gate.Node != "" && (t.NodeID == "" || t.NodeID == gate.Node)
+	if gate == nil || gate.Node == "" {
+		return false
+	}
+	return t.NodeID == "" || t.NodeID == gate.Node
 }
 
 // diskUsers returns the tasks whose volumes a task continues with, the last one at the end: those of its slot, and
 // before them the hooks that ran for that slot.
 func (s *serviceInfo) diskUsers(t *state.Task) []*state.Task {
-	own, ran := s.tasksIn(state.PlaceOf(t.Slot, t.NodeID)), s.tasksIn(state.HookPlace)
+	own := s.tasksIn(state.PlaceOf(t.Slot, t.NodeID))
+	ran := s.tasksIn(state.HookPlace)
 	if len(ran) == 0 {
 		return own
 	}

@@ -23,8 +23,10 @@ func (b *board) siblings(s *serviceInfo) iter.Seq[*serviceInfo] {
 		}
 		for _, id := range sorted(b.services) {
 			o := b.services[id]
-			if o != s && o.service != nil && !o.service.PendingDelete &&
-				o.service.Spec.Labels[state.LabelStack] == stack && !yield(o) {
+			if o == s || o.removed() || o.service.Spec.Labels[state.LabelStack] != stack {
+				continue
+			}
+			if !yield(o) {
 				return
 			}
 		}
@@ -47,18 +49,19 @@ func (b *board) deployInProgress(s *serviceInfo) *state.Deploy {
 // tooEarly reports whether a failed hook gets another try, because what it needs may be starting. That is so for a new
 // service, and for one whose stack was stopped, unless it has waited until a dependency was healthy.
 func (h hooks) tooEarly(s *serviceInfo, gate state.PreStart, t *state.Task) bool {
-	b, began := h.b, s.service.UpdateStatus.StartedAt
+	b := h.b
+	began := s.service.UpdateStatus.StartedAt
 	mayBeEarly := gate.Before == 0 || (s.hasStoppedTasks() && !b.awaitsHealth(s))
-	if !mayBeEarly || t.Status.State != swarm.TaskStateFailed || began == nil ||
-		!b.past(*began).Add(updateTimeout(s.service)).After(b.now) {
+	if !mayBeEarly || t.Status.State != swarm.TaskStateFailed || began == nil {
+		return false
+	}
+	if end := b.past(*began).Add(updateTimeout(s.service)); !end.After(b.now) {
 		return false
 	}
 	for o := range b.siblings(s) {
 		for _, p := range o.places {
 			for _, other := range p.tasks {
-				if other.DesiredState == swarm.TaskStateRunning && other.Crashes == 0 && other.NodeID != "" &&
-					!preassigned(other) && !state.Terminal(other.Status.State) &&
-					(other.RunningAt.IsZero() || other.RunningAt.Add(warmUp).After(t.CreatedAt)) {
+				if wasWarmingUp(other, t.CreatedAt) {
 					return true
 				}
 			}
@@ -67,10 +70,22 @@ func (h hooks) tooEarly(s *serviceInfo, gate state.PreStart, t *state.Task) bool
 	return false
 }
 
+// wasWarmingUp reports whether a task that is starting or running without crashes may not have served yet at a time.
+func wasWarmingUp(t *state.Task, at time.Time) bool {
+	if t.DesiredState != swarm.TaskStateRunning || t.Crashes > 0 || !usesNode(t) {
+		return false
+	}
+	return t.RunningAt.IsZero() || t.RunningAt.Add(warmUp).After(at)
+}
+
 // migrating reports whether the hooks of an update are in progress. Those of a new service do not count: they may
 // need the stack's other services. Neither do those of a stopped one.
 func migrating(s *state.Service) bool {
-	return s.PreStart != nil && s.PreStart.Before != 0 && !s.PreStart.Failed && s.Stopped.IsZero()
+	if s.PreStart == nil || s.PreStart.Failed {
+		return false
+	}
+	isNew := s.PreStart.Before == 0
+	return !isNew && s.Stopped.IsZero()
 }
 
 // awaitsStack reports whether an update whose hooks have succeeded has to wait for those of another service in its
@@ -87,7 +102,8 @@ func (h hooks) awaitsStack(s *serviceInfo) bool {
 	return false
 }
 
-// failStack has the updates rolled back that wait for the hooks of s, or will. A hook that runs is not interrupted.
+// failStack causes the rollback of the updates that wait for the hooks of s, or will. A hook that runs is not
+// interrupted.
 func (h hooks) failStack(s *serviceInfo) {
 	if !migrating(s.service) || !h.b.reached(state.DeployLevel) {
 		return

@@ -17,7 +17,8 @@ func (b *board) choosePorts(task string, n *nodeInfo, r *revisionInfo) ([]uint32
 	h := fnv.New32a()
 	h.Write([]byte(task))
 	const width = lastDynamic - firstOpen + 1
-	start, out := h.Sum32()%width, make([]uint32, 0, len(r.openPorts))
+	start := h.Sum32() % width
+	out := make([]uint32, 0, len(r.openPorts))
 	mine := map[portKey]bool{}
 next:
 	for _, proto := range r.openPorts {

@@ -173,13 +173,15 @@ func (m *loop) decideSets(ctx context.Context, in *commitQueue) error {
 	}
 	planner := VolumePlanner(sets.view, at)
 	planner.NewID = m.newID
-	sets.plan, sets.changed = planner.Plan(), false
+	sets.plan = planner.Plan()
+	sets.changed = false
 	var last uint64
 	for _, ops := range sets.plan.Batches {
 		index, err := m.proposer.Propose(ctx, state.Batch{Ops: ops, Time: at})
 		if refusal(err) {
 			continue // the commit that was in the way causes the next plan
-		} else if err != nil {
+		}
+		if err != nil {
 			return fmt.Errorf("propose a volume set: %w", err)
 		}
 		last = index
@@ -191,7 +193,8 @@ func (m *loop) decideSets(ctx context.Context, in *commitQueue) error {
 // logChange logs the end of a move or failover, if op has one that the board's view lacks.
 func (m *loop) logChange(op state.Op) {
 	s, old := op.Object.(*state.VolumeSet), m.board.sets.view.VolumeSet(op.Object.Key())
-	if old == nil || old.Change == nil || s.Last == nil || s.Last.ID != old.Change.ID {
+	wasChanging := old != nil && old.Change != nil
+	if !wasChanging || s.Last == nil || s.Last.ID != old.Change.ID {
 		return
 	}
 	if c := s.Last; c.Err != "" {

@@ -23,7 +23,9 @@ func (b *board) setNetwork(id string, n *state.Network) {
 	delete(b.withoutSubnet, id)
 	delete(b.removedNetworks, id)
 	b.freed = true
-	if old != nil && old.network.Spec.Ingress || n != nil && n.Spec.Ingress {
+	wasIngress := old != nil && old.network.Spec.Ingress
+	isIngress := n != nil && n.Spec.Ingress
+	if wasIngress || isIngress {
 		defer b.findIngress()
 	}
 	if n == nil {
@@ -132,8 +134,10 @@ func (i *networkInfo) family(four bool) []*pool {
 func (b *board) exhausted(i *networkInfo, pools []*pool) error {
 	used, cooling := 0, 0
 	for _, p := range pools {
-		used, cooling = used+len(p.used), cooling+len(p.cooling)
-		if at := p.endCooldowns(b.now); !at.IsZero() && (b.cooldownEnd.IsZero() || at.Before(b.cooldownEnd)) {
+		used += len(p.used)
+		cooling += len(p.cooling)
+		at := p.endCooldowns(b.now)
+		if !at.IsZero() && (b.cooldownEnd.IsZero() || at.Before(b.cooldownEnd)) {
 			b.cooldownEnd = at
 		}
 	}
@@ -149,7 +153,8 @@ func (b *board) exhausted(i *networkInfo, pools []*pool) error {
 // endCooldowns marks waiting tasks to be tried again when the cooldown of an address is over.
 func (b *board) endCooldowns() {
 	if !b.cooldownEnd.IsZero() && !b.cooldownEnd.After(b.now) {
-		b.cooldownEnd, b.freed = time.Time{}, true
+		b.cooldownEnd = time.Time{}
+		b.freed = true
 	}
 }
 
@@ -194,12 +199,14 @@ func (i *networkInfo) name() string {
 	return i.network.Spec.Name + " (" + strings.Join(subnets, ", ") + ")"
 }
 
-// findIngress returns the network of published ports, or nil.
+// findIngress sets b.ingress. Of several ingress networks, that with the lowest ID counts.
 func (b *board) findIngress() {
 	b.ingress = nil
 	for _, n := range b.networks {
-		if n.network.Spec.Ingress && !n.network.PendingDelete &&
-			(b.ingress == nil || n.network.ID < b.ingress.network.ID) {
+		if !n.network.Spec.Ingress || n.network.PendingDelete {
+			continue
+		}
+		if b.ingress == nil || n.network.ID < b.ingress.network.ID {
 			b.ingress = n
 		}
 	}

@@ -70,7 +70,9 @@ func (b *board) setNode(id string, n *state.Node) {
 		}
 	}
 	b.capacity = true
-	b.freed = b.freed || len(b.withoutSubnet) > 0 // the host's own prefixes may have changed
+	if len(b.withoutSubnet) > 0 {
+		b.freed = true // the host's own prefixes may have changed
+	}
 	if old != nil && b.mesh != nil {
 		b.mesh.release(old.Mesh.Addr, id)
 	}
@@ -103,6 +105,11 @@ func disconnected(n *state.Node) bool { return n.Status.State == swarm.NodeState
 
 func drained(n *state.Node) bool {
 	return n.Spec.Availability == swarm.NodeAvailabilityDrain || n.Leaving
+}
+
+// active reports whether a node's availability lets it get new tasks.
+func active(n *state.Node) bool {
+	return n.Spec.Availability == swarm.NodeAvailabilityActive || n.Spec.Availability == ""
 }
 
 // lost reports whether the state of a task can no longer be known, because its node is down or removed. A former holder
@@ -158,7 +165,8 @@ func (n *nodeInfo) count(t *taskInfo, by int) {
 
 // use counts the resources and host-mode ports of a task.
 func (n *nodeInfo) use(t *taskInfo, by int) {
-	if len(t.GenericResources) > 0 || t.rev != nil && len(t.rev.generic) > 0 {
+	reservesGeneric := t.rev != nil && len(t.rev.generic) > 0
+	if reservesGeneric || len(t.GenericResources) > 0 {
 		n.generic.use(t.Task, t.rev, by)
 	}
 	if t.rev == nil {

@@ -25,7 +25,7 @@ func (h hooks) oneOff(s *serviceInfo, t *taskInfo) {
 		b.setDesired(t.Task, swarm.TaskStateShutdown)
 		return
 	}
-	b.wakeAt(s.id, b.now.Add(handOverLook))
+	b.wakeAt(s.id, b.now.Add(pollInterval))
 	if !t.Attached || t.DesiredState != swarm.TaskStateReady || t.Status.State != swarm.TaskStateReady {
 		return
 	}

@@ -45,28 +45,30 @@ func (o *orchestrator) run() {
 func (o *orchestrator) orphan() {
 	b := o.b
 	for _, id := range sorted(b.removedNodes) {
-		o.orphanTasks(id, "Task belonged to a node that has been deleted", true)
+		o.orphanTasks(id, "Task belonged to a node that has been deleted")
 	}
 	clear(b.removedNodes)
 	for _, id := range sorted(b.orphanAt) {
 		if !b.orphanAt[id].After(b.now) {
 			delete(b.orphanAt, id)
-			o.orphanTasks(id, "Task belonged to a node that has been down for too long", false)
+			o.orphanTasks(id, "Task belonged to a node that has been down for too long")
 		}
 	}
 }
 
 // orphanTasks gives up a node's tasks. Unless the node was removed, it may return, so tasks that nothing has replaced
 // are spared, and checked again later. That does not hold for tasks with cluster volumes, which others wait for.
-func (o *orchestrator) orphanTasks(node, message string, removed bool) {
+func (o *orchestrator) orphanTasks(node, message string) {
 	n := o.b.nodes[node]
 	if n == nil {
 		return
 	}
+	mayReturn := n.node != nil
 	for _, id := range sorted(n.tasks) {
 		switch t := n.tasks[id]; {
-		case state.Terminal(t.Status.State), !removed && t.Single():
-		case !removed && (live(t.Task) || t.Unreachable) && len(t.Volumes) == 0:
+		case state.Terminal(t.Status.State):
+		case mayReturn && t.Single():
+		case mayReturn && liveOrUnreachable(t.Task) && len(t.Volumes) == 0:
 			o.b.orphanAt[node] = o.b.now.Add(orphanAfter)
 		default:
 			o.b.together()
@@ -78,10 +80,10 @@ func (o *orchestrator) orphanTasks(node, message string, removed bool) {
 
 // reconcile changes a service's tasks as its spec requires. It handles only the places that have changed or are due.
 func (o *orchestrator) reconcile(s *serviceInfo) {
-	if s.service == nil && o.single(s) {
+	if s.service == nil && o.reconcileSingle(s) {
 		return
 	}
-	if s.service == nil || s.service.PendingDelete {
+	if s.removed() {
 		o.removeAll(s)
 		return
 	}
@@ -99,7 +101,8 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 	if (hooks{o.updater}).step(s) {
 		return // the spec has changed
 	}
-	m, scheduled := s.service.Mode(), state.Scheduled(&s.service.Spec)
+	m := s.service.Mode()
+	scheduled := state.Scheduled(&s.service.Spec)
 	places := slices.DeleteFunc(o.places(s), func(p state.Place) bool { return p == state.HookPlace })
 	clear(s.recent)
 	switch {
@@ -169,10 +172,10 @@ func (o *orchestrator) places(s *serviceInfo) []state.Place {
 // skipsUnchanged reports whether places without changes need not be checked when all places of the service are. That is
 // so if they depend only on their own tasks.
 func (o *orchestrator) skipsUnchanged(s *serviceInfo) bool {
-	return s.service != nil && !s.service.PendingDelete && s.service.Mode() == state.ModeReplicated &&
-		s.revision() != nil &&
-		s.rollout == nil &&
-		s.service.Rebalance == nil && !inState(s.service, swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted)
+	if s.removed() || s.service.Mode() != state.ModeReplicated || s.revision() == nil {
+		return false
+	}
+	return s.rollout == nil && s.service.Rebalance == nil && !rollingOut(s.service)
 }
 
 // unchanged reports whether a place of a replicated service has exactly one task, which can stay as it is. At the start
@@ -182,10 +185,16 @@ func (o *orchestrator) unchanged(s *serviceInfo, i *placeInfo) bool {
 		return false
 	}
 	t := i.tasks[0]
-	return t.DesiredState == swarm.TaskStateRunning && !t.Unreachable && !state.Terminal(t.Status.State) &&
-		(t.NodeID == "" || !o.b.lost(t) && !o.b.onDrained(t)) && o.b.specCheck(s).upToDate(t)
+	if t.DesiredState != swarm.TaskStateRunning || t.Unreachable || state.Terminal(t.Status.State) {
+		return false
+	}
+	if t.NodeID != "" && (o.b.lost(t) || o.b.onDrained(t)) {
+		return false
+	}
+	return o.b.specCheck(s).upToDate(t)
 }
 
+// removeAll removes the tasks of a removed service.
 func (o *orchestrator) removeAll(s *serviceInfo) {
 	s.rollout = nil
 	o.b.ending[s.id] = struct{}{}
@@ -210,7 +219,8 @@ func (o *orchestrator) removePlace(s *serviceInfo, p state.Place) {
 
 func (o *orchestrator) newTask(s *serviceInfo, p state.Place, desired swarm.TaskState, crashes uint32) *state.Task {
 	t := newTask(o.b, o.newID(), s, p, desired)
-	t.Crashes, t.SpecVersion = crashes, s.versionFor(p)
+	t.Crashes = crashes
+	t.SpecVersion = s.versionFor(p)
 	t.Deploy = o.b.deployOf(s, t.SpecVersion)
 	return t
 }

@@ -115,8 +115,8 @@ func TestCheckSubnet(t *testing.T) {
 		"::ffff:10.0.0.0/104": "IPv4",
 	} {
 		err := CheckSubnet(s.View(), netip.MustParsePrefix(prefix))
-		if want == "" && err != nil ||
-			want != "" && (!errors.Is(err, ErrSubnet) || !strings.Contains(err.Error(), want)) {
+		refused := errors.Is(err, ErrSubnet) && strings.Contains(err.Error(), want)
+		if (want == "" && err != nil) || (want != "" && !refused) {
 			t.Errorf("%s: %v, want %q", prefix, err, want)
 		}
 	}

@@ -71,14 +71,16 @@ func (p *pool) note(a netip.Addr, since time.Time) {
 	if !p.holds(a) {
 		return
 	}
-	if since.After(p.since) || since.Equal(p.since) && p.cursor.Less(a) {
+	winsTie := since.Equal(p.since) && p.cursor.Less(a)
+	if since.After(p.since) || winsTie {
 		p.cursor, p.since = a, since
 	}
 }
 
 // cool prevents a released address from being allocated until its cooldown ends.
 func (p *pool) cool(a netip.Addr, end time.Time) {
-	if a.IsValid() && p.holds(a) && p.used[a] == "" && end.After(p.cooling[a]) {
+	free := a.IsValid() && p.holds(a) && p.used[a] == ""
+	if free && end.After(p.cooling[a]) {
 		p.cooling[a] = end
 		p.cooldowns = append(p.cooldowns, cooldown{a, end})
 	}

@@ -13,7 +13,10 @@ import (
 // withProbes adds to r the routes that a new task of an update has to answer. old is the running task that the update
 // compares it with. Without one there is no working version to protect, and the task only has to listen.
 func (b *board) withProbes(s *serviceInfo, r *state.Readiness, old *state.Task) *state.Readiness {
-	if r == nil || old == nil || !b.reached(state.RunLevel) || b.specCheck(s).upToDate(old) {
+	if r == nil || old == nil {
+		return r
+	}
+	if !b.reached(state.RunLevel) || b.specCheck(s).upToDate(old) {
 		return r
 	}
 	if inState(s.service, swarm.UpdateStateRollbackStarted) && s.service.PreviousSpec == nil {
@@ -51,13 +54,15 @@ func (s *serviceInfo) oldestStale() (oldest *state.Task) {
 
 // serves reports whether a task gets new requests.
 func serves(t *state.Task) bool {
-	return live(t) && t.Status.State == swarm.TaskStateRunning && !t.Unreachable
+	return live(t) && t.Status.State == swarm.TaskStateRunning
 }
 
 // awaitsProbes reports whether a change of a task has news of its ports or probes for the update in progress.
 func (s *serviceInfo) awaitsProbes(old, t *state.Task) bool {
-	return s != nil && s.rollout != nil && s.service != nil && state.Probes(s.service.Spec.Labels) &&
-		!slices.Equal(old.Status.PortStatus.Ports, t.Status.PortStatus.Ports)
+	if s == nil || s.rollout == nil || s.service == nil {
+		return false
+	}
+	return state.Probes(s.service.Spec.Labels) && !slices.Equal(old.Status.PortStatus.Ports, t.Status.PortStatus.Ports)
 }
 
 // dropProbes frees a new task from the requests that its predecessor has failed since the task was created. An update

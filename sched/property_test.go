@@ -89,8 +89,8 @@ func checkPlacement(r *rapid.T, w *world) {
 		switch {
 		case t.NodeID != "":
 			n := b.nodes[t.NodeID]
-			if !ready(n, nil) || !t.rev.constraints.match(n.node) ||
-				t.rev.maxReplicas > 0 && uint64(n.by[t.ServiceID]) > t.rev.maxReplicas {
+			if !ready(n.node) || !t.rev.constraints.match(n.node) ||
+				(t.rev.maxReplicas > 0 && uint64(n.by[t.ServiceID]) > t.rev.maxReplicas) {
 				r.Fatalf("task %s must not be on node %s", t.ID, t.NodeID)
 			}
 		case !strings.HasPrefix(t.Status.Err, "no suitable node"):

@@ -9,25 +9,26 @@ import (
 )
 
 // readiness returns the ports that a new task of a place must listen on before it counts as running, or nil. Only a
-// task that takes over traffic has such: from a task that an update or a drain replaces, or from another service.
+// task that takes over traffic has such ports: from a task that an update or a drain replaces, or from another service.
 func (b *board) readiness(s *serviceInfo, p state.Place) *state.Readiness {
 	spec := &s.service.Spec
-	if !b.reached(state.DeployLevel) || s.service.PreStart != nil || s.service.Mode().Job() ||
-		spec.Labels[state.LabelWeb] == "" && len(state.PublishedTCP(spec.EndpointSpec)) == 0 {
+	if !b.reached(state.DeployLevel) || s.service.PreStart != nil || s.service.Mode().Job() {
+		return nil
+	}
+	if spec.Labels[state.LabelWeb] == "" && len(state.PublishedTCP(spec.EndpointSpec)) == 0 {
 		return nil
 	}
 	sites := state.SitesOf(spec.Labels)
-	updates := s.service.Rebalance == nil && (len(s.stale) > 0 && !paused(s.service) || // about to begin
-		inState(s.service, swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted))
+	aboutToUpdate := len(s.stale) > 0 && !paused(s.service)
+	updates := s.service.Rebalance == nil && (aboutToUpdate || rollingOut(s.service))
 	for _, t := range slices.Backward(s.tasksIn(p)) {
+		neverReady := t.Readiness != nil && t.RunningAt.IsZero()
 		switch {
-		case t.Status.State == swarm.TaskStateRunning && (updates || live(t)):
-			if !updates {
-				return s.readinessAfter(t, sites, updates)
-			}
+		case t.Status.State == swarm.TaskStateRunning && updates:
 			return b.withProbes(s, s.readinessAfter(t, sites, updates), t)
-		case t.Readiness != nil && t.RunningAt.IsZero() && t.SpecVersion == s.service.SpecVersion &&
-			s.versionFor(p) == t.SpecVersion:
+		case serves(t):
+			return s.readinessAfter(t, sites, updates)
+		case neverReady && t.SpecVersion == s.service.SpecVersion && s.versionFor(p) == t.SpecVersion:
 			return t.Readiness // the next attempt
 		}
 	}
@@ -44,11 +45,17 @@ func (b *board) readiness(s *serviceInfo, p state.Place) *state.Readiness {
 // among others, and a move must not wait for any.
 func (s *serviceInfo) readinessAfter(old *state.Task, sites []state.Site, updates bool) *state.Readiness {
 	var r state.Readiness
-	listens, former := state.ObservedOf(old.Status).Listens, s.service.FormerPorts[old.SpecVersion]
+	listens := state.ObservedOf(old.Status).Listens
+	former := s.service.FormerPorts[old.SpecVersion]
 	served := slices.ContainsFunc(sites, func(s state.Site) bool { return slices.Contains(listens, former.Site(s)) })
+	excusesDeadRoutes := served || !updates
 	for _, site := range sites {
-		if (served || !updates) && site.Port != 0 && !site.Standby && former.Site(site) == site.Port &&
-			!slices.Contains(listens, site.Port) && !slices.Contains(r.Except, site.Port) && s.hadSite(site, updates) {
+		keepsPort := site.Port != 0 && former.Site(site) == site.Port
+		if !excusesDeadRoutes || !keepsPort || site.Standby {
+			continue
+		}
+		wasDead := !slices.Contains(listens, site.Port) && s.hadSite(site, updates)
+		if wasDead && !slices.Contains(r.Except, site.Port) {
 			r.Except = append(r.Except, site.Port)
 		}
 	}

@@ -20,6 +20,7 @@ type reaper struct {
 	log *slog.Logger
 }
 
+// run deletes removed tasks, surplus history, and then the revisions, services and networks that nothing uses.
 func (r *reaper) run() {
 	b := r.b
 	ended := maps.Clone(b.ending) // services that may have leftovers
@@ -30,9 +31,10 @@ func (r *reaper) run() {
 		b.drop(t.Task)
 		ended[t.ServiceID] = struct{}{}
 	}
-	for _, k := range slices.SortedFunc(maps.Keys(b.historyGrown), func(x, y placeKey) int {
+	grown := slices.SortedFunc(maps.Keys(b.historyGrown), func(x, y placeKey) int {
 		return cmp.Or(cmp.Compare(x.service, y.service), comparePlaces(x.place, y.place))
-	}) {
+	})
+	for _, k := range grown {
 		r.trim(k)
 		ended[k.service] = struct{}{}
 	}
@@ -51,9 +53,14 @@ func (r *reaper) run() {
 // keptAsHistory reports whether a task that has ended and should be removed is kept as history, with its logs: that of
 // a slot which was removed by scaling a replicated service down. It is ignored when the slot is used again.
 func (b *board) keptAsHistory(t *state.Task) bool {
+	if t.Slot <= 0 || t.OneOff || t.NodeID == "" {
+		return false
+	}
 	s := b.services[t.ServiceID]
-	return t.Slot > 0 && !t.OneOff && t.NodeID != "" && s != nil && s.service != nil && !s.service.PendingDelete &&
-		s.service.Mode() == state.ModeReplicated && b.history(s) != 0
+	if s == nil || s.removed() {
+		return false
+	}
+	return s.service.Mode() == state.ModeReplicated && b.history(s) != 0
 }
 
 // trim deletes the oldest tasks of a place beyond its history limit. The last task of a place stays, because it may be
@@ -79,11 +86,11 @@ func (r *reaper) trim(k placeKey) {
 	for _, counts := range []bool{false, true} {
 		for i, t := range tasks[:stay] {
 			switch {
-			case excess == 0 || counts && s.attempts(tasks[i:]) <= keep:
+			case excess == 0:
 				return
-			case live(t) || !state.Terminal(t.Status.State) || s.attempted(t) != counts,
-				t.OneOff && b.endOf(t).Add(oneOffResult).After(b.now),
-				s.service != nil && s.service.PreStart != nil && s.service.PreStart.Task == t.ID:
+			case counts && s.attempts(tasks[i:]) <= keep:
+				return
+			case s.attempted(t) != counts, r.stillNeeded(s, t):
 				continue
 			}
 			b.together()
@@ -91,6 +98,17 @@ func (r *reaper) trim(k placeKey) {
 			excess--
 		}
 	}
+}
+
+// stillNeeded reports whether a task must stay, whatever the history limit is.
+func (r *reaper) stillNeeded(s *serviceInfo, t *state.Task) bool {
+	if live(t) || !state.Terminal(t.Status.State) {
+		return true
+	}
+	if t.OneOff && r.b.endOf(t).Add(oneOffResult).After(r.b.now) {
+		return true
+	}
+	return s.service != nil && s.service.PreStart != nil && s.service.PreStart.Task == t.ID
 }
 
 // dropWithdrawn deletes the replacements of an adopted task when they have ended, so that it is the last of its place
@@ -109,9 +127,10 @@ func (r *reaper) dropWithdrawn(tasks []*state.Task) {
 
 // attempted reports whether a task counts as an attempt of the restart policy for its place.
 func (s *serviceInfo) attempted(t *state.Task) bool {
-	return s.service != nil && s.revision().maxAttempts() > 0 && endedItself(t) &&
-		t.DesiredState != swarm.TaskStateRemove && t.SpecVersion == s.service.SpecVersion &&
-		t.Iteration == s.iteration()
+	if s.service == nil || s.revision().maxAttempts() == 0 {
+		return false
+	}
+	return isAttempt(t) && t.SpecVersion == s.service.SpecVersion && t.Iteration == s.iteration()
 }
 
 func (s *serviceInfo) attempts(tasks []*state.Task) (n int) {
@@ -146,12 +165,19 @@ func (r *reaper) service(s *serviceInfo) {
 		r.log.Info("service removed", "service", s.id)
 	}
 	for _, v := range sorted(s.revisions) {
-		wanted := s.service != nil &&
-			(v == s.service.SpecVersion || s.service.PreStart != nil && v == s.service.PreStart.Before)
-		if s.versions[v] == 0 && !wanted {
+		if s.versions[v] == 0 && !s.mayStart(v) {
 			b.drop(s.revisions[v].Revision)
 		}
 	}
+}
+
+// mayStart reports whether new tasks can get a version of the spec.
+func (s *serviceInfo) mayStart(version uint64) bool {
+	if s.service == nil {
+		return false
+	}
+	gate := s.service.PreStart
+	return version == s.service.SpecVersion || (gate != nil && version == gate.Before)
 }
 
 // abandoned reports whether the end of no remaining task of a service can still be reported.

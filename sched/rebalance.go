@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/docker/docker/api/types/swarm"
-
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -26,7 +24,7 @@ var (
 func PlanRebalance(v state.View, serviceID string, now time.Time) ([]state.Move, error) {
 	b := newBoard(v, now)
 	s := b.services[serviceID]
-	if s == nil || s.service == nil || s.service.PendingDelete {
+	if s == nil || s.removed() {
 		return nil, fmt.Errorf("service %s: %w", serviceID, state.ErrNotFound)
 	}
 	if s.service.Mode() != state.ModeReplicated {
@@ -36,8 +34,7 @@ func PlanRebalance(v state.View, serviceID string, now time.Time) ([]state.Move,
 		s.touch(p)
 	}
 	b.assess(s)
-	if s.revision() == nil || inState(s.service, swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted) ||
-		len(s.stale) > 0 {
+	if s.revision() == nil || rollingOut(s.service) || len(s.stale) > 0 {
 		return nil, fmt.Errorf("service %s: %w", s.service.Spec.Name, ErrUpdateUnfinished)
 	}
 	return b.planRebalance(s), nil
@@ -95,8 +92,10 @@ func (b *board) planRebalance(s *serviceInfo) []state.Move {
 func (b *board) movable(s *serviceInfo, n *nodeInfo) []*state.Task {
 	var out []*state.Task
 	for _, t := range n.tasks {
-		if t.ServiceID == s.id && live(t.Task) && t.Status.State == swarm.TaskStateRunning &&
-			(t.rev == nil || !b.data.Stays(n.node, t.rev.data, t.Task)) {
+		if t.ServiceID != s.id || !serves(t.Task) {
+			continue
+		}
+		if t.rev == nil || !b.data.Stays(n.node, t.rev.data, t.Task) {
 			out = append(out, t.Task)
 		}
 	}
@@ -170,7 +169,8 @@ func (w *planner) emptiest(g *planBranch) []sized {
 		}
 	}
 	for _, n := range g.nodes {
-		if (best == nil || n.size() < best[0].size()) && !n.bad && w.j.fits(n.nodeInfo) {
+		emptier := best == nil || n.size() < best[0].size()
+		if emptier && !n.bad && w.j.fits(n.nodeInfo) {
 			best = []sized{n}
 		}
 	}
@@ -228,7 +228,10 @@ func (b *board) discount(r *revisionInfo, replacements ...queued) (undo func()) 
 		}
 		for _, q := range replacements {
 			for _, t := range q.task.place.tasks {
-				if _, moves := moving[t.ID]; !moves && t != q.task.Task && live(t) && t.NodeID != "" {
+				if t == q.task.Task || !live(t) || t.NodeID == "" {
+					continue
+				}
+				if _, moves := moving[t.ID]; !moves {
 					by[b.node(t.NodeID)]++
 				}
 			}

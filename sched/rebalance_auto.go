@@ -29,8 +29,8 @@ func (o *orchestrator) level(s *serviceInfo) {
 		return
 	}
 	b := o.b
-	if s.rollout != nil || s.service.Rebalance != nil || paused(s.service) || len(s.stale) > 0 ||
-		s.service.PreStart != nil {
+	changing := s.rollout != nil || s.service.Rebalance != nil || s.service.PreStart != nil
+	if changing || paused(s.service) || len(s.stale) > 0 {
 		s.imbalance.since = time.Time{}
 		return
 	}
@@ -71,9 +71,9 @@ func (o *orchestrator) level(s *serviceInfo) {
 func (b *board) allRunning(s *serviceInfo) bool {
 	for p := range s.places {
 		for _, t := range s.currentTasks(p) {
-			n := b.nodes[t.NodeID]
-			if live(t) && (t.Status.State != swarm.TaskStateRunning || n == nil || n.node == nil ||
-				n.node.Status.State != swarm.NodeStateReady) {
+			n := b.nodeOfTask(t)
+			onReadyNode := n != nil && n.Status.State == swarm.NodeStateReady
+			if live(t) && (t.Status.State != swarm.TaskStateRunning || !onReadyNode) {
 				return false
 			}
 		}

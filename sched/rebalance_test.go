@@ -55,7 +55,7 @@ func TestRebalance(t *testing.T) {
 			s.work()
 			s.advance(10 * state.DefaultMonitor)
 			svc := s.store.View().Service("svc-web")
-			if svc.Rebalance != nil || left > 0 && !inState(svc, swarm.UpdateStateCompleted) {
+			if svc.Rebalance != nil || (left > 0 && !inState(svc, swarm.UpdateStateCompleted)) {
 				r.Fatalf("not over: %+v %+v", svc.Rebalance, svc.UpdateStatus)
 			}
 			after = s.perNode()
@@ -78,7 +78,7 @@ func TestRebalance(t *testing.T) {
 func (s *scenario) perNode() map[string]int {
 	count := map[string]int{}
 	for id, n := range s.loop.board.nodes {
-		if ready(n, nil) {
+		if ready(n.node) {
 			count[id] = n.active
 		}
 	}

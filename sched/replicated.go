@@ -21,7 +21,8 @@ func replicas(s *state.Service) int {
 
 // scale adds slots with the lowest free numbers, or removes the surplus ones.
 func (o *orchestrator) scale(s *serviceInfo, changed []state.Place) {
-	have, want := len(s.places)-s.counts[vacant], replicas(s.service)
+	have := len(s.places) - s.counts[vacant]
+	want := replicas(s.service)
 	switch {
 	case have < want:
 		for slot, missing := 1, want-have; missing > 0; slot++ {
@@ -68,7 +69,8 @@ func (o *orchestrator) complete(s *serviceInfo) {
 		return
 	}
 	atOnce, total := jobSize(s.service)
-	running, over := s.counts[occupied], s.counts[finished]+s.counts[spent]
+	running := s.counts[occupied]
+	over := s.counts[finished] + s.counts[spent]
 	n := min(atOnce-running, total-over-running)
 	s.lowest = max(s.lowest, 1)
 	for ; n > 0 && s.lowest <= total; s.lowest++ {

@@ -32,9 +32,12 @@ func (i *revisionInfo) stopTimeout() time.Duration {
 func (o *orchestrator) restart(s *serviceInfo, p state.Place) {
 	b := o.b
 	for _, t := range s.tasksIn(p) {
-		ended, lost := state.Terminal(t.Status.State), b.lost(t)
-		moved := lost || b.onDrained(t)
-		if !live(t) || !ended && !moved {
+		if !live(t) {
+			continue
+		}
+		ended := state.Terminal(t.Status.State)
+		moved := b.lost(t) || b.onDrained(t)
+		if !ended && !moved {
 			continue
 		}
 		if ended && !moved && t.DesiredState == swarm.TaskStateReady {
@@ -47,28 +50,43 @@ func (o *orchestrator) restart(s *serviceInfo, p state.Place) {
 		if !ended && (o.handOver(s, p, t) || b.awaitsNode(s, t)) {
 			continue
 		}
-		unstarted := s.holdsRuns() && t.DesiredState == swarm.TaskStateReady && !endedItself(t)
-		b.together()
-		t = b.abandon(t)
-		// A run is not repeated unasked.
-		follows := !ended && !lost && b.sets.displaces(t) && !state.Scheduled(&s.service.Spec)
-		if !s.shouldRestart(t) && !follows && !unstarted ||
-			slices.ContainsFunc(s.tasksIn(p), func(n *state.Task) bool { return b.replaces(s, n, t) }) {
-			continue // an update has already replaced the task, or has kept its predecessor
-		}
-		if p.NodeID != "" && b.coverage(s, p.NodeID) != wanted {
-			continue // the node gets no new tasks
-		}
-		desired := swarm.TaskStateReady // until release
-		if lost && !b.stopping(s, p) && !b.oldStopsFirst(s, p) && !s.holdsRuns() {
-			desired = s.goal()
-		}
-		b.put(o.newTask(s, p, desired, s.crashesAfter(t)))
+		o.replace(s, p, t)
 	}
 }
 
+// replace takes a task out of its place, and creates the next one if the place needs one.
+func (o *orchestrator) replace(s *serviceInfo, p state.Place, t *state.Task) {
+	b := o.b
+	lost := b.lost(t)
+	stillRuns := !lost && !state.Terminal(t.Status.State)
+	unstartedRun := s.holdsRuns() && t.DesiredState == swarm.TaskStateReady && !endedItself(t)
+	b.together()
+	t = b.abandon(t)
+	// A scheduled run does not follow its volumes, because that would repeat it.
+	followsVolumes := stillRuns && b.sets.displaces(t) && !state.Scheduled(&s.service.Spec)
+	if !s.shouldRestart(t) && !followsVolumes && !unstartedRun {
+		return
+	}
+	if slices.ContainsFunc(s.tasksIn(p), func(n *state.Task) bool { return b.replaces(s, n, t) }) {
+		return // an update has already replaced the task, or has kept its predecessor
+	}
+	if p.NodeID != "" && b.coverage(s, p.NodeID) != wanted {
+		return // the node gets no new tasks
+	}
+	desired := swarm.TaskStateReady // until release
+	if lost && !o.mustHold(s, p) {
+		desired = s.goal()
+	}
+	b.put(o.newTask(s, p, desired, s.crashesAfter(t)))
+}
+
+// mustHold reports whether even the replacement of a lost task has to wait at READY.
+func (o *orchestrator) mustHold(s *serviceInfo, p state.Place) bool {
+	return o.b.stopping(s, p) || o.b.oldStopsFirst(s, p) || s.holdsRuns()
+}
+
 // versionFor returns the version of the spec with which a place gets a task outside of an update: the current one,
-// unless its update is paused before it ever started there. Then it is the last that ran, whose image can be had. A
+// unless its update is paused before it ever started there. Then it is the last that ran, whose image is available. A
 // place where nothing has run takes the newest that has started in another. A spec whose hooks have not succeeded is
 // never taken.
 func (s *serviceInfo) versionFor(p state.Place) uint64 {
@@ -107,16 +125,23 @@ func (s *serviceInfo) lastStarted(p state.Place) uint64 {
 // replaces reports whether t needs no replacement because of n, which is newer, or runs beside it with the current
 // spec.
 func (b *board) replaces(s *serviceInfo, n, t *state.Task) bool {
-	return live(n) && (byAge(n, t) > 0 ||
-		n.ID != t.ID && n.Status.State == swarm.TaskStateRunning && !b.lost(n) && !b.onDrained(n) &&
-			b.specCheck(s).upToDate(n))
+	if !live(n) {
+		return false
+	}
+	if byAge(n, t) > 0 {
+		return true
+	}
+	if n.ID == t.ID || n.Status.State != swarm.TaskStateRunning {
+		return false
+	}
+	return !b.lost(n) && !b.onDrained(n) && b.specCheck(s).upToDate(n)
 }
 
 // stopping reports whether a task of the place that should end may still run, for example one that an update has
 // replaced before the replacement was lost.
 func (b *board) stopping(s *serviceInfo, p state.Place) bool {
 	return slices.ContainsFunc(s.tasksIn(p), func(t *state.Task) bool {
-		return !live(t) && !state.Terminal(t.Status.State) && !b.lost(t)
+		return ending(t) && !b.lost(t)
 	})
 }
 
@@ -127,11 +152,11 @@ func (b *board) onDrained(t *state.Task) bool {
 	if b.sets.displaces(t) {
 		return true
 	}
-	n := b.nodes[t.NodeID]
-	if t.NodeID == "" || n == nil || n.node == nil || !drained(n.node) || b.sets.retains(t) {
+	n := b.nodeOfTask(t)
+	if n == nil || !drained(n) || b.sets.retains(t) {
 		return false
 	}
-	if !disconnected(n.node) || n.node.Spec.Availability == swarm.NodeAvailabilityDrain {
+	if !disconnected(n) || n.Spec.Availability == swarm.NodeAvailabilityDrain {
 		return true
 	}
 	return t.Slot > 0 && b.severable(t)
@@ -175,8 +200,7 @@ func (s *serviceInfo) shouldRestart(t *state.Task) bool {
 	}
 	var attempts uint64
 	for _, p := range slices.Backward(s.tasksIn(t.Place())) {
-		if byAge(p, t) >= 0 || p.SpecVersion != t.SpecVersion || p.Iteration != t.Iteration || !endedItself(p) ||
-			p.DesiredState == swarm.TaskStateRemove {
+		if byAge(p, t) >= 0 || !sameRun(p, t) || !isAttempt(p) {
 			continue
 		}
 		if limited {
@@ -188,6 +212,14 @@ func (s *serviceInfo) shouldRestart(t *state.Task) bool {
 		attempts++
 	}
 	return attempts < limit
+}
+
+// isAttempt reports whether a task of the history counts towards the limit of restart attempts.
+func isAttempt(t *state.Task) bool { return endedItself(t) && t.DesiredState != swarm.TaskStateRemove }
+
+// sameRun reports whether two tasks have the same spec, and belong to the same iteration of a job.
+func sameRun(a, b *state.Task) bool {
+	return a.SpecVersion == b.SpecVersion && a.Iteration == b.Iteration
 }
 
 // endedItself reports whether a task ended by itself, and not because its desired state had changed.
@@ -202,8 +234,16 @@ func endedItself(t *state.Task) bool {
 // release starts the tasks of a place that are held at READY when their time has come.
 func (o *orchestrator) release(s *serviceInfo, p state.Place) {
 	for _, t := range s.tasksIn(p) {
-		if t.DesiredState != swarm.TaskStateReady || state.Terminal(t.Status.State) || s.heldByHook(t) ||
-			s.unprepared(t) || o.awaitsFiles(s, t) || o.takeOver(s, t) {
+		if t.DesiredState != swarm.TaskStateReady || state.Terminal(t.Status.State) {
+			continue
+		}
+		if s.heldByHook(t) || s.unprepared(t) {
+			continue
+		}
+		if waits := o.awaitsFiles(s, t); waits {
+			continue
+		}
+		if waits := o.takeOver(s, t); waits {
 			continue
 		}
 		t = o.b.tasks[t.ID].Task
@@ -236,8 +276,8 @@ func (b *board) startAt(s *serviceInfo, t *state.Task) time.Time {
 			}
 		}
 	}
-	if before != nil && before.SpecVersion == t.SpecVersion && before.Iteration == t.Iteration && endedItself(before) &&
-		!b.onDrained(before) {
+	isRestart := before != nil && sameRun(before, t) && endedItself(before)
+	if isRestart && !b.onDrained(before) {
 		at = later(at, created.Add(s.revisions[t.SpecVersion].restartAfter(t.Crashes)))
 	}
 	return at
@@ -245,8 +285,8 @@ func (b *board) startAt(s *serviceInfo, t *state.Task) time.Time {
 
 // stuck reports whether a task cannot be stopped, because its engine is down, and cannot be ignored either.
 func (b *board) stuck(t *state.Task) bool {
-	n := b.nodes[t.NodeID]
-	return n != nil && n.node != nil && disconnected(n.node) && !b.severable(t)
+	n := b.nodeOfTask(t)
+	return n != nil && disconnected(n) && !b.severable(t)
 }
 
 func later(a, b time.Time) time.Time {

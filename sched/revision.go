@@ -46,9 +46,11 @@ func newRevisionInfo(r *state.Revision) *revisionInfo {
 	i := &revisionInfo{Revision: r, own: state.OwnNetworkOf(&r.Spec) != ""}
 	if r.Spec.Resources != nil && r.Spec.Resources.Reservations != nil {
 		res := r.Spec.Resources.Reservations
-		i.cpu, i.memory, i.generic = res.NanoCPUs, res.MemoryBytes, genericNeeds(res.GenericResources)
+		i.cpu, i.memory = res.NanoCPUs, res.MemoryBytes
+		i.generic = genericNeeds(res.GenericResources)
 	}
-	i.limits, i.gVisor = state.LimitsOf(r.Spec.Resources), state.WantsGVisor(&r.Spec)
+	i.limits = state.LimitsOf(r.Spec.Resources)
+	i.gVisor = state.WantsGVisor(&r.Spec)
 	i.mayBeIgnored = ignores(&gVisorNode, r.Spec)
 	if r.Endpoint != nil {
 		for _, p := range r.Endpoint.Ports {
@@ -63,10 +65,12 @@ func newRevisionInfo(r *state.Revision) *revisionInfo {
 	}
 	if p := r.Spec.Placement; p != nil {
 		i.constraints = parseConstraints(p.Constraints)
-		i.platforms, i.maxReplicas = p.Platforms, p.MaxReplicas
+		i.platforms = p.Platforms
+		i.maxReplicas = p.MaxReplicas
 		i.spread = spreadKeys(p.Preferences)
 	}
-	i.volumeDrivers, i.volumes = volumeDrivers(r.Spec.ContainerSpec), state.LocalVolumes(r.Spec.ContainerSpec)
+	i.volumeDrivers = volumeDrivers(r.Spec.ContainerSpec)
+	i.volumes = state.LocalVolumes(r.Spec.ContainerSpec)
 	i.mounts = clusterMounts(r.Spec.ContainerSpec)
 	i.logDriver = driverToFind(r.Spec.LogDriver)
 	i.selectFilters()

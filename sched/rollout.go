@@ -41,33 +41,30 @@ func (u *updater) step(s *serviceInfo, changed []state.Place) {
 	}
 	r := s.rollout
 	c := updateConfig(s.service)
-	running := inState(s.service, swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted)
+	running := rollingOut(s.service)
 	switch {
 	case r != nil && r.version == s.service.SpecVersion && r.moves == (s.service.Rebalance != nil):
 		if !running {
 			u.begin(s, r) // the spec has changed, but not for its tasks
 		}
-	case len(s.stale) == 0 && !running && !resumed(s.service) && len(s.heldVersions()) == 0:
+	case !running && !s.needsRollout():
 		s.rollout = nil
 		if s.service.Rebalance != nil { // what was to move has ended
 			u.drop(s)
 		}
 		return
 	default:
-		r = &rollout{
-			version: s.service.SpecVersion, moves: s.service.Rebalance != nil, queue: sortedPlaces(s.stale),
-			total: len(s.stale),
-			work:  map[state.Place]string{}, watched: set{}, givenUp: map[state.Place]struct{}{},
-			again: map[state.Place]time.Time{},
-		}
+		r = newRollout(s)
 		s.rollout = r
 		if resumed(s.service) {
 			u.retryFailed(s, r, c)
 		}
 		if !running {
 			u.begin(s, r)
-		} else if last := u.resume(s, r, c); last != "" &&
-			u.checkFailures(s, r, c, taskFailure(last)) {
+			break
+		}
+		lastFailed := u.resume(s, r, c)
+		if lastFailed != "" && u.checkFailures(s, r, c, taskFailure(lastFailed)) {
 			return
 		}
 	}
@@ -96,6 +93,25 @@ func (u *updater) step(s *serviceInfo, changed []state.Place) {
 	}
 }
 
+// needsRollout reports whether an update has something to do.
+func (s *serviceInfo) needsRollout() bool {
+	return len(s.stale) > 0 || resumed(s.service) || len(s.heldVersions()) > 0
+}
+
+// newRollout returns the rollout for the service's stale places.
+func newRollout(s *serviceInfo) *rollout {
+	return &rollout{
+		version: s.service.SpecVersion,
+		moves:   s.service.Rebalance != nil,
+		total:   len(s.stale),
+		queue:   sortedPlaces(s.stale),
+		work:    map[state.Place]string{},
+		watched: set{},
+		givenUp: map[state.Place]struct{}{},
+		again:   map[state.Place]time.Time{},
+	}
+}
+
 // dropRebalance drops a rebalance if the service has got another spec since, which replaces the tasks anyway.
 func (u *updater) dropRebalance(s *serviceInfo) {
 	if m := s.service.Rebalance; m != nil && !s.revision().CreatedAt.Before(m.Requested) {
@@ -111,6 +127,7 @@ func (u *updater) drop(s *serviceInfo) {
 	u.b.put(&c)
 }
 
+// begin drafts the status of an update that starts.
 func (u *updater) begin(s *serviceInfo, r *rollout) {
 	message := reason.FromText("update in progress")
 	if r.moves {
@@ -119,7 +136,7 @@ func (u *updater) begin(s *serviceInfo, r *rollout) {
 			message = reason.Public("rebalancing: 1 task moves")
 		}
 	}
-	u.setStatus(s, swarm.UpdateStateUpdating, message, false)
+	u.setStatus(s, swarm.UpdateStateUpdating, message)
 	u.log.Info("update started", "service", s.id)
 }
 
@@ -135,9 +152,15 @@ func (u *updater) resume(s *serviceInfo, r *rollout, c swarm.UpdateConfig) (fail
 		all := slices.DeleteFunc(slices.Clone(s.tasksIn(p)),
 			func(t *state.Task) bool { return t.DesiredState == swarm.TaskStateRemove })
 		i := slices.IndexFunc(all, func(t *state.Task) bool {
-			return t.SpecVersion == r.version && from != nil && !t.CreatedAt.Before(*from) && check.upToDate(t)
+			sinceStart := from != nil && !t.CreatedAt.Before(*from)
+			return t.SpecVersion == r.version && sinceStart && check.upToDate(t)
 		})
-		if p == state.HookPlace || i < 0 || i == 0 && remembers || i > 0 && check.upToDate(all[i-1]) {
+		switch {
+		case p == state.HookPlace, i < 0:
+			continue
+		case i == 0 && remembers: // it had no predecessor
+			continue
+		case i > 0 && check.upToDate(all[i-1]): // it replaced a task of the same spec
 			continue
 		}
 		if _, counted := s.stale[p]; !counted {
@@ -145,7 +168,7 @@ func (u *updater) resume(s *serviceInfo, r *rollout, c swarm.UpdateConfig) (fail
 		}
 		t := all[i]
 		switch {
-		case live(t) && !state.Terminal(t.Status.State):
+		case underway(t):
 			r.watched[t.ID] = struct{}{}
 			if t.Status.State == swarm.TaskStateRunning {
 				r.ran = later(r.ran, u.b.past(runningSince(t)))
@@ -155,7 +178,9 @@ func (u *updater) resume(s *serviceInfo, r *rollout, c swarm.UpdateConfig) (fail
 			failed = t.ID
 		}
 		_, dirty := s.stale[p]
-		switch last := all[len(all)-1]; {
+		last := all[len(all)-1]
+		lastFailed := !live(last) && (last.RunningAt.IsZero() || endedItself(last))
+		switch {
 		case live(last) && state.Rank(last.Status.State) < state.Rank(swarm.TaskStateRunning):
 			if dirty && endedItself(t) {
 				r.again[p] = u.deadline(s, t)
@@ -163,7 +188,7 @@ func (u *updater) resume(s *serviceInfo, r *rollout, c swarm.UpdateConfig) (fail
 			}
 			r.work[p] = last.ID
 			u.b.wakePlace(s.id, p, u.deadline(s, last))
-		case dirty && !live(last) && check.upToDate(last) && (last.RunningAt.IsZero() || endedItself(last)):
+		case dirty && lastFailed && check.upToDate(last):
 			r.givenUp[p] = struct{}{}
 		}
 	}
@@ -178,10 +203,10 @@ func (u *updater) advance(s *serviceInfo, r *rollout, p state.Place, c swarm.Upd
 		return
 	}
 	t := u.b.tasks[id]
-	if t == nil || !live(t.Task) && !endedItself(t.Task) {
+	if t == nil || (!live(t.Task) && !endedItself(t.Task)) {
 		// The task was lost with its node, removed by scaling, or refused by the store. Its replacement counts instead.
 		if n := newestUpToDate(s.currentTasks(p), u.b.specCheck(s)); n != nil && live(n) {
-			r.work[p], r.watched[n.ID] = n.ID, struct{}{}
+			r.follow(p, n)
 			u.b.wakePlace(s.id, p, u.deadline(s, n))
 		} else {
 			delete(r.work, p)
@@ -235,6 +260,12 @@ func (r *rollout) waits(s *serviceInfo, p state.Place) bool {
 	return stale && !r.touched(p)
 }
 
+// follow makes t the task that the change of a place waits for, and whose failure counts.
+func (r *rollout) follow(p state.Place, t *state.Task) {
+	r.work[p] = t.ID
+	r.watched[t.ID] = struct{}{}
+}
+
 // touched reports whether the update is changing a place, or has finished or given up its change.
 func (r *rollout) touched(p state.Place) bool {
 	_, busy := r.work[p]
@@ -243,9 +274,9 @@ func (r *rollout) touched(p state.Place) bool {
 	return busy || tried || over
 }
 
-// comes reports whether a place got its new task before its turn, because the old one ended by itself, and whether that
-// task does not run yet, so that the update must wait for it.
-func (u *updater) comes(s *serviceInfo, r *rollout, p state.Place) bool {
+// startedEarly reports whether a place got its new task before its turn, because the old one ended by itself, and
+// whether that task does not run yet, so that the update must wait for it.
+func (u *updater) startedEarly(s *serviceInfo, r *rollout, p state.Place) bool {
 	if r.touched(p) {
 		return false
 	}
@@ -263,7 +294,7 @@ func (u *updater) startChanges(s *serviceInfo, r *rollout, c swarm.UpdateConfig)
 	for n < len(r.queue) && (c.Parallelism == 0 || uint64(len(r.work)+len(r.rest)) < c.Parallelism) {
 		p := r.queue[n]
 		n++
-		if r.waits(s, p) || u.comes(s, r, p) {
+		if r.waits(s, p) || u.startedEarly(s, r, p) {
 			u.change(s, r, p, c)
 		}
 	}
@@ -292,8 +323,7 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 		}
 	}
 	t := newestUpToDate(tasks, u.b.specCheck(s))
-	if t == nil || !live(t) || state.Terminal(t.Status.State) ||
-		t.DesiredState == swarm.TaskStateReady && t.Crashes > 0 {
+	if t == nil || !underway(t) || heldAfterCrash(t) {
 		desired := swarm.TaskStateReady // until the old one has stopped
 		if startFirst {
 			desired = swarm.TaskStateRunning
@@ -302,27 +332,42 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 		u.b.put(t)
 	}
 	running := t.Status.State == swarm.TaskStateRunning
-	startFirst = startFirst || autoOrder(s.service) && t.DesiredState == swarm.TaskStateRunning // see takeOver
-	if !running && (startFirst || t.DesiredState == swarm.TaskStateReady && u.b.preparesFirst()) {
+	if autoOrder(s.service) && t.DesiredState == swarm.TaskStateRunning {
+		startFirst = true // see takeOver
+	}
+	prepareFirst := t.DesiredState == swarm.TaskStateReady && u.b.preparesFirst()
+	if !running && (startFirst || prepareFirst) {
 		u.stopIdle(tasks, t.ID)
 	} else {
 		u.stopOthers(tasks, t.ID)
 	}
 	if !running {
-		r.work[p], r.watched[t.ID] = t.ID, struct{}{}
+		r.follow(p, t)
 		u.b.wakePlace(s.id, p, u.deadline(s, t))
 		u.makeRoom(s, r, t)
 	}
 }
 
+// heldAfterCrash reports whether a task waits out the delay after the crash of its predecessor.
+func heldAfterCrash(t *state.Task) bool {
+	return t.DesiredState == swarm.TaskStateReady && t.Crashes > 0
+}
+
 // stopsFirst is state.TaskStopsFirst for a task that may run, or still be stopping, and its service's present spec. It
 // also holds for a task with a kept volume.
 func (b *board) stopsFirst(s *serviceInfo, t *state.Task) bool {
-	old, next, n := s.revisions[t.SpecVersion], s.revision(), b.nodes[t.NodeID]
-	return old != nil && next != nil && n != nil && n.node != nil && !state.Terminal(t.Status.State) && !b.lost(t) &&
-		(state.TaskStopsFirst(t.ID, &old.Spec, &next.Spec, &n.node.Description) || b.keepsUnnamed(n, t))
+	old, next := s.revisions[t.SpecVersion], s.revision()
+	if old == nil || next == nil {
+		return false
+	}
+	if t.NodeID == "" || state.Terminal(t.Status.State) || b.lost(t) {
+		return false
+	}
+	n := b.nodes[t.NodeID]
+	return state.TaskStopsFirst(t.ID, &old.Spec, &next.Spec, &n.node.Description) || b.keepsUnnamed(n, t)
 }
 
+// stopOthers drafts the shutdown of all tasks but one.
 func (u *updater) stopOthers(tasks []*state.Task, but string) {
 	for _, t := range tasks {
 		if t.ID != but {

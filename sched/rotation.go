@@ -47,7 +47,9 @@ func (r rotations) follow(ctx context.Context, v state.View, watch *state.Watch)
 			}
 			for _, c := range commits {
 				for _, ch := range c.Changes {
-					moved = moved || busy || ofContent(ch.New) || ofContent(ch.Old)
+					if busy || ofContent(ch.New) || ofContent(ch.Old) {
+						moved = true
+					}
 				}
 				v = c.View
 			}
@@ -88,8 +90,8 @@ func (r rotations) look(ctx context.Context, v state.View) (busy bool, err error
 
 // finishRotation ends a rotation when all services have been updated, or one of them could not be.
 func (r rotations) finishRotation(v state.View, c state.Content) []state.Op {
-	rotation, pending := c.Line().Rotation, false
-	for _, id := range rotation.Services {
+	pending := false
+	for _, id := range c.Line().Rotation.Services {
 		s := v.Service(id)
 		if s == nil || s.PendingDelete {
 			continue
@@ -136,7 +138,7 @@ func progress(v state.View, s *state.Service) updateStage {
 		return underWay
 	}
 	for _, t := range v.TasksByService(s.ID) {
-		if t.SpecVersion != s.SpecVersion && live(t) && !state.Terminal(t.Status.State) {
+		if t.SpecVersion != s.SpecVersion && underway(t) {
 			return underWay
 		}
 	}
@@ -185,7 +187,7 @@ func (r rotations) revertRotation(v state.View, c state.Content, culprit *state.
 func (r rotations) restore(
 	v state.View, old *state.Service, k state.Kind, from, to string, message reason.Message,
 ) []state.Op {
-	s, now := old.Clone(), r.Clock.Now().UTC().Round(0)
+	s := old.Clone()
 	if s.PreviousSpec != nil {
 		state.Exchange(s.PreviousSpec, k, from, to)
 	}
@@ -202,7 +204,7 @@ func (r rotations) restore(
 		s.PreStart, s.UpdateStatus = &state.PreStart{Before: gate.Before}, nil
 	default:
 		s.PreviousSpec, s.Rebalance, s.PreStart = nil, nil, nil
-		started := swarm.UpdateStatus{State: swarm.UpdateStateRollbackStarted, StartedAt: &now}
+		started := swarm.UpdateStatus{State: swarm.UpdateStateRollbackStarted, StartedAt: new(now(r.Clock))}
 		s.SetUpdate(v.Level(), started, message, reason.Message{})
 	}
 	return []state.Op{
@@ -219,8 +221,8 @@ func retire(v state.View, c state.Content) []state.Op {
 		}
 	}
 	for _, s := range v.Services() {
-		if !s.PendingDelete &&
-			(state.Uses(&s.Spec, c.Kind(), c.Key()) || state.Uses(s.PreviousSpec, c.Kind(), c.Key())) {
+		uses := state.Uses(&s.Spec, c.Kind(), c.Key()) || state.Uses(s.PreviousSpec, c.Kind(), c.Key())
+		if uses && !s.PendingDelete {
 			return nil
 		}
 	}

@@ -35,21 +35,26 @@ func (s *serviceInfo) unprepared(t *state.Task) bool {
 // step follows the orchestrator's work on a job. A run that it begins gets its tasks in the next pass, when the store
 // has accepted it.
 func (r *runs) step(s *serviceInfo) {
-	b, c := r.b, *s.service
+	b := r.b
+	c := *s.service
 	job, err := cron.JobOf(c.Spec.Labels)
 	if err != nil { // this manager lacks a zone that another one has; the job is reported as late
 		r.log.Error("the schedule cannot be read", "service", s.id, "err", err)
 		return
 	}
 	if text := c.Spec.Labels[state.LabelSchedule]; c.Runs.Schedule != text { // earlier times are not its times
-		c.Runs.Schedule, c.Runs.Checked, c.Runs.Skipped = text, b.past(c.UpdatedAt), time.Time{}
+		c.Runs.Schedule = text
+		c.Runs.Checked = b.past(c.UpdatedAt)
+		c.Runs.Skipped = time.Time{}
 	}
 	if c.Runs.Current.Exists() {
 		r.watch(s, &c.Runs, job.Timeout)
 	}
 	sureAt := b.since.Add(reportsDue)
 	var due time.Time
-	if c.Runs, due = job.Advance(c.Runs, b.now, !sureAt.After(b.now)); !due.IsZero() {
+	hasReports := !sureAt.After(b.now)
+	c.Runs, due = job.Advance(c.Runs, b.now, hasReports)
+	if !due.IsZero() {
 		c.StartRun(due, b.now)
 	}
 	switch next := c.Runs.Next; {
@@ -66,7 +71,8 @@ func (r *runs) step(s *serviceInfo) {
 
 // watch ends the current run when it has no tasks left, and stops it at its time limit.
 func (r *runs) watch(s *serviceInfo, all *state.Runs, limit time.Duration) {
-	b, run := r.b, &all.Current
+	b := r.b
+	run := &all.Current
 	if s.counts[occupied] > 0 {
 		if end := b.informed(b.past(run.Started).Add(limit)); limit > 0 && end.After(b.now) {
 			b.wakeAt(s.id, end)
@@ -77,7 +83,7 @@ func (r *runs) watch(s *serviceInfo, all *state.Runs, limit time.Duration) {
 	}
 	for _, p := range sortedPlaces(s.places) {
 		if b.stopping(s, p) {
-			b.wakeAt(s.id, b.now.Add(handOverLook)) // its node may be lost meanwhile
+			b.wakeAt(s.id, b.now.Add(pollInterval)) // its node may be lost meanwhile
 			return
 		}
 	}
@@ -104,7 +110,8 @@ func (r *runs) watch(s *serviceInfo, all *state.Runs, limit time.Duration) {
 func (r *runs) retire(s *serviceInfo, places []state.Place) {
 	for _, p := range places {
 		for _, t := range s.tasksIn(p) {
-			if (live(t) || t.Unreachable) && (s.service.Idle() || t.Iteration != s.iteration()) {
+			runIsOver := s.service.Idle() || t.Iteration != s.iteration()
+			if runIsOver && liveOrUnreachable(t) {
 				r.b.together()
 				r.b.setDesired(t, swarm.TaskStateShutdown)
 			}

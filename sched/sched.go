@@ -60,9 +60,10 @@ func New(cfg Config) (*Leader, error) {
 // Run runs for a term of leadership. It returns nil when ctx ends, and an error when the store can no longer be
 // changed.
 func (l *Leader) Run(ctx context.Context) error {
-	for jump := (clockJump{}); ; {
+	var jump clockJump
+	for {
 		err := l.follow(ctx, jump.by)
-		jump = (clockJump{})
+		jump = clockJump{}
 		switch {
 		case ctx.Err() != nil:
 			return nil

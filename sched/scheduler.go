@@ -31,13 +31,17 @@ func (s *scheduler) run() {
 	if b.capacity {
 		todo = b.unassigned
 	}
-	b.capacity, b.newUnassigned = false, nil // before drafting: what drafts release is for the next pass
+	// The queue is reset before drafting, because what drafts release is for the next pass.
+	b.capacity = false
+	b.newUnassigned = nil
 	groups := slices.DeleteFunc(groupByRevision(todo), b.awaitsAnswers)
 	if len(groups) == 0 {
 		return
 	}
-	defer b.discountOutgoing(groups)()
-	s.classes, s.refusals = newNodeClasses(b), map[string]reason.Message{}
+	undo := b.discountOutgoing(groups)
+	defer undo()
+	s.classes = newNodeClasses(b)
+	s.refusals = map[string]reason.Message{}
 	for _, g := range groups {
 		s.placeReplacements(g)
 		s.place(g)
@@ -92,7 +96,8 @@ func groupByRevision(todo []*taskInfo) []*group {
 // place assigns nodes to a group. All nodes are filtered once. Then the best one gets a task, is checked again, and
 // moves to its new rank. For tasks that were created for a node, only that node is checked.
 func (s *scheduler) place(todo *group) {
-	b, r := s.b, todo.rev
+	b := s.b
+	r := todo.rev
 	tasks := s.placeByData(r, s.awaitSnapshots(r, todo.tasks))
 	for len(tasks) > 0 && tasks[0].task.NodeID != "" {
 		s.placePreassigned(r, tasks[0].task)
@@ -105,7 +110,8 @@ func (s *scheduler) place(todo *group) {
 		s.refuseAll(tasks, why)
 		return
 	}
-	defer b.discount(r, tasks...)()
+	undo := b.discount(r, tasks...)
+	defer undo()
 	if len(r.mounts) > 0 {
 		s.placeMounted(r, tasks)
 		return
@@ -200,8 +206,10 @@ func (s *scheduler) placeFirst(j *filterRun, c *class, tasks []queued) (*spreadT
 func (s *scheduler) placePreassigned(r *revisionInfo, t *taskInfo) {
 	j := newExplainingRun(r, s.b.now)
 	j.lenient = true // no other node can run the task
+	n := s.b.nodes[t.NodeID]
 	// A container of `docker run` runs on its node, whatever the node's filters are.
-	if n := s.b.nodes[t.NodeID]; n != nil && (t.Single() && n.node != nil || j.fits(n)) {
+	skipsFilters := t.Single() && s.b.nodeOfTask(t.Task) != nil
+	if skipsFilters || (n != nil && j.fits(n)) {
 		s.assign(t, n, r)
 		return
 	}
@@ -254,7 +262,8 @@ func (s *scheduler) assign(t *taskInfo, n *nodeInfo, r *revisionInfo) bool {
 	}
 	clear(s.refusals)
 	s.b.together()
-	c.NodeID, c.LogDriver = n.node.ID, s.b.logDriver()
+	c.NodeID = n.node.ID
+	c.LogDriver = s.b.logDriver()
 	c.Status = swarm.TaskStatus{Timestamp: s.b.now, State: swarm.TaskStateAssigned,
 		Message: "scheduler assigned task to node"}
 	c.Reasons = ""

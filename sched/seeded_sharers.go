@@ -19,7 +19,7 @@ func (o *orchestrator) stopSharers(s *serviceInfo, p state.Place) {
 		if !awaitsOldTasks(t) {
 			continue
 		}
-		o.b.wakePlace(s.id, p, o.b.now.Add(handOverLook)) // another task may start there meanwhile
+		o.b.wakePlace(s.id, p, o.b.now.Add(pollInterval)) // another task may start there meanwhile
 		waiting := o.b.tasks[t.ID]
 		if !o.b.canClearWay(waiting) {
 			continue
@@ -36,14 +36,18 @@ func (o *orchestrator) stopSharers(s *serviceInfo, p state.Place) {
 func (b *board) canClearWay(t *taskInfo) bool {
 	stopsOwn := t.Hook || b.service(t.ServiceID).rollout != nil
 	return !slices.ContainsFunc(b.withOlderFiles(t), func(old *taskInfo) bool {
-		return live(old.Task) && (b.endsByItself(old) || old.ServiceID == t.ServiceID && !stopsOwn)
+		staysOwn := old.ServiceID == t.ServiceID && !stopsOwn
+		return live(old.Task) && (staysOwn || b.endsByItself(old))
 	})
 }
 
 // endsByItself reports whether a task is a hook, a one-off command or a job's.
 func (b *board) endsByItself(t *taskInfo) bool {
+	if t.Hook || t.OneOff {
+		return true
+	}
 	s := b.service(t.ServiceID).service
-	return t.Hook || t.OneOff || s == nil || s.Mode().Job()
+	return s == nil || s.Mode().Job()
 }
 
 // suspend stops a task, and gives it a replacement of the same version that is held at READY.
@@ -76,7 +80,8 @@ func (o *orchestrator) awaitsRuns(s *serviceInfo, t *state.Task) bool {
 // awaitsFiles reports whether a task that is held at READY would be in the way of another service's files, or would
 // start with them although a deploy is about to replace it.
 func (o *orchestrator) awaitsFiles(s *serviceInfo, t *state.Task) bool {
-	b, r := o.b, s.revisions[t.SpecVersion]
+	b := o.b
+	r := s.revisions[t.SpecVersion]
 	if !r.hasSeeds() {
 		return false
 	}
@@ -138,7 +143,7 @@ func (b *board) deployedBefore(s *serviceInfo, r *revisionInfo) (deployed []*rev
 
 // hold says why a task stays at READY, and has its place checked again.
 func (o *orchestrator) hold(s *serviceInfo, t *state.Task, why reason.Message) {
-	o.b.wakePlace(s.id, t.Place(), o.b.now.Add(handOverLook))
+	o.b.wakePlace(s.id, t.Place(), o.b.now.Add(pollInterval))
 	if t.Status.State == swarm.TaskStateReady && t.Status.Err != why.String() {
 		o.b.together()
 		o.b.setStatus(t, t.Status.State, t.StatusMessage(), why)

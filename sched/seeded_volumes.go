@@ -11,14 +11,15 @@ import (
 
 // The order of updates for volumes that start with files, from an image or a checkout. While no task has changed such a
 // volume, the node gives each version its own copy, and tasks can overlap. A changed one has a single copy, whose files
-// the node updates only while no task of another version runs. seeded_sharers.go stops those of other services.
+// the node updates only while no task of another version runs. The seeder stops those of other services.
 
 // keepsUnnamed reports whether a task has a kept volume, to which its successor must not write beside it.
 func (b *board) keepsUnnamed(n *nodeInfo, t *state.Task) bool {
 	spec := &b.service(t.ServiceID).service.Spec
 	hasCopies := spec.Labels[state.LabelUnnamedGeneration] != ""
 	return slices.ContainsFunc(n.node.Paths, func(p state.DataPath) bool {
-		return p.KeptFor(spec) && p.Slot == t.Slot && !(hasCopies && p.Unused)
+		replaceable := hasCopies && p.Unused
+		return p.KeptFor(spec) && p.Slot == t.Slot && !replaceable
 	})
 }
 
@@ -55,7 +56,9 @@ func updatedVolume(n *state.Node, t, older *revisionInfo) string {
 				continue
 			}
 			former := state.SeedOf(theirs, other)
-			if former == nil && t.ServiceID == older.ServiceID || former != nil && former.SecretID != files.SecretID {
+			firstSeed := former == nil && t.ServiceID == older.ServiceID
+			otherSeed := former != nil && former.SecretID != files.SecretID
+			if firstSeed || otherSeed {
 				return m.Source
 			}
 		}

@@ -94,9 +94,18 @@ func (s *serviceInfo) currentTasks(p state.Place) []*state.Task {
 
 // lasting reports whether a place's last task represents it although it has ended.
 func (s *serviceInfo) lasting(t *state.Task) bool {
+	if t.Iteration != s.iteration() {
+		return false
+	}
+	if done(t) {
+		return true
+	}
 	hasEnded := t.DesiredState == swarm.TaskStateShutdown || t.Unreachable
-	return t.Iteration == s.iteration() && (done(t) || (hasEnded && (t.Stopped || !s.shouldRestart(t))))
+	return hasEnded && (t.Stopped || !s.shouldRestart(t))
 }
+
+// removed reports whether the service is deleted, or is about to be.
+func (s *serviceInfo) removed() bool { return s.service == nil || s.service.PendingDelete }
 
 // goal returns the desired state of the service's tasks when nothing delays them.
 func (s *serviceInfo) goal() swarm.TaskState {
@@ -116,7 +125,6 @@ func (s *serviceInfo) iteration() uint64 {
 
 // assess updates the state of the places that have changed.
 func (b *board) assess(s *serviceInfo) {
-	m := s.service.Mode()
 	for p := range s.touched {
 		if p == state.HookPlace {
 			continue
@@ -141,15 +149,27 @@ func (b *board) assess(s *serviceInfo) {
 			i.occupancy = spent
 		}
 		s.counts[i.occupancy]++
-		if m.Job() || len(tasks) == 0 || b.inHandOver(s, tasks) ||
-			len(tasks) == 1 &&
-				(b.specCheck(s).upToDate(tasks[0]) || m == state.ModeGlobal && b.coverage(s, p.NodeID) != wanted) {
-			delete(s.stale, p)
-		} else {
+		if b.isStale(s, p, tasks) {
 			mark(&s.stale, p)
+		} else {
+			delete(s.stale, p)
 		}
 	}
 	clear(s.touched)
+}
+
+// isStale reports whether an update has to change a place with these current tasks.
+func (b *board) isStale(s *serviceInfo, p state.Place, tasks []*state.Task) bool {
+	mode := s.service.Mode()
+	switch {
+	case mode.Job(), len(tasks) == 0:
+		return false
+	case len(tasks) > 1:
+		return !b.inHandOver(s, tasks)
+	case b.specCheck(s).upToDate(tasks[0]):
+		return false
+	}
+	return mode != state.ModeGlobal || b.coverage(s, p.NodeID) == wanted
 }
 
 // touch marks a place to be checked.
@@ -248,7 +268,8 @@ func (b *board) setService(id string, s *state.Service) {
 	if old != nil {
 		for _, v := range old.Endpoint.VirtualIPs {
 			b.releaseAddr(v.NetworkID, addrOf(v.Addr), id)
-			if n := b.networks[v.NetworkID]; n != nil && (s == nil || !slices.Contains(s.Endpoint.VirtualIPs, v)) {
+			stays := s != nil && slices.Contains(s.Endpoint.VirtualIPs, v)
+			if n := b.networks[v.NetworkID]; n != nil && !stays {
 				n.cool(addrOf(v.Addr), b.now.Add(cooldownTime))
 			}
 		}
@@ -266,8 +287,8 @@ func (b *board) setService(id string, s *state.Service) {
 	for _, r := range i.revisions {
 		b.capacity = r.followBinds(s, b.allNodes) || b.capacity
 	}
-	if old == nil || s == nil || !sameOrders(old, s) {
-		i.look(s)
+	if old == nil || s == nil || !sameRequirements(old, s) {
+		i.recheckAll(s)
 	}
 	b.touch(id)
 	delete(b.global, id)
@@ -294,19 +315,34 @@ func (b *board) setService(id string, s *state.Service) {
 	}
 }
 
-// sameOrders reports whether a service has the same requirements for its tasks, so that only changed places need a
-// check.
-func sameOrders(a, b *state.Service) bool {
-	return a.Version == b.Version && a.SpecVersion == b.SpecVersion && a.PendingDelete == b.PendingDelete &&
-		a.StackState() == b.StackState() &&
-		a.Idle() == b.Idle() && equal(a.PreStart, b.PreStart) && (a.JobStatus == nil) == (b.JobStatus == nil) &&
-		(a.JobStatus == nil || a.JobStatus.JobIteration == b.JobStatus.JobIteration) &&
-		(a.Rebalance == nil) == (b.Rebalance == nil) &&
-		(a.Rebalance == nil || slices.Equal(a.Rebalance.Tasks, b.Rebalance.Tasks))
+// sameRequirements reports whether a service has the same requirements for its tasks, so that only changed places need
+// a check.
+func sameRequirements(a, b *state.Service) bool {
+	if a.Version != b.Version || a.SpecVersion != b.SpecVersion || a.PendingDelete != b.PendingDelete {
+		return false
+	}
+	if a.StackState() != b.StackState() || a.Idle() != b.Idle() || !equal(a.PreStart, b.PreStart) {
+		return false
+	}
+	return sameIteration(a.JobStatus, b.JobStatus) && sameMoves(a.Rebalance, b.Rebalance)
 }
 
-// look marks all places to be checked again.
-func (s *serviceInfo) look(now *state.Service) {
+func sameIteration(a, b *swarm.JobStatus) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.JobIteration == b.JobIteration
+}
+
+func sameMoves(a, b *state.Rebalance) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return slices.Equal(a.Tasks, b.Tasks)
+}
+
+// recheckAll marks all places to be checked again.
+func (s *serviceInfo) recheckAll(now *state.Service) {
 	s.all, s.specCheck, s.moving, s.lowest = true, nil, nil, 0
 	if now != nil && now.Rebalance != nil {
 		s.moving = make(set, len(now.Rebalance.Tasks))

@@ -98,7 +98,9 @@ func (b *board) sharedBy(volume string, users []*revisionInfo) SharedVolume {
 		alike = alike && state.RunsOnce(s) && equal(placementOf(r), placementOf(users[0]))
 	}
 	switch {
-	case len(users) < 2 || alike && len(v.Together) == 0:
+	case len(users) < 2:
+		return SharedVolume{}
+	case alike && len(v.Together) == 0:
 		return SharedVolume{}
 	case len(v.Together) == 1:
 		v.Together, v.Apart = nil, append(v.Together, v.Apart...)

@@ -31,7 +31,7 @@ func (o *orchestrator) whileStopped(s *serviceInfo) bool {
 	for _, t := range s.tasksIn(state.HookPlace) {
 		if t.OneOff && live(t) {
 			hooks{o.updater}.oneOff(s, b.tasks[t.ID])
-		} else if live(t) || t.Unreachable { // it runs again when the service starts
+		} else if liveOrUnreachable(t) { // it runs again when the service starts
 			b.together()
 			b.setDesired(t, swarm.TaskStateShutdown)
 		}
@@ -54,7 +54,7 @@ func (o *orchestrator) whileStopped(s *serviceInfo) bool {
 func (o *orchestrator) stopTasks(s *serviceInfo) {
 	for _, p := range sortedPlaces(s.places) {
 		for _, t := range s.tasksIn(p) {
-			if t.Hook || (!live(t) && !t.Unreachable) {
+			if t.Hook || !liveOrUnreachable(t) {
 				continue
 			}
 			c := *t
@@ -91,7 +91,7 @@ func (o *orchestrator) start(s *serviceInfo) {
 	if state.Scheduled(&c.Spec) {
 		c.Runs.Schedule, c.Runs.Checked = c.Spec.Labels[state.LabelSchedule], o.b.now
 	}
-	if inState(&c, swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted) {
+	if rollingOut(&c) {
 		status := *c.UpdateStatus
 		status.StartedAt = new(o.b.now)
 		c.UpdateStatus = &status

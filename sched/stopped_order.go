@@ -9,9 +9,6 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The order in which the services of a stack stop and start. It follows from the store alone, so a new leader continues
-// it.
-
 // Values that package deploy, which imports this one, stores in state.Condition and state.DeployStep.
 const (
 	conditionStarted   = "service_started"
@@ -51,7 +48,7 @@ func (b *board) sibling(s *serviceInfo, name string) *serviceInfo {
 	if found == nil || found.Spec.Labels[state.LabelStack] != s.service.Spec.Labels[state.LabelStack] {
 		return nil
 	}
-	if o := b.services[found.ID]; o != nil && o.service != nil && !o.service.PendingDelete {
+	if o := b.services[found.ID]; o != nil && !o.removed() {
 		return o
 	}
 	return nil
@@ -127,7 +124,8 @@ func willChange(d *state.Deploy, service string) bool {
 		return d.Run != nil && d.Run.Phase == state.PhaseQueued
 	}
 	return slices.ContainsFunc(d.Run.Steps[d.Run.Next:], func(s state.DeployStep) bool {
-		return s.Kind == stepOfService && s.Name == service && (s.Do == stepUpdate || s.Do == stepRemove)
+		changes := s.Do == stepUpdate || s.Do == stepRemove
+		return changes && s.Kind == stepOfService && s.Name == service
 	})
 }
 

@@ -22,10 +22,12 @@ func CheckSubnet(v state.View, subnet netip.Prefix) error {
 	if err := checkShape(subnet); err != nil {
 		return err
 	}
-	if taken, owner := Overlap(v, subnet); owner != nil {
+	taken, owner := Overlap(v, subnet)
+	if owner != nil {
 		return fmt.Errorf("%w: %s overlaps %s of network %s: choose another, or none to have one chosen",
 			ErrSubnet, subnet, taken, owner.Spec.Name)
-	} else if taken.IsValid() {
+	}
+	if taken.IsValid() {
 		return fmt.Errorf("%w: %s overlaps the mesh's own subnet %s: choose another", ErrSubnet, subnet, taken)
 	}
 	return nil

@@ -127,7 +127,7 @@ func (b *board) changeTask(i *taskInfo, t *state.Task) {
 	b.clusterVolumes.follow(i.Task, t)
 	b.data.TaskChanged(t)
 	switch {
-	case b.small(i, t):
+	case b.isSmallChange(i, t):
 		b.markTask(i.Task, t)
 		b.exchange(i, t)
 	default:
@@ -141,12 +141,14 @@ func (b *board) changeTask(i *taskInfo, t *state.Task) {
 	}
 }
 
-// small reports whether a change of a task affects only its node's counters and what it waits for. Most changes are
-// small: the task got a node, its state advanced, or the store confirmed the leader's change.
-func (b *board) small(i *taskInfo, t *state.Task) bool {
+// isSmallChange reports whether a change of a task affects only its node's counters and what it waits for. Most changes
+// are small: the task got a node, its state advanced, or the store confirmed the leader's change.
+func (b *board) isSmallChange(i *taskInfo, t *state.Task) bool {
 	old := i.Task
-	if i.rev == nil || old.SpecVersion != t.SpecVersion || old.Place() != t.Place() ||
-		old.NodeID != t.NodeID && old.NodeID != "" {
+	if i.rev == nil || old.SpecVersion != t.SpecVersion || old.Place() != t.Place() {
+		return false
+	}
+	if old.NodeID != "" && old.NodeID != t.NodeID {
 		return false
 	}
 	if len(i.place.tasks) > 1 && (old.Version != t.Version || !old.CreatedAt.Equal(t.CreatedAt)) {
@@ -168,13 +170,12 @@ func (b *board) exchange(i *taskInfo, t *state.Task) {
 	copy(tasks, p.tasks)
 	tasks[slices.Index(tasks, old)] = t
 	p.tasks = tasks
-	if old.NodeID == t.NodeID && old.DesiredState == t.DesiredState && old.Status.State == t.Status.State &&
-		old.Unreachable == t.Unreachable && len(old.GenericResources) == 0 && len(t.GenericResources) == 0 {
+	if countsTheSame(old, t) {
 		i.Task = t
 		if t.NodeID != "" && state.Terminal(t.Status.State) {
 			b.node(t.NodeID).note(t)
 		}
-		return // it counts for the same
+		return
 	}
 	if waitsFor(t) != i.waits {
 		b.unqueue(i)
@@ -201,6 +202,16 @@ func (b *board) exchange(i *taskInfo, t *state.Task) {
 	}
 }
 
+// countsTheSame reports whether two versions of a task use the same of a node, and wait for the same.
+func countsTheSame(a, b *state.Task) bool {
+	if len(a.GenericResources) > 0 || len(b.GenericResources) > 0 {
+		return false
+	}
+	sameState := a.DesiredState == b.DesiredState && a.Status.State == b.Status.State
+	return sameState && a.NodeID == b.NodeID && a.Unreachable == b.Unreachable
+}
+
+// count adds a task to the indexes of its service, its node and its networks, and to its queue.
 func (b *board) count(i *taskInfo) {
 	t, s := i.Task, b.service(i.ServiceID)
 	s.tasks++
@@ -241,6 +252,7 @@ func (b *board) count(i *taskInfo) {
 	}
 }
 
+// uncount undoes count.
 func (b *board) uncount(i *taskInfo) {
 	t, s := i.Task, b.service(i.ServiceID)
 	s.tasks--
@@ -301,8 +313,8 @@ func (b *board) markTask(old, t *state.Task) {
 		b.capacity = true
 		return
 	}
-	ended, was := state.Terminal(t.Status.State), state.Terminal(old.Status.State)
-	if old.DesiredState != t.DesiredState || ended != was || old.Unreachable != t.Unreachable {
+	endChanged := state.Terminal(old.Status.State) != state.Terminal(t.Status.State)
+	if old.DesiredState != t.DesiredState || endChanged || old.Unreachable != t.Unreachable {
 		b.touchPlace(t.ServiceID, t.Place())
 		b.historyGrown[placeKey{t.ServiceID, t.Place()}] = struct{}{}
 		b.capacity = true
@@ -316,33 +328,64 @@ func (b *board) markTask(old, t *state.Task) {
 		}
 		return
 	}
-	switch s := b.services[t.ServiceID]; {
-	case t.Hook,
-		t.Status.State == swarm.TaskStateReady && t.DesiredState == swarm.TaskStateReady && t.Iteration > 0,
-		t.Status.State == swarm.TaskStateRunning && (s.rollout != nil || hasPredecessor(s.tasksIn(t.Place()), t)),
-		t.Status.State == swarm.TaskStateReady && (t.Crashes > freeCrashes || hasPredecessor(s.tasksIn(t.Place()), t)):
+	s := b.services[t.ServiceID]
+	if s.awaitsState(t) {
 		b.touchPlace(t.ServiceID, t.Place())
-	case t.Status.State == swarm.TaskStateAssigned && rebalancesItself(s.service):
+	} else if t.Status.State == swarm.TaskStateAssigned && rebalancesItself(s.service) {
 		b.touch(t.ServiceID)
 	}
+}
+
+// awaitsState reports whether a decision may depend on the state that a task has just reached.
+func (s *serviceInfo) awaitsState(t *state.Task) bool {
+	if t.Hook {
+		return true
+	}
+	switch t.Status.State {
+	case swarm.TaskStateReady:
+		heldRun := t.DesiredState == swarm.TaskStateReady && t.Iteration > 0
+		return heldRun || t.Crashes > freeCrashes || hasPredecessor(s.tasksIn(t.Place()), t)
+	case swarm.TaskStateRunning:
+		return s.rollout != nil || hasPredecessor(s.tasksIn(t.Place()), t)
+	}
+	return false
 }
 
 // hasPredecessor reports whether another task of the place should still run, which t may replace.
 func hasPredecessor(tasks []*state.Task, t *state.Task) bool {
 	return len(tasks) > 1 &&
-		slices.ContainsFunc(tasks, func(o *state.Task) bool { return o.ID != t.ID && (live(o) || o.Unreachable) })
+		slices.ContainsFunc(tasks, func(o *state.Task) bool { return o.ID != t.ID && liveOrUnreachable(o) })
 }
 
 // preassigned reports whether a task was created for a node that the scheduler still has to confirm. Until then it uses
 // none of the node's resources.
 func preassigned(t *state.Task) bool {
-	return t.NodeID != "" && state.Rank(t.Status.State) < state.Rank(swarm.TaskStateAssigned)
+	return t.NodeID != "" && !wasAssigned(t)
 }
 
 // live reports whether a task should run: its desired state is not a final one, it has not lost its place with its
 // node, and it is not a job's task that has completed.
 func live(t *state.Task) bool {
 	return state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateComplete) && !t.Unreachable && !done(t)
+}
+
+// liveOrUnreachable reports whether a task has not been told to stop.
+func liveOrUnreachable(t *state.Task) bool { return live(t) || t.Unreachable }
+
+// underway reports whether a task should run, and has not ended.
+func underway(t *state.Task) bool { return live(t) && !state.Terminal(t.Status.State) }
+
+// ending reports whether a task should no longer run, but has not ended yet.
+func ending(t *state.Task) bool { return !live(t) && !state.Terminal(t.Status.State) }
+
+// wasAssigned reports whether a task has got past the scheduler.
+func wasAssigned(t *state.Task) bool {
+	return state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned)
+}
+
+// usesNode reports whether a task has a node, and uses its resources.
+func usesNode(t *state.Task) bool {
+	return t.NodeID != "" && wasAssigned(t) && !state.Terminal(t.Status.State)
 }
 
 // done reports whether a job's task has completed, which is final.

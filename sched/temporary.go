@@ -12,7 +12,7 @@ const temporaryLife = time.Hour
 
 // expire removes a temporary service that its client has left behind.
 func (o *orchestrator) expire(s *serviceInfo) {
-	if s.service == nil || s.service.PendingDelete || s.service.Spec.Labels[state.LabelTemporary] == "" {
+	if s.removed() || s.service.Spec.Labels[state.LabelTemporary] == "" {
 		return
 	}
 	b := o.b

@@ -29,9 +29,11 @@ func (b *board) informed(deadline time.Time) time.Time {
 
 // silent reports whether a task may still run on a node that is down, and could go on if that returns.
 func (b *board) silent(t *state.Task) bool {
-	n := b.nodes[t.NodeID]
-	return n != nil && n.node != nil && down(n.node) && !state.Terminal(t.Status.State) && !preassigned(t) &&
-		!b.sets.displaces(t)
+	n := b.nodeOfTask(t)
+	if n == nil || !down(n) {
+		return false
+	}
+	return usesNode(t) && !b.sets.displaces(t)
 }
 
 // reached reports whether the swarm has a level.
@@ -47,11 +49,13 @@ func (b *board) level() int {
 
 // abandon takes a task out of its place. One that may be running on a silent node is not told to stop yet.
 func (b *board) abandon(t *state.Task) *state.Task {
-	if !b.silent(t) || t.DesiredState == swarm.TaskStateReady || b.onDrained(t) || !b.reached(state.UnreachableLevel) {
+	mayGoOn := b.silent(t) && t.DesiredState != swarm.TaskStateReady && !b.onDrained(t)
+	if !mayGoOn || !b.reached(state.UnreachableLevel) {
 		return b.setDesired(t, swarm.TaskStateShutdown)
 	}
 	c := *t
-	c.Unreachable, b.tasks[t.ID].back = true, time.Time{}
+	c.Unreachable = true
+	b.tasks[t.ID].back = time.Time{}
 	b.put(&c)
 	return &c
 }
@@ -113,7 +117,8 @@ func (o *orchestrator) revisit(s *serviceInfo, p state.Place) {
 // back, but may be about to report that it has rebooted. The task has its traffic meanwhile.
 func (b *board) unconfirmed(s *serviceInfo, t *taskInfo) bool {
 	next := successor(s.tasksIn(t.Place()), t.Task)
-	if next == nil || next.NodeID == "" || next.NodeID == t.NodeID || state.Terminal(t.Status.State) {
+	startsElsewhere := next != nil && next.NodeID != "" && next.NodeID != t.NodeID
+	if !startsElsewhere || state.Terminal(t.Status.State) {
 		return false
 	}
 	if disconnected(b.nodes[t.NodeID].node) {
@@ -136,24 +141,33 @@ func (b *board) superseded(s *serviceInfo, t *state.Task) bool {
 		return true
 	}
 	ended := state.Terminal(t.Status.State) && !done(t)
-	return ended && b.lost(t) || slices.ContainsFunc(s.tasksIn(t.Place()), func(n *state.Task) bool {
-		if byAge(n, t) <= 0 || n.DesiredState == swarm.TaskStateRemove {
+	if ended && b.lost(t) {
+		return true
+	}
+	return slices.ContainsFunc(s.tasksIn(t.Place()), func(n *state.Task) bool {
+		switch {
+		case byAge(n, t) <= 0, n.DesiredState == swarm.TaskStateRemove:
 			return b.replaces(s, n, t)
+		case !n.RunningAt.IsZero(), n.Status.State == swarm.TaskStateRunning, done(n):
+			return true
+		case ended && live(n):
+			return true
 		}
-		return !n.RunningAt.IsZero() || n.Status.State == swarm.TaskStateRunning || done(n) || ended && live(n) ||
-			n.NodeID != "" && n.NodeID != t.NodeID && b.hasData(b.tasks[t.ID])
+		return n.NodeID != "" && n.NodeID != t.NodeID && b.hasData(b.tasks[t.ID])
 	})
 }
 
 // adopt gives a task its place back, and withdraws its replacements.
 func (o *orchestrator) adopt(s *serviceInfo, t *state.Task) {
 	for _, n := range s.tasksIn(t.Place()) {
-		if byAge(n, t) > 0 && !(n.Unreachable && n.NodeID == t.NodeID) {
+		alsoReturns := n.Unreachable && n.NodeID == t.NodeID
+		if byAge(n, t) > 0 && !alsoReturns {
 			o.b.setDesired(n, swarm.TaskStateRemove)
 		}
 	}
 	c := *t
-	c.Unreachable, c.AppliedAt = false, o.b.now // its absence does not count towards the timeout of an update
+	c.Unreachable = false
+	c.AppliedAt = o.b.now // its absence does not count towards the timeout of an update
 	o.b.put(&c)
 	o.log.Info("task is adopted: its node is back", "node", t.NodeID, "service", t.ServiceID, "task", t.ID)
 }

@@ -58,7 +58,12 @@ func UpToDate(old, now *state.Revision) func(n *state.Node) bool {
 	}
 	r := newRevisionInfo(now)
 	d := compare(&revisionInfo{Revision: old}, r)
-	return func(n *state.Node) bool { return d == same || d == placementOnly && n != nil && r.placeable(n) }
+	return func(n *state.Node) bool {
+		if d == placementOnly {
+			return n != nil && r.placeable(n)
+		}
+		return d == same
+	}
 }
 
 // Placeable parses a placement once, and returns a function that reports whether a node satisfies its constraints and

@@ -56,7 +56,7 @@ func TestCompareOrder(t *testing.T) {
 				{TargetPort: uint32(1 + a)}}},
 		})
 	}
-	folder := func(o *mount.BindOptions) *revisionInfo {
+	directory := func(o *mount.BindOptions) *revisionInfo {
 		r := revision([]string{"Z=1", "A=1"}, []string{"-a", "-b"}, 0, 1)
 		r.Spec.ContainerSpec.Mounts[0].BindOptions = o
 		return r
@@ -66,8 +66,8 @@ func TestCompareOrder(t *testing.T) {
 		now  *revisionInfo
 		want difference
 	}{
-		"a folder that may be made": {folder(&mount.BindOptions{CreateMountpoint: true}), same},
-		"another kind of mount": {folder(&mount.BindOptions{CreateMountpoint: true, Propagation: "shared"}),
+		"a directory that may be made": {directory(&mount.BindOptions{CreateMountpoint: true}), same},
+		"another kind of mount": {directory(&mount.BindOptions{CreateMountpoint: true, Propagation: "shared"}),
 			different},
 		"another order":               {revision([]string{"A=1", "Z=1"}, []string{"-a", "-b"}, 1, 0), same},
 		"arguments in another order":  {revision([]string{"Z=1", "A=1"}, []string{"-b", "-a"}, 0, 1), different},

@@ -21,7 +21,7 @@ func (b *board) preparesFirst() bool { return b.cluster != nil && b.cluster.Leve
 // outgoing returns the running task that t is going to replace, or nil.
 func outgoing(tasks []*state.Task, t *state.Task) *state.Task {
 	for _, o := range tasks {
-		if o.ID != t.ID && live(o) && o.Status.State == swarm.TaskStateRunning && byAge(o, t) < 0 {
+		if o.ID != t.ID && serves(o) && byAge(o, t) < 0 {
 			return o
 		}
 	}
@@ -31,7 +31,7 @@ func outgoing(tasks []*state.Task, t *state.Task) *state.Task {
 // oldStopsFirst reports whether a place has a running task that has to stop before another one starts there.
 func (b *board) oldStopsFirst(s *serviceInfo, p state.Place) bool {
 	return slices.ContainsFunc(s.tasksIn(p), func(o *state.Task) bool {
-		if !live(o) || o.Status.State != swarm.TaskStateRunning || s.service == nil || s.service.Mode().Job() {
+		if !serves(o) || s.service == nil || s.service.Mode().Job() {
 			return false
 		}
 		return updateConfig(s.service).Order != swarm.UpdateOrderStartFirst || b.stopsFirst(s, o) ||
@@ -53,7 +53,8 @@ func hasRoom(n *nodeInfo, r *revisionInfo) bool {
 // takeOver stops the outgoing task when the held task t is prepared. It reports whether t has to wait for that still.
 // It does not wait for a task that can only be prepared when the old one has ended.
 func (o *orchestrator) takeOver(s *serviceInfo, t *state.Task) (waits bool) {
-	b, tasks := o.b, s.tasksIn(t.Place())
+	b := o.b
+	tasks := s.tasksIn(t.Place())
 	if !b.awaitsOutgoing(s, t) {
 		return false
 	}
@@ -61,11 +62,11 @@ func (o *orchestrator) takeOver(s *serviceInfo, t *state.Task) (waits bool) {
 		return true // the next update replaces it
 	}
 	if t.Status.State != swarm.TaskStateReady {
-		if state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned) {
+		if wasAssigned(t) {
 			return true
 		}
 		if !b.needsLeftovers(s, t, outgoing(tasks, t)) {
-			b.wakePlace(s.id, t.Place(), b.now.Add(handOverLook))
+			b.wakePlace(s.id, t.Place(), b.now.Add(pollInterval))
 			return true
 		}
 	} else if b.startsBeside(s, outgoing(tasks, t), t) {
@@ -89,7 +90,8 @@ func (b *board) needsLeftovers(s *serviceInfo, t, old *state.Task) bool {
 	if t.Status.State == swarm.TaskStateNew {
 		return len(old.Networks) > 0 && !b.cooldownEnd.After(b.now) // no address is free, or about to be
 	}
-	return len(old.Volumes) > 0 && !volumesFit(b.node(old.NodeID), s.revision()) || b.deadlocked(s, b.tasks[old.ID])
+	needsItsVolume := len(old.Volumes) > 0 && !volumesFit(b.node(old.NodeID), s.revision())
+	return needsItsVolume || b.deadlocked(s, b.tasks[old.ID])
 }
 
 // deadlocked reports whether updates wait for each other's room in a circle that includes this old task of s, as those
@@ -113,8 +115,9 @@ func (b *board) deadlocked(s *serviceInfo, old *taskInfo) bool {
 // outgoingWithoutSuccessor returns the tasks of an update that still run because their replacements find no node.
 func (b *board) outgoingWithoutSuccessor(s *serviceInfo) (old []*taskInfo) {
 	for p, id := range s.rollout.work {
-		if t := b.tasks[id]; t != nil && t.Status.State == swarm.TaskStatePending && t.Status.Err != "" &&
-			b.awaitsOutgoing(s, t.Task) {
+		t := b.tasks[id]
+		refused := t != nil && t.Status.State == swarm.TaskStatePending && t.Status.Err != ""
+		if refused && b.awaitsOutgoing(s, t.Task) {
 			old = append(old, b.tasks[outgoing(s.tasksIn(p), t.Task).ID])
 		}
 	}
@@ -132,15 +135,21 @@ func heldSince(t *state.Task) time.Time {
 // makeRoom changes a place stop-first if its start-first task t gets no node, and would fit where the old task is. It
 // first waits, for up to half of the update's timeout, for the room that changes of other places will free.
 func (u *updater) makeRoom(s *serviceInfo, r *rollout, t *state.Task) {
-	b, p := u.b, t.Place()
+	b := u.b
+	p := t.Place()
 	old := outgoing(s.tasksIn(p), t)
-	if old == nil || t.DesiredState != swarm.TaskStateRunning || !b.preparesFirst() || r.moves ||
-		state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned) {
+	if old == nil || t.DesiredState != swarm.TaskStateRunning || wasAssigned(t) {
 		return
 	}
-	b.wakePlace(s.id, p, b.now.Add(handOverLook))
-	if t.Status.Err == "" || !b.inTheWay(s.revision(), b.tasks[old.ID]) ||
-		b.now.Sub(b.past(t.CreatedAt)) < updateTimeout(s.service)/2 && b.freesRoom() {
+	if r.moves || !b.preparesFirst() {
+		return
+	}
+	b.wakePlace(s.id, p, b.now.Add(pollInterval))
+	if t.Status.Err == "" || !b.inTheWay(s.revision(), b.tasks[old.ID]) {
+		return
+	}
+	waited := b.now.Sub(b.past(t.CreatedAt))
+	if waited < updateTimeout(s.service)/2 && b.freesRoom() {
 		return
 	}
 	b.together()
@@ -148,7 +157,7 @@ func (u *updater) makeRoom(s *serviceInfo, r *rollout, t *state.Task) {
 	next := newTask(b, u.newID(), s, p, swarm.TaskStateReady)
 	b.put(next)
 	delete(r.watched, t.ID)
-	r.work[p], r.watched[next.ID] = next.ID, struct{}{}
+	r.follow(p, next)
 	u.note(s, reason.NoteInTheWay)
 }
 
@@ -174,7 +183,7 @@ func (b *board) freesRoom() bool {
 		for _, p := range s.places {
 			n := 0
 			for _, t := range p.tasks {
-				if t.NodeID != "" && !preassigned(t) && !state.Terminal(t.Status.State) && !b.lost(t) {
+				if usesNode(t) && !b.lost(t) {
 					n++
 				}
 			}
@@ -192,8 +201,8 @@ func (b *board) discountOutgoing(groups []*group) (undo func()) {
 	var nodes []*nodeInfo
 	for _, g := range groups {
 		for _, q := range g.tasks {
-			if old := outgoing(q.task.place.tasks, q.task.Task); old != nil &&
-				q.task.DesiredState == swarm.TaskStateReady {
+			old := outgoing(q.task.place.tasks, q.task.Task)
+			if old != nil && q.task.DesiredState == swarm.TaskStateReady {
 				n := b.node(old.NodeID)
 				n.active--
 				nodes = append(nodes, n)

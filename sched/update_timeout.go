@@ -35,8 +35,10 @@ func (u *updater) deadline(s *serviceInfo, t *state.Task) time.Time {
 
 // resumed reports whether the service's update was paused because tasks failed, and should continue.
 func resumed(s *state.Service) bool {
-	return s.PausedVersion == s.SpecVersion && s.Rebalance == nil &&
-		(s.UpdateStatus == nil || inState(s, swarm.UpdateStateUpdating))
+	if s.PausedVersion != s.SpecVersion || s.Rebalance != nil {
+		return false
+	}
+	return s.UpdateStatus == nil || inState(s, swarm.UpdateStateUpdating)
 }
 
 // retryFailed makes a resumed update start with the failed places: those whose new task does not run are tried again

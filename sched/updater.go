@@ -46,6 +46,11 @@ func inState(s *state.Service, states ...swarm.UpdateState) bool {
 	return s.UpdateStatus != nil && slices.Contains(states, s.UpdateStatus.State)
 }
 
+// rollingOut reports whether the service's status is that of an update or a rollback in progress.
+func rollingOut(s *state.Service) bool {
+	return inState(s, swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted)
+}
+
 // paused reports whether the service's update waits for the next update of the service. A rebalance that was requested
 // since continues.
 func paused(s *state.Service) bool {
@@ -72,7 +77,7 @@ func (u *updater) watch(s *serviceInfo, places []state.Place) bool {
 			switch {
 			case t.Unreachable && !state.Terminal(t.Status.State): // it may be adopted
 				continue
-			case !live(t) && !t.Unreachable: // removed by scaling, or lost with its node
+			case !liveOrUnreachable(t): // removed by scaling, or lost with its node
 			case state.Terminal(t.Status.State):
 				if s.failedEarly(t, c) && u.failure(s, r, c, taskFailure(t.ID)) {
 					return s.rollout == nil && inState(s.service, swarm.UpdateStateRollbackStarted)
@@ -152,7 +157,7 @@ func (u *updater) pause(s *serviceInfo, message reason.Message) {
 		to = swarm.UpdateStateRollbackPaused
 	}
 	s.rollout = nil
-	u.setStatus(s, to, message, true)
+	u.setStatus(s, to, message)
 	u.log.Warn("update paused", "service", s.id, "err", message.String())
 }
 
@@ -190,7 +195,8 @@ func taskFailure(id string) reason.Message {
 func (u *updater) rollBack(s *serviceInfo, message reason.Message) {
 	u.b.together()
 	c := *s.service
-	c.Spec, c.PreviousSpec, c.Rebalance, c.PreStart = *c.PreviousSpec, nil, nil, nil
+	c.Spec, c.PreviousSpec = *c.PreviousSpec, nil
+	c.Rebalance, c.PreStart = nil, nil
 	c.RegistryAuth, c.PreviousRegistryAuth = c.PreviousRegistryAuth, ""
 	c.SpecVersion++
 	if u.b.reached(state.DeployLevel) {
@@ -233,18 +239,18 @@ func (u *updater) finish(s *serviceInfo, r *rollout, c swarm.UpdateConfig) {
 	s.rollout = nil
 	switch {
 	case inState(s.service, swarm.UpdateStateRollbackStarted):
-		u.setStatus(s, swarm.UpdateStateRollbackCompleted, reason.FromText("rollback completed"), true)
+		u.setStatus(s, swarm.UpdateStateRollbackCompleted, reason.FromText("rollback completed"))
 	case r.moves:
 		moved := reason.Sprintf("rebalance completed: %s moved", tasks(r.total))
-		u.setStatus(s, swarm.UpdateStateCompleted, moved, true)
+		u.setStatus(s, swarm.UpdateStateCompleted, moved)
 	default:
-		u.setStatus(s, swarm.UpdateStateCompleted, reason.FromText("update completed"), true)
+		u.setStatus(s, swarm.UpdateStateCompleted, reason.FromText("update completed"))
 	}
 	u.log.Info("update completed", "service", s.id)
 }
 
 // setStatus drafts the service's update status. The end of an update is the end of a rebalance, too.
-func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message reason.Message, end bool) {
+func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message reason.Message) {
 	u.b.together()
 	c := *s.service
 	now := u.b.now
@@ -262,15 +268,14 @@ func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message reason
 		rollbackCause = previous.WithNote("").Cause()
 	}
 	c.SetUpdate(u.b.level(), st, message, rollbackCause)
-	switch moves := c.Rebalance != nil; {
-	case moves || !end:
+	switch {
+	case to == swarm.UpdateStateUpdating:
+	case c.Rebalance != nil:
+		c.Rebalance = nil
 	case to == swarm.UpdateStatePaused:
 		c.PausedVersion = c.SpecVersion
 	default:
 		c.PausedVersion = 0
-	}
-	if end {
-		c.Rebalance = nil
 	}
 	u.b.put(&c)
 }

@@ -30,10 +30,11 @@ func (placementRules) Pinned(v state.View, p *swarm.Placement) *state.Node {
 		return nil
 	}
 	c := parseConstraints(p.Constraints)
-	if !slices.ContainsFunc(c.all, func(c constraint) bool {
+	selectsNode := func(c constraint) bool {
 		key := strings.ToLower(c.key)
 		return !c.not && key != "node.role" && !strings.HasPrefix(key, "node.platform.")
-	}) {
+	}
+	if !slices.ContainsFunc(c.all, selectsNode) {
 		return nil
 	}
 	found := &state.Node{}

@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/docker/docker/api/types/swarm"
-
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
@@ -29,9 +27,10 @@ func newVolumeSets(b *board, v state.View) *volumeSets {
 // take marks what the changes of a commit affect. v has them, and perhaps later ones that the board is about to take.
 func (x *volumeSets) take(v state.View, changes []state.Change) {
 	x.view = v
-	x.b.data.SetView(v, slices.ContainsFunc(changes, func(ch state.Change) bool {
+	setsChanged := slices.ContainsFunc(changes, func(ch state.Change) bool {
 		return cmp.Or(ch.New, ch.Old).Kind() == state.KindVolumeSet
-	}))
+	})
+	x.b.data.SetView(v, setsChanged)
 	for _, ch := range changes {
 		kind := cmp.Or(ch.New, ch.Old).Kind()
 		x.changed = x.changed || kind != state.KindTask || x.plan.Tasks
@@ -42,11 +41,10 @@ func (x *volumeSets) take(v state.View, changes []state.Change) {
 		next, _ := ch.New.(*state.VolumeSet)
 		if old == nil || next == nil {
 			x.count = len(v.VolumeSets())
-		} else if old.Holder == next.Holder && old.Open() == next.Open() && old.Policy == next.Policy &&
-			old.Behind() == next.Behind() && (old.Change == nil) == (next.Change == nil) &&
-			slices.Equal(old.Volumes, next.Volumes) {
-			x.b.capacity = x.b.capacity || !maps.Equal(old.Seen, next.Seen) ||
-				!slices.Equal(old.Requests, next.Requests)
+		} else if sameForTasks(old, next) {
+			if !maps.Equal(old.Seen, next.Seen) || !slices.Equal(old.Requests, next.Requests) {
+				x.b.capacity = true // tasks may have waited for a snapshot
+			}
 			continue
 		}
 		x.b.capacity = true
@@ -56,6 +54,13 @@ func (x *volumeSets) take(v state.View, changes []state.Change) {
 			}
 		}
 	}
+}
+
+// sameForTasks reports whether two versions of a set let the same tasks run on the same nodes.
+func sameForTasks(a, b *state.VolumeSet) bool {
+	sameState := a.Open() == b.Open() && a.Behind() == b.Behind() && (a.Change == nil) == (b.Change == nil)
+	sameContent := a.Policy == b.Policy && slices.Equal(a.Volumes, b.Volumes)
+	return a.Holder == b.Holder && sameState && sameContent
 }
 
 // of returns the first set that is accepted among those with volumes of a task, and that volume. nil accepts all.
@@ -69,11 +74,12 @@ func (x *volumeSets) of(t *state.Task, accept func(*state.VolumeSet) bool) (*sta
 
 // displaces reports whether a task has to stop, because its volumes leave its node or have left it.
 func (x *volumeSets) displaces(t *state.Task) bool {
-	if x.count == 0 || state.Rank(t.Status.State) < state.Rank(swarm.TaskStateAssigned) {
+	if x.count == 0 || !wasAssigned(t) {
 		return false
 	}
 	s, _ := x.of(t, func(s *state.VolumeSet) bool {
-		return s.Holder == t.NodeID && !s.Open() && !x.endsOnReturn(s) || s.FormerOn(t.NodeID) != nil
+		leaves := s.Holder == t.NodeID && !s.Open() && !x.endsOnReturn(s)
+		return leaves || s.FormerOn(t.NodeID) != nil
 	})
 	return s != nil
 }
@@ -82,13 +88,18 @@ func (x *volumeSets) displaces(t *state.Task) bool {
 // fenced meanwhile, and need not stop.
 func (x *volumeSets) endsOnReturn(s *state.VolumeSet) bool {
 	c, holder := s.Change, x.view.Node(s.Holder)
-	return c != nil && c.Kind == state.ChangeFailover && !c.ByHand && holder != nil && holder.Disk.Err == ""
+	automaticFailover := c != nil && c.Kind == state.ChangeFailover && !c.ByHand
+	return automaticFailover && holder != nil && holder.Disk.Err == ""
 }
 
 // retains reports whether a task stays on its drained node until its volumes have been copied to another.
 func (x *volumeSets) retains(t *state.Task) bool {
 	s, _ := x.of(t, func(s *state.VolumeSet) bool {
-		return s.Holder == t.NodeID && (s.Change != nil || s.Replicated() || s.Unnamed && s.Failed())
+		if s.Holder != t.NodeID {
+			return false
+		}
+		retriesMove := s.Unnamed && s.Failed()
+		return s.Change != nil || s.Replicated() || retriesMove
 	})
 	return s != nil && !x.b.nodes[t.NodeID].node.Leaving
 }
@@ -97,12 +108,16 @@ func (x *volumeSets) retains(t *state.Task) bool {
 // others.
 func (s *scheduler) awaitSnapshots(r *revisionInfo, tasks []queued) []queued {
 	x, service := s.b.sets, s.b.service(r.ServiceID).service
-	if x.count == 0 || service == nil || len(r.volumes) == 0 && service.PreStart == nil {
+	if x.count == 0 || service == nil {
+		return tasks
+	}
+	if len(r.volumes) == 0 && service.PreStart == nil {
 		return tasks
 	}
 	sets := x.view.VolumeSets()
 	return slices.DeleteFunc(slices.Clone(tasks), func(q queued) bool {
-		if t := q.task; t.waits != forNode || !t.Hook && t.SpecVersion != service.SpecVersion {
+		ofNewSpec := q.task.Hook || q.task.SpecVersion == service.SpecVersion
+		if q.task.waits != forNode || !ofNewSpec {
 			return false
 		}
 		volumes := s.b.data.Volumes(r.data, q.task.Task)

@@ -195,7 +195,7 @@ func (w *world) stepSet(set *state.VolumeSet) {
 	}
 	for _, f := range set.Former {
 		n := w.store.View().Node(f.Node)
-		if !n.Answers() || set.Arriving && !f.Fork {
+		if !n.Answers() || (set.Arriving && !f.Fork) {
 			continue
 		}
 		had := n.Volume(f.Volumes[0]) != nil
