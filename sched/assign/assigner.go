@@ -37,6 +37,9 @@ type nodeInfo struct {
 	exists   bool
 }
 
+// isGone reports whether the node was removed, and nothing is left for it.
+func (n *nodeInfo) isGone() bool { return !n.exists && n.own.rows == 0 && len(n.networks) == 0 }
+
 // NewAssigner returns an Assigner without any assignments: call Start.
 func NewAssigner() *Assigner {
 	return &Assigner{sessions: map[string]*Subscription{}}
@@ -62,7 +65,9 @@ func (a *Assigner) start(v state.View) {
 	for k := range a.rows {
 		a.rows[k] = map[string]*row{}
 	}
-	a.common, a.networks, a.nodes = newTopic("", a.index), map[string]*topic{}, map[string]*nodeInfo{}
+	a.common = newTopic("", a.index)
+	a.networks = map[string]*topic{}
+	a.nodes = map[string]*nodeInfo{}
 	a.touched = map[*topic]struct{}{}
 	a.ingress = ingressOf(v)
 	a.common.addrNetwork = a.ingress
@@ -126,7 +131,7 @@ func (a *Assigner) affected() []string {
 	for t := range a.touched {
 		t.changedAt(a.index)
 		for id := range t.listeners {
-			if n := a.nodes[id]; n != nil && !n.exists && n.own.rows == 0 && len(n.networks) == 0 {
+			if n := a.nodes[id]; n != nil && n.isGone() {
 				delete(a.nodes, id)
 			}
 			if a.sessions[id] != nil {

@@ -16,7 +16,7 @@ type dirty struct {
 }
 
 func newDirty() *dirty {
-	return &dirty{keys{}, keys{}, keys{}, keys{}, keys{}, false}
+	return &dirty{networks: keys{}, nodes: keys{}, services: keys{}, tasks: keys{}, sets: keys{}}
 }
 
 // note adds the object of a change, and the tasks in v whose rows depend on it.
@@ -37,18 +37,14 @@ func (d *dirty) note(v state.View, c state.Change) {
 		d.nodes[o.ID] = struct{}{}
 		old, _ := c.Old.(*state.Node)
 		next, _ := c.New.(*state.Node)
-		if old == nil || next == nil || down(old) != down(next) ||
-			old.Description.Hostname != next.Description.Hostname ||
-			old.Description.Platform != next.Description.Platform {
+		if old == nil || next == nil || !sameNodeForTasks(old, next) {
 			tasks = v.TasksByNode(o.ID)
 		}
 	case *state.Service:
 		d.services[o.ID] = struct{}{}
 		old, _ := c.Old.(*state.Service)
 		next, _ := c.New.(*state.Service)
-		if old == nil || next == nil || old.PendingDelete != next.PendingDelete ||
-			!maps.Equal(old.Spec.Labels, next.Spec.Labels) || hasOneReplica(old) != hasOneReplica(next) ||
-			!maps.EqualFunc(old.FormerPorts, next.FormerPorts, maps.Equal) {
+		if old == nil || next == nil || !sameServiceForTasks(old, next) {
 			tasks = v.TasksByService(o.ID)
 		}
 	case *state.Cluster:
@@ -70,6 +66,20 @@ func (d *dirty) note(v state.View, c state.Change) {
 	}
 }
 
+// sameNodeForTasks reports whether the rows of a node's tasks are the same with both versions of the node.
+func sameNodeForTasks(a, b *state.Node) bool {
+	x, y := &a.Description, &b.Description
+	return down(a) == down(b) && x.Hostname == y.Hostname && x.Platform == y.Platform
+}
+
+// sameServiceForTasks is sameNodeForTasks for a service.
+func sameServiceForTasks(a, b *state.Service) bool {
+	if a.PendingDelete != b.PendingDelete || hasOneReplica(a) != hasOneReplica(b) {
+		return false
+	}
+	return maps.Equal(a.Spec.Labels, b.Spec.Labels) && maps.EqualFunc(a.FormerPorts, b.FormerPorts, maps.Equal)
+}
+
 // noteSites adds the services that have sites, with an option if that is not empty. Their rows have the swarm's
 // settings for sites, and the users in secrets.
 func (d *dirty) noteSites(v state.View, option string) {
@@ -84,19 +94,21 @@ func (d *dirty) noteSites(v state.View, option string) {
 func ingressOf(v state.View) string {
 	id := ""
 	for _, n := range v.Networks() {
-		if f := ingressStateOf(n); f.allocated && !f.pendingDelete && (id == "" || n.ID < id) {
+		f := ingressStateOf(n)
+		usable := f.allocated && !f.pendingDelete
+		if usable && (id == "" || n.ID < id) {
 			id = n.ID
 		}
 	}
 	return id
 }
 
-// ingressState returns the part of an ingress network that other rows depend on, and zero for other networks.
+// ingressState is the part of an ingress network that other rows depend on, and zero for other networks.
 type ingressState struct{ ingress, allocated, pendingDelete bool }
 
 func ingressStateOf(n *state.Network) ingressState {
 	if n == nil || !n.Spec.Ingress {
 		return ingressState{}
 	}
-	return ingressState{true, n.IPAM != nil, n.PendingDelete}
+	return ingressState{ingress: true, allocated: n.IPAM != nil, pendingDelete: n.PendingDelete}
 }

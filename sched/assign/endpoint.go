@@ -58,14 +58,18 @@ func newEndpointBody(v source, t *state.Task) *endpointBody {
 	}
 	// Any address will do, because the task's own node dials it. So a service gets sites without new tasks.
 	if first := t.Networks[0].Addresses; s != nil && s.Spec.Labels[state.LabelWeb] != "" && len(first) > 0 {
-		e.web, e.published = first[0].Addr(), true
+		e.web = first[0].Addr()
+		e.published = true
 	}
 	return e
 }
 
 // isPeer reports whether state.HabitPeers applies to a task. Hooks and one-off commands do not stand for their service.
 func isPeer(t *state.Task, s *state.Service) bool {
-	return s != nil && !t.Hook && !t.OneOff && state.HabitPeers.In(s.Spec.Labels)
+	if t.Hook || t.OneOff {
+		return false
+	}
+	return s != nil && state.HabitPeers.In(s.Spec.Labels)
 }
 
 // isStarting reports whether a task waits for its first good health check. Before that state, nothing may answer at its

@@ -18,7 +18,10 @@ type serviceBody struct {
 // newServiceBody returns nil for a service that no node needs. A removed service keeps its names while its tasks stop,
 // because other tasks that are being stopped may still need them. Its published ports are free immediately.
 func newServiceBody(v source, s *state.Service) *serviceBody {
-	if s == nil || s.PendingDelete && v.Level() < 2 { // nodes of level 1 would treat it like one that stays
+	if s == nil {
+		return nil
+	}
+	if s.PendingDelete && v.Level() < 2 { // nodes of level 1 would treat it like one that stays
 		return nil
 	}
 	b := &serviceBody{AssignedService: state.AssignedService{

@@ -59,7 +59,8 @@ func (s *Set) Apply(d state.Delta) (state.Assignments, error) {
 	}
 	stale := newStale()
 	if d.Full {
-		s.own, s.result, s.topics = state.Assignments{}, state.Assignments{}, map[string]*topicRows{}
+		s.own, s.result = state.Assignments{}, state.Assignments{}
+		s.topics = map[string]*topicRows{}
 	}
 	for _, id := range d.Forget {
 		stale.addTopic(s.topics[id])
@@ -251,7 +252,8 @@ func (s *Set) endpoint(id string) (state.Endpoint, bool) {
 	for _, t := range s.topics {
 		e, is := t.endpoints[id]
 		if is && ok {
-			e.Addrs, e.Aliases = union(e.Addrs, out.Addrs), union(e.Aliases, out.Aliases)
+			e.Addrs = union(e.Addrs, out.Addrs)
+			e.Aliases = union(e.Aliases, out.Aliases)
 		}
 		if is {
 			out, ok = e, true

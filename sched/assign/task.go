@@ -23,7 +23,9 @@ type taskBody struct {
 func newTaskBody(v source, t *state.Task) *taskBody {
 	b := &taskBody{task: t, revision: v.Revision(t.ServiceID, t.SpecVersion)}
 	if s := v.Service(t.ServiceID); s != nil {
-		b.labels, b.auth, b.former = s.Spec.Labels, s.RegistryAuth, s.FormerPorts[t.SpecVersion]
+		b.labels = s.Spec.Labels
+		b.auth = s.RegistryAuth
+		b.former = s.FormerPorts[t.SpecVersion]
 		if b.auth != "" && b.revision != nil && registryOf(&b.revision.Spec) != registryOf(&s.Spec.TaskTemplate) {
 			b.auth = "" // the registry of a hook, or of an earlier spec, must not get the credentials
 		}
@@ -61,8 +63,8 @@ func (b *taskBody) value(func(string) bool) any {
 // record must not start the task again.
 func (b *taskBody) same(other body) bool {
 	o := other.(*taskBody)
-	if b.revision != o.revision || !maps.Equal(b.labels, o.labels) || b.auth != o.auth ||
-		!slices.Equal(b.networks, o.networks) || !maps.Equal(b.former, o.former) {
+	sameService := b.auth == o.auth && maps.Equal(b.labels, o.labels) && maps.Equal(b.former, o.former)
+	if !sameService || b.revision != o.revision || !slices.Equal(b.networks, o.networks) {
 		return false
 	}
 	return b.task.Modified == o.task.Modified || isEcho(b.task, o.task)
@@ -92,5 +94,8 @@ func sameGeneric(a, b swarm.GenericResource) bool {
 }
 
 func equalPointers[T comparable](a, b *T) bool {
-	return a == b || (a != nil && b != nil && *a == *b)
+	if a == nil || b == nil {
+		return a == b
+	}
+	return *a == *b
 }

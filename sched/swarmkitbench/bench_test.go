@@ -66,7 +66,9 @@ var loads = []load{
 // BenchmarkSwarmkit measures the time from when the tasks are in swarmkit's store until all are assigned there.
 func BenchmarkSwarmkit(b *testing.B) {
 	for _, l := range loads {
-		if l.alone && l.nodes*l.tasks > 50_000_000 && !*long || l.tasks > 200_000 && !*huge {
+		isLong := l.alone && l.nodes*l.tasks > 50_000_000
+		isHuge := l.tasks > 200_000
+		if (isLong && !*long) || (isHuge && !*huge) {
 			continue
 		}
 		b.Run(l.String(), func(b *testing.B) {

@@ -31,7 +31,8 @@ func WithoutReports(a state.Assignments) state.Assignments {
 
 func withoutReport(t state.AssignedTask) state.AssignedTask {
 	if !state.Terminal(t.Task.Status.State) {
-		t.Task.Status, t.Task.AppliedAt, t.Task.RunningAt = swarm.TaskStatus{}, time.Time{}, time.Time{}
+		t.Task.Status = swarm.TaskStatus{}
+		t.Task.AppliedAt, t.Task.RunningAt = time.Time{}, time.Time{}
 		t.Task.Modified, t.Task.UpdatedAt = 0, time.Time{}
 		t.Task.Reasons = ""
 	}
@@ -76,8 +77,9 @@ func equal[V any](a, b V) bool { return cmp.Equal(a, b, Equate) }
 
 // sameTask takes a shortcut for tasks from one store: a task with the same Modified is the same, and specs are shared.
 func sameTask(a, b state.AssignedTask) bool {
-	if a.Task.Modified != 0 && a.Task.Modified == b.Task.Modified && a.Spec.ContainerSpec != nil &&
-		a.Spec.ContainerSpec == b.Spec.ContainerSpec && a.EndpointSpec == b.EndpointSpec {
+	sameVersion := a.Task.Modified != 0 && a.Task.Modified == b.Task.Modified
+	sharesSpec := a.Spec.ContainerSpec != nil && a.Spec.ContainerSpec == b.Spec.ContainerSpec
+	if sameVersion && sharesSpec && a.EndpointSpec == b.EndpointSpec {
 		return a.RegistryAuth == b.RegistryAuth && maps.Equal(a.ServiceLabels, b.ServiceLabels) &&
 			maps.Equal(a.FormerPorts, b.FormerPorts)
 	}

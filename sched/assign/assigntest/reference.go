@@ -49,7 +49,8 @@ func NewIndex(v state.View) *Index {
 			continue
 		}
 		x.networks[n.ID] = network(n)
-		if n.Spec.Ingress && !n.PendingDelete && (x.ingress == "" || n.ID < x.ingress) {
+		isIngress := n.Spec.Ingress && !n.PendingDelete
+		if isIngress && (x.ingress == "" || n.ID < x.ingress) {
 			x.ingress = n.ID
 		}
 	}
@@ -87,7 +88,8 @@ func network(n *state.Network) state.AssignedNetwork {
 	for _, c := range n.IPAM.Configs {
 		if p, err := netip.ParsePrefix(c.Subnet); err == nil {
 			gateway, _ := state.ParseAddr(c.Gateway)
-			out.Subnets, out.Gateways = append(out.Subnets, p), append(out.Gateways, gateway)
+			out.Subnets = append(out.Subnets, p)
+			out.Gateways = append(out.Gateways, gateway)
 		}
 	}
 	if d := n.Spec.DriverConfiguration; d != nil {
@@ -132,7 +134,8 @@ func newService(s *state.Service) service {
 func newEndpoint(v state.View, t *state.Task) (endpoint, bool) {
 	n, s := v.Node(t.NodeID), v.Service(t.ServiceID)
 	rank := state.Rank(t.Status.State)
-	if n == nil || down(n) || rank < state.Rank(swarm.TaskStateAssigned) || state.Terminal(t.Status.State) {
+	mayRun := rank >= state.Rank(swarm.TaskStateAssigned) && !state.Terminal(t.Status.State)
+	if n == nil || down(n) || !mayRun {
 		return endpoint{}, false
 	}
 	e := endpoint{Endpoint: state.Endpoint{
@@ -155,13 +158,15 @@ func newEndpoint(v state.View, t *state.Task) (endpoint, bool) {
 			e.Aliases[l.NetworkID] = l.Aliases
 		}
 	}
-	if s != nil && s.Spec.Labels[state.LabelWeb] != "" && len(t.Networks) > 0 && len(t.Networks[0].Addresses) > 0 {
+	hasSites := s != nil && s.Spec.Labels[state.LabelWeb] != ""
+	if hasSites && len(t.Networks) > 0 && len(t.Networks[0].Addresses) > 0 {
 		e.WebAddr = t.Networks[0].Addresses[0].Addr()
 	}
 	if s != nil {
 		e.FormerPorts = s.FormerPorts[t.SpecVersion]
 	}
-	if s != nil && state.HabitPeers.In(s.Spec.Labels) && !t.Hook && !t.OneOff {
+	isReplica := !t.Hook && !t.OneOff
+	if isReplica && s != nil && state.HabitPeers.In(s.Spec.Labels) {
 		e.Starting = !removed && t.Status.State == swarm.TaskStateStarting && t.DesiredState == swarm.TaskStateRunning
 		e.Sole = s.Mode() == state.ModeReplicated && state.RunsOnce(s)
 	}
@@ -228,7 +233,7 @@ func (x *Index) Assign(nodeID string) state.Assignments {
 	// All nodes know the ingress network, but only what has to do with published ports in it.
 	for _, s := range x.services {
 		published := len(s.Ports) > 0 || s.Web != nil
-		knows := func(id string) bool { return own[id] || published && id == x.ingress }
+		knows := func(id string) bool { return own[id] || (published && id == x.ingress) }
 		if published || slices.ContainsFunc(slices.Collect(maps.Keys(s.networks)), knows) {
 			row := s.AssignedService
 			row.VIPs, row.Aliases = only(row.VIPs, knows), only(row.Aliases, knows)
@@ -262,7 +267,9 @@ func (x *Index) Assign(nodeID string) state.Assignments {
 func (x *Index) task(t *state.Task) state.AssignedTask {
 	a := state.AssignedTask{Task: *t}
 	if s := x.view.Service(t.ServiceID); s != nil {
-		a.ServiceLabels, a.RegistryAuth, a.FormerPorts = s.Spec.Labels, s.RegistryAuth, s.FormerPorts[t.SpecVersion]
+		a.ServiceLabels = s.Spec.Labels
+		a.RegistryAuth = s.RegistryAuth
+		a.FormerPorts = s.FormerPorts[t.SpecVersion]
 	}
 	if r := x.view.Revision(t.ServiceID, t.SpecVersion); r != nil {
 		a.Spec, a.EndpointSpec = r.Spec, t.Published(r.Endpoint)

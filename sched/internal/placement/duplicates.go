@@ -21,7 +21,10 @@ func (m *Map) Single(serviceID string) bool {
 		return false
 	}
 	r := m.current(serviceID)
-	return r != nil && (m.Shares(r) || state.RunsOnce(s) && m.FollowsVolumes(r))
+	if r == nil {
+		return false
+	}
+	return m.Shares(r) || (state.RunsOnce(s) && m.FollowsVolumes(r))
 }
 
 // dataNodes infers the nodes on which a task finds its data, or none if there is none. If no node is right, hold says
@@ -33,7 +36,8 @@ func (m *Map) dataNodes(r *Spec, t *state.Task, sharers []Sharer) (nodes []Place
 		len(SeparateVolumes(m.view, m.services[r.ServiceID], m.rules)) > 0 {
 		nodes = nil // its constraints place it
 	} else if single {
-		if nodes, hold = m.chooseDuplicate(r, t, sharers, nodes); len(nodes) == 0 && hold.Empty() {
+		nodes, hold = m.chooseDuplicate(r, t, sharers, nodes)
+		if len(nodes) == 0 && hold.Empty() {
 			nodes = m.linkedVolumeNode(r)
 		}
 	}
@@ -53,7 +57,8 @@ func (m *Map) dataNodes(r *Spec, t *state.Task, sharers []Sharer) (nodes []Place
 			return nil, whyChoose(back)
 		}
 	}
-	if !single && len(m.projectVolumesOf(r)) == 0 || len(nodes) == 0 {
+	needsAllVolumes := single || len(m.projectVolumesOf(r)) > 0
+	if !needsAllVolumes || len(nodes) == 0 {
 		return nodes, hold
 	}
 	for _, name := range r.volumes {
@@ -79,15 +84,17 @@ func (m *Map) dataNodes(r *Spec, t *state.Task, sharers []Sharer) (nodes []Place
 func (m *Map) wantedDuplicates(r *Spec, name string, sharers []Sharer) []Place {
 	all := slices.DeleteFunc(m.nodesWith(name), func(c Place) bool {
 		id := m.user(name, c.With)
-		return m.keptApart(r, c) || r.writes(name) && m.ofSibling(r, c) && id != "" && !m.Single(id)
+		ofReplica := id != "" && !m.Single(id)
+		writesBesideSibling := r.writes(name) && m.ofSibling(r, c)
+		return m.keptApart(r, c) || (writesBesideSibling && ofReplica)
 	})
 	for _, s := range sharers {
 		if _, mounts := m.servicesByVolume[name][s.Spec.ServiceID]; !mounts {
 			continue
 		}
 		for _, t := range m.tasks.Live(s.Spec.ServiceID) {
-			if n := m.nodes[t.NodeID]; n != nil && m.spec(t) != nil &&
-				slices.Contains(m.spec(t).volumes, name) && !onNode(all, n) {
+			mounts := m.spec(t) != nil && slices.Contains(m.spec(t).volumes, name)
+			if n := m.nodes[t.NodeID]; n != nil && mounts && !onNode(all, n) {
 				all = append(all, Place{n, name, t.ServiceName})
 			}
 		}
@@ -109,7 +116,7 @@ func (m *Map) replacements(r *Spec, l *state.LostVolume) []Place {
 	all := slices.DeleteFunc(m.nodesWith(l.Name), func(c Place) bool {
 		v := c.get()
 		ofOthers := (v.Service != l.Service || v.Slot != l.Slot) && m.user(v.Name, v.Service) != ""
-		return !l.ReplacedBy(c.Node) || ofOthers && !l.Is(c.Node)
+		return !l.ReplacedBy(c.Node) || (ofOthers && !l.Is(c.Node))
 	})
 	allowed := slices.DeleteFunc(slices.Clone(all), func(c Place) bool { return !r.Allows(c.Node) })
 	if len(allowed) == 0 {
@@ -124,7 +131,7 @@ func (m *Map) chooseDuplicate(
 ) (nodes []Place, hold reason.Message) {
 	for _, name := range r.volumes {
 		if !r.writes(name) && !r.declares(name) { // it has no data of its own there, wherever it ran before
-			if at := m.duplicatesInUse(r, name, true); len(at) == 1 && r.Allows(at[0].Node) {
+			if at := m.duplicatesInUse(r, name, writersOnly); len(at) == 1 && r.Allows(at[0].Node) {
 				return at, reason.Message{}
 			}
 		}
@@ -134,13 +141,14 @@ func (m *Map) chooseDuplicate(
 	}
 	for _, name := range r.volumes {
 		allowed := slices.DeleteFunc(m.nodesWith(name), func(c Place) bool { return !r.Allows(c.Node) })
-		if mayBeStale(allowed) && len(m.duplicatesInUse(r, name, false)) == 0 {
+		if mayBeStale(allowed) && len(m.duplicatesInUse(r, name, writersOrReaders)) == 0 {
 			return nil, whyChoose(allowed)
 		}
 	}
 	own := len(m.ownVolumeNode(r, t)) > 0
-	if !own && len(found) > 0 && !slices.Contains(r.volumes, found[0].Volume) &&
-		slices.ContainsFunc(r.volumes, func(name string) bool { return len(m.nodesByVolume[name]) > 0 }) {
+	foundByOthers := !own && len(found) > 0 && !slices.Contains(r.volumes, found[0].Volume)
+	exists := func(name string) bool { return len(m.nodesByVolume[name]) > 0 }
+	if foundByOthers && slices.ContainsFunc(r.volumes, exists) {
 		found, sharers = nil, nil // its own volumes count more than one that it does not mount
 	}
 	if !own && slices.ContainsFunc(sharers, m.decided) {
@@ -149,7 +157,7 @@ func (m *Map) chooseDuplicate(
 	for _, name := range r.volumes {
 		all := slices.DeleteFunc(m.nodesWith(name), func(c Place) bool { return m.keptApart(r, c) })
 		allowed := slices.DeleteFunc(slices.Clone(all), func(c Place) bool { return !r.Allows(c.Node) })
-		inUse := slices.DeleteFunc(m.duplicatesInUse(r, name, false),
+		inUse := slices.DeleteFunc(m.duplicatesInUse(r, name, writersOrReaders),
 			func(c Place) bool { return m.keptApart(r, c) })
 		switch {
 		case len(all) > 1 && len(allowed) == 1:
@@ -189,14 +197,24 @@ func whyChoose(all []Place) reason.Message {
 // decided reports whether a sharer has a node, or waits for the one where it ran last.
 func (m *Map) decided(s Sharer) bool {
 	return slices.ContainsFunc(m.tasks.Live(s.Spec.ServiceID), func(t *state.Task) bool {
-		return t.NodeID != "" || m.spec(t) != nil && len(m.lastVolumeNode(m.spec(t), t)) > 0
+		if t.NodeID != "" {
+			return true
+		}
+		return m.spec(t) != nil && len(m.lastVolumeNode(m.spec(t), t)) > 0
 	})
 }
 
-// duplicatesInUse returns the nodes on which other single tasks use a volume, or have used it last. Those that only
-// read it count if none writes to it, and writers is false.
-func (m *Map) duplicatesInUse(r *Spec, name string, writers bool) []Place {
-	by := map[bool][]Place{}
+// whoseUse is whose use of a volume counts.
+type whoseUse int
+
+const (
+	writersOnly      whoseUse = iota
+	writersOrReaders          // readers count if there is no writer
+)
+
+// duplicatesInUse returns the nodes on which other single tasks use a volume, or have used it last.
+func (m *Map) duplicatesInUse(r *Spec, name string, whose whoseUse) []Place {
+	var written, read []Place
 	for _, id := range sorted(m.servicesByVolume[name]) {
 		if id == r.ServiceID || !m.Single(id) {
 			continue
@@ -205,23 +223,30 @@ func (m *Map) duplicatesInUse(r *Spec, name string, writers bool) []Place {
 			if m.spec(t) == nil || !slices.Contains(m.spec(t).volumes, name) {
 				continue
 			}
-			n, writes := m.nodes[t.NodeID], m.spec(t).writes(name)
+			n := m.nodes[t.NodeID]
 			if last := m.lastVolumeNode(m.spec(t), t); t.NodeID == "" && len(last) > 0 {
 				n = last[0].Node
 			}
-			if n != nil && !onNode(by[writes], n) {
-				by[writes] = append(by[writes], Place{n, name, t.ServiceName})
+			places := &read
+			if m.spec(t).writes(name) {
+				places = &written
+			}
+			if n != nil && !onNode(*places, n) {
+				*places = append(*places, Place{n, name, t.ServiceName})
 			}
 		}
 	}
-	if len(by[true]) == 0 { // the writer may be scaled to 0, or removed
+	if len(written) == 0 { // the writer may be scaled to 0, or removed
 		own := m.services[r.ServiceID].Spec.Name
-		by[true] = slices.DeleteFunc(m.nodesWith(name), func(c Place) bool {
-			return !slices.ContainsFunc(c.Node.UsedCopies,
-				func(u state.UsedCopy) bool { return u.Volume == name && u.Service != own })
+		usedByOther := func(u state.UsedCopy) bool { return u.Volume == name && u.Service != own }
+		written = slices.DeleteFunc(m.nodesWith(name), func(c Place) bool {
+			return !slices.ContainsFunc(c.Node.UsedCopies, usedByOther)
 		})
 	}
-	return by[writers || len(by[true]) > 0]
+	if whose == writersOnly || len(written) > 0 {
+		return written
+	}
+	return read
 }
 
 // user returns the ID of the service with this name, if it exists and mounts a volume.
@@ -244,13 +269,18 @@ func (m *Map) ofSibling(r *Spec, c Place) bool {
 // keptApart reports whether a stack keeps a writer away from the duplicate of another of its services, as it does with
 // the members of a cluster that each have their own node. A deploy says so.
 func (m *Map) keptApart(r *Spec, c Place) bool {
-	return r.writes(c.Volume) && m.ofSibling(r, c) && m.user(c.Volume, c.With) != "" && !r.Allows(c.Node)
+	if !r.writes(c.Volume) || r.Allows(c.Node) {
+		return false
+	}
+	return m.ofSibling(r, c) && m.user(c.Volume, c.With) != ""
 }
 
 // mayBeOwn reports whether a duplicate may have later data of a service than the one that was created for it.
 func (m *Map) mayBeOwn(r *Spec, c, created Place) bool {
-	return c.Node != created.Node && !m.ofSibling(r, c) &&
-		(c.With == created.get().Service || m.user(c.Volume, c.With) == "")
+	if c.Node == created.Node || m.ofSibling(r, c) {
+		return false
+	}
+	return c.With == created.get().Service || m.user(c.Volume, c.With) == ""
 }
 
 // alike reports whether any of the duplicates will do: all were created by hand, or for a service with one on each
@@ -258,7 +288,9 @@ func (m *Map) mayBeOwn(r *Spec, c, created Place) bool {
 func (m *Map) alike(all []Place) bool {
 	return !slices.ContainsFunc(all, func(c Place) bool {
 		id := m.user(c.Volume, c.With)
-		return c.With != all[0].With || c.With != "" && (id == "" || m.Single(id))
+		byHand := c.With == ""
+		oneOnEachNode := id != "" && !m.Single(id)
+		return c.With != all[0].With || (!byHand && !oneOnEachNode)
 	})
 }
 
@@ -295,6 +327,8 @@ func (m *Map) lostVolumes(r *Spec, t *state.Task) (lost []*state.LostVolume) {
 // hasOwnDuplicate reports whether a task writes to another duplicate than the one that another service has lost: one
 // that it has used, or that its stack gives it.
 func (m *Map) hasOwnDuplicate(r *Spec, t *state.Task, l *state.LostVolume) bool {
-	return r.writes(l.Name) && len(m.nodesByVolume[l.Name]) > 0 &&
-		(len(m.ownVolumeNode(r, t)) > 0 || m.ofSibling(r, Place{Volume: l.Name, With: l.Service}))
+	if !r.writes(l.Name) || len(m.nodesByVolume[l.Name]) == 0 {
+		return false
+	}
+	return len(m.ownVolumeNode(r, t)) > 0 || m.ofSibling(r, Place{Volume: l.Name, With: l.Service})
 }

@@ -62,7 +62,8 @@ func (m *Map) tieOf(r *Spec, t *state.Task) (own pathTie) {
 		if p, found := m.pathOn(n, r, t); found && (!last.Hook || p.Kind == state.PathDirectory) {
 			return pathTie{node: n, path: p, loose: p.Unused}
 		}
-		if n != nil && rev != nil && !last.Hook && !r.addsBinds(rev) {
+		known := n != nil && rev != nil
+		if known && !last.Hook && !r.addsBinds(rev) {
 			return pathTie{} // what it has used there is the user's
 		}
 		break
@@ -75,9 +76,10 @@ func (m *Map) tieOf(r *Spec, t *state.Task) (own pathTie) {
 			if own.node == nil || p.Created > own.path.Created {
 				own = pathTie{node: m.nodes[id], path: p}
 			}
-		case state.RunsOnce(s) && r.Allows(m.nodes[id]) &&
-			(shared.node == nil || p.Created > shared.path.Created):
-			shared = pathTie{node: m.nodes[id], path: p}
+		case state.RunsOnce(s) && r.Allows(m.nodes[id]):
+			if shared.node == nil || p.Created > shared.path.Created {
+				shared = pathTie{node: m.nodes[id], path: p}
+			}
 		}
 	}
 	switch {
@@ -102,11 +104,12 @@ func (m *Map) tieWithoutData(r *Spec, t *state.Task) pathTie {
 	if len(r.binds) == 0 || !state.TiedByDirectories(s) {
 		return pathTie{}
 	}
-	single, anywhere := state.RunsOnce(s), &state.Node{}
+	single := state.RunsOnce(s)
+	anywhere := &state.Node{}
 	for _, l := range m.cluster.LostVolumes {
 		mounts := func(bind mount.Mount) bool { return m.VolumeName(bind.Source, anywhere, t) == l.Name }
-		if l.Service == t.ServiceName && (single || l.Slot == t.Slot) && !s.CreatedAt.After(l.Removed) &&
-			slices.ContainsFunc(r.binds, mounts) {
+		ofPlace := l.Service == t.ServiceName && (single || l.Slot == t.Slot)
+		if ofPlace && !s.CreatedAt.After(l.Removed) && slices.ContainsFunc(r.binds, mounts) {
 			return pathTie{path: state.DataPath{Kind: state.PathDirectory, Path: l.Name},
 				hold: reason.Sprintf("waits for its directory %s, which was on the removed node %s",
 					reason.Private(l.Name), l.Node)}
@@ -134,7 +137,9 @@ func (r *Spec) createsWith(other *Spec) bool {
 	creates := func(m mount.Mount) bool { return m.BindOptions != nil && m.BindOptions.CreateMountpoint }
 	return slices.ContainsFunc(r.binds, func(m mount.Mount) bool {
 		return slices.ContainsFunc(other.binds, func(o mount.Mount) bool {
-			return m.Source == o.Source && creates(m) && creates(o) && !(m.ReadOnly && o.ReadOnly)
+			bothCreate := creates(m) && creates(o)
+			oneWrites := !m.ReadOnly || !o.ReadOnly
+			return m.Source == o.Source && bothCreate && oneWrites
 		})
 	})
 }

@@ -23,7 +23,10 @@ type Rules interface {
 func SeparateVolumes(v state.View, s *state.Service, c Rules) (names []string) {
 	_, single := state.WaitsForVolumes(s)
 	changed := s.SpecVersion > 1 || s.PreviousSpec != nil
-	if !single || changed || s.Mode().Job() || state.SharesVolumes(&s.Spec) {
+	if !single || changed {
+		return nil
+	}
+	if s.Mode().Job() || state.SharesVolumes(&s.Spec) {
 		return nil
 	}
 	r := newSpec(s.Revision(), nil)
@@ -54,8 +57,12 @@ func mayHoldDataOf(v state.View, volume, service string) bool {
 	}
 	return slices.ContainsFunc(v.Nodes(), func(n *state.Node) bool {
 		x := n.Volume(volume)
-		return x != nil && (x.Service == service || owner{x.Service, x.Slot} == owner{} ||
-			slices.Contains(n.UsedCopies, state.UsedCopy{Volume: volume, Service: service}))
+		if x == nil {
+			return false
+		}
+		byHand := owner{x.Service, x.Slot} == owner{}
+		wasUsed := slices.Contains(n.UsedCopies, state.UsedCopy{Volume: volume, Service: service})
+		return x.Service == service || byHand || wasUsed
 	})
 }
 
@@ -67,7 +74,10 @@ func usedElsewhere(v state.View, volume string, s *state.Service, node *state.No
 	away := func(t *state.Task) bool { return c.Live(t) && t.NodeID != "" && t.NodeID != node.ID }
 	return slices.ContainsFunc(v.Services(), func(o *state.Service) bool {
 		spec := &o.Spec.TaskTemplate
-		return o.ID != s.ID && !o.PendingDelete && slices.Contains(state.LocalVolumes(spec.ContainerSpec), volume) &&
-			(node.ID != "" && !c.Placeable(spec.Placement, node) || slices.ContainsFunc(v.TasksByService(o.ID), away))
+		if o.ID == s.ID || o.PendingDelete || !slices.Contains(state.LocalVolumes(spec.ContainerSpec), volume) {
+			return false
+		}
+		excluded := node.ID != "" && !c.Placeable(spec.Placement, node)
+		return excluded || slices.ContainsFunc(v.TasksByService(o.ID), away)
 	})
 }

@@ -132,7 +132,9 @@ func (m *Map) indexVolumes(node string, old, next []state.Volume) {
 // for their data may no longer have to.
 func (m *Map) SetService(id string, s *state.Service) (freesTasks bool) {
 	old := m.services[id]
-	wasSingle, wasSharing, wasShared := m.Single(id), m.sharing(id) != nil, m.isShared(id)
+	wasSingle := m.Single(id)
+	wasSharing := m.sharing(id) != nil
+	wasShared := m.isShared(id)
 	delete(m.services, id)
 	delete(m.shared, id)
 	if s != nil {
@@ -144,12 +146,13 @@ func (m *Map) SetService(id string, s *state.Service) (freesTasks bool) {
 	if changed := cmp.Or(s, old); changed != nil {
 		m.serviceChanged(changed)
 	}
-	if old != nil && s != nil && slices.ContainsFunc(dataLabels, func(label string) bool {
-		return old.Spec.Labels[label] != s.Spec.Labels[label]
-	}) {
+	differs := func(label string) bool { return old.Spec.Labels[label] != s.Spec.Labels[label] }
+	if old != nil && s != nil && slices.ContainsFunc(dataLabels, differs) {
 		return true
 	}
-	return wasSingle && !m.Single(id) || wasSharing && m.sharing(id) == nil || wasShared != m.isShared(id)
+	noLongerSingle := wasSingle && !m.Single(id)
+	noLongerSharing := wasSharing && m.sharing(id) == nil
+	return noLongerSingle || noLongerSharing || wasShared != m.isShared(id)
 }
 
 // dataLabels are the labels of a service that change what ties its tasks to nodes.

@@ -22,7 +22,9 @@ func (m *Map) TaskChanged(t *state.Task) {
 		m.markRecorded(owner{service: t.ServiceName})
 	}
 	_, hasPaths := m.nodesWithPaths[t.NodeID]
-	if r := m.spec(t); hasPaths || r != nil && len(r.volumes) > 0 {
+	r := m.spec(t)
+	hasVolumes := r != nil && len(r.volumes) > 0
+	if hasPaths || hasVolumes {
 		m.stale[t.NodeID] = struct{}{}
 	}
 }
@@ -85,7 +87,10 @@ func (m *Map) recordsOf(n *state.Node) (records []state.DataRecord) {
 	seen := map[*Spec]bool{}
 	for t := range m.tasks.On(n.ID) {
 		s, r := m.services[t.ServiceID], m.spec(t)
-		if s == nil || r == nil || s.PendingDelete || t.Slot == 0 || !m.waits(s.ID) {
+		if s == nil || r == nil || s.PendingDelete {
+			continue
+		}
+		if t.Slot == 0 || !m.waits(s.ID) {
 			continue
 		}
 		if m.Shares(r) && !seen[r] {
@@ -117,7 +122,8 @@ func (m *Map) sharedRecords(n *state.Node, s *state.Service, r *Spec) (records [
 func (m *Map) runsWith(serviceID, volume string) (at []Place) {
 	for _, t := range m.tasks.Live(serviceID) {
 		n, r := m.nodes[t.NodeID], m.spec(t)
-		if n != nil && r != nil && slices.Contains(r.plain, volume) && !onNode(at, n) {
+		mounts := r != nil && slices.Contains(r.plain, volume)
+		if n != nil && mounts && !onNode(at, n) {
 			at = append(at, Place{n, volume, t.ServiceName})
 		}
 	}
@@ -182,7 +188,7 @@ func (m *Map) stands(n *state.Node, record state.DataRecord) bool {
 		return data(n, record.Name) != nil
 	}
 	return slices.ContainsFunc(n.Paths, func(p state.DataPath) bool {
-		ofSlot := p.Kind == state.PathDirectory || p.KeptFor(&s.Spec) && p.Slot == record.Slot
+		ofSlot := p.Kind == state.PathDirectory || (p.KeptFor(&s.Spec) && p.Slot == record.Slot)
 		return p.Kind == record.Kind && p.Path == record.Name && ofSlot
 	})
 }
@@ -267,7 +273,8 @@ func (m *Map) writerOf(serviceID, volume string) *state.Task {
 		return nil
 	}
 	t, r := live[0], m.spec(live[0])
-	if !state.TouchedDisk(t) || r == nil || !r.writes(volume) || data(m.nodes[t.NodeID], volume) == nil {
+	writes := r != nil && r.writes(volume)
+	if !writes || !state.TouchedDisk(t) || data(m.nodes[t.NodeID], volume) == nil {
 		return nil
 	}
 	return t

@@ -24,13 +24,16 @@ func (m *Map) SetOf(r *Spec, t *state.Task, accept func(*state.VolumeSet) bool) 
 	if len(m.sets) == 0 {
 		return nil, ""
 	}
+	counts := func(s *state.VolumeSet, volume string) bool {
+		return !m.leavesFree(s, t, volume) && (accept == nil || accept(s))
+	}
 	for _, name := range m.Volumes(r, t) {
-		if s := m.view.VolumeSetOf(name); s != nil && !m.leavesFree(s, t, name) && (accept == nil || accept(s)) {
+		if s := m.view.VolumeSetOf(name); s != nil && counts(s, name) {
 			return s, name
 		}
 	}
 	for _, s := range m.sets {
-		if s.MovesWith(t) && !m.leavesFree(s, t, s.Volumes[0]) && (accept == nil || accept(s)) {
+		if s.MovesWith(t) && counts(s, s.Volumes[0]) {
 			return s, s.Volumes[0]
 		}
 	}
@@ -40,7 +43,8 @@ func (m *Map) SetOf(r *Spec, t *state.Task, accept func(*state.VolumeSet) bool) 
 // leavesFree reports whether a set has no say in where a task runs, because it only backs up a volume to which the task
 // would not be tied otherwise.
 func (m *Map) leavesFree(s *state.VolumeSet, t *state.Task, volume string) bool {
-	if !s.BackupOnly || s.Change != nil || !s.Open() || len(s.Former) > 0 {
+	atRest := s.Change == nil && s.Open() && len(s.Former) == 0
+	if !s.BackupOnly || !atRest {
 		return false
 	}
 	if s.Unnamed {
@@ -109,13 +113,15 @@ func (m *Map) setHold(r *Spec, t *state.Task, first *state.VolumeSet, volume str
 	holder := m.nodes[first.Holder]
 	for _, name := range m.Volumes(r, t) {
 		s := m.view.VolumeSetOf(name)
-		switch elsewhere := m.nodesWith(name); {
+		elsewhere := m.nodesWith(name)
+		onlyElsewhere := data(holder, name) == nil && len(elsewhere) > 0
+		switch {
 		case s != nil && !s.Open():
 			return m.whyClosed(s, name)
 		case holder == nil:
 			return reason.Sprintf("waits for its volume %s, which was on a removed node", volume)
 		case s != nil && s.Holder != first.Holder,
-			s == nil && data(holder, name) == nil && len(elsewhere) > 0 && m.Single(t.ServiceID):
+			s == nil && onlyElsewhere && m.Single(t.ServiceID):
 			return reason.Sprintf("waits because no node has all its volumes: move %s to %s, which has %s", name,
 				holder.Name(), volume)
 		case s == nil || holder.Volume(name) != nil:
@@ -139,8 +145,11 @@ func (m *Map) setHold(r *Spec, t *state.Task, first *state.VolumeSet, volume str
 func (m *Map) WhyNotOnHolder(r *Spec, t *state.Task, s *state.VolumeSet) reason.Message {
 	for _, last := range m.lastVolumeNode(r, t) {
 		id := last.Node.ID
-		moved := id == s.Holder || s.FormerOn(id) != nil || s.Last != nil && s.Last.From == id
-		if !moved && slices.Contains(s.Volumes, last.Volume) && r.writes(last.Volume) && m.Single(t.ServiceID) {
+		movedFromThere := s.Last != nil && s.Last.From == id
+		if id == s.Holder || s.FormerOn(id) != nil || movedFromThere {
+			continue
+		}
+		if slices.Contains(s.Volumes, last.Volume) && r.writes(last.Volume) && m.Single(t.ServiceID) {
 			return reason.Sprintf("waits because it has used volume %s on %s, and the one with copies is on %s: "+
 				"give it a volume with another name. `meshswarm volume export --node %[2]s %[1]s` saves its files",
 				last.Volume, last.Node.Name(), m.NodeName(s.Holder))
@@ -183,7 +192,8 @@ func (m *Map) awaitsExamination(t *state.Task) Tie {
 	for _, id := range sorted(m.recorded[owner{t.ServiceName, t.Slot}]) {
 		n := m.nodes[id]
 		set, _ := m.NamedSetOf(r, t)
-		leaves := n.Spec.Availability == swarm.NodeAvailabilityDrain || set != nil && set.Holder != id
+		heldElsewhere := set != nil && set.Holder != id
+		leaves := heldElsewhere || n.Spec.Availability == swarm.NodeAvailabilityDrain
 		if !leaves || n.Status.State != swarm.NodeStateReady {
 			continue
 		}

@@ -103,7 +103,7 @@ func (m *Map) find(r *Spec, t *state.Task, name string) Tie {
 	}
 	for _, choice := range [][]Place{allowed(inUse), allowed(copies), inUse, copies} {
 		switch {
-		case len(choice) == 1 || len(choice) > 1 && m.interchangeable(choice):
+		case len(choice) == 1, len(choice) > 1 && m.interchangeable(choice):
 			return Tie{Places: choice}
 		case len(choice) > 1:
 			return Tie{Hold: whyChoose(choice)}
@@ -121,7 +121,10 @@ func (m *Map) interchangeable(all []Place) bool {
 // inUse returns the nodes on which the tasks that t has to run beside use a volume, or have data in it.
 func (m *Map) inUse(r *Spec, t *state.Task, name string) (all []Place) {
 	for _, id := range m.Mounters(name) {
-		if !m.Single(id) || r.writes(name) && m.Apart(r, m.current(id)) {
+		if !m.Single(id) {
+			continue
+		}
+		if r.writes(name) && m.Apart(r, m.current(id)) {
 			continue
 		}
 		with := m.services[id].Spec.Name
@@ -130,10 +133,12 @@ func (m *Map) inUse(r *Spec, t *state.Task, name string) (all []Place) {
 		}
 		for _, user := range m.tasks.Live(id) {
 			n, spec := m.nodes[user.NodeID], m.spec(user)
-			if n == nil || spec == nil || onNode(all, n) || !slices.Contains(spec.plain, name) {
+			mounts := spec != nil && slices.Contains(spec.plain, name)
+			if n == nil || !mounts || onNode(all, n) {
 				continue
 			}
-			if data(n, name) != nil || keepsTasks(n) && !replaces(t, user) {
+			goesOn := keepsTasks(n) && !replaces(t, user)
+			if goesOn || data(n, name) != nil {
 				all = append(all, Place{n, name, with})
 			}
 		}
@@ -168,7 +173,10 @@ func (m *Map) belongsToOthers(r *Spec, at Place) bool {
 // Apart reports whether the constraints of two services leave no node for both, as with the members of a cluster. Each
 // then writes to a volume of its own. y may be nil.
 func (m *Map) Apart(x, y *Spec) bool {
-	if y == nil || x.ServiceID == y.ServiceID || len(x.constraints()) == 0 || len(y.constraints()) == 0 {
+	if y == nil || x.ServiceID == y.ServiceID {
+		return false
+	}
+	if len(x.constraints()) == 0 || len(y.constraints()) == 0 {
 		return false
 	}
 	if slices.Equal(x.constraints(), y.constraints()) {
@@ -212,7 +220,8 @@ func (m *Map) lostTie(r *Spec, l *state.LostVolume) Tie {
 func (m *Map) groupTie(r *Spec, t *state.Task) Tie {
 	for _, member := range append([]Sharer{{r, r.plain[0]}}, m.Sharers(r)...) {
 		for _, other := range m.tasks.Live(member.Spec.ServiceID) {
-			if other.ID == t.ID || m.spec(other) == nil || other.NodeID != "" && replaces(t, other) {
+			makesWay := other.NodeID != "" && replaces(t, other)
+			if other.ID == t.ID || m.spec(other) == nil || makesWay {
 				continue
 			}
 			if tie := m.boundFor(other); len(tie.Places) == 1 {

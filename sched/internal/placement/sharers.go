@@ -44,7 +44,8 @@ func (m *Map) sharing(serviceID string) *Spec {
 	if p := r.Spec.Placement; p != nil && len(p.Constraints)+len(p.Preferences) > 0 {
 		return nil
 	}
-	if state.RunsOnce(s) || len(m.projectVolumesOf(r)) > 0 && !s.Mode().PerNode() {
+	replicasStayTogether := len(m.projectVolumesOf(r)) > 0 && !s.Mode().PerNode()
+	if state.RunsOnce(s) || replicasStayTogether {
 		return r
 	}
 	return nil
@@ -61,7 +62,9 @@ func (m *Map) Sharers(r *Spec) []Sharer {
 		return nil
 	}
 	type volume struct{ stack, name string }
-	found, seen, asked := []Sharer{{Spec: r}}, set{r.ServiceID: {}}, map[volume]struct{}{}
+	found := []Sharer{{Spec: r}}
+	seen := set{r.ServiceID: {}}
+	asked := map[volume]struct{}{}
 	makers := map[string]string{}
 	for i := 0; i < len(found); i++ {
 		at := found[i].Spec
@@ -111,8 +114,8 @@ func (m *Map) makerOf(volume string) string {
 	var first *Spec
 	for id := range m.servicesByVolume[volume] {
 		r := m.sharing(id)
-		if r != nil && slices.Contains(r.volumes, volume) && r.declares(volume) &&
-			(first == nil || m.compareAge(r, first) < 0) {
+		creates := r != nil && slices.Contains(r.volumes, volume) && r.declares(volume)
+		if creates && (first == nil || m.compareAge(r, first) < 0) {
 			first = r
 		}
 	}

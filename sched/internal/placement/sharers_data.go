@@ -77,8 +77,12 @@ func (m *Map) abandonedVolume(r *Spec) (best Place, found bool) {
 // madeForSharer reports whether a volume that a service uses was created for a service that shares it, or that did
 // before it was removed.
 func (m *Map) madeForSharer(r *Spec, v *state.Volume) bool {
-	return v.Slot == 1 && v.Service != "" && (!r.declares(v.Name) || strings.HasPrefix(v.Service, m.stackOf(r)+"_")) &&
-		!m.sharesNothing(v)
+	if v.Slot != 1 || v.Service == "" {
+		return false
+	}
+	external := !r.declares(v.Name)
+	ofOwnStack := strings.HasPrefix(v.Service, m.stackOf(r)+"_")
+	return (external || ofOwnStack) && !m.sharesNothing(v)
 }
 
 // sharesNothing reports whether the service that a volume was created for still exists, but does not share its volumes.

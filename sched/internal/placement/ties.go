@@ -69,7 +69,9 @@ func (m *Map) NamedTie(r *Spec, t *state.Task) Tie {
 	var tie Tie
 	if m.Shares(r) {
 		tie = m.sharedTie(r, t)
-	} else if tie.Places = m.recordedVolumes(r, t); len(tie.Places) == 0 {
+	} else if recorded := m.recordedVolumes(r, t); len(recorded) > 0 {
+		tie.Places = recorded
+	} else {
 		tie.Places, tie.Hold = m.dataNodes(r, t, m.Sharers(r))
 	}
 	tie.Named = true
@@ -187,13 +189,15 @@ func (m *Map) HasDataOn(n *state.Node, r *Spec, t *state.Task) bool {
 		return false
 	}
 	p, found := m.pathOn(n, r, t)
-	return found && !p.Unused || m.VolumeOn(n, r, t) != nil
+	hasFiles := found && !p.Unused
+	return hasFiles || m.VolumeOn(n, r, t) != nil
 }
 
 // Stays reports whether the successor of a task would return to its node, so that a rebalance cannot move it.
 func (m *Map) Stays(n *state.Node, r *Spec, t *state.Task) bool {
 	_, found := m.pathOn(n, r, t)
-	return m.waits(t.ServiceID) && found || m.Shares(r) || m.HasDataOn(n, r, t)
+	followsPath := found && m.waits(t.ServiceID)
+	return followsPath || m.Shares(r) || m.HasDataOn(n, r, t)
 }
 
 // Unreported reports whether a task follows named volumes, none of which its node has reported yet. n may be nil.
