@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -12,19 +13,24 @@ import (
 )
 
 // allocator allocates subnets, mesh addresses, virtual IPs, published ports and tasks' addresses. It finds out what is
-// in use from the board, and so from the store. It keeps no state of its own, so nothing is allocated twice after a
-// change of leader.
+// in use from the board, and so from the store, so nothing is allocated twice after a change of leader. It only
+// remembers what to try again.
 type allocator struct {
-	b *board
+	b     *board
+	draft *draft
+
+	blocked      map[*serviceInfo]reason.Message // why the endpoint of a service has no allocation
+	cooldownEnd  time.Time                       // when the next awaited address becomes free; zero if none
+	lacksAddress bool                            // a task that waits for a node would have one, but no address
 }
 
 // networks allocates subnets for networks that have none.
 func (a *allocator) networks() {
 	b := a.b
-	if b.cluster == nil || !b.freed {
+	if b.cluster == nil || !b.toAllocate.retryAll {
 		return
 	}
-	for _, id := range sorted(b.withoutSubnet) {
+	for _, id := range sorted(b.toAllocate.networks) {
 		i := b.networks[id]
 		ipam, err := a.ipam(i.network)
 		if err != nil {
@@ -34,8 +40,8 @@ func (a *allocator) networks() {
 		i.problem = reason.Message{}
 		n := *i.network
 		n.IPAM = ipam
-		b.together()
-		b.put(&n)
+		a.draft.together()
+		a.draft.put(&n)
 	}
 }
 
@@ -194,168 +200,15 @@ func (a *allocator) nodes() {
 	if b.mesh == nil {
 		return
 	}
-	for _, id := range sorted(b.withoutMeshAddr) {
+	for _, id := range sorted(b.toAllocate.nodes) {
 		addr, ok := b.mesh.next(b.now)
 		if !ok {
 			return
 		}
 		n := *b.nodes[id].node
 		n.Mesh.Addr = addr
-		b.together()
-		b.put(&n)
+		a.draft.together()
+		a.draft.put(&n)
 		b.mesh.cursor = addr
 	}
-}
-
-// tasks allocates addresses for new tasks: for those not tried yet, or for all if something became free.
-func (a *allocator) tasks() {
-	b := a.b
-	todo := b.newUnallocated
-	if b.freed {
-		todo = b.unallocated
-	}
-	ids := sorted(todo)
-	slices.SortFunc(ids, func(x, y string) int { return byAge(b.tasks[x].Task, b.tasks[y].Task) })
-	if b.freed && b.lacksAddress {
-		b.capacity = true
-		b.lacksAddress = false
-	}
-	clear(b.newUnallocated)
-	b.freed = false
-	for _, id := range ids {
-		t := b.tasks[id]
-		b.together()
-		list, err := a.attach(t)
-		if err != nil {
-			if t.Status.Err != err.Error() {
-				b.setStatus(t.Task, swarm.TaskStateNew, t.StatusMessage(), reason.FromError(err))
-			}
-			continue
-		}
-		c := *t.Task
-		c.Networks = list
-		c.Status = swarm.TaskStatus{Timestamp: b.now, State: swarm.TaskStatePending, Message: "pending task scheduling"}
-		c.Reasons = ""
-		b.put(&c)
-		for _, l := range list {
-			b.advance(l)
-		}
-	}
-	clear(b.newUnallocated)
-}
-
-// advance moves the cursors past the allocated addresses.
-func (b *board) advance(l state.Attachment) {
-	for _, p := range b.networks[l.NetworkID].pools {
-		for _, a := range l.Addresses {
-			if p.holds(a.Addr()) {
-				p.cursor = a.Addr()
-			}
-		}
-	}
-}
-
-// attach returns a task's attachments.
-func (a *allocator) attach(t *taskInfo) ([]state.Attachment, error) {
-	s := a.b.service(t.ServiceID)
-	deleted := s.service == nil && !t.Single()
-	if deleted || t.rev == nil {
-		return nil, reason.Errorf("service %s is gone", t.ServiceName)
-	}
-	if !s.blocked.Empty() {
-		return nil, s.blocked.Err()
-	}
-	if state.OwnNetworkOf(&t.rev.Spec) != "" {
-		return nil, nil // the node's engine assigns its addresses, if any
-	}
-	configs := state.Attachments(t.rev.Spec)
-	in, err := a.needsIngress(configs, t.rev.Endpoint)
-	if err != nil {
-		return nil, err
-	}
-	if in != nil {
-		configs = append(configs, swarm.NetworkAttachmentConfig{Target: in.network.ID})
-	}
-	var out []state.Attachment
-	for _, c := range configs {
-		n, err := a.network(c.Target)
-		if err != nil {
-			return nil, err
-		}
-		l := state.Attachment{NetworkID: c.Target, Aliases: slices.Clone(c.Aliases)}
-		requested := func(p *pool) netip.Addr { return t.requestedAddr(c.Target, p) }
-		if l.Addresses, err = a.b.nextAddrs(n, requested); err != nil {
-			return nil, err
-		}
-		out = append(out, l)
-	}
-	return out, nil
-}
-
-// requestedAddr returns the address in a subnet that a user has requested for a task, or an invalid one.
-func (i *taskInfo) requestedAddr(network string, p *pool) netip.Addr {
-	for _, l := range i.Networks {
-		for _, a := range l.Addresses {
-			if l.NetworkID == network && p.used[a.Addr()] == i.ID {
-				return a.Addr()
-			}
-		}
-	}
-	return netip.Addr{}
-}
-
-// network returns a network that can allocate addresses.
-func (a *allocator) network(id string) (*networkInfo, error) {
-	n := a.b.networks[id]
-	switch {
-	case n == nil || n.network.PendingDelete:
-		return nil, reason.Errorf("network %s does not exist: create it, or update the service", id)
-	case !n.problem.Empty():
-		return nil, n.problem.Err()
-	case len(n.pools) == 0:
-		return nil, reason.Errorf("network %s has no subnet yet", n.network.Spec.Name)
-	}
-	return n, nil
-}
-
-// needsIngress returns the ingress network if tasks are attached to it, too: when a port is published on all nodes,
-// and when none of their own networks leads outside though they need it (no network at all, or host-mode ports).
-func (a *allocator) needsIngress(configs []swarm.NetworkAttachmentConfig, e *swarm.EndpointSpec) (*networkInfo, error) {
-	published, host := publishes(e)
-	internal := true
-	for _, c := range configs {
-		if n := a.b.networks[c.Target]; n != nil && !n.network.Spec.Internal {
-			internal = false
-		}
-	}
-	needsWayOut := len(configs) == 0 || (internal && host)
-	if !published && !needsWayOut {
-		return nil, nil
-	}
-	in := a.b.ingress
-	switch {
-	case in == nil && published:
-		return nil, reason.Errorf("there is no ingress network for the published ports: create one with --ingress")
-	case in == nil:
-		return nil, reason.Errorf("there is no ingress network to give the task a way outside: create one with " +
-			"--ingress, or attach the service to a network")
-	case slices.ContainsFunc(configs, func(c swarm.NetworkAttachmentConfig) bool { return c.Target == in.network.ID }):
-		return nil, nil
-	}
-	return in, nil
-}
-
-// publishes reports which kinds of published ports there are.
-func publishes(e *swarm.EndpointSpec) (ingress, host bool) {
-	if e == nil {
-		return false, false
-	}
-	for _, p := range e.Ports {
-		if state.Ingress(p) {
-			ingress = true
-		} else {
-			host = true
-		}
-	}
-	return ingress, host
 }

@@ -3,10 +3,7 @@ package sched
 import (
 	"time"
 
-	"github.com/docker/docker/api/types/swarm"
-
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -45,17 +42,4 @@ func (i *revisionInfo) restartAfter(crashes uint32) time.Duration {
 // backsOff reports whether the delay after this number of crashes is longer than that of the restart policy.
 func (i *revisionInfo) backsOff(crashes uint32) bool {
 	return crashes > freeCrashes && i.maxAttempts() == 0
-}
-
-// announce reports the delay of a task after crashes in the task's status, once.
-func (o *orchestrator) announce(s *serviceInfo, t *state.Task, until time.Time) {
-	p := s.places[t.Place()]
-	if t.Status.State != swarm.TaskStateReady || p.told == t.ID || !s.revisions[t.SpecVersion].backsOff(t.Crashes) {
-		return
-	}
-	p.told = t.ID
-	wait := until.Sub(o.b.now).Round(time.Second)
-	o.b.together()
-	o.b.setStatus(t, t.Status.State, reason.Sprintf("restart in %s: crashed %d times in a row", wait, t.Crashes),
-		t.StatusErr())
 }

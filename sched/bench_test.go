@@ -26,16 +26,15 @@ func BenchmarkSchedule(b *testing.B) {
 			for range b.N {
 				b.StopTimer()
 				board := l.board()
-				s := &scheduler{b: board, alloc: &allocator{b: board}}
-				board.begin(epoch)
+				s := beginPass(board)
 				runtime.GC()
 				from := cpuTime()
 				b.StartTimer()
 				s.run()
 				b.StopTimer()
 				cpu += cpuTime() - from
-				if len(board.unassigned) > 0 {
-					b.Fatalf("%d tasks left", len(board.unassigned))
+				if len(board.toPlace.tasks) > 0 {
+					b.Fatalf("%d tasks left", len(board.toPlace.tasks))
 				}
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/1000/float64(b.N*l.tasks), "µs/task")
@@ -56,10 +55,10 @@ func BenchmarkScheduleLast(b *testing.B) {
 			for i := range l.tasks / parts {
 				board.set(benchTask(part*l.tasks/parts+i, "web", part*l.tasks/parts+i+1))
 			}
-			board.begin(epoch)
+			s := beginPass(board)
 			runtime.GC()
 			from := cpuTime()
-			(&scheduler{b: board, alloc: &allocator{b: board}}).run()
+			s.run()
 			switch took := cpuTime() - from; part {
 			case 0:
 				first += took
@@ -69,6 +68,13 @@ func BenchmarkScheduleLast(b *testing.B) {
 		}
 	}
 	b.ReportMetric(float64(last)/float64(first), "last/first")
+}
+
+// beginPass starts a pass on a board, and returns its scheduler.
+func beginPass(b *board) *scheduler {
+	p := newParts(b, Config{})
+	p.draft.begin(epoch)
+	return p.scheduler
 }
 
 // cpuTime returns the processor time that this process has used, which does not depend on the machine's other load.
@@ -146,9 +152,9 @@ func BenchmarkService(b *testing.B) {
 				w.create("web", webSpec(uint64(size.tasks), "app:1"))
 				w.settle()
 				b.StopTimer()
-				n := len(w.loop.board.unassigned) + len(w.loop.board.unallocated)
-				if n > 0 || len(w.loop.board.tasks) != size.tasks {
-					b.Fatalf("%d of %d tasks left", n, len(w.loop.board.tasks))
+				n := len(w.loop.parts.board.toPlace.tasks) + len(w.loop.parts.board.toAllocate.tasks)
+				if n > 0 || len(w.loop.parts.board.tasks) != size.tasks {
+					b.Fatalf("%d of %d tasks left", n, len(w.loop.parts.board.tasks))
 				}
 				w.close()
 			}

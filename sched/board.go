@@ -14,17 +14,21 @@ import (
 	"github.com/meshswarm/meshswarm/sched/internal/placement"
 )
 
-// board is the leader's own copy of the store, indexed for its parts. It already includes the changes of the current
-// pass. It changes only through set and unset: by commits, by drafts (draft.go), and when refused drafts are reverted.
+// board is the leader's own copy of the store, with indexes. It already includes the changes of the current pass, and
+// changes only through set and unset: by commits, by drafts, and when refused drafts are reverted. It decides nothing.
+// It only notes in the parts' queues what a change affects.
 type board struct {
 	// jump is how far the clock went back before this board was made. corrected has the results of past.
 	jump      time.Duration
 	corrected map[int64]time.Time
 
-	since time.Time // the start of the term
-	now   time.Time // of the current pass
-	index uint64    // of the newest commit on the board
-	news  bool      // commits were added since the start of the last pass
+	since    time.Time  // the start of the term
+	now      time.Time  // of the current pass
+	pass     int        // counts the passes
+	drafting bool       // a pass is in progress
+	index    uint64     // of the newest commit on the board
+	view     state.View // at that index, for what no pass changes: volume sets and deploys
+	news     bool       // commits were added since the start of the last pass
 
 	cluster        *state.Cluster
 	nodes          map[string]*nodeInfo
@@ -33,46 +37,21 @@ type board struct {
 	tasks          map[string]*taskInfo
 	ports          map[portKey]string // published ingress ports: service ID
 	data           *placement.Map     // where the data of tasks lives
-	clusterVolumes *clusterVolumes    // cluster volumes
-	sets           *volumeSets        // volumes with copies, or on the move
-	mesh           *pool              // the nodes' mesh addresses
-	ingress        *networkInfo       // the network of published ports; nil if there is none
+	clusterVolumes *clusterVolumes
+	sets           volumeSets   // volumes with copies, or on the move
+	mesh           *pool        // the nodes' mesh addresses
+	ingress        *networkInfo // the network of published ports; nil if there is none
 
-	draft draft
-	pass  int // counts the passes
+	badDisks       set                  // nodes that get only tasks for which there is no other
+	held           map[string]time.Time // until when nodes get no new tasks
+	global         set                  // services that need a task on each node
+	autoRebalanced set                  // services with automatic rebalancing
 
-	// Pending work. These sets follow from the objects' states:
-	unallocated     map[string]struct{} // tasks that wait for addresses
-	unassigned      taskList            // tasks that wait for a node
-	reapable        map[string]struct{} // tasks that have ended
-	withoutSubnet   map[string]struct{} // networks without a subnet
-	removedNetworks map[string]struct{} // networks pending deletion
-	withoutMeshAddr map[string]struct{} // nodes without a mesh address
-	removedNodes    map[string]struct{} // nodes that do not exist and still have tasks that have not ended
-	blocked         map[string]struct{} // services whose endpoint could not be allocated
-	awaitingTurn    map[string]struct{} // services of stopped stacks that wait for others; checked in each pass
-	// These marks are set by changes, and cleared by the part that handles them:
-	dirty          map[string]struct{}   // services to reconcile
-	ending         map[string]struct{}   // services that may have leftovers to delete
-	historyGrown   map[placeKey]struct{} // places with more history than before
-	newUnallocated map[string]struct{}   // the part of unallocated that was not tried yet
-	newUnassigned  []*taskInfo           // the part of unassigned that was not tried yet
-	orphanAt       map[string]time.Time  // when the tasks of nodes that are down are given up
-
-	wake             *keyheap.Heap[placeKey, time.Time] // places (or, with no place, services) to check later
-	badDisks         set                                // nodes that get only tasks for which there is no other
-	waitingForVolume *keyheap.Heap[string, time.Time]   // until when tasks wait for the node with their data
-	held             map[string]time.Time               // until when nodes get no new tasks
-	// as they were when their tasks were last checked; nil if unknown
-	changedNodes   map[string]*state.Node
-	global         map[string]struct{} // services that need a task on each node
-	autoRebalanced map[string]struct{} // services with automatic rebalancing
-	// When the next address becomes available that a task waits for; zero if none.
-	cooldownEnd time.Time
-	// An address, a port or a subnet may have become free: try all of unallocated.
-	freed        bool
-	capacity     bool // a node may accept more tasks than before: try all of unassigned
-	lacksAddress bool // a task in unassigned would have a node, but no address
+	toEnforce   enforcerQueue
+	toAllocate  allocatorQueue
+	toReconcile orchestratorQueue
+	toPlace     schedulerQueue
+	toReap      reaperQueue
 }
 
 type (
@@ -90,39 +69,30 @@ type (
 func newBoard(v state.View, at time.Time) *board {
 	tasks := v.Tasks()
 	b := &board{
-		since:            at,
-		now:              at,
-		index:            v.Index(),
-		news:             true,
-		wake:             keyheap.New[placeKey](time.Time.Before),
-		badDisks:         set{},
-		waitingForVolume: keyheap.New[string](time.Time.Before),
-		nodes:            map[string]*nodeInfo{},
-		networks:         map[string]*networkInfo{},
-		services:         map[string]*serviceInfo{},
-		tasks:            make(map[string]*taskInfo, len(tasks)),
-		ports:            map[portKey]string{},
-		clusterVolumes:   newClusterVolumes(),
-		unallocated:      set{},
-		reapable:         set{},
-		withoutSubnet:    set{},
-		removedNetworks:  set{},
-		withoutMeshAddr:  set{},
-		removedNodes:     set{},
-		blocked:          set{},
-		awaitingTurn:     set{},
-		dirty:            set{},
-		ending:           set{},
-		historyGrown:     map[placeKey]struct{}{},
-		newUnallocated:   set{},
-		orphanAt:         map[string]time.Time{},
-		held:             map[string]time.Time{},
-		changedNodes:     map[string]*state.Node{},
-		global:           set{},
-		autoRebalanced:   set{},
+		since:          at,
+		now:            at,
+		index:          v.Index(),
+		view:           v,
+		news:           true,
+		nodes:          map[string]*nodeInfo{},
+		networks:       map[string]*networkInfo{},
+		services:       map[string]*serviceInfo{},
+		tasks:          make(map[string]*taskInfo, len(tasks)),
+		ports:          map[portKey]string{},
+		clusterVolumes: newClusterVolumes(),
+		sets:           volumeSets{count: len(v.VolumeSets()), changed: true},
+		badDisks:       set{},
+		held:           map[string]time.Time{},
+		global:         set{},
+		autoRebalanced: set{},
+		toEnforce: enforcerQueue{
+			changedNodes: map[string]*state.Node{}, removedNodes: set{}, orphanAt: map[string]time.Time{},
+		},
+		toAllocate:  allocatorQueue{networks: set{}, nodes: set{}, tasks: set{}, newTasks: set{}},
+		toReconcile: orchestratorQueue{services: set{}, timers: keyheap.New[placeKey](time.Time.Before)},
+		toReap:      reaperQueue{tasks: set{}, places: map[placeKey]struct{}{}, services: set{}, networks: set{}},
 	}
 	b.data = placement.New(boardTasks{b}, placementRules{}, v)
-	b.sets = newVolumeSets(b, v)
 	if c := v.Cluster(); c != nil {
 		b.set(c)
 	}
@@ -170,7 +140,7 @@ func (b *board) take(commits []state.Commit) {
 			}
 		}
 		b.index = c.Index
-		b.sets.take(commits[len(commits)-1].View, c.Changes)
+		b.takeSets(commits[len(commits)-1].View, c.Changes)
 	}
 }
 
@@ -229,7 +199,7 @@ func (b *board) set(o state.Object) {
 		}
 	case *state.ClusterVolume:
 		b.clusterVolumes.set(o.ID, o)
-		b.capacity = true
+		b.toPlace.retryAll = true
 	case *state.Task:
 		b.setTask(o.ID, o)
 	}
@@ -251,7 +221,7 @@ func (b *board) unset(o state.Object) {
 		b.forget(s)
 	case *state.ClusterVolume:
 		b.clusterVolumes.set(o.ID, nil)
-		b.capacity = true
+		b.toPlace.retryAll = true
 	case *state.Task:
 		b.setTask(o.ID, nil)
 	}
@@ -267,14 +237,16 @@ func (b *board) setCluster(c *state.Cluster) {
 		}
 	}
 	if b.cluster != nil && !slices.Equal(b.cluster.LostVolumes, c.LostVolumes) {
-		b.capacity = true
+		b.toPlace.retryAll = true
 	}
 	b.cluster = c
 	b.data.SetCluster(c)
-	b.freed = true
+	b.toAllocate.retryAll = true
 	for _, s := range b.services {
 		for _, r := range s.revisions {
-			b.capacity = r.defaultLog(b.logDriver()) || b.capacity
+			if r.defaultLog(b.logDriver()) {
+				b.toPlace.retryAll = true
+			}
 		}
 	}
 }
@@ -296,8 +268,45 @@ func (b *board) occupy(network string, a netip.Addr, owner string, since time.Ti
 
 func (b *board) releaseAddr(network string, a netip.Addr, owner string) {
 	if n := b.networks[network]; n != nil && n.release(a, owner) {
-		b.freed = true
+		b.toAllocate.retryAll = true
 	}
 }
 
 func sorted[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+
+// reached reports whether the swarm has a level.
+func (b *board) reached(level int) bool { return b.cluster != nil && b.cluster.Level >= level }
+
+// level returns the swarm's level, or 0 while there is no swarm.
+func (b *board) level() int {
+	if b.cluster == nil {
+		return 0
+	}
+	return b.cluster.Level
+}
+
+// informed returns a deadline, or the later time at which this leader has the reports that may be missing.
+func (b *board) informed(deadline time.Time) time.Time {
+	return later(deadline, b.since.Add(reportsDue))
+}
+
+// past returns when something has happened that the store has a time for. A time in the future is from a clock that was
+// fast. It counts as earlier by the jump that this leader has seen, and at the latest as the moment when the leader
+// first reads it. So no wait is longer than its delay.
+func (b *board) past(at time.Time) time.Time {
+	if was, ok := b.corrected[at.UnixNano()]; ok {
+		return was
+	}
+	if at.Sub(b.now) <= leastJump {
+		return at
+	}
+	was := at.Add(-b.jump)
+	if was.After(b.now) {
+		was = b.now
+	}
+	if b.corrected == nil {
+		b.corrected = map[int64]time.Time{}
+	}
+	b.corrected[at.UnixNano()] = was
+	return was
+}

@@ -37,23 +37,21 @@ func wentBack(before, now time.Time) time.Duration {
 	return max(now.Sub(before), 0) - now.Round(0).Sub(before.Round(0)) // Round strips the monotonic reading
 }
 
-// past returns when something has happened that the store has a time for. A time in the future is from a clock that was
-// fast. It counts as earlier by the jump that this leader has seen, and at the latest as the moment when the leader
-// first reads it. So no wait is longer than its delay.
-func (b *board) past(at time.Time) time.Time {
-	if was, ok := b.corrected[at.UnixNano()]; ok {
-		return was
+func later(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return b
 	}
-	if at.Sub(b.now) <= leastJump {
-		return at
-	}
-	was := at.Add(-b.jump)
-	if was.After(b.now) {
-		was = b.now
-	}
-	if b.corrected == nil {
-		b.corrected = map[int64]time.Time{}
-	}
-	b.corrected[at.UnixNano()] = was
-	return was
+	return a
 }
+
+// pollInterval is how often the leader checks on something whose change does not mark the place that waits for it.
+const pollInterval = time.Second
+
+const (
+	// jobPatience is how long a job's task waits for its node before it counts as lost.
+	jobPatience = time.Minute
+	// firstReports is how long a node that has returned takes to report the tasks that have ended.
+	firstReports = 2 * time.Second
+	// reportsDue is how long after the start of a term the nodes have to report what happened without a leader.
+	reportsDue = 10 * time.Second
+)

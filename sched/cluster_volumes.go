@@ -287,41 +287,11 @@ func reaches(volumes []volume.Topology, node *swarm.Topology) bool {
 	})
 }
 
-// placeMounted assigns nodes to tasks with cluster volumes, one after another, because the node of one may determine
-// where the next can run.
-func (s *scheduler) placeMounted(r *revisionInfo, tasks []queued) {
-	for i, t := range tasks {
-		g := s.b.candidates(newFilterRun(r, s.b.now), placing)
-		if g.empty() && len(s.b.held) > 0 {
-			j := newFilterRun(r, s.b.now)
-			j.lenient = true
-			g = s.b.candidates(j, placing)
-		}
-		if g.empty() {
-			s.refuseAll(tasks[i:], s.whyNone(r))
-			return
-		}
-		s.assign(t.task, g.best().node, r)
-	}
-}
-
 // The messages for tasks whose volume is drained.
 const (
 	drainedMessage = "task rejected by volume enforcer"
 	drainedErr     = "a volume of the task is drained"
 )
-
-// volumes ends the tasks that use drained volumes.
-func (e *enforcer) volumes() {
-	d := e.b.clusterVolumes
-	for _, id := range sorted(d.draining) {
-		for _, task := range sorted(d.volumes[id].uses) {
-			if t := e.b.tasks[task]; t != nil && liveOrUnreachable(t.Task) && !e.b.lost(t.Task) {
-				e.evict(t.Task, drainedMessage, drainedErr)
-			}
-		}
-	}
-}
 
 var volumeReasons = &filterReasons{
 	parts: func(*revisionInfo) []reason.Message { return markEach(reason.Public, obstacles...) },

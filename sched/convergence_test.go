@@ -27,10 +27,7 @@ func checkPlaces(r *rapid.T, b *board, got, want *serviceInfo) {
 	if want.service == nil || want.service.PendingDelete || want.revision() == nil {
 		return
 	}
-	for p := range want.places {
-		want.touch(p)
-	}
-	b.assess(want)
+	newParts(b, Config{}).assessor.assessAll(want)
 	if got.counts != want.counts {
 		r.Fatalf("service %s: counts %v, want %v", want.id, got.counts, want.counts)
 	}

@@ -3,43 +3,58 @@
 // through a Proposer.
 //
 // Leader.Run runs for one term. One goroutine follows the store's watch, and another makes the decisions, in passes
-// (loop.go). A pass works on the board (board.go), the leader's own indexed copy of the store, and runs the parts one
-// after another:
+// (loop.go). The decisions are divided among parts, each a type in files of its name. A part holds only parts that come
+// before it in this list, so it can be read without those that follow. parts.go connects them, and parts.decide is the
+// order of a pass.
 //
-//	allocator     networks get subnets, nodes mesh addresses, services virtual IPs and ports, tasks addresses
-//	enforcer      tasks whose node no longer has what they need are evicted
-//	orchestrator  places (slots, nodes) of services and jobs: create, scale, remove; with the restart supervisor,
-//	              the updater (hooks, updates, rollbacks, rebalances), the automatic rebalance and schedules
-//	scheduler     pending tasks get a node, or the reason why there is none
+//	board         the leader's indexed copy of the store, and a queue of work for each step of a pass
+//	draft         the changes of the current pass
+//
+// These parts answer questions, and draft nothing:
+//
+//	startOrder    whether a new task starts before or after the old one stops, and when
+//	stackOrder    which services of a stack stop or start first
+//	assessor      which places (slots, nodes) of a service are vacant or stale
+//	ranker        which node is best for a task, and which loses one first
+//	dataRoom      which node has room for tasks that share volumes
+//	explainer     `service explain`
+//
+// These parts decide:
+//
+//	enforcer      evicts tasks whose node no longer has what they need, and gives up those of dead nodes
+//	allocator     subnets, mesh addresses, virtual IPs, ports and the addresses of tasks
+//	scheduler     gives pending tasks a node, or the reason why there is none
+//	taskFactory   builds new tasks, with the ports that they must open (agent/task/ports.go watches those)
+//	seeder        stops tasks while the files in their volume are updated
+//	updater       rolling updates and rollbacks; the defaults are in raft/state/defaults.go
+//	hooks         pre_start hooks and one-off commands; the other hooks are in agent/docker/hooks.go
+//	runs          the runs of scheduled jobs, with internal/cron
+//	adopter       the tasks of a node that is down
+//	restarter     replaces tasks that have ended, or whose node is lost or drained
+//	scaler        creates and removes tasks until a service or job has the right number
+//	stopper       `stack stop` and `stack start`
+//	rebalancer    moves tasks to even out their spread
+//	orchestrator  calls the parts from seeder to rebalancer for each service that has changed
 //	reaper        deletes what is no longer needed: history, removed tasks, services, revisions, networks
 //
-// Each part drafts changes (draft.go) on the board, so that the next one sees them in the same pass: a service that was
-// just created has assigned tasks after one round of consensus. At the end of the pass, the draft is proposed in
-// batches. If the store refuses a batch because of a conflicting change, its drafts are reverted on the board and
-// decided again. No decision is ever based on a draft that the store has not accepted.
+// A draft is on the board immediately, so the next part sees it in the same pass: a service that was just created has
+// assigned tasks after one round of consensus. At the end of the pass, the draft is proposed in batches. If the store
+// refuses a batch because of a conflicting change, its drafts are reverted on the board and decided again. No decision
+// is ever based on a draft that the store has not accepted.
 //
-//	which nodes fit       filter.go, generic_resources.go; constraint.go, with its keys in constraint_check.go;
-//	                      flapping.go: nodes that keep going down
-//	which node is best    ranking.go, spread.go, scheduler.go; rebalance*.go: moves to new nodes
-//	tasks and their data  data.go, by the ties of internal/placement; data_room.go: room for those that share
-//	                      volumes; volume_sets.go: replication; cluster_volumes.go: CSI
-//	how many tasks        orchestrator.go, replicated.go, global.go, scaledown.go
-//	restarts              restart.go, backoff.go; unreachable.go: the tasks of a silent node; handover.go: of a
-//	                      drained node
-//	updates, rollbacks    updater.go, rollout.go, update_*.go; the defaults are in raft/state/defaults.go;
-//	                      seeded_*.go: who stops before the files in a volume are updated
-//	readiness             readiness.go: the ports that a new task must open, and the automatic update order;
-//	                      agent/task/ports.go watches them, and raft/state/readiness.go has those of old tasks
-//	jobs and hooks        runs.go with internal/cron: schedules; one_off.go, temporary.go; hooks.go: pre_start. The
-//	                      other hooks are in agent/docker/hooks.go
-//	stopped stacks        stopped.go; stopped_order.go: who stops and starts first
-//	secrets, configs      rotation.go
-//	addresses, ports      allocator.go, subnet.go, endpoint.go, hostport.go
-//	service explain       explain*.go, filter_reasons.go
+// The other files have the board's entries, and rules that belong to no part:
+//
+//	entries           service.go, revision.go, task.go, node.go, network.go with pool.go, cluster_volumes.go (CSI)
+//	which nodes fit   filter*.go, constraint*.go, generic_resources.go; flapping.go: nodes that keep going down
+//	their order       ranking.go, spread*.go
+//	restart policies  restart_policy.go; backoff.go: crash loops
+//	where data lives  internal/placement
+//
+// rotation.go is a loop of its own, for secrets and configs.
 //
 // Nothing important is only in memory: addresses in use, restart attempts, the delay of a replacement and the state of
-// a rolling update are read from the store at the start of a term. The only additional state in memory (which workers
-// of an update wait out the delay) costs at most an early next step when the leader changes.
+// a rolling update are read from the store at the start of a term. What the parts keep beyond that, such as which
+// workers of an update wait out the delay, at most shifts a step in time when the leader changes.
 //
 // With Config.Clock and Config.NewID, a run is deterministic: ties are broken by ID, and there is no randomness. So
 // give each new rule a scenario in testdata, and review its golden result:

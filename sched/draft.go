@@ -11,17 +11,19 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// maxOps is the maximum number of changes in a batch (Swarm uses the same).
-const maxOps = 200
-
-// draft has the changes of the current pass: the objects as they were before it, in the order of their first change.
+// draft collects the changes of the current pass, and applies each to the board at once. It keeps the objects as they
+// were before, in the order of their first change, so that a refused batch can be reverted.
 type draft struct {
-	open    bool
-	unit    int
+	b *board
+
+	unit    int // counts the calls of together
 	entries []draftEntry
 	seen    map[objectKey]struct{} // all except tasks, which record it themselves
 	specs   map[objectKey]struct{} // the objects whose user-defined spec has changed
 }
+
+// maxOps is the maximum number of changes in a batch (Swarm uses the same).
+const maxOps = 200
 
 type objectKey struct {
 	kind state.Kind
@@ -41,90 +43,94 @@ type batch struct {
 }
 
 // begin starts a pass.
-func (b *board) begin(at time.Time) {
+func (d *draft) begin(at time.Time) {
+	b := d.b
 	b.now = at
 	b.awake()
 	b.endHolds()
-	b.endCooldowns()
 	b.pass++
-	b.draft = draft{open: true, seen: map[objectKey]struct{}{}, specs: map[objectKey]struct{}{}}
+	b.drafting = true
+	d.entries = nil
+	d.seen, d.specs = map[objectKey]struct{}{}, map[objectKey]struct{}{}
 }
 
 // together marks the start of changes that belong in one batch.
-func (b *board) together() { b.draft.unit++ }
+func (d *draft) together() { d.unit++ }
 
 // put drafts an object. The caller must not use it afterwards, or share it.
-func (b *board) put(o state.Object) {
+func (d *draft) put(o state.Object) {
 	if t, ok := o.(*state.Task); ok {
-		b.putTask(t)
+		d.putTask(t)
 		return
 	}
-	b.remember(o)
-	b.set(o)
+	d.remember(o)
+	d.b.set(o)
 }
 
 // putTask is put for a task.
-func (b *board) putTask(t *state.Task) {
+func (d *draft) putTask(t *state.Task) {
+	b := d.b
 	i := b.tasks[t.ID]
 	if i == nil {
-		b.draft.entries = append(b.draft.entries, draftEntry{t, nil, b.draft.unit})
+		d.entries = append(d.entries, draftEntry{t, nil, d.unit})
 		b.setTask(t.ID, t)
 		b.tasks[t.ID].pass = b.pass
 		return
 	}
-	b.change(i, t)
+	d.change(i, t)
 }
 
 // change drafts the next version of a task that is on the board.
-func (b *board) change(i *taskInfo, t *state.Task) {
-	if i.pass != b.pass {
-		i.pass = b.pass
-		b.draft.entries = append(b.draft.entries, draftEntry{t, i.Task, b.draft.unit})
+func (d *draft) change(i *taskInfo, t *state.Task) {
+	if i.pass != d.b.pass {
+		i.pass = d.b.pass
+		d.entries = append(d.entries, draftEntry{t, i.Task, d.unit})
 	}
-	b.changeTask(i, t)
+	d.b.changeTask(i, t)
 }
 
 // putSpec drafts a service with another spec. Updates by clients that have seen the previous one will be out of
 // sequence.
-func (b *board) putSpec(s *state.Service) {
-	b.put(s)
-	b.draft.specs[objectKey{s.Kind(), s.Key()}] = struct{}{}
+func (d *draft) putSpec(s *state.Service) {
+	d.put(s)
+	d.specs[objectKey{s.Kind(), s.Key()}] = struct{}{}
 }
 
 // drop drafts the deletion of an object that is on the board.
-func (b *board) drop(o state.Object) {
-	b.remember(o)
-	b.unset(o)
+func (d *draft) drop(o state.Object) {
+	d.remember(o)
+	d.b.unset(o)
 }
 
 // remember records the version of an object from before the pass, unless the pass has changed it already.
-func (b *board) remember(o state.Object) {
+func (d *draft) remember(o state.Object) {
+	b := d.b
 	if t, ok := o.(*state.Task); ok {
 		if i := b.tasks[t.ID]; i == nil || i.pass == b.pass {
 			return
 		}
-		b.draft.entries = append(b.draft.entries, draftEntry{o, b.get(o), b.draft.unit})
+		d.entries = append(d.entries, draftEntry{o, b.get(o), d.unit})
 		return
 	}
 	id := objectKey{o.Kind(), o.Key()}
-	if _, ok := b.draft.seen[id]; ok {
+	if _, ok := d.seen[id]; ok {
 		return
 	}
-	b.draft.seen[id] = struct{}{}
-	b.draft.entries = append(b.draft.entries, draftEntry{o, b.get(o), b.draft.unit})
+	d.seen[id] = struct{}{}
+	d.entries = append(d.entries, draftEntry{o, b.get(o), d.unit})
 }
 
 // setStatus drafts a task's new status.
-func (b *board) setStatus(t *state.Task, s swarm.TaskState, message, err reason.Message) *state.Task {
+func (d *draft) setStatus(t *state.Task, s swarm.TaskState, message, err reason.Message) *state.Task {
 	c := *t
-	c.Status.Timestamp, c.Status.State = b.now, s
-	c.SetMessages(b.level(), message, err)
-	b.put(&c)
+	c.Status.Timestamp, c.Status.State = d.b.now, s
+	c.SetMessages(d.b.level(), message, err)
+	d.put(&c)
 	return &c
 }
 
 // setDesired drafts a task's new desired state. A task without a node has nothing to stop, so it ends immediately.
-func (b *board) setDesired(t *state.Task, s swarm.TaskState) *state.Task {
+func (d *draft) setDesired(t *state.Task, s swarm.TaskState) *state.Task {
 	if state.Rank(t.DesiredState) >= state.Rank(s) {
 		return t
 	}
@@ -132,19 +138,19 @@ func (b *board) setDesired(t *state.Task, s swarm.TaskState) *state.Task {
 	c.DesiredState = s
 	c.Unreachable = false
 	if state.Rank(s) >= state.Rank(swarm.TaskStateShutdown) && !wasAssigned(t) {
-		c.Status = swarm.TaskStatus{Timestamp: b.now, State: swarm.TaskStateShutdown,
+		c.Status = swarm.TaskStatus{Timestamp: d.b.now, State: swarm.TaskStateShutdown,
 			Message: "shutdown before it was assigned", Err: t.Status.Err}
 	}
-	b.put(&c)
+	d.put(&c)
 	return &c
 }
 
 // end finishes a pass, and splits its draft into batches of up to limit changes. If there are several, the early ones
 // have what the changes of tasks rely on (subnets, virtual IPs), and the later ones may be proposed only after these
 // were accepted.
-func (b *board) end(limit int) (early, late []batch) {
+func (d *draft) end(limit int) (early, late []batch) {
 	var first, rest []draftEntry
-	for e := range units(b.draft.entries) {
+	for e := range units(d.entries) {
 		if slices.ContainsFunc(e, func(e draftEntry) bool { return e.any.Kind() == state.KindTask }) {
 			rest = append(rest, e...)
 		} else {
@@ -152,11 +158,12 @@ func (b *board) end(limit int) (early, late []batch) {
 		}
 	}
 	if len(first)+len(rest) <= limit {
-		early = b.cut(append(first, rest...), limit)
+		early = d.cut(append(first, rest...), limit)
 	} else {
-		early, late = b.cut(first, limit), b.cut(rest, limit)
+		early, late = d.cut(first, limit), d.cut(rest, limit)
 	}
-	b.draft = draft{}
+	d.b.drafting = false
+	d.entries, d.seen, d.specs = nil, nil, nil
 	return early, late
 }
 
@@ -177,12 +184,12 @@ func units(entries []draftEntry) iter.Seq[[]draftEntry] {
 }
 
 // cut splits entries into batches. It splits a unit only if it does not fit into one batch.
-func (b *board) cut(entries []draftEntry, limit int) []batch {
+func (d *draft) cut(entries []draftEntry, limit int) []batch {
 	var out []batch
 	var cur batch
 	flush := func() {
 		if len(cur.Ops) > 0 {
-			cur.Time = b.now
+			cur.Time = d.b.now
 			out = append(out, cur)
 		}
 		cur = batch{}
@@ -192,7 +199,7 @@ func (b *board) cut(entries []draftEntry, limit int) []batch {
 			flush()
 		}
 		for _, e := range unit {
-			if op, ok := b.op(e); ok {
+			if op, ok := d.op(e); ok {
 				cur.Ops = append(cur.Ops, op)
 				cur.entries = append(cur.entries, e)
 			}
@@ -206,8 +213,8 @@ func (b *board) cut(entries []draftEntry, limit int) []batch {
 }
 
 // op returns the change for an entry, or false if the pass has both created and deleted the object.
-func (b *board) op(e draftEntry) (state.Op, bool) {
-	is := b.get(e.any)
+func (d *draft) op(e draftEntry) (state.Op, bool) {
+	is := d.b.get(e.any)
 	switch {
 	case is == nil && e.was == nil:
 		return state.Op{}, false
@@ -218,17 +225,18 @@ func (b *board) op(e draftEntry) (state.Op, bool) {
 	}
 	spec := false
 	if s, ok := is.(*state.Service); ok {
-		_, spec = b.draft.specs[objectKey{s.Kind(), s.Key()}]
+		_, spec = d.specs[objectKey{s.Kind(), s.Key()}]
 	}
 	return state.Op{Action: state.Update, Object: is, Expected: e.was.Head().Modified, SpecChange: spec}, true
 }
 
 // revert undoes the changes of a refused batch on the board, which then matches the commits that it has seen. What the
 // batch had changed is reconciled again.
-func (b *board) revert(r batch) {
+func (d *draft) revert(r batch) {
+	b := d.b
 	for _, e := range r.entries {
 		if t, ok := b.get(e.any).(*state.Task); ok && t.Evicted {
-			b.changedNodes[t.NodeID] = nil
+			b.toEnforce.changedNodes[t.NodeID] = nil
 		}
 		o := e.was
 		if o != nil {
@@ -239,13 +247,33 @@ func (b *board) revert(r batch) {
 		}
 		switch o := o.(type) {
 		case *state.Task:
-			b.dirty[o.ServiceID] = struct{}{}
-			b.historyGrown[placeKey{o.ServiceID, o.Place()}] = struct{}{}
+			b.toReconcile.services[o.ServiceID] = struct{}{}
+			b.toReap.places[placeKey{o.ServiceID, o.Place()}] = struct{}{}
 		case *state.Service:
-			b.dirty[o.ID] = struct{}{}
+			b.toReconcile.services[o.ID] = struct{}{}
 		case *state.Revision:
-			b.dirty[o.ServiceID] = struct{}{}
+			b.toReconcile.services[o.ServiceID] = struct{}{}
 		}
 	}
-	b.freed, b.capacity = true, true
+	b.toAllocate.retryAll, b.toPlace.retryAll = true, true
+}
+
+// evict ends a task, and lets another one replace it without a delay.
+func (d *draft) evict(t *state.Task, message, err string) {
+	d.together()
+	c := *t
+	c.Evicted = true
+	c.Status.Timestamp, c.Status.State = d.b.now, swarm.TaskStateRejected
+	c.SetMessages(d.b.level(), reason.Public(message), reason.Public(err))
+	d.put(&c)
+	d.b.toReconcile.services[t.ServiceID] = struct{}{}
+}
+
+// stopOthers drafts the shutdown of all tasks but one.
+func (d *draft) stopOthers(tasks []*state.Task, but string) {
+	for _, t := range tasks {
+		if t.ID != but {
+			d.setDesired(t, swarm.TaskStateShutdown)
+		}
+	}
 }

@@ -3,10 +3,7 @@ package sched
 import (
 	"cmp"
 	"log/slog"
-	"maps"
-	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -14,33 +11,34 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// enforcer ends tasks whose node is gone, or has changed and no longer has what they need. The restarter replaces them
+// without a delay, because the tasks did not fail.
+type enforcer struct {
+	b     *board
+	draft *draft
+	log   *slog.Logger
+}
+
 // Swarm's messages for tasks that had to end because their node has changed.
 const (
 	evictedMessage = "task rejected by constraint enforcer"
 	evictedErr     = "assigned node no longer meets constraints"
 )
 
-// enforcer ends tasks whose node has changed and no longer has what they need. The restart supervisor replaces them
-// without a delay, because the tasks did not fail.
-type enforcer struct {
-	b   *board
-	log *slog.Logger
-}
-
 // run checks the nodes that have changed. Nodes that get no new tasks keep theirs.
 func (e *enforcer) run() {
 	b := e.b
 	e.volumes()
-	for _, id := range sorted(b.changedNodes) {
+	for _, id := range sorted(b.toEnforce.changedNodes) {
 		i := b.nodes[id]
 		if i == nil || i.node == nil {
 			continue
 		}
 		if !down(i.node) && active(i.node) {
-			e.node(i, b.changedNodes[id])
+			e.node(i, b.toEnforce.changedNodes[id])
 		}
 	}
-	clear(b.changedNodes)
+	clear(b.toEnforce.changedNodes)
 }
 
 // node compares a node's tasks with its current resources. If these are not enough for all reservations, the oldest
@@ -94,80 +92,56 @@ func (e *enforcer) misplaced(t *taskInfo, now, was *state.Node) bool {
 }
 
 func (e *enforcer) evict(t *state.Task, message, err string) {
-	e.b.evict(t, message, err)
+	e.draft.evict(t, message, err)
 	e.log.Info("task has to leave its node", "err", err, "node", t.NodeID, "service", t.ServiceID, "task", t.ID)
 }
 
-// evict ends a task, and lets another one replace it without a delay.
-func (b *board) evict(t *state.Task, message, err string) {
-	b.together()
-	c := *t
-	c.Evicted = true
-	c.Status.Timestamp, c.Status.State = b.now, swarm.TaskStateRejected
-	c.SetMessages(b.level(), reason.Public(message), reason.Public(err))
-	b.put(&c)
-	b.dirty[t.ServiceID] = struct{}{}
-}
-
-// placeable reports whether a node satisfies the constraints and has a suitable platform.
-func (i *revisionInfo) placeable(n *state.Node) bool {
-	return i.constraints.match(n) && i.platformFits(n)
-}
-
-// holds reports whether the node still has the resources that were assigned to a task, in addition to those used by
-// others.
-func (s genericStock) holds(t *state.Task, r *revisionInfo) bool {
-	if len(t.GenericResources) == 0 {
-		return !slices.ContainsFunc(r.generic, func(g genericNeed) bool { return s.free(g.kind) < g.amount })
+// orphan gives up tasks whose node was removed, or has been down for a day. They count as ended, whatever the node
+// does.
+func (e *enforcer) orphan() {
+	b := e.b
+	for _, id := range sorted(b.toEnforce.removedNodes) {
+		e.orphanTasks(id, "Task belonged to a node that has been deleted")
 	}
-	for _, g := range genericNeeds(t.GenericResources) {
-		if s.free(g.kind) < g.amount {
-			return false
+	clear(b.toEnforce.removedNodes)
+	for _, id := range sorted(b.toEnforce.orphanAt) {
+		if !b.toEnforce.orphanAt[id].After(b.now) {
+			delete(b.toEnforce.orphanAt, id)
+			e.orphanTasks(id, "Task belonged to a node that has been down for too long")
 		}
 	}
-	for _, g := range t.GenericResources {
-		if n := g.NamedResourceSpec; n != nil && !slices.Contains(s[strings.ToLower(n.Kind)].named, n.Value) {
-			return false
-		}
-	}
-	return true
 }
 
-// nodeChanged marks what a change of a node affects. i is the node's current version.
-func (b *board) nodeChanged(id string, old *state.Node, i *nodeInfo) {
-	n := i.node
-	known := old != nil && n != nil
-	if known && sameAvailability(old, n) && sameOffer(old, n) {
+// orphanTasks gives up a node's tasks. Unless the node was removed, it may return, so tasks that nothing has replaced
+// are spared, and checked again later. That does not hold for tasks with cluster volumes, which others wait for.
+func (e *enforcer) orphanTasks(node, message string) {
+	n := e.b.nodes[node]
+	if n == nil {
 		return
 	}
-	b.touchNode(id)
-	for _, t := range i.tasks {
-		b.touchPlace(t.ServiceID, t.Place())
-	}
-	if _, waits := b.changedNodes[id]; !waits && n != nil {
-		b.changedNodes[id] = old
-	}
-}
-
-func sameAvailability(a, b *state.Node) bool {
-	return a.Status.State == b.Status.State && a.Spec.Availability == b.Spec.Availability && a.Leaving == b.Leaving
-}
-
-// touchNode marks the services that have a task on each node, or are rebalanced automatically.
-func (b *board) touchNode(id string) {
-	for s := range b.global {
-		b.touchPlace(s, state.Place{NodeID: id})
-	}
-	for s := range b.autoRebalanced {
-		b.touch(s)
+	mayReturn := n.node != nil
+	for _, id := range sorted(n.tasks) {
+		switch t := n.tasks[id]; {
+		case state.Terminal(t.Status.State):
+		case mayReturn && t.Single():
+		case mayReturn && liveOrUnreachable(t.Task) && len(t.Volumes) == 0:
+			e.b.toEnforce.orphanAt[node] = e.b.now.Add(orphanAfter)
+		default:
+			e.draft.together()
+			e.draft.setStatus(t.Task, swarm.TaskStateOrphaned, reason.Public(message), reason.Message{})
+			e.b.toReconcile.services[t.ServiceID] = struct{}{}
+		}
 	}
 }
 
-// sameOffer reports whether two versions of a node are equal for constraints, platforms and reservations.
-func sameOffer(a, b *state.Node) bool {
-	x, y := &a.Description, &b.Description
-	sameIdentity := a.Role == b.Role && a.Status.Addr == b.Status.Addr && x.Hostname == y.Hostname
-	sameLabels := maps.Equal(a.Spec.Labels, b.Spec.Labels) && maps.Equal(x.Engine.Labels, y.Engine.Labels)
-	sameMachine := x.Platform == y.Platform && reflect.DeepEqual(x.Resources, y.Resources)
-	return sameIdentity && sameLabels && sameMachine
+// volumes ends the tasks that use drained volumes.
+func (e *enforcer) volumes() {
+	d := e.b.clusterVolumes
+	for _, id := range sorted(d.draining) {
+		for _, task := range sorted(d.volumes[id].uses) {
+			if t := e.b.tasks[task]; t != nil && liveOrUnreachable(t.Task) && !e.b.lost(t.Task) {
+				e.evict(t.Task, drainedMessage, drainedErr)
+			}
+		}
+	}
 }

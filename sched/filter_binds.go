@@ -3,7 +3,6 @@ package sched
 import (
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -73,15 +72,6 @@ func (r *bindRule) class() string {
 		return ""
 	}
 	return fmt.Sprintf(" %#v %#v %t", r.needed, r.preferred, r.leavesCreated)
-}
-
-// allNodes yields the nodes of the swarm.
-func (b *board) allNodes(yield func(*state.Node) bool) {
-	for _, n := range b.nodes {
-		if n.node != nil && !yield(n.node) {
-			return
-		}
-	}
 }
 
 // pathSurvey is what the nodes that satisfy a revision's constraints say about a path.
@@ -218,22 +208,6 @@ func (i *revisionInfo) describeSource(path string) string {
 	return text + " (create it, or correct the mount)"
 }
 
-// awaitsAnswers reports whether a group has to wait because nodes are still looking for its paths.
-func (b *board) awaitsAnswers(g *group) bool {
-	rule := &g.rev.bindRule
-	if len(rule.needed)+len(rule.preferred) == 0 {
-		return false
-	}
-	oldest := slices.MinFunc(g.tasks, func(x, y queued) int { return byAge(x.task.Task, y.task.Task) }).task
-	end := b.past(oldest.CreatedAt).Add(answerPatience)
-	isOpen := func(need bindNeed) bool { return g.rev.survey(need.path).silent != nil }
-	if !end.After(b.now) || !slices.ContainsFunc(slices.Concat(rule.needed, rule.preferred), isOpen) {
-		return false
-	}
-	b.waitingForVolume.Lower(oldest.ID, end)
-	return true
-}
-
 // sourcesElsewhere returns the paths that a revision needs, and that a node is known to lack while another node has
 // them.
 func (i *revisionInfo) sourcesElsewhere(n *state.Node) (paths []string) {
@@ -246,22 +220,6 @@ func (i *revisionInfo) sourcesElsewhere(n *state.Node) (paths []string) {
 	return paths
 }
 
-// coverageBySources is board.coverage for a node that satisfies the constraints. A node without the paths needs no
-// task, but keeps one that has mounted them already. If no node has a path, all keep a pending task that says so.
-func coverageBySources(s *serviceInfo, n *state.Node) coverage {
-	lacked := s.revision().sourcesElsewhere(n)
-	if len(lacked) == 0 {
-		return wanted
-	}
-	for _, t := range s.tasksIn(state.Place{NodeID: n.ID}) {
-		r := s.revisions[t.SpecVersion]
-		if r != nil && serves(t) && r.needsAll(lacked) {
-			return kept
-		}
-	}
-	return unwanted
-}
-
 func (i *revisionInfo) needsAll(paths []string) bool {
 	for _, path := range paths {
 		if !slices.ContainsFunc(i.bindRule.needed, func(need bindNeed) bool { return need.path == path }) {
@@ -269,26 +227,4 @@ func (i *revisionInfo) needsAll(paths []string) bool {
 		}
 	}
 	return true
-}
-
-// sourcesChanged marks what depends on which nodes have which paths, after a change of a node. Either version may be
-// nil. For a global service, one node's answer can decide about all others.
-func (b *board) sourcesChanged(old, n *state.Node) {
-	hasAnswers := func(n *state.Node) bool { return n != nil && len(n.BindSources) > 0 }
-	if !hasAnswers(old) && !hasAnswers(n) {
-		return
-	}
-	known := old != nil && n != nil
-	if known && maps.Equal(old.BindSources, n.BindSources) && sameOffer(old, n) {
-		return
-	}
-	for id := range b.global {
-		if s := b.services[id]; s.revision() != nil && len(s.revision().bindRule.needed) > 0 {
-			s.all = true
-			b.touch(id)
-		}
-	}
-	for id := range b.autoRebalanced {
-		b.touch(id)
-	}
 }

@@ -185,3 +185,11 @@ func platforms(r *revisionInfo) string {
 	}
 	return strings.Join(want, ", ")
 }
+
+// because returns a colon and an error, or nothing if there is none.
+func because(err reason.Message) reason.Message {
+	if err.Empty() {
+		return err
+	}
+	return reason.Sprintf(": %s", err)
+}

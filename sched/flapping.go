@@ -57,16 +57,3 @@ func Held(n *state.Node, now time.Time) string {
 	return fmt.Sprintf("went down %d times within %.0f minutes; the next tasks come in %s", recentDowns(n.Downs),
 		holdWindow.Minutes(), end.Sub(now).Round(time.Second))
 }
-
-// endHolds finds nodes that get new tasks again. Pending tasks are tried again, and global services are reconciled
-// there.
-func (b *board) endHolds() {
-	for id, end := range b.held {
-		if end.After(b.now) {
-			continue
-		}
-		delete(b.held, id)
-		b.capacity = true
-		b.touchNode(id)
-	}
-}

@@ -197,3 +197,22 @@ func cpuCount(nano int64) string {
 func cpus(nano int64) string { return fmt.Sprintf("%.4g", float64(nano)/1e9) }
 
 func memory(n int64) string { return gounits.BytesSize(float64(n)) }
+
+// holds reports whether the node still has the resources that were assigned to a task, in addition to those used by
+// others.
+func (s genericStock) holds(t *state.Task, r *revisionInfo) bool {
+	if len(t.GenericResources) == 0 {
+		return !slices.ContainsFunc(r.generic, func(g genericNeed) bool { return s.free(g.kind) < g.amount })
+	}
+	for _, g := range genericNeeds(t.GenericResources) {
+		if s.free(g.kind) < g.amount {
+			return false
+		}
+	}
+	for _, g := range t.GenericResources {
+		if n := g.NamedResourceSpec; n != nil && !slices.Contains(s[strings.ToLower(n.Kind)].named, n.Value) {
+			return false
+		}
+	}
+	return true
+}

@@ -12,20 +12,28 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// hooks runs a service's pre_start hooks one after another, and its one-off commands. Until the hooks have succeeded
+// (Service.PreStart), all tasks count as up to date, and new ones get the spec from before.
+type hooks struct {
+	b       *board
+	draft   *draft
+	order   *startOrder
+	stacks  *stackOrder
+	factory *taskFactory
+	seeder  *seeder
+	updater *updater
+}
+
 // volumeReport is how long the next task waits for a node to report the volumes that a hook has created.
 const volumeReport = 30 * time.Second
 
-// hooks is the updater's first step: it runs a service's pre_start hooks one after another. Until they have succeeded
-// (Service.PreStart), all tasks count as up to date, and new ones get the spec from before.
-type hooks struct{ *updater }
-
 // step continues the hooks of a service. It reports whether the service has got another spec.
-func (h hooks) step(s *serviceInfo) bool {
+func (h *hooks) step(s *serviceInfo) bool {
 	version := s.service.SpecVersion
 	mayRun := func(t *state.Task) bool { return h.mayRun(s, t) }
 	if gate := s.service.PreStart; gate != nil && !gate.Failed {
 		if !inState(s.service, swarm.UpdateStateUpdating) {
-			h.setStatus(s, swarm.UpdateStateUpdating, reason.Public(state.PreStartRuns).As(reason.HookRuns))
+			h.updater.setStatus(s, swarm.UpdateStateUpdating, reason.Public(state.PreStartRuns).As(reason.HookRuns))
 		}
 		if !slices.ContainsFunc(s.tasksIn(state.HookPlace), mayRun) {
 			h.advance(s, *gate)
@@ -39,8 +47,8 @@ func (h hooks) step(s *serviceInfo) bool {
 		case t.OneOff:
 			h.oneOff(s, h.b.tasks[t.ID])
 		case !isCurrent && !mayRun(t):
-			h.b.together()
-			h.b.setDesired(t, swarm.TaskStateShutdown)
+			h.draft.together()
+			h.draft.setDesired(t, swarm.TaskStateShutdown)
 		}
 	}
 	return s.service.SpecVersion != version
@@ -48,7 +56,7 @@ func (h hooks) step(s *serviceInfo) bool {
 
 // mayRun reports whether a hook may still be running on a node that is down. That node ends it at its timeout, and no
 // other hook of the service starts until then.
-func (h hooks) mayRun(s *serviceInfo, t *state.Task) bool {
+func (h *hooks) mayRun(s *serviceInfo, t *state.Task) bool {
 	b := h.b
 	if t.OneOff || t.DesiredState != swarm.TaskStateComplete || !b.silent(t) {
 		return false
@@ -62,18 +70,18 @@ func (h hooks) mayRun(s *serviceInfo, t *state.Task) bool {
 }
 
 // set drafts the progress. With nil, the update proper begins.
-func (h hooks) set(s *serviceInfo, gate *state.PreStart) {
+func (h *hooks) set(s *serviceInfo, gate *state.PreStart) {
 	c := *s.service
 	c.PreStart = gate
 	if gate == nil {
 		c.UpdateStatus, c.PausedVersion = nil, 0
 	}
-	h.b.together()
-	h.b.put(&c)
+	h.draft.together()
+	h.draft.put(&c)
 }
 
 // advance makes one move with the current hook. Its commit causes the next one.
-func (h hooks) advance(s *serviceInfo, gate state.PreStart) {
+func (h *hooks) advance(s *serviceInfo, gate state.PreStart) {
 	b := h.b
 	t := b.tasks[gate.Task]
 	allDone := gate.Done >= len(state.PreStartHooks(&s.service.Spec))
@@ -96,9 +104,9 @@ func (h hooks) advance(s *serviceInfo, gate state.PreStart) {
 		}
 	case endedItself(t.Task):
 		h.fail(s, gate, t.ID, reason.Sprintf("task %s", t.ID))
-	case !underway(t.Task), b.lost(t.Task), b.sets.displaces(t.Task):
+	case !underway(t.Task), b.lost(t.Task), b.displaced(t.Task):
 		// Nobody knows how far a lost one has got, nor which of the hooks a copy of its volumes has seen.
-		if set, _ := b.sets.of(t.Task, nil); set != nil {
+		if set, _ := b.setOf(t.Task, nil); set != nil {
 			gate.Done = 0
 		}
 		h.create(s, gate)
@@ -108,7 +116,7 @@ func (h hooks) advance(s *serviceInfo, gate state.PreStart) {
 }
 
 // succeed goes on to the next hook, or to the update, once the node has reported the volumes of a completed hook.
-func (h hooks) succeed(s *serviceInfo, gate state.PreStart, t *taskInfo) {
+func (h *hooks) succeed(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 	b := h.b
 	if end := b.past(endedAt(t.Task)).Add(volumeReport); end.After(b.now) && h.unreported(t) {
 		b.wakeAt(s.id, b.now.Add(pollInterval))
@@ -125,7 +133,7 @@ func (h hooks) succeed(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 }
 
 // await releases a hook when it is prepared, and fails it at its timeout.
-func (h hooks) await(s *serviceInfo, gate state.PreStart, t *taskInfo) {
+func (h *hooks) await(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 	b := h.b
 	// The node enforces the timeout, too. So time in which the leader could not hear of the hook need not count.
 	limit := cmp.Or(t.Timeout, updateTimeout(s.service))
@@ -150,12 +158,12 @@ func (h hooks) await(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 
 // unreported reports whether a hook has volumes of which the leader does not know yet. The service's first task would
 // get empty ones on another node.
-func (h hooks) unreported(t *taskInfo) bool {
+func (h *hooks) unreported(t *taskInfo) bool {
 	return t.rev != nil && h.b.data.Unreported(h.b.nodeOfTask(t.Task), t.rev.data, t.Task)
 }
 
 // create makes the task of the current hook, held at READY. It has the volumes of the first replica.
-func (h hooks) create(s *serviceInfo, gate state.PreStart) {
+func (h *hooks) create(s *serviceInfo, gate state.PreStart) {
 	slot := 0
 	for p := range s.places {
 		isLowest := slot == 0 || p.Slot < slot
@@ -164,7 +172,7 @@ func (h hooks) create(s *serviceInfo, gate state.PreStart) {
 		}
 	}
 	r := s.service.HookRevision(gate.Done)
-	t := newTask(h.b, h.newID(), s, state.Place{Slot: cmp.Or(slot, 1)}, swarm.TaskStateReady)
+	t := h.factory.ofCurrentSpec(s, state.Place{Slot: cmp.Or(slot, 1)}, swarm.TaskStateReady)
 	t.Hook = true
 	t.SpecVersion = r.SpecVersion
 	gate.Task = t.ID
@@ -173,14 +181,14 @@ func (h hooks) create(s *serviceInfo, gate state.PreStart) {
 	}
 	h.set(s, &gate)
 	if s.revisions[r.SpecVersion] == nil {
-		h.b.put(r)
+		h.draft.put(r)
 	}
-	h.b.put(t)
+	h.draft.put(t)
 }
 
 // neighbours reports whether a hook must be alone with the files that it writes to, because it or another task has
 // state.PrivateLocks. It returns the tasks of its node that then have to end before it starts.
-func (h hooks) neighbours(t *taskInfo) (alone bool, beside []*taskInfo) {
+func (h *hooks) neighbours(t *taskInfo) (alone bool, beside []*taskInfo) {
 	n := h.b.nodes[t.NodeID]
 	alone = len(state.WritableMounts(&t.rev.Spec)) > 0 && state.PrivateLocks(t.ID, &t.rev.Spec, &n.node.Description)
 	for _, id := range sorted(n.tasks) {
@@ -204,10 +212,9 @@ func (h hooks) neighbours(t *taskInfo) (alone bool, beside []*taskInfo) {
 
 // release starts a hook that is prepared. If it must be alone, or brings new files, the service's tasks that use its
 // files are stopped first. Their replacements wait until the hooks are over.
-func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
-	b := h.b
+func (h *hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 	n := h.b.nodes[t.NodeID]
-	if b.stopping(s, state.HookPlace) {
+	if h.order.stopping(s, state.HookPlace) {
 		return
 	}
 	c := *t.Task
@@ -220,8 +227,8 @@ func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 			return
 		}
 	}
-	outdated := slices.DeleteFunc(b.withOlderFiles(t), func(o *taskInfo) bool {
-		return o.ServiceID != s.id && !b.endsByItself(o) // see stopSharers
+	outdated := slices.DeleteFunc(h.seeder.withOlderFiles(t), func(o *taskInfo) bool {
+		return o.ServiceID != s.id && !h.seeder.endsByItself(o) // see stopSharers
 	})
 	if !c.Alone {
 		beside = outdated
@@ -242,18 +249,18 @@ func (h hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 	}
 	for _, o := range beside {
 		if o.ServiceID == s.id && live(o.Task) {
-			h.suspend(o)
+			h.seeder.suspend(o)
 		}
 	}
 	if len(beside) == 0 {
 		c.DesiredState = swarm.TaskStateComplete
-		b.together()
-		b.put(&c)
+		h.draft.together()
+		h.draft.put(&c)
 	}
 }
 
 // shares reports whether a hook writes to a volume or directory that another task of its node mounts.
-func (h hooks) shares(hook, other *taskInfo) bool {
+func (h *hooks) shares(hook, other *taskInfo) bool {
 	n := h.b.nodeOfTask(hook.Task)
 	spec := other.rev.Spec.ContainerSpec
 	name := h.b.data.VolumeName
@@ -266,7 +273,7 @@ func (h hooks) shares(hook, other *taskInfo) bool {
 
 // fail ends the update before it has replaced a task. Only a rollback is an alternative to a pause: to continue would
 // start what the hook was to prepare for. taskID is empty for the hook of another service.
-func (h hooks) fail(s *serviceInfo, gate state.PreStart, taskID string, what reason.Message) {
+func (h *hooks) fail(s *serviceInfo, gate state.PreStart, taskID string, what reason.Message) {
 	if gate.Blocked == "" {
 		h.failStack(s)
 	}
@@ -276,11 +283,11 @@ func (h hooks) fail(s *serviceInfo, gate state.PreStart, taskID string, what rea
 	// Paused, an update that another service's hook has blocked would go on with the next restart.
 	rollsBack := updateConfig(s.service).FailureAction == swarm.UpdateFailureActionRollback || gate.Blocked != ""
 	if rollsBack && s.service.PreviousSpec != nil {
-		h.rollBack(s, dueTo("update rolled back", what))
+		h.updater.rollBack(s, dueTo("update rolled back", what))
 		return
 	}
 	h.set(s, &gate)
-	h.pause(s, dueTo("update paused", what))
+	h.updater.pause(s, dueTo("update paused", what))
 }
 
 // heldByHook reports whether a task that is held at READY has to wait for a hook that needs its files alone.
@@ -290,15 +297,4 @@ func (s *serviceInfo) heldByHook(t *state.Task) bool {
 		return false
 	}
 	return t.NodeID == "" || t.NodeID == gate.Node
-}
-
-// diskUsers returns the tasks whose volumes a task continues with, the last one at the end: those of its slot, and
-// before them the hooks that ran for that slot.
-func (s *serviceInfo) diskUsers(t *state.Task) []*state.Task {
-	own := s.tasksIn(state.PlaceOf(t.Slot, t.NodeID))
-	ran := s.tasksIn(state.HookPlace)
-	if len(ran) == 0 {
-		return own
-	}
-	return append(slices.DeleteFunc(slices.Clone(ran), func(o *state.Task) bool { return o.Slot != t.Slot }), own...)
 }

@@ -1,7 +1,6 @@
 package sched
 
 import (
-	"iter"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -14,51 +13,18 @@ import (
 // warmUp is how long a service may take to serve after its task has started, such as a database that creates its files.
 const warmUp = 90 * time.Second
 
-// siblings yields the other services of a service's stack.
-func (b *board) siblings(s *serviceInfo) iter.Seq[*serviceInfo] {
-	return func(yield func(*serviceInfo) bool) {
-		stack := s.service.Spec.Labels[state.LabelStack]
-		if stack == "" {
-			return
-		}
-		for _, id := range sorted(b.services) {
-			o := b.services[id]
-			if o == s || o.removed() || o.service.Spec.Labels[state.LabelStack] != stack {
-				continue
-			}
-			if !yield(o) {
-				return
-			}
-		}
-	}
-}
-
-// deployInProgress returns the deploy that is changing a service's stack, or nil.
-func (b *board) deployInProgress(s *serviceInfo) *state.Deploy {
-	if s.service == nil {
-		return nil
-	}
-	for _, d := range b.sets.view.Deploys(s.service.Spec.Labels[state.LabelStack]) {
-		if d.Run != nil && (d.Run.Phase == state.PhaseRunning || d.Run.Phase == state.PhaseUndoing) {
-			return d
-		}
-	}
-	return nil
-}
-
 // tooEarly reports whether a failed hook gets another try, because what it needs may be starting. That is so for a new
 // service, and for one whose stack was stopped, unless it has waited until a dependency was healthy.
-func (h hooks) tooEarly(s *serviceInfo, gate state.PreStart, t *state.Task) bool {
-	b := h.b
+func (h *hooks) tooEarly(s *serviceInfo, gate state.PreStart, t *state.Task) bool {
 	began := s.service.UpdateStatus.StartedAt
-	mayBeEarly := gate.Before == 0 || (s.hasStoppedTasks() && !b.awaitsHealth(s))
+	mayBeEarly := gate.Before == 0 || (s.hasStoppedTasks() && !h.stacks.awaitsHealth(s))
 	if !mayBeEarly || t.Status.State != swarm.TaskStateFailed || began == nil {
 		return false
 	}
-	if end := b.past(*began).Add(updateTimeout(s.service)); !end.After(b.now) {
+	if end := h.b.past(*began).Add(updateTimeout(s.service)); !end.After(h.b.now) {
 		return false
 	}
-	for o := range b.siblings(s) {
+	for o := range h.stacks.siblings(s) {
 		for _, p := range o.places {
 			for _, other := range p.tasks {
 				if wasWarmingUp(other, t.CreatedAt) {
@@ -90,11 +56,11 @@ func migrating(s *state.Service) bool {
 
 // awaitsStack reports whether an update whose hooks have succeeded has to wait for those of another service in its
 // stack, so that no task gets a new version before all migrations are done.
-func (h hooks) awaitsStack(s *serviceInfo) bool {
+func (h *hooks) awaitsStack(s *serviceInfo) bool {
 	if !migrating(s.service) || !h.b.reached(state.DeployLevel) {
 		return false
 	}
-	for o := range h.b.siblings(s) {
+	for o := range h.stacks.siblings(s) {
 		if migrating(o.service) && o.service.PreStart.Done < len(state.PreStartHooks(&o.service.Spec)) {
 			return true
 		}
@@ -104,11 +70,11 @@ func (h hooks) awaitsStack(s *serviceInfo) bool {
 
 // failStack causes the rollback of the updates that wait for the hooks of s, or will. A hook that runs is not
 // interrupted.
-func (h hooks) failStack(s *serviceInfo) {
+func (h *hooks) failStack(s *serviceInfo) {
 	if !migrating(s.service) || !h.b.reached(state.DeployLevel) {
 		return
 	}
-	for o := range h.b.siblings(s) {
+	for o := range h.stacks.siblings(s) {
 		if migrating(o.service) && o.service.PreStart.Blocked == "" {
 			gate := *o.service.PreStart
 			gate.Blocked = s.service.Spec.Name

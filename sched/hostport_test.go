@@ -45,11 +45,11 @@ func TestOpenHostPorts(t *testing.T) {
 		t.Errorf("the service itself has port %d", port)
 	}
 	// A node without a free port gets no task, and the reason is reported.
-	n := s.loop.board.nodes["n1"]
+	n := s.loop.parts.board.nodes["n1"]
 	for port := uint32(firstOpen); port <= lastDynamic; port++ {
 		n.ports[portKey{"tcp", port}]++
 	}
-	if _, err := s.loop.board.choosePorts("t", n, newRevisionInfo(r)); err == nil {
+	if _, err := s.loop.parts.allocator.choosePorts("t", n, newRevisionInfo(r)); err == nil {
 		t.Error("a port was found on a full node")
 	}
 	checkFree(t, s.store.View())
@@ -61,7 +61,7 @@ func checkFree(t *testing.T, v state.View) {
 	b := newBoard(v, v.Tasks()[0].CreatedAt)
 	taken := 0
 	for port := uint32(firstDynamic); port <= lastDynamic; port++ {
-		if b.hostPort(portKey{"tcp", port}) {
+		if newParts(b, Config{}).allocator.hostPort(portKey{"tcp", port}) {
 			taken++
 		}
 	}

@@ -36,21 +36,13 @@ type loop struct {
 	newID    func() string
 	log      *slog.Logger
 	met      *metrics
-	board    *board
-
-	enforcer     *enforcer
-	orchestrator *orchestrator
-	allocator    *allocator
-	scheduler    *scheduler
-	reaper       *reaper
+	parts    *parts
 
 	refusals int       // passes in a row that were refused
 	lastPass time.Time // as the clock gave it
 }
 
 func newLoop(cfg Config, met *metrics, v state.View) *loop {
-	b := newBoard(v, now(cfg.Clock))
-	a := &allocator{b: b}
 	return &loop{
 		lastPass: cfg.Clock.Now(),
 		proposer: cfg.Proposer,
@@ -58,19 +50,7 @@ func newLoop(cfg Config, met *metrics, v state.View) *loop {
 		newID:    cfg.NewID,
 		log:      cfg.Logger,
 		met:      met,
-		board:    b,
-		enforcer: &enforcer{b: b, log: cfg.Logger},
-		orchestrator: &orchestrator{
-			b:         b,
-			newID:     cfg.NewID,
-			allocator: a,
-			updater:   &updater{b: b, newID: cfg.NewID, log: cfg.Logger},
-			runs:      &runs{b: b, log: cfg.Logger},
-			log:       cfg.Logger,
-		},
-		allocator: a,
-		scheduler: &scheduler{b: b, alloc: a},
-		reaper:    &reaper{b: b, log: cfg.Logger},
+		parts:    newParts(newBoard(v, now(cfg.Clock)), cfg),
 	}
 }
 
@@ -80,8 +60,9 @@ func now(c Clock) time.Time { return c.Now().UTC().Round(0) }
 // run makes passes whenever something has changed or is due.
 func (m *loop) run(ctx context.Context, in *commitQueue) error {
 	for {
-		for m.board.news = true; m.board.news; {
-			m.board.news = false
+		m.parts.board.news = true
+		for m.parts.board.news {
+			m.parts.board.news = false
 			if err := m.pass(ctx, in); err != nil {
 				return err
 			}
@@ -89,7 +70,7 @@ func (m *loop) run(ctx context.Context, in *commitQueue) error {
 		fired, stop := m.timer()
 		select {
 		case <-in.ready:
-			m.board.take(in.take())
+			m.parts.board.take(in.take())
 		case <-fired:
 		case <-ctx.Done():
 			stop()
@@ -101,7 +82,7 @@ func (m *loop) run(ctx context.Context, in *commitQueue) error {
 
 // timer returns a timer for the next thing that is due.
 func (m *loop) timer() (<-chan time.Time, func()) {
-	at, ok := m.board.nextWake()
+	at, ok := m.parts.nextWake()
 	d := at.Sub(now(m.clock))
 	if m.refusals > 0 {
 		backoff := ctxtime.Backoff{First: refusedFirst, Max: refusedLast}
@@ -118,7 +99,7 @@ func (m *loop) timer() (<-chan time.Time, func()) {
 // pass makes a pass, and commits the result.
 func (m *loop) pass(ctx context.Context, in *commitQueue) error {
 	start := time.Now()
-	b := m.board
+	b := m.parts.board
 	before := m.lastPass
 	m.lastPass = m.clock.Now()
 	if by := wentBack(before, m.lastPass); by > leastJump {
@@ -127,18 +108,9 @@ func (m *loop) pass(ctx context.Context, in *commitQueue) error {
 	if err := m.decideSets(ctx, in); err != nil {
 		return err
 	}
-	b.begin(now(m.clock))
-	m.orchestrator.orphan()
-	m.enforcer.run()
-	m.allocator.networks()
-	m.allocator.nodes()
-	m.orchestrator.run()
-	m.allocator.tasks()
-	m.scheduler.run()
-	m.reaper.run()
-	early, late := b.end(max(minOps, maxOps>>m.refusals))
+	early, late := m.parts.decide(now(m.clock), max(minOps, maxOps>>m.refusals))
 	m.met.pass.Observe(time.Since(start).Seconds())
-	m.met.pending.Set(float64(len(b.unallocated) + len(b.unassigned)))
+	m.met.pending.Set(float64(len(b.toAllocate.tasks) + len(b.toPlace.tasks)))
 	if len(early)+len(late) == 0 {
 		m.refusals = 0
 		return nil
@@ -167,11 +139,11 @@ func (m *loop) pass(ctx context.Context, in *commitQueue) error {
 // decideSets commits what is due for the volume sets. It runs between passes, so no task is being assigned while a set
 // relies on there being none.
 func (m *loop) decideSets(ctx context.Context, in *commitQueue) error {
-	sets, at := m.board.sets, now(m.clock)
+	sets, at := &m.parts.board.sets, now(m.clock)
 	if !sets.changed && (sets.plan.Wake.IsZero() || sets.plan.Wake.After(at)) {
 		return nil
 	}
-	planner := VolumePlanner(sets.view, at)
+	planner := VolumePlanner(m.parts.board.view, at)
 	planner.NewID = m.newID
 	sets.plan = planner.Plan()
 	sets.changed = false
@@ -192,7 +164,7 @@ func (m *loop) decideSets(ctx context.Context, in *commitQueue) error {
 
 // logChange logs the end of a move or failover, if op has one that the board's view lacks.
 func (m *loop) logChange(op state.Op) {
-	s, old := op.Object.(*state.VolumeSet), m.board.sets.view.VolumeSet(op.Object.Key())
+	s, old := op.Object.(*state.VolumeSet), m.parts.board.view.VolumeSet(op.Object.Key())
 	wasChanging := old != nil && old.Change != nil
 	if !wasChanging || s.Last == nil || s.Last.ID != old.Change.ID {
 		return
@@ -244,16 +216,16 @@ func (m *loop) propose(ctx context.Context, batches []batch) (last uint64, ok bo
 
 func (m *loop) revert(batches []batch) {
 	for _, b := range batches {
-		m.board.revert(b)
+		m.parts.draft.revert(b)
 	}
 }
 
 // awaitCommits waits until the board has applied the commits of the drafts.
 func (m *loop) awaitCommits(ctx context.Context, last uint64, in *commitQueue) error {
-	for m.board.index < last {
+	for m.parts.board.index < last {
 		select {
 		case <-in.ready:
-			m.board.take(in.take())
+			m.parts.board.take(in.take())
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -10,9 +10,6 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// orphanAfter is how long a node may be down before its tasks are given up.
-const orphanAfter = 24 * time.Hour
-
 // nodeInfo is a node with the resources that its tasks use. The node is nil if it was removed and still has tasks.
 type nodeInfo struct {
 	id      string
@@ -34,70 +31,6 @@ type revisionKey struct {
 	version uint64
 }
 
-// node returns the entry of a node, and creates it if necessary.
-func (b *board) node(id string) *nodeInfo {
-	n := b.nodes[id]
-	if n == nil {
-		n = &nodeInfo{
-			id: id, tasks: map[string]*taskInfo{}, by: map[string]int{},
-			ports: map[portKey]int{}, failures: map[revisionKey][]time.Time{},
-		}
-		b.nodes[id] = n
-	}
-	return n
-}
-
-func (b *board) setNode(id string, n *state.Node) {
-	i := b.node(id)
-	old := i.node
-	i.node = n
-	b.nodeChanged(id, old, i)
-	b.sourcesChanged(old, n)
-	b.data.SetNode(id, n)
-	i.hold = time.Time{}
-	delete(b.held, id)
-	delete(b.badDisks, id)
-	if n != nil {
-		if badDisk(n) {
-			b.badDisks[id] = struct{}{}
-		}
-		i.generic.offer(n.Description.Resources.GenericResources)
-		i.hold = holdEnd(n.Downs)
-		if i.hold.After(b.now.Add(maxHold)) {
-			i.hold = time.Time{} // the clock has gone back since
-		} else if i.hold.After(b.now) {
-			b.held[id] = i.hold
-		}
-	}
-	b.capacity = true
-	if len(b.withoutSubnet) > 0 {
-		b.freed = true // the host's own prefixes may have changed
-	}
-	if old != nil && b.mesh != nil {
-		b.mesh.release(old.Mesh.Addr, id)
-	}
-	delete(b.withoutMeshAddr, id)
-	delete(b.orphanAt, id)
-	delete(b.removedNodes, id)
-	if n == nil {
-		if len(i.tasks) == 0 {
-			delete(b.nodes, id)
-			return
-		}
-		b.removedNodes[id] = struct{}{}
-	} else {
-		if b.mesh != nil {
-			b.mesh.occupy(n.Mesh.Addr, id, n.CreatedAt)
-		}
-		if !n.Mesh.Addr.IsValid() {
-			b.withoutMeshAddr[id] = struct{}{}
-		}
-		if down(n) && !n.Down.IsZero() {
-			b.orphanAt[id] = n.Down.Add(orphanAfter)
-		}
-	}
-}
-
 func down(n *state.Node) bool { return n.Status.State == swarm.NodeStateDown }
 
 // disconnected reports whether the node's container engine does not respond.
@@ -110,23 +43,6 @@ func drained(n *state.Node) bool {
 // active reports whether a node's availability lets it get new tasks.
 func active(n *state.Node) bool {
 	return n.Spec.Availability == swarm.NodeAvailabilityActive || n.Spec.Availability == ""
-}
-
-// lost reports whether the state of a task can no longer be known, because its node is down or removed. A former holder
-// whose disk fails cannot finish stopping its tasks either; they are fenced.
-func (b *board) lost(t *state.Task) bool {
-	if t.NodeID == "" {
-		return false
-	}
-	n := b.nodes[t.NodeID]
-	if n == nil || n.node == nil || down(n.node) {
-		return true
-	}
-	if n.node.Disk.Err == "" || live(t) {
-		return false
-	}
-	left, _ := b.sets.of(t, func(s *state.VolumeSet) bool { return s.FormerOn(t.NodeID) != nil })
-	return left != nil
 }
 
 func (n *nodeInfo) add(t *taskInfo) {
@@ -182,6 +98,21 @@ func (n *nodeInfo) use(t *taskInfo, by int) {
 	}
 }
 
+// reserve adds tasks of a revision to a node's reservations, or subtracts them.
+func (n *nodeInfo) reserve(r *revisionInfo, by int) {
+	n.by[r.ServiceID] += by
+	if n.by[r.ServiceID] == 0 {
+		delete(n.by, r.ServiceID)
+	}
+	n.active += by
+	n.cpu += int64(by) * r.cpu
+	n.memory += int64(by) * r.memory
+	n.generic.use(&state.Task{}, r, by)
+	for _, p := range r.hostPorts {
+		n.ports[p] += by
+	}
+}
+
 // failed records a failure. The same one may be recorded again.
 func (n *nodeInfo) failed(k revisionKey, at time.Time) {
 	list := n.failures[k]
@@ -211,11 +142,15 @@ func (n *nodeInfo) recentFailures(k revisionKey, now time.Time) int {
 	return len(list)
 }
 
-// endedAt returns when the leader learned that a task had ended, or, if that is unknown, when it ended according to its
-// node.
-func endedAt(t *state.Task) time.Time {
-	if !t.AppliedAt.IsZero() {
-		return t.AppliedAt
+func nodeName(n *nodeInfo) string {
+	if n.node != nil && n.node.Description.Hostname != "" {
+		return n.node.Description.Hostname
 	}
-	return t.Status.Timestamp
+	return n.id
 }
+
+// A node on which maxFailures tasks of a revision have failed within failureWindow is chosen last.
+const (
+	maxFailures   = 5
+	failureWindow = 5 * time.Minute
+)

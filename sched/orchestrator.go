@@ -1,81 +1,46 @@
 package sched
 
 import (
-	"log/slog"
-	"maps"
 	"slices"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// orchestrator creates and ends the tasks of services.
+// orchestrator reconciles the services that have changed or are due. It calls the parts that create and end tasks, in
+// the order of reconcile.
 type orchestrator struct {
-	b         *board
-	newID     func() string
-	allocator *allocator
-	updater   *updater
-	runs      *runs
-	log       *slog.Logger
+	b          *board
+	draft      *draft
+	assessor   *assessor
+	allocator  *allocator
+	seeder     *seeder
+	updater    *updater
+	hooks      *hooks
+	runs       *runs
+	adopter    *adopter
+	restarter  *restarter
+	scaler     *scaler
+	stopper    *stopper
+	rebalancer *rebalancer
 }
 
 // run reconciles the services that have changed or are due.
 func (o *orchestrator) run() {
 	b := o.b
-	if b.freed {
-		maps.Copy(b.dirty, b.blocked)
-	}
-	maps.Copy(b.dirty, b.awaitingTurn)
-	clear(b.awaitingTurn)
-	for _, id := range sorted(b.dirty) {
+	o.allocator.wakeBlocked()
+	o.stopper.wakeWaiting()
+	for _, id := range sorted(b.toReconcile.services) {
 		if s := b.services[id]; s != nil {
-			b.together()
+			o.draft.together()
 			o.reconcile(s)
-			b.together()
+			o.draft.together()
 			o.expire(s)
 		}
 	}
-	clear(b.dirty)
-}
-
-// orphan gives up tasks whose node was removed, or has been down for a day. They count as ended, whatever the node
-// does.
-func (o *orchestrator) orphan() {
-	b := o.b
-	for _, id := range sorted(b.removedNodes) {
-		o.orphanTasks(id, "Task belonged to a node that has been deleted")
-	}
-	clear(b.removedNodes)
-	for _, id := range sorted(b.orphanAt) {
-		if !b.orphanAt[id].After(b.now) {
-			delete(b.orphanAt, id)
-			o.orphanTasks(id, "Task belonged to a node that has been down for too long")
-		}
-	}
-}
-
-// orphanTasks gives up a node's tasks. Unless the node was removed, it may return, so tasks that nothing has replaced
-// are spared, and checked again later. That does not hold for tasks with cluster volumes, which others wait for.
-func (o *orchestrator) orphanTasks(node, message string) {
-	n := o.b.nodes[node]
-	if n == nil {
-		return
-	}
-	mayReturn := n.node != nil
-	for _, id := range sorted(n.tasks) {
-		switch t := n.tasks[id]; {
-		case state.Terminal(t.Status.State):
-		case mayReturn && t.Single():
-		case mayReturn && liveOrUnreachable(t.Task) && len(t.Volumes) == 0:
-			o.b.orphanAt[node] = o.b.now.Add(orphanAfter)
-		default:
-			o.b.together()
-			o.b.setStatus(t.Task, swarm.TaskStateOrphaned, reason.Public(message), reason.Message{})
-			o.b.dirty[t.ServiceID] = struct{}{}
-		}
-	}
+	clear(b.toReconcile.services)
 }
 
 // reconcile changes a service's tasks as its spec requires. It handles only the places that have changed or are due.
@@ -91,115 +56,66 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 	if s.revision() == nil {
 		return
 	}
-	if !s.service.Stopped.IsZero() && o.whileStopped(s) {
+	if !s.service.Stopped.IsZero() && o.stopper.whileStopped(s) {
 		return
 	}
-	for _, p := range o.places(s) { // first, because the scheduler would put a replacement beside its task
-		o.revisit(s, p)
-		o.stopSharers(s, p)
+	// Unreachable tasks come first, because the scheduler would put a replacement beside its task.
+	for _, p := range o.assessor.placesToCheck(s) {
+		o.adopter.revisit(s, p)
+		o.seeder.stopSharers(s, p)
 	}
-	if (hooks{o.updater}).step(s) {
+	if o.hooks.step(s) {
 		return // the spec has changed
 	}
 	m := s.service.Mode()
 	scheduled := state.Scheduled(&s.service.Spec)
-	places := slices.DeleteFunc(o.places(s), func(p state.Place) bool { return p == state.HookPlace })
+	places := slices.DeleteFunc(o.assessor.placesToCheck(s), func(p state.Place) bool { return p == state.HookPlace })
 	clear(s.recent)
 	switch {
 	case scheduled:
 		o.runs.retire(s, places)
 	case m.Job():
-		o.retire(s, places)
+		o.scaler.removeEarlierIterations(s, places)
 	case o.updater.watch(s, places):
 		return // the spec has changed
 	}
 	for _, p := range places {
-		o.restart(s, p)
-		o.resume(s, p)
+		o.restarter.restart(s, p)
+		o.stopper.resume(s, p)
 	}
-	o.b.assess(s)
+	o.assessor.assess(s)
 	switch {
 	case s.service.PreStart != nil && s.service.PreStart.Before == 0: // no spec may run yet
 	case s.awaitsHooks() && s.hasStoppedTasks(): // see resume
 	case m == state.ModeReplicated:
-		o.scale(s, places)
+		o.scaler.scale(s, places)
 	case m == state.ModeReplicatedJob:
-		o.complete(s)
+		o.scaler.fillJob(s)
 	default:
-		o.reconcileNodes(s, places)
+		o.scaler.reconcileNodes(s, places)
 	}
-	o.b.assess(s)
+	o.assessor.assess(s)
 	if !m.Job() {
 		o.updater.step(s, places)
 	}
 	for _, p := range sortedPlaces(s.recent) {
-		o.release(s, p)
+		o.restarter.release(s, p)
 	}
-	o.b.assess(s)
+	o.assessor.assess(s)
 	if m == state.ModeReplicated {
-		o.level(s)
+		o.rebalancer.step(s)
 	} else if scheduled {
 		o.runs.step(s)
 	}
 }
 
-// places returns the places of a service to be checked, in order: those that have changed, or all if the service has.
-func (o *orchestrator) places(s *serviceInfo) []state.Place {
-	if s.all {
-		s.all = false
-		skip := o.skipsUnchanged(s)
-		for p, i := range s.places {
-			if skip && o.unchanged(s, i) {
-				s.counts[i.occupancy]--
-				i.occupancy = occupied
-				s.counts[occupied]++
-				delete(s.stale, p)
-				continue
-			}
-			s.touch(p)
-		}
-		if s.service != nil && s.service.Mode().PerNode() {
-			for id, n := range o.b.nodes {
-				if n.node != nil {
-					s.touch(state.Place{NodeID: id})
-				}
-			}
-		}
-	}
-	return sortedPlaces(s.touched)
-}
-
-// skipsUnchanged reports whether places without changes need not be checked when all places of the service are. That is
-// so if they depend only on their own tasks.
-func (o *orchestrator) skipsUnchanged(s *serviceInfo) bool {
-	if s.removed() || s.service.Mode() != state.ModeReplicated || s.revision() == nil {
-		return false
-	}
-	return s.rollout == nil && s.service.Rebalance == nil && !rollingOut(s.service)
-}
-
-// unchanged reports whether a place of a replicated service has exactly one task, which can stay as it is. At the start
-// of a term, that applies to most places, so this check has to be cheap.
-func (o *orchestrator) unchanged(s *serviceInfo, i *placeInfo) bool {
-	if len(i.tasks) != 1 {
-		return false
-	}
-	t := i.tasks[0]
-	if t.DesiredState != swarm.TaskStateRunning || t.Unreachable || state.Terminal(t.Status.State) {
-		return false
-	}
-	if t.NodeID != "" && (o.b.lost(t) || o.b.onDrained(t)) {
-		return false
-	}
-	return o.b.specCheck(s).upToDate(t)
-}
-
 // removeAll removes the tasks of a removed service.
 func (o *orchestrator) removeAll(s *serviceInfo) {
-	s.rollout = nil
-	o.b.ending[s.id] = struct{}{}
-	for _, p := range o.places(s) {
-		o.removePlace(s, p)
+	o.updater.endRollout(s)
+	o.rebalancer.forget(s)
+	o.b.toReap.services[s.id] = struct{}{}
+	for _, p := range o.assessor.placesToCheck(s) {
+		o.scaler.removePlace(s, p)
 		for _, t := range s.tasksIn(p) { // also the history
 			i := o.b.tasks[t.ID]
 			o.b.unqueue(i)
@@ -209,30 +125,50 @@ func (o *orchestrator) removeAll(s *serviceInfo) {
 	clear(s.touched)
 }
 
-// removePlace removes a place: all its tasks have to end, and its history no longer counts.
-func (o *orchestrator) removePlace(s *serviceInfo, p state.Place) {
-	for _, t := range s.tasksIn(p) {
-		o.b.together()
-		o.b.setDesired(t, swarm.TaskStateRemove)
+// reconcileSingle removes a task without a service once it has ended, because it has no successor and needs no history.
+// It reports whether s stands for such a task.
+func (o *orchestrator) reconcileSingle(s *serviceInfo) bool {
+	found := false
+	for _, p := range sortedPlaces(s.places) {
+		for _, t := range s.tasksIn(p) {
+			found = found || t.Single()
+			if t.Single() && state.Terminal(t.Status.State) {
+				o.draft.together()
+				o.draft.setDesired(t, swarm.TaskStateRemove)
+			}
+		}
 	}
+	if found {
+		clear(s.touched)
+	}
+	return found
 }
 
-func (o *orchestrator) newTask(s *serviceInfo, p state.Place, desired swarm.TaskState, crashes uint32) *state.Task {
-	t := newTask(o.b, o.newID(), s, p, desired)
-	t.Crashes = crashes
-	t.SpecVersion = s.versionFor(p)
-	t.Deploy = o.b.deployOf(s, t.SpecVersion)
-	return t
-}
+// temporaryLife is how long a service with state.LabelTemporary outlasts its last command, so that an admin can read
+// the output that its client has missed.
+const temporaryLife = time.Hour
 
-func newTask(b *board, id string, s *serviceInfo, p state.Place, desired swarm.TaskState) *state.Task {
-	t := &state.Task{
-		ID: id, ServiceID: s.id, ServiceName: s.service.Spec.Name, SpecVersion: s.service.SpecVersion, Slot: p.Slot,
-		NodeID:    p.NodeID,
-		Iteration: s.iteration(), DesiredState: desired, Readiness: b.readiness(s, p),
-		Status: swarm.TaskStatus{Timestamp: b.now, State: swarm.TaskStateNew, Message: "created"},
+// expire removes a temporary service that its client has left behind.
+func (o *orchestrator) expire(s *serviceInfo) {
+	if s.removed() || s.service.Spec.Labels[state.LabelTemporary] == "" {
+		return
 	}
-	t.CreatedAt = b.now // as the store will set it
-	t.Deploy = b.deployOf(s, t.SpecVersion)
-	return t
+	b := o.b
+	used := b.past(s.service.CreatedAt)
+	for _, p := range s.places {
+		for _, t := range p.tasks {
+			if live(t) {
+				return
+			}
+			used = later(used, b.endOf(t))
+		}
+	}
+	if end := used.Add(temporaryLife); end.After(b.now) {
+		b.wakeAt(s.id, end)
+		return
+	}
+	c := *s.service
+	c.PendingDelete = true
+	o.draft.put(&c)
+	b.wakeAt(s.id, b.now)
 }

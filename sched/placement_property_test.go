@@ -130,8 +130,7 @@ func inOrder(n int) []int {
 }
 
 func (b *board) schedule() {
-	b.begin(epoch)
-	(&scheduler{b: b, alloc: &allocator{b: b}}).run()
+	beginPass(b).run()
 }
 
 // placed describes where each task is and what was assigned to it, or why it has no node.
@@ -162,7 +161,7 @@ func TestPlacementProperties(t *testing.T) {
 		for _, n := range b.nodes {
 			st.checkNode(r, b, n)
 		}
-		for _, i := range b.unassigned {
+		for _, i := range b.toPlace.tasks {
 			id := i.ID
 			j := newFilterRun(i.rev, epoch)
 			for _, n := range b.nodes {
@@ -277,7 +276,8 @@ func TestSpreadPreferences(t *testing.T) {
 		for p, i := range b.services["s"].places {
 			have[p] = i.tasks
 		}
-		for _, p := range b.lastPlaced(b.services["s"].revisions[1], have, rapid.IntRange(0, slots).Draw(r, "fewer")) {
+		fewer := rapid.IntRange(0, slots).Draw(r, "fewer")
+		for _, p := range (&ranker{b: b}).lastPlaced(b.services["s"].revisions[1], have, fewer) {
 			b.unset(have[p][0])
 			slots--
 		}
@@ -331,8 +331,9 @@ func TestPlacementOrder(t *testing.T) {
 			plain.nodes[id].failed(k, at)
 		}
 		b.schedule()
-		plain.begin(epoch)
-		(&scheduler{b: plain, alloc: &allocator{b: plain}, ranksAll: true}).run()
+		s := beginPass(plain)
+		s.ranksAll = true
+		s.run()
 		if d := gocmp.Diff(plain.placed(), b.placed()); d != "" {
 			r.Fatalf("another choice than by ranking all nodes:\n%s", d)
 		}

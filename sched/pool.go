@@ -180,3 +180,13 @@ func addrOf(s string) netip.Addr {
 	a, _ := state.ParseAddr(s)
 	return a
 }
+
+// vacant reports whether no task or service has an address of the pool.
+func (p *pool) vacant() bool {
+	for _, owner := range p.used {
+		if owner != "gateway" && owner != "reserved" {
+			return false
+		}
+	}
+	return true
+}

@@ -121,7 +121,7 @@ func TestSpread(t *testing.T) {
 			s.settle()
 		}
 		total := map[string]int{}
-		b := s.loop.board
+		b := s.loop.parts.board
 		for id, n := range b.nodes {
 			total[id] = n.active
 		}
@@ -145,7 +145,7 @@ func within1(r *rapid.T, what string, count map[string]int) {
 
 // checkBoard compares a board that was updated with the changes with a new one from the store.
 func checkBoard(r *rapid.T, w *world) {
-	got, want := w.loop.board, newBoard(w.store.View(), w.clock.Now())
+	got, want := w.loop.parts.board, newBoard(w.store.View(), w.clock.Now())
 	for _, id := range slices.Concat(sorted(got.nodes), sorted(want.nodes)) {
 		g, x := got.nodes[id], want.nodes[id]
 		if g == nil || x == nil {
@@ -176,11 +176,12 @@ func checkBoard(r *rapid.T, w *world) {
 		}
 	}
 	for name, sets := range map[string][2]set{
-		"unallocated": {want.unallocated, got.unallocated}, "unassigned": {want.unassigned.ids(), got.unassigned.ids()},
-		"reapable":        {want.reapable, got.reapable},
-		"withoutSubnet":   {want.withoutSubnet, got.withoutSubnet},
-		"removedNetworks": {want.removedNetworks, got.removedNetworks},
-		"withoutMeshAddr": {want.withoutMeshAddr, got.withoutMeshAddr},
+		"unallocated":     {want.toAllocate.tasks, got.toAllocate.tasks},
+		"unassigned":      {want.toPlace.tasks.ids(), got.toPlace.tasks.ids()},
+		"reapable":        {want.toReap.tasks, got.toReap.tasks},
+		"withoutSubnet":   {want.toAllocate.networks, got.toAllocate.networks},
+		"removedNetworks": {want.toReap.networks, got.toReap.networks},
+		"withoutMeshAddr": {want.toAllocate.nodes, got.toAllocate.nodes},
 	} {
 		if d := cmp.Diff(sets[0], sets[1], cmpopts.EquateEmpty()); d != "" {
 			r.Fatalf("%s (-store +board):\n%s", name, d)

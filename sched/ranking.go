@@ -8,11 +8,14 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A node on which maxFailures tasks of a revision have failed within failureWindow is chosen last.
-const (
-	maxFailures   = 5
-	failureWindow = 5 * time.Minute
-)
+// rank is the node's rank for a new task. A node that would ignore some of the task's options is chosen last, too.
+func (i *revisionInfo) rank(n *nodeInfo, at time.Time) nodeRank {
+	r := n.rank(revisionKey{i.ServiceID, i.SpecVersion}, at)
+	if i.mayBeIgnored && ignores(&n.node.Description, i.Spec) {
+		r.failures += maxFailures
+	}
+	return r
+}
 
 // rank describes how well a node suits another task of a revision. A few failures do not matter, but many do.
 func (n *nodeInfo) rank(k revisionKey, at time.Time) nodeRank {
@@ -24,15 +27,6 @@ func (n *nodeInfo) rank(k revisionKey, at time.Time) nodeRank {
 		}
 	}
 	return nodeRank{id: n.id, node: n, failures: f, same: n.by[k.service], active: n.active}
-}
-
-// rank is the node's rank for a new task. A node that would ignore some of the task's options is chosen last, too.
-func (i *revisionInfo) rank(n *nodeInfo, at time.Time) nodeRank {
-	r := n.rank(revisionKey{i.ServiceID, i.SpecVersion}, at)
-	if i.mayBeIgnored && ignores(&n.node.Description, i.Spec) {
-		r.failures += maxFailures
-	}
-	return r
 }
 
 // gVisorNode has the runtime that supports the fewest options.

@@ -11,70 +11,54 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// defaultHistory is how many tasks a place keeps, including the current one (Swarm's default).
-const defaultHistory = 5
-
 // reaper deletes objects that are no longer needed.
 type reaper struct {
-	b   *board
-	log *slog.Logger
+	b     *board
+	draft *draft
+	log   *slog.Logger
 }
 
 // run deletes removed tasks, surplus history, and then the revisions, services and networks that nothing uses.
 func (r *reaper) run() {
 	b := r.b
-	ended := maps.Clone(b.ending) // services that may have leftovers
-	clear(b.ending)
-	for _, id := range sorted(b.reapable) {
+	ended := maps.Clone(b.toReap.services) // services that may have leftovers
+	clear(b.toReap.services)
+	for _, id := range sorted(b.toReap.tasks) {
 		t := b.tasks[id]
-		b.together()
-		b.drop(t.Task)
+		r.draft.together()
+		r.draft.drop(t.Task)
 		ended[t.ServiceID] = struct{}{}
 	}
-	grown := slices.SortedFunc(maps.Keys(b.historyGrown), func(x, y placeKey) int {
+	grown := slices.SortedFunc(maps.Keys(b.toReap.places), func(x, y placeKey) int {
 		return cmp.Or(cmp.Compare(x.service, y.service), comparePlaces(x.place, y.place))
 	})
 	for _, k := range grown {
 		r.trim(k)
 		ended[k.service] = struct{}{}
 	}
-	clear(b.historyGrown)
+	clear(b.toReap.places)
 	for _, id := range sorted(ended) {
 		if s := b.services[id]; s != nil {
 			r.service(s)
 		}
 	}
-	for _, id := range sorted(b.removedNetworks) {
+	for _, id := range sorted(b.toReap.networks) {
 		r.network(b.networks[id])
 	}
 	r.leftSubnets()
-}
-
-// keptAsHistory reports whether a task that has ended and should be removed is kept as history, with its logs: that of
-// a slot which was removed by scaling a replicated service down. It is ignored when the slot is used again.
-func (b *board) keptAsHistory(t *state.Task) bool {
-	if t.Slot <= 0 || t.OneOff || t.NodeID == "" {
-		return false
-	}
-	s := b.services[t.ServiceID]
-	if s == nil || s.removed() {
-		return false
-	}
-	return s.service.Mode() == state.ModeReplicated && b.history(s) != 0
 }
 
 // trim deletes the oldest tasks of a place beyond its history limit. The last task of a place stays, because it may be
 // the reason why there is no next one. So does the task that a delayed one waits for, because it determines the delay.
 // If restart attempts are limited, those that count are deleted last, so that moving between nodes does not reset them.
 func (r *reaper) trim(k placeKey) {
-	b := r.b
-	s := b.services[k.service]
+	s := r.b.services[k.service]
 	if s == nil {
 		return
 	}
 	r.dropWithdrawn(s.tasksIn(k.place))
 	tasks := s.tasksIn(k.place)
-	keep := b.history(s)
+	keep := r.b.history(s)
 	if keep < 0 || len(tasks) <= keep {
 		return
 	}
@@ -93,8 +77,8 @@ func (r *reaper) trim(k placeKey) {
 			case s.attempted(t) != counts, r.stillNeeded(s, t):
 				continue
 			}
-			b.together()
-			b.drop(t)
+			r.draft.together()
+			r.draft.drop(t)
 			excess--
 		}
 	}
@@ -119,8 +103,8 @@ func (r *reaper) dropWithdrawn(tasks []*state.Task) {
 		if t.DesiredState != swarm.TaskStateRemove {
 			adopted = true
 		} else if adopted && state.Terminal(t.Status.State) {
-			r.b.together()
-			r.b.drop(t)
+			r.draft.together()
+			r.draft.drop(t)
 		}
 	}
 }
@@ -142,31 +126,17 @@ func (s *serviceInfo) attempts(tasks []*state.Task) (n int) {
 	return n
 }
 
-// history returns how many tasks a place keeps; negative means all. A limit of restart attempts needs the history.
-func (b *board) history(s *serviceInfo) int {
-	if s.service != nil {
-		if n := s.revision().maxAttempts(); n > 0 {
-			return int(min(n, 1<<20)) + 1
-		}
-	}
-	if c := b.cluster; c != nil && c.Spec.Orchestration.TaskHistoryRetentionLimit != nil {
-		return int(*c.Spec.Orchestration.TaskHistoryRetentionLimit)
-	}
-	return defaultHistory
-}
-
 // service deletes revisions without tasks, and a removed service when all its remaining tasks are on unreachable nodes,
 // because their end would never be reported.
 func (r *reaper) service(s *serviceInfo) {
-	b := r.b
-	b.together()
-	if s.service != nil && s.service.PendingDelete && b.abandoned(s) {
-		b.drop(s.service)
+	r.draft.together()
+	if s.service != nil && s.service.PendingDelete && r.abandoned(s) {
+		r.draft.drop(s.service)
 		r.log.Info("service removed", "service", s.id)
 	}
 	for _, v := range sorted(s.revisions) {
 		if s.versions[v] == 0 && !s.mayStart(v) {
-			b.drop(s.revisions[v].Revision)
+			r.draft.drop(s.revisions[v].Revision)
 		}
 	}
 }
@@ -181,10 +151,10 @@ func (s *serviceInfo) mayStart(version uint64) bool {
 }
 
 // abandoned reports whether the end of no remaining task of a service can still be reported.
-func (b *board) abandoned(s *serviceInfo) bool {
+func (r *reaper) abandoned(s *serviceInfo) bool {
 	for _, p := range s.places {
 		for _, t := range p.tasks {
-			if !b.lost(t) && !state.Terminal(t.Status.State) {
+			if !r.b.lost(t) && !state.Terminal(t.Status.State) {
 				return false
 			}
 		}
@@ -207,7 +177,26 @@ func (r *reaper) network(n *networkInfo) {
 			}
 		}
 	}
-	r.b.together()
-	r.b.drop(n.network)
+	r.draft.together()
+	r.draft.drop(n.network)
 	r.log.Info("network removed", "network", n.network.ID)
+}
+
+// leftSubnets takes a subnet away from the ingress network when that has moved to another, and no task or service has
+// an address there any more.
+func (r *reaper) leftSubnets() {
+	in := r.b.ingress
+	if in == nil {
+		return
+	}
+	i := slices.IndexFunc(in.pools, func(p *pool) bool { return in.leaves(p) && p.vacant() })
+	if i < 0 {
+		return
+	}
+	n, left := in.network.Clone(), in.pools[i].subnet
+	n.IPAM.Configs = slices.DeleteFunc(n.IPAM.Configs, func(c swarm.IPAMConfig) bool {
+		return state.SubnetOf(c) == left
+	})
+	r.draft.together()
+	r.draft.put(n)
 }

@@ -77,7 +77,7 @@ func TestRebalance(t *testing.T) {
 // perNode returns the number of tasks on each active node.
 func (s *scenario) perNode() map[string]int {
 	count := map[string]int{}
-	for id, n := range s.loop.board.nodes {
+	for id, n := range s.loop.parts.board.nodes {
 		if ready(n.node) {
 			count[id] = n.active
 		}

@@ -146,3 +146,8 @@ func equal(a, b any) bool {
 func ingressPort(p swarm.PortConfig) (portKey, bool) {
 	return portKey{state.Protocol(p), p.PublishedPort}, state.Ingress(p) && p.PublishedPort != 0
 }
+
+// placeable reports whether a node satisfies the constraints and has a suitable platform.
+func (i *revisionInfo) placeable(n *state.Node) bool {
+	return i.constraints.match(n) && i.platformFits(n)
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -16,20 +17,10 @@ import (
 // runs begins and ends the runs of jobs that have a schedule. The time that a run is for and its iteration are one
 // change of the service, so a new leader neither repeats nor forgets a time.
 type runs struct {
-	b   *board
-	log *slog.Logger
-}
-
-// holdsRuns reports whether the service's tasks are held at READY until their node has prepared them. A task that is
-// lost before its release has certainly not started, so another can take its place without repeating the run. Once it
-// is released, the leader cannot know. The tasks of a global job have no other node to go to.
-func (s *serviceInfo) holdsRuns() bool {
-	return state.Scheduled(&s.service.Spec) && s.service.Mode() == state.ModeReplicatedJob
-}
-
-// unprepared reports whether a held task of a run still waits for its node's report.
-func (s *serviceInfo) unprepared(t *state.Task) bool {
-	return s.holdsRuns() && state.Rank(t.Status.State) < state.Rank(swarm.TaskStateReady)
+	b     *board
+	draft *draft
+	order *startOrder
+	log   *slog.Logger
 }
 
 // step follows the orchestrator's work on a job. A run that it begins gets its tasks in the next pass, when the store
@@ -64,8 +55,8 @@ func (r *runs) step(s *serviceInfo) {
 		b.wakeAt(s.id, sureAt)
 	}
 	if !equal(c.Runs, s.service.Runs) {
-		b.together()
-		b.put(&c)
+		r.draft.together()
+		r.draft.put(&c)
 	}
 }
 
@@ -82,7 +73,7 @@ func (r *runs) watch(s *serviceInfo, all *state.Runs, limit time.Duration) {
 		return
 	}
 	for _, p := range sortedPlaces(s.places) {
-		if b.stopping(s, p) {
+		if r.order.stopping(s, p) {
 			b.wakeAt(s.id, b.now.Add(pollInterval)) // its node may be lost meanwhile
 			return
 		}
@@ -112,9 +103,30 @@ func (r *runs) retire(s *serviceInfo, places []state.Place) {
 		for _, t := range s.tasksIn(p) {
 			runIsOver := s.service.Idle() || t.Iteration != s.iteration()
 			if runIsOver && liveOrUnreachable(t) {
-				r.b.together()
-				r.b.setDesired(t, swarm.TaskStateShutdown)
+				r.draft.together()
+				r.draft.setDesired(t, swarm.TaskStateShutdown)
 			}
 		}
 	}
 }
+
+// suspend ends the current run of a scheduled job, and plans no further one.
+func (r *runs) suspend(s *serviceInfo) {
+	c := *s.service
+	c.Runs.Next = time.Time{}
+	isOver := s.counts[occupied] == 0 && s.counts[finished]+s.counts[spent] > 0
+	if run := &c.Runs.Current; run.Exists() && run.Error == "" && !isOver {
+		run.Error = runInterrupted
+	}
+	if c.Runs.Current.Exists() {
+		r.watch(s, &c.Runs, 0)
+	}
+	if !equal(c.Runs, s.service.Runs) {
+		r.draft.together()
+		r.draft.put(&c)
+	}
+	r.retire(s, slices.DeleteFunc(sortedPlaces(s.places), func(p state.Place) bool { return p == state.HookPlace }))
+}
+
+// runInterrupted is the error of a scheduled run that the stop of its stack has ended.
+const runInterrupted = "its stack was stopped"

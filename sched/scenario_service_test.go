@@ -91,7 +91,8 @@ func (s *scenario) prepare() {
 	s.settle()
 	v := s.store.View()
 	for _, t := range v.Tasks() {
-		if b := s.loop.board; t.Status.State == swarm.TaskStateAssigned && b.awaitsOutgoing(b.service(t.ServiceID), t) {
+		p := s.loop.parts
+		if t.Status.State == swarm.TaskStateAssigned && p.order.awaitsOutgoing(p.board.service(t.ServiceID), t) {
 			s.report(t.ID, swarm.TaskStateReady, "prepared")
 		}
 	}

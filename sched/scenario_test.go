@@ -237,7 +237,7 @@ func (s *scenario) crash(place, times string) string {
 		s.work()
 		from, wait := s.clock.Now(), "for ever"
 		for s.clock.Now().Sub(from) < time.Hour {
-			i := s.loop.board.service(t.ServiceID).currentTasks(t.Place())
+			i := s.loop.parts.board.service(t.ServiceID).currentTasks(t.Place())
 			if len(i) > 0 && i[0].Status.State == swarm.TaskStateRunning {
 				wait = s.clock.Now().Sub(from).String()
 				break

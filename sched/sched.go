@@ -84,7 +84,7 @@ func (l *Leader) follow(ctx context.Context, jump time.Duration) error {
 	g.Go(func() error { return in.fill(ctx, watch) })
 	g.Go(func() error {
 		m := newLoop(l.cfg, l.met, view)
-		m.board.jump = jump
+		m.parts.board.jump = jump
 		return m.run(ctx, in)
 	})
 	return g.Wait()

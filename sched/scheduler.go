@@ -4,18 +4,26 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/lib/keyheap"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // scheduler assigns pending tasks to nodes, or records why no node fits.
 type scheduler struct {
-	b       *board
-	alloc   *allocator
-	classes *nodeClasses // for the current run
+	b         *board
+	draft     *draft
+	order     *startOrder
+	ranker    *ranker
+	room      *dataRoom
+	allocator *allocator
+
+	dataWaits *keyheap.Heap[string, time.Time] // until when tasks wait for the node with their data
+	classes   *nodeClasses                     // for the current run
 	// refusals caches the reasons why no node fits, by the requirements of revisions. They are valid until a task is
 	// placed.
 	refusals map[string]reason.Message
@@ -26,19 +34,22 @@ type scheduler struct {
 // run places the tasks that it has not tried yet, or all pending ones if a node may accept more than before.
 func (s *scheduler) run() {
 	b := s.b
-	b.recordData()
-	todo := b.newUnassigned
-	if b.capacity {
-		todo = b.unassigned
+	if len(s.dataWaits.Take(b.now)) > 0 {
+		b.toPlace.retryAll = true
+	}
+	s.recordData()
+	todo := b.toPlace.newTasks
+	if b.toPlace.retryAll {
+		todo = b.toPlace.tasks
 	}
 	// The queue is reset before drafting, because what drafts release is for the next pass.
-	b.capacity = false
-	b.newUnassigned = nil
-	groups := slices.DeleteFunc(groupByRevision(todo), b.awaitsAnswers)
+	b.toPlace.retryAll = false
+	b.toPlace.newTasks = nil
+	groups := slices.DeleteFunc(groupByRevision(todo), s.awaitsAnswers)
 	if len(groups) == 0 {
 		return
 	}
-	undo := b.discountOutgoing(groups)
+	undo := s.ranker.discountOutgoing(groups)
 	defer undo()
 	s.classes = newNodeClasses(b)
 	s.refusals = map[string]reason.Message{}
@@ -47,18 +58,6 @@ func (s *scheduler) run() {
 		s.place(g)
 	}
 	s.classes, s.refusals = nil, nil
-}
-
-// group has the tasks of a revision: first those that were created for a node, then by slot.
-type group struct {
-	rev   *revisionInfo
-	tasks []queued
-}
-
-// queued is a task with the values that it is most often sorted by.
-type queued struct {
-	slot int
-	task *taskInfo
 }
 
 // groupByRevision returns the tasks that still wait for a node, in groups by revision.
@@ -110,7 +109,7 @@ func (s *scheduler) place(todo *group) {
 		s.refuseAll(tasks, why)
 		return
 	}
-	undo := b.discount(r, tasks...)
+	undo := s.ranker.discount(r, tasks...)
 	defer undo()
 	if len(r.mounts) > 0 {
 		s.placeMounted(r, tasks)
@@ -121,13 +120,13 @@ func (s *scheduler) place(todo *group) {
 	if c := s.classFor(j); c != nil {
 		g, tasks = s.placeFirst(j, c, tasks)
 	} else {
-		g = b.candidates(j, placing)
+		g = s.ranker.candidates(j, placing)
 	}
 	tasks = s.fill(g, j, tasks)
 	if len(tasks) > 0 && len(b.held)+len(b.badDisks)+len(r.bindRule.preferred) > 0 {
 		j = newFilterRun(r, b.now)
 		j.lenient = true
-		tasks = s.fill(b.candidates(j, placing), j, tasks)
+		tasks = s.fill(s.ranker.candidates(j, placing), j, tasks)
 	}
 	if len(tasks) > 0 {
 		why := s.whyNone(r)
@@ -216,36 +215,20 @@ func (s *scheduler) placePreassigned(r *revisionInfo, t *taskInfo) {
 	s.refuse(t.Task, j.explain())
 }
 
-// candidates returns the nodes that pass the filters, in order.
-func (b *board) candidates(j *filterRun, d direction) *spreadTree {
-	g := newSpreadTree(j.r.spread, d)
-	for _, n := range b.nodes {
-		if n.node == nil {
-			continue
-		}
-		leaf := g.leaf(n.node, n.by[j.r.ServiceID])
-		if j.fits(n) {
-			leaf.nodes = append(leaf.nodes, j.r.rank(n, b.now))
-		}
-	}
-	g.build()
-	return g
-}
-
 // assign assigns a task to a node. It returns false if the task needs new addresses and there are none.
 func (s *scheduler) assign(t *taskInfo, n *nodeInfo, r *revisionInfo) bool {
 	c := *t.Task
 	if addrsReleased(t.Task) {
-		list, err := s.alloc.attach(t)
+		list, err := s.allocator.attach(t)
 		if err != nil {
-			s.b.lacksAddress = true
+			s.allocator.lacksAddress = true
 			s.refuse(t.Task, reason.FromError(err))
 			return false
 		}
 		c.Networks = list
 	}
 	if len(r.openPorts) > 0 {
-		ports, err := s.b.choosePorts(t.ID, n, r)
+		ports, err := s.allocator.choosePorts(t.ID, n, r)
 		if err != nil {
 			s.refuse(t.Task, reason.FromError(err))
 			return false
@@ -261,7 +244,7 @@ func (s *scheduler) assign(t *taskInfo, n *nodeInfo, r *revisionInfo) bool {
 		c.Volumes = volumes
 	}
 	clear(s.refusals)
-	s.b.together()
+	s.draft.together()
 	c.NodeID = n.node.ID
 	c.LogDriver = s.b.logDriver()
 	c.Status = swarm.TaskStatus{Timestamp: s.b.now, State: swarm.TaskStateAssigned,
@@ -271,13 +254,13 @@ func (s *scheduler) assign(t *taskInfo, n *nodeInfo, r *revisionInfo) bool {
 		c.GenericResources = n.generic.take(r.generic)
 	}
 	fresh := addrsReleased(t.Task)
-	s.b.change(t, &c)
+	s.draft.change(t, &c)
 	if slices.ContainsFunc(t.place.tasks, func(o *state.Task) bool { return o.Unreachable }) {
 		s.b.wakePlace(c.ServiceID, c.Place(), s.b.now) // that one may be superseded now
 	}
 	if fresh {
 		for _, l := range c.Networks {
-			s.b.advance(l)
+			s.allocator.advance(l)
 		}
 	}
 	return true
@@ -295,11 +278,41 @@ func (s *scheduler) refuse(t *state.Task, why reason.Message) {
 	if t.Status.Err == why.String() && len(t.Networks) == 0 {
 		return
 	}
-	s.b.together()
+	s.draft.together()
 	c := *t
 	c.Networks = nil
-	s.b.setStatus(&c, t.Status.State, t.StatusMessage(), why)
+	s.draft.setStatus(&c, t.Status.State, t.StatusMessage(), why)
 }
 
 // addrsReleased reports whether the addresses of a task that waits for a node were released.
 func addrsReleased(t *state.Task) bool { return len(t.Networks) == 0 && t.Status.Err != "" }
+
+// placeReplacements places those tasks of a group that replace a running task, one by one, and leaves the others in the
+// group. The old task does not count towards the limit of replicas. A held task may also have its resources and ports,
+// because it starts after that task has stopped.
+func (s *scheduler) placeReplacements(g *group) {
+	if len(g.rev.changing) == 0 {
+		return
+	}
+	g.tasks = slices.DeleteFunc(g.tasks, func(q queued) bool {
+		o := outgoing(q.task.place.tasks, q.task.Task)
+		if o == nil || q.task.waits != forNode {
+			return false
+		}
+		old, n := s.b.tasks[o.ID], s.b.node(o.NodeID)
+		held := s.order.awaitsOutgoing(s.b.service(o.ServiceID), q.task.Task)
+		count := func(by int) {
+			if held {
+				n.use(old, by)
+			}
+			if g.rev.maxReplicas > 0 { // otherwise discount does it
+				n.by[o.ServiceID] += by
+			}
+			clear(s.refusals)
+		}
+		count(-1)
+		s.place(&group{rev: g.rev, tasks: []queued{q}})
+		count(1)
+		return true
+	})
+}

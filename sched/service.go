@@ -3,12 +3,12 @@ package sched
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -20,21 +20,20 @@ type serviceInfo struct {
 	versions  map[uint64]int // the number of tasks by revision
 	places    map[state.Place]*placeInfo
 	tasks     int
-	blocked   reason.Message // why the endpoint has no allocation
+	// updating is set by the updater during a rollout. The board then also marks places whose tasks start to run.
+	updating bool
 
 	// The state of the places (see assess), so that the time for reconciling a service is proportional to what has
 	// changed.
-	touched   map[state.Place]struct{} // places that have changed since their last check
-	recent    map[state.Place]struct{} // places that were checked during this reconciliation
-	all       bool                     // every place has to be checked
-	counts    [occupancies]int         // the number of places by occupancy
-	stale     map[state.Place]struct{} // places that an update has to change
-	specCheck *specCheck               // valid until the service changes
-	moving    set                      // tasks that a rebalance replaces
-	lowest    int                      // there is no free slot below (jobs)
+	touched     map[state.Place]struct{} // places that have changed since their last check
+	recent      map[state.Place]struct{} // places that were checked during this reconciliation
+	all         bool                     // every place has to be checked
+	counts      [occupancies]int         // the number of places by occupancy
+	stale       map[state.Place]struct{} // places that an update has to change
+	differences map[uint64]difference    // of each revision from the current one, until the service changes
+	moving      set                      // tasks that a rebalance replaces
+	lowest      int                      // there is no free slot below (jobs)
 
-	rollout   *rollout  // the update in progress
-	imbalance imbalance // the state of automatic rebalancing
 }
 
 // placeInfo has a service's tasks in a place, which is a numbered slot or a node.
@@ -123,55 +122,6 @@ func (s *serviceInfo) iteration() uint64 {
 	return s.service.JobStatus.JobIteration.Index
 }
 
-// assess updates the state of the places that have changed.
-func (b *board) assess(s *serviceInfo) {
-	for p := range s.touched {
-		if p == state.HookPlace {
-			continue
-		}
-		mark(&s.recent, p)
-		i := s.places[p]
-		if i == nil {
-			delete(s.stale, p)
-			continue
-		}
-		tasks := s.currentTasks(p)
-		s.counts[i.occupancy]--
-		switch {
-		case len(tasks) == 0:
-			i.occupancy = vacant
-			s.lowest = min(s.lowest, p.Slot)
-		case live(tasks[0]):
-			i.occupancy = occupied
-		case done(tasks[0]):
-			i.occupancy = finished
-		default:
-			i.occupancy = spent
-		}
-		s.counts[i.occupancy]++
-		if b.isStale(s, p, tasks) {
-			mark(&s.stale, p)
-		} else {
-			delete(s.stale, p)
-		}
-	}
-	clear(s.touched)
-}
-
-// isStale reports whether an update has to change a place with these current tasks.
-func (b *board) isStale(s *serviceInfo, p state.Place, tasks []*state.Task) bool {
-	mode := s.service.Mode()
-	switch {
-	case mode.Job(), len(tasks) == 0:
-		return false
-	case len(tasks) > 1:
-		return !b.inHandOver(s, tasks)
-	case b.specCheck(s).upToDate(tasks[0]):
-		return false
-	}
-	return mode != state.ModeGlobal || b.coverage(s, p.NodeID) == wanted
-}
-
 // touch marks a place to be checked.
 func (s *serviceInfo) touch(p state.Place) { mark(&s.touched, p) }
 
@@ -183,167 +133,11 @@ func mark(set *map[state.Place]struct{}, p state.Place) {
 	(*set)[p] = struct{}{}
 }
 
-// touch marks a service to be reconciled, except for changes of the current pass, whose parts complete their work
-// anyway.
-func (b *board) touch(service string) {
-	if !b.draft.open {
-		b.dirty[service] = struct{}{}
-	}
-}
-
-// touchPlace marks a place of a service to be checked. After changes of the current pass, it is only counted again.
-func (b *board) touchPlace(service string, p state.Place) {
-	b.service(service).touch(p)
-	b.touch(service)
-}
-
-// wakeAt makes sure that a service is reconciled at that time or earlier.
-func (b *board) wakeAt(service string, at time.Time) { b.wake.Lower(placeKey{service: service}, at) }
-
-// wakePlace makes sure that a place of a service is checked at that time or earlier.
-func (b *board) wakePlace(service string, p state.Place, at time.Time) {
-	b.wake.Lower(placeKey{service, p}, at)
-}
-
-// awake marks the services and places that are due.
-func (b *board) awake() {
-	b.capacity = b.capacity || len(b.waitingForVolume.Take(b.now)) > 0
-	for _, k := range b.wake.Take(b.now) {
-		s := b.services[k.service]
-		if s == nil {
-			continue
-		}
-		b.dirty[k.service] = struct{}{}
-		if k.place != (state.Place{}) {
-			s.touch(k.place)
-		}
-	}
-}
-
-func (b *board) nextWake() (time.Time, bool) {
-	_, first, ok := b.wake.Min()
-	for _, at := range []time.Time{b.cooldownEnd, b.sets.plan.Wake} {
-		if !at.IsZero() && (!ok || at.Before(first)) {
-			first, ok = at, true
-		}
-	}
-	if _, at, waits := b.waitingForVolume.Min(); waits && (!ok || at.Before(first)) {
-		first, ok = at, true
-	}
-	for _, m := range []map[string]time.Time{b.orphanAt, b.held} {
-		for _, at := range m {
-			if !ok || at.Before(first) {
-				first, ok = at, true
-			}
-		}
-	}
-	return first, ok
-}
-
-// service returns the entry of a service, and creates it if necessary.
-func (b *board) service(id string) *serviceInfo {
-	s := b.services[id]
-	if s == nil {
-		s = &serviceInfo{
-			id: id, revisions: map[uint64]*revisionInfo{}, versions: map[uint64]int{},
-			places: map[state.Place]*placeInfo{},
-		}
-		b.services[id] = s
-	}
-	return s
-}
-
-// forget deletes the entry of a service of which nothing is left.
-func (b *board) forget(s *serviceInfo) {
-	if s.service == nil && s.tasks == 0 && len(s.revisions) == 0 {
-		delete(b.services, s.id)
-		delete(b.ending, s.id)
-		delete(b.blocked, s.id)
-	}
-}
-
-func (b *board) setService(id string, s *state.Service) {
-	i := b.service(id)
-	old := i.service
-	if old != nil {
-		for _, v := range old.Endpoint.VirtualIPs {
-			b.releaseAddr(v.NetworkID, addrOf(v.Addr), id)
-			stays := s != nil && slices.Contains(s.Endpoint.VirtualIPs, v)
-			if n := b.networks[v.NetworkID]; n != nil && !stays {
-				n.cool(addrOf(v.Addr), b.now.Add(cooldownTime))
-			}
-		}
-		for _, p := range old.Endpoint.Ports {
-			if k, ok := ingressPort(p); ok && b.ports[k] == id {
-				delete(b.ports, k)
-			}
-		}
-		b.freed = true
-	}
-	i.service = s
-	if b.data.SetService(id, s) {
-		b.capacity = true
-	}
-	for _, r := range i.revisions {
-		b.capacity = r.followBinds(s, b.allNodes) || b.capacity
-	}
-	if old == nil || s == nil || !sameRequirements(old, s) {
-		i.recheckAll(s)
-	}
-	b.touch(id)
-	delete(b.global, id)
-	delete(b.autoRebalanced, id)
-	if s == nil {
-		b.forget(i)
-		return
-	}
-	for _, v := range s.Endpoint.VirtualIPs {
-		b.occupy(v.NetworkID, addrOf(v.Addr), id, s.CreatedAt)
-	}
-	if s.PendingDelete {
-		return // its ports are free immediately
-	}
-	if s.Mode().PerNode() {
-		b.global[id] = struct{}{}
-	} else if rebalancesItself(s) {
-		b.autoRebalanced[id] = struct{}{}
-	}
-	for _, p := range s.Endpoint.Ports {
-		if k, ok := ingressPort(p); ok {
-			b.ports[k] = id
-		}
-	}
-}
-
-// sameRequirements reports whether a service has the same requirements for its tasks, so that only changed places need
-// a check.
-func sameRequirements(a, b *state.Service) bool {
-	if a.Version != b.Version || a.SpecVersion != b.SpecVersion || a.PendingDelete != b.PendingDelete {
-		return false
-	}
-	if a.StackState() != b.StackState() || a.Idle() != b.Idle() || !equal(a.PreStart, b.PreStart) {
-		return false
-	}
-	return sameIteration(a.JobStatus, b.JobStatus) && sameMoves(a.Rebalance, b.Rebalance)
-}
-
-func sameIteration(a, b *swarm.JobStatus) bool {
-	if a == nil || b == nil {
-		return a == b
-	}
-	return a.JobIteration == b.JobIteration
-}
-
-func sameMoves(a, b *state.Rebalance) bool {
-	if a == nil || b == nil {
-		return a == b
-	}
-	return slices.Equal(a.Tasks, b.Tasks)
-}
-
 // recheckAll marks all places to be checked again.
 func (s *serviceInfo) recheckAll(now *state.Service) {
-	s.all, s.specCheck, s.moving, s.lowest = true, nil, nil, 0
+	s.all = true
+	s.differences, s.moving = nil, nil
+	s.lowest = 0
 	if now != nil && now.Rebalance != nil {
 		s.moving = make(set, len(now.Rebalance.Tasks))
 		for _, id := range now.Rebalance.Tasks {
@@ -360,4 +154,121 @@ func comparePlaces(a, b state.Place) int {
 // sortedPlaces returns the places of m in order.
 func sortedPlaces[V any](m map[state.Place]V) []state.Place {
 	return slices.SortedFunc(maps.Keys(m), comparePlaces)
+}
+
+// awaitsProbes reports whether a change of a task has news of its ports or probes for the update in progress.
+func (s *serviceInfo) awaitsProbes(old, t *state.Task) bool {
+	if s == nil || !s.updating || s.service == nil {
+		return false
+	}
+	return state.Probes(s.service.Spec.Labels) && !slices.Equal(old.Status.PortStatus.Ports, t.Status.PortStatus.Ports)
+}
+
+// holdsRuns reports whether the service's tasks are held at READY until their node has prepared them. A task that is
+// lost before its release has certainly not started, so another can take its place without repeating the run. Once it
+// is released, the leader cannot know. The tasks of a global job have no other node to go to.
+func (s *serviceInfo) holdsRuns() bool {
+	return state.Scheduled(&s.service.Spec) && s.service.Mode() == state.ModeReplicatedJob
+}
+
+// unprepared reports whether a held task of a run still waits for its node's report.
+func (s *serviceInfo) unprepared(t *state.Task) bool {
+	return s.holdsRuns() && state.Rank(t.Status.State) < state.Rank(swarm.TaskStateReady)
+}
+
+func (s *serviceInfo) awaitsHooks() bool {
+	return s.service.PreStart != nil && !s.service.PreStart.Failed
+}
+
+// replicas returns the number of tasks of a replicated service.
+func replicas(s *state.Service) int {
+	m := s.Spec.Mode.Replicated
+	if m == nil || m.Replicas == nil {
+		return 1
+	}
+	return int(min(*m.Replicas, math.MaxInt32))
+}
+
+// jobSize returns how many tasks of a replicated job may run concurrently, and how many have to complete.
+func jobSize(s *state.Service) (atOnce, total int) {
+	j := s.Spec.Mode.ReplicatedJob
+	clip := func(n *uint64, fallback int) int {
+		if n == nil {
+			return fallback
+		}
+		return int(min(*n, math.MaxInt32))
+	}
+	atOnce = cmp.Or(clip(j.MaxConcurrent, 1), 1)
+	return atOnce, clip(j.TotalCompletions, atOnce)
+}
+
+// updateConfig returns the spec's configuration for updates, or for rollbacks during one, with Swarm's defaults.
+func updateConfig(s *state.Service) swarm.UpdateConfig {
+	c := swarm.UpdateConfig{Parallelism: 1}
+	given := s.Spec.UpdateConfig
+	if inState(s, swarm.UpdateStateRollbackStarted) {
+		given = s.Spec.RollbackConfig
+	}
+	if given != nil {
+		c = *given
+	}
+	if c.Monitor == 0 {
+		c.Monitor = state.DefaultMonitor
+	}
+	if c.FailureAction == "" {
+		c.FailureAction = swarm.UpdateFailureActionPause
+	}
+	return c
+}
+
+// updateTimeout returns how long a new task of an update may take until it runs.
+func updateTimeout(s *state.Service) time.Duration { return state.UpdateTimeout(s.Spec.Labels) }
+
+// inState reports whether the service's update is in one of these states.
+func inState(s *state.Service, states ...swarm.UpdateState) bool {
+	return s.UpdateStatus != nil && slices.Contains(states, s.UpdateStatus.State)
+}
+
+// rollingOut reports whether the service's status is that of an update or a rollback in progress.
+func rollingOut(s *state.Service) bool {
+	return inState(s, swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted)
+}
+
+// paused reports whether the service's update waits for the next update of the service. A rebalance that was requested
+// since continues.
+func paused(s *state.Service) bool {
+	if !inState(s, swarm.UpdateStatePaused, swarm.UpdateStateRollbackPaused) {
+		return false
+	}
+	at := s.UpdateStatus.StartedAt
+	return s.Rebalance == nil || at == nil || !s.Rebalance.Requested.After(*at)
+}
+
+// rebalancesItself reports whether the service is rebalanced automatically.
+func rebalancesItself(s *state.Service) bool {
+	return s != nil && s.Spec.Labels[state.LabelRebalance] == state.RebalanceAuto
+}
+
+// stoppedTask returns the last task of a place if that waits for a successor since its stack was stopped, or nil. A
+// task that has done its work while it was told to stop needs none.
+func (s *serviceInfo) stoppedTask(p state.Place) *state.Task {
+	tasks := s.currentTasks(p)
+	if len(tasks) != 1 || !tasks[0].Stopped {
+		return nil
+	}
+	t := tasks[0]
+	if t.Status.State == swarm.TaskStateComplete && !s.shouldRestart(t) {
+		return nil
+	}
+	return t
+}
+
+// hasStoppedTasks reports whether a place of the service still waits for its first task since the stack has started.
+func (s *serviceInfo) hasStoppedTasks() bool {
+	for p := range s.places {
+		if s.stoppedTask(p) != nil {
+			return true
+		}
+	}
+	return false
 }

@@ -120,7 +120,7 @@ func TestSharedVolumesProperties(t *testing.T) {
 			}
 			fits := slices.ContainsFunc(st.nodes,
 				func(n *state.Node) bool { return n.Description.Resources.MemoryBytes >= needs })
-			if fits != (len(b.unassigned) == 0) {
+			if fits != (len(b.toPlace.tasks) == 0) {
 				r.Fatalf("services %v need %d: %v", g, needs, b.placed())
 			}
 		}

@@ -1,11 +1,9 @@
 package sched
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -42,7 +40,7 @@ func SharedVolumes(specs []swarm.ServiceSpec) []SharedVolume {
 	}
 	var out []SharedVolume
 	for _, name := range slices.Sorted(maps.Keys(users)) {
-		if v := b.sharedBy(name, users[name]); len(v.Together)+len(v.Apart) > 0 {
+		if v := sharedBy(b, name, users[name]); len(v.Together)+len(v.Apart) > 0 {
 			out = append(out, v)
 		}
 	}
@@ -71,20 +69,8 @@ func LinkedVolumes(specs []swarm.ServiceSpec) []string {
 	return labels
 }
 
-// boardOfSpecs returns a board with a service for each spec, and their revisions in the same order.
-func boardOfSpecs(specs []swarm.ServiceSpec) (b *board, revisions []*revisionInfo) {
-	b = newBoard(state.New().View(), time.Time{})
-	for i, spec := range specs {
-		id := fmt.Sprint(i)
-		b.set(&state.Service{ID: id, Spec: spec})
-		b.set(&state.Revision{ServiceID: id, Spec: state.TaskSpecOf(&spec), Endpoint: spec.EndpointSpec})
-		revisions = append(revisions, b.services[id].revision())
-	}
-	return b, revisions
-}
-
 // sharedBy returns which users of a volume run together.
-func (b *board) sharedBy(volume string, users []*revisionInfo) SharedVolume {
+func sharedBy(b *board, volume string, users []*revisionInfo) SharedVolume {
 	v := SharedVolume{Name: volume}
 	alike := true // one replica each, and the same placement: that was meant for one node
 	for _, r := range users {

@@ -1,6 +1,8 @@
 package sched
 
-import "github.com/meshswarm/meshswarm/raft/state"
+import (
+	"github.com/meshswarm/meshswarm/raft/state"
+)
 
 // direction is the purpose of a spreadTree: to place tasks, best node first, or to remove them, worst node first.
 type direction int
@@ -149,4 +151,26 @@ func sink[T any](heap []T, i int, first func(a, b *T) bool) {
 		heap[i], heap[c] = heap[c], heap[i]
 		i = c
 	}
+}
+
+// counts returns the number of tasks in a node's branches, outermost first.
+func (g *spreadTree) counts(n *nodeInfo) []int {
+	var out []int
+	at := &g.root
+	for _, value := range n.branchOf(g.keys) {
+		at = at.index[value]
+		out = append(out, at.tasks)
+	}
+	return out
+}
+
+// size is how many candidates there are.
+func (g *spreadTree) size() int { return g.root.size() }
+
+func (b *branch) size() int {
+	n := len(b.nodes)
+	for _, c := range b.below {
+		n += c.size()
+	}
+	return n
 }

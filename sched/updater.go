@@ -14,57 +14,29 @@ import (
 
 // updater replaces the tasks of a service that do not follow its spec or have to move, a few places at a time.
 type updater struct {
-	b     *board
-	newID func() string
-	log   *slog.Logger
+	b         *board
+	draft     *draft
+	order     *startOrder
+	assessor  *assessor
+	ranker    *ranker
+	allocator *allocator
+	factory   *taskFactory
+	seeder    *seeder
+	log       *slog.Logger
+
+	rollouts map[*serviceInfo]*rollout // the updates in progress
 }
 
-// updateConfig returns the spec's configuration for updates, or for rollbacks during one, with Swarm's defaults.
-func updateConfig(s *state.Service) swarm.UpdateConfig {
-	c := swarm.UpdateConfig{Parallelism: 1}
-	given := s.Spec.UpdateConfig
-	if inState(s, swarm.UpdateStateRollbackStarted) {
-		given = s.Spec.RollbackConfig
-	}
-	if given != nil {
-		c = *given
-	}
-	if c.Monitor == 0 {
-		c.Monitor = state.DefaultMonitor
-	}
-	if c.FailureAction == "" {
-		c.FailureAction = swarm.UpdateFailureActionPause
-	}
-	return c
-}
-
-// updateTimeout returns how long a new task of an update may take until it runs.
-func updateTimeout(s *state.Service) time.Duration { return state.UpdateTimeout(s.Spec.Labels) }
-
-// inState reports whether the service's update is in one of these states.
-func inState(s *state.Service, states ...swarm.UpdateState) bool {
-	return s.UpdateStatus != nil && slices.Contains(states, s.UpdateStatus.State)
-}
-
-// rollingOut reports whether the service's status is that of an update or a rollback in progress.
-func rollingOut(s *state.Service) bool {
-	return inState(s, swarm.UpdateStateUpdating, swarm.UpdateStateRollbackStarted)
-}
-
-// paused reports whether the service's update waits for the next update of the service. A rebalance that was requested
-// since continues.
-func paused(s *state.Service) bool {
-	if !inState(s, swarm.UpdateStatePaused, swarm.UpdateStateRollbackPaused) {
-		return false
-	}
-	at := s.UpdateStatus.StartedAt
-	return s.Rebalance == nil || at == nil || !s.Rebalance.Requested.After(*at)
+// endRollout forgets the service's rollout, if it has one.
+func (u *updater) endRollout(s *serviceInfo) {
+	delete(u.rollouts, s)
+	s.updating = false
 }
 
 // watch checks whether tasks of the update have failed, in the places that have changed. It has to run before anything
 // else changes these. It reports whether the service has got another spec.
 func (u *updater) watch(s *serviceInfo, places []state.Place) bool {
-	r := s.rollout
+	r := u.rollouts[s]
 	if r == nil || r.version != s.service.SpecVersion {
 		return false
 	}
@@ -80,7 +52,7 @@ func (u *updater) watch(s *serviceInfo, places []state.Place) bool {
 			case !liveOrUnreachable(t): // removed by scaling, or lost with its node
 			case state.Terminal(t.Status.State):
 				if s.failedEarly(t, c) && u.failure(s, r, c, taskFailure(t.ID)) {
-					return s.rollout == nil && inState(s.service, swarm.UpdateStateRollbackStarted)
+					return !s.updating && inState(s.service, swarm.UpdateStateRollbackStarted)
 				}
 			default:
 				if t.Status.State == swarm.TaskStateRunning {
@@ -156,7 +128,7 @@ func (u *updater) pause(s *serviceInfo, message reason.Message) {
 	if inState(s.service, swarm.UpdateStateRollbackStarted) {
 		to = swarm.UpdateStateRollbackPaused
 	}
-	s.rollout = nil
+	u.endRollout(s)
 	u.setStatus(s, to, message)
 	u.log.Warn("update paused", "service", s.id, "err", message.String())
 }
@@ -164,11 +136,11 @@ func (u *updater) pause(s *serviceInfo, message reason.Message) {
 // choose ends the change of a place in its current state. A running task stays, and among two the new one.
 func (u *updater) choose(s *serviceInfo, p state.Place) {
 	tasks := s.currentTasks(p)
-	if len(tasks) < 2 || u.b.inHandOver(s, tasks) {
+	if len(tasks) < 2 || u.assessor.inHandOver(s, tasks) {
 		return
 	}
 	i := slices.IndexFunc(tasks, func(t *state.Task) bool {
-		return t.Status.State == swarm.TaskStateRunning && u.b.specCheck(s).upToDate(t)
+		return t.Status.State == swarm.TaskStateRunning && u.assessor.specCheck(s).upToDate(t)
 	})
 	if i < 0 {
 		i = slices.IndexFunc(tasks, func(t *state.Task) bool { return t.Status.State == swarm.TaskStateRunning })
@@ -176,8 +148,8 @@ func (u *updater) choose(s *serviceInfo, p state.Place) {
 	if i < 0 {
 		i = len(tasks) - 1
 	}
-	u.b.together()
-	u.stopOthers(tasks, tasks[i].ID)
+	u.draft.together()
+	u.draft.stopOthers(tasks, tasks[i].ID)
 }
 
 // dueTo returns the message of an update that a failure has ended.
@@ -193,7 +165,7 @@ func taskFailure(id string) reason.Message {
 
 // rollBack restores the spec from before the update. The updater then replaces the tasks again.
 func (u *updater) rollBack(s *serviceInfo, message reason.Message) {
-	u.b.together()
+	u.draft.together()
 	c := *s.service
 	c.Spec, c.PreviousSpec = *c.PreviousSpec, nil
 	c.Rebalance, c.PreStart = nil, nil
@@ -212,9 +184,9 @@ func (u *updater) rollBack(s *serviceInfo, message reason.Message) {
 	}
 	st.State = swarm.UpdateStateRollbackStarted
 	c.SetUpdate(u.b.level(), st, message, reason.Message{})
-	s.rollout = nil
-	u.b.putSpec(&c)
-	u.b.put(c.Revision())
+	u.endRollout(s)
+	u.draft.putSpec(&c)
+	u.draft.put(c.Revision())
 	u.b.wakeAt(s.id, u.b.now)
 	u.log.Warn("update rolled back", "service", s.id, "err", message.String())
 }
@@ -236,7 +208,7 @@ func (u *updater) finish(s *serviceInfo, r *rollout, c swarm.UpdateConfig) {
 			updateTimeout(s.service)))
 		return
 	}
-	s.rollout = nil
+	u.endRollout(s)
 	switch {
 	case inState(s.service, swarm.UpdateStateRollbackStarted):
 		u.setStatus(s, swarm.UpdateStateRollbackCompleted, reason.FromText("rollback completed"))
@@ -251,7 +223,7 @@ func (u *updater) finish(s *serviceInfo, r *rollout, c swarm.UpdateConfig) {
 
 // setStatus drafts the service's update status. The end of an update is the end of a rebalance, too.
 func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message reason.Message) {
-	u.b.together()
+	u.draft.together()
 	c := *s.service
 	now := u.b.now
 	st := swarm.UpdateStatus{State: to, StartedAt: &now}
@@ -277,7 +249,7 @@ func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message reason
 	default:
 		c.PausedVersion = 0
 	}
-	u.b.put(&c)
+	u.draft.put(&c)
 }
 
 // note ends the status of the update in progress with a note. NoteInTheWay stays, because oldStopsFirst reads it.
@@ -288,7 +260,7 @@ func (u *updater) note(s *serviceInfo, note reason.Note) {
 	}
 	c := *s.service
 	c.SetUpdate(u.b.level(), *c.UpdateStatus, message.WithNote(note), reason.Message{})
-	u.b.put(&c)
+	u.draft.put(&c)
 }
 
 func tasks(n int) string {

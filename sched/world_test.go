@@ -134,7 +134,7 @@ func (w *world) settle() {
 		err := w.loop.pass(w.ctx, w.in)
 		if jump, ok := errors.AsType[clockJump](err); ok { // like Run
 			w.lead()
-			w.loop.board.jump = jump.by
+			w.loop.parts.board.jump = jump.by
 			continue
 		} else if err != nil {
 			w.t.Fatal(err)
@@ -150,7 +150,7 @@ func (w *world) settle() {
 func (w *world) advance(d time.Duration) {
 	w.t.Helper()
 	for end := w.clock.Now().Add(d); ; {
-		at, ok := w.loop.board.nextWake()
+		at, ok := w.loop.parts.nextWake()
 		if !ok || at.After(end) {
 			w.clock.Advance(end.Sub(w.clock.Now()))
 			w.settle()

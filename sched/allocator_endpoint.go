@@ -1,0 +1,207 @@
+package sched
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// The range of numbers for ports that are published without one (the same as Swarm's). A service keeps its number only
+// within the range, so a smaller one changes ports in use.
+const (
+	firstDynamic = 30000
+	lastDynamic  = 32767
+)
+
+// service adapts a service's endpoint to its spec: it keeps what is still needed, allocates what is missing, and
+// releases the rest.
+func (a *allocator) service(s *serviceInfo) {
+	ports, err := a.ports(s)
+	var vips []swarm.EndpointVirtualIP
+	if err == nil {
+		vips, err = a.vips(s)
+	}
+	if err != nil {
+		if why := reason.FromError(err); why != a.blocked[s] {
+			a.blocked[s] = why
+			a.retry(s)
+		}
+		return
+	}
+	if _, wasBlocked := a.blocked[s]; wasBlocked {
+		delete(a.blocked, s)
+		a.retry(s)
+	}
+	e := swarm.Endpoint{Spec: swarm.EndpointSpec{Mode: swarm.ResolutionModeVIP}, Ports: ports, VirtualIPs: vips}
+	if spec := s.service.Spec.EndpointSpec; spec != nil {
+		e.Spec.Ports = spec.Ports
+		if spec.Mode != "" {
+			e.Spec.Mode = spec.Mode
+		}
+	}
+	is := s.service.Endpoint
+	if sameEndpoint(is, e) {
+		return
+	}
+	c := *s.service
+	c.Endpoint = e
+	a.draft.together()
+	a.draft.put(&c)
+	for _, v := range vips {
+		for _, p := range a.b.networks[v.NetworkID].pools {
+			if addr := addrOf(v.Addr); p.holds(addr) && !slices.Contains(is.VirtualIPs, v) {
+				p.cursor = addr
+			}
+		}
+	}
+}
+
+func sameEndpoint(a, b swarm.Endpoint) bool {
+	sameSpec := a.Spec.Mode == b.Spec.Mode && slices.Equal(a.Spec.Ports, b.Spec.Ports)
+	return sameSpec && slices.Equal(a.Ports, b.Ports) && slices.Equal(a.VirtualIPs, b.VirtualIPs)
+}
+
+// wakeBlocked marks the services without an endpoint to be reconciled, if something may have become free.
+func (a *allocator) wakeBlocked() {
+	if !a.b.toAllocate.retryAll {
+		return
+	}
+	for s := range a.blocked {
+		if a.b.services[s.id] == s {
+			a.b.toReconcile.services[s.id] = struct{}{}
+		} else {
+			delete(a.blocked, s) // the service was deleted
+		}
+	}
+}
+
+// retry marks the service's waiting tasks to be tried again.
+func (a *allocator) retry(s *serviceInfo) {
+	for _, p := range s.places {
+		for _, t := range p.tasks {
+			if _, waits := a.b.toAllocate.tasks[t.ID]; waits {
+				a.b.toAllocate.newTasks[t.ID] = struct{}{}
+			}
+		}
+	}
+}
+
+// vips returns the virtual IPs that the service needs.
+func (a *allocator) vips(s *serviceInfo) ([]swarm.EndpointVirtualIP, error) {
+	spec := s.service.Spec
+	if spec.EndpointSpec != nil && spec.EndpointSpec.Mode == swarm.ResolutionModeDNSRR {
+		return nil, nil
+	}
+	var ids []string
+	if published, _ := publishes(spec.EndpointSpec); published {
+		in := a.b.ingress
+		if in == nil {
+			return nil, reason.Errorf("there is no ingress network for the published ports: create one with --ingress")
+		}
+		ids = append(ids, in.network.ID)
+	}
+	for _, c := range state.Attachments(spec.TaskTemplate) {
+		if !slices.Contains(ids, c.Target) {
+			ids = append(ids, c.Target)
+		}
+	}
+	var out []swarm.EndpointVirtualIP
+	for _, id := range ids {
+		n, err := a.network(id)
+		if err != nil {
+			return nil, err
+		}
+		addrs, err := a.nextAddrs(n, func(p *pool) netip.Addr { return a.vipIn(s, id, p) })
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range addrs {
+			out = append(out, swarm.EndpointVirtualIP{NetworkID: id, Addr: p.String()})
+		}
+	}
+	return out, nil
+}
+
+// vipIn returns the service's virtual IP in a subnet, or an invalid address.
+func (a *allocator) vipIn(s *serviceInfo, network string, p *pool) netip.Addr {
+	for _, v := range s.service.Endpoint.VirtualIPs {
+		if addr := addrOf(v.Addr); v.NetworkID == network && p.used[addr] == s.id {
+			return addr
+		}
+	}
+	return netip.Addr{}
+}
+
+// ports returns the published ports with their numbers. An allocated number stays the same as long as its port is
+// published.
+func (a *allocator) ports(s *serviceInfo) ([]swarm.PortConfig, error) {
+	if s.service.Spec.EndpointSpec == nil {
+		return nil, nil
+	}
+	want := slices.Clone(s.service.Spec.EndpointSpec.Ports)
+	had := slices.Clone(s.service.Endpoint.Ports)
+	mine := map[portKey]bool{}
+	for i := range want {
+		p := &want[i]
+		p.Protocol = state.Protocol(*p)
+		if p.PublishMode == "" {
+			p.PublishMode = swarm.PortConfigPublishModeIngress
+		}
+		if k, ok := ingressPort(*p); ok {
+			if owner := a.b.ports[k]; owner != "" && owner != s.id {
+				return nil, reason.Errorf("port '%d' is already in use by service '%s' as an ingress port: publish "+
+					"another, or remove that service",
+					p.PublishedPort, a.serviceName(owner))
+			}
+			mine[k] = true
+		}
+	}
+	for i := range want {
+		p := &want[i]
+		if p.PublishedPort != 0 || !state.Ingress(*p) {
+			continue
+		}
+		reusable := func(h swarm.PortConfig) bool {
+			return keepsPort(h, *p) && !mine[portKey{h.Protocol, h.PublishedPort}]
+		}
+		if j := slices.IndexFunc(had, reusable); j >= 0 {
+			p.PublishedPort = had[j].PublishedPort
+		} else {
+			p.PublishedPort = a.dynamicPort(p.Protocol, mine)
+		}
+		if p.PublishedPort == 0 {
+			return nil, reason.Errorf("no %s port from %d to %d is free: choose the published port yourself",
+				p.Protocol, firstDynamic, lastDynamic)
+		}
+		mine[portKey{p.Protocol, p.PublishedPort}] = true
+	}
+	return want, nil
+}
+
+// keepsPort reports whether h, which the service has, is the number that was allocated for p.
+func keepsPort(h, p swarm.PortConfig) bool {
+	samePort := h.Protocol == p.Protocol && h.TargetPort == p.TargetPort && h.Name == p.Name
+	dynamic := h.PublishedPort >= firstDynamic && h.PublishedPort <= lastDynamic
+	return samePort && dynamic && state.Ingress(h)
+}
+
+func (a *allocator) dynamicPort(proto swarm.PortConfigProtocol, mine map[portKey]bool) uint32 {
+	for port := uint32(firstDynamic); port <= lastDynamic; port++ {
+		k := portKey{proto, port}
+		if a.b.ports[k] == "" && !mine[k] && !a.hostPort(k) {
+			return port
+		}
+	}
+	return 0
+}
+
+func (a *allocator) serviceName(id string) string {
+	if s := a.b.services[id]; s != nil && s.service != nil {
+		return s.service.Spec.Name
+	}
+	return id
+}

@@ -1,0 +1,47 @@
+package sched
+
+import (
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// oneOffResult is how long the task of a one-off command outlasts the history's limit, for its client to read.
+const oneOffResult = time.Minute
+
+// oneOff makes one move with the task of a one-off command, which the API has created like that of a hook. It is
+// started when its client has attached, and is never replaced.
+func (h *hooks) oneOff(s *serviceInfo, t *taskInfo) {
+	b := h.b
+	end := b.past(t.CreatedAt).Add(updateTimeout(s.service)) // for a client that never comes
+	if t.DesiredState == swarm.TaskStateComplete {
+		end = end.Add(t.Timeout) // its node stops it earlier
+	}
+	h.draft.together()
+	if state.Terminal(t.Status.State) || b.displaced(t.Task) || !end.After(b.now) {
+		h.draft.setDesired(t.Task, swarm.TaskStateShutdown)
+		return
+	}
+	b.wakeAt(s.id, b.now.Add(pollInterval))
+	if !t.Attached || t.DesiredState != swarm.TaskStateReady || t.Status.State != swarm.TaskStateReady {
+		return
+	}
+	alone, beside := h.neighbours(t)
+	for _, o := range beside {
+		if !live(o.Task) {
+			continue // the node waits for its end
+		}
+		why := reason.Sprintf("%s: task %s uses it, and under the gVisor of 0.3 and earlier file locks do not hold "+
+			"between tasks; run the command there with `meshswarm exec %s COMMAND`",
+			state.VolumeInUse, o.Name(), o.ID)
+		rejected := h.draft.setStatus(t.Task, swarm.TaskStateRejected, reason.Public("rejected"), why)
+		h.draft.setDesired(rejected, swarm.TaskStateShutdown)
+		return
+	}
+	c := *t.Task
+	c.Alone, c.DesiredState = alone, swarm.TaskStateComplete
+	h.draft.put(&c)
+}

@@ -1,0 +1,167 @@
+package sched
+
+import (
+	"slices"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// startOrder answers whether the new task of a place starts before or after the old one stops, and when. It only reads.
+type startOrder struct {
+	b *board
+}
+
+// oldStopsFirst reports whether a place has a running task that has to stop before another one starts there.
+func (so *startOrder) oldStopsFirst(s *serviceInfo, p state.Place) bool {
+	return slices.ContainsFunc(s.tasksIn(p), func(o *state.Task) bool {
+		if !serves(o) || s.service == nil || s.service.Mode().Job() {
+			return false
+		}
+		return updateConfig(s.service).Order != swarm.UpdateOrderStartFirst || so.stopsFirst(s, o) ||
+			s.service.UpdateMessage().Note == reason.NoteInTheWay
+	})
+}
+
+// awaitsOutgoing reports whether a task that is held at READY may start only after a task that still runs.
+func (so *startOrder) awaitsOutgoing(s *serviceInfo, t *state.Task) bool {
+	return t.DesiredState == swarm.TaskStateReady && outgoing(s.tasksIn(t.Place()), t) != nil &&
+		so.oldStopsFirst(s, t.Place())
+}
+
+// stopsFirst is state.TaskStopsFirst for a task that may run, or still be stopping, and its service's present spec. It
+// also holds for a task with a kept volume.
+func (so *startOrder) stopsFirst(s *serviceInfo, t *state.Task) bool {
+	old, next := s.revisions[t.SpecVersion], s.revision()
+	if old == nil || next == nil {
+		return false
+	}
+	if t.NodeID == "" || state.Terminal(t.Status.State) || so.b.lost(t) {
+		return false
+	}
+	n := so.b.nodes[t.NodeID]
+	return state.TaskStopsFirst(t.ID, &old.Spec, &next.Spec, &n.node.Description) || so.keepsUnnamed(n, t)
+}
+
+// replacedFirst reports whether a task that has to leave its node is stopped only after its replacement runs.
+func (so *startOrder) replacedFirst(s *serviceInfo, t *state.Task) bool {
+	b := so.b
+	if s.service == nil || s.service.Mode() != state.ModeReplicated {
+		return false
+	}
+	if t.Status.State != swarm.TaskStateRunning || b.lost(t) || !b.onDrained(t) {
+		return false
+	}
+	if disconnected(b.nodes[t.NodeID].node) || b.displaced(t) {
+		return false
+	}
+	if !s.shouldRestart(t) || so.stopsFirst(s, t) {
+		return false
+	}
+	if updateConfig(s.service).Order == swarm.UpdateOrderStartFirst {
+		return true
+	}
+	return autoOrder(s.service) && so.stateless(s, t)
+}
+
+// startsBeside reports whether the automatic order starts the prepared task t while old still runs. If t has got the
+// room of old, it has to wait for that.
+func (so *startOrder) startsBeside(s *serviceInfo, old, t *state.Task) bool {
+	if !autoOrder(s.service) || !so.stateless(s, old) || !so.stateless(s, t) {
+		return false
+	}
+	n := so.b.node(t.NodeID)
+	if old.NodeID != t.NodeID || n.node == nil {
+		return true
+	}
+	has := n.node.Description.Resources
+	return len(s.revision().generic) == 0 && n.cpu <= has.NanoCPUs && n.memory <= has.MemoryBytes
+}
+
+// stateless reports whether a prepared task is known to have no data that another task could share or miss.
+func (so *startOrder) stateless(s *serviceInfo, t *state.Task) bool {
+	r := s.revisions[t.SpecVersion]
+	if r == nil || !state.ObservedOf(t.Status).NoVolumes {
+		return false
+	}
+	return state.WhyNotBeside(&r.Spec, r.Endpoint) == "" && !so.hasChangedVolume(r, t)
+}
+
+// hasChangedVolume reports whether a task's node has found data in a volume that had none when the task started.
+func (so *startOrder) hasChangedVolume(r *revisionInfo, t *state.Task) bool {
+	n := so.b.nodes[t.NodeID]
+	if n == nil || n.node == nil {
+		return false
+	}
+	return so.keepsUnnamed(n, t) || slices.ContainsFunc(state.WritableMounts(&r.Spec), func(m mount.Mount) bool {
+		return state.IsSeeded(m) && isChanged(n.node, m)
+	})
+}
+
+// keepsUnnamed reports whether a task has a kept volume, to which its successor must not write beside it.
+func (so *startOrder) keepsUnnamed(n *nodeInfo, t *state.Task) bool {
+	spec := &so.b.service(t.ServiceID).service.Spec
+	hasCopies := spec.Labels[state.LabelUnnamedGeneration] != ""
+	return slices.ContainsFunc(n.node.Paths, func(p state.DataPath) bool {
+		replaceable := hasCopies && p.Unused
+		return p.KeptFor(spec) && p.Slot == t.Slot && !replaceable
+	})
+}
+
+// stopping reports whether a task of the place that should end may still run, for example one that an update has
+// replaced before the replacement was lost.
+func (so *startOrder) stopping(s *serviceInfo, p state.Place) bool {
+	return slices.ContainsFunc(s.tasksIn(p), func(t *state.Task) bool {
+		return ending(t) && !so.b.lost(t)
+	})
+}
+
+// startAt returns when a task that is held at READY may run, as far as that is known: after the restart delay if its
+// predecessor ended by itself, and after that one has stopped, but no later than after stopTimeout. If the engine is
+// down and the predecessor could still write to a volume, there is no such limit.
+func (so *startOrder) startAt(s *serviceInfo, t *state.Task) time.Time {
+	b := so.b
+	created := b.past(t.CreatedAt)
+	at := created
+	var before *state.Task
+	for _, p := range s.tasksIn(t.Place()) {
+		if p.ID == t.ID || live(p) || byAge(p, t) > 0 {
+			continue
+		}
+		before = p
+		if !state.Terminal(p.Status.State) && !b.lost(p) {
+			at = later(at, b.past(heldSince(t)).Add(s.revisions[p.SpecVersion].stopTimeout()))
+			if so.stuck(p) {
+				at = later(at, b.now.Add(leastStop)) // checked again then
+			}
+		}
+	}
+	isRestart := before != nil && sameRun(before, t) && endedItself(before)
+	if isRestart && !b.onDrained(before) {
+		at = later(at, created.Add(s.revisions[t.SpecVersion].restartAfter(t.Crashes)))
+	}
+	return at
+}
+
+// stuck reports whether a task cannot be stopped, because its engine is down, and cannot be ignored either.
+func (so *startOrder) stuck(t *state.Task) bool {
+	n := so.b.nodeOfTask(t)
+	return n != nil && disconnected(n) && !so.b.severable(t)
+}
+
+// autoOrder reports whether the leader chooses the order of the service's present update or rollback.
+func autoOrder(s *state.Service) bool {
+	return state.AutoOrder(&s.Spec, inState(s, swarm.UpdateStateRollbackStarted))
+}
+
+// heldSince returns from when the time counts that the predecessors of a held task have for stopping.
+func heldSince(t *state.Task) time.Time {
+	if t.DesiredState != swarm.TaskStateReady {
+		return t.CreatedAt
+	}
+	return later(t.CreatedAt, t.AppliedAt)
+}

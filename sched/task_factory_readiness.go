@@ -1,0 +1,123 @@
+package sched
+
+import (
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// readiness returns the ports that a new task of a place must listen on before it counts as running, or nil. Only a
+// task that takes over traffic has such ports: from a task that an update or a drain replaces, or from another service.
+func (tf *taskFactory) readiness(s *serviceInfo, p state.Place) *state.Readiness {
+	spec := &s.service.Spec
+	if !tf.b.reached(state.DeployLevel) || s.service.PreStart != nil || s.service.Mode().Job() {
+		return nil
+	}
+	if spec.Labels[state.LabelWeb] == "" && len(state.PublishedTCP(spec.EndpointSpec)) == 0 {
+		return nil
+	}
+	sites := state.SitesOf(spec.Labels)
+	aboutToUpdate := len(s.stale) > 0 && !paused(s.service)
+	updates := s.service.Rebalance == nil && (aboutToUpdate || rollingOut(s.service))
+	for _, t := range slices.Backward(s.tasksIn(p)) {
+		neverReady := t.Readiness != nil && t.RunningAt.IsZero()
+		switch {
+		case t.Status.State == swarm.TaskStateRunning && updates:
+			return tf.withProbes(s, s.readinessAfter(t, sites, updates), t)
+		case serves(t):
+			return s.readinessAfter(t, sites, updates)
+		case neverReady && t.SpecVersion == s.service.SpecVersion && s.versionFor(p) == t.SpecVersion:
+			return t.Readiness // the next attempt
+		}
+	}
+	if updates && len(sites) > 0 {
+		return tf.withProbes(s, &state.Readiness{}, s.oldestStale())
+	}
+	if slices.ContainsFunc(sites, func(s state.Site) bool { return s.Standby }) {
+		return &state.Readiness{}
+	}
+	return nil
+}
+
+// readinessAfter is readiness for the successor of a running task. An update must not fail because of one dead route
+// among others, and a move must not wait for any.
+func (s *serviceInfo) readinessAfter(old *state.Task, sites []state.Site, updates bool) *state.Readiness {
+	var r state.Readiness
+	listens := state.ObservedOf(old.Status).Listens
+	former := s.service.FormerPorts[old.SpecVersion]
+	served := slices.ContainsFunc(sites, func(s state.Site) bool { return slices.Contains(listens, former.Site(s)) })
+	excusesDeadRoutes := served || !updates
+	for _, site := range sites {
+		keepsPort := site.Port != 0 && former.Site(site) == site.Port
+		if !excusesDeadRoutes || !keepsPort || site.Standby {
+			continue
+		}
+		wasDead := !slices.Contains(listens, site.Port) && s.hadSite(site, updates)
+		if wasDead && !slices.Contains(r.Except, site.Port) {
+			r.Except = append(r.Except, site.Port)
+		}
+	}
+	if was := s.revisions[old.SpecVersion]; was != nil {
+		for _, p := range state.PublishedTCP(s.service.Spec.EndpointSpec) {
+			if o, ok := state.SamePublished(was.Endpoint, p); ok && slices.Contains(listens, uint16(o.TargetPort)) {
+				r.Published = append(r.Published, uint16(p.TargetPort))
+			}
+		}
+	}
+	if len(sites)+len(r.Published) == 0 {
+		return nil
+	}
+	return &r
+}
+
+// hadSite reports whether a site is older than the update in progress, if there is one.
+func (s *serviceInfo) hadSite(site state.Site, updates bool) bool {
+	before := s.service.PreviousSpec
+	return !updates || before == nil || slices.ContainsFunc(state.SitesOf(before.Labels), func(o state.Site) bool {
+		return o.Route() == site.Route()
+	})
+}
+
+// withProbes adds to r the routes that a new task of an update has to answer. old is the running task that the update
+// compares it with. Without one there is no working version to protect, and the task only has to listen.
+func (tf *taskFactory) withProbes(s *serviceInfo, r *state.Readiness, old *state.Task) *state.Readiness {
+	if r == nil || old == nil {
+		return r
+	}
+	if !tf.b.reached(state.RunLevel) || tf.assessor.specCheck(s).upToDate(old) {
+		return r
+	}
+	if inState(s.service, swarm.UpdateStateRollbackStarted) && s.service.PreviousSpec == nil {
+		return r // an automatic rollback restores what ran before, however that answered
+	}
+	for _, site := range state.ProbedSites(s.service.Spec.Labels) {
+		if !slices.Contains(r.Except, site.Port) && !s.failsProbe(old, site) {
+			r.Probe = append(r.Probe, site.Route())
+		}
+	}
+	return r
+}
+
+// failsProbe reports whether a task is known to fail the request for a site, which then proves nothing about its
+// successor.
+func (s *serviceInfo) failsProbe(t *state.Task, site state.Site) bool {
+	return state.ObservedOf(t.Status).Fails(site.Route(), s.service.FormerPorts[t.SpecVersion].Site(site))
+}
+
+// oldestStale returns the oldest running task in the places that an update has yet to change, or nil. A new task
+// without a predecessor is compared with it. Services without probes need none, and save the search.
+func (s *serviceInfo) oldestStale() (oldest *state.Task) {
+	if !state.Probes(s.service.Spec.Labels) {
+		return nil
+	}
+	for p := range s.stale {
+		for _, t := range s.tasksIn(p) {
+			if serves(t) && (oldest == nil || byAge(t, oldest) < 0) {
+				oldest = t
+			}
+		}
+	}
+	return oldest
+}
