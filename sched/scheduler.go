@@ -27,6 +27,8 @@ type scheduler struct {
 	// refusals caches the reasons why no node fits, by the requirements of revisions. They are valid until a task is
 	// placed.
 	refusals map[string]reason.Message
+	// tables caches Task.Reasons for the current run. Many tasks get the same status, and a table costs a digest.
+	tables map[refusedStatus]reason.Table
 
 	ranksAll bool // never use the shortcut of classes, for the test that compares both
 }
@@ -53,11 +55,12 @@ func (s *scheduler) run() {
 	defer undo()
 	s.classes = newNodeClasses(b)
 	s.refusals = map[string]reason.Message{}
+	s.tables = map[refusedStatus]reason.Table{}
 	for _, g := range groups {
 		s.placeReplacements(g)
 		s.place(g)
 	}
-	s.classes, s.refusals = nil, nil
+	s.classes, s.refusals, s.tables = nil, nil, nil
 }
 
 // groupByRevision returns the tasks that still wait for a node, in groups by revision.
@@ -281,7 +284,23 @@ func (s *scheduler) refuse(t *state.Task, why reason.Message) {
 	s.draft.together()
 	c := *t
 	c.Networks = nil
-	s.draft.setStatus(&c, t.Status.State, t.StatusMessage(), why)
+	c.Status.Timestamp = s.b.now
+	status := refusedStatus{t.Status.Message, t.Reasons, why}
+	if table, known := s.tables[status]; known {
+		c.Status.Err = why.String()
+		c.Reasons = table
+	} else {
+		c.SetMessages(s.b.level(), t.StatusMessage(), why)
+		s.tables[status] = c.Reasons
+	}
+	s.draft.put(&c)
+}
+
+// refusedStatus is all that the Task.Reasons of a refused task depend on.
+type refusedStatus struct {
+	message string // the task's, which it keeps
+	before  reason.Table
+	why     reason.Message
 }
 
 // addrsReleased reports whether the addresses of a task that waits for a node were released.
