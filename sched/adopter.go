@@ -22,6 +22,13 @@ type adopter struct {
 // until a replacement runs. If the node returns before that, they are adopted. This needs no rule about which tasks can
 // run elsewhere: the replacements of the others find no node.
 
+const (
+	// jobPatience is how long a job's task waits for its node before it counts as lost.
+	jobPatience = time.Minute
+	// firstReports is how long a node that has returned takes to report the tasks that have ended.
+	firstReports = 2 * time.Second
+)
+
 // abandon takes a task out of its place. One that may be running on a silent node is not told to stop yet.
 func (ad *adopter) abandon(t *state.Task) *state.Task {
 	b := ad.b

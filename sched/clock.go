@@ -47,11 +47,5 @@ func later(a, b time.Time) time.Time {
 // pollInterval is how often the leader checks on something whose change does not mark the place that waits for it.
 const pollInterval = time.Second
 
-const (
-	// jobPatience is how long a job's task waits for its node before it counts as lost.
-	jobPatience = time.Minute
-	// firstReports is how long a node that has returned takes to report the tasks that have ended.
-	firstReports = 2 * time.Second
-	// reportsDue is how long after the start of a term the nodes have to report what happened without a leader.
-	reportsDue = 10 * time.Second
-)
+// reportsDue is how long after the start of a term the nodes have to report what happened without a leader.
+const reportsDue = 10 * time.Second

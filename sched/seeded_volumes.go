@@ -9,7 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The order of updates for volumes that start with files, from an image or a checkout. While no task has changed such a
+// Some volumes start with files, from an image or a checkout. While no task has changed such a
 // volume, the node gives each version its own copy, and tasks can overlap. A changed one has a single copy, whose files
 // the node updates only while no task of another version runs. The seeder stops those of other services.
 
