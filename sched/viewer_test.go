@@ -2,6 +2,7 @@ package sched
 
 import (
 	"strings"
+	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -13,6 +14,9 @@ import (
 // checkViewer checks that a viewer sees why each task waits, in whichever scenario: what the API leaves of its error
 // begins with the same words.
 func (w *world) checkViewer() {
+	if _, measuring := w.t.(*testing.B); measuring {
+		return // reading all tasks after each step would cost more than the leader does
+	}
 	v := w.store.View()
 	w.wasOlder = w.wasOlder || v.Level() < state.ReasonLevel
 	if w.wasOlder {
