@@ -162,25 +162,31 @@ func (r rotations) revertRotation(v state.View, c state.Content, culprit *state.
 	a.Name = line.Name
 	*line = state.Lineage{}
 	ops = append(ops, state.Op{Action: state.Update, Object: old, Expected: o.Head().Modified, SpecChange: true})
-	why := cmp.Or(culprit.UpdateMessage().Cause(), culprit.UpdateMessage())
-	message := reason.Sprintf("%s %s taken back due to %s", k, c.Annotations().Name, why)
-	if culprit.UpdateStatus.State != swarm.UpdateStatePaused {
-		message = reason.Sprintf("%s %s taken back: service %s was rolled back", k, c.Annotations().Name,
-			culprit.Spec.Name)
-	}
 	if k == state.KindSecret {
 		ops = append(ops, state.ExchangeVolumeSecret(v, c.Key(), from)...)
 	}
 	for _, s := range v.Services() {
 		if state.Uses(&s.Spec, k, c.Key()) || state.Uses(s.PreviousSpec, k, c.Key()) {
-			said := message
-			if s.ID != culprit.ID && culprit.UpdateStatus.State == swarm.UpdateStatePaused {
-				said = reason.Sprintf("%s (service %s)", message, culprit.Spec.Name)
-			}
-			ops = append(ops, r.restore(v, s, k, c.Key(), from, said)...)
+			message := whyTakenBack(k, c.Annotations().Name, s, culprit)
+			ops = append(ops, r.restore(v, s, k, c.Key(), from, message)...)
 		}
 	}
 	return ops
+}
+
+// whyTakenBack returns the message for a service that gets the previous version of a secret or config again, because
+// the update of culprit has failed. The culprit keeps its note, by which its rollback stops tasks first.
+func whyTakenBack(k state.Kind, name string, s, culprit *state.Service) reason.Message {
+	if culprit.UpdateStatus.State != swarm.UpdateStatePaused {
+		return reason.Sprintf("%s %s taken back: service %s was rolled back", k, name, culprit.Spec.Name)
+	}
+	paused := culprit.UpdateMessage()
+	failure := paused.WithNote("")
+	message := reason.Sprintf("%s %s taken back due to %s", k, name, cmp.Or(failure.Cause(), failure))
+	if s.ID != culprit.ID {
+		return reason.Sprintf("%s (service %s)", message, culprit.Spec.Name)
+	}
+	return message.WithNote(paused.Note)
 }
 
 // restore makes a service use the previous version again.

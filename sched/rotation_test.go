@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -141,5 +142,30 @@ func TestRotationTakenBackWithHooks(t *testing.T) {
 	}
 	if b := v.Service("b"); b.PreStart != nil || !inState(b, swarm.UpdateStateRollbackStarted) {
 		t.Errorf("the service that was only rotated: hooks %+v, update %+v", b.PreStart, b.UpdateStatus)
+	}
+}
+
+// TestTakenBackKeepsNote: the rollback of the service that has failed still stops its tasks first.
+func TestTakenBackKeepsNote(t *testing.T) {
+	culprit, other := &state.Service{ID: "a"}, &state.Service{ID: "b"}
+	culprit.Spec.Name = "web"
+	cause := reason.Public("failure of task t1").With(reason.Reason{Code: reason.TaskFailed, ID: "t1"}).AsCause()
+	paused := reason.Sprintf("update paused due to %s", cause).WithNote(reason.NoteInTheWay)
+	culprit.SetUpdate(state.ReasonLevel, swarm.UpdateStatus{State: swarm.UpdateStatePaused}, paused, reason.Message{})
+
+	const takenBack = "secret pw taken back due to failure of task t1"
+	for _, tt := range []struct {
+		service *state.Service
+		text    string
+		note    reason.Note
+	}{
+		{culprit, takenBack + "; " + reason.WhyInTheWay, reason.NoteInTheWay},
+		{other, takenBack + " (service web)", ""},
+	} {
+		got := whyTakenBack(state.KindSecret, "pw", tt.service, culprit)
+		if got.String() != tt.text || got.Note != tt.note || got.Reason != cause.Reason {
+			t.Errorf("service %s: got %q with the note %q and the reason %+v, want %q with the note %q",
+				tt.service.ID, got, got.Note, got.Reason, tt.text, tt.note)
+		}
 	}
 }

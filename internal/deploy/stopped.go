@@ -7,7 +7,7 @@ import (
 )
 
 // A deploy starts a stopped stack. The scheduler does that, but leaves a service alone until the deploy has given it
-// its new spec, so that the old version does not run again (sched/stopped_order.go).
+// its new spec, so that the old version does not run again (sched/stack_order.go).
 
 // Busy returns what the stop of a stack would interrupt, or "".
 func Busy(history []*state.Deploy, sw *Swarm) string {

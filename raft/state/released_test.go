@@ -51,7 +51,7 @@ var unreleased = map[string]string{
 	"cluster Access.People.CreatedBy": "agent/internal/control sets it from StackLevel",
 	"cluster Owners":                  "only stacks with a deployer get them",
 	"service Stopped":                 "agent/internal/control refuses it below StackLevel",
-	"task Deploy":                     "sched/task_deploy.go sets it from StackLevel",
+	"task Deploy":                     "sched/task_factory.go sets it from StackLevel",
 	"service Deploy":                  "only a Run sets it",
 	"service Starting":                "it comes with Stopped",
 	"task Stopped":                    "only the tasks of a stopped service get it",
@@ -60,7 +60,7 @@ var unreleased = map[string]string{
 	"node Reasons":                    "storedReasons returns none below ReasonLevel",
 	"certificate Failure.Code":        "agent/internal/web/cert sets it from ReasonLevel",
 	"certificate Failure.Validation":  "it comes with Failure.Code",
-	"task Readiness.Probe":            "sched/probe.go sets it from RunLevel",
+	"task Readiness.Probe":            "sched/task_factory_readiness.go sets it from RunLevel",
 }
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.

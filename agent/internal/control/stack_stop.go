@@ -16,7 +16,7 @@ import (
 )
 
 // A stop or a start is one change of all services of a stack, which leaves their specs and versions alone. The
-// scheduler does the rest (sched/stopped.go).
+// scheduler does the rest (sched/stopper.go).
 
 func (r request) stopStack() (any, error) {
 	return nil, r.stop(r.object, httputils.BoolValue(r.Request, "force"))
