@@ -111,8 +111,7 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 
 // removeAll removes the tasks of a removed service.
 func (o *orchestrator) removeAll(s *serviceInfo) {
-	o.updater.endRollout(s)
-	o.rebalancer.forget(s)
+	o.forget(s)
 	o.b.toReap.services[s.id] = struct{}{}
 	for _, p := range o.assessor.placesToCheck(s) {
 		o.scaler.removePlace(s, p)
@@ -123,6 +122,12 @@ func (o *orchestrator) removeAll(s *serviceInfo) {
 		}
 	}
 	clear(s.touched)
+}
+
+// forget drops what the parts remember about a removed service.
+func (o *orchestrator) forget(s *serviceInfo) {
+	o.updater.endRollout(s)
+	o.rebalancer.forget(s)
 }
 
 // reconcileSingle removes a task without a service once it has ended, because it has no successor and needs no history.
@@ -170,5 +175,6 @@ func (o *orchestrator) expire(s *serviceInfo) {
 	c := *s.service
 	c.PendingDelete = true
 	o.draft.put(&c)
+	o.forget(s) // the reaper may delete the service in this pass
 	b.wakeAt(s.id, b.now)
 }
