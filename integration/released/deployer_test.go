@@ -36,7 +36,7 @@ type deployer struct {
 }
 
 // newDeployer starts the bucket and the DNS provider with their recorded contents, but no node.
-func newDeployer(t *testing.T, f *releaseddatatest.DataDir) *deployer {
+func newDeployer(t *testing.T, f *releaseddatatest.Folder) *deployer {
 	t.Helper()
 	d := &deployer{external: f.External(t), zone: dnstest.NewCloudflare(t, "example.org")}
 	serve(t, releaseddatatest.BucketAddr, d.external)
@@ -65,7 +65,7 @@ func newDeployer(t *testing.T, f *releaseddatatest.DataDir) *deployer {
 // The subtests build on each other.
 func TestReleasedDeployer(t *testing.T) {
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "deployer", func(t *testing.T, f *releaseddatatest.DataDir) {
+	releaseddatatest.EachNamed(t, "deployer", func(t *testing.T, f *releaseddatatest.Folder) {
 		d := newDeployer(t, f)
 		backups := d.backups(t)
 		d.node = start(t, f)
@@ -85,7 +85,7 @@ func TestReleasedDeployer(t *testing.T) {
 // docs/guides/recovery.md.
 func TestReleasedBackup(t *testing.T) {
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "deployer", func(t *testing.T, f *releaseddatatest.DataDir) {
+	releaseddatatest.EachNamed(t, "deployer", func(t *testing.T, f *releaseddatatest.Folder) {
 		f.NeedValidCertificate(t)
 		d := newDeployer(t, f)
 		if err := errors.Join(os.RemoveAll(f.Dir), os.Mkdir(f.Dir, 0o700)); err != nil {
