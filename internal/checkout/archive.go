@@ -3,7 +3,8 @@
 //
 // The files of each path are a tar archive, whose first entry, ".", is the file or directory itself. Each version has a
 // secret. A small archive is the secret's content. A large one is the only file of an image, which nodes copy from each
-// other like any other image. The secret then names that image, and holds the files that must not be in one (Large).
+// other like any other image. The secret then names that image, and holds the files that must not be in an image
+// (Large).
 package checkout
 
 import (
@@ -45,7 +46,7 @@ type Large struct {
 	Secret map[string][]byte `json:"Secret,omitempty"`
 }
 
-// ParseLarge reads the content of a secret. It returns nil if that is the archive itself.
+// ParseLarge reads the content of a secret. It returns nil if the content is the archive itself.
 func ParseLarge(secret []byte) (*Large, error) {
 	if !bytes.HasPrefix(secret, []byte("{")) {
 		return nil, nil

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// Repository is that of the images with archives. The tag is a hash of the files.
+	// Repository is the repository of the images that hold archives. Their tag is a hash of the files.
 	Repository = "meshswarm/files"
 	// LabelImage is on the secret of a large archive, and repeats Large.Image. The swarm keeps the image for as long as
 	// it has that secret.
@@ -30,7 +30,7 @@ const (
 // Image describes the image of an archive.
 type Image struct {
 	Name, SwarmID string
-	// Size is that of the archive, which Write writes.
+	// Size is the length of the archive in bytes. Write writes the archive.
 	Size  int64
 	Write func(io.Writer) error
 }

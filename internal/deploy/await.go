@@ -15,14 +15,15 @@ const (
 	Started   = "service_started"
 	Healthy   = "service_healthy"
 	Completed = "service_completed_successfully"
-	// HooksPassed: no pre_start hook holds the service's spec back.
+	// HooksPassed means that no pre_start hook holds the service's spec back.
 	HooksPassed = "hooks_passed"
 	converged   = "converged"
-	// gone: no task of the removed service runs, except on nodes that are down.
+	// gone means that no task of the removed service runs, except on nodes that are down.
 	gone = "gone"
 )
 
-// healthWait is how long a service that gets only one try waits for the health of one that only has to start.
+// healthWait is how long a service that gets only one try waits for a dependency to become healthy, although its
+// condition is only Started.
 const healthWait = time.Minute
 
 // placementPatience is how long a dependency may be without a node before the deploy says why.
@@ -74,8 +75,8 @@ func describeWait(c state.Condition, dependent string) string {
 	return fmt.Sprintf("service %s to %s, on which %s depends", c.Service, goal, dependent)
 }
 
-// meets reports whether a condition of a step for the service dependent is met, or why it never will be. For Started
-// and Healthy that takes one running task, which has passed its health check if there is one.
+// meets reports whether a condition of a step for the service dependent is met, or why it never will be. Started and
+// Healthy require one running task, which has passed its health check if there is one.
 func (r *run) meets(c state.Condition, dependent string) (bool, *failure) {
 	s := r.sw.Services[c.Service]
 	switch {
@@ -110,7 +111,7 @@ func (r *run) meets(c state.Condition, dependent string) (bool, *failure) {
 	return false, v.failure
 }
 
-// hooksPassed is meets for HooksPassed.
+// hooksPassed reports whether a service meets the condition HooksPassed, or why it never will.
 func (r *run) hooksPassed(s *Service) (bool, *failure) {
 	if s.awaitsHook() {
 		if why, isHeldUp := hookState(s); isHeldUp {

@@ -15,7 +15,7 @@ import (
 
 // This file keeps an undo or a rollback from damaging data.
 
-// whyItStays returns why the change of a service is not taken back, or "".
+// whyItStays returns why an undo must not take back the change of a service, or "" if that is safe.
 func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
 	listed, want := r.wanted(c.Name)
 	runsOnce := valueOf(want).Once || HasCompleted(&s.Spec, s.apiTasks())
@@ -72,7 +72,7 @@ func (s *Service) apiTasks() (tasks []swarm.Task) {
 }
 
 // HasCompleted reports whether a service does its work and ends, as a migration with `restart: "no"` does. tasks are
-// its own.
+// the service's tasks.
 func HasCompleted(spec *swarm.ServiceSpec, tasks []swarm.Task) (completed bool) {
 	for _, t := range tasks {
 		if state.IsHook(&t) {
@@ -100,8 +100,8 @@ func SharesData(a, b *swarm.ServiceSpec) bool {
 	})
 }
 
-// HasOutgrown reports whether a database server has got both a new image and a new volume in place of an old one since
-// its spec was old, as in a major upgrade. The old image may be unable to read that volume.
+// HasOutgrown reports whether both the image and a volume of a database server were replaced between the specs old and
+// now, as in a major upgrade. The old image may be unable to read the new volume.
 func HasOutgrown(now, old *swarm.ServiceSpec) bool {
 	image := old.TaskTemplate.ContainerSpec.Image
 	if !database.IsServer(image) || image == now.TaskTemplate.ContainerSpec.Image {
@@ -118,8 +118,8 @@ func writesElsewhere(a, b *swarm.ServiceSpec) bool {
 	})
 }
 
-// KeepData gives a spec the mounts with data, and the labels about them, that the service has now. It returns those of
-// the spec's own mounts that it thereby loses.
+// KeepData changes an earlier spec so that it keeps the data mounts and volume labels of the service's present spec,
+// now. It returns the mounts of the earlier spec that are dropped or replaced as a result.
 func KeepData(spec, now *swarm.ServiceSpec) (lost []mount.Mount) {
 	aboutData := func(key, _ string) bool {
 		isAboutUnnamed := key == state.LabelKeepUnnamed || key == state.LabelUnnamedGeneration
@@ -162,15 +162,15 @@ func holdsNoData(m mount.Mount) bool {
 	return m.Type == mount.TypeTmpfs || (m.Type == mount.TypeBind && m.ReadOnly)
 }
 
-// isAddedSetting reports whether a mount has files of the checkout that are most likely configuration, and an earlier
-// container had no mount there.
+// isAddedSetting reports whether a mount provides project files that are most likely configuration, at a target where
+// the earlier container had no mount.
 func isAddedSetting(m mount.Mount, earlier *swarm.ContainerSpec) bool {
 	isSetting := state.IsSeededFile(m) || (state.IsSeeded(m) && m.ReadOnly)
 	return isSetting && !slices.ContainsFunc(earlier.Mounts, func(o mount.Mount) bool { return o.Target == m.Target })
 }
 
-// replaceMounts gives a container other mounts. Each has the container's own seed for its volume, or else the one that
-// the present container has.
+// replaceMounts replaces the mounts of c, and their seeds: the secrets with the files that volumes start with. A mount
+// that c already had keeps its seed. Any other mount takes its seed from present.
 func replaceMounts(c *swarm.ContainerSpec, mounts []mount.Mount, present *swarm.ContainerSpec) {
 	var seeds []*swarm.SecretReference
 	for _, m := range mounts {

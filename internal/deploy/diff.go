@@ -151,6 +151,7 @@ func empty(v any) bool {
 	return false
 }
 
+// walkDiff calls report for each value that differs between two trees, with its dotted path, in the order of the keys.
 func walkDiff(path string, a, b any, report func(path string, old, now any)) {
 	if empty(a) && empty(b) {
 		return
@@ -247,7 +248,8 @@ func changedReferences(old, now any) (changed []map[string]any) {
 	return changed
 }
 
-// describeReferences names secrets or configs. A volume's seed is known to users only by the path of its mount.
+// describeReferences names secrets or configs. A seed, the secret with the files that a volume starts with, is named by
+// the path of its mount, because users know only that path.
 func describeReferences(field string, references []map[string]any) string {
 	var names, parts []string
 	for _, ref := range references {

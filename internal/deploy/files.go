@@ -20,14 +20,14 @@ func (s *Service) canRestart() bool {
 	return hasTasks && !isUpdating && !state.Scheduled(&s.Spec)
 }
 
-// isLeftAlone reports whether a rollback keeps a service as it is, because that would run again.
+// isLeftAlone reports whether a rollback must not restart a service, because that would run a one-time job again.
 func (p *planner) isLeftAlone(s *listed) bool {
 	isOnce := func(o state.DeployedService) bool { return o.Once && o.Spec.Name == s.Name }
 	return p.d.Restores != 0 && (slices.ContainsFunc(p.d.Services, isOnce) || HasCompleted(s.spec, s.have.apiTasks()))
 }
 
-// displaced returns the services that a failed deploy has not reached, although it has replaced their files. The node
-// may not have reported the replacement yet, so stopped tasks count as a sign of it.
+// displaced returns the services that a failed deploy has not changed, but whose files it has replaced in a shared
+// volume. The node may not have reported the replacement yet, so stopped tasks count as a sign of it.
 func (r *run) displaced() (all []*Service) {
 	for _, s := range r.sw.sorted() {
 		_, want := r.wanted(s.Spec.Name)
@@ -46,7 +46,8 @@ func (r *run) displaced() (all []*Service) {
 	return all
 }
 
-// hasFailedFiles reports whether a service has stayed on other files than those of the last deploy that worked.
+// hasFailedFiles reports whether a service's version of the files differs from its version in the previous deploy, to
+// which the undo returns.
 func (r *run) hasFailedFiles(s *Service) bool {
 	for _, d := range r.history {
 		for _, o := range d.Services {

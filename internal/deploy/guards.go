@@ -11,8 +11,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// keepGuards changes the sites of earlier specs, so that no request gets in which the present sites keep out. It also
-// drops the routes that a service which stays has taken.
+// keepGuards changes the sites of the earlier specs that an undo restores, so that they admit no request that the
+// present sites refuse. A site's guards are the options that restrict access, such as auth and allow. keepGuards also
+// drops the routes that now belong to a service that is not undone.
 func (r *run) keepGuards(earlier map[string]*swarm.ServiceSpec) {
 	for _, s := range r.sw.sorted() {
 		if spec := earlier[s.Spec.Name]; spec != nil {
@@ -88,7 +89,7 @@ func siteAfterUndo(earlier map[string]*swarm.ServiceSpec, present state.Site) (*
 	return owner, best
 }
 
-// withGuards returns a site with the guards of a newer one, and with its own where that has none.
+// withGuards returns site with the access restrictions of newer. It keeps its own restrictions where newer sets none.
 func withGuards(site, newer state.Site) state.Site {
 	if site.Redirect != "" || site.Status != 0 {
 		return site // it lets nobody in

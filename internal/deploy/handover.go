@@ -12,25 +12,25 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// handover moves routes between the services of a stack without a failed request. The service that takes a route is
-// deployed with it on standby, and the one that gives it up keeps it meanwhile. When the taker serves, they change
-// roles. The giver drops the route when its requests have had their grace period.
+// handover moves routes between the services of a stack without a failed request. The service that takes a route (the
+// taker) is deployed with it on standby, while the service that gives it up (the giver) keeps serving it. When the
+// taker serves, they change roles. The giver drops the route when its requests have had their grace period.
 type handover struct {
 	*planner
 	moves []routeMove
-	// late are the givers that are updated only after the moves, because their new tasks need not serve the routes.
-	// One that has to be updated earlier keeps its routes in that update.
+	// late are the givers that are updated only after the moves, because their new tasks need not serve the routes. A
+	// giver that has to be updated earlier keeps its routes in that update.
 	late map[string]bool
 }
 
-// routeMove is a route that changes its service. site is as the giver has it.
+// routeMove is a route that moves from one service to another. site is the giver's site for the route.
 type routeMove struct {
 	site     state.Site
 	from, to string
 }
 
-// planHandover finds the routes that move, and gives their services the sites for the time until then. first are the
-// services that come before hooks.
+// planHandover finds the routes that move, and sets the sites that their services have until the move. first are the
+// services that are deployed before the hooks have succeeded.
 func (p *planner) planHandover(first []*listed) *handover {
 	h := &handover{planner: p, late: map[string]bool{}}
 	if !p.sw.Standby {
@@ -91,7 +91,7 @@ func serves(sites []state.Site, site state.Site) bool {
 	return i >= 0 && !sites[i].Standby
 }
 
-// SetSitesOf gives a spec other sites. It does not change the map with its labels, which may be shared.
+// SetSitesOf replaces the sites of a spec. It copies the map of labels first, because that map may be shared.
 func SetSitesOf(spec *swarm.ServiceSpec, sites []state.Site) {
 	if slices.Equal(sites, state.SitesOf(spec.Labels)) {
 		return

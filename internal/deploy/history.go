@@ -25,8 +25,8 @@ func Current(history []*state.Deploy) int {
 	return 0
 }
 
-// Worked reports whether a deploy is one to return to. The outcome of one that its command has carried out is often
-// unknown, so it only must not have failed.
+// Worked reports whether a deploy is a version that the stack can return to. If the command carried it out instead of
+// the leader, its outcome is often unknown, so it only has to be applied and not to have failed.
 func Worked(d *state.Deploy) bool {
 	if d.Run != nil {
 		return d.Outcome == state.DeploySucceeded
@@ -34,7 +34,7 @@ func Worked(d *state.Deploy) bool {
 	return d.Outcome != state.DeployFailed && !d.Applied.IsZero()
 }
 
-// SameServices reports whether two entries want the same of the same services.
+// SameServices reports whether two entries of the history list the same services with the same specs.
 func SameServices(a, b []state.DeployedService) bool {
 	return slices.EqualFunc(a, b, func(a, b state.DeployedService) bool { return len(Diff(a.Spec, b.Spec)) == 0 })
 }
@@ -44,8 +44,8 @@ func ChangesNothing(d *state.Deploy) bool {
 	return !slices.ContainsFunc(d.Run.Steps, func(s state.DeployStep) bool { return doing[s.Do] != "" })
 }
 
-// Found returns the services of a stack without a history as an entry's, so that its first recorded deploy, next, can
-// be rolled back, too.
+// Found returns the present services of a stack that has no history, in the form of a history entry. That entry lets
+// the stack's first recorded deploy, next, be rolled back, too.
 func Found(next *state.Deploy, sw *Swarm) (services []state.DeployedService) {
 	for _, s := range sw.sorted() {
 		spec, _ := s.Running()

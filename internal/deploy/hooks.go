@@ -12,7 +12,7 @@ import (
 )
 
 // beforeHooks returns the services that are deployed before the hooks have succeeded, in order, and the names of those
-// among them that have hooks. A rollback runs none.
+// among them that have hooks. A rollback runs no hooks.
 func (p *planner) beforeHooks() (first []*listed, hooks []string) {
 	var migrating []*listed
 	for _, s := range p.listed {
@@ -46,7 +46,8 @@ func (p *planner) beforeHooks() (first []*listed, hooks []string) {
 	for _, s := range migrating {
 		visit(s)
 	}
-	// What comes after no hook goes first, then the new services with hooks, unless they come after another one.
+	// Services that follow no hook go first, then new services with hooks, then existing services with hooks. A service
+	// never moves ahead of another that must precede it.
 	rank := map[*listed]int{}
 	for i, s := range first {
 		switch {
@@ -72,8 +73,9 @@ func (s *listed) precedes(other *listed) bool {
 	return depends || takesPort
 }
 
-// supports reports whether a service could be one that hooks need, such as a database: neither it nor its dependencies
-// run the application's code, which may expect what the hooks do, unless the hooks' settings name them.
+// supports reports whether the hooks of the migrating services may need s, as they need a database. Neither s nor its
+// dependencies may run the application's code, which may rely on the migration, unless a migrating service mentions
+// them by name.
 func (p *planner) supports(s *listed, migrating []*listed) bool {
 	if s.hooked() || state.ModeOf(s.spec.Mode).Job() {
 		return false
@@ -92,7 +94,7 @@ func (p *planner) supports(s *listed, migrating []*listed) bool {
 // hostName matches what could be the name of a service.
 var hostName = regexp.MustCompile(`[\w.-]+`)
 
-// mentions reports whether the variables or hooks of a service have a name of another one, as in PGHOST=db.
+// mentions reports whether the variables or hooks of a service contain a name of another service, as in PGHOST=db.
 func (p *planner) mentions(s, other *listed) bool {
 	names := append(hostName.FindAllString(other.spec.Labels[state.LabelAliases], -1), other.Name,
 		strings.TrimPrefix(other.Name, p.d.Stack+"_"))

@@ -26,7 +26,7 @@ type verdict struct {
 	failure *failure
 	// running counts the tasks that run or have completed, out of wanted. completed counts only the latter.
 	running, completed, wanted int
-	// starting is since when a task has been started without running; zero if none has.
+	// starting is when a task entered the state starting; zero if no task is in that state.
 	starting time.Time
 	// detail says what the service waits for. warnings are problems of tasks that run anyway.
 	detail   string
@@ -122,7 +122,7 @@ func updateFailure(s *Service) *failure {
 	}
 	f := failureOf(s, last, "service %s: %s", s.Spec.Name, message)
 	f.ofHook = message.Code == reason.HookFailed
-	if last != nil && last.failed() { // the message says why a slow one was given up
+	if last != nil && last.failed() { // for a task that was too slow, the message has the cause
 		f.Cause = fmt.Sprintf("task %s (%s): %s", last.name(s), last.Status.State, Reason(&last.Task))
 	}
 	return f
@@ -283,8 +283,9 @@ func (r *run) overdue(s *Service, since time.Time, detail string) *failure {
 		cmp.Or(detail, "see `meshswarm service explain "+s.Spec.Name+"`"))
 }
 
-// checkSitePorts holds back the verdict while a task that stays does not serve a new or changed site. The task
-// has started long ago, so it does not get the whole update timeout.
+// checkSitePorts marks the verdict as not ready while a running task does not serve a new or changed site, and as
+// failed after ownapi.ListenWait. A task that the update keeps started long ago, so it does not get the whole update
+// timeout.
 func (r *run) checkSitePorts(s *Service, since time.Time, v *verdict) {
 	i := slices.IndexFunc(s.Tasks, func(t Task) bool {
 		code := reason.TaskErr(&t.Task).Code
@@ -303,7 +304,7 @@ func (r *run) checkSitePorts(s *Service, since time.Time, v *verdict) {
 	}
 }
 
-// formerPort names the previous port of the site that has got a port, if it had one.
+// formerPort returns the hint for a site whose port is not served. It names the site's previous port, if that differs.
 func formerPort(s *Service, port uint16) string {
 	for _, site := range state.SitesOf(s.Spec.Labels) {
 		for _, old := range state.SitesOf(valueOf(s.PreviousSpec).Labels) {

@@ -47,7 +47,8 @@ func (e *ModeError) Error() string {
 		strings.ReplaceAll(string(e.Want), "-", " "))
 }
 
-// listed is a service of the files, with the one that the swarm has under its name, or nil.
+// listed is a service that the Compose files list. spec is the wanted spec, and have is the swarm's service of that
+// name, or nil.
 type listed struct {
 	state.ListedService
 	spec *swarm.ServiceSpec
@@ -66,8 +67,9 @@ type planner struct {
 	steps   []state.DeployStep
 }
 
-// Plan gives a deploy its steps, and adds the services that it leaves alone to its entry. The services with hooks come
-// first, after what they need. The others wait until the hooks have succeeded. Routes change their services last.
+// Plan computes the steps of a deploy, and adds the stack's unlisted services that stay to d.Services. The services
+// with pre_start hooks come first, after their dependencies. The others wait until the hooks have succeeded. Routes
+// move between services last.
 func Plan(d *state.Deploy, sw *Swarm) error {
 	p := &planner{d: d, sw: sw, byName: map[string]*listed{}}
 	if err := p.sortServices(); err != nil {
@@ -158,8 +160,9 @@ func CloneSpec(spec swarm.ServiceSpec) (out swarm.ServiceSpec) {
 	return out
 }
 
-// NextSpec returns the spec that a deploy gives a service whose present spec is have: the one that it wants, with
-// the present count of restarts, and the present number of replicas if it sets none. sites is the step's Sites.
+// NextSpec returns the spec that a deploy gives a service whose present spec is have, which may be nil. The result is
+// want with the present ForceUpdate counter, and with the present number of replicas if want sets none. sites, unless
+// it is nil, replaces the label with the sites.
 func NextSpec(want swarm.ServiceSpec, have *swarm.ServiceSpec, sites *string) swarm.ServiceSpec {
 	if have != nil {
 		want.TaskTemplate.ForceUpdate = have.TaskTemplate.ForceUpdate
@@ -185,8 +188,9 @@ func (p *planner) addGate(services ...string) {
 	p.steps = append(p.steps, step)
 }
 
-// awaitTogether makes the first service with hooks wait for the dependencies of the others, too, as far as those come
-// before it. Otherwise its hooks could be over before the scheduler knows of the others.
+// awaitTogether makes the first updated service with hooks also wait for the dependencies of the later services with
+// hooks, if those dependencies are deployed before it. Otherwise its hooks could end before the scheduler knows of the
+// other updates.
 func (p *planner) awaitTogether(first []*listed) {
 	i := slices.IndexFunc(first, func(s *listed) bool { return s.hooked() && p.stepOf(s.Name).Do == Update })
 	if i < 0 {
@@ -202,7 +206,7 @@ func (p *planner) awaitTogether(first []*listed) {
 	}
 }
 
-// removals returns the steps that remove those of the removed services which are due, and have none yet.
+// removals returns the steps that remove the services in p.removed that due selects, unless they already have a step.
 func (p *planner) removals(due func(*Service) bool) (steps []state.DeployStep) {
 	for _, s := range p.removed {
 		if p.stepOf(s.Spec.Name) != nil || !due(s) {

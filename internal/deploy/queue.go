@@ -13,7 +13,7 @@ type Result struct {
 	// Deploys are the entries of the history that change. They share their specs with the old ones.
 	Deploys []*state.Deploy
 	Actions []Action
-	// NotSafe is set if the deploy has just failed, and the reason in its NotUndone is the lack of safe deploys.
+	// NotSafe is set if the deploy has just failed, and is not undone because the stack lacks x-safe-deploys.
 	NotSafe bool
 }
 
@@ -55,8 +55,8 @@ func NeedsStep(history []*state.Deploy, now time.Time) (unfinished, watched bool
 	return slices.ContainsFunc(history, (*state.Deploy).Unfinished), isWatched(history[len(history)-1], now)
 }
 
-// giveWay ends the unfinished deploys before the newest one. A deploy that has begun keeps its place while a hook is
-// running, and hands its changes over, so that a failure of the newest undoes them, too.
+// giveWay ends the unfinished deploys before the newest one. A deploy that has begun is not ended while a hook is
+// running. The newest deploy inherits its changes, and so undoes them, too, if it fails.
 func giveWay(history []*state.Deploy, sw *Swarm) (all Result) {
 	newest := history[len(history)-1]
 	heir := newRun(newest, history, sw)

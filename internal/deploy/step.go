@@ -47,8 +47,8 @@ type run struct {
 	dirty   bool
 	actions []Action
 	notSafe bool // Result.NotSafe
-	// touched has the services that the actions change, so that the view is out of date for them. size counts the
-	// bytes of their specs.
+	// touched names the services that the actions change, for which the view sw is therefore out of date. size counts
+	// the bytes of their specs.
 	touched map[string]bool
 	size    int
 }
@@ -81,7 +81,7 @@ func (r *run) change(service string) *state.ServiceChange {
 	return nil
 }
 
-// wanted returns a listed service, and its spec.
+// wanted returns the deploy's two entries for a service, or nils if the Compose files do not list it.
 func (r *run) wanted(service string) (*state.ListedService, *state.DeployedService) {
 	if i := slices.IndexFunc(r.Listed, func(l state.ListedService) bool { return l.Name == service }); i >= 0 {
 		return &r.Listed[i], &r.d.Services[i]
@@ -130,7 +130,7 @@ func Say(d *state.Deploy, m state.DeployMessage) {
 	}
 }
 
-// advance makes steps until one has to wait, or needs a new view.
+// advance carries out steps until a step has to wait, or needs a new view of the swarm.
 func (r *run) advance() {
 	for r.Phase == state.PhaseRunning {
 		if r.Next == len(r.Steps) {
@@ -168,7 +168,7 @@ var doing = map[string]string{Create: "Creating", Update: "Updating", Remove: "R
 // Announce returns the line that says that an object is being changed.
 func Announce(do, kind, name string) string { return doing[do] + " " + kind + " " + name }
 
-// make makes a step whose conditions are met. It reports whether the step is done.
+// make carries out a step whose conditions are met. It reports whether the step is done.
 func (r *run) make(step state.DeployStep) bool {
 	s := r.sw.Services[step.Name]
 	switch {
@@ -194,14 +194,14 @@ func (r *run) make(step state.DeployStep) bool {
 		byHand := r.changedByHand(step.Name)
 		r.act(Action{Do: Update, Spec: NextSpec(s.Spec, nil, step.Sites), Deploy: r.d.Number}, step.Name)
 		r.recordChange(step.Name, s)
-		if byHand { // it stays so
+		if byHand { // the service still counts as changed by hand
 			r.actions[len(r.actions)-1].Deploy = 0
 		}
 	}
 	return true
 }
 
-// apply gives a service, which may be nil, its spec.
+// apply adds the action that gives a step's service its spec. s is nil if the service does not exist.
 func (r *run) apply(step state.DeployStep, s *Service) {
 	listed, want := r.wanted(step.Name)
 	a := Action{Do: Create, Login: listed.Login, NoHooks: r.d.Restores != 0, Deploy: r.d.Number}
@@ -238,7 +238,8 @@ func (r *run) act(a Action, service string) {
 	r.touched[service] = true
 }
 
-// recordChange notes that the deploy changes a service, which may be nil. The first change keeps the way back.
+// recordChange records that the deploy changes a service. s is nil if the service does not exist. In a safe deploy, the
+// first change also saves the spec that an undo restores.
 func (r *run) recordChange(name string, s *Service) *state.ServiceChange {
 	c := r.change(name)
 	if c == nil || r.changedByHand(name) {
@@ -274,8 +275,8 @@ func (r *run) changedByHand(service string) bool {
 	return s == nil || s.Deploy != c.Deploy
 }
 
-// Refused returns the entry that takes the place of a Result's if the swarm has refused one of its actions. None of
-// them has been made then. The action may be empty if the refusal concerns all.
+// Refused returns the history entry to store instead of a Result after the swarm has refused one of its actions. None
+// of the actions has then been applied. a may be empty if the refusal concerns all of them.
 func Refused(history []*state.Deploy, sw *Swarm, a Action, err error) *state.Deploy {
 	r := newRun(history[slices.IndexFunc(history, (*state.Deploy).Unfinished)], history, sw)
 	what := err.Error()

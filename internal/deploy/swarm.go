@@ -18,7 +18,7 @@ type Swarm struct {
 	Services map[string]*Service
 	// Stopping has the names of removed services with tasks that still run.
 	Stopping map[string]bool
-	// Standby is set if the swarm has sites on standby (state.DeployLevel).
+	// Standby is set if the swarm supports sites on standby (state.DeployLevel).
 	Standby bool
 }
 
@@ -35,8 +35,8 @@ type Service struct {
 	Stopped bool
 	// KeepsFiles is set if a node keeps an unnamed volume with files for it.
 	KeepsFiles bool
-	// MergesFiles is set if the files that it has from a checkout are in a volume that tasks have changed. LacksFiles
-	// is set if that volume has another version of them.
+	// MergesFiles is set if the service's project files are in a volume that tasks have changed. LacksFiles is set if
+	// that volume holds another version of those files than the service's spec.
 	MergesFiles, LacksFiles bool
 }
 

@@ -13,10 +13,11 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// MaxAttempts is how often the tasks of a place may fail in a row before their service counts as failed.
+// MaxAttempts is how often the tasks of one slot or node may fail in a row before their service counts as failed.
 const MaxAttempts = 3
 
-// Attempts is how many tasks of a place may end like last before a service with this spec counts as failed.
+// Attempts returns how many tasks of one slot or node may end as last did before a service with this spec counts as
+// failed.
 func Attempts(spec *swarm.ServiceSpec, last *swarm.Task) int {
 	policy := valueOf(spec.TaskTemplate.RestartPolicy)
 	limit := MaxAttempts

@@ -58,7 +58,7 @@ func (r *run) undo() {
 			r.Changes[i].Before = spec
 		}
 	}
-	// What gives up a port or a route comes before what gets it back.
+	// A service that gives up a port or a route is restored before the service that gets it back.
 	var removals, updates, gains []*state.ServiceChange
 	for i := range slices.Backward(r.Changes) {
 		c := &r.Changes[i]
@@ -161,8 +161,8 @@ func (r *run) inAnothersWay(name string, spec *swarm.ServiceSpec) bool {
 	return false
 }
 
-// releaseRoutes puts the routes on standby that services have to get back from each other, since neither could go
-// first. It reports whether it has released any.
+// releaseRoutes puts the routes on standby that services have to get back from each other, since otherwise neither
+// service could be restored first. It reports whether it has released any.
 func (r *run) releaseRoutes(gains []*state.ServiceChange, earlier map[string]*swarm.ServiceSpec) bool {
 	for _, c := range gains {
 		s := r.sw.Services[c.Name]

@@ -59,8 +59,8 @@ func (r *run) verify() bool {
 	return r.conclude()
 }
 
-// conclude gives a deploy whose services work its outcome. Nobody has seen a spec work that was replaced by hand, so
-// such a deploy is superseded.
+// conclude records the outcome of a deploy whose services work. If a user has changed one of its services by hand, the
+// deploy's own spec was never seen to work, so the deploy is superseded instead.
 func (r *run) conclude() (succeeded bool) {
 	r.d.Outcome = state.DeploySucceeded
 	for _, step := range r.Steps[:r.Next] {
@@ -111,7 +111,7 @@ func (r *run) answersFor(c state.ServiceChange) bool {
 	return listed != nil && !c.Removed && !r.changedByHand(c.Name)
 }
 
-// record gives the deploy the outcome of a failure.
+// record marks the deploy as failed, and lists the steps that are left in the failure.
 func (r *run) record(f *failure) {
 	f.Cause = state.Clip(f.Cause, maxText)
 	r.d.Outcome = state.DeployFailed
@@ -125,7 +125,7 @@ func (r *run) record(f *failure) {
 	}
 }
 
-// fail ends the deploy, or begins to undo it. The actions so far are still made.
+// fail ends the deploy, or begins to undo it. The actions so far are still applied.
 func (r *run) fail(f *failure) {
 	r.record(f)
 	if f.NotUndone == "" {
@@ -138,6 +138,7 @@ func (r *run) fail(f *failure) {
 	}
 }
 
+// stay records why the deploy leaves a service as it is. The first reason is kept.
 func (r *run) stay(service, why string) {
 	if !r.stays(service) {
 		r.Stayed = append(r.Stayed, state.StayedService{Name: service, Why: state.Clip(why, maxText)})
@@ -149,6 +150,7 @@ func (r *run) stays(service string) bool {
 	return slices.ContainsFunc(r.Stayed, func(s state.StayedService) bool { return s.Name == service })
 }
 
+// isWatched reports whether a deploy has succeeded so recently that a crash loop would still fail it.
 func isWatched(d *state.Deploy, now time.Time) bool {
 	succeeded := d.Run != nil && d.Outcome == state.DeploySucceeded
 	return succeeded && len(d.Run.Changes) > 0 && now.Sub(d.Run.Moved) < lateWatch
@@ -189,8 +191,8 @@ func Works(d *state.Deploy, sw *Swarm) bool {
 	})
 }
 
-// Progress returns the state of a deploy for its watchers, with the messages from an index on. With a view, it has a
-// line for each service that the deploy waits for.
+// Progress returns the state of a deploy for its watchers, with the messages from an index on. Unless sw is nil, it
+// includes a line for each service that the deploy waits for.
 func Progress(d *state.Deploy, sw *Swarm, from int) ownapi.DeployProgress {
 	p := ownapi.DeployProgress{
 		Number: d.Number, Phase: d.Run.Phase, Waiting: d.Run.Waiting, Applied: !d.Applied.IsZero(),

@@ -21,7 +21,8 @@ import (
 const (
 	stacksHost = "meshswarm.alt"
 	sharedHost = "shared." + stacksHost
-	// encoded begins the segment of a stack whose name cannot be one, such as "Shop". Other segments have no dot.
+	// encoded precedes the hex form of a stack's name that is not a valid path segment, such as "Shop". Other stacks'
+	// segments have no dot.
 	encoded = "x."
 	// ending ends each repository. Podman takes a name without a registry for any image whose name ends with it, so
 	// meshswarm.alt/shop/web would be run in place of an admin's web, and would get the images that are tagged web.
