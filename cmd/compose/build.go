@@ -21,7 +21,7 @@ const (
 type Build struct {
 	// Tag is the name of the image: the one in the file, or a generated one if Alone is set.
 	Tag string
-	// Alone: the file names no image, so there is none until it has been built.
+	// Alone is set if the file names no image, so that none exists until it has been built.
 	Alone bool
 	// Context is the absolute path of a directory, or a URL.
 	Context string

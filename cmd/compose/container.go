@@ -209,7 +209,7 @@ func isRelativeProfile(value string) bool {
 	return !slices.Contains(seccompWords, value) && !filepath.IsAbs(value)
 }
 
-// seccomp is a profile: a file, or one of the engine's words.
+// seccomp returns the options for a profile, which is "unconfined", "builtin" or the path of a file.
 func (l *load) seccomp(value string) (*swarm.SeccompOpts, error) {
 	switch value {
 	case "unconfined":

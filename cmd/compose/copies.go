@@ -27,7 +27,8 @@ var copyKeys = map[string]string{
 // backupKey is the key of a service that says whether the swarm's backup includes its volumes.
 const backupKey = "x-backup"
 
-// addBackup sets the label for backupKey. Options for an off-site store imply it if the service names none.
+// addBackup sets the label for backupKey. A service that sets options for an off-site store, but names no store, is
+// included in the backup.
 func addBackup(l *load, name string, s *types.ServiceConfig, labels map[string]string) {
 	_, labeled := labels[state.LabelVolumeBackup]
 	at := []string{"services", name, backupKey}

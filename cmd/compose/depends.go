@@ -42,8 +42,9 @@ func (l *load) dependencies() {
 	l.sortServices()
 }
 
-// checkCompletes gives a service whose completion another one waits for a restart policy that lets it end. By default
-// Swarm would start it again and again.
+// checkCompletes makes sure that s can complete, because the service named waits depends on its completion. Swarm's
+// default would restart s forever, so a missing restart policy becomes on-failure, and a policy that always restarts is
+// an error.
 func (l *load) checkCompletes(waits string, s *Service) {
 	mode := s.Spec.Mode
 	if mode.ReplicatedJob != nil || mode.GlobalJob != nil {

@@ -205,8 +205,8 @@ var modelPath = regexp.MustCompile(`\b(?:services|networks|volumes|secrets|confi
 
 var mapPath = regexp.MustCompile(`'(?:services|networks|volumes|secrets|configs)\[[^']*'`)
 
-// withPlace adds file and line to compose-go's error, if its text names a place in the model. Only the message depends
-// on that text.
+// withPlace adds file and line to compose-go's error, if its text names a place in the model. Only the wording of the
+// result depends on that text.
 func (l *load) withPlace(err error) error {
 	text := strings.TrimPrefix(err.Error(), "decoding failed due to the following error(s):\n\n")
 	for _, f := range l.config.ConfigFiles {

@@ -13,8 +13,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Corrections are what a service's containers get from Compose, but not from `docker stack deploy` or meshswarm 0.3.
-// They are not in the spec, so that they need not replace the tasks that run.
+// Corrections are the settings that Compose gives a service's containers, but `docker stack deploy` and meshswarm 0.3
+// do not. They are kept out of the spec, so that a deploy can leave them out instead of replacing running tasks.
 type Corrections struct {
 	// NoEntrypoint is set for `entrypoint: []` and `entrypoint: ""`.
 	NoEntrypoint bool

@@ -84,7 +84,7 @@ type load struct {
 	Source
 	dir string // what relative paths start from
 	env map[string]string
-	// namedByDir is set if the stack has the name of dir.
+	// namedByDir is set if the stack is named after dir.
 	namedByDir bool
 	// dotEnvRead is the .env file that has been read.
 	dotEnvRead string

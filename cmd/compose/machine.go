@@ -24,9 +24,9 @@ type Machine struct {
 	Remote bool
 }
 
-// CheckMount looks whether a mount binds a path of this machine: one in the home directory or in dirs, or one that only
-// macOS and Windows have. On those systems that is an error. A node may have the same path as a Linux machine, so
-// there it is a note.
+// CheckMount checks whether a mount binds a path of this machine: a path in the home directory or in dirs, or a path
+// that only macOS and Windows have. On those systems such a mount is an error. On Linux a node may have the same path,
+// so the result is at most a note.
 func (m Machine) CheckMount(of mount.Mount, dirs ...string) (note string, err error) {
 	source := of.Source
 	if of.Type != mount.TypeBind {
@@ -73,8 +73,8 @@ func (m Machine) NoteText(data []byte) string {
 	return ""
 }
 
-// variables returns those of an environment. Windows lacks two that Compose files use for paths. Without them
-// "${PWD}/data" would become the node's /data.
+// variables returns an environment as a map. On Windows it adds PWD and HOME, which Compose files use for paths.
+// Without them "${PWD}/data" would become the node's /data.
 func (m Machine) variables(env []string, wd string) map[string]string {
 	all := map[string]string{}
 	if m.System == "windows" && m.Home != "" {

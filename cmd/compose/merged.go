@@ -184,8 +184,8 @@ func (l *load) plainVolumes(service string, list []map[string]any) []any {
 	return out
 }
 
-// shortVolume returns a volume in the short form where only that has the same meaning for all programs: for a bind
-// mount whose directory is created, and for a source with a variable, which may be a name or a path.
+// shortVolume returns a volume in the short form if only that form means the same to all programs: for a bind mount
+// whose directory is created (makes), and for a source with a variable, which may be a name or a path.
 func (l *load) shortVolume(v map[string]any, makes bool) any {
 	source, _ := v["source"].(string)
 	bind, _ := v["bind"].(map[string]any)

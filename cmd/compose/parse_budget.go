@@ -9,14 +9,14 @@ import (
 // them. It has no limit of its own, and no count of characters tells nodes from the content of a long string. So the
 // reader that feeds it stops when the parser has allocated several times what the largest valid file needs.
 const (
-	// freeText is the part of a file that is parsed in any case. The measure is that of the whole process, and
-	// ordinary files must not depend on what else it does.
+	// freeText is the part of a file that is parsed in any case. Allocations are measured for the whole process, and
+	// ordinary files must not fail because of its other work.
 	freeText = 256 << 10
 	// maxParseMemory is what the rest may allocate, in bytes.
 	maxParseMemory = 96 << 20
 )
 
-// parseBudget is the text of a file for the YAML parser.
+// parseBudget is a reader that feeds a file to the YAML parser, and fails when the parser has allocated too much.
 type parseBudget struct {
 	text *bytes.Reader
 	// limit is the highest allowed result of allocated; 0 while the free part is read.

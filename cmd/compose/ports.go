@@ -18,7 +18,7 @@ import (
 // have them: meshswarm.publish.5432/tcp=127.0.0.1.
 const LabelPublish = "meshswarm.publish."
 
-// publishedPorts are a service's ports, with the addresses of those that have some.
+// publishedPorts are a service's ports, with the host addresses to which some of them are restricted.
 type publishedPorts struct {
 	list []swarm.PortConfig
 	at   map[string][]string // by PORT/PROTOCOL; a port without addresses is open at all of them
@@ -46,8 +46,8 @@ func (l *load) ports(service string, s *types.ServiceConfig, labels map[string]s
 	return all.list
 }
 
-// add adds a port or a range. A port may occur several times, each time with another address. If several files publish
-// it, the last one counts.
+// add adds a port or a range. A port may occur several times, each time with another address. files is set if several
+// Compose files are merged: a later entry for a port then replaces an earlier one.
 func (a *publishedPorts) add(p types.ServicePortConfig, files bool) error {
 	published, err := portRange(p.Published)
 	if err != nil {

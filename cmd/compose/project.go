@@ -28,7 +28,7 @@ const (
 type Project struct {
 	*Stack
 	Machine Machine
-	// Dir is the directory that relative paths start from. NamedByDir is set if the stack has its name.
+	// Dir is the directory that relative paths start from. NamedByDir is set if the stack is named after it.
 	Dir        string
 	NamedByDir bool
 	Binds      []Bind

@@ -12,8 +12,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// noteProxyLabels points out labels for Traefik or caddy-docker-proxy. It suggests sites only if it understands every
-// one of these labels, because any other may be what keeps a part of the service private.
+// noteProxyLabels points out labels for Traefik or caddy-docker-proxy. It suggests sites only if it understands all of
+// these labels, because an unknown label may be what keeps a part of the service private.
 func noteProxyLabels(l *load, name string, s *types.ServiceConfig, serviceLabels map[string]string) {
 	p := proxyLabels{labels: map[string]string{}}
 	maps.Copy(p.labels, s.Labels)

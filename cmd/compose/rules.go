@@ -38,7 +38,7 @@ type (
 // specParts are in the order in which validateService tries them. Labels come last, because templates in other keys may
 // refer to them.
 var specParts = []specPart{
-	// First, because it is refused without the volumes.
+	// copiesKey comes first, because its labels are refused once the volumes are removed.
 	{copiesKey, func(s *serviceSpec, _ *containerSpec) {
 		s.Labels = maps.Clone(s.Labels)
 		maps.DeleteFunc(s.Labels, func(key, _ string) bool { return slices.Contains(state.CopyLabels(), key) })
@@ -161,7 +161,7 @@ func asNewService(spec swarm.ServiceSpec) swarm.ServiceSpec {
 func isSameRefusal(err, again error) bool { return again != nil && again.Error() == err.Error() }
 
 // refusalReporter returns a function that reports errors of the rules, except for places that already have another
-// problem, because that is the cause.
+// problem, which is then the cause.
 func (l *load) refusalReporter() func(err error, name string, path ...string) {
 	known := slices.Clone(l.problemPaths)
 	return func(err error, name string, path ...string) {

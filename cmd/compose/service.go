@@ -253,7 +253,8 @@ func resources(s *types.ServiceConfig, d *types.DeployConfig) (*swarm.ResourceRe
 	return out, nil
 }
 
-// mergeOlder completes the values under deploy by those of older keys. It returns nil if they contradict each other.
+// mergeOlder fills in the values under deploy from older keys, such as mem_limit. It returns nil if they contradict
+// each other.
 func mergeOlder(deploy *types.Resource, old types.Resource) *types.Resource {
 	if deploy == nil {
 		return &old

@@ -13,7 +13,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The keys of a site in the long form, by the kind of their values. Each but the route's stands for an option.
+// The keys of a site in the long form, by the kind of their values. Every key except those in siteRoute stands for an
+// option of the site.
 var (
 	siteRoute = []string{"host", "path", "port"}
 	siteFlags = []string{
@@ -105,7 +106,8 @@ func setRoute(site *state.Site, key string, value any) error {
 	return err
 }
 
-// setFlag also takes the texts that Compose takes for booleans, because a variable gives a text.
+// setFlag sets a boolean option of a site. It also accepts Compose's words for booleans, because a variable always
+// expands to a string.
 func setFlag(site *state.Site, key string, value any) error {
 	switch strings.ToLower(fmt.Sprint(value)) {
 	case "true", "yes", "y", "on":

@@ -13,8 +13,8 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// sitePlaces has the places of one site and of its values, by their paths in it. An item of a list is named by its
-// value, because its number changes when files are merged.
+// sitePlaces maps the paths of a site's values to their positions in the Compose files. An item of a list is named by
+// its value, because its index changes when files are merged.
 type sitePlaces map[string]sitePlace
 
 type sitePlace struct {
@@ -84,7 +84,8 @@ func optionPositions(byRoute map[string]sitePlaces) map[string]string {
 	return at
 }
 
-// checkCommas reports a header without a value between braces: YAML makes one of what follows a comma in a value.
+// checkCommas reports a header that has no value in a mapping between braces. YAML creates such a header from the text
+// after an unquoted comma in a value.
 func (p sitePlaces) checkCommas(item map[string]any, report func(error, ...string)) {
 	for _, key := range siteMaps {
 		headers, _ := item[key].(map[string]any)

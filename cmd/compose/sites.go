@@ -15,11 +15,12 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// webKey is the key of a service with its sites: one as for --web, one as a mapping, or a list of these.
+// webKey is the key of a service that declares its sites. Its value is a site in the syntax of --web, a site as a
+// mapping, or a list of these.
 const webKey = "x-web"
 
-// addSites sets the label with a service's sites. Of two with one route the later one counts, as an override needs.
-// It returns the positions for Service.PlaceOf.
+// addSites sets the label with a service's sites. If two sites have the same route, the later one wins, so that an
+// override file can replace a site. It returns the positions for Service.PlaceOf.
 func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]string) map[string]string {
 	noteStrayWebKeys(l, name, s, labels)
 	value, at := s.Extensions[webKey], []string{"services", name, webKey}

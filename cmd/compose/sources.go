@@ -33,7 +33,8 @@ type sourceFiles struct {
 	sealed bool     // see Source
 	notes  []string // notes on the variables of included files
 	own    []string // see ownDirs
-	// included has the right values of variables by name and the value that compose-go reads.
+	// included maps the name of an included file's variable, and the value that compose-go reads for it, to the correct
+	// value. They differ if compose-go truncates the value at a "$".
 	included map[[2]string]string
 }
 

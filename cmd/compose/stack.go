@@ -17,7 +17,8 @@ const (
 	LabelImage = "com.docker.stack.image"     // on a service: its image as in the file, without a digest
 )
 
-// Stack is the content of a set of Compose files in the types of a swarm. Lists are sorted by key.
+// Stack is the content of a set of Compose files in the types of a swarm. Lists are sorted by key, except that each
+// service comes after its dependencies.
 type Stack struct {
 	Name     string
 	Services []Service
@@ -110,7 +111,7 @@ func (s *Stack) Service(key string) *Service {
 // scope returns the name in the swarm for a key of the stack.
 func (s *Stack) scope(key string) string { return s.Name + "_" + key }
 
-// labels adds the stack's label to an object's own ones.
+// labels adds the stack's label to a copy of an object's own labels.
 func (s *Stack) labels(own map[string]string) map[string]string {
 	out := make(map[string]string, len(own)+1)
 	maps.Copy(out, own)

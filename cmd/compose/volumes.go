@@ -35,8 +35,8 @@ var clusterSpecKeys = []tree.Path{
 // groupPrefix is the prefix of a mount's source that means any volume of a group.
 const groupPrefix = "group:"
 
-// useClusterVolumes sets the type of mounts of cluster volumes. The short form (data:/data) gives them that of other
-// volumes.
+// useClusterVolumes sets the type of mounts of cluster volumes. The short form (data:/data) gives them the type of
+// ordinary volumes.
 func useClusterVolumes(model map[string]any) {
 	volumes, _ := model["volumes"].(map[string]any)
 	for _, service := range submaps(model["services"]) {
@@ -79,8 +79,8 @@ func (l *load) clusterMount(out mount.Mount) (mount.Mount, error) {
 	return out, nil
 }
 
-// clusterVolumes adds the cluster volumes that the files define, even if no service names them, because one may use
-// them by group, and those that services mount.
+// clusterVolumes adds the cluster volumes that services mount, and all that the files define. A defined volume is added
+// even if no service names it, because a service may use it through its group.
 func (l *load) clusterVolumes() {
 	mounted := map[string]bool{}
 	for _, s := range l.project.Services {

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// Poll is the time between two looks at a service.
+	// Poll is the time between two polls of a service.
 	Poll    = 200 * time.Millisecond
 	maxBars = 20
 )
@@ -29,7 +29,7 @@ type Options struct {
 	Quiet bool
 	// Rollback is set if the user requested a rollback, so that a completed rollback is a success.
 	Rollback bool
-	// Scale is set if only the number of tasks has changed, which the failed hook of an earlier update does not hinder.
+	// Scale is set if only the number of tasks has changed, so that the failed hook of an earlier update is no error.
 	Scale bool
 	// Moves are the tasks that a rebalance moves to other nodes. PreviousUpdate is the status of the update before this
 	// one.
@@ -106,7 +106,7 @@ func NewWatch(node *client.Client, service string, show output.Display, since ti
 type snapshot struct {
 	service swarm.Service
 	status  *swarm.UpdateStatus // nil if there is no update, or only an earlier one
-	// earlier is set if tasks get the spec from before an update, whose hook has failed.
+	// earlier is set if tasks run the previous spec, because the hook of the last update has failed.
 	earlier bool
 	// tasks are those of the service's current spec, and of a job's current iteration.
 	tasks []swarm.Task

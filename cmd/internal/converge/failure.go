@@ -23,7 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// patience is how long a command that has more to do waits for managers that do not answer.
+// patience is how long a command keeps retrying while the managers do not answer.
 const patience = time.Minute
 
 // Hiccup reports whether a request that only reads is worth repeating, as during an election. heard is when the

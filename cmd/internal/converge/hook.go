@@ -16,7 +16,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// showHook has a line for pre_start, while the update waits for it and afterwards. It reports whether it does wait.
+// showHook shows a line for pre_start, while the update waits for the hook and afterwards. It reports whether the
+// update is waiting.
 func (w *Watch) showHook(ctx context.Context, s *snapshot) bool {
 	waits := s.status != nil && s.updateMessage().Code == reason.HookRuns
 	switch {

@@ -25,7 +25,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 )
 
-// Limits of the built-in engine. Those of the context are for all contexts of a build together.
+// Limits of the built-in engine. The limits of the context apply to all contexts of a build together.
 const (
 	maxDockerfile   = 1 << 20
 	maxBuildSecret  = 500 << 10
@@ -33,7 +33,8 @@ const (
 	maxContextFiles = 500_000
 )
 
-// partRecord is the PAX record of entries that are no files of the context. Only the built-in engine knows it.
+// partRecord is the PAX record that marks entries which do not belong to the main context: the Dockerfile, secrets and
+// named contexts. Only the built-in engine knows it.
 const partRecord = "MESHSWARM.part"
 
 // foreignDockerfile is the name under which Docker gets a Dockerfile that is not among the context's files.
@@ -49,7 +50,8 @@ type buildContext struct {
 	crlf []string
 }
 
-// contextEntry is a file, directory or link at path, or else data.
+// contextEntry is an entry of the archive: the local file, directory or link at path, or else the bytes in data. part
+// is its value of partRecord.
 type contextEntry struct {
 	part, name, path, link string
 	info                   fs.FileInfo
@@ -139,7 +141,8 @@ func hasCRLFHeredoc(dockerfile []byte) bool {
 	return false
 }
 
-// stepHasFailed reports whether the program of a step has ended a build. The engines say that in words alone.
+// stepHasFailed reports whether a build has failed because the program of a step did. The engines report that only in
+// the error's text.
 func stepHasFailed(err error) bool { return strings.Contains(err.Error(), "exit code") }
 
 // noteLineEndings names the scripts with CRLF, unless the build has failed for another reason than a step's program.
@@ -301,7 +304,8 @@ func (c *buildContext) write(w io.Writer) error {
 	return cmp.Or(t.Close(), buffered.Flush())
 }
 
-// header has root as the owner and no extended attributes. Windows has no modes, so docker makes everything executable.
+// header returns the entry's tar header, with root as the owner and no extended attributes. Windows has no modes, so
+// docker makes everything executable.
 func (e contextEntry) header(goos string) *tar.Header {
 	h := &tar.Header{Name: e.name, Typeflag: tar.TypeReg, Mode: 0o644, Size: e.size()}
 	if e.part != "" {

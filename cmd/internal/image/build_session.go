@@ -71,7 +71,7 @@ func (l *oneConn) Close() error   { return nil }
 // ServeHTTP answers one call. A message follows a byte for its compression, and four for its length.
 func (s session) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	const ok, notFound, unimplemented = "0", "5", "12"
-	request, _ := io.ReadAll(io.LimitReader(r.Body, 64<<10)) // a part of one names nothing
+	request, _ := io.ReadAll(io.LimitReader(r.Body, 64<<10)) // a truncated request names nothing
 	name, status := "", ok
 	eachField(request[min(5, len(request)):], func(field protowire.Number, value []byte) {
 		if field == 1 {

@@ -17,8 +17,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// DeployerScope returns the stacks that the user is limited to, or nil. A node that does not tell has no deployers, or
-// refuses the next request, too.
+// DeployerScope returns the stacks that the user is limited to, or nil. It also returns nil after an error: the node
+// then either does not support deployers, or will refuse the next request, too.
 func DeployerScope(ctx context.Context, node *client.Client) *state.Scope {
 	rights, err := ownapi.New(node).Self(ctx)
 	if err != nil {
@@ -27,7 +27,7 @@ func DeployerScope(ctx context.Context, node *client.Client) *state.Scope {
 	return rights.Scope
 }
 
-// InStack returns a copy of a build whose tags are in a stack.
+// InStack returns a copy of a build whose tags are the reserved names of a stack's images (stackimage.In).
 func InStack(b *compose.Build, stack string) (_ *compose.Build, err error) {
 	own := *b
 	own.Tags = make([]string, len(b.Tags))
@@ -44,7 +44,8 @@ func InStack(b *compose.Build, stack string) (_ *compose.Build, err error) {
 	return &own, nil
 }
 
-// DeployersEngine describes what builds for a deployer on a node: the built-in builder, whatever runs the tasks.
+// DeployersEngine returns a node's info as it applies to a deployer's builds. Those always use the built-in builder,
+// whichever engine runs the tasks.
 func DeployersEngine(node system.Info) system.Info {
 	node.ID = builtinID
 	return node

@@ -1,7 +1,7 @@
 // Package image has the commands for images and for logins to registries, and the client's side of builds, which
 // `deploy --build` uses too: build.go checks and sends a build, build_context.go lists and packs its files,
-// build_git.go clones those in Git, build_session.go gives Docker its secrets and logins, and build_progress.go prints
-// the answer.
+// build_git.go clones contexts from Git, build_session.go gives Docker its secrets and logins, and build_progress.go
+// prints the answer.
 package image
 
 import (

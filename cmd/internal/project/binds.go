@@ -13,7 +13,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// followsBinds reports whether a service has state.HabitBinds after this deploy.
+// followsBinds reports whether, after this deploy, a service runs only on nodes that have the sources of its bind
+// mounts (state.HabitBinds).
 func (a *adapter) followsBinds(s *compose.Service) bool {
 	if _, given := s.Spec.Labels[state.LabelHabits]; given {
 		return state.HabitBinds.In(s.Spec.Labels)

@@ -14,8 +14,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// On a node with a range of IDs, the built-in engine lets certain users override file permissions if one of their
-// service's bind mounts is closed to them (agent/engine/range.go). This file predicts that from the nodes' answers.
+// On a node with a range of subordinate IDs, the built-in engine gives certain users CAP_DAC_OVERRIDE and CAP_FOWNER if
+// one of their service's bind mounts is closed to them, which means that its file permissions lock them out
+// (agent/engine/range.go). This file predicts that from the nodes' answers.
 
 // likelihood is whether a service gets those capabilities.
 type likelihood int
@@ -69,7 +70,8 @@ func (a *adapter) overrides(s *compose.Service) (most likelihood, target string)
 	return most, target
 }
 
-// overridesFor is overrides for one closed mount, on a node whose account has a UID.
+// overridesFor returns whether one closed mount gives a service the capabilities. account is the UID of the node's
+// account.
 func (a *adapter) overridesFor(s *compose.Service, m mount.Mount, account int) likelihood {
 	c := state.TaskSpecOf(&s.Spec).ContainerSpec
 	user, known := a.swarm.userOf(s)

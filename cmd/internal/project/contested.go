@@ -19,7 +19,8 @@ import (
 // Chooser asks the user a question, and returns one of the answers.
 type Chooser func(question string, answers ...string) (string, error)
 
-// byContest is byHistory for a contested path, whose volume has a name.
+// byContest decides between the volume with this name and the nodes' directory for a contested path, and returns the
+// value of x-mount. If both may have data, it asks the user, or fails if nobody can be asked.
 func (a *adapter) byContest(p *place, volume string) (kind string, _ error) {
 	if slices.ContainsFunc(p.binds, a.replacedBefore) {
 		p.chosen = true

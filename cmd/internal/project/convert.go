@@ -19,11 +19,11 @@ import (
 // Conversion is a line of the plan: what takes the place of a path.
 type Conversion struct {
 	Do, Path, Text string
-	// Known is set if only a dry run needs to say it: an earlier deploy has done the same, or nothing is replaced.
+	// Known is set if only a dry run prints the line: an earlier deploy has done the same, or nothing is replaced.
 	Known bool
 }
 
-// Report is what Adapt has to tell.
+// Report is the result of Adapt, apart from its changes to the project.
 type Report struct {
 	Conversions []Conversion
 	// Notes begin with "note: " or "warning: ".
@@ -40,7 +40,7 @@ type adapter struct {
 	choose Chooser
 	// volumes is Swarm.Volumes, with those that deployed services are about to create.
 	volumes map[string]string
-	// seeded has the same for Swarm.Seeded.
+	// seeded is Swarm.Seeded, extended in the same way.
 	seeded map[string]string
 	// adopted has the plain volumes that become seeded ones in this deploy.
 	adopted []string
@@ -49,7 +49,7 @@ type adapter struct {
 	errs    []error
 }
 
-// Adapt replaces the bind mounts of a project's own paths. Its error has all that the swarm could not run.
+// Adapt replaces the bind mounts of a project's own paths. Its error lists everything that the swarm could not run.
 // choose is nil if nobody can be asked.
 func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 	a := &adapter{Project: p, swarm: s, choose: choose, volumes: map[string]string{}, seeded: map[string]string{}}
@@ -80,7 +80,7 @@ func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 		if p.err != nil {
 			a.errs = append(a.errs, fmt.Errorf("%sservice %s: %s: %w", p.At, p.Service, p.Path, p.err))
 			for _, b := range p.binds {
-				// So that it causes no second error.
+				// A placeholder volume keeps the mount from causing a second error in later checks.
 				a.replaceMount(b, func(m *mount.Mount) {
 					*m = mount.Mount{Type: mount.TypeVolume, Source: a.volumeName(p.Path), Target: b.Target}
 				})
@@ -142,7 +142,8 @@ func (a *adapter) warnOfHidden(b compose.Bind) {
 		"comes back with the mount", b.Target, m.Source)
 }
 
-// noteUnused names the stack's volumes that no path stands for any more, if there is a new one.
+// noteUnused warns of the stack's volumes whose paths are no longer mounted, if this deploy creates a volume for
+// another path. The user may have renamed the path.
 func (a *adapter) noteUnused() {
 	i := slices.IndexFunc(a.places, func(p *place) bool {
 		_, exists := a.volumes[a.volumeName(p.root)]
@@ -197,7 +198,7 @@ func mountedPath(m mount.Mount) string {
 	return root + "/" + subpath
 }
 
-// convert gives the services what a place has become.
+// convert changes the specs of the services that mount a place, according to its kind.
 func (a *adapter) convert(p *place) error {
 	if p.kind == compose.MountNode {
 		a.keep(p)
@@ -256,7 +257,7 @@ func mountTargets(c *swarm.ContainerSpec) (targets []string) {
 	return targets
 }
 
-// keep leaves the mounts of a node's path, and says why if the path is the project's.
+// keep leaves a place as a bind mount of the nodes' path. If the path belongs to the project, it tells the user why.
 func (a *adapter) keep(p *place) {
 	source := p.Source
 	if p.former != nil {

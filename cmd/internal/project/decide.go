@@ -19,19 +19,19 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// place is a path that services mount. All of them get the same thing in its place.
+// place is a path that services bind-mount, with the decision about it. All its mounts are converted in the same way.
 type place struct {
 	compose.Bind                // the first
 	binds        []compose.Bind // all
 	writes       bool
-	// kind is a value of x-mount, or "" while it is open. known is set if that is what has been deployed.
+	// kind is a value of x-mount, or "" while it is undecided. known is set if the path is already deployed that way.
 	kind  string
 	known bool
 	// chosen is set if the user has given up the path's volume without x-mount: for the nodes' directory, or by :ro.
 	chosen bool
 	// missing is set if neither this machine nor a node has the path, so that an empty directory is sent.
 	missing bool
-	// silent is a node that does not answer, if the path stays one of the nodes because that node may have it.
+	// silent is a node that does not answer. It is set if the path stays a bind mount because that node may have it.
 	silent *Node
 	// root is the path that the volume stands for: this one, or one above it.
 	root string
@@ -41,7 +41,7 @@ type place struct {
 	err error
 }
 
-// below returns a path relative to another one, and whether it is inside of that.
+// below returns p relative to dir, and whether p is inside dir.
 func below(dir, p string) (string, bool) {
 	rest, ok := strings.CutPrefix(p, strings.TrimSuffix(dir, "/")+"/")
 	return rest, ok && !strings.HasPrefix(rest+"/", "../")
@@ -111,8 +111,8 @@ func (a *adapter) decide() {
 	}
 }
 
-// chooseRoot chooses the volume of a place. An existing volume stays what it is. A new one with files is never part of
-// another, so that an edit there restarts only the services that see it.
+// chooseRoot chooses the path whose volume holds a place. An existing volume keeps its kind. A new volume that starts
+// with files is never part of another, so that an edit there restarts only the services that see it.
 func (a *adapter) chooseRoot(p, above *place) {
 	root := a.existingRoot(p.Path)
 	switch {
@@ -166,7 +166,7 @@ func isMissing(source string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// volumeAbove returns the outermost place whose plain volume could hold another, or nil.
+// volumeAbove returns the outermost place above p whose plain, unseeded volume could also hold p, or nil.
 func (a *adapter) volumeAbove(p *place) (above *place) {
 	for _, o := range a.places {
 		if !p.isBelow(o.Path) {
@@ -242,7 +242,8 @@ func (a *adapter) byHistory(p *place) (kind string, _ error) {
 	return a.bySilentNode(p)
 }
 
-// bySilentNode is byHistory for a new path that no answering node has.
+// bySilentNode returns the kind of a new path that no answering node has, if a node that does not answer may have it.
+// Otherwise it returns "".
 func (a *adapter) bySilentNode(p *place) (kind string, _ error) {
 	n := a.silentNode(p.binds...)
 	switch {
@@ -258,7 +259,8 @@ func (a *adapter) bySilentNode(p *place) (kind string, _ error) {
 		"write %s", n.name(), line(p.Bind, a.likely(p)))
 }
 
-// byVolume is byHistory for a path that is in the existing volume of root.
+// byVolume returns the kind of a path that lies in the existing plain volume of root, or "" if the path is not to use
+// that volume.
 func (a *adapter) byVolume(p *place, root string) (kind string, _ error) {
 	name := a.volumeName(root)
 	mounted := slices.ContainsFunc(p.binds, func(b compose.Bind) bool {
@@ -284,12 +286,14 @@ func (a *adapter) byVolume(p *place, root string) (kind string, _ error) {
 	return compose.MountVolume, nil
 }
 
-// ends reports whether a path of a node could be a place's in another checkout.
+// ends reports whether source, a path on a node, ends with the place's path. It may then be the same path in another
+// checkout of the project.
 func (p *place) ends(source string) bool {
 	return strings.HasSuffix(path.Clean(source), strings.TrimSuffix(path.Clean("/"+p.Path), "/"))
 }
 
-// isBound reports whether a deployed service binds the path, or has the same path of another checkout in its place.
+// isBound reports whether a deployed service binds the path, or binds the same path of another checkout at its target.
+// In the second case it sets p.former, unless a node has files at this checkout's path.
 func (a *adapter) isBound(p *place) bool {
 	for _, s := range a.swarm.Deployed {
 		if slices.ContainsFunc(state.Binds(s.TaskTemplate.ContainerSpec),
@@ -309,7 +313,8 @@ func (a *adapter) isBound(p *place) bool {
 	return false
 }
 
-// isBelowBound reports whether a place is inside of one that stays a path of the nodes.
+// isBelowBound reports whether a place is inside of one that stays a path of the nodes. If that place was deployed from
+// another checkout, it sets p.former, too.
 func (a *adapter) isBelowBound(p *place) bool {
 	for _, o := range a.places {
 		name, isBelow := below(o.Path, p.Path)
@@ -324,8 +329,8 @@ func (a *adapter) isBelowBound(p *place) bool {
 	return false
 }
 
-// givenUp returns a path of the nodes that the stack has used, that the files no longer have, and that ends like a
-// place.
+// givenUp returns a path on the nodes that the stack has used, that the Compose files no longer mount, and that ends
+// with the place's path, or "".
 func (a *adapter) givenUp(p *place) string {
 	var used []string
 	for _, s := range a.swarm.Deployed {
@@ -353,7 +358,8 @@ func (a *adapter) givenUp(p *place) string {
 // wasSent reports whether a deployed service has the files of a path.
 func (a *adapter) wasSent(p string) bool { return a.hasArchive(a.secretName(p)) }
 
-// wasSentPlain reports whether a deployed service has them in the form of plain_archive.go.
+// wasSentPlain reports whether a deployed service has the files of a path in the archive format of version 0.4
+// (plain_archive.go).
 func (a *adapter) wasSentPlain(p string) bool {
 	r := a.deployedArchive(a.secretName(p))
 	return r != nil && r.File.UID == plainOwner
@@ -374,7 +380,7 @@ func (a *adapter) deployedArchive(secret string) *swarm.SecretReference {
 	return nil
 }
 
-// existingRoot returns the nearest path at or above one whose volume exists, or "".
+// existingRoot returns the nearest path at or above p whose volume exists, or "".
 func (a *adapter) existingRoot(p string) string {
 	for own := p; own != ""; own = own[:max(0, strings.LastIndexByte(own, '/'))] {
 		stands, exists := a.volumes[a.volumeName(own)]
@@ -393,7 +399,8 @@ func (a *adapter) isMounted(p string) bool {
 	return slices.ContainsFunc(a.places, func(o *place) bool { return o.Path == p })
 }
 
-// checkVolume refuses a volume that is another one's, and a new one where a node has files.
+// checkVolume refuses a place's volume if a top-level volume has its name, or if it is new and would start without the
+// files that services now have at the path.
 func (a *adapter) checkVolume(p *place) error {
 	if name := a.volumeName(p.root); slices.Contains(a.VolumeNames, name) {
 		return fmt.Errorf("its files are in volume %s, which is also a top-level volume: mount that volume instead, "+

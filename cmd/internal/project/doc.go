@@ -1,6 +1,7 @@
 // Package project adapts a Compose project to the swarm that it is deployed to. A path that its services only read is
-// sent. One that they can write to becomes a volume, which starts with the path's files: its seed. Paths that the nodes
-// have stay bind mounts.
+// sent to the swarm, and mounted read-only. A path that they can write to becomes a volume, which starts with the
+// path's files: its seed. Paths that the nodes have stay bind mounts. The type place stands for one such path, with all
+// its mounts.
 //
 //	nodes.go, local.go             what the swarm has, and what this machine has
 //	decide.go, contested.go        what x-mount, earlier deploys and the nodes' disks demand for each path

@@ -21,7 +21,7 @@ import (
 func (a *adapter) isCode(b compose.Bind) bool {
 	s := a.Service(b.Service)
 	deployed, exists := a.swarm.Deployed[s.Spec.Name]
-	wasGuessed := exists && !state.HabitPeers.In(deployed.Labels) // services have had it since the same level
+	wasGuessed := exists && !state.HabitPeers.In(deployed.Labels) // HabitPeers came with the same level as seeds
 	if !a.swarm.Guesses && !wasGuessed {
 		return false
 	}
@@ -58,10 +58,12 @@ func (a *adapter) omitCode(b compose.Bind) {
 	a.Conversions = append(a.Conversions, Conversion{Do: "omit", Path: b.Path, Text: text})
 }
 
-// instruction matches those of a Dockerfile that say where files go: its name, and its arguments without flags.
+// instruction matches the instructions of a Dockerfile that say where files go. It captures the name, and the arguments
+// without flags.
 var instruction = regexp.MustCompile(`(?im)^\s*(FROM|WORKDIR|COPY|ADD)\s+(?:--(?:chown|chmod|link)\S*\s+)*(.*)`)
 
-// holdsCode reports whether a mount covers the code in an image with its source: the build's context, or src in that.
+// holdsCode reports whether a mount hides the image's copy of the mount's own source. That source is the build's
+// context, a directory above it, or src inside it.
 func holdsCode(m compose.Bind, b *compose.Build) bool {
 	from, target := "src", path.Clean(m.Target)
 	if rel, err := filepath.Rel(m.Source, b.Context); err == nil && filepath.IsLocal(rel) {
@@ -104,7 +106,8 @@ func holdsCode(m compose.Bind, b *compose.Build) bool {
 	return false
 }
 
-// byContent returns the kind of a path that the swarm knows nothing of. The paths below it are decided.
+// byContent guesses the kind of a path that the swarm knows nothing of, from what this machine has there. The paths
+// below it have been decided already.
 func (a *adapter) byContent(p *place) (kind string) {
 	var separate []string
 	writes := p.writes

@@ -25,7 +25,8 @@ func litter(name string) bool {
 	return strings.HasPrefix(name, "._")
 }
 
-// hasFiles reports whether a directory has more than placeholders, or cannot be read. It leaves out some paths.
+// hasFiles reports whether a directory has more than placeholders, or cannot be read. It searches all levels, and skips
+// the paths in except.
 func hasFiles(dir string, except []string) bool {
 	found := errors.New("found")
 	return filepath.WalkDir(dir+string(filepath.Separator), func(file string, d fs.DirEntry, err error) error {
@@ -53,7 +54,7 @@ func hasContent(dir string, except []string) bool {
 	})
 }
 
-// isInside reports whether a file is a directory, or is below it.
+// isInside reports whether file is dir itself, or lies below it.
 func isInside(dir, file string) bool {
 	rel, err := filepath.Rel(dir, file)
 	return err == nil && filepath.IsLocal(rel)

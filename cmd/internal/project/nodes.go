@@ -27,7 +27,7 @@ const (
 	askedAtOnce = 32
 )
 
-// Swarm is what the swarm has of a project.
+// Swarm is what a manager and the nodes have reported about a project's services, volumes and paths.
 type Swarm struct {
 	// Old is set while the swarm is below state.ProjectLevel. Then its nodes are not asked.
 	Old bool
@@ -42,7 +42,8 @@ type Swarm struct {
 	Nodes  []Node
 }
 
-// Node is a node with its answer. That has two tasks for each service of the project: the new and the deployed one.
+// Node is a node with its answer to Ask. The answer's Tasks has two entries for each service of the project: first for
+// the new spec, then for the deployed one.
 type Node struct {
 	swarm.Node
 	state.NodeFindings
@@ -92,7 +93,7 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swar
 		s.Guesses = true
 		return s, nil
 	}
-	// The leader has carried out deploys since the same level.
+	// This route came with the same level as seeds, so a swarm without it cannot seed volumes.
 	if _, err := api.DeployProgress(ctx, p.Name, 0, 0, false); err != nil {
 		s.Guesses = ownapi.NoHistory(err)
 		if !s.Guesses {
@@ -145,6 +146,7 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swar
 	return s, ctx.Err()
 }
 
+// question returns what all nodes are asked about a project.
 func (s *Swarm) question(p *compose.Project) (check state.NodeCheck) {
 	for _, one := range p.Services {
 		wanted, _ := checked(one.Spec.TaskTemplate)

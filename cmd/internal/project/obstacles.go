@@ -110,7 +110,8 @@ var limitKeys = map[state.Limit][]string{
 	state.LimitPids:   {"pids_limit", "deploy.resources.limits.pids"},
 }
 
-// describe returns an obstacle's place, cause and remedy, and whether it is meant to stay. n is a node that has it.
+// describe returns a message with an obstacle's position in the files, its cause and its remedy. lasting is set if
+// waiting is unlikely to help. n is a node that has the obstacle.
 func (a *adapter) describe(s *compose.Service, o state.Obstacle, who string, n *Node) (text string, lasting bool) {
 	var keys []string
 	switch o.Kind {

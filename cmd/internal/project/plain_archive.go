@@ -88,7 +88,7 @@ type archive struct {
 
 	data    bytes.Buffer
 	entries int
-	// database names a file with a program's data, and script one with Windows line ends.
+	// database names a file with a program's data, and script names a script with Windows line endings.
 	database, script string
 }
 

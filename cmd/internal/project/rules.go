@@ -29,7 +29,8 @@ func (a *adapter) isOwn(p *place) bool {
 	})
 }
 
-// isWritten reports whether a service can write to a place. It also can through the mount of a directory above it.
+// isWritten reports whether a service can write to a place. That includes writing through the mount of a directory
+// above it.
 func (a *adapter) isWritten(p *place) bool {
 	if p.writes || namesFile(p) {
 		return p.writes
@@ -40,7 +41,7 @@ func (a *adapter) isWritten(p *place) bool {
 	})
 }
 
-// byRules returns the kind of a path that the swarm knows nothing of. The paths below it are decided.
+// byRules returns the kind of a path that the swarm knows nothing of. The paths below it have been decided already.
 func (a *adapter) byRules(p *place) (kind string) {
 	var volumesBelow []string
 	for _, o := range a.places {
@@ -64,8 +65,8 @@ func (a *adapter) byRules(p *place) (kind string) {
 	return compose.MountSend
 }
 
-// checkoutWins reports whether this machine's files are meant, whatever a node has at their path. That does not hold
-// for what may be a program's data there.
+// checkoutWins reports whether this machine's files are used even if a node has the same path. They are not if the
+// node's files may be a program's data.
 func (a *adapter) checkoutWins(p *place) bool {
 	info, err := os.Stat(p.Source)
 	switch {
@@ -88,8 +89,9 @@ func (a *adapter) isOnNode(p *place) bool {
 	return a.swarm.Guesses || !isEmptyThere || !hasFilesHere
 }
 
-// adoptVolumes lets plain volumes get the checkout's files from now on: where x-mount asks for that, and one that was
-// imported for the source tree, whose edits have to arrive. The files that they have count as written by tasks.
+// adoptVolumes turns existing plain volumes into seeded ones, which receive the checkout's files from now on. It does
+// so where x-mount asks for it, and for a volume that was imported for the source tree, whose edits have to reach the
+// tasks. The files already in such a volume count as written by tasks.
 func (a *adapter) adoptVolumes() {
 	for _, p := range a.places {
 		volume := a.volumeName(p.Path)
@@ -111,7 +113,7 @@ func (a *adapter) adoptVolumes() {
 	}
 }
 
-// bySeededVolume is byHistory for a path in the existing seeded volume of root. A path that is only read is sent, as
+// bySeededVolume returns the kind of a path in the existing seeded volume of root. A path that is only read is sent, as
 // long as that hides nothing that a task has written.
 func (a *adapter) bySeededVolume(p *place, root string) (kind string) {
 	volume := a.volumeName(root)
@@ -172,7 +174,7 @@ func (a *adapter) isFileVolume(p *place) bool {
 	return isFile(p.Source)
 }
 
-// isFileVolume reports the same for a mount.
+// isFileVolume reports whether a mount is a single file with a volume of its own.
 func isFileVolume(m mount.Mount) bool {
 	return state.IsSeededFile(m) && m.VolumeOptions.Subpath == path.Base(state.ProjectPath(m))
 }

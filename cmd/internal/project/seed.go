@@ -21,7 +21,7 @@ import (
 // maxListed is how many files a note names.
 const maxListed = 20
 
-// mountCopy has the services mount the seeded volume of a place, and says what follows from that.
+// mountCopy replaces the bind mounts of a place by its seeded volume, and adds the line for the plan.
 func (a *adapter) mountCopy(p *place) {
 	for _, b := range p.binds {
 		a.replaceMount(b, func(m *mount.Mount) { *m = a.volumeMount(p, b.Target, b.ReadOnly) })
@@ -85,7 +85,7 @@ func (a *adapter) usesOf(volume string) (uses []volumeUse) {
 	return uses
 }
 
-// addSeeds gives every mount of a seeded volume its files. All mounts have been converted.
+// addSeeds gives every mount of a seeded volume its files. All mounts must have been converted before.
 func (a *adapter) addSeeds() {
 	done := map[string]bool{}
 	for _, p := range a.places {
@@ -151,7 +151,8 @@ func (a *adapter) addSeed(p *place, uses []volumeUse) (secret string, _ error) {
 
 var errOtherType = errors.New("it has changed between a file and a directory")
 
-// keepSeed is addSeed for a volume whose path this checkout lacks, as when git ignores it. The volume keeps its files.
+// keepSeed returns the deployed seed, if any, of a volume whose path this checkout lacks, as when git ignores it. The
+// volume keeps its files.
 func (a *adapter) keepSeed(p *place) (secret string, _ error) {
 	deployed := a.deployedArchive(a.seedName(p.root))
 	if deployed == nil && a.isFileVolume(p) {
@@ -207,7 +208,7 @@ func (a *adapter) readSeed(p *place, source string, uses []volumeUse) (*tree, er
 	return t, nil
 }
 
-// requireFile is require for a file. One that was left out becomes empty.
+// requireFile makes sure that a volume gets a file, because it is mounted. A file that the tree lacks is added empty.
 func (t *tree) requireFile(name string) {
 	t.require(path.Dir(name))
 	if i := slices.IndexFunc(t.entries, func(e entry) bool { return e.Name == name }); i >= 0 {

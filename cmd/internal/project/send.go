@@ -16,7 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// send has the services mount the files of a place, read-only.
+// send packs the files of a place, and replaces its bind mounts by a read-only mount of those files.
 func (a *adapter) send(p *place) error {
 	if a.swarm.Guesses || a.wasSentPlain(p.Path) {
 		err := a.sendPlain(p)
@@ -135,7 +135,7 @@ func (a *adapter) sendEmpty(p *place) error {
 	return nil
 }
 
-// mountArchive has the services mount a secret with files in a place's stead.
+// mountArchive replaces the bind mounts of a place by references to a secret with its files.
 func (a *adapter) mountArchive(p *place, secret, owner string) {
 	for _, b := range p.binds {
 		a.removeMount(b)

@@ -28,7 +28,7 @@ var errHuge = fmt.Errorf("it has more than the %d GiB or %d files and directorie
 var (
 	// secretFile matches the names of env files, keys and logins.
 	secretFile = regexp.MustCompile(`^\.env($|\.|rc$)|\.(env|key|p12|pfx|jks)$|^\.(npmrc|netrc|pgpass|htpasswd)$`)
-	// privateKey matches one in PEM, by itself or in a string of JSON.
+	// privateKey matches a private key in PEM, by itself or in a string of JSON.
 	privateKey = regexp.MustCompile(`(?m)(^|: *")-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----(\r?$|\\n)`)
 	// journalFile matches the names of SQLite's files beside a database.
 	journalFile = regexp.MustCompile(`^(.+)-(wal|shm|journal)$`)
@@ -40,7 +40,7 @@ var serverFiles = []string{"PG_VERSION", "ibdata1", "WiredTiger"}
 // entry is a file, directory or link of a tree.
 type entry struct {
 	tar.Header
-	// file has its content, unless that is empty.
+	// file is the path of the local file with its content, or "" if there is no content to read.
 	file string
 	// hash is the SHA-256, in hex, of a file's content or a link's target.
 	hash string
@@ -63,7 +63,7 @@ type tree struct {
 	// data has the names of a seed's databases, and unreadable those of its files that cannot be read. Both are left
 	// out.
 	data, unreadable []string
-	// script is the name of one with Windows line ends.
+	// script is the name of a script with Windows line endings, if there is one.
 	script string
 }
 
@@ -94,7 +94,8 @@ func looksLikeDatabase(file string) bool {
 	return dataFile.MatchString(name) || path.Ext(name) == ".db"
 }
 
-// read reads a file or directory as the entry with a name. A link at that very path is followed, as engines do.
+// read adds the file or directory at source to the tree, under name. If source itself is a link, it is followed, as
+// engines do for a bind mount.
 func (t *tree) read(project, source, name string) error {
 	info, err := os.Stat(source)
 	if err != nil {
@@ -111,7 +112,7 @@ func (t *tree) read(project, source, name string) error {
 	return t.add(at, info)
 }
 
-// position is where an entry is, with what git says of it.
+// position is an entry's local path and its name in the tree, with the .gitignore rules that apply to it.
 type position struct {
 	file, name string
 	rules      ignoreRules
@@ -257,8 +258,8 @@ func (t *tree) addFile(e entry, file string, info fs.FileInfo) error {
 	return nil
 }
 
-// require makes sure that a volume gets an entry, because something is mounted from it or on it. A missing one becomes
-// a directory.
+// require makes sure that a volume gets an entry, because something is mounted from it or on it. A missing entry
+// becomes a directory.
 func (t *tree) require(name string) {
 	if name != "." {
 		t.require(path.Dir(name))

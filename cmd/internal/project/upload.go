@@ -29,7 +29,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// maxImageName is more than the name of an image with files takes in its secret, in bytes.
+// maxImageName is the room that a secret reserves for the name of the image with its files, in bytes.
 const maxImageName = 200
 
 // addSecret adds a secret with the files of a path to the stack.
@@ -116,7 +116,7 @@ func (e entry) copyTo(w io.Writer) error {
 // Upload is the image with the files of a path that are too large for a secret.
 type Upload struct {
 	Path string
-	// InStack is set for a deployer, whose image gets its name in the stack.
+	// InStack is set for a deployer, whose image must have a name in the stack (stackimage.In).
 	InStack bool
 
 	secret  string
@@ -124,7 +124,7 @@ type Upload struct {
 	entries []entry
 }
 
-// Send loads the image into the manager's engine, unless that has it, and names it in the stack's secret.
+// Send loads the image into the manager's engine, unless it is there already, and names it in the stack's secret.
 func (u Upload) Send(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack) error {
 	return u.resolve(ctx, node, stack, func(image checkout.Image) error {
 		fmt.Fprintf(p.Out, "Sending %s (%s)\n", u.Path, units.HumanSize(float64(image.Size)))
@@ -132,7 +132,7 @@ func (u Upload) Send(ctx context.Context, p *command.Program, node *client.Clien
 	})
 }
 
-// Preview is Send for a dry run.
+// Preview is Send for a dry run: it prints what would be uploaded, and uploads nothing.
 func (u Upload) Preview(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack) error {
 	return u.resolve(ctx, node, stack, func(image checkout.Image) error {
 		fmt.Fprintf(p.Out, "%-6s  %-7s  %s: %s, as an image\n", "upload", "path", u.Path,
@@ -180,8 +180,8 @@ func (u Upload) resolve(
 	return err
 }
 
-// chooseName returns the usual name of an image, or its name in the stack. If the stack has the same files under the
-// other one, it keeps that: a new name would be a new secret, which replaces the tasks.
+// chooseName returns the usual name of an image, or its name in the stack. If the stack already uses the same files
+// under the other name, it keeps that name: a new name would be a new secret, which replaces the tasks.
 func (u Upload) chooseName(ctx context.Context, node *client.Client, stack, usual string) (string, error) {
 	own, err := stackimage.In(stack, usual)
 	if err != nil {
@@ -240,7 +240,8 @@ type anyBytes struct{}
 
 func (anyBytes) Read(p []byte) (int, error) { return len(p), nil }
 
-// load streams an image to an engine. Some versions of Podman refuse a compressed stream, so a plain one follows.
+// load streams an image to an engine. Some versions of Podman refuse a compressed stream, so after a refusal it sends
+// the image again uncompressed.
 func load(ctx context.Context, node *client.Client, image checkout.Image) error {
 	refused, err := stream(ctx, node, func(w io.Writer) error { return saveCompressed(w, image) })
 	if refused != nil && err == nil {

@@ -10,8 +10,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// labelBesidePaths gives a service state.LabelBesidePaths. An existing one, whose spec is old, keeps what it has: its
-// data has a node already, and an update would run a job again.
+// labelBesidePaths labels a new service with the paths that the services which share its data bind, so that it prefers
+// nodes that have them. old is the spec of an existing service, or nil. An existing service keeps its label: its data
+// has a node already, and an update would run a job again.
 func (plan *stackPlan) labelBesidePaths(s, old *swarm.ServiceSpec) {
 	if s.Labels[state.LabelBesidePaths] != "" || !state.HabitBinds.In(s.Labels) {
 		return
@@ -28,8 +29,8 @@ func (plan *stackPlan) labelBesidePaths(s, old *swarm.ServiceSpec) {
 	}
 }
 
-// besidePaths returns the paths that a service does not bind, but that services do which share data with it, directly
-// or through others.
+// besidePaths returns the paths that s does not bind itself, but that are bound by the services which share data with
+// it, directly or through other services.
 func besidePaths(s swarm.ServiceSpec, stack []swarm.ServiceSpec) (paths []string) {
 	group := []swarm.ServiceSpec{s}
 	for i := 0; i < len(group); i++ {
@@ -54,7 +55,8 @@ func sourcesOf(s swarm.ServiceSpec) (paths []string) {
 	return paths
 }
 
-// shareData reports whether one service's node decides where the other runs.
+// shareData reports whether two services use the same local volume or created directory, so that the node of one
+// decides where the other runs.
 func shareData(a, b swarm.ServiceSpec) bool {
 	if state.ModeOf(a.Mode).PerNode() || state.ModeOf(b.Mode).PerNode() {
 		return false

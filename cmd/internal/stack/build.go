@@ -177,8 +177,8 @@ func shareBuilds(stack *compose.Stack, o *Options) {
 	}
 }
 
-// builderOf returns the service that builds the image of s, which may be s itself, or nil. Of several it is the last,
-// whose build keeps the name.
+// builderOf returns the service that builds the image of s, which may be s itself, or nil. If several build it, it
+// returns the last, because that build ends up with the name.
 func builderOf(stack *compose.Stack, s *compose.Service) *compose.Service {
 	if s.Build != nil {
 		return s

@@ -76,7 +76,8 @@ func hasImage(s swarm.Service, tag string) bool {
 }
 
 // isNowhere reports whether neither a registry nor a manager offers an image. As with Compose, any failure to pull
-// counts, because registries also deny access to names that they do not have. A tag that is in doubt does not.
+// counts, because registries also deny access to names that they do not have. A conflict, which means that it is
+// unclear which image the tag names, does not count.
 func isNowhere(ctx context.Context, node *client.Client, tag string, o *Options) (_ bool, err error) {
 	var auth string
 	if o.auth {

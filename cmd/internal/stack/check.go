@@ -61,8 +61,8 @@ func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 	return plan.refusalErrors(steps, answer.Refused)
 }
 
-// refusalErrors is an error with everything that the managers refused, each with its place in the files. It omits what
-// only follows from another refusal, such as a service whose network was refused.
+// refusalErrors returns an error with everything that the managers refused, each with its place in the files. It omits
+// what only follows from another refusal, such as a service whose network was refused.
 func (plan *stackPlan) refusalErrors(steps []planStep, refused []ownapi.Refusal) error {
 	missing := map[string]bool{}
 	for _, r := range refused {

@@ -169,7 +169,7 @@ func (plan *stackPlan) removeLeftovers() {
 			if !declared {
 				why = "it is not in the files"
 			}
-			declared = declared || c.Spec.Labels[state.LabelProjectPath] != "" // the files never declare those
+			declared = declared || c.Spec.Labels[state.LabelProjectPath] != "" // sent paths are never declared
 			switch {
 			case declared && (current == c.Spec.Name || plan.inHistory(k, c.Spec.Name)):
 				continue

@@ -84,7 +84,7 @@ func isComposeFile(arg string) bool {
 		filepath.Ext(arg))
 }
 
-// Deploy makes the stack with a name what its Compose files say.
+// Deploy creates or updates a stack to match its Compose files. name may be empty: the files then name the stack.
 func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Options, name string) error {
 	stack, obstacles := loadProject(ctx, p, node, o, name)
 	if stack == nil {
@@ -160,7 +160,7 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 
 // withRefusals adds to a stack's errors what the managers would refuse, so that one run reports all.
 func withRefusals(ctx context.Context, node *client.Client, stack *compose.Stack, o Options, found error) error {
-	if o.deployer { // the managers refuse its images until they are resolved, and checkRights has the rest
+	if o.deployer { // the managers refuse its images until they are resolved, and checkRights has reported the rest
 		return errors.Join(found, errors.New("nothing was changed"))
 	}
 	silent := &command.Program{Out: io.Discard, Err: io.Discard}

@@ -17,7 +17,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// What a deploy does differently if the user is a deployer, or if another stack has one.
+// A deployer is a user who is limited to certain stacks. This file has the checks that a deploy adds if the user is a
+// deployer, or if a deployer controls another stack.
 
 // checkRights returns everything in the files that the user may not deploy, each with its key and line.
 func checkRights(ctx context.Context, node *client.Client, o *Options) error {

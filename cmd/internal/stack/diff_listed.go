@@ -9,7 +9,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 )
 
-// listedDiff is deploy.Diff for the dashboard. A change keeps its values only if the allowlist has them.
+// listedDiff is deploy.Diff for the dashboard. A change keeps its values only if the allowlist lets the dashboard show
+// them.
 func listedDiff(have, want swarm.ServiceSpec) []string {
 	listed := func(s swarm.ServiceSpec) swarm.ServiceSpec {
 		return allowlist.Copy(allowlist.Service, swarm.Service{Spec: s}).Spec

@@ -16,7 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// until says how long a command stays with its deploy.
+// until says how long a command watches its deploy.
 type until int
 
 const (
@@ -31,8 +31,8 @@ const (
 // longSilence is how long a node may fail to answer before the user is told.
 const longSilence = 5 * time.Second
 
-// asking is how the pause between two looks at a deploy grows while nothing happens. It is longer, up to converge.Poll,
-// if a look takes long: the stack is large then, or the node far away or busy.
+// asking is the backoff between two polls of a deploy while nothing happens. The pause is longer, up to converge.Poll,
+// if a poll is slow, because the stack is large or the node is far away or busy.
 var asking = ctxtime.Backoff{First: 10 * time.Millisecond, Max: 50 * time.Millisecond}
 
 // progressFunc returns the state of a deploy, with its messages from an index on.
@@ -91,7 +91,8 @@ func (plan *stackPlan) follow(ctx context.Context, first ownapi.DeployProgress, 
 	return f.finish(ctx)
 }
 
-// noteSilence says once that the node has not answered since a time, unless that is as short as an election.
+// noteSilence tells the user once that the node has not answered since heard, unless the silence is as short as an
+// election.
 func (f *follower) noteSilence(heard time.Time) {
 	if time.Since(heard) < longSilence || f.silenceNoted {
 		return
@@ -101,7 +102,8 @@ func (f *follower) noteSilence(heard time.Time) {
 	fmt.Fprintln(f.p.Err, "note: the node does not answer; this command keeps trying for a minute")
 }
 
-// hasSeenEnough reports whether the command may return. It sees a failure through, so that it can say what runs.
+// hasSeenEnough reports whether the command may return. Unless it is detached, it watches a failed deploy until the
+// end, so that it can say what runs afterwards.
 func (f *follower) hasSeenEnough() bool {
 	p := f.last
 	switch {

@@ -15,8 +15,9 @@ import (
 
 // This file adds Compose's defaults to a plan (see state.Habit), so that a stack behaves as its project did.
 
-// addHabits gives a service what it has with Compose. An existing one, whose spec is old, gets nothing that would
-// replace its tasks or change how they behave, except corrections when they are replaced anyway.
+// addHabits gives a service the aliases and behavior that it would have with Compose. old is the spec of an existing
+// service, or nil. An existing service gets nothing that would replace its tasks or change how they behave, except for
+// its compose.Corrections when the tasks are replaced anyway.
 func (plan *stackPlan) addHabits(s *compose.Service, old *swarm.ServiceSpec) {
 	labels := s.Spec.Labels
 	if len(s.Aliases) > 0 && labels[state.LabelAliases] == "" && !state.ModeOf(s.Spec.Mode).Job() {
@@ -59,7 +60,8 @@ func (plan *stackPlan) habitsOf(s *compose.Service, old *swarm.ServiceSpec) []st
 	return habits
 }
 
-// limitSwap gives a service its swap settings. One that an earlier version has deployed without them keeps its tasks.
+// limitSwap gives a service its swap settings. A service that an earlier version has deployed without them gets them
+// only when its tasks are replaced anyway.
 func (plan *stackPlan) limitSwap(s *compose.Service, old *swarm.ServiceSpec) {
 	const note = "note: %sservice %s gets its memswap_limit or mem_swappiness %s\n"
 	switch {

@@ -11,10 +11,11 @@ import (
 
 // stackHistory is what a plan knows of its stack's deploys.
 type stackHistory struct {
-	// recorded is set if the swarm has state.DeployLevel, and leaderRuns if it has state.RunLevel.
+	// recorded is set if the swarm keeps a history of deploys (state.DeployLevel), and leaderRuns if its leader carries
+	// them out (state.RunLevel).
 	recorded, leaderRuns bool
 	history              []state.Deploy
-	// safe is state.Deploy.Safe for this deploy.
+	// safe is set if this deploy probes sites, and is undone if it fails (state.Deploy.Safe).
 	safe bool
 	// undoUnavailable is set if a deploy that the command has carried out is not undone for lack of safe deploys, which
 	// only the leader offers.
@@ -35,8 +36,8 @@ func (plan *stackPlan) readHistory(ctx context.Context) (err error) {
 	return err
 }
 
-// askLeader finds out whether the leader carries out deploys, and so whether this one can be safe. A new stack is, and
-// an existing one stays what it was, unless the files say otherwise.
+// askLeader finds out whether the leader carries out deploys, and so whether this one can be safe. Unless the files set
+// x-safe-deploys, a new stack has safe deploys, and an existing stack keeps its setting.
 func (plan *stackPlan) askLeader(ctx context.Context) error {
 	if plan.recorded {
 		_, err := ownapi.New(plan.node).DeployProgress(ctx, plan.stack.Name, 0, 0, false)

@@ -56,7 +56,7 @@ func historyCommand(p *command.Program) *cli.Command {
 			for i, d := range slices.Backward(history) {
 				row := deployRow{d: d, current: d.Number == current, images: imagesOf(d)}
 				row.whole = whole || list.Format != ""
-				if i > 0 { // those that it has changed come first
+				if i > 0 { // the images that this deploy has changed come first
 					changed := without(row.images, imagesOf(history[i-1]))
 					row.images = append(changed, without(row.images, changed)...)
 				}
@@ -91,7 +91,7 @@ func readDeploys(ctx context.Context, node *client.Client, name string) ([]state
 	return history, have, err
 }
 
-// currentDeploy is deploy.Current.
+// currentDeploy returns the number of the deploy whose specs the stack has, or 0 (deploy.Current).
 func currentDeploy(history []state.Deploy) int {
 	entries := make([]*state.Deploy, len(history))
 	for i := range history {
@@ -202,7 +202,7 @@ func (r *deployRow) Number() string { return strconv.Itoa(r.d.Number) }
 // Time is when the deploy began, in this machine's zone.
 func (r *deployRow) Time() string { return r.d.CreatedAt.Local().Format("2006-01-02 15:04:05 MST") }
 
-// User is who the managers took the caller for.
+// User is the user who made the deploy, as the managers identified them.
 func (r *deployRow) User() string { return output.OneLine(r.d.User) }
 
 // Outcome is a state.Outcome.

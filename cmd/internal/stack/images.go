@@ -42,7 +42,7 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 		return err
 	}
 	builder := builderOf(plan.stack, s)
-	built := plan.o.builds(builder) // --dry-run: it would be
+	built := plan.o.builds(builder) // only in a dry run, which builds nothing
 	keepsBuild := builder != nil && builder.Build.Alone && user.Unchanged
 	isChosen := pinned || built || keepsBuild
 	resolves := plan.o.Resolve == ResolveAlways || (plan.o.Resolve == resolveChanged && !user.Unchanged)
@@ -57,8 +57,8 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 	return err
 }
 
-// keepSameBuild undoes the new name of a built image if the service is pinned to that very image, as the name alone
-// would replace its tasks.
+// keepSameBuild keeps a service's present image name if the image that was just built is the same image, because a new
+// name alone would replace its tasks.
 func (plan *stackPlan) keepSameBuild(ctx context.Context, task *swarm.TaskSpec, user service.TagUser) error {
 	if !user.Unchanged {
 		return nil
@@ -175,7 +175,8 @@ func (plan *stackPlan) noteMissing(image string, err error) {
 		"start only on nodes that have it, and services keep the image that they have\n", image, remedy)
 }
 
-// noteUnanswered says what becomes of a service whose tag nobody has resolved. kept is the image that it gets.
+// noteUnanswered handles a service whose tag could not be resolved. kept is the image that it gets. If that is pinned,
+// it prints a note. Otherwise it records the tag for noteUnresolved.
 func (plan *stackPlan) noteUnanswered(service, image, kept string) {
 	why, untold := plan.unanswered[image]
 	switch _, digest, pinned := strings.Cut(kept, "@sha256:"); {

@@ -22,8 +22,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A deployer's images have names of their own (package stackimage), and the files keep the usual ones. This file
-// translates, and keeps the deploys of admins and deployers from undoing each other.
+// A deployer is a user who is limited to certain stacks. A deployer's images have reserved names (package stackimage),
+// while the Compose files use the usual names. This file translates between them, and keeps the deploys of admins and
+// deployers from undoing each other.
 
 // findInStack returns the image that a deployer has built under a name, with its name in the stack.
 func findInStack(
@@ -38,7 +39,7 @@ func findInStack(
 }
 
 // chooseWithoutRegistry chooses the image for a tag that no registry has confirmed, if deployers are involved. It
-// reports whether it has.
+// reports whether it has chosen an image.
 func (plan *stackPlan) chooseWithoutRegistry(
 	ctx context.Context, task *swarm.TaskSpec, tag *service.Tag, user service.TagUser,
 ) bool {
@@ -85,7 +86,7 @@ func (plan *stackPlan) chooseWithoutRegistry(
 	return true
 }
 
-// isNewer reports whether a manager's image is known to have been built after the one with a name.
+// isNewer reports whether a manager's image is known to have been built after the image named than.
 func (plan *stackPlan) isNewer(ctx context.Context, image registry.DistributionInspect, than string) bool {
 	other, err := plan.node.ImageInspect(ctx, than)
 	if err != nil {
@@ -108,8 +109,8 @@ func (plan *stackPlan) isSameImage(ctx context.Context, a, b string) bool {
 		reflect.DeepEqual(first.Config, second.Config)
 }
 
-// checkPinned refuses an image with a digest in a deployer's files, if the managers would. Their own refusal comes only
-// with the deploy, because a dry run has no logins.
+// checkPinned refuses an image with a digest in a deployer's files, if the managers would refuse it. Their own refusal
+// comes only with the deploy, because a dry run has no logins.
 func (plan *stackPlan) checkPinned(ctx context.Context, s *compose.Service, key, name string) error {
 	if !plan.o.deployer || !strings.Contains(name, "@") {
 		return nil
@@ -133,7 +134,7 @@ func (plan *stackPlan) checkPinned(ctx context.Context, s *compose.Service, key,
 }
 
 // pinHooks gives the pre_start hooks of a deployer's stack exact images: by a tag alone, a node could find the image of
-// another stack. An admin's deploy keeps doing that once it has begun, because a change would replace the tasks.
+// another stack. An admin's deploy also pins hooks that are pinned already, because a change would replace the tasks.
 func (plan *stackPlan) pinHooks(ctx context.Context, s *compose.Service) error {
 	var had []string
 	have := plan.have.services[s.Spec.Name]

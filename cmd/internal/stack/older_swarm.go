@@ -24,11 +24,12 @@ type driver struct {
 	*stackPlan
 	d  *state.Deploy
 	sw *deploy.Swarm
-	// stale is set once the deploy has used sw.
+	// stale is set once the deploy has used sw, so that the next step needs a new view.
 	stale bool
 	heard time.Time
 	seen  map[taskState]time.Time
-	// entry is the deploy's number in the history, or 0. applied is set when the history knows that it is.
+	// entry is the deploy's number in the history, or 0. applied is set once the history has been told that all
+	// services have their specs.
 	entry   int
 	applied bool
 }
@@ -92,7 +93,7 @@ func (dr *driver) progress(ctx context.Context, from int, services bool) (ownapi
 	return deploy.Progress(dr.d, view, from), nil
 }
 
-// refused returns the error for an action that has failed. Those before it remain.
+// refused returns the error for an action that has failed. The actions before it stay in effect.
 func (dr *driver) refused(ctx context.Context, a deploy.Action, err error) error {
 	err = fmt.Errorf("%s %s %s: %w", a.Do, a.Kind, a.Name, err)
 	if ctx.Err() == nil {
@@ -114,7 +115,7 @@ func (dr *driver) lastLines(ctx context.Context, f *state.DeployFailure) []strin
 	return nil
 }
 
-// send makes an action.
+// send carries out an action through the API.
 func (dr *driver) send(ctx context.Context, a deploy.Action) (warnings []string, err error) {
 	switch {
 	case a.Kind == stackSecrets.Name:
@@ -140,8 +141,8 @@ func (dr *driver) send(ctx context.Context, a deploy.Action) (warnings []string,
 	return done.Warnings, err
 }
 
-// record adds the deploy to the history, unless it repeats the last one and changes nothing. The history serves the
-// deploy, so its errors are only warnings.
+// record adds the deploy to the history, unless it repeats the last one and changes nothing. The deploy does not depend
+// on the history, so errors are only warnings.
 func (dr *driver) record(ctx context.Context) {
 	changes := slices.ContainsFunc(dr.steps, func(s planStep) bool { return s.changes() && s.kind == "service" })
 	last := len(dr.history) - 1

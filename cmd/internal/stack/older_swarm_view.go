@@ -13,7 +13,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// look reads the view of the stack that the leader has in its store.
+// look reads the stack's services and tasks through the API, and builds in dr.sw the view that a leader would take from
+// its store.
 func (dr *driver) look(ctx context.Context) error {
 	services, err := dr.node.ServiceList(ctx, swarm.ServiceListOptions{Filters: ofStack(dr.stack.Name)})
 	if err != nil {
@@ -86,8 +87,8 @@ type taskState struct {
 	state swarm.TaskState
 }
 
-// since returns when a task reached its state, by this machine's clock, which may be far from the nodes'. A task that
-// may have done so during the deploy counts from when the command first saw it so.
+// since returns when a task reached its state, by this machine's clock, which may be far from the nodes'. If the state
+// may have changed during the deploy, it returns when the command first saw that state.
 func (dr *driver) since(t swarm.Task) time.Time {
 	key := taskState{t.ID, t.Status.State}
 	if _, known := dr.seen[key]; known {

@@ -41,7 +41,8 @@ func withDependencies(stack *compose.Stack, names []string) (map[string]bool, er
 // leavesOut reports whether a service of the files is not among the chosen ones.
 func (o *Options) leavesOut(s *compose.Service) bool { return o.chosen != nil && !o.chosen[s.Key] }
 
-// keepChosen reduces a stack to the chosen services and what they use. It follows the builds, which may need others.
+// keepChosen reduces a stack to the chosen services and what they use. It must run after the builds, which may need
+// other services.
 func (o *Options) keepChosen(stack *compose.Stack) {
 	if o.chosen == nil {
 		return

@@ -25,7 +25,8 @@ const (
 	doKeep   = deploy.Keep
 )
 
-// planStep is one change of the swarm, or says that an object stays as it is. An empty one waits for hooks.
+// planStep is one change of the swarm, or says that an object stays as it is. An empty step stands for the wait for
+// pre_start hooks.
 type planStep struct {
 	do, kind, name string
 	why            string // what changes, or the reason
@@ -33,7 +34,7 @@ type planStep struct {
 	run func(context.Context) error
 	// unused is the ID of the secret or config that the step removes.
 	unused string
-	// change is the step as a request, so that the managers can validate it before; nil if they do not have to.
+	// change is the step as a request, so that the managers can validate it in advance; nil if that is not needed.
 	change func() (ownapi.Change, error)
 }
 
@@ -74,6 +75,7 @@ func newPlan(p *command.Program, node *client.Client, stack *compose.Stack, o *O
 	}
 }
 
+// planStack reads the swarm's state, compares the stack with it, and returns the steps of the deploy.
 func planStack(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack,
 	o *Options) (_ *stackPlan, err error) {
 	plan := newPlan(p, node, stack, o)

@@ -127,8 +127,8 @@ func (f *Profiles) printingTo(w io.Writer) *command.Program {
 	return &command.Program{Out: w, Err: w, Host: f.p.Host, Context: f.p.Context, Laptop: f.p.Laptop}
 }
 
-// checkDependencies refuses a service that needs one which is not deployed. Compose would start that, and leave it
-// running.
+// checkDependencies refuses a service whose required dependency is not deployed. Compose would start the dependency,
+// and leave it running.
 func checkDependencies(ctx context.Context, node *client.Client, stack *compose.Stack, key string) error {
 	deployed, err := node.ServiceList(ctx, swarm.ServiceListOptions{Filters: ofStack(stack.Name)})
 	if err != nil {
@@ -213,7 +213,8 @@ func (t *temporary) create(ctx context.Context) error {
 	return err
 }
 
-// remove removes all except volumes, even after Ctrl-C. What another command has begun to use meanwhile stays.
+// remove removes everything that was created except volumes, even after Ctrl-C. What another command has begun to use
+// meanwhile stays.
 func (t *temporary) remove(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTimeout)
 	defer cancel()

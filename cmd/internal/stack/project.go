@@ -20,7 +20,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// loadProject reads the files, and adapts them to the swarm. With a stack, the error has what the nodes could not run.
+// loadProject reads the files, and adapts them to the swarm. If it returns both a stack and an error, the files are
+// valid, and the error lists what the nodes could not run.
 func loadProject(ctx context.Context, p *command.Program, node *client.Client, o *Options,
 	name string) (stack *compose.Stack, obstacles error) {
 	var report project.Report
@@ -102,7 +103,8 @@ func origin(stack *compose.Project) string {
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(host+"\x00"+stack.Dir)))[:16]
 }
 
-// checkGuessedName prints a stack's name that is its directory's, and refuses it if another project may have it.
+// checkGuessedName handles a stack that is named after its directory. It prints the name, or refuses it if another
+// project may be using it.
 func checkGuessedName(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Project) error {
 	if !stack.NamedByDir {
 		return nil

@@ -14,7 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// request returns the deploy of the plan's stack as the leader gets it, without logins. It shares no spec.
+// request returns the deploy of the plan's stack as the leader gets it, without logins. Its specs are copies.
 func (plan *stackPlan) request() ownapi.DeployRequest {
 	r := ownapi.DeployRequest{Origin: plan.o.origin, Safe: plan.safe, Prune: plan.o.Prune}
 	r.Partial = plan.o.chosen != nil
@@ -45,7 +45,8 @@ func (plan *stackPlan) request() ownapi.DeployRequest {
 	return r
 }
 
-// runsOnce reports whether others wait for a service to complete, or did so in the deploy that a rollback replaces.
+// runsOnce reports whether other services wait for s to complete. In a rollback, it reports whether the newest deploy
+// has recorded s as running once.
 func (plan *stackPlan) runsOnce(s *compose.Service) bool {
 	if plan.restores != nil {
 		return slices.ContainsFunc(plan.history[len(plan.history)-1].Services, func(o state.DeployedService) bool {

@@ -66,8 +66,9 @@ func rollbackCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// chooseDeploy returns the deploy with a number. Without one, it returns the last good one before the present one, and
-// after a rollback that before the restored one, so that a bad deploy never comes back by default.
+// chooseDeploy returns the deploy with a number. Without a number, it returns the last good deploy before the newest.
+// If the newest is a rollback, it searches before the deploy that was restored, so that a bad deploy never comes back
+// by default.
 func chooseDeploy(history []state.Deploy, number string) (*state.Deploy, error) {
 	if number != "" {
 		i := slices.IndexFunc(history, func(d state.Deploy) bool { return strconv.Itoa(d.Number) == number })

@@ -22,7 +22,8 @@ const (
 	resolveNever   = "never"
 )
 
-// planServices completes the specs of the files by what the swarm has, and adds the steps for them.
+// planServices completes the specs from the files with images, versions of secrets and labels that depend on the
+// swarm's state, and adds the steps for them.
 func (plan *stackPlan) planServices(ctx context.Context) error {
 	plan.shareVolumes()
 	plan.linkVolumes()
@@ -114,6 +115,7 @@ func (plan *stackPlan) chooseProbes(spec, old *swarm.ServiceSpec) {
 	}
 }
 
+// at returns a service's file and line as the prefix of a message, or "".
 func at(s *compose.Service) string {
 	if s.At == "" {
 		return ""

@@ -39,8 +39,9 @@ func (plan *stackPlan) shareVolumes() {
 	}
 }
 
-// linkVolumes labels the services that have to run on one node because of a third one, which may be created after they
-// have started. An existing service has its node, and is not updated to add or change the label: a job would run again.
+// linkVolumes labels the services that have to run on one node because they share volumes with a third service, which
+// may be created after they have started. An existing service has its node, and is not updated to add or change the
+// label: a job would run again.
 func (plan *stackPlan) linkVolumes() {
 	for i, linked := range sched.LinkedVolumes(plan.specs()) {
 		spec := &plan.stack.Services[i].Spec
@@ -77,9 +78,9 @@ func (plan *stackPlan) sharedVolumes(ctx context.Context) error {
 	return nil
 }
 
-// sharedWriters prints notes on tasks that may come to write to the same files while one of them has
-// state.PrivateLocks. It imagines the tasks of the stack on every node that could get them, beside those of other
-// services that run now.
+// sharedWriters prints notes on tasks that may come to write to the same files while the file locks of one of them hold
+// only inside that task (state.PrivateLocks). It assumes tasks of the stack on every node that could get them, beside
+// the tasks that run now.
 func (plan *stackPlan) sharedWriters(ctx context.Context) error {
 	var services []swarm.Service
 	inStack := map[string]bool{}

@@ -14,7 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// useSiteVersions is useVersions for the secrets of a service's sites.
+// useSiteVersions replaces the names of the secrets in a service's sites by the names of the versions that have the
+// files' content.
 func (plan *stackPlan) useSiteVersions(spec *swarm.ServiceSpec) {
 	sites := state.SitesOf(spec.Labels)
 	for i, site := range sites {

@@ -190,7 +190,8 @@ func configCommand(p *command.Program) *cli.Command {
 type Options struct {
 	Files, envFiles, profiles StringList
 	raw                       bool
-	// Sealed is for a Compose file from the dashboard: it gets variables, and nothing else of this machine.
+	// Sealed is for a Compose file from the dashboard. Such a file can use Variables, but not this machine's
+	// environment or files.
 	Sealed    bool
 	Variables []string
 	// OnLoaded, unless it is nil, gets the stack's name once Deploy has read the files.
@@ -241,7 +242,7 @@ func (o *Options) Source(p *command.Program, stack string) compose.Source {
 // StringList is a flag that may be given several times, each with several values separated by commas.
 type StringList []string
 
-// Set implements value.
+// Set adds the values of one use of the flag.
 func (l *StringList) Set(s string) error {
 	if s == "" {
 		return errors.New("it is empty")
@@ -252,5 +253,5 @@ func (l *StringList) Set(s string) error {
 
 func (l *StringList) String() string { return strings.Join(*l, ",") }
 
-// Type implements value.
+// Type returns the name of the flag's type.
 func (*StringList) Type() string { return "stringSlice" }

@@ -102,8 +102,8 @@ func hasFailed(t swarm.Task) bool {
 	return t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
 }
 
-// failure returns the last task of a place whose new tasks have failed too often, or of a hook that has failed for
-// good. It returns nil if there is none.
+// failure returns the last task of a slot or node whose new tasks have failed too often, or of a hook that has failed
+// for good. It returns nil if there is none.
 func (w *startWatch) failure(s *swarm.Service, tasks []swarm.Task) *swarm.Task {
 	if state.Scheduled(&s.Spec) {
 		return nil
@@ -129,7 +129,7 @@ func (w *startWatch) failure(s *swarm.Service, tasks []swarm.Task) *swarm.Task {
 	return nil
 }
 
-// isLastHook reports whether no hook has followed one.
+// isLastHook reports whether no pre_start hook was created after t.
 func isLastHook(t swarm.Task, tasks []swarm.Task) bool {
 	return !slices.ContainsFunc(tasks, func(o swarm.Task) bool {
 		return state.IsHook(&o) && !isOneOff(o) && o.CreatedAt.After(t.CreatedAt)

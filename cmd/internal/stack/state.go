@@ -111,7 +111,8 @@ func (s *stackState) used(step func(service string) string) map[string]bool {
 	return out
 }
 
-// stackContent extends Kind by what a stack does with secrets or configs.
+// stackContent lets a deploy treat secrets and configs alike. It extends secret.Kind by the operations that differ
+// between them.
 type stackContent struct {
 	*secret.Kind
 	listIn func(*stackState) *[]swarm.Secret

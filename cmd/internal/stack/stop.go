@@ -120,7 +120,7 @@ func (w *switching) requestStop(ctx context.Context, force bool) error {
 	}
 }
 
-// explain tells a manager that lacks the routes from a stack that does not exist.
+// explain replaces a 404 by its cause: the stack does not exist, or the manager is too old for the request.
 func (w *switching) explain(ctx context.Context, err error) error {
 	if ownapi.StatusOf(err) != http.StatusNotFound {
 		return err

@@ -40,8 +40,8 @@ func (plan *stackPlan) carryOut(ctx context.Context) error {
 	return plan.drive(ctx, request)
 }
 
-// prepare makes the steps that come before those for services: networks, secrets, configs and volumes. They change
-// nothing that runs.
+// prepare carries out the steps that come before those for services: networks, secrets, configs and volumes. They
+// change nothing that runs.
 func (plan *stackPlan) prepare(ctx context.Context) error {
 	for _, step := range plan.steps {
 		if step.do == doKeep && step.why != "" {
@@ -78,7 +78,7 @@ func (plan *stackPlan) submit(ctx context.Context, request ownapi.DeployRequest)
 	return plan.follow(ctx, accepted, progress)
 }
 
-// auth has the credentials for an image's registry, if the user wants to send them.
+// auth returns the credentials for an image's registry, if the user wants to send them.
 func (plan *stackPlan) auth(ref string) (string, error) {
 	if !plan.o.auth {
 		return "", nil

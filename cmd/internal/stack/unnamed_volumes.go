@@ -22,8 +22,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// keepUnnamed labels a new service that keeps its unnamed volumes, as it does with Compose. An existing one stays as it
-// is; old is its spec, or nil.
+// keepUnnamed labels a new service so that it keeps its unnamed volumes, as it does with Compose. old is the spec of an
+// existing service, or nil. An existing service keeps the labels that it has.
 func (plan *stackPlan) keepUnnamed(spec, old *swarm.ServiceSpec) {
 	if old != nil {
 		inherit(&spec.Labels, old.Labels, state.LabelKeepUnnamed)
@@ -81,7 +81,7 @@ func (plan *stackPlan) renewUnnamed(ctx context.Context, spec, old *swarm.Servic
 	if known && len(paths) == 0 && !hasData {
 		return nil
 	}
-	// The time keeps a stack that is created again from meeting the volumes of an earlier renewal.
+	// With the time as the generation, a stack that is created again does not get the volumes of an earlier renewal.
 	last, _ := strconv.ParseInt(old.Labels[state.LabelUnnamedGeneration], 10, 64)
 	generation := strconv.FormatInt(max(time.Now().Unix(), last+1), 10)
 	spec.Labels[state.LabelUnnamedGeneration] = generation
@@ -152,7 +152,7 @@ func (plan *stackPlan) keptWithData(ctx context.Context, s *compose.Service) ([]
 }
 
 // checkKept refuses a new, empty volume in the place of an unnamed one with files, and names the files that a renewal
-// leaves behind. For a service of 0.4 the leader only warns, as it did then.
+// leaves behind. It skips a service that version 0.4 has created, for which the leader only warns.
 func (plan *stackPlan) checkKept(ctx context.Context, s *compose.Service) error {
 	kept, err := plan.keptWithData(ctx, s)
 	if err != nil || !keepsImageFiles(&s.Spec) {
@@ -185,8 +185,8 @@ func startsEmpty(c *swarm.ContainerSpec, m mount.Mount) bool {
 	return slices.Contains(state.LocalVolumes(c), m.Source) && !state.IsSeeded(m) && !strings.Contains(m.Source, "{{")
 }
 
-// unnamedPaths returns where a container has unnamed volumes: those of the files, and those of its image if the
-// manager's engine has that, which known reports.
+// unnamedPaths returns where a container has unnamed volumes: those of the files, and those that its image declares.
+// known is false if the manager's engine lacks the image.
 func (plan *stackPlan) unnamedPaths(ctx context.Context, c *swarm.ContainerSpec) (paths []string, known bool) {
 	var declared map[string]struct{}
 	tag, _, _ := strings.Cut(c.Image, "@") // an engine finds a digest only if it has pulled that
@@ -197,11 +197,13 @@ func (plan *stackPlan) unnamedPaths(ctx context.Context, c *swarm.ContainerSpec)
 	return state.UnnamedPaths(c, declared), err == nil
 }
 
+// keepsImageFiles reports whether a service keeps its unnamed volumes even at paths where its image has files.
 func keepsImageFiles(spec *swarm.ServiceSpec) bool {
 	return state.KeepsUnnamed(spec.Labels) && spec.Labels[state.LabelUnnamedGeneration] != ""
 }
 
-// withoutShields removes the paths such as /app/node_modules, which follow the image.
+// withoutShields removes the paths whose unnamed volumes only shield the image's files from a mount above them, such as
+// /app/node_modules. Their content follows the image.
 func withoutShields(c *swarm.ContainerSpec, paths []string) []string {
 	return slices.DeleteFunc(paths, func(at string) bool { return state.IsBelowProject(c, at) })
 }
