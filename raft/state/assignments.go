@@ -132,7 +132,8 @@ type Delta struct {
 	// delta has applied every change up to it.
 	Index uint64 `json:"Index"`
 	Full  bool   `json:"Full,omitempty"`
-	// Shares is how many messages with content for many nodes were sent before this one and belong to it.
+	// Shares counts the shares that were sent before this delta and belong to it. A share is a message with changes
+	// that many nodes get, encoded once for all of them (sched/assign).
 	Shares int `json:"Shares,omitempty"`
 	// Forget lists networks whose shares are no longer valid.
 	Forget []string `json:"Forget,omitempty"`

@@ -15,7 +15,7 @@ type AttachedContainer struct {
 	// engine has it. They are set when it starts.
 	Container, Name, Started string `json:"-"`
 	// Joins is set for the task that adds one network to a container that runs. Its sandbox joins the container's
-	// network namespace, and Started is the time of that run.
+	// network namespace, and Started is when that container was last started.
 	Joins bool `json:"-"`
 	// Sandbox is the name of the container that owns the network namespace.
 	Sandbox  string            `json:"Sandbox"`

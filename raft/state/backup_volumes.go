@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// BackupLevel is the level from which on the swarm's backup includes volumes, and sets have their own keys.
+// BackupLevel is the level from which on the swarm's backup includes volumes, and each VolumeSet has its own key.
 const BackupLevel = 5
 
 // LabelVolumeBackup is true or false: whether the swarm's backup includes a service's volumes. Without the label, it
@@ -73,8 +73,8 @@ func (p CopyPolicy) WithSwarmStore() CopyPolicy {
 // Replicated reports whether the services of a set have asked for its snapshots. A drain moves only such a set.
 func (s *VolumeSet) Replicated() bool { return s.Policy.Active() && !s.BackupOnly }
 
-// Spreads reports whether the tasks of a service may use a volume of this name on several nodes. A set would tie them
-// to one, so the swarm's backup leaves such a volume out.
+// Spreads reports whether the tasks of a service may use a volume of this name on several nodes. A VolumeSet would tie
+// them to one node, so the swarm's backup leaves such a volume out.
 func Spreads(s *Service, volume string) bool {
 	_, mayStartEmpty := VolumeWait(s)
 	if mayStartEmpty || s.Mode().PerNode() {
@@ -87,7 +87,7 @@ func Spreads(s *Service, volume string) bool {
 // BackupGap is something that a recovery from the off-site stores would lack.
 type BackupGap struct {
 	Cause GapCause `json:"Cause"`
-	// Name is that of a volume or an image, and Service that of a service which uses it.
+	// Name is the name of a volume or an image, and Service names a service that uses it.
 	Name    string `json:"Name"`
 	Service string `json:"Service,omitempty"`
 }

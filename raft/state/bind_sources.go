@@ -11,7 +11,8 @@ import (
 )
 
 // LabelBesidePaths is a JSON list of paths that a service does not mount, but that the services which share its data
-// do. With HabitBinds, the service prefers the nodes that have them: it may start first, and so choose for all.
+// do. With HabitBinds, the service prefers the nodes that have them: it may start first, and its node then becomes the
+// node of all those services.
 const LabelBesidePaths = "meshswarm-stack.beside-paths"
 
 // BindSource is what a node has found at the source of a bind mount.
@@ -26,8 +27,9 @@ const (
 	SourceDoubtful BindSource = "doubtful"
 )
 
-// RestrictingBinds returns the bind mounts by which HabitBinds restricts a service's tasks with the container c. Left
-// out are directories that any node may create: those of a global service that writes there, and with LabelSharedBinds.
+// RestrictingBinds returns the bind mounts by which HabitBinds restricts a service's tasks with the container c. It
+// leaves out directories that any node may create, if a global service writes to them or the service has
+// LabelSharedBinds.
 func RestrictingBinds(s *swarm.ServiceSpec, c *swarm.ContainerSpec) []mount.Mount {
 	return slices.DeleteFunc(PlainBinds(c), func(m mount.Mount) bool {
 		creates := m.BindOptions != nil && m.BindOptions.CreateMountpoint
@@ -36,7 +38,7 @@ func RestrictingBinds(s *swarm.ServiceSpec, c *swarm.ContainerSpec) []mount.Moun
 	})
 }
 
-// PlainBinds returns those of Binds whose sources are the same path for every task, because they are no templates.
+// PlainBinds returns the bind mounts whose sources are the same path for every task, because they are not templates.
 func PlainBinds(c *swarm.ContainerSpec) []mount.Mount {
 	return slices.DeleteFunc(Binds(c), func(m mount.Mount) bool { return !isPlainPath(m.Source) })
 }

@@ -19,7 +19,8 @@ import (
 // KindCertificate is the kind of Certificate.
 const KindCertificate Kind = "certificate"
 
-// Certificate is what the swarm has, and is getting, for the HTTPS of one host name. Only the leader writes it.
+// Certificate holds the HTTPS certificate of one host name, and the progress of ordering the next. Only the leader
+// writes it.
 type Certificate struct {
 	Host string `json:"Host"`
 	Header
@@ -32,14 +33,15 @@ type Certificate struct {
 	NotAfter time.Time `json:"NotAfter,omitzero"`
 	// Secrets has the IDs of the secrets that the leader has read last for the host; "" unless a site names any.
 	Secrets string `json:"Secrets,omitempty"`
-	// RenewAt is when the next one is due. CheckAt is when the CA is asked again for its renewal window.
+	// RenewAt is when the next certificate is due. CheckAt is when the CA is asked again for its renewal window.
 	RenewAt time.Time `json:"RenewAt,omitzero"`
 	CheckAt time.Time `json:"CheckAt,omitzero"`
 	// Challenge is the type of ACME challenge to use first: the last one that has worked, or the next one to try.
 	Challenge string `json:"Challenge,omitempty"`
-	// Order is set while the CA has one open.
+	// Order is set while an order is open at the CA.
 	Order *Order `json:"Order,omitempty"`
-	// Record is set from before the leader adds it for DNS-01, until it is removed. It needs SiteOptionsLevel.
+	// Record is the TXT record for DNS-01. It is set before the leader adds the record, and until it has removed it. It
+	// needs SiteOptionsLevel.
 	Record *ChallengeRecord `json:"Record,omitempty"`
 	// Failure is set if the last attempt has failed.
 	Failure *Failure `json:"Failure,omitempty"`
@@ -85,8 +87,8 @@ type Failure struct {
 	// Refusals and Outages count the attempts in a row that the CA has refused, or not answered.
 	Refusals int `json:"Refusals,omitempty"`
 	Outages  int `json:"Outages,omitempty"`
-	// RetryAt is the time of the next attempt, zero for none. There is one at once if the settings are no longer those
-	// of the digest Settings.
+	// RetryAt is the time of the next attempt, zero for none. Settings is a digest of the settings at the time of the
+	// failure. If they change, the next attempt is made at once.
 	RetryAt  time.Time `json:"RetryAt,omitzero"`
 	Settings string    `json:"Settings,omitempty"`
 	// NotBefore is the CA's Retry-After: not even a user's request leads to an attempt before it.
@@ -100,11 +102,11 @@ type FailedValidation struct {
 	// Advice says what the failure means for the user. Answer has the CA's words, and why DNS-01 has failed, if it has.
 	Advice string `json:"Advice,omitempty"`
 	Answer string `json:"Answer,omitempty"`
-	// Earlier has both for the attempt before, if that has failed its validation, too.
+	// Earlier has the advice and the answer of the previous attempt, if that attempt failed its validation, too.
 	Earlier string `json:"Earlier,omitempty"`
 }
 
-// NameWatch has what the leader needs to end a pause early, when a name begins to lead to the swarm.
+// NameWatch has what the leader needs to retry before Failure.RetryAt, when a name begins to lead to the swarm.
 type NameWatch struct {
 	// Addrs is a digest of the name's addresses, and Signs counts the signs that they lead to the swarm.
 	Addrs string `json:"Addrs,omitempty"`

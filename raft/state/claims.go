@@ -187,8 +187,8 @@ func claimsOf(o Object) ([]uniqueKey, error) {
 	return nil, nil
 }
 
-// nodeClaims: a node owns its mesh keys as long as it is a member. A node that is down does not block the others'
-// change of keys.
+// nodeClaims returns a node's claims. It owns its mesh keys as long as it is a member. A node that is down does not
+// block the others' change of keys.
 func nodeClaims(n *Node) []uniqueKey {
 	var out []uniqueKey
 	if n.Mesh.Addr.IsValid() {

@@ -65,7 +65,7 @@ func (c *Config) Clone() *Config {
 }
 
 // Clone returns a copy whose labels, prefixes and port errors are its own; the rest of the description, which a node
-// reports as a whole, is shared. By hand, because nodes change with every heartbeat that has news.
+// reports as a whole, is shared. It avoids reflection, because nodes change with every heartbeat that has news.
 func (n *Node) Clone() *Node {
 	c := *n
 	c.Spec.Labels = maps.Clone(n.Spec.Labels)
@@ -86,7 +86,7 @@ func (n *Node) Clone() *Node {
 	return &c
 }
 
-// Clone returns a copy that shares nothing with t. By hand, because tasks change most often.
+// Clone returns a copy that shares nothing with t. It avoids reflection, because tasks change most often.
 func (t *Task) Clone() *Task {
 	c := *t
 	if t.Status.ContainerStatus != nil {

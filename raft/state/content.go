@@ -9,8 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 )
 
-// Swarm's limits for the data of secrets and configs, in bytes, exclusive. cmd/compose/secret_config.go has them, too,
-// because that package imports no other.
+// Swarm's limits for the data of secrets and configs, in bytes, exclusive. cmd/compose/secret_config.go repeats them.
 const (
 	MaxSecret = 500 << 10
 	MaxConfig = 1000 << 10

@@ -40,7 +40,7 @@ type WALMode string
 // The values of CopyPolicy.WAL.
 const (
 	WALOff WALMode = ""
-	// WALAlone sends it if the database's volume is the only one of its set. Other volumes would be older than the
+	// WALAlone sends the WAL if the database's volume is the only one of its set. Other volumes would be older than the
 	// database after a failover.
 	WALAlone WALMode = "alone"
 	WALOn    WALMode = "on"
@@ -150,7 +150,8 @@ func ParseCopyPolicyAt(labels map[string]string, level int) (CopyPolicy, error) 
 	return p, nil
 }
 
-// parseAdapting sets what AdaptLevel has added. byDefault says that it needs no label.
+// parseAdapting sets WAL, AutoPause and AutoEvery, which need AdaptLevel. byDefault turns them on where no label says
+// otherwise.
 func (p *CopyPolicy) parseAdapting(labels map[string]string, byDefault bool) error {
 	switch text, ok := labels[LabelVolumeWAL]; {
 	case text == "true":

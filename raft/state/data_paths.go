@@ -19,7 +19,7 @@ const (
 	// none that matter. They then tie it to no node.
 	LabelSharedBinds = "meshswarm.volumes.shared-binds"
 	// LabelKeepUnnamed, with "true", has each slot keep its unnamed volumes on its node, if the image has no files
-	// there. It lacks LabelPrefix, because managers of 0.3 refuse what they do not know there.
+	// there. It lacks LabelPrefix, because managers of 0.3 refuse unknown labels with that prefix.
 	LabelKeepUnnamed = "meshswarm-stack.keep-unnamed"
 	// LabelUnnamedGeneration extends LabelKeepUnnamed to the paths where the image has files, and lets updates start
 	// first while no task has changed the volumes. Another value gives the service new volumes. It needs SeedLevel.
@@ -70,7 +70,7 @@ const (
 // DataPath is a place on a node where tasks have data, other than a named volume.
 type DataPath struct {
 	Kind PathKind `json:"Kind"`
-	// Path is a directory's own, and else the one in the container.
+	// Path is the path on the node for a PathDirectory, and otherwise the path in the container.
 	Path string `json:"Path"`
 	// Volume is the name of a kept volume, of a fork, or of the volume with a conflict.
 	Volume string `json:"Volume,omitempty"`
@@ -89,7 +89,8 @@ type DataPath struct {
 	Renewal string `json:"Renewal,omitempty"`
 }
 
-// KeptFor reports whether p is a kept volume that the tasks of a spec get. They do not if it has another mount there.
+// KeptFor reports whether p is a kept volume that the tasks of a spec get. They do not if the spec has another mount at
+// its path.
 func (p DataPath) KeptFor(spec *swarm.ServiceSpec) bool {
 	c := spec.TaskTemplate.ContainerSpec
 	if p.Kind != PathKept || p.Service != spec.Name || c == nil {

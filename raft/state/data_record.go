@@ -6,8 +6,8 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 )
 
-// RecordLevel is the level from which the leader stores Node.Records, services may have LabelVolumePlacement, and
-// kept volumes move with their tasks.
+// RecordLevel is the level from which the leader stores Node.Records, services may have LabelVolumePlacement, and kept
+// unnamed volumes (PathKept) move with their tasks.
 const RecordLevel = 5
 
 // LabelVolumePlacement says how many volumes the replicas of a service have for each name. `meshswarm deploy` gives
@@ -51,7 +51,7 @@ func (n *Node) usedBy(service, volume string) bool {
 		slices.Contains(n.UsedCopies, UsedCopy{Volume: volume, Service: service})
 }
 
-// MovesWith reports whether a set has the kept volumes of a task's slot.
+// MovesWith reports whether a set has the kept unnamed volumes of a task's slot.
 func (s *VolumeSet) MovesWith(t *Task) bool {
 	if !s.Unnamed || len(s.Volumes) == 0 || t.Hook {
 		return false

@@ -46,16 +46,16 @@ type Deploy struct {
 	Found    bool `json:"Found,omitempty"`
 	// Services are in the order in which they are deployed.
 	Services []DeployedService `json:"Services,omitempty"`
-	// Secrets has the IDs that the names of its secrets stood for. A rotation gives a name another one.
+	// Secrets has the IDs that the names of its secrets stood for. Rotating a secret gives its name another ID.
 	Secrets map[string]string `json:"Secrets,omitempty"`
 	// Applied is when all services had got their specs, after their hooks had succeeded.
 	Applied time.Time `json:"Applied,omitzero"`
-	// Outcome is stored only when it is final. Error is the cause of DeployFailed.
+	// Outcome is stored only when it is final. Error says why the deploy has failed or was superseded.
 	Outcome Outcome `json:"Outcome,omitempty"`
 	Error   string  `json:"Error,omitempty"`
 	// Safe is set if the stack's failed deploys are undone, and its sites probed. It needs RunLevel.
 	Safe bool `json:"Safe,omitempty"`
-	// Run is nil for a deploy that its command has carried out.
+	// Run is the leader's progress. It is nil if the deploy command has carried out the deploy itself.
 	Run *DeployRun `json:"Run,omitempty"`
 }
 

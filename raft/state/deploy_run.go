@@ -28,7 +28,8 @@ type DeployRun struct {
 	Moved time.Time `json:"Moved,omitzero"`
 	// Waiting says what the deploy waits for. It is empty while the deploy can go on.
 	Waiting string `json:"Waiting,omitempty"`
-	// Changes has an entry for each service that this deploy has changed, or an unfinished one that it has superseded.
+	// Changes has an entry for each service that this deploy has changed. It includes the changes of unfinished deploys
+	// that this one has superseded.
 	Changes []ServiceChange `json:"Changes,omitempty"`
 	// Previous is the Number of the deploy that was current before the Changes; 0 if there was none.
 	Previous int `json:"Previous,omitempty"`
@@ -78,7 +79,7 @@ type DeployStep struct {
 	Do   string `json:"Do"`
 	Kind string `json:"Kind,omitempty"`
 	Name string `json:"Name,omitempty"`
-	// ID is that of a secret or config. Version is the one that a service had when the step was planned.
+	// ID is the ID of a secret or config. Version is the version that a service had when the step was planned.
 	ID      string      `json:"ID,omitempty"`
 	Version uint64      `json:"Version,omitempty"`
 	After   []Condition `json:"After,omitempty"`
@@ -106,7 +107,7 @@ type ServiceChange struct {
 	// Before is the spec that ran before the first change, with its login. Both are deleted when the deploy ends.
 	Before      *swarm.ServiceSpec `json:"Before,omitempty"`
 	BeforeLogin string             `json:"BeforeLogin,omitempty"`
-	// BeforeDeploy is the service's Deploy before the first change. It gets that back with the spec.
+	// BeforeDeploy is Service.Deploy before the first change. An undo restores it with the spec.
 	BeforeDeploy int `json:"BeforeDeploy,omitempty"`
 	// Ran is set if a task had been running for some time before the first change.
 	Ran bool `json:"Ran,omitempty"`

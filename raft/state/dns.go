@@ -75,7 +75,7 @@ func ParseDNSProvider(text string) (DNSProvider, error) {
 	return DNSProvider{Server: net.JoinHostPort(host, port), Secret: secret}, nil
 }
 
-// DNSProvider returns the swarm's; the zero value if it has none.
+// DNSProvider returns the swarm's DNS provider; the zero value if it has none.
 func (v View) DNSProvider() DNSProvider {
 	if v.Level() < SiteOptionsLevel {
 		return DNSProvider{}

@@ -1,5 +1,6 @@
 // Package state contains the objects that a swarm consists of, and an indexed in-memory store that changes by batches.
-// It does not depend on raft, the network or the disk.
+// It does not depend on raft, the network or the disk. "It needs XLevel" on a field or label means that it is used only
+// once all nodes support that level of the stored format (level.go).
 //
 // Objects (objects.go) are small structs around Docker's own spec types. A Task refers to a Revision of its service's
 // spec instead of copying it. Assignments (assignments.go) is what the leader sends to a node; it is not stored.

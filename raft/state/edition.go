@@ -11,7 +11,7 @@ import (
 // applied to a copy, which replaces it or is discarded.
 type edition struct {
 	number uint64
-	tables []*table // as kinds
+	tables []*table // in the order of kinds
 	claims *btree.Map[string, owner]
 }
 

@@ -73,12 +73,12 @@ type LostVolume struct {
 	// Node is the node's hostname.
 	Node    string    `json:"Node"`
 	Removed time.Time `json:"Removed"`
-	// Chosen is the ID of the node whose copy a user has put in its place. Created is that copy's then.
+	// Chosen is the ID of the node whose copy a user has put in its place. Created is then that copy's creation time.
 	Chosen string `json:"Chosen,omitempty"`
 }
 
 // Is reports whether a node's copy is the chosen one, or the lost one on a machine that has joined again. The time of
-// creation does not tell alone: a global service creates its volumes on all nodes in the same second.
+// creation alone is not enough: a global service creates its volumes on all nodes in the same second.
 func (l LostVolume) Is(n *Node) bool {
 	v := n.Volume(l.Name)
 	if v == nil || !v.Created.Equal(l.Created) {

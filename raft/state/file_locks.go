@@ -11,7 +11,7 @@ import (
 )
 
 // OldLocksStatus is a key in the status of gVisor in the built-in engine's description. Its value has the IDs of the
-// tasks for SharedLocks, separated by spaces.
+// tasks that are exceptions to SharedLocks, separated by spaces.
 const OldLocksStatus = "tasks-with-old-locks"
 
 // maxOldLocks bounds the size of a node's description.

@@ -31,10 +31,12 @@ const LabelHook = "meshswarm.hook"
 const (
 	// PreStartName stands for the slot in the name of a hook's task.
 	PreStartName = "pre_start"
-	// OneOffName does so for a one-off command. VolumeInUse begins the error of one that is refused.
+	// OneOffName stands for the slot in the name of a one-off command's task. VolumeInUse begins the error of a one-off
+	// command that is refused.
 	OneOffName  = "run"
 	VolumeInUse = "it would write to a volume that is in use"
-	// PreStartRuns is the message of an update that waits for a hook. That of a failed one has PreStartFailed.
+	// PreStartRuns is the message of an update that waits for a hook. If the hook fails, the message contains
+	// PreStartFailed.
 	PreStartRuns   = "waiting for pre_start"
 	PreStartFailed = "failure of pre_start"
 	// WhyHookWaits explains why a hook whose node is down does not run elsewhere.
@@ -98,7 +100,7 @@ func ParseHooks(labels map[string]string, key string) (hooks []Hook, err error) 
 type PreStart struct {
 	// Before is the SpecVersion that new tasks get meanwhile. It is 0 for a new service, which gets none.
 	Before uint64 `json:"Before,omitempty"`
-	// Done counts the hooks that have succeeded. Task is the ID of the next one's task, once it has one.
+	// Done counts the hooks that have succeeded. Task is the ID of the next hook's task, once that exists.
 	Done int    `json:"Done,omitempty"`
 	Task string `json:"Task,omitempty"`
 	// Node is where tasks were stopped for a hook that must be alone with their files.
@@ -119,7 +121,7 @@ func (t *Task) HookName() string {
 	return PreStartName
 }
 
-// HookPlace is the place of the tasks of hooks. They are none of the service's replicas.
+// HookPlace is the place of the tasks of hooks. They are not replicas of the service.
 var HookPlace = Place{Slot: -1}
 
 // IsHook reports whether a task in an answer of the API is that of a hook.
@@ -178,9 +180,10 @@ func (s *Service) hookRevision(h Hook, i int) *Revision {
 	return r
 }
 
-// PlanHooks sets PreStart for a service that is created (old is nil), or updated by a user. Hooks run if tasks are to
-// do something else, and not if they are only restarted, moved or counted. An update after a failure tries again,
-// unless it scales the service. A rollback runs no hook, so none may lead to a spec whose hooks have not succeeded.
+// PlanHooks sets PreStart for a service that is created (old is nil), or updated by a user. Hooks run if the task spec
+// or the ports change, but not if tasks are only restarted, moved or scaled. An update after a failure tries again,
+// unless it scales the service. A rollback runs no hook, so it must never lead to a spec whose hooks have not
+// succeeded.
 func (s *Service) PlanHooks(old *Service, rollback bool) {
 	work := func(s *Service) any {
 		t := Ordered(TaskSpecOf(&s.Spec))

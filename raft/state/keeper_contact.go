@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// KeeperContact is what a keeper knows about a holder that is down. It needs AdaptLevel.
+// KeeperContact is what a keeper, a node with copies of a VolumeSet, knows about the set's holder while that is down.
+// It needs AdaptLevel.
 type KeeperContact struct {
 	Node string `json:"Node"`
 	// Heard is when the keeper last heard from the holder. After a crash it may be a minute too early.
@@ -13,7 +14,7 @@ type KeeperContact struct {
 	// Restart identifies the keeper's last start, if that came after Heard. The keeper then cannot know what the holder
 	// has written meanwhile. An upgrade is no restart.
 	Restart string `json:"Restart,omitempty"`
-	// Orderly is set if the keeper has been stopped in order since Heard.
+	// Orderly is set if the keeper has had an orderly stop since Heard.
 	Orderly bool `json:"Orderly,omitempty"`
 	// Since is when the leader learned of the last change of Restart.
 	Since time.Time `json:"Since,omitzero"`
@@ -21,7 +22,7 @@ type KeeperContact struct {
 
 // HolderStop is what a holder has told its keepers about its orderly stop, for which there may have been no leader.
 type HolderStop struct {
-	// Run and Final are those of HolderStatus.
+	// Run identifies the holder's process, and Final is the ID of its snapshot with all writes, as in HolderStatus.
 	Run   string `json:"Run"`
 	Final string `json:"Final,omitempty"`
 }

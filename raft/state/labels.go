@@ -37,7 +37,7 @@ const (
 const (
 	// LabelStack names the stack that an object belongs to (Docker's).
 	LabelStack = "com.docker.stack.namespace"
-	// LabelVersionOf is on secrets and configs that are a version of another one, and has the name of that one.
+	// LabelVersionOf is on secrets and configs that are a later version of another, and has the original's name.
 	LabelVersionOf = "meshswarm.version.of"
 )
 

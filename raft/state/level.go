@@ -50,7 +50,7 @@ func Newer(level int) error {
 	return fmt.Errorf(text, ErrNewer, level, Level)
 }
 
-// Level is the swarm's.
+// Level returns the swarm's level, which all its nodes support.
 func (v View) Level() int {
 	if c := v.Cluster(); c != nil {
 		return max(c.Level, 1)

@@ -2,11 +2,11 @@ package state
 
 import "github.com/docker/docker/api/types/swarm"
 
-// NodeCheck asks a node what it has, and what it could not start. That changes nothing.
+// NodeCheck asks a node what it has, and what it could not start. The check changes nothing on the node.
 type NodeCheck struct {
 	Paths []string         `json:"Paths,omitempty"`
 	Tasks []swarm.TaskSpec `json:"Tasks,omitempty"`
-	// Images are those whose users matter. None is fetched.
+	// Images are the images whose default users are wanted. None is pulled.
 	Images []string `json:"Images,omitempty"`
 	// Volumes are the seeded volumes whose changed files matter.
 	Volumes []string `json:"Volumes,omitempty"`
@@ -49,7 +49,7 @@ type PathInfo struct {
 // Obstacle is an option of a task that a node cannot give it.
 type Obstacle struct {
 	Kind ObstacleKind `json:"Kind"`
-	// Name is that of the limit, driver or volume.
+	// Name is the name of the limit, driver or volume.
 	Name string `json:"Name,omitempty"`
 	// Most is the highest value of a ulimit that the node allows.
 	Most uint64 `json:"Most,omitempty"`

@@ -81,7 +81,7 @@ type Cluster struct {
 	DataPathPort uint16 `json:"DataPathPort"`
 	// MeshSubnet contains the nodes' own addresses inside the mesh. Tasks cannot reach it.
 	MeshSubnet netip.Prefix `json:"MeshSubnet"`
-	// Level is the newest that all nodes support (level.go); 0 is the first.
+	// Level is the newest level that all nodes support (level.go); 0 is the first.
 	Level int `json:"Level,omitempty"`
 	// RemovedNodes maps the IDs of removed nodes whose certificate is still valid to the end of that certificate. These
 	// certificates are refused everywhere.
@@ -141,7 +141,7 @@ type Node struct {
 	// Description is what the node reported at its last session.
 	Description swarm.NodeDescription `json:"Description"`
 	Status      swarm.NodeStatus      `json:"Status"`
-	// Reasons belongs to the texts of Status. It needs ReasonLevel.
+	// Reasons has the codes and private parts of the texts in Status. It needs ReasonLevel.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Down is when Status.State last became "down".
 	Down time.Time `json:"Down,omitzero"`
@@ -177,7 +177,8 @@ type Node struct {
 	// Volumes are the volumes with data on the node's own disk that tasks of services used, or that were created for
 	// them, as last reported by the node, by name.
 	Volumes []Volume `json:"Volumes,omitempty"`
-	// UsedCopies has those of Volumes that a service used last among several with the name. The leader writes it.
+	// UsedCopies has the Volumes that a service used last while other nodes had the same name, too. The leader writes
+	// it.
 	UsedCopies []UsedCopy `json:"UsedCopies,omitempty"`
 	// Records say which services have their data here, sorted. The leader writes them, from RecordLevel on.
 	Records []DataRecord `json:"Records,omitempty"`
@@ -245,10 +246,10 @@ type Service struct {
 	// PausedVersion is the SpecVersion whose update was paused because tasks failed, until that update is resumed and
 	// completed.
 	PausedVersion uint64 `json:"PausedVersion,omitempty"`
-	// RollbackCause is why a rollback that has completed was begun; it is empty for one by hand. UpdateStatus has
-	// Swarm's message then, which says no more. It needs UnreachableLevel.
+	// RollbackCause is why a completed rollback was begun, which Swarm's message in UpdateStatus does not say. It is
+	// empty if a user asked for the rollback. It needs UnreachableLevel.
 	RollbackCause string `json:"RollbackCause,omitempty"`
-	// Reasons belongs to the texts of UpdateStatus and RollbackCause. It needs ReasonLevel.
+	// Reasons has the codes and private parts of the texts in UpdateStatus and RollbackCause. It needs ReasonLevel.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Deploy is the number of the stack's deploy that gave the service its spec. Any other update resets it to 0,
 	// unless it only scales or restarts the service. It needs RunLevel.
@@ -285,8 +286,9 @@ type Service struct {
 	PreviousRegistryAuth string `json:"PreviousRegistryAuth,omitempty"`
 }
 
-// Before returns the spec for a rollback of the service's next update, with its credentials: the current spec, or, if
-// its update was paused because tasks failed, or its hooks have not succeeded, the one before it, if any.
+// Before returns the spec to which the service's next update would be rolled back, with its credentials. That is the
+// current spec. If failed tasks have paused its update, or its hooks have not succeeded, it is the previous spec, which
+// may be nil.
 func (s *Service) Before() (spec *swarm.ServiceSpec, registryAuth string) {
 	updatePaused := s.PausedVersion == s.SpecVersion && s.PreviousSpec != nil
 	if s.PreStart != nil || updatePaused {
@@ -343,8 +345,8 @@ type Task struct {
 	// place is HookPlace. Alone is set if no task that uses the same files may run beside it.
 	Hook  bool `json:"Hook,omitempty"`
 	Alone bool `json:"Alone,omitempty"`
-	// OneOff is set, with Hook, for a command that a user runs once. Attached is set when that may start. Both need
-	// DeployLevel.
+	// OneOff is set, with Hook, for a command that a user runs once. Attached is set when that command may start. Both
+	// need DeployLevel.
 	OneOff   bool `json:"OneOff,omitempty"`
 	Attached bool `json:"Attached,omitempty"`
 	// Timeout is how long a hook may take, whatever its service says later. It needs UnreachableLevel.
@@ -380,7 +382,7 @@ type Task struct {
 	// Stopped is set when the leader ended the task because its stack was stopped. Its place gets a new task when the
 	// stack starts, whatever the restart policy says. It needs StackLevel.
 	Stopped bool `json:"Stopped,omitempty"`
-	// Reasons belongs to the texts of Status. It needs ReasonLevel.
+	// Reasons has the codes and private parts of the texts in Status. It needs ReasonLevel.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 

@@ -32,7 +32,7 @@ type Placeholders struct {
 	Task struct{ ID, Name, Slot string }
 }
 
-// NewPlaceholders returns those of a task that has a node. labels are its service's.
+// NewPlaceholders returns the placeholders of a task that has a node. labels are its service's.
 func NewPlaceholders(t *Task, labels map[string]string, hostname string, platform swarm.Platform) Placeholders {
 	var p Placeholders
 	p.Service.ID, p.Service.Name = t.ServiceID, t.ServiceName

@@ -56,8 +56,8 @@ func (o Observed) Fails(route string, port uint16) bool {
 	return r.Failure != ""
 }
 
-// WhyPortsStay returns why a running task has to keep the former ports of its sites, or nothing if it can serve them
-// on the ports in its service's labels. The subject is the task.
+// WhyPortsStay returns why a running task has to keep the former ports of its sites, or an empty message if it can
+// serve them on the ports in its service's labels. The task is the subject of the message.
 func (o Observed) WhyPortsStay(labels map[string]string, former FormerPorts) reason.Message {
 	probed := ProbedSites(labels)
 	for _, site := range SitesOf(labels) {

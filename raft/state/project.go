@@ -11,7 +11,7 @@ import (
 )
 
 // What `meshswarm deploy` adds to specs, so that a Compose project behaves as it does with Compose. The labels lack
-// LabelPrefix, because managers of 0.3 refuse what they do not know there; they ignore these.
+// LabelPrefix, because managers of 0.3 refuse unknown labels with that prefix, but ignore others.
 
 // ProjectLevel is the level from which nodes unpack archives, and prepare the volumes of a project's directories.
 const ProjectLevel = 4
@@ -81,8 +81,8 @@ func StackAliases(s *swarm.ServiceSpec, n *Network) []string {
 // unpacked and read-only. Its entry "." is the file or directory at the reference's target.
 const ArchiveMode = fs.ModeDir | 0o555
 
-// MaxArchive is the limit of a secret with LabelProjectPath in bytes, exclusive, and MaxArchiveEntries that of its
-// files and directories.
+// MaxArchive is the limit of a secret with LabelProjectPath in bytes, exclusive, and MaxArchiveEntries limits the
+// number of its files and directories.
 const (
 	MaxArchive        = MaxConfig
 	MaxArchiveEntries = 500

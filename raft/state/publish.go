@@ -27,7 +27,8 @@ func PortName(p swarm.PortConfig) string {
 	return fmt.Sprintf("%d/%s", p.PublishedPort, Protocol(p))
 }
 
-// AllowPorts returns the command that lets all accounts of a machine open the ports from one on, also after a reboot.
+// AllowPorts returns the command that lets all accounts of a machine open the ports with the number from or higher,
+// even after a reboot.
 func AllowPorts(from uint32) string {
 	return fmt.Sprintf("echo net.ipv4.ip_unprivileged_port_start=%d | sudo tee /etc/sysctl.d/60-meshswarm-ports.conf "+
 		"&& sudo sysctl -p /etc/sysctl.d/60-meshswarm-ports.conf", from)
@@ -54,7 +55,7 @@ func (t AssignedTask) PublishedAt(p swarm.PortConfig) []netip.Addr {
 	return PublishedAt(t.ServiceLabels, p)
 }
 
-// PublishedIPs returns the addresses of PublishedAt as text, or only the other one if the port has none.
+// PublishedIPs returns the addresses of PublishedAt as text, or only the argument other if the port has none.
 func PublishedIPs(labels map[string]string, p swarm.PortConfig, other string) []string {
 	own := PublishedAt(labels, p)
 	if len(own) == 0 {

@@ -28,7 +28,7 @@ type Readiness struct {
 }
 
 // NotListening begins the message of a task that waits for its Readiness. SiteNeedsPort ends the warning about a task
-// that ran before its service got a site, and does not listen for that.
+// that ran before its service got a site, and does not listen on that site's port.
 const (
 	NotListening  = "does not listen on port "
 	SiteNeedsPort = ", which its new site needs"
@@ -116,7 +116,7 @@ func (f FormerPorts) Sites(labels map[string]string) (ports []uint16) {
 // Target returns the port at which the task serves a published port, or 0 if that is the port's own target.
 func (f FormerPorts) Target(p swarm.PortConfig) uint16 { return f[":"+PortName(p)] }
 
-// KeepPorts sets FormerPorts for a service that has got another spec. Of the revisions that may still have tasks, those
+// KeepPorts sets FormerPorts for a service whose spec has changed. Of the revisions that may still have tasks, those
 // that the update replaces keep their ports. The others follow the new spec at once, except with LabelProbe: then the
 // leader moves their sites when the tasks answer on the new ports.
 func (s *Service) KeepPorts(old *Service, revisions []*Revision) {
@@ -149,7 +149,7 @@ func (s *Service) KeepPorts(old *Service, revisions []*Revision) {
 	}
 }
 
-// work returns what the tasks of a revision do, wherever they run.
+// work returns the parts of a revision that determine what its tasks do, for comparisons. Placement is left out.
 func (r *Revision) work() any {
 	t := Ordered(r.Spec)
 	t.Placement = nil
@@ -166,8 +166,8 @@ func formerTargets(old, next *swarm.EndpointSpec) FormerPorts {
 	return ports
 }
 
-// SamePublished returns the port of a spec that clients know as p: it has the same number, or lacks one, too, and has
-// the same target.
+// SamePublished returns the port of e that clients know as p: the port with the same published number and protocol. If
+// p has no published number, the target must be the same, too.
 func SamePublished(e *swarm.EndpointSpec, p swarm.PortConfig) (swarm.PortConfig, bool) {
 	for _, o := range portsOf(e) {
 		if PortName(o) == PortName(p) && (p.PublishedPort != 0 || o.TargetPort == p.TargetPort) {

@@ -58,7 +58,7 @@ func MaxUlimits(most map[string]uint64) (out []swarm.PluginDescription) {
 	return out
 }
 
-// LoweredUlimits returns the ulimits of a task that a node replaces with its own, because those are lower.
+// LoweredUlimits returns the ulimits of a task that a node lowers to its own maximum.
 func LoweredUlimits(spec *swarm.TaskSpec, d *swarm.NodeDescription) (all []Obstacle) {
 	if spec.ContainerSpec == nil || InGVisor(spec, d) {
 		return nil

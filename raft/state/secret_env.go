@@ -47,7 +47,8 @@ func FormatSecretEnv(secrets map[string]string) string {
 	return strings.Join(pairs, ",")
 }
 
-// FindSecret returns the reference with a target, or else the one with that name; nil if there is none.
+// FindSecret returns the reference whose target is word, or else the reference to the secret named word; nil if there
+// is none.
 func FindSecret(all []*swarm.SecretReference, word string) (named *swarm.SecretReference) {
 	for _, r := range all {
 		switch {
@@ -67,7 +68,7 @@ type SecretVariable struct {
 	Secret *swarm.SecretReference
 }
 
-// SecretVariables returns those of a revision's container, sorted by name.
+// SecretVariables returns the secrets that a revision's container gets as variables, sorted by the variable's name.
 func SecretVariables(c *swarm.ContainerSpec) (out []SecretVariable, err error) {
 	secrets, err := ParseSecretEnv(c.Labels[LabelSecretEnv])
 	for _, name := range slices.Sorted(maps.Keys(secrets)) {

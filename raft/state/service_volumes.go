@@ -10,7 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 )
 
-// ServiceVolume is a volume on the own disks of nodes, and a service that mounts it.
+// ServiceVolume is a volume on the local disks of nodes, and a service that mounts it.
 type ServiceVolume struct {
 	Name    string `json:"Name"`
 	Service string `json:"Service"` // its name
@@ -109,7 +109,8 @@ func WaitsForVolumes(s *Service) (waits, single bool) {
 	return waits, waits && RunsOnce(s)
 }
 
-// LostWith returns what Cluster.LostVolumes has to be when a node is removed.
+// LostWith returns the new value of Cluster.LostVolumes for the removal of a node. It adds the volumes and directories
+// whose data is only on that node.
 func LostWith(v View, nodeID string, now time.Time) []LostVolume {
 	lost, n := slices.Clone(v.Cluster().LostVolumes), v.Node(nodeID)
 	for _, u := range ServiceVolumes(v) {

@@ -42,8 +42,8 @@ type Site struct {
 	H2C bool `json:"H2C,omitempty"`
 	// Log: the node that answers writes each request into its log.
 	Log bool `json:"Log,omitempty"`
-	// Standby: other services may have the route, too. One without Standby serves it, or else the one with the lowest
-	// ID. It needs DeployLevel.
+	// Standby: other services may have the route, too. The service without Standby serves it, or else the service with
+	// the lowest ID. It needs DeployLevel.
 	Standby bool `json:"Standby,omitempty"`
 	// Redirect is the host to which all requests are redirected.
 	Redirect string `json:"Redirect,omitempty"`
@@ -84,7 +84,8 @@ type Site struct {
 	MaxBody int64 `json:"MaxBody,omitempty"`
 }
 
-// These check no lengths: each count in an expression costs every process a kilobyte.
+// These expressions do not check lengths, because a counted repetition such as {1,63} costs every process about a
+// kilobyte for each count.
 var (
 	hostLabel  = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
 	sitePath   = regexp.MustCompile(`^[A-Za-z0-9/._~@+-]*$`)

@@ -82,8 +82,8 @@ var htpasswdLine = regexp.MustCompile(`^([^:]+):(\$2[aby]\$(?:0[4-9]|1[0-4])\$[.
 
 const bcryptLength = 60
 
-// ParseUsers reads the users of basic auth in the format of htpasswd, and returns their hashes by name. It accepts
-// only bcrypt, because every node gets them. The error has nothing of the content.
+// ParseUsers reads the users of basic auth in the format of htpasswd, and returns their hashes by name. It accepts only
+// bcrypt, because every node gets the hashes. The error has nothing of the content.
 func ParseUsers(data []byte) (map[string]string, error) {
 	const hint = "write a line for each user with `htpasswd -nB USER` (bcrypt, with a cost up to 14)"
 	users := map[string]string{}

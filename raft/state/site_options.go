@@ -116,7 +116,8 @@ func (s Site) NewOption() string {
 	return ""
 }
 
-// Inherit returns the options of an earlier site that s lacks, and s with those of them that do not contradict it.
+// Inherit returns the options of an earlier site, was, that s lacks. both is s with those options added, except for
+// those that would contradict it.
 func (s Site) Inherit(was Site) (lacks []string, both Site) {
 	both = s
 	for _, o := range siteOptions {
@@ -135,7 +136,7 @@ func (s Site) Inherit(was Site) (lacks []string, both Site) {
 	return lacks, both
 }
 
-// overrides reports whether a site has a value of the option, or another one in its place.
+// overrides reports whether a site already has this value of the option, or another value that replaces it.
 func (o siteOption) overrides(s *Site, value string) bool {
 	own := o.values(s)
 	if _, repeats := o.field(s).(*Lines); !repeats {

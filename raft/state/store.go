@@ -59,7 +59,7 @@ func (s *Store) View() View {
 	return s.view()
 }
 
-// view needs mu.
+// view returns the current view. The caller holds mu.
 func (s *Store) view() View { return View{at: s.now, index: s.index} }
 
 // Branch returns an independent store with the same content. Changes in one do not affect the other.
@@ -126,7 +126,7 @@ func (s *Store) apply(index uint64, b Batch, own func(Object) Object) error {
 	return nil
 }
 
-// advance needs mu.
+// advance sets the index, and wakes the callers of WaitIndex. The caller holds mu.
 func (s *Store) advance(index uint64) {
 	s.index = index
 	close(s.applied)

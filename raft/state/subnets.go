@@ -22,7 +22,7 @@ var quietRanges = []netip.Prefix{
 var SwarmPool = netip.MustParsePrefix("10.0.0.0/8")
 
 // IsNarrowRoute reports whether a route leads to a particular network. VPNs replace the default route by a few very
-// wide ones, which say as little as that.
+// wide ones, which name no particular network either.
 func IsNarrowRoute(p netip.Prefix) bool { return p.IsValid() && p.Bits() >= 8 }
 
 // DefaultPool returns the address pool for a swarm whose machines have these routes.

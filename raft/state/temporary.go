@@ -1,5 +1,6 @@
 package state
 
-// LabelTemporary marks the service that `run` creates for one command of a service in an inactive profile. Deploys
-// ignore it, and the leader removes it if its client does not. It lacks LabelPrefix, so that managers of 0.4 accept it.
+// LabelTemporary marks the service that `run` creates to run a one-off command of a Compose service in an inactive
+// profile. Deploys ignore it, and the leader removes it if its client does not. It lacks LabelPrefix, so that managers
+// of 0.4 accept it.
 const LabelTemporary = "meshswarm-stack.temporary"

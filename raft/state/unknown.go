@@ -100,8 +100,8 @@ func mergeUnknown(stored, known, now any) any {
 	return now
 }
 
-// place finds which element of a list before a change has become the one at i, -1 for a new one: the equal one, or else
-// the one in the same place of a list that is as long as before.
+// place returns the index in before of the element that has become is, now at index i of a list with this length. That
+// is an equal element, or else the element at i if the list's length is unchanged. It returns -1 for a new element.
 func place(before []any, i int, is any, length int) int {
 	if i < len(before) && reflect.DeepEqual(before[i], is) {
 		return i

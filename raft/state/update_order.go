@@ -31,7 +31,7 @@ func AutoOrder(s *swarm.ServiceSpec, rollback bool) bool {
 }
 
 // FillUpdateConfigs replaces a spec's configs for updates and rollbacks by the results of fill. With LabelUpdateOrder,
-// an order that is not set stays so: a client that sends the spec back must not choose one by that.
+// an order that is not set stays empty: otherwise a client that sends the spec back would choose an order by accident.
 func FillUpdateConfigs(s *swarm.ServiceSpec, fill func(*swarm.UpdateConfig) *swarm.UpdateConfig) {
 	for _, c := range []**swarm.UpdateConfig{&s.UpdateConfig, &s.RollbackConfig} {
 		unset := *c == nil || (*c).Order == ""

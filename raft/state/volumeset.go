@@ -7,13 +7,15 @@ import (
 	"time"
 )
 
-// VolumeSet is the local volumes that belong together on one node: those of a task, and of the services that share one
-// of them. It exists for volumes with copies, and while volumes move. Its holder has the volumes; its keepers have
-// snapshots. sched/DESIGN.md describes its life. Nodes are named by their IDs.
+// VolumeSet is a group of local volumes that must stay together on one node: the volumes of a task, and of the services
+// that share one of them. It exists for volumes with copies, and while volumes move. Its holder is the node with the
+// volumes, and its keepers are the nodes with snapshots of them. sched/DESIGN.md describes its life. Nodes are named by
+// their IDs.
 type VolumeSet struct {
 	ID string `json:"ID"`
 	Header
-	// Volumes are the names, sorted. Each is in one set only. A set without any only waits for Retired.
+	// Volumes are the names, sorted. Each is in one set only. A set without volumes remains only until the Retired
+	// nodes have deleted their snapshots.
 	Volumes []string `json:"Volumes,omitempty"`
 	// Users are the services that mount the volumes, by name.
 	Users []VolumeUser `json:"Users,omitempty"`
@@ -27,7 +29,8 @@ type VolumeSet struct {
 	PolicyLevel int `json:"PolicyLevel,omitempty"`
 	// OutsideSecret is the ID of the secret that Policy.Outside names, Backups.StoreID, or "" if there is none.
 	OutsideSecret string `json:"OutsideSecret,omitempty"`
-	// OutsideEnded is when the services stopped asking for a store that had copies, unless they ask for one again.
+	// OutsideEnded is when the services stopped asking for an off-site store that had copies. It is cleared when they
+	// ask for a store again.
 	OutsideEnded time.Time `json:"OutsideEnded,omitzero"`
 	// BackupOnly is set if the snapshots are, or last were, taken only for the swarm's backup. It needs BackupLevel.
 	BackupOnly bool `json:"BackupOnly,omitempty"`
@@ -46,7 +49,8 @@ type VolumeSet struct {
 	Keepers  []string `json:"Keepers,omitempty"`
 	// Terms rises with each change of Keepers or of Policy.Failover, which are the terms of the holder's lease.
 	Terms uint64 `json:"Terms,omitempty"`
-	// Obeyed is what holds under all terms that the holder may be following. A failover relies only on this.
+	// Obeyed is the lease that holds under all terms that the holder may still be following. A failover relies only on
+	// this.
 	Obeyed Lease `json:"Obeyed,omitzero"`
 	// Change is the change of holder that is under way. Last is the one that ended last; it has failed if it has Err.
 	Change *HolderChange `json:"Change,omitempty"`
@@ -67,7 +71,8 @@ type VolumeSet struct {
 	Dropped []string `json:"Dropped,omitempty"`
 	// Requests are the snapshots that the holder has to take out of turn, and for a while those that it has taken.
 	Requests []SnapshotRequest `json:"Requests,omitempty"`
-	// Seen has the services' images and hooks for which no further snapshot is requested. Package volumeset names them.
+	// Seen records the services' images and hooks, so that a snapshot is requested only when they change. Package
+	// sched/volumeset defines the keys.
 	Seen  map[string]string `json:"Seen,omitempty"`
 	Forks []Fork            `json:"Forks,omitempty"`
 	// Problem is what the leader cannot do for the set, as text that follows the names of its volumes.
@@ -133,9 +138,9 @@ const (
 // ChangePhase is a step of a HolderChange.
 type ChangePhase string
 
-// A move is copying, stopping and finishing. So is a restore in place, which fetches its snapshot in the first phase
-// and replaces the volumes in the last. A failover is only restoring. The leader sets the phases, and the nodes report
-// when the work of one is done (ChangeReport).
+// A move has the phases copying, stopping and finishing. So does a restore in place, which fetches its snapshot in the
+// first phase and replaces the volumes in the last. A failover has only the phase restoring. The leader sets the
+// phases, and the nodes report when the work of one is done (ChangeReport).
 const (
 	// PhaseCopying: the volumes are sent while the tasks run. It is done when little is left.
 	PhaseCopying ChangePhase = "copying"
@@ -170,15 +175,15 @@ type HolderChange struct {
 	Lost time.Time `json:"Lost,omitzero"`
 	// Source is where a failover reads its snapshot: a node, usually To, or Outside.
 	Source string `json:"Source,omitempty"`
-	// Snapshot is the ID of the one to restore, or "" for the newest that is whole and was not taken before NotBefore.
-	// When the restore is done it is the one that was used, and Taken is its time.
+	// Snapshot is the ID of the snapshot to restore, or "" for the newest that is whole and was not taken before
+	// NotBefore. When the restore is done it is the one that was used, and Taken is its time.
 	Snapshot  string    `json:"Snapshot,omitempty"`
 	NotBefore time.Time `json:"NotBefore,omitzero"`
 	Taken     time.Time `json:"Taken,omitzero"`
 	// Until is the instant up to which WAL is replayed on top of Snapshot. Without it, a Snapshot that was asked for is
 	// restored as it is, and the newest one with all its WAL. It needs AdaptLevel.
 	Until time.Time `json:"Until,omitzero"`
-	// Epoch is the highest that the target has seen in Source. A swarm from a backup may be behind it.
+	// Epoch is the highest epoch that the target has seen in Source. A swarm from a backup may be behind it.
 	Epoch uint64 `json:"Epoch,omitempty"`
 	// Bytes have been sent or restored, of about Total (0: unknown).
 	Bytes int64  `json:"Bytes,omitempty"`
@@ -200,7 +205,7 @@ type FormerHolder struct {
 	Err string `json:"Err,omitempty"`
 }
 
-// Fork is a volume with what a former holder had when it was replaced.
+// Fork is a volume that preserves a former holder's data from the time when that holder was replaced.
 type Fork struct {
 	Node   string    `json:"Node"`
 	Volume string    `json:"Volume"`
@@ -236,7 +241,7 @@ type HolderStatus struct {
 	Final string `json:"Final,omitempty"`
 	// Every is the actual time between snapshots, if that is longer than CopyPolicy.Every.
 	Every time.Duration `json:"Every,omitempty"`
-	// WAL is the volume whose WAL is sent between snapshots. NoWAL is why that of a database is not.
+	// WAL is the volume whose WAL is sent between snapshots. NoWAL is why a database's WAL is not sent.
 	WAL   string `json:"WAL,omitempty"`
 	NoWAL string `json:"NoWAL,omitempty"`
 }

@@ -17,13 +17,13 @@ type VolumeSetReport struct {
 	// it as soon as tasks can use the volumes, and never before.
 	Status *HolderStatus `json:"Status,omitempty"`
 	Terms  uint64        `json:"Terms,omitempty"`
-	// Copies are those that the holder has made or tried to make; from a keeper, its own. One without a Snapshot only
-	// sets Err.
+	// Copies are the copies that the holder has made or tried to make. A keeper reports only its own. An entry without
+	// a Snapshot only sets Err.
 	Copies []VolumeCopy `json:"Copies,omitempty"`
 	// Contact and Stop are sent by a keeper while the holder is down. The leader sets Node and Since.
 	Contact *KeeperContact `json:"Contact,omitempty"`
 	Stop    HolderStop     `json:"Stop,omitzero"`
-	// Answers are the holder's, to VolumeSet.Requests.
+	// Answers are the holder's answers to VolumeSet.Requests.
 	Answers []SnapshotAnswer `json:"Answers,omitempty"`
 	// Change is sent by the holder or the target. Only the target can say that the last phase is done.
 	Change *ChangeReport `json:"Change,omitempty"`
@@ -38,7 +38,8 @@ type VolumeSetReport struct {
 	Fault string `json:"Fault,omitempty"`
 }
 
-// ChangeReport is the progress of a HolderChange in a phase; see there for the fields. An Err ends the change.
+// ChangeReport is the progress of a HolderChange in a phase. Its fields are documented in HolderChange. An Err ends the
+// change.
 type ChangeReport struct {
 	ID       string      `json:"ID"`
 	Phase    ChangePhase `json:"Phase"`
@@ -58,7 +59,8 @@ const (
 	maxForks      = 64
 )
 
-// WithReport returns a copy of the set with what a node may report of it.
+// WithReport returns a copy of the set with a node's report applied. It ignores the parts that are not that node's to
+// report.
 func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *VolumeSet {
 	s = s.Clone()
 	if r.Epoch != s.Epoch {

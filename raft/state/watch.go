@@ -71,7 +71,7 @@ func (s *Store) publish(c Commit) {
 	}
 }
 
-// endWatch is called with s.mu held.
+// endWatch removes a watch and ends it with err, unless it has ended already. The caller holds s.mu.
 func (s *Store) endWatch(w *Watch, err error) {
 	delete(s.watches, w)
 	w.mu.Lock()

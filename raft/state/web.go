@@ -67,7 +67,7 @@ func parseSubnets(list, what string) (subnets []netip.Prefix, err error) {
 	return subnets, nil
 }
 
-// WebSettings returns the swarm's.
+// WebSettings returns the swarm's settings for sites.
 func (v View) WebSettings() WebSettings {
 	var labels map[string]string
 	if c := v.Cluster(); c != nil {
@@ -82,7 +82,7 @@ func (v View) WebSettings() WebSettings {
 	return s
 }
 
-// Ports returns the ports that all nodes open for some sites.
+// Ports returns the ports that all nodes open to serve these sites.
 func (w WebSettings) Ports(sites []Site) []uint16 {
 	switch {
 	case len(sites) == 0:

@@ -40,7 +40,7 @@ type Webhook struct {
 	// Ping is the time between two pings. A webhook with it gets nothing else.
 	Ping    time.Duration `json:"Ping,omitempty"`
 	Created time.Time     `json:"Created"`
-	// Reported are the problems whose beginning the receiver has got from a leader, and not yet their end.
+	// Reported are the problems whose beginning a leader has reported to the receiver, but not yet their end.
 	Reported []ReportedProblem `json:"Reported,omitempty"`
 	// Failure is why the leader's messages keep failing, or why a test has failed; empty after one has arrived.
 	Failure string `json:"Failure,omitempty"`

@@ -14,7 +14,7 @@ const NoStart = "no container can start there"
 // knows only the texts of released versions.
 func CannotStart(s swarm.NodeStatus) bool { return reason.FromText(s.Message).Code == reason.NoStart }
 
-// WithoutTasks is Node.WithoutTasks by the texts of released versions.
+// WithoutTasks is Node.WithoutTasks for a spec and a status alone. It knows only the texts of released versions.
 func WithoutTasks(spec swarm.NodeSpec, s swarm.NodeStatus) bool {
 	return (&Node{Spec: spec, Status: s}).WithoutTasks()
 }
