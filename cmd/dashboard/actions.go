@@ -19,17 +19,18 @@ const actionTimeout = 15 * time.Minute
 type Deployment struct {
 	// Stack may be empty if the file has a name.
 	Stack string
-	// Variables are NAME=VALUE, the only ones that the file gets.
+	// Variables are NAME=VALUE pairs. No other variables are available to the file.
 	Variables     []string
 	Prune, DryRun bool
-	// OnLoaded, unless it is nil, gets the stack's name once the file has been read.
+	// OnLoaded, unless it is nil, is called with the stack's name once the file has been read.
 	OnLoaded func(stack string)
 }
 
 // action is a change that the user has confirmed, or the plan of a deploy.
 type action struct {
 	Do string
-	// Target is an ID, or the name of a stack, volume, secret or config. Value is the one thing that some actions need.
+	// Target is an ID, or the name of a stack, volume, secret or config. Value is the second argument of some actions,
+	// such as the number of replicas or the image.
 	Target, Value string
 	// Content is the standard input: a Compose file, or the new value of a secret or config.
 	Content   []byte
@@ -77,17 +78,17 @@ func (a *action) args() ([]string, error) {
 	return args, nil
 }
 
-// output is a message about a running command: a piece of what it prints, and last its end.
+// output is a message to the page about a running command: a piece of what it prints, or finally its result.
 type output struct {
 	Text   string `json:",omitempty"`
 	Stderr bool   `json:",omitempty"`
 	Done   bool   `json:",omitempty"`
 	Error  string `json:",omitempty"`
-	// Stack is the name of a deploy's stack, which the page does not know if only the file has it.
+	// Stack is the name of a deploy's stack, which the page does not know if it comes from the Compose file.
 	Stack string `json:",omitempty"`
 }
 
-// outputWriter sends what a command prints. It never fails, because a page that has gone must not break a change off.
+// outputWriter sends what a command prints. It never fails, because closing the page must not abort a change.
 type outputWriter struct {
 	to     *sender
 	stderr bool

@@ -24,14 +24,14 @@ type answer struct {
 	Missing bool `json:",omitempty"`
 }
 
-// ownClient returns the client of a manager's own API, which only reads.
+// ownClient returns a read-only client for a manager's routes below /meshswarm/.
 func ownClient(commands Commands, manager *client.Client) ownapi.Client {
 	return ownapi.Client{Node: manager, Send: func(r *http.Request) (*http.Response, error) {
 		return commands.Get(r.Context(), manager, r.URL.RequestURI())
 	}}
 }
 
-// reduced returns what the page gets of an answer.
+// reduced returns the parts of an answer that the allowlist lets the page see.
 func (a answer) reduced(list allowlist.List) answer {
 	if a.Value == nil {
 		return answer{Error: allowlist.Text(a.Error), Missing: a.Missing}
@@ -43,7 +43,7 @@ func (a answer) reduced(list allowlist.List) answer {
 	return answer{Value: value}
 }
 
-// ask returns an answer as it was sent.
+// ask sends a GET request, and returns the manager's answer or error, unfiltered.
 func ask(ctx context.Context, c ownapi.Client, path string) answer {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
@@ -71,7 +71,7 @@ var lookups = map[string]struct {
 	"webhooks": {ownapi.PathWebhooks, allowlist.Webhook},
 }
 
-// lookup answers with what a manager says about one thing. A manager's refusal is an answer, too.
+// lookup serves one of the lookups, or a stack's deploys. A manager's error is passed on inside the answer.
 func (s *Server) lookup(w http.ResponseWriter, r *http.Request) {
 	if r.PathValue("what") == "deploys" {
 		_ = newSender(w).send(s.deploys(r.Context(), r.URL.Query().Get("id")).reduced(allowlist.DeployRow))

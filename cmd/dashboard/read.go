@@ -27,12 +27,12 @@ const (
 	answerTimeout = 15 * time.Second
 	// listTimeout limits the lists of one reading.
 	listTimeout = 2 * time.Minute
-	// maxAge is after how long the lists are read although the store has not changed: what is a problem also depends
-	// on the time, and not all that nodes report is stored.
+	// maxAge is how old the lists may get while the store does not change. Problems also depend on the time, and not
+	// everything that nodes report is stored.
 	maxAge = 10 * time.Second
-	// statsAge is after how long the numbers are read again.
+	// statsAge is how old the metrics may get before they are read again.
 	statsAge = 2 * time.Second
-	// maxUpdates is for how many services in an update the old tasks are marked.
+	// maxUpdates limits the number of updating services whose old tasks are marked, because each needs a request.
 	maxUpdates = 32
 )
 
@@ -55,7 +55,7 @@ type reader struct {
 	stats           ownapi.Stats
 }
 
-// greet finds out who the manager is, and who the user is there.
+// greet checks that the node is a manager, and reads its name and the user's rights.
 func (r *reader) greet(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
@@ -85,7 +85,7 @@ func (r *reader) greet(ctx context.Context) error {
 	return nil
 }
 
-// read returns the tables that may have changed, and the state of the link.
+// read returns the tables that may have changed, and the state of the connection: live or leaderless.
 func (r *reader) read(ctx context.Context) (tables snapshot, state string, err error) {
 	index, state, err := r.storeIndex(ctx)
 	if err != nil {
@@ -111,7 +111,8 @@ func (r *reader) read(ctx context.Context) (tables snapshot, state string, err e
 	return tables, state, nil
 }
 
-// storeIndex asks whether there is a leader, and how far its store is; "" if the manager does not say.
+// storeIndex returns the store's index, which is "" if the manager does not report it, and whether the swarm is live or
+// leaderless.
 func (r *reader) storeIndex(ctx context.Context) (index, state string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
@@ -125,7 +126,7 @@ func (r *reader) storeIndex(ctx context.Context) (index, state string, err error
 	return index, live, nil
 }
 
-// objects are the lists of one reading, as far as the allowlist lets them out. Rows are made from nothing else.
+// objects are the lists of one reading, filtered by the allowlist. Rows are made from nothing else.
 type objects struct {
 	nodes    []swarm.Node
 	services []swarm.Service
@@ -137,15 +138,17 @@ type objects struct {
 	stats    ownapi.Stats
 }
 
+// lists reads the swarm's objects, and returns their tables. The table "unread" holds the errors of optional lists.
 func (r *reader) lists(ctx context.Context) (snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	var o objects
 	var g errgroup.Group
 	m := r.manager
-	// The page is useful without these lists: networks need the manager's engine, and a role may lack one.
+	// The page is useful without these lists: networks need the manager's engine, and a role may be denied a list.
 	var networks, secrets, configs error
-	// A client keeps two connections open. More requests at once would need new ones each time, with ssh a login.
+	// A client keeps two connections open. More concurrent requests would open new ones each time, which over ssh can
+	// mean a login.
 	var all health.Swarm
 	g.Go(func() (err error) { all, err = health.Read(ctx, m, r.own, &r.stats); return err })
 	g.Go(func() error {

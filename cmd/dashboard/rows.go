@@ -14,8 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Rows have what the page shows and nothing else. They go only to the page of the same program, so their fields are
-// free to change. Every part of an object may be missing, because it has passed the allowlist.
+// Rows contain what the page shows and nothing else. They go only to the page of the same binary, so their fields are
+// free to change. Any part of an object may be missing, because the allowlist has filtered it.
 
 const stackLabel = "com.docker.stack.namespace"
 
@@ -45,7 +45,7 @@ type serviceRow struct {
 	// Parallelism and Order say how an update replaces tasks.
 	Parallelism uint64
 	Order       string
-	// PreviousImage is that of the spec to which a rollback returns.
+	// PreviousImage is the image that a rollback would restore.
 	PreviousImage                       string
 	CanRollBack, TTY                    bool
 	MemoryLimit                         int64
@@ -80,6 +80,7 @@ type contentRow struct {
 	Created         int64
 }
 
+// tables turns the objects into the page's tables. old holds the IDs of the tasks with an outdated spec.
 func (o *objects) tables(old map[string]bool) snapshot {
 	return snapshot{
 		"nodes": tableOf(o.nodes, func(n *swarm.Node) (string, any) {
@@ -186,7 +187,7 @@ func newServiceRow(s *swarm.Service) serviceRow {
 	return row
 }
 
-// millis returns 0 for no time.
+// millis returns a time in milliseconds since 1970, and 0 for the zero time.
 func millis(t time.Time) int64 { return max(0, t.UnixMilli()) }
 
 func valueOf[T any](p *T) (value T) {

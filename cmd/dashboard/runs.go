@@ -10,7 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// runsRow has the times of a job's runs; 0 where there is none.
+// runsRow describes the runs of a scheduled job. Times are in milliseconds since 1970, and 0 if there is no such run.
 type runsRow struct {
 	Schedule            string
 	Current, Last, Next int64
@@ -44,8 +44,8 @@ func newRunsRow(s *swarm.Service, r state.Runs, tasks []swarm.Task) *runsRow {
 	}
 }
 
-// runsOfTasks reconstructs a job's runs from the tasks that the swarm still lists, by iteration. In each place, the
-// newest task of a run decides how it has ended.
+// runsOfTasks reconstructs a job's runs from the tasks that the swarm still lists, by iteration. For each slot or node,
+// only the newest task counts for the run's outcome, because earlier ones were retried.
 func runsOfTasks(service string, all []swarm.Task) map[uint64]runRow {
 	var tasks []*swarm.Task
 	for i := range all {

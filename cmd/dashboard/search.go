@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// maxFound is how many lines a search returns, from the end. maxFoundText cuts each of them, in bytes.
+	// maxFound limits a search to its newest lines. maxFoundText limits the length of each line, in bytes.
 	maxFound     = 1000
 	maxFoundText = 4000
 )
@@ -28,7 +28,7 @@ type foundLine struct {
 	Time          int64
 	Service, Node string
 	Slot, Deploy  int
-	// Text is the node's own if Gap is set: it says that lines are missing here.
+	// Text is the logged line. If Gap is set, it is the node's notice that lines are missing here.
 	Text string
 	Gap  bool `json:",omitempty"`
 	// Request is set for a request of a site.
@@ -51,7 +51,7 @@ func (s *Server) search(w http.ResponseWriter, r *http.Request) {
 	_ = newSender(w).send(result)
 }
 
-// searchLogs returns the lines before an error, too.
+// searchLogs runs a query on a manager. After an error it still returns the lines received so far.
 func searchLogs(ctx context.Context, manager ownapi.Client, q logs.Query) (result found, err error) {
 	q.Follow, q.Tail = false, new(maxFound+1)
 	stream, err := manager.Logs(ctx, q.Stack, q.Values())

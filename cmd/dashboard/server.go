@@ -32,7 +32,8 @@ type Commands interface {
 	Get(ctx context.Context, manager *client.Client, path string) (*http.Response, error)
 	// Run runs a command line, such as "service", "rm", "web". An error's text is for the user.
 	Run(ctx context.Context, manager *client.Client, args []string, streams Streams) error
-	// Deploy deploys the Compose file in streams.In, which must not get at this machine's files or environment.
+	// Deploy deploys the Compose file in streams.In. The file must not be able to read this machine's files or
+	// environment.
 	Deploy(ctx context.Context, manager *client.Client, d Deployment, streams Streams) error
 	// Exec runs a command with a terminal in a task, until it or ctx ends.
 	Exec(ctx context.Context, manager *client.Client, t Terminal, streams Streams) error
@@ -122,7 +123,7 @@ func (s *Server) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// routes returns the handler. ctx is the server's life.
+// routes returns the handler. ctx ends when the server stops.
 func (s *Server) routes(ctx context.Context, files assets) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /", files)

@@ -14,7 +14,7 @@ const (
 	maxSessions = 16
 )
 
-// sessions has the one token that can be spent, and the keys that pages got for theirs.
+// sessions holds the single-use token of the latest link, and the session keys for which pages exchanged theirs.
 type sessions struct {
 	now func() time.Time
 

@@ -6,10 +6,10 @@ import (
 	"maps"
 )
 
-// table has rows in JSON by their IDs.
+// table maps IDs to rows in JSON.
 type table map[string]json.RawMessage
 
-// snapshot has the tables by their names. It and its tables never change once a page can see them.
+// snapshot maps names to tables. It and its tables never change once a page can see them.
 type snapshot map[string]table
 
 // tableOf encodes a row for each object.

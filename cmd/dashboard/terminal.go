@@ -35,7 +35,8 @@ type terminalInput struct {
 	Rows, Columns uint
 }
 
-// terminal connects a WebSocket to a command. The page gets frames, and an output at the end.
+// terminal connects a WebSocket to a command in a task. It sends the page frames with the screen's changes, and finally
+// an output message with the result.
 func (s *Server) terminal(w http.ResponseWriter, r *http.Request) {
 	task := r.URL.Query().Get("task")
 	command, err := shlex.Split(r.URL.Query().Get("command"))
@@ -63,7 +64,8 @@ func (s *Server) terminal(w http.ResponseWriter, r *http.Request) {
 	}.ServeHTTP(w, r)
 }
 
-// exec runs the command. It calls cancel when the page has gone. Its goroutines end with ctx, and are in running.
+// exec runs the command. It calls cancel when the page disconnects. Its goroutines end with ctx, and are counted in
+// running.
 func (s *Server) exec(ctx context.Context, cancel func(), running *sync.WaitGroup, conn *websocket.Conn,
 	t Terminal) error {
 	in, typed := io.Pipe()
@@ -110,7 +112,8 @@ func (s *Server) exec(ctx context.Context, cancel func(), running *sync.WaitGrou
 	return s.cfg.Commands.Exec(command, s.watcher.manager(), t, Streams{in, out, out})
 }
 
-// receive sorts the page's messages until it has gone. sizes keeps only the latest.
+// receive passes the page's messages to keys or sizes, until the page disconnects or keys is full. sizes keeps only the
+// latest size.
 func receive(conn *websocket.Conn, keys chan<- string, sizes chan terminalInput) {
 	for {
 		var m terminalInput
@@ -133,6 +136,7 @@ func receive(conn *websocket.Conn, keys chan<- string, sizes chan terminalInput)
 	}
 }
 
+// keepSize applies each new size to the emulated screen and to the command's terminal, until ctx ends.
 func keepSize(ctx context.Context, sizes <-chan terminalInput, out *screen,
 	resize func(context.Context, uint, uint) error) {
 	for {

@@ -30,7 +30,7 @@ type row struct {
 	Wrapped bool  `json:",omitempty"` // the line goes on in the next row
 }
 
-// run is text of one style. A character beyond ASCII is a run of its own, which has Cells.
+// run is text of one style. A non-ASCII character is a run of its own, and Cells is then its width.
 type run struct {
 	Text              string
 	Cells             int    `json:",omitempty"`
@@ -38,7 +38,8 @@ type run struct {
 	Class             string `json:",omitempty"` // of page/styles/terminal.css
 }
 
-// wrapMark is on the last cell before a wrap, and moves with it. The emulator gets no other links.
+// wrapMark is a fake hyperlink that marks the last cell before a wrap, and moves with that cell. Real hyperlinks never
+// reach the emulator.
 var wrapMark = uv.Link{URL: "wrap"}
 
 // What a frame does to the page's scrollback.
@@ -47,7 +48,7 @@ const (
 	forgetScrollback = true
 )
 
-// flush sends a frame.
+// flush sends the page a frame with the rows that have changed since the previous one.
 func (s *screen) flush(forget bool) {
 	var rows []row
 	if s.main == nil {

@@ -42,7 +42,7 @@ type screen struct {
 	insert bool
 	last   *uv.Cell // what was printed last, unless the cursor has moved since
 	full   bool     // last ends its row
-	main   *picture // while the alternate screen is shown
+	main   *picture // the saved main screen, while the alternate screen is shown
 	sent   []row
 	gone   bool
 }
@@ -79,8 +79,8 @@ func (s *screen) resize(rows, columns uint) {
 	})
 }
 
-// answer passes on the answers to the command's queries, until close. Write waits for it, so it drops those that find
-// the channel full.
+// answer forwards the emulator's replies to the command's terminal queries, until close. It drops replies when the
+// channel is full, because Write would otherwise block.
 func (s *screen) answer(to chan<- string) {
 	for buffer := make([]byte, 256); ; {
 		n, err := s.vt.Read(buffer)
@@ -94,7 +94,7 @@ func (s *screen) answer(to chan<- string) {
 	}
 }
 
-// close ends answer. No frame is sent after it.
+// close makes the answer method return. No frame is sent after it.
 func (s *screen) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -219,7 +219,8 @@ func (s *screen) sequence(cmd ansi.Cmd, params ansi.Params) {
 	}
 }
 
-// csi writes a control sequence. Its numbers are limited, because the emulator counts up to some of them.
+// csi returns a control sequence with each number clamped between least and 9999, because the emulator loops that many
+// times for some sequences.
 func csi(cmd ansi.Cmd, params ansi.Params, least int) string {
 	out := []byte{ansi.ESC, '[', cmd.Prefix()}
 	params.ForEach(-1, func(i, n int, more bool) {
@@ -268,7 +269,7 @@ func (s *screen) picture() *picture {
 	return p
 }
 
-// restore shows a picture that may have another size. Rows scroll out at the top until that of the cursor fits.
+// restore shows a picture that may have another size. Rows scroll out at the top until the cursor's row fits.
 func (s *screen) restore(p *picture) {
 	over := max(0, p.cursor.Y+1-s.vt.Height())
 	for _, line := range p.lines[:over] {

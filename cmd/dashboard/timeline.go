@@ -25,13 +25,13 @@ type eventRow struct {
 	Attributes map[string]string
 }
 
-// timeline has the latest events of the swarm, from all managers that were asked.
+// timeline holds the latest events of the swarm, merged from all managers that were asked.
 type timeline struct {
 	mu   sync.Mutex
 	rows []eventRow // by time and ID
 }
 
-// follow adds the events that a manager remembers and those that come, until its stream or ctx ends.
+// follow adds a manager's past events and then its new ones, until its stream or ctx ends. It calls added after each.
 func (t *timeline) follow(ctx context.Context, manager *client.Client, added func()) {
 	messages, failed := manager.Events(ctx, events.ListOptions{
 		Since: "1", Filters: filters.NewArgs(filters.Arg("scope", "swarm")),

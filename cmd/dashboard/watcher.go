@@ -20,7 +20,7 @@ const (
 	lost       = "lost"
 )
 
-// link is the row that says how the connection to the swarm is.
+// link is the row that tells the page the state of the connection to the swarm.
 type link struct {
 	State string
 	// Manager is the host name of the manager that answers, or that answered last.
@@ -49,7 +49,7 @@ func newWatcher(cfg Config) *watcher {
 
 func linkTable(l link) snapshot { return snapshot{"link": {"": encode(l)}} }
 
-// subscribe counts a page until end is called.
+// subscribe registers an open page, which keeps the watcher reading, until end is called.
 func (w *watcher) subscribe() (end func()) {
 	count := func(n int) {
 		w.mu.Lock()
@@ -126,7 +126,7 @@ func (w *watcher) run(ctx context.Context) {
 	}
 }
 
-// failure describes why a manager was left. err is nil for one without a leader.
+// failure describes why the watcher gave up on a manager. err is nil if the manager has no leader.
 func failure(manager string, err error) link {
 	switch {
 	case err == nil || errdefs.IsUnavailable(err):
@@ -137,8 +137,8 @@ func failure(manager string, err error) link {
 	return link{State: lost, Manager: manager, Error: err.Error()}
 }
 
-// telling chooses the failure that says most: a manager that answers knows more than one that is gone. The choice does
-// not depend on the order, so the page keeps still while the managers are tried in turn.
+// telling returns the most informative failure: a manager that answers knows more than one that is gone. The choice
+// does not depend on the order, so the page does not flicker while the managers are tried in turn.
 func telling(failures []link) link {
 	states := []string{refused, leaderless, lost}
 	return slices.MinFunc(failures, func(a, b link) int {
@@ -146,8 +146,8 @@ func telling(failures []link) link {
 	})
 }
 
-// follow reads from one manager until it fails, or no page is open. It also leaves a manager without a leader if there
-// are others, because that one may be cut off from them.
+// follow reads from one manager until it fails, or no page is open. If there are other managers, it also gives up on a
+// manager without a leader, which may be cut off from the rest.
 func (w *watcher) follow(ctx context.Context, r *reader, past *timeline) error {
 	if err := r.greet(ctx); err != nil {
 		return err
@@ -180,7 +180,7 @@ func (w *watcher) follow(ctx context.Context, r *reader, past *timeline) error {
 	return nil
 }
 
-// pause waits for least, and then for more unless a reading is asked for.
+// pause waits for the duration least, and then for the duration more, which refresh can cut short.
 func (w *watcher) pause(ctx context.Context, least, more time.Duration) {
 	sleep(ctx, least, nil)
 	sleep(ctx, more, w.wake)

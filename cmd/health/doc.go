@@ -1,2 +1,2 @@
-// Package health has the names that version 0.2 exported. New code uses internal/health.
+// Package health keeps the names that version 0.2 exported. New code uses internal/health.
 package health

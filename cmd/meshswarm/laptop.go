@@ -14,7 +14,7 @@ import (
 
 const (
 	laptop = true
-	// handover is no node's protocol, so each refuses to change to this binary.
+	// handover matches no node's protocol, so every node refuses an upgrade to this binary.
 	handover = 0
 )
 
@@ -22,7 +22,7 @@ type nodeFunc *struct{}
 
 var runNode nodeFunc
 
-// localCommands returns commands that say where those of a node run, and what works here instead.
+// localCommands returns stand-ins for the commands that need a node. They fail, and say what to do instead.
 func localCommands(p *command.Program, _ nodeFunc) func(name string) *cli.Command {
 	instead := map[string]string{
 		"up":        "`meshswarm node add ssh://user@machine` starts one, `meshswarm deploy` a stack",

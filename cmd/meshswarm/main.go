@@ -37,7 +37,7 @@ func main() {
 	os.Exit(run(os.Args, runNode))
 }
 
-// run executes a command line and returns the exit code. runs is what `up` runs.
+// run executes a command line and returns the exit code. runs is the function with which `up` runs the node.
 func run(args []string, runs nodeFunc) int {
 	command.Version = buildVersion()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -45,7 +45,7 @@ func run(args []string, runs nodeFunc) int {
 	// A second signal kills the process.
 	context.AfterFunc(ctx, stop)
 
-	term.StdStreams() // has a Windows console interpret escape sequences
+	term.StdStreams() // makes a Windows console interpret escape sequences
 	p := &command.Program{
 		In:       os.Stdin,
 		Out:      output.ForTerminal(os.Stdout),
@@ -66,7 +66,7 @@ func run(args []string, runs nodeFunc) int {
 	return 1
 }
 
-// commands lists the commands in the order of the help. runs is what `up` runs.
+// commands lists the commands in the order of the help. runs is the function with which `up` runs the node.
 func commands(runs nodeFunc) func(*command.Program) []*cli.Command {
 	return func(p *command.Program) []*cli.Command {
 		here := localCommands(p, runs)

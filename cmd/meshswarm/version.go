@@ -15,7 +15,7 @@ import (
 //go:embed VERSION
 var release string
 
-// version, if the linker sets it, replaces buildVersion's.
+// version, if the linker sets it, overrides the version that buildVersion derives.
 var version = ""
 
 // buildVersion is the release, and between releases also the commit, however the program was built.

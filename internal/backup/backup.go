@@ -1,5 +1,5 @@
-// Package backup is what both ends know of a swarm's backup: its header, and its key. A manager writes the backup
-// (package agent), and the command checks it on any system.
+// Package backup defines the header and the key of a swarm's backup, which the manager and the command both need. A
+// manager writes the backup (package agent), and the command checks it on any system.
 package backup
 
 import (
@@ -11,7 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
-// Header is what anybody may read of a backup.
+// Header is the unencrypted part of a backup.
 type Header struct {
 	SwarmID string `json:"SwarmID"`
 	// NodeID is the manager that made it.
@@ -39,7 +39,7 @@ type Key struct{ key secrets.ArchiveKey }
 // minPassphrase prevents backups that are easy to open: they hold the swarm's CA key and all secrets.
 const minPassphrase = 8
 
-// NewKey takes some tenths of a second, and so does each guess of an attacker.
+// NewKey derives a key from a passphrase. That takes some tenths of a second on purpose, to slow down guessing.
 func NewKey(passphrase []byte) (Key, error) {
 	if len(passphrase) < minPassphrase {
 		return Key{}, fmt.Errorf("the passphrase or key has %d characters: take %d or more, for a backup "+

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// Late is how long after its time a run may begin. An older time is missed.
+	// Late is how long after its scheduled time a run may still begin. After that, the time counts as missed.
 	Late = time.Minute
 	// DefaultTimeout applies to jobs without state.LabelRunTimeout.
 	DefaultTimeout = 6 * time.Hour
@@ -18,8 +18,8 @@ const (
 	Separator = ";"
 
 	maxSchedules = 16
-	// clockCorrection is how far the clock has to go back for its times to fire again. Otherwise a job would be silent
-	// for a year after a clock was a year fast.
+	// clockCorrection is how far the clock has to go back for scheduled times to fire again. Otherwise a job would not
+	// run for a year after a clock was a year fast.
 	clockCorrection = 3 * time.Hour
 )
 
@@ -73,8 +73,9 @@ func (j Job) Next(after time.Time) (first time.Time) {
 	return first
 }
 
-// Advance deals with the times up to now. It returns the job's new state, and the time for which a run has to begin, or
-// zero. If the new Next is not after now, it waits for the current run, or for the next call.
+// Advance processes the scheduled times up to now. It returns the job's new state, and the scheduled time for which a
+// run has to begin, or zero. If the new Next is not after now, that time is still pending: it waits for the current run
+// to end, or for the next call.
 //
 // A caller that does not know yet whether the current run has ended passes sure as false. Then no time is skipped
 // because of that run.

@@ -15,9 +15,9 @@ import (
 
 // Schedule is one cron line with its options.
 type Schedule struct {
-	// Queue makes a time wait for the run in progress; otherwise the time gets no run.
+	// Queue makes a run wait if the previous one is still in progress; otherwise that run is skipped.
 	Queue bool
-	// SkipMissed gives no run to times that passed while the swarm had no leader; otherwise they get one together.
+	// SkipMissed skips the runs that were due while the swarm had no leader; otherwise one run makes up for all.
 	SkipMissed bool
 
 	line      *cronexpr.Expression
@@ -146,7 +146,7 @@ func valueOf(word string) int {
 func (s *Schedule) Next(after time.Time) time.Time {
 	at := after.In(s.zone)
 	from := wallClock(at)
-	// After the clock was put back, the times that it shows again have had their turn.
+	// After the clock was put back, the times that it shows again have already fired.
 	if start, _ := at.ZoneBounds(); !s.everyHour && !start.IsZero() {
 		if reached := wallClock(start.Add(-time.Second)); reached.After(from) {
 			from = reached

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Part is a sequence of lines that Merge begins to read only when its time has come, so that the memory of a search
-// depends on how many logs were written at the same time, and not on their size.
+// Part is a sequence of lines that Merge begins to read only when the merged output reaches Start. So the memory of a
+// search depends on how many logs were written at the same time, and not on their size.
 type Part struct {
 	// Start is not after the first line.
 	Start time.Time
@@ -155,7 +155,7 @@ func (t *lastLines) hold(l Line) {
 	t.holding = t.size <= maxHeld
 }
 
-// beginsWithIdleGap reports whether the first held line is a gap that is followed by all lines that are wanted.
+// beginsWithIdleGap reports whether the first held line is a gap before all of the wanted lines, and so is irrelevant.
 func (t *lastLines) beginsWithIdleGap() bool {
 	return t.count == t.limit && len(t.held) > 0 && t.held[0].Stream == Gap
 }

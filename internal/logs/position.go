@@ -5,7 +5,7 @@ import "time"
 // Position is a place in the log of one source. Engines can give several lines the same time, and a later line an
 // earlier time, so a time alone would lose or repeat lines. The zero value is the beginning.
 type Position struct {
-	// Time is the latest time so far. Same counts the lines from the first one with that time, and Lines all.
+	// Time is the latest time so far. Same counts the lines since the first one with that time, and Lines all lines.
 	Time        time.Time
 	Same, Lines uint64
 }

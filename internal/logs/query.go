@@ -170,7 +170,7 @@ var lower = func() (table [256]byte) {
 // Index returns where the wanted text first appears in a result of Fold, or -1.
 func (m *Matcher) Index(folded []byte) int { return bytes.Index(folded, m.needle) }
 
-// Matches reports whether a line is wanted. A gap is wanted whatever the text, because that may have been in it.
+// Matches reports whether a line is wanted. A gap matches any text, because the missing lines may have contained it.
 func (m *Matcher) Matches(l Line) bool {
 	if l.Stream == Warning {
 		return true

@@ -127,7 +127,7 @@ func (q *Query) mayHaveStatus(s *Source) bool {
 	return q.Status == "" || s.Failed == (q.Status[0] >= '5')
 }
 
-// WantsStatus reports whether a line has the query's status. A gap may have had any.
+// WantsStatus reports whether a line has the query's status. A gap matches any status.
 func (q *Query) WantsStatus(l Line) bool {
 	return q.Status == "" || l.Stream == Gap || bytes.HasPrefix(l.Text, []byte(strings.TrimRight(q.Status, "x")))
 }

@@ -131,7 +131,8 @@ func splitAddr(addr string, defaultPort uint16) (host, port string) {
 	return host, port
 }
 
-// grant asks for the access and writes the file. It creates that first, so that nobody gets access without a file.
+// grant adds the user and writes the access file. It creates the file first, so that a path that cannot be written does
+// not leave a user without a key.
 func (o *accessOptions) grant(
 	ctx context.Context, p *command.Program, node *client.Client,
 ) (f *access.File, err error) {
@@ -180,7 +181,7 @@ func (o *accessOptions) grant(
 // openingTime is how long `access add` waits for the managers to open their ports.
 const openingTime = 5 * time.Second
 
-// tryManagers uses a new file at each manager, and warns about those that do not answer from here.
+// tryManagers connects to each manager with a new access file, and warns about those that do not answer from here.
 func tryManagers(ctx context.Context, p *command.Program, f *access.File) {
 	all, err := command.ManagerEndpoints(f)
 	if err != nil {

@@ -54,7 +54,8 @@ func importCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// contextNames returns a name for each manager's context. It fails if a context of another kind has one of them.
+// contextNames returns a name for each manager's context. It fails if a name is taken by a context that did not come
+// from an access file.
 func contextNames(prefix string, managers []access.Manager) (names []string, err error) {
 	for i, m := range managers {
 		name := notInContextName.ReplaceAllString(prefix+"-"+m.Name, "-")

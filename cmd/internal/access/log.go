@@ -75,7 +75,8 @@ func auditedNodes(ctx context.Context, node *client.Client, names []string) (nod
 	return nodes, err
 }
 
-// readAudit returns the last entries of some nodes together, the oldest first. It prints why a node's are missing.
+// readAudit merges the last entries of the nodes' audit logs, oldest first. If a node cannot be read, it prints the
+// error, and complete is false.
 func readAudit(
 	ctx context.Context, p *command.Program, node *client.Client, nodes []auditedNode, tail uint64,
 ) (rows []auditRow, complete bool) {

@@ -32,7 +32,7 @@ const wholeSwarm = "(swarm)"
 type Machine interface {
 	// Flags are the options that describe it.
 	Flags() []cli.Flag
-	// Select reports whether the command is about this machine, and if so, has the command talk to its node.
+	// Select reports whether the command is about this machine, and if so, points the command at its node.
 	Select(c *cli.Context) bool
 	// Check returns the findings about it and its node.
 	Check(ctx context.Context) []Line
@@ -82,7 +82,7 @@ func Command(p *command.Program, here Machine) *cli.Command {
 	}
 }
 
-// report prints the lines. It returns an error without a text if something is broken.
+// report prints the lines. If something is broken, it returns an error that only sets the exit code.
 func report(w io.Writer, lines []Line, asJSON bool) (err error) {
 	if asJSON {
 		e := json.NewEncoder(w)
@@ -97,8 +97,8 @@ func report(w io.Writer, lines []Line, asJSON bool) (err error) {
 	return err
 }
 
-// printTable prints all lines of one machine. Of several it leaves out the checks that have passed, except the one that
-// describes the node: they would bury the others.
+// printTable prints the findings. For several machines it leaves out the checks that have passed, which would bury the
+// problems, except for the line that describes each node.
 func printTable(w io.Writer, lines []Line) error {
 	machines := map[string]bool{}
 	for _, l := range lines {
@@ -139,7 +139,7 @@ func printTable(w io.Writer, lines []Line) error {
 	return table.Flush()
 }
 
-// lineOf returns a finding about a node as plain text, whatever the node has sent.
+// lineOf sanitizes a finding, because nodes are not trusted: texts become one line, and an unknown state is broken.
 func lineOf(node string, f ownapi.Finding) Line {
 	if f.State != ownapi.FindingOK && f.State != ownapi.FindingLimited {
 		f.State = ownapi.FindingBroken

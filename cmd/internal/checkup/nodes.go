@@ -34,9 +34,9 @@ const (
 // target is a node to ask.
 type target struct{ id, name string }
 
-// CheckNodes has the named nodes check their machines, and connects to their ports. Without names it asks all nodes,
-// and checks the swarm, too. A node that cannot be asked is a finding; an error means a wrong name, or a failure of the
-// node that was called.
+// CheckNodes asks the named nodes to check their machines, and connects to their ports. Without names it asks all
+// nodes, and checks the swarm, too. A node that cannot be asked is a finding; an error means a wrong name, or a failure
+// of the node that was called.
 func CheckNodes(ctx context.Context, p *command.Program, names []string) (lines []Line, err error) {
 	node, err := p.Client()
 	if err != nil {
@@ -93,7 +93,7 @@ func CheckNodes(ctx context.Context, p *command.Program, names []string) (lines 
 	return lines, nil
 }
 
-// listNodes returns the nodes that can be asked through first, and the findings about the swarm.
+// listNodes returns the nodes to check, and the findings about the swarm. first is the node that the command talks to.
 func listNodes(ctx context.Context, node *client.Client, first target) (all []target, found []ownapi.Finding) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -108,7 +108,7 @@ func listNodes(ctx context.Context, node *client.Client, first target) (all []ta
 		}
 		found = CheckSwarm(nodes)
 	} else {
-		// The list takes a leader. The mesh does not, and the manager remembers who is in it.
+		// Listing nodes needs a leader. The mesh works without one, so ask the manager for its peers instead.
 		found = finding(checkManagers, ownapi.FindingBroken, "start the other managers; if they are lost for good, "+
 			"run on "+first.name+": meshswarm swarm init --force-new-cluster", "%s", reason(err))
 		peers, err := ownapi.New(node).Peers(ctx, ownapi.ProbeOptions{})
@@ -134,7 +134,7 @@ func listNodes(ctx context.Context, node *client.Client, first target) (all []ta
 	return all, found
 }
 
-// ask returns a node's findings, or one that says why there are none.
+// ask returns a node's findings, or a single finding that says why the node could not be checked.
 func ask(ctx context.Context, node *client.Client, t target) ([]ownapi.Finding, error) {
 	asked, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()

@@ -54,7 +54,7 @@ func (o outside) checkPorts(ctx context.Context, t target) []ownapi.Finding {
 	return o.swarm.Check(ctx, n, at)
 }
 
-// find returns the node that a target names by its ID, its name or the beginning of its ID.
+// find returns the node that a target names by its ID, its name or a prefix of its ID.
 func (o outside) find(t target) (swarm.Node, bool) {
 	if o.swarm == nil {
 		return swarm.Node{}, false

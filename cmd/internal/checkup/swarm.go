@@ -17,7 +17,7 @@ const checkManagers, checkVersions, checkOthers = "managers", "versions", "nodes
 
 var swarmChecks = []string{checkManagers, checkVersions, checkOthers}
 
-// CheckSwarm checks how many managers may fail, whether all nodes run the same version, and whether they get tasks.
+// CheckSwarm checks how many managers may fail, whether all nodes run the same version, and whether they accept tasks.
 func CheckSwarm(nodes []swarm.Node) []ownapi.Finding {
 	return slices.Concat(majority(nodes), versions(nodes), idleNodes(nodes))
 }
@@ -46,7 +46,7 @@ func majority(nodes []swarm.Node) []ownapi.Finding {
 	return finding(check, ownapi.FindingOK, "", "%d, of which %d may be lost", all, spare)
 }
 
-// versions finds nodes with an older program. They keep new features off for the whole swarm.
+// versions finds nodes with an older binary. They keep new features off for the whole swarm.
 func versions(nodes []swarm.Node) []ownapi.Finding {
 	const check = checkVersions
 	newest, target := node.NewestLevel(nodes), ""
@@ -71,8 +71,7 @@ func versions(nodes []swarm.Node) []ownapi.Finding {
 	return nil
 }
 
-// idleNodes finds nodes that are connected and still get no tasks. Nodes that are down are found by the check of the
-// mesh.
+// idleNodes finds nodes that are connected but accept no tasks. Nodes that are down are found by the check of the mesh.
 func idleNodes(nodes []swarm.Node) (found []ownapi.Finding) {
 	for _, n := range nodes {
 		problem, fix := n.Status.Message, ""

@@ -138,6 +138,8 @@ func (r *Reader) short(arg string) (help bool, err error) {
 	return false, nil
 }
 
+// emit appends a flag in its long form. If the flag needs a value and has none, it consumes the next word. written is
+// the flag as the user typed it.
 func (r *Reader) emit(f cli.Flag, value string, hasValue bool, written string) error {
 	name := "--" + f.Names()[0]
 	if !hasValue && TakesValue(f) {

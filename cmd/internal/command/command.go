@@ -27,13 +27,13 @@ type Program struct {
 	current       currentSwarm
 	// Commands returns the commands at the top of the tree.
 	Commands func(*Program) []*cli.Command
-	// Manager replaces host for the commands that the dashboard runs.
+	// Manager, if set, is the client to use instead of Host. The dashboard sets it for the commands that it runs.
 	Manager *client.Client
 	// Laptop is set in a binary that has no node, and so no default socket.
 	Laptop bool
 }
 
-// StatusError is an error with its own exit code. If err is nil, nothing is printed, because the command has already
+// StatusError is an error with its own exit code. If Err is nil, nothing is printed, because the command has already
 // printed the reason.
 type StatusError struct {
 	Code int
@@ -298,7 +298,7 @@ func ValueOf[T any](p *T) (v T) {
 	return v
 }
 
-// IncompleteError is why a deploy stopped, and what it has not done.
+// IncompleteError holds the error that stopped a deploy, and a text about the steps that were not carried out.
 type IncompleteError struct {
 	Err       error
 	Remaining string

@@ -40,8 +40,8 @@ type unreachableError struct{ text string }
 
 func (e *unreachableError) Error() string { return e.text }
 
-// Client returns a client for the node. Of several managers it uses the first that answers. It does not connect yet,
-// except to ask whether the user of an access file may run a command that changes something.
+// Client returns a client for the node. If there are several managers, it uses the first that answers. It does not
+// connect yet, except to ask whether the user of an access file may run a command that changes something.
 func (p *Program) Client() (*client.Client, error) {
 	if p.Manager != nil {
 		return p.Manager, nil
@@ -86,7 +86,8 @@ func (p *Program) Managers() ([]*client.Client, error) {
 	return clients, nil
 }
 
-// dialNoSwarm is the default of a binary without a node. It does not try Docker Desktop, whose swarm is another one.
+// dialNoSwarm fails with advice on selecting a swarm. It is the default in a binary without a node, which does not try
+// Docker Desktop, because that is a different swarm.
 func (p *Program) dialNoSwarm(context.Context) (net.Conn, error) {
 	if p.current.ignored {
 		return nil, &unreachableError{"this command is about one node: name it with --host ssh://user@machine"}
@@ -172,7 +173,7 @@ func fileEndpoints(path string) ([]endpoint, error) {
 	return ManagerEndpoints(f)
 }
 
-// ManagerEndpoints returns the managers of an access, unless it has expired.
+// ManagerEndpoints returns the managers of an access file. It fails if the file's certificate has expired.
 func ManagerEndpoints(f *access.File) ([]endpoint, error) {
 	secure, err := access.ClientTLS(f.CA, f.Cert, f.Key)
 	if err != nil {
@@ -239,10 +240,11 @@ func (e endpoint) client() (*client.Client, error) {
 		client.WithUserAgent(userAgent()))
 }
 
-// userAgent asks for the reasons of services, by which commands tell why an update has failed.
+// userAgent includes the token that asks managers to add reason codes to services. Commands use those codes to tell why
+// an update has failed.
 func userAgent() string { return "meshswarm/" + Version + " " + reason.UserAgentToken }
 
-// OmitReasons makes a client get services without reason.Label, so that their specs are as users wrote them.
+// OmitReasons makes a client receive services without reason.Label, so that their specs are as users wrote them.
 func OmitReasons(node *client.Client) error {
 	return client.WithUserAgent("meshswarm/" + Version)(node)
 }
@@ -264,10 +266,10 @@ func DialHost(host string) (*client.Client, error) {
 	return c, nil
 }
 
-// AskTimeout limits one question to a node, which may be between two agents.
+// AskTimeout limits one request to a node, which may not answer while its agent is being replaced.
 const AskTimeout = 5 * time.Second
 
-// CloseWrite ends the sending half of a connection, if it has halves.
+// CloseWrite closes the sending side of a connection, if the connection supports that.
 func CloseWrite(c net.Conn) {
 	if half, ok := c.(interface{ CloseWrite() error }); ok {
 		_ = half.CloseWrite()

@@ -18,8 +18,8 @@ import (
 const ContextEnv = "DOCKER_CONTEXT"
 
 // ContextName returns the docker context to use, "" if there is none. Most contexts name an engine, and are selected
-// for the docker command's sake. So its current one is never used, and that of the environment only if it was made
-// for a swarm. The current swarm comes last.
+// for the docker command's sake. So docker's current context is never used, and DOCKER_CONTEXT only if it names a
+// context that was made for a swarm. The fallback is the current swarm, which `context use` selects.
 func (p *Program) ContextName() string {
 	if p.Context == NoContext {
 		return ""

@@ -27,7 +27,8 @@ type currentSwarm struct {
 	mu   sync.Mutex
 	name string
 	read bool
-	// ignored is set for a command about this machine's node, changes for one that may change a swarm.
+	// ignored is set if the command is about this machine's node, and so ignores the current swarm. changes is set if
+	// the command may change a swarm.
 	ignored, changes bool
 	announce         sync.Once
 	// command is like "service ls". refusal is why the user may not run it, once checkRole has been done.
@@ -36,8 +37,8 @@ type currentSwarm struct {
 	refusal   error
 }
 
-// The commands that never use the current swarm, because they are about one node; and the last words of those that
-// change nothing. Any other command prints the swarm's name.
+// nodeCommands never use the current swarm, because they are about one node. readingCommands are the last words of the
+// commands that change nothing. Any other command prints the swarm's name.
 const (
 	nodeCommands = ",down,leave,uninstall,boot,restore,lab,enroll,dial-stdio,swarm init,swarm join,swarm leave," +
 		"swarm unlock,"
@@ -45,7 +46,8 @@ const (
 		"files,save,support-bundle,dashboard,proxy,port-forward,__complete,"
 )
 
-// classify notes what kind of command runs. path is like "meshswarm service ls".
+// classify returns a hook that records the command's name and sets ignored and changes. path is like "meshswarm service
+// ls".
 func (s *currentSwarm) classify(path string) cli.BeforeFunc {
 	return func(*cli.Context) error {
 		words := strings.Fields(path)[1:]
@@ -57,7 +59,7 @@ func (s *currentSwarm) classify(path string) cli.BeforeFunc {
 	}
 }
 
-// currentFile has the name of the current swarm. It is beside the contexts, and unknown to the docker command.
+// currentFile is the file with the current swarm's name. It is beside the contexts, and unknown to the docker command.
 func currentFile() string { return filepath.Join(config.ContextStoreDir(), "meshswarm-current") }
 
 // HasNode reports whether this account has the data directory of a node, running or not.
@@ -118,7 +120,7 @@ func (p *Program) AnnounceSwarm() {
 // HasSwarm reports whether commands have a node to talk to, whether or not it answers.
 func (p *Program) HasSwarm() bool { return p.NamesNode() || p.ContextName() != "" || HasNode() }
 
-// SSHManagers returns the ssh addresses in a context that meshswarm has made for them; otherwise none.
+// SSHManagers returns the ssh addresses of the managers that meshswarm has stored in a context, if there are any.
 func SSHManagers(c access.Context) (hosts []string) {
 	for _, m := range c.Metadata.Managers {
 		if strings.HasPrefix(m.Addr, "ssh://") {
@@ -152,8 +154,8 @@ func WriteContext(name, swarmID string, hosts []string) error {
 	return nil
 }
 
-// SaveContext makes a new swarm at an ssh address the current one, and returns its context's name. That is
-// name, with other characters or a number if necessary: the context of another swarm is never replaced.
+// SaveContext creates a context for a new swarm at an ssh address, makes it current, and returns its name. It replaces
+// invalid characters in name, and adds a number rather than overwrite the context of another swarm.
 func (p *Program) SaveContext(name, host string) (string, error) {
 	name = strings.Map(func(r rune) rune {
 		if store.ValidateContextName("a"+string(r)) != nil {
@@ -178,7 +180,7 @@ func (p *Program) SaveContext(name, host string) (string, error) {
 	}
 }
 
-// RememberManager adds a manager's ssh address and its swarm to the context in use, if that is one for ssh.
+// RememberManager adds a manager's ssh address and its swarm's ID to the context in use, if that context uses ssh.
 func (p *Program) RememberManager(host, swarmID string) error {
 	name := p.ContextName()
 	if name == "" {
@@ -195,7 +197,7 @@ func (p *Program) RememberManager(host, swarmID string) error {
 	return WriteContext(name, swarmID, hosts)
 }
 
-// SSHHosts returns the ssh addresses by which commands reach the swarm; none if they go another way.
+// SSHHosts returns the ssh addresses by which commands reach the swarm; none if they do not use ssh.
 func (p *Program) SSHHosts() []string {
 	c, _ := ReadContext(p.ContextName()) // there may be none
 	if hosts := SSHManagers(c); len(hosts) > 0 || !strings.HasPrefix(p.Address(), "ssh://") {
@@ -204,8 +206,8 @@ func (p *Program) SSHHosts() []string {
 	return []string{p.Address()}
 }
 
-// ForgetMachine takes an ssh account that has no node any more out of the context in use, and forgets its key. A
-// context without any manager is removed.
+// ForgetMachine removes an ssh account whose node is gone from the context in use, and forgets its key. A context
+// without any manager is removed.
 func (p *Program) ForgetMachine(account string) error {
 	name := p.ContextName()
 	c, _ := ReadContext(name) // there may be none

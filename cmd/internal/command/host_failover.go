@@ -21,7 +21,7 @@ const (
 	headStart = 300 * time.Millisecond
 	// probeTimeout is longer than a manager waits for an election.
 	probeTimeout = 20 * time.Second
-	// nextLoginAfter is how long ssh waits for a machine if there are others.
+	// nextLoginAfter is the ssh option that limits the wait for one machine if there are others to try.
 	nextLoginAfter = "ConnectTimeout=8"
 )
 
@@ -108,9 +108,9 @@ func (p *Program) managersEndpoint(name, swarmID string, hosts []string) (_ endp
 	}}, nil
 }
 
-// firstManager logs in at one machine after another, because a login may ask for a password. It returns the first
-// manager, and why those before it are of no use. Without a manager it returns the first node: it may need a repair.
-// A manager of another swarm is never used.
+// firstManager logs in at one machine after another, because a login may ask for a password. It returns the index of
+// the first manager, and in passed the reasons for skipping those before it. Without a manager it returns the first
+// node that answers, which the user may want to repair. A manager of another swarm is never used.
 func firstManager(ctx context.Context, swarmID string, all []endpoint) (_ int, passed, _ error) {
 	var errs []error
 	firstNode := -1
@@ -146,7 +146,7 @@ func firstManager(ctx context.Context, swarmID string, all []endpoint) (_ int, p
 	return firstNode, nil, nil
 }
 
-// OtherManager returns a client for a manager of a swarm that is not the node with an ID, at an ssh account.
+// OtherManager returns a client for a manager of the swarm swarmID. It skips the node nodeID and its ssh account.
 func (p *Program) OtherManager(ctx context.Context, account, swarmID, nodeID string) (*client.Client, error) {
 	all, err := p.endpoints()
 	if err != nil {
@@ -177,7 +177,7 @@ func (p *Program) OtherManager(ctx context.Context, account, swarmID, nodeID str
 		"one to the context with `meshswarm node add ssh://user@manager`")
 }
 
-// checkSwarm returns an error unless a manager is one of that swarm. It needs no leader.
+// checkSwarm returns an error unless the manager belongs to the swarm swarmID. It needs no leader.
 func (e endpoint) checkSwarm(ctx context.Context, node *client.Client, swarmID string) error {
 	info, err := node.Info(ctx)
 	if err == nil && ValueOf(info.Swarm.Cluster).ID != swarmID {

@@ -11,7 +11,8 @@ import (
 	"github.com/moby/sys/atomicwriter"
 )
 
-// keysFile has the paths of the private keys that users have named for logins, by account. It is beside the contexts.
+// keysFile is the file that maps ssh accounts to the paths of the private keys that users have named. It is beside the
+// contexts.
 func keysFile() string { return filepath.Join(config.ContextStoreDir(), "meshswarm-keys.json") }
 
 // readKeys returns no keys if the file cannot be read: the login then says that it lacks one.
@@ -31,7 +32,7 @@ func SSHAccount(host string) string {
 	return host
 }
 
-// RememberKey has all later logins at an ssh address use the private key at an absolute path; "" forgets it.
+// RememberKey makes all later logins at an ssh address use the private key at an absolute path; "" forgets the key.
 func RememberKey(host, path string) error {
 	keys, account := readKeys(), SSHAccount(host)
 	if keys[account] == path {

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// notFoundCode is a shell's exit code for a program that it does not find, sshFailedCode that of ssh for its own
-	// errors.
+	// notFoundCode is a shell's exit code for a program that it does not find. sshFailedCode is the exit code of ssh
+	// for its own errors.
 	notFoundCode  = 127
 	sshFailedCode = 255
 	// maxLoginText limits what is kept of the output of login scripts and ssh, in bytes.
@@ -54,8 +54,8 @@ func keyOption(path string) []string {
 	return []string{"-i", path}
 }
 
-// ResolveSSH returns the address that ssh connects to for a host, by the user's settings. It is invalid if this machine
-// cannot look the name up, which a jump host may.
+// ResolveSSH returns the address that ssh connects to for a host, according to the user's settings. The result is
+// invalid if this machine cannot resolve the name, such as one that only a jump host knows.
 func ResolveSSH(ctx context.Context, host string) netip.AddrPort {
 	settings, _ := sshSettings(host) // the login has failed for the same reason
 	return resolveSettings(ctx, settings)
@@ -133,7 +133,7 @@ func sshArgs(host string, options, words []string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Of two values for an option, ssh uses the first. It notices a dead line after 45 seconds.
+	// Of two values for an option, ssh uses the first. It notices a dead connection after 45 seconds.
 	return spec.Command(slices.Concat(options, keyOption(readKeys()[SSHAccount(host)]), []string{
 		"-T", "-o", "RemoteCommand=none",
 		"-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=15", "-o", "ServerAliveCountMax=2",
@@ -220,8 +220,8 @@ func (l *Login) Failure() error {
 	return errors.New(last)
 }
 
-// adviseOnSSHError recognizes the common errors of ssh by what it has said, because it has one exit code for all of
-// them. last is the last line of that. It returns nil for other errors.
+// adviseOnSSHError recognizes the common errors of ssh by their text, because it has one exit code for all of them.
+// said is its standard error, and last the last line of that. It returns nil for other errors.
 func adviseOnSSHError(host, said, last string) error {
 	switch {
 	case strings.Contains(said, "IDENTIFICATION HAS CHANGED"):

@@ -50,7 +50,7 @@ func dialWatched(ctx context.Context, addr string, limit time.Duration) (net.Con
 		return nil, errors.Join(err, conn.Close())
 	}
 	watched := &watchedConn{Conn: conn, tcp: tcp, limit: limit}
-	limitRetransmission(raw, limit, watched.giveUp) // keep-alive only probes while nothing waits to be acknowledged
+	limitRetransmission(raw, limit, watched.giveUp) // keep-alive does not probe while data is unacknowledged
 	return watched, nil
 }
 

@@ -20,12 +20,13 @@ import (
 const (
 	// remoteScript also looks where an account installs the binary: a shell without a login often does not.
 	remoteScript = `PATH="$HOME/.local/bin:$PATH:$HOME/go/bin:/usr/local/bin" exec meshswarm "$@"`
-	// loginPause is how long the error of a login also answers later connections. Servers ban clients that fail often.
+	// loginPause is how long new connections reuse the error of a failed login. Servers ban clients that fail often.
 	loginPause = 2 * time.Second
 )
 
-// machine is the node at ssh://[user@]machine[:port][/path/to/socket]. One login carries all connections to it
-// (host_stdio.go), and the first connection after a break logs in again. With 0.2 over there, each is a login.
+// machine is the node at ssh://[user@]machine[:port][/path/to/socket]. One ssh login carries all connections to it as
+// yamux streams (host_stdio.go), and the first connection after a break logs in again. If the machine runs version 0.2,
+// each connection needs its own login.
 type machine struct {
 	host string
 	// options returns additional arguments for ssh.
@@ -85,7 +86,7 @@ func (p *Program) sshEndpoint(host string, options func() []string) (endpoint, e
 	return endpoint{host: sshHost, login: host, dial: p.machines.get(host, options).dial}, err
 }
 
-// sshHost stands for any machine in requests.
+// sshHost is the placeholder host in HTTP requests that go over ssh.
 const sshHost = "tcp://meshswarm"
 
 // ClientOver returns a client for the node behind a login whose command ends with `exec meshswarm` and FarEnd. The
@@ -120,6 +121,7 @@ func (m *machine) dial(ctx context.Context) (net.Conn, error) {
 
 var errBroken = errors.New("the connection has broken")
 
+// open returns a new connection to the node: a stream of the shared login, or a whole login if it cannot be shared.
 func (m *machine) open(ctx context.Context) (net.Conn, error) {
 	login, session, err := m.current(ctx)
 	if err != nil {
@@ -146,7 +148,8 @@ func (m *machine) open(ctx context.Context) (net.Conn, error) {
 	return nil, errors.New("it no longer answers on its socket")
 }
 
-// current returns the shared login, after logging in if there is none. A login without a session is the caller's own.
+// current returns the shared login, after logging in if there is none. If the session is nil, the login is not shared,
+// and the caller owns it.
 func (m *machine) current(ctx context.Context) (*Login, *yamux.Session, error) {
 	select {
 	case m.turn <- struct{}{}:
@@ -175,8 +178,8 @@ func (m *machine) current(ctx context.Context) (*Login, *yamux.Session, error) {
 	return l, m.session, err
 }
 
-// adopt waits for the far end of a login, and reports whether the login has become the shared one. It closes the login
-// after an error.
+// adopt waits for the greeting of the remote `dial-stdio`, and reports whether the login has become the shared one. It
+// closes the login after an error.
 func (m *machine) adopt(ctx context.Context, l *Login) (shared bool, err error) {
 	if m.session != nil {
 		m.session.Close()

@@ -31,8 +31,8 @@ const (
 func streamsConfig() *yamux.Config {
 	c := yamux.DefaultConfig()
 	c.LogOutput = io.Discard
-	// A ping may wait behind the megabytes that ssh has buffered for a slow line. ssh notices a dead line sooner; this
-	// ends the far end.
+	// A ping may wait behind the megabytes that ssh has buffered for a slow link. The client's ssh notices a dead link
+	// sooner, so this timeout serves to end the far end.
 	c.ConnectionWriteTimeout = 2 * time.Minute
 	c.MaxStreamWindowSize = 4 << 20
 	return c

@@ -25,8 +25,8 @@ import (
 const InspectUsage = `Format the output: "json" or a Go template`
 
 // Inspect prints what get returns for each name: as a JSON array, or with the template once per object. get returns the
-// object in its Go type and as the node sent it. A template is applied to the first, and if a field is missing there,
-// to the second. pretty says that the template is the command's own, for --pretty.
+// object in its Go type and as raw JSON. A template is applied to the Go value, and if that fails, to the JSON. pretty
+// says that the template is the command's own, for --pretty.
 func (p *Program) Inspect(names []string, format string, pretty bool, get func(string) (any, []byte, error)) error {
 	render, err := InspectRenderer(format, pretty)
 	if err != nil {
@@ -101,7 +101,7 @@ var prettyFuncs = template.FuncMap{
 	"ago":    func(t time.Time) string { return strings.ToLower(output.Ago(t)) },
 }
 
-// InspectRenderer returns nil if the format is not a template.
+// InspectRenderer returns a function that prints one object with a template, or nil if the format is not a template.
 func InspectRenderer(format string, pretty bool) (func(p *Program, object any, raw []byte) error, error) {
 	if format == "" || format == "json" {
 		return nil, nil

@@ -22,7 +22,7 @@ type ListFlags struct {
 // FormatUsage is the help of --format for commands that print tables.
 const FormatUsage = `Format the output: "table", "table TEMPLATE", "json" or a Go template`
 
-// Flags declares --filter, --format and --quiet, whose help is quiet.
+// Flags declares --filter, --format and --quiet. The parameter is the help text of --quiet.
 func (f *ListFlags) Flags(quiet string) []cli.Flag {
 	f.Filter = opts.NewFilterOpt()
 	return []cli.Flag{

@@ -48,7 +48,8 @@ func DefaultSocket() string {
 	return filepath.Join(dir, "meshswarm", "meshswarm.sock")
 }
 
-// AccountSocket is where the account's node listens. One that cron has started had no runtime directory.
+// AccountSocket is where the account's node listens. It can differ from DefaultSocket, because a node that cron has
+// started had no runtime directory.
 func AccountSocket() string {
 	if _, err := os.Stat(DefaultSocket()); err != nil {
 		if last, _ := datadir.LastOwner(DefaultDataDir()); last.Locked && last.Socket != "" {
@@ -104,8 +105,8 @@ func UpLine(dataDir string) string {
 
 var advisedCommand = regexp.MustCompile(`\bmeshswarm (up|down|leave|node|swarm|service|status|doctor)\b`)
 
-// ForNode makes the commands in a piece of advice act on the node of a data directory, and not on the default one.
-// socket is that node's; "" if the user has named it.
+// ForNode rewrites the commands in a piece of advice so that they act on the node of a data directory, and not on the
+// default node. socket is that node's socket, or "" if the user has already named it.
 func ForNode(advice, dataDir, socket string) string {
 	return advisedCommand.ReplaceAllStringFunc(advice, func(command string) string {
 		if command == "meshswarm up" {

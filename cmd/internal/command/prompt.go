@@ -60,12 +60,12 @@ func (p *Program) Choose(question string, answers ...string) (string, error) {
 	}
 }
 
-// MaxTypedKey is how many bytes of a key or passphrase count. Backups exist whose key was cut there, so a longer one
-// is neither used whole nor refused.
+// MaxTypedKey is how many bytes of a key or passphrase count. Existing backups use keys that were cut to this length,
+// so a longer key must be cut the same way, and not refused.
 const MaxTypedKey = 4096
 
-// CutKey returns the part of a key that counts, and says so if that is not all. The caller reads two bytes more
-// than count, because a line break at the end is no loss.
+// CutKey cuts a key to MaxTypedKey bytes, and prints a note if that drops more than a final line break. To tell the
+// difference, the caller must read up to MaxTypedKey+2 bytes.
 func (p *Program) CutKey(key string) string {
 	if len(key) > MaxTypedKey {
 		if key[MaxTypedKey:] != "\n" {

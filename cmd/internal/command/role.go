@@ -12,8 +12,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// The commands that may change something, and are not only for admins. The managers decide what a user may do. These
-// lists only let a command say so before it has begun.
+// The commands that viewers and deployers may run, among those that count as changing something. The managers decide
+// what a user may do. These lists only let a command fail early, before it has done any work.
 var (
 	viewersCommands   = []string{"exec", "service exec", "stack history"}
 	deployersCommands = append(strings.Split("deploy,run,scale,build,image build,image tag,"+

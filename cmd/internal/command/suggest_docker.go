@@ -13,7 +13,7 @@ import (
 // What to use instead of the commands and options of Docker, Compose, kubectl, Kamal and systemctl that meshswarm does
 // not have.
 
-// CommandHints has the replacements of commands, by their path without the program's name.
+// CommandHints maps unknown commands, by their path without the program's name, to what to use instead.
 var CommandHints = map[string]string{
 	"attach":   "`meshswarm logs --follow SERVICE`, or `meshswarm exec -it SERVICE sh`",
 	"create":   "`meshswarm service create IMAGE`",
@@ -126,7 +126,7 @@ const (
 	sitesHint = "`meshswarm web ls`, which lists the sites and their certificates"
 )
 
-// synonyms maps the verbs of other tools to subcommands. A command offers the first one that it has.
+// synonyms maps the verbs of other tools to subcommands. The hint names the first subcommand that exists.
 var synonyms = map[string][]string{
 	"add": {"create"}, "create": {"add", "deploy"}, "new": {"create", "add"},
 	"delete": {"rm"}, "destroy": {"rm"},
@@ -262,7 +262,7 @@ var FlagHints = map[string]map[string]string{
 	},
 }
 
-// flagHint returns ": write FLAG", or "".
+// flagHint returns the end of the error message for an unknown flag, such as ": write --tail", or "".
 func (r *Reader) flagHint(flag string) string {
 	does := FlagHints[r.path][flag]
 	if does == "" && slices.Contains([]string{"--host", "-H", "--context"}, flag) {

@@ -22,7 +22,7 @@ func IsManager(ctx context.Context, node *client.Client) bool {
 	return err == nil && ping.SwarmStatus != nil && ping.SwarmStatus.ControlAvailable
 }
 
-// NodeID resolves "self".
+// NodeID resolves "self" to the ID of the node that the command talks to, and returns other names unchanged.
 func NodeID(ctx context.Context, node *client.Client, name string) (string, error) {
 	if name != "self" {
 		return name, nil
@@ -52,7 +52,7 @@ func nodeRuntime(d swarm.NodeDescription) string {
 	return text
 }
 
-// DriverName is "" without a driver.
+// DriverName returns a driver's name, or "" for nil.
 func DriverName(d *swarm.Driver) string { return ValueOf(d).Name }
 
 // ControlPort is the default port at which managers accept nodes.

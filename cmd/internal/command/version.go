@@ -21,11 +21,11 @@ type versionInfo struct {
 	Version, GoVersion, Os, Arch string
 	// Node is the version of the node that answers, "" if there is none.
 	Node, APIVersion string
-	// Level and Handover tell a node whether this program can take over from it (agent/program).
+	// Level and Handover tell a node whether this binary can take over from it in an upgrade (agent/program).
 	Level, Handover int
 }
 
-// VersionCommand is `version`. handover is the protocol between a node's parent and its agent.
+// VersionCommand is `version`. handover is the version of the protocol between a node's parent and its agent.
 func (p *Program) VersionCommand(handover int) *cli.Command {
 	var format string
 	return &cli.Command{

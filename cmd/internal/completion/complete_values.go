@@ -18,7 +18,7 @@ import (
 // fileNames is a candidate that stands for all file names: the shell completes those itself.
 const fileNames = ":files"
 
-// valuesOf has the values of flags that accept only a few, by the flag's name. If a name has different values in
+// valuesOf lists the values of flags that accept only a few, by the flag's name. If a name has different values in
 // different commands, the key is "COMMAND NAME".
 var valuesOf = map[string][]string{
 	"availability":            {"active", "pause", "drain"},

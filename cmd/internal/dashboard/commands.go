@@ -88,7 +88,7 @@ func (c *pageCommands) Run(ctx context.Context, manager *client.Client, args []s
 	return forPage(p, app.RunContext(ctx, args))
 }
 
-// beforeActions has each command call do when its command line is parsed.
+// beforeActions makes each command call do after its command line has been parsed, just before its action.
 func beforeActions(commands []*cli.Command, do func()) {
 	for _, c := range commands {
 		if action := c.Action; len(c.Subcommands) == 0 {

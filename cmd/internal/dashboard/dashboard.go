@@ -107,7 +107,8 @@ func answeringFirst(ctx context.Context, managers []*client.Client) (_ []*client
 	return nil, err
 }
 
-// opener returns the command that shows a file in the browser of a system, and whether the user sees its screen.
+// opener returns the command that opens a file in the browser on an operating system, and whether the user can see that
+// machine's screen.
 func opener(system string, getenv func(string) string) (words []string, seen bool) {
 	switch system {
 	case "windows":
@@ -118,8 +119,8 @@ func opener(system string, getenv func(string) string) (words []string, seen boo
 	return []string{"xdg-open"}, getenv("DISPLAY") != "" || getenv("WAYLAND_DISPLAY") != ""
 }
 
-// openBrowser opens a link through a file in dir, which only this account can read. All accounts can read the
-// arguments of a process.
+// openBrowser opens a link through a file in dir, which only this account can read. The link contains a token, so it
+// must not be in the arguments of a process, which all accounts can read.
 func openBrowser(dir, link string) error {
 	path := filepath.Join(dir, "open.html")
 	page := `<!doctype html><title>meshswarm</title><meta http-equiv="refresh" content="0;url=` + link + `">`

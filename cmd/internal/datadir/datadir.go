@@ -1,4 +1,4 @@
-// Package datadir locks a node's data directory, and says which node has it.
+// Package datadir locks a node's data directory, and says which node holds the lock.
 package datadir
 
 import (
@@ -106,10 +106,11 @@ const (
 	exclusiveLock = true
 )
 
-// Runs reports whether a result of LastOwner is still there. Otherwise another node may have its socket by now.
+// Runs reports whether an owner from LastOwner still holds the lock and answers. The socket alone would not prove it,
+// because another node may be using it by now.
 func (o Owner) Runs(ctx context.Context) bool { return o.Locked && o.Answers(ctx) }
 
-// exists reports whether the owner's process is there. The agent of one that was killed answers a moment longer.
+// exists reports whether the owner's process exists. If it was killed, its agent still answers for a moment.
 func (o Owner) exists() bool {
 	_, err := process.Find(o.PID)
 	return err == nil

@@ -31,7 +31,8 @@ type doctor struct {
 	p       *command.Program
 	dataDir string
 	engine  string // the value of --docker-host
-	// namesDir: --data-dir was given. socket then belongs to that node, unless the user has named another.
+	// namesDir is set if --data-dir was given. socket is then the socket of that directory's node, unless the user has
+	// named another node.
 	namesDir bool
 	socket   string
 	// node is the answer of the running node; empty if none answers.

@@ -35,7 +35,7 @@ func kernelNumber(name string) (n int64, ok bool) {
 	return n, err == nil
 }
 
-// checkProgram has a finding only if this program cannot run a node, or not as well as a release.
+// checkProgram reports a finding only if this binary cannot run a node, or not as well as a release.
 func checkProgram(context.Context) []finding {
 	if err := local.CheckStatic("/proc/self/exe"); err != nil {
 		return oneFinding("program", stateBroken, "", "%v", err)
@@ -87,6 +87,7 @@ func (d *doctor) checkCgroups(ctx context.Context) []finding {
 	return cgroupFinding(found, fix, lacks, builtin)
 }
 
+// cgroupFinding words the result of checkCgroups. lacks says that the engine cannot use all limits of control groups.
 func cgroupFinding(found, fix string, lacks, builtin bool) []finding {
 	const check = "control groups"
 	switch {
@@ -131,7 +132,7 @@ func findCgroups(groups fs.FS, uid int, lingers bool) (found, fix string, lacks 
 	return "version 2, delegated to this account", "", false
 }
 
-// checkPorts says which ports the node may open, and which published ports it cannot, because other programs use them.
+// checkPorts says which ports the node may open, and which published ports it has failed to open.
 func (d *doctor) checkPorts(context.Context) []finding {
 	const check = "published ports"
 	first, known := kernelNumber("net/ipv4/ip_unprivileged_port_start")
@@ -228,7 +229,7 @@ func (d *doctor) checkDisk(context.Context) []finding {
 	return oneFinding(check, stateOK, "", "%s free at %s", units.BytesSize(float64(free)), dir)
 }
 
-// wholeMTU is the MTU that full-sized packets of tasks need on the way, with the mesh's headers.
+// wholeMTU is the MTU that the network needs to carry a task's full-sized packet with the mesh's headers.
 const wholeMTU = 1500
 
 func checkMTU(context.Context) []finding {

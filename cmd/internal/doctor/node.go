@@ -132,7 +132,7 @@ func engineLimits(info agent.Engine, hybrid bool) (out []finding) {
 	return out
 }
 
-// checkDevice says which network device tasks get. The engine's account is the one that opens it.
+// checkDevice says which kind of network device tasks use. The device is opened by the engine's account.
 func (d *doctor) checkDevice(ctx context.Context) []finding {
 	const check, path = "task device", "/dev/net/tun"
 	if d.usesBuiltin(ctx) {
@@ -242,7 +242,7 @@ func checkSigners(ctx context.Context, node *client.Client) []finding {
 	return out
 }
 
-// checkQuorum checks how many managers may fail, whether all nodes run the same version, and whether they get tasks.
+// checkQuorum checks how many managers may fail, whether all nodes run the same version, and whether they accept tasks.
 func checkQuorum(ctx context.Context, node *client.Client) []finding {
 	const check = "managers"
 	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})

@@ -7,7 +7,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/health"
 )
 
-// checkTasks has a finding if the node can start no container. That is no fault if it is drained.
+// checkTasks reports a finding if the node cannot start containers. That is not a problem if the node is drained.
 func (d *doctor) checkTasks(context.Context) []finding {
 	const check = "tasks"
 	switch {

@@ -15,12 +15,12 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// usesBuiltin reports whether the node has the built-in engine, or would get it.
+// usesBuiltin reports whether the node uses the built-in engine, or would fall back to it.
 func (d *doctor) usesBuiltin(ctx context.Context) bool {
 	return d.namedEngine(ctx) == config.BuiltinAddr(d.dataDir) || d.canUseBuiltin(ctx)
 }
 
-// checkRuntime says which runtime the built-in engine has, why, and what it cannot do.
+// checkRuntime says which runtime the built-in engine uses, why, and what it cannot do.
 func (d *doctor) checkRuntime(ctx context.Context) []finding {
 	const check = "runtime"
 	if !d.usesBuiltin(ctx) {
@@ -55,7 +55,8 @@ func (d *doctor) checkRuntime(ctx context.Context) []finding {
 	return found
 }
 
-// slowFinding describes a runtime that a node has for want of the native one. native is the error of that one's check.
+// slowFinding describes a slower runtime that a node uses in place of the native one. native is the reason why the
+// native runtime cannot run, or nil if it can now. closed is set if user namespaces are blocked.
 func slowFinding(words, limits string, native error, closed *local.Closure) []finding {
 	fix := ""
 	switch {
@@ -81,8 +82,8 @@ func execMemFix(err error) string {
 	return ""
 }
 
-// checkStart has a finding if the built-in engine can start no container. If it runs, it knows best: the node may have
-// other limits than this process.
+// checkStart reports a finding if the built-in engine cannot start containers. If the engine runs, the node's own
+// report decides, because the node may have other limits than this process.
 func (d *doctor) checkStart(ctx context.Context, runs bool) []finding {
 	if d.engine != "" {
 		return nil
@@ -100,7 +101,7 @@ func (d *doctor) checkStart(ctx context.Context, runs bool) []finding {
 		"the built-in engine cannot start containers: %s", why)
 }
 
-// startFix returns the remedy for the result of config.FindObstacle, unless the cause itself has all that is known.
+// startFix returns the remedy for the result of config.FindObstacle, or "" if there is nothing to add to the cause.
 func startFix(o config.Obstacle, err error, closed *local.Closure) string {
 	var ways []string
 	switch {

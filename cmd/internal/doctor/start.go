@@ -183,8 +183,8 @@ func (d *doctor) checkNeighbours(ctx context.Context) (out []finding) {
 	return out
 }
 
-// checkUnit finds a node that `node add` could not have started at boot, and an outdated unit of a node with the
-// built-in engine.
+// checkUnit reports a node for which `node add` could not enable start at boot, and an outdated systemd unit of a node
+// with the built-in engine.
 func (d *doctor) checkUnit(ctx context.Context) []finding {
 	if config.NoBoot(d.dataDir) {
 		return oneFinding("start at boot", stateLimited, "meshswarm boot on --data-dir "+output.ShellWord(d.dataDir),
@@ -198,7 +198,7 @@ func (d *doctor) checkUnit(ctx context.Context) []finding {
 		"%s is of an older version: at a shutdown, tasks have 90 s to stop, whatever their grace period", path)
 }
 
-// checkShutdown has a finding if the running node could not stop in order when the machine shuts down.
+// checkShutdown reports a finding if the running node could not stop gracefully when the machine shuts down.
 func (d *doctor) checkShutdown(ctx context.Context) []finding {
 	node, err := datadir.LastOwner(d.dataDir)
 	if err != nil || !node.Runs(ctx) {

@@ -26,8 +26,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 )
 
-// bundleRequests are the requests whose responses go into a bundle. The command applies the lists itself, so the bundle
-// of an older node is as safe.
+// bundleRequests are the requests whose responses go into a bundle. The command applies the allowlists itself, so a
+// bundle from an older node is just as safe.
 var bundleRequests = []struct {
 	path string
 	list allowlist.List
@@ -79,8 +79,8 @@ func SupportBundleCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// bundle writes everything that is available. For the rest it writes the error instead. here: the node is on this
-// machine.
+// bundle writes the archive. For each part that is not available it writes the error instead. here says that the node
+// is on this machine.
 func (d *doctor) bundle(ctx context.Context, w io.Writer, here bool) error {
 	packed := gzip.NewWriter(w)
 	archive := tar.NewWriter(packed)

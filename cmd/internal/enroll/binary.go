@@ -16,7 +16,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// binary is a meshswarm for a machine. from names its source for the user.
+// binary is a meshswarm binary that can be sent to a machine. sum is its SHA-256, and from names its source for the
+// user.
 type binary struct {
 	sum, from string
 	open      func(context.Context) (content io.ReadCloser, size int64, err error)
@@ -33,9 +34,9 @@ func fileBinary(path, sum, from string) binary {
 	}}
 }
 
-// chooseBinary returns the first that there is for a machine: that of --release, a manager's, this one, or the one
-// that the machine has. Workers are not asked: one that is compromised would get into every new machine. The machine
-// refuses a version that is not the swarm's.
+// chooseBinary returns the first binary that is available for a machine: the one from --release, a manager's, the
+// running one, or the one already installed there. Workers are not asked, because a compromised worker could then take
+// over every new machine. The machine refuses a version that is not the swarm's.
 func (a *adding) chooseBinary(ctx context.Context, l *login, version string, managers []swarm.Node) (binary, error) {
 	if p, ok := a.release[l.arch]; ok {
 		return fileBinary(p.Path, p.Sum, "the release"), nil

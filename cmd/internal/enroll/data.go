@@ -59,13 +59,14 @@ func onlyCopies(nodeID string, volumes []ownapi.SwarmVolume, stats ownapi.Stats)
 	return slices.Compact(data)
 }
 
-// isOnDisk reports whether a volume's files are on its node's own disk. If the node is away, it assumes so.
+// isOnDisk reports whether a volume's files are on its node's own disk. If the node does not answer, it assumes so.
 func isOnDisk(v ownapi.SwarmVolume) bool {
 	mountsOtherStorage := v.Options["device"] != "" || v.Options["type"] != ""
 	return v.Away || (v.Driver == "local" && !mountsOtherStorage)
 }
 
-// dispensable reports whether a volume can go with its node: a drain moves it, it has moved, or it has no files.
+// dispensable reports whether a volume can be removed with its node without loss: a drain moves it, it has moved, or it
+// has no files.
 func dispensable(v ownapi.SwarmVolume, stats ownapi.Stats) bool {
 	for _, s := range stats.VolumeSets {
 		switch former := s.FormerOn(v.NodeID); {

@@ -42,7 +42,7 @@ type adding struct {
 // machine is an argument of the command. name is the host in url.
 type machine struct{ url, name string }
 
-// machineAt returns the machine of a node's address; none unless that is one for ssh.
+// machineAt returns the machine at an ssh address, and the zero value for any other address.
 func machineAt(host string) machine {
 	spec, err := command.ParseSSH(host)
 	if err != nil {
@@ -113,7 +113,7 @@ func ParseMachine(arg string) (url, host string, err error) {
 	return url, spec.Host, nil
 }
 
-// parse returns the machines, and keeps the flags for them.
+// parse returns the machines among the arguments, and stores the flags for `up` that follow them in a.up.
 func (a *adding) parse(args []string, advertise string) (machines []machine, err error) {
 	for ; len(args) > 0 && !strings.HasPrefix(args[0], "-"); args = args[1:] {
 		url, host, err := ParseMachine(args[0])
@@ -140,7 +140,7 @@ func (a *adding) parse(args []string, advertise string) (machines []machine, err
 	return machines, nil
 }
 
-// run adds all machines that it can. It prints the error of each that it cannot.
+// run adds all machines that it can, and prints an error for each of the others.
 func (a *adding) run(ctx context.Context, machines []machine) (failed error) {
 	defer func() { a.Warn(a.warnings) }()
 	a.through = machineAt(a.Address())

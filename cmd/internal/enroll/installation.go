@@ -7,7 +7,7 @@ import (
 	"fmt"
 )
 
-// Installation is what `node add` has left on a machine, for the time of one login.
+// Installation is what `node add` has installed on a machine. It is valid while its ssh login is open.
 type Installation struct {
 	// NodeID and SwarmID are empty if the machine has no node, or one that is in no swarm.
 	NodeID, SwarmID string
@@ -16,8 +16,8 @@ type Installation struct {
 	dataDir string
 }
 
-// Visit logs in at an ssh address, with a private key if that is not "". Without dataDir it finds the node that starts
-// at boot, or else the default one; force is that of Removal. The caller closes the Installation.
+// Visit logs in at an ssh address, with the private key in the file key unless that is "". Without dataDir it finds the
+// node that starts at boot, or else the default one. force sets Removal.Force. The caller closes the Installation.
 func Visit(ctx context.Context, url, key, dataDir string, force bool) (*Installation, error) {
 	l, err := logIn(ctx, url, key, removeScript)
 	if err != nil {
@@ -40,8 +40,8 @@ func Visit(ctx context.Context, url, key, dataDir string, force bool) (*Installa
 	return in, nil
 }
 
-// Uninstall removes the node, which its swarm must no longer count on, and the binary. It returns the machine's words
-// about what was removed and what stays.
+// Uninstall removes the node and the binary. The swarm must no longer depend on that node. It returns the machine's
+// notes about what was removed and what stays.
 func (in *Installation) Uninstall(volumes bool) ([]string, error) {
 	if in.login.installed == "" {
 		return []string{"meshswarm is not installed there."}, nil

@@ -61,10 +61,10 @@ var (
 	removeScript = "how=--remove newer=; " + script
 )
 
-// maxNoise limits all that a machine prints, with its login scripts.
+// maxNoise limits the bytes that a machine may print, including the output of its login scripts.
 const maxNoise = 1 << 20
 
-// errChecksum is the script's failure without words.
+// errChecksum is the error when the script fails without a message, which it does only for a wrong checksum.
 var errChecksum = errors.New("the binary arrived with a wrong checksum: run the command again")
 
 // login is a machine that runs the script.
@@ -147,7 +147,8 @@ func (l *login) ask(text string) (string, error) {
 	return "", fmt.Errorf("the ssh session ended early (%w): run the same command again to continue", l.Failure())
 }
 
-// start has the machine run a binary, which is sent unless it is installed. It returns when that awaits a Request.
+// start makes the machine run a binary, which it sends unless it is installed. It returns when the binary is waiting
+// for a Request.
 func (l *login) start(ctx context.Context, b binary) error {
 	if b.sum == l.installed {
 		_, err := l.ask("0\n")
@@ -172,8 +173,8 @@ func (l *login) start(ctx context.Context, b binary) error {
 	return cmp.Or(err, broken)
 }
 
-// request returns the machine's answer to a Request or a Removal. If that is final, the machine has tidied up by then.
-// announce gets the steps that the Request has asked for.
+// request returns the machine's answer to a Request or a Removal. After a final answer, it also waits until the script
+// has cleaned up. announce is called for each step that the machine reports before its answer.
 func (l *login) request(r any, announce func(step string)) (result Result, err error) {
 	text, err := json.Marshal(r)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// level is the first whose nodes send their binary, and whose binary has the command `enroll`.
+	// level is the lowest feature level (state.Level) at which nodes can send their binary, and it has `enroll`.
 	level = 3
 	// readyTimeout is how long a node that has joined may take to become Ready.
 	readyTimeout = time.Minute
@@ -27,10 +27,10 @@ const (
 	passwordTries = 3
 )
 
-// errNoManager: the machine through which the swarm was reached is no manager any more, and was left alone.
+// errNoManager means that the machine through which the swarm was reached is no longer a manager, and was not changed.
 var errNoManager = errors.New("it is not a manager")
 
-// add makes a machine a node. While there is no client for the swarm, the machine's login becomes that.
+// add makes a machine a node. If there is no client for the swarm yet, this machine's login stays open to carry one.
 func (a *adding) add(ctx context.Context, m machine) (err error) {
 	r, isFirst := Request{Up: a.up, Sudo: a.sudo, WantSurvey: true, WantSteps: a.sudo}, a.swarm == nil
 	var in invitation
@@ -125,7 +125,7 @@ func (a *adding) printOutcome(m machine, n swarm.Node, result Result, isFirst bo
 	}
 }
 
-// invite writes into a request how to join the swarm.
+// invite adds to a request what a machine needs to join: the token, the version and the managers' addresses.
 func (a *adding) invite(ctx context.Context, r *Request) (in invitation, err error) {
 	cluster, err := a.swarm.SwarmInspect(ctx)
 	if err != nil {
@@ -183,7 +183,7 @@ func (a *adding) invite(ctx context.Context, r *Request) (in invitation, err err
 	return in, nil
 }
 
-// request has the machine carry a request out, and asks the user for sudo's password if that is needed.
+// request sends a request to the machine, and asks the user for sudo's password if that is needed.
 func (a *adding) request(ctx context.Context, l *login, m machine, r Request) (Result, error) {
 	for try := 0; ; try++ {
 		result, err := l.request(r, func(step string) { a.note(m, "running: %s", step) })
@@ -206,7 +206,8 @@ func (a *adding) request(ctx context.Context, l *login, m machine, r Request) (R
 // mayAskPassword reports whether the user can be asked for sudo's password, after a number of tries.
 func (a *adding) mayAskPassword(tries int) bool { return a.Attended() && tries != passwordTries }
 
-// useSwarm has a manager's login carry the API, and saves its swarm as the current one if there was none.
+// useSwarm turns a manager's login into the client for the swarm, and saves the swarm as the current one if there was
+// none.
 func (a *adding) useSwarm(ctx context.Context, l *login, m machine, socket string) (err error) {
 	address := ""
 	if socket != "" {
@@ -225,8 +226,8 @@ func (a *adding) useSwarm(ctx context.Context, l *login, m machine, socket strin
 
 func isDrained(n swarm.Node) bool { return n.Spec.Availability == swarm.NodeAvailabilityDrain }
 
-// awaitReady returns when the swarm has the node, and if it is a manager, counts on it. A drained node need not be able
-// to run tasks.
+// awaitReady waits until the node is Ready, and a manager until the other managers reach it. A drained node need not be
+// able to run tasks.
 func (a *adding) awaitReady(ctx context.Context, result Result) (swarm.Node, error) {
 	for end := time.Now().Add(readyTimeout); ; {
 		n, _, err := a.swarm.NodeInspectWithRaw(ctx, result.NodeID)
@@ -253,7 +254,7 @@ func (a *adding) note(m machine, format string, args ...any) {
 	fmt.Fprintf(a.Err, "%s: note: %s\n", m.name, output.Printable(output.OneLine(fmt.Sprintf(format, args...))))
 }
 
-// printAdvice prints what the machine has left to the user.
+// printAdvice prints the machine's notes, and the steps that still need root.
 func (a *adding) printAdvice(m machine, result Result) {
 	for _, line := range result.Runtime {
 		fmt.Fprintf(a.Err, "%s: %s\n", m.name, output.Printable(line))

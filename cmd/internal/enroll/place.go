@@ -20,14 +20,14 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// restartLevel is the first level whose binary restarts a node for other flags.
+// restartLevel is the lowest feature level (state.Level) whose binary restarts a node when its flags change.
 const restartLevel = 4
 
 // invitation is what the command knows of the swarm when it adds a machine.
 type invitation struct {
-	// managers are those of nodes that are reachable.
+	// managers are the reachable managers among nodes.
 	nodes, managers []swarm.Node
-	// overSSH has the managers' machines, by their control ports at the addresses that ssh uses.
+	// overSSH maps addresses to the managers' machines. Each is the host that ssh uses, with a manager's control port.
 	overSSH map[string]machine
 }
 
@@ -138,8 +138,9 @@ func (a *adding) replace(ctx context.Context, m machine, old swarm.Node) error {
 	return nil
 }
 
-// reachManagers is for a machine that reaches a manager only at the address that ssh uses. A swarm's only node then
-// advertises that address. In a larger swarm that could cut nodes off, so the user decides: a worker can do without.
+// reachManagers handles a machine that reaches a manager only at the address that ssh uses. If the manager is the
+// swarm's only node, it switches to advertising that address. In a larger swarm a switch could cut nodes off, so a new
+// worker joins without it, and a new manager fails with advice.
 func (a *adding) reachManagers(ctx context.Context, in invitation, at string) error {
 	addr, err := netip.ParseAddrPort(at)
 	first := in.nodes[0]
@@ -168,7 +169,8 @@ func advertises(managers []swarm.Node, addr string) bool {
 	return slices.ContainsFunc(managers, func(n swarm.Node) bool { return n.ManagerStatus.Addr == addr })
 }
 
-// moveManager has a manager advertise another address, and reports whether it does. It keeps one that its user chose.
+// moveManager asks a manager to advertise another address, and reports whether it now does. A manager keeps an address
+// that its user chose.
 func (a *adding) moveManager(ctx context.Context, m machine, id string, to netip.AddrPort) (moved bool, err error) {
 	defer func() {
 		if err != nil {

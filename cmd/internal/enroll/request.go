@@ -2,12 +2,13 @@ package enroll
 
 import "net/netip"
 
-// Mark begins the lines that the machine writes for this command. All others are from the account's login scripts.
+// Mark begins the lines that the machine writes for this command. All other lines come from the account's login
+// scripts.
 const Mark = "meshswarm-enroll: "
 
 // Request is a line of JSON that tells the machine what to become. The two ends may be of different versions.
 type Request struct {
-	// Up has flags of `meshswarm up`.
+	// Up holds flags for `meshswarm up`.
 	Up []string `json:"Up,omitempty"`
 	// SwarmID is the swarm to join, with Token, at the first of Managers that answers. Version is what its nodes run,
 	// and DataPathPort its port for the mesh. Without an ID the machine stays in the swarm that it has, or creates one.
@@ -16,11 +17,12 @@ type Request struct {
 	Managers     []string `json:"Managers,omitempty"`
 	Version      string   `json:"Version,omitempty"`
 	DataPathPort uint32   `json:"DataPathPort,omitempty"`
-	// Fallbacks are those of Managers that no manager advertises. They count only if none of the others answers.
+	// Fallbacks are the addresses in Managers that no manager advertises. They are used only if no other one answers.
 	Fallbacks []string `json:"Fallbacks,omitempty"`
-	// WantSurvey has a machine that would join change nothing, and answer with a Survey. Those of 0.3 join at once.
+	// WantSurvey asks a machine that is about to join to change nothing, and to answer with a Survey. A binary of
+	// version 0.3 ignores it, and joins at once.
 	WantSurvey bool `json:"WantSurvey,omitempty"`
-	// Addr and Hostname are for the node to advertise, unless its flags have others.
+	// Addr and Hostname are what the node should advertise, unless its flags set them.
 	Addr     string `json:"Addr,omitempty"`
 	Hostname string `json:"Hostname,omitempty"`
 	// OnlyManager leaves the machine alone unless it is a manager already.
@@ -28,8 +30,8 @@ type Request struct {
 	// Sudo allows the steps that need root. Password is for sudo.
 	Sudo     bool   `json:"Sudo,omitempty"`
 	Password string `json:"Password,omitempty"`
-	// WantSteps has the machine announce each of those steps, in a Result with only Step. Those of 0.4 list them in
-	// Notes.
+	// WantSteps asks the machine to announce each step for root before it runs, in a Result with only Step. A binary of
+	// version 0.4 lists the steps in Notes instead.
 	WantSteps bool `json:"WantSteps,omitempty"`
 }
 
@@ -42,7 +44,7 @@ type Removal struct {
 	Force bool `json:"Force,omitempty"`
 }
 
-// Survey describes the node that a machine would get.
+// Survey describes the node that a machine would become if it joined now.
 type Survey struct {
 	// Manager is the address at which a manager has answered.
 	Manager string `json:"Manager"`
@@ -59,7 +61,7 @@ type Survey struct {
 type Result struct {
 	// Step is a command that root is about to run. Another Result follows.
 	Step string `json:"Step,omitempty"`
-	// Error says why the machine is no node. With AskPassword nothing was done, and another Request may follow.
+	// Error says why the request has failed. With AskPassword nothing was done, and another Request may follow.
 	Error       string `json:"Error,omitempty"`
 	AskPassword bool   `json:"AskPassword,omitempty"`
 	// More is set if nothing was done, and the machine waits for the next request.
@@ -67,15 +69,16 @@ type Result struct {
 	Survey *Survey `json:"Survey,omitempty"`
 	// MemberOf is the ID of the node's swarm, in the answer to a Removal.
 	MemberOf string `json:"MemberOf,omitempty"`
-	// Restarted is set if the node ran with other flags.
+	// Restarted is set if the node was restarted, because it ran with other flags.
 	Restarted bool `json:"Restarted,omitempty"`
-	// NoBoot says why the node will not start at boot, and what to do. Runtime is what `up` has said about containers.
+	// NoBoot says why the node will not start at boot, and what to do. Runtime holds the lines that `up` printed about
+	// the container runtime.
 	NoBoot  string   `json:"NoBoot,omitempty"`
 	Runtime []string `json:"Runtime,omitempty"`
 	// NodeID is empty if the machine was left alone. Known is set if it was a member before.
 	NodeID string `json:"NodeID,omitempty"`
 	Known  bool   `json:"Known,omitempty"`
-	// Socket is the node's, if commands on the machine do not find it by themselves.
+	// Socket is the path of the node's socket, if commands on the machine would not find it by themselves.
 	Socket string `json:"Socket,omitempty"`
 	// Notes are for the user, and ForRoot is what is left for root to do.
 	Notes   []string   `json:"Notes,omitempty"`
@@ -85,7 +88,7 @@ type Result struct {
 // Final reports whether the machine takes no further request.
 func (r Result) Final() bool { return !r.AskPassword && !r.More }
 
-// RootStep is a shell command with sudo, and what it allows.
+// RootStep is a shell command with sudo. For names its purpose, and completes the phrase "for ...".
 type RootStep struct {
 	For     string `json:"For"`
 	Command string `json:"Command"`

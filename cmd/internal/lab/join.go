@@ -18,7 +18,7 @@ import (
 // versionTimeout limits how long the lab waits for its nodes to report their versions.
 const versionTimeout = 20 * time.Second
 
-// errNoManager: no node of the lab can say how others join.
+// errNoManager means that no running node of the lab can provide the join tokens.
 var errNoManager = errors.New("no manager of the lab is running: start one with `meshswarm lab start`, or start over " +
 	"with `meshswarm lab down`")
 

@@ -58,7 +58,7 @@ type labNode struct {
 
 	dir     string
 	alone   bool   // it was started by this command, and found no leader
-	waiting string // describes the tasks that do not run then
+	waiting string // with alone: describes the tasks that wait for a leader
 }
 
 // labNodeName is the name of the node with this index, from 0.
@@ -105,7 +105,7 @@ func (n *labNode) options(s *labState) *local.UpOptions {
 // nodePrefix matches a label or resource for a single node.
 var nodePrefix = regexp.MustCompile(`^(node[0-9]+):(.*)$`)
 
-// applyLabels adds those of the lab's labels and resources to a node's options that are for it, or for all nodes.
+// applyLabels adds to a node's options the labels and resources that are meant for that node, or for all nodes.
 func (n *labNode) applyLabels(o *local.UpOptions, labels, resources []string) error {
 	for _, list := range []struct {
 		flag string

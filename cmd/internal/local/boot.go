@@ -20,12 +20,12 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 )
 
-// bootMark is in what `boot on` writes, so that nothing else is taken for it.
+// bootMark marks the unit and the crontab line that `boot on` writes, so that the user's own are never touched.
 const bootMark = "# written by meshswarm boot on"
 
 // A starter starts the account's node when the machine boots.
 type starter interface {
-	// on has a command started. An errNoStarter means that this machine or account cannot use the starter.
+	// on arranges for a command to run at boot. errNoStarter means that this machine or account cannot use the starter.
 	on(ctx context.Context, command []string) error
 	// off undoes on, if there is anything to undo.
 	off(ctx context.Context) error
@@ -35,7 +35,7 @@ type starter interface {
 
 var errNoStarter = errors.New("not available")
 
-// starters returns all of them, the best first.
+// starters returns all starters, the best first.
 func starters() []starter { return []starter{newSystemd(), cron{}} }
 
 // BootCommand is `boot`.
@@ -164,7 +164,7 @@ func bootStatus(ctx context.Context) string {
 	return ""
 }
 
-// runTool runs a program of the machine with some input, and returns its output, or with an error its complaint.
+// runTool runs a program with some input, and returns its output. If it fails, the text is its error message.
 func runTool(ctx context.Context, input string, command ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	var said strings.Builder
@@ -179,8 +179,8 @@ func runTool(ctx context.Context, input string, command ...string) (string, erro
 	return string(out), nil
 }
 
-// quoteWords joins words for systemd or a shell, with what stands for a percent sign there. They have none of the
-// characters that bootOn refuses.
+// quoteWords quotes and joins words for systemd or a crontab. percent is the escape for a percent sign there. The words
+// must not contain the characters that bootOn refuses.
 func quoteWords(words []string, percent string) string {
 	return strings.ReplaceAll("'"+strings.Join(words, "' '")+"'", "%", percent)
 }

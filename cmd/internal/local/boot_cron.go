@@ -11,7 +11,7 @@ import (
 // cron starts the node by a line in the account's crontab.
 type cron struct{}
 
-// read returns the node's line, and all others.
+// read returns the crontab's line that starts the node, and all its other lines.
 func (cron) read(ctx context.Context) (own, others string, err error) {
 	table, err := runTool(ctx, "", "crontab", "-l")
 	if err != nil && saysNoCrontab(table) {
@@ -31,8 +31,8 @@ func (cron) read(ctx context.Context) (own, others string, err error) {
 	return own, others, nil
 }
 
-// saysNoCrontab reports whether `crontab -l` complains that the account has no table yet. Only its words tell that from
-// a table that cannot be read, and must not be replaced.
+// saysNoCrontab reports whether `crontab -l` complains that the account has no table yet. Only the message
+// distinguishes that case from a table that cannot be read, which must not be replaced.
 func saysNoCrontab(complaint string) bool {
 	return strings.Contains(complaint, "no crontab for") || strings.Contains(complaint, "No such file")
 }
@@ -65,7 +65,8 @@ func (c cron) status(ctx context.Context) string {
 	return ""
 }
 
-// cronMayRun is false if the processes in proc show that nothing reads crontabs. The command works nevertheless.
+// cronMayRun reports false only if it is certain that no cron daemon runs. proc is the path of /proc. The crontab
+// command succeeds even without a daemon, so it proves nothing.
 func cronMayRun(ctx context.Context, s systemd, proc string) bool {
 	if _, err := os.ReadFile(proc + "/1/comm"); err != nil { // those of other accounts are hidden
 		return true

@@ -22,9 +22,10 @@ const unitTimeout = 3 * time.Minute
 // errStays is wrapped by the error of moveToUnit if the node still runs where it did, and has not been disturbed.
 var errStays = errors.New("the running node stays outside of its unit until the next boot")
 
-// moveToUnit has systemd run the node of a data directory instead of a login or cron, so that it survives a logout and
-// stops in order. Its tasks keep running. It reports whether the node has restarted, and does nothing without a running
-// node or an enabled unit. If the unit fails, program starts the node in the background again.
+// moveToUnit restarts the node of a data directory under systemd if a login or cron has started it, so that it survives
+// a logout and stops gracefully at a shutdown. Its tasks keep running. It reports whether the node has restarted, and
+// does nothing without a running node or an enabled unit. If the unit fails, the binary at the path program starts the
+// node in the background again.
 func moveToUnit(ctx context.Context, s systemd, program, dataDir string) (moved bool, err error) {
 	last, err := datadir.LastOwner(dataDir)
 	if err != nil {
@@ -52,7 +53,7 @@ func moveToUnit(ctx context.Context, s systemd, program, dataDir string) (moved 
 	return false, fmt.Errorf("start the node in its unit: %w; it runs in the background again", err)
 }
 
-// checkMovable returns why a restart in the unit would do harm.
+// checkMovable returns an error if restarting the node in the unit would do harm.
 func checkMovable(ctx context.Context, s systemd, dataDir string, node datadir.Owner) error {
 	if own := findUnit(ctx, node.PID); own.isMain {
 		return fmt.Errorf("it is the service %s: disable either that or %s", own.name, unitName)
@@ -99,8 +100,8 @@ func startUnit(ctx context.Context, s systemd, dataDir string) error {
 	return nil
 }
 
-// awaitUnitsNode returns the node that systemd has started, once it answers. Its socket may be another one than before:
-// a node that cron has started had no runtime directory.
+// awaitUnitsNode returns the node that systemd has started, once it answers. Its socket may differ from the one before,
+// because a node that cron has started had no runtime directory.
 func awaitUnitsNode(ctx context.Context, s systemd, dataDir string) (datadir.Owner, error) {
 	ctx, cancel := context.WithTimeout(ctx, unitTimeout)
 	defer cancel()
@@ -115,7 +116,7 @@ func awaitUnitsNode(ctx context.Context, s systemd, dataDir string) (datadir.Own
 	}
 }
 
-// noteUnit says that a node which was started by hand is not in the unit that starts it at boot.
+// noteUnit prints a note if a node that was started by hand has a systemd unit that it should run in.
 func noteUnit(ctx context.Context, p *command.Program, dataDir string) {
 	s := newSystemd()
 	if s.isWrittenFor(dataDir) && s.startsAtBoot(ctx) {

@@ -47,7 +47,7 @@ func (s systemd) control(ctx context.Context, args ...string) (string, error) {
 	return runTool(ctx, "", append([]string{"systemctl"}, args...)...)
 }
 
-// commandLine is what a user types for control.
+// commandLine returns the systemctl command that a user would type for these arguments.
 func (s systemd) commandLine(args ...string) string {
 	if s.user {
 		return "systemctl --user " + strings.Join(args, " ")
@@ -55,7 +55,7 @@ func (s systemd) commandLine(args ...string) string {
 	return "systemctl " + strings.Join(args, " ")
 }
 
-// show returns properties of a unit. It has none if systemd does not answer.
+// show returns properties of a unit, or nil if systemd does not answer.
 func (s systemd) show(ctx context.Context, unit string, properties ...string) map[string]string {
 	out, err := s.control(ctx, "show", "--property", strings.Join(properties, ","), "--", unit)
 	if err != nil {
@@ -79,8 +79,8 @@ func (s systemd) startsAtBoot(ctx context.Context) bool {
 	return s.booted && s.status(ctx) != "" && s.lingers(ctx)
 }
 
-// OutdatedUnit returns the path of the unit, if `boot on` has written it for a data directory without the time that
-// tasks need at a shutdown.
+// OutdatedUnit returns the path of the unit, and reports whether `boot on` wrote it for a data directory without
+// TimeoutStopSec, which gives tasks time to stop at a shutdown.
 func OutdatedUnit(dataDir string) (path string, outdated bool) {
 	s := newSystemd()
 	text, _ := os.ReadFile(s.path)

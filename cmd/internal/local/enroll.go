@@ -34,11 +34,11 @@ import (
 )
 
 const (
-	// startTimeout is how long a node without a swarm may be pending.
+	// startTimeout limits the wait for a node that has just started to leave the state pending.
 	startTimeout = 30 * time.Second
 	// lockTimeout is how long a request waits for an earlier one.
 	lockTimeout = 2 * time.Minute
-	// headStart is how much later than at a fallback a manager may answer at its own address.
+	// headStart is how long an advertised address may still answer after a fallback address has answered.
 	headStart = 3 * time.Second
 )
 
@@ -50,13 +50,13 @@ type enrolment struct {
 	enroll.Request
 	enroll.Result
 	o *UpOptions
-	// quiet is for the functions of other commands, whose words are not meant for `node add`.
+	// quiet is a Program that discards its output. It is for calling the code of other commands.
 	quiet *command.Program
 	// binDir is where the binary is installed, and program the binary that runs the node.
 	binDir, program string
-	// out takes the results that come before the final one.
+	// out receives the results that come before the final one.
 	out io.Writer
-	// undo takes the changes back, the last one first.
+	// undo holds the functions that revert the changes made so far. They run in reverse order.
 	undo []func() error
 }
 
@@ -112,8 +112,8 @@ func writeResult(out io.Writer, result enroll.Result) error {
 	return err
 }
 
-// lockHome waits for an earlier run, which goes on after its login has broken. Some network file systems have no such
-// locks.
+// lockHome locks the home directory, to wait for an earlier run that continues after its login has broken. It proceeds
+// without a lock where there is none, as on some network file systems.
 func lockHome(ctx context.Context) (unlock func(), _ error) {
 	home, err := os.Open(xdg.Home)
 	if err != nil {
@@ -131,7 +131,8 @@ func lockHome(ctx context.Context) (unlock func(), _ error) {
 	return func() { home.Close() }, nil
 }
 
-// run changes nothing until all checks have passed.
+// run carries out the request: it checks the machine, installs and starts the node, and joins the swarm. It changes
+// nothing until all checks have passed, and after a failure reverts its changes unless the node is a member.
 func (e *enrolment) run(ctx context.Context) (err error) {
 	unlock, err := lockHome(ctx)
 	if err != nil {
@@ -168,7 +169,7 @@ func (e *enrolment) run(ctx context.Context) (err error) {
 		}
 	}
 	e.useDefaults()
-	// A node that is there keeps its binary: replacing that is the job of `upgrade`.
+	// An existing node keeps its binary: replacing that is the job of `upgrade`.
 	hasNode := e.Known || runs
 	e.program, err = exec.LookPath("meshswarm")
 	if err != nil || !hasNode {
@@ -233,7 +234,7 @@ func (e *enrolment) chosen() config.Flags {
 	}
 }
 
-// survey describes the node that this machine would get, and its way to the swarm.
+// survey describes the node that this machine would become. manager is the address at which a manager has answered.
 func (e *enrolment) survey(manager string) *enroll.Survey {
 	f := e.chosen()
 	// The node's start reports what is wrong with the flags.
@@ -287,7 +288,7 @@ func (e *enrolment) parseUp() error {
 	return app.Run(args)
 }
 
-// command runs the node's binary, and returns its output. The error has its words.
+// command runs the node's binary, and returns its output. After a failure, the error is its standard error.
 func (e *enrolment) command(ctx context.Context, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, e.program, append([]string{"--host", "unix://" + e.o.Socket}, args...)...)
 	out, err := cmd.Output()
@@ -297,7 +298,7 @@ func (e *enrolment) command(ctx context.Context, args ...string) ([]byte, error)
 	return out, err
 }
 
-// install gives a binary that was sent its name, and lists it for `uninstall`.
+// install renames a binary that was sent under a temporary name to "meshswarm", and lists it for `uninstall`.
 func (e *enrolment) install() error {
 	if filepath.Base(e.program) == "meshswarm" {
 		return nil
@@ -327,7 +328,7 @@ func (e *enrolment) install() error {
 	return err
 }
 
-// join makes the running node a member, at a manager or else of a new swarm.
+// join makes the running node a member: it joins at the address manager, or creates a swarm if that is empty.
 func (e *enrolment) join(ctx context.Context, manager string) error {
 	node, err := command.DialHost("unix://" + e.o.Socket)
 	if err != nil {

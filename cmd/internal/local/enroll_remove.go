@@ -57,7 +57,7 @@ func answerRemoval(ctx context.Context, r enroll.Removal) (result enroll.Result,
 	return enroll.Result{Notes: strings.FieldsFunc(said.String(), func(c rune) bool { return c == '\n' })}, err
 }
 
-// nodeAt describes the node that answers at a socket, unless it is the one of dir; "" if there is none.
+// nodeAt describes the node that answers at a socket; "" if there is none, or if its data directory is dir.
 func nodeAt(ctx context.Context, socket, dir string) string {
 	node, err := command.DialHost("unix://" + socket)
 	if err != nil {

@@ -19,8 +19,9 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// prepareMachine finds what is left for root, and does that if it may. If no node has run here yet, it returns an error
-// for what doctor finds broken. Otherwise that may be only that the node does not run.
+// prepareMachine runs doctor, and finds the steps that need root. It runs them with --sudo, and otherwise reports them.
+// A broken finding is an error only if no node has run here yet (isNew): for an existing node it may just mean that the
+// node is stopped.
 func (e *enrolment) prepareMachine(ctx context.Context, isNew bool) error {
 	found, err := e.doctor(ctx)
 	if err != nil {
@@ -66,16 +67,17 @@ func (e *enrolment) prepareMachine(ctx context.Context, isNew bool) error {
 	return nil
 }
 
-// doctor runs in a new process, because an AppArmor profile applies only to those.
+// doctor runs `meshswarm doctor` in a new process, because a new AppArmor profile does not apply to running ones.
 func (e *enrolment) doctor(ctx context.Context) (found []ownapi.Finding, err error) {
 	out, err := e.command(ctx, "doctor", "--format=json", "--data-dir="+e.o.DataDir, "--docker-host="+e.o.DockerHost)
-	if notJSON := json.Unmarshal(out, &found); notJSON != nil { // it also fails for what is broken
+	if notJSON := json.Unmarshal(out, &found); notJSON != nil { // it also exits with an error if a finding is broken
 		return nil, fmt.Errorf("run doctor: %w", cmp.Or(err, notJSON))
 	}
 	return found, nil
 }
 
-// firewallStep opens the node's ports, if ufw or firewalld is on. Only root could see whether they are open.
+// firewallStep returns the step that opens the node's ports, if ufw or firewalld is on. It does not check whether they
+// are open already, because only root could see that.
 func (e *enrolment) firewallStep(ctx context.Context) []enroll.RootStep {
 	_, control, _ := net.SplitHostPort(e.o.ListenAddr)
 	mesh := cmp.Or(uint32(e.o.DataPathPort), e.DataPathPort, config.DefaultDataPathPort)
@@ -106,13 +108,13 @@ func (e *enrolment) runRootSteps(ctx context.Context, steps []enroll.RootStep) e
 		return runTool(ctx, e.Password+"\n", append(sudo, begin+script)...)
 	}
 	if said, err := run("true"); err != nil {
-		// It has one exit code for all refusals. The second word is that of sudo-rs.
+		// sudo has one exit code for all refusals. "authentication" is the word that sudo-rs uses.
 		words := strings.ToLower(said)
 		e.AskPassword = strings.Contains(words, "password") || strings.Contains(words, "authentication")
 		return fmt.Errorf("--sudo failed (%s): run the command without it to see the steps that need root", said)
 	}
 	for _, step := range steps {
-		if e.WantSteps { // nothing is changed that the user could not be told of
+		if e.WantSteps { // a step runs only if it could be announced to the user
 			if err := writeResult(e.out, enroll.Result{Step: step.Command}); err != nil {
 				return err
 			}

@@ -23,8 +23,9 @@ import (
 var errLogout = errors.New("systemd would kill its node at the logout (KillUserProcesses): allow the account to " +
 	"linger, and run this command again")
 
-// startNode has the node run with its flags, now and after each boot. A new one starts without a swarm: it may have to
-// start again, in its unit, and a manager of a locked swarm would then need the key.
+// startNode makes the node run with its flags, now and after each boot. runs says that it is running already. A new
+// node starts without a swarm, because it may have to restart in its unit, and a manager of a locked swarm would then
+// need the key.
 func (e *enrolment) startNode(ctx context.Context, runs bool) (err error) {
 	if err := e.install(); err != nil {
 		return fmt.Errorf("install the binary: %w", err)
@@ -117,7 +118,8 @@ func (e *enrolment) applyFlags(ctx context.Context, s systemd) error {
 	return fmt.Errorf("%w; it runs with its old flags", err)
 }
 
-// moveToUnit has systemd run the node. The `boot on` of a node's binary before version 0.5 does not do that.
+// moveToUnit restarts the node under systemd. This is needed if its binary is older than 0.5, whose `boot on` does not
+// do that.
 func (e *enrolment) moveToUnit(ctx context.Context, s systemd) error {
 	_, err := moveToUnit(ctx, s, e.program, e.o.DataDir)
 	if node, _ := datadir.LastOwner(e.o.DataDir); node.Runs(ctx) { // its socket may have changed with the move
@@ -130,7 +132,7 @@ func (e *enrolment) moveToUnit(ctx context.Context, s systemd) error {
 	return err
 }
 
-// whyNoBoot gives the cause and the remedy for an error of `boot on`, which lists all that it has tried.
+// whyNoBoot turns an error of `boot on`, which lists everything that it has tried, into one cause and its remedy.
 func whyNoBoot(ctx context.Context, s systemd, err error) string {
 	switch _, _, noCron := (cron{}).read(ctx); {
 	case noCron != nil && !s.booted:
@@ -152,7 +154,7 @@ func (s systemd) killsAtLogout(ctx context.Context) bool {
 	return err == nil && kills(settings, me.Username)
 }
 
-// kills applies the settings of logind to an account, as logind.conf(5) describes.
+// kills reports whether these settings of logind kill an account's processes at logout, as logind.conf(5) describes.
 func kills(settings, account string) bool {
 	values := map[string][]string{}
 	for line := range strings.Lines(settings) {

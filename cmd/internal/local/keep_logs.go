@@ -22,7 +22,7 @@ func (o *UpOptions) parseKeepLogs() (err error) {
 	if o.KeepLogsSize, err = units.RAMInBytes(o.keepLogsSize); err != nil {
 		return fmt.Errorf("--keep-logs-size %s: write a size such as 500m or 5g, or 0 to keep no logs", o.keepLogsSize)
 	}
-	if o.KeepLogsSize == 0 { // which is the default in a configuration
+	if o.KeepLogsSize == 0 { // in the configuration, 0 means the default, and -1 no logs
 		o.KeepLogsSize = -1
 	}
 	return nil

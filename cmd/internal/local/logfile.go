@@ -20,7 +20,7 @@ const logName = "log"
 type logFile struct {
 	path    string
 	maxSize int64
-	streams []*os.File // all have this file; the first is written to
+	streams []*os.File // all are open on this file; the first is written to
 
 	mu   sync.Mutex
 	size int64
@@ -40,7 +40,8 @@ func newLogFile(most int64, streams ...*os.File) io.Writer {
 	return &logFile{path: path, maxSize: most, streams: streams, size: info.Size()}
 }
 
-// ownLog returns the path of the standard streams' file if that is the node's log, as in the background; else "".
+// ownLog returns the path of the file behind standard error if that file is the node's log, as it is for a node in the
+// background; otherwise "".
 func ownLog(dataDir string, background bool) string {
 	own, _ := os.Stderr.Stat()
 	if named, _ := os.Stat(filepath.Join(dataDir, logName)); background || os.SameFile(own, named) {
@@ -51,8 +52,8 @@ func ownLog(dataDir string, background bool) string {
 	return ""
 }
 
-// openLog returns where a node logs to, and the path of its file. own is the result of ownLog. A node without one
-// writes to the data directory beside its own stream, so that `node logs` finds something.
+// openLog returns the writer for a node's log, and the path of its file. own is the result of ownLog. If it is "", the
+// node logs both to stream and to its data directory, so that `node logs` finds something.
 func openLog(stream io.Writer, dataDir, own string) (_ io.Writer, path string, done func()) {
 	path, done = filepath.Join(dataDir, logName), func() {}
 	if own != "" {

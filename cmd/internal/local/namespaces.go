@@ -16,13 +16,13 @@ import (
 // hardening tools also write some that begin with letters.
 const usernsSettings = "/etc/sysctl.d/zz-meshswarm-userns.conf"
 
-// Closure is what keeps an account from using user namespaces.
+// Closure describes what keeps an account from using user namespaces.
 type Closure struct {
-	// Cause names the setting, and Command is what root runs once to change it for good; empty if there is none.
+	// Cause names the setting. Command is what root runs once to change it permanently; empty if there is none.
 	Cause, Command string
 }
 
-// FindClosure returns nil if this process can use user namespaces.
+// FindClosure returns why this process cannot use user namespaces, or nil if it can.
 func FindClosure() *Closure {
 	program, err := os.Executable()
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// SideBySide says how a node starts beside Docker's swarm. 2378 would be the port of access files.
+	// SideBySide says how to start a node beside Docker's swarm. It avoids 2378, which is the port for users.
 	SideBySide = "both can run side by side: start the node with --listen-addr 0.0.0.0:2387 --data-path-port 4790"
 	// KeepDockerSwarm warns of the obvious way to free the ports.
 	KeepDockerSwarm = "Do not run `docker swarm leave` yet: the last manager drops the swarm's secrets, and Docker " +

@@ -59,8 +59,8 @@ func RestoreCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// openBackup returns the backup that the command names, its name, and the file of its store if it has one. After a
-// listing it returns none of them, and no error.
+// openBackup returns the backup that the command names, its name, and for an off-site backup the content of the file
+// that describes the store. With --backup list it prints the backups, and returns a nil reader and no error.
 func openBackup(
 	c *cli.Context, p *command.Program, offSite, id string,
 ) (_ io.ReadCloser, name string, storeFile []byte, _ error) {

@@ -46,8 +46,8 @@ func usesBuiltin(found []ownapi.Finding) bool {
 	})
 }
 
-// findingSteps returns those of doctor's commands that matter to a node: for its sites, and for user namespaces if it
-// runs tasks without another engine.
+// findingSteps picks the fixes among doctor's findings that a node needs: low ports for its sites, and user namespaces
+// if it runs tasks on the built-in engine.
 func findingSteps(found []ownapi.Finding, noTasks bool) (steps []enroll.RootStep) {
 	for _, f := range found {
 		step := enroll.RootStep{For: forPorts, Command: f.Fix}
@@ -66,7 +66,8 @@ func findingSteps(found []ownapi.Finding, noTasks bool) (steps []enroll.RootStep
 // isRootCommand reports whether a finding's fix is a shell command for root, and not advice in words.
 func isRootCommand(fix string) bool { return strings.Contains(fix, "sudo ") }
 
-// systemdSteps returns what the account's own systemd lacks.
+// systemdSteps returns the steps for what the account's own systemd lacks: lingering, time to stop, and delegated
+// control groups.
 func systemdSteps(ctx context.Context) []enroll.RootStep {
 	s := newSystemd()
 	me, err := user.Current()
@@ -93,7 +94,7 @@ func dropInPath(account *user.User) string {
 	return "/etc/systemd/system/" + managerUnit(account) + ".d/zz-meshswarm.conf"
 }
 
-// dropInStep adds the settings that managerUnit lacks, given its properties.
+// dropInStep returns the step that adds the settings which managerUnit lacks, given its properties.
 func dropInStep(account *user.User, properties map[string]string) []enroll.RootStep {
 	var settings, purposes []string
 	if isTooShort(properties["TimeoutStopUSec"]) {
@@ -131,8 +132,8 @@ func MissingControllers(list string) []string {
 	return slices.DeleteFunc([]string{"cpu", "memory", "pids"}, isPresent)
 }
 
-// uidmapStep installs the programs that let the account use its range of user IDs. Only Debian's family lacks them. A
-// node that has run keeps its emulated users, because real ones would change the owners of its data.
+// uidmapStep returns the step that installs newuidmap, which lets the account use its range of user IDs. Only Debian's
+// family lacks it. A node that has run keeps its emulated users, because real ones would change the owners of its data.
 func uidmapStep(dataDir string) []enroll.RootStep {
 	if _, err := datadir.LastOwner(dataDir); !errors.Is(err, fs.ErrNotExist) {
 		return nil

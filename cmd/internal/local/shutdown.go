@@ -64,15 +64,15 @@ func (w *shutdownWatch) run(ctx context.Context, stopNode func()) {
 	}
 }
 
-// risk is config.Config.ShutdownRisk.
+// risk returns the latest result of the check of the unit. It implements config.Config.ShutdownRisk.
 func (w *shutdownWatch) risk() string {
 	risk, _ := w.lastRisk.Load().(string)
 	return risk
 }
 
 // shuttingDown reports whether the systemd of the machine or of the account is stopping all its units. The node asks
-// that itself, so that it works with every unit. A machine that shuts down is busy, so the node is patient: half of
-// what a unit has by default.
+// systemd itself, so that this works in any unit. A machine that shuts down is busy, so the answer may take up to half
+// of a unit's default stop timeout.
 func (w *shutdownWatch) shuttingDown(ctx context.Context) (bool, error) {
 	if w.announced.Load() {
 		return true, nil
@@ -119,8 +119,8 @@ func awaitShutdown(ctx context.Context) error {
 	return nil
 }
 
-// hearsShutdown reads signals until logind announces a shutdown, or until there are no more. Every account can send us
-// signals, so only those of owner count, which is logind's connection.
+// hearsShutdown reads signals until logind announces a shutdown, or until the channel is closed. Any account can send
+// signals, so only those from owner count, which is the bus name of logind's connection.
 func hearsShutdown(signals <-chan *dbus.Signal, owner string) bool {
 	for s := range signals {
 		switch {

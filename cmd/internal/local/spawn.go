@@ -28,7 +28,7 @@ type readyMessage struct {
 	Error string    `json:",omitempty"`
 }
 
-// report is the node's end of that pipe. Without a file descriptor it does nothing.
+// report is the node's end of the pipe for the readyMessage. Without a file descriptor it does nothing.
 type report struct{ f *os.File }
 
 func newReport(fd int64) *report {
@@ -110,7 +110,7 @@ func Spawn(ctx context.Context, o *UpOptions, logPath string) (spawned, error) {
 		return spawned{}, fmt.Errorf("make pipe: %w", err)
 	}
 	defer r.Close()
-	// The node outlives the caller, whose locks it would hold, and whose pipes it would keep from ending.
+	// The node outlives the caller, so it must not inherit the caller's locks or keep the caller's pipes open.
 	if err := descriptors.CloseOnExec(); err != nil {
 		return spawned{}, err
 	}
@@ -166,7 +166,8 @@ func removedAtLogout(socket, runtime, lingers string) bool {
 	return strings.HasPrefix(socket, runtime) && errors.Is(err, fs.ErrNotExist)
 }
 
-// Tail returns what was written to a file after an offset, but not more than its last most bytes.
+// Tail returns the end of a file: what follows the offset after, limited to the last most bytes. If the file cannot be
+// read, it returns the error's text.
 func Tail(path string, after, most int64) string {
 	f, err := os.Open(path)
 	if err != nil {

@@ -22,13 +22,14 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// installedList is where dist/install.sh lists the files that it has installed, from the directory above the program's.
+// installedList is the file in which dist/install.sh lists what it has installed. The path is relative to the parent of
+// the binary's directory.
 const installedList = "share/meshswarm.files"
 
 // removal says how a node is uninstalled.
 type removal struct {
 	force, volumes bool
-	// delisted is set if the node's swarm has removed it, or ends with it.
+	// delisted is set if the swarm has already removed the node, or ends together with it.
 	delisted bool
 }
 
@@ -75,7 +76,7 @@ func UninstallCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// uninstall removes the node of a directory, if that had an owner, and the program.
+// uninstall removes the node of a data directory, if one has ever run there, and the binary.
 func uninstall(ctx context.Context, p *command.Program, dir string, last datadir.Owner, how removal) error {
 	self, err := os.Executable()
 	if err != nil {
@@ -155,7 +156,7 @@ func dataDirOf(ctx context.Context, node *client.Client) string {
 	return machine.DataDir
 }
 
-// nodePlan says what the removal of a node takes with it.
+// nodePlan lists what the removal of a node deletes, for the confirmation.
 func nodePlan(dir string, member agent.LastMembership, volumes bool) []string {
 	plan := []string{"the node of " + dir + ", with its containers and its membership"}
 	if member.Manager {
@@ -192,7 +193,7 @@ func removeNode(ctx context.Context, p *command.Program, dir string, last datadi
 	if err != nil {
 		return fmt.Errorf("remove the node: %s: fix that, and run the command again", err) // not a node's error
 	}
-	// What cannot be removed here is not empty, and so not only the node's.
+	// Errors are ignored here: a directory that cannot be removed is not empty, so it is not only the node's.
 	_ = os.Remove(filepath.Join(dir, logName))
 	_ = os.Remove(filepath.Join(dir, logName+".1"))
 	if left, _ := os.ReadDir(dir); len(left) == 1 { // otherwise the lock marks the directory for another run
@@ -214,7 +215,7 @@ func removeNode(ctx context.Context, p *command.Program, dir string, last datadi
 	}
 	if err := os.Remove(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		fmt.Fprintf(p.Out, "%s stays, because it is not empty.\n", dir)
-		if len(kept) > 0 && filepath.IsAbs(kept[0]) { // rm may not do: their files can be those of other user IDs
+		if len(kept) > 0 && filepath.IsAbs(kept[0]) { // rm may fail: other user IDs may own the files
 			fmt.Fprintf(p.Out, "To remove those volumes later, with any copy of the binary: meshswarm uninstall "+
 				"--volumes --data-dir %s\n", output.ShellWord(dir))
 		}

@@ -21,8 +21,8 @@ import (
 // demotionTime is how long uninstall waits for a demoted manager to become a worker.
 const demotionTime = 20 * time.Second
 
-// checkNotNeeded refuses to remove a manager that other nodes rely on. One that does not run still counts for the
-// majority of the others.
+// checkNotNeeded refuses to remove a manager that other nodes rely on. A stopped manager still counts when the others
+// need a majority.
 func checkNotNeeded(ctx context.Context, dir string, last datadir.Owner, member agent.LastMembership) error {
 	const (
 		start    = "start it (`meshswarm up --detach`), "
@@ -74,7 +74,7 @@ func checkNotNeeded(ctx context.Context, dir string, last datadir.Owner, member 
 	return refuse("this node manages a swarm with other nodes: %s", demote)
 }
 
-// awaitDemotion reports whether a manager has just been demoted, and returns when it is a worker then.
+// awaitDemotion reports whether a manager has just been demoted. If so, it waits until the node is a worker.
 func awaitDemotion(ctx context.Context, node *client.Client, dir, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, demotionTime)
 	defer cancel()
@@ -93,8 +93,8 @@ func awaitDemotion(ctx context.Context, node *client.Client, dir, id string) boo
 	}
 }
 
-// otherNode describes a node that needs a program, besides the one of dir; "" if none is known. Of nodes that do not
-// run, only the default one can be found.
+// otherNode describes a node that needs the binary at the path program, other than the node of dir; "" if none is
+// known. Among stopped nodes, only the one in the default data directory can be found.
 func otherNode(program, dir string, last datadir.Owner) string {
 	if _, err := os.Stat(filepath.Join(command.DefaultDataDir(), "node.json")); err == nil &&
 		dir != command.DefaultDataDir() {
@@ -112,7 +112,7 @@ func otherNode(program, dir string, last datadir.Owner) string {
 		}
 		args, _ := os.ReadFile(process + "/cmdline")
 		status, _ := os.ReadFile(process + "/status")
-		// The node of dir is its parent process, and that one's agents.
+		// The node of dir consists of its parent process and that process's agents.
 		itself := last.Locked && strings.Contains(string(status), "Pid:\t"+strconv.Itoa(last.PID)+"\n")
 		if strings.Contains(string(args), "\x00up\x00") && !itself {
 			return "the node that runs as process " + filepath.Base(process)

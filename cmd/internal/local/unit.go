@@ -24,7 +24,8 @@ type unit struct {
 	isMain bool
 	// isPassedOver is set if the process gets no SIGTERM when systemd stops the unit.
 	isPassedOver bool
-	// hastyUnit is this unit or the account's systemd around it, if its stop timeout is below leastStopTime.
+	// hastyUnit names this unit, or the account's systemd around it, if its stop timeout is below leastStopTime.
+	// hastyTimeout is that timeout.
 	hastyUnit, hastyTimeout string
 }
 
@@ -61,8 +62,8 @@ func (u unit) shutdownRisk() string {
 	return ""
 }
 
-// unitNames returns the units in the text of /proc/PID/cgroup: one of the machine's systemd, and if that is an
-// account's systemd, one of the account.
+// unitNames returns the units in the text of /proc/PID/cgroup: first the system unit, and if that is an account's
+// systemd (user@), then the account's unit inside it.
 func unitNames(groups string) (names []string) {
 	var path string
 	for line := range strings.Lines(groups) {

@@ -93,8 +93,8 @@ func UpCommand(p *command.Program, node NodeFunc) *cli.Command {
 	}
 }
 
-// flags declares the flags of up. If a flag's destination is a field of config.Config, this line is all that it needs
-// here: a node in another process gets it, too (args).
+// flags declares the flags of up. A flag whose destination is a field of config.Config needs only its line here,
+// because args passes it on to a node in another process.
 func (o *UpOptions) flags() []cli.Flag {
 	ready := flags.Int(&o.readyFD, "ready-fd", "").(*cli.Int64Flag)
 	ready.Hidden = true
@@ -302,8 +302,8 @@ func withPort(addr, port string) string {
 	return net.JoinHostPort(strings.Trim(addr, "[]"), port)
 }
 
-// checkUpIsMeant keeps a user from creating a swarm on the machine from which they use another one. A script only
-// gets a note.
+// checkUpIsMeant keeps a user from creating a local swarm by mistake while their other commands go to a remote one.
+// Without a terminal it only prints a note.
 func checkUpIsMeant(c *cli.Context, p *command.Program, o *UpOptions) error {
 	elsewhere := (p.NamesNode() || p.ContextName() != "") && p.Address() != "unix://"+o.Socket
 	createsSwarm := o.Join == "" && !o.NoSwarm
@@ -330,8 +330,8 @@ func checkUpIsMeant(c *cli.Context, p *command.Program, o *UpOptions) error {
 	return nil
 }
 
-// noteAvailability says that --availability does not change a member. That is no error, because a service manager
-// repeats the flags of the first start.
+// noteAvailability prints a note that --availability has no effect on a node that is already in a swarm. That is no
+// error, because a service manager repeats the flags of the first start.
 func noteAvailability(p *command.Program, o *UpOptions) {
 	if o.Availability == "" {
 		return

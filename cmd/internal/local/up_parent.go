@@ -82,7 +82,7 @@ func (o *UpOptions) explainLockError(lockErr error) error {
 		o.DataDir, by.PID, by.Socket)
 }
 
-// passToken makes the token the standard input.
+// passToken replaces standard input by a pipe that contains the token, which keeps it out of the arguments.
 func passToken(token string) error {
 	r, w, err := os.Pipe()
 	if err != nil {

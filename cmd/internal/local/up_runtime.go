@@ -11,8 +11,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// stopForRuntime stops a running node with its tasks, if these options give it another runtime and it can start with
-// them. A node of systemd it also starts again, and reports that.
+// stopForRuntime stops a running node with its tasks, if these options change its runtime and it can start with them.
+// If systemd runs the node, it also restarts the unit, and reports started. Otherwise the caller starts it.
 func stopForRuntime(ctx context.Context, p *command.Program, o *UpOptions) (started bool, err error) {
 	last, err := datadir.LastOwner(o.DataDir)
 	if o.OCIRuntime == "" || err != nil {
@@ -108,7 +108,8 @@ func greetNative(p *command.Program, info NodeInfo, dataDir string) {
 	}
 }
 
-// nativeAdvice takes the error of the native runtime's check. It is empty if namespaces are not what that lacks.
+// nativeAdvice says how to switch to the native runtime. native is the error of that runtime's check. The advice is
+// empty if the check fails although user namespaces are available.
 func nativeAdvice(dataDir string, native error, closed *Closure) string {
 	change := "    " + command.ForNode(UseNative, dataDir, "") + "\n\n"
 	switch {

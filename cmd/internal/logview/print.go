@@ -22,8 +22,8 @@ const (
 // ErrBreaks is the error for a log that ends before its last line.
 var ErrBreaks = errors.New("the log ended early: the node stopped, was upgraded, or is no longer reachable")
 
-// NeedsUpgrade reports whether an error of Print means that a manager or a node of 0.4 cannot search. Nothing has been
-// printed then.
+// NeedsUpgrade reports whether an error of Print means that a manager or a node runs a version that cannot search logs,
+// such as 0.4. Nothing has been printed then.
 func NeedsUpgrade(err error) bool {
 	status := ownapi.StatusOf(err)
 	return status == http.StatusNotFound || status == http.StatusNotImplemented
@@ -31,7 +31,7 @@ func NeedsUpgrade(err error) bool {
 
 // Printer prints the answer to a query.
 type Printer struct {
-	// Out gets the lines of all streams, and Err the warnings.
+	// Out receives the lines of all streams, and Err the warnings.
 	Out, Err io.Writer
 	// Format appends a line as it is printed, with its newline.
 	Format func(to []byte, l logs.Line) []byte
@@ -62,7 +62,7 @@ func (p *Printer) Print(ctx context.Context, c ownapi.Client, q logs.Query) erro
 	return err
 }
 
-// printPart prints the existing lines, or the new ones.
+// printPart prints one part of the answer: the existing lines, or with Query.Follow the new ones after them.
 func (p *Printer) printPart(lines *logs.Decoder) error {
 	err := logs.Each(lines, func(l logs.Line) error {
 		if l.Stream == logs.Warning || l.Stream == logs.Gap {

@@ -16,7 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// movePoll is how often a move of the ingress network is continued.
+// movePoll is how often the command asks the manager to continue a move of the ingress network.
 const movePoll = time.Second
 
 func moveIngressCommand(p *command.Program) *cli.Command {

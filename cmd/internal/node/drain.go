@@ -21,11 +21,13 @@ import (
 
 const (
 	drainPoll = 500 * time.Millisecond
-	// stuckTime is how long the leader has to begin a move, and silentTime how long the managers may give no answer.
+	// stuckTime is how long the leader may take to begin a move, and silentTime how long the managers may fail to
+	// answer.
 	stuckTime, silentTime = 3 * time.Second, time.Minute
 )
 
-// awaitDrain returns nil when a drained node has no running task, no volume with copies, and no volume's only copy.
+// awaitDrain waits until a drained node runs no task, holds no replicated volume, and keeps no volume's only copy. It
+// fails if the drain is stuck.
 func awaitDrain(ctx context.Context, p *command.Program, node *client.Client, name string) error {
 	id, err := command.NodeID(ctx, node, name)
 	if err != nil {
@@ -72,9 +74,9 @@ func awaitDrain(ctx context.Context, p *command.Program, node *client.Client, na
 type undrained struct {
 	tasks  int
 	moving []string
-	// stuck is a set that should move, and does not.
+	// stuck is a volume set that should move, and does not.
 	stuck *state.VolumeSet
-	// copy is a set whose only copy is on the node.
+	// copy is a volume set whose only copy is on the node.
 	copy *onlyCopy
 }
 
@@ -101,7 +103,7 @@ func askDrain(ctx context.Context, node *client.Client, name string) (undrained,
 }
 
 func leftOn(n swarm.Node, tasks []swarm.Task, sets []*state.VolumeSet) (left undrained) {
-	for _, t := range tasks { // those of a node that is down never report their end
+	for _, t := range tasks { // the tasks of a node that is down never report their end
 		isActive := state.Rank(t.Status.State) >= state.Rank(swarm.TaskStateAssigned) && !state.Terminal(t.Status.State)
 		if t.ServiceID != "" && isActive && n.Status.State != swarm.NodeStateDown {
 			left.tasks++

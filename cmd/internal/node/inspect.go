@@ -50,7 +50,7 @@ func inspectCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// nodeWithWay is a node, and how the one that answers reaches it.
+// nodeWithWay is a node, with the path by which the answering node reaches it (see PathTo).
 type nodeWithWay struct {
 	swarm.Node
 	Way string
@@ -117,7 +117,7 @@ TLS Info:
 {{- end}}{{end}}
 `
 
-// pathsFrom returns how a node reaches the one with an ID, or without it all others, by their IDs.
+// pathsFrom returns, by node ID, how node reaches the node id, or all other nodes if id is empty.
 func pathsFrom(ctx context.Context, node *client.Client, id string) (map[string]string, error) {
 	peers, err := ownapi.New(node).Peers(ctx, ownapi.ProbeOptions{Node: id})
 	if err != nil {

@@ -116,7 +116,7 @@ type Row struct {
 // NewRow returns the row of a node. newest is the highest level among all nodes.
 func NewRow(n swarm.Node, newest int) *Row { return &Row{n: n, newest: newest} }
 
-// MarshalJSON implements json.Marshaler: an object of all columns, without the way if that was not asked for.
+// MarshalJSON implements json.Marshaler: an object of all columns, without Way unless the paths were probed.
 func (r *Row) MarshalJSON() ([]byte, error) {
 	all, err := formatter.MarshalJSON(r)
 	if err != nil || r.way != "" {
@@ -144,7 +144,7 @@ func (r *Row) Addr() string { return r.n.Status.Addr }
 // Way is how the node that answers reaches this one.
 func (r *Row) Way() string { return r.way }
 
-// Version is that of meshswarm on the node.
+// Version is the node's version of meshswarm.
 func (r *Row) Version() string { return nodeVersion(r.n, r.newest) }
 
 // ManagerStatus is empty for a worker.
@@ -211,7 +211,7 @@ func nodeTasks(ctx context.Context, node *client.Client, list *command.ListFlags
 	return node.TaskList(ctx, swarm.TaskListOptions{Filters: filter})
 }
 
-// Problem is why a node gets no tasks, or not at the moment; "" if it gets them.
+// Problem is why a node accepts no tasks at present; "" if it accepts them.
 func (r *Row) Problem() string { return problem(r.n) }
 
 func problem(n swarm.Node) string {
@@ -259,8 +259,8 @@ const (
 	forRemoval = false
 )
 
-// dataOn returns warnings about the data that only a node has. There are none if the manager does not say.
-// A volume that the drain moves by itself gets only a note.
+// dataOn returns warnings about the data that exists only on one node. It returns none if the manager cannot be asked.
+// For a volume that the drain moves by itself, it returns only a note.
 func dataOn(ctx context.Context, node *client.Client, name string, draining bool) (warnings []string) {
 	stats, err := ownapi.New(node).Stats(ctx)
 	if err != nil || len(stats.Volumes)+len(stats.VolumeSets)+len(stats.Paths) == 0 {

@@ -17,8 +17,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// hasOnlyCopy reports whether a replicated volume would have no copy without one of its keepers. An off-site copy
-// counts only if no other node is about to get one.
+// hasOnlyCopy reports whether a keeper stores the only copy of a replicated volume, apart from the holder's own data.
+// An off-site copy counts only if no other node is about to receive a copy.
 func hasOnlyCopy(s *state.VolumeSet, keeper string) bool {
 	hasCopy := func(place string) bool { return s.Copy(place).Snapshot != "" }
 	if !s.Policy.Active() || !slices.Contains(s.Keepers, keeper) || !hasCopy(keeper) {
@@ -35,10 +35,10 @@ func otherKeepers(s *state.VolumeSet, keeper string) []string {
 	return slices.DeleteFunc(slices.Clone(s.Keepers), func(id string) bool { return id == keeper })
 }
 
-// onlyCopy is a set whose only copy is on a drained node.
+// onlyCopy is a volume set whose only copy is on a drained node. It is also the error of a drain that gives up.
 type onlyCopy struct {
 	*state.VolumeSet
-	// obstacle is why no other node gets a copy at present, or "". isFinal is set if none is even being tried.
+	// obstacle is why no other node receives a copy at present, or "". isFinal is set if no copy is even being tried.
 	obstacle string
 	isFinal  bool
 }
@@ -59,7 +59,7 @@ func newOnlyCopy(s *state.VolumeSet, keeper string, holderIsUp bool) *onlyCopy {
 	return c
 }
 
-// findOnlyCopy returns a set whose only copy is on a node, or nil. Those that are being copied come first.
+// findOnlyCopy returns a volume set whose only copy is on a node, or nil. It prefers a set that is being copied.
 func findOnlyCopy(ctx context.Context, api *client.Client, id string, sets []*state.VolumeSet) (*onlyCopy, error) {
 	var found *onlyCopy
 	for _, s := range sets {
@@ -81,8 +81,8 @@ func findOnlyCopy(ctx context.Context, api *client.Client, id string, sets []*st
 	return found, nil
 }
 
-// failsDrain reports whether a lasting obstacle is an error. For replication that began before 0.5 it is a warning,
-// because scripts that drain one of two machines for a reboot have worked.
+// failsDrain reports whether a lasting obstacle is an error. For replication that began before 0.5 it is only a
+// warning, so that existing scripts that drain one of two machines for a reboot keep working.
 func (c *onlyCopy) failsDrain() bool { return c.PolicyLevel >= state.AdaptLevel }
 
 // patience returns how long the obstacle may last before the drain gives up.
@@ -98,7 +98,7 @@ func (c *onlyCopy) Error() string {
 		"%s, which %s", c.Name(), output.Printable(c.obstacle))
 }
 
-// onlyCopiesOn returns a warning for each replicated volume that has no copy without a node. Like dataOn, it ignores
+// onlyCopiesOn returns a warning for each replicated volume whose only copy is on a node. Like dataOn, it ignores
 // errors, which the removal then reports.
 func onlyCopiesOn(ctx context.Context, c *client.Client, name string) (warnings []string) {
 	stats, err := ownapi.New(c).Stats(ctx)

@@ -77,7 +77,7 @@ func printWays(p *command.Program, peers []ownapi.PeerProbe) error {
 	return nil
 }
 
-// wayHint says what would make the way to a node a direct one; "" if there is nothing to do.
+// wayHint says what would make the path to a node direct; "" if there is nothing to do.
 func wayHint(p ownapi.PeerProbe) string {
 	port := "UDP port " + p.Addr[strings.LastIndex(p.Addr, ":")+1:]
 	behind := func(nat string) bool { return nat != "" && nat != "none" }

@@ -109,7 +109,8 @@ func replacedNode(nodes []swarm.Node, name string) string {
 	return down[0]
 }
 
-// removeMachine uninstalls last: until then the machine knows its node's ID, by which another run continues.
+// removeMachine takes a machine's node out of the swarm, and uninstalls it over ssh. It uninstalls last, because an
+// interrupted command needs the node's ID from the machine to continue.
 func (r *removing) removeMachine(ctx context.Context, arg string) error {
 	url, host, err := enroll.ParseMachine(arg)
 	if err != nil {
@@ -139,7 +140,8 @@ func (r *removing) removeMachine(ctx context.Context, arg string) error {
 	return r.ForgetMachine(url)
 }
 
-// leave takes a machine's node out of the swarm, unless that has happened. The last node ends with its swarm instead.
+// leave demotes, drains and removes a machine's node, unless it is gone already. The last node is not removed, because
+// the swarm ends with it.
 func (r *removing) leave(ctx context.Context, url string, there *enroll.Installation) error {
 	cluster, err := r.swarm.SwarmInspect(ctx)
 	if err != nil {

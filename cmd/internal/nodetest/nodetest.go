@@ -19,9 +19,9 @@ import (
 	"github.com/docker/docker/api/types/registry"
 )
 
-// Node serves a node's socket. It answers "GET /services/web" with the file GET/services/web.json of its directory,
-// and from the third time on with GET/services/web.3.json if there is one. A file may start with a line "HTTP 404". It
-// records all requests but pings, and stops when it is told to go down.
+// Node serves a node's socket. It answers "GET /services/web" with the file GET/services/web.json of its directory, and
+// exactly the third such request with GET/services/web.3.json if there is one. A file may start with a line "HTTP 404".
+// It records all requests but pings, and stops when it is told to go down.
 type Node struct {
 	Dir    string
 	server *http.Server
@@ -31,7 +31,7 @@ type Node struct {
 	recorded bytes.Buffer
 }
 
-// New returns a node for a server of the caller.
+// New returns a node that does not listen. The caller serves it as an http.Handler.
 func New(dir string) *Node { return &Node{Dir: dir, times: map[string]int{}} }
 
 // Start returns a node that listens at a socket.

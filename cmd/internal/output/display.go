@@ -78,7 +78,7 @@ func (l *lines) Set(name, text string) {
 	}
 }
 
-// labelled formats a line. One without a name is only its text.
+// labelled formats a line as "name: text", or as its text alone if it has no name.
 func labelled(name, text string) string {
 	if name == "" {
 		return text

@@ -83,8 +83,8 @@ type cells map[string]any
 // FullHeader implements formatter.SubContext.
 func (cells) FullHeader() any { return nil }
 
-// printableCells returns the fields of a row, so that a tab or a line break in a value begins no column and no row. If
-// a template does more than read fields, it gets the row itself.
+// printableCells returns the fields of a row with control characters escaped, so that a tab or a line break in a value
+// cannot start a column or a row. If the template does more than read fields, it returns the row unchanged.
 func printableCells(row formatter.SubContext, fields [][]string) formatter.SubContext {
 	if len(fields) == 0 {
 		return row

@@ -13,13 +13,13 @@ import (
 )
 
 // textWriter shows control characters as text. Names, labels, messages and logs are written by other users and
-// machines, and must not command the terminal. Both streams of the program are such writers, so a command has to ask
-// for anything else: with Unfiltered, DataStream or Allowing.
+// machines, and must not control the terminal. The program's standard output and error are textWriters, so a command
+// that needs control codes has to use Unfiltered, DataStream or Allowing.
 //
 // It keeps no state, so a character or sequence that is split between two writes is shown as text, too.
 type textWriter struct {
 	to io.Writer
-	// allowed matches what passes, at the beginning of a text.
+	// allowed matches the control codes that pass unchanged. It is anchored at the beginning of the text.
 	allowed *regexp.Regexp
 }
 
@@ -27,7 +27,7 @@ type textWriter struct {
 var (
 	LayoutCodes = regexp.MustCompile(`^(?:\t|\r?\n)`)
 	ColourCodes = regexp.MustCompile(`^(?:\t|\r?\n|\x1b\[[0-9;:]*m)`)
-	// ProgressCodes has those with which Docker's progress bars go up and down, and clear a line.
+	// ProgressCodes adds the codes with which Docker's progress bars move up and down, and clear a line.
 	ProgressCodes = regexp.MustCompile(`^(?:[\t\r\n]|\x1b\[[0-9;:]*[mABK])`)
 )
 
@@ -42,8 +42,8 @@ func (w textWriter) Write(text []byte) (int, error) {
 // Printable returns a text as one line without control characters.
 func Printable(text string) string { return EscapeControls(text, nil) }
 
-// EscapeControls writes control characters, those that turn the direction of text, and bytes that are not UTF-8 as
-// escapes. JSON keeps its meaning: those that it can contain are written in its own form. allowed may be nil.
+// EscapeControls escapes control characters, bidirectional overrides, and bytes that are not UTF-8, except what allowed
+// matches. allowed may be nil. JSON stays valid, because the characters that it may contain raw become \uXXXX.
 func EscapeControls(text string, allowed *regexp.Regexp) string {
 	var out strings.Builder
 	out.Grow(len(text))

@@ -14,7 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
-// ID identifies a process for good: the kernel uses a PID again, but not together with the same start time.
+// ID identifies a process uniquely: the kernel reuses PIDs, but not together with the same start time.
 type ID struct {
 	PID int `json:"PID"`
 	// Start is when the kernel started it, in clock ticks since boot (proc_pid_stat(5), field 22).

@@ -110,7 +110,7 @@ func (n network) failure(reply byte, err error) error {
 	return &dialError{replyNoNetwork, n.describe(err)}
 }
 
-// conn is a connection whose first bytes are in a reader already. closed may be nil.
+// conn is a connection that is read through reader, which has buffered its first bytes. Close calls closed, if set.
 type conn struct {
 	net.Conn
 	reader io.Reader

@@ -30,7 +30,7 @@ const (
 // server speaks both protocols at one listener.
 type server struct {
 	dial    func(ctx context.Context, addr string) (net.Conn, error)
-	clients chan struct{} // a value for each
+	clients chan struct{} // a semaphore with one value for each client
 
 	mu      sync.Mutex
 	log     io.Writer
@@ -141,7 +141,7 @@ func (s *server) handler(ctx context.Context, transport http.RoundTripper) http.
 			plain.ServeHTTP(w, r)
 			return
 		}
-		to, err := s.connect(ctx, r.Host) // the request's context would end with a client that has sent all
+		to, err := s.connect(ctx, r.Host) // the request's context ends when the client closes its sending side
 		if err != nil {
 			fail(w, r, err)
 			return
@@ -179,7 +179,7 @@ func (s *server) connect(ctx context.Context, addr string) (net.Conn, error) {
 	return nil, err
 }
 
-// report prints a failure, unless it has just been printed. A flood prints maxClients lines in repeatAfter.
+// report prints a failure, unless it has just been printed. It prints at most maxClients lines per repeatAfter.
 func (s *server) report(text string) {
 	s.mu.Lock()
 	if time.Since(s.since) > repeatAfter {

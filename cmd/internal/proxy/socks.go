@@ -33,7 +33,7 @@ func socksReply(code byte) string {
 func (s *server) serveSOCKS(ctx context.Context, c net.Conn, in *bufio.Reader) {
 	_, _ = in.Discard(1) // the version
 	methods, err := readCounted(in)
-	// A client waits for the answer. Bytes that follow at once are of another protocol, such as a page's WebRTC.
+	// A SOCKS client waits for the answer. If more bytes follow at once, it is another protocol, such as WebRTC.
 	if err != nil || in.Buffered() > 0 {
 		return
 	}

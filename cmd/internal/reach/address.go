@@ -10,9 +10,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Address returns the address at which this computer can expect to reach a node. overSSH are the addresses at which
-// ssh reaches managers. The result is zero for a node that has only a private address in some other network: here,
-// that address would be a stranger's.
+// Address returns the address at which this computer can expect to reach a node. overSSH are the addresses at which ssh
+// reaches managers. The result is zero for a node that has only a private address in some other network, because from
+// here that address would lead to an unrelated machine.
 func (s *Swarm) Address(n swarm.Node, overSSH []netip.Addr) netip.Addr {
 	own := advertised(n)
 	labelled, _ := state.ParseWebAddresses(n.Spec.Labels[state.LabelWebAddress]) // most nodes have no label

@@ -20,7 +20,7 @@ import (
 // readTimeout is shorter than the time for which a manager waits for a leader.
 const readTimeout = 8 * time.Second
 
-// Swarm is what decides which ports the nodes need.
+// Swarm holds the nodes, settings and services that determine which ports each node needs.
 type Swarm struct {
 	Nodes []swarm.Node
 

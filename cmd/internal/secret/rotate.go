@@ -55,8 +55,8 @@ func rotateCommand(p *command.Program, k *Kind) *cli.Command {
 	}
 }
 
-// versionInUse returns the name of the version that a deploy has given to the services in place of a secret or config.
-// If there is none, or the lists cannot be read, it returns the name itself.
+// versionInUse resolves the name of a secret or config to the version that services use in its place, which a deploy
+// has created. If there is none, or the lists cannot be read, it returns the name itself.
 func versionInUse(ctx context.Context, node *client.Client, k *Kind, name string) string {
 	versions, _ := k.List(ctx, node, filters.NewArgs(filters.Arg("label", state.LabelVersionOf+"="+name)))
 	if len(versions) == 0 {
@@ -86,6 +86,8 @@ func (k *Kind) NamesIn(s *swarm.ServiceSpec) (names []string) {
 	return names
 }
 
+// rotate replaces the content, and unless detach is set, waits for the services' updates. If one fails, it waits until
+// the swarm has restored the old content, and returns an error.
 func rotate(ctx context.Context, p *command.Program, node *client.Client, k *Kind, name string, data []byte, detach,
 	quiet bool) error {
 	made, err := ownapi.New(node).Rotate(ctx, state.Kind(k.Name), name, data)
@@ -130,7 +132,7 @@ func rotate(ctx context.Context, p *command.Program, node *client.Client, k *Kin
 	return failed
 }
 
-// awaitRevert waits until the swarm has given up the new version.
+// awaitRevert waits until the swarm has rolled the rotation back, which removes the new version.
 func awaitRevert(ctx context.Context, p *command.Program, node *client.Client, k *Kind, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

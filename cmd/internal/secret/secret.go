@@ -28,7 +28,7 @@ import (
 // data.
 type Kind struct {
 	Name string // "secret", "config"
-	// limit is larger than the largest content that the swarm accepts. It keeps other files out of memory.
+	// limit caps how much of a file is read into memory. It is above the largest content that the swarm accepts.
 	limit         int64
 	table, pretty string
 	List          func(context.Context, *client.Client, filters.Args) ([]swarm.Secret, error)

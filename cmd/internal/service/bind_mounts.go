@@ -27,7 +27,8 @@ func Machine(p *command.Program) compose.Machine {
 	return compose.Machine{System: runtime.GOOS, Home: home, Remote: !strings.HasPrefix(p.Address(), "unix://")}
 }
 
-// checkMounts refuses the mounts of a command line that bind paths of a laptop, or prints a note.
+// checkMounts checks for bind mounts of this machine's own paths, which the nodes may not have. It refuses them on
+// macOS and Windows, and on Linux prints a note if the swarm is remote.
 func checkMounts(p *command.Program, on compose.Machine, mounts []mount.Mount) error {
 	wd, _ := os.Getwd()
 	for _, m := range mounts {

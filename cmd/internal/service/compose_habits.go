@@ -21,16 +21,17 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// What users of Compose type, and what they mean by it. Commands that only read take what was meant. Those that change
-// something say what to type. The hints for unknown commands and flags are in package command.
+// This file interprets names as users of Compose type them: a stack's name, or a service's name without its stack.
+// Commands that only read accept such a name. Commands that change something say what to type instead. The hints for
+// unknown commands and flags are in package command.
 
 // noSuchServiceError is the error for a name that no service has.
 type noSuchServiceError struct{ text string }
 
 func (e *noSuchServiceError) Error() string { return e.text }
 
-// servicesMeant returns the services that a name stands for in Compose, sorted: all those of the stack with that name,
-// or else those that have it as their key in a stack's file.
+// servicesMeant returns the services that a name stands for in Compose, sorted: all services of the stack with that
+// name, or else the services named STACK_name.
 func servicesMeant(ctx context.Context, node *client.Client, name string) (names []string, stack bool) {
 	// Without the list, the caller's error stands.
 	all, _ := node.ServiceList(ctx, swarm.ServiceListOptions{

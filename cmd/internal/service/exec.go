@@ -26,7 +26,7 @@ type ExecOptions struct {
 	Interactive, Tty bool
 	user, workdir    string
 	Env              opts.ListOpts
-	// Terminal prepares the user's terminal when the command starts, and keeps the size of the container's.
+	// Terminal prepares the user's terminal when the command starts, and calls resize whenever its size changes.
 	Terminal func(ctx context.Context, resize ResizeFunc) (restore func(), err error)
 }
 
@@ -78,7 +78,7 @@ func ExecCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// Exec runs a command in a task's container. If the exit code is not 0, the error has it.
+// Exec runs a command in a task's container. An exit code other than 0 is returned as a command.StatusError.
 func Exec(ctx context.Context, p *command.Program, engine *client.Client, o *ExecOptions, command []string) error {
 	made, err := engine.ContainerExecCreate(ctx, taskContainer, container.ExecOptions{
 		User: o.user, WorkingDir: o.workdir, Env: o.Env.GetSlice(), Cmd: command, Tty: o.Tty,
@@ -132,7 +132,7 @@ func relay(ctx context.Context, p *command.Program, stream types.HijackedRespons
 	return nil
 }
 
-// execStatus waits for the exit code: an engine may close the output a moment before it has that.
+// execStatus waits for the exit code: an engine may close the output a moment before it knows the code.
 func execStatus(ctx context.Context, engine *client.Client, id string) error {
 	for deadline := time.Now().Add(5 * time.Second); ; {
 		state, err := engine.ContainerExecInspect(ctx, id)

@@ -76,7 +76,7 @@ func Print(
 	})
 }
 
-// tasksInUpdates returns the tasks that should run of those services whose update is unfinished.
+// tasksInUpdates returns the tasks with the desired state running, for the services whose update is unfinished.
 func tasksInUpdates(ctx context.Context, node *client.Client, services []swarm.Service) ([]swarm.Task, error) {
 	filter := filters.NewArgs(filters.Arg("desired-state", string(swarm.TaskStateRunning)))
 	for i := range services {
@@ -99,7 +99,7 @@ type Row struct {
 	formatter.HeaderContext
 	s    swarm.Service
 	runs state.Runs
-	// running replaces the image of the spec, if it is set.
+	// running names the images that tasks run during an unfinished update. If it is set, it replaces the spec's image.
 	running string
 }
 
@@ -113,7 +113,7 @@ func (r *Row) MarshalJSON() ([]byte, error) { return formatter.MarshalJSON(r) }
 func (r *Row) ID() string   { return formatter.TruncateID(r.s.ID) }
 func (r *Row) Name() string { return r.s.Spec.Name }
 
-// Mode is the mode as the flag --mode has it.
+// Mode is the service's mode, as `docker service ls` prints it.
 func (r *Row) Mode() string {
 	switch mode := r.s.Spec.Mode; {
 	case mode.Global != nil:

@@ -164,6 +164,8 @@ func lastTaskNamed(ctx context.Context, node *client.Client, name string) (swarm
 
 func digits(n int) int { return len(fmt.Sprint(n)) }
 
+// serviceLogs prints the logs of a service or task through Docker's logs route, which knows only the tasks in the
+// history.
 func serviceLogs(ctx context.Context, p *command.Program, node *client.Client, o *logsOptions, name string) error {
 	source, err := findLogSource(ctx, node, name)
 	if err != nil {

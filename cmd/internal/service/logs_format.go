@@ -21,8 +21,8 @@ const (
 	maxLabels = 4096
 )
 
-// lineFormat prints the lines of a search like those of Docker's route, with their deploy. That follows the node's name
-// without a space, so that the text stays in the same field for scripts.
+// lineFormat prints the lines of a search as `docker service logs` does, and adds the number of their deploy. The
+// number follows the node's name without a space, so that the text stays in the same field for scripts.
 type lineFormat struct {
 	o         *logsOptions
 	slotWidth int
@@ -46,7 +46,7 @@ func (f *lineFormat) append(to []byte, l logs.Line) []byte {
 		to = f.appendPrefix(to, l)
 	}
 	f.open, f.stream = nil, l.Stream
-	if l.Partial && f.o.Grep == "" { // otherwise the rest may not follow
+	if l.Partial && f.o.Grep == "" { // with --grep, the rest of the line may not follow
 		f.open = l.Source
 		return append(to, l.Text...)
 	}
@@ -104,7 +104,7 @@ func (f *lineFormat) label(s *logs.Source) string {
 	return label
 }
 
-// grepWriter is --grep for Docker's route. It passes on the lines whose text matches.
+// grepWriter implements --grep for Docker's logs route, which cannot search. It passes on the lines whose text matches.
 type grepWriter struct {
 	w       io.Writer
 	matcher *logs.Matcher

@@ -54,7 +54,8 @@ type logSearch struct {
 	o     *logsOptions
 	query logs.Query
 
-	// names are what Docker's route has to be asked for instead. It is the only one for a one-off command.
+	// names are the services or the task to request if the search falls back to Docker's logs route. oneOff is set for
+	// the task of a one-off command, whose output only that route has.
 	names  []string
 	oneOff bool
 	// slotWidth is the number of digits of the service's highest slot.
@@ -109,7 +110,8 @@ func (s *logSearch) useDockersRoute(ctx context.Context, why string) error {
 	return logsMeant(ctx, s.p, s.node, s.o, s.names)
 }
 
-// resolve narrows the query to what a name stands for: a service, a task, a stack, or what is left of one of them.
+// resolve narrows the query to what a name stands for: a service, a task or a stack, even a removed one whose logs
+// remain.
 func (s *logSearch) resolve(ctx context.Context, name string) error {
 	err := s.resolveService(ctx, name)
 	if errdefs.IsNotFound(err) {
@@ -166,11 +168,12 @@ func (s *logSearch) resolveTask(ctx context.Context, name string) error {
 	return nil
 }
 
-// minTaskID is the length from which a word may be the beginning of the ID of a task that the swarm has forgotten.
+// minTaskID is the shortest word that is tried as an ID prefix of a task that the swarm has forgotten.
 const minTaskID = 8
 
-// removedCandidates returns what a name may have stood for. A user who is limited to stacks has to name one, so each
-// stack that the name may begin with is a candidate, too. The nodes compare it with the stack that they have recorded.
+// removedCandidates returns a query for each removed stack, service or task that a name may have stood for. A user who
+// is limited to stacks has to name a stack in each query, so every prefix before an underscore is tried as the stack,
+// too. The nodes compare it with the stack that they have recorded.
 func removedCandidates(name string) []logs.Query {
 	printed, _, _ := strings.Cut(name, "@") // as in the prefix of a line: web.1.ID@node
 	words := strings.Split(printed, ".")

@@ -97,7 +97,7 @@ func RunCommand(p *command.Program, profiles Profiles) *cli.Command {
 	}
 }
 
-// oneOff is the task of a command.
+// oneOff is the task that `meshswarm run` has created for a command.
 type oneOff struct {
 	p    *command.Program
 	node *client.Client
@@ -154,10 +154,10 @@ func runOneOff(ctx context.Context, p *command.Program, node *client.Client, s s
 // errReaderLeft ends a command whose output nobody reads any more, with the exit code that SIGPIPE would cause.
 var errReaderLeft = &command.StatusError{Code: 128 + int(syscall.SIGPIPE)}
 
-// errOutputKept is in the error of a command whose output has not all arrived.
+// errOutputKept is wrapped by the error of a command whose output has not all arrived. Its task is then not removed.
 var errOutputKept = errors.New("its output is kept for admins")
 
-// lostOutput returns the error for such a command.
+// lostOutput returns an error that wraps errOutputKept, and says how to read the output.
 func (t oneOff) lostOutput(cause error) error {
 	return fmt.Errorf("%w; %w: see `meshswarm service logs --raw --follow %s`", cause, errOutputKept, t.id)
 }
@@ -176,7 +176,7 @@ func (t oneOff) remove(ctx context.Context) {
 	}
 }
 
-// run attaches to the task when that is ready, starts it, and returns its result.
+// run attaches to the task once it is ready, starts it, and returns its result.
 func (t oneOff) run(ctx context.Context, o *ExecOptions) (started bool, _ error) {
 	if task, err := t.await(ctx, swarm.TaskStateReady); err != nil || state.Terminal(task.Status.State) {
 		return false, cmp.Or(err, resultOf(task))
@@ -221,7 +221,7 @@ func (t oneOff) run(ctx context.Context, o *ExecOptions) (started bool, _ error)
 	return true, resultOf(task)
 }
 
-// await returns the task when it has reached a state, and says why if that has to wait.
+// await returns the task when it has reached a state. If that takes longer than a second, it prints the reason.
 func (t oneOff) await(ctx context.Context, goal swarm.TaskState) (swarm.Task, error) {
 	began := time.Now()
 	var told string

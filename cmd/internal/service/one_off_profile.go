@@ -17,7 +17,7 @@ import (
 type Profiles interface {
 	// Flags say where the project is.
 	Flags() []cli.Flag
-	// Create creates a service for one command. It returns nil if no inactive profile has one with that name.
+	// Create creates a service for one command. It returns nil if no inactive profile has a service with that name.
 	Create(ctx context.Context, node *client.Client, name string, noDeps bool) (*Temporary, error)
 }
 
@@ -49,7 +49,7 @@ func findRunnable(ctx context.Context, node *client.Client, profiles Profiles, n
 	return nil, suggestService(ctx, node, name, missing)
 }
 
-// useOwnCommand gives a one-off command without a command line that of its service.
+// useOwnCommand makes a one-off command run its service's command, if the user has given none.
 func useOwnCommand(spec *ownapi.OneOffSpec, s swarm.Service) {
 	if len(spec.Command)+len(spec.Entrypoint) == 0 {
 		spec.Command = s.Spec.TaskTemplate.ContainerSpec.Args

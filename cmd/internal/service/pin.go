@@ -19,7 +19,8 @@ import (
 )
 
 // pinImage adds the digest and the platforms of its image to a service's spec. Docker's client does that, too, but it
-// drops the reason of a failure, and always goes on. has is the service's present task, or nil if the service is new.
+// drops the reason of a failure, and always continues. has is the service's current task spec, or nil if the service is
+// new.
 func pinImage(ctx context.Context, p *command.Program, node *client.Client, spec *swarm.ServiceSpec,
 	has *swarm.TaskSpec, auth string) error {
 	t := &spec.TaskTemplate
@@ -67,7 +68,7 @@ func setPlatforms(t *swarm.TaskSpec, found registry.DistributionInspect) {
 	}
 }
 
-// NoteUnchecked says so if a manager's image was taken in place of a registry's.
+// NoteUnchecked prints a note if a tag was resolved to a manager's own image, because no registry has confirmed it.
 func NoteUnchecked(p *command.Program, name string, found registry.DistributionInspect) {
 	if why := found.Descriptor.Annotations[ownapi.AnnotationUnchecked]; why != "" {
 		fmt.Fprintf(p.Err, "note: using a manager's image %s, as no registry has confirmed the tag: %s\n", name,

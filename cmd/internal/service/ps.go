@@ -49,7 +49,7 @@ const (
 )
 
 // servicesTasks prints the tasks of the services that exist, and returns an error for the names that do not. With
-// loose, a name may also be what Compose takes: see servicesMeant.
+// loose, a name may also be a stack, or a service's name in its Compose file (see servicesMeant).
 func servicesTasks(
 	ctx context.Context, p *command.Program, node *client.Client, list *command.ListFlags, names []string, loose bool,
 ) error {
@@ -271,7 +271,8 @@ func (r *taskRow) Ports() string {
 	return strings.Join(ports, ",")
 }
 
-// PsAllCommand is `service ps`. Without a service it lists the tasks of the whole swarm.
+// PsAllCommand is the top-level `ps`. Unlike `service ps`, it lists the tasks of the whole swarm if no service is
+// named.
 func PsAllCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
 	var all bool
@@ -288,7 +289,7 @@ func PsAllCommand(p *command.Program) *cli.Command {
 			filter := list.Filter.Value()
 			if !all && !filter.Contains("desired-state") {
 				filter.Add("desired-state", "running")
-				filter.Add("desired-state", "ready") // those of a service that crashes wait here most of the time
+				filter.Add("desired-state", "ready") // a crashing service's tasks mostly wait in this state
 			}
 			if err := ResolveNodeFilter(c.Context, node, filter); err != nil {
 				return err

@@ -33,7 +33,7 @@ func rollbackCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// rollBack has the swarm return to a service's previous spec, and waits until it has.
+// rollBack asks the swarm to restore a service's previous spec, and waits for the result unless detach is set.
 func rollBack(ctx context.Context, p *command.Program, node *client.Client, name string, detach, quiet bool) error {
 	service, err := findService(ctx, node, name)
 	if err != nil {

@@ -79,7 +79,7 @@ func (f *runFollower) follow(ctx context.Context) error {
 			return err
 		}
 		if runs.Last.Iteration == f.iteration {
-			result = runs.Last // otherwise a later run has ended already, and only the tasks tell
+			result = runs.Last // otherwise a later run has ended already, and only the tasks show the outcome
 		}
 		switch {
 		case runs.Last.Iteration < f.iteration:
@@ -127,7 +127,7 @@ func (f *runFollower) printTasks(ctx context.Context) (result state.Run, err err
 	return result, nil
 }
 
-// logTries is how often the output of a task is requested. It breaks off when the leader changes.
+// logTries is how often the output of a task is requested. The stream ends early when the leader changes.
 const logTries = 4
 
 func (f *runFollower) printLog(ctx context.Context, t swarm.Task) error {
@@ -167,7 +167,7 @@ func (p *position) advance(b []byte) {
 	p.bytes, p.sum = p.bytes+len(b), crc32.Update(p.sum, crc32.IEEETable, b)
 }
 
-// resumed prints a stream that may be read several times from its beginning, and each byte of it once.
+// resumed prints each byte of a stream only once, although the stream may be read again from its beginning.
 type resumed struct {
 	w             io.Writer
 	read, printed position

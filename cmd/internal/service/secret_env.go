@@ -12,7 +12,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// applySecretEnv removes and sets the variables that have secrets. It grants a secret that the service lacks.
+// applySecretEnv removes and sets the environment variables whose values come from secrets. If the service does not use
+// such a secret yet, it adds the secret.
 func (o *serviceOptions) applySecretEnv(ctx context.Context, node nameFinder, spec *swarm.ServiceSpec) error {
 	if o.secretEnv.Len()+o.remove.secretEnv.Len() == 0 {
 		return nil
@@ -41,7 +42,7 @@ func (o *serviceOptions) applySecretEnv(ctx context.Context, node nameFinder, sp
 			}
 			c.Secrets = append(c.Secrets, r)
 		}
-		all[name] = r.File.Name // it stays when another secret takes the place of this one
+		all[name] = r.File.Name // the file's name stays the same when the secret is replaced
 	}
 	delete(spec.Labels, state.LabelSecretEnv)
 	delete(c.Labels, state.LabelSecretEnv)

@@ -19,7 +19,8 @@ const webUsage = "HOST[/PATH]:PORT[,OPTION…], HOST,redirect=HOST or HOST[/PATH
 	`cert=SECRET, key=SECRET, allow=SUBNET, header="NAME:VALUE", request-header="NAME:VALUE", auth-url=URL, ` +
 	"auth-header=NAME"
 
-// changeSites removes sites from a service by their routes, and adds others. A new one replaces that of its route.
+// changeSites removes sites from a service by their routes, and adds others. A new site replaces an old one with the
+// same route.
 func changeSites(spec *swarm.ServiceSpec, add, remove []string) (warnings []string, err error) {
 	if len(add)+len(remove) == 0 {
 		return nil, nil
@@ -55,7 +56,8 @@ func changeSites(spec *swarm.ServiceSpec, add, remove []string) (warnings []stri
 	return warnings, nil
 }
 
-// droppedOptions warns of the options that requests lose when sites are added. Dropping allow or auth-url is an error.
+// droppedOptions warns about the options that no longer apply to a route when added sites take it over. Dropping allow
+// or auth-url is an error.
 func droppedOptions(sites, added []state.Site) (warnings []string, err error) {
 	for _, now := range added {
 		was := SiteFor(now, sites)
@@ -96,7 +98,7 @@ func shellWord(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
-// SiteFor returns the one of sites that would get the requests for the route of another, or nil.
+// SiteFor returns the site among sites that would serve the route of other, or nil. The longest path wins.
 func SiteFor(other state.Site, sites []state.Site) (found *state.Site) {
 	for i, s := range sites {
 		matches := s.Host == other.Host && strings.HasPrefix(other.Path+"/", s.Path+"/")
@@ -108,7 +110,7 @@ func SiteFor(other state.Site, sites []state.Site) (found *state.Site) {
 	return found
 }
 
-// LostGuards names what has kept clients out of a site, and does not any more.
+// LostGuards names the access restrictions that a site had in was, and no longer has in now.
 func LostGuards(was, now state.Site) (lost []string) {
 	if now.Status != 0 {
 		return nil // it keeps everybody out
@@ -128,9 +130,9 @@ func LostGuards(was, now state.Site) (lost []string) {
 	return lost
 }
 
-// CheckSites refuses the first site of specs whose auth-url no site would answer, or that would be a second default
-// host, once the swarm has the specs and has lost the removed services. It returns the index of that spec. The managers
-// cannot do this: they get the services of a stack one at a time.
+// CheckSites checks the sites as they would be after specs are applied and the removed services are gone. It refuses a
+// site whose auth-url no site would answer, or that would be a second default host, and returns the index of its spec.
+// The managers cannot check this, because they receive the services of a stack one at a time.
 func CheckSites(ctx context.Context, node *client.Client, removed []swarm.Service,
 	specs ...swarm.ServiceSpec) (int, error) {
 	asks := func(s state.Site) bool { return s.AuthURL != "" || s.Default }
@@ -179,8 +181,8 @@ func CheckSites(ctx context.Context, node *client.Client, removed []swarm.Servic
 	return 0, nil
 }
 
-// SupportsDeploys reports whether all nodes run a program of state.DeployLevel. Where that is not known, the request
-// that follows will have the error.
+// SupportsDeploys reports whether all nodes support state.DeployLevel. If the nodes cannot be listed it reports false,
+// and the caller's next request will fail with the same error.
 func SupportsDeploys(ctx context.Context, node *client.Client) bool {
 	return supportsLevel(ctx, node, state.DeployLevel)
 }
@@ -192,7 +194,7 @@ func supportsLevel(ctx context.Context, node *client.Client, level int) bool {
 	})
 }
 
-// defaultProbe turns on probes for a new service with a site that reaches its tasks, unless it has the label.
+// defaultProbe turns on probes for a new service with a site that leads to its tasks, unless state.LabelProbe is set.
 func defaultProbe(ctx context.Context, node *client.Client, spec *swarm.ServiceSpec) {
 	serves := len(state.FormerPorts{}.Sites(spec.Labels)) > 0 && !state.ModeOf(spec.Mode).Job()
 	if _, chosen := spec.Labels[state.LabelProbe]; serves && !chosen && supportsLevel(ctx, node, state.RunLevel) {
@@ -200,7 +202,8 @@ func defaultProbe(ctx context.Context, node *client.Client, spec *swarm.ServiceS
 	}
 }
 
-// DefaultOrder gives a new service the automatic order, if it has a site that reaches its tasks, and no order.
+// DefaultOrder sets the automatic update order for a new service with a site that leads to its tasks, unless the user
+// has chosen an order.
 func DefaultOrder(spec *swarm.ServiceSpec) {
 	hasSite := len(state.FormerPorts{}.Sites(spec.Labels)) > 0
 	hasOrder := spec.UpdateConfig != nil && spec.UpdateConfig.Order != ""
@@ -230,5 +233,5 @@ func PrintSites(ctx context.Context, w io.Writer, node *client.Client, specs ...
 	}
 }
 
-// Sites is for the template.
+// Sites returns the service's sites, for the template of `service inspect --pretty`.
 func (v serviceView) Sites() []state.Site { return state.SitesOf(v.Spec.Labels) }

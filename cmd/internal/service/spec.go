@@ -130,8 +130,8 @@ func (o *serviceOptions) spec(ctx context.Context, finder nameFinder,
 	return spec, err
 }
 
-// environment has the variables of files and flags. If a name occurs several times, the last value counts, at the last
-// position.
+// environment merges the variables of --env-file and --env. If a name occurs several times, the last value counts, at
+// the last position.
 func (o *serviceOptions) environment() ([]string, error) {
 	all, err := opts.ReadKVEnvStrings(o.envFile.GetSlice(), o.env.GetSlice())
 	if err != nil {

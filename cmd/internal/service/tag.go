@@ -28,12 +28,13 @@ type Tag struct {
 	needsLogin bool
 }
 
-// LookUpTag asks a manager about a tag. auth is the login that the services will get, or "". Without one, the manager
-// uses the logins that the swarm has stored. If those get no answer, the user's login is tried, but not stored.
+// LookUpTag asks a manager which image a tag refers to. auth is the login that the services will store, or "". Without
+// auth, the manager uses the logins that the swarm has stored. If those fail, the user's login is tried, but not
+// stored.
 func LookUpTag(ctx context.Context, p *command.Program, node *client.Client, name, auth string) *Tag {
 	t := &Tag{Name: name}
 	t.Found, t.Err = node.DistributionInspect(ctx, name, auth)
-	forDashboard := p.Manager != nil // what is typed there gets nothing from the user's files
+	forDashboard := p.Manager != nil // the dashboard must not use the user's saved logins
 	if auth != "" || forDashboard || !errdefs.IsConflict(t.Err) {
 		return t
 	}
@@ -50,10 +51,10 @@ func LookUpTag(ctx context.Context, p *command.Program, node *client.Client, nam
 	return &Tag{Name: name, Found: found, needsLogin: err != nil}
 }
 
-// TagUser is a service that is about to get a tag.
+// TagUser is a service whose image is about to be set to a tag.
 type TagUser struct {
 	Name string
-	// Has is its present task, or nil if the service is new.
+	// Has is its current task spec, or nil if the service is new.
 	Has *swarm.TaskSpec
 	// Unchanged is set if the service was given the same tag before.
 	Unchanged bool
@@ -70,9 +71,10 @@ func (u TagUser) image() string { return imageOf(command.ValueOf(u.Has)) }
 
 func imageOf(t swarm.TaskSpec) string { return command.ValueOf(t.ContainerSpec).Image }
 
-// Substitute decides what a service runs if the tag has no answer, or one that the nodes cannot use, and warns the
-// user. It returns the task whose image and platforms the service takes, or nil if it takes the tag with whatever was
-// found. It refuses to change a service to a tag under which the nodes may have an old image.
+// Substitute decides what a service runs if the tag could not be resolved, or resolves to an image that the nodes
+// cannot pull, and warns the user. It returns the task spec whose image and platforms the service should use, or nil to
+// use the tag with whatever was found. It refuses to change an existing service to a tag under which the nodes may have
+// an old image.
 func (t *Tag) Substitute(ctx context.Context, p *command.Program, node *client.Client,
 	u TagUser) (*swarm.TaskSpec, error) {
 	if t.Err == nil {
@@ -104,7 +106,7 @@ func (t *Tag) Substitute(ctx context.Context, p *command.Program, node *client.C
 	return &other.Spec.TaskTemplate, nil
 }
 
-// substituteForLogin is Substitute for a tag with an answer.
+// substituteForLogin is Substitute for a tag that was resolved, possibly only with the user's own login.
 func (t *Tag) substituteForLogin(p *command.Program, u TagUser) *swarm.TaskSpec {
 	const remedy = "run the command again with --with-registry-auth"
 	pinned := t.Name + "@" + t.Found.Descriptor.Digest.String()
@@ -168,7 +170,8 @@ func shortDigest(name string) string {
 	return name
 }
 
-// isOfficial reports whether an image is one of Docker's own, which the job that deploys cannot have pushed.
+// isOfficial reports whether an image is a Docker Official Image. The user cannot have just pushed a new version of
+// such an image, so an unchecked tag is less of a risk.
 func isOfficial(name string) bool {
 	named, err := reference.ParseNormalizedNamed(name)
 	return err == nil && !strings.Contains(reference.FamiliarName(named), "/")

@@ -156,7 +156,7 @@ func printStatus(w io.Writer, s *swarmStatus) error {
 	return table.Flush()
 }
 
-// fullest returns what is used of the disk that has the least room.
+// fullest formats the used space and the size of the disk that has the least free space.
 func fullest(disks []ownapi.Disk) string {
 	if len(disks) == 0 {
 		return "-"

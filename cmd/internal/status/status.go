@@ -25,9 +25,9 @@ import (
 )
 
 const (
-	// statusInterval is the pause between two looks of status --watch.
+	// statusInterval is the pause between two refreshes of status --watch.
 	statusInterval = 2 * time.Second
-	// statusTimeout ends a look of status --watch at a node that does not answer.
+	// statusTimeout limits one refresh of status --watch, in case the node does not answer.
 	statusTimeout = 20 * time.Second
 )
 
@@ -79,7 +79,8 @@ func Command(p *command.Program) *cli.Command {
 	}
 }
 
-// statusText may return a text and an error: what the node knows by itself, and why that is all.
+// statusText reads and renders the status. It may return both a text and an error: what the node knows by itself, and
+// why the rest is missing.
 func statusText(ctx context.Context, node *client.Client, render renderStatus) (string, error) {
 	s, err := readStatus(ctx, node)
 	if s == nil {
@@ -95,7 +96,7 @@ func statusText(ctx context.Context, node *client.Client, render renderStatus) (
 	return text.String(), err
 }
 
-// watchStatus goes on while the node does not answer, and says so.
+// watchStatus refreshes the status until ctx ends. If the node does not answer, it shows the error and continues.
 func watchStatus(
 	ctx context.Context, p *command.Program, node *client.Client, render renderStatus, asTable bool,
 	pause time.Duration,
@@ -137,7 +138,7 @@ func watchStatus(
 	}
 }
 
-// screen draws a text over the one before, as far as it fits.
+// screen returns the terminal codes that draw a text over the previous one, cut to the terminal's size.
 func screen(text string, width, height int) string {
 	var lines []string
 	width = max(width-1, 2*len(problemIndent))

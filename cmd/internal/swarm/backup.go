@@ -101,7 +101,8 @@ func BackupCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// newKey asks for the passphrase, once the node has answered. store is the file of an off-site store, or nil.
+// newKey asks for the passphrase, once the node has answered, and derives the backup's key. store is the content of an
+// off-site store's file, or nil.
 func newKey(
 	ctx context.Context, p *command.Program, node *client.Client, from string, store []byte,
 ) (backup.Key, error) {
@@ -179,8 +180,8 @@ func fetchBackup(ctx context.Context, node *client.Client, key backup.Key,
 	return about, err
 }
 
-// Passphrase reads the backup's passphrase or key: from a file, or from the terminal without an echo. On the terminal
-// it asks twice if a typing error would make the backup useless.
+// Passphrase reads the backup's passphrase or key: from a file, or from the terminal without an echo. With twice it
+// asks again on the terminal, because a typing error would make a new backup useless.
 func Passphrase(ctx context.Context, p *command.Program, from string, twice bool) ([]byte, error) {
 	if from != "" && from != "-" {
 		f, err := os.Open(from)

@@ -147,6 +147,8 @@ func watchRotation(ctx context.Context, p *command.Program, node *client.Client,
 	}
 }
 
+// rotationStep shows the rotation's progress once, and reports whether all nodes have the new CA. waited records that a
+// "waiting for" line was shown, so that a later step can update it.
 func rotationStep(
 	ctx context.Context, node *client.Client, show output.Display, waited *bool,
 ) (swarm.Swarm, bool, error) {

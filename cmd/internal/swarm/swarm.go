@@ -14,8 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 )
 
-// Command has Docker's commands for a node's membership, and for the swarm as a whole. They need a running node.
-// `up` does both in one step.
+// Command is `swarm`: Docker's commands for a node's membership, and for the swarm as a whole. They need a running
+// node, whereas `up` starts a node and creates or joins a swarm in one step.
 func Command(p *command.Program) *cli.Command {
 	token := JoinTokenCommand(p)
 	token.Usage = "Print or replace the tokens with which nodes join"

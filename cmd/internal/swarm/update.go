@@ -164,7 +164,7 @@ func setLabel(spec *swarm.Spec, key, value string) {
 	spec.Labels[key] = value
 }
 
-// reportMetrics waits a moment for the manager to open the metrics address, and says how that has gone.
+// reportMetrics waits a moment for the manager to open the metrics address, and prints the outcome.
 func reportMetrics(ctx context.Context, p *command.Program, node *client.Client, label string) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()

@@ -36,16 +36,18 @@ type upgradeStep struct {
 	id, name, role string
 	from           ownapi.Program
 	down           bool
-	// noStart: the node can start no container, and drained: it is not meant to. Then the new program need not either.
+	// noStart is set if the node cannot start containers, and drained if it is not meant to. In both cases it counts as
+	// healthy after the upgrade without starting any.
 	noStart, drained bool
-	// sum is that of the node's next program. file is where it is here; empty if the node has it installed.
+	// sum is the SHA-256 of the node's next binary. file is its path here; empty if the node has it installed.
 	sum, file string
-	// skip is why the node is left out, and obstacle why nothing can be done until a user has helped.
+	// skip is why the node is left out. obstacle is a problem that stops the whole upgrade until the user fixes it.
 	skip, obstacle string
 }
 
-// plan asks the nodes about their programs. programs is nil if each is to change to its installed one. If sums is not
-// empty, no others are accepted.
+// plan asks the nodes about their binaries, and returns a step for each node. programs holds the new binaries by
+// architecture, and is nil if each node is to switch to its installed binary. If sums is not empty, only binaries with
+// these checksums are accepted.
 func (u upgrade) plan(
 	ctx context.Context, names []string, programs map[string]Binary, sums []string,
 ) ([]*upgradeStep, error) {
@@ -147,7 +149,7 @@ func newUpgradeStep(n swarm.Node, named bool) *upgradeStep {
 	return s
 }
 
-// choose finds the node's next program, and how it gets there.
+// choose finds the node's next binary, and decides whether it has to be sent, or the node is skipped or blocked.
 func (s *upgradeStep) choose(programs map[string]Binary, sums []string) {
 	from := s.from
 	s.sum = from.InstalledSHA256
@@ -217,7 +219,7 @@ func (u upgrade) printPlan(steps []*upgradeStep) error {
 	return fmt.Errorf("%s\nNo node was changed.%s", strings.Join(obstacles, "\n"), others)
 }
 
-// warnOfMajority says if managers that are down leave the others none to spare.
+// warnOfMajority warns if so many managers are down that upgrading another one briefly loses the majority.
 func (u upgrade) warnOfMajority(steps []*upgradeStep) {
 	var managers, down, changing int
 	for _, s := range steps {
@@ -237,7 +239,8 @@ func (u upgrade) warnOfMajority(steps []*upgradeStep) {
 	}
 }
 
-// printNewVersion asks the program for this machine, if a node is to get it, and so its sum is accepted.
+// printNewVersion runs the new binary for this machine's architecture to print its version. It does so only if a node
+// is to receive that binary, which means that its checksum was accepted.
 func (u upgrade) printNewVersion(ctx context.Context, steps []*upgradeStep, p Binary) error {
 	if runtime.GOOS != "linux" || p.Path == "" ||
 		!slices.ContainsFunc(steps, func(s *upgradeStep) bool { return s.sum == p.Sum }) {

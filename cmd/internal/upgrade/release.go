@@ -20,7 +20,8 @@ const (
 // Binary is a file that nodes are to run.
 type Binary struct{ Path, Sum string }
 
-// ReadBinaries returns those in a file or in a release's directory, by their architectures. flag has named the path.
+// ReadBinaries returns the binary in a file, or the binaries in a release's directory, by architecture. flag is the
+// name of the flag that gave the path, for errors.
 func ReadBinaries(flag, to string) (map[string]Binary, error) {
 	info, err := os.Stat(to)
 	if err != nil {

@@ -84,7 +84,7 @@ func Command(p *command.Program) *cli.Command {
 	}
 }
 
-// run sends the programs to all nodes, and then has one node after another change to its own.
+// run sends the binaries to all nodes, and then switches one node after another. If one fails, it rolls back.
 func (u upgrade) run(ctx context.Context, steps []*upgradeStep) error {
 	if len(steps) == 0 {
 		fmt.Fprintln(u.Out, "There is nothing to upgrade.")
@@ -104,7 +104,7 @@ func (u upgrade) run(ctx context.Context, steps []*upgradeStep) error {
 		}
 		if err != nil {
 			fmt.Fprintf(u.Err, "%s: %s\n", s.name, output.Printable(err.Error()))
-			if now.SHA256 == s.sum && !now.Upgrading { // it has kept the new program, but the swarm finds fault with it
+			if now.SHA256 == s.sum && !now.Upgrading { // it runs the new binary, but is not a healthy member
 				i++
 			}
 			return u.goBack(ctx, steps[:i], s)
@@ -120,7 +120,8 @@ func (u upgrade) run(ctx context.Context, steps []*upgradeStep) error {
 	return nil
 }
 
-// brokenOff returns an error if the command cannot go on after the change of a node has ended with err.
+// brokenOff returns an error if the upgrade can neither continue nor roll back, because the command was interrupted or
+// has lost its node. err is the result of a node's change.
 func brokenOff(ctx context.Context, s *upgradeStep, err error) error {
 	const then = "`meshswarm upgrade --dry-run` shows what each node runs"
 	switch {
@@ -133,7 +134,7 @@ func brokenOff(ctx context.Context, s *upgradeStep, err error) error {
 	return nil
 }
 
-// draining returns the nodes whose old agents still have connections. One without any ends within a second.
+// draining returns the nodes whose old agents still have connections. An agent without any ends within a second.
 func (u upgrade) draining(ctx context.Context, steps []*upgradeStep) (names []string) {
 	soon := time.Now().Add(time.Second)
 	for _, s := range steps {
@@ -149,7 +150,7 @@ func (u upgrade) draining(ctx context.Context, steps []*upgradeStep) (names []st
 	return names
 }
 
-// goBack changes the nodes back that were upgraded before one has failed. It returns the command's error.
+// goBack rolls back the nodes that were upgraded before a node failed. It returns the command's error.
 func (u upgrade) goBack(ctx context.Context, done []*upgradeStep, failed *upgradeStep) error {
 	var stay []string
 	for _, s := range slices.Backward(done) {
@@ -187,7 +188,7 @@ func (u upgrade) ask(ctx context.Context, id string) (ownapi.Program, error) {
 	return ownapi.New(u.node).Program(ctx, id, false)
 }
 
-// inspect is like ask, and has the node read its binaries, which takes longer.
+// inspect is like ask, but the node also reads its binaries, which takes longer.
 func (u upgrade) inspect(ctx context.Context, id string) (ownapi.Program, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute+u.Timeout)
 	defer cancel()
@@ -209,8 +210,8 @@ func (u upgrade) send(ctx context.Context, s *upgradeStep) error {
 	return ownapi.New(u.node).SendProgram(ctx, s.id, s.sum, f)
 }
 
-// removePrograms frees the nodes' disks, unless a node is changing: another command may need the programs. What stays
-// is removed by the next upgrade, or the node's next start.
+// removePrograms deletes the binaries that were sent to the nodes, unless a node is upgrading: another command may need
+// them. What stays is removed by the next upgrade, or the node's next start.
 func (u upgrade) removePrograms(ctx context.Context, steps []*upgradeStep) {
 	for _, s := range steps {
 		if now, _ := u.ask(ctx, s.id); now.Upgrading {
@@ -226,13 +227,13 @@ func (u upgrade) removePrograms(ctx context.Context, steps []*upgradeStep) {
 	}
 }
 
-// change has a node change to the program with a sum, and returns when it is healthy with it.
+// change switches a node to the binary with a checksum, and returns when it is healthy with that binary.
 func (u upgrade) change(ctx context.Context, s *upgradeStep, sum string) (now ownapi.Program, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*u.Timeout+goBackTimeout) // to stage the program, and to try it
 	defer cancel()
 	to := u.Upgrade
 	to.SHA256 = sum
-	// An error may be that of the answer alone, so the node's state decides.
+	// The request may have worked even if its answer is an error, so the node's state decides.
 	refusal := ownapi.New(u.node).Upgrade(ctx, s.id, to)
 	tick := time.NewTicker(upgradePoll)
 	defer tick.Stop()
@@ -269,10 +270,11 @@ func (u upgrade) change(ctx context.Context, s *upgradeStep, sum string) (now ow
 	}
 }
 
-// errNoStart: a node that could start containers cannot with its new program.
+// errNoStart means that a node could start containers before the upgrade, and cannot with its new binary.
 var errNoStart = errors.New("drain the node first, if it needs no tasks")
 
-// checkMember returns an error while the swarm does not have a node back. Only then may the next manager go.
+// checkMember returns an error until the swarm sees an upgraded node as healthy again. Only then is it safe to upgrade
+// the next manager.
 func (u upgrade) checkMember(ctx context.Context, s *upgradeStep) error {
 	if s.id == selfNode {
 		return nil

@@ -14,10 +14,10 @@ import (
 )
 
 // timeTolerance is how much earlier than --time the restored state may be. The WAL is much finer than that, so a larger
-// distance means that there is none for that time.
+// gap means that there is no WAL for that time.
 const timeTolerance = time.Minute
 
-// idleTolerance is how much earlier it may be without a warning. An idle database records its state each 10 s.
+// idleTolerance is how much earlier the state may be without a warning. An idle database records its state every 10 s.
 const idleTolerance = 12 * time.Second
 
 func (c *snapshotChoice) timeFlag() cli.Flag {
@@ -61,7 +61,8 @@ func (c *snapshotChoice) replays() (_ bool, until time.Time, err error) {
 	return true, until, err
 }
 
-// furthest returns a snapshot with the nodes whose WAL takes it furthest, and that point.
+// furthest returns the latest point to which PostgreSQL's WAL can advance a snapshot, and the snapshot with only the
+// nodes whose WAL reaches that point.
 func furthest(s ownapi.Snapshot) (ownapi.Snapshot, snapshot.WALPoint) {
 	var best snapshot.WALPoint
 	for _, point := range s.Reach {
@@ -74,14 +75,14 @@ func furthest(s ownapi.Snapshot) (ownapi.Snapshot, snapshot.WALPoint) {
 	return s, best
 }
 
-// instantOf returns the time that a snapshot shows with its WAL.
+// instantOf returns the time of the state that a snapshot restores together with its WAL.
 func instantOf(s ownapi.Snapshot) time.Time {
 	_, point := furthest(s)
 	return cmp.Or(point.Time, s.Time)
 }
 
-// latest returns the one of a set's snapshots, which are the newest first, that shows the latest state. With a time, it
-// is the latest until then, and the error says so if that is much earlier.
+// latest returns the snapshot that restores the latest state. list holds a volume set's snapshots, newest first. If
+// until is set, it returns the latest state up to that time, and an error if that state is much earlier.
 func latest(list []ownapi.Snapshot, until time.Time) (ownapi.Snapshot, error) {
 	oldest := list[len(list)-1]
 	if !until.IsZero() {

@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	// pollEvery is how often a command asks how far a move is.
+	// pollEvery is how often a command asks for the progress of a move.
 	pollEvery = 200 * time.Millisecond
-	// leaderPatience is how long it keeps asking without an answer: a move outlives a change of leader.
+	// leaderPatience is how long a command keeps asking without an answer: a move outlives a change of leader.
 	leaderPatience = time.Minute
 )
 
@@ -74,7 +74,7 @@ func failOver(ctx context.Context, p *command.Program, node *client.Client, name
 	return follow(ctx, p, node, name, set)
 }
 
-// follow prints the progress of a set's change of holder, until it has ended.
+// follow prints the progress of a volume set's move, failover or restore, until it has ended.
 func follow(ctx context.Context, p *command.Program, node *client.Client, name string, set state.VolumeSet) error {
 	change, volumes, names := set.Change, set.Name(), nodeNames(ctx, node)
 	if change == nil {
@@ -140,7 +140,7 @@ func progress(c *state.HolderChange, volumes, to string) string {
 // nodeNames returns a function from IDs to host names. It asks for the nodes when it is first called.
 func nodeNames(ctx context.Context, node *client.Client) func(id string) string {
 	names := sync.OnceValue(func() map[string]string {
-		nodes, _ := node.NodeList(ctx, swarm.NodeListOptions{}) // the IDs do, too
+		nodes, _ := node.NodeList(ctx, swarm.NodeListOptions{}) // without the list, the IDs are printed
 		names := map[string]string{}
 		for _, n := range nodes {
 			names[n.ID] = n.Description.Hostname
@@ -150,7 +150,7 @@ func nodeNames(ctx context.Context, node *client.Client) func(id string) string 
 	return func(id string) string { return cmp.Or(names()[id], id) }
 }
 
-// Size is that of the volume's whole set, at its last snapshot.
+// Size is the size of the volume's whole set at its last snapshot, or else the volume's disk usage.
 func (r *volumeRow) Size() string {
 	if r.v.Set == nil || r.v.Set.Status.Size == 0 {
 		if r.v.UsageData == nil {

@@ -26,7 +26,7 @@ import (
 // restoreOptions are the flags of volume restore.
 type restoreOptions struct {
 	choice snapshotChoice
-	// as is the name of a new volume, and on the node for the volume.
+	// as is the name of a new volume for the snapshot. on is the node for the volume.
 	as, on                string
 	quiet, inPlace, force bool
 }
@@ -173,8 +173,8 @@ func (c snapshotChoice) chooseAnywhere(ctx context.Context, p *command.Program, 
 	return first, err
 }
 
-// checkSameStore refuses a file that differs from the set's secret: the next holder reads from the secret's store, and
-// then writes to it.
+// checkSameStore refuses a file from --outside that describes another store than the volume set's secret, because the
+// next holder reads from the secret's store, and then writes to it.
 func checkSameStore(
 	ctx context.Context, swarm ownapi.Client, set *state.VolumeSet, o *snapshot.OffSite, file string,
 ) error {
@@ -198,7 +198,7 @@ func checkSameStore(
 		set.Policy.Outside, file, output.ShellWord(file))
 }
 
-// patient returns a context in which a bucket may fail for minutes. The user is told meanwhile.
+// patient returns a context in which requests to a bucket are retried for minutes, with warnings to the user.
 func patient(ctx context.Context, p *command.Program) context.Context {
 	return snapshot.WithPatience(ctx, func(err error) { fmt.Fprintf(p.Err, "WARNING: %v\n", err) })
 }
@@ -259,7 +259,8 @@ func (s *chosen) send(ctx context.Context, p *command.Program, quiet bool, as st
 	return err
 }
 
-// resuming is a Sink for several attempts at one pass. It leaves out what an earlier attempt has delivered.
+// resuming is a snapshot.Sink that lets another node continue a failed transfer. Each attempt starts from the
+// beginning, so it skips the calls that an earlier attempt has delivered.
 type resuming struct {
 	sink            snapshot.Sink
 	meter           *meter

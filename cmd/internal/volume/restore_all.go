@@ -43,7 +43,8 @@ func withAll(p *command.Program, restore *cli.Command) *cli.Command {
 	return restore
 }
 
-// restoreAll restores every set whose holder is down or removed. It goes on after a failure. on may name their node.
+// restoreAll restores every volume set whose holder is down or removed, and continues after a failure. on names the
+// node for all of them, or is empty.
 func restoreAll(ctx context.Context, p *command.Program, node *client.Client, on string) error {
 	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
 	if err != nil {
@@ -117,7 +118,7 @@ func lostSets(sets []*state.VolumeSet, nodes []swarm.Node) (lost, unsure []*stat
 	return append(lost, unnamed...), unsure
 }
 
-// siblingsNode returns the ID of a ready node that has other volumes of a set's tasks, or "".
+// siblingsNode returns the ID of a ready node that holds other volumes of a set's tasks, or "".
 func siblingsNode(s *state.VolumeSet, sets []*state.VolumeSet, nodes []swarm.Node) string {
 	usesSet := func(u state.VolumeUser) bool {
 		return slices.ContainsFunc(s.Users,

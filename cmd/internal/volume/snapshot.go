@@ -20,7 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// placePatience is how long a place may fail before `volume snapshot` stops waiting for it.
+// placePatience is how long a keeper or the off-site store may fail before `volume snapshot` stops waiting for it.
 const placePatience = 10 * time.Second
 
 func snapshotCommand(p *command.Program) *cli.Command {
@@ -94,7 +94,8 @@ func takeSnapshot(ctx context.Context, p *command.Program, node *client.Client, 
 	})
 }
 
-// watchSet calls look with a set and its later states, until that is done. what is the work that goes on meanwhile.
+// watchSet polls a volume set, and calls look with each state until look reports done. what names the operation in
+// errors, such as "move".
 func watchSet(
 	ctx context.Context, node *client.Client, name, what string, set state.VolumeSet,
 	look func(*state.VolumeSet) (done bool, _ error),

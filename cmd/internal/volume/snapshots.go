@@ -62,7 +62,7 @@ func (c *snapshotChoice) explicitID() string {
 	return c.id
 }
 
-// store has snapshots that the command reads by itself: an off-site store, or a node's data directory.
+// store is a source of snapshots that the command reads by itself: an off-site store, or a node's data directory.
 type store interface {
 	fmt.Stringer
 	Snapshots(ctx context.Context) (headers []snapshot.Header, unreadable int, err error)
@@ -74,11 +74,12 @@ type catalog struct {
 	snapshots []ownapi.Snapshot
 	swarm     ownapi.Client // without a Node if there is a store
 	store     store
-	// until is the time up to which the snapshots' Reach goes; zero for no limit.
+	// until limits how far each snapshot's WAL is followed (its Reach); zero for no limit.
 	until time.Time
 }
 
-// list returns the snapshots that have a volume, or with "" all. With a file or a data directory it needs no node.
+// list returns the snapshots that contain a volume, or all snapshots if volume is "". With --outside or --data-dir it
+// needs no node.
 func (c *snapshotChoice) list(ctx context.Context, p *command.Program, volume string) (*catalog, error) {
 	replays, until, err := c.replays()
 	if err != nil {
@@ -114,7 +115,7 @@ func listNodes(
 	return &catalog{snapshots: list.Snapshots, swarm: ownapi.New(node), until: until}, suggestDataDir(ctx, node, err)
 }
 
-// findWAL sets the Reach of the snapshots of a store.
+// findWAL sets the Reach of a store's snapshots: the point to which PostgreSQL's WAL can advance each of them.
 func (c *catalog) findWAL(ctx context.Context, until time.Time) error {
 	c.until = until
 	runs := map[string][]snapshot.Header{} // a run is in one repository, and a set may have two
@@ -156,7 +157,7 @@ func (c *snapshotChoice) listLocally(ctx context.Context, p *command.Program, vo
 	return listStore(ctx, p, offSite, state.Outside, volume)
 }
 
-// suggestDataDir adds the way without a manager to the refusal of a node that is none.
+// suggestDataDir adds advice on --data-dir, which needs no manager, if a node has refused because it is not a manager.
 func suggestDataDir(ctx context.Context, node *client.Client, err error) error {
 	if ownapi.StatusOf(err) != http.StatusServiceUnavailable {
 		return err
@@ -199,8 +200,8 @@ type chosen struct {
 	upTo snapshot.WALPoint
 }
 
-// choose finds the snapshot that the flags name. Without an ID, it is the latest state that the snapshots and their WAL
-// have, or the last one before --time.
+// choose finds the snapshot that the flags name. Without an ID, it chooses the latest state that the snapshots and
+// their WAL can restore, or the last state before --time.
 func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume string) (*chosen, error) {
 	all, err := c.list(ctx, p, volume)
 	if err != nil {
@@ -228,7 +229,7 @@ func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume 
 	return &chosen{Snapshot: best, catalog: all, volume: volume, upTo: upTo}, nil
 }
 
-// warnIfEarly says so if the chosen state is well before --time.
+// warnIfEarly prints a warning if the chosen state is well before --time.
 func (s *chosen) warnIfEarly(p *command.Program) {
 	at := instantOf(s.Snapshot)
 	if early := s.catalog.until.Sub(at); early > idleTolerance {

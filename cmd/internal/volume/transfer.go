@@ -114,7 +114,7 @@ func writeArchive(p *command.Program, path string, write func(io.Writer) error) 
 	return durable.Write(path, write)
 }
 
-// named returns the volumes of all nodes that have a name, and the warnings about nodes that do not answer.
+// named returns the volumes with a name on all nodes, and the warnings about nodes that do not answer.
 func named(ctx context.Context, node *client.Client, name string) ([]ownapi.SwarmVolume, []string, error) {
 	list, err := ownapi.New(node).Volumes(ctx, filters.NewArgs())
 	found := slices.DeleteFunc(list.Volumes, func(v ownapi.SwarmVolume) bool { return v.Name != name })
@@ -191,7 +191,8 @@ func importCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// importVolume calls send with the node for a new volume, unless its name is taken.
+// importVolume chooses the node for a new volume, and calls send to fill it. If no node is named, it refuses a name
+// that exists on any node.
 func importVolume(
 	ctx context.Context, p *command.Program, node *client.Client, name, on string,
 	send func(on string) (ownapi.Imported, error),
@@ -229,7 +230,7 @@ func importVolume(
 	return nil
 }
 
-// meter counts the bytes that are written to it, of about size; 0: unknown.
+// meter counts the bytes that are written to it. size is the expected total, or 0 if that is unknown.
 type meter struct{ done, size atomic.Int64 }
 
 // Write implements io.Writer.

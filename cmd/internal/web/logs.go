@@ -79,7 +79,7 @@ func (o *logsOptions) run(c *cli.Context, p *command.Program, node *client.Clien
 	return nil
 }
 
-// appendText appends a request for users. OneLine is for what a node may have written instead of a request.
+// appendText appends a request as text. It applies OneLine, because a node may have sent anything as the record.
 func appendText(to []byte, l logs.Line) []byte {
 	text := fmt.Sprintf("%s@%s | %s", l.Source.Service, l.Source.Node, l.Text)
 	return fmt.Appendf(to, "%s %s\n", l.Time.Local().Format(time.DateTime), health.OneLine(text))

@@ -18,11 +18,11 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// subject says whose requests are wanted. The zero value is the whole swarm. A deployer's always has a stack, because
-// only the route with the stack in its path is open to it.
+// subject says whose requests are wanted. The zero value is the whole swarm. For a deployer, Stack is always set,
+// because deployers may only use the route with a stack in its path.
 type subject struct{ Stack, Service, Site string }
 
-// directory is what the user sees of the swarm.
+// directory holds the services and sites that the user may see, for looking up a name.
 type directory struct {
 	services []swarm.Service
 	sites    []ownapi.Site
@@ -30,7 +30,7 @@ type directory struct {
 	scope *state.Scope
 }
 
-// findSubject returns what a name stands for. It may be that of something removed, whose records are still there.
+// findSubject returns the site, service or stack that a name stands for, even a removed one whose records remain.
 func findSubject(ctx context.Context, node *client.Client, name string) (subject, error) {
 	own := ownapi.New(node)
 	rights, err := own.Self(ctx)
@@ -120,7 +120,7 @@ func (d *directory) find(name string) (found subject, exists bool) {
 
 var stackName = regexp.MustCompile(`^\w[\w.-]*$`)
 
-// guesses returns what a name may have stood for.
+// guesses returns the removed stacks, services and sites that a name may have stood for.
 func (d *directory) guesses(name string) (all []subject) {
 	mayBeStack := stackName.MatchString(name) && (d.scope == nil || d.scope.HasStack(name))
 	if mayBeStack {

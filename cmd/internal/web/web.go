@@ -33,7 +33,7 @@ func Command(p *command.Program) *cli.Command {
 	}
 }
 
-// explain replaces the error of a manager that has no list of sites at all.
+// explain replaces the error of a manager that is too old to know sites by advice to upgrade.
 func explain(c *cli.Context, node *client.Client, err error) error {
 	if ownapi.StatusOf(err) == http.StatusNotFound {
 		if _, err := ownapi.New(node).Sites(c.Context); ownapi.StatusOf(err) == http.StatusNotFound {
@@ -116,7 +116,7 @@ func (r *siteRow) Route() string   { return r.s.Route }
 func (r *siteRow) URL() string     { return r.s.URL }
 func (r *siteRow) Service() string { return r.s.Service }
 
-// State says so if a site that is ready has a fixed status.
+// State is the site's state, or "blocked" for a ready site that answers with a fixed status.
 func (r *siteRow) State() string {
 	if r.s.Status != 0 && r.s.State == ownapi.SiteReady {
 		return fmt.Sprintf("blocked (%d)", r.s.Status)
@@ -124,7 +124,7 @@ func (r *siteRow) State() string {
 	return r.s.State
 }
 
-// Addresses are those of the records that the swarm keeps for the host.
+// Addresses are the addresses in the DNS records that the swarm keeps for the host.
 func (r *siteRow) Addresses() string { return health.OneLine(strings.Join(r.s.Addresses, ",")) }
 
 // Target is the port of the tasks, the host of a redirect, or a fixed status.
