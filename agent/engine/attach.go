@@ -73,7 +73,7 @@ func (con *console) ContainerAttach(name string, o *backend.ContainerAttachConfi
 	}
 	defer s.close()
 	if err := con.connect(ctx, c, s.theirs); err != nil {
-		return nil // the client has gone, or the container did not start: who started it gets the reason
+		return nil // the client has gone, or the container did not start: whoever started it gets the error
 	}
 	arrived()
 	s.given()

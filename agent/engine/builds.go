@@ -32,7 +32,7 @@ func (r buildRoutes) Routes() []router.Route {
 // noBuildKit answers the routes that only BuildKit's clients use.
 const noBuildKit = "BuildKit: use `meshswarm build`, or `docker build` with DOCKER_BUILDKIT=0"
 
-// features are what /_ping tells the docker command: it is not to ask for BuildKit.
+// features are what /_ping tells the docker command, so that it does not ask for BuildKit.
 func features() map[string]bool { return map[string]bool{"buildkit": false} }
 
 func (r buildRoutes) build(ctx context.Context, w http.ResponseWriter, req *http.Request, _ map[string]string) error {
@@ -70,7 +70,7 @@ func (r buildRoutes) prune(ctx context.Context, w http.ResponseWriter, req *http
 		limit = math.MaxInt64
 	}
 	var freed int64
-	if !f.Contains("label") { // nothing in the cache has one
+	if !f.Contains("label") { // nothing in the cache has a label
 		if freed, err = r.builder.Prune(ctx, limit, since); err != nil {
 			return err
 		}

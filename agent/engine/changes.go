@@ -20,8 +20,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 )
 
-// ContainerChanges implements Docker's container backend: `docker diff`. Of a container in gVisor that does not run,
-// only what `docker cp` has written is left.
+// ContainerChanges implements Docker's container backend: `docker diff`. A stopped container in gVisor has lost its
+// changes, except for the files that `docker cp` has written.
 func (cf *containerFiles) ContainerChanges(ctx context.Context, name string) ([]archive.Change, error) {
 	c, err := cf.table.find(name)
 	if err != nil {

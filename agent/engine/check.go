@@ -27,8 +27,8 @@ var (
 	ErrRealUsers = errors.New("this node's files belong to a range of user IDs, so it keeps real users")
 )
 
-// Obstacle returns why this machine does not let the engine start containers, or nil. Once it has found none, it only
-// looks again after a start has failed.
+// Obstacle returns why this machine does not let the engine start containers, or nil. After a nil result, it checks
+// again only once a container has failed to start.
 func (rt *runtimes) Obstacle() error {
 	if rt.allowed.Load() {
 		return nil
@@ -66,7 +66,7 @@ func (rt *runtimes) checkProgram() error {
 	return rt.programError(err, string(said))
 }
 
-// programError gives the cause and the remedy for the result of checkProgram's process, which has said something.
+// programError adds the cause and the remedy to the error of checkProgram's process. said is that process's output.
 func (rt *runtimes) programError(err error, said string) error {
 	// Go's runtime reports this only on the child's standard error.
 	outOfThreads := strings.Contains(said, "failed to create new OS thread")
@@ -112,11 +112,11 @@ func CheckDir(dir string) error {
 		dir)
 }
 
-// usersOf returns the users that containers have in the engine of a directory ("" for a new one), and why they cannot
-// have them now.
+// usersOf returns the user and group IDs that containers get in the engine of a directory ("" for a new engine). The
+// error says why the IDs that the engine needs are not available now.
 //
-// An engine that has had a range keeps it: with a single user it could read neither its volumes nor its images. It
-// goes back to one only if the range was taken from the account, and no volume needs it.
+// An engine that has used a range of IDs keeps it: with a single user it could read neither its volumes nor its images.
+// It returns to a single user only if the range was taken from the account, and no volume needs it.
 func usersOf(dir, runtime string) (userns.IDs, error) {
 	if os.Getuid() == 0 {
 		return userns.Own(), nil
@@ -147,8 +147,8 @@ func usersOf(dir, runtime string) (userns.IDs, error) {
 	return userns.Own(), nil
 }
 
-// Check returns why this process could not start containers with a value of Config.Runtime, for the engine of a
-// directory; "" is a new one. It changes nothing, and leaves out CheckDir.
+// Check returns why this process could not start containers with a value of Config.Runtime. dir is the engine's
+// directory, or "" for a new engine. Check changes nothing, and does not include CheckDir.
 func Check(dir, runtime string) error {
 	ids, err := usersOf(dir, runtime)
 	return check(runtime, ids, err)
@@ -197,7 +197,7 @@ func check(runtime string, ids userns.IDs, noUsers error) error {
 	return nil
 }
 
-// explain puts the machine's reason, if there is one, before the error of a container's start.
+// explain prefixes the error of a container's start with the machine's Obstacle, if there is one.
 func (rt *runtimes) explain(failure error) error {
 	if failure == nil {
 		return nil

@@ -33,7 +33,8 @@ type record struct {
 	Config     *container.Config      `json:"config"`
 	HostConfig *container.HostConfig  `json:"host_config"`
 	Mounts     []container.MountPoint `json:"mounts"`
-	// Direct is set if this program runs as the container, without the runtime.
+	// Direct is set if the container runs this binary directly, without an OCI runtime or an image: it is a task's
+	// sandbox, or a helper that reads and writes volumes.
 	Direct  bool      `json:"direct,omitempty"`
 	Started time.Time `json:"started,omitzero"` // the last start; zero: never
 	Pid     int       `json:"pid,omitempty"`
@@ -46,9 +47,10 @@ type record struct {
 	// Stopped is set if the last exit was requested.
 	Stopped  bool `json:"stopped,omitempty"`
 	Restarts int  `json:"restarts,omitempty"`
-	// IDs names the users of the last start (userns.IDs.Key); empty for version 0.2.
+	// IDs identifies the user IDs that it was last started with (userns.IDs.Key); empty for version 0.2.
 	IDs string `json:"ids,omitempty"`
-	// SharedLocks: its file locks hold on the machine, also in gVisor. It is unset after a start by 0.3 or earlier.
+	// SharedLocks is set if its file locks are visible on the machine, even from gVisor. It is unset after a start by
+	// version 0.3 or earlier.
 	SharedLocks bool `json:"shared_locks,omitempty"`
 	guesses
 	// Secrets is the owner that the node has given to the files in a sandbox's volume, if that is not root.
@@ -58,26 +60,27 @@ type record struct {
 // ctr is a container. containerTable.mu guards it, except for what never changes: ID, Config, Mounts.
 type ctr struct {
 	record
-	// sandbox is the directory of a build's sandbox, where the container needs that at its start.
+	// sandbox is the directory of a build step's network sandbox. It is set only in runtimes without namespaces, which
+	// need it when the container starts.
 	sandbox string
 	dir     string
 	stored  storedJSON
 	removed bool
 	// removing is set once its removal has begun. It cannot be started after that.
 	removing bool
-	// files is held while the container starts, and while its files are mounted although it does not run. standsFor is
-	// set in the container that mounts them then.
+	// files is held while the container starts, and while `docker cp` uses the files of the stopped container through a
+	// temporary one. In that temporary container, standsFor is the stopped one.
 	files     sync.Mutex
 	standsFor *ctr
 	// pausing is held while the container is being paused or resumed.
 	pausing sync.Mutex
 	// build is set in the container of a build's step, which the engine neither stores nor lists.
 	build   bool
-	clients int // that are attached before the next start
+	clients int // how many are attached and wait for the next start
 	health  *container.Health
 	// warning is what is wrong with it although it runs.
 	warning string
-	// lostProcess is when it has last survived the kill of a process for its memory limit.
+	// lostProcess is when the memory limit last killed one of its processes while the container kept running.
 	lostProcess time.Time
 	// changed is closed and replaced after each change.
 	changed chan struct{}
@@ -93,11 +96,11 @@ func newID() string {
 	return hex.EncodeToString(b)
 }
 
-// containerFile, in a container's directory, has its record.
+// containerFile, in a container's directory, holds its record.
 const containerFile = "container.json"
 
-// disposableFile is an empty file in the directory of a container that is of no use once it has ended. It still tells
-// that when a loss of power has damaged the record.
+// disposableFile is an empty file in the directory of a container that is of no use once it has ended. It marks the
+// container as such even when a loss of power has damaged the record.
 const disposableFile = "disposable"
 
 // isDisposable reports whether the container is a task or a task's sandbox, which the node replaces when it has ended.
@@ -142,7 +145,8 @@ func (c *ctr) mayHaveFiles() bool {
 	return changes == "" || exists(changes) || exists(c.written())
 }
 
-// endShim ends what runs in the directory of a container that is not stored.
+// endShim kills the container that runs from a directory without a usable record, and waits up to stopTime for its shim
+// to exit.
 func endShim(dir string) {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
 	defer cancel()

@@ -35,7 +35,7 @@ type containerFiles struct {
 // copyTime bounds how long a container may take to say what is at a path.
 const copyTime = time.Minute
 
-// pipeSize is the most that Linux allows an account by default.
+// pipeSize is the largest pipe buffer that Linux allows an account by default.
 const pipeSize = 1 << 20
 
 // ContainerStatPath implements Docker's container backend.
@@ -74,7 +74,7 @@ func (cf *containerFiles) ContainerArchivePath(name, path string) (io.ReadCloser
 // ContainerExtractToDir implements Docker's container backend.
 func (cf *containerFiles) ContainerExtractToDir(name, path string, copyOwner, keepType bool, content io.Reader) error {
 	r := archive.Request{Do: archive.Write, Path: path, KeepType: keepType}
-	if copyOwner { // Docker's word for: the container's user gets the files
+	if copyOwner { // in Docker's API, this gives the files to the container's user
 		c, err := cf.table.find(name)
 		if err != nil {
 			return err
@@ -129,7 +129,8 @@ func (a *afterLine) Write(b []byte) (int, error) {
 	return i + 1 + n, err
 }
 
-// do lets a container do what r says. A container that does not run is started for it, with another program.
+// do runs an archive request inside a container. For a stopped container, it starts a temporary one with the same files
+// and mounts. holder means that temporary container here.
 func (cf *containerFiles) do(ctx context.Context, name string, r archive.Request, in io.Reader, out io.Writer) error {
 	c, err := cf.table.find(name)
 	if err != nil {
@@ -173,7 +174,7 @@ func (cf *containerFiles) do(ctx context.Context, name string, r archive.Request
 	return errdefs.System(err)
 }
 
-// runProgram runs this program in a container, as its root with all rights.
+// runProgram runs this binary in a running container to carry out r, as the container's root with all capabilities.
 func (cf *containerFiles) runProgram(
 	ctx context.Context, c *ctr, r archive.Request, in io.Reader, out io.Writer,
 ) error {
@@ -206,7 +207,7 @@ func (cf *containerFiles) runProgram(
 	}
 	defer s.close()
 	for _, f := range []*os.File{s.theirs.Stdin, s.theirs.Stdout} {
-		if f != nil { // a large pipe saves changes between processes; where it is not allowed, it is slower
+		if f != nil { // a large pipe saves context switches; without it, copying is only slower
 			_, _ = unix.FcntlInt(f.Fd(), unix.F_SETPIPE_SZ, pipeSize)
 		}
 	}
@@ -224,7 +225,8 @@ func (cf *containerFiles) runProgram(
 	return f
 }
 
-// whileStopped runs a container with the files and mounts of c, which does not run, for as long as do takes.
+// whileStopped starts a temporary container, holder, with the files and mounts of the stopped container c. It calls do,
+// and removes holder again.
 func (cf *containerFiles) whileStopped(ctx context.Context, c *ctr, do func(holder *ctr) error) (err error) {
 	c.files.Lock()
 	defer c.files.Unlock()
@@ -273,10 +275,11 @@ func (cf *containerFiles) whileStopped(ctx context.Context, c *ctr, do func(hold
 	return errors.Join(err, kerr)
 }
 
-// written is the archive of what `docker cp` has written into the container while it did not run. It starts with it.
+// written returns the path of the archive with the files that `docker cp` has written into the stopped container.
+// gVisor applies that archive when the container starts.
 func (c *ctr) written() string { return filepath.Join(c.dir, "written.tar") }
 
-// keepWritten stores the changed files of a holder for the container that it stands for.
+// keepWritten saves the changed files of the temporary container holder, so that c starts with them.
 func keepWritten(ctx context.Context, holder, c *ctr) error {
 	if bundle, err := shim.ReadBundle(holder.dir); err != nil || bundle.Root.Readonly { // only mounts have changed
 		return err

@@ -85,7 +85,7 @@ func (cr *creator) ContainerCreate(
 	return container.CreateResponse{ID: c.ID, Warnings: warnings}, nil
 }
 
-// setDefaults fills in what users see of a container whose request leaves it out, as Docker does.
+// setDefaults fills in Docker's defaults for the fields that the request leaves out and that users can see.
 func (cr *creator) setDefaults(c *ctr) {
 	if c.Config.NetworkDisabled {
 		c.HostConfig.NetworkMode = "none"

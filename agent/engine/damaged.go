@@ -33,7 +33,8 @@ const (
 	maxDamageText   = 512
 )
 
-// damage is a record that has been set aside, or an image. file is its path in the engine's directory.
+// damage describes a record that has been set aside, or a damaged image. file is relative to the engine's directory and
+// names the label; path is the record's full path; text is the warning.
 type damage struct{ file, path, text string }
 
 // findDamage lists the records that this or an earlier start has set aside.
@@ -79,7 +80,8 @@ func reportDamage(store *imageStore, records []damage) (labels, warnings []strin
 	return labels, warnings
 }
 
-// exists reports whether there may be a file. Only the answer that there is none lets callers remove anything.
+// exists reports whether a file may exist. Any error but "not found" counts as true, because callers remove data when
+// the answer is false.
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return !os.IsNotExist(err)

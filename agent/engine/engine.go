@@ -27,19 +27,21 @@ type Config struct {
 	Dir string
 	// Runtime is NativeRuntime, or the program of an OCI runtime (crun, runc). Empty: gVisor.
 	Runtime string
-	// SandboxRepository is the name of the images of this program, whose containers run directly (agent/docker).
+	// SandboxRepository is the repository name of this binary's own images (agent/docker). Their containers run the
+	// binary directly, without an OCI runtime.
 	SandboxRepository string
 	Version           string
 	Logger            *slog.Logger
 	// Outside connects the sandbox of a build's step to what is outside of the swarm, until ctx ends. Without it, steps
 	// have no network.
 	Outside func(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error
-	// Outer is set if this engine only builds for stacks, and another one runs the node's tasks. That engine has the
-	// base images with names, and gets the results.
+	// Outer is set if this engine only builds for stacks, and another engine runs the node's tasks. Named base images
+	// come from that engine, and built images are loaded into it.
 	Outer client.ImageAPIClient
 }
 
-// Engine runs containers. It connects its parts, and has their exported methods: Docker's routers take one backend.
+// Engine runs containers. It embeds its parts to expose their exported methods, because Docker's routers take a single
+// backend.
 type Engine struct {
 	*runtimes
 	*registrySettings

@@ -13,8 +13,9 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 )
 
-// etcMounts writes a container's /etc/hosts, /etc/hostname and /etc/resolv.conf, and returns their mounts, except where
-// the container has others. As in Docker, a container in another one's network uses that container's names.
+// etcMounts writes a container's /etc/hosts, /etc/hostname and /etc/resolv.conf, and returns their mounts. It skips a
+// file that the container mounts itself. As in Docker, a container in another one's network uses that container's
+// names.
 func (l *launcher) etcMounts(c *ctr) (mounts []specs.Mount, err error) {
 	owner, err := l.table.networkOwner(c)
 	if err != nil {
@@ -53,7 +54,8 @@ func (l *launcher) etcMounts(c *ctr) (mounts []specs.Mount, err error) {
 	return mounts, nil
 }
 
-// networkOwner returns the container whose shim has made the network of c, or that has the machine's.
+// networkOwner follows `--network container:NAME` from c to the container that has its own network or the machine's.
+// That is c itself if it joins no other container.
 func (t *containerTable) networkOwner(c *ctr) (owner *ctr, err error) {
 	for seen := map[*ctr]bool{}; err == nil && c.HostConfig.NetworkMode.IsContainer(); {
 		if seen[c] {
@@ -65,7 +67,8 @@ func (t *containerTable) networkOwner(c *ctr) (owner *ctr, err error) {
 	return c, err
 }
 
-// hosts returns the names that need no name server. Those of the machine are for containers in its network.
+// hosts returns the content of /etc/hosts. A container in the machine's network starts from the machine's file, which
+// the function machine reads.
 func hosts(h *container.HostConfig, machine func(path string) string) string {
 	text := "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"
 	if h.NetworkMode.IsHost() {
@@ -78,7 +81,7 @@ func hosts(h *container.HostConfig, machine func(path string) string) string {
 	return text
 }
 
-// resolvConf returns the machine's resolv.conf(5), with the container's own values in place of those that it has.
+// resolvConf returns the machine's resolv.conf(5), with the settings that the container specifies replaced.
 func resolvConf(h *container.HostConfig, machine func(path string) string) string {
 	var b strings.Builder
 	own := map[string]bool{

@@ -35,7 +35,7 @@ type execution struct {
 	id      string
 	c       *ctr
 	options container.ExecOptions
-	// check: it is a health check, and is killed when nobody waits for it any more.
+	// check is set for a health check, which is killed when nobody waits for it any more.
 	check    bool
 	started  bool
 	running  bool
@@ -108,8 +108,8 @@ func (e *execs) ContainerExecInspect(id string) (*backend.ExecInspect, error) {
 	}, nil
 }
 
-// ContainerExecStart implements Docker's container backend. It returns when the process has ended, or with a detached
-// one when it runs.
+// ContainerExecStart implements Docker's container backend. It returns when the process has ended, or for a detached
+// exec as soon as the process runs.
 func (e *execs) ContainerExecStart(ctx context.Context, id string, o backend.ExecStartConfig) error {
 	x, err := e.execution(id)
 	if err != nil {
@@ -153,9 +153,10 @@ func (e *execs) ContainerExecStart(ctx context.Context, id string, o backend.Exe
 	return <-done
 }
 
-// run runs the process, and copies its input and output.
+// run runs the process, copies its input and output, and returns its exit code. It calls runs once the process has
+// started.
 func (e *execs) run(ctx context.Context, x *execution, o backend.ExecStartConfig, runs func()) (int, error) {
-	// One that is just starting has no process yet whose namespaces could be entered.
+	// A container that is just starting has no process yet whose namespaces could be entered.
 	if err := e.table.awaitProcess(ctx, x.c); err != nil {
 		return 0, err
 	}
@@ -215,7 +216,8 @@ func (e *execs) ContainerExecResize(_ context.Context, id string, height, width 
 	return pty.Setsize(x.terminal, &pty.Winsize{Rows: uint16(height), Cols: uint16(width)})
 }
 
-// streams connect a client with a process that another process starts: it needs descriptors.
+// streams connect a client's reader and writers with a process that the shim starts, which needs file descriptors.
+// theirs are the ends that go to the shim, and ours are the ends that the engine reads.
 type streams struct {
 	theirs   shim.Streams
 	terminal *os.File
@@ -224,7 +226,8 @@ type streams struct {
 	once     sync.Once
 }
 
-// openStreams opens a terminal for the streams that the client has, or without that function pipes.
+// openStreams connects the client's streams to a terminal, which the function terminal opens. If that is nil, it makes
+// a pipe for each stream that is not nil.
 func openStreams(
 	terminal func() (master, slave *os.File, err error), stdin io.Reader, stdout, stderr io.Writer,
 ) (s *streams, err error) {
@@ -324,7 +327,7 @@ func (s *streams) copyOut(to io.Writer, from *os.File) {
 	}
 }
 
-// given closes the descriptors that the other process has now.
+// given closes the engine's copies of theirs, once the shim has received them.
 func (s *streams) given() {
 	s.once.Do(func() {
 		for _, f := range []*os.File{s.theirs.Stdin, s.theirs.Stdout, s.theirs.Stderr} {

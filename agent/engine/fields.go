@@ -25,8 +25,9 @@ const (
 	useNetwork = "use an attachable network of the swarm"
 )
 
-// refusals are the fields of Docker's requests that the engine does not honour, by their names in Go. except has the
-// values that are accepted beside the empty one. TestFields knows all other fields.
+// refusals are the fields of Docker's requests that the engine does not honour, by their names in Go. except lists the
+// values that are accepted beside the empty one; what and instead are the arguments of refuse. TestFields lists all
+// other fields.
 var refusals = []struct{ fields, except, what, instead string }{
 	{"Privileged", "", "privileged containers", useDocker},
 	{"Devices DeviceCgroupRules DeviceRequests", "", "devices", useDocker},
@@ -100,7 +101,7 @@ func (cr *creator) checkRequest(cfg *container.Config, host *container.HostConfi
 	}
 	own := *host
 	if cr.images.isSandbox(cfg.Image) {
-		own.Devices = nil // it runs directly, and has the machine's
+		own.Devices = nil // a sandbox runs without a runtime, and sees the machine's devices
 	}
 	all := []any{cfg, own}
 	for _, m := range host.Mounts {

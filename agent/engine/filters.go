@@ -103,7 +103,7 @@ func filtersOf(r *http.Request) filters.Args {
 	return f
 }
 
-// is reports whether a filter of true or false is absent, or has this value.
+// is reports whether a boolean filter is absent, or equals value.
 func is(f filters.Args, key string, value bool) bool {
 	wanted, err := f.GetBoolOrDefault(key, value)
 	return err == nil && wanted == value
@@ -126,7 +126,7 @@ func until(f filters.Args) (time.Time, error) {
 	return time.Unix(s, ns), errdefs.InvalidParameter(err)
 }
 
-// selects reports whether an object passes the filters label, label! and until. None passes an invalid one.
+// selects reports whether an object passes the filters label, label! and until. If until is invalid, no object passes.
 func selects(f filters.Args, labels map[string]string, created time.Time) bool {
 	last, err := until(f)
 	if err != nil {

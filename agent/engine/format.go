@@ -18,7 +18,8 @@ const formatFile = "format.json"
 
 // format is the content of formatFile.
 type format struct {
-	// Range: files belong to a range of user IDs, which the containers of every runtime need from then on.
+	// Range is set once files belong to a range of user IDs. From then on, the containers of every runtime need that
+	// range.
 	Range bool `json:"range,omitempty"`
 }
 

@@ -17,13 +17,14 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// guesses are what the containers of a service hand on about the owner of their files, where the account has one user.
+// guesses record what a service's containers have learned about the user who should own their files. They matter when
+// the account has no range of IDs, so that all files have one owner. Each new container inherits them.
 type guesses struct {
-	// Trial is the user with whom the last container has failed early. It has the files until the next one has worked,
-	// and is Became from then on; or until that one has failed, too.
+	// Trial is the user as whom the last container failed early. The next container tries that user as the owner: if it
+	// works, Trial moves to Became, and if it fails too, Trial is dropped.
 	Trial  *became `json:"trial,omitempty"`
 	Became *became `json:"became,omitempty"`
-	// Worked is the last image with which a container has worked. Its failures change no owner.
+	// Worked is the last image with which a container has worked. A later failure with that image starts no trial.
 	Worked string `json:"worked,omitempty"`
 }
 
@@ -33,16 +34,16 @@ type became struct {
 	Image string `json:"image"`
 }
 
-// provenAfter is when a container without a health check has worked.
+// provenAfter is how long a container without a health check must run to count as working.
 const provenAfter = time.Minute
 
-// inGVisor is the remedy for all that one owner of files lacks. It needs no root.
+// inGVisor is the remedy that messages offer when a container needs files of several owners. It needs no root.
 const inGVisor = "give the service the label meshswarm.runtime=gvisor, where each file has its own owner"
 
-// filesOwner returns the user whom a container's files belong to if the account has only one; in gVisor, those that
-// have no recorded owner. That should be the user who works with them: many images begin as root and go on as another,
-// and some programs refuse the files of others. image has the image's files, and first is the user of the first
-// process.
+// filesOwner guesses which user should own a container's files if the account has only one ID; in gVisor, this applies
+// to the files without a recorded owner. It should be the user who works with the files: many images start as root and
+// switch to another user, and some programs refuse files that others own. The owner label decides, or else the first
+// hint that is not root. first is the user of the first process.
 func (l *launcher) filesOwner(c *ctr, image fs.FS, first specs.User) owner {
 	if o, given, _ := labelledOwner(c.Config.Labels); given {
 		return o
@@ -71,7 +72,7 @@ func (l *launcher) filesOwner(c *ctr, image fs.FS, first specs.User) owner {
 			}
 		}
 	}
-	named, _, _ := findUser(image, env["USER"], nil) // Gitea's image has it
+	named, _, _ := findUser(image, env["USER"], nil) // Gitea's image sets USER
 	for _, o := range append(hints, last.Owner, owner{named.UID, named.GID}, secrets) {
 		if o.UID != 0 {
 			return o
@@ -80,8 +81,8 @@ func (l *launcher) filesOwner(c *ctr, image fs.FS, first specs.User) owner {
 	return owner{}
 }
 
-// guessesLocked returns what a new container takes from the others of its service: from one that has worked with its
-// image, or else from the last that was created or has ended.
+// guessesLocked returns the guesses that a new container inherits from another one of its service: from a container
+// that has worked with the same image, or else from the one that was created or has ended last.
 func (t *containerTable) guessesLocked(c *ctr) (found guesses) {
 	const service = "com.docker.swarm.service.id"
 	var newest time.Time
@@ -120,7 +121,7 @@ func (c *ctr) settle() {
 	if !finished && !healthy && !lastedWithoutCheck {
 		return
 	}
-	if s, _ := shim.ReadSpec(c.dir); s.Supervisor.Users { // what works in gVisor says nothing about these
+	if s, _ := shim.ReadSpec(c.dir); s.Supervisor.Users { // what works in gVisor says nothing about emulated users
 		c.guesses = guesses{Became: cmp.Or(c.Trial, c.Became), Worked: c.Image}
 	}
 }
@@ -138,8 +139,8 @@ func (c *ctr) mayLackAccess(exit shim.Exit) bool {
 	return failed || unhealthy
 }
 
-// blameUsers says what a container that has just failed may have lacked because the account has a single user, and
-// decides on the owner for the next one. containerTable.mu is held.
+// blameUsers returns a hint on how the account's single user ID may have caused a container's failure, or "". It also
+// starts or ends the trial of another owner for the next container. containerTable.mu is held.
 func (c *ctr) blameUsers() string {
 	exit := c.Exit
 	s, err := shim.ReadSpec(c.dir)

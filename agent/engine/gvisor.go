@@ -38,7 +38,7 @@ func (rt *runtimes) gVisor() []string {
 	}
 }
 
-// configureGVisor completes the configurations of a container in gVisor. files are those of its image.
+// configureGVisor completes the shim's spec s and the OCI spec o of a container in gVisor. files are its image's files.
 func (l *launcher) configureGVisor(c *ctr, files fs.FS, s *shim.Spec, o *specs.Spec) error {
 	rootfs, err := l.images.RootFS(digest.Digest(c.Image))
 	if err != nil {
@@ -87,8 +87,9 @@ func (l *launcher) configureGVisor(c *ctr, files fs.FS, s *shim.Spec, o *specs.S
 	return native.ReadOnly(o.Process, runsc.Capabilities())
 }
 
-// recordOwners gives a container's mounts to the file server that keeps owners in attributes. That shows the files
-// without one as those of s.UID, so gVisor itself can stay root of the account's user namespace.
+// recordOwners makes gVisor serve a container's mounts through our file server (package gofer), which keeps owners in
+// extended attributes. That server shows files without a recorded owner as belonging to s.UID, so gVisor itself can
+// stay root of the account's user namespace.
 func recordOwners(c *ctr, s *shim.Spec, o *specs.Spec) {
 	var volumes []string
 	for _, m := range o.Mounts {
@@ -123,7 +124,8 @@ func gVisorMounts(c *ctr, files fs.FS) []specs.Mount {
 	return all
 }
 
-// limitGVisor shows the container its memory, and prepares the limit of its processes.
+// limitGVisor makes gVisor report the container's memory limit as its total memory, and prepares its limit on
+// processes.
 func limitGVisor(c *ctr, s *shim.Spec, o *specs.Spec) error {
 	if most := c.limits().PidsLimit; most != nil && *most > 0 {
 		s.PidsLimit = *most
@@ -140,7 +142,8 @@ func limitGVisor(c *ctr, s *shim.Spec, o *specs.Spec) error {
 	return os.WriteFile(path, strconv.AppendInt(nil, s.MemoryLimit, 10), 0o600)
 }
 
-// filterGVisor applies a seccomp profile of the request. Docker's is for the machine's kernel, which gVisor protects.
+// filterGVisor applies a seccomp profile that the request supplies. Docker's default profile is left out: it protects
+// the machine's kernel, which gVisor does already.
 func filterGVisor(c *ctr, s *shim.Spec, o *specs.Spec) (err error) {
 	if text, _ := securityOption(c, "seccomp"); text == "" || text == "builtin" {
 		return nil
@@ -151,7 +154,7 @@ func filterGVisor(c *ctr, s *shim.Spec, o *specs.Spec) (err error) {
 	}
 	s.Runtime = append(s.Runtime, "--oci-seccomp")
 	for i, rule := range o.Linux.Seccomp.Syscalls {
-		// gVisor knows only EPERM. With that for clone3, the C library would start no thread.
+		// gVisor's filters can only return EPERM. If clone3 failed with it, the C library would start no thread.
 		if rule.ErrnoRet != nil && *rule.ErrnoRet == uint(unix.ENOSYS) && slices.Equal(rule.Names, []string{"clone3"}) {
 			o.Linux.Seccomp.Syscalls[i].Action = specs.ActAllow
 		}
@@ -170,7 +173,8 @@ func resolveMounts(root fs.FS, mounts []specs.Mount) (err error) {
 	return nil
 }
 
-// hasMountPoints reports whether an image has the working directory, and all that something is mounted on.
+// hasMountPoints reports whether an image contains the working directory and every mount point, except those inside
+// other mounts.
 func hasMountPoints(root fs.FS, o *specs.Spec) bool {
 	needed := []string{o.Process.Cwd + "/"}
 	for _, m := range o.Mounts {
@@ -188,7 +192,7 @@ func (rt *runtimes) deleteGVisor(c *ctr) {
 	left, _ := filepath.Glob(rt.dir.path("run", "*"+c.ID[:12]+"*"))
 	var machine unix.Sysinfo_t
 	_ = unix.Sysinfo(&machine)
-	// gVisor kills the processes whose IDs it has stored. After the machine's restart, these are others.
+	// gVisor kills the processes whose IDs it has stored. After a reboot, those IDs belong to other processes.
 	sameBoot := time.Since(c.Started) < time.Duration(machine.Uptime)*time.Second
 	s, err := shim.ReadSpec(c.dir)
 	ranInGVisor := err == nil && s.State != ""

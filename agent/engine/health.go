@@ -26,8 +26,8 @@ const (
 	maxCheckOutput      = 4096
 )
 
-// healthFirst is when the first check runs, which Docker delays for a whole interval. Most programs are ready by then,
-// and their tasks need not wait longer for requests. A failure does not count.
+// healthFirst is the delay before the first check, for which Docker waits a whole interval. Most programs are ready by
+// then, and their tasks need not wait longer for requests. A failure of this check does not count.
 const healthFirst = 500 * time.Millisecond
 
 func (c *ctr) hasCheck() bool {

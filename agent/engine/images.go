@@ -77,7 +77,7 @@ func (s *imageStore) summaries(o image.ListOptions) []*image.Summary {
 	return out
 }
 
-// matches applies the filters of a list. It leaves an image only the names that the filter reference asks for.
+// matches applies the filters of a list. It also removes from i the names that the filter reference does not match.
 func (s *imageStore) matches(i *images.Image, f filters.Args) bool {
 	for bound, order := range map[string]int{"before": -1, "since": 1} {
 		for _, name := range f.Get(bound) {
@@ -146,7 +146,8 @@ func (r imageRoutes) history(_ context.Context, w http.ResponseWriter, _ *http.R
 	return httputils.WriteJSON(w, http.StatusOK, out)
 }
 
-// messages returns what writes progress to a client, and what ends the answer: errors come after the header.
+// messages returns a function that streams progress to a client, and one that ends the stream. The second writes an
+// error as a message, because the HTTP status may have been sent already.
 func messages(w http.ResponseWriter) (images.Progress, func(error)) {
 	w.Header().Set("Content-Type", "application/json")
 	out := ioutils.NewWriteFlusher(w)

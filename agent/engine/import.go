@@ -114,7 +114,8 @@ func applyChange(c *dockerspec.DockerOCIImageConfig, change string) error {
 	return nil
 }
 
-// parseCommand reads a command. A JSON list has the arguments, which follow those in exec; other text is for a shell.
+// parseCommand parses a Dockerfile command. A JSON list is appended to the prefix exec; any other text is appended to
+// the prefix shell as one argument.
 func parseCommand(text string, exec []string, shell ...string) []string {
 	var args []string
 	if json.Unmarshal([]byte(text), &args) == nil {

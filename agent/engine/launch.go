@@ -74,7 +74,7 @@ func (l *launcher) startShim(ctx context.Context, c *ctr, spec shim.Spec) (pid i
 		if err != nil {
 			return 0, err
 		}
-		// The other's shim starts this one, from its own program and with its own users.
+		// The other container's shim starts this shim, from its own binary and with its own user IDs.
 		users := l.table.current(other).IDs
 		if users != l.ids.Key() && !l.canJoinOldShim(spec, users) {
 			return 0, errdefs.Conflict(fmt.Errorf("container %s, whose network this one joins, is from before the "+
@@ -88,8 +88,8 @@ func (l *launcher) startShim(ctx context.Context, c *ctr, spec shim.Spec) (pid i
 	return shim.Start(c.dir, namespaces(!c.HostConfig.NetworkMode.IsHost()), &l.ids)
 }
 
-// canJoinOldShim reports whether a shim with the given users (record.IDs) can start a container although they are not
-// the engine's. Only a shim of version 0.2 can, and only a container that needs nothing newer.
+// canJoinOldShim reports whether a shim that runs with other user IDs than the engine (users, from record.IDs) can
+// still start a container. Only a shim of version 0.2 can, and only if the container needs nothing newer.
 func (l *launcher) canJoinOldShim(spec shim.Spec, users string) bool {
 	needsNewShim := spec.Native != nil || len(spec.Subpaths) > 0
 	return !needsNewShim && users == "" && !l.runtimes.hasRange()
@@ -124,7 +124,8 @@ func (c *ctr) attend() (stop func() (shim.Exit, error), err error) {
 	}), nil
 }
 
-// namespaces are those of a container that shares none, besides its user namespace.
+// namespaces returns the attributes that start a shim in new mount, IPC and UTS namespaces, and with network also in a
+// new network namespace. The user namespace is added by shim.Start.
 func namespaces(network bool) *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWIPC | syscall.CLONE_NEWUTS}
 	if network {

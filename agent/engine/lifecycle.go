@@ -27,7 +27,7 @@ import (
 const (
 	// startTime bounds the start of a container.
 	startTime = time.Minute
-	// stopTime is how long a container has to stop, if nothing else is said.
+	// stopTime is the default grace period between the stop signal and SIGKILL.
 	stopTime = 10 * time.Second
 )
 
@@ -43,7 +43,8 @@ type lifecycle struct {
 	running *errgroup.Group
 }
 
-// follow watches the containers that run now or are started later, in goroutines of g. ctx ends them, and no container.
+// follow watches the containers that run now or are started later, in goroutines of g. Cancelling ctx ends those
+// goroutines, but leaves the containers running.
 func (l *lifecycle) follow(ctx context.Context, g *errgroup.Group) {
 	l.table.mu.Lock()
 	defer l.table.mu.Unlock()
@@ -98,8 +99,8 @@ func (l *lifecycle) ContainerStart(ctx context.Context, name, checkpoint, _ stri
 	return l.runtimes.explain(l.awaitStart(ctx, c))
 }
 
-// awaitStart returns when a container runs. One that could not be started is an error; one that has ended by itself is
-// not.
+// awaitStart waits until a container runs. It returns an error if the container could not be started, but not if it has
+// started and already exited.
 func (l *lifecycle) awaitStart(ctx context.Context, c *ctr) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, startTime, errors.New("the container did not start in time"))
 	defer cancel()
@@ -254,8 +255,8 @@ func (l *lifecycle) ContainerKill(name, sig string) error {
 	return nil
 }
 
-// awaitKilled returns when a container has ended that was sent SIGKILL. err is the result of that: a container that is
-// just starting may have no process yet, so it gets the signal again.
+// awaitKilled waits for the end of a container that was sent SIGKILL; err is the result of sending it. It repeats the
+// signal every second, because a container that is just starting may have no process yet.
 func (l *lifecycle) awaitKilled(ctx context.Context, c *ctr, err error) error {
 	for {
 		once, cancel := context.WithTimeout(ctx, time.Second)
@@ -294,7 +295,7 @@ func (l *lifecycle) ContainerStop(ctx context.Context, name string, o container.
 		wait, cancel = context.WithTimeout(wait, grace)
 		defer cancel()
 	}
-	// One that is just starting cannot receive the signal yet.
+	// A container that is just starting cannot receive the signal yet.
 	_ = l.table.awaitProcess(wait, c)
 	if err := l.ContainerKill(c.ID, sig); err != nil && !cerrdefs.IsConflict(err) {
 		l.log.Debug("send the stop signal", "container", c.Name, "err", err)
@@ -310,7 +311,7 @@ func (l *lifecycle) ContainerStop(ctx context.Context, name string, o container.
 	return nil
 }
 
-// stopping returns the signal that stops a container, and how long it has then; negative: for ever.
+// stopping returns the signal that stops a container, and its grace period, which is unlimited if negative.
 func (c *ctr) stopping(o container.StopOptions) (sig string, grace time.Duration) {
 	sig, grace = cmp.Or(o.Signal, c.Config.StopSignal, "SIGTERM"), stopTime
 	if c.Config.StopTimeout != nil {

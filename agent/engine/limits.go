@@ -39,10 +39,10 @@ func checkLimits(r container.Resources) error {
 	return nil
 }
 
-// initThreads is how many threads the init process may have, as a Go program. Docker's has one.
+// initThreads is how many threads our init process may need, as a Go program. Docker's init has a single thread.
 const initThreads = 10
 
-// limits returns those of a container, with room for its init process.
+// limits returns a container's resource limits, with the limit on processes raised for the threads of its init process.
 func (c *ctr) limits() container.Resources {
 	r := c.HostConfig.Resources
 	hasInit := c.HostConfig.Init != nil && *c.HostConfig.Init
@@ -64,8 +64,8 @@ func oomScore(wanted int) *int {
 	return &wanted
 }
 
-// lowerUlimits replaces the ulimits of a new container that the node may not give with its own, and returns a warning
-// for each. gVisor's are not the machine's.
+// lowerUlimits lowers a new container's ulimits to the most that the node can grant, and returns a warning for each one
+// lowered. It skips containers in gVisor, whose ulimits do not depend on the machine's.
 func (rt *runtimes) lowerUlimits(c *ctr) (warnings []string) {
 	if rt.of(c) == nil {
 		return nil
@@ -104,7 +104,7 @@ func raiseLimits(c *ctr, shim int) error {
 	return nil
 }
 
-// leastMemory returns how little available memory endangers the machine: below that, the kernel would end processes.
+// leastMemory returns the amount of available memory below which the kernel may soon start to kill processes.
 func leastMemory(total int64) int64 { return min(512<<20, max(64<<20, total/50)) }
 
 // memoryGuard ends the container that uses the most memory above its reservation when the machine has hardly any left.
@@ -126,7 +126,8 @@ func (g *memoryGuard) run(ctx context.Context) error {
 	return nil
 }
 
-// free ends a container, if that is enough for the machine.
+// free kills the container that uses the most memory above its reservation, if that would raise the available memory to
+// least.
 func (g *memoryGuard) free(ctx context.Context, available, least int64) {
 	var largest *ctr
 	var most int64

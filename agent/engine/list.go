@@ -120,7 +120,8 @@ func (in *inspector) checkListLocked(f filters.Args) error {
 	))
 }
 
-// networks are those of a container, as Docker names them.
+// networks returns a container's networks under Docker's names: host, none, or no entry if it joins another
+// container's.
 func (c *ctr) networks() map[string]*network.EndpointSettings {
 	if n := c.HostConfig.NetworkMode; n.IsHost() || n.IsNone() {
 		return map[string]*network.EndpointSettings{string(n): {NetworkID: string(n)}}

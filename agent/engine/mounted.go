@@ -24,9 +24,9 @@ import (
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
-// mountedFiles does what r says with the files of a task's sandbox. It has no root file system, but volumes, in which
-// the node puts secrets and configs before the task starts. The process has the users of containers, so that files can
-// belong to one of them.
+// mountedFiles runs an archive request on the files of a task's sandbox. A sandbox has no root file system, only
+// volumes, in which the node puts secrets and configs before the task starts. The request runs with the user IDs of
+// containers, so that files can belong to any of those users.
 func (cf *containerFiles) mountedFiles(c *ctr, r archive.Request, in io.Reader, out io.Writer) error {
 	i := slices.IndexFunc(c.Mounts, func(m container.MountPoint) bool {
 		below, err := filepath.Rel(m.Destination, filepath.Clean(r.Path))
@@ -57,8 +57,9 @@ func (cf *containerFiles) mountedFiles(c *ctr, r archive.Request, in io.Reader, 
 	return cf.recordSecrets(c, r, written)
 }
 
-// recordSecrets records the owners of the files that a request has written with a single user, for gVisor. The first
-// that is not root may be the one whom all other files of the task should belong to.
+// recordSecrets records for gVisor the intended owners of the files that a request has written while the account has a
+// single user. It keeps the first owner other than root in c.Secrets, as a hint at who should own the task's other
+// files.
 func (cf *containerFiles) recordSecrets(c *ctr, r archive.Request, written []*tar.Header) error {
 	root, err := os.OpenFile(r.Root, unix.O_PATH, 0)
 	if err != nil {
@@ -78,7 +79,7 @@ func (cf *containerFiles) recordSecrets(c *ctr, r archive.Request, written []*ta
 	return nil
 }
 
-// headers reads an archive to its end, and returns those of its files and directories.
+// headers reads an archive to its end, and returns the headers of its regular files and directories.
 func headers(r io.Reader) (all []*tar.Header) {
 	for files := tar.NewReader(r); ; {
 		h, err := files.Next()
@@ -93,7 +94,8 @@ func headers(r io.Reader) (all []*tar.Header) {
 	return all
 }
 
-// runArchive does what r says in a directory of the machine, as root of the containers' users.
+// runArchive runs an archive request on a directory of the machine, in a child process that is root of a user namespace
+// with the containers' IDs. Without user namespaces, the child works beneath r.Root.
 func runArchive(ids userns.IDs, r archive.Request, in io.Reader, out io.Writer) error {
 	r.Beneath = !ids.InNamespace()
 	args, err := r.Args()

@@ -152,7 +152,8 @@ func (cr *creator) mountVolume(ctx context.Context, c *ctr, m mount.Mount, p *co
 }
 
 // copyOut copies a directory of an image to the host, for a new volume. With a single user, all files belong to the
-// node's account. For gVisor their owners are recorded then, unless a label names one for all.
+// node's account. For gVisor, their owners in the image are then recorded, unless the owner label names one owner for
+// all files.
 func (cr *creator) copyOut(c *ctr, files fs.FS, from, to string) error {
 	root, err := cr.images.root(digest.Digest(c.Image))
 	if err != nil {
@@ -213,7 +214,7 @@ func (cr *creator) removeAnonymous(ctx context.Context, c *ctr) error {
 	return errors.Join(errs...)
 }
 
-// request returns what the request says about a mount besides its source and target.
+// request returns the entry of HostConfig.Mounts for a mount point, which holds its options, or a zero value.
 func (c *ctr) request(p container.MountPoint) (m mount.Mount) {
 	for _, m := range c.HostConfig.Mounts {
 		if path.Clean(m.Target) == p.Destination {
@@ -223,7 +224,8 @@ func (c *ctr) request(p container.MountPoint) (m mount.Mount) {
 	return m
 }
 
-// containerMounts are the mounts that the request names. Those of subpaths go through the shim.
+// containerMounts returns the OCI mounts for the volumes, bind mounts and tmpfs that the request names. It adds
+// subpaths of volumes to s, because the shim mounts those first.
 func containerMounts(c *ctr, s *shim.Spec, gVisor bool) (out []specs.Mount) {
 	for i, p := range c.Mounts {
 		m, o := c.request(p), bindMount(p.Source, p.Destination)

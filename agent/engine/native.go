@@ -77,7 +77,8 @@ func adaptProcess(s shim.Spec, p *specs.Process) {
 	}
 }
 
-// limitNative has the supervisor and the shim do what no control group does.
+// limitNative sets up the limits on processes and memory. Where no control group enforces them, the supervisor and the
+// shim do.
 func limitNative(c *ctr, s *shim.Spec, o *specs.Spec) {
 	if most := c.limits().PidsLimit; most != nil && s.GroupLimits["pids.max"] == "" {
 		s.Supervisor.Pids = max(0, *most)
@@ -98,7 +99,7 @@ func limitNative(c *ctr, s *shim.Spec, o *specs.Spec) {
 }
 
 // compileFilters gives the shim the seccomp filters that it installs: the supervisor's, and for the native runtime the
-// container's. Of two errors for a call, that of the later filter counts.
+// container's. If two filters fail a call, the later filter's error is returned.
 func (l *launcher) compileFilters(s *shim.Spec, o *specs.Spec) (err error) {
 	var all []*specs.LinuxSeccomp
 	if s.Supervisor != (supervisor.Config{}) {
@@ -157,7 +158,7 @@ func (l *launcher) nativeMounts(c *ctr, s shim.Spec) ([]specs.Mount, error) {
 	}, nil
 }
 
-// lockedOptions are those of the file system that a path is on, which a user namespace cannot remove.
+// lockedOptions returns the mount options of a path's file system that a bind mount in a user namespace must keep.
 func lockedOptions(path string) (out []string) {
 	var s unix.Statfs_t
 	if unix.Statfs(path, &s) != nil {

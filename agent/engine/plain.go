@@ -42,10 +42,10 @@ func CheckPlain(runtime string) error {
 	return nil
 }
 
-// plain reports whether the engine's containers have no namespaces.
+// plain reports whether the engine's containers run without namespaces.
 func (rt *runtimes) plain() bool { return IsPlain(rt.configured) }
 
-// useNamespaces is the remedy for all that containers without namespaces lack.
+// useNamespaces is the remedy that messages offer for features that need namespaces.
 const useNamespaces = "use a node with another runtime; `meshswarm doctor` says how this one can get one"
 
 // checkPlain refuses a container that needs namespaces.
@@ -68,7 +68,7 @@ func (l *launcher) checkPlain(c *ctr) error {
 	return nil
 }
 
-// withoutNamespaces changes what a shim does, if it can have none.
+// withoutNamespaces adapts a shim's spec to a runtime without namespaces.
 func (l *launcher) withoutNamespaces(c *ctr, s *shim.Spec) error {
 	if err := l.checkPlain(c); err != nil { // it may be from before a change of the runtime
 		return err
@@ -116,7 +116,8 @@ func (l *launcher) withoutNamespaces(c *ctr, s *shim.Spec) error {
 	return err
 }
 
-// holdsInGVisor reports whether gVisor's own network is as a sysctl asks. None can be changed there.
+// holdsInGVisor reports whether gVisor's own network stack already behaves as a sysctl asks. Its sysctls cannot be
+// changed.
 func holdsInGVisor(name, value string) bool {
 	switch name {
 	case "net.ipv4.ip_unprivileged_port_start":

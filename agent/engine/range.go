@@ -27,8 +27,9 @@ import (
 // limitedToRange reports whether containers have a range of IDs, in which the account is root.
 func limitedToRange(ids userns.IDs) bool { return !ids.Single() && os.Getuid() != 0 }
 
-// planRange decides what a container gets beyond the account's range. first is the user of its first process, and who
-// is the result of filesOwner.
+// planRange fills in s.Range with what a container needs beyond the account's range: a user and a group ID outside of
+// it, the account's supplementary groups, and the right to override file permissions. first is the user of its first
+// process, and who is the result of filesOwner.
 func (l *launcher) planRange(c *ctr, image fs.FS, s *shim.Spec, first specs.User, who owner) {
 	outside := func(m userns.Map, ids ...uint32) uint32 {
 		if i := slices.IndexFunc(ids, m.Lacks); i >= 0 {
@@ -110,7 +111,8 @@ func useOf(m container.MountPoint, u specs.User) binds.Use {
 	return binds.Use{Writes: m.RW, RootGroup: slices.Contains(u.AdditionalGids, 0)}
 }
 
-// isDataOf reports whether a container's image means a user to write to a path: it is a VOLUME, or the user's own.
+// isDataOf reports whether a container's image intends a user to write to a path: the path is a VOLUME, or the user
+// owns it.
 func (c *ctr) isDataOf(image fs.FS, path string, user uint32) bool {
 	for volume := range c.Config.Volumes {
 		if strings.Trim(volume, "/") == path[1:] {
@@ -146,7 +148,7 @@ func (l *launcher) fitProcess(s shim.Spec, p *specs.Process) {
 	}
 }
 
-// fitTmpfs replaces the owner in the options of a tmpfs, if the container lacks it.
+// fitTmpfs replaces the uid and gid in the options of a tmpfs, if the container's user namespace does not map them.
 func (l *launcher) fitTmpfs(r shim.Range, options []string) {
 	ids := l.ids.With(r.UID, r.GID)
 	maps := map[string]userns.Map{"uid": ids.UIDs, "gid": ids.GIDs}

@@ -35,7 +35,7 @@ import (
 // dockerDirs are the directories with Docker's settings.
 func dockerDirs() []string { return []string{filepath.Join(xdg.ConfigHome, "docker"), "/etc/docker"} }
 
-// registries returns the settings from some directories.
+// registries reads the registry settings from daemon.json and certs.d in each of dirs.
 func registries(dirs []string) (o images.PullOptions, err error) {
 	for _, dir := range dirs {
 		o.Certs = append(o.Certs, filepath.Join(dir, "certs.d"))

@@ -99,8 +99,8 @@ func (l *lifecycle) ContainersPrune(_ context.Context, f filters.Args) (*contain
 	return out, nil
 }
 
-// Remove removes the directory of an engine that does not run and has no containers, with or without its volumes. It
-// returns the directories of those that stay.
+// Remove removes the directory of an engine that does not run and has no containers. Unless volumes is set, it keeps
+// the volumes, and returns their directories.
 func Remove(dir string, volumes bool) (kept []string, err error) {
 	found, _ := os.ReadDir(filepath.Join(dir, volumesDir))
 	if volumes || len(found) == 0 {

@@ -44,8 +44,9 @@ func ImageStore(e *Engine) *images.Store { return e.images.Store }
 
 func (s *imageStore) steps() images.Steps { return images.Steps{Store: s.Store} }
 
-// startedOn reports whether a container's last start was on a directory of the store. The directory's name in the store
-// counts, because the engine's own directory may have several paths.
+// startedOn reports whether any container was last started with dir, a directory of the image store, at the top of its
+// root file system. It compares only the name within the store, because the engine's own directory may be reached by
+// several paths.
 func (d engineDir) startedOn(dir string) bool {
 	containers, err := os.ReadDir(d.path("c"))
 	return err != nil || slices.ContainsFunc(containers, func(c fs.DirEntry) bool {

@@ -70,12 +70,12 @@ func answer(h httputils.APIFunc) http.HandlerFunc {
 	}
 }
 
-// noCluster is the volume router's swarm: cluster volumes are the node's.
+// noCluster tells Docker's volume router that there is no swarm. The node's API serves cluster volumes, not the engine.
 type noCluster struct{ volumerouter.ClusterBackend }
 
 func (noCluster) IsManager() bool { return false }
 
-// networkRoutes are the networks that the engine has: none of its own, and the machine's.
+// networkRoutes serve the engine's only networks, host and none, and an empty list of plugins.
 type networkRoutes struct{}
 
 // Routes implements router.Router.
@@ -127,7 +127,7 @@ func matchesNetwork(f filters.Args, n network.Inspect) bool {
 		is(f, "dangling", false)
 }
 
-// waysOut say what to use in place of what this engine does not have, by parts of paths.
+// waysOut name the alternative to each feature that this engine lacks, by a part of the request's path.
 var waysOut = []struct{ path, instead string }{
 	{"/session", noBuildKit},
 	{"/grpc", noBuildKit},

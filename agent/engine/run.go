@@ -40,15 +40,16 @@ const (
 	stepHostname = "buildkitsandbox"
 	// stepPids limits the processes and threads of a step.
 	stepPids = 4096
-	// stepReserve is the disk space that a step leaves: the store's reserve, and what it can write between two checks.
+	// stepReserve is the disk space that a step must leave free: the image store's reserve, plus what a step can write
+	// between two checks.
 	stepReserve = 128 << 20
 )
 
 // errNoOverlay means that the kernel cannot keep a container's changes apart from its image.
 var errNoOverlay = errors.New("the node's file system has no overlays")
 
-// runner implements build.Runner. A step is an exec in a container whose first process only waits, because gVisor gives
-// out what was written only while the container runs. The engine neither stores nor lists that container.
+// runner implements build.Runner. A step is an exec in a container whose first process only waits, because gVisor can
+// export the written files only while the container runs. The engine neither stores nor lists that container.
 type runner struct {
 	runtimes  *runtimes
 	images    *imageStore
@@ -59,7 +60,8 @@ type runner struct {
 	noOverlay atomic.Bool
 }
 
-// needsGVisor reports whether the machine's kernel cannot give a layer with the right owners.
+// needsGVisor reports whether steps must run in gVisor: it is the engine's runtime, or the machine's kernel cannot
+// produce a layer with the right owners, for lack of a range of IDs or of overlays.
 func (r *runner) needsGVisor() bool {
 	return r.runtimes.native == nil || r.runtimes.ids.Single() || r.noOverlay.Load()
 }
@@ -365,8 +367,8 @@ func (s *step) readUpper(ctx context.Context) (err error) {
 	return s.findCapabilities(ctx)
 }
 
-// findCapabilities completes those of executables. gVisor's archive lacks some, and gVisor sees none of the image's, so
-// a file would lose them with a change of its mode.
+// findCapabilities completes the file capabilities of the executables that a step has changed. gVisor's archive omits
+// some. gVisor also sees none of the image's, so a file would lose them when only its mode changes.
 func (s *step) findCapabilities(ctx context.Context) error {
 	names, answer := s.upper.Executables(), &bytes.Buffer{}
 	if names == "" {

@@ -23,7 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
-// cachesDir has a directory for each cache mount, whose time is that of the last use.
+// cachesDir has a directory for each cache mount, whose modification time is that of its last use.
 const (
 	cachesDir  = "caches"
 	cacheFiles = "files"
@@ -33,7 +33,7 @@ const (
 // cache returns the directory of a cache mount, and makes it if it is new.
 func (s *step) cache(ctx context.Context, m build.Mount) (string, error) {
 	key := digest.FromString(fmt.Sprintf("%q %d:%d %o %s", m.ID, m.UID, m.GID, m.Mode, s.r.runtimes.ids.Key()))
-	if s.Stack != "" { // the other form begins with a quotation mark
+	if s.Stack != "" { // no key without a stack can collide: its text begins with a quotation mark
 		key = digest.FromString(fmt.Sprintf("stack %q %s", s.Stack, key))
 	}
 	dir := s.r.runtimes.dir.path(cachesDir, key.Encoded()[:32])
@@ -78,7 +78,8 @@ const (
 	measureOnly = false
 )
 
-// caches returns the cache mounts, the last used first. With store, it saves their sizes: no step may run then.
+// caches returns the cache mounts, the most recently used first. If store is set, it saves the sizes that it measures,
+// and no step may run meanwhile.
 func (r *runner) caches(store bool) (all []cacheMount) {
 	entries, _ := os.ReadDir(r.runtimes.dir.path(cachesDir))
 	for _, entry := range entries {

@@ -32,7 +32,7 @@ const (
 	secretsDir  = "secrets"
 )
 
-// staged returns the place of a mount's content.
+// staged returns the path below stagingPath for the content of a step's mount number i.
 func staged(i int, m build.Mount) string {
 	dir := map[build.MountType]string{build.Bind: bindsDir, build.Secret: secretsDir}[m.Type]
 	return path.Join(stagingPath, dir, fmt.Sprint(i))
@@ -103,7 +103,8 @@ func (s *step) planMounts(ctx context.Context) error {
 	return nil
 }
 
-// addStubs notes a mount point and the directories above it.
+// addStubs records a mount point and the directories above it as stubs, which are left out of the step's layer unless
+// the command changes them.
 func (s *step) addStubs(image fs.FS, target string) {
 	for name := target; len(name) > 1; name = path.Dir(name) {
 		stub := stubOf(image, name)
@@ -165,7 +166,8 @@ func (s *step) mount(ctx context.Context) error {
 	})
 }
 
-// pipe lets read read what write writes. write stays in the caller's goroutine: there, a panic ends only a request.
+// pipe connects write to read, and waits for both. write runs in the caller's goroutine, where a panic ends only the
+// request.
 func pipe(write func(io.Writer) error, read func(io.Reader) error) error {
 	r, w := io.Pipe()
 	defer w.Close()

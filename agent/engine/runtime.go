@@ -75,18 +75,20 @@ func (n *Native) Limits() string {
 	return emulated + "For real ones, " + realUsers
 }
 
-// realUsers is the remedy for all that a single user lacks.
+// realUsers is the remedy that messages offer for the limits of an account with a single user ID.
 const realUsers = "give the account a range of user IDs (newuidmap, /etc/subuid and /etc/subgid; " +
 	"see docs/guides/rootless.md)"
 
-// runtimes knows what runs the engine's containers, and with which users. Only allowed changes after find.
+// runtimes knows which runtime runs the engine's containers, and with which user IDs. Once find has returned, only the
+// field allowed changes.
 type runtimes struct {
 	dir engineDir
 	// configured is Config.Runtime.
 	configured string
 	// format is nil while version 0.2 must be able to open the directory.
 	format *format
-	// program is the path of this program's file, which stays while containers use it. Under that name it is gVisor.
+	// program is the path of a copy of this binary, which is kept while containers use it. Started by that path, the
+	// binary acts as gVisor.
 	program string
 	// native is the runtime of containers that do not ask for gVisor; nil: gVisor. ids are the users that they can
 	// have.
@@ -163,8 +165,8 @@ func (rt *runtimes) removeOld(containers map[string]*ctr) error {
 	return runsc.RemoveOthers(rt.dir.path("runsc"), used)
 }
 
-// of returns the runtime of a container's next start; nil: gVisor. Only that reads what `docker cp` has written
-// for it.
+// of returns the runtime of a container's next start, or nil for gVisor. A container with an archive from `docker cp`
+// (ctr.written) stays in gVisor, because no other runtime reads that archive.
 func (rt *runtimes) of(c *ctr) *Native {
 	if _, err := os.Stat(c.written()); err == nil || c.HostConfig.Runtime == BuiltinRuntime {
 		return nil
@@ -180,8 +182,8 @@ func (rt *runtimes) name() string {
 	return cmp.Or(rt.native.Path, rt.native.Name)
 }
 
-// checkRuntime refuses a container that its runtime cannot run as it is described. None gets less isolation than the
-// engine's own runtime gives.
+// checkRuntime refuses a container that its runtime cannot run as described. A container cannot choose less isolation
+// than the engine's own runtime gives.
 func (l *launcher) checkRuntime(c *ctr) error {
 	if name := c.HostConfig.Runtime; name != "" && name != BuiltinRuntime && name != l.runtimes.name() {
 		return refuse(fmt.Sprintf("runtime %q on this node", name),

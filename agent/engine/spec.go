@@ -124,7 +124,8 @@ func (l *launcher) writeBundle(c *ctr, s *shim.Spec) error {
 	return jsonfile.Write(filepath.Join(c.dir, shim.BundleConfig), o)
 }
 
-// ociSpec is what all runtimes need to know of a container. files are those of its image.
+// ociSpec returns the part of a container's OCI configuration that is the same for all runtimes. files are its image's
+// files.
 func (l *launcher) ociSpec(c *ctr, files fs.FS) (*specs.Spec, error) {
 	process, err := l.process(c, files, container.ExecOptions{
 		User: c.Config.User, Tty: c.Config.Tty, WorkingDir: c.Config.WorkingDir,
@@ -169,7 +170,8 @@ func (t *containerTable) hostname(c *ctr) string {
 	return c.ID[:12]
 }
 
-// process is a process in the container: its own, or another one of `docker exec`. files has the names of users.
+// process returns the OCI configuration of a container's first process, or of a `docker exec`. Users and groups are
+// looked up in files.
 func (l *launcher) process(c *ctr, files fs.FS, o container.ExecOptions) (*specs.Process, error) {
 	who, home, err := findUser(files, o.User, c.HostConfig.GroupAdd)
 	if err != nil {
@@ -231,7 +233,8 @@ func (l *launcher) execProcess(c *ctr, o container.ExecOptions, s shim.Spec) (js
 	return json.Marshal(p)
 }
 
-// capabilities are those of a process.
+// capabilities returns Docker's default capabilities with --cap-add and --cap-drop applied, or all if privileged is
+// set.
 func capabilities(add, drop []string, privileged bool) ([]string, error) {
 	if privileged {
 		return runsc.Capabilities(), nil

@@ -133,7 +133,7 @@ func (in *inspector) memoryStats(c *ctr) container.MemoryStats {
 // machineRoot has the machine's /proc.
 var machineRoot = os.DirFS("/")
 
-// process is one of a container whose processes are the machine's.
+// process is a process on the machine that belongs to a container.
 type process struct {
 	usage.Process
 	pid string

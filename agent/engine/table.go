@@ -25,8 +25,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 )
 
-// containerTable has the engine's containers. It finds them, stores and reports their changes, and lets the other parts
-// wait for one.
+// containerTable holds the engine's containers. It finds them, stores and reports their changes, and lets the other
+// parts wait for a change.
 type containerTable struct {
 	runtimes *runtimes
 	events   *eventLog
@@ -64,9 +64,10 @@ func (t *containerTable) load(store *imageStore) error {
 	return nil
 }
 
-// discard ends a container whose record could not be read, for this reason: its task is replaced, and must not have two
-// writers. A directory with a damaged record is kept, unless its task had already ended, as after a loss of power. A
-// directory without any record is from a creation, a removal, a copy or a build that did not finish.
+// discard kills a container whose record could not be read, because its task is replaced and its data must not have two
+// writers. reason is the error of reading. A directory with a damaged record is kept, unless its task had already
+// ended, as after a loss of power. A directory without any record is from a creation, a removal, a copy or a build that
+// did not finish, and is removed.
 func (t *containerTable) discard(c *ctr, reason error) error {
 	isDeadTask := exists(filepath.Join(c.dir, disposableFile)) && !shim.Alive(c.dir)
 	endShim(c.dir)

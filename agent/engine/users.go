@@ -55,7 +55,8 @@ func findUser(root fs.FS, name string, extra []string) (u specs.User, home strin
 	return u, found.Home, nil
 }
 
-// liveFiles are the regular files of a container that runs in the machine's kernel, by its first process.
+// liveFiles is an fs.FS of the regular files in a container that runs in the machine's kernel. Its value is the ID of
+// the container's first process.
 type liveFiles int
 
 // Open implements fs.FS.
@@ -103,11 +104,13 @@ func labelledOwner(labels map[string]string) (o owner, given bool, err error) {
 	return o, given, nil
 }
 
-// hasRange reports whether the account's containers have gone on from one user to a range, or may have.
+// hasRange reports whether the engine uses a range of user IDs and has recorded that in its format. Its volumes may
+// then still be from a time with a single user.
 func (rt *runtimes) hasRange() bool { return rt.format != nil && rt.format.Range && !rt.ids.Single() }
 
-// adoptVolumes gives the files of volumes to the users whom they seemed to belong to while the account had only one.
-// Those without a record go to the container's owner, unless that is root or it only reads.
+// adoptVolumes gives the files in a container's volumes the real owners that they only appeared to have while the
+// account had a single user. Files without a recorded owner go to the user to, unless that is root or the mount is
+// read-only.
 func (l *launcher) adoptVolumes(c *ctr, to owner) error {
 	for _, m := range c.Mounts {
 		if m.Type != mount.TypeVolume || !l.runtimes.hasRange() {
@@ -124,7 +127,8 @@ func (l *launcher) adoptVolumes(c *ctr, to owner) error {
 	return nil
 }
 
-// adopt gives real owners to the files in the directory of a volume that has these containers.
+// adopt gives real owners to the files in a volume's directory. users are the IDs of the containers that mount the
+// volume: it fails while one of them still runs with a single user.
 func (l *launcher) adopt(dir string, users []string, to owner) error {
 	l.table.mu.Lock()
 	busy := slices.IndexFunc(users, func(id string) bool {
@@ -168,8 +172,8 @@ func (rt *runtimes) recordOwner(root *os.File, name string, uid, gid int) error 
 	return nil
 }
 
-// allowSudo prepares a first process for becoming an emulated root by sudo, which gives it no real capability. sshd
-// needs the one for chroot, so the process has that from its start.
+// allowSudo gives CAP_SYS_CHROOT to a first process that may use sudo while users are emulated. sudo grants no real
+// capability then, and sshd needs this one, so the process must hold it from its start.
 func (l *launcher) allowSudo(image fs.FS, p *specs.Process) {
 	const chroot = "CAP_SYS_CHROOT"
 	c := p.Capabilities

@@ -24,8 +24,8 @@ import (
 // volumeFile, in a volume's directory, has its record.
 const volumeFile = "volume.json"
 
-// openVolumes reads the volumes in a directory. users has the containers of each, by its name. No single volume makes
-// it fail.
+// openVolumes reads the volumes in a directory. users maps a volume's name to the IDs of the containers that mount it.
+// A volume that cannot be read is only logged.
 func openVolumes(dir string, realOwners bool, users map[string][]string, log *slog.Logger) (*volumes, error) {
 	v := &volumes{dir: dir, memory: memoryDir(dir), realOwners: realOwners, all: map[string]*vol{}}
 	if err := os.MkdirAll(dir, 0o711); err != nil {
@@ -46,7 +46,7 @@ func openVolumes(dir string, realOwners bool, users map[string][]string, log *sl
 	return v, nil
 }
 
-// load adds the volume of a directory, if that has one, even after an error.
+// load adds the volume in the directory name, if there is one. It may add the volume and still return an error.
 func (v *volumes) load(name string, users []string, log *slog.Logger) (err error) {
 	x, path := &vol{}, filepath.Join(v.dir, name, volumeFile)
 	removeTemporary(filepath.Dir(path))
@@ -153,7 +153,8 @@ func syncFiles(dir string) error {
 	return unix.Syncfs(int(above.Fd()))
 }
 
-// RenameOption is the option of a new volume that makes it of another one, which no container may have.
+// RenameOption is a driver option that creates a volume by renaming the one that it names. No container may use that
+// volume.
 const RenameOption = "meshswarm.rename-from"
 
 // renameLocked gives a volume another name and other labels. After a crash between its two steps, load recovers the

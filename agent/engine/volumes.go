@@ -33,15 +33,15 @@ type volumes struct {
 	dir string
 	// memory is a directory that is never written to a disk, for volumes of type tmpfs and ramfs.
 	memory string
-	// realOwners is that of new volumes.
+	// realOwners is the RealOwners of new volumes.
 	realOwners bool
 
 	mu  sync.Mutex
 	all map[string]*vol
 }
 
-// OwnerStatus is the key in a volume's Status that has UID:GID of the user whom containers see as the owner of its
-// files, where the account has a single one. In gVisor these are the files without a record (package owners).
+// OwnerStatus is a key in a volume's Status. Its value is the UID:GID that containers see as the owner of the files, if
+// the account has a single user. In gVisor it applies to the files without a record (package owners).
 const OwnerStatus = "Owner"
 
 // vol is a volume.
@@ -67,7 +67,7 @@ type volumeRecord struct {
 	RealOwners bool `json:"real_owners,omitempty"`
 	// Ranged: it lacks RealOwners, but containers with a range may have given its files away since.
 	Ranged bool `json:"ranged,omitempty"`
-	// Owner is whom the last container that could write has seen as the owner of all files, with a single user.
+	// Owner is the owner of all files as the last writing container saw it, while the account has a single user.
 	Owner *owner `json:"owner,omitempty"`
 	// Users are the IDs of containers that mount it.
 	Users []string `json:"users,omitempty"`
@@ -256,9 +256,9 @@ func (v *volumes) fill(x *vol, f filling) error {
 	return errors.Join(err, v.saveLocked(x))
 }
 
-// adopt calls give for a volume that may have no real owners yet, with its directory, its containers, and the owner of
-// the files without a record: writer, or if that is nil, whom they were last seen to have. Files that stay root's may
-// go to a later writer.
+// adopt calls give for a volume whose files may have no real owners yet, with its directory, its containers, and the
+// owner for files without a record. That owner is writer, or if writer is nil, the volume's last Owner. Files that stay
+// root's may go to a later writer.
 func (v *volumes) adopt(name string, writer *owner, give func(dir string, users []string, to owner) error) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -33,7 +33,8 @@ func Variable(name, file string) string { return prefix + name + "=" + file }
 // Command returns the command line that runs a container's command with the variables.
 func Command(command []string) []string { return append([]string{Path, plain}, command...) }
 
-// Check is Command for a health check. Podman splits the words of one at spaces, so these have none.
+// Check is Command for a health check. It quotes the words so that they contain no spaces, at which Podman would split
+// them.
 func Check(command []string) []string {
 	out := []string{Path, quoted}
 	for _, word := range command {
@@ -100,7 +101,8 @@ func run(args []string) error {
 	return fmt.Errorf("exec %s: %w", program, syscall.Exec(program, command, env))
 }
 
-// environment replaces the entries of Variable with the variables, and drops other values of those.
+// environment returns the command's environment: each entry from Variable is replaced by the variable with its secret,
+// which overrides any other value. An entry with an empty file name is only dropped.
 func environment(given []string, onlyReadable bool) (env []string, err error) {
 	files := map[string]string{}
 	for _, e := range given {

@@ -23,13 +23,14 @@ const awaitEnv = "meshswarm_userns_ready"
 // IDs are the users and groups that the processes of a user namespace can have.
 type IDs struct {
 	UIDs, GIDs []syscall.SysProcIDMap
-	// helpers: only newuidmap and newgidmap can assign them.
+	// helpers is set if only newuidmap and newgidmap can assign these IDs.
 	helpers bool
 	// none: there is no namespace, and processes are the account itself.
 	none bool
 }
 
-// None returns the users of an account that has no user namespaces: those of Own, as the machine knows them.
+// None returns the IDs of an account without user namespaces. They are those of Own, but Start makes no namespace for
+// them.
 func None() IDs {
 	ids := Own()
 	ids.none = true
@@ -39,7 +40,7 @@ func None() IDs {
 // InNamespace reports whether Start makes a user namespace.
 func (i IDs) InNamespace() bool { return !i.none }
 
-// Own returns the users that this account can have by itself: all if it is root, else root only.
+// Own returns the IDs that this account can map without newuidmap: all if it is root, else only itself, as root.
 func Own() IDs {
 	if os.Getuid() == 0 {
 		all := []syscall.SysProcIDMap{{Size: 1 << 31}}
@@ -57,8 +58,8 @@ var ErrNoRange = errors.New("the account has no range of user IDs")
 // proven is the Key of the last range that newuidmap and newgidmap have assigned.
 var proven atomic.Value
 
-// Range returns all users that this account is entitled to: with lines in /etc/subuid and /etc/subgid also its range.
-// The error is why it cannot have them now, which only a try of newuidmap and newgidmap finds out.
+// Range returns all IDs that this account is entitled to: its own, and its ranges in /etc/subuid and /etc/subgid. The
+// error says why it cannot use the ranges now. Range runs newuidmap and newgidmap to find that out.
 func Range() (IDs, error) {
 	own := Own()
 	if !own.Single() {
@@ -114,7 +115,8 @@ func subordinate(ids []syscall.SysProcIDMap, file string) []syscall.SysProcIDMap
 // Single reports whether there is no user besides root.
 func (i IDs) Single() bool { return len(i.UIDs) == 1 && i.UIDs[0].Size == 1 }
 
-// Key is a short name for these IDs. Files that belong to them on the host mean others elsewhere.
+// Key is a short name for this mapping. It labels files, whose owners on the host would mean other users under another
+// mapping.
 func (i IDs) Key() string {
 	var b strings.Builder
 	for _, m := range append(i.UIDs[:len(i.UIDs):len(i.UIDs)], i.GIDs...) {
@@ -123,8 +125,8 @@ func (i IDs) Key() string {
 	return b.String() + strconv.FormatInt(int64(i.UIDs[len(i.UIDs)-1].Size), 16)
 }
 
-// As makes a process start in a user namespace of its own, where this process' user and group are others. It keeps all
-// capabilities there, even if it is not root.
+// As makes a process start in a user namespace of its own, in which this process's user and group appear as uid and
+// gid. It keeps all capabilities there, even if it is not root.
 func As(attr *syscall.SysProcAttr, uid, gid int) {
 	attr.Cloneflags |= syscall.CLONE_NEWUSER
 	attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: uid, HostID: os.Getuid(), Size: 1}}
@@ -202,8 +204,8 @@ func assign(helper string, pid int, ids []syscall.SysProcIDMap) error {
 	return fmt.Errorf("%s fails (%s): it must be set-user-ID root, and the account needs a name", helper, said)
 }
 
-// await is for a process that Start has started without users. When it has them, it executes the program again: only
-// then it gets root's capabilities.
+// await blocks a child of Start until newuidmap and newgidmap have mapped its IDs. It then executes the program again,
+// because only an exec grants root's capabilities. In any other process it returns at once.
 func await() {
 	fd, err := strconv.Atoi(os.Getenv(awaitEnv))
 	if err != nil {

@@ -52,7 +52,7 @@ func (m Map) Fit(id uint32) uint32 {
 	return id
 }
 
-// with returns the map in which the last ID has another number, if the map lacks that.
+// with returns a map that contains id. If m lacks it, id takes over the host ID of m's last ID.
 func (m Map) with(id uint32) Map {
 	if !m.Lacks(id) {
 		return m
@@ -64,8 +64,8 @@ func (m Map) with(id uint32) Map {
 	return slices.DeleteFunc(m, func(r syscall.SysProcIDMap) bool { return r.Size == 0 })
 }
 
-// Around returns the widest interval with an ID in which the machine's IDs ascend, too. The kernel keeps only the two
-// ends of an interval, as IDs of the machine.
+// Around returns the widest interval of IDs that contains id and in which the host IDs ascend, too. That suits
+// ping_group_range, of which the kernel stores only the two ends, as host IDs.
 func (m Map) Around(id uint32) (first, last uint32) {
 	from := m.index(m.Fit(id))
 	to := from
@@ -78,8 +78,8 @@ func (m Map) Around(id uint32) (first, last uint32) {
 	return uint32(m[from].ContainerID), m[:to+1].Last()
 }
 
-// With returns the users of a namespace that also has a user and a group from outside of the range. They take the place
-// of the last ones, so they own the files that those stand in for.
+// With returns the IDs of a namespace that also maps a user and a group from outside of the range. They replace the
+// range's last IDs, and so own the files that were given to those IDs as stand-ins.
 func (i IDs) With(uid, gid uint32) IDs {
 	i.UIDs, i.GIDs = Map(i.UIDs).with(uid), Map(i.GIDs).with(gid)
 	return i

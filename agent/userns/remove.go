@@ -62,7 +62,8 @@ func openDirs(dir string) {
 	open(root, filepath.Base(dir))
 }
 
-// remove is the process in the namespace, which has all rights on files of its users.
+// remove is the helper that RemoveAll starts as root of a user namespace, where it has all rights on the files of the
+// mapped users. It does not return.
 func remove(dir string) {
 	if err := os.RemoveAll(dir); err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -16,7 +16,7 @@ import (
 type adoptee struct {
 	name string
 	*syscall.Stat_t
-	// record is the directory's if the file cannot have its own.
+	// record is the file's recorded owner and mode, or its directory's if the file cannot hold a record.
 	record   owners.Record
 	recorded bool
 }
@@ -77,7 +77,7 @@ func adopt(ids userns.IDs, to Owner) error {
 			unix.Sync()
 		}
 		switch {
-		case f.recorded && f.record.Device != 0: // only as root's does it stand for a device
+		case f.recorded && f.record.Device != 0: // the file stands for a device only while root owns it
 			return nil
 		case f.recorded:
 			return f.applyRecord()

@@ -78,7 +78,7 @@ func (o Owner) fit(ids userns.IDs) Owner {
 // What a Request may ask for.
 const (
 	Stat  = "stat"  // writes a container.PathStat to standard output
-	Read  = "read"  // writes the same, and after the line's end an archive
+	Read  = "read"  // writes the same line, followed by a tar archive
 	Write = "write" // extracts the archive that it reads from standard input, below Path
 	Hold  = "hold"  // does nothing until it is ended, so that others can run in the container
 	Adopt = "adopt" // gives files their recorded owners, and the others to Owner
@@ -331,7 +331,8 @@ func SizeOf(dir string) (size int64, whole bool) {
 // maxLinks bounds the symbolic links in a path.
 const maxLinks = 40
 
-// FollowLinks resolves the symbolic links of an absolute path within root, as far as there is something.
+// FollowLinks resolves the symbolic links of an absolute path within root. Parts that do not exist are kept as they
+// are.
 func FollowLinks(root fs.FS, name string) (string, error) {
 	at, links := "/", 0
 	rest := strings.Split(strings.Trim(path.Clean(name), "/"), "/")

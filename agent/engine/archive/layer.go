@@ -27,7 +27,8 @@ const (
 	whiteoutPrefix = ".wh."
 )
 
-// The list of gVisor's changes is in the node's memory. It may take maxUpper bytes: fileCost and its names for a file.
+// The list of gVisor's changes is in the node's memory, and may take maxUpper bytes. Each file counts as fileCost plus
+// the length of its name and link target.
 const maxUpper, fileCost = 512 << 20, 350
 
 // Upper is what a container has written: the upper layer of an overlay, by absolute paths. Hard links share a file.
@@ -182,7 +183,8 @@ func getAttribute(name, attribute string) (string, error) {
 	}
 }
 
-// Executables returns the input for a Capabilities request: gVisor leaves out attributes that are not UTF-8.
+// Executables returns the executables' paths, as the input for a Capabilities request. That request is needed because
+// gVisor's archive leaves out attributes that are not UTF-8.
 func (u Upper) Executables() string {
 	var list strings.Builder
 	for name, f := range u {
@@ -222,7 +224,7 @@ func (u Upper) SetCapabilities(answer io.Reader) error {
 	}
 }
 
-// Inherit gives each executable without capabilities those that lower returns for it.
+// Inherit calls lower for each executable without file capabilities, and gives it the capabilities that lower returns.
 func (u Upper) Inherit(lower func(name string, h tar.Header) (string, error)) error {
 	for name, f := range u {
 		if f.executable() && f.header.PAXRecords == nil {

@@ -40,8 +40,8 @@ func (s *Store) resume(t *tree, stems []string) (layers int, err error) {
 	return 0, nil
 }
 
-// takeRoot moves a root file system to the path and the descriptor of another file, if only unused steps have it.
-// Otherwise it returns fs.ErrNotExist.
+// takeRoot moves a root file system to the path and the descriptor of the file to, if only unused build steps refer to
+// it. Otherwise it returns fs.ErrNotExist.
 func (s *Store) takeRoot(root string, to *os.File) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,8 +96,9 @@ func (s *Store) copyRoot(root string, to *os.File) error {
 
 var errDamagedRoot = errors.New("the root file system of a lower image is damaged: remove that image")
 
-// resumeAfter makes the tree what it was before the mount points were added and its file was finished, unless that file
-// could not be had from root.
+// resumeAfter restores the tree from its file, which was just moved or copied from root, to the state before the mount
+// points were added and the file was finished. err is the result of that move or copy, and is returned unless it is
+// nil.
 func (t *tree) resumeAfter(err error, root string) error {
 	if err != nil {
 		return err

@@ -71,7 +71,8 @@ func (s *Store) checkByID(ctx context.Context, id digest.Digest) {
 	}
 }
 
-// listed returns an image of the index, and holds its files, of which some may be missing.
+// listed returns an image of the index, or nil, and protects its files from removal until the operation ends. Some of
+// those files may be missing.
 func (o *operation) listed(id digest.Digest) *entry {
 	o.s.mu.Lock()
 	e := o.s.images[id]
@@ -146,8 +147,8 @@ func (s *Store) findDamage(ctx context.Context, e *entry) *damage {
 // isUnpacked reports whether containers run from this store's directories of the image's layers.
 func (s *Store) isUnpacked(e *entry) bool { return s.sharing != nil && exists(s.own(e.top)) }
 
-// checkLayer calls use with a layer's archive, and compares its digest. It reads the form that containers depend on,
-// although a load has just stored the other.
+// checkLayer calls use with a layer's archive, and compares its digest. It reads the unpacked layer if containers run
+// from that, even if a load has just stored the blob, too.
 func (s *Store) checkLayer(
 	ctx context.Context, e *entry, m ocispec.Manifest, i int, use func(io.Reader) error,
 ) (err error) {

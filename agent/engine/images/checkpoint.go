@@ -66,7 +66,8 @@ func (w *erofsWriter) inCheckpoint(block uint32) bool {
 	return len(w.checkpoints) > 0 && block < w.checkpoints[len(w.checkpoints)-1].End
 }
 
-// needsCheckpoint reports whether the layer before next is larger than all that follow it.
+// needsCheckpoint reports whether the layer before next has at least minCheckpoint bytes, and is at least as large as
+// all following layers together.
 func needsCheckpoint(layers []ocispec.Descriptor, next int) bool {
 	if next == 0 {
 		return false
@@ -78,7 +79,8 @@ func needsCheckpoint(layers []ocispec.Descriptor, next int) bool {
 	return layers[next-1].Size >= max(minCheckpoint, rest)
 }
 
-// addCheckpoint writes the list of the files so far, which are those of the layers up to a stem.
+// addCheckpoint writes the list of the tree's files so far. stem is the path, without a suffix, that names the layers
+// applied up to now.
 func (t *tree) addCheckpoint(stem string) error {
 	chain, w := chainOf(stem), t.out
 	known := slices.ContainsFunc(w.checkpoints, func(c checkpoint) bool { return c.Chain == chain })

@@ -40,7 +40,7 @@ type inode struct {
 	rdev     uint32
 	size     uint64
 	block    uint32           // where the data begin; in a stack, the number of the piece
-	layer    uint32           // that has the data, from 1
+	layer    uint32           // the layer that holds the data, counted from 1
 	target   string           // of a symlink
 	children map[string]child // of a directory
 	place    int64            // in the inodes' part of the file, in bytes; -1 before it has one
@@ -49,7 +49,7 @@ type inode struct {
 // child is an entry of a directory.
 type child struct {
 	*inode
-	layer int // the last layer that had it
+	layer int // the last layer that contained it
 }
 
 func (i *inode) kind() uint16 { return i.mode & unix.S_IFMT }
@@ -63,12 +63,13 @@ type erofsWriter struct {
 	room func(int64) error
 	next int64 // the next free block
 	buf  []byte
-	// written counts the bytes since the last look at the disk's room.
+	// written counts the bytes since the last check of the disk's free space.
 	written     int
 	checkpoints []checkpoint
 }
 
-// newEROFS writes to f, which is empty. It calls room before each larger piece with its size.
+// newEROFS writes to f, which is empty. It calls room regularly with the size of the next write, and stops if that
+// reports a lack of disk space.
 func newEROFS(f *os.File, room func(int64) error) *erofsWriter {
 	return &erofsWriter{f: f, room: room, next: 1, buf: make([]byte, 256<<10), written: roomEvery}
 }
@@ -212,7 +213,8 @@ func walk(dir, parent *inode, visit func(i, parent *inode) error) error {
 	return nil
 }
 
-// finish writes the tree. All inodes with data are in files.
+// finish writes the directories, the inodes and the superblock of a tree. files lists every inode whose data were
+// written, so that the blocks of those no longer in the tree can become holes.
 func (w *erofsWriter) finish(root *inode, files []*inode) error {
 	count, end := w.arrange(root)
 	for _, i := range files {
@@ -253,7 +255,7 @@ func (w *erofsWriter) finish(root *inode, files []*inode) error {
 	return err
 }
 
-// inline reports whether the data are behind the inode.
+// inline reports whether the data are stored directly after the inode.
 func (i *inode) inline() bool {
 	fits := i.size > 0 && i.size <= maxInline
 	return fits && (i.isDir() || i.kind() == unix.S_IFLNK)
@@ -348,7 +350,7 @@ func (i *inode) append(b []byte, number uint32) []byte {
 	return append(b, zeros[:16]...)
 }
 
-// noEOF is for data whose length is known: their end comes too early.
+// noEOF turns io.EOF into io.ErrUnexpectedEOF, for data whose length is known.
 func noEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF

@@ -67,7 +67,8 @@ type listedLayer struct {
 // layered merges the lists of layers, the highest first, as an overlay merges their directories.
 type layered []*listedLayer
 
-// child returns the layers that make up a path, of those that make up its directory: one, or several for a directory.
+// child looks up a path in l, the layers that make up its parent directory. It returns the layers that make up the path
+// (one, or several for a directory), and its FileInfo in the highest of them.
 func (l layered) child(name string) (in layered, info fs.FileInfo) {
 	for _, layer := range l {
 		its, err := fs.Lstat(layer.list, name)
@@ -190,7 +191,8 @@ type layeredFile struct {
 	path    string // without symbolic links
 	info    fs.FileInfo
 	content io.ReadCloser
-	// closed reads what is closed to this account. Without one, that starts a process for this file.
+	// closed reads files that this account may not open. If it is nil, Read starts a helper process for this file
+	// alone.
 	closed *closedFiles
 }
 

@@ -27,7 +27,8 @@ type Image struct {
 	// image was pulled: nginx@sha256:….
 	RepoTags, RepoDigests []string
 	Created               time.Time
-	// Size is that of the root file system, or of the unpacked layers, in bytes. Usage has what all its forms take.
+	// Size is the size of the root file system, or of the unpacked layers, in bytes. Store.Usage reports the disk space
+	// of all the image's forms.
 	Size int64
 	// Config is the configuration with Docker's additions: Healthcheck, OnBuild, Shell.
 	Config dockerspec.DockerOCIImage
@@ -55,7 +56,8 @@ type PullOptions struct {
 	Proxy *httpproxy.Config
 }
 
-// configured reads the configuration of an image.
+// configured reads the configuration that a manifest names, and returns an entry with the paths that follow from its
+// layers. It neither checks those paths nor adds the entry to the store.
 func (s directory) configured(m ocispec.Manifest) (*entry, error) {
 	e := &entry{Image: Image{ID: m.Config.Digest}}
 	if err := s.document(m.Config.Digest, &e.Config); err != nil {
@@ -84,7 +86,7 @@ func (s directory) configured(m ocispec.Manifest) (*entry, error) {
 	return e, nil
 }
 
-// rootsSuffix is that of root file systems. Its number changes with how they are made.
+// rootsSuffix ends the file names of root file systems. Its number changes when their format does.
 const rootsSuffix = ".1.erofs"
 
 // describe derives the names that users see.
@@ -101,7 +103,8 @@ func (e *entry) describe() {
 	slices.Sort(e.RepoDigests)
 }
 
-// layerReady waits until a layer of an image has arrived, and reports how much of it is unpacked.
+// layerReady lets an image be unpacked while its layers arrive. wait blocks until a layer is there, and unpacked
+// receives the progress of unpacking it. Both may be nil.
 type layerReady struct {
 	wait     func(layer int) error
 	unpacked func(layer int, bytes int64, all bool)

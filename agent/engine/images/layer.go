@@ -112,7 +112,8 @@ func (c contextReader) Read(b []byte) (int, error) {
 	return c.r.Read(b)
 }
 
-// readLayer calls use for the content of an image's layer, when that has arrived.
+// readLayer waits until layer i of an image has arrived, calls use with its uncompressed archive, and verifies its
+// digest.
 func (s *Store) readLayer(
 	ctx context.Context, e *entry, m ocispec.Manifest, i int, r layerReady, use func(io.Reader) error,
 ) error {

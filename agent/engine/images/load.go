@@ -52,9 +52,9 @@ type loadedImage struct {
 	stored int
 }
 
-// Load reads an archive of docker save (old or new form) or with an OCI layout, plain or compressed with gzip or zstd.
-// It returns the names of the images, or the ID of one without a name, which are not in the messages. The lowest layers
-// in manifest.json may be missing or empty, if an image of the store begins with them.
+// Load reads an archive from docker save (old or new format) or with an OCI layout, plain or compressed with gzip or
+// zstd. It returns the names of the loaded images, and the ID of each image without a name; progress does not report
+// them. The lowest layers in manifest.json may be missing or empty, if an image of the store begins with them.
 func (s *Store) Load(ctx context.Context, r io.Reader, progress Progress) ([]string, error) {
 	progress = progress.serial()
 	op := s.begin()
@@ -115,6 +115,8 @@ func (l loadedImage) String() string {
 	return l.manifest.String()
 }
 
+// unpackLoaded makes an image of an archive ready to run, or repairs the store's copy of it. The caller commits the
+// entry.
 func (o *operation) unpackLoaded(ctx context.Context, l loadedImage, progress Progress) (*entry, error) {
 	m, err := o.s.manifest(l.manifest)
 	if err != nil {
@@ -282,8 +284,8 @@ func nameOf(d ocispec.Descriptor) string {
 	return ""
 }
 
-// resolve finds the manifest of the image for this machine, of which everything is in the archive. Without one, it
-// returns a platform for which there is an image.
+// resolve returns the manifest of the image for this machine, if all its blobs are in the store. Otherwise it returns a
+// platform that the archive does have an image for, if it finds any.
 func (a *archive) resolve(d ocispec.Descriptor, depth int) (manifest digest.Digest, platform string) {
 	var m manifestOrIndex
 	if depth > maxIndexes || a.s.document(d.Digest, &m) != nil {

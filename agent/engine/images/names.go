@@ -91,7 +91,8 @@ func (e *entry) has(ref reference.Named) bool {
 	return slices.ContainsFunc(e.names, func(n reference.Named) bool { return n.String() == ref.String() })
 }
 
-// rename gives an image names, which others lose, or takes them away, and writes the index. The caller has s.mu.
+// rename adds names to an image, taking them from other images, removes names from it, and writes the index. If that
+// fails, all names are restored. The caller holds s.mu.
 func (s *Store) rename(e *entry, add, remove []reference.Named) error {
 	before := map[*entry][]reference.Named{}
 	change := func(e *entry, names []reference.Named) {
@@ -267,7 +268,7 @@ func (s *Store) Prune(keep func(Image) bool, danglingOnly bool) (int64, []image.
 	return freed, removed, nil
 }
 
-// invalid returns an error whose cause is what the caller has given.
+// invalid returns an errdefs.ErrInvalidArgument with a formatted message.
 func invalid(format string, a ...any) error {
 	return errdefs.ErrInvalidArgument.WithMessage(fmt.Errorf(format, a...).Error())
 }

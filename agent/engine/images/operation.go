@@ -17,7 +17,8 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// operation keeps files that are not part of an image yet. When it ends, those that still are not are removed.
+// operation protects files from removal while a pull, a load or other work uses them. When it ends, the files that
+// neither an image nor another operation needs are removed.
 type operation struct {
 	s    *Store
 	held []string
@@ -28,7 +29,8 @@ type operation struct {
 
 func (s *Store) begin() *operation { return &operation{s: s} }
 
-// hold keeps files, whether they exist already or not. An operation uses it from one goroutine.
+// hold protects files from removal until the operation ends, even files that do not exist yet. Calls for one operation
+// must not be concurrent.
 func (o *operation) hold(paths ...string) {
 	o.s.mu.Lock()
 	defer o.s.mu.Unlock()
@@ -69,8 +71,8 @@ func (o *operation) suspend(manifest digest.Digest) {
 	s.unfinished = append(s.unfinished, kept)
 }
 
-// abandon gives up what failed pulls of a manifest have left, or with "" those of all. It reports whether there were
-// any.
+// abandon releases the files that failed pulls of a manifest have kept, or with "" those of all failed pulls. It
+// reports whether there were any.
 func (s *Store) abandon(manifest digest.Digest) bool {
 	var ended []*operation
 	s.mu.Lock()
@@ -89,7 +91,7 @@ func (s *Store) abandon(manifest digest.Digest) bool {
 	return len(ended) > 0
 }
 
-// job is the making of a file for all operations that need it.
+// job is a file that one operation is producing, and that others can wait for.
 type job struct {
 	done    chan struct{}
 	current atomic.Int64 // bytes
@@ -98,9 +100,9 @@ type job struct {
 // watchEvery is how often an operation reports the progress of a file.
 const watchEvery = 200 * time.Millisecond
 
-// once calls produce for a file that does not exist, unless another operation is making it: then it waits for that, and
-// tries itself if the other one fails. produce counts its progress in the job, which watch gets from time to time. The
-// caller holds the file.
+// once calls produce if the file at path does not exist. If another operation is already making that file, once waits
+// for it, and calls produce only if the other one fails. produce counts its progress in the job, which is passed to
+// watch from time to time. The caller holds the file.
 func (s *Store) once(
 	ctx context.Context, path string, watch func(*job), produce func(*job) error,
 ) (existed bool, err error) {
@@ -167,8 +169,8 @@ func (s directory) produce(path string, write func(*os.File) error) error {
 	return os.Rename(f.Name(), path)
 }
 
-// put stores a blob whose digest is not known before, also in place of one that may be damaged. The operation holds
-// it.
+// put stores a blob whose digest is not known in advance, and holds it. It replaces an existing copy, which may be
+// damaged.
 func (o *operation) put(r io.Reader) (ocispec.Descriptor, error) {
 	f, err := os.CreateTemp(filepath.Join(o.s.dir, tempDir), "")
 	if err != nil {
@@ -190,13 +192,14 @@ func (o *operation) put(r io.Reader) (ocispec.Descriptor, error) {
 	return d, os.Rename(f.Name(), path)
 }
 
-// The store leaves some space to the rest of the node, and looks at the disk each time it has written this much.
+// The store leaves reserve bytes of the disk to the rest of the node, and checks the free space after every roomEvery
+// bytes that it writes.
 const (
 	reserve   = 64 << 20
 	roomEvery = 32 << 20
 )
 
-// room returns an error if the disk has no space for so many bytes more.
+// room returns an error if the disk has no space for size more bytes, even after the files of failed pulls are removed.
 func (s *Store) room(size int64) error {
 	free, err := s.free()
 	if err != nil {
@@ -212,7 +215,7 @@ func (s *Store) room(size int64) error {
 	return nil
 }
 
-// roomy writes while the disk has room.
+// roomy is a writer that fails when the disk runs short of space.
 type roomy struct {
 	w       io.Writer
 	s       *Store

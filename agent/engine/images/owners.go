@@ -20,7 +20,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
-// The names (argv[0]) of the work that needs the rights of all owners of an image's files.
+// The names (argv[0]) under which this binary runs as a helper, for work that needs the rights of all owners of an
+// image's files. The comments give each helper's arguments.
 const (
 	unpackName  = "meshswarm-unpack"  // ROOT DIR TO
 	arrangeName = "meshswarm-arrange" // LAYER; the steps are its input
@@ -42,7 +43,7 @@ func init() {
 	os.Exit(0)
 }
 
-// work does what a command line names, if that is one of the above.
+// work runs the helper that args[0] names. known is false if args is not the command line of a helper.
 func work(args []string, in io.Reader, out io.Writer) (known bool, err error) {
 	is := func(name string, count int) bool { return len(args) == 1+count && args[0] == name }
 	switch {
@@ -62,7 +63,7 @@ func work(args []string, in io.Reader, out io.Writer) (known bool, err error) {
 	return false, nil
 }
 
-// asOwners does work as root: in this process if that is root, else in a user namespace with these IDs.
+// asOwners runs a helper as root: in this process if that is root, else in a child in a user namespace with these IDs.
 func asOwners(ids userns.IDs, in io.Reader, out io.Writer, args ...string) error {
 	if os.Getuid() == 0 {
 		_, err := work(args, in, out)
@@ -84,8 +85,8 @@ func asOwners(ids userns.IDs, in io.Reader, out io.Writer, args ...string) error
 	return err
 }
 
-// withoutNamespace does work that only reads, on a machine that has stopped allowing user namespaces. The account can
-// read most images by itself.
+// withoutNamespace runs a helper in this process, on a machine that has stopped allowing user namespaces. It refuses
+// the helpers that write an image's files. The account can read most images by itself.
 func withoutNamespace(refusal error, in io.Reader, out io.Writer, args []string) error {
 	if args[0] == arrangeName || args[0] == unpackName {
 		return fmt.Errorf("make a user namespace for the image's files: %w", refusal)
@@ -105,7 +106,7 @@ func asOwnersReader(args ...string) io.ReadCloser {
 	return r
 }
 
-// currentOwners returns the users that this process can give files to; nil if there are no others.
+// currentOwners returns the IDs that this process can chown files to, or nil if it has only its own.
 func currentOwners() *userns.IDs {
 	if ids := userns.Current(); os.Getuid() == 0 && !ids.Single() {
 		return &ids
@@ -113,11 +114,11 @@ func currentOwners() *userns.IDs {
 	return nil
 }
 
-// capabilityAttribute has the capabilities of a program. No other attribute of an image's file is kept: some would give
-// orders to the overlay.
+// capabilityAttribute holds a program's file capabilities. No other extended attribute of an image's file is kept,
+// because overlayfs would act on some of them.
 const capabilityAttribute = "security.capability"
 
-// arranging is the directory of a layer while it gets its files.
+// arranging is the state of arrange while it creates the files in a layer's directory.
 type arranging struct {
 	store  *os.Root
 	layer  string // in the store
@@ -190,7 +191,8 @@ func (a *arranging) create(s step, parent int, name string) error {
 	return err
 }
 
-// describe sets the owner first: that takes away capabilities and some permissions.
+// describe sets a file's owner, mode, capabilities and time. The owner comes first, because chown clears capabilities
+// and the set-ID bits.
 func (a *arranging) describe(s step, parent int, name string) error {
 	if a.owners != nil {
 		uid, gid := a.owners.Fit(s.UID, s.GID)

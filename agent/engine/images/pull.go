@@ -24,7 +24,7 @@ const maxDownloads = 3
 // Progress gets the messages of an operation in Docker's words, one at a time. It may be nil.
 type Progress func(jsonmessage.JSONMessage)
 
-// serial lets several goroutines report.
+// serial returns a Progress that is never nil, and that several goroutines may call.
 func (p Progress) serial() Progress {
 	if p == nil {
 		return func(jsonmessage.JSONMessage) {}
@@ -53,8 +53,8 @@ type pull struct {
 	progress Progress
 }
 
-// Pull gets an image from its registry. A name without tag and digest means latest. It is only asked for what the store
-// does not have, or has with damage.
+// Pull downloads an image from its registry. A name without tag and digest means latest. Only the blobs that the store
+// lacks, or that are damaged there, are downloaded.
 func (s *Store) Pull(ctx context.Context, ref reference.Named, o PullOptions, progress Progress) (Image, error) {
 	return s.pullAs(ctx, "", ref, o, progress)
 }
@@ -121,7 +121,8 @@ func (s *Store) pullAs(
 	return image, nil
 }
 
-// matcher returns what suits a platform. Nil is this machine's.
+// matcher returns the matcher of the images that suit a platform, and the platform's name. Nil is this machine's
+// platform.
 func matcher(platform *ocispec.Platform) (platforms.MatchComparer, string) {
 	if platform == nil {
 		p := platforms.DefaultSpec()
@@ -266,8 +267,8 @@ func (p pull) receive(ctx context.Context, d ocispec.Descriptor, j *job) error {
 	})
 }
 
-// commit adds an image whose files are complete, or only its names. It calls change, with s.mu, for the entry that the
-// store has afterwards.
+// commit adds an image whose files are complete to the index, or only adds its names if the store has it already.
+// Before it writes the index, it calls change with the stored entry, while it holds s.mu.
 func (s *Store) commit(e *entry, names []reference.Named, change func(*entry)) (Image, error) {
 	for _, dir := range []string{blobsDir, rootsDir} {
 		if err := durable.SyncDir(s.dir + "/" + dir); err != nil {

@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Even a copy of the lower layers writes nearly the whole image to the disk. So the next version of an image takes the
-// root file system of an earlier one that no longer runs, and cuts it off at the checkpoint. If that version is needed
-// again, RootFS gets it a file in the same way.
+// Even a copy of the lower layers writes nearly the whole image to the disk. So the next version of an image takes over
+// the root file system of an earlier version that no longer runs, and truncates it at the checkpoint. If the earlier
+// version is needed again, RootFS rebuilds its file in the same way.
 
 // openingTime is how long a caller of RootFS may take to open the file. Tests change it.
 var openingTime = 20 * time.Second
@@ -63,8 +63,8 @@ func (s *Store) rootStateLocked(root string) (lastUse time.Time, damaged bool) {
 	return lastUse, damaged
 }
 
-// recycleRoot gives a new tree the first of some root file systems that nothing uses, up to its checkpoint. Without one
-// it returns fs.ErrNotExist.
+// recycleRoot takes over the first unused file among roots, and resumes the new tree t from that file's checkpoint for
+// chain. It returns fs.ErrNotExist if it can take none.
 func (s *Store) recycleRoot(t *tree, roots []string, chain chainID) error {
 	for _, root := range roots {
 		list, err := s.takeIdleRoot(root, chain, t.out.f)
@@ -105,8 +105,8 @@ func (s *Store) takeIdleRoot(root string, chain chainID, to *os.File) ([]checkpo
 	return list, moveRoot(from, to)
 }
 
-// copyCheckpoint gives a new tree a copy of one of some root file systems, up to its checkpoint. Without one it returns
-// fs.ErrNotExist.
+// copyCheckpoint copies the last file among roots up to its checkpoint for chain, and resumes the new tree t from
+// there. It returns fs.ErrNotExist if there is no such file or checkpoint.
 func (s *Store) copyCheckpoint(t *tree, roots []string, chain chainID) error {
 	if len(roots) == 0 {
 		return fs.ErrNotExist

@@ -77,7 +77,7 @@ type repository struct {
 	// patience is how long requests are repeated.
 	patience time.Duration
 	known    *Client
-	// others log in at the sources that come after this one. They are asked for what it does not deliver.
+	// others connect to the sources that come after this one, which are asked for whatever this one fails to deliver.
 	others []func() (*repository, error)
 }
 
@@ -139,7 +139,7 @@ func connect(ctx context.Context, from source, scopes ...string) (*repository, e
 	}, nil
 }
 
-// patient limits the time for everything but blobs.
+// patient returns a context with the time limit for all requests to a registry except the transfers of blobs.
 func patient(ctx context.Context, host string) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, patience+4*silence, fmt.Errorf("the registry %s does not answer", host))
 }
@@ -231,8 +231,8 @@ func (r *repository) head(ctx context.Context, version string) digest.Digest {
 	return d
 }
 
-// ownManifest gets a manifest or an index by its tag or digest. The registry is asked even for one that is known,
-// because it decides who may have the image.
+// ownManifest fetches a manifest or an index from this source alone, by its tag or digest. It sends a HEAD request even
+// for a cached manifest, because the registry decides who may have the image.
 func (r *repository) ownManifest(ctx context.Context, version string) ([]byte, error) {
 	current := r.head(ctx, version)
 	if data := r.known.manifest(current); data != nil {
@@ -307,7 +307,8 @@ func (r *repository) rest(
 	return at, nil
 }
 
-// part copies what comes of a blob from a position on.
+// part makes one request for a blob from the offset at, copies what arrives to w, and returns the number of bytes
+// copied.
 func (r *repository) part(
 	ctx context.Context, d ocispec.Descriptor, at int64, w io.Writer, count func(int),
 ) (int64, error) {
@@ -342,7 +343,7 @@ func (r *repository) part(
 	return n, because(ctx, err)
 }
 
-// because returns why a context has ended, if that is why there is an error.
+// because returns the context's cause in place of a non-nil err if the context has ended, and else err.
 func because(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); err != nil && cause != nil {
 		return cause
@@ -350,7 +351,7 @@ func because(ctx context.Context, err error) error {
 	return err
 }
 
-// localWriter marks the errors of this machine, which no other try can help.
+// localWriter wraps write errors in writeError: they are this machine's, so repeating the request cannot help.
 type localWriter struct{ w io.Writer }
 
 type writeError struct{ error }
@@ -363,7 +364,8 @@ func (w localWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// broken reports whether a request received no complete answer, and may next time. wire repeats those that did.
+// broken reports whether a request failed without a complete answer, and is worth repeating. Requests that were
+// answered with a busy status are repeated by wire.
 func broken(err error) bool {
 	if urlErr, ok := errors.AsType[*url.Error](err); ok && urlErr.Op == "parse" {
 		return false

@@ -79,7 +79,7 @@ func (o *operation) replaceDamaged(ctx context.Context, e *entry, a arrival, dam
 	if err := os.Remove(e.root); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	// With a watcher, every layer is read: the root file system of a lower image may be damaged, too.
+	// With unpacked set, prepare reads every layer: the root file system of a lower image may be damaged, too.
 	if err := s.prepare(ctx, e, a.m, layerReady{unpacked: func(int, int64, bool) {}}); err != nil {
 		return err
 	}

@@ -148,8 +148,8 @@ func (p *packer) pack(entries []*entry, tags map[digest.Digest][]reference.Named
 	)
 }
 
-// layers writes the layers of an image, and returns the manifest that names them. That is a new one if they have to be
-// made of their directories: they are not compressed then.
+// layers writes the layers of an image, and returns the manifest that names them. If the layers have to be rebuilt from
+// their directories, they are uncompressed, and so get a new manifest.
 func (p *packer) layers(e *entry) (digest.Digest, ocispec.Manifest, error) {
 	m, err := p.s.manifest(e.Manifest)
 	if err != nil {
@@ -211,7 +211,7 @@ func (p *packer) blob(d digest.Digest) (int64, error) {
 	return info.Size(), p.write(d, info.Size(), f)
 }
 
-// write compares the digest, because disks forget.
+// write adds a blob to the archive, and verifies its digest, because the data may have been damaged on the disk.
 func (p *packer) write(d digest.Digest, size int64, r io.Reader) error {
 	p.written[d] = true
 	header := &tar.Header{Name: member(d), Typeflag: tar.TypeReg, Mode: 0o644, Size: size, ModTime: epoch}

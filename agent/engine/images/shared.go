@@ -22,7 +22,7 @@ import (
 // What the directory of a layer has besides treeFiles, which is a lower directory of overlays.
 const (
 	headersFile = "headers.gz" // the archive without the contents of its files
-	piecesFile  = "pieces.gz"  // where these belong
+	piecesFile  = "pieces.gz"  // where in the archive each file's content belongs
 	dataDir     = "data"       // contents before they have a name, and those that the layer itself has replaced
 	sizeFile    = "size"       // of the directory on the disk
 	outsideFile = "outside"    // some owners are outside of the account's range, and its last ID stands in for them
@@ -70,7 +70,8 @@ func OpenShared(dir string, log *slog.Logger, sharing Sharing) (*Store, error) {
 	return s, nil
 }
 
-// own returns the directory with this store's owners for the stem of a layer's directories.
+// own returns the directory of a layer whose files belong to this store's IDs. stem is the layer's path without the
+// suffix that names the IDs.
 func (s *Store) own(stem string) string { return stem + "." + s.sharing.IDs.Key() }
 
 // hasLayer reports whether an image's layer needs no download. The caller holds the image's files.
@@ -86,8 +87,8 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// unpacked returns the directories of an image's layers, the lowest first, whoever their owners are; nil if it has
-// none.
+// unpacked returns the directories of an image's layers, the lowest first and the top layer last, or nil if it is not
+// unpacked. It prefers the directories whose files belong to this store's IDs.
 func (s *Store) unpacked(e *entry) (dirs []string) {
 	tops := s.contents(layersDir)[e.top]
 	if len(tops) == 0 {
@@ -116,8 +117,9 @@ func (s *Store) openLayer(e *entry, m ocispec.Manifest, i int) (io.ReadCloser, e
 	return asOwnersReader(joinName, dirs[i]), nil
 }
 
-// Folders returns an image of a store from OpenShared: the lower directories of an overlay, the highest first, and what
-// OpenFiles, Unpack and UnpackCommand take. There are no directories if the file system cannot have such overlays.
+// Folders unpacks an image of a store from OpenShared, if necessary. dirs are the lower directories of an overlay, the
+// highest first, or nil if the file system cannot have such overlays. root is the argument for OpenFiles, Unpack and
+// UnpackCommand.
 func (s *Store) Folders(id digest.Digest) (root string, dirs []string, err error) {
 	if root, err = s.convert(context.Background(), id); err != nil {
 		return "", nil, err

@@ -69,7 +69,8 @@ func (w *watchedWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// intact holds an image, unless its layers are known to be damaged.
+// intact returns an image and its manifest, and holds its files. It fails if the image was found damaged and still has
+// a damaged layer.
 func (o *operation) intact(ctx context.Context, id string) (*entry, ocispec.Manifest, error) {
 	e := o.listed(digest.Digest(id))
 	if e == nil {

@@ -17,7 +17,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// maxIndexes is how many indexes may be in each other.
+// maxIndexes bounds how deeply indexes may be nested.
 const maxIndexes = 3
 
 // manifestOrIndex is what a name in a registry or an archive leads to. It is an index if it has Manifests.

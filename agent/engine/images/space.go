@@ -31,8 +31,9 @@ func (s directory) contents(dirs ...string) map[string][]string {
 	return all
 }
 
-// needs returns the files and directories that an image keeps. When it has layers with this store's owners, it gives up
-// its other forms, as soon as no container has them. The caller has s.mu.
+// needs returns the files and directories that must be kept for an image. Once its layers are unpacked with this
+// store's IDs, its other forms are kept only while a container uses them. all is a result of contents. The caller holds
+// s.mu.
 func (s *Store) needs(e *entry, all map[string][]string) []string {
 	converted := s.sharing != nil && slices.Contains(all[e.top], s.own(e.top))
 	stays := func(dir string) bool {
@@ -64,8 +65,8 @@ func (s *Store) needs(e *entry, all map[string][]string) []string {
 	return slices.Compact(list)
 }
 
-// sweep gives up all files that neither an image nor an operation needs. The caller has s.mu, and releases it with
-// unlock.
+// sweep moves all files that neither an image nor an operation needs to the trash. The caller holds s.mu, and releases
+// it with unlock, which deletes them.
 func (s *Store) sweep() {
 	all := s.contents(blobsDir, rootsDir, layersDir)
 	needed := map[string]bool{}

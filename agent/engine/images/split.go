@@ -31,7 +31,7 @@ type splitter struct {
 	dir     string
 	from    io.Reader
 	headers io.Writer
-	out     *erofsWriter // for its holes, and its looks at the disk's room
+	out     *erofsWriter // used because it writes holes and checks the disk's free space
 	pieces  []piece
 	before  int64
 	cutting bool
@@ -66,7 +66,7 @@ func (l *splitter) data(h *tar.Header, r io.Reader) (uint32, error) {
 		return 0, err
 	}
 	l.cutting = !isSparse(h)
-	if l.cutting { // the archive has other bytes than a sparse file, so they stay
+	if l.cutting { // a sparse file's bytes in the archive differ from its content, so they stay in headers
 		p.size = h.Size
 	}
 	l.before = 0
@@ -156,7 +156,7 @@ func joined(dir string, open func(path string) (io.ReadCloser, error), use func(
 	})
 }
 
-// joiner reads headers and files in turn, and uses up its pieces.
+// joiner rebuilds a layer's archive by reading headers and the contents of files in turn. It consumes its pieces.
 type joiner struct {
 	headers io.Reader
 	pieces  []piece
@@ -209,7 +209,7 @@ func join(dir string, w io.Writer) error {
 	})
 }
 
-// unread stands for contents that nobody looks at.
+// unread is an endless reader of arbitrary bytes. It stands in for the contents of files when only the headers matter.
 type unread struct{}
 
 func (unread) Read(b []byte) (int, error) { return len(b), nil }

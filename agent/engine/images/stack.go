@@ -20,17 +20,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stack is an image while its layers become directories, the lowest first.
+// stack unpacks the layers of an image into directories, the lowest first.
 //
-// A layer's directory has the difference between the tree before and after it. So it is the tree that follows symbolic
-// links and applies whiteouts, in memory, and no path of an archive reaches the disk.
+// A layer's directory holds the difference between the tree before and after that layer. So symbolic links are followed
+// and whiteouts are applied in the tree, in memory, and no path from an archive is used on the disk.
 type stack struct {
 	s      *Store
 	tree   *tree
 	layers []string // the directories so far
 }
 
-// newStack returns a stack for an image: with its lower layers if a build has just had those, else empty.
+// newStack returns a stack for an image. It continues the stack of a build's last step if that holds the image's lower
+// layers, and is empty otherwise.
 func (s *Store) newStack(e *entry) *stack {
 	b := s.building.Swap(nil)
 	if b != nil && len(b.layers) < len(e.stems) &&
@@ -62,7 +63,7 @@ type step struct {
 	inode *inode // nil for a whiteout
 }
 
-// replay adds a layer to the tree that has its directory already.
+// replay applies a layer that is already unpacked in dir to the tree. It reads only the layer's headers.
 func (b *stack) replay(ctx context.Context, dir string) error {
 	next := uint32(0)
 	b.tree.data = func(*tar.Header, io.Reader) (uint32, error) {
@@ -115,7 +116,8 @@ func (b *stack) finish(dir string) error {
 	return b.write(dir, func(*splitter) error { return b.tree.addMountPoints() })
 }
 
-// snapshot returns a copy that later layers do not change. They replace all but directories, so the rest is shared.
+// snapshot returns a copy that later layers do not change. Only directories are copied, because layers replace other
+// inodes instead of changing them.
 func (i *inode) snapshot() *inode {
 	if !i.isDir() {
 		return i

@@ -57,7 +57,8 @@ type stage struct {
 	s *Store
 	e *entry
 	m ocispec.Manifest
-	// capabilities has the paths in all layers but the lowest unread ones.
+	// capabilities maps each path in the layers read so far to its file capabilities. unread counts the lowest layers,
+	// which have not been read yet.
 	capabilities map[string]string
 	unread       int
 	// dir is the directory of the last file that was opened in shared layers: looking it up is most of the work.
@@ -67,7 +68,7 @@ type stage struct {
 
 func isMountPoint(info fs.FileInfo) bool { return info.ModTime().Equal(time.Unix(0, mountPointTime)) }
 
-// Open implements fs.FS. A file can be read until the next one is.
+// Open implements fs.FS. Reading another file may end the content of this one.
 func (st *stage) Open(name string) (_ fs.File, err error) {
 	all, ok := st.FS.(layered)
 	if !ok {
@@ -128,8 +129,8 @@ func (st *stage) Inode(name string) (any, error) {
 	return idOf(f, info.(stored)), nil
 }
 
-// Capabilities returns the attribute with those of a program. EROFS files lack it, so it reads the headers of the
-// layers, from the highest down to the one with that file.
+// Capabilities returns a program's security.capability attribute, or "". EROFS files lack it, so it reads the headers
+// of the layers, from the highest down to the one with that file.
 func (st *stage) Capabilities(ctx context.Context, name string) (string, error) {
 	for {
 		if value, ok := st.capabilities[name]; ok || st.unread == 0 {

@@ -29,9 +29,9 @@ const (
 // Steps is a store with what builds need of it.
 type Steps struct{ *Store }
 
-// Step is a step of a build: what makes an image of another one.
+// Step is a step of a build, which derives an image from its parent.
 type Step struct {
-	// Key is by what Cached finds the result. It may be empty.
+	// Key is the cache key by which Cached finds the result. It may be empty.
 	Key string
 	// Parent has the lower layers. It is empty for an image from scratch.
 	Parent digest.Digest
@@ -52,7 +52,7 @@ type cached struct {
 // hidden reports whether an image is only a step. List, Usage and Prune leave those out.
 func (e *entry) hidden() bool { return e.Step && len(e.names) == 0 }
 
-// publish is the change by which commit adds an ordinary image.
+// publish marks an entry as an ordinary, listed image. It is passed to commit.
 func publish(e *entry) { e.Step = false }
 
 // Extend stores the result of a step. Containers can run from it, but it is not listed before Publish.

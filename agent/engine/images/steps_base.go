@@ -41,7 +41,8 @@ func (s *Store) commitStep(e *entry, key string) (Image, error) {
 	return s.commit(e, nil, func(e *entry) { s.giveKey(e, key) })
 }
 
-// giveKey counts an image as used, and moves a key of the cache to it. The key may be empty. The caller has s.mu.
+// giveKey marks an image as just used, and moves a cache key to it from any other image. The key may be empty. The
+// caller holds s.mu.
 func (s *Store) giveKey(e *entry, key string) {
 	e.Used = time.Now()
 	if key == "" {

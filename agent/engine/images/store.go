@@ -58,7 +58,7 @@ type Store struct {
 	held   map[string]int             // files that operations need, by path
 	jobs   map[string]*job            // files that are being made, by path
 	trash  []string                   // files that unlock removes
-	// unfinished has the pulls that a registry has failed.
+	// unfinished holds the files of pulls whose download has failed, for the next attempt.
 	unfinished []*operation
 	// indexStale: the index has an image that was dropped, and unlock writes it when the files are gone.
 	indexStale bool
@@ -86,7 +86,7 @@ type entry struct {
 	cached
 }
 
-// firstLayer is an index of entry.files.
+// firstLayer is the index of the first layer's blob in entry.files.
 const firstLayer = 3
 
 // record is an image in the index file.
@@ -151,7 +151,7 @@ func (s *Store) load() error {
 	}
 	index, path := map[digest.Digest]record{}, filepath.Join(s.dir, indexFile)
 	err := jsonfile.Read(path, &index)
-	// An index that was set aside has no successor if the last start was interrupted.
+	// If the last start was interrupted after it set a damaged index aside, there is no new index yet.
 	_, aside := os.Lstat(path + jsonfile.Damaged)
 	damaged := err != nil && (!errors.Is(err, fs.ErrNotExist) || aside == nil)
 	if damaged {
@@ -310,7 +310,7 @@ func checkManifest(m ocispec.Manifest) error {
 	return nil
 }
 
-// valid returns an error if a digest is not one by which the store can have a file.
+// valid returns an error unless a digest is a well-formed SHA-256, which makes it safe as the name of a blob.
 func valid(d digest.Digest) error {
 	if err := d.Validate(); err != nil || d.Algorithm() != digest.SHA256 {
 		return invalid("%.100q is no sha256 digest", string(d))
@@ -327,7 +327,7 @@ func (s directory) freeSpace() (uint64, error) {
 	return st.Bavail * uint64(st.Bsize), nil
 }
 
-// List returns all images, the newest first.
+// List returns all images except the results of build steps, the newest first.
 func (s *Store) List() []Image {
 	s.mu.Lock()
 	defer s.mu.Unlock()

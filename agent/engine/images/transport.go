@@ -25,7 +25,7 @@ const (
 	lookupTime = 2 * time.Second
 )
 
-// lookup is a variable, because tests have names of their own.
+// lookup is a variable, so that tests can resolve their own host names.
 var lookup = net.DefaultResolver.LookupNetIP
 
 // isInsecure reports whether a registry may have no valid certificate, by Docker's rules: the list has its host and
@@ -148,13 +148,13 @@ func limit(body io.ReadCloser, n int64) io.ReadCloser {
 	}{io.LimitReader(body, n), body}
 }
 
-// busy reports whether a server may answer better next time.
+// busy reports whether an HTTP status is temporary, so that repeating the request may succeed.
 func busy(status int) bool {
 	return status >= http.StatusInternalServerError || status == http.StatusTooManyRequests ||
 		status == http.StatusRequestTimeout
 }
 
-// retryAfter returns how long a server wants to be left alone (RFC 9110, Retry-After).
+// retryAfter returns how long a server asks the client to wait (RFC 9110, Retry-After).
 func retryAfter(resp *http.Response) time.Duration {
 	text := resp.Header.Get("Retry-After")
 	if at, err := http.ParseTime(text); err == nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/usage"
 )
 
-// Limits for a root file system: the sum of its files' sizes, and the way to one of them.
+// Limits for a root file system: the sum of its files' sizes, and a path's names, symbolic links and depth.
 const (
 	maxSize    = 256 << 30 // as for copies between nodes
 	maxName    = 255
@@ -27,7 +27,7 @@ const (
 // budget is the memory that is left for the list of an image's files, in bytes.
 type budget int
 
-// What a file, and a directory besides, take of it, without their names.
+// What an entry takes of the budget, not counting its name: fileCost, and for a directory also dirCost.
 const (
 	fileCost = 200
 	dirCost  = 400
@@ -71,7 +71,7 @@ type tree struct {
 	memory budget
 	size   uint64
 	limit  uint64 // for size
-	// capabilities are those of programs, and capable the paths of the first few.
+	// capabilities holds the file capabilities of programs, and capable the paths of the first few of them.
 	capabilities map[*inode]string
 	capable      []string
 	nsec         uint32 // the time of directories that no layer describes
@@ -312,7 +312,7 @@ func inside(name string) (string, error) {
 	return clean, nil
 }
 
-// mountPoints are what every container has something mounted on.
+// mountPoints are the paths at which every container has a mount. Directories end in a slash.
 var mountPoints = []string{
 	"dev/pts/", "dev/shm/", "proc/", "sys/", "tmp/", "run/secrets/", "etc/hostname", "etc/hosts", "etc/resolv.conf",
 }

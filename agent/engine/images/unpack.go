@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	// treeSuffix is that of root file systems that are directories. Before it come the root file system that it was
-	// made from, and whom its files belong to.
+	// treeSuffix ends the names of root file systems that are directories. Before it come the name of the EROFS file
+	// that the directory was made from, and the key of the IDs that own its files.
 	treeSuffix = ".tree"
-	// treeFiles is the directory in it with the files. A directory can only be moved with write permission for it,
-	// which an image's may not give.
+	// treeFiles is the subdirectory that holds the image's files. They are one level down because moving a directory
+	// needs write permission for it, which an image's root may not grant.
 	treeFiles = "files"
 )
 
@@ -53,7 +53,7 @@ func (s *Store) Tree(id digest.Digest, ids userns.IDs) (string, error) {
 	return filepath.Join(path, treeFiles), err
 }
 
-// syncDisk writes everything to the disk that a directory is on: a file at a time would take longer.
+// syncDisk syncs the whole file system that a directory is on, which is faster than syncing each file.
 func syncDisk(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {
@@ -143,7 +143,7 @@ type unpackedDir struct {
 	info fs.FileInfo
 }
 
-// stored is what an EROFS file system has of a file besides fs.FileInfo.
+// stored is the part of an EROFS file's metadata that fs.FileInfo lacks.
 type stored interface {
 	UID() uint32
 	GID() uint32
@@ -237,7 +237,7 @@ func (u *unpacking) describe(target string, info fs.FileInfo) error {
 	const permissions = fs.ModePerm | fs.ModeSetuid | fs.ModeSetgid | fs.ModeSticky
 	mode := info.Mode()
 	if s, ok := info.Sys().(*erofs.Stat); ok {
-		mode = s.Mode // the other one lacks the last three
+		mode = s.Mode // info.Mode lacks the set-ID and sticky bits
 	}
 	return errors.Join(
 		u.chown(target, info),

@@ -14,8 +14,9 @@ import (
 // self is this process' own program, even if its file was replaced or deleted meanwhile.
 const self = "/proc/self/exe"
 
-// Install makes a directory in dir with this program under the names that gVisor needs, and returns the path of its
-// command line. Each build has a directory of its own: only the build that started a container understands its state.
+// Install makes a directory in dir with this binary under the names that gVisor needs, and returns the path of the
+// runsc command. Each build of meshswarm has its own directory, because only the build that started a container
+// understands its state.
 func Install(dir string) (command string, err error) {
 	info, err := os.Stat(self)
 	if err != nil {
@@ -64,7 +65,7 @@ func place(info fs.FileInfo, to string) error {
 	}
 	defer os.Remove(tmp.Name()) // gone after the rename
 	_, err = io.Copy(tmp, from)
-	// The directory keeps others out. If the file did, gVisor would give that as the reason for every failed start.
+	// The directory keeps other accounts out. If the file's mode did, gVisor would blame it for every failed start.
 	if err = errors.Join(err, tmp.Chmod(0o755), tmp.Sync(), tmp.Close()); err != nil {
 		return err
 	}
@@ -88,7 +89,7 @@ func linkSentry(command, to string) error {
 	return nil
 }
 
-// RemoveOthers removes the directories of other builds, except those whose command line is in use.
+// RemoveOthers removes the directories that Install has made in dir, except those whose runsc command is in used.
 func RemoveOthers(dir string, used map[string]bool) error {
 	builds, err := os.ReadDir(dir)
 	if err != nil {

@@ -42,7 +42,8 @@ const (
 	endTime = 2 * time.Second
 )
 
-// run is gVisor's command, unless the container is to have no namespaces: gVisor's always makes some.
+// run wraps gVisor's command run, which always makes namespaces. It starts a container without namespaces itself (type
+// plain).
 type run struct{ *cmd.Run }
 
 // Execute implements subcommands.Command.
@@ -85,13 +86,14 @@ type child struct {
 	rules *confine.Rules
 }
 
-// give adds a file to the child's, and returns its number there. start closes it.
+// give passes a file to the child, and returns its descriptor number there. start closes the parent's copy.
 func (c *child) give(f *os.File) int {
 	c.ExtraFiles = append(c.ExtraFiles, f)
 	return 2 + len(c.ExtraFiles)
 }
 
-// confine begins the child's rules. The sentry's filters are beside its program.
+// confine creates the child's Landlock rules. They allow its program and that program's directory, which holds the
+// sentry's seccomp filters.
 func (c *child) confine(network bool) (err error) {
 	if c.rules, err = confine.New(network); err != nil {
 		return err
@@ -99,7 +101,7 @@ func (c *child) confine(network bool) (err error) {
 	return errors.Join(c.rules.AllowProgram(c.Path), c.rules.AllowPaths(confine.Read, filepath.Dir(c.Path)))
 }
 
-// start starts the child with args, and last as JSON. It keeps the capabilities in the mask keep.
+// start starts the child with args, followed by last in JSON. The child keeps the capabilities in the mask keep.
 func (c *child) start(log *os.File, keep uint32, args []string, last any) error {
 	text, err := json.Marshal(last)
 	if err != nil {

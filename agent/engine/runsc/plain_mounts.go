@@ -98,8 +98,9 @@ func (p *plain) addMount(served *gofer.Config, m specs.Mount) error {
 	if err := errors.Join(err, p.gofer.rules.Allow(source, access)); err != nil {
 		return err
 	}
-	// Before version 9, Landlock does not keep a gofer that may connect from the node's socket. Most tasks have only
-	// regular files: those in /etc, secrets and configs.
+	// Before version 9, Landlock cannot stop a gofer that may use Unix sockets from connecting to the node's socket. So
+	// it may use them only if a mount is not a regular file. Most tasks mount only regular files: those in /etc,
+	// secrets and configs.
 	served.Sockets = served.Sockets || !info.Mode().IsRegular()
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

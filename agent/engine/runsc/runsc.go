@@ -40,7 +40,8 @@ func Main() {
 	sentry.Main()
 	switch filepath.Base(os.Args[0]) {
 	case commandName, goferName:
-		// At a shutdown every process gets them. These have to serve the container until its shim has stopped it.
+		// At a shutdown every process gets these signals. gVisor has to serve the container until its shim has stopped
+		// it.
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM, syscall.SIGHUP)
 		sentry.PostponeGC()
 		extension.Register(&gofer.Extension{})
@@ -52,12 +53,12 @@ func Main() {
 	}
 }
 
-// Capabilities returns the names of all capabilities. Docker's list has those that this process has.
+// Capabilities returns the names of all capabilities. Docker's own list is limited to those that this process holds.
 func Capabilities() []string {
 	return slices.Sorted(slices.Values(specutils.AllCapabilities().Bounding))
 }
 
-// commands are those that this program uses. The others would add their packages to it.
+// commands returns the subcommands of runsc that the engine uses. The others would link their packages into the binary.
 func commands() map[util.SubCommand]string {
 	return map[util.SubCommand]string{
 		new(cmd.Delete): "", new(cmd.Events): "", new(cmd.Exec): "", new(cmd.Kill): "", new(cmd.PS): "",

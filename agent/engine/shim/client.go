@@ -73,7 +73,8 @@ func (c Client) Watch(ctx context.Context, started func(pid int), oom func(), un
 		if ctx.Err() != nil {
 			return Exit{}, context.Cause(ctx)
 		}
-		// A shim has its lock before its socket. So this one has run, for example until the machine lost power.
+		// A shim takes its lock before it makes its socket. So a socket without the lock means that the shim has run
+		// and died, for example in a loss of power.
 		_, statErr := os.Stat(filepath.Join(c.Dir, socketFile))
 		hasRun := statErr == nil && !Alive(c.Dir)
 		if hasRun || time.Now().After(until) {
@@ -184,8 +185,7 @@ func (c Client) Check(ctx context.Context, process json.RawMessage, s Streams, s
 	return c.exec(ctx, request{Process: process, Attended: true}, s, started)
 }
 
-// Program runs this program in the container with some arguments, which are also those of the OCI process, and returns
-// its exit code.
+// Program runs this binary in the container with args, and returns its exit code. process must have the same arguments.
 func (c Client) Program(
 	ctx context.Context, process json.RawMessage, args []string, s Streams, started func(pid int),
 ) (int, error) {

@@ -70,7 +70,8 @@ func (s *shim) exec(c *net.UnixConn, r request, files []*os.File, started func(p
 	return code, nil
 }
 
-// awaitStep kills the processes that the command of a build has left: runc waits for all that have its output open.
+// awaitStep waits for a build step's command, and kills the processes that it has left behind: runc would wait for all
+// that have its output open.
 func (s *shim) awaitStep(p *process, dir string) {
 	for {
 		select {
@@ -136,7 +137,7 @@ func (r request) connect(cmd *exec.Cmd, files []*os.File) {
 // killExec kills a process of exec, with those that it has started and that have stayed in its group.
 func (s *shim) killExec(p *process, dir string) {
 	pid := p.pid
-	for !s.spec.Launch { // the runtime says which one it is
+	for !s.spec.Launch { // the runtime writes the process's ID to dir
 		pid = readPid(dir)
 		if pid > 1 {
 			break

@@ -40,7 +40,7 @@ func (s *shim) killOn(gone <-chan struct{}) {
 	}
 }
 
-// buildNice leaves a build a tenth of a processor that a task wants, too.
+// buildNice is the nice value of builds. It gives a build about a tenth of a processor that a task competes for.
 const buildNice = 10
 
 // lowerPriority lowers the priority for processors and disks of the shim's threads, and so of all that they start.
@@ -69,13 +69,14 @@ func lowerSessions(done <-chan struct{}) {
 	}
 }
 
-// outOfMemory is the end of a container that used too much memory. The reason is only for what its limit does not
-// explain.
+// outOfMemory returns the exit of a container that was killed for its memory. reason is empty if the container has only
+// exceeded its own limit.
 func outOfMemory(reason string) Exit {
 	return Exit{Code: 128 + int(unix.SIGKILL), OOM: true, Error: reason}
 }
 
-// limitPids has gVisor limit the processes and threads in the container: the machine's would include gVisor's own.
+// limitPids asks gVisor to limit the processes and threads in the container. A limit on the machine would count
+// gVisor's own, too.
 func (s *shim) limitPids(done <-chan struct{}) {
 	select {
 	case <-s.started:

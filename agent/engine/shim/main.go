@@ -73,10 +73,10 @@ type shim struct {
 	started   chan struct{} // closed when the container runs
 	pid       int
 	first     int          // a pidfd of the container's first process, if that is the machine's
-	used      atomic.Int64 // bytes of memory, as the guard has last read them
+	used      atomic.Int64 // bytes of memory, as guardMemory has last read them
 	group     *os.File     // the directory of the container's control group; nil: none
-	// ranOut is set when the guard has killed a process for its memory. ooms has a value for each one that the engine
-	// has not heard of.
+	// ranOut is set when guardMemory has killed a process. ooms holds a value for each such kill that has not been
+	// reported to the engine yet.
 	ranOut atomic.Bool
 	ooms   chan struct{}
 	// killed is how the container has ended, if the shim has killed it because of a limit.
@@ -285,8 +285,8 @@ func (s *shim) failedToStart(code int) bool {
 	return s.spec.State != "" && code == gvisorFailed && strings.HasPrefix(s.out.lastErrors(), notStarted)
 }
 
-// awaitStart notices that the container runs. An OCI runtime writes the ID of its first process then; gVisor writes it
-// before, and tells more in a file of its own.
+// awaitStart polls until the container runs, and records that. An OCI runtime shows it by writing the ID of the first
+// process. gVisor writes that ID earlier, so its state file is checked, too.
 func (s *shim) awaitStart(p *process) {
 	for !s.runsNow() || !s.noteStart(p) {
 		select {
@@ -306,7 +306,8 @@ func (s *shim) runsNow() bool {
 	return err == nil && bytes.Contains(data, []byte(`"status":"running"`))
 }
 
-// noteStart records that the container runs, or has run, unless its runtime has not yet said so.
+// noteStart records the container's first process, and closes s.started. It returns false if the runtime has not
+// written the process ID yet.
 func (s *shim) noteStart(p *process) bool {
 	pid, path := p.pid, filepath.Join(s.dir, pidFile)
 	if len(s.spec.Runtime) > 0 && !s.spec.Launch {
@@ -332,7 +333,7 @@ func (s *shim) noteStart(p *process) bool {
 // runtimeError returns why the container did not start: the last line that the runtime has written.
 func (s *shim) runtimeError(code int) string {
 	if text := s.out.lastErrors(); text != "" {
-		if _, reason, found := strings.Cut(text, "starting sandbox: "); found { // gVisor's steps until then say nothing
+		if _, reason, found := strings.Cut(text, "starting sandbox: "); found { // earlier text is only context
 			return reason
 		}
 		return strings.Replace(text, "No such file", "no such file", 1) // crun's, as the docker command knows it

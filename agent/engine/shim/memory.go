@@ -48,7 +48,7 @@ type Usage struct {
 	tmpfs string
 }
 
-// Read returns the usage in bytes. Below enough, it may be too high.
+// Read returns the usage in bytes. A result of at most enough may be a cheap overestimate; 0 asks for an exact one.
 func (u *Usage) Read(enough int64) (int64, error) {
 	if u.file == "" && !u.native {
 		if err := u.find(); err != nil {
@@ -129,8 +129,8 @@ func (u *Usage) files() (total int64) {
 	return total
 }
 
-// tree returns the memory of the container's processes and of its files in memory. What processes share counts once for
-// each of them, which costs little to read, unless the sum is above enough.
+// tree returns the memory of the container's processes and of its files in memory. It first counts shared pages once
+// for each process, which is cheap to read. Only if that sum is above enough does it read each process's exact share.
 func (u *Usage) tree(enough int64) (int64, error) {
 	if _, _, err := resident(u.Pid); err != nil {
 		return 0, err
@@ -156,8 +156,8 @@ func footprints(pids []int, read func(pid int) (anonymous, shared int64, err err
 	return all
 }
 
-// certain returns footprints whose sum is not too high. A process' share grows when others end, so one pass over
-// processes that are ending counts the same pages several times. Of two passes, the lower value of each does not.
+// certain returns footprints that never overestimate. A process's share of common pages grows when others exit, so one
+// pass over exiting processes can count a page several times. The lower value of two passes does not.
 func certain(pids []int, read func(pid int) (anonymous, shared int64, err error)) []footprint {
 	all := footprints(pids, read)
 	for i, again := range footprints(pids, read) {
@@ -187,7 +187,8 @@ func victims(all []footprint, files, limit int64) (pids []int) {
 	return pids
 }
 
-// resident returns a process' own memory, and what it has in memory of files that are only there.
+// resident returns a process's resident anonymous memory, and its resident shared memory, which includes mapped tmpfs
+// files.
 func resident(pid int) (anonymous, shared int64, err error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -312,7 +313,7 @@ func (s *shim) showMemory(used int64) (err error) {
 	return err
 }
 
-// UntilGrown returns when to look again at memory that can grow by so many bytes before something has to be done.
+// UntilGrown returns how long a memory guard may sleep when the usage can grow by bytes before it has to act.
 func UntilGrown(bytes int64) time.Duration {
 	return max(minGuard, min(maxGuard, time.Duration(bytes/(fastestGrowth/1000))*time.Millisecond))
 }

@@ -138,8 +138,9 @@ func LogName(path string, n int) string {
 	return fmt.Sprintf("%s.%d", path, n)
 }
 
-// rotateLocked begins another log file. It empties none, so a reader can finish the one that it has open. Readers have
-// a shared lock (flock) on that: one that is still in the file that was removed last has not yet opened the next to go.
+// rotateLocked begins another log file. It truncates none, so a reader can finish the file that it has open. Readers
+// that follow the log hold a shared flock on their files. If one still reads the file that the last rotation removed,
+// it may not have opened the file that goes next, so this rotation waits up to readersTime.
 func (o *output) rotateLocked() {
 	if o.dropped != nil {
 		for late := time.Now().Add(readersTime); isRead(o.dropped) && time.Now().Before(late); {

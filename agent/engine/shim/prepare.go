@@ -63,7 +63,8 @@ func (s *shim) prepare() error {
 	return s.prepareNative()
 }
 
-// confine puts a sandbox, or the copier of volumes, under Landlock. Root's keeps what it takes to restore any file.
+// confine puts a sandbox, or the copier of volumes, under Landlock. If the node runs as root, the process keeps the
+// capabilities that it needs to restore any file.
 func (p *Plain) confine(cmd *exec.Cmd) error {
 	if p.Unconfined {
 		return nil
@@ -92,9 +93,9 @@ func setSysctls(all map[string]string) error {
 	return nil
 }
 
-// prepareIPC makes the container's IPC namespace, and sets its sysctls. Only the root of its user namespace may, and
-// the container's may have no root: so a short-lived process makes it in another one. The shim's main thread stays in
-// it.
+// prepareIPC makes the container's IPC namespace, and sets its sysctls. Only the root of the user namespace that owns
+// it may set them, and the container's user namespace may map no root. So a short-lived process makes the IPC namespace
+// in another user namespace. The shim's main thread joins it, and stays there.
 func (s *shim) prepareIPC() (err error) {
 	maker := &exec.Cmd{Path: "/proc/self/exe", Args: []string{native.InitPath}}
 	maker.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWIPC, Pdeathsig: unix.SIGKILL}
@@ -131,7 +132,8 @@ func (s *shim) prepareNetwork() error {
 	return userns.LoopbackUp()
 }
 
-// prepareNative is for runtimes in the machine's kernel.
+// prepareNative sets up what a container in the machine's kernel needs: its root file system, IPC namespace, memory
+// files, supervisor and terminals.
 func (s *shim) prepareNative() (err error) {
 	if s.spec.Native.HideCgroups {
 		const cgroups = "/sys/fs/cgroup"

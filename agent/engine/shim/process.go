@@ -33,9 +33,10 @@ type process struct {
 	seen   supervisor.Seen
 }
 
-// supervised returns what a launcher does to put a command of another runtime under the supervisor; nil: there is none.
-// The container's processes inherit the filter, and the runtime's change of the user is emulated like any other.
-// It leaves out the groups, because the kernel would refuse them.
+// supervised returns the launcher's Config that runs cmd, a command of crun or runc, under the supervisor; nil if there
+// is no supervisor. The container's processes inherit the filter, and the runtime's change of the user is emulated like
+// any other. The runtime does not set the supplementary groups, because the kernel would refuse them, so groups are
+// emulated from the start.
 func (s *shim) supervised(cmd *exec.Cmd, groups []uint32) *native.Config {
 	if s.supervisor == nil {
 		return nil
@@ -45,7 +46,8 @@ func (s *shim) supervised(cmd *exec.Cmd, groups []uint32) *native.Config {
 	}}
 }
 
-// start starts a command in the container's control group, or with launch a launcher in its place.
+// start starts a command in the container's control group. If launch is not nil, it starts a launcher with that Config
+// in place of the command.
 func (s *shim) start(cmd *exec.Cmd, launch *native.Config) (*process, error) {
 	if s.group != nil {
 		cmd.SysProcAttr.UseCgroupFD, cmd.SysProcAttr.CgroupFD = true, int(s.group.Fd())
@@ -221,8 +223,8 @@ func Processes(first int) []int {
 	return all
 }
 
-// SignalNative sends a signal to the first process of a container that runs without a kernel of its own. It needs no
-// shim, and no runtime. A container that has ended is no error.
+// SignalNative sends a signal to the first process of a container in the machine's kernel. It needs no shim, and no
+// runtime. A container that has ended is no error.
 func SignalNative(dir string, sig syscall.Signal) error {
 	data, err := os.ReadFile(filepath.Join(dir, pidFile))
 	if err != nil {

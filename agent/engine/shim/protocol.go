@@ -46,8 +46,8 @@ type Spec struct {
 	// is a program that runs directly in the shim's namespaces.
 	Runtime []string `json:"runtime,omitempty"`
 	Args    []string `json:"args,omitempty"`
-	// Native is set for runtimes that need a root file system from the shim. Files is the directory of the container
-	// whose changes that has, if it is another one.
+	// Native is set for runtimes that need a root file system from the shim. Files is set if that file system uses the
+	// changes of another container, and is that container's directory.
 	Native *Native `json:"native,omitempty"`
 	Files  string  `json:"files,omitempty"`
 	// Plain is set where the shim and its container have no namespaces.
@@ -57,8 +57,8 @@ type Spec struct {
 	// Supervisor says which system calls the shim answers. Filters are the compiled seccomp filters that it installs.
 	Supervisor supervisor.Config `json:"supervisor,omitzero"`
 	Filters    [][]byte          `json:"filters,omitempty"`
-	// Corrections comes before them. A shim of 0.3, which its sandbox may still start, would refuse the calls of this
-	// filter, and so must not know it.
+	// Corrections is a filter that is installed before them. It has its own field so that a shim of version 0.3, which
+	// an old sandbox may still start, ignores it: that shim would refuse the calls that this filter stops.
 	Corrections []byte `json:"corrections,omitempty"`
 	// Build: the container is part of a build. It has a low priority, its files need not reach the disk, and it is
 	// killed when the engine stops following it.
@@ -97,7 +97,7 @@ type Spec struct {
 	// TTY: the container has a terminal. Stdin: its standard input is open.
 	TTY   bool `json:"tty,omitempty"`
 	Stdin bool `json:"stdin,omitempty"`
-	// StdinStays: it does not end with that of a client.
+	// StdinStays keeps the container's standard input open when a client's input ends.
 	StdinStays bool `json:"stdin_stays,omitempty"`
 	// Console is the first height and width of the terminal.
 	Console [2]uint `json:"console,omitzero"`
@@ -130,15 +130,15 @@ const PingGroups = "net.ipv4.ping_group_range"
 type Plain struct {
 	// Sandbox is the directory of the sandbox that has its networks; empty: it has the machine's, or only loopback.
 	Sandbox string `json:"sandbox,omitempty"`
-	// Read and Write are the directories that a program may reach which runs directly.
+	// Read and Write are the directories that Landlock allows for a program that runs directly (Spec.Args).
 	Read  []string `json:"read,omitempty"`
 	Write []string `json:"write,omitempty"`
 	// Unconfined: its processes run without Landlock.
 	Unconfined bool `json:"unconfined,omitempty"`
 }
 
-// EndSignal makes the runtime of such a container kill it. Its TCP/IP stack is in the sentry, so SIGKILL for that would
-// end its connections without telling the peers.
+// EndSignal asks the runtime of a Plain container to kill it. The container's TCP/IP stack is in the sentry, so killing
+// the sentry would end its connections without telling the peers.
 const EndSignal = syscall.SIGUSR1
 
 // Subpath is a file or directory in a volume. Containers can replace it with a link, so it is not mounted by its path.

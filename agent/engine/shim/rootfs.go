@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Native is what a runtime without a kernel of its own (crun, runc) needs: a root file system that the kernel can
-// mount. It is the image's, and above it, on the disk, what the container has written.
+// Native is what a runtime in the machine's kernel (native, crun, runc) needs: a root file system that the kernel can
+// mount. It consists of the image's files, and above them, on the disk, what the container has written.
 type Native struct {
 	// Tree is the directory with the image's files, or with its highest layer; Lower are the others, downwards. Without
 	// a Tree there is no overlay.
@@ -22,7 +22,8 @@ type Native struct {
 	// Unpack is the command line by which this program copies them into the directory that is added as its last
 	// argument, for systems without overlays.
 	Unpack []string `json:"unpack"`
-	// HideCgroups: the runtime sees none. crun refuses to run where both versions are in use.
+	// HideCgroups hides /sys/fs/cgroup from the runtime. crun refuses to run where both versions of control groups are
+	// in use.
 	HideCgroups bool `json:"hide_cgroups,omitempty"`
 	// SingleUser: the container's processes have one user.
 	SingleUser bool `json:"single_user,omitempty"`
@@ -99,7 +100,8 @@ func (n *Native) overlay(dir, to string, volatile bool) error {
 	return unix.Mount("overlay", to, "overlay", 0, options)
 }
 
-// copy makes a directory with the image's files. Half a copy has another name.
+// copy makes a directory with the image's files. It fills the directory under another name, so an interrupted copy is
+// never used.
 func (n *Native) copy(to string) error {
 	part := to + ".part"
 	if err := errors.Join(os.RemoveAll(part), os.Mkdir(part, 0o755)); err != nil {

@@ -91,7 +91,7 @@ func text(err error) string {
 	return err.Error()
 }
 
-// hangup returns a channel that is closed when a caller has gone that sends no more.
+// hangup returns a channel that is closed when the caller disconnects. It discards whatever else the caller sends.
 func hangup(c *net.UnixConn) <-chan struct{} {
 	gone := make(chan struct{})
 	go func() {
@@ -148,7 +148,7 @@ func (s *shim) signal(sig syscall.Signal) error {
 			return errors.New("the container has not started")
 		}
 		if !s.spec.Launch {
-			return p.signal(syscall.SIGKILL) // what there is of it
+			return p.signal(syscall.SIGKILL) // it is still starting, so kill its runtime
 		}
 		<-s.started
 	}

@@ -19,9 +19,9 @@ const (
 	stopPoll     = time.Millisecond
 )
 
-// StopProcesses pauses a container in the machine's kernel without a control group, given its first process. It returns
-// when no thread can run any more. The caller passes the result, the processes that were stopped already, to
-// ContinueProcesses, also after an error.
+// StopProcesses pauses a container in the machine's kernel, given its first process. It uses signals, and so needs no
+// control group. It returns when no thread can run any more. The caller passes the result, the processes that were
+// stopped already, to ContinueProcesses, even after an error.
 //
 // A process gets SIGSTOP only when its parent has stopped. A parent in waitpid(WUNTRACED) would otherwise act on the
 // stop: a shell gives up the job, and su stops itself.

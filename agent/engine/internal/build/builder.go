@@ -43,9 +43,10 @@ type Config struct {
 // Builder builds images, one at a time. Its methods may be called concurrently.
 type Builder struct {
 	cfg Config
-	// admitted has an element for each build that runs or waits. Whoever has put one into turn may change the cache.
+	// admitted and turn are semaphores. admitted has an element for each build that runs or waits. turn has room for
+	// one, and only its holder may change the cache.
 	admitted, turn chan struct{}
-	// contents are digests of files in images, which would take long to read for each build. They need the turn.
+	// contents caches the digests of files in images, which would take long to read for each build. turn guards it.
 	contents map[string]digest.Digest
 	// statfs describes the disk; tests replace it.
 	statfs func(string, *unix.Statfs_t) error
@@ -119,7 +120,7 @@ func (b *Builder) build(ctx context.Context, req *request, out *output) (digest.
 	return j.run(ctx)
 }
 
-// wait takes the turn. It calls waiting first if another has it.
+// wait acquires b.turn. If that would block, it calls waiting first.
 func (b *Builder) wait(ctx context.Context, waiting func()) error {
 	select {
 	case b.turn <- struct{}{}:
@@ -157,7 +158,7 @@ func (b *Builder) Prune(ctx context.Context, limit int64, unusedSince time.Time)
 	return b.prune(limit, unusedSince)
 }
 
-// prune leaves cache mounts half of the limit at most: steps save more time.
+// prune shrinks the cache to limit. Cache mounts may keep at most half of it, because cached steps save more time.
 func (b *Builder) prune(limit int64, unusedSince time.Time) (int64, error) {
 	mounts, mountsErr := b.cfg.Runner.PruneCaches(limit/2, unusedSince)
 	steps, err := b.cfg.Images.PruneSteps(max(0, limit-b.cfg.Runner.CachesSize()), unusedSince)

@@ -18,12 +18,12 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/internal/dockerfile"
 )
 
-// job is one build, while it has the turn.
+// job is the one build that is running.
 type job struct {
 	*Builder
 	*request
 	out *output
-	// bases are the images that the Dockerfile names. held ends their use.
+	// bases are the images that the Dockerfile names. held are the functions that release them when the build ends.
 	bases map[string]images.Image
 	held  []func()
 	built map[*dockerfile.Stage]state

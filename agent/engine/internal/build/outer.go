@@ -20,8 +20,8 @@ import (
 )
 
 // Outer is the engine of a node that runs its tasks in Docker or Podman (client.Client). Their builders share images
-// and cache among all clients, so such a node builds for stacks with this one. The names of images are then in the
-// outer engine alone, and all that the builder stores is cache.
+// and cache among all clients, so such a node uses this package's builder for stacks. The names of images are then in
+// the outer engine alone, and everything that this builder stores is cache.
 type Outer interface {
 	ImageInspect(ctx context.Context, name string, o ...client.ImageInspectOption) (image.InspectResponse, error)
 	ImageSave(ctx context.Context, ids []string, o ...client.ImageSaveOption) (io.ReadCloser, error)

@@ -194,7 +194,8 @@ func (r *request) readBody(ctx context.Context, body io.Reader, dir string) (err
 	return nil
 }
 
-// part returns the context to which an entry of the archive belongs, or takes it.
+// part routes an entry of the request's archive. It returns the name of the context that the entry belongs to, or
+// consumes the entry (taken) if it is the Dockerfile, a secret or the name of an image.
 func (r *request) part(h *tar.Header, content io.Reader) (context string, taken bool, err error) {
 	kind, name, _ := strings.Cut(h.PAXRecords[partRecord], ":")
 	switch {
@@ -234,7 +235,7 @@ func readAll(r io.Reader, limit int, what string) ([]byte, error) {
 	return data, err
 }
 
-// close gives the disk back.
+// close frees the disk space of the request's contexts.
 func (r *request) close() {
 	if main := r.contexts[""]; main != nil {
 		main.Close() // and the others with it

@@ -41,7 +41,7 @@ func (j *job) stepKey(parent images.Image, what []any) string {
 }
 
 // stackBase returns the image that a name means in a stack's build: the stack's own, one that an admin has shared, or
-// the registry's. What the node has under that name or digest for others does not count, and keeps its name.
+// the registry's. Any other image that the node has under that name or digest is neither used nor renamed.
 func (j *job) stackBase(ctx context.Context, name string, ref reference.Reference) (images.Image, error) {
 	named, ok := ref.(reference.Named)
 	if !ok {

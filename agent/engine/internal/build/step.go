@@ -103,7 +103,8 @@ func (in *inputs) close() {
 	in.done = nil
 }
 
-// textOf returns a copy without where it reads. It is in Go's syntax: JSON would lose the bytes that are not UTF-8.
+// textOf returns a Copy as text for a cache key, without From and Unpack. It uses Go's syntax, because JSON would lose
+// the bytes that are not UTF-8.
 func textOf(c dockerfile.Copy) string {
 	c.From, c.Unpack = dockerfile.Files{}, nil
 	return fmt.Sprintf("%#v", c)
@@ -132,7 +133,7 @@ func (in *inputs) describe(ctx context.Context, s dockerfile.Step) ([]any, error
 
 // content returns a digest of the sources of a copy, which may be nil.
 func (in *inputs) content(ctx context.Context, c *dockerfile.Copy) (digest.Digest, error) {
-	if c == nil || c.Checksum != "" || len(c.Sources) == 0 { // the instruction says it all
+	if c == nil || c.Checksum != "" || len(c.Sources) == 0 { // the instruction alone determines the result
 		return "", nil
 	}
 	known := ""
@@ -244,7 +245,7 @@ func (in *inputs) run(ctx context.Context, parent digest.Digest, r *dockerfile.R
 				return err
 			}
 		}
-		if mount.Type == Cache { // one that begins with other files is another one
+		if mount.Type == Cache { // a cache that starts with different files is a different cache
 			content, err := in.content(ctx, m.Content)
 			if err != nil {
 				return err

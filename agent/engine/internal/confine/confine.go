@@ -54,7 +54,7 @@ const (
 	Execute = Read | unix.LANDLOCK_ACCESS_FS_EXECUTE
 	// Write includes Read. It makes no devices.
 	Write = (unix.LANDLOCK_ACCESS_FS_TRUNCATE<<1 - 1 | Read) &^ (unix.LANDLOCK_ACCESS_FS_EXECUTE | MakeDevices)
-	// MakeDevices takes a capability besides.
+	// MakeDevices allows creating device files, which also needs a capability.
 	MakeDevices Access = unix.LANDLOCK_ACCESS_FS_MAKE_CHAR | unix.LANDLOCK_ACCESS_FS_MAKE_BLOCK
 
 	resolveUnix = unix.LANDLOCK_ACCESS_FS_RESOLVE_UNIX

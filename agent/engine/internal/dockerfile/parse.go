@@ -90,7 +90,7 @@ func parse(text []byte, syntax string) (*file, error) {
 	return f, nil
 }
 
-// Notes returns what a Dockerfile asks for in vain, although that does not change the image.
+// Notes returns messages about directives of a Dockerfile that are ignored, which does not change the image.
 func Notes(text []byte) []string {
 	if check, _, _, _ := parser.ParseDirective("check", text); strings.Contains(check, "error=true") {
 		return []string{"check=error=true has no effect: build checks are not run"}

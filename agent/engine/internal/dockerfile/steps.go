@@ -12,7 +12,8 @@ import (
 	"github.com/moby/buildkit/frontend/dockerfile/parser"
 )
 
-// Files are where a step reads: in a stage, or else in the context with a name. The main context has none.
+// Files names where a step reads its sources: in Stage, or if that is nil, in the named Context. The main context's
+// name is empty.
 type Files struct {
 	Stage   *Stage
 	Context string
@@ -30,7 +31,7 @@ type Copy struct {
 	Chown, Chmod, Checksum string
 	Exclude                []string
 	Add, Link, Parents     bool
-	// Unpack reports whether archives are unpacked. Nil: those that ADD has from the context.
+	// Unpack says whether archives are unpacked. If it is nil, ADD unpacks those from the context, but not downloads.
 	Unpack *bool
 }
 

@@ -32,7 +32,7 @@ func (v variables) Get(name string) (string, bool) {
 	return value, true
 }
 
-// with returns the variables with one set. One that exists keeps its place.
+// with returns a copy in which name has this value. An existing variable keeps its position.
 func (v variables) with(name, value string) variables {
 	v = slices.Clone(v)
 	if i := v.index(name); i >= 0 {

@@ -107,7 +107,8 @@ func withOwner(o owners.Owner, r lisafs.SetStatReq) owners.Owner {
 	return o
 }
 
-// setReal sets the owner first, because that clears bits of the mode.
+// setReal changes the file's real owner and mode instead of a record. The owner comes first, because chown clears bits
+// of the mode.
 func (f *file) setReal(r lisafs.SetStatReq) error {
 	if f.mount.Real && r.Mask&ownerMask != 0 {
 		o := withOwner(owners.Owner{UID: math.MaxUint32, GID: math.MaxUint32}, r)

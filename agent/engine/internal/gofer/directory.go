@@ -25,7 +25,7 @@ func (c creation) firstMode() uint32 {
 	return uint32(c.mode)&0o777 | 0o600
 }
 
-// create calls mk, which makes a file in the directory, and gives that its owner and its mode.
+// create calls mk to make a file in the directory, and then sets the new file's owner and mode.
 func (f *file) create(c creation, mk func() error) (*lisafs.ControlFD, lisafs.Statx, error) {
 	if err := f.permitted(mk); err != nil {
 		return nil, lisafs.Statx{}, err

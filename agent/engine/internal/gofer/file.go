@@ -32,8 +32,9 @@ type file struct {
 	unrecorded owners.Owner
 }
 
-// given is the owner of a file that can have no record. It holds while the sentry keeps that file, which it does with a
-// socket that is bound: servers set the mode of theirs, and only the owner may.
+// given is the owner of a link, pipe or socket, which cannot hold a record. It is remembered only while the sentry
+// keeps that file, as it does with a bound socket. That matters because servers chmod their sockets, which only the
+// owner may do.
 type given struct {
 	owners.Owner
 	to *file
@@ -117,7 +118,8 @@ func (f *file) show(st lisafs.Statx) (lisafs.Statx, error) {
 	return st, err
 }
 
-// permitted calls do, and once more if the mode of f or of one of the others was in the way.
+// permitted calls do. If that fails with EACCES, it lets the account read and write f and the others, and calls do once
+// more.
 func (f *file) permitted(do func() error, others ...*file) error {
 	m := f.mount
 	if err := do(); !errors.Is(err, unix.EACCES) || m.Real {
@@ -131,7 +133,8 @@ func (f *file) permitted(do func() error, others ...*file) error {
 	return do()
 }
 
-// unlock leaves no record in a mount that is read-only.
+// unlock lets the account read and write the file, whatever its mode is; the caller calls relock afterwards. In a
+// read-only mount, it writes no record.
 func (f *file) unlock() (relock func()) {
 	if f.mount.config.ReadOnly {
 		return owners.Unlock(self(f.fd), nil)

@@ -37,8 +37,8 @@ type Config struct {
 	GID uint32 `json:"gid"`
 	// Real: the process may chown. Owners and modes are the machine's, and nothing is recorded.
 	Real bool `json:"real,omitempty"`
-	// Sockets: the process may connect to Unix sockets and bind them. Otherwise the sentry keeps those that it binds to
-	// itself.
+	// Sockets lets the process connect to Unix sockets and bind them. Otherwise, sockets that a task binds exist only
+	// inside the sentry.
 	Sockets bool    `json:"sockets,omitempty"`
 	Mounts  []Mount `json:"mounts"`
 }
@@ -50,7 +50,7 @@ type server struct {
 
 	// changing is held while a record or a real mode is read and written back.
 	changing sync.Mutex
-	// given has a given for the inode of each link, pipe and socket that the task has made or given away.
+	// given maps an inode to its owner (type given), for each link, pipe and socket that the task has made or chowned.
 	given sync.Map
 }
 
@@ -103,7 +103,8 @@ func installFilter(sockets bool) error {
 	})
 }
 
-// extraRules are the calls that gVisor's own server does without. They follow the links in /proc/self/fd.
+// extraRules allow the system calls that this server needs and gVisor's own does not. They follow the links in
+// /proc/self/fd.
 func extraRules() seccomp.SyscallRules {
 	return seccomp.MakeSyscallRules(map[uintptr]seccomp.SyscallRule{
 		unix.SYS_GETXATTR:    seccomp.MatchAll{},

@@ -85,9 +85,9 @@ func (b *boundSocket) FD() *lisafs.BoundSocketFD { return &b.BoundSocketFD }
 // Close implements lisafs.BoundSocketFDImpl.
 func (b *boundSocket) Close() { _ = unix.Close(b.fd) }
 
-// release drops the reference that lisafs takes for Listen and Accept, and forgets. The socket would go on listening
-// after the task has closed it. The last reference takes a lock that the handler holds. TestSockets fails if gVisor
-// begins to drop it too.
+// release drops the reference that lisafs takes for Listen and Accept and never drops. Otherwise the socket would go on
+// listening after the task has closed it. It needs a goroutine, because dropping the last reference takes a lock that
+// the handler holds. TestSockets fails if gVisor begins to drop the reference too.
 func (b *boundSocket) release() { go b.DecRef(nil) } //nolint:staticcheck // lisafs uses no context
 
 // Listen implements lisafs.BoundSocketFDImpl.
@@ -96,7 +96,7 @@ func (b *boundSocket) Listen(backlog int32) error {
 	return unix.Listen(b.fd, int(backlog))
 }
 
-// Accept implements lisafs.BoundSocketFDImpl. The peer's address is the machine's business.
+// Accept implements lisafs.BoundSocketFDImpl. It hides the peer's address, which is a path on the machine.
 func (b *boundSocket) Accept() (int, string, error) {
 	defer b.release()
 	fd, _, err := unix.Accept4(b.fd, unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)

@@ -29,7 +29,7 @@ const (
 	maxPath    = 4095
 )
 
-// reserve is what a spool leaves of the disk. It looks again when it has written half as much.
+// reserve is the disk space that a spool leaves free. It checks the disk again after writing half that much.
 const reserve = 128 << 20
 
 // spool has the contents of files one after the other, in a file without a name.
@@ -38,7 +38,8 @@ type spool struct {
 	data io.ReaderAt
 	file *os.File
 	out  *bufio.Writer
-	// size has been written, of at most limit. The disk has space up to checked.
+	// size is how many bytes have been written, and may not exceed limit. The disk is known to have space until size
+	// reaches checked.
 	size, limit, checked int64
 	entries, text        int
 	buffer               []byte
@@ -223,7 +224,7 @@ func ReadContexts(
 	return all, nil
 }
 
-// Close gives the disk back. It ends all contexts that were read with this one, and may be called for each.
+// Close frees the disk space. It ends all contexts that were read with this one, and may be called for each.
 func (c *Context) Close() error {
 	_ = c.spool.file.Close() // nothing is kept
 	return nil

@@ -40,7 +40,7 @@ type copying struct {
 	chmod    func(*file) int64 // or nil
 	dirMode  int64             // of missing directories
 	source   int
-	archives *spool // has all that are unpacked, so that they share its limits
+	archives *spool // holds all unpacked archives, so that they share its limits
 }
 
 // Write writes the layer that the copy adds to the files of an image, or to none if onto is nil. Without sources, it
@@ -221,7 +221,7 @@ func (p *copying) unpack(ctx context.Context, c *content) (*file, error) {
 	return root, s.read(ctx, open(), func(h *tar.Header, r io.Reader) error { return s.insert(root, h, r) })
 }
 
-// touch puts the files up to a place into the layer.
+// touch marks every file on the path to a place as changed, so that it is written to the layer.
 func (p place) touch() {
 	for _, f := range p.files {
 		f.changed = true
@@ -321,7 +321,7 @@ func (p *copying) merge(dir place, name string, from *file, archive bool) error 
 	return p.mergeChildren(below, from, archive)
 }
 
-// link is what the names of one file in a layer have in common.
+// link identifies a file in a layer. Names with the same link are written as hard links.
 type link struct {
 	content *content
 	source  int

@@ -136,7 +136,7 @@ func keep(r io.Reader, want digest.Digest, dir string) (*content, error) {
 	return c, nil
 }
 
-// watched puts a timer off while data arrive.
+// watched is a reader that resets a timer at each Read, so that the timer fires only when the server stalls.
 type watched struct {
 	r       io.Reader
 	silence *time.Timer

@@ -35,7 +35,8 @@ type file struct {
 	children     map[string]*file
 	// implied: a directory that is only on the way to other files. It does not change one that exists.
 	implied bool
-	// changed: it belongs in the layer. source numbers what it was copied with: hard links stay only within that.
+	// changed is set if the file belongs in the layer. source numbers the source that it was copied from: hard links
+	// are kept only within one source.
 	changed bool
 	source  int
 	// image has the children of a directory that have not been looked up yet, below path.
@@ -43,7 +44,7 @@ type file struct {
 	path  string
 }
 
-// content is that of a regular file: in a spool, or in an image.
+// content is the data of a regular file: in a spool, or in an image.
 type content struct {
 	size         int64
 	capabilities string
@@ -60,7 +61,7 @@ type image struct {
 	linked map[any]*content
 }
 
-// stage is what images.Store.Files has besides fs.FS.
+// stage is the part of the result of images.Steps.Files that fs.FS lacks.
 type stage interface {
 	Inode(name string) (any, error)
 	Capabilities(ctx context.Context, name string) (string, error)
@@ -175,7 +176,7 @@ func (f *file) child(name string) (*file, error) {
 	return c, err
 }
 
-// names returns those of all children, sorted.
+// names returns the names of all children, sorted. It first loads those that are still only in the image.
 func (f *file) names() ([]string, error) {
 	if f.image != nil {
 		list, err := fs.ReadDir(f.image.FS, f.path)
@@ -292,7 +293,7 @@ func (c *content) copyTo(ctx context.Context, w io.Writer, buffer []byte) error 
 	return err
 }
 
-// capabilities returns the attribute with those of a program.
+// capabilities returns the file's security.capability attribute, or "".
 func (f *file) capabilities(ctx context.Context) (string, error) {
 	if f.content == nil {
 		return "", nil

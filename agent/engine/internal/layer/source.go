@@ -257,7 +257,8 @@ func (f *file) walk(ctx context.Context, name string, visit func(string, *file) 
 	return err
 }
 
-// describe writes the line of a file for a digest. first has the first names of contents.
+// describe writes a file's line of the digest. first maps each content to the first name that had it, so that hard
+// links count.
 func (f *file) describe(ctx context.Context, w io.Writer, name string, first map[*content]string, buffer []byte) error {
 	capabilities, err := f.capabilities(ctx)
 	var sum []byte

@@ -50,8 +50,9 @@ func replaceWrite(calls *kernel.SyscallTable, number uintptr) {
 	calls.Table[number] = call
 }
 
-// An appender is a program's memory, which goes to the end of a file wherever gVisor wants it. gVisor does all else
-// that belongs to a write, and caches neither the content nor the size of files in mounts.
+// An appender wraps the program's memory that a write reads from. It appends the data to the file on the machine,
+// whatever offset gVisor has chosen. gVisor does the rest of the write, and caches neither the content nor the size of
+// files in mounts.
 type appender struct {
 	usermem.IO
 	handles handles

@@ -44,8 +44,9 @@ func field[T any](of any, names ...string) *T {
 	return reflect.NewAt(v.Type(), unsafe.Pointer(v.UnsafeAddr())).Interface().(*T)
 }
 
-// handles are gVisor's descriptors of a file on the machine, or -1. All who have opened the file share them. gVisor
-// replaces them with one for both purposes when a file that is open for one is opened for the other.
+// handles are gVisor's descriptors of a file on the machine, or -1. Everyone who has opened the file shares them. When
+// a file that is open for reading is also opened for writing, or the reverse, gVisor replaces both with one descriptor
+// for both purposes.
 type handles struct {
 	mu          *gsync.RWMutex
 	read, write *atomicbitops.Int32
@@ -54,7 +55,8 @@ type handles struct {
 // exist reports whether the file is on the machine. Pipes and the directories that gVisor makes for mounts are not.
 func (h handles) exist() bool { return h.read.Load() >= 0 || h.write.Load() >= 0 }
 
-// dup copies the descriptor for writing or that for reading, or the other one if there is only that.
+// dup duplicates the descriptor for writing if write is set, else the one for reading. If that does not exist, it
+// duplicates the other.
 func (h handles) dup(write bool) (int, error) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()

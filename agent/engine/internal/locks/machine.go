@@ -43,8 +43,9 @@ func (t *table) open(kind int16) error {
 	return err
 }
 
-// possible returns what the table's descriptor can hold for a span. One that only writes takes no read locks of fcntl,
-// and its write locks cannot move to another descriptor without a gap.
+// possible returns the lock that the table's descriptor can hold for a span. A write-only descriptor cannot take read
+// locks of fcntl, so it takes a write lock instead. It cannot be replaced, because write locks cannot move to another
+// descriptor without a gap.
 func (t *table) possible(s span) span {
 	if s.kind == unix.F_RDLCK && t.access == unix.O_WRONLY && !t.flock {
 		s.kind = unix.F_WRLCK
@@ -135,7 +136,7 @@ func (t *table) endWaits(r lock.LockRange) bool {
 	return len(t.waits) < before
 }
 
-// end returns when a wait's call has returned, with or without the lock.
+// end interrupts a wait's blocking call, and waits until that has returned, with or without the lock.
 func (t *table) end(w *wait) {
 	i := slices.Index(t.waits, w)
 	if i < 0 {

@@ -56,7 +56,8 @@ type table struct {
 // lock takes a lock. If another owner is in the way, it sleeps or returns EAGAIN.
 func (t *table) lock(s sleeper, r request, block bool) error {
 	if t.flock {
-		// Linux gives up a shared flock before it tries for an exclusive one, and so has the machine just done.
+		// Linux releases a shared flock before it tries for an exclusive one. After a failed attempt the machine has
+		// done so, and gVisor's table has to follow.
 		if err := t.acquire(s, r, nonblocking); !errors.Is(err, unix.EAGAIN) {
 			return err
 		}
@@ -87,8 +88,8 @@ func (t *table) acquire(s sleeper, r request, block bool) error {
 	}
 }
 
-// take takes a lock that nobody in the container is in the way of. The union then has exactly that kind of lock in its
-// range, so the machine gets the same request.
+// take takes a lock that conflicts with no other lock in the container. The union of the container's locks then has
+// exactly that kind of lock in its range, so the machine gets the same request.
 func (t *table) take(r request) error {
 	if err := t.open(r.kind); err != nil {
 		return err
@@ -96,7 +97,7 @@ func (t *table) take(r request) error {
 	if err := t.apply(r.span); err != nil {
 		return err
 	}
-	if t.endWaits(r.LockRange) { // one that the machine has granted meanwhile has changed the lock
+	if t.endWaits(r.LockRange) { // a wait that the machine granted meanwhile may have changed the lock
 		t.unsure = append(t.unsure, r.LockRange)
 		if err := t.apply(r.span); err != nil {
 			return err
@@ -169,8 +170,8 @@ func (t *table) sleep(s sleeper, until <-chan struct{}) error {
 	return nil
 }
 
-// settle leaves the machine with the union of the container's locks. Nobody can be told of an error here, and after one
-// the machine has more than the union, not less.
+// settle updates the locks on the machine to the union of the container's locks. It ignores errors, because it has
+// nobody to report them to, and after one the machine holds more than the union, never less.
 func (t *table) settle() {
 	if t.fd < 0 {
 		return

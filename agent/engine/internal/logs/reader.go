@@ -16,7 +16,7 @@ import (
 const (
 	// logChunk is how much of a log is read at once: more than the longest entry.
 	logChunk = 128 << 10
-	// logMark is how much of an entry's end tells it from others: its time is there.
+	// logMark is how many bytes at the end of an entry identify it: they contain its time.
 	logMark = 40
 )
 
@@ -29,7 +29,8 @@ type reader struct {
 	// files are those that are not finished, the oldest first. at is the position in the first one.
 	files []*os.File
 	at    int64
-	// mark is what was before that position. If it changes, the file has been emptied: so the shim of 0.2 rotates.
+	// mark holds the bytes just before that position. If they change, the file has been truncated, which is how a shim
+	// of version 0.2 rotates.
 	mark []byte
 }
 
@@ -66,7 +67,7 @@ func (r *reader) openNewer() error {
 				_ = f.Close()
 				continue
 			}
-			if r.follows { // the shim waits for it. Other readers open all their files at once.
+			if r.follows { // a rotation waits for this lock. Other readers open all their files at once.
 				_ = syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB)
 			}
 			found = slices.Insert(found, 0, f)

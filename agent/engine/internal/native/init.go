@@ -23,8 +23,9 @@ const InitPath = "/dev/init"
 // orphans.
 func Init(command []string) []string { return append([]string{InitPath, "--"}, command...) }
 
-// ReadOnly changes a process so that it makes the root file system read-only, and only then becomes what it was. That
-// is for gVisor, which cannot make mount points in one that is read-only from the start.
+// ReadOnly changes a process so that it starts as root with the capabilities in all, makes the root file system
+// read-only, and only then takes on its own user, capabilities and command. That is for gVisor, which cannot make mount
+// points in a file system that is read-only from the start.
 func ReadOnly(p *specs.Process, all []string) error {
 	then, err := json.Marshal(specs.Process{User: p.User, Capabilities: p.Capabilities})
 	p.Args = append([]string{InitPath, string(then)}, p.Args...)

@@ -28,7 +28,8 @@ const launcherName = "meshswarm-launcher"
 type Config struct {
 	// Container is set for a container's first process. The path of its root is absolute, and a mount.
 	Container *specs.Spec `json:"container,omitempty"`
-	// Process is what the launcher becomes. Without capabilities it is another runtime, and keeps all that it has.
+	// Process is what the launcher becomes. If its Capabilities are nil, it is another OCI runtime, and keeps all of
+	// the launcher's.
 	Process *specs.Process `json:"process"`
 	// Emulated is set if the process keeps the launcher's user, and a supervisor tells it that it has another.
 	Emulated bool `json:"pretended,omitempty"`
@@ -58,7 +59,8 @@ func Main() {
 	os.Exit(0)
 }
 
-// launch returns only if it fails.
+// launch is the launcher's process: it reads its Config from the shim, and executes the container's program. It returns
+// only if it fails.
 func launch(socket *os.File) error {
 	runtime.LockOSThread() // users, capabilities and filters are those of one thread, and exec ends the others
 	var c Config
@@ -143,8 +145,9 @@ func OpenProgram(path string) (*os.File, error) {
 // Join moves the calling thread, and the processes that it starts, into the namespaces of a container's first process,
 // given as a pidfd. The goroutine must stay locked to the thread until it ends.
 //
-// The process of attr gets a cgroup namespace with the same root instead: from within the container's, the kernel would
-// not let a thread in the shim's control group start it in the container's (nsdelegate).
+// The process that is started with attr does not join the container's cgroup namespace, but gets a new one with the
+// same root. From within the container's, the kernel would not let a thread in the shim's control group start a process
+// in the container's group (nsdelegate).
 func Join(first int, attr *syscall.SysProcAttr) error {
 	attr.Cloneflags |= unix.CLONE_NEWCGROUP
 	if err := unix.Unshare(unix.CLONE_FS); err != nil {

@@ -79,8 +79,9 @@ func prepare(p *specs.Process, emulated bool) error {
 	return nil
 }
 
-// ownStream opens a device again in the container, where it has a name and the container's protection. Pipes and
-// terminals go to the user, who can then open /dev/stdout.
+// ownStream prepares a standard descriptor. It reopens a device by its path in the container, so that it has a name
+// there and the protection of the container's mount. It chowns pipes and terminals to the user, who can then open
+// /dev/stdout.
 func ownStream(fd int, uid uint32, emulated bool) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {

@@ -102,7 +102,8 @@ func setNames(s *specs.Spec) error {
 	return nil
 }
 
-// protect hides what shows or changes the machine. It takes nothing for that from the container's own /dev.
+// protect applies the masked and read-only paths, and a read-only root. It masks files with the machine's /dev/null,
+// never with the container's own.
 func (r Root) protect(s *specs.Spec) error {
 	for _, path := range slices.Concat(s.Linux.ReadonlyPaths, s.Linux.MaskedPaths) {
 		fd, err := r.Open(path, unix.O_PATH)

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// architecture is one whose programs a machine can run.
+// architecture is an instruction set whose programs a machine can run.
 type architecture struct {
 	name specs.Arch
 	*arch.Info
@@ -70,7 +70,7 @@ func Compile(profile *specs.LinuxSeccomp) ([]byte, error) {
 	return binary.Append(nil, binary.NativeEndian, raw)
 }
 
-// compileCalls returns what decides on the calls of one architecture.
+// compileCalls returns the instructions that decide on the system calls of one architecture.
 func compileCalls(profile *specs.LinuxSeccomp, a architecture) ([]bpf.Instruction, error) {
 	otherwise, err := result(profile.DefaultAction, profile.DefaultErrnoRet)
 	if err != nil {
@@ -116,8 +116,8 @@ func compileCalls(profile *specs.LinuxSeccomp, a architecture) ([]bpf.Instructio
 // auditArch64 is set in the IDs of architectures with 64 bits.
 const auditArch64 = 0x80000000
 
-// compileRule returns what ends the filter with the rule's result if the call meets its conditions. As in runc, several
-// conditions on one argument are alternatives.
+// compileRule returns instructions that end the filter with the rule's result if the call meets its conditions. As in
+// runc, several conditions on one argument are alternatives. wide is set for 64-bit architectures.
 func compileRule(s specs.LinuxSyscall, wide bool) (out []bpf.Instruction, err error) {
 	ret, err := result(s.Action, s.ErrnoRet)
 	if err != nil {
@@ -147,12 +147,12 @@ func compileRule(s specs.LinuxSyscall, wide bool) (out []bpf.Instruction, err er
 // OpLessEqual32 compares an argument of 32 bits, such as a user ID. The rest of its register may hold anything.
 const OpLessEqual32 specs.LinuxSeccompOperator = "MESHSWARM_CMP_LE_32"
 
-// compare returns what goes on behind its end if an argument meets the condition, and otherwise skips so many
-// instructions. A filter has words of 32 bits: the upper halves decide, unless they are equal.
+// compare returns instructions that fall through if an argument meets the condition, and otherwise jump over the next
+// skip instructions. A filter compares words of 32 bits: the upper halves decide, unless they are equal.
 func compare(arg specs.LinuxSeccompArg, wide bool, skip uint8) ([]bpf.Instruction, error) {
 	op, known := map[specs.LinuxSeccompOperator]struct {
 		test         bpf.JumpTest
-		above, below bool // the result if the argument's upper half is so
+		above, below bool // the result if the argument's upper half is above or below the value's
 	}{
 		specs.OpEqualTo: {test: bpf.JumpEqual}, specs.OpMaskedEqual: {test: bpf.JumpEqual},
 		specs.OpNotEqual:    {bpf.JumpNotEqual, true, true},

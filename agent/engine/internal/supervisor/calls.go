@@ -33,8 +33,8 @@ const (
 	callPeer
 
 	forGroup = 1
-	// narrow is added for a call that has a successor in programs of 32 bits. There it has IDs of 16 bits, and is left
-	// to the kernel.
+	// narrow is added for a call whose 32-bit version has narrower values, such as the 16-bit IDs of getuid, which
+	// getuid32 replaces. The tracer leaves that version to the kernel.
 	narrow = 0x1000
 )
 

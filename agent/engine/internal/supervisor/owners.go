@@ -49,11 +49,11 @@ const (
 	maxCloses = 256
 )
 
-// checker is what is known of a thread's program.
+// checker is the state of a thread whose program checks the owners of files. It is zero for other programs.
 type checker struct {
 	name          string
 	demand        demand
-	calls, closes int // that were followed
+	calls, closes int // system calls followed so far, and calls of close in a row
 }
 
 // checkerOf finds the program of a command line. BusyBox may have the name of its applet as an argument.
@@ -81,7 +81,8 @@ func (c checker) inherited() checker {
 	return c
 }
 
-// shownOwner returns whom files belong to for a thread, and whether the kernel would tell it otherwise.
+// shownOwner returns the owner that a thread should see for all files, and whether its system calls must be followed
+// because the kernel would report another.
 func (t *Tracer) shownOwner(th *thread) (o identity, follow bool) {
 	o = th.identity()
 	switch {

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Config says what is answered. With the zero value, a container needs no supervisor.
+// Config says which system calls the supervisor answers. With the zero value, a container needs no supervisor.
 type Config struct {
 	// Users are emulated.
 	Users bool `json:"users,omitempty"`

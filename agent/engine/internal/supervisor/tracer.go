@@ -21,7 +21,8 @@ type Seen struct {
 	Crash unix.Signal
 }
 
-// soon is how long a program may take to find that it cannot work, and its parents to give up after that.
+// soon is how long a program may take to find that it cannot work, and how long its parents may take to give up after
+// that.
 const soon = 10 * time.Second
 
 // Tracer follows a process and its descendants. Only the thread that has made it can use it.
@@ -160,7 +161,8 @@ func (t *Tracer) aroundCall(th *thread) {
 	}
 }
 
-// noteFailure remembers a thread that has ended as those do that refuse the owner of a file.
+// noteFailure records a thread in t.seen if it has failed soon after its start, as programs do that refuse the owner of
+// a file.
 func (t *Tracer) noteFailure(th *thread, status unix.WaitStatus) {
 	failed := status.ExitStatus() > 0 || status.Signal() == unix.SIGABRT
 	if !failed || !th.inside || time.Since(th.began) > soon {
@@ -201,7 +203,8 @@ func (t *Tracer) cloneFailed(th *thread) {
 	}
 }
 
-// forget is for a thread that has ended, and may be a zombie with this ID.
+// forget drops a thread that has ended. zombie is its ID if it counts against the limit until its parent has waited for
+// it, else 0.
 func (t *Tracer) forget(th *thread, zombie int) {
 	if th.cloning {
 		t.lost = *th

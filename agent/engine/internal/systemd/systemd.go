@@ -1,4 +1,4 @@
-// Package systemd has systemd make a control group (version 2) for each container with limits: a scope of its own.
+// Package systemd asks systemd for a control group (version 2) for each container with limits: a scope of its own.
 // Scopes inside the node's unit would stop systemd from restarting the node, because a group with limited children
 // cannot have processes.
 package systemd
@@ -33,7 +33,7 @@ type Manager struct {
 	controllers []string
 }
 
-// Find returns the zero value where there is no systemd that can limit containers.
+// Find returns the account's service manager, or the zero value if there is no systemd that can limit containers.
 func Find() Manager {
 	uid := os.Getuid()
 	socket, group := "/run/systemd/private", "/sys/fs/cgroup"
@@ -73,7 +73,7 @@ func accountName() string {
 // Has reports whether containers can be limited by a controller.
 func (s Manager) Has(controller string) bool { return slices.Contains(s.controllers, controller) }
 
-// StartScope moves a process into a new scope. With low, that has a tenth of the usual share of processors and disks.
+// StartScope moves a process into a new scope. If low is set, the scope gets a tenth of the default CPU and I/O weight.
 func (s Manager) StartScope(ctx context.Context, name, description string, pid int, low bool) (err error) {
 	if pid == 0 { // systemd would take the caller
 		return errors.New("the shim's process ID is not known")

@@ -26,8 +26,8 @@ const (
 	dnsIdle = 30 * time.Second
 )
 
-// serveDNS passes the queries at 127.0.0.11 to the node, on a pair for each protocol, and its replies back. What a full
-// pair does not take is lost, and the client asks again.
+// serveDNS relays the queries at 127.0.0.11 to the node and its replies back, over a socket pair for each protocol. A
+// query is dropped when its pair is full, and the client asks again.
 func (n *Network) serveDNS(udpPair, tcpPair int) error {
 	var udpQueue, tcpQueue waiter.Queue
 	udp, err := n.openDNS(header.UDPProtocolNumber, &udpQueue)

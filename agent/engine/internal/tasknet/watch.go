@@ -16,8 +16,8 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
-// watch notes from the packets of incoming connections what Linux has in tcp_info, and gVisor has not. The node needs
-// it to know when a task that is to stop has answered all its requests.
+// watch derives from the packets of incoming connections what Linux reports in tcp_info and gVisor does not. The node
+// needs that to know when a stopping task has answered all its requests.
 type watch struct {
 	// open returns the connections that exist.
 	open func() map[sandbox.Socket]*tcp.Endpoint
@@ -42,7 +42,7 @@ var start = time.Now()
 
 const leastSweep = 1024
 
-// sent is called for each TCP packet of the task. Its SYN-ACK begins a connection.
+// sent records a TCP packet that the task sends. A SYN-ACK starts the record of a connection.
 func (w *watch) sent(pb *stack.PacketBuffer) {
 	t := header.TCP(pb.TransportHeader().Slice())
 	ip := pb.NetworkHeader().Slice()
@@ -94,7 +94,7 @@ func (w *watch) sweep() {
 	w.sweepAt = 2*len(w.all) + leastSweep
 }
 
-// received is called for each packet to the task.
+// received records a packet to the task, if it belongs to a watched connection.
 func (w *watch) received(ip []byte) {
 	ip, h, ok := packet.Parse(ip)
 	if !ok || h.Proto != unix.IPPROTO_TCP || h.Frag {

@@ -5,7 +5,7 @@ package early
 
 import (
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
-	_ "github.com/meshswarm/meshswarm/agent/engine/runsc/sentry/early" // the third, which starts sooner
+	_ "github.com/meshswarm/meshswarm/agent/engine/runsc/sentry/early" // the sentry, which starts sooner
 )
 
 func init() { runsc.Main() }

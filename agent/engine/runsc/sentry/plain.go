@@ -43,8 +43,9 @@ type Plain struct {
 	// that listens.
 	Spec, Control, Ready int
 	Stdio                []int
-	// Mounts are the root file system and the mounts. Lower has the image, and a connection to the gofer for each mount
-	// that needs one; Stores have what overlays write. Written is an archive that the root's begins with, or -1.
+	// Mounts describe the root file system and the mounts. Lower holds the image, and a connection to the gofer for
+	// each mount that needs one. Stores are the files that overlays write to. Written is an archive with the first
+	// content of the root's overlay, or -1.
 	Mounts        []specutils.GoferMountConf
 	Lower, Stores []int
 	Written       int
@@ -94,7 +95,7 @@ func (plainBoot) Execute(_ context.Context, f *flag.FlagSet, args ...any) subcom
 		return subcommands.ExitFailure // nobody waits for this container
 	}
 	l.WaitForStartSignal()
-	if l.Run() != nil { // the one who has asked for the start gets the reason
+	if l.Run() != nil { // the caller that requested the start receives the error
 		return subcommands.ExitFailure
 	}
 	*args[1].(*unix.WaitStatus) = unix.WaitStatus(l.WaitExit())

@@ -39,7 +39,7 @@ var precompiledPrograms map[string]precompiledseccomp.Program
 //go:linkname filterRules gvisor.dev/gvisor/runsc/boot/filter/config.rules
 func filterRules(filter.Options, precompiledseccomp.Values) (allow, deny seccomp.SyscallRules)
 
-// filterOptions are those that the engine's sentries run with.
+// filterOptions returns each set of seccomp options that the engine's sentries may run with.
 func filterOptions() (all []filter.Options, err error) {
 	systrap, err := platform.Lookup("systrap")
 	if err != nil {

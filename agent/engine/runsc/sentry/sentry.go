@@ -58,8 +58,8 @@ func (b boot) Execute(ctx context.Context, f *flag.FlagSet, args ...any) subcomm
 	return b.Boot.Execute(ctx, f, args...)
 }
 
-// PostponeGC leaves the processors to the container's start, unless the process grows large meanwhile. Later it returns
-// the memory that only the start needed.
+// PostponeGC turns off garbage collection for half a second, unless the process grows large, to leave the processors to
+// the container's start. Later it frees the memory that only the start needed.
 func PostponeGC() {
 	limit := debug.SetMemoryLimit(48 << 20)
 	debug.SetGCPercent(-1)
