@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// connLimit limits the connections, or flows, of one kind that exist at once, in all and for each client. No client
-// gets more than three times what is then left for the others. So a few greedy clients cannot use up everything. Safe
-// for concurrent use.
+// connLimit limits the concurrent connections, or flows, of one kind, in total and for each client. No client gets more
+// than three times what is then left for the others, so a few greedy clients cannot use up everything. Safe for
+// concurrent use.
 type connLimit struct {
 	perClient, total int
 

@@ -14,7 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/dns"
 )
 
-// The queries of one task, and of all tasks of a network at its gateway, that are being forwarded or wait for that.
+// The limits for queries that are being forwarded or wait to be: for one task, and for all tasks at a network's
+// gateway.
 const (
 	maxTaskForwards    = 1024
 	maxGatewayForwards = 4096
@@ -62,8 +63,8 @@ func (p *proxy) serveDNS(cfg DNSConfig) (io.Closer, error) {
 		via:        cfg.Via,
 		shared:     cfg.Shared,
 	}
-	// All queries are from one task, whatever address of its loopback device it uses. So there is room for twice as
-	// many: the limit must not keep a share for others.
+	// All queries come from one task, whatever loopback address it uses. The total is doubled because connLimit
+	// reserves a share for other clients, which must not reduce this task's limit.
 	limit := newConnLimit(maxTaskForwards, 2*maxTaskForwards)
 	s := &taskDNS{proxy: p, Server: p.startDNS(view, limit, cfg.UDP, cfg.TCP, p.log.With("task", cfg.TaskID))}
 	p.mu.Lock()
@@ -113,7 +114,7 @@ type dnsView struct {
 	networkIDs []string
 	stack      string
 	upstream   []netip.AddrPort // instead of the host's
-	internal   bool             // all networks are
+	internal   bool             // all of the networks are internal
 	via        dns.Dialer
 	shared     func() ([]string, bool)
 }
@@ -163,9 +164,9 @@ func (v *dnsView) Upstream() dns.Upstream {
 	return dns.Upstream{Servers: v.proxy.resolvers.Servers()}
 }
 
-// permitted returns those of the task's own name servers that it may query: servers in its own networks always, others
-// only if it is not internal. An address in another overlay network means a machine outside, so it cannot be in one
-// list with servers in the task's own.
+// permitted returns those of the task's own name servers that it may query: servers in its own networks always, and
+// others only if the task is not internal. An address in another overlay network means a machine outside the swarm.
+// Upstream.Overlay applies to a whole list, so such an address is dropped if the list also has overlay servers.
 func (v *dnsView) permitted(networkIDs []string, internal bool) dns.Upstream {
 	t := v.proxy.tables()
 	own := func(s netip.AddrPort) bool {

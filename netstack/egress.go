@@ -123,8 +123,8 @@ func (e *egress) permitted(src, dst netip.Addr, protocol string) bool {
 	return false
 }
 
-// mayLeaveIPv6Only has the further rules for a machine without IPv4: its cloud has a metadata service for IPv6, and its
-// NAT64 must not lead to an IPv4 address that mayLeave refuses.
+// mayLeaveIPv6Only applies the extra rules for a machine without IPv4: tasks must not reach its cloud's metadata
+// service over IPv6, nor use its NAT64 to reach an IPv4 address that mayLeave refuses.
 func (e *egress) mayLeaveIPv6Only(src, dst netip.Addr) bool {
 	uplink := e.run.proxy.uplink
 	if dst.Is4() || !uplink.isIPv6Only() {
@@ -138,7 +138,7 @@ func (e *egress) mayLeaveIPv6Only(src, dst netip.Addr) bool {
 }
 
 // mayLeave reports whether src is in a network that is not internal, and dst is a unicast address outside of that
-// network. A task loses only its own networks' subnets, and the addresses of the stack itself.
+// network. Subnets of other overlay networks count as outside, but the addresses of the stack itself do not.
 func mayLeave(t *tables, src, dst netip.Addr) bool {
 	if ipv6only.Origin(dst) != dst {
 		return false // such an address serves only as a source
@@ -156,7 +156,7 @@ func mayLeave(t *tables, src, dst netip.Addr) bool {
 	})
 }
 
-// isOutside reports whether a is the address of another machine that no overlay network and not the mesh has.
+// isOutside reports whether a is the address of another machine, outside all overlay networks and the mesh.
 func isOutside(t *tables, a netip.Addr) bool {
 	return packet.IsRemote(a, func(a netip.Addr) bool { return t.inMesh(a) || t.networkOf(a) != nil })
 }

@@ -25,8 +25,8 @@ const (
 	pingIdle     = 10 * time.Second
 )
 
-// pinger carries echo requests to the outside through the host's ICMP sockets (openPing). Each run of ping has its own,
-// identified by source, destination and identifier.
+// pinger carries echo requests to the outside through the host's ICMP sockets (openPing). Each run of ping gets its own
+// socket, identified by source, destination and identifier.
 type pinger struct {
 	run   *proxyRun
 	open  func(dst netip.Addr) (net.Conn, error)
@@ -52,7 +52,7 @@ func newPinger(run *proxyRun) *pinger {
 	}
 }
 
-// handleICMP gets the echo requests that reach the stack. The stack itself answers those to its own addresses.
+// handleICMP forwards the echo requests that reach the stack. It leaves those for the stack's own addresses to gVisor.
 func (e *egress) handleICMP(id stack.TransportEndpointID, pkt *stack.PacketBuffer) bool {
 	src, dst := netipAddr(id.RemoteAddress), netipAddr(id.LocalAddress)
 	if !src.IsValid() || !dst.IsValid() {

@@ -25,8 +25,8 @@ func (v *dnsView) Site(name string) netip.Addr {
 	return netip.Addr{}
 }
 
-// siteServer returns what serves a task's connection to its gateway, or nil. Sites lead out of a network, so internal
-// networks have none.
+// siteServer returns the handler for a task's connection to a site port of its gateway, or nil. Sites lead out of a
+// network, so tasks in internal networks cannot use them.
 func (t *tables) siteServer(src netip.Addr, dst netip.AddrPort) func(net.Conn) {
 	if n := t.gateways[dst.Addr()]; n == nil || n.Internal || t.networkOf(src) != n {
 		return nil

@@ -65,6 +65,7 @@ func enableErrors(network string, c syscall.RawConn) error {
 	return err
 }
 
+// hostEgressSocket is the egressSocket for a UDP socket of the kernel, which also reports ICMP errors.
 type hostEgressSocket struct{ udpSocket }
 
 // send repeats the datagram if the kernel has reported the error of an earlier one instead of sending it. Then it

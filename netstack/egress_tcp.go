@@ -53,7 +53,8 @@ func (h *halfOpen) release(id stack.TransportEndpointID) {
 	}
 }
 
-// handleTCP gets the segments that belong to no connection of the stack.
+// handleTCP handles the segments that belong to no connection of the stack. It passes a permitted SYN to the forwarder,
+// and returns false to make gVisor answer with a reset.
 func (e *egress) handleTCP(id stack.TransportEndpointID, pkt *stack.PacketBuffer) bool {
 	flags := header.TCP(pkt.TransportHeader().Slice()).Flags()
 	if flags&(header.TCPFlagSyn|header.TCPFlagAck|header.TCPFlagRst) != header.TCPFlagSyn {

@@ -10,7 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/dns"
 )
 
-// maxUDPPeers is how many of the latest addresses that a task's socket has sent to may answer, at least.
+// maxUDPPeers is how many of its most recent destinations a task's socket is guaranteed to accept answers from.
 const maxUDPPeers = 1024
 
 // egressUDP carries datagrams between tasks and the outside, as a NAT that follows RFC 4787. A task's socket has the
@@ -44,7 +44,8 @@ func newEgressUDP(run *proxyRun) *egressUDP {
 	return &egressUDP{run: run, udpFlows: flows}
 }
 
-// handleUDP gets the datagrams that belong to no socket of the stack. One goroutine handles those of a task.
+// handleUDP sends a datagram that belongs to no socket of the stack to the outside. The datagrams of one task are all
+// handled by the same goroutine.
 func (e *egress) handleUDP(id stack.TransportEndpointID, pkt *stack.PacketBuffer) bool {
 	src, dst := idAddrs(id)
 	if dst.Port() == 0 || !e.permitted(src.Addr(), dst.Addr(), "udp") {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A poller waits for data on all idle connections of the host with one goroutine. That starts with the first
+// A poller waits for data on all idle connections of the host with one goroutine, which starts with the first
 // connection. The zero value is ready.
 type poller struct {
 	mu      sync.Mutex

@@ -26,17 +26,17 @@ const (
 	dropUnreadable                    // the kernel could not pass it to the link
 	dropFlows                         // the flow table is full
 	dropNoFlow                        // a fragment or an ICMP error that belongs to no flow
-	dropFenced                        // the task's links are cut
+	dropFenced                        // the task is fenced (Config.Fenced)
 	dropReasons
 )
 
-// dropNames are the values of the metric's label. mesh_full is from a released version, and means dropNoMesh.
+// dropNames are the values of the metric's label. dropNoMesh is called mesh_full, because that name was released.
 var dropNames = [dropReasons]string{
 	"malformed", "source", "no_network", "isolation", "no_route", "not_routable", "internal",
 	"mesh_full", "too_big", "no_buffer", "write", "unreadable", "flows_full", "no_flow", "fenced",
 }
 
-// fabricMetrics counts packets. While packets are carried only atomics are used.
+// fabricMetrics counts packets. The packet path only updates atomics, which are read when metrics are collected.
 type fabricMetrics struct {
 	drops                                  [dropReasons]atomic.Uint64
 	fromLinks, toLinks, fromStack, toStack atomic.Uint64 // bytes

@@ -2,8 +2,8 @@ package netstack
 
 import "net/netip"
 
-// changed is called after new tables have come into force. It ends the flows whose backend is gone, and restores flows
-// that have waited for their network.
+// changed adapts the flows to new tables that are already in force. It ends the flows whose backend is gone, and
+// restores flows that have waited for their network.
 func (f *fabric) changed(old, new *tables) {
 	if lostBackends(old, new) {
 		f.flows.each(func(w *flow) { f.checkFlow(new, w) })
@@ -33,9 +33,9 @@ func lostBackends(old, new *tables) bool {
 
 // checkFlow ends w if its backend no longer serves its VIP.
 //
-// A TCP client gets a reset. If that does not fit the client's window, its next packet is answered with another one. A
-// UDP flow, and one that the backend has not answered, is forgotten. The client's next packet, which may be the same
-// SYN, then gets another backend.
+// A TCP client gets a reset. If that does not fit the client's window, its next packet is answered with another reset.
+// A UDP flow, or a flow that the backend has not answered, is forgotten. The client's next packet, which may be the
+// same SYN, then gets another backend.
 func (f *fabric) checkFlow(t *tables, w *flow) {
 	if v := t.vips[w.vip()]; v != nil {
 		if _, ok := v.members[w.backend]; ok {

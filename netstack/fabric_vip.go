@@ -64,7 +64,7 @@ func (f *fabric) findFlow(l *Link, v *vip, p *pkt, h *packet.Info) (w *flow, for
 		w.remember(&p.Packet, h)
 	}
 	if now := f.tables(); res == openOK && now != l.tabs {
-		f.checkFlow(now, w) // the tables have changed meanwhile, and changed may have missed this flow
+		f.checkFlow(now, w) // the tables have changed meanwhile, and fabric.changed may have missed this flow
 	}
 	switch res {
 	case openNoBackend:
@@ -129,8 +129,9 @@ func (f *fabric) toBackend(t *tables, net *network, backend netip.Addr, to *Link
 	f.toMesh(p)
 }
 
-// translateBack gives a packet the VIP as its source if it comes from the backend of one of the task's flows, or is an
-// ICMP error about one. It returns false if the task must not get the packet, because another backend is tried.
+// translateBack rewrites the source of a packet for the task at to into the VIP, if it comes from the backend of one of
+// the task's flows or is an ICMP error about such a flow. It returns false if the packet must be dropped, because
+// another backend is being tried.
 func (f *fabric) translateBack(to *Link, p *packet.Packet, h *packet.Info) (deliver bool) {
 	if opensConnection(h) {
 		f.openIncoming(to, p, h)

@@ -28,7 +28,7 @@ const (
 	idleHalfClosed  = 60 * 60      // one FIN
 	idleClosed      = 10           // both FINs, or a RST
 	idleDead        = 120          // the backend is gone, and the client may not know yet
-	idleUDP         = 300          // as the longest of published ports (udpStreamTimeout)
+	idleUDP         = 300          // the same as udpStreamTimeout for published ports
 )
 
 // Bits of flow.state.
@@ -103,7 +103,7 @@ func (k *flowKey) reverse() flowKey {
 	return flowKey{src: k.dst, dst: k.src, sport: k.dport, dport: k.sport, proto: k.proto}
 }
 
-// hash returns the same in every process, because it also chooses the backend.
+// hash returns the same value in every process, because it also chooses the backend.
 func (k *flowKey) hash() uint64 {
 	h := uint64(k.sport)<<32 | uint64(k.dport)<<16 | uint64(k.proto)
 	for i := 0; i < 16; i += 8 {
@@ -131,7 +131,7 @@ type flow struct {
 	// hairpin is true if the client is its own backend. Then it sees the VIP as its peer in both roles.
 	hairpin     bool
 	state       atomic.Uint32
-	last        atomic.Int64                // packet, in seconds of flowTable.clock
+	last        atomic.Int64                // time of the last packet, on flowTable.clock
 	firstPacket atomic.Pointer[firstPacket] // until the backend answers
 	// clientNext and serverNext are the next sequence numbers of both sides, for a reset.
 	clientNext, serverNext atomic.Uint32
@@ -276,8 +276,8 @@ func (t *flowTable) evict(s *flowShard, l *Link) bool {
 // yields reports whether w, which expires in left seconds, may be removed for a flow of link l, which has mine flows.
 // The flow with the lowest rank is removed.
 //
-// A link replaces its own flows, or those of a link that has at least as many, so no link can push out all others. If a
-// link has more than twice as many, its flows are removed first, and established connections too.
+// A link evicts only its own flows, or those of a link that has at least as many, so no link can push out all others.
+// If another link has more than twice as many flows as l, its flows go first, even established connections.
 func (w *flow) yields(l *Link, mine, left int64) (rank int64, ok bool) {
 	theirs := w.link.flows.Load()
 	switch {

@@ -36,11 +36,11 @@ func (f *fabric) openIncoming(to *Link, p *packet.Packet, h *packet.Info) {
 	reply := arriving.reverse()
 	reply.dst = addrKey(v.Addr)
 	if old, _ := f.flows.lookup(&reply); old != nil && old.closed() {
-		f.flows.remove(old) // the sender's predecessor has used the same port
+		f.flows.remove(old) // an earlier sender behind this VIP has used the same port
 	}
 	// If the ports are in use or the table is full, the connection still works, from the sender's own address.
 	w := newFlow(to, reply, sender)
 	if f.flows.add(w) && f.tables() != t {
-		f.checkFlow(f.tables(), w) // changed may have missed this flow
+		f.checkFlow(f.tables(), w) // fabric.changed may have missed this flow
 	}
 }

@@ -37,8 +37,8 @@ func score(seed uint64, a netip.Addr) uint64 {
 	return mix(mix(seed^binary.LittleEndian.Uint64(b[:])) ^ binary.LittleEndian.Uint64(b[8:]))
 }
 
-// open creates the flow of the packet k from the client behind link. fresh is true for the first packet of a
-// connection. Other packets belong to a connection that is older than the flow, which may have a draining backend.
+// open creates the flow with key k for the client behind link. fresh is true for the first packet of a connection.
+// Otherwise the connection is older than its flow, as after a restart, so draining backends are candidates, too.
 func (t *flowTable) open(link *Link, v *vip, k flowKey, fresh bool) (*flow, openResult) {
 	if !fresh {
 		return t.openTo(link, v.likely, k, func(*flow) {})
@@ -46,7 +46,7 @@ func (t *flowTable) open(link *Link, v *vip, k flowKey, fresh bool) (*flow, open
 	return t.openTo(link, t.reachable(v.serving, &k), k, func(*flow) {})
 }
 
-// reachable leaves out the backends whose nodes do not answer, if one of them would be chosen and there are others. It
+// reachable removes the backends on nodes that do not answer, if pick would choose such a backend and others remain. It
 // must not be used for connections that are older than their flow, because just after a start no node has answered yet.
 func (t *flowTable) reachable(backends []Backend, k *flowKey) []Backend {
 	if a, ok := pick(backends, k, 0); !ok || !t.isDown(a) {

@@ -19,11 +19,12 @@ const (
 	maxFirstPacket = 512
 )
 
-// firstPacket is the first packet of a flow. It is kept until a backend answers, so that it can be sent to another one.
+// firstPacket is a copy of a flow's first packet. It is kept until a backend answers, so that it can be resent to
+// another.
 //
-// A backend that refuses a connection does not speak for its service: a task without a health check counts as running
+// A refusal from one backend does not mean that the service is down: a task without a health check counts as running
 // before it listens, and others may listen already. So the client is sent to another backend. If all refuse, and the
-// backends have changed just before, all are tried once more. Immutable.
+// backends have changed just before, they are tried again for up to tablesLag. Immutable.
 type firstPacket struct {
 	hdr     packet.VnetHeader
 	h       packet.Info
@@ -44,8 +45,8 @@ func (w *flow) isRefusal(h *packet.Info) bool {
 	return h.Flags&packet.RST != 0 && !w.is(flowEstablished)
 }
 
-// retryFlow sends the client of w, whose backend has refused it, to another one. It returns false if there is none
-// left: then the client must get the refusal.
+// retryFlow sends the client of w, whose backend has refused it, to another backend. It returns false if none is left,
+// and then the client must get the refusal.
 func (f *fabric) retryFlow(w *flow) bool {
 	o := w.firstPacket.Swap(nil)
 	if o == nil {
@@ -120,9 +121,9 @@ func (f *fabric) retryLater(pause time.Duration, w *flow, o *firstPacket) {
 	})
 }
 
-// retryDatagrams sends the datagrams of w, whose backend has no socket for them, to another one: the following ones,
-// and the first one too if no backend has answered yet. It returns false if all have refused: then the client must get
-// the ICMP error.
+// retryDatagrams moves the UDP flow w, whose backend has no socket for it, to another backend. The first datagram is
+// resent if no backend has answered yet. It returns false if all have refused, and then the client must get the ICMP
+// error.
 func (f *fabric) retryDatagrams(w *flow) bool {
 	next := &firstPacket{h: packet.Info{V6: w.fwd.v6()}}
 	if o := w.firstPacket.Swap(nil); o != nil {

@@ -2,8 +2,8 @@ package netstack
 
 import "sync"
 
-// flowSet has the open connections and flows of one kind, by what they depend on, such as a backend or a task. They end
-// when that goes away. Safe for concurrent use.
+// flowSet tracks the open connections and flows of one kind by a key that they depend on, such as a backend or a task,
+// so that they can be ended when the key goes away. Safe for concurrent use.
 type flowSet[K comparable] struct {
 	mu    sync.Mutex
 	ended bool
@@ -45,7 +45,7 @@ func (s *flowSet[K]) remove(key K, e *flowEntry) {
 	}
 }
 
-// retain ends the flows whose key keep refuses.
+// retain drains the flows for whose key keep returns false.
 func (s *flowSet[K]) retain(keep func(K) bool) {
 	var gone []*flowEntry
 	s.mu.Lock()

@@ -24,13 +24,16 @@ const (
 	closedFlowAge = 2
 )
 
-// Handover is what a process needs to continue the data plane of another. It passes between versions of the program.
+// Handover is the state that a new process needs to continue the data plane of an old one. The two may be different
+// versions.
 type Handover struct {
 	Flows []VIPFlow `json:"Flows,omitempty"`
-	// Clients are the flows of published UDP ports, PeerClients those of other nodes' ports to tasks of this one.
+	// Clients are the flows of this node's published UDP ports. PeerClients are the flows from other nodes' published
+	// ports to this node's tasks.
 	Clients     []UDPFlow `json:"Clients,omitempty"`
 	PeerClients []UDPFlow `json:"PeerClients,omitempty"`
-	// Staying are the connections that stay in old processes: in the one that hands over, then in each before it.
+	// Staying lists the connections that stay in old processes: first for the process that hands over, then for each
+	// earlier process.
 	Staying [][]Tuple `json:"Staying"`
 }
 
@@ -46,7 +49,8 @@ type VIPFlow struct {
 	ServerNext uint32 `json:"ServerNext,omitempty"`
 }
 
-// Tuple is a connection of a stack, from its side. For UDP without Local, it is all that a task's socket sends outside.
+// Tuple identifies a connection, as the stack sees it. A UDP Tuple without Local stands for all egress of a task's
+// socket.
 type Tuple struct {
 	UDP    bool           `json:"UDP,omitempty"`
 	Local  netip.AddrPort `json:"Local"`
@@ -101,9 +105,9 @@ func (n *Netstack) HandOver(conn *net.UnixConn) (h Handover, earlier []*net.Unix
 	return h, earlier
 }
 
-// TakeOver continues where the process has stopped whose HandOver has returned h. It owns conns: the other end of the
-// socket that HandOver got, then copies of those that it has returned. It must be called before Run, after SetTables
-// and Attach. Run must follow.
+// TakeOver continues the data plane of the process whose HandOver has returned h. It owns conns: first the other end of
+// the socket that was passed to HandOver, then copies of the sockets that HandOver has returned. It must be called
+// before Run, after SetTables and Attach. Run must follow.
 func (n *Netstack) TakeOver(h Handover, conns []*net.UnixConn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -119,8 +123,8 @@ func (n *Netstack) TakeOver(h Handover, conns []*net.UnixConn) {
 	n.fabric.importFlows(h.Flows)
 }
 
-// Drain returns after HandOver when the stack has no connections any more, the other process has ended, or ctx has. It
-// returns how many are left.
+// Drain waits, after HandOver, until the stack has no connections left, the other process has ended, or ctx ends. It
+// returns how many connections are left.
 func (n *Netstack) Drain(ctx context.Context) (left int) {
 	next := n.successor.Load()
 	if next == nil {
@@ -154,14 +158,15 @@ func (n *Netstack) Connections() int {
 	if r == nil {
 		return 0
 	}
-	// A connection of the host may have none in the stack yet, or none any more.
+	// A host connection may exist before or after its counterpart in the stack, so both kinds are counted.
 	return max(len(r.tuples()), r.publish.conns.count()+r.egress.conns.count())
 }
 
 // HasPredecessor reports whether an earlier process still has connections.
 func (n *Netstack) HasPredecessor() bool { return n.predecessors.any() }
 
-// fromStack takes the packets of this process's stack, and of its predecessors'.
+// fromStack routes the packets of this process's stack and of its predecessors' stacks: to the fabric, or after
+// HandOver to the new process.
 func (n *Netstack) fromStack(pkts []packet.Packet) {
 	next := n.successor.Load()
 	if next == nil {

@@ -84,10 +84,10 @@ func (p *packetPipe) read(deliver func([]packet.Packet), gone func(netip.Addr)) 
 // successor is the process that has taken over, as the old one sees it.
 type successor struct {
 	packetPipe
-	// moved are the flows that it has got.
+	// moved holds the flows that were handed over to it.
 	moved  Handover
 	probes linkProbes
-	// ended is closed when it has gone, dnsEnded when this process answers no more queries.
+	// ended is closed when the successor has gone. dnsEnded is closed when this process answers no more DNS queries.
 	ended    chan struct{}
 	dnsEnded <-chan struct{}
 }

@@ -20,7 +20,7 @@ import (
 // predecessor is the stack of an earlier process, which still has connections.
 type predecessor struct {
 	packetPipe
-	// ended is set when that process has; stopped is closed when its socket is not read here any more.
+	// ended is set when that process has ended. stopped is closed when this process no longer reads its socket.
 	ended   atomic.Bool
 	stopped chan struct{}
 
@@ -40,8 +40,8 @@ func newPredecessor(conn *net.UnixConn, staying []Tuple) *predecessor {
 	return p
 }
 
-// run passes the old stack's packets to out until its process or ctx ends. A client that it had accepted may get its
-// connection to a task only now, so the SYNs show which further connections are its own.
+// run passes the old stack's packets to out until its process or ctx ends. The old process may still dial tasks for
+// clients that it has already accepted, so each SYN that it sends adds a connection to staying.
 func (p *predecessor) run(ctx context.Context, out func([]packet.Packet)) error {
 	defer p.conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = p.conn.Close() })()
@@ -110,17 +110,17 @@ func (p *predecessor) has(t Tuple) bool {
 	return ok
 }
 
-// tuples returns its connections, and some that have ended.
+// tuples returns the old stack's connections. The list may include connections that have ended.
 func (p *predecessor) tuples() []Tuple {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	return slices.Collect(maps.Keys(p.staying))
 }
 
-// predecessors are all of a process, the newest first.
+// predecessors lists the earlier processes that this one has taken over from, the newest first.
 type predecessors []*predecessor
 
-// any reports whether one of them runs.
+// any reports whether any predecessor is still running.
 func (all predecessors) any() bool {
 	return slices.ContainsFunc(all, func(p *predecessor) bool { return !p.ended.Load() })
 }
@@ -182,7 +182,7 @@ func (s sharedStack) toPredecessor(pkt *packet.Packet) bool {
 	for _, p := range s.n.predecessors {
 		switch {
 		case !ok:
-		case h.Later: // only the first fragment shows whose a packet is, so all stacks get the others
+		case h.Later: // only the first fragment identifies the connection, so all stacks get the later ones
 			p.write(pkt)
 		case p.owns(s.n.tabs.Load(), ip, &h):
 			p.write(pkt)

@@ -14,10 +14,11 @@ import (
 
 // A linkProbe tells a process that has handed over whether a task's link passes packets.
 //
-// Only the new process knows whether the task is fenced. It drops the packets of the old stack then, but never sees the
-// data of the old process's kernel sockets. So before that data passes, a packet has to make the round trip: an
-// acknowledgement for no connection, which the task's kernel answers with a reset that has the same number (RFC 9293
-// section 3.10.7.1). Agents of all versions carry these two, because the tuple is among those that stay.
+// Only the new process knows whether the task is fenced, which means cut off from the network. It then drops the
+// packets of the old stack, but it never sees the data of the old process's kernel sockets. So before such data passes,
+// a probe has to make the round trip through the link. The probe is an acknowledgement for no connection, which the
+// task's kernel answers with a reset that has the same number (RFC 9293 section 3.10.7.1). Agents of all versions
+// forward both packets, because the tuple is listed in Handover.Staying.
 type linkProbe struct {
 	tuple Tuple
 	out   func([]packet.Packet)
@@ -29,10 +30,11 @@ type linkProbe struct {
 	changed        chan struct{} // closed and replaced with each answer
 }
 
-// linkProbes are those of a process, by the task's address. The map never changes.
+// linkProbes holds the probes of a process, by the task's address. The map never changes.
 type linkProbes map[netip.Addr]*linkProbe
 
-// startProbes gives a probe to each link that may have kernel connections. It then gets no new ones.
+// startProbes creates a probe for each link that may have kernel connections. Such a link gets no new kernel
+// connections afterwards.
 func (n *Netstack) startProbes() linkProbes {
 	probes, t := linkProbes{}, n.tabs.Load()
 	n.fabric.mu.Lock()
@@ -64,7 +66,7 @@ func (all linkProbes) tuples() (list []Tuple) {
 	return list
 }
 
-// receive reports whether a packet to the stack is the answer to a probe, and takes it then.
+// receive consumes a packet to the stack if it answers a probe, and reports whether it did.
 func (all linkProbes) receive(pkt *packet.Packet) bool {
 	if len(all) == 0 || len(pkt.IP) > maxReset {
 		return false
@@ -88,7 +90,7 @@ func (all linkProbes) receive(pkt *packet.Packet) bool {
 	return true
 }
 
-// taskGone is called when a task has left the tables.
+// taskGone records that a task has left the tables, so that nothing waits for its probe any more.
 func (all linkProbes) taskGone(task netip.Addr) {
 	if p := all[task]; p != nil {
 		p.gone.Store(true)

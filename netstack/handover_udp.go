@@ -11,7 +11,8 @@ type UDPFlow struct {
 	ID     uint32         `json:"ID"`
 	Client netip.AddrPort `json:"Client"`
 	Task   netip.AddrPort `json:"Task"`
-	// From is where the client has sent to: the published port, or the node that has that port.
+	// From is the address that the datagrams arrive at or through: the published port in Handover.Clients, and the
+	// other node in Handover.PeerClients.
 	From netip.AddrPort `json:"From"`
 	// Source is the address that a task of this node sees.
 	Source netip.AddrPort `json:"Source"`

@@ -78,7 +78,7 @@ func (c *hostConn) wake() {
 	}
 }
 
-// transfer is recv(2) or send(2) without waiting. So the call can be raw, like those of links.
+// transfer calls recv(2) or send(2) without waiting. It never blocks, so it can use a raw system call.
 func transfer(call, fd uintptr, b *byte, n int, flags uintptr) (int, error) {
 	for {
 		done, _, errno := syscall.RawSyscall6(call, fd, uintptr(unsafe.Pointer(b)), uintptr(n),
@@ -156,7 +156,7 @@ func (c *hostConn) unacknowledged() (n int) {
 	return n
 }
 
-// untouched is a valid buffer for calls that only count. It never needs memory.
+// untouched is the buffer for peeks that only count bytes. Nothing writes to it, so it occupies no physical memory.
 var untouched [streamBatch]byte
 
 // take implements duplex.
@@ -179,7 +179,7 @@ func (c *hostConn) take(src duplex, n int) (int, error) {
 	return w.done, w.readErr
 }
 
-// socketWriter sends a number of bytes that come in pieces, as far as a socket has room.
+// socketWriter copies data from a stackConn to a kernel socket, piece by piece, as far as the socket has room.
 type socketWriter struct {
 	from         *stackConn
 	fd           uintptr
@@ -202,7 +202,7 @@ func (w *socketWriter) send(fd uintptr) bool {
 	return w.done > 0 || w.err != unix.EAGAIN
 }
 
-// noteLocked takes the result of a write.
+// noteLocked stores the error of a write for the reader, if it means that the connection has broken.
 func (w *socketWriter) noteLocked(err error) {
 	if err != nil && err != unix.EAGAIN && err != unix.EPIPE { // EPIPE: the data had ended before the reset
 		w.failure = err
@@ -275,7 +275,7 @@ func duplexOf(c net.Conn) duplex {
 	return otherConn{c, bufio.NewReaderSize(c, chunkSize)}
 }
 
-// hostKeepalive is the same as setKeepalive for sockets of the host.
+// hostKeepalive gives sockets of the host the keepalive settings that setKeepalive gives those of the stack.
 var hostKeepalive = net.KeepAliveConfig{
 	Enable:   true,
 	Idle:     keepaliveIdle,
@@ -283,8 +283,8 @@ var hostKeepalive = net.KeepAliveConfig{
 	Count:    keepaliveCount,
 }
 
-// maxUnsent is how many bytes a client's socket takes that the kernel cannot send yet. By default that is megabytes,
-// which cost the machine's memory, and make a slow client seem fast. Data in flight does not count.
+// maxUnsent limits the bytes that a client's socket accepts before the kernel can send them. The default of megabytes
+// would cost the machine's memory, and make a slow client seem fast. Data in flight does not count.
 const maxUnsent = 64 << 10
 
 // limitUnsent applies maxUnsent, if the kernel can.

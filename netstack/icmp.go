@@ -15,8 +15,8 @@ func (f *fabric) answerEcho(l *Link, p *packet.Packet, h *packet.Info) bool {
 	return true
 }
 
-// answerTooBig sends the ICMP error with the size of the largest packet to the node. It comes from the network's
-// gateway.
+// answerTooBig drops a packet that exceeds the path MTU to its node, and reports that MTU to the sender in an ICMP
+// error from the network's gateway.
 func (f *fabric) answerTooBig(l *Link, net *network, p *pkt, h *packet.Info) {
 	f.drop(dropTooBig)
 	var gateway netip.Addr
@@ -46,8 +46,8 @@ func (f *fabric) answerError(l *Link, ip []byte, h *packet.Info, why packet.Reas
 	e.Release()
 }
 
-// errorToClient translates an ICMP error of a backend about a packet of the client, whose link is to. It returns false
-// if the client must not get the error, because its next datagram goes to another backend.
+// errorToClient translates a backend's ICMP error about a packet of the client at the link to. It returns false if the
+// client must not get the error, because its next datagram goes to another backend.
 func (f *fabric) errorToClient(to *Link, p *packet.Packet, h *packet.Info) (deliver bool) {
 	q, ok := packet.ParseQuote(p.IP, h)
 	if !ok {

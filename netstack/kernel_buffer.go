@@ -10,7 +10,8 @@ import (
 
 // The two sizes of a kernel socket's receive buffer, in bytes.
 const (
-	// firstSocketBuffer holds the window of 64 KiB that the SYN has offered. It takes the place of budget.StackConn.
+	// firstSocketBuffer holds the window of 64 KiB that the SYN has offered. The budget covers it with
+	// budget.StackConn.
 	firstSocketBuffer = 72 << 10
 	// largeSocketBuffer is what net.core.rmem_max allows on most distributions.
 	largeSocketBuffer = 416 << 10
@@ -30,7 +31,8 @@ type socketBuffer struct {
 	lastRead      tcpip.MonotonicTime
 }
 
-// init is called after the handshake. A smaller buffer before it would limit the scale of windows for good.
+// init sets the first size of the buffer. It must run after the handshake, because a small buffer during the handshake
+// would limit the window scale for good.
 func (b *socketBuffer) init(all *stackBuffers, socket *hostConn) {
 	b.all, b.socket = all, socket
 	b.resize(firstSocketBuffer)
@@ -43,7 +45,7 @@ func (b *socketBuffer) resize(size int) {
 	})
 }
 
-// afterRead is called after n bytes were read.
+// afterRead records that n bytes were read, and enlarges the buffer once they are part of a bulk transfer.
 func (b *socketBuffer) afterRead(n int) {
 	b.used.Store(true)
 	if n < smallRead || !b.count(n) {
@@ -55,7 +57,7 @@ func (b *socketBuffer) afterRead(n int) {
 	}
 }
 
-// count reports whether a transfer has outgrown the first buffer.
+// count records a read of n bytes, and reports whether the transfer has outgrown the first buffer.
 func (b *socketBuffer) count(n int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -68,7 +70,8 @@ func (b *socketBuffer) count(n int) bool {
 	return !b.large && b.inARow > thriftyBuffer
 }
 
-// grow reports whether the budget has refused.
+// grow enlarges the buffer, unless many other buffers are large or stalled and this transfer is still short. It reports
+// whether the budget has refused.
 func (b *socketBuffer) grow() (short bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -114,7 +117,7 @@ func (b *socketBuffer) shrinkIfIdle() {
 	}
 }
 
-// release gives everything back, for good. It may be called more than once.
+// release returns the buffer's memory to the budget, and prevents further growth. It may be called more than once.
 func (b *socketBuffer) release() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -32,7 +32,7 @@ func newKernelConns(p *proxy, buffers *stackBuffers) *kernelConns {
 	return &kernelConns{proxy: p, buffers: buffers, open: map[*kernelConn]struct{}{}, tuples: map[Tuple]int{}}
 }
 
-// add owns a socket that connectSocket has returned.
+// add wraps and registers a socket that connectSocket has returned. It owns the socket, even if it fails.
 func (k *kernelConns) add(l *Link, socket *hostConn, task netip.AddrPort) (*kernelConn, error) {
 	c := &kernelConn{
 		duplex: socket, socket: socket, all: k, link: l,
@@ -53,7 +53,8 @@ func (k *kernelConns) add(l *Link, socket *hostConn, task netip.AddrPort) (*kern
 	return c, nil
 }
 
-// remove may be called more than once.
+// remove unregisters a connection, and releases its buffer and its share of descriptors. It may be called more than
+// once.
 func (k *kernelConns) remove(c *kernelConn) {
 	c.buffer.release()
 	k.mu.Lock()
@@ -95,7 +96,8 @@ func (k *kernelConns) close() {
 }
 
 // kernelConn is a connection to a task through a kernel socket in its namespace. Its data bypasses the task's link, so
-// it does the link's work itself: it counts the data, and holds it back while the task is fenced.
+// it does the link's work itself: it counts the data, and holds it back while the task is fenced, which means cut off
+// from the network (Config.Fenced).
 type kernelConn struct {
 	duplex // socket, without the methods of net.TCPConn with which io.Copy would bypass Read and Write
 	socket *hostConn
@@ -183,7 +185,7 @@ func (c *kernelConn) Quiet() bool {
 	return cmp.Or(closed, err) == unix.EAGAIN
 }
 
-// available implements duplex. It looks at the fence after the data has arrived, so that data is older than the look.
+// available implements duplex. It checks the fence after the data has arrived, so no data from after the check passes.
 func (c *kernelConn) available() (int, error) {
 	n, err := c.socket.available()
 	if errors.Is(err, errIdle) {
@@ -210,7 +212,7 @@ func (c *kernelConn) take(src duplex, n int) (int, error) {
 	return n, err
 }
 
-// give is take for the other direction.
+// give moves up to n available bytes from the task to dst. It is the counterpart of take.
 func (c *kernelConn) give(dst *hostConn, n int) (int, error) {
 	n, err := c.all.pipes.move(dst, c.socket, n)
 	c.countRead(n)
@@ -231,13 +233,14 @@ func (c *kernelConn) countWritten(n int) {
 // sleep implements sleeper.
 func (c *kernelConn) sleep(p *poller, ready func()) { c.socket.sleep(p, ready) }
 
-// fencePoll is the time between two looks at a fence that is closed.
+// fencePoll is how often a connection checks whether its task is still fenced.
 const fencePoll = 50 * time.Millisecond
 
 var errFenced = errors.New("the task is fenced")
 
-// awaitPassage returns when the task's link would pass a packet. until is the socket's raw Read or Write, or whileOpen:
-// its error ends the wait.
+// awaitPassage waits until the task is not fenced, or returns errFenced if it will stay fenced. After a handover it
+// asks the new process with a linkProbe. until is the socket's raw Read or Write, or whileOpen, and its error ends the
+// wait.
 func (c *kernelConn) awaitPassage(until func(func(uintptr) bool) error) error {
 	var first uint32
 	for {

@@ -22,10 +22,11 @@ const firstHandshakeWait = 20 * time.Millisecond
 // errNoKernelPath means that the stack has to make a connection.
 var errNoKernelPath = errors.New("no kernel socket leads to the task")
 
-// dialNear is dialTask for sites and host-mode ports: it uses a kernel socket in the task's namespace if it can.
+// dialNear connects a site or a host-mode port to a task of this node. It uses a kernel socket in the task's namespace
+// if it can, and otherwise the stack (dialTask).
 //
-// Whatever goes wrong with that socket is left to the stack, except for a timeout. That includes a refusal: the task
-// may have bound its listener to a device, or listen at one of the Fallbacks.
+// After any failure of the kernel socket except a timeout, the stack tries again. That includes a refusal: the task may
+// have bound its listener to a device, or listen at its address in Tables.Fallbacks.
 func (p *publisher) dialNear(ctx context.Context, client, task netip.AddrPort) (duplex, error) {
 	c, err := p.run.kernel.dial(ctx, client, task)
 	if err == nil {
@@ -72,7 +73,8 @@ func (k *kernelConns) dial(ctx context.Context, client, task netip.AddrPort) (*k
 
 var errUnanswered = errors.New("the task has not answered the SYN")
 
-// connectSocket makes one attempt. It owns a descriptor of the node's limit if it succeeds.
+// connectSocket makes one attempt to connect. On success, the socket counts in fabric.socketFiles until the caller
+// releases it.
 func (l *Link) connectSocket(ctx context.Context, src, dst netip.AddrPort, wait time.Duration) (*hostConn, error) {
 	family := unix.AF_INET
 	if dst.Addr().Is6() {
@@ -93,7 +95,7 @@ func (l *Link) connectSocket(ctx context.Context, src, dst netip.AddrPort, wait 
 	return nil, err
 }
 
-// startConnect owns fd, and sends the SYN.
+// startConnect configures the socket fd and sends the SYN. It owns fd, even if it fails.
 func startConnect(fd, family int, src, dst netip.AddrPort, mtu int) (*hostConn, error) {
 	file := os.NewFile(uintptr(fd), "task")
 	defer file.Close()
@@ -125,13 +127,13 @@ func startConnect(fd, family int, src, dst netip.AddrPort, mtu int) (*hostConn, 
 	return socket, nil
 }
 
-// tuneSocket sets the options that a connection can do without.
+// tuneSocket sets optional socket options, and ignores failures.
 func tuneSocket(fd, family, mtu int) {
 	// If this process dies, the task gets a reset, and cannot take half an upload for a whole one.
 	_ = unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
 	_ = unix.SetsockoptString(fd, unix.SOL_TCP, unix.TCP_CONGESTION, "reno") // as the task's end has
-	// The kernel sizes the task's send buffer by the segments. With those of loopback, each slow download would take
-	// megabytes of the task's memory. It still passes many segments as one packet.
+	// The kernel derives the task's send buffer from the segment size. With loopback's large segments, each slow
+	// download would take megabytes of the task's memory. The kernel still passes many small segments as one packet.
 	headers := header.IPv4MinimumSize + header.TCPMinimumSize
 	if family == unix.AF_INET6 {
 		headers = header.IPv6MinimumSize + header.TCPMinimumSize

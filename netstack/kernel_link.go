@@ -22,13 +22,13 @@ const (
 	socketFileShare = 4
 )
 
-// kernelLink is what a link has for kernel sockets in its task's namespace.
+// kernelLink is a link's state for kernel sockets in its task's namespace.
 type kernelLink struct {
-	// severed is set if the link was fenced when it was closed. What its task has sent last must then never arrive.
+	// severed is set if the task was fenced when its link was closed. Its unread data must then never be delivered.
 	severed atomic.Bool
 	// probe is set once another process has taken the link over.
 	probe atomic.Pointer[linkProbe]
-	// asking is held while the sandbox is asked. It has the capacity 1.
+	// asking is a semaphore of capacity 1, held while sockets are requested from the sandbox.
 	asking chan struct{}
 
 	mu       sync.Mutex
@@ -37,8 +37,8 @@ type kernelLink struct {
 	closed   bool
 }
 
-// takesKernelConns reports whether the next connection to the task can be a kernel socket. Where the fabric would drop
-// the SYN, the stack gets to send it.
+// takesKernelConns reports whether the next connection to the task can use a kernel socket. It cannot if the fabric
+// would drop the task's packets, because a kernel socket would bypass that check.
 func (l *Link) takesKernelConns(t *tables) bool {
 	available := l.cfg.Sockets.Support == tasksocket.Available
 	handedOver := l.kernel.probe.Load() != nil
@@ -81,7 +81,7 @@ func (k *kernelLink) takeSpare(family int) (fd int, ok bool) {
 	return spare[len(spare)-1], true
 }
 
-// askSandbox adds spare sockets, and reports whether it has.
+// askSandbox requests a batch of spare sockets from the task's sandbox, and reports whether it succeeded.
 func (l *Link) askSandbox(ctx context.Context, family int) bool {
 	k := &l.kernel
 	k.mu.Lock()
@@ -110,8 +110,8 @@ func (l *Link) askSandbox(ctx context.Context, family int) bool {
 	return true
 }
 
-// closeKernel is called when the link is closed. Spare sockets would keep the namespace alive. Connections stay, so
-// that the task's last data can be read.
+// closeKernel closes the spare sockets of a link that is being closed, because they would keep the namespace alive.
+// Connections stay open, so that the task's last data can be read.
 func (l *Link) closeKernel() {
 	k := &l.kernel
 	k.severed.Store(l.isFenced())

@@ -48,7 +48,8 @@ func (p *pipePool) move(dst, src *hostConn, n int) (int, error) {
 	return dst.sendAll(buffer[:n])
 }
 
-// splice returns 0 and no error if it has taken nothing from src.
+// splice moves up to n bytes through a pipe, without copying. It returns 0 and no error if it has taken nothing from
+// src.
 func (p *pipePool) splice(dst, src *hostConn, n int) (int, error) {
 	through, ok := p.get()
 	if !ok {
@@ -67,7 +68,7 @@ func (p *pipePool) splice(dst, src *hostConn, n int) (int, error) {
 	return sent, err
 }
 
-// rawSplice never waits, like transfer.
+// rawSplice calls splice(2) without waiting.
 func rawSplice(from, to uintptr, n int) (int, error) {
 	for {
 		done, _, errno := syscall.RawSyscall6(unix.SYS_SPLICE, from, 0, to, 0, uintptr(n), unix.SPLICE_F_NONBLOCK)
@@ -150,7 +151,8 @@ func (c *hostConn) sendAll(b []byte) (int, error) {
 	})
 }
 
-// sendWith calls send whenever there is room, until n bytes are sent. It keeps a reset for the reader.
+// sendWith calls send whenever the socket has room, until n bytes are sent. It stores a reset for the reader, because
+// the kernel reports it only once.
 func (c *hostConn) sendWith(n int, send func(fd uintptr, done int) (int, error)) (int, error) {
 	var state struct { // one allocation
 		done int
@@ -184,5 +186,6 @@ func (c *hostConn) noteFailure(err error) error {
 	return c.writer.failure
 }
 
-// whileOpen is like a raw Read or Write that has no deadline, and never waits.
+// whileOpen returns an error if the socket is closed. It has the signature of a raw Read or Write, for awaitPassage,
+// but ignores its argument and deadlines.
 func (c *hostConn) whileOpen(func(uintptr) bool) error { return c.raw.Control(func(uintptr) {}) }

@@ -46,7 +46,7 @@ type LinkConfig struct {
 	// Flows are the task's connections to VIPs that are older than this process. They are restored before the first
 	// packet is read, or when SetTables brings the network.
 	Flows []FlowKey
-	// Sockets are those of the task's namespace, for sites and host-mode ports. Without them, those use the stack.
+	// Sockets provides kernel sockets in the task's namespace. Without it, sites and host-mode ports use the stack.
 	Sockets tasksocket.Source
 }
 
@@ -134,7 +134,7 @@ func (l *Link) run(ctx context.Context) {
 	}
 }
 
-// rest is called when the reader has no more packets.
+// rest flushes the reader's queued packets and counts, and ends its turn. The reader calls it before it sleeps.
 func (l *Link) rest() {
 	l.queue.idle()
 	l.meter.flush()
@@ -159,10 +159,10 @@ func isTemporary(err error) bool {
 	return errors.Is(err, syscall.ENETDOWN) || errors.Is(err, syscall.ENOBUFS) || errors.Is(err, syscall.ENOMEM)
 }
 
-// isFenced reports whether the link is cut.
+// isFenced reports whether the task is cut off from the network: see Config.Fenced.
 func (l *Link) isFenced() bool { return l.f.cfg.Fenced != nil && l.f.cfg.Fenced(l.cfg.TaskID) }
 
-// fenced is isFenced for a packet, which it then counts as dropped.
+// fenced is like isFenced, but also counts a dropped packet if the task is fenced.
 func (l *Link) fenced() bool {
 	if !l.isFenced() {
 		return false

@@ -16,7 +16,7 @@ const (
 	// writesAhead is how many TCP segments the stack may send to a task before the link's reader has had its turn. The
 	// answers to that many fit into the 416 KiB that a packet socket has on most distributions.
 	writesAhead = 16
-	// readsInTurn is after how many packets the turn of a reader ends that always finds more.
+	// readsInTurn is the number of packets after which the reader's turn ends, even if more are waiting.
 	readsInTurn = 16 * writesAhead
 	// readerPatience is how long the stack waits for that turn.
 	readerPatience = 20 * time.Millisecond
@@ -36,7 +36,7 @@ type backpressure struct {
 	first sync.Mutex
 }
 
-// countRead is called by the reader for each packet.
+// countRead counts a packet of the reader, and ends its turn after readsInTurn.
 func (b *backpressure) countRead() {
 	b.read++
 	if b.read == readsInTurn {
@@ -44,14 +44,15 @@ func (b *backpressure) countRead() {
 	}
 }
 
-// endTurn is called by the reader.
+// endTurn lets the stack send the next writesAhead segments. Only the reader calls it.
 func (b *backpressure) endTurn() {
 	b.read = 0
 	b.written.Store(0)
 	wakeup.Send(b.turnEnded)
 }
 
-// awaitReader is called before the stack sends a packet to the task.
+// awaitReader delays a packet of the stack to the task while the link's reader is behind, for at most readerPatience
+// once it is first in line.
 func (l *Link) awaitReader(ip []byte) {
 	b := &l.pressure
 	if !asksForMore(ip) || b.written.Add(1) <= writesAhead {
@@ -75,8 +76,8 @@ func (l *Link) awaitReader(ip []byte) {
 	b.written.Store(1)
 }
 
-// asksForMore reports whether a packet of the stack is a TCP segment other than a reset. The reader never sends those
-// itself, so it cannot wait for its own turn.
+// asksForMore reports whether a packet of the stack is a TCP segment other than a reset. The reader's goroutine never
+// sends such segments, so it never waits for its own turn.
 func asksForMore(ip []byte) bool {
 	proto, l4 := ip[9], int(ip[0]&15)*4
 	if ip[0]>>4 == 6 {

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// idleFor is how long a task must get no packets to be idle: longer than a packet is under way that was sent by
-	// older tables.
+	// idleFor is how long a task must receive no packets to count as idle. It is longer than the delay of a packet that
+	// was routed with outdated tables.
 	idleFor = 250 * time.Millisecond
 	// firstEphemeralPort is the first port that a client gets (Linux: ip_local_port_range). Packets to such ports are
 	// replies to the task.
@@ -30,14 +30,14 @@ type idleWatch struct {
 // processStart is the base for times that do not change with the clock.
 var processStart = time.Now()
 
-// record is called for each packet to the task. ip may be the first part of it only.
+// record notes the time of a packet to the task, if a WaitIdle is waiting. ip may be only the packet's first part.
 func (w *idleWatch) record(ip []byte) {
 	if w.waiting.Load() != 0 {
 		w.recordTime(ip)
 	}
 }
 
-// recordTCP is called for data to the task that bypasses its link.
+// recordTCP is like record, for data of a kernel socket, which bypasses the link.
 func (w *idleWatch) recordTCP() {
 	if w.waiting.Load() != 0 {
 		w.tcp.Store(int64(time.Since(processStart)))
@@ -67,10 +67,10 @@ func (w *idleWatch) last(tcp, udp bool) time.Duration {
 	return time.Duration(at)
 }
 
-// WaitIdle returns when tasks of this node with these addresses have got no packets of the protocols for a quarter of a
-// second since the call, be it through a VIP, directly or through a published port. Packets to ephemeral ports (from
-// 32768) do not count, because they are replies to the tasks. Packets are only checked while a WaitIdle runs. The error
-// is the cause of ctx's end.
+// WaitIdle waits until the tasks of this node with these addresses have received no packets of the selected protocols
+// for a quarter of a second, whether through a VIP, directly or through a published port. Packets to ephemeral ports
+// (from 32768) do not count, because they are replies to the tasks. Packets are only checked while a WaitIdle runs. The
+// error is the cause of ctx's end.
 func (n *Netstack) WaitIdle(ctx context.Context, addrs []netip.Addr, tcp, udp bool) error {
 	var links []*Link
 	for _, a := range addrs {

@@ -24,20 +24,21 @@ const (
 	maxReset = header.IPv6MinimumSize + header.TCPHeaderMaximumSize
 )
 
-// A meter counts the traffic of a link. It learns nearly everything from the packets that the task sends, so only the
-// link's reader has state, which needs no lock. The other direction of a pair is counted by the link of the other task.
+// A meter counts the traffic of a link, for its task and for each Pair of client and server services. It learns nearly
+// everything from the packets that the task sends, so only the link's reader has state, which needs no lock. The other
+// direction of a pair is counted by the link of the other task.
 type meter struct {
 	task counters
 
-	// conns is a cache of the connections that have sent last, nil before the first. One that is pushed out only loses
-	// its sequence number, and so perhaps a retransmission.
+	// conns caches the connections that have sent most recently; it is nil before the first packet. An evicted
+	// connection only loses its sequence number, so at worst a retransmission goes uncounted.
 	conns *[1 << meterBits]meteredConn
 	// peers saves the look-ups in the tables for a connection that is not in conns.
 	peers *[meterPeers]meteredPeer
 	// served are ports at which the task has accepted connections, dialled ports to which it has opened some.
 	served, dialled portSet
 
-	// What is not in the counters yet: packets, their bytes, and the data of one direction of one pair.
+	// Counts that are not flushed yet: packets, their bytes, and the data of one direction of one pair.
 	packets, bytes, data int
 	pair                 *counters
 	fromClient           bool
@@ -55,14 +56,14 @@ type meteredConn struct {
 	published bool
 }
 
-// meteredPeer has what is the same for all connections with an address in which the task has the same role.
+// meteredPeer caches the pair for all connections with one address in which the task has the same role.
 type meteredPeer struct {
 	addr              netip.Addr
 	pair              *counters
 	client, published bool
 }
 
-// portSet remembers some ports.
+// portSet is a lossy set of ports: adding a port may evict another.
 type portSet [16]uint16
 
 func (s *portSet) add(port uint16)      { s[port%uint16(len(s))] = port }
@@ -84,7 +85,7 @@ func (m *meter) flushData() {
 	}
 }
 
-// forgetPairs is called when there are new tables, in which an address may be another service's.
+// forgetPairs clears the cached pairs, because in new tables an address may belong to another service.
 func (m *meter) forgetPairs() {
 	if m.conns != nil {
 		clear(m.peers[:])
@@ -139,7 +140,7 @@ func (l *Link) countSent(t *tables, ip []byte, h *packet.Info) {
 	}
 }
 
-// find returns the place of a packet's connection, and reports whether the connection was there.
+// find returns the cache slot for a packet's connection, and reports whether it already held that connection.
 func (m *meter) find(ip []byte, h *packet.Info) (c *meteredConn, known bool) {
 	if m.conns == nil {
 		// As two statements, this would keep find from being inlined.
@@ -207,8 +208,8 @@ func peerService(t *tables, n *network, peer netip.Addr) string {
 	return t.Services[peer]
 }
 
-// follow counts what is special about a TCP packet. The round trip is the time from the client's SYN to its next
-// packet, which acknowledges the server's.
+// follow counts the connections, refusals, retransmissions and handshakes that a TCP packet shows. The round trip is
+// the time from the client's SYN to its next packet, which acknowledges the server's SYN.
 func (m *meter) follow(c *meteredConn, ip []byte, h *packet.Info, seq uint32) {
 	next := packet.NextSeq(ip, h)
 	switch {
@@ -241,8 +242,8 @@ func (m *meter) follow(c *meteredConn, ip []byte, h *packet.Info, seq uint32) {
 
 func microseconds() uint32 { return uint32(time.Since(processStart).Microseconds()) }
 
-// countReceived counts a packet of n bytes to the task. ip may be its first part only. Refusals are counted here, at
-// the client, because it gets none as long as another backend of a VIP accepts it.
+// countReceived counts a packet of n bytes to the task. ip may be its first part only. A pair's refusals are counted
+// here, at the client, which sees no refusal if another backend of a VIP accepts the connection.
 func (l *Link) countReceived(ip []byte, n int) {
 	l.meter.task.received.Add(uint64(n))
 	if n > maxReset || !isRefusal(ip) {

@@ -43,7 +43,7 @@ func (m *meshPort) Push(send sendFunc) {
 
 var mergers = sync.Pool{New: func() any { return new(packet.Merger) }}
 
-// segmentSource writes packets into the buffers of the cipher.
+// segmentSource splits super-packets straight into the buffers in which the mesh encrypts them.
 type segmentSource struct {
 	packet.Splitter
 	port *meshPort

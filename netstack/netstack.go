@@ -29,8 +29,9 @@ type Config struct {
 	PublishAddr netip.Addr
 	// Resolvers are the host's name servers; nil is those of /etc/resolv.conf.
 	Resolvers []netip.AddrPort
-	// PortsChanged is called when these have changed: the published ports that cannot be opened ("tcp/80"), with the
-	// reason, and those that are only for addresses that this host does not have. It must not block.
+	// PortsChanged is called when either of its arguments has changed. errors maps the published ports that cannot be
+	// opened ("tcp/80") to the reason. elsewhere lists the ports that are published only on addresses of other hosts.
+	// It must not block.
 	PortsChanged func(errors map[string]string, elsewhere []string)
 	Logger       *slog.Logger
 	// Registry gets the metrics.
@@ -47,11 +48,11 @@ type Config struct {
 	// Deprecated: Use PathMTU.
 	Underlay func(node netip.Addr) int
 	// Reachable reports whether another node, given its mesh address, answers at present. New flows to VIPs and
-	// published ports prefer such nodes. nil means that all do.
+	// published ports prefer such nodes. nil means that all nodes answer.
 	Reachable func(node netip.Addr) bool
-	// Fenced reports whether a task's links are cut at this moment. It is called for each packet from or to a task,
-	// and each piece of data of a kernel socket, so a process that was stopped passes none on what it knew before. nil
-	// means that none are.
+	// Fenced reports whether a task is cut off from the network at this moment, as when the lease of its volume has
+	// expired. It is called for each packet from or to a task, and for each piece of data of a kernel socket, so a
+	// process that was suspended forwards nothing on outdated knowledge. nil means that no task is fenced.
 	Fenced func(taskID string) bool
 	// Sockets provides the sockets of published ports.
 	Sockets Sockets
@@ -71,7 +72,7 @@ type Netstack struct {
 	fabric *fabric
 	proxy  *proxy
 	// predecessors are the stacks of earlier processes; the list is set before Run.
-	// successor is where the packets of this one's go after HandOver.
+	// successor is the process that receives this stack's packets after HandOver.
 	predecessors predecessors
 	successor    atomic.Pointer[successor]
 

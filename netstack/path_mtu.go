@@ -26,8 +26,8 @@ const (
 	// pathMisses is how many rounds in a row only the small probe must have been answered before smaller sizes are
 	// tried.
 	pathMisses = 2
-	// pathRest bounds the intervals until larger packets are tried again after that has failed; it starts with one and
-	// doubles. pathIdle is the number of intervals without large packets after which a path is forgotten: a day.
+	// After larger packets have failed, they are tried again after a pause that starts at one interval and doubles up
+	// to pathRest. pathIdle is the number of intervals without large packets after which a path is forgotten: a day.
 	pathRest, pathIdle = 60, 2 * 24 * 60 * 60
 )
 

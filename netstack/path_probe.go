@@ -15,7 +15,7 @@ import (
 // what routers report. If routers report nothing, or their reports are filtered, larger packets just disappear. So
 // while there are large packets to a node, it gets two probes in each round: a small one, and one of the path's MTU. If
 // it only answers the small one, the next round has several sizes, and the largest that is answered is the new MTU. The
-// same finds out whether larger sizes work: jumbo frames, or the old MTU after a while. A node with an older program
+// same finds out whether larger sizes work: jumbo frames, or the old MTU after a while. A node with an older version
 // answers no probes, and nothing changes.
 
 const (
@@ -35,6 +35,7 @@ func (s *paths) watch(ctx context.Context) error {
 	return nil
 }
 
+// check runs one round of probes on each path that is in use.
 func (s *paths) check() {
 	self := s.f.tables().Self
 	if !self.IsValid() {
@@ -118,7 +119,8 @@ func (p *path) nextRound(top int) (sizes []int) {
 	p.mtu.Store(int32(mtu))
 	p.answered = 0
 	p.round++ // late answers are ignored
-	// After a miss the rounds go on without further packets: those of a single datagram must find the MTU, too.
+	// After a miss, probing continues without further traffic, so that even a single large datagram leads to the right
+	// MTU.
 	p.probed = p.busy.Swap(false) || missed
 	if !p.probed {
 		return nil

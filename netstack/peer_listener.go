@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// maxListenConns limits the connections of all other nodes together at a port of ListenPeers, unless two of them
-// may have more.
+// maxListenConns limits the connections of all other nodes together at a port of ListenPeers. The limit is twice that
+// of one node if that is more.
 const maxListenConns = 1024
 
 // ListenPeers returns a listener for connections that other nodes make with DialPeer to a port of this node's mesh
@@ -153,7 +153,7 @@ func (p *proxy) peerListeners() map[*peerListener]struct{} {
 	return list
 }
 
-// peerListeners are the stack's listeners for all peerListener. One goroutine at a time applies changes.
+// peerListeners holds the stack's listener behind each peerListener. One goroutine at a time applies changes.
 type peerListeners struct {
 	run  *proxyRun
 	self netip.Addr

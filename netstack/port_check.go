@@ -29,9 +29,9 @@ type takenPort struct {
 	until time.Time
 }
 
-// PortFree reports whether this node can publish a port ("tcp" or "udp") at one of the addresses (Port.At), or does so
-// already. The error says which process has the port, or what the user can do. Config.PortsChanged then gets the port,
-// too, while the error persists, for ten minutes at most.
+// PortFree returns nil if this node can publish a port ("tcp" or "udp") at one of the addresses (Port.At), or does so
+// already. The error says which process has the port, or what the user can do. The port is then also reported to
+// Config.PortsChanged while the error persists, for ten minutes at most.
 func (n *Netstack) PortFree(protocol string, port uint16, at []netip.Addr) error {
 	if r := n.proxy.live.Load(); r != nil {
 		return r.publish.checkPort(portKey{protocol, port}, at)
@@ -95,8 +95,8 @@ func tryPortAt(key portKey, at netip.Addr) error {
 	return c.Close()
 }
 
-// stillTaken adds the ports to failed that PortFree has found in use, and that still are. It forgets the others. The
-// caller holds mu.
+// stillTaken checks the ports that PortFree has found in use. It adds those that are still in use to failed, and
+// forgets the others. The caller holds mu.
 func (p *publisher) stillTaken(failed map[string]string) {
 	for key, port := range p.taken {
 		if p.ports[key] == nil && time.Now().Before(port.until) {
@@ -109,7 +109,7 @@ func (p *publisher) stillTaken(failed map[string]string) {
 	}
 }
 
-// addrsOf returns the addresses to listen at for a port with these of its own.
+// addrsOf returns the addresses at which a port listens: own, which is its Port.At, or else Config.PublishAddr.
 func (p *publisher) addrsOf(own []netip.Addr) []netip.Addr {
 	if len(own) > 0 {
 		return own
@@ -166,8 +166,8 @@ func portOwner(key portKey, at netip.Addr) string {
 	return "a process of uid " + uid
 }
 
-// socketOf finds the inode and the user of the socket that prevents one at the address and port (proc_net_tcp in the
-// kernel's documentation).
+// socketOf finds the inode and the owner of the socket that occupies an address and port (proc_net_tcp in the kernel's
+// documentation).
 func socketOf(key portKey, at netip.Addr) (inode, uid string, ok bool) {
 	const tcpListen, udpUnconnected = "0A", "07"
 	state := tcpListen
@@ -193,7 +193,7 @@ func socketOf(key portKey, at netip.Addr) (inode, uid string, ok bool) {
 	return "", "", false
 }
 
-// clash reports whether there cannot be sockets at both addresses; the zero Addr is all addresses.
+// clash reports whether sockets with the same port at a and b would conflict; the zero Addr is all addresses.
 func clash(a, b netip.Addr) bool {
 	return isWildcard(a) || isWildcard(b) || a == b
 }

@@ -50,7 +50,7 @@ type proxy struct {
 	inherited atomic.Pointer[Handover]
 	// inUse reports whether an earlier process has a connection; nil if there is no such process.
 	inUse func(Tuple) bool
-	// toTask and isTask are those of stackLink.
+	// toTask and isTask are passed on to stackLink, which documents them.
 	toTask func(packet.VnetHeader, [][]byte, int) bool
 	isTask func(netip.Addr) bool
 	// link returns the link that has an address, or nil.
@@ -190,7 +190,7 @@ func (r *proxyRun) injectSplit(p packet.Packet) {
 	}
 }
 
-// proxyRun is what exists while run runs.
+// proxyRun holds the parts of a proxy that exist only while proxy.run runs.
 type proxyRun struct {
 	proxy    *proxy
 	out      func([]packet.Packet)

@@ -52,7 +52,7 @@ type portKey struct {
 	port     uint16
 }
 
-// backendKey is what a client's connection depends on: that this address is a backend of this port.
+// backendKey identifies a task as a backend of a port. A client's connection ends when its key leaves the tables.
 type backendKey struct {
 	port portKey
 	task netip.Addr
@@ -87,7 +87,7 @@ func newPublisher(r *proxyRun) *publisher {
 	return p
 }
 
-// serve opens the ports again that could not be opened, and ends idle UDP flows, until ctx ends.
+// serve retries the ports that could not be opened, reports changes of them, and ends idle UDP flows, until ctx ends.
 func (p *publisher) serve(ctx context.Context) error {
 	tick := time.NewTicker(listenRetry)
 	defer tick.Stop()
@@ -144,7 +144,7 @@ func (p *publisher) apply(t *tables) {
 	p.setPorts(wanted)
 	p.flows.retain(state.hasBackend)
 	p.udp.retain(state.hasBackend)
-	// A site that gets another port lets its requests end at the old one.
+	// If a site moves to another port of its task, requests in progress may finish at the old port.
 	p.peer.retain(func(t taskPort) bool {
 		toSite := t.protocol == "tcp" && state.sites[t.addr.Addr()]
 		return toSite || state.hasTask(t)

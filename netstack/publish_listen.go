@@ -68,7 +68,7 @@ func (p *publishedPort) listen() error {
 		if slices.Contains(want, l.at) {
 			return false
 		}
-		_ = l.Close() // now, because it may prevent the others
+		_ = l.Close() // first, because it may conflict with the new listeners
 		return true
 	})
 	var errs []error

@@ -27,7 +27,7 @@ const (
 	maxEarlyData = 8 << 10
 )
 
-// noClient is the address of the node's own connections to tasks, which see their gateway in its place.
+// noClient is the client address of the node's own connections to tasks. A task sees its gateway instead.
 var noClient = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
 
 // DialTask connects to a port of a task that is in the Tables.Sites of its node. node is that node's mesh address, zero
@@ -58,8 +58,8 @@ func (n *Netstack) DialOwnTask(ctx context.Context, task netip.AddrPort) (net.Co
 	return c, nil
 }
 
-// dialPeer connects to a task of another node. If that fails, the node is avoided for a while if it did not answer,
-// otherwise the task.
+// dialPeer connects to a task of another node. After a failure, new clients avoid the node for a while if it did not
+// accept the connection. Otherwise they avoid the task, unless the node does not know it.
 func (p *publisher) dialPeer(ctx context.Context, node netip.Addr, client caller, task netip.AddrPort) (duplex, error) {
 	c, err := p.dialNode(ctx, node)
 	if err != nil {
@@ -94,11 +94,12 @@ func (p *publisher) dialNode(ctx context.Context, node netip.Addr) (*stackConn, 
 // errUnknownTask means that the node's tables do not have the task, either no longer or not yet.
 var errUnknownTask = errors.New("the node does not run it")
 
-// errMayHaveData means that a task may have got data of the client. No other task may get it too: it could be an order.
+// errMayHaveData means that a task may have received the client's first data. The client must not be sent to another
+// task, because its request might then be executed twice.
 var errMayHaveData = errors.New("the task may have got the client's first data")
 
-// requestTask asks a node for its task. What the client has sent so far goes along, which saves a round trip. It stays
-// in the client's socket until the task has accepted.
+// requestTask asks a node to connect c to its task, and waits for the answer. The client's first data is sent with the
+// request, which saves a round trip. That data stays in the client's socket until the task has accepted.
 func (p *publisher) requestTask(ctx context.Context, c net.Conn, client caller, task netip.AddrPort) error {
 	chunk := chunks.Get().(*[]byte)
 	request := peerRequest{task: task, client: client.addr}.append((*chunk)[:0])
@@ -107,7 +108,7 @@ func (p *publisher) requestTask(ctx context.Context, c net.Conn, client caller, 
 		early, _ = client.conn.receive((*chunk)[len(request):][:maxEarlyData], unix.MSG_PEEK)
 	}
 	if last, ok := ctx.Deadline(); ok && early > 0 {
-		deadline = last // there is no other backend to save time for
+		deadline = last // once data is sent, no other backend will be tried
 	}
 	_ = c.SetDeadline(deadline)
 	_, err := c.Write(request[:len(request)+early])
@@ -235,6 +236,7 @@ func (s *peerServer) accept(ln *stackListener) {
 	}
 }
 
+// serve joins one connection of another node with the task that it asks for, within the limits for that node.
 func (s *peerServer) serve(peer duplex) {
 	node := addrPortOf(peer.RemoteAddr()).Addr()
 	if !s.pub.run.proxy.tables().inMesh(node) {
@@ -270,8 +272,8 @@ func (s *peerServer) serve(peer duplex) {
 // peerConnCost is what another node's client takes of the budget: a connection with that node, and one with the task.
 const peerConnCost = 2 * budget.StackConn
 
-// payer returns the address for whose share of the budget a request of a node counts. Sites name no client, because
-// they use a connection for several.
+// payer returns the address whose share of the budget is charged for a node's request: the client, or the node if there
+// is none. Sites name no client, because they use one connection for several clients.
 func (r peerRequest) payer(node netip.Addr) netip.Addr {
 	if r.client.Addr().Unmap().IsUnspecified() {
 		return node
@@ -279,8 +281,8 @@ func (r peerRequest) payer(node netip.Addr) netip.Addr {
 	return r.client.Addr()
 }
 
-// closeUnread closes a connection that has got no task, once the other node has. With unread data Close is a reset, and
-// the answer would not be sent again if it is lost.
+// closeUnread closes a connection whose request was refused, after the other node has closed its side. With unread
+// data, Close would send a reset, and a lost answer would not be retransmitted.
 func closeUnread(peer duplex) {
 	_ = peer.CloseWrite()
 	_ = peer.SetDeadline(time.Now().Add(peerAnswerTimeout))

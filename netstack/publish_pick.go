@@ -27,7 +27,7 @@ type portTable struct {
 	serve   func(net.Conn) // Port.Serve
 }
 
-// inherit takes over from the last table since when the port has its backends.
+// inherit keeps the old table's since if the serving backends are unchanged, and returns t.
 func (t *portTable) inherit(old *portTable) *portTable {
 	if slices.Equal(t.serving, old.serving) {
 		t.since = old.since

@@ -5,8 +5,8 @@ import (
 	"net/netip"
 )
 
-// sendFromPort sends a datagram of a task to the outside from the port at which the task is published. So the receiver,
-// and the NAT in front of it, see the address that they know: a telephone is called from where it registered.
+// sendFromPort sends a task's datagram to the outside from the port at which the task is published. So the receiver,
+// and the NAT in front of it, see the address that they know, as a SIP phone expects of the server it registered with.
 // sendFromPort returns false if the task's port is not published, or if the receiver has a flow to another task.
 func (p *publisher) sendFromPort(task, to netip.AddrPort, payload []byte) bool {
 	key, ok := p.state.Load().tasks[taskPort{"udp", task}]
@@ -36,8 +36,9 @@ func (p *publisher) sendFromPort(task, to netip.AddrPort, payload []byte) bool {
 	return true
 }
 
-// sourceSocket returns the socket from which the port sends to a client, and sets c.local: the one that the client has
-// used, otherwise one from which there is a route, or nil. The caller holds publisher.mu.
+// sourceSocket returns the socket from which the port sends to a client, and sets c.local to its address. It prefers
+// the socket that the client has used, then a socket that can reach the client, and returns nil if there is neither.
+// The caller holds publisher.mu.
 func (p *publishedPort) sourceSocket(c *udpClient) *udpSocket {
 	var first *udpSocket
 	to := c.client.Addr()

@@ -36,7 +36,7 @@ const (
 	startupTime = 3 * time.Second
 )
 
-// dialLimits are the time limits of a client's way to a task. Tests extend those that they are not about.
+// dialLimits holds the timeouts for connecting a client to a task. Tests extend the timeouts that they do not test.
 type dialLimits struct {
 	total, task, peer, answer, header, lag, startup time.Duration
 }
@@ -46,7 +46,7 @@ var defaultDialLimits = dialLimits{
 	header: peerHeaderTimeout, lag: tablesLag, startup: startupTime,
 }
 
-// A caller is on whose behalf a task is dialled.
+// A caller describes the client on whose behalf a task is dialled.
 type caller struct {
 	addr netip.AddrPort
 	// conn, which may be nil, can have data that goes to another node together with the request.
@@ -185,7 +185,8 @@ func (p *publishedPort) connect(client caller) (duplex, PortBackend, error) {
 	}
 }
 
-// dialDeadline returns until when a client that has come at start can wait for a backend, as things stand.
+// dialDeadline returns until when a client that arrived at start may wait for a backend. The deadline moves while the
+// backends accept other clients, up to busyDialTimeout.
 func (p *publishedPort) dialDeadline(start time.Time, limits *dialLimits) time.Time {
 	wait := limits.total
 	if last := p.accepted.Load(); last != nil && last.After(start) {
@@ -194,8 +195,8 @@ func (p *publishedPort) dialDeadline(start time.Time, limits *dialLimits) time.T
 	return start.Add(wait)
 }
 
-// dialAny connects to a backend. For a client with an IPv6 address it first tries the backend's, where the task sees
-// that address.
+// dialAny connects to a backend. For an IPv6 client it first tries the backend's IPv6 address, so that the task sees
+// the client's own address.
 func (p *publisher) dialAny(ctx context.Context, b PortBackend, client caller, target uint16) (duplex, error) {
 	if a := client.addr.Addr(); b.Addr6.IsValid() && a.Is6() && isOutside(p.run.proxy.tables(), a) {
 		c, err := p.dial(ctx, b, client, netip.AddrPortFrom(b.Addr6, target))
@@ -317,7 +318,8 @@ func (c *taskConn) cut() {
 	c.client.abort()
 }
 
-// drain is called when the task has left the tables.
+// drain ends the connection of a task that has left the tables. It lingers if the task's last data may still be on its
+// way to the client.
 func (c *taskConn) drain() {
 	switch {
 	case hasEnded(c.task):

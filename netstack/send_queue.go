@@ -46,8 +46,8 @@ func (q *sendQueue) flush() {
 	}
 }
 
-// count is called after each frame of n bytes, whatever its destination. So packets do not wait for long if the link
-// always has more, but for others.
+// count records that the reader has handled a frame of n bytes, whatever its destination, and flushes the queue after
+// about sendQueueSize frames. So queued packets do not wait long on a link that is busy with other traffic.
 func (q *sendQueue) count(n int) {
 	if len(q.pkts) == 0 {
 		return
@@ -58,7 +58,7 @@ func (q *sendQueue) count(n int) {
 	}
 }
 
-// idle is called when the link has no more packets.
+// idle flushes the queue when the link has no more packets, so that the next packet is sent at once.
 func (q *sendQueue) idle() {
 	q.flush()
 	q.busy = false

@@ -19,8 +19,8 @@ const streamBatch = 4 * 63 << 10
 // chunks are buffers for datagrams. A socket has one only while data is being copied, so idle ones need none.
 var chunks = sync.Pool{New: func() any { b := make([]byte, chunkSize); return &b }}
 
-// duplex is one side of a splice. Data goes straight between its buffers and those of the other side, of which one is
-// in the stack or a kernelConn.
+// duplex is one side of a splice. Data moves straight between the buffers of the two sides, at least one of which is a
+// stackConn or a kernelConn.
 type duplex interface {
 	net.Conn
 	CloseWrite() error
@@ -39,7 +39,7 @@ type duplex interface {
 }
 
 // idleAfter is how long a direction of a connection may have no data before its goroutine ends. The next data starts a
-// new one. For connections of the host it is between half of that and all.
+// new goroutine. For connections of the host, the time varies between half of idleAfter and all of it.
 var idleAfter = 2 * time.Second
 
 // errIdle means that there was no data for idleAfter.
@@ -60,7 +60,7 @@ type spliced struct {
 	done    func()
 }
 
-// half is one direction of them.
+// half is one direction of a spliced pair.
 type half struct {
 	*spliced
 	dst, src duplex
@@ -92,6 +92,8 @@ func (r *proxyRun) splice(a, b duplex, traffic *counters, note func(ended bool),
 	go toB.run()
 }
 
+// run copies from src to dst until the direction ends. If src is idle, it returns, and is called again when data
+// arrives.
 func (h *half) run() {
 	for {
 		n, err := h.src.available()
@@ -136,7 +138,7 @@ func (h *half) move(n int) {
 	h.note(noteData)
 }
 
-// fail resets both connections once dst's peer has acknowledged all that src had received before it broke. A server
+// fail resets both connections after src has broken. It first lets dst deliver what src had received, because a server
 // that refuses an upload sends its answer just before the reset. Only a direction that still runs may call fail.
 func (h *half) fail() {
 	if h.broken.Swap(true) {

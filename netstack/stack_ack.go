@@ -24,9 +24,10 @@ const (
 // delayedAcks saves the bare acknowledgements of busy connections to this node's tasks. gVisor acknowledges each
 // response at once, although the next request would do that a moment later.
 //
-// A task that uses Nagle's algorithm may need the acknowledgement to send the rest of its response. So it only waits if
-// the connection's recent responses were each acknowledged in one piece, and followed by data within ackDelay. If a
-// task sends more after a delay has run out, its connection is never delayed again. Safe for concurrent use.
+// A task that uses Nagle's algorithm may need the acknowledgement to send the rest of its response. So an
+// acknowledgement is delayed only if the connection's recent responses were each acknowledged in one piece, and
+// followed by data within ackDelay. If a task sends more after a delay has run out, its connection is never delayed
+// again. Safe for concurrent use.
 type delayedAcks struct {
 	clock tcpip.Clock
 

@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
 )
 
-// handshakeMemory is how long the shortest handshake with a node counts. The path to it may change.
+// handshakeMemory is how long the shortest handshake with a node is remembered. It expires because the path may change.
 const handshakeMemory = time.Minute
 
 // reclaimEvery is the least time between two searches for idle buffers.
@@ -25,7 +25,7 @@ type stackBuffers struct {
 	budget  *budget.Budget
 	clock   tcpip.Clock
 	large   atomic.Int32 // the receive buffers above thriftyBuffer
-	crowded atomic.Bool  // a crowd of readers had stalled at the last search
+	crowded atomic.Bool  // at least crowd readers had stalled at the last search
 
 	mu                  sync.Mutex
 	grown               map[grownBuffer]struct{}
@@ -34,7 +34,7 @@ type stackBuffers struct {
 	shortest map[netip.Addr]handshake
 }
 
-// grownBuffer is what has taken memory of the budget: connBuffers, or a socketBuffer.
+// grownBuffer is a buffer that has taken memory from the budget: connBuffers, or a socketBuffer.
 type grownBuffer interface {
 	stalled(now tcpip.MonotonicTime) bool
 	shrinkIfIdle()
@@ -52,7 +52,8 @@ func newStackBuffers(b *budget.Budget, clock tcpip.Clock) *stackBuffers {
 	}
 }
 
-// isNear takes the round trip of a handshake with a node, and reports whether that node is near.
+// isNear records the round trip of a handshake with a node, and reports whether the shortest recent one is below
+// budget.NearRTT.
 func (s *stackBuffers) isNear(node netip.Addr, rtt time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,7 +64,8 @@ func (s *stackBuffers) isNear(node netip.Addr, rtt time.Duration) bool {
 	return s.shortest[node].rtt < budget.NearRTT
 }
 
-// grownEvery returns the buffers that have grown, unless last is less than an interval ago.
+// grownEvery returns the buffers that have grown, and sets *last to now. If *last is less than interval ago, it does
+// nothing, and due is false.
 func (s *stackBuffers) grownEvery(interval time.Duration, last *tcpip.MonotonicTime) (grown []grownBuffer, due bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,7 +77,7 @@ func (s *stackBuffers) grownEvery(interval time.Duration, last *tcpip.MonotonicT
 	return slices.Collect(maps.Keys(s.grown)), true
 }
 
-// findStalled brings crowded up to date.
+// findStalled counts the grown buffers whose readers have stalled, at most once in readPeriod, and updates crowded.
 func (s *stackBuffers) findStalled() {
 	grown, due := s.grownEvery(readPeriod, &s.searched)
 	if !due {

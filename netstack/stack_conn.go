@@ -25,8 +25,8 @@ type stackConn struct {
 	buffers connBuffers
 	flight  congestion.Flight
 	sender  *congestion.Sender // nil if the peer is a task of this node
-	muted   *congestion.Muted  // nil unless it is
-	taken   payload            // of take
+	muted   *congestion.Muted  // nil unless the peer is a task of this node
+	taken   payload            // reused by take
 }
 
 func newStackConn(all *stackBuffers, wq *waiter.Queue, ep tcpip.Endpoint) *stackConn {
@@ -42,14 +42,15 @@ func (c *stackConn) followPath() {
 	c.buffers.followPath()
 }
 
-// withLocalTask prepares a new connection with a task of this node. shrunkWindows, which costs a copy of its state for
-// each segment, only watches it once a write has come close to the end of the task's window.
+// withLocalTask prepares a new connection with a task of this node. It hides the connection from shrunkWindows, which
+// costs a copy of the TCP state for each segment, until a write comes close to the end of the task's window.
 func (c *stackConn) withLocalTask() *stackConn {
 	c.muted = c.flight.Mute()
 	return c
 }
 
-// growSendBuffer is called by the writer, before it writes n bytes.
+// growSendBuffer enlarges the send buffer for a write of n bytes, as far as the path can use it. Only the writer calls
+// it.
 func (c *stackConn) growSendBuffer(n int) {
 	c.muted.BeforeWrite(n)
 	most := min(int64(n)*windowsInBuffer, localSendBuffer)

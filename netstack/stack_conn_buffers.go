@@ -27,16 +27,16 @@ const (
 	windowsInBuffer = 6
 )
 
-// A slow client seems fast until the sockets on the way to it are full. So until burst bytes were read in a row, a
-// receive buffer is held back, but only in a crowd, because that slows short transfers down. It does not grow at all
-// while a crowd of readers has stalled. With a peer that is near, where little time is lost, it stays at thriftyBuffer
-// while a crowd of buffers is larger.
+// A slow client seems fast until the sockets on the way to it are full. So a receive buffer's growth is limited until
+// burst bytes were read in a row. That slows short transfers down, so it applies only in a crowd, which is at least
+// crowd connections. The buffer does not grow while a crowd of readers has stalled. With a near peer, where little time
+// is lost, it stays at thriftyBuffer while a crowd of buffers is larger than that.
 const (
 	thriftyBuffer = 64 << 10
 	burst         = 512 << 10
 	crowd         = 16
-	// eagerBuffer is what a transfer gets at once otherwise. With a node that is far, a smaller one would leave too few
-	// segments behind a lost one.
+	// eagerBuffer is the size that a transfer gets at once if there is no crowd. With a distant node, a smaller buffer
+	// would leave too few segments behind a lost one for fast recovery.
 	eagerBuffer = 256 << 10
 	// readPeriod is the time in which a burst from a near peer is counted, and after which a reader has stalled.
 	readPeriod = 200 * time.Millisecond
@@ -75,7 +75,8 @@ func (b *connBuffers) init(all *stackBuffers, ep *tcp.Endpoint) {
 	o.SetReceiveBufferSize(o.GetReceiveBufferSize(), true)
 }
 
-// followPath is for a connection with another node, before it is used.
+// followPath allows the largest buffers, and measures whether the peer is near. It is for a connection with another
+// node, before that is used.
 func (b *connBuffers) followPath() {
 	b.maxReceive = maxTCPBuffer
 	var info tcpip.TCPInfoOption
@@ -90,8 +91,8 @@ func (b *connBuffers) followPath() {
 	}
 }
 
-// beforeWrite is called by the writer, before it writes n bytes. If the buffer grew while it waits, gVisor would not
-// wake it. most is the size that the link can use.
+// beforeWrite grows the send buffer for a write of n bytes, up to most, the size that the path can use. Only the writer
+// calls it, because gVisor would not wake a waiting writer when the buffer grows.
 func (b *connBuffers) beforeWrite(n int, most int64, flight congestion.Flight) {
 	b.used.Store(true)
 	o := b.ep.SocketOptions()
@@ -123,7 +124,7 @@ func (b *connBuffers) setSendBufferLocked(size int64) {
 	}
 }
 
-// afterRead is called after n bytes were read.
+// afterRead records that n bytes were read, and grows the receive buffer to match the reader's pace.
 func (b *connBuffers) afterRead(n int) {
 	b.used.Store(true)
 	o := b.ep.SocketOptions()
@@ -194,8 +195,9 @@ func (b *connBuffers) stalled(now tcpip.MonotonicTime) bool {
 	return unread >= firstReceiveBuffer/2
 }
 
-// growLocked returns the new size of a buffer, and whether the budget has kept it below want. It grows by an eighth at
-// least, so that not each call changes it.
+// growLocked takes memory from the budget to grow a buffer from size towards want, and adds it to *grown. It returns
+// the new size, and whether the budget has kept it below want. A buffer grows by at least an eighth, to avoid many
+// small steps.
 func (b *connBuffers) growLocked(grown *int64, size, want int64) (newSize int64, short bool) {
 	least := size / 8
 	if b.closed || want-size < least {
@@ -241,7 +243,7 @@ func (b *connBuffers) shrinkIfIdle() {
 	b.giveBackLocked(send, receive)
 }
 
-// release gives everything back, for good. It may be called more than once.
+// release returns all grown memory to the budget, and prevents further growth. It may be called more than once.
 func (b *connBuffers) release() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -24,8 +24,8 @@ type stackLink struct {
 	toTask func(hdr packet.VnetHeader, parts [][]byte, n int) bool
 	// isTask, which may be nil, reports whether an address is that of a task of this node.
 	isTask func(netip.Addr) bool
-	// backlogs have packets for tasks, by their connection's hash. A full super-packet is part of a long stream, so its
-	// sender goes on to read the next while another processor writes it. Later packets must not overtake it.
+	// backlogs queue packets for tasks, by their connection's hash. A full super-packet is part of a long stream, so
+	// its sender goes on to read the next while another processor writes it. Later packets must not overtake it.
 	backlogs [8]backlog.Queue
 	acks     delayedAcks
 	windows  *shrunkWindows
@@ -79,7 +79,7 @@ func canSkipCopy(hdr packet.VnetHeader, parts [][]byte) bool {
 	return super && len(parts) <= packet.MaxParts && len(parts[0]) >= int(hdr.HdrLen)
 }
 
-// write sends a packet on. One for which there is no buffer is lost, as in a full queue.
+// write passes a packet of the stack to the fabric. If no buffer is free, the packet is dropped, as in a full queue.
 func (l *stackLink) write(pb *stack.PacketBuffer) {
 	w := linkWrites.Get().(*linkWrite)
 	defer func() {

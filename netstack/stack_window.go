@@ -61,7 +61,8 @@ func newShrunkWindows(clock tcpip.Clock, deliver func([]byte)) *shrunkWindows {
 	}
 }
 
-// observe gets the state of a connection after each segment that it has received. Only a segment can shrink a window.
+// observe is gVisor's probe, called after each received segment. It starts or stops the timer that restores the
+// connection's window. Only a segment can shrink a window.
 func (s *shrunkWindows) observe(state *tcp.TCPEndpointState) {
 	snd := &state.Sender
 	needed := min(snd.SndUna.Size(snd.SndNxt), seqnum.Size(snd.MaxPayloadSize))
@@ -129,6 +130,7 @@ func (s *shrunkWindows) fitAck(pb *stack.PacketBuffer) {
 	}
 }
 
+// restore delivers a synthetic acknowledgement to the stack, which reopens a window that is still shrunk.
 func (s *shrunkWindows) restore(id tcp.TCPEndpointID) {
 	s.mu.Lock()
 	w := s.conns[id]

@@ -9,7 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/dns"
 )
 
-// Tables is all that a node knows about where things are.
+// Tables is a node's view of the swarm's networks, addresses and ports, from which the data plane routes.
 type Tables struct {
 	// Self is the node's own mesh address; zero if it is not yet known.
 	Self netip.Addr
@@ -24,9 +24,10 @@ type Tables struct {
 	// gateways, whose functions are like Port.Serve.
 	SiteHosts map[string]bool
 	SitePorts map[uint16]func(net.Conn)
-	// Fallbacks has second addresses of tasks of this node, for the TCP clients that they refuse at the first.
+	// Fallbacks maps the address of a task of this node to a second address, which is tried if the first refuses a TCP
+	// client.
 	Fallbacks map[netip.Addr]netip.Addr
-	// Services has the service of the addresses of tasks and VIPs, for Traffic.
+	// Services maps the addresses of tasks and VIPs to their service, for Netstack.Traffic.
 	Services map[netip.Addr]string
 }
 
@@ -43,7 +44,7 @@ type Network struct {
 	VIPs      []VIP
 	// Names maps names in lower case, without the dot at the end, to their owners. tasks.<service> is among them.
 	Names map[string][]Name
-	// Own has, by task, the addresses that names have for that task alone.
+	// Own maps a task's ID to names that resolve differently for that task, and to their addresses.
 	Own map[string]map[string][]netip.Addr
 	// PTR has the names of addresses.
 	PTR map[netip.Addr]string
@@ -136,9 +137,9 @@ func (e endpoint) isRemote(t *tables) bool { return e.node.IsValid() && e.node !
 type vip struct {
 	*VIP
 	net     *network
-	serving []Backend               // those that get new flows
+	serving []Backend               // the backends that get new flows
 	since   time.Time               // when they last changed
-	likely  []Backend               // those among which a connection that is older than its flow is looked for
+	likely  []Backend               // the candidates for a connection that is older than its flow
 	members map[netip.Addr]struct{} // all tasks that keep their flows
 }
 
@@ -160,7 +161,7 @@ func newVIP(spec *VIP, n *network) *vip {
 		}
 	}
 	if len(v.serving) == 0 {
-		v.serving = v.likely // other services may need the tasks that stop to the end, and those that start early
+		v.serving = v.likely // draining and starting tasks are better than none
 	}
 	return v
 }
@@ -170,7 +171,7 @@ type subnet struct {
 	net    *network
 }
 
-// compile never fails. If two networks have the same address, the second one's is ignored.
+// compile indexes t for look-ups. It never fails: if two networks have the same address, the first network keeps it.
 func compile(t *Tables) *tables {
 	c := &tables{
 		Tables:    t,
@@ -230,7 +231,7 @@ func (c *tables) addNetwork(n *network) {
 	}
 }
 
-// inherit takes over from the last tables since when the VIPs have their backends.
+// inherit sets each VIP's since: to its old value if the serving backends are unchanged, and otherwise to now.
 func (c *tables) inherit(old *tables) {
 	now := time.Now()
 	for a, v := range c.vips {

@@ -114,8 +114,8 @@ type pairTable struct {
 	pairs map[Pair]*counters
 }
 
-// get returns the counters of a pair; nil if it has no server, or the table is full. They stay in the table as long as
-// the tables that the pair is from are in force.
+// get returns the counters of a pair, or nil if p.To is empty or the table is full. The counters stay in the table as
+// long as both services are in the current Tables.
 func (t *pairTable) get(p Pair) *counters {
 	if p.To == "" {
 		return nil
@@ -137,7 +137,7 @@ func (t *pairTable) get(p Pair) *counters {
 	return t.pairs[p]
 }
 
-// addTo adds all pairs to sums, except those with a service that the tables do not have: it removes them.
+// addTo adds the counts of all pairs to sums. It removes the pairs with a service that has left the tables instead.
 func (t *pairTable) addTo(sums map[Pair]Counts, tables func() *tables) {
 	tabs := tables()
 	exists := map[string]bool{"": true}

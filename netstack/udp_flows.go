@@ -20,10 +20,10 @@ const (
 	udpStreamTimeout = 5 * time.Minute
 )
 
-// udpTimer says when a UDP flow has timed out. The zero value is that of a flow without a datagram.
+// udpTimer says when a UDP flow has timed out. The zero value stands for a flow that has had no datagram.
 type udpTimer struct {
 	last  atomic.Int64  // unix nanoseconds
-	turns atomic.Uint32 // changes of direction, up to streamTurns; even if the last datagram was of the side that began
+	turns atomic.Uint32 // changes of direction, up to streamTurns; odd if the last datagram was a reply
 }
 
 const streamTurns = 2
@@ -106,9 +106,9 @@ func (t *udpFlows[K, F]) release(owner netip.Addr) {
 	t.budget.Release(owner, udpFlowCost)
 }
 
-// makeRoom takes a place in the table. In a full table it ends the eighth of the flows that would time out first: of
-// the owner's if there are any, otherwise of all. It ends more than one so that not each new flow has to look at all
-// others.
+// makeRoom reserves a place in the table for owner. If the table is full, it ends the eighth of the flows that would
+// time out first: among the owner's flows if there are any, and otherwise among all. Ending several at once saves the
+// next new flows a scan of the table.
 func (t *udpFlows[K, F]) makeRoom(owner netip.Addr) bool {
 	if t.limit.Acquire(owner) {
 		return true

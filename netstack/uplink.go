@@ -101,7 +101,7 @@ func (u *uplink) run(ctx context.Context) {
 	}
 }
 
-// lookUp keeps the last prefixes if the name servers do not answer.
+// lookUp asks the name servers for the NAT64 prefixes. If they do not answer, it keeps the last result.
 func (u *uplink) lookUp(ctx context.Context) {
 	prefixes, err := ipv6only.FindNAT64(ctx)
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package vnet connects a TCP/IP stack of gVisor to a link whose packets have a virtio-net header: the node's own stack
-// (netstack), and that of a task on a machine without namespaces (agent/engine/internal/tasknet).
+// Package vnet connects a gVisor TCP/IP stack to a link whose packets have a virtio-net header. It serves the node's
+// own stack (netstack), and a task's stack on a machine without namespaces (agent/engine/internal/tasknet).
 package vnet
 
 import (
@@ -107,8 +107,8 @@ func isPlainSegment(ip header.IPv4) bool {
 	return header.TCP(ip[header.IPv4MinimumSize:]).Flags()&^header.TCPFlagPsh == header.TCPFlagAck
 }
 
-// copyForStack copies a packet. The headers of a TCP super-packet get a buffer of their own, because gVisor copies the
-// one with the IP header once more.
+// copyForStack copies a packet. The headers of a TCP super-packet get a buffer of their own, because gVisor later
+// copies the whole buffer that contains the IP header.
 func copyForStack(ip []byte) buffer.Buffer {
 	headers := 0
 	if len(ip) > packet.SmallSize {

@@ -61,9 +61,9 @@ func addrReply(req *dns.Msg, addrs []netip.Addr, ttl uint32) *dns.Msg {
 	return resp
 }
 
-// answerSite returns the reply for the host of a site that the upstream name servers do not know, or nil. upstream is
-// their answer, if any. A name that they resolve keeps its address, which may be a CDN's, and so a public name also
-// keeps their failures.
+// answerSite answers a query for the host of a site if the upstream name servers do not know it, and otherwise returns
+// nil. upstream is their reply, if any. A name that they resolve keeps its address, which may be a CDN's. So for a name
+// in a public domain, only NXDOMAIN is overridden, and other failures are passed on.
 func (s *Server) answerSite(req *dns.Msg, upstream []byte) *dns.Msg {
 	rcode := dns.RcodeServerFailure
 	if len(upstream) >= headerLen {

@@ -45,7 +45,8 @@ type Upstream struct {
 	Via Dialer
 }
 
-// A Dialer connects to a name server; network is "tcp" or "udp". It must be a pointer.
+// A Dialer connects to a name server; network is "tcp" or "udp". Its dynamic type must be a pointer, because flightKey
+// identifies it by its address.
 type Dialer interface {
 	Dial(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error)
 }
@@ -53,9 +54,9 @@ type Dialer interface {
 // A DialFunc connects to a name server; network is "tcp" or "udp", and overlay is Upstream.Overlay.
 type DialFunc func(ctx context.Context, network string, to netip.AddrPort, overlay bool) (net.Conn, error)
 
-// A Forwarder forwards queries to name servers. The same query of several clients is sent once. Each has a new socket,
-// for which the kernel chooses a random port, and a random ID. So an off-path attacker has to guess both, and cannot
-// send many queries to make one guess fit any of them (CVE-2008-1447). Safe for concurrent use.
+// A Forwarder forwards queries to name servers. Identical concurrent queries of several clients are sent once. Each
+// query uses a random ID and a new socket, for which the kernel chooses a random port. So an off-path attacker has to
+// guess both, and cannot send many queries to make one guess fit any of them (CVE-2008-1447). Safe for concurrent use.
 type Forwarder struct {
 	dial    DialFunc
 	timeout time.Duration

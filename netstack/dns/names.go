@@ -16,7 +16,7 @@ type Network struct {
 	Internal bool
 	// Names maps lower-case names, without a dot at the end, to their owners.
 	Names map[string][]Name
-	// Own has, by task, the addresses that names have for that task alone.
+	// Own maps a task's ID to names that resolve differently for that task, and to their addresses.
 	Own map[string]map[string][]netip.Addr
 	// PTR has the names of addresses.
 	PTR map[netip.Addr]string
@@ -44,9 +44,9 @@ func (v Names) For(task string) Names {
 	return v
 }
 
-// NewNames returns the names of all the networks, for a task of a stack. A name that several networks have always means
-// the same to a task, because the networks are in order: first those of its own stack, then internal ones, then the
-// others by name. NewNames takes over and sorts nets.
+// NewNames returns the names of all the networks, for a task of a stack. A name that exists in several networks always
+// resolves the same way, because the networks are searched in a fixed order: first those of the task's own stack, then
+// internal networks, then the others by name. NewNames takes over and sorts nets.
 func NewNames(nets []*Network, stack string) Names {
 	if len(nets) < 2 {
 		return Names{networks: nets, stack: stack}

@@ -24,7 +24,7 @@ func AppendHeader(b []byte, src, dst netip.Addr, proto uint8, n int) []byte {
 	return b
 }
 
-// Build returns a packet with n undefined bytes of payload, and these. It returns false if there is no buffer.
+// Build returns a packet with n undefined bytes of payload, and that payload. It returns false if there is no buffer.
 func Build(src, dst netip.Addr, proto uint8, n int) (p Packet, payload []byte, ok bool) {
 	hlen := ipv4Len
 	if src.Is6() {

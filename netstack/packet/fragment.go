@@ -95,7 +95,7 @@ func fragment4(ip []byte, mtu int, send func(*Packet)) bool {
 	return true
 }
 
-// keepCopied replaces the options that only the first fragment has by no-operations.
+// keepCopied overwrites the IPv4 options that belong only in the first fragment with no-operation options.
 func keepCopied(options []byte) {
 	const end, nop, copied = 0, 1, 0x80
 	for len(options) > 0 && options[0] != end {

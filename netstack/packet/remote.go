@@ -2,7 +2,7 @@ package packet
 
 import "net/netip"
 
-// metadataIPv6 is the only well-known address of a cloud's metadata service that is not link-local.
+// metadataIPv6 is the address of AWS's metadata service. Unlike its IPv4 address, it is not link-local.
 var metadataIPv6 = netip.MustParseAddr("fd00:ec2::254")
 
 // Ranges for which IsGlobalUnicast is true, but which a connect would take to the host itself ("this network", RFC 1122
@@ -15,8 +15,9 @@ var (
 	sixToFour    = netip.MustParsePrefix("2002::/16")
 )
 
-// IsRemote reports whether a is the address of another machine. It is not if it belongs to the host (loopback,
-// unspecified), is link-local, multicast or broadcast, or is taken, in whatever notation.
+// IsRemote reports whether a is the address of another machine. It returns false for the host's loopback and
+// unspecified addresses, for link-local, multicast and broadcast addresses, for metadataIPv6, and if taken returns
+// true. An IPv4 address that is embedded in a is checked, too.
 func IsRemote(a netip.Addr, taken func(netip.Addr) bool) bool {
 	if a.Is4In6() || a.Zone() != "" || !a.IsGlobalUnicast() {
 		return false

@@ -15,7 +15,8 @@ func (p *Packet) Translate(h *Info, src, dst *[16]byte) {
 	}
 }
 
-// replaceAddrs corrects the IP header's own checksum, and returns what the others change by.
+// replaceAddrs replaces the addresses in an IP header and corrects its checksum. It returns the delta for the transport
+// checksum.
 func replaceAddrs(ip []byte, v6 bool, src, dst *[16]byte) (d uint32) {
 	at, n := 12, 4
 	if v6 {

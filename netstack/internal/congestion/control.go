@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// A round trip shows a queue if it is longer than the shortest by a part of that, and at least by minQueue: below
-	// that, the processors' delays hide the link's.
+	// A round trip indicates a queue if it exceeds the shortest round trip by 1/queuePart, and by at least minQueue.
+	// Below minQueue, scheduling delays hide those of the link.
 	queuePart = 8
 	minQueue  = 3 * time.Millisecond
 	// More than one loss in heavyLoss packets is congestion also without a queue: a policer, or a very short buffer.
@@ -18,12 +18,12 @@ const (
 	// With a window below smallWindow each loss counts as congestion, as in Reno: many such connections fill any link.
 	smallWindow = 16
 	minWindow   = 4
-	// With a queue, a window grows by one in each round, and one more for each queueGrowth that it has: about as fast
-	// as CUBIC's.
+	// With a queue, a window grows in each round by one packet, plus one for every queueGrowth packets of its size.
+	// That is about as fast as CUBIC.
 	queueGrowth = 128
 )
 
-// round is what a round trip has shown.
+// round holds the measurements of one round trip.
 type round struct {
 	rtt  time.Duration // the shortest
 	gap  time.Duration // the longest between two acknowledgements
@@ -107,6 +107,7 @@ func (c *control) burstShowsQueue(rtt time.Duration, packets int) bool {
 // allowed returns the longest round trip without a queue.
 func (c *control) allowed() time.Duration { return c.minRTT + max(c.minRTT/queuePart, minQueue) }
 
+// endRound reduces or grows the window, according to the losses and the delay of the round that has just ended.
 func (c *control) endRound() {
 	allowed := c.allowed()
 	if !c.congested {
@@ -146,7 +147,7 @@ func (c *control) endRound() {
 // used returns how much of the window was in flight lately.
 func (c *control) used() int { return min(c.window, max(c.flight, c.flown)) }
 
-// reduce lowers the window, at most to half of what was used.
+// reduce lowers the window to the given size, but not below half of what was used, nor below minWindow.
 func (c *control) reduce(to int) {
 	c.window = max(minWindow, c.used()/2, min(to, c.used()))
 	c.step = 0

@@ -53,7 +53,7 @@ func Unacknowledged(ep *tcp.Endpoint) int {
 	return 0
 }
 
-// Flight reads what a connected endpoint has to send.
+// Flight gives access to the send buffer and the peer's window of a connected endpoint.
 type Flight struct {
 	ep     *tcp.Endpoint
 	state  *tcp.TCPSenderState // nil if the endpoint was reset in its handshake
@@ -77,7 +77,8 @@ func (f Flight) State() (queued, window int) {
 	return *f.queued, int(f.state.SndWnd)
 }
 
-// Muted is an endpoint that does not call the stack's probe while the peer's window has ample room.
+// Muted is an endpoint whose probe, gVisor's callback for each received segment, is turned off while the peer's window
+// has ample room. That saves a copy of the endpoint's state for each segment.
 type Muted struct {
 	Flight
 	probe tcp.TCPProbeFunc // nil once the endpoint has it again
@@ -86,7 +87,7 @@ type Muted struct {
 // windowMargin is more than a peer takes back of its window by rounding it, in bytes.
 const windowMargin = 4 << 10
 
-// Mute takes the probe from a connected endpoint that has sent nothing yet, and has no Sender.
+// Mute turns off the probe of a connected endpoint that has sent nothing yet, and has no Sender.
 func (f Flight) Mute() *Muted {
 	f.ep.LockUser()
 	defer f.ep.UnlockUser()
@@ -98,7 +99,7 @@ func (f Flight) Mute() *Muted {
 	return m
 }
 
-// BeforeWrite gives the probe back for good if n more bytes would come close to the end of the window. m may be nil.
+// BeforeWrite turns the probe back on for good if n more bytes would come close to the end of the window. m may be nil.
 func (m *Muted) BeforeWrite(n int) {
 	if m == nil {
 		return
@@ -149,7 +150,8 @@ func Attach(ep *tcp.Endpoint) *Sender {
 // Window returns how many bytes may be in flight, or 0 before the first acknowledgement. Safe for concurrent use.
 func (s *Sender) Window() int64 { return s.window.Load() }
 
-// observe runs after each received segment.
+// observe is the endpoint's probe. After each received segment, it updates the measurements and the recovery, and
+// overwrites gVisor's window.
 func (s *Sender) observe(state *tcp.TCPEndpointState) {
 	snd, sacked := s.state, state.SACK.ReceivedBlocks
 	if n := s.stats.SendErrors.Timeouts.Value(); n != s.timeouts {
@@ -202,14 +204,15 @@ func (s *Sender) measure(a ack, acked int) {
 	}
 	s.control.sample(a.at.Sub(start.at), s.packets(start.delivered, a.delivered), endsRound)
 	if s.recovery.on && !start.resent.LessThan(snd.SndUna) {
-		// What was sent after a retransmission has arrived, but not that. gVisor would wait for its timeout.
+		// Data that was sent after a retransmission has arrived, but the retransmission has not. gVisor would wait for
+		// its timeout.
 		s.recovery.resent = snd.SndUna - 1
 		s.sampler.forgetResent(s.recovery.resent)
 	}
 }
 
-// apply gives gVisor the control's window, in place of what Reno has made of it. gVisor raises its own to that by slow
-// start, as it must after a pause or a timeout.
+// apply replaces the window that gVisor's Reno has computed with the control's. If gVisor's window is smaller, as after
+// a pause or a timeout, it grows to the control's by slow start.
 func (s *Sender) apply(a ack, acked int, recovering bool) {
 	snd, window := s.state, s.control.window
 	snd.Ssthresh, snd.SndCAAckCount = s.control.threshold(), 0

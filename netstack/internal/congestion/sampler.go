@@ -36,7 +36,8 @@ type sampler struct {
 	round     tcpip.MonotonicTime
 }
 
-// add returns the start of the newest sample that ends with a. That ends a round if it has begun after the last one.
+// add processes an acknowledgement. It returns the start of the newest sample that a completes, and ok is false if
+// there is none. That sample ends a round if it began after the previous round had ended.
 func (s *sampler) add(a ack, minRTT time.Duration) (start ack, endsRound, ok bool) {
 	s.delivered, s.last = a.delivered, a.at
 	n := 0
