@@ -69,7 +69,7 @@ func newBind(listen netip.AddrPort, offloads Offloads, logger *slog.Logger) *bin
 // BatchSize returns the maximum number of datagrams of a call.
 func (b *bind) BatchSize() int { return conn.IdealBatchSize }
 
-// Open listens on the port that an earlier Open got, or if that is 0, on the one of the Mesh's configuration.
+// Open listens on port, or on the configured port if that is 0. It returns the port that it has bound.
 func (b *bind) Open(port uint16) ([]conn.ReceiveFunc, uint16, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

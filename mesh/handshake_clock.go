@@ -15,7 +15,7 @@ import (
 const (
 	// keepEvery is the shortest time between two calls of Config.KeepTime.
 	keepEvery = 5 * time.Second
-	// unkept is more than the handshakes of an earlier process can be ahead of the time that it has kept.
+	// unkept bounds how far the handshakes of an earlier process can be ahead of the last time that it saved.
 	unkept = time.Minute
 	// stampStep is the resolution of WireGuard's timestamps.
 	stampStep = 1 << 24
@@ -23,8 +23,8 @@ const (
 	taiBase = 1<<62 + 10
 )
 
-// handshakeClock gives the times of handshakes. A peer takes one that is not later than the last for a replay, so they
-// must not go back, even if the machine's clock does.
+// handshakeClock supplies the timestamps of handshake initiations. A peer treats a timestamp that is not later than the
+// previous one as a replay, so they must never go back, even if the machine's clock does.
 type handshakeClock struct {
 	now  func() time.Time
 	used chan struct{} // capacity 1: last has changed
@@ -33,7 +33,7 @@ type handshakeClock struct {
 	last time.Time
 }
 
-// newHandshakeClock takes the time that an earlier process has kept, or zero.
+// newHandshakeClock returns a clock that continues after kept, the time that an earlier process has saved, or zero.
 func newHandshakeClock(now func() time.Time, kept time.Time) *handshakeClock {
 	c := &handshakeClock{now: now, used: make(chan struct{}, 1)}
 	if now().Before(kept) {
@@ -59,7 +59,7 @@ func (c *handshakeClock) stamp() (s tai64n.Timestamp) {
 	return s
 }
 
-// keep passes the last time to save after handshakes, until ctx ends.
+// keep calls save with the latest timestamp after handshakes, at most once in keepEvery, until ctx ends.
 func (c *handshakeClock) keep(ctx context.Context, save func(time.Time)) {
 	for {
 		select {

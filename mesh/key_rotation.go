@@ -30,8 +30,8 @@ const (
 	keyChangeTime = maxResends * resendInterval
 )
 
-// SetKey gives this node another key. All peers must have it as Peer.Next before; those that do not are unreachable
-// until they get it. SetKey returns when all peers that respond have done so, or after half a second.
+// SetKey replaces this node's key. Peers must already know its public key as Peer.Next, and are unreachable until they
+// do. SetKey returns when all handshakes are answered, or after half a second.
 func (m *Mesh) SetKey(k Key) error {
 	if k == (Key{}) {
 		return errors.New("mesh: no private key")

@@ -28,7 +28,7 @@ type Config struct {
 	// Listen is the UDP address to receive at and send from. An unspecified address means all addresses of both
 	// families; port 0 any port.
 	Listen netip.AddrPort
-	// DataPath, if set, is the only address of this machine that peers are told, even if Listen means all.
+	// DataPath, if set, is the only address of this machine that is advertised to peers, even if Listen means all.
 	DataPath netip.Addr
 	// Device is read and written by the mesh. Run closes it at its end.
 	Device tun.Device
@@ -52,7 +52,7 @@ type Config struct {
 // Peer is another node.
 type Peer struct {
 	Key PublicKey
-	// Node is the ID by which relays know the peer. Empty: none reaches it.
+	// Node is the ID by which relays know the peer. If it is empty, no relay is used for the peer.
 	Node string
 	// Next, when set, is the key that the peer is about to use (SetKey there). The peer is accepted with both.
 	Next PublicKey
@@ -74,11 +74,11 @@ type PeerStatus struct {
 	Relay string
 	// RTT is the round trip on that way; zero if it is unknown.
 	RTT time.Duration
-	// Silent: the peer has answered on no way for some seconds.
+	// Silent is set if the peer has not answered on any way for some seconds.
 	Silent bool
-	// Avoided is for how much longer a relay is used because the direct way has ended or lost too much.
+	// Avoided is how much longer a relay is used because the direct way has failed or has lost too many packets.
 	Avoided time.Duration
-	// NAT is what the peer says that it is behind.
+	// NAT is the kind of NAT that the peer reports being behind.
 	NAT NAT
 	// LastHandshake is zero if there was none yet.
 	LastHandshake    time.Time
@@ -100,7 +100,7 @@ type Mesh struct {
 
 	mu         sync.Mutex
 	configured map[PublicKey]Peer // by SetPeers
-	peers      map[PublicKey]Peer // as the device has them: a peer with a next key is two
+	peers      map[PublicKey]Peer // as configured in the device: a peer with a next key has two entries
 	paths      map[PublicKey]*paths
 	pathNet    *pathNet
 	// switched are the next keys that their nodes use already.
@@ -357,7 +357,7 @@ func (m *Mesh) Distance(a netip.Addr) time.Duration {
 // Unreached returns the IDs of the peers that no way has reached for some time, sorted.
 func (m *Mesh) Unreached() []string { return m.filter.unreached() }
 
-// NAT returns what this node is behind, as far as its peers have seen.
+// NAT returns the kind of NAT that this node is behind, judging by the addresses at which its peers see it.
 func (m *Mesh) NAT() NAT { return m.pathNet.own.nat() }
 
 // port returns the port that the mesh listens on, 0 before it does.

@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// monitorInterval is how often peers are checked while a session is due.
+	// monitorInterval is how often peers are checked while a session is being established.
 	monitorInterval = 200 * time.Millisecond
-	// ticksPerSecond is how many intervals are a second, after which all peers are checked.
+	// ticksPerSecond is the number of such intervals in a second. All peers are checked once a second.
 	ticksPerSecond = 5
 )
 
@@ -45,7 +45,8 @@ func (m *Mesh) monitor(ctx context.Context) error {
 	}
 }
 
-// tickPaths looks after the ways to all peers.
+// tickPaths checks the ways to all peers. If a search has needed this node's addresses and they are stale, it asks up
+// to three directly reached peers at which address they see this node.
 func (m *Mesh) tickPaths() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -9,12 +9,12 @@ import (
 )
 
 const (
-	// seenTime is how long an address counts at which a peer has seen this node: longer than between the handshakes of
-	// an idle session.
+	// seenTime is how long a peer's report of this node's address stays valid. It is longer than the time between the
+	// handshakes of an idle session.
 	seenTime = 3 * time.Minute
 	// maxSightings limits how many peers' reports are kept.
 	maxSightings = 8
-	// addrsTime is how old what is known of this node's addresses may be when it is needed.
+	// addrsTime is the age after which this node's known addresses are refreshed, when they are needed.
 	addrsTime = 2 * time.Second
 )
 
@@ -26,8 +26,8 @@ const (
 	NATUnknown NAT = iota // no peer has been reached by UDP
 	NATNone
 	NATCone      // one outside port for all peers: two such nodes find a direct way
-	NATSymmetric // another one for each peer: only peers with an open port are reached directly
-	NATSome      // one of the two; a second peer would show which
+	NATSymmetric // another port for each peer: only peers with an open port are reached directly
+	NATSome      // cone or symmetric; a second peer would show which
 )
 
 // String returns a word for users, or none if the kind is unknown.
@@ -53,11 +53,11 @@ type sighting struct {
 	at         time.Time
 }
 
-// seen records the address at which the peer at another has seen this node, and reports whether it is a NAT's.
+// seen records that the peer at by has seen this node at addr, and reports whether addr belongs to a NAT.
 func (o *ownAddrs) seen(addr, by netip.AddrPort) (translated bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	// Another port alone is the work of the peer's own router.
+	// If only the port differs, the peer's own router has changed it.
 	translated = !addr.Addr().IsLoopback() && !slices.Contains(o.local(), addr.Addr())
 	// If the peer saw another address before, the NAT has forgotten its mappings, and what others saw is outdated.
 	forgotten := slices.ContainsFunc(o.sightings, func(s sighting) bool { return s.by == by && s.addr != addr })
@@ -79,14 +79,14 @@ func (o *ownAddrs) recent() []sighting {
 	return o.sightings
 }
 
-// stale reports whether no peer has seen this node a moment ago.
+// stale reports whether the latest sighting is older than addrsTime, or there is none.
 func (o *ownAddrs) stale() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return len(o.sightings) == 0 || time.Since(o.sightings[0].at) > addrsTime
 }
 
-// nat returns what this node is behind.
+// nat infers the kind of NAT from the recent sightings.
 func (o *ownAddrs) nat() NAT {
 	port := o.port()
 	o.mu.Lock()
@@ -138,8 +138,8 @@ func (o *ownAddrs) local() []netip.Addr {
 	return o.machine
 }
 
-// interfaceAddrs returns the addresses of the machine's interfaces, public ones first: an engine's bridges may have
-// more private ones than a message takes.
+// interfaceAddrs returns the addresses of the machine's interfaces. Public addresses come first, because a container
+// engine's bridges may have more private addresses than fit into a message.
 func interfaceAddrs() []netip.Addr {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {

@@ -8,34 +8,36 @@ import (
 )
 
 const (
-	// patience is how long the active way may give no answer, beyond two round trips, while another way does. With it,
-	// the second retransmission of a TCP connection finds the new way. As long as the peer is heard on the active way,
-	// or anybody through its relay, the pings may be lost in a full queue, and longPatience applies.
+	// patience is how long the active way may leave pings unanswered, beyond two round trips, while another way
+	// answers. It is short enough for the second retransmission of a TCP connection to take the new way. longPatience
+	// applies while the peer is still heard on the active way, or the way's relay still delivers anything, because the
+	// pings may then have been lost in a full queue.
 	patience, longPatience = 250 * time.Millisecond, 1500 * time.Millisecond
-	// Of two ways of a rank, the other one is better if its round trip is less than nearer percent of the active one's,
-	// and shorter by minGain, after minAnswers on the active one.
+	// Within a rank, a way replaces the active way if its round trip is below nearer percent of the active way's, and
+	// at least minGain shorter. The active way must have answered minAnswers pings first.
 	nearer, minGain, minAnswers = 70, time.Millisecond, 3
 	// A direct way is left if it loses more than one datagram in maxLoss, in badSamples samples in a row. A sample has
 	// at least minSample datagrams. Above maxRate a second, the losses may be this machine's or the peer's own.
 	maxLoss, badSamples = 20, 3
 	minSample, maxRate  = 50, 5000
-	// A way that was left is avoided for endPenalty if it has ended, and for lossPenalty if it loses too much. Each
-	// further time it is avoided twice as long, up to lastPenalty, unless it has worked for provenAfter.
+	// A way that was left is avoided for endPenalty if it stopped working, and for lossPenalty if it lost too much. The
+	// penalty doubles with each further failure, up to lastPenalty, and is reset once the way has worked for
+	// provenAfter.
 	endPenalty, lossPenalty, lastPenalty = time.Second, 10 * time.Second, 10 * time.Minute
 	provenAfter                          = 5 * time.Minute
 	// keepalive is how often a peer gets a datagram to keep the mapping of a NAT or a firewall alive.
 	keepalive = 25 * time.Second
 )
 
-// sample counts what the active way loses. paths.mu guards it.
+// sample holds the counters from which the loss on the active way is computed. paths.mu guards it.
 type sample struct {
 	began             time.Time // zero: at the next answer
 	departed, arrived uint64    // at the beginning
 	bad               int       // samples in a row
 }
 
-// answered handles the answer to a ping: its way works in both directions. The caller holds mu, as for the functions
-// below.
+// answered handles the answer to a ping, which proves that its way works in both directions. It switches to that way if
+// the active way has ended or is worse. The caller holds mu, here and in the functions below.
 func (p *paths) answered(m pong, now time.Time) {
 	rtt := time.Duration(p.net.clock(now) - m.sentAt)
 	if rtt < 0 || rtt > maxRTT {
@@ -73,8 +75,9 @@ func (p *paths) answered(m pong, now time.Time) {
 	}
 }
 
-// ended reports whether the active way has ended, given that another has answered a ping of a certain time. Its first
-// answer proves nothing: the peer or this node may only have been busy, with the active way's answer next in line.
+// ended reports whether the active way has stopped working, given that another way has answered a ping sent at asked.
+// The first such answer proves nothing: the peer or this node may only have been busy, with the active way's answer
+// next in line.
 func (p *paths) ended(active *way, asked, now time.Time) bool {
 	r, isRelay := active.to.(relayed)
 	if isRelay && !r.link.Reaches(r.node) {
@@ -96,14 +99,14 @@ func (p *paths) ended(active *way, asked, now time.Time) bool {
 // hearing reports whether the peer was heard on the active way a moment ago.
 func (p *paths) hearing(now time.Time) bool { return p.heard.Load() || now.Sub(p.heardAt) < patience }
 
-// move leaves a way that is avoided, and tells the peer to do the same.
+// move switches from a way that is avoided to another way, and tells the peer to do the same.
 func (p *paths) move(to *way, now time.Time) {
 	left := p.active.Load()
 	p.use(to, now)
 	p.control(moved{avoid: left.avoidUntil.Sub(now)}.encode(), to.to)
 }
 
-// follow goes to the way that the peer has moved to, unless this node has just moved itself.
+// follow switches to the way that the peer has moved to, unless this node has only just switched itself.
 func (p *paths) follow(to *way, m moved, now time.Time) {
 	if left := p.active.Load(); left != to && now.Sub(left.usedSince) > patience {
 		left.penalty = max(left.penalty, m.avoid)
@@ -145,7 +148,8 @@ func (p *paths) keepalive() time.Duration {
 	return keepalive
 }
 
-// judge looks for another way if too few of the datagrams on the active one have arrived.
+// judge measures the loss on the active way w, if it is direct. After badSamples bad samples in a row, it penalizes the
+// way and starts a search for another.
 func (p *paths) judge(w *way, m pong, now time.Time) {
 	if w.rank(now) != rankDirect {
 		return
@@ -180,7 +184,7 @@ func (p *paths) judge(w *way, m pong, now time.Time) {
 }
 
 const (
-	// measuring stands for the way in the pings of a measurement.
+	// measuring is the reserved way ID that marks the pings of a measurement.
 	measuring = 0
 	// A measurement has measurePings small pings, one every measurePause. Then it waits measureWait for answers.
 	measurePings = 50
@@ -197,7 +201,7 @@ type Measurement struct {
 	Sent, Answered int
 	// RTT is the median of their round trips.
 	RTT time.Duration
-	// MTU is the largest packet that has arrived, of some sizes up to the Device's MTU.
+	// MTU is the largest packet size that has arrived. Only a few sizes up to the Device's MTU are tried.
 	MTU int
 }
 
@@ -207,8 +211,8 @@ type measurement struct {
 	mtu   int
 }
 
-// Measure pings a peer on the way that is in use, for one and a half seconds at most. The result is zero if there is no
-// session, or the peer's program answers no pings.
+// Measure pings a peer on the active way, for at most one and a half seconds. The result is zero if there is no
+// session, or the peer runs a version that answers no pings.
 func (m *Mesh) Measure(ctx context.Context, key PublicKey) Measurement {
 	m.mu.Lock()
 	p := m.paths[key]
@@ -227,7 +231,7 @@ func (m *Mesh) Measure(ctx context.Context, key PublicKey) Measurement {
 	}
 	p.measurements[id] = got
 	defer delete(p.measurements, id)
-	send := func(size int) bool { // the answer repeats what stands in place of the counter
+	send := func(size int) bool { // the sent field carries the ID and the size, and is echoed
 		message := ping{way: measuring, sentAt: p.net.clock(time.Now()), sent: uint64(id)<<32 | uint64(size)}
 		return p.control(message.encode(size), p.active.Load().to)
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // Nodes find the ways to each other with messages inside their WireGuard session, so that only the peer can have sent
-// them. The first byte is no IP version; the second is the kind. A program that does not know them drops them.
+// them. The first byte is 0, which is not an IP version, and the second is the kind. Older versions drop them.
 const (
 	kindPing       = 1 // "did this arrive?"
 	kindPong       = 2 // the answer, on the way that the ping came
@@ -33,7 +33,7 @@ type ping struct {
 
 const pingSize = 2 + 2 + 8 + 8 + 1
 
-// encode returns the message with at least a size.
+// encode returns the message, padded with zeros to at least size bytes.
 func (p ping) encode(size int) []byte {
 	b := append(make([]byte, 0, max(size, pingSize)), 0, kindPing)
 	b = binary.BigEndian.AppendUint16(b, p.way)
@@ -65,7 +65,7 @@ type pong struct {
 	received uint64
 	// seen is the address that the ping came from.
 	seen netip.AddrPort
-	// nat is what the sender of the answer is behind.
+	// nat is the kind of NAT that the sender of the answer is behind.
 	nat NAT
 }
 

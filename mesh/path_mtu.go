@@ -19,8 +19,8 @@ const (
 
 // MTU returns how large a packet to an address of a peer may be so that its datagram is not fragmented, as far as this
 // host knows the path to the peer: from the link, the route, and recent reports of routers. It returns 0 if that is
-// unknown. If the result is more than the Device's MTU, the mesh accepts larger packets from then on. MTU is fast
-// enough to be called per packet.
+// unknown. If the result is more than the Device's MTU, the mesh accepts larger packets from then on. Each call opens a
+// socket to ask the kernel.
 func (m *Mesh) MTU(a netip.Addr) int {
 	to := m.filter.endpoint(a)
 	usual, err := m.cfg.Device.MTU()
@@ -39,7 +39,7 @@ func (m *Mesh) MTU(a netip.Addr) int {
 	return mtu
 }
 
-// packetSize returns how large a usual packet to an address may be.
+// packetSize returns the size of the largest packet to a UDP address or a relay, at most the Device's MTU.
 func (m *Mesh) packetSize(to netip.AddrPort) int {
 	usual, err := m.cfg.Device.MTU()
 	if err != nil {

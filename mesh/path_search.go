@@ -13,41 +13,44 @@ const (
 	// lastSearch. On a direct way it looks for a nearer one every directSearch. It does neither while the way is idle.
 	firstSearch, lastSearch = time.Second, 30 * time.Second
 	directSearch            = 5 * time.Minute
-	// searchRounds is how often both sides ping each other's addresses in a search, with pauses that double: a NAT lets
-	// a datagram in after one has left for its sender.
+	// searchRounds is how many times both sides ping each other's addresses in a search, with pauses that double.
+	// Several rounds are needed because a NAT lets a datagram in only after one has left for its sender.
 	searchRounds = 4
-	// meetInterval is how often a peer can make this node search.
+	// meetInterval is the shortest time between two searches that a peer can trigger on this node.
 	meetInterval = 800 * time.Millisecond
 	// checkInterval is how often the active way is checked while datagrams go both ways, and idleCheck how often at
 	// most when there are only handshakes and keepalives.
 	checkInterval, idleCheck = time.Second, time.Minute
 	// lostAfter is how long no way may answer until the peer counts as silent. Then it is asked less often.
 	lostAfter = 2 * time.Second
-	// flood is the number of datagrams in a tick from which on pings may be lost in this machine's own socket.
+	// flood is the number of datagrams per tick above which the peer's pings may be dropped by this machine's own
+	// socket.
 	flood = 100
 )
 
-// search is what paths know about their pings. paths.mu guards it.
+// search is the state of the pings to one peer: those that check the active way, and those that look for a better way.
+// paths.mu guards it.
 type search struct {
-	answersPings bool // the peer's program is known to answer; an older one does not
+	answersPings bool // the peer is known to answer pings; older versions do not
 	// restless: the next tick has something to do, even without datagrams.
 	restless   atomic.Bool
 	sentBefore bool   // in the tick before the last
 	heardCount uint64 // at the last tick
 
 	checked    time.Time     // the last ping on the active way
-	checkPause time.Duration // between those to a peer that has never answered
-	doubt      time.Time     // the first of them without an answer; zero: none
+	checkPause time.Duration // between pings to a peer that has never answered
+	doubt      time.Time     // the first unanswered ping on the active way; zero: none
 	otherAt    time.Time     // the first answer on another way since then
 
 	next      time.Time // when the next search begins
 	pause     time.Duration
-	told, met time.Time // when the peer got this node's addresses, and this node the peer's
-	rounds    int       // that are left of the search
+	told, met time.Time // when this node last sent its addresses, and last received the peer's
+	rounds    int       // remaining in the current search
 	nextRound time.Time
 }
 
-// tick looks after the ways to the peer, every pathInterval. It costs nothing for an idle peer.
+// tick checks the active way and looks for a better one. It runs every pathInterval, and costs nothing for an idle
+// peer.
 func (p *paths) tick() {
 	sent, heard := p.sent.Swap(false), p.heard.Swap(false)
 	if !sent && !heard && !p.restless.Load() {
@@ -97,7 +100,7 @@ func (p *paths) watch(w *way, sent, heard bool, now time.Time) {
 func (p *paths) watchInDoubt(w *way, heard bool, now time.Time) {
 	age := now.Sub(p.doubt)
 	lost := age > lostAfter
-	if lost && heard && p.otherAt.IsZero() { // the peer is back, maybe with an older program
+	if lost && heard && p.otherAt.IsZero() { // the peer is back, maybe with an older version
 		p.answersPings = false
 		p.doubt, p.checkPause = time.Time{}, 0
 		return
@@ -131,7 +134,7 @@ func (p *paths) improve(w *way, sent bool, now time.Time) {
 	}
 }
 
-// round is one round of a search.
+// round pings the active way and all ways that may be better, and schedules the next round of the search.
 func (p *paths) round(now time.Time) {
 	p.nextRound = now.Add(pathInterval<<(searchRounds-p.rounds) - pathInterval/2)
 	p.rounds--
@@ -253,14 +256,14 @@ func (p *paths) Control(message []byte, from conn.Endpoint) {
 	}
 }
 
-// consider tries a way on which the peer was heard, if it is a better one.
+// consider pings a way on which the peer was heard, if it ranks above the active way.
 func (p *paths) consider(w *way, now time.Time) {
 	if w.rank(now) < p.active.Load().rank(now) && now.Sub(w.askedAt) > checkInterval {
 		p.ask(w, now)
 	}
 }
 
-// meet joins the search of a peer that has sent its addresses.
+// meet adds the addresses that a peer has sent as ways, and starts a search, so that both sides ping at the same time.
 func (p *paths) meet(addrs candidates, now time.Time) {
 	if now.Sub(p.met) < meetInterval {
 		return

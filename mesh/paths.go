@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	// pathInterval is how often the ways to peers are looked after.
+	// pathInterval is how often the ways to peers are checked.
 	pathInterval = 100 * time.Millisecond
 	// maxRTT is the longest round trip that is believed.
 	maxRTT = 10 * time.Second
-	// distanceAnswers is how many answers to pings tell a way's round trip well.
+	// distanceAnswers is how many answered pings give a good estimate of a way's round trip.
 	distanceAnswers = 8
 )
 
@@ -34,9 +34,9 @@ type pathNet struct {
 	own    *ownAddrs
 	began  time.Time
 	sent   *atomic.Uint64 // datagrams
-	// relayed counts those of them that went to a relay, and changes how often a peer's way has changed.
+	// relayed counts the sent datagrams that went to a relay, and changes counts how often a peer's way has changed.
 	relayed, changes atomic.Uint64
-	// searched: a peer has got this node's addresses, which therefore should be known.
+	// searched is set when a search has needed this node's addresses, so that Mesh.tickPaths refreshes them.
 	searched atomic.Bool
 	// size returns how large a packet to an address may be.
 	size func(netip.AddrPort) int
@@ -55,10 +55,10 @@ func (n *pathNet) links() []*relay.Link {
 
 // paths are the ways to one peer: UDP addresses and relays. They carry its datagrams on the best one.
 //
-// The handshake finds the first way: an initiation to a peer that is new or does not respond goes everywhere at
-// once, and the session begins on the way whose copy arrived first. From then on the two nodes ping each other
-// (path_search.go), and leave a way only for one that answers (path_choice.go). A peer whose program answers no pings
-// is sent to where it was heard last, which is WireGuard's rule.
+// The handshake finds the first way: an initiation to a peer that is new or does not respond goes everywhere at once,
+// and the session begins on the way whose copy arrived first. From then on the two nodes ping each other
+// (path_search.go), and leave a way only for another that answers (path_choice.go). If the peer's version answers no
+// pings, datagrams go to where it was last heard, which is WireGuard's rule.
 type paths struct {
 	net  *pathNet
 	node string // the peer's ID; empty: no relay reaches it
@@ -66,9 +66,9 @@ type paths struct {
 
 	active atomic.Pointer[way]           // where datagrams go; nil: nowhere yet
 	last   atomic.Pointer[conn.Endpoint] // where the last datagram came from
-	// Since the last tick datagrams were sent, and arrived on the active way.
+	// Whether datagrams were sent, and whether any arrived on the active way, since the last tick.
 	sent, heard atomic.Bool
-	// How many were sent and have arrived in all, without the messages of the paths themselves.
+	// The total numbers of datagrams sent and received, without control messages such as pings.
 	departed, arrived atomic.Uint64
 	addressed         atomic.Bool // the peer has allowed IPs; otherwise it gets no packets
 	stable            atomic.Bool // the active way needs no keepalives
@@ -145,7 +145,7 @@ func (p *paths) Send(datagrams [][]byte) error {
 	return err
 }
 
-// replaceRelay goes from a relay whose connection has ended to another, if there is one, and returns the active way.
+// replaceRelay switches from a relay whose connection has ended to another relay, if any, and returns the active way.
 func (p *paths) replaceRelay(closed *way) *way {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -155,7 +155,7 @@ func (p *paths) replaceRelay(closed *way) *way {
 	return p.active.Load()
 }
 
-// sendAll sends datagrams on several ways. It fails if none takes them.
+// sendAll sends datagrams to several endpoints. It returns an error only if all of them fail.
 func (p *paths) sendAll(datagrams [][]byte, to []conn.Endpoint) error {
 	err := errNoWay
 	for _, ep := range to {
@@ -166,8 +166,8 @@ func (p *paths) sendAll(datagrams [][]byte, to []conn.Endpoint) error {
 	return err
 }
 
-// initiationWays returns where an initiation goes: on the active way, and unless that is known to work, on all others
-// that may.
+// initiationWays returns the endpoints for an initiation: the active way, and unless that is known to work, also the
+// relays, the configured address and all ways that have ever answered.
 func (p *paths) initiationWays() (to []conn.Endpoint) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -184,8 +184,8 @@ func (p *paths) initiationWays() (to []conn.Endpoint) {
 	return to
 }
 
-// responseWays returns where the response with an index goes: back, and if it has to be repeated also through the
-// relays, because UDP may pass in one direction only.
+// responseWays returns the endpoints for the handshake response with an index. It goes to where the last datagram came
+// from. A repeated response also goes through the relays, because UDP may pass in one direction only.
 func (p *paths) responseWays(index uint32) (to []conn.Endpoint) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -265,8 +265,8 @@ func (p *paths) shouldFollow(active, other *way, now time.Time) bool {
 	return !p.hearing(now) && other.rank(now) <= active.rank(now)
 }
 
-// distance returns the round trip of the active way, or zero. An idle way has had few pings, of which each may have
-// been late, so it sends one more until there are enough.
+// distance returns the round trip of the active way, or zero if too few pings were answered. An idle way has had few
+// pings, each of which may have been late, so distance sends another until there are enough.
 func (p *paths) distance() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -22,7 +22,7 @@ type peerFilter struct {
 
 	sent    atomic.Uint64 // datagrams
 	dropped atomic.Uint64
-	// keyChangeEnd is until when a key changes, this node's or a peer's, in Unix nanoseconds.
+	// keyChangeEnd is when the current key rotation, this node's or a peer's, ends at the latest, in Unix nanoseconds.
 	keyChangeEnd atomic.Int64
 
 	mu    sync.Mutex
@@ -169,8 +169,8 @@ func address(ip []byte, at4, at6 int) netip.Addr {
 	return netip.Addr{}
 }
 
-// A pusher is a Device that does not have to be read: the goroutines that have packets send them with the function
-// that Push gets.
+// A pusher is a Device that does not have to be read. Its own goroutines send their packets by calling the function
+// that was passed to Push.
 type pusher interface {
 	Push(send func(n int, from interface {
 		Fill(bufs [][]byte, sizes []int, offset int) int
@@ -190,7 +190,7 @@ func (s *filteredSource) Fill(bufs [][]byte, sizes []int, offset int) int {
 	return n
 }
 
-// push makes a Device that is a pusher send its packets with dev, or no longer (nil).
+// push makes the Device, if it is a pusher, send its packets straight to dev. nil turns that off.
 func (f *peerFilter) push(dev *device.Device) {
 	p, ok := f.Device.(pusher)
 	if !ok {

@@ -25,18 +25,18 @@ const (
 	receiveTimeout = 15
 	// newPeerPeriod is how long a new peer without a session is checked in short intervals.
 	newPeerPeriod = 10 * time.Second
-	// wantedPeerPeriod is the same for any peer, after a packet for it.
+	// wantedPeerPeriod is how long a peer without a session is checked in short intervals after a packet for it.
 	wantedPeerPeriod = 3 * time.Second
-	// renewAfter is for how many seconds in a row a peer may send no data while packets are sent to it, until this node
-	// starts a handshake. The number doubles each time that this did not help, up to renewAfterMost: the peer may have
-	// nothing to send.
+	// renewAfter is for how many seconds in a row a peer may send no data while packets are sent to it, before this
+	// node starts a handshake. The number doubles after each handshake that brings no data, up to renewAfterMost,
+	// because the peer may simply have nothing to send.
 	renewAfter, renewAfterMost = 3, 48
 	// unreachableAfter is after how many seconds without a session a peer is reported in the log.
 	unreachableAfter = 30
-	// unreachedAfter is the same for Mesh.Unreached: longer than the leader takes to notice a node that is down.
+	// unreachedAfter is after how many seconds without an answer Mesh.Unreached lists a peer. That is longer than the
+	// leader takes to notice a node that is down.
 	unreachedAfter = 10
-	// idleRekey is the age at which a session is renewed that no packet has renewed, so that the next packet waits for
-	// no handshake.
+	// idleRekey is the age at which an idle session is renewed, so that the next packet need not wait for a handshake.
 	idleRekey = wg.RekeyAfterTime + 10*time.Second
 )
 
@@ -56,7 +56,7 @@ type peerState struct {
 	added             time.Time
 	endpoint          netip.AddrPort
 	hasAddrs          bool      // so packets can be sent to it
-	reportedHandshake time.Time // of its last handshake, by the clock at that time
+	reportedHandshake time.Time // the time of its last handshake, by the wall clock
 	lastHandshake     time.Time // the same by the monotonic clock
 	hasSession        bool      // its last handshake is recent enough
 	rxBytes           uint64    // received from it until the last call of unresponsive
@@ -81,7 +81,7 @@ func (p *peerState) needsSession(now time.Time) bool {
 		(now.Sub(p.added) < newPeerPeriod || now.UnixNano()-p.lastWanted.Load() < int64(wantedPeerPeriod))
 }
 
-// setUp records that the peer has a session. It is checked at the update after the next one.
+// setUp marks the peer as up. The next update keeps that state, and the update after it checks the session again.
 func (p *peerState) setUp() {
 	p.received.Store(true)
 	p.up.Store(true)
@@ -171,8 +171,8 @@ func (f *peerFilter) expiredStaged() (expired []PublicKey) {
 	return expired
 }
 
-// unresponsive returns the peers that need a handshake: they have a session, but send no data, or it is old. It must be
-// called once a second.
+// unresponsive returns the peers that need a new handshake, because they send no data or their session is old. It must
+// be called once a second.
 func (f *peerFilter) unresponsive(status []PeerStatus) (list []PublicKey) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -263,7 +263,7 @@ func (f *peerFilter) resetSessions(d time.Duration) {
 	}
 }
 
-// assumeUp makes a peer start as up: it is the next key of one that is, and its session is about to be made.
+// assumeUp marks a peer's next key as up in advance, because its session is about to be established.
 func (f *peerFilter) assumeUp(key PublicKey) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

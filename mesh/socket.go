@@ -34,7 +34,7 @@ type socket struct {
 	raw    syscall.RawConn
 	v6     bool
 	logger *slog.Logger
-	gso    atomic.Bool                        // false for good once the network card has refused it
+	gso    atomic.Bool                        // false for good once the network card has refused GSO
 	fault  func(segmented bool) syscall.Errno // makes sends fail in tests; nil: none
 	rx     receiver
 	tx     sync.Pool // *sender
@@ -69,8 +69,8 @@ func newSocket(c *net.UDPConn, v6 bool, logger *slog.Logger) (*socket, error) {
 
 func (s *socket) close() error { return s.conn.Close() }
 
-// A receiver is the state of the goroutine that receives. Coalesced datagrams arrive in its own buffers, and are copied
-// into those of package device, which can so be as small as a datagram.
+// A receiver is the state of the goroutine that receives. Coalesced datagrams arrive in its own large buffers and are
+// copied out one by one, so the buffers of package device need only hold a single datagram.
 type receiver struct {
 	bufs  [rxMessages][]byte
 	names [rxMessages]unix.RawSockaddrInet6
@@ -208,7 +208,7 @@ func parseControl(oob []byte) (size int, local netip.Addr) {
 	return size, local
 }
 
-// A sender is a batch that is being sent.
+// A sender holds the arguments and results of the sendmmsg calls for one batch.
 type sender struct {
 	name  unix.RawSockaddrInet6
 	iov   [conn.IdealBatchSize]unix.Iovec

@@ -11,7 +11,7 @@ import (
 // maxWays limits the addresses and relays that are remembered for a peer.
 const maxWays = 24
 
-// way is one way to a peer. Its target does not change.
+// way is one network path to a peer: a UDP address or a relay. Its target does not change.
 type way struct {
 	id uint16
 	to conn.Endpoint
@@ -35,8 +35,8 @@ type quality struct {
 const (
 	rankDirect = iota
 	rankRelay
-	rankLeader // it has other work
-	rankTunnel // to a relay: it loads two managers
+	rankLeader // the leader's relay: the leader has other work
+	rankTunnel // a relay that is reached through another manager, which loads both
 	rankAvoided
 )
 
@@ -60,7 +60,7 @@ func (w *way) relayed() bool {
 	return ok
 }
 
-// better reports whether a way that answers is worth leaving the active one.
+// better reports whether w, which has just answered, is worth switching to from the active way.
 func (w *way) better(active *way, now time.Time) bool {
 	rank, activeRank := w.rank(now), active.rank(now)
 	if rank != activeRank || rank == rankAvoided {
@@ -70,7 +70,7 @@ func (w *way) better(active *way, now time.Time) bool {
 	return active.answers >= minAnswers && muchNearer
 }
 
-// record takes the round trip of an answer. A shorter one counts at once, a longer one when it lasts.
+// record adds the round trip of an answer. rtt drops to a shorter value at once, but rises only slowly.
 func (q *quality) record(rtt time.Duration, now time.Time) {
 	if q.answers == 0 || rtt < q.rtt {
 		q.rtt = rtt
@@ -90,8 +90,7 @@ func (q *quality) penalize(least time.Duration, now time.Time) {
 	q.avoidUntil = now.Add(q.penalty)
 }
 
-// leadsTo reports whether datagrams to both endpoints take the same way. The address of this machine that the peer
-// sends to is a part of it.
+// leadsTo reports whether datagrams to both endpoints take the same way. For UDP, the local address must match, too.
 func leadsTo(a, b conn.Endpoint) bool {
 	if a == b {
 		return true
@@ -147,7 +146,7 @@ func (p *paths) add(to conn.Endpoint) *way {
 		p.lastWay++
 	}
 	w := &way{id: p.lastWay, to: to}
-	if a := addrOf(to); a.IsValid() { // the same address, by way of another one of this machine
+	if a := addrOf(to); a.IsValid() { // replace a way to the same address from another local address
 		p.ways = slices.DeleteFunc(p.ways, func(o *way) bool {
 			same := addrOf(o.to) == a
 			if same {
@@ -179,7 +178,7 @@ func (p *paths) add(to conn.Endpoint) *way {
 	return w
 }
 
-// wayOf is like find, but a known address stays with the address of this machine that it has.
+// wayOf is like find, but matches a UDP endpoint by its remote address alone, so the way keeps its local address.
 func (p *paths) wayOf(from conn.Endpoint) *way {
 	if a := addrOf(from); a.IsValid() {
 		if i := slices.IndexFunc(p.ways, func(w *way) bool { return addrOf(w.to) == a }); i >= 0 {

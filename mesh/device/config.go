@@ -10,21 +10,22 @@ import (
 	wg "golang.zx2c4.com/wireguard/device"
 )
 
-// A Route carries datagrams to one peer. The device does not know which paths lead there.
+// A Route carries datagrams to one peer, so the device need not know the network paths to it.
 type Route interface {
 	// Send sends datagrams to the peer.
 	Send(datagrams [][]byte) error
-	// Heard records from where the last of some authentic datagrams of the peer came, other than those for Control.
+	// Heard records that authentic datagrams have arrived from the peer, and the endpoint that the last came from.
+	// Handshake messages are reported with a count of 0, and messages for Control are not reported.
 	Heard(from conn.Endpoint, datagrams int)
-	// Control gets a message that the peer's Route has sent (Peer.SendControl), padded with zeros.
+	// Control receives a message that the peer has sent with Peer.SendControl, padded with zeros.
 	Control(message []byte, from conn.Endpoint)
-	// Unanswered records that the peer has not responded to an initiation yet. It is about to be sent again.
+	// Unanswered records that the peer has not responded to an initiation, which the device is about to send again.
 	Unanswered()
 }
 
 // PeerConfig is what a peer is configured with.
 type PeerConfig struct {
-	Route      Route // of a new peer; a known one keeps its own
+	Route      Route // used only for a new peer; an existing peer keeps its Route
 	AllowedIPs []netip.Prefix
 	// Keepalive is how often the peer gets a packet, whether or not there is data; 0: never. It counts in seconds.
 	Keepalive time.Duration
@@ -115,8 +116,8 @@ func (d *Device) Peers() []PeerStatus {
 // errNoSession is the error of SendControl before there is a session.
 var errNoSession = errors.New("no session with the peer")
 
-// SendControl encrypts a message of the peer's Route, and passes the datagram to send. The message must begin with four
-// zero bits, so that it is no IP packet: a peer that does not know it drops it.
+// SendControl encrypts a message for the Route at the other end, and passes the datagram to send. The message must
+// begin with four zero bits, so that it is not an IP packet, and a peer without support for it drops it.
 func (p *Peer) SendControl(message []byte, send func(datagram []byte) error) error {
 	s := p.session()
 	if s == nil || !p.active() {

@@ -87,7 +87,7 @@ func (d *Device) BatchSize() int { return max(d.tun.BatchSize(), d.bind.BatchSiz
 // Port returns the port that the device listens on.
 func (d *Device) Port() uint16 { return uint16(d.port.Load()) }
 
-// age is the device's monotonic clock, in nanoseconds.
+// age returns the nanoseconds since NewDevice, on the monotonic clock.
 func (d *Device) age() int64 { return int64(time.Since(d.began)) }
 
 // Up opens the bind, and starts the goroutines and the peers. Peers with a keepalive get their first handshake.

@@ -15,10 +15,10 @@ const (
 	// firstResend is the pause before an initiation without a response is sent again; each further pause is twice as
 	// long, until WireGuard makes a new initiation (wg.RekeyTimeout).
 	firstResend = 200 * time.Millisecond
-	// maxDeferral is how long a peer's initiations are refused because ours is on its way: longer than packets take
-	// between busy machines, but short, because ours may never arrive.
+	// maxDeferral limits how long a peer's initiations are refused while ours is in flight. It is longer than packets
+	// take between busy machines, but short, because our initiation may never arrive.
 	maxDeferral = 2 * time.Second
-	// overtaken is how long after a session was made an initiation of the peer may still arrive that it sent before.
+	// overtaken is how long after a completed handshake an older initiation of the peer may still arrive.
 	overtaken = time.Second
 )
 
@@ -26,24 +26,25 @@ const (
 // nodes from crossing.
 //
 // Two nodes learn of each other at the same moment, and renew their sessions at the same moment. When their initiations
-// cross, each side responds to the other, and both responses come too late. So of two initiations that cross, the one
-// of the node with the smaller key counts: that node refuses the other's, and sends its own again at once, because the
-// peer may only just have learned of it.
+// cross, each side responds to the other, and both responses come too late. So the initiation of the node with the
+// smaller key wins: that node refuses the peer's initiation, and resends its own at once, because the peer may only
+// just have learned of this node.
 //
-// An initiation is sent again until its response comes, and a response when a copy of its initiation comes, so that a
-// session does not have to wait for WireGuard's timeout of five seconds when one of them is lost.
+// An initiation is resent until its response arrives, and a response is resent when a copy of its initiation arrives.
+// So a lost message does not cost WireGuard's timeout of five seconds.
 type exchange struct {
-	// By Device.age: before when no initiation is made, and when a session was last asked for.
+	// On the clock of Device.age: no initiation is made before quietUntil, and a session was last requested at
+	// wantedAt.
 	quietUntil, wantedAt atomic.Int64
 
-	sync.Mutex // held while a message of a handshake is made or processed, up to the session
+	sync.Mutex // held while a handshake message is created or processed, until its session has begun
 
-	attempt  *attempt      // nil: none
+	attempt  *attempt      // our unanswered initiation, or nil
 	pause    time.Duration // before it is sent again
 	response []byte        // our last response, without its MACs
 	steps    steps         // of a handshake that the caller drives
 
-	// Of the last initiation that was accepted: the peer's time in it, and ours.
+	// The timestamp in the last initiation that was accepted, and when it was accepted.
 	latest     tai64n.Timestamp
 	acceptedAt time.Time
 
@@ -52,7 +53,7 @@ type exchange struct {
 
 	deferredSince time.Time // since when the peer's initiations are refused in favour of ours
 	completedAt   time.Time // when the response to ours came
-	// expectedUntil is until when the peer's initiation is expected: ours would be useless.
+	// expectedUntil is until when we wait for the peer's initiation instead of sending our own.
 	expectedUntil time.Time
 	standby       bool
 }
@@ -133,9 +134,9 @@ func (p *Peer) accept(timestamp tai64n.Timestamp, from conn.Endpoint, now time.T
 		if x.deferredSince.IsZero() {
 			x.deferredSince = now
 		}
-		if timestamp.After(x.deferred) { // a copy may be anybody's
+		if timestamp.After(x.deferred) { // only for a new initiation, because anybody can replay a copy
 			x.deferred = timestamp
-			p.route.Heard(from, 0) // ours will arrive there, wherever it went before
+			p.route.Heard(from, 0) // our initiation then goes to the address that the peer sends from
 		}
 		if now.Sub(x.deferredSince) < maxDeferral && p.sendHandshake(x.attempt.message) == nil {
 			return false
@@ -154,5 +155,5 @@ func (p *Peer) reportStandby(now time.Time) {
 	}
 }
 
-// oursCounts reports whether our initiation counts if it crosses the peer's: that of the smaller key does.
+// oursCounts reports whether our initiation wins if it crosses the peer's. The side with the smaller key wins.
 func (p *Peer) oursCounts() bool { return bytes.Compare(p.device.identity.public[:], p.key[:]) < 0 }

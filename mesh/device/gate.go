@@ -13,8 +13,8 @@ import (
 // busyQueue is how many waiting messages of handshakes mean that the device is under load.
 const busyQueue = wg.QueueHandshakeSize / 8
 
-// A gate stands before the expensive part of handshakes (paper, 5.3). A sender must know the device's public key. Under
-// load it must also prove its address with a cookie, and each address gets only a share.
+// A gate protects the expensive part of handshakes (paper, 5.3). A sender must know the device's public key. Under load
+// it must also prove its address with a cookie, and each address is rate-limited.
 type gate struct {
 	queue     chan *message
 	cookies   wg.CookieChecker
@@ -35,7 +35,7 @@ var handshakeSizes = map[uint32]int{
 	wg.MessageCookieReplyType: wg.MessageCookieReplySize,
 }
 
-// enqueue takes a message of a handshake. It returns false if the message is none, or the queue is full.
+// enqueue queues a handshake message. It returns false if the type or size is wrong, or the queue is full.
 func (g *gate) enqueue(m *message) bool {
 	if len(m.packet) != handshakeSizes[binary.LittleEndian.Uint32(m.packet)] {
 		return false
@@ -111,7 +111,8 @@ func (d *Device) giveCookie(message []byte, to conn.Endpoint) error {
 	return d.bind.Send([][]byte{datagram}, to)
 }
 
-// takeCookie keeps a cookie for the next messages to its peer. It sends none: copies of them are due anyway.
+// takeCookie stores the cookie of a reply for later handshake messages to that peer. It resends nothing, because the
+// timers will do so anyway.
 func (d *Device) takeCookie(message []byte) error {
 	var reply wg.MessageCookieReply
 	if _, err := binary.Decode(message, binary.LittleEndian, &reply); err != nil {

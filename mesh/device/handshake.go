@@ -98,7 +98,7 @@ func (p *Peer) dropAttempt() {
 	}
 }
 
-// endAttempt forgets our initiation, but leaves its index to a session.
+// endAttempt forgets our initiation and returns it, or nil. Its index stays claimed, so that a session can use it.
 func (p *Peer) endAttempt() *attempt {
 	a := p.exchange.attempt
 	if a != nil {
@@ -109,7 +109,7 @@ func (p *Peer) endAttempt() *attempt {
 	return a
 }
 
-// An initiation is an authentic one of a peer's. Whoever has it wipes its state.
+// An initiation is a peer's decrypted and authenticated handshake initiation. Its owner must wipe state.
 type initiation struct {
 	peer      *Peer
 	state     *noise.HandshakeState
@@ -129,7 +129,7 @@ func (d *Device) openInitiation(message []byte) (initiation, error) {
 		return initiation{}, err
 	}
 	p := d.LookupPeer(wg.NoisePublicKey(state.PeerStatic()))
-	if p == nil || p.key == d.identity.public { // the latter would be our own, reflected
+	if p == nil || p.key == d.identity.public { // the latter would be our own initiation, reflected
 		wipe(state)
 		return initiation{}, errUnexpected
 	}
@@ -174,7 +174,7 @@ func (d *Device) respond(message []byte, from conn.Endpoint) error {
 	}
 	p.begin(s)
 	p.heardHandshake(message, from)
-	_ = p.sendResponse(response) // the peer asks again
+	_ = p.sendResponse(response) // if it is lost, the peer resends its initiation
 	return nil
 }
 

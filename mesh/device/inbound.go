@@ -130,7 +130,7 @@ func (p *Peer) deliver(b *batch) {
 		}
 		received += uint64(wg.MessageTransportSize + len(m.packet))
 		if len(m.packet) > 0 && m.packet[0]>>4 == 0 { // no version of IP
-			if count > 0 { // the answer may count them
+			if count > 0 { // the answer to a ping reports how many have arrived
 				p.route.Heard(latest, count)
 				count = 0
 			}

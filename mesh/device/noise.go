@@ -17,15 +17,15 @@ import (
 
 var suite = noise.NewCipherSuite(noise.DH25519, noise.CipherChaChaPoly, noise.HashBLAKE2s)
 
-// identity is the device's static key. A handshake holds it for reading, and takes it before the exchange's lock.
+// identity is the device's static key pair. A handshake holds its read lock, taken before the exchange's lock.
 type identity struct {
 	sync.RWMutex
 	private wg.NoisePrivateKey
 	public  wg.NoisePublicKey
 }
 
-// SetPrivateKey gives the device another key. It sends nothing more in its sessions, but still receives in them, and
-// may start new handshakes at once.
+// SetPrivateKey replaces the device's key. The device stops sending in its existing sessions but still receives in
+// them, and may start new handshakes at once.
 func (d *Device) SetPrivateKey(key wg.NoisePrivateKey) error {
 	public, err := curve25519.X25519(key[:], curve25519.Basepoint)
 	if err != nil {
@@ -73,8 +73,9 @@ func (id *identity) handshakeState(responder []byte, ephemeral io.Reader) (*nois
 
 // An attempt is an initiation of ours that waits for its response.
 //
-// It has what the Noise state is made from instead of that state, which a forged response can spoil: ReadMessage does
-// not undo its changes if the ephemeral key is of low order. So each response gets a state of its own.
+// It stores the inputs of the Noise state rather than the state itself, which a forged response could corrupt:
+// ReadMessage does not undo its changes if the ephemeral key is of low order. So the state is rebuilt for each
+// response.
 type attempt struct {
 	index     uint32
 	ephemeral wg.NoisePrivateKey

@@ -182,7 +182,7 @@ func (p *Peer) unstage() *batch {
 }
 
 // SendStagedPackets sends the staged packets if there is a session, and otherwise starts a handshake. It drops them if
-// the peer is not active: reset drops those that it finds, and those that are staged later end here.
+// the peer is not active, which covers packets that were staged after Peer.reset flushed the list.
 func (p *Peer) SendStagedPackets() {
 	for p.staged.messages.Load() > 0 {
 		if !p.active() {
@@ -209,8 +209,8 @@ func (p *Peer) SendStagedPackets() {
 // transmit encrypts a batch and sends it: directly, if it is small and no other is being sent. It returns false if the
 // session has no counters left for the batch.
 //
-// Batches enter the queue in the order of their counters. A goroutine that finds it full keeps the others waiting,
-// because a peer refuses messages that arrive after some thousand later ones.
+// Batches enter the queue in the order of their counters. A goroutine that finds the queue full blocks the others,
+// because the peer's replay window rejects a message that a few thousand later ones have overtaken.
 func (p *Peer) transmit(b *batch, s *session) bool {
 	d := p.device
 	p.sending.Lock()

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// maxPacket is the largest packet that the device accepts: that of jumbo frames.
+	// maxPacket is the largest packet that the device accepts, the size of a jumbo frame.
 	maxPacket = 9000
 	// maxQueued limits the messages in a serialQueue.
 	maxQueued = 1024
@@ -36,7 +36,7 @@ type batch struct {
 	messages []*message
 	next     *batch // in a list
 
-	// Of batches to send: the session, and the counter of the first message. The others have the following ones.
+	// For outgoing batches: the session, and the counter of the first message. The others use consecutive counters.
 	session *session
 	counter uint64
 
@@ -70,7 +70,7 @@ func (p *pools) message() *message {
 	return m
 }
 
-// tooSmall reports whether a message is from before EnlargeBuffers.
+// tooSmall reports whether a message's buffer was allocated before EnlargeBuffers raised the size.
 func (p *pools) tooSmall(m *message) bool { return len(m.buf) < int(p.size.Load()) }
 
 // EnlargeBuffers makes the device accept packets of n bytes, in both directions. Large buffers cost memory, so the

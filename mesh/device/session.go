@@ -22,7 +22,7 @@ type session struct {
 
 	counter  atomic.Uint64 // of the next message to send
 	window   replay.Filter // only Peer.deliver uses it
-	lastCall atomic.Bool   // a received message has started a handshake, shortly before the session's end
+	lastCall atomic.Bool   // renewAfterReceiving has already started a handshake for this session
 }
 
 // reserve returns the first of n counters that no other message gets. It fails if there are not as many left, and then
@@ -47,11 +47,11 @@ func (s *session) retire() {
 	}
 }
 
-// sessions are those of one peer (paper, 6.3). They change under the exchange's lock.
+// sessions holds the sessions with one peer (paper, 6.3). They change under the exchange's lock.
 type sessions struct {
 	current atomic.Pointer[session]
-	// next is one that the peer has started. Its initiation may have been a replay, so nothing is sent in it until a
-	// message has arrived in it.
+	// next is a session that the peer has initiated. The initiation may have been a replay, so nothing is sent in this
+	// session until a message has arrived in it.
 	next     atomic.Pointer[session]
 	previous *session // for messages that are still on their way
 
@@ -78,7 +78,8 @@ func (p *Peer) begin(s *session) {
 	}
 }
 
-// confirm makes the next session the current one, and reports whether s was that. A message has arrived in s.
+// confirm handles a message that has arrived in s. If s is the next session, it becomes the current one, and confirm
+// returns true.
 func (p *Peer) confirm(s *session) bool {
 	if p.sessions.next.Load() != s {
 		return false
@@ -119,6 +120,7 @@ type indices struct {
 	owners map[uint32]owner
 }
 
+// owner is the peer and the session that an index belongs to.
 type owner struct {
 	peer    *Peer
 	session *session // nil during the handshake

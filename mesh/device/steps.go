@@ -8,8 +8,8 @@ import (
 	wg "golang.zx2c4.com/wireguard/device"
 )
 
-// steps is the state of a handshake whose messages the caller carries. At most one of its fields is set. The device
-// need not be up for it. Any other handshake with the peer, and a change of the key, ends it.
+// steps is the state of a handshake that the caller drives step by step, transporting the messages itself. At most one
+// field is set. The device need not be up. Any other handshake with the peer, or a change of the key, cancels it.
 type steps struct {
 	consumed *initiation // waits for CreateMessageResponse
 	derived  *session    // waits for BeginSymmetricSession

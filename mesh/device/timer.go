@@ -57,8 +57,8 @@ func (t *timer) fire() {
 	}
 }
 
-// expired reports whether it is time to call, and arms the timer again if it is not. It clears armed before it reads
-// due: a caller that sets due later sees that, and arms the timer.
+// expired reports whether it is time to call, and re-arms the timer if the time is still to come. It clears armed
+// before it reads due, so a concurrent set either is seen here or arms the timer itself.
 func (t *timer) expired() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -17,7 +17,7 @@ const (
 	eraseAfter = 3 * wg.RejectAfterTime
 )
 
-// timers are a peer's timers of the paper's section 6, and the one of the exchange.
+// timers holds a peer's timers from section 6 of the paper, and resend, which is specific to this device.
 type timers struct {
 	retry      *timer // our initiation has no response: make a new one
 	resend     *timer // the same, earlier: send a copy (exchange.go)
@@ -150,7 +150,7 @@ func (p *Peer) erase() {
 	if !p.timers.erase.pending() { // else a session has just begun
 		p.dropSessions()
 	}
-	if !p.timers.retry.pending() { // a session of the peer's has made the attempt needless
+	if !p.timers.retry.pending() { // the peer has started a session, so our initiation is obsolete
 		p.dropAttempt()
 	}
 }

@@ -44,7 +44,7 @@ func (b *batch) seal(mtu int) {
 	}
 }
 
-// open turns the transport messages into packets, in their buffers. That of one that is not authentic is nil.
+// open decrypts the transport messages in place. If a message is not authentic, its packet becomes nil.
 func (b *batch) open() {
 	for _, m := range b.messages {
 		m.counter = binary.LittleEndian.Uint64(m.packet[wg.MessageTransportOffsetCounter:])

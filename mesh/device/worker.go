@@ -5,9 +5,9 @@ import (
 	"runtime"
 )
 
-// directMessages is the largest number of messages that the goroutine which has read them also encrypts or decrypts. On
-// a machine with many processors that takes about as long as waking one of them. If there are few, they have work of
-// their own: there, throughput was a tenth higher when all messages were processed directly.
+// directMessages is the largest batch that the reading goroutine encrypts or decrypts itself. With many processors,
+// that takes about as long as waking a worker. With fewer than four, there is no limit, because they have other work:
+// throughput was a tenth higher without workers.
 var directMessages = func() int {
 	if runtime.NumCPU() < 4 {
 		return math.MaxInt

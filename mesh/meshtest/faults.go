@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// Faults are the shares of datagrams, between 0 and 1, that something happens to. A datagram has at most one fault.
+// Faults gives the share of datagrams, between 0 and 1, that suffers each fault. A datagram suffers at most one.
 type Faults struct {
-	// Seed decides which datagrams. With the same seed, the same ones in the order of sending have faults.
+	// Seed selects the datagrams. With the same seed, the same positions in the order of sending are affected.
 	Seed                     uint64
 	Drop, Duplicate, Corrupt float64
 	// Reorder is the share that arrives up to 5 ms late, so that others overtake them.

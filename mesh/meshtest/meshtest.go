@@ -53,11 +53,11 @@ func (n *Network) Delay(d time.Duration) {
 type detour struct {
 	via, to netip.AddrPort
 	delay   time.Duration
-	taken   bool // by the last datagram to the bind
+	taken   bool // the last datagram to the bind used the detour
 }
 
-// Detour gives the bind at to a second address, by which datagrams take longer. The bind sends from the address that it
-// was sent to last.
+// Detour gives the bind at to a second address, via, through which datagrams take delay longer. The bind answers from
+// whichever of the two addresses was used last.
 func (n *Network) Detour(via, to netip.AddrPort, delay time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

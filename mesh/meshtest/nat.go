@@ -17,7 +17,7 @@ type NAT struct {
 	mappings map[flow]*mapping
 }
 
-// flow is what a mapping is for: any destination, unless the NAT is symmetric.
+// flow is the key of a mapping. to is set only if the NAT is symmetric.
 type flow struct{ inside, to netip.AddrPort }
 
 type mapping struct {

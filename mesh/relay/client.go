@@ -95,12 +95,12 @@ func (c *Client) Links() []*Link { return *c.links.Load() }
 // Received delivers what other nodes send.
 func (c *Client) Received() <-chan Datagram { return c.in }
 
-// Refresh says that ClientConfig.Relays may return other addresses now.
+// Refresh makes Run call ClientConfig.Relays again at once, because its result may have changed.
 func (c *Client) Refresh() {
 	wakeup.Send(c.refresh)
 }
 
-// Check says that the network may have changed. Relays without a connection are tried at once, and each connection
+// Check handles a possible change of the network. Relays without a connection are tried at once, and each connection
 // sends an empty frame, so that it fails if a NAT has forgotten it.
 func (c *Client) Check() {
 	c.mu.Lock()
@@ -147,7 +147,7 @@ func (c *Client) Run(ctx context.Context) error {
 	}
 }
 
-// keep connects to the relay at an address again and again.
+// keep maintains a connection to the relay at addr until ctx ends, and reconnects with a backoff.
 func (c *Client) keep(ctx context.Context, addr string) {
 	backoff := ctxtime.Backoff{First: 50 * time.Millisecond, Max: 10 * time.Second}
 	for pauses := 0; ctx.Err() == nil; {
@@ -276,7 +276,7 @@ func (c *Client) read(l *Link) error {
 	}
 }
 
-// absentTime is how long a relay counts as one that a node is not connected to.
+// absentTime is how long a relay's notice that a node is not connected to it stays valid.
 const absentTime = 300 * time.Millisecond
 
 func (l *Link) setAbsent(id string) {

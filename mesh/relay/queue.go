@@ -9,9 +9,10 @@ import (
 const (
 	// chunkSize is how much is written at once: the largest TLS record.
 	chunkSize = 16 << 10
-	// maxQueue is how much may wait before a connection.
+	// maxQueue is how many bytes may be queued for one connection.
 	maxQueue = 1 << 20
-	// maxWait is how long datagrams may wait. On a slow connection the senders have to hear of it soon, by a loss.
+	// maxWait is how long datagrams may wait. Dropping them early tells the TCP senders inside that the connection is
+	// slow.
 	maxWait = 200 * time.Millisecond
 )
 
@@ -30,14 +31,15 @@ func (c *chunk) release() {
 	}
 }
 
-// flow has the frames of one party: of a sender before a relay's connection, for a receiver before a node's.
+// flow holds the queued frames of one party. On a relay there is a flow for each sender, and on a node for each
+// receiver.
 type flow struct {
 	chunks []*chunk
 	size   int
 }
 
-// queue holds what waits for a connection. The flows take turns, a chunk at a time. When there is no room, the longest
-// flow loses frames.
+// queue holds the frames that wait to be written to a connection. The flows take turns, a chunk at a time. When there
+// is no room, the longest flow loses frames.
 type queue struct {
 	conn   net.Conn
 	socket *socket // below conn; nil: it is not Batched
@@ -55,7 +57,8 @@ func newQueue(c net.Conn) *queue {
 	return &queue{conn: c, socket: takeSocket(c), flows: map[string]*flow{}, ready: make(chan struct{}, 1)}
 }
 
-// push queues datagrams with an ID in a flow until send, and returns how many were dropped.
+// push appends datagrams to the flow called name, each in a frame with id, and returns how many it has dropped. The
+// caller then calls send.
 func (q *queue) push(name, id string, datagrams ...[]byte) (dropped int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -87,7 +90,7 @@ func (q *queue) push(name, id string, datagrams ...[]byte) (dropped int) {
 	return dropped
 }
 
-// last returns the chunk for another frame of a size.
+// last returns the flow's last chunk, or appends a new chunk if a frame of size bytes does not fit.
 func (f *flow) last(size int) *chunk {
 	if n := len(f.chunks); n > 0 && len(f.chunks[n-1].frames)+size <= chunkSize {
 		return f.chunks[n-1]
@@ -98,7 +101,8 @@ func (f *flow) last(size int) *chunk {
 	return c
 }
 
-// makeRoom drops the oldest frames of the longest flow. It returns false if that is the one that needs the room.
+// makeRoom frees size bytes for f by dropping the oldest frames of the longest flow. It returns false if f itself would
+// be the longest.
 func (q *queue) makeRoom(f *flow, size int) bool {
 	for q.size+size > maxQueue {
 		var longest string

@@ -52,7 +52,7 @@ func NewServer(r prometheus.Registerer) (*Server, error) {
 	return s, errors.Join(r.Register(s.relayed), r.Register(s.dropped), r.Register(nodes))
 }
 
-// SetLeading tells the nodes whether this manager leads the swarm: they use the relay of another one if they can.
+// SetLeading tells the nodes whether this manager leads the swarm. They prefer the relays of other managers.
 func (s *Server) SetLeading(leading bool) {
 	if s.leading.Swap(leading) == leading {
 		return
@@ -106,8 +106,9 @@ func (s *Server) Serve(c net.Conn, id string) error {
 	return err
 }
 
+// read forwards the frames of the node id to their receivers, until the connection fails.
 func (s *Server) read(c io.Reader, id string, self *node) error {
-	// What has arrived together leaves together.
+	// Queues are flushed only when the input is used up, so datagrams that arrive together are written together.
 	filled := map[*queue]bool{}
 	send := func() {
 		for q := range filled {

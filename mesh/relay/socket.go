@@ -17,13 +17,13 @@ const (
 	batchSize = 128 << 10
 	// maxUnsent is how much the kernel may keep beyond what it has sent: a queue there would make all datagrams late.
 	maxUnsent = 128 << 10
-	// silence is after how many milliseconds a connection ends whose other side acknowledges nothing.
+	// silence is the TCP_USER_TIMEOUT in milliseconds: a connection ends if its data stays unacknowledged for so long.
 	silence = 5000
 )
 
-// socket is a TCP connection below TLS, which would read and write one record with each system call, and wait when the
-// kernel has no room. It reads ahead, and once a queue owns it, collects what is written until flush. While it is idle
-// it has no buffers.
+// socket is a TCP connection that batches the system calls of the TLS layer above it. TLS alone would read and write
+// one record per call, and block when the kernel has no room. A socket reads ahead, and once a queue owns it, collects
+// writes until flush. It holds no buffers while it is idle.
 type socket struct {
 	*net.TCPConn
 	raw syscall.RawConn
@@ -39,8 +39,8 @@ type socket struct {
 
 var batches = sync.Pool{New: func() any { return bytes.NewBuffer(make([]byte, 0, batchSize+2*chunkSize)) }}
 
-// Batched returns what to put below TLS in place of a TCP connection to or from a relay. Without it the relay works,
-// too, but slower. Other connections are returned as they are.
+// Batched wraps a TCP connection to or from a relay, for use below TLS, so that it needs fewer system calls. The relay
+// also works without it, but more slowly. Other kinds of connection are returned unchanged.
 func Batched(c net.Conn) net.Conn {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {
@@ -149,7 +149,8 @@ func transfer(call, fd uintptr, b []byte) (int, syscall.Errno) {
 	}
 }
 
-// takeSocket prepares what is below a connection for a queue, and returns it if it is Batched.
+// takeSocket sets the options of the TCP connection below c. If that is Batched, takeSocket makes it collect writes and
+// returns it. Otherwise it returns nil.
 func takeSocket(c net.Conn) *socket {
 	for {
 		inner, ok := c.(interface{ NetConn() net.Conn }) // tls.Conn, and others around a socket
