@@ -15,8 +15,8 @@ import (
 )
 
 // guard runs a command, and returns its exit code when all processes that it has started are gone, daemons included.
-// Those that are left get SIGTERM, and SIGKILL after the grace period. With strict, a command that succeeds has failed
-// nevertheless, unless its processes end by themselves within such a period.
+// Leftover processes get SIGTERM, and SIGKILL after the grace period. With strict, a command that succeeds still counts
+// as failed unless its processes end by themselves within the grace period.
 //
 // This process adopts the orphans and waits for all its children, so it can guard only one command.
 func guard(command []string, strict bool, grace time.Duration, out io.Writer) (int, error) {
@@ -63,7 +63,7 @@ func guard(command []string, strict bool, grace time.Duration, out io.Writer) (i
 	return code, nil
 }
 
-// cpuLine is how the guard of a package's tests tells the recorder what they have cost.
+// cpuLine is the format in which guard reports the processor time of a package's tests to the recorder (stage.go).
 const cpuLine = "processor time: %f s\n"
 
 // childrenCPU returns the processor time of all descendants that have ended.
@@ -73,8 +73,8 @@ func childrenCPU() time.Duration {
 	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
 }
 
-// reap waits for all children. It sends the exit code of one of them, as a shell gives it, and closes gone after the
-// last.
+// reap waits for all children. It sends the exit code of the process child to exit, encoded as a shell would, and
+// closes gone when no child is left.
 func reap(child int, exit chan<- int, gone chan<- struct{}) {
 	for {
 		var status syscall.WaitStatus

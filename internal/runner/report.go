@@ -23,7 +23,7 @@ const (
 )
 
 // report prints an outline of each failure, and then a summary of all stages in dir that fits on one screen. The
-// details go into a file. It returns errFailed if anything has failed. With strict, so has a test that never ran.
+// details go into a file. It returns errFailed if anything has failed. With strict, a test that never ran is a failure.
 func report(dir string, strict bool, out io.Writer) error {
 	stages, err := load(dir)
 	if err != nil {
@@ -79,7 +79,7 @@ func shorten(entries []string) (lines []string) {
 
 // load returns the stages in the order in which they began.
 func load(dir string) ([]stage, error) {
-	files, _ := filepath.Glob(filepath.Join(dir, "*.json")) // the pattern is right
+	files, _ := filepath.Glob(filepath.Join(dir, "*.json")) // the pattern is valid
 	if len(files) == 0 {
 		return nil, fmt.Errorf("%s has no results", dir)
 	}
@@ -112,7 +112,7 @@ func outcomes(stages []stage) (passed int, skipped map[string]string) {
 	return passed, skipped
 }
 
-// failures returns a line for each failure of the stage. A test whose subtest has failed is not listed, too.
+// failures returns a line for each failure of the stage. If a subtest has failed, its parent test is left out.
 func (s stage) failures(dir string) (lines []string) {
 	failed := slices.DeleteFunc(slices.Clone(s.Results), func(r result) bool { return r.Outcome != fail })
 	for _, r := range failed {

@@ -9,7 +9,7 @@ import (
 )
 
 // printSkipped prints the filter and the packages with which `go test` runs the tests that no stage in dir has run. For
-// a subtest, that is its whole test.
+// a skipped subtest, the filter selects its top-level test.
 func printSkipped(dir string, out io.Writer) error {
 	stages, err := load(dir)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 
 const module = "github.com/meshswarm/meshswarm/"
 
-// stepwise is the package whose subtests get a line each, because it is all of a stage.
+// stepwise is the package whose subtests each get a line of progress, because it makes up a whole stage.
 const stepwise = "integration/core"
 
 // The outcomes of a test, as `go test -json` calls them.
@@ -29,7 +29,7 @@ const (
 	skip = "skip"
 )
 
-// stage is the result of a command.
+// stage is the recorded result of one stage of scripts/test.sh.
 type stage struct {
 	Name  string
 	Began time.Time
@@ -38,17 +38,17 @@ type stage struct {
 	Ended   bool
 	Code    int
 	Results []result
-	// Warnings are what labs have noticed, whether or not their tests passed.
+	// Warnings are the "lab warning:" lines of integration tests, whether or not the tests passed.
 	Warnings []string
 	// CPU is the processor time of each package's tests in seconds, without what Docker used for them.
 	CPU map[string]float64
 }
 
-// result is that of a test, or of a package that has failed without one.
+// result is the outcome of a test, or of a package that has failed outside its tests. Test is empty for a package.
 type result struct {
 	Package, Test, Outcome string
 	Took                   time.Duration
-	// Reason is why a test was skipped, or the outline of the output of one that has failed.
+	// Reason says why a test was skipped. For a failed test, it is an outline of the output.
 	Reason string
 }
 
@@ -60,7 +60,8 @@ func (r result) failed() bool { return r.Outcome == fail }
 type event struct {
 	Action, Package, Test, Output string
 	Time                          time.Time
-	// ImportPath is the subject of the compiler's output. FailedBuild is the one that a failed package lacks.
+	// ImportPath is the package that compiler output is about. FailedBuild is the package whose build error has made
+	// Package fail.
 	ImportPath, FailedBuild string
 }
 
@@ -69,9 +70,9 @@ type recorder struct {
 	mu sync.Mutex
 	stage
 	progress, log io.Writer
-	// running has the output of the tests and packages that have begun, and not ended.
+	// running holds the output of the tests and packages that have begun and not ended, by package and test name.
 	running map[[2]string][]string
-	// began is when they began to run. The duration that go test reports lacks that of parallel subtests.
+	// began holds when each began to run. The duration that go test reports excludes parallel subtests.
 	began map[[2]string]time.Time
 	// compiled has the compiler's output for each package.
 	compiled map[string][]string
@@ -114,8 +115,8 @@ func record(dir, name string, output io.Reader, progress io.Writer) error {
 	return errors.Join(err, r.save(dir))
 }
 
-// untilInterrupt is the output of a stage up to Ctrl-C. The tests that end then have not failed, so it discards the
-// rest.
+// untilInterrupt reads the output of a stage up to Ctrl-C, and discards the rest, so that interrupted tests do not
+// count as failed.
 type untilInterrupt struct {
 	output    io.Reader
 	interrupt <-chan os.Signal
@@ -170,6 +171,7 @@ func (s stage) save(dir string) error {
 	return os.WriteFile(filepath.Join(dir, s.Name+".json"), text, 0o644)
 }
 
+// read processes one line of the stage's output: an event of `go test -json`, plain text, or the exit code.
 func (r *recorder) read(line string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -228,7 +230,7 @@ func (r *recorder) end(x result) {
 	r.Results = append(r.Results, x)
 }
 
-// endPackage also ends the tests that a panic or the time limit has cut off.
+// endPackage records the result of a package, and fails those of its tests that a panic or the time limit has cut off.
 func (r *recorder) endPackage(p result, output []string) {
 	byName := func(a, b [2]string) int { return cmp.Compare(a[1], b[1]) }
 	for _, key := range slices.SortedFunc(maps.Keys(r.running), byName) {

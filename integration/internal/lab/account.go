@@ -10,17 +10,19 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-// plainAccount has no name, no groups and no range of user IDs. That of scripts/test-rootless.sh is another one.
+// plainAccount is a user ID without a name, groups or a range of subordinate IDs. It differs from the account that
+// scripts/test-rootless.sh uses.
 const plainAccount = 23457
 
-// NewAccountNode is like NewSoleNode, for a node of an account without privileges and without a range of user IDs. The
-// node has its own copy of the program, which upgrades may replace.
+// NewAccountNode is like NewSoleNode, but the node runs under an account without privileges and without a range of user
+// IDs. The node uses its own copy of the binary, which upgrades may replace.
 func NewAccountNode(t testing.TB, l *Lab) *SoleNode {
 	t.Helper()
 	return newAccountNode(t, l, plainAccount)
 }
 
-// rangeAccount has a name, as newuidmap demands. Only its nodes see that it has a range of user IDs.
+// rangeAccount is a user ID with a name, as newuidmap requires. Its range of user IDs is visible only in the mount
+// namespace that RunAsAccount creates.
 const rangeAccount = 65534
 
 // NewRangeNode is like NewAccountNode, for an account with a range of user IDs.

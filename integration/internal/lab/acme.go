@@ -9,7 +9,8 @@ import (
 	"github.com/meshswarm/meshswarm/integration/acmetest"
 )
 
-// UseCA starts an ACME server that validates at the ports of UseWebPorts, and has the swarm use both.
+// UseCA starts an ACME server that validates challenges at HTTPPort and HTTPSPort. It configures the swarm to use that
+// server and those ports.
 func (l *Lab) UseCA(t testing.TB, o acmetest.Options) *acmetest.CA {
 	t.Helper()
 	o.HTTPPort, _ = strconv.Atoi(HTTPPort)

@@ -37,7 +37,7 @@ func must(t testing.TB, name string, env []string, args ...string) string {
 // dockerAt returns the environment of a docker command for an engine or a node.
 func dockerAt(host string) []string { return []string{"DOCKER_HOST=" + host} }
 
-// Connect returns a client of a node or an engine, until the test ends.
+// Connect returns a Docker client for a node or an engine. The client is closed when the test ends.
 func Connect(tb testing.TB, host string) *client.Client {
 	tb.Helper()
 	c, err := client.NewClientWithOpts(client.WithHost(host), client.WithAPIVersionNegotiation())

@@ -1,4 +1,4 @@
-// Package lab starts swarms for the integration tests, as users do: with the program under test and a real engine.
+// Package lab starts swarms for the integration tests, as users do: with the binary under test and a real engine.
 //
 // A Lab has its nodes on 127.0.0.1, 127.0.0.2, …, with the usual ports. So only one runs at a time in a network, and
 // Main gives the tests of each package a network namespace: packages run beside each other, the tests of one package in

@@ -42,7 +42,7 @@ func (l *Lab) RunDocumented(t *testing.T, i int, heading string, n int) string {
 	return l.RunCommands(t, i, blocks[n])
 }
 
-// onNode makes the word meshswarm in a shell mean the lab's program, with a node's directory and addresses.
+// onNode is a shell prelude that defines meshswarm as the binary under test, with one node's directory and addresses.
 const onNode = `meshswarm() {
 	case $1 in
 	up) "$PROGRAM" "$@" --data-dir "$DATA" --socket "${MESHSWARM_HOST#unix://}" --listen-addr "$ADDR" "$ENGINE" ;;

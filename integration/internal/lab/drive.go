@@ -22,7 +22,8 @@ const (
 	noLogFlush      = 2
 )
 
-// drive is a file system in a file. Only the mount namespace of its host has it mounted.
+// drive is a file system in an image file, on which CutPower can simulate a power loss. It is mounted only in the mount
+// namespace of its Host.
 type drive struct {
 	image string
 	// device is the number of the loop device that the last boot has attached.
@@ -56,7 +57,7 @@ func (h *Host) UseDrive(t testing.TB, fileSystem string) {
 	h.SwitchOn(t)
 }
 
-// Path returns where the test finds a file of a host that is on.
+// Path returns the path through which the test can access a file of a running host.
 func (h *Host) Path(name string) string {
 	return filepath.Join(fmt.Sprintf("/proc/%d/root", h.init.Process.Pid), name)
 }
@@ -85,10 +86,10 @@ func (d *drive) attach(t testing.TB) (device string, release func()) {
 	return device, release
 }
 
-// CutPower switches hosts with a drive off, which lose whatever they have not written to it.
+// CutPower simulates a power loss on hosts that use a drive (UseDrive). They lose all data that was not flushed to it.
 func CutPower(t testing.TB, hosts ...*Host) {
 	t.Helper()
-	// The drives stop first, because the end of a mount writes everything.
+	// The drives stop first, because unmounting would flush all pending writes.
 	for _, h := range hosts {
 		if err := h.stopDrive(); err != nil {
 			t.Fatalf("cut the power of %s: %v", h.Name, err)

@@ -29,7 +29,7 @@ func (l *Lab) Containers(t *testing.T, service string, flags ...string) []string
 			"--filter", "label=com.docker.swarm.service.name=" + service}, flags...)...))
 }
 
-// LoadArchive gives the first node images of an engine.
+// LoadArchive copies images from an engine to the first node, with `docker save` and `image load`.
 func (l *Lab) LoadArchive(t testing.TB, engine string, names ...string) {
 	t.Helper()
 	archive := filepath.Join(t.TempDir(), "images.tar")
@@ -37,7 +37,7 @@ func (l *Lab) LoadArchive(t testing.TB, engine string, names ...string) {
 	l.On(t, 1, "image", "load", "--input", archive)
 }
 
-// ImportImage makes an example image, and gives it to the node with a socket. The others copy it from that node.
+// ImportImage builds an example image and loads it into the node at socket. The other nodes copy it from there.
 func ImportImage(t *testing.T, socket, name string) {
 	t.Helper()
 	builder := images.Builder{Dir: t.TempDir(), Source: ".", Out: t.Output()}

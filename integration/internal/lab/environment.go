@@ -48,7 +48,8 @@ func DockerHost(t testing.TB) string {
 	return answering(t, client.DefaultDockerHost, "`make setup images` prepares it")
 }
 
-// answering returns the address of an engine if that answers. Otherwise the test lacks it.
+// answering returns host if the engine there responds. Otherwise it skips the test with a hint, remedy, or fails it in
+// CI.
 func answering(t testing.TB, host, remedy string) string {
 	t.Helper()
 	skiptest.Program(t, "docker", "docker.io") // the labs use this client with every engine
@@ -103,7 +104,7 @@ func UsesGVisor(t testing.TB, engine string) bool {
 	return info.DefaultRuntime == "runsc" || strings.HasPrefix(info.DefaultRuntime, "gvisor-")
 }
 
-// Installed checks that a command works, which the test needs.
+// Installed runs a command that the test needs. If the command fails, it skips the test, or fails it in CI.
 func Installed(t *testing.T, program string, args ...string) {
 	t.Helper()
 	if out, err := Command(program, nil, args...); err != nil {
@@ -111,7 +112,7 @@ func Installed(t *testing.T, program string, args ...string) {
 	}
 }
 
-// AsRoot leaves the test to the stages that run as root; what says what it needs the privileges for.
+// AsRoot skips the test unless it runs as root. what completes the message "only root may …".
 func AsRoot(t testing.TB, what string) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -119,8 +120,8 @@ func AsRoot(t testing.TB, what string) {
 	}
 }
 
-// OnlyOnce leaves the test to the stage without privileges, if that follows. It is for tests that root would only
-// repeat, usually because their nodes have their own engines. `make test-long` runs them in both stages.
+// OnlyOnce skips the test if a later stage will run it without privileges. It is for tests that gain nothing from a
+// second run as root, usually because their nodes have their own engines. `make test-long` runs them in both stages.
 func OnlyOnce(t testing.TB) {
 	t.Helper()
 	if os.Getenv(envRootlessFollows) != "" && !skiptest.Thorough() {

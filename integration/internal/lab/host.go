@@ -49,8 +49,8 @@ type Hosts struct {
 	Servers []*Host
 }
 
-// prepareDisk writes a host's disk. The arguments are that of the laptop, which comes first, this one, its name and
-// address, and /etc/hosts.
+// prepareDisk is a script that writes a host's disk. Its arguments are the laptop's disk, which must be prepared first,
+// this host's disk, its name, its address, and the contents of /etc/hosts.
 const prepareDisk = `
 mkdir -p $2/home/ada/.ssh $2/etc/ssh $2/log && cd $2
 printf '%s\n' root:*:0:0::/root:/bin/sh sshd:*:101:65534::/run/sshd:/bin/false \
@@ -72,9 +72,10 @@ mkdir $1 && cp dist/install.sh $1 && cp "$2" $1/$3
 cd $1 && sha256sum $3 >SHA256SUMS
 `
 
-// bootHost is a host's first process. The arguments are its disk and its name. By ignoring SIGCHLD it leaves no
-// zombies. The kernel is shared, so `sysctl --system` must find none of this machine's settings. It has the name of
-// cron's daemon, for which SwitchOn stands in.
+// bootHost is the script of a host's first process. Its arguments are the host's disk, its name, and the device of its
+// drive or "". The process ignores SIGCHLD, so it leaves no zombies. The kernel is shared, so `sysctl --system` must
+// find none of this machine's settings. The process is named cron, to look like the daemon whose @reboot jobs SwitchOn
+// runs.
 const bootHost = `
 mount -t proc proc /proc
 mount -t tmpfs -o mode=755 run /run
@@ -140,7 +141,7 @@ func NewHosts(t testing.TB, n int) *Hosts {
 	return s
 }
 
-// URL is the account's address.
+// URL returns the ssh URL of ada's account on the host.
 func (h *Host) URL() string { return "ssh://ada@" + h.Name }
 
 // AppendToEtc adds text to a file below /etc of a host that is on. Unlike other changes there, it survives a reboot.
@@ -151,7 +152,7 @@ func (h *Host) AppendToEtc(t testing.TB, name, text string) {
 	must(t, "sh", nil, "-ec", script, "sh", live, filepath.Join(h.disk, "etc"), text, name)
 }
 
-// Logins counts those that the host's sshd has accepted.
+// Logins returns how many logins the host's sshd has accepted.
 func (h *Host) Logins() int {
 	log, _ := os.ReadFile(filepath.Join(h.disk, "log/sshd")) // none: no logins
 	return strings.Count(string(log), "Accepted ")

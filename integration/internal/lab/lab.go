@@ -15,13 +15,14 @@ type Lab struct {
 	watch               *watch // nil without nodes
 }
 
-// New starts a lab, and removes it at the end of the test. Its leader is patient with silent nodes: see DetectFailures.
+// New starts a lab, and removes it at the end of the test. Its leader waits half a minute before it declares a silent
+// node down, unless the test calls DetectFailures.
 func New(t testing.TB, nodes, managers int, flags ...string) *Lab {
 	t.Helper()
 	return NewOn(t, EngineHost(t), nodes, managers, flags...)
 }
 
-// NewOn is like New, with an engine that belongs to the test; without one, each node uses its built-in engine.
+// NewOn is like New, but uses the given engine. If engine is empty, each node uses its built-in engine.
 func NewOn(t testing.TB, engine string, nodes, managers int, flags ...string) *Lab {
 	t.Helper()
 	l := NewOf(t, Binary(t), engine, nodes, managers, flags...)
@@ -31,8 +32,8 @@ func NewOn(t testing.TB, engine string, nodes, managers int, flags ...string) *L
 	return l
 }
 
-// NewOf starts the lab with another program than the one under test, which is used for everything else. The swarm
-// has its default settings.
+// NewOf is like NewOn, but starts the nodes with another binary, program. All later commands use the binary under test.
+// The swarm keeps its default settings.
 func NewOf(t testing.TB, program, engine string, nodes, managers int, flags ...string) *Lab {
 	t.Helper()
 	if err := removeShared(); err != nil { // it has the same addresses
@@ -89,8 +90,8 @@ func (l *Lab) remove() error {
 	return errors.Join(failed, os.RemoveAll(l.Dir))
 }
 
-// NewOwn is like New, for tests that reach the engine only through the nodes. If the engine under test is a
-// built-in one, each node has its own, like those of users. The first node gets the images from an archive.
+// NewOwn is like New, for tests that reach the engine only through the nodes. If the engine under test is a built-in
+// one, each node runs its own engine, as in production, and the named images are loaded into the first node.
 func NewOwn(t *testing.T, nodes, managers int, names ...string) *Lab {
 	t.Helper()
 	engine := EngineHost(t)

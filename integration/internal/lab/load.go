@@ -20,7 +20,7 @@ import (
 )
 
 // Offered returns the total load through the VIP and the ports, in requests per second. The full load takes two
-// processors; that of -short leaves room for other labs.
+// processors. With -short the load is lower, to leave room for other labs.
 func Offered() int {
 	if testing.Short() {
 		return shortLoad
@@ -33,9 +33,9 @@ const (
 	promisedLoad = 1000 // by the README
 )
 
-// fullLoad is 1,000, or less on slow processors: what a machine is offered beyond its power queues until clients give
-// up, which says nothing about the product. A request costs all programs together about as much as ten connections
-// over loopback, and a site may get as many requests again.
+// fullLoad returns 1,000 requests a second, or fewer on slow processors. Requests beyond a machine's capacity would
+// queue until the clients give up, which says nothing about the product. In all programs together, a request costs
+// about as much as ten connections over loopback, and a test may send as many requests again to a site.
 var fullLoad = sync.OnceValue(func() int {
 	const most, batch = promisedLoad, 100
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -69,7 +69,8 @@ func (l *Lab) LoadService(t *testing.T, service string, target, port int) (stop 
 		warn(t, fmt.Sprintf("this machine is offered only %d of %d requests a second", Offered(), promisedLoad))
 	}
 	client := l.AnyTask(t, "client")
-	// The same program for both, because it needs less time than this one with the race detector.
+	// Both load generators use the probe binary, because it needs less processor time than a test with the race
+	// detector.
 	probe := filepath.Join(t.TempDir(), "probe")
 	l.OnEngine(t, "cp", client+":/probe", probe)
 	ports := make([]string, l.Nodes)

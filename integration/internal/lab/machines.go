@@ -44,7 +44,7 @@ type Machines struct {
 	watch  watch
 }
 
-// nets numbers the switches, so that tests can have machines at the same time.
+// nets numbers the switches, so that several tests can use Machines at the same time.
 var nets atomic.Int32
 
 // NewMachines prepares n machines; no node runs yet. It needs root, to create networks.
@@ -117,7 +117,7 @@ func (s *Machines) OwnDisk(i, size int) {
 	}
 }
 
-// MachineAddr returns the address of machine i; 254 is the machine beside the nodes.
+// MachineAddr returns the address of machine i. Number 254 is the switch's own address, from which tests connect.
 func MachineAddr(i int) string { return fmt.Sprintf("10.88.0.%d", i) }
 
 // Address replaces all addresses of a node's machine.
@@ -212,7 +212,8 @@ func (s *Machines) Throttle(i int, rate string) (end func()) {
 	return func() { tc("del") }
 }
 
-// OpenSocket calls open in the network of a node's machine, or for 0 in that of a machine beside the nodes.
+// OpenSocket calls open in the network namespace of machine i. For i = 0 it uses the namespace of the switch, which
+// stands for a client on the same network.
 func OpenSocket[T any](s *Machines, i int, open func() (T, error)) (socket T, err error) {
 	done := make(chan struct{})
 	go func() {
@@ -227,14 +228,14 @@ func OpenSocket[T any](s *Machines, i int, open func() (T, error)) (socket T, er
 	return socket, err
 }
 
-// Dial connects to an address from a machine, as openSocket has it.
+// Dial connects to an address from machine i, numbered as for OpenSocket.
 func (s *Machines) Dial(ctx context.Context, i int, network, addr string) (net.Conn, error) {
 	return OpenSocket(s, i, func() (net.Conn, error) {
 		return (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, network, addr)
 	})
 }
 
-// Fetch gets a URL from a machine beside the nodes.
+// Fetch gets a URL as a client on the machines' network that is not a node.
 func (s *Machines) Fetch(url string) (string, error) { return s.FetchFrom(0, url) }
 
 // FetchFrom gets a URL from a node's machine.

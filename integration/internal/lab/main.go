@@ -37,8 +37,9 @@ const (
 // outsideAddr is the address that a new network namespace has besides its loopback addresses (RFC 2544).
 const outsideAddr = "198.18.0.2/24"
 
-// Main is the TestMain of each area. It runs the tests in a new process, as root with its own network namespace. An
-// ordinary account cannot make one without changing what its nodes may do, so there the packages take turns.
+// Main is the TestMain of each integration test package. It runs the tests in a new process, which has its own network
+// namespace if the caller is root. An ordinary account cannot create one without changing what its nodes may do, so its
+// packages run one after another.
 func Main(m *testing.M) {
 	run := supervise
 	if os.Getenv(envParent) != "" {
@@ -52,7 +53,7 @@ func Main(m *testing.M) {
 	os.Exit(code)
 }
 
-// start starts this program again.
+// start executes the test binary again: in a new network namespace if apart is set.
 func start(apart bool) (*exec.Cmd, error) {
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
 	cmd.Env = append(os.Environ(), fmt.Sprint(envParent, "=", os.Getpid()), fmt.Sprint(envApart, "=", apart))
@@ -94,6 +95,7 @@ func supervise() (int, error) {
 
 func root() string { return cmp.Or(os.Getenv(envRoot), filepath.Join("..", "..")) }
 
+// runHere runs the tests in the process that supervise has started, and then checks for leaked goroutines.
 func runHere(m *testing.M) (int, error) {
 	if os.Getenv(envApart) == "true" {
 		if err := prepareNetwork(); err != nil {
@@ -161,7 +163,8 @@ func becomeAccount() error {
 	if err := errors.Join(syscall.Setgroups(nil), syscall.Setgid(gid), syscall.Setuid(uid)); err != nil {
 		return fmt.Errorf("change to the account %s: %w", account, err)
 	}
-	// The change has given its files in /proc to root, and without them it could not make a user namespace.
+	// Changing the user makes root the owner of this process's files in /proc, which prevents it from creating a user
+	// namespace. The dumpable flag undoes that.
 	return unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0)
 }
 

@@ -50,7 +50,8 @@ func (l *Lab) NodesAre(t *testing.T, i int, want ...string) {
 	Eventually(t, time.Minute, strings.Join(want, ", "), func() error { return l.NodesShow(i, want...) })
 }
 
-// NodesShow checks once. The leader counts as "Reachable", because it may change at any time.
+// NodesShow is like NodesAre, but checks only once. The leader counts as "Reachable", because it may change at any
+// time.
 func (l *Lab) NodesShow(i int, want ...string) error {
 	out, err := l.Run("-H", l.Socket(i), "node", "ls", "--format", "{{.Hostname}} {{.Status}} {{.ManagerStatus}}")
 	out = strings.ReplaceAll(out, " Leader\n", " Reachable\n")

@@ -14,8 +14,8 @@ import (
 )
 
 // Eventually polls until check returns nil, and otherwise fails the test with the last error. Most checks run a
-// command, which costs as much as starting a task's program, so frequent ones would delay what they wait for. The
-// pause between two checks grows from a quarter of a second to a second: wait for what lasts, not for a passing state.
+// command, which costs as much as starting a task's program, so frequent checks would delay what they wait for. The
+// pause between two checks grows from a quarter of a second to a second, so a short-lived state may be missed.
 //
 // The limit is for a machine that keeps up. On an overloaded one, where Docker can take half a minute to start a
 // container, Eventually waits up to three times as long, and the summary of the run warns about it.

@@ -17,7 +17,7 @@ func (l *Lab) Probe(t *testing.T, container string, args ...string) string {
 	return l.ProbeFor(t, time.Minute, container, args...)
 }
 
-// ProbeFor is like probe, for commands that may get no response. It waits no longer than limit.
+// ProbeFor is like Probe, for commands that may get no response. It waits no longer than limit.
 func (l *Lab) ProbeFor(t *testing.T, limit time.Duration, container string, args ...string) string {
 	t.Helper()
 	out, err := Command("docker", dockerAt(l.Engine),

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// Parents returns the process IDs of the nodes.
+// Parents returns the ID of each node's parent process, which runs the agent as its child.
 func (l *Lab) Parents(t testing.TB) []int {
 	t.Helper()
 	var pids []int

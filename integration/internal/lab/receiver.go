@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// WebhookToken is in the address of each webhook of a Receiver.
+// WebhookToken is a secret that appears in the URL of each webhook of a Receiver.
 const WebhookToken = "token-of-the-webhook"
 
 // Notification is a message that a Receiver has accepted.
@@ -23,8 +23,8 @@ type Notification struct {
 	Begun, Over    []struct{ Severity, Kind, Name, Text, Command string }
 }
 
-// Receiver serves webhooks on a loopback address. The one with the name "fails" answers 500, and "stalls" never
-// answers. Each other one refuses its first request.
+// Receiver serves webhooks on a loopback address. The webhook named "fails" always answers 500, and "stalls" never
+// answers. Every other webhook refuses its first request.
 type Receiver struct {
 	url string
 
@@ -43,7 +43,7 @@ func NewReceiver(t testing.TB) *Receiver {
 
 func (r *Receiver) serve(w http.ResponseWriter, request *http.Request) {
 	name := strings.TrimPrefix(request.URL.Path, "/"+WebhookToken+"/")
-	body, _ := io.ReadAll(request.Body) // a part of it is no JSON
+	body, _ := io.ReadAll(request.Body) // a truncated body is rejected below as invalid JSON
 	if name == "stalls" {
 		<-request.Context().Done()
 		return
@@ -92,7 +92,7 @@ func (r *Receiver) Lines(name, prefix string) (lines []string) {
 	return lines
 }
 
-// Await waits for one of Lines.
+// Await waits until a webhook has received a problem whose line (see Lines) begins with prefix.
 func (r *Receiver) Await(t testing.TB, name, prefix string) {
 	t.Helper()
 	Eventually(t, 3*time.Minute, prefix, func() error {
@@ -111,7 +111,7 @@ func (l *Lab) Watch(t testing.TB, grace time.Duration) *Receiver {
 	return r
 }
 
-// None fails the test if one of Lines has come.
+// None fails the test if a webhook has received a problem whose line (see Lines) begins with prefix.
 func (r *Receiver) None(t testing.TB, name, prefix string) {
 	t.Helper()
 	if lines := r.Lines(name, prefix); len(lines) > 0 {

@@ -24,7 +24,7 @@ func tempPrefix() string { return "msw" + cmp.Or(os.Getenv(envParent), fmt.Sprin
 // removeLeft removes the nodes and namespaces that this run's tests have left.
 func removeLeft() (err error) {
 	program := cmp.Or(os.Getenv(envBinary), filepath.Join(root(), defaultBinary))
-	dirs, _ := filepath.Glob(filepath.Join(os.TempDir(), tempPrefix()+"*")) // the pattern is right
+	dirs, _ := filepath.Glob(filepath.Join(os.TempDir(), tempPrefix()+"*")) // the pattern is valid
 	for _, dir := range dirs {
 		if _, none := os.Stat(filepath.Join(dir, "lab.json")); none != nil {
 			err = errors.Join(err, removeNode(dir))

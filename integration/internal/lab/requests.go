@@ -70,8 +70,8 @@ func Request(node, port int, path string) Result {
 	return x
 }
 
-// CheckFailures fails the test for each failed request that was sent after dead, when something had certainly died.
-// Requests may fail only on connections that existed before.
+// CheckFailures reports each failed request that began after dead, the time by which a node or task had certainly died.
+// Only requests that began earlier may fail.
 func CheckFailures(t *testing.T, all []Result, dead time.Time) {
 	t.Helper()
 	failed := 0

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// ResultsFile is the document that gets the results of a benchmark, if any.
+// ResultsFile is the path of the document into which a benchmark writes its results, or "" for none.
 var ResultsFile = flag.String("results", "", "document that gets the results of a benchmark")
 
 // PutSection replaces the section of a document that has a heading, or adds it.

@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// Unwatched is for services whose tasks need not be monitored for five seconds after their start, neither by deploy nor
-// by updates.
+// Unwatched is a service flag that turns off the five seconds for which deploys and updates monitor a new task.
 const Unwatched = "--update-monitor=1ms"
 
 // Deploy creates a service and waits until it has converged.

@@ -12,9 +12,9 @@ import (
 // shared is the lab that Shared has started, if it still runs.
 var shared *Lab
 
-// Shared returns a swarm of a manager and a worker, which the tests of a package use in turn. Each finds it without
-// services, networks, secrets and configs; labels of nodes and settings of the swarm stay. After a failure, or a test
-// with a lab of its own, the next test gets a new one.
+// Shared returns a swarm of a manager and a worker, which the tests of a package use in turn. Each test finds it
+// without services, networks, secrets and configs, but node labels and swarm settings persist. The swarm is replaced
+// after a test that has failed or has started its own lab.
 func Shared(t *testing.T) *Lab {
 	t.Helper()
 	if shared == nil {

@@ -20,15 +20,16 @@ const (
 	HTTPSPort = "8343"
 )
 
-// UseWebPorts gives sites ports that need no privileges, and a CA on loopback that does not answer, instead of Let's
-// Encrypt. flags are further ones of `swarm update`.
+// UseWebPorts configures the swarm's sites to use ports that need no privileges, and replaces Let's Encrypt with a
+// loopback address that does not answer. flags are passed on to `swarm update`.
 func (l *Lab) UseWebPorts(t testing.TB, flags ...string) {
 	t.Helper()
 	l.On(t, 1, append([]string{"swarm", "update", "--web-http-port", HTTPPort, "--web-https-port", HTTPSPort,
 		"--acme-directory", "https://127.0.0.1:1/"}, flags...)...)
 }
 
-// SiteCA returns the swarm's authority for sites, in PEM and for a client. A site of a name like *.test must exist.
+// SiteCA returns the swarm's CA for sites, as PEM and as a client configuration that trusts it. The swarm must have a
+// site with a name such as *.test.
 func (l *Lab) SiteCA(t testing.TB) (pem string, client *tls.Config) {
 	t.Helper()
 	client = &tls.Config{RootCAs: x509.NewCertPool()}
@@ -42,7 +43,7 @@ func (l *Lab) SiteCA(t testing.TB) (pem string, client *tls.Config) {
 	return pem, client
 }
 
-// SiteTransport returns a transport for which every name is that of node i.
+// SiteTransport returns a transport that connects to node i, whatever host a URL names.
 func SiteTransport(i int, secure *tls.Config, http2 bool) *http.Transport {
 	return &http.Transport{
 		TLSClientConfig: secure.Clone(), ForceAttemptHTTP2: http2,
@@ -56,8 +57,8 @@ func SiteTransport(i int, secure *tls.Config, http2 bool) *http.Transport {
 	}
 }
 
-// LoadSite offers a site a rate of requests in HTTPS, through all nodes: in HTTP/1.1 and HTTP/2 over persistent
-// connections, and a few over new ones. Nobody may repeat those of HTTP/1.1, so no retry hides a failure.
+// LoadSite sends rate HTTPS requests a second to a site, through all nodes: in HTTP/1.1 and HTTP/2 over persistent
+// connections, and a few over new ones. The HTTP/1.1 requests must not be retried, so no retry hides a failure.
 func (l *Lab) LoadSite(t *testing.T, rate int, host, path string) (stop func() load.Report) {
 	t.Helper()
 	_, secure := l.SiteCA(t)

@@ -22,7 +22,8 @@ type SoleNode struct {
 	Account int
 	// Group is a supplementary group of that account; zero: none.
 	Group int
-	// Under is a command that runs the account's commands, and so its node, with restrictions. Root starts it.
+	// Under is a command prefix that runs the account's commands, and so its node, with restrictions. It starts as
+	// root.
 	Under []string
 }
 

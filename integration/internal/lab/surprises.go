@@ -17,14 +17,14 @@ import (
 // aftermath is how long after a fault a swarm may still react to it.
 const aftermath = 30 * time.Second
 
-// fault is something that a test has done to nodes.
+// fault is a disruption that a test has caused on purpose, and the period in which nodes may react to it.
 type fault struct {
 	// target contains the directory of the lab or the node.
 	target      string
 	from, until time.Time
 }
 
-// faults are those of all tests of this process.
+// faults records the faults of all tests in this process.
 var faults struct {
 	sync.Mutex
 	all []fault
@@ -62,7 +62,7 @@ func (n *SoleNode) Disturb() { noteFault(n.Dir, time.Now(), aftermath) }
 // Disturb says that the test is about to cause a fault which the machines cannot see, such as a firewall rule.
 func (s *Machines) Disturb() { noteFault(s.Nodes[0].Dir, time.Now(), aftermath) }
 
-// watch finds the surprises of one swarm.
+// watch searches the logs of one swarm for surprises.
 type watch struct {
 	mu sync.Mutex
 	// dirs are the directories of its nodes, and logs their log files.
@@ -93,6 +93,7 @@ func (w *watch) surprises() (lines []string) {
 	return lines
 }
 
+// caused reports whether a fault of the test explains a log line with this time.
 func (w *watch) caused(at time.Time) bool {
 	faults.Lock()
 	defer faults.Unlock()
@@ -108,8 +109,8 @@ func (w *watch) report(t testing.TB) {
 	}
 }
 
-// Surprises returns the log lines of new elections and nodes that went down, if the test did not cause them. The lab
-// reports those that the test has not asked for when it ends.
+// Surprises returns the log lines of new elections and nodes that went down, if the test did not cause them. Lines that
+// it has returned are not reported again when the test ends.
 func (l *Lab) Surprises() []string { return l.watch.surprises() }
 
 // warn adds a line to the summary of the run (internal/runner), even if the test passes.

@@ -22,7 +22,7 @@ import (
 const (
 	systemdHostName = "server"
 	systemdHostAddr = "192.0.2.100"
-	// firstID is the ID on this machine of a SystemdHost's root. Its other users follow.
+	// firstID is the user ID on this machine to which a SystemdHost's root is mapped. Its other users follow.
 	firstID = 1_900_000_000
 )
 
@@ -113,7 +113,7 @@ func (h *SystemdHost) remove(t testing.TB) {
 	}
 }
 
-// URL is the account's address.
+// URL returns the ssh URL of ada's account on the host.
 func (h *SystemdHost) URL() string { return "ssh://ada@" + systemdHostName }
 
 // ReadFile returns a file on the host's disk, or "" if there is none.
@@ -142,7 +142,7 @@ func (h *SystemdHost) SwitchOn(t testing.TB) {
 		skiptest.Lacks(t, "no container can be started here: %v", err)
 	}
 
-	// Each boot has its own cable, because the kernel removes the last one in the background.
+	// Each boot gets a new veth pair, because the kernel removes the previous pair asynchronously.
 	pid := fmt.Sprint(h.init.Process.Pid)
 	netns, port := h.hosts.Laptop.Netns, "port"+pid
 	h.hosts.IP("-n", netns, "link", "add", port, "type", "veth", "peer", "name", "eth0",

@@ -24,7 +24,7 @@ const (
 	// sockets need the rest.
 	machineShare = 4
 	minSize      = 32 << 20
-	// unknownMemory stands in for the memory of a machine that does not tell.
+	// unknownMemory is assumed if the size of the machine's memory is unknown.
 	unknownMemory = 16 << 30
 	// step is by how many bytes the use changes between two signals of Changed.
 	step = 4 << 20
@@ -32,11 +32,11 @@ const (
 	refusingFor = time.Minute
 )
 
-// StackConn is the cost in bytes of a TCP connection of the node's own stack, with the buffers that it starts with.
-// Whoever admits a client includes it for each such connection that the client needs.
+// StackConn is the cost in bytes of a TCP connection in the node's gVisor stack, including its initial buffers. A
+// caller that admits a client adds it for each such connection that the client needs.
 const StackConn = 60 << 10
 
-// NearRTT is the round trip below which a peer is near: small windows cost little time with it.
+// NearRTT is the round-trip time below which a peer counts as near, so that small TCP windows barely slow it down.
 const NearRTT = 2 * time.Millisecond
 
 // ErrExhausted is the error of work that a budget has refused.
@@ -70,16 +70,17 @@ func ForMemory(total uint64) *Budget {
 	return New(max(int64(total/machineShare), minSize))
 }
 
-// ClientOf returns what one party easily has: an IPv4 address, or a /64 of IPv6.
+// ClientOf returns the prefix that counts as one client: an IPv4 address, or a /64 of IPv6, which one party can easily
+// control.
 func ClientOf(addr netip.Addr) netip.Prefix {
 	addr = addr.Unmap()
 	client, _ := addr.Prefix(min(addr.BitLen(), 64)) // the length fits the address
 	return client
 }
 
-// Admit takes n bytes for new work of a client, and reports whether it may begin. One client gets two thirds of the
-// budget at most, which is generous because many users may share an address. The last quarter is kept for clients
-// that have little, so a few greedy ones cannot keep the others out.
+// Admit takes n bytes for new work of a client, and reports whether the work may begin. One client gets at most two
+// thirds of the budget, which is generous because many users may share an address. The last quarter is reserved for
+// clients that use little, so a few greedy clients cannot lock the others out.
 func (b *Budget) Admit(from netip.Addr, n int64) bool {
 	return b.take(from, n, func(own, free int64) bool {
 		hasLittle := own <= free/16
@@ -88,17 +89,18 @@ func (b *Budget) Admit(from netip.Addr, n int64) bool {
 	})
 }
 
-// Extend is Admit for work that has precedence. It leaves the last eighth to clients that have little.
+// Extend is like Admit, for work that has precedence. It reserves only the last eighth for clients that use little.
 func (b *Budget) Extend(from netip.Addr, n int64) bool {
 	return b.take(from, n, func(own, free int64) bool { return own <= free/4 || free >= b.size/8 })
 }
 
-// Charge takes n bytes for a client in any case.
+// Charge takes n bytes for a client, even if that exceeds the budget.
 func (b *Budget) Charge(from netip.Addr, n int64) {
 	b.take(from, n, func(_, _ int64) bool { return true })
 }
 
-// take takes n bytes if allowed agrees. It passes what the client would then have, and what would be left.
+// take takes n bytes if allowed returns true. allowed receives the client's use and the free bytes as they would be
+// afterwards.
 func (b *Budget) take(from netip.Addr, n int64, allowed func(own, free int64) bool) bool {
 	client := ClientOf(from)
 	b.mu.Lock()
@@ -128,9 +130,9 @@ func (b *Budget) Release(from netip.Addr, n int64) {
 	b.addLocked(-n)
 }
 
-// Grow takes between least and most bytes for something that has held bytes from it already, and returns how many. It
-// returns 0 if it cannot spare least. Nothing gets more than a quarter of what is left for growth, so there is always
-// some for the next.
+// Grow takes between least and most bytes for a buffer that has already grown by held bytes, and returns how many it
+// took. It returns 0 if it cannot spare least. No buffer gets more than a quarter of what is left for growth, so some
+// always remains for the next.
 func (b *Budget) Grow(held, least, most int64) int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -163,7 +165,8 @@ func (b *Budget) addLocked(n int64) {
 // Size returns the whole budget.
 func (b *Budget) Size() int64 { return b.size }
 
-// Changed gets a value after a refusal, and after the use has changed by some MiB. It is for one reader.
+// Changed returns a channel that is signalled after a refusal, and after the use has changed by a few MiB. It supports
+// only one reader.
 func (b *Budget) Changed() <-chan struct{} { return b.changed }
 
 // State describes a Budget at one moment.

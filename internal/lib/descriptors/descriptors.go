@@ -27,7 +27,8 @@ func CloseOnExec() error {
 	return markListed()
 }
 
-// markListed is for kernels before Linux 5.11, and for seccomp profiles that do not know close_range.
+// markListed marks each descriptor in /proc/self/fd. It is the fallback for kernels before Linux 5.11, and for seccomp
+// profiles that do not allow close_range.
 func markListed() error {
 	open, err := os.ReadDir("/proc/self/fd")
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package gcpolicy has all that a running agent does about its garbage collector. By default the collector allows as
-// much garbage as there is live memory. The agent departs from that in four cases:
+// Package gcpolicy tunes the garbage collector of a running agent. By default the collector allows as much garbage as
+// there is live memory. The agent departs from that in four cases:
 //
 //	large indexes of snapshots   less garbage: CountIndex
 //	many open connections        less garbage: CountTraffic
@@ -17,10 +17,10 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
-// ordinaryHeap is about what a node has on its heap without indexes.
+// ordinaryHeap is the approximate size of an agent's heap without the indexes of snapshots.
 const ordinaryHeap = 32 << 20
 
-// heap is what decides the percentage. Sizes are bytes.
+// heap holds the inputs from which the collector's percentage is computed. Sizes are bytes.
 type heap struct {
 	indexes         int64
 	traffic, budget int64
@@ -33,7 +33,7 @@ var process struct {
 	heap
 }
 
-// change is the only code in an agent that changes the percentage. GOGC takes precedence.
+// change updates the inputs, and sets the collector's percentage unless GOGC is set. No other code in an agent sets it.
 func change(apply func(*heap)) {
 	process.Lock()
 	defer process.Unlock()
@@ -44,15 +44,16 @@ func change(apply func(*heap)) {
 	}
 }
 
-// CountIndex notes that the indexes have grown or shrunk by some bytes. An index has no pointers and makes no work for
-// the collector, so this keeps the garbage at what it would be without it.
+// CountIndex records that the indexes of snapshots have grown or shrunk by delta bytes. An index has no pointers and
+// causes the collector no work, so the allowed garbage stays what it would be without the indexes.
 func CountIndex(delta int64) { change(func(h *heap) { h.indexes += delta }) }
 
-// CountTraffic notes how many bytes of the node's budget for traffic are in use. If that is more than an ordinary heap,
-// less garbage is allowed. A busy server has no time for that, so there it applies only from half of the budget.
+// CountTraffic records how many bytes of the node's budget for traffic are in use. If that is more than an ordinary
+// heap, less garbage is allowed. A server that holds a Ballast cannot afford the extra collections, so it is exempt
+// until half of the budget is in use.
 func CountTraffic(used, budget int64) { change(func(h *heap) { h.traffic, h.budget = used, budget }) }
 
-// percent changes in steps of 8 MiB, so small amounts have no effect.
+// percent returns the value for debug.SetGCPercent. Sizes count in steps of 8 MiB, so small amounts have no effect.
 func (h heap) percent() int {
 	const step, least = 8 << 20, 20
 	percent := 100 * ordinaryHeap / (ordinaryHeap + h.indexes&^(step-1))
@@ -64,7 +65,8 @@ func (h heap) percent() int {
 }
 
 const (
-	// A server is busy from busyRequests between two calls of Tend, until calmAfter without that.
+	// A server becomes busy when it gets busyRequests between two calls of Tend, and stays busy until that has not
+	// happened for calmAfter.
 	busyRequests = 250
 	calmAfter    = 5 * time.Second
 	ballastSize  = 24 << 20
@@ -78,8 +80,8 @@ type Ballast struct {
 	busy  time.Time // when the server was last busy
 }
 
-// Tend takes the number of requests since the last call, and reports whether the ballast is held. At four calls a
-// second, 1,000 requests a second are many.
+// Tend allocates or frees the ballast, given the number of requests since the last call, and reports whether it is
+// held. At four calls a second, the threshold is 1,000 requests a second.
 func (b *Ballast) Tend(now time.Time, requests uint64) (held bool) {
 	switch {
 	case requests >= busyRequests:
@@ -99,13 +101,13 @@ const (
 	// An agent is idle if it has computed for at most one part in idleShare of an interval.
 	idleShare    = 20
 	trimInterval = time.Minute
-	// settleInterval is the interval until an agent is idle for the first time. Its start goes on after it is ready:
-	// other nodes connect, and tasks are adopted.
+	// settleInterval replaces trimInterval until the agent is first idle. An agent is still busy for a while after it
+	// is ready: other nodes connect, and tasks are adopted.
 	settleInterval = 3 * time.Second
 )
 
-// TrimWhileIdle calls trim after each interval in which the process was idle, until ctx ends. Without that, an agent
-// keeps for minutes the heap of its last burst, and for ever each page of the program that it has used once. used
+// TrimWhileIdle calls trim after each interval in which the process was idle, until ctx ends. Without trimming, an
+// agent keeps the heap of its last burst for minutes, and never frees a page of the binary that it has touched. used
 // returns the processor time of the process.
 func TrimWhileIdle(ctx context.Context, used func() time.Duration, trim func()) error {
 	interval := settleInterval

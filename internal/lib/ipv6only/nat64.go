@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// probeName has only the IPv4 addresses probeAddrs, so its IPv6 addresses were made by DNS64 (RFC 7050).
+	// probeName resolves only to the IPv4 addresses probeAddrs, so any IPv6 address for it comes from DNS64 (RFC 7050).
 	probeName = "ipv4only.arpa."
 	// lookupTimeout is short, because connections may wait for the result.
 	lookupTimeout = 3 * time.Second

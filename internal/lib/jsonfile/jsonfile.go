@@ -1,4 +1,5 @@
-// Package jsonfile reads and writes files with one JSON value. secrets/durable writes those that must survive a crash.
+// Package jsonfile reads and writes files with one JSON value. For files that must survive a crash, use
+// secrets/durable.
 package jsonfile
 
 import (
@@ -31,10 +32,10 @@ func Write(path string, v any) error {
 }
 
 const (
-	// Damaged ends the name of a file that SetAside has kept.
+	// Damaged is the suffix of a file that SetAside has renamed.
 	Damaged = ".damaged"
-	// DamagedLabel begins the keys of the engine labels with which a node reports such files. A value is a sentence
-	// about the node, without its subject.
+	// DamagedLabel is the prefix of the engine labels with which a node reports such files. A label's value is a
+	// sentence about the node, without its subject.
 	DamagedLabel = "meshswarm.damaged."
 )
 

@@ -21,7 +21,7 @@ func (h *Heap[K, P]) Set(key K, priority P) {
 	heap.Push(&h.items, item[K, P]{key, priority})
 }
 
-// Lower is Set, but a key that has a lower priority keeps it.
+// Lower is like Set, but never raises the priority value of an existing key.
 func (h *Heap[K, P]) Lower(key K, priority P) {
 	if i, ok := h.items.at[key]; !ok || h.items.less(priority, h.items.list[i].priority) {
 		h.Set(key, priority)

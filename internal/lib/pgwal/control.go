@@ -34,7 +34,7 @@ type control struct {
 	state      uint32
 	checkpoint uint64 // the position of the last checkpoint's record
 	timeline   uint32
-	// promoted is set until the first checkpoint of a former standby. Until then, timeline is the old one.
+	// promoted is set until the first checkpoint of a former standby. Until then, timeline is the previous timeline.
 	promoted              bool
 	minimal               bool // wal_level
 	pageSize, segmentSize uint64
@@ -67,7 +67,8 @@ func parseControl(b []byte) (control, error) {
 	return c, nil
 }
 
-// readControl tries several times, because the server overwrites the file in place.
+// readControl reads global/pg_control. It retries after a wrong checksum, because the server overwrites the file in
+// place.
 func readControl(dir *os.Root) (c control, err error) {
 	for range 3 {
 		var b []byte
@@ -81,7 +82,8 @@ func readControl(dir *os.Root) (c control, err error) {
 	return c, err
 }
 
-// readAt fills as much of b as a file has. The files belong to a task, so one may be a pipe, which must not block.
+// readAt reads up to len(b) bytes of a file at offset. A task controls the directory and could replace the file with a
+// pipe, so opening it must not block.
 func readAt(dir *os.Root, name string, b []byte, offset int64) ([]byte, error) {
 	f, err := dir.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {

@@ -22,15 +22,15 @@ var (
 // Reader follows the WAL of one data directory. It is for one goroutine.
 type Reader struct {
 	dir *os.Root
-	// control is as Open found it, but with the newest checkpoint.
+	// control holds the values that Open has read, except that checkpoint is kept up to date.
 	control control
-	// next is the position after the last record, and last that of its beginning.
+	// next is the WAL position after the last record that was read, and last is the position of that record.
 	next, last uint64
 	ended      error
 	buffer     []byte
 }
 
-// Batch is a part of the WAL, as its files have it.
+// Batch is a contiguous part of the WAL, byte for byte as in its files.
 type Batch struct {
 	// LSN is the position of Data. It is beyond the end of the last batch if the server has skipped the rest of a file.
 	LSN     uint64
@@ -67,7 +67,7 @@ func Open(dir *os.Root) (*Reader, error) {
 			return nil, err
 		}
 		more = b.More
-		r.ended = nil // what has ended a WAL in the past is over
+		r.ended = nil // a shutdown or tablespace record from before Open does not end the Reader
 	}
 	if r.last == 0 {
 		return nil, errElsewhere
@@ -75,10 +75,10 @@ func Open(dir *os.Root) (*Reader, error) {
 	return r, nil
 }
 
-// Timeline and SegmentSize are the arguments for Segment.
+// Timeline returns the timeline of the WAL, for use with Segment.
 func (r *Reader) Timeline() uint32 { return r.control.timeline }
 
-// SegmentSize is in bytes.
+// SegmentSize returns the size of a WAL file in bytes, for use with Segment.
 func (r *Reader) SegmentSize() uint64 { return r.control.segmentSize }
 
 // Read returns the records that were written since the last call, which may be none. Data is valid until the next call.
@@ -87,7 +87,7 @@ func (r *Reader) Read() (Batch, error) {
 	if r.ended != nil {
 		return Batch{}, r.ended
 	}
-	// The control file comes first: the record of its checkpoint has been written by then.
+	// Read the control file first, so that the record of its checkpoint is already in the WAL.
 	now, err := readControl(r.dir)
 	if err != nil {
 		return Batch{}, fmt.Errorf("%w: %w", ErrEnded, err)
@@ -134,7 +134,7 @@ func (r *Reader) records() (Batch, error) {
 		b.Records++
 		b.More = end-b.LSN >= batchSize
 		switch {
-		case rec.is(infoShutdown): // each start has one before it, even after a crash
+		case rec.is(infoShutdown): // such a record precedes each start, even after a crash
 			r.ended = fmt.Errorf("%w: PostgreSQL has stopped or restarted", ErrEnded)
 			b.More = true
 		case rec.is(infoSwitch):

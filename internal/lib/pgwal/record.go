@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	// alignment is that of records.
+	// alignment is the number of bytes to which records are aligned.
 	alignment = 8
 	// The sizes of the headers of a record, a page, and the first page of a segment.
 	recordHeader, pageHeader, longHeader = 24, 24, 40
 	// flagContinues is set in a page that begins with the rest of a record.
 	flagContinues = 1
 
-	// Resource managers, and two kinds of record that the first one has.
+	// The IDs of two resource managers, and two record types of managerXLog.
 	managerXLog, managerTablespace = 0, 5
 	infoShutdown, infoSwitch       = 0x00, 0x40
 
@@ -26,7 +26,7 @@ const (
 	maxWindow = 128 << 20
 )
 
-// record is one whose checksum matches. end is rounded up to the alignment.
+// record describes a WAL record whose checksum matches. end is rounded up to the alignment.
 type record struct {
 	start, end, previous uint64
 	manager, info        byte
@@ -36,8 +36,8 @@ func (r record) is(info byte) bool { return r.manager == managerXLog && r.info&0
 
 func roundUp(n, unit uint64) uint64 { return (n + unit - 1) / unit * unit }
 
-// window has the bytes of the WAL from start on, as far as they were needed. Each is read once, so the bytes that are
-// checked are those that a Batch gets, whatever the server does to the files meanwhile.
+// window buffers the WAL from position start on, and reads more on demand. Each byte is read only once, so a Batch
+// contains exactly the bytes that were checked, even if the server changes the files meanwhile.
 type window struct {
 	dir     *os.Root
 	control *control
@@ -69,8 +69,9 @@ func (w *window) at(lsn, n uint64) []byte {
 	return w.data[lsn-w.start:][:n]
 }
 
-// enter returns the position after the header of the page that begins at lsn, if one does. left is the length of the
-// record that should continue there, or 0. A recycled file still has the pages of its former position.
+// enter checks and skips the page header at lsn, and returns the position after it. If no page begins there, it returns
+// lsn. left is the remaining length of the record that should continue there, or 0. The check detects recycled files,
+// which still contain the pages of their former position.
 func (w *window) enter(lsn, left uint64) (_ uint64, ok bool) {
 	if lsn%w.control.pageSize != 0 {
 		return lsn, true

@@ -1,5 +1,5 @@
-// Package polltest lets a test wait for a condition, by polling with a deadline. It works on the clock of a bubbletest,
-// too. Integration tests use lab.Eventually instead, which polls rarely because its checks run commands.
+// Package polltest lets a test wait for a condition, by polling with a deadline. It also works with the fake clock of a
+// synctest bubble. Integration tests use lab.Eventually instead, which polls rarely because its checks run commands.
 package polltest
 
 import (
@@ -26,7 +26,7 @@ func Eventually(t testing.TB, limit time.Duration, what string, try func() error
 	}
 }
 
-// Within is Eventually for a condition that has no reason to give.
+// Within is like Eventually, for a boolean condition.
 func Within(t testing.TB, limit time.Duration, what string, ok func() bool) {
 	t.Helper()
 	Eventually(t, limit, what, func() error {

@@ -2,8 +2,8 @@ package skiptest
 
 import "os"
 
-// Thorough reports whether `make test-long` runs the tests. It is for repetitions and long durations: CI has to run
-// every scenario without it.
+// Thorough reports whether `make test-long` runs the tests. Use it only for more repetitions and longer durations,
+// because CI must cover every scenario without it.
 func Thorough() bool { return os.Getenv("MESHSWARM_TEST_LONG") != "" }
 
 // Once reports whether .ci/run runs the tests. They then run every scenario, but do not repeat it with further

@@ -1,8 +1,8 @@
-// Package skiptest has the three reasons for which a test may be skipped. Tests do not call Skip themselves; a house
-// rule sees to that.
+// Package skiptest provides the three reasons for which a test may be skipped. Tests do not call Skip themselves, which
+// a test in internal/house enforces.
 //
-// CI runs every test. There Lacks fails, and the runner (internal/runner) fails for a test that was skipped in each
-// stage that had it.
+// CI runs every test. There Lacks fails the test, and internal/runner fails the run if a test was skipped in every
+// stage that includes it.
 package skiptest
 
 import (
@@ -21,7 +21,7 @@ func Lacks(t testing.TB, format string, args ...any) {
 	t.Skipf(format, args...)
 }
 
-// Program returns the path of a program in PATH. Without it, the test lacks what the Debian package has.
+// Program returns the path of a program in PATH. If it is missing, Program calls Lacks and names the Debian package.
 func Program(t testing.TB, name, debianPackage string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)

@@ -1,7 +1,7 @@
 //go:build linux
 
 // Package tasksocket lets a node reach a task through a kernel socket in the task's network namespace, from any source
-// address. It has what the engine, the sandbox and the node must agree on.
+// address. It defines what the engine, the sandbox and the node must agree on.
 //
 // The node's socket is transparent, so it can bind an address that the namespace does not have, and it has a mark. The
 // task's end of the connection inherits that mark, and a rule routes all marked packets to the loopback device. So only
@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Sandboxes outlive their node's version, so these never change.
+// A sandbox keeps running when its node is upgraded, so these values must never change.
 const (
 	mark = 0x6d73
 	// The table and the rule come before those of the task's devices.
@@ -59,8 +59,8 @@ type Source struct {
 	Open func(ctx context.Context, family int) ([]int, error)
 }
 
-// Sysctls returns those that must be 1 in the namespace. They only concern packets with a mark: accepted connections
-// inherit it, and so do the resets that refuse one.
+// Sysctls returns the sysctls that must be 1 in the task's namespace. They affect only packets with a mark: accepted
+// connections inherit the mark, and so do the resets that refuse a connection.
 func Sysctls(ipv6 bool) []string {
 	names := []string{"net.ipv4.tcp_fwmark_accept", "net.ipv4.fwmark_reflect"}
 	if ipv6 {
@@ -90,8 +90,8 @@ func SetUp(ipv6 bool) (Support, error) {
 	return Available, nil
 }
 
-// routeMarked makes all marked packets of a family local. Nothing is congested on that route, so it has Reno, which
-// does not spend time on pacing as BBR does.
+// routeMarked routes all marked packets of an address family to the loopback device. That route is never congested, so
+// it uses Reno, which does not spend time on pacing as BBR does.
 func routeMarked(family, addrLen int) error {
 	rule := netlink.NewRule()
 	rule.Family = family
@@ -120,9 +120,9 @@ func Permitted(socket int) bool {
 // Prepare lets a socket of a Source bind any address, and keeps its connection inside the namespace. That needs
 // CAP_NET_ADMIN there, which the owner of the user namespace has.
 //
-// The socket is bound to the loopback device. That tells it from the task's own, and lets the kernel reuse its port
-// after a second instead of a minute (net.ipv4.tcp_tw_reuse). It chooses that port only when it connects, because a
-// port that is bound would be lost to the task's own connections.
+// The socket is bound to the loopback device. That distinguishes it from the task's own sockets, and lets the kernel
+// reuse its port after a second instead of a minute (net.ipv4.tcp_tw_reuse). The kernel chooses the port only when the
+// socket connects, because a bound port would be unavailable to the task's own connections.
 func Prepare(socket, family int) error {
 	level, transparent := unix.SOL_IP, unix.IP_TRANSPARENT
 	if family == unix.AF_INET6 {

@@ -1,7 +1,7 @@
 // Package wakeup tells a goroutine that there is work for it, through a channel with a buffer of one.
 package wakeup
 
-// Send never blocks: a signal that has not been received yet stands for this one, too.
+// Send signals c without blocking. If a signal is already pending, the two are merged.
 func Send(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
