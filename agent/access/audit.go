@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// AuditFile is the name of the audit log in a node's data directory. The entries before it are in OldAuditFile.
+// AuditFile is the name of the audit log in a node's data directory. Older entries are in OldAuditFile.
 const (
 	AuditFile    = "audit.log"
 	OldAuditFile = AuditFile + ".1"
@@ -32,8 +32,8 @@ const (
 // Entry is one requested change. It has nothing of the request's body.
 type Entry = ownapi.AuditEntry
 
-// AuditLog has the latest changes that were requested at one node, one JSON Entry on each line. It keeps no file open,
-// so both agents of an upgrade can write.
+// AuditLog stores the latest changes that were requested at one node, one JSON Entry per line. It keeps no file open,
+// so during an upgrade both the old and the new agent can write to it.
 type AuditLog struct {
 	// Dir is the directory of the files.
 	Dir string

@@ -20,7 +20,7 @@ import (
 
 const (
 	authorityValidity = 20 * 365 * 24 * time.Hour
-	// backdate is how long a certificate is already valid when it is made, for machines whose clocks are behind.
+	// backdate is how far in the past a new certificate's validity begins, for machines whose clocks are behind.
 	backdate = time.Hour
 
 	typeCert    = "CERTIFICATE"

@@ -29,12 +29,12 @@ type Context struct {
 	Endpoints map[string]ContextEndpoint `json:"Endpoints"`
 }
 
-// ContextMetadata describes a Context. Only one that was made from a File has Managers.
+// ContextMetadata describes a Context. Managers is empty in a context that meshswarm did not create.
 type ContextMetadata struct {
 	Description string    `json:"Description,omitempty"`
 	Managers    []Manager `json:"meshswarm.managers,omitempty"`
-	// SwarmID is the swarm of Managers with ssh addresses, if it is known. Unlike a certificate, a login also works
-	// after its machine has gone to another swarm.
+	// SwarmID identifies the swarm, if it is known and Managers are reached over ssh. Unlike a certificate, an ssh
+	// login keeps working after its machine has joined another swarm.
 	SwarmID string `json:"meshswarm.swarm,omitempty"`
 }
 

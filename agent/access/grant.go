@@ -5,7 +5,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The routes that list users, give one access, and answer with the caller's Rights.
+// The routes that list users, grant a user access, and return the caller's Rights.
 const (
 	PathList   = ownapi.PathUsers
 	PathCreate = ownapi.PathAddUser
@@ -21,8 +21,8 @@ const (
 	MaxHosts        = ownapi.MaxHosts
 )
 
-// The roles of users. An admin may do what the account of a manager may do, and a viewer may read the fields that
-// viewer.go lists.
+// The roles of users. An admin may do everything that a manager's own account may do. A viewer may use only the routes
+// that routes.go lists.
 const (
 	Admin  = ownapi.RoleAdmin
 	Viewer = ownapi.RoleViewer

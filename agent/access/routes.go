@@ -9,11 +9,11 @@ import (
 
 const (
 	logParams = "follow stdout stderr since until timestamps tail details"
-	// taskEngine begins the rules for requests to the engine of a task, in which * is an exec.
+	// taskEngine is the path prefix of the rules for requests to a task's engine. In them, * stands for an exec's ID.
 	taskEngine = " /meshswarm/tasks/{id}/engine/"
 )
 
-// rules has all that a viewer may ask, by method and route. Everything else is for admins.
+// rules lists every request that a viewer may make, by method and route. Everything else is for admins.
 var rules = sync.OnceValue(func() map[string]*Rule {
 	object := func(list allowlist.List, params string) *Rule { return &Rule{fields: list, params: params} }
 	stream := func(list allowlist.List, params string) *Rule {

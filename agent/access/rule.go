@@ -20,7 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// What a Rule needs besides the role, named like the flags that allow it.
+// The permissions that a Rule can require besides the role, named like the flags that grant them.
 const needsLogs, needsExec = "logs", "exec"
 
 // maxViewerBody limits the body of a viewer's request.
@@ -32,17 +32,19 @@ type Rule struct {
 	Stream bool
 
 	needs string
-	// params are the names that the query may have.
+	// params lists the allowed query parameters, separated by spaces.
 	params   string
 	upgrades bool
 	// body checks a request's body, and returns the one to pass on.
 	body func([]byte) ([]byte, error)
-	// fields is empty for an answer that is passed on as it is. keeps decides about each line of a stream.
+	// fields lists the answer's visible fields; if it is empty, the answer is passed on unchanged. keeps, if set,
+	// selects the visible lines of a stream.
 	fields allowlist.List
 	keeps  func(line []byte) bool
 }
 
-// inTask matches a request to the engine of a task: the version, and the exec or else the rest.
+// inTask matches the path of a request to a task's engine, with an optional API version. Group 1 is what follows an
+// exec's ID, and group 2 is any other path.
 var inTask = regexp.MustCompile(`^engine/(?:v[0-9.]+/)?(?:exec/[0-9a-zA-Z]+(/[a-z]+)|([a-z_/]+))$`)
 
 // Admit returns the rule for the request of somebody who is no admin, or why the request is refused. route is the
@@ -72,7 +74,8 @@ func Admit(who Rights, r *http.Request, route, rest string) (*Rule, error) {
 	return rule, rule.readBody(r)
 }
 
-// viewerFilters compare only what a viewer sees anyway. Others would let it guess hidden values.
+// viewerFilters are the filters that a viewer may use. They compare only visible fields: others would let a viewer
+// guess hidden values.
 var viewerFilters = strings.Fields(`id name names service node desired-state runtime _up-to-date role membership mode
 	driver scope type dangling event network secret config label`)
 
@@ -105,7 +108,7 @@ func (rule *Rule) checkQuery(raw string) error {
 	return nil
 }
 
-// readBody reads the whole body now, so that a slow one holds nothing that other callers wait for.
+// readBody reads and checks the whole body up front, so that a slow client holds nothing that other callers wait for.
 func (rule *Rule) readBody(r *http.Request) error {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxViewerBody+1))
 	switch {
@@ -142,7 +145,8 @@ func unprivileged(body []byte) ([]byte, error) {
 // Whole reports whether a successful answer is passed on as it is.
 func (rule *Rule) Whole() bool { return rule.fields == "" }
 
-// Reduce returns what a viewer gets of a successful answer, or of one line of a stream: one line, or nothing.
+// Reduce filters a successful answer, or one line of a stream, down to what a viewer may see. It returns one line of
+// JSON, or nothing if the whole line is hidden.
 func (rule *Rule) Reduce(answer []byte) ([]byte, error) {
 	line, err := rule.fields.Reduce(answer)
 	if err != nil {
@@ -154,13 +158,13 @@ func (rule *Rule) Reduce(answer []byte) ([]byte, error) {
 	return line, nil
 }
 
-// Hidden ends a text of which a viewer does not get the rest.
+// Hidden replaces the end of a text that a viewer may see only in part.
 const Hidden = allowlist.Hidden
 
-// Text returns what a viewer gets of a message.
+// Text returns the part of a message that a viewer may see.
 func Text(message string) string { return allowlist.Text(message) }
 
-// ErrorText returns what a viewer gets of an error's message.
+// ErrorText returns the part of an error's message that a viewer may see on this route.
 func (rule *Rule) ErrorText(message string) string {
 	if rule.needs == needsExec { // about its own command, in a container that it may look into
 		return message
@@ -168,12 +172,12 @@ func (rule *Rule) ErrorText(message string) string {
 	return Text(message)
 }
 
-// taskActions are the events of tasks' containers that a viewer gets. Those of execs have the command in them.
+// taskActions are the events of tasks' containers that a viewer may see. Exec events would reveal the command.
 var taskActions = []string{
 	"create", "start", "die", "oom", "destroy", "health_status: healthy", "health_status: unhealthy",
 }
 
-// visibleEvent reports whether a viewer gets an event: those of the swarm, and some of its tasks.
+// visibleEvent reports whether a viewer may see an event: any event of the swarm, and the taskActions of a task.
 func visibleEvent(line []byte) bool {
 	var e events.Message
 	if json.Unmarshal(line, &e) != nil {

@@ -36,9 +36,9 @@ func (s *Server) serveAudit(_ context.Context, w http.ResponseWriter, r *http.Re
 	return httputils.WriteJSON(w, http.StatusOK, entries)
 }
 
-// audited returns the writer for a client's request, and what to call after the answer. A request that may change
-// something, or copies files from a task, is recorded at the node that the client has called, whichever manager carries
-// it out.
+// audited prepares a request's entry in the audit log. It returns the writer to answer with, and a function to call
+// after the answer. A request that may change something, or copies files from a task, is recorded on the node that the
+// client called, whichever manager carries it out.
 func (s *Server) audited(w http.ResponseWriter, r *http.Request, path string) (http.ResponseWriter, func()) {
 	upgrades := r.Header.Get("Upgrade") != ""
 	copiesFiles := strings.HasSuffix(path, "/task/archive")
@@ -92,13 +92,14 @@ func (s *Server) audited(w http.ResponseWriter, r *http.Request, path string) (h
 	}
 }
 
-// changesNothing are the actions that only read, or belong to one that is recorded.
+// changesNothing are the actions that are not recorded: they only read, or are part of another, recorded action.
 var changesNothing = []string{
 	"dry-run", "auth", "session", "secret compare", "container wait", "container resize", "exec resize", "exec start",
 	"task resize", "task start", "task attach", "command start", "stack outcome", "stack check", "node check",
 }
 
-// verbs has the verbs that the last segment of a path does not tell, by the method, the kind and that segment.
+// verbs names the actions whose verb is not the path's last segment. The key is the method, the kind of object and that
+// segment.
 var verbs = map[string]string{
 	"POST stack submit":       "deploy",
 	"POST volume snapshot":    "snapshot read",

@@ -13,8 +13,8 @@ type userKey struct{}
 // isUser reports whether a request has come to the port for users.
 func isUser(r *http.Request) bool { return r.Context().Value(userKey{}) != nil }
 
-// callerOf returns who has sent a request: a user (users_server.go), the holder of a certificate at the address of
-// TCP, or an account at the socket. The last two are admins.
+// callerOf returns who sent a request: a user (users_server.go), the owner of a client certificate at Config.TCP, or a
+// local account at the unix socket. The last two are admins.
 func callerOf(r *http.Request) access.Rights {
 	if rights, ok := r.Context().Value(userKey{}).(access.Rights); ok {
 		return rights

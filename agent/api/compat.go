@@ -111,7 +111,7 @@ var ErrElsewhere = state.ErrNotLeader
 // Deprecated: Use TaskProxy.
 func (s *Server) Visits() http.Handler { return s.TaskProxy() }
 
-// fixedMember returns the member that the fields of 0.2 describe.
+// fixedMember builds a Member from the fields that Config keeps for callers of version 0.2.
 func (c Config) fixedMember() (Member, bool) {
 	return Member{Forward: c.Forward, Authority: c.Authority, Attacher: c.Attacher, Dialer: c.Dialer,
 		DescribeImage: c.DescribeImage, Backup: c.Backup, Stats: c.Stats}, true

@@ -19,23 +19,23 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// connectionsFile is in the data directory. It has a connection for each container ID.
+// connectionsFile is the file in the data directory that maps container IDs to their connection.
 const connectionsFile = "connections.json"
 
-// connection is a container whose networks were changed after it was created. It replaces the container's label, which
-// no engine can change.
+// connection records the networks of a container that were changed after it was created. It overrides the container's
+// state.LabelAttached, because no engine can change a label.
 type connection struct {
 	Attached state.AttachedContainer `json:"Attached"`
-	// FirstID is the ID by which clients know a container that had to be created again (network_connect.go), and Mode
-	// the network mode that it had.
+	// FirstID is the original ID of a container that had to be recreated (network_connect.go), which clients keep
+	// using. Mode is its original network mode.
 	FirstID string `json:"FirstID,omitempty"`
 	Mode    string `json:"Mode,omitempty"`
-	// Swarm is set for a container that has no sandbox to start in, and joins its networks after each start. It is the
-	// ID of their swarm.
+	// Swarm is set for a container that does not start in a sandbox, and so joins the swarm's networks after each
+	// start. It is the ID of that swarm.
 	Swarm string `json:"Swarm,omitempty"`
 }
 
-// connections are those of this node's containers.
+// connections stores the connection records of this node's containers.
 type connections struct {
 	dir string // the data directory; without one, nothing is stored
 	log *slog.Logger
@@ -81,7 +81,7 @@ func (c *connections) connected() map[string]connection {
 	return c.all
 }
 
-// storeConnection stores a container's connection, and forgets those of containers that are gone.
+// storeConnection stores a container's connection, and drops the records of containers that are gone.
 func (c *connections) storeConnection(id string, conn connection, gone func(id string) bool) error {
 	all := map[string]connection{}
 	maps.Copy(all, c.connected())
@@ -102,7 +102,8 @@ func (c *connections) storeConnection(id string, conn connection, gone func(id s
 	return nil
 }
 
-// connectionOf returns the present networks of an attached container; false for all others. The lists in it are shared.
+// connectionOf returns the current networks of a container that is attached to the swarm's networks, from all or else
+// from its labels; false for other containers. The caller must not modify the result's slices.
 func connectionOf(all map[string]connection, id string, labels map[string]string) (c connection, ok bool) {
 	if c, ok = all[id]; ok {
 		return c, true

@@ -22,8 +22,9 @@ func copyTarget(method, path string) string {
 	return segs[1]
 }
 
-// syncCopy writes the files that were copied into a container's volumes and bind mounts to the disk. No engine does
-// that before it answers, so a loss of power would leave them empty. Links may lead a copy into any of the mounts.
+// syncCopy flushes the files that were copied into a container's volumes and bind mounts to disk. No engine does so
+// before it answers, so a power failure would leave them empty. All writable mounts are synced, because symbolic links
+// can redirect a copy into any of them.
 func (e *engine) syncCopy(ctx context.Context, version, id string) error {
 	var found struct{ Mounts []container.MountPoint }
 	err := e.container(ctx, version, id, &found)

@@ -69,8 +69,8 @@ func (r *containerRequest) networks() (builtin, others []string) {
 	return builtin, others
 }
 
-// createContainer has the engine create a container. If it is to be in networks of the swarm, it is created to join a
-// sandbox.
+// createContainer asks the engine to create a container. If the request names networks of the swarm, it is rewritten so
+// that the container joins a sandbox.
 func (s *containerServer) createContainer(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
@@ -156,7 +156,8 @@ func (s *containerServer) swarmNetworks(
 	return found, others, nil
 }
 
-// attached returns what the sandbox needs to know about a container in these networks of the swarm and of the engine.
+// attached returns what the sandbox needs to know about a container. networks are the container's networks in the
+// swarm, and local names its networks in the engine.
 func (s *containerServer) attached(
 	ctx context.Context, r *containerRequest, networks []state.AssignedNetwork, local []string,
 ) (state.AttachedContainer, error) {
@@ -230,7 +231,7 @@ const optionInterface = "com.docker.network.endpoint.ifname"
 var interfaceName = regexp.MustCompile(`^[a-z][a-z0-9]{0,14}$`)
 
 // addNetwork adds a network of the swarm or of the engine to a container, with the settings of e, which may be nil. It
-// does not write to a's lists.
+// copies a's slices and maps before changing them, because they may be shared.
 func addNetwork(a *state.AttachedContainer, n state.AttachedNetwork, ofSwarm bool, e *network.EndpointSettings) error {
 	e = cmp.Or(e, &network.EndpointSettings{})
 	options := maps.Clone(e.DriverOpts)

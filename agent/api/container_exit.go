@@ -15,8 +15,9 @@ import (
 // exitTimeout limits how long the swarm may take to notice the end of a container.
 const exitTimeout = 10 * time.Second
 
-// awaitExits waits until the swarm has noticed the end of those of this node's attached containers that have exited:
-// Docker's engine releases networks and ports before it reports that a container has exited.
+// awaitExits waits until the swarm has released the networks of this node's attached containers (`docker run
+// --network`) that have exited. Clients expect that, because Docker's engine releases networks and ports before it
+// reports an exit.
 func (s *containerServer) awaitExits(ctx context.Context, vars map[string]string) {
 	c, ok := s.node.Cluster()
 	if !ok {
@@ -43,7 +44,8 @@ func (s *containerServer) awaitExits(ctx context.Context, vars map[string]string
 	}
 }
 
-// afterExits calls awaitExits before a request, on the node that the client called: no other node knows its containers.
+// afterExits wraps a handler so that awaitExits runs first, but only on the node that the client called: no other node
+// knows that node's containers.
 func (s *containerServer) afterExits(next httputils.APIFunc) httputils.APIFunc {
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 		if !isForwarded(ctx) {

@@ -13,9 +13,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A container that runs gets each further network from a task of its own (state.AttachedContainer.Joins). That task
-// ends with the container's run, so the node adds what is missing: after a start that it serves, and otherwise at its
-// next look, because the engine also starts containers by itself.
+// A running container is connected to each additional network by a separate task (state.AttachedContainer.Joins). That
+// task ends when the container stops, so the node reconnects the container after each start: at once if the node served
+// the start request, and otherwise by polling, because the engine also restarts containers by itself.
 const (
 	rejoinPoll  = time.Second
 	rejoinPause = 10 * time.Second // after a failure
@@ -37,7 +37,8 @@ func (s *containerServer) join(ctx context.Context, a state.AttachedContainer, n
 	return err
 }
 
-// provider returns the task that gives a network to the run of a container that began at started; to any run for "".
+// provider returns the task that connects container id to a network. started is the container's start time, which tells
+// its runs apart; "" matches any run.
 func (s *containerServer) provider(id, started, networkID string) (state.AssignedTask, bool) {
 	for _, t := range s.node.Assignments().Tasks {
 		of, joins := state.AttachedTo(&t.Spec)
@@ -53,7 +54,7 @@ func (s *containerServer) provider(id, started, networkID string) (state.Assigne
 	return state.AssignedTask{}, false
 }
 
-// rejoin gives a container that runs those of its networks that it lacks.
+// rejoin connects a running container to each of its networks that no task provides.
 func (s *containerServer) rejoin(ctx context.Context, id string) (err error) {
 	if err := s.connections.lock(ctx); err != nil {
 		return err

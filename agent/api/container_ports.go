@@ -49,7 +49,7 @@ func attachedPorts(bindings nat.PortMap) ([]swarm.PortConfig, map[string]string,
 	return out, labels, err
 }
 
-// hostPort returns the node's port for a number, a range, or none.
+// hostPort chooses the host port for wanted, which is a number, a range, or empty for any free port.
 func hostPort(protocol, wanted string, taken []swarm.PortConfig) (int, error) {
 	first, last, err := nat.ParsePortRangeToInt(wanted)
 	isFixed := first == last && first != 0
@@ -83,7 +83,7 @@ func tryPort(protocol string, port int) (int, error) {
 	return l.Addr().(*net.TCPAddr).Port, l.Close()
 }
 
-// publishLabels returns the labels of the ports that are bound to some addresses only.
+// publishLabels returns a label for each port that is bound to specific addresses rather than to all.
 func publishLabels(at map[string][]string) (map[string]string, error) {
 	out := map[string]string{}
 	for label, ips := range at {

@@ -63,7 +63,7 @@ func (s *containerServer) attachedContainer(
 	return c, now.request(c.ID, c.Name, c.State.StartedAt), true
 }
 
-// request returns what the swarm has to know to connect the container.
+// request returns what the swarm needs to know to connect the container. started is the container's start time.
 func (c connection) request(engineID, name, started string) state.AttachedContainer {
 	a, id := c.Attached, cmp.Or(c.FirstID, engineID)
 	id = id[:min(hostnameLen, len(id))]
@@ -141,13 +141,13 @@ func (s *containerServer) restartContainer(
 }
 
 const (
-	// restartsTimeout is how long after the node's start a list of containers may wait for those that start again.
+	// restartsTimeout is how long after the node's start a container listing may wait for containers to restart.
 	restartsTimeout = 8 * time.Second
 	restartsPoll    = 100 * time.Millisecond
 )
 
-// awaitRestarts waits until the attached containers run that start again with the node. An engine starts its own before
-// it answers.
+// awaitRestarts waits until the attached containers that restart with the node are running. Clients expect that,
+// because an engine restarts its own containers before it answers requests.
 func (s *containerServer) awaitRestarts(ctx context.Context) {
 	ctx, cancel := context.WithDeadline(ctx, s.restartsUntil)
 	defer cancel()
@@ -156,7 +156,8 @@ func (s *containerServer) awaitRestarts(ctx context.Context) {
 	}
 }
 
-// restartPending reports whether an attached container of this node has ended that should always run.
+// restartPending reports whether an attached container of this node has exited, although its restart policy is always
+// or unless-stopped.
 func (s *containerServer) restartPending(ctx context.Context) bool {
 	st := s.node.Status()
 	if st.State == swarm.LocalNodeStateInactive || st.State == swarm.LocalNodeStateLocked {

@@ -28,8 +28,8 @@ import (
 
 // shownContainer has what the engine does not know about a container, or should not show.
 type shownContainer struct {
-	// engineNetwork is set for a container in a network of the engine, which knows everything but the mounts, and
-	// the networks that a user's container has joined.
+	// engineNetwork is set for a container in a network of the engine. The engine's answer is then correct, except for
+	// a task's innerMounts, or the swarm's networks that a user's container has joined.
 	engineNetwork bool
 	networkMode   string
 	networks      map[string]*network.EndpointSettings
@@ -64,7 +64,7 @@ func (s *containerServer) containerView() *containerView {
 	}}
 }
 
-// container returns what completes a container with these labels; nil if the engine knows everything about it.
+// container returns the corrections to the engine's description of a container; nil if it needs none.
 func (v *containerView) container(id string, labels map[string]string, running bool) *shownContainer {
 	var f *shownContainer
 	if c, ok := connectionOf(v.connections, id, labels); ok {
@@ -256,7 +256,7 @@ func (c *shownContainer) addJoined(o jsonObject) error {
 	return o.merge("NetworkSettings", map[string]any{"Networks": all})
 }
 
-// inspectAttached shows the settings of an attached container that its sandbox has got.
+// inspectAttached shows the settings that were moved from an attached container to its sandbox as the container's own.
 func (c *shownContainer) inspectAttached(o jsonObject) error {
 	if c.attached == nil {
 		return nil
@@ -274,7 +274,7 @@ func (c *shownContainer) inspectAttached(o jsonObject) error {
 	return errors.Join(o.merge("HostConfig", host), o.merge("Config", config), c.showID(o))
 }
 
-// showID shows a container that was created again by its first ID.
+// showID shows a recreated container under its original ID, which clients keep using.
 func (c *shownContainer) showID(o jsonObject) error {
 	if c.attached == nil || c.attached.FirstID == "" {
 		return nil

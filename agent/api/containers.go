@@ -44,7 +44,7 @@ type containerServer struct {
 
 	connections *connections
 	exposed     exposedPorts
-	// restartsUntil is until when a list of containers waits for those that start again with the node.
+	// restartsUntil is the deadline until which container listings wait for containers that restart with the node.
 	restartsUntil time.Time
 }
 
@@ -248,7 +248,7 @@ func (e *exposedPorts) of(ctx context.Context, eng *engine, image string) nat.Po
 	return ports
 }
 
-// read asks the engine. It returns nil if the image is missing, or the engine is away.
+// read asks the engine which ports an image exposes. It returns nil if the image is missing or the engine is down.
 func (*exposedPorts) read(ctx context.Context, eng *engine, image string) nat.PortSet {
 	var found struct {
 		Config struct{ ExposedPorts nat.PortSet }
@@ -356,8 +356,8 @@ func (s *containerServer) resolveHostname(r *http.Request, path string) (*http.R
 	return r, path
 }
 
-// hostnameLen is how many characters of its task's ID a container's host name has, as many as Docker takes of the
-// container's ID.
+// hostnameLen is the length of a task's host name, which is a prefix of the task's ID. Docker uses a prefix of the
+// container's ID of the same length.
 const hostnameLen = 12
 
 // Attacher connects containers of `docker run --network` to the swarm's networks.
@@ -370,6 +370,6 @@ type Attacher interface {
 	// attached one joins when it starts. The connection ends with that sandbox. detach ends it earlier, if the
 	// container does not start.
 	Attach(ctx context.Context, a state.AttachedContainer) (detach func(), err error)
-	// Disconnect takes a network away from the container that a task connects.
+	// Disconnect removes a network from the container that task t connects to the swarm.
 	Disconnect(ctx context.Context, t state.AssignedTask, networkID string) error
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// deployerRoute is a route as deployers get it.
+// deployerRoute is a route that deployers may use: users who are limited to certain stacks, their scope.
 type deployerRoute struct {
 	route
 	rule deployerRule
@@ -46,8 +46,8 @@ func (s *Server) allDeployerRoutes() (all []deployerRoute) {
 	return all
 }
 
-// confine returns the handler for deployers. The router's own handler sees the whole swarm, so a rule has to say why
-// that is safe.
+// confine returns a route's handler for deployers, which is limited to their stacks. The router's own handler sees the
+// whole swarm, so it is used only if the rule declares that safe (public or ofStack).
 func (s *Server) confine(d deployerRoute) httputils.APIFunc {
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 		if d.rule.ofStack && !scopeOf(r).HasStack(vars["name"]) {
@@ -71,11 +71,11 @@ func (s *Server) confine(d deployerRoute) httputils.APIFunc {
 // backendFor returns the backend as the caller of a request may use it.
 func (s *Server) backendFor(r *http.Request) *control.Backend { return s.backend.For(scopeOf(r)) }
 
-// deployerHeader has the rights of a deployer, as JSON, in a request that a manager forwards to the leader. All
-// managers know it, because deployers need state.StackLevel.
+// deployerHeader carries a deployer's rights, as JSON, in a request that a manager forwards to the leader. Every
+// manager understands it, because deployers exist only from state.StackLevel on.
 const deployerHeader = "X-Meshswarm-Deployer"
 
-// nameDeployer adds the caller to a request for the leader, if that is a deployer.
+// nameDeployer sets deployerHeader in a request for the leader, if the caller is a deployer.
 func nameDeployer(forwarded *http.Request, who access.Rights) {
 	if who.Scope != nil {
 		text, _ := json.Marshal(who) // plain data
@@ -83,7 +83,8 @@ func nameDeployer(forwarded *http.Request, who access.Rights) {
 	}
 }
 
-// forwardedDeployer returns a forwarded request with its deployer as the caller, and its route; nil if it has none.
+// forwardedDeployer makes the deployer in deployerHeader the caller of a forwarded request, and returns the request and
+// its route. The route is nil if the header is invalid or the route is for admins.
 func (s *Server) forwardedDeployer(r *http.Request, path string) (*http.Request, *route) {
 	var who access.Rights
 	d, _ := s.matchDeployer(r.Method, path)
@@ -111,14 +112,14 @@ func (s *Server) matchDeployer(method, path string) (*deployerRoute, map[string]
 // scopeOf returns the scope of the deployer who has sent a request; nil for any other caller.
 func scopeOf(r *http.Request) *state.Scope { return callerOf(r).Scope }
 
-// forAdmins refuses a deployer something.
+// forAdmins returns the error that tells a deployer that what is reserved for admins.
 func forAdmins(who access.Rights, what string) error {
 	return apierr.Forbidden("%s may only deploy and operate %s, and %s is for admins", who.Name,
 		strings.Join(who.Scope.Stacks, ", "), what)
 }
 
-// serveDeployer serves the request of a deployer, or returns why it is refused. held has an item for each of the
-// user's requests and answers in memory.
+// serveDeployer serves the request of a deployer, or returns why it is refused. held is a semaphore that limits how
+// many of the user's request bodies and answers are in memory.
 func (p *usersServer) serveDeployer(
 	w http.ResponseWriter, r *http.Request, who access.Rights, held chan struct{},
 ) error {
@@ -173,7 +174,7 @@ func (rule deployerRule) admit(who access.Rights, r *http.Request) error {
 	return nil
 }
 
-// holdBody reads a request's whole body now, so that a slow one holds nothing that other callers wait for.
+// holdBody reads a request's whole body up front, so that a slow client holds nothing that other callers wait for.
 func holdBody(w http.ResponseWriter, r *http.Request, limit int64) error {
 	rc := http.NewResponseController(w)
 	_ = rc.SetReadDeadline(time.Now().Add(viewerTimeout))
@@ -186,7 +187,8 @@ func holdBody(w http.ResponseWriter, r *http.Request, limit int64) error {
 	return nil
 }
 
-// setBody replaces a request's body. It is never a form, from which handlers would take further parameters.
+// setBody replaces a request's body and marks it as JSON, so that no handler reads unchecked parameters from it as a
+// form.
 func setBody(r *http.Request, body []byte) {
 	replaceBody(r, body)
 	r.Header.Set("Content-Type", "application/json")

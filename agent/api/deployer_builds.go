@@ -28,11 +28,12 @@ import (
 const deployerBuildParams = "t dockerfile target buildargs labels nocache pull platform networkmode extrahosts " +
 	"shmsize ulimits memory cachefrom q version rm forcerm"
 
-// deployerUlimits are the limits that a deployer's build may set. Others could take the machine from its tasks.
+// deployerUlimits are the ulimits that a deployer's build may set. Others could let it starve the node's tasks.
 var deployerUlimits = []string{"core", "fsize", "nofile", "nproc", "stack"}
 
 // buildForDeployer builds an image for the stack that the request's tags name. It always uses the built-in builder,
-// which keeps stacks apart (agent/engine/internal/build/stack.go). That gets a new request, without other headers.
+// which keeps stacks apart (agent/engine/internal/build/stack.go). Of the client's headers, the builder receives only
+// the registry logins.
 func (s *Server) buildForDeployer(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
@@ -110,8 +111,8 @@ func outsideOfStack(name string) error {
 		"meshswarm.alt/STACK/NAME.alt, which `meshswarm build` and `meshswarm deploy` do by themselves", name)
 }
 
-// loadForDeployer loads the image with a project's files. The engine gets an image that this node has written, because
-// an archive can give images any name.
+// loadForDeployer loads an image that carries a project's files. The node rewrites the client's archive before the
+// engine sees it, because an archive can give images any name.
 func (s *Server) loadForDeployer(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string,
 ) error {
@@ -170,9 +171,9 @@ func (e *engine) load(ctx context.Context, version string, archive io.Reader) er
 	return image.ReadMessages(resp.Body, nil)
 }
 
-// StackBuilder is the built-in engine that builds for deployers. The node's engine gets the images.
+// StackBuilder is the built-in engine that builds for deployers. The finished images end up in the node's engine.
 type StackBuilder interface {
-	// Open starts it unless it runs, and returns its address.
+	// Open starts the builder unless it is running, and returns its address.
 	Open() (addr string, err error)
 	// HasOwnCache reports whether the builder's cache is separate from the engine's.
 	HasOwnCache() bool

@@ -78,7 +78,7 @@ func (s *Server) listForDeployer(
 	return httputils.WriteJSON(w, http.StatusOK, visible)
 }
 
-// findImage inspects an image by a name as a service has it, or by its whole ID.
+// findImage inspects an image by a name as it appears in a service's spec, or by its full ID.
 func (s *Server) findImage(ctx context.Context, name string) (i dockerimage.InspectResponse, _ error) {
 	if _, err := reference.ParseAnyReference(name); err != nil {
 		return i, noSuchImage(name)
@@ -93,7 +93,7 @@ func (s *Server) findImage(ctx context.Context, name string) (i dockerimage.Insp
 	return s.cfg.Engine.ImageInspect(ctx, found.ID)
 }
 
-// findOwn is findImage for an image that has a name which wanted accepts. Others do not exist.
+// findOwn is findImage for an image with a tag that wanted accepts. Any other image is reported as not found.
 func (s *Server) findOwn(
 	ctx context.Context, name string, wanted func(name string) bool,
 ) (dockerimage.InspectResponse, error) {
@@ -116,7 +116,7 @@ func (s *Server) findVisible(
 		if slices.Contains(used, name) {
 			return s.findImage(ctx, name)
 		}
-		// The tag of a pinned image means that image, whatever has the tag on this node.
+		// A tag that a service has pinned to a digest means that image, even if this node has another with the tag.
 		i := slices.IndexFunc(used, func(pinned string) bool { return strings.HasPrefix(pinned, name+"@") })
 		if i >= 0 && !stackimage.IsReserved(name) {
 			return s.findImage(ctx, used[i])
@@ -180,8 +180,8 @@ func (s *Server) resolveForDeployer(
 	return httputils.WriteJSON(w, http.StatusOK, found)
 }
 
-// resolveInStacks is resolveImage for some stacks. A manager's image takes the place of a registry's only if it is in
-// one of these stacks, or shared. If the name has a digest, the result has the same.
+// resolveInStacks is resolveImage limited to the stacks that inScope accepts. A manager's image substitutes for the
+// registry's only if it belongs to one of these stacks, or is shared. If name has a digest, the result has that digest.
 func (s *Server) resolveInStacks(
 	ctx context.Context, inScope func(stack string) bool, name, auth string,
 ) (none registry.DistributionInspect, _ error) {
@@ -238,8 +238,8 @@ func (s *Server) describeShared(ctx context.Context, name string) (registry.Dist
 	return s.describeByTag(ctx, shared, image.DigestOf(name))
 }
 
-// describeByTag describes the managers' image with a tag. It must have the digest, if one is wanted: nodes find an
-// image by its digest alone.
+// describeByTag describes the managers' image with name's tag. If wanted is set, the image must have that digest: nodes
+// find an image by its digest alone.
 func (s *Server) describeByTag(ctx context.Context, name, wanted string) (none registry.DistributionInspect, _ error) {
 	m, _ := s.cfg.Member()
 	if m.DescribeImage == nil {

@@ -16,10 +16,11 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A deployer's requests that go on to a node, which does not know the caller.
+// These handlers restrict a deployer's requests before they are passed on to a node, which does not know the caller.
 
-// ownTaskRequest matches what a deployer may ask of a task. Archives are missing, because the engine reads and writes
-// them with its own rights in a file system that the task controls. A container's JSON has paths of the node.
+// ownTaskRequest matches the requests that a deployer may make to a task. It excludes archives (docker cp), because the
+// engine reads and writes them with its own rights in a file system that the task controls. It also excludes inspecting
+// the container, which reveals paths on the node.
 var ownTaskRequest = regexp.MustCompile(`^(port/[0-9]+|engine/(v[0-9]+\.[0-9]+/)?` +
 	`(_ping|containers/task/(top|stats|attach|resize|(?P<exec>exec))|exec/[0-9a-zA-Z]+/(start|resize|json)))$`)
 

@@ -12,7 +12,7 @@ import (
 // deployerRule allows deployers one route. Whatever has no rule is for admins. A route of control.Backend is served by
 // a backend that is limited to the deployer's stacks. Any other route needs serve, asViewer, public or ofStack.
 type deployerRule struct {
-	// params are the names that the query may have, separated by spaces.
+	// params lists the allowed query parameters, separated by spaces.
 	params string
 	// serve answers in place of the router's handler. A path that the router leaves to the engine needs it.
 	serve func(s *Server, ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error

@@ -54,7 +54,8 @@ func (s *Server) inspectOwnNetwork(
 	return httputils.WriteJSON(w, http.StatusOK, n)
 }
 
-// answerOnLeader has the leader answer with a status and the result of answer, which is nil for no content.
+// answerOnLeader runs answer on the leader, with a backend limited to the caller's stacks, and writes its result with
+// status. A nil result means no body.
 func (s *Server) answerOnLeader(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, status int, answer func(*control.Backend) (any, error),
 ) error {
@@ -136,7 +137,8 @@ func (s *Server) inspectOwnVolume(
 	})(ctx, w, r, vars)
 }
 
-// getOwnStats lists the fields that it answers with, so that a new one stays hidden.
+// getOwnStats answers with the statistics of a deployer's stacks. It copies fields one by one, so that a new field
+// stays hidden by default.
 func (s *Server) getOwnStats(_ context.Context, w http.ResponseWriter, r *http.Request, _ map[string]string) error {
 	source, _, err := s.stats()
 	if err != nil {
@@ -167,7 +169,7 @@ func (s *Server) getOwnStats(_ context.Context, w http.ResponseWriter, r *http.R
 	return httputils.WriteJSON(w, http.StatusOK, out)
 }
 
-// keep returns some elements of a list, and never nil.
+// keep returns the wanted elements in a new slice, which is never nil.
 func keep[T any](all []T, wanted func(T) bool) []T {
 	return slices.DeleteFunc(append([]T{}, all...), func(x T) bool { return !wanted(x) })
 }

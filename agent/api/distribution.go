@@ -26,7 +26,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// registryTimeout limits how long a registry may take, and registryShortTimeout if the swarm knows the image itself.
+// registryTimeout limits how long a registry may take. registryShortTimeout applies if the swarm has the image itself.
 const registryTimeout = time.Minute
 
 var registryShortTimeout = 10 * time.Second // tests change it
@@ -99,7 +99,8 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 	case impatient == nil:
 		return a.found, apierr.Conflict("the registry has not said which image %s is: %v", name, a.err)
 	}
-	// Nobody's job pushes Docker's official images, which have the same names as many that are built here.
+	// No user pushes to Docker's official repositories, whose short names many locally built images share. So a
+	// withheld answer matters only for a name with a slash.
 	withheld := a.withheld && strings.Contains(image.Name(name), "/")
 	if image.DigestOf(name) == "" && !standsIn(ctx, m, cluster.Store().View(), name, &ours.Descriptor, withheld) {
 		return a.found, apierr.Conflict("the registry has not said which image %s is, and the managers' image "+
@@ -112,8 +113,9 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 	return ours, nil
 }
 
-// standsIn reports whether a manager's image may be taken for a tag. Tasks pull by digest and do not move the tag, so
-// the image may be several versions behind the services. If one of them runs it already, d gets that service's digest.
+// standsIn reports whether d, a manager's image with this tag, may substitute for the registry's answer. Tasks pull by
+// digest and do not move the tag, so the image may be several versions behind the services. If a service already runs
+// the image, standsIn sets d's digest to the one that the service pins. withheld is as in registryAnswer.
 func standsIn(ctx context.Context, m Member, v state.View, tag string, d *ocispec.Descriptor, withheld bool) bool {
 	ours, own := image.Described(*d), d.Digest
 	for _, s := range v.Services() {
@@ -166,8 +168,8 @@ func loginsOf(services []*state.Service, name string) (logins []string) {
 	return logins
 }
 
-// askWithLogins asks with the client's login, if any, and then with the stored ones. They come last, so that an expired
-// one does not hold up a public image.
+// askWithLogins asks the registry with the client's login, if any, and then with the stored logins. These come last, so
+// that an expired login does not delay a public image.
 func (s *Server) askWithLogins(
 	ctx context.Context, direct AskRegistry, version, name, auth string, stored []string,
 ) registryAnswer {

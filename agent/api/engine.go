@@ -136,7 +136,7 @@ func (e *engine) query(ctx context.Context, version, method, path string, query 
 	return e.doJSON(ctx, version, method, path, query, out)
 }
 
-// container inspects a container: out gets the fields that it has.
+// container inspects a container, and decodes the engine's JSON into out.
 func (e *engine) container(ctx context.Context, version, id string, out any) error {
 	return e.query(ctx, version, http.MethodGet, "/containers/"+url.PathEscape(id)+"/json", nil, out)
 }

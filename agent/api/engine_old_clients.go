@@ -38,15 +38,15 @@ func (e *engine) oldestVersion(ctx context.Context, p pingResult) string {
 	return v.MinAPIVersion
 }
 
-// raised has the API version of a client, and the one in which the engine gets its request.
+// raised translates between a client's API version and the newer version in which the engine receives its request.
 type raised struct{ client, engine string }
 
-// crosses reports whether the engine would apply a change of that API version, of which the client does not know.
+// crosses reports whether API version change is newer than the client's, but not newer than the engine's.
 func (v raised) crosses(change string) bool {
 	return v.client != "" && versions.LessThan(v.client, change) && !versions.LessThan(v.engine, change)
 }
 
-// request keeps the meaning that a request has for its client.
+// request rewrites a request so that it means to the engine what it meant in the client's version.
 func (v raised) request(r *http.Request, path string) error {
 	q := r.URL.Query()
 	addFilter := func(key, value string) error {

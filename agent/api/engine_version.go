@@ -21,8 +21,8 @@ import (
 )
 
 // Clients rely on the API version of the socket, which is often newer than the engine's. Options that an older engine
-// would silently ignore are rejected, as the client itself would have done; what an older engine does differently is
-// requested in its way.
+// would silently ignore are rejected, as the client itself would have done. Where an older engine behaves differently,
+// the request is translated.
 
 // multipleNetworksVersion is the API version that allows creating a container in several networks, takes its MAC
 // addresses from them, and always checks whether the name of a new network is taken.
@@ -227,8 +227,8 @@ func (e *engine) createEngineNetwork(
 	return made.CopyTo(w)
 }
 
-// rejectGlobalNetwork reports whether the engine's response is that for a network which would need the managers of a
-// swarm of its own. Docker 29 creates such a network, so it is removed again.
+// rejectGlobalNetwork reports whether made, the engine's response to creating a network, shows that the driver needs
+// the engine's own swarm mode. Docker 29 creates such a network anyway, so it is removed again.
 func (e *engine) rejectGlobalNetwork(ctx context.Context, made *listen.Buffer) bool {
 	switch made.Code {
 	case http.StatusServiceUnavailable:
@@ -241,8 +241,9 @@ func (e *engine) rejectGlobalNetwork(ctx context.Context, made *listen.Buffer) b
 	return false
 }
 
-// removeGlobalNetwork removes a new network of the engine if its driver has global scope, and reports whether it has.
-// The other nodes would know nothing of it, and the engine does not tell a driver's scope in advance.
+// removeGlobalNetwork removes a network that the engine has just created if its driver has global scope, and reports
+// whether it removed it. The other nodes would know nothing of the network, and the engine does not reveal a driver's
+// scope in advance.
 func (e *engine) removeGlobalNetwork(ctx context.Context, made []byte) bool {
 	ctx = context.WithoutCancel(ctx)
 	var n struct{ ID, Scope string }

@@ -116,7 +116,7 @@ func eventTime(text string, now time.Time) (time.Time, error) {
 	return time.Unix(sec, nano), nil
 }
 
-// eventWriter writes the events of two sources, each as a whole.
+// eventWriter writes the swarm's and the engine's events to one response, without interleaving their bytes.
 type eventWriter struct {
 	mu     sync.Mutex
 	w      io.Writer

@@ -227,8 +227,9 @@ func (f *forwarder) forward(
 
 var errDeposed = errors.New("it leads no more")
 
-// deposed waits until the manager at addr has answered (false), or another one leads and this one has had its time to
-// answer (true). Without it, a request would wait for a stopped manager, whose connections stay open.
+// deposed reports whether to give up on the manager at addr, because another manager leads before answered is closed. A
+// change is given deposedGrace to finish, a read is not. Otherwise a request would wait for a frozen manager, whose
+// connections stay open.
 func deposed(ctx context.Context, c control.Cluster, addr string, answered <-chan struct{}, reads bool) bool {
 	tick := time.NewTicker(leaderPoll)
 	defer tick.Stop()
@@ -252,6 +253,7 @@ func deposed(ctx context.Context, c control.Cluster, addr string, answered <-cha
 	}
 }
 
+// index answers ownapi.PathIndex with the index of this manager's store, in a header.
 func (f *forwarder) index(_ context.Context, w http.ResponseWriter, _ *http.Request, _ map[string]string) error {
 	if c, manager := f.node.Cluster(); manager { // also for a client of the leader itself
 		w.Header().Set(ownapi.IndexHeader, strconv.FormatUint(c.Store().Index(), 10))
@@ -260,8 +262,8 @@ func (f *forwarder) index(_ context.Context, w http.ResponseWriter, _ *http.Requ
 	return nil
 }
 
-// caughtUp runs a handler that reads this manager's own store when the store has all that any manager has acknowledged
-// so far. Without a leader, the handler sees the store as it is.
+// caughtUp wraps a handler that reads this manager's own store. It first waits until the store has every change that
+// any manager has acknowledged so far. Without a leader, the handler sees the store as it is.
 func (f *forwarder) caughtUp(next httputils.APIFunc) httputils.APIFunc {
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 		if _, manager := f.node.Cluster(); manager && !isForwarded(ctx) {

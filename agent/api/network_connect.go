@@ -22,10 +22,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// An attached container gets a new sandbox with all its networks at each start. Any other container has a network
-// namespace that the engine makes, and can join the swarm's networks only once it runs (container_join.go). So if it
-// has never run, it is created again as an attached one, and clients go on knowing it by its first ID
-// (container_connections.go).
+// An attached container, which was created in a network of the swarm, starts in a new sandbox with all its networks
+// each time. Any other container has a network namespace that the engine makes, and can join the swarm's networks only
+// once it runs (container_join.go). So if it has never run, it is recreated as an attached container, and clients keep
+// using its original ID (container_connections.go).
 
 // connectTarget has the needed fields of a container whose networks change.
 type connectTarget struct {
@@ -39,8 +39,8 @@ type connectTarget struct {
 	}
 }
 
-// connectNetwork serves connect and disconnect. The engine does them itself, unless the network is the swarm's or the
-// container is in one.
+// connectNetwork serves `network connect` and `network disconnect`. It leaves the request to the engine, unless the
+// network is the swarm's or the container was created in a network of the swarm.
 func (s *containerServer) connectNetwork(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
@@ -116,8 +116,8 @@ func (s *containerServer) connectNetwork(
 	return s.connections.storeConnection(t.ID, c, s.engine.containerGone(ctx))
 }
 
-// changeRunning connects a container that runs to a network of the swarm, which is the last one of a, or disconnects
-// it.
+// changeRunning connects a running container to the swarm's network n, which must be last in a.Networks. With leaves,
+// it disconnects the container instead.
 func (s *containerServer) changeRunning(
 	ctx context.Context, a state.AttachedContainer, n state.AttachedNetwork, leaves bool,
 ) (err error) {
@@ -141,7 +141,8 @@ func (s *containerServer) changeRunning(
 	return nil
 }
 
-// checkJoin refuses a container that would have to join a network after its start, if it has no namespace for that.
+// checkJoin returns an error if the engine's default runtime gives containers no network namespace, without which they
+// cannot join a network after their start.
 func (e *engine) checkJoin(ctx context.Context, name string) error {
 	var info struct{ DefaultRuntime string }
 	_ = e.query(ctx, "", http.MethodGet, "/info", nil, &info) // an engine that is away fails the join itself
@@ -198,7 +199,7 @@ func (e *engine) engineNetwork(ctx context.Context, term string) (state.Attached
 }
 
 // changeNetworks adds a network to those of a container, or removes it. The texts of the errors are Docker's, by which
-// tools know them. It does not write to a's lists.
+// tools recognize them. It copies a's slices before changing them, because they may be shared.
 func changeNetworks(
 	a *state.AttachedContainer, name string, n state.AttachedNetwork, ofSwarm, leaves bool, e *network.EndpointSettings,
 ) error {
@@ -219,7 +220,8 @@ func changeNetworks(
 	return addNetwork(a, n, ofSwarm, e)
 }
 
-// createAttached replaces a container that has never run by an attached one, which is in the networks of added, too.
+// createAttached replaces a container that has never run by an attached container, which keeps the engine's networks
+// and gains the swarm's networks in added.
 func (s *containerServer) createAttached(
 	ctx context.Context, vars map[string]string, t *connectTarget, added state.AttachedContainer,
 ) error {
@@ -250,7 +252,7 @@ func (s *containerServer) createAttached(
 			nil))
 }
 
-// unused reports whether a container has nothing that a new one would not have: no log, and no files.
+// unused reports whether a container can be recreated without loss: it has never started, and no file was changed.
 func (e *engine) unused(ctx context.Context, vars map[string]string, t *connectTarget) bool {
 	var changes []container.FilesystemChange
 	return t.State.Status == container.StateCreated &&

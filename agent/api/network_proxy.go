@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// proxyLevel is the level from which nodes connect to their tasks' addresses.
+	// proxyLevel is the first swarm level at which nodes accept connections to their tasks' addresses.
 	proxyLevel = 3
 	// taskCheck is how often a connection looks whether its task has ended.
 	taskCheck = 2 * time.Second

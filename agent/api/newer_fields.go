@@ -16,8 +16,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// withNewerFields wraps the handler of a route whose request has got fields in API 1.52 to 1.57, which the types of
-// MaxVersion would drop. Fields that no version has are ignored, as by Docker: many clients send some.
+// withNewerFields wraps the handler of a route whose request gained fields in API 1.52 to 1.57. The types of MaxVersion
+// would silently drop them, so they are translated or refused. Fields that no version defines are ignored, as Docker
+// does: many clients send such fields.
 func (s *Server) withNewerFields(rt *route, next httputils.APIFunc) httputils.APIFunc {
 	var translate func([]byte) ([]byte, error)
 	switch rt.method + " " + rt.path {
@@ -48,7 +49,7 @@ func (s *Server) withNewerFields(rt *route, next httputils.APIFunc) httputils.AP
 
 const umaskVersion = "1.56"
 
-// refuseUmask checks the request for a container. A body that is not valid is left to the handler.
+// refuseUmask rejects a request to create a container that sets HostConfig.Umask. Invalid JSON is left to the handler.
 func refuseUmask(body []byte) ([]byte, error) {
 	var asked struct{ HostConfig struct{ Umask any } }
 	if json.Unmarshal(body, &asked) == nil && asked.HostConfig.Umask != nil {

@@ -53,7 +53,7 @@ func (s *Server) serveLog(ctx context.Context, w http.ResponseWriter, r *http.Re
 	return nil // the answer has begun
 }
 
-// tailOf returns the end of a text; all of it if n is negative.
+// tailOf returns the last n lines of a text; all of it if n is negative.
 func tailOf(text []byte, n int64) []byte {
 	from := len(text)
 	for ; n != 0 && from > 0; n-- {

@@ -17,7 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// archiveLevel is that of the first binary that exports and imports volumes.
+// archiveLevel is the first level at which a node exports and imports volumes.
 const archiveLevel = 3
 
 // doctorLevel is the first level at which a node checks its machine on request.
@@ -104,8 +104,8 @@ func (s *Server) serveDoctor(ctx context.Context, w http.ResponseWriter, _ *http
 	return httputils.WriteJSON(w, http.StatusOK, found)
 }
 
-// onNode has the node {id} answer a path. "self" needs no manager and no swarm. ifDown is advice for a node that is
-// down, and ifOld says what the program of 0.1 cannot do.
+// onNode returns a handler that passes a request for path to the node {id}. The ID "self" needs no manager and no
+// swarm. ifDown ends the error for a node that is down, and ifOld completes "the node's program is too old to".
 func (s *Server) onNode(path, ifDown, ifOld string) httputils.APIFunc {
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 		if vars["id"] == "self" {

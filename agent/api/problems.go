@@ -29,7 +29,7 @@ func SwarmReader(s *Server) func(context.Context) (health.Swarm, error) {
 	}
 }
 
-// loopback has a server answer requests of its own process that are no streams.
+// loopback passes requests from this process straight to a server's handlers. It buffers answers, so it cannot stream.
 type loopback struct{ server *Server }
 
 // RoundTrip implements http.RoundTripper.

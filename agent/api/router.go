@@ -212,6 +212,7 @@ func (s *Server) serveForwarded(w http.ResponseWriter, r *http.Request) {
 	s.serve(&indexWriter{ResponseWriter: w, server: s}, r, version, rt, vars)
 }
 
+// fallback returns the route for a path that the router does not list: the engine's, unless it is below swarmRoots.
 func (s *Server) fallback(path string) *route {
 	if swarmRoots[segments(path)[0]] {
 		return &route{path: "unknown", handler: pageNotFound}
@@ -226,6 +227,8 @@ func pageNotFound(context.Context, http.ResponseWriter, *http.Request, map[strin
 	return apierr.NotFound("page not found")
 }
 
+// serve runs a matched route where its servedBy says, within the limits for bodies, and writes any error as Docker
+// does.
 func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, rt *route, vars map[string]string) {
 	start := time.Now()
 	rw := &statusRecorder{ResponseWriter: w}
@@ -245,7 +248,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 	case byEither:
 		handler = s.leader.caughtUp(handler)
 	}
-	// A program is not held in memory, and has a limit of its own. Neither is an archive, which the disk limits.
+	// An uploaded binary or archive is streamed, not held in memory. The binary has its own limit, and the disk limits
+	// an archive.
 	archive := rt.path == ownapi.PathNodeImport || (rt.path == ownapi.PathTask && r.Method == http.MethodPut)
 	streamed := archive || rt.path == ownapi.PathNodeProgram
 	forSwarm := rt.servedBy != byNode || swarmRoots[segments(rt.path)[0]]

@@ -92,7 +92,7 @@ type Config struct {
 	Logger   *slog.Logger
 	Registry prometheus.Registerer
 
-	// These fields of 0.2 are those of a member that never changes, if Member is nil.
+	// These fields remain from version 0.2. If Member is nil, they form a Member that never changes.
 	Forward       http.RoundTripper
 	Authority     control.Authority
 	Attacher      Attacher
@@ -105,8 +105,8 @@ type Config struct {
 	CheckConstraints, Placeable, Held, Explain, PlanRebalance any
 }
 
-// Member is what a node can do only as a member of a swarm. What a nil field stands for is not supported. All fields
-// are nil while the node is in no swarm.
+// Member is what a node can do only as a member of a swarm. A nil field means that its feature is not supported. All
+// fields are nil while the node is in no swarm.
 type Member struct {
 	// Forward sends a request to another manager: https://<control address>/v1/api/… with this node's certificate.
 	Forward   http.RoundTripper
@@ -115,8 +115,8 @@ type Member struct {
 	Dialer    Dialer
 	// DescribeImage returns which image a name means in the swarm, for images that no registry has (image.Exchange).
 	DescribeImage func(ctx context.Context, name string) (registry.DistributionInspect, error)
-	// AskRegistry is used when the engine has not got an answer: Podman asks no registry, and Docker's errors do not
-	// tell the cause. It is nil with the built-in engine, whose errors do.
+	// AskRegistry is used when the engine fails to resolve an image: Podman asks no registry, and Docker's errors do
+	// not tell the cause. It is nil with the built-in engine, whose errors do.
 	AskRegistry AskRegistry
 	// Backup writes the state in a view to w, sealed as the request's body says.
 	Backup func(v state.View, how []byte, w io.Writer) error

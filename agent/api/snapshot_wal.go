@@ -12,7 +12,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
-// reachQuery says whether a listing should say how far the WAL takes each snapshot, and up to which time.
+// reachQuery is the "reach" parameter of a snapshot listing. It asks how far PostgreSQL's write-ahead log (WAL) can
+// roll each snapshot forward, up to until, or to the log's end if until is zero.
 type reachQuery struct {
 	asked bool
 	until time.Time
@@ -30,7 +31,7 @@ func parseReach(r *http.Request) (q reachQuery, err error) {
 	return q, nil
 }
 
-// withWAL returns the sink for a snapshot that a request reads: one that adds the WAL, if the request asks for that.
+// withWAL wraps sink so that it adds the WAL to the snapshot being read, if the request has the "wal" parameter.
 func withWAL(
 	ctx context.Context, r *http.Request, src snapshot.Source, names map[string]string, sink snapshot.Sink,
 ) (snapshot.Sink, error) {

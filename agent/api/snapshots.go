@@ -22,7 +22,7 @@ import (
 // snapshotsTimeout is how long a node may take to list its snapshots of a set.
 const snapshotsTimeout = 15 * time.Second
 
-// snapshotRoutes reads the nodes' repositories, on any manager and also without a leader.
+// snapshotRoutes lists and reads the volume snapshots that nodes store. It works on any manager, even without a leader.
 type snapshotRoutes struct{ server *Server }
 
 func (s snapshotRoutes) source(n *state.Node, set string) (snapshot.Source, error) {
@@ -52,8 +52,8 @@ func (s snapshotRoutes) list(ctx context.Context, w http.ResponseWriter, r *http
 	return httputils.WriteJSON(w, http.StatusOK, all)
 }
 
-// find returns the snapshots that have a volume, or with "" all. A volume that was removed from its set is still in
-// the older snapshots of that set.
+// find returns the snapshots that contain a volume, or all snapshots if volume is "". A volume that was removed from
+// its volume set is still in the older snapshots of that set.
 func (s snapshotRoutes) find(
 	ctx context.Context, v state.View, volume string, reach reachQuery,
 ) (ownapi.SnapshotList, error) {
@@ -140,6 +140,7 @@ func (s snapshotRoutes) ofSet(
 	return list
 }
 
+// read streams one volume of a snapshot from a node, by default the holder. A trailer reports whether it succeeded.
 func (s snapshotRoutes) read(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {

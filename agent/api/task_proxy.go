@@ -121,7 +121,7 @@ func proxyToNode(w http.ResponseWriter, r *http.Request, d Dialer, n *state.Node
 	return failed
 }
 
-// TaskProxy serves the requests that managers pass to this node. The caller only admits managers.
+// TaskProxy serves the requests that managers pass to this node. The caller must admit only managers.
 func (s *Server) TaskProxy() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.active.Add(1)

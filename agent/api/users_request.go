@@ -26,7 +26,7 @@ func (p *usersServer) serveUser(w http.ResponseWriter, r *http.Request) {
 
 // admit serves a request, or returns why it is refused.
 func (p *usersServer) admit(w http.ResponseWriter, r *http.Request) error {
-	w.Header().Set("Connection", "close") // unless it is known to end with the access
+	w.Header().Set("Connection", "close") // removed below, once a loss of access would close the connection
 	if r.Header.Get("Origin") != "" {
 		return apierr.Forbidden("requests of web pages are not answered")
 	}
@@ -75,8 +75,8 @@ func (p *usersServer) admit(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// confirm returns when this manager's store has all that any manager has acknowledged, so that nobody is served after
-// a removal. A manager that is cut off from the leader serves nobody.
+// confirm waits until this manager's store has every change that any manager has acknowledged, so that a removed user
+// is never served. It fails on a manager that is cut off from the leader.
 func (f *forwarder) confirm(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
@@ -125,11 +125,11 @@ type connsByUser struct {
 
 // userConns are the connections of one user.
 type userConns struct {
-	// answers has an item for each answer in memory.
+	// answers is a semaphore that limits the user's answers in memory.
 	answers chan struct{}
 
-	// The fields below are guarded by connsByUser.mu. conns has what ends the last request of each connection, or nil
-	// while the connection is spared.
+	// The fields below are guarded by connsByUser.mu. conns maps each connection to the function that cancels its
+	// latest request. While that is nil, the connection is spared: it stays open even if the user's access ends.
 	conns    map[*listen.Conn]context.CancelFunc
 	requests int
 }
@@ -159,7 +159,7 @@ func (c *connsByUser) begin(fingerprint string, conn *listen.Conn) (p *userConns
 	}, true
 }
 
-// expose has cancel called, and the connection closed, when the user's access ends.
+// expose stops sparing a connection: when the user's access ends, cancel is called and the connection is closed.
 func (c *connsByUser) expose(p *userConns, conn *listen.Conn, cancel context.CancelFunc) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -30,7 +30,7 @@ type usersServer struct {
 	*Server
 	conns  *connsByUser
 	secure atomic.Pointer[tls.Config]
-	// secureFor is the authority and the hosts that secure was made for.
+	// secureFor identifies the authority and the host names that the certificate in secure was issued for.
 	secureFor string
 	// addr is where it listens, until stop is called.
 	addr netip.AddrPort
@@ -65,7 +65,7 @@ func (p *usersServer) run(ctx context.Context) {
 	}
 }
 
-// awaitClusterChange returns when the swarm's own object is not old any more, or the watch or ctx has ended.
+// awaitClusterChange waits until the store's Cluster object differs from old, or the watch or ctx has ended.
 func awaitClusterChange(ctx context.Context, watch *state.Watch, old *state.Cluster) {
 	for ctx.Err() == nil {
 		if commits, err := watch.Next(ctx); err != nil || commits[len(commits)-1].View.Cluster() != old {
@@ -74,7 +74,8 @@ func awaitClusterChange(ctx context.Context, watch *state.Watch, old *state.Clus
 	}
 }
 
-// reconcile makes the port and the connections follow a, which is nil if nobody is served.
+// reconcile opens, moves or closes the port to match a, and closes the connections of users who have lost access. a is
+// nil if this node serves no users.
 func (p *usersServer) reconcile(ctx context.Context, a *state.Access) {
 	p.conns.closeUnless(func(fingerprint string) bool {
 		// A manager without a leader would not hear of a removal.
@@ -157,8 +158,8 @@ func (p *usersServer) close() {
 	}
 }
 
-// holder returns the user whose access a certificate is, by this manager's store; nil if there is none, or its time
-// is over.
+// holder returns the user who owns the certificate with this fingerprint, according to this manager's store; nil if
+// there is no such user, or the access has expired.
 func (p *usersServer) holder(fingerprint string) *state.Person {
 	c, manager := p.cfg.Node.Cluster()
 	if !manager {

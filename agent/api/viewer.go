@@ -26,8 +26,8 @@ const (
 	maxViewerAnswer = 256 << 20
 )
 
-// serveViewer serves the request of somebody who is no admin, or returns why it is refused. answers has an item for
-// each of the user's answers in memory.
+// serveViewer serves a request with a viewer's rights, or returns why it is refused. answers is a semaphore that limits
+// how many of the user's answers are in memory.
 func (p *usersServer) serveViewer(
 	w http.ResponseWriter, r *http.Request, who access.Rights, route, rest string, answers chan struct{},
 ) error {
@@ -60,7 +60,7 @@ func (p *usersServer) serveViewer(
 	return nil
 }
 
-// viewerWriter passes on what a rule leaves of a response. It has no Unwrap: nothing may write past it.
+// viewerWriter filters a response down to what a rule lets a viewer see. It has no Unwrap, so nothing can bypass it.
 type viewerWriter struct {
 	w    http.ResponseWriter
 	rule *access.Rule
@@ -149,7 +149,7 @@ func (v *viewerWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return http.NewResponseController(v.w).Hijack()
 }
 
-// finish sends what is held.
+// finish filters and sends the buffered rest of the response. It must be called after the handler has returned.
 func (v *viewerWriter) finish() {
 	switch {
 	case v.code == http.StatusSwitchingProtocols, v.passing() && v.broken:

@@ -19,10 +19,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Cluster volumes share Docker's volume routes with the volumes of the node's engine. If both have a name, it means the
-// engine's.
+// Cluster volumes share Docker's volume routes with the volumes of the node's engine. A name that both use refers to
+// the engine's volume.
 
-// clusterVolumesVersion is the API version that introduced them.
+// clusterVolumesVersion is the API version that introduced cluster volumes.
 const clusterVolumesVersion = "1.42"
 
 // clusterVolume finds the cluster volume that a request to this manager means; nil if the engine has a volume of that
@@ -165,8 +165,8 @@ const pruneAnonymousVersion = "1.42"
 // anonymousVolume matches the names that engines give to anonymous volumes.
 var anonymousVolume = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
-// pruneVolumes gives a request the meaning that it has for the client even if the engine is older. Passed on unchanged,
-// a harmless prune would remove the data of every service that does not run at the moment.
+// pruneVolumes emulates pruning only anonymous volumes on an engine that is older than pruneAnonymousVersion. Passed on
+// unchanged, a harmless prune would remove the data of every service that is not running at the moment.
 func (e *engine) pruneVolumes(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {

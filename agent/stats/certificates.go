@@ -38,9 +38,9 @@ func (s *snapshot) writeCertificates(w io.Writer) {
 	write(w, "certificate", certificateMetrics, all)
 }
 
-// troubledSites returns a site of each host whose certificate is not as it should be, and the sites without their
-// authentication service. It reads the present store, so that a problem ends at once. Hosts that use a
-// wildcard's certificate count as that wildcard.
+// troubledSites returns one site of each host whose certificate is not ready, and the sites whose authentication
+// service is missing. It reads the present store, so that a problem ends at once. Hosts that use a wildcard's
+// certificate count as that wildcard.
 func (c *Collector) troubledSites() (troubled []ownapi.Site) {
 	seen := map[string]bool{}
 	for _, s := range control.ListSites(c.cfg.Store.View(), time.Now()) {

@@ -27,7 +27,7 @@ const (
 	// maxFetches is how many nodes are asked at once, fetchTimeout how long each may take.
 	maxFetches   = 16
 	fetchTimeout = 4 * time.Second
-	// staleAfter is for how long beyond two rounds the last report counts, if no new one comes.
+	// staleAfter is how long, in addition to two rounds, a node's last report stays valid if no new one arrives.
 	staleAfter = maxRest
 	// idleInterval is how often a node without tasks is asked, unless a client has read the figures within that time.
 	idleInterval = time.Minute
@@ -62,7 +62,7 @@ type Collector struct {
 	histories map[string]history // by the IDs of services and of nodes
 }
 
-// NewCollector asks no node yet.
+// NewCollector returns a Collector, which asks no node until Run is called.
 func NewCollector(cfg CollectorConfig) *Collector {
 	c := &Collector{cfg: cfg, measured: make(chan struct{}), histories: map[string]history{}}
 	c.now.Store(&snapshot{interval: minInterval})
@@ -150,8 +150,8 @@ func (c *Collector) ask(ctx context.Context, id string, last *node, now time.Tim
 	return newNode(c.cfg.Store.View(), id, r, last, now)
 }
 
-// record appends a round to the histories, and removes those of what has ended. The first round has no rates, and
-// neither has a node's first report.
+// record appends a round to the histories, and removes those of removed services and nodes. It skips the first round
+// and a node's first report, which have no rates.
 func (c *Collector) record(last, s *snapshot) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -9,7 +9,8 @@ import (
 const (
 	// past is how far a history reaches.
 	past = 6 * time.Hour
-	// rowBudget is how many rows all histories have together, 52 bytes each. One has from minRows to maxRows.
+	// rowBudget is how many rows all histories have together, 52 bytes each. Each history's share is between minRows
+	// and maxRows.
 	rowBudget        = 300_000
 	minRows, maxRows = 16, 720
 )
@@ -60,7 +61,7 @@ type history []row
 // rowLimit returns how many rows each of so many histories may have.
 func rowLimit(histories int) int { return min(max(rowBudget/max(histories, 1), minRows), maxRows) }
 
-// add appends a row. The result has no memory for more than limit rows.
+// add appends a row, and drops or merges old ones. The result's capacity never exceeds limit.
 func (h history) add(r row, limit int) history {
 	for len(h) > 0 && h[len(h)-1].time >= r.time { // the clock was set back
 		h = h[:len(h)-1]

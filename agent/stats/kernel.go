@@ -15,8 +15,8 @@ const maxProcesses = 4096
 // since returns by how much a total has grown; 0 if it has begun again.
 func since(now, before uint64) uint64 { return now - min(now, before) }
 
-// readMachine sets the metrics of the whole machine. Containers of the built-in engine have only what the node's own
-// control group leaves of it.
+// readMachine sets the metrics of the whole machine. With the built-in engine it applies the limits of the node's own
+// control group, because they also bind the containers.
 func readMachine(root fs.FS, builtin bool, r *Report) {
 	cpu := usage.ReadCPU(root)
 	total, available, _ := usage.ReadMemory(root)
@@ -62,7 +62,7 @@ func readCgroup(root fs.FS, c Container) (use Resources, ok bool) {
 }
 
 // parentNames reports whether the parent of a container's first process has the container's ID in its arguments, as
-// containerd's shim and conmon have.
+// containerd's shim and conmon do.
 func parentNames(root fs.FS, c Container) bool {
 	p, ok := usage.ReadProcess(root, strconv.Itoa(c.PID))
 	return ok && strings.Contains(usage.Text(root, "proc", strconv.Itoa(p.Parent), "cmdline"), c.ID)

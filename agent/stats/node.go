@@ -10,7 +10,8 @@ import (
 // minSpan is the shortest time between two reports that gives rates.
 const minSpan = uint64(100 * time.Millisecond)
 
-// pair has the IDs of the clients' service, "" for a published port, and of the servers'.
+// pair identifies the traffic between two services by their IDs: from is the clients' service, or "" for a published
+// port, and to is the servers'.
 type pair struct{ from, to string }
 
 // rates are Counts per second.
@@ -63,7 +64,7 @@ func (c Counts) times(f float64) rates {
 type node struct {
 	// report is without its tasks and pairs.
 	report Report
-	// at is the time of the round that has brought it.
+	// at is the time of the round that fetched the report.
 	at  time.Time
 	cpu float64
 	// idle: it has rates, but no tasks and no traffic.
@@ -71,7 +72,7 @@ type node struct {
 	tasks map[string]*task
 	pairs map[pair]share
 	sites map[string]siteShare // by route
-	// perSecond turns what the report adds into rates; 0 for a first one.
+	// perSecond converts the growth of a counter since the previous report into a rate. It is 0 for a first report.
 	perSecond float64
 }
 
@@ -139,7 +140,7 @@ func newNode(v state.View, id string, r *Report, last *node, now time.Time) *nod
 	return n
 }
 
-// mayRest reports whether the node need not be asked yet. n may be nil.
+// mayRest reports whether an idle node was asked recently enough to be skipped in this round. n may be nil.
 func (n *node) mayRest(now time.Time) bool { return n != nil && n.idle && now.Sub(n.at) < idleInterval }
 
 func newTask(stored *state.Task, r TaskReport, last *task, perSecond float64) *task {
@@ -160,7 +161,8 @@ func newTask(stored *state.Task, r TaskReport, last *task, perSecond float64) *t
 	return t
 }
 
-// knownPair reports whether the store has a pair's services. The result has the store's strings, which all nodes share.
+// knownPair reports whether the store has a pair's services. The result reuses the store's ID strings, so that the
+// reports of all nodes share their memory.
 func knownPair(v state.View, p pair) (pair, bool) {
 	to := v.Service(p.to)
 	if to == nil || to.PendingDelete {

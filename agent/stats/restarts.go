@@ -22,7 +22,7 @@ type restarts struct {
 
 type serviceRestarts struct {
 	total uint64
-	// minutes has those of the last hour in which there were any.
+	// minutes has a count for each minute of the last hour in which there were restarts.
 	minutes []minute
 }
 
@@ -31,7 +31,7 @@ type minute struct {
 	count int
 }
 
-// restartCounts has totals by the IDs of services and of nodes, and the last hour by those of services.
+// restartCounts has the total restarts by service or node ID, and those of the last hour by service ID.
 type restartCounts struct {
 	total    map[string]uint64
 	lastHour map[string]int
@@ -89,7 +89,8 @@ func endedEarly(v state.View, c state.Change) *state.Task {
 	return nil
 }
 
-// add counts a task. One that has ended well before began is from the log that a manager replays, and is no news.
+// add counts a task that ended at the time at. If that is well before began, the manager is replaying its Raft log, and
+// the task counts only for the last hour, not for the totals.
 func (r *restarts) add(t *state.Task, at, began time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

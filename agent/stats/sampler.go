@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// A report is given out again for restFactor times as long as it took to measure, within these limits. So the
-	// managers share one, and a node with many processes spends a bounded part of a core.
+	// A report is reused for restFactor times as long as it took to measure, within these limits. So the managers share
+	// one report, and a node with many processes spends a bounded part of a core.
 	restFactor       = 50
 	minRest, maxRest = 2 * time.Second, 20 * time.Second
 )
@@ -34,7 +34,8 @@ type SamplerConfig struct {
 	Memory func(pid int) uint64
 	// Traffic returns the data plane's counts: of tasks by their IDs, and of pairs.
 	Traffic func() (map[string]Counts, []PairReport)
-	// Describe sets DiskFree, Disks, NoBoot, ShutdownRisk, EngineError, Relayed, Unreached, Sites and RefusedBalancer.
+	// Describe sets DiskFree, Disks, NoBoot, ShutdownRisk, EngineError, LogsNotKept, TrafficBudget, Relayed, Unreached,
+	// Sites and RefusedBalancer.
 	Describe func(*Report)
 }
 
@@ -48,7 +49,7 @@ type Sampler struct {
 	until time.Time // when last is too old
 }
 
-// NewSampler measures nothing yet.
+// NewSampler returns a Sampler, which measures nothing until a report is requested.
 func NewSampler(cfg SamplerConfig) *Sampler { return &Sampler{cfg: cfg, began: time.Now()} }
 
 // ServeHTTP answers a manager's request for the report.
@@ -96,8 +97,8 @@ func (s *Sampler) measure(now time.Time, last *Report) *Report {
 	return r
 }
 
-// resources measures a container. The engine's process IDs may be those of another machine or namespace, so something
-// here must have the container's ID: the control group, or the arguments of the process that has started it.
+// resources measures a container. The engine's process IDs may be those of another machine or namespace, so a PID is
+// trusted only if the container's ID is in the name of its control group, or in its parent's arguments.
 func (s *Sampler) resources(c Container) Resources {
 	if c.PID <= 0 || c.ID == "" {
 		return Resources{}

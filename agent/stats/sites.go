@@ -25,14 +25,14 @@ type site struct {
 	requests, errors, abandoned, latency float64
 	hung                                 string // the ID of a task
 	cause                                string
-	// severalClients: a node has had its errors from more than one client, or cannot tell.
+	// severalClients is set if a node has seen errors from more than one client, or cannot tell.
 	severalClients bool
 
 	gatewayErrors, withoutTask ownapi.RecentFailures
-	stopped                    bool // its stack is
+	stopped                    bool // its stack is stopped
 }
 
-// addFailures adds a node's report, which is age old, to the sum of other nodes.
+// addFailures adds one node's failures to the sum over the other nodes. age is the age of that node's report.
 func addFailures(sum *ownapi.RecentFailures, reported ownapi.RecentFailures, age time.Duration) {
 	if reported.Count == 0 {
 		return
@@ -55,7 +55,7 @@ func combine(a, b ownapi.SiteCounts, op func(a, b uint64) uint64) ownapi.SiteCou
 	return out
 }
 
-// addSites takes the sites of a report.
+// addSites records the site counts of a node's report, and their growth since its last report.
 func (n *node) addSites(reported []ownapi.SiteCounts, last *node) {
 	n.sites = make(map[string]siteShare, len(reported))
 	for _, c := range reported {

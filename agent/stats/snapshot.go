@@ -18,7 +18,7 @@ const (
 	maxPairs = 20_000
 	// quietAfter is for how long a pair without traffic is still shown.
 	quietAfter = 10 * time.Minute
-	// allWays is the size of the largest swarm whose direct ways are listed.
+	// allWays is the number of nodes up to which direct ways (paths between two nodes) are listed, too.
 	allWays = 100
 )
 
@@ -32,7 +32,7 @@ type snapshot struct {
 	reports  map[string]*node
 	nodes    map[string]ownapi.NodeStats // without Ways
 	services map[string]ownapi.ServiceStats
-	restarts map[string]uint64 // of services, since the Collector began
+	restarts map[string]uint64 // by service or node ID, since the Collector began
 	pairs    map[pair]*traffic
 	sites    map[string]*site // by route
 	// metrics returns the text for Prometheus, compressed with gzip.
@@ -154,7 +154,7 @@ func (n *node) stats(id string, lastRTT float64) ownapi.NodeStats {
 	return stats
 }
 
-// node returns a node with its ways.
+// node returns a node's statistics, with its ways: whether it reaches each other node directly, by relay or not at all.
 func (s *snapshot) node(id string) ownapi.NodeStats {
 	stats := s.nodes[id]
 	stats.ID, stats.Ways = id, map[string]string{}

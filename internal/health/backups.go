@@ -28,7 +28,7 @@ func BackupGaps(services []swarm.Service, stats ownapi.Stats) (found []Problem) 
 	return found
 }
 
-// gapProblems is BackupGaps without what users have decided.
+// gapProblems is BackupGaps without the volumes of services that have opted out of backups.
 func gapProblems(services []swarm.Service, stats ownapi.Stats) []Problem {
 	stats.BackupGaps = slices.DeleteFunc(slices.Clone(stats.BackupGaps),
 		func(g state.BackupGap) bool { return g.Cause == state.GapOptedOut })
@@ -38,8 +38,8 @@ func gapProblems(services []swarm.Service, stats ownapi.Stats) []Problem {
 // systemPath matches the sources of bind mounts that belong to the machine, and hold no data of a service.
 var systemPath = regexp.MustCompile(`^/((dev|proc|sys|run|var/run|tmp/\.X11-unix)(/.*)?|etc/(localtime|timezone))?$`)
 
-// bindGaps names the bind mounts to which a service can write. Only in a directory that the swarm has created for it
-// are the files known to be the service's own.
+// bindGaps returns a problem for each writable bind mount of a service, which backups do not cover. It is a warning
+// only for a directory that the swarm has created, where the files are known to be the service's own.
 func bindGaps(s *swarm.Service, paths []state.NodePath) (found []Problem) {
 	if s.Spec.Labels[state.LabelVolumeBackup] == "false" || s.Spec.Labels[state.LabelSharedBinds] == "true" {
 		return nil
@@ -64,7 +64,8 @@ func bindGaps(s *swarm.Service, paths []state.NodePath) (found []Problem) {
 	return found
 }
 
-// gapProblem words a gap. hasBackups says that `backup --outside` is set up; otherwise only services have stores.
+// gapProblem describes a gap in the backups. hasBackups says that `backup --outside` is set up; otherwise only single
+// services have off-site stores.
 func gapProblem(g state.BackupGap, hasBackups bool) Problem {
 	const lacks, giveUp = "is not in the off-site backup", "; `x-backup: false` ends this warning"
 	p := Problem{Severity: Warning, Kind: KindVolume, ID: g.Name, Name: g.Name, Topic: "backup"}

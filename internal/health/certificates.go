@@ -7,8 +7,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// KindSite is the kind of problems with a host's certificate. Their ID and name are the host's name. Those with a
-// site's authentication service have its URL and its route.
+// KindSite is the kind of problems with sites. For a host's certificate or DNS records, ID and Name are the host's
+// name. For a site's authentication service, they are the site's URL and route.
 const KindSite = "site"
 
 // certificateProblems has a problem for each host in a list of troubled sites.

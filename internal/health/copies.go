@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// changeNamed is for how long a failover or a failed move is named.
+// changeNamed is for how long a failover or a failed move is reported.
 const changeNamed = 24 * time.Hour
 
 // KindVolume is for the problems of a volume set. Their Name is the set's.
@@ -26,7 +26,8 @@ type setCheck struct {
 	found []Problem
 }
 
-// copyProblems names what keeps volumes from surviving their node, and what has happened to them.
+// copyProblems reports what would keep volumes from surviving the loss of their node, and their recent moves, restores
+// and failovers.
 func copyProblems(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) (out []Problem) {
 	for _, s := range sets {
 		c := setCheck{VolumeSet: s, nodes: nodes, now: now}
@@ -78,6 +79,7 @@ func (c *setCheck) name(id string) string {
 
 func (c *setCheck) age(at time.Time) time.Duration { return max(c.now.Sub(at), 0).Round(time.Second) }
 
+// holder checks the set's holder, the node on which its volumes are used, and then its snapshots and copies.
 func (c *setCheck) holder() {
 	inspect := "meshswarm volume inspect " + c.Volumes[0]
 	if c.Behind() && c.Change == nil {
@@ -132,7 +134,8 @@ func (c *setCheck) holder() {
 	}
 }
 
-// copies names those that fail or are late. A copy is late after a further interval, and a minute for sending it.
+// copies reports the copies that fail or are late. A copy is late when it is overdue by one more snapshot interval,
+// plus a minute for sending it.
 func (c *setCheck) copies() {
 	command := "meshswarm volume snapshots " + c.Volumes[0]
 	if ago := c.age(c.OutsideEnded); ago < changeNamed {

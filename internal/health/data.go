@@ -75,7 +75,7 @@ func pathProblems(
 	return out
 }
 
-// runsElsewhere returns the node of the task that a path belongs to, if it runs and no such task is on the path's node.
+// runsElsewhere returns the node on which the task that owns a path now runs, if that is not the path's node; else "".
 func runsElsewhere(s *swarm.Service, tasks []*swarm.Task, p state.NodePath) (node string) {
 	shared := p.Kind == state.PathDirectory && state.RunsOnce(&state.Service{Spec: s.Spec}) // by all its slots
 	for _, t := range tasks {
@@ -92,7 +92,8 @@ func runsElsewhere(s *swarm.Service, tasks []*swarm.Task, p state.NodePath) (nod
 	return node
 }
 
-// hasMoved reports whether a kept volume has arrived on a node, although its former node still reports it.
+// hasMoved reports whether a kept volume, an unnamed volume that outlives its task, has arrived on a node although its
+// former node still reports it.
 func hasMoved(paths []state.NodePath, node string, p state.NodePath) bool {
 	return slices.ContainsFunc(paths, func(o state.NodePath) bool { return o.NodeID == node && o.Volume == p.Volume })
 }
@@ -157,7 +158,7 @@ func PathsOn(nodeID string, paths []state.NodePath) (out []string) {
 	return out
 }
 
-// diskProblems names the nodes whose disk fails, and how their volumes with copies go on.
+// diskProblems names the nodes whose disk fails, and says how to restore their replicated volumes.
 func diskProblems(nodes []swarm.Node, stats ownapi.Stats) (out []Problem) {
 	for _, n := range nodes {
 		err := stats.FailingDisks[n.ID]
@@ -179,7 +180,8 @@ func diskProblems(nodes []swarm.Node, stats ownapi.Stats) (out []Problem) {
 	return out
 }
 
-// backupProblems names backups that fail, and suggests them where copies would outlive the only manager.
+// backupProblems reports failing off-site backups. It also suggests backups to a swarm that replicates volumes, but has
+// only one manager.
 func backupProblems(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []Problem {
 	p := Problem{Kind: KindSwarm, Topic: "backups", Command: "meshswarm backup --help"}
 	managers := slices.DeleteFunc(slices.Clone(nodes), func(n swarm.Node) bool { return n.ManagerStatus == nil })

@@ -27,7 +27,8 @@ func deployProblems(stats ownapi.Stats) (found []Problem) {
 	return found
 }
 
-// failedDeploy is the problem of a stack whose last deploy has failed. Each such deploy is news.
+// failedDeploy is the problem of a stack whose last deploy has failed. Its topic has the deploy's number, so that each
+// failed deploy causes its own notification.
 func failedDeploy(d ownapi.FailedDeploy) Problem {
 	text := fmt.Sprintf("has a failed deploy of stack %s (number %d)", d.Stack, d.Number)
 	if d.Service != "" {
@@ -51,7 +52,7 @@ func failedDeploy(d ownapi.FailedDeploy) Problem {
 }
 
 // wayBack returns the command that undoes a service's paused update, or "" if there is nothing to return to. After a
-// failed deploy, the rest of the stack has to return, too.
+// failed deploy, that is a rollback of the whole stack.
 func wayBack(s *swarm.Service, failed []ownapi.FailedDeploy) string {
 	stack := s.Spec.Labels[state.LabelStack]
 	i := slices.IndexFunc(failed, func(d ownapi.FailedDeploy) bool { return d.Stack == stack })

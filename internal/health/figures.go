@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// refusedShare is the part of a pair's connections from which refusals are a problem, as in the example's alerts.
+	// refusedShare is the share of refused connections between two services above which they are a problem, as in the
+	// example's alerts.
 	refusedShare = 0.05
 	// maxClients is how many clients of a service are named.
 	maxClients = 3

@@ -50,9 +50,9 @@ func loginProblems(services []swarm.Service, refused []ownapi.RefusedLogin) (fou
 // topicRollback is the Topic of a rollback that has completed, and whose cause is known.
 const topicRollback = "rollback"
 
-// withCause adds to the problem of an update that was paused or rolled back why its task has failed, and what to do.
-// The old tasks may still run, so that nothing else names the cause for long. failed are the swarm's failed deploys.
-// rollback is the cause of a rollback that has completed.
+// withCause extends the problem of a paused or rolled-back update with the error of the task that failed, and what to
+// do. The old tasks may still run, so no other problem would name the cause for long. rollback is the cause of a
+// completed rollback, and failed are the swarm's failed deploys.
 func withCause(
 	p Problem, s *swarm.Service, rollback reason.Message, tasks []*swarm.Task, failed ...ownapi.FailedDeploy,
 ) Problem {

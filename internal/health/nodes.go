@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
-// managerProblems finds a majority of the managers that the next failure would end.
+// managerProblems warns if the managers would lose their quorum with the next failure.
 func managerProblems(nodes []swarm.Node) []Problem {
 	var managers, reachable int
 	for _, n := range nodes {
@@ -39,10 +39,11 @@ func managerProblems(nodes []swarm.Node) []Problem {
 	return []Problem{p}
 }
 
-// plainName matches the host names that can stand in a shell's command. Nodes choose their names themselves.
+// plainName matches the host names that are safe in a shell command. Nodes choose their names themselves.
 var plainName = regexp.MustCompile(`^[[:alnum:]][[:alnum:]_.-]*$`)
 
-// nodeProblems takes the number of nodes with each name: a command needs the ID if there are several.
+// nodeProblems returns the problem with a node's state or availability, if any. names counts the nodes with each host
+// name: a suggested command needs the ID if there are several.
 func nodeProblems(n swarm.Node, names map[string]int) []Problem {
 	p := Problem{Kind: KindNode, ID: n.ID, Name: cmp.Or(n.Description.Hostname, n.ID)}
 	word := p.Name

@@ -4,7 +4,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// overlapProblems are the subnets of the swarm that hide machines outside from tasks.
+// overlapProblems reports the swarm's subnets that overlap a node's routes, and so hide outside machines from tasks.
 func overlapProblems(stats ownapi.Stats) (found []Problem) {
 	for _, o := range stats.Overlaps {
 		severity := Warning

@@ -9,7 +9,7 @@ import (
 // briefPause is the longest pause that is not worth a remark. It is the default limit.
 const briefPause = 2 * time.Second
 
-// overBudget says how a set whose pause does not fit gets snapshots again.
+// overBudget reports that a snapshot would pause the volume's tasks for longer than allowed, and how to fix that.
 func (c *setCheck) overBudget(command string) {
 	if c.Policy.AutoPause {
 		c.add(Warning, "snapshots", command, "cannot take a snapshot although its pause adapts (%s): if that lasts, "+

@@ -41,9 +41,9 @@ type Problem struct {
 	Text string
 	// Command explains the problem.
 	Command string
-	// Topic tells apart the problems of an object that begin and end independently. Those with one topic are stages of
-	// the same trouble: tasks that fail are missing in one moment, and have been replaced in the next. A problem that
-	// can stay for long needs its own, or notifications would take later ones for it.
+	// Topic tells apart the problems of an object that begin and end independently. Problems with the same topic are
+	// stages of the same trouble: failing tasks are missing in one moment, and replaced in the next. A long-lasting
+	// problem needs its own topic, or notifications would mistake later problems for it.
 	Topic string `json:"-"`
 }
 

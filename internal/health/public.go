@@ -6,9 +6,9 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 )
 
-// Public returns what may leave the swarm of its objects and of its problems. The problems are the same as those of
-// Problems, but their texts are made from the listed fields alone. A problem that those fields do not reveal keeps what
-// the allowlist leaves of its text.
+// Public returns the swarm's objects and problems without private details, for use outside the swarm. The problems are
+// the same as those of Problems, but their texts are built only from the fields on the allowlist. A problem that cannot
+// be found from those fields keeps its own text, filtered by allowlist.Text.
 func Public(s Swarm, now time.Time) (Swarm, []Problem) {
 	listed := Swarm{
 		Nodes:    allowlist.Copy(allowlist.Node, s.Nodes),

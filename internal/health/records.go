@@ -9,7 +9,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// recordProblems has a problem for the address records of each host. Hosts with the same one share it.
+// recordProblems reports the hosts whose DNS records have a problem or are unused. Hosts with the same problem are
+// reported together.
 func recordProblems(records map[string]state.HostRecords) (found []Problem) {
 	hosts := map[Problem][]string{}
 	for _, host := range slices.Sorted(maps.Keys(records)) {

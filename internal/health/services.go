@@ -21,7 +21,7 @@ const (
 	rolledBack = time.Hour
 	// slowStart is how long a task may take to start before that is worth a warning.
 	slowStart = 5 * time.Minute
-	// slowAnswer is the same for a task that has been started, and says what it waits for.
+	// slowAnswer replaces slowStart for a task whose container has started, and whose message says what it waits for.
 	slowAnswer = time.Minute
 	// longRun is after how long a task counts as a server, whose end is a problem whatever its exit code is.
 	longRun = 10 * time.Minute
@@ -29,9 +29,10 @@ const (
 
 // tally is what a service's tasks say about it.
 type tally struct {
-	// waiting finds no node. starting is the oldest one that is on its way. failed is the last one that failed.
+	// waiting is a task that finds no node. starting is the oldest task that is still starting. failed is the last task
+	// that failed.
 	waiting, starting, failed *swarm.Task
-	// failures are the recent ones.
+	// failures counts the tasks that failed recently.
 	failures int
 	// unreplaced is the last task that failed and has no successor that runs or has completed.
 	unreplaced *swarm.Task
@@ -49,6 +50,7 @@ func byAge(a, b *swarm.Task) int {
 	return cmp.Or(cmp.Compare(a.Version.Index, b.Version.Index), a.CreatedAt.Compare(b.CreatedAt))
 }
 
+// count tallies a service's tasks. missing says that fewer tasks run than desired.
 func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 	tasks = slices.SortedStableFunc(slices.Values(tasks), byAge)
 	seen, worked := map[state.Place]bool{}, map[state.Place]bool{} // by the newer tasks
@@ -135,7 +137,7 @@ func taskText(t *swarm.Task) string {
 	return strings.TrimPrefix(cmp.Or(t.Status.Err, t.Status.Message), "task: ")
 }
 
-// serviceProblems returns those of one of the swarm's services, which has these tasks.
+// serviceProblems returns the problems of a service. tasks are the service's own, including those that have ended.
 func serviceProblems(all *Swarm, s *swarm.Service, tasks []*swarm.Task, now time.Time) []Problem {
 	var found []Problem
 	moves := followsMove(s.Spec.Name, all.Stats.VolumeSets) // its task waits for that
@@ -167,7 +169,8 @@ func serviceProblems(all *Swarm, s *swarm.Service, tasks []*swarm.Task, now time
 	return found
 }
 
-// taskProblem returns a problem without a severity if there is none. Its command lacks the program and the service.
+// taskProblem returns the most urgent problem with a service's tasks, or a Problem without a severity if there is none.
+// Its Command is only the middle part: the caller adds "meshswarm" and the service's name.
 func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 	status := cmp.Or(s.ServiceStatus, &swarm.ServiceStatus{})
 	runs := fmt.Sprintf("runs %d of %d tasks", status.RunningTasks, status.DesiredTasks)
@@ -237,7 +240,7 @@ func explains(t *swarm.Task) string {
 	return "service ps --no-trunc"
 }
 
-// updateProblem is like taskProblem.
+// updateProblem is like taskProblem, for the service's update or rollback.
 func updateProblem(s *swarm.Service, rollbackCause string, now time.Time) Problem {
 	u := cmp.Or(s.UpdateStatus, &swarm.UpdateStatus{})
 	message := reason.UpdateMessage(s)

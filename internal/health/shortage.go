@@ -76,7 +76,8 @@ func shortageProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) 
 	return found
 }
 
-// nodeWord returns what stands for the node of a problem in a command: its name, if that is plain and no other's.
+// nodeWord returns how a command should name the node of a problem: by its host name if that is unique and safe in a
+// shell, and otherwise by its ID.
 func nodeWord(nodes []swarm.Node, p Problem) string {
 	taken := func(n swarm.Node) bool { return n.ID != p.ID && n.Description.Hostname == p.Name }
 	if !plainName.MatchString(p.Name) || slices.ContainsFunc(nodes, taken) {

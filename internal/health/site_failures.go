@@ -28,7 +28,7 @@ func failedRequests(s swarm.Service) string {
 
 func isRecent(f ownapi.RecentFailures) bool { return f.Count > 0 && f.Age < recent.Seconds() }
 
-// dependsOnRequest reports whether a client can bring about a cause by what it asks for.
+// dependsOnRequest reports whether a client's choice of request can produce errors with this cause.
 func dependsOnRequest(cause string) bool {
 	return cause != "" && cause != ownapi.CauseRefused && cause != ownapi.CauseUnreachable
 }
@@ -96,7 +96,8 @@ func tasklessProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
 	return Problem{}
 }
 
-// startingServices returns the IDs of the services whose only trouble with their tasks is that those are on their way.
+// startingServices returns the IDs of the services whose problem with their tasks is only an Info, as when the tasks
+// are starting.
 func startingServices(found []Problem) map[string]bool {
 	starting := map[string]bool{}
 	for _, p := range found {

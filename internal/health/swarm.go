@@ -9,7 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Swarm is all that problems are found in.
+// Swarm is the state of a swarm that the checks examine.
 type Swarm struct {
 	Nodes []swarm.Node
 	// Services have their status, and Tasks include those that have ended.

@@ -12,7 +12,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// volumeProblems names the volumes of which a service with one task could get another copy than the one it needs.
+// volumeProblems reports the volumes of single-task services that exist on several nodes, each with its own files, so
+// that the task could get the wrong one.
 func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.Stats) (out []Problem) {
 	uses := stats.Volumes
 	names := map[string]string{}

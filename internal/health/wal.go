@@ -2,7 +2,8 @@ package health
 
 import "github.com/meshswarm/meshswarm/raft/state"
 
-// wal says why a database is protected only by snapshots. That is a warning if a label has asked for more.
+// wal reports why a PostgreSQL volume is protected only by snapshots, without its write-ahead log (WAL). That is a
+// warning if a label explicitly asks for the WAL.
 func (c *setCheck) wal() {
 	if c.Status.NoWAL == "" || c.Policy.WAL == state.WALOff {
 		return

@@ -14,7 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Writers are tasks of one node that can write to the same files, at least one with state.PrivateLocks.
+// Writers are tasks of one node that can write to the same files, although at least one of them has file locks that the
+// others do not see (state.PrivateLocks).
 type Writers struct {
 	// What is "volume NAME" or "directory PATH".
 	What string

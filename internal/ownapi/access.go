@@ -52,7 +52,7 @@ type AccessRequest struct {
 	Port uint16 `json:"Port,omitempty"`
 	// Hosts are names and IP addresses that the managers' certificates need besides their own.
 	Hosts []string `json:"Hosts,omitempty"`
-	// Force adds a deployer even if its stacks already have something that leads out of them.
+	// Force adds a deployer even if its stacks already have access to a node or to another stack.
 	Force bool `json:"Force,omitempty"`
 }
 

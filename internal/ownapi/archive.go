@@ -17,9 +17,9 @@ const DefaultExportPause = 2 * time.Second
 
 // The response for PathNodeExport has these fields. Texts are quoted as in Go, because file names are any bytes.
 const (
-	// SizeHeader has about how many bytes follow, if the node knows.
+	// SizeHeader has the archive's approximate size in bytes, if the node knows it.
 	SizeHeader = "X-Meshswarm-Size"
-	// WarningHeader says why the archive is not of one instant.
+	// WarningHeader says why the archive is not a consistent snapshot of one instant.
 	WarningHeader = "X-Meshswarm-Warning"
 	// ResultTrailer is ResultOK after a whole archive, and else says what has failed.
 	ResultTrailer = "X-Meshswarm-Result"
@@ -30,7 +30,7 @@ const (
 type Export struct {
 	// Size is about how many bytes it has; 0: unknown.
 	Size int64
-	// Warning says why its files are not of one instant; empty if they are.
+	// Warning says why its files are not a consistent snapshot of one instant; empty if they are.
 	Warning  string
 	response *http.Response
 }

@@ -14,8 +14,8 @@ type BackupSetting struct {
 	Store string `json:"Store"`
 	// Key is the body that POST /meshswarm/backup takes.
 	Key json.RawMessage `json:"Key"`
-	// Volumes says whether the backups include volumes. Without it, a new setup does, and an existing one stays as it
-	// is. With it, Store and Key may be absent.
+	// Volumes says whether the backups include volumes. If it is nil, a new setup includes them, and an existing one
+	// stays as it is. If it is set, Store and Key may be absent.
 	Volumes *bool `json:"Volumes,omitempty"`
 }
 
@@ -33,7 +33,7 @@ func (c Client) KeepBackups(ctx context.Context, s BackupSetting) (BackupOutcome
 	return call[BackupOutcome](ctx, c, http.MethodPost, PathBackups, s)
 }
 
-// StopBackups ends that. The backups in the store stay.
+// StopBackups turns off the swarm's off-site backups. The backups in the store stay.
 func (c Client) StopBackups(ctx context.Context) error {
 	return c.command(ctx, http.MethodDelete, PathBackups)
 }

@@ -77,9 +77,9 @@ type IngressMove struct {
 	Subnet string `json:"Subnet"`
 	// Leaving are the old subnets; the move is over when there are none.
 	Leaving []string `json:"Leaving,omitempty"`
-	// Moving are the names of the services whose tasks there are being replaced.
+	// Moving are the names of the services whose tasks in the old subnets are being replaced.
 	Moving []string `json:"Moving,omitempty"`
-	// Staying says why other tasks are not, and what to do.
+	// Staying says why other tasks in the old subnets are not being replaced, and what to do.
 	Staying []string `json:"Staying,omitempty"`
 }
 

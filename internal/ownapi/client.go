@@ -23,8 +23,8 @@ const (
 // Client calls the own API of the node that a client of Docker's is connected to, at a socket, over ssh or over TLS.
 type Client struct {
 	Node *client.Client
-	// Send sends a request. If it is nil, each request gets a new connection, and one for a JSON response follows a
-	// ping, so that the error is Docker's when no node answers.
+	// Send sends a request. If it is nil, each request uses a new connection, and a request for a JSON response is
+	// preceded by a ping, so that the error is Docker's when no node answers.
 	Send func(*http.Request) (*http.Response, error)
 }
 

@@ -25,7 +25,8 @@ const (
 	PathOneOff       = "/meshswarm/commands/{id}"
 )
 
-// ParamUser names the caller of PathDeploy and PathSubmitDeploy. The manager that gets the request sets it.
+// ParamUser names the caller of PathDeploy, PathSubmitDeploy and PathAddUser. The manager that receives the request
+// sets it.
 const ParamUser = "user"
 
 // DeploySpec is a new entry of a stack's history. The fields are those of state.Deploy.
@@ -36,8 +37,8 @@ type DeploySpec struct {
 	Found    bool                    `json:"Found,omitempty"`
 }
 
-// ListenWait is how long a task that runs already may take to listen on the port of a site that it gets. After that the
-// deploy has failed, whether a client or the leader judges it.
+// ListenWait is how long a running task may take to listen on the port of a newly added site. After that the deploy has
+// failed, whether a client or the leader judges it.
 const ListenWait = 30 * time.Second
 
 // DeployEnd says how far a deploy has got. Without Succeeded or Error, the managers judge by its services.

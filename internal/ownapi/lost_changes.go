@@ -10,8 +10,8 @@ const (
 	// LabelAcceptLoss, with the value "true" in the spec of a request to force a new cluster, allows the repair to drop
 	// changes. Without it, such a request fails with the status 409.
 	LabelAcceptLoss = "meshswarm.accept-loss"
-	// LabelLostChanges is a label of the swarm, with LostChanges as JSON, until a user removes it. It is no field,
-	// because the repaired state may be of an older level.
+	// LabelLostChanges is a label of the swarm, with LostChanges as JSON, until a user removes it. It is a label rather
+	// than a field, because the repaired state may be of an older level.
 	LabelLostChanges = "meshswarm.lost-changes"
 )
 

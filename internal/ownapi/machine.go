@@ -14,13 +14,13 @@ type Machine struct {
 	OpenFiles uint64 `json:"OpenFiles"`
 	// NoLeader is true if the node is in a swarm and has no session with a leader.
 	NoLeader bool `json:"NoLeader,omitempty"`
-	// ProxyError is why its HTTP proxy makes no connection to a manager then.
+	// ProxyError is why the node's HTTP proxy cannot connect to a manager, while NoLeader is set.
 	ProxyError string `json:"ProxyError,omitempty"`
-	// Waiting has a line for each of its tasks that should run and does not then, with the reason.
+	// Waiting has a line, with the reason, for each task that should run and does not, while NoLeader is set.
 	Waiting []string `json:"Waiting,omitempty"`
 	// Hostname is the node's name in the swarm; Docker's info has the engine's.
 	Hostname string `json:"Hostname,omitempty"`
-	// StartError is why the machine lets the node's built-in engine start no container.
+	// StartError is why the node's built-in engine cannot start any container on this machine.
 	StartError string `json:"StartError,omitempty"`
 	// Drained is true if the node is not meant to run tasks.
 	Drained bool `json:"Drained,omitempty"`
@@ -103,10 +103,10 @@ type PeerProbe struct {
 	RTT time.Duration `json:"RTT,omitempty"`
 	// Direct is the address that the datagrams go to, if they go there directly.
 	Direct string `json:"Direct,omitempty"`
-	// Avoided is for how much longer a direct way is not tried, because it has ended or lost too much.
+	// Avoided is for how much longer the direct path is not tried, because it broke or lost too many packets.
 	Avoided time.Duration `json:"Avoided,omitempty"`
-	// NAT is what the node is behind, and OwnNAT the one that answers: "none", "cone", "symmetric", "yes" for one of
-	// these two, or empty if that is unknown.
+	// NAT is the kind of NAT that the probed node is behind, and OwnNAT the same for the node that answers: "none",
+	// "cone", "symmetric", "yes" for either of these two, or empty if that is unknown.
 	NAT    string `json:"NAT,omitempty"`
 	OwnNAT string `json:"OwnNAT,omitempty"`
 	// Of Pings, Lost had no answer. MTU is the largest packet that has arrived. All need ProbeOptions.Measure.

@@ -48,7 +48,8 @@ func (c Client) Down(ctx context.Context) (stopped DownResponse, err error) {
 	return stopped, nil
 }
 
-// Backup returns the state of the swarm, sealed with the key that how has. The caller closes it.
+// Backup returns the state of the swarm, sealed with the key in how, a secrets.ArchiveKey as JSON. The caller closes
+// it.
 func (c Client) Backup(ctx context.Context, how []byte) (io.ReadCloser, error) {
 	return c.Open(ctx, http.MethodPost, PathBackup, how)
 }
@@ -186,7 +187,8 @@ func (c Client) RunsOf(ctx context.Context, services []swarm.Service) (map[strin
 	return nil, nil
 }
 
-// Run begins a run of such a job. The status is 400 for another service, and 409 while a run is in progress.
+// Run begins a run of a job that runs on a schedule or on request. The status is 400 for another service, and 409 while
+// a run is in progress.
 func (c Client) Run(ctx context.Context, service string) (state.Run, error) {
 	return call[state.Run](ctx, c, http.MethodPost, Path(PathRun, service), nil)
 }

@@ -21,7 +21,7 @@ type SiteStats struct {
 	HungTask string `json:"HungTask,omitempty"`
 	// Cause is one of the constants below if that explains the last of the Errors.
 	Cause string `json:"Cause,omitempty"`
-	// OneClient is set if each node has had its latest Errors from a single client.
+	// OneClient is set if, on each node, the latest Errors all came from a single client.
 	OneClient bool `json:"OneClient,omitempty"`
 	// GatewayErrors are the responses with status 502 or 504, except those of tasks that were still starting.
 	// WithoutTask are the requests that have found no task.
@@ -40,7 +40,7 @@ type RecentFailures struct {
 	// Age is the time since the latest one, in seconds, and Cause is why that has failed.
 	Age   float64 `json:"Age"`
 	Cause string  `json:"Cause,omitempty"`
-	// OneClient is set if each node has had them from a single client.
+	// OneClient is set if, on each node, they all came from a single client.
 	OneClient bool `json:"OneClient,omitempty"`
 }
 

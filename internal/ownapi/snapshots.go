@@ -21,7 +21,8 @@ type Snapshot struct {
 	Nodes []string `json:"Nodes"`
 	// Spared is set if a failover or restore has used the snapshot, so that retention leaves it.
 	Spared bool `json:"Spared,omitempty"`
-	// Reach has, by node, how far PostgreSQL's WAL takes the snapshot there. Only SnapshotsWithWAL sets it.
+	// Reach has, by node ID, the point to which that node's copy of PostgreSQL's write-ahead log (WAL) can roll the
+	// snapshot forward. Only SnapshotsWithWAL sets it.
 	Reach map[string]snapshot.WALPoint `json:"Reach,omitempty"`
 }
 
@@ -48,7 +49,7 @@ func (c Client) SnapshotsWithWAL(ctx context.Context, volume string, until time.
 	return Get[SnapshotList](ctx, c, Path(PathSnapshots, "", "volume", volume, "reach", reach))
 }
 
-// ReadSnapshot sends one volume of a snapshot on a node to sink, as a pass over a volume with the name as.
+// ReadSnapshot streams one volume of a snapshot on a node to sink. as is the volume's name in that stream.
 func (c Client) ReadSnapshot(ctx context.Context, volume, id, node, as string, sink snapshot.Sink) error {
 	return c.ReadWithWAL(ctx, volume, id, node, as, snapshot.WALPoint{}, sink)
 }
@@ -73,7 +74,8 @@ func (c Client) ReadWithWAL(
 	return err
 }
 
-// ImportPass is ImportVolume for the pass that send produces, which is over a volume with v's name.
+// ImportPass is ImportVolume for a pass, the stream of a volume's files that send writes to a snapshot.Sink. The pass
+// must be of a volume with v's name.
 func (c Client) ImportPass(
 	ctx context.Context, node string, v snapshot.Volume, send func(snapshot.Sink) error,
 ) (Imported, error) {
@@ -109,7 +111,7 @@ func (c Client) CompareStore(ctx context.Context, secret string, store *snapshot
 	return answer.Same, err
 }
 
-// SpareSnapshot keeps a snapshot of a volume from retention.
+// SpareSnapshot protects a snapshot of a volume from deletion by the retention policy.
 func (c Client) SpareSnapshot(ctx context.Context, volume, id string) error {
 	return c.command(ctx, http.MethodPost, Path(PathSpareSnapshot, volume, "id", id))
 }

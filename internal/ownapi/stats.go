@@ -17,7 +17,7 @@ type Stats struct {
 	// Nodes and Services have all of the swarm, in the order of their IDs.
 	Nodes    []NodeStats    `json:"Nodes"`
 	Services []ServiceStats `json:"Services"`
-	// Traffic has the pairs that have talked within the last minutes, so its rates may be 0.
+	// Traffic has the pairs of services that have exchanged data within the last minutes, so its rates may be 0.
 	Traffic []Traffic `json:"Traffic"`
 	// Sites has all sites, in the order of their routes. ClosedWebPorts are their ports that nodes cannot open.
 	Sites          []SiteStats  `json:"Sites,omitempty"`
@@ -32,7 +32,7 @@ type Stats struct {
 	Rollbacks map[string]string `json:"Rollbacks,omitempty"`
 	// Reasons belongs to the texts of Rollbacks.
 	Reasons reason.Table `json:"Reasons,omitempty"`
-	// LeftBehind has the services that a deploy which was interrupted has not given their images, by stack.
+	// LeftBehind has, by stack, the services that an interrupted deploy did not update to their new images.
 	LeftBehind map[string][]string `json:"LeftBehind,omitempty"`
 	// FailedDeploys is absent unless the last deploy of a stack has failed.
 	FailedDeploys []FailedDeploy `json:"FailedDeploys,omitempty"`
@@ -76,8 +76,9 @@ type RefusedLogin struct {
 	Error     string `json:"Error,omitempty"`
 }
 
-// AnnotationUnchecked is in the descriptor of an answer to GET /distribution/NAME/json that is a manager's image. Its
-// value is why the registry has not described the image. If no image may be taken in its place, the status is 409.
+// AnnotationUnchecked marks an answer to GET /distribution/NAME/json that describes a manager's image in place of the
+// registry's. It is in the descriptor, and its value is why the registry did not describe the image. If no image can
+// substitute, the status is 409.
 const AnnotationUnchecked = "meshswarm.unchecked"
 
 // Usage is what a task uses, or several together.
@@ -97,7 +98,7 @@ type Usage struct {
 
 // TCPStats describes TCP connections: those between a pair, or those to a service or task.
 type TCPStats struct {
-	// Connections are new connections per second, including the refused ones. Refusals are those.
+	// Connections are new connections per second, including the refused ones, which Refusals counts.
 	Connections float64 `json:"Connections"`
 	Refusals    float64 `json:"Refusals"`
 	// Retransmissions are packets per second that were sent again.

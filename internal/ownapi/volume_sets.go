@@ -8,7 +8,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// VolumeSet returns the set of a volume that has copies, is moving, or has just moved.
+// VolumeSet returns the set of a volume that has copies, is moving, or has just moved. A set's volumes are snapshotted
+// and moved together.
 func (c Client) VolumeSet(ctx context.Context, volume string) (state.VolumeSet, error) {
 	return Get[state.VolumeSet](ctx, c, Path(PathVolumeSet, volume))
 }
@@ -62,7 +63,7 @@ func (c Client) TakeSnapshot(ctx context.Context, volume string) (state.VolumeSe
 	return call[state.VolumeSet](ctx, c, http.MethodPost, Path(PathVolumeSnapshots, volume), nil)
 }
 
-// RemoveSnapshot has all places delete a snapshot.
+// RemoveSnapshot deletes a snapshot on all nodes, and in the off-site store.
 func (c Client) RemoveSnapshot(ctx context.Context, volume, id string) error {
 	return c.command(ctx, http.MethodDelete, Path(PathVolumeSnapshots, volume, "id", id))
 }

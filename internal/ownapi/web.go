@@ -36,7 +36,8 @@ type Site struct {
 	AuthProblem string `json:"AuthProblem,omitempty"`
 	// ClosedOn has the names of the nodes that cannot open the site's port.
 	ClosedOn []string `json:"ClosedOn,omitempty"`
-	// Addresses are those at which the swarm points a host with the option dns, and DNSProblem is what is in its way.
+	// Addresses are the DNS records that the swarm maintains for a host with the option dns. DNSProblem says why it
+	// cannot.
 	Addresses  []string `json:"Addresses,omitempty"`
 	DNSProblem string   `json:"DNSProblem,omitempty"`
 }
@@ -61,7 +62,8 @@ type SiteAuthority struct {
 // Sites lists the sites of all services, in the order of their routes.
 func (c Client) Sites(ctx context.Context) ([]Site, error) { return Get[[]Site](ctx, c, PathSites) }
 
-// SiteAuthority returns the CA that signs the names which no public CA signs. The status is 404 before the first.
+// SiteAuthority returns the CA that signs the names which no public CA signs. The status is 404 until the first site
+// needs that CA.
 func (c Client) SiteAuthority(ctx context.Context) (SiteAuthority, error) {
 	return Get[SiteAuthority](ctx, c, PathSiteAuthority)
 }

@@ -37,7 +37,7 @@ type Webhook struct {
 	Grace   time.Duration `json:"Grace,omitempty"`
 	Ping    time.Duration `json:"Ping,omitempty"`
 	Created time.Time     `json:"Created"`
-	// Problems is the number of those that were reported, and are not over.
+	// Problems is the number of problems that were reported to the webhook, and are not resolved yet.
 	Problems int    `json:"Problems"`
 	Failure  string `json:"Failure,omitempty"`
 }

@@ -17,7 +17,7 @@ type Message struct {
 	text string
 	// marks has a Mark for each byte of the text. It is empty if the whole text is unmarked.
 	marks string
-	// cause is the length of the text's end that is its cause, or 0.
+	// cause is the length in bytes of the suffix of text that AsCause has marked, or 0.
 	cause int
 	// derived is set if FromText has made the message, so that it needs no entry in a Table.
 	derived bool
@@ -123,8 +123,8 @@ func (m Message) With(r Reason) Message {
 // As returns the message with a reason that has only a code.
 func (m Message) As(code Code) Message { return m.With(Reason{Code: code}) }
 
-// AsCause marks the message as the cause of one that it becomes part of: what has failed an update, or what a health
-// check has found. A cause extends to the end of that message.
+// AsCause marks the message as the cause in any larger message that is built from it: for example, what made an update
+// fail, or what a health check found. A cause extends to the end of the larger message.
 func (m Message) AsCause() Message {
 	m.cause, m.derived = len(m.text), false
 	return m

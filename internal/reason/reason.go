@@ -75,7 +75,7 @@ const (
 const (
 	// NetworkExists refuses a network whose name is taken.
 	NetworkExists Code = "network-exists"
-	// TakenByService refuses a site or a port that the service has whose name is the ID.
+	// TakenByService refuses a site or a port that another service already has. ID is that service's name.
 	TakenByService Code = "taken-by-service"
 	// LogsOutOfReach is for logs on a node that does not answer. Docker's stream of logs carries only its text.
 	LogsOutOfReach Code = "logs-out-of-reach"

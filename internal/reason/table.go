@@ -13,8 +13,8 @@ import (
 //
 //	5d1f0c2a9be47730,code=task-failed,id=k3x9,cause=41,marks=62o
 //
-// marks has the lengths of the text's parts, each with its Mark. A digest confirms a guess of a private text, so a
-// viewer gets a table of the texts that it sees.
+// marks has the lengths of the text's parts, each with its Mark. A digest would let a viewer confirm a guess of a
+// private text, so viewers receive a different table, made from the texts that they see.
 type Table string
 
 // maxParts limits the parts of a message, and maxValue the length of a code or an ID. Tables also come from workers.
@@ -36,7 +36,8 @@ func TableOf(messages ...Message) Table {
 	return Table(strings.Join(entries, " "))
 }
 
-// Of returns the message with a text. FromText stands in for an entry that is missing or damaged.
+// Of returns the Message for a text, with the reason and marks from its entry. If that is missing or damaged, it
+// returns FromText(text).
 func (t Table) Of(text string) Message {
 	if t == "" || text == "" {
 		return FromText(text)

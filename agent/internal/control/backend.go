@@ -34,7 +34,7 @@ type Backend struct {
 	) (registry.DistributionInspect, error)
 	// TestWebhook sends a webhook a message.
 	TestWebhook func(context.Context, state.View, state.Webhook) error
-	// The rest is described at the server's Config. Only NewSpec and Authority must be set.
+	// The next four fields are described at api.Config and api.Member. Only NewSpec and Authority must be set.
 	NewSpec      func() swarm.Spec
 	NewToken     func(rootCertPEM []byte) (string, error)
 	NewUnlockKey func() (string, error)
@@ -44,15 +44,15 @@ type Backend struct {
 	Submitted chan struct{}
 
 	overrides Overrides
-	// action is set in the copy that makes an action of a deploy.
+	// action is set in the copy of the Backend that carries out one action of a deploy.
 	action *deploy.Action
 	// restoring is set in the copy that serves a stack's rollback, which runs no hooks.
 	restoring bool
 	// scope is set in the copy that serves a deployer (scope.go).
 	scope *state.Scope
-	// engineVolumes lists the volumes of all nodes, in that copy.
+	// engineVolumes lists the volumes of all nodes. It is set together with scope.
 	engineVolumes func() []ownapi.SwarmVolume
-	// registries is set in that copy, too (scope_registries.go).
+	// registries holds the registries' answers for a deployer (scope_registries.go). It is set together with scope.
 	registries *registryChecks
 }
 

@@ -25,7 +25,8 @@ const (
 	maxBackupSetting = 64 << 10
 )
 
-// keepBackups stores the setting, if the leader reaches that store, and waits for the first backup.
+// keepBackups turns on or changes the swarm's off-site backups, provided that the leader reaches the off-site store,
+// and waits for the first backup.
 func (r request) keepBackups() (any, error) {
 	var s ownapi.BackupSetting
 	if err := httputils.ReadJSON(r.Request, &s); err != nil {
@@ -78,7 +79,7 @@ func (r request) checkBackupStore(ctx context.Context, s ownapi.BackupSetting) e
 	return nil
 }
 
-// withSetting returns a swarm's backups after a request. Only a new setup includes volumes without being asked to.
+// withSetting returns the swarm's backup configuration with s applied. Only a first setup includes volumes by default.
 func withSetting(c *state.Cluster, s ownapi.BackupSetting) *state.Backups {
 	b := state.Backups{Volumes: c.Level >= state.BackupLevel}
 	if c.Backups != nil {
@@ -152,7 +153,7 @@ func compareSwarmStore(b *state.Backups, fingerprint string) (any, error) {
 	return ownapi.SecretComparison{Same: true}, nil
 }
 
-// backupNotes says if a service asks for the swarm's backup of its volumes, and does not get it.
+// backupNotes returns warnings if a service wants its volumes in the swarm's backups, but they will not be backed up.
 func backupNotes(v state.View, s *state.Service) (notes []string) {
 	c, labels := v.Cluster(), s.Spec.Labels
 	if c == nil || !state.WantsBackup(labels) || labels[state.LabelVolumeOutside] != "" {

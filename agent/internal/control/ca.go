@@ -27,7 +27,7 @@ type Authority interface {
 type CAChange struct {
 	// Servers are the new external CAs; nil changes nothing.
 	Servers []*swarm.ExternalCA
-	// Rotate starts the change to another root CA: the one of Cert and Key (PEM), or a new one if both are empty. Cert
+	// Rotate starts the change to another root CA: the CA in Cert and Key (PEM), or a new one if both are empty. Cert
 	// alone means that an external CA has its key.
 	Rotate    bool
 	Cert, Key []byte
@@ -110,7 +110,7 @@ func newTLSView(c *state.Cluster) tlsView {
 	return v
 }
 
-// of returns a node's part. Certificates of a replaced CA are omitted, so that nobody mistakes them for valid ones.
+// of returns a node's TLSInfo. Certificates of a replaced CA are omitted, so that nobody mistakes them for valid ones.
 func (v tlsView) of(n *state.Node) swarm.TLSInfo {
 	if v.cluster == nil {
 		return swarm.TLSInfo{}

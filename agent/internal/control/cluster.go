@@ -69,7 +69,7 @@ type LocalNode interface {
 // ErrStillRunning means that containers of the node's tasks could not be stopped.
 var ErrStillRunning = errors.New("containers of this node's tasks may still run")
 
-// ErrUnsent means that the final snapshot of a volume has not reached all its places.
+// ErrUnsent means that the final snapshot of a volume has not reached all of the volume's copies.
 var ErrUnsent = errors.New("copies lack the last writes")
 
 // Status is the state of a node as it sees itself.

@@ -128,8 +128,8 @@ func (b *Backend) UpdateClusterVolume(term string, version uint64, spec *volume.
 	})
 }
 
-// RemoveClusterVolume has the leader delete a volume that no task uses. With force, the tasks that use it are ended,
-// and the leader waits only a moment for a plugin that does not answer.
+// RemoveClusterVolume marks a volume that no task uses for deletion by the leader. With force, the tasks that use it
+// are ended, and the leader waits only a moment for a plugin that does not answer.
 func (b *Backend) RemoveClusterVolume(id string, force bool) error {
 	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		old := v.ClusterVolume(id)

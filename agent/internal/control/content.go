@@ -27,7 +27,8 @@ func matchContent(f filters.Args, id string, a swarm.Annotations) bool {
 		matchLabels(f, "label", a.Labels)
 }
 
-// contentInUse rejects the removal of content that services use, or would use if their present update were rolled back.
+// contentInUse rejects the removal of a secret or config that is in use, or that a service would use again if its
+// current update were rolled back.
 func contentInUse(v state.View, o state.Content) error {
 	if isDNSSecret(v, o) {
 		return apierr.Invalid("secret '%s' is in use by the swarm's DNS provider: change that with `meshswarm swarm "+
@@ -166,8 +167,8 @@ func (r request) rotateContent(k state.Kind) (any, error) {
 	return answer, err
 }
 
-// contentUpdate returns the ops that have a service use another version: a normal update, except that a job does not
-// run again for it.
+// contentUpdate returns the ops that switch a service from one version of a secret or config to another. It is a normal
+// update, except that a job does not run again for it.
 func (r request) contentUpdate(old *state.Service, k state.Kind, from, to string) []state.Op {
 	s := old.Clone()
 	state.Exchange(&s.Spec, k, from, to)

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// busyLook is the time between two looks at an unfinished deploy, and idleLook the time when there is none.
+	// busyLook is the polling interval while a deploy is unfinished, and idleLook the interval otherwise.
 	busyLook = 50 * time.Millisecond
 	idleLook = time.Second
 
@@ -49,7 +49,8 @@ func (b *Backend) RunDeploys(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-// deployer is the state of RunDeploys. All that matters is in the store.
+// deployer is the state of RunDeploys, not the user role of that name. Everything that a new leader needs in order to
+// continue is in the store.
 type deployer struct {
 	*Backend
 	log *slog.Logger
@@ -58,7 +59,7 @@ type deployer struct {
 	looked time.Time
 }
 
-// pass makes a move for each stack that has one, and returns the time until the next pass.
+// pass advances each stack whose deploys need a step, and returns the time until the next pass.
 func (d *deployer) pass(ctx context.Context) (pause time.Duration) {
 	c, ok := d.Node.Cluster()
 	if !ok || !c.IsLeader() {
@@ -129,8 +130,8 @@ func (d *deployer) step(ctx context.Context, c Cluster, stack string) (moved boo
 	return true, err
 }
 
-// try makes an action on the draft. limit is the scope of the user who has submitted the deploy, if any. It does not
-// apply to an undo, which brings back what the deploy has taken from a service.
+// try carries out an action on the draft. limit is the scope of the user who submitted the deploy, if any. It does not
+// apply to an undo, which only restores what the service had before the deploy.
 func (d *deployer) try(draft *draftCluster, a deploy.Action, limit *state.Scope) (warnings []string, err error) {
 	if a.Undoes {
 		limit = nil
@@ -168,7 +169,8 @@ func (d *deployer) try(draft *draftCluster, a deploy.Action, limit *state.Scope)
 	return done.Warnings, nil
 }
 
-// commit proposes ops together with the entries that have changed.
+// commit proposes ops together with the changed entries of a stack's history. When an entry fails, commit first saves
+// the last log lines of the failed task in it.
 func (d *deployer) commit(ctx context.Context, c Cluster, ops []state.Op, entries ...*state.Deploy) error {
 	v := c.Store().View()
 	var decided []*state.Deploy
@@ -226,7 +228,7 @@ type draftNode struct {
 // Cluster implements LocalNode.
 func (n draftNode) Cluster() (Cluster, bool) { return n.cluster, true }
 
-// draftCluster collects the ops that its own store has accepted.
+// draftCluster applies proposals to a private copy of the store, and collects their ops for one real commit.
 type draftCluster struct {
 	trialCluster
 	ops []state.Op

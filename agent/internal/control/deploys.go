@@ -51,6 +51,9 @@ func (r request) submitDeploy() (any, error) {
 	return r.submit(r.object, r.URL.Query().Get(ownapi.ParamUser), req)
 }
 
+// submit validates a deploy and appends it to the stack's history, from which RunDeploys carries it out. A repeated or
+// needless request adds no entry. A first deploy that changes existing services is preceded by an entry that records
+// them as they were found.
 func (b *Backend) submit(stack, user string, req ownapi.DeployRequest) (p ownapi.DeployProgress, err error) {
 	if err := checkRequest(stack, req); err != nil {
 		return p, err
@@ -102,7 +105,7 @@ func (b *Backend) submit(stack, user string, req ownapi.DeployRequest) (p ownapi
 	return p, err
 }
 
-// repeats reports whether a request is the one that an unfinished deploy came from, as after a lost answer.
+// repeats reports whether d repeats the request behind the unfinished deploy last, as a retry after a lost answer does.
 func repeats(last, d *state.Deploy) bool {
 	options := func(d *state.Deploy) any {
 		return []any{d.Safe, d.Restores, d.Run.Prune, d.Run.Remove, d.Run.Listed, d.Run.Scope}
@@ -111,7 +114,8 @@ func repeats(last, d *state.Deploy) bool {
 		deploy.SameServices(last.Services[:len(last.Run.Listed)], d.Services)
 }
 
-// isNeedless reports whether a planned deploy gets no entry: it repeats the last one, changes nothing, and works.
+// isNeedless reports whether a planned deploy needs no entry in the history: it repeats the last, successful deploy, it
+// changes nothing, and the stack's services work.
 func isNeedless(v state.View, last, planned *state.Deploy, sw *deploy.Swarm) bool {
 	outcome, _ := outcomeOf(v, last, sw.Now)
 	if outcome != state.DeploySucceeded || last.Unfinished() {
@@ -156,7 +160,7 @@ func checkRequest(stack string, req ownapi.DeployRequest) error {
 	return nil
 }
 
-// checkEntry refuses what the readers of a history could not handle.
+// checkEntry refuses a stack name or service specs that the code which reads a stack's history could not handle.
 func checkEntry(stack string, services []state.DeployedService) error {
 	if len(stack) > maxStackName {
 		return apierr.Invalid("the name of a stack has at most %d bytes", maxStackName)
@@ -196,8 +200,8 @@ func (b *Backend) appendDeploy(v state.View, history []*state.Deploy, d *state.D
 	return append(ops, state.Op{Action: state.Create, Object: d})
 }
 
-// dispensable returns the oldest entry that a full history can lose, or nil. A series of failures must not push out
-// the way back.
+// dispensable returns the oldest entry that can be deleted from a full history, or nil. It keeps the last successful
+// entry and those still in use, so that a series of failures cannot push out the target of a rollback.
 func dispensable(history []*state.Deploy) *state.Deploy {
 	var good *state.Deploy
 	for _, d := range history {
@@ -233,7 +237,7 @@ func noteSecrets(v state.View, d *state.Deploy) {
 	}
 }
 
-// deployProgress answers those who watch a deploy.
+// deployProgress returns the progress of one deploy, for clients that poll it.
 func (r request) deployProgress() (any, error) {
 	if r.view.Level() < state.RunLevel {
 		return nil, errNoRuns
@@ -269,8 +273,8 @@ func (r request) deployProgress() (any, error) {
 		r.object, number)
 }
 
-// FailedDeploys returns the last deploys that have failed, of the stacks in which no service has been changed since.
-// It leaves out stopped stacks.
+// FailedDeploys returns each stack's last deploy if it failed and none of the stack's services has changed since. It
+// leaves out stopped stacks.
 func FailedDeploys(v state.View) (failed []ownapi.FailedDeploy) {
 	changed := map[string]uint64{}
 	for _, s := range v.Services() {

@@ -18,8 +18,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The deploys that a command carries out through the service API, as those of 0.4 do. The leader sees only their
-// entries, and infers their outcomes.
+// This file handles client-driven deploys: the command changes the services itself through the service API, as version
+// 0.4 does. The leader sees only their entries in the stack's history, which have no Run, and infers the outcomes.
 
 const (
 	// updateLag is how long after a deploy has been applied an update may begin that still belongs to it.
@@ -31,7 +31,8 @@ const (
 	maxDeployError = 1 << 10
 )
 
-// outcomeOf returns the stored outcome of a deploy, or else what has become of its services so far.
+// outcomeOf returns the outcome of a deploy and its error text: the stored ones, or else those that the current state
+// of its services implies.
 func outcomeOf(v state.View, d *state.Deploy, now time.Time) (state.Outcome, string) {
 	if d.Outcome != "" {
 		return d.Outcome, d.Error
@@ -103,9 +104,9 @@ func isSending(d *state.Deploy) bool {
 	return d.Run == nil && d.Outcome == "" && d.Applied.IsZero()
 }
 
-// unservedSite returns the warning of a task that does not listen for a new or changed site, and whether its time for
-// that is over. No update reports this, because a change of sites replaces no task. A task that was created long after
-// the deploy was applied says nothing about the deploy.
+// unservedSite returns the warning about a task that does not listen on the port of a new or changed site, and whether
+// ownapi.ListenWait has passed. No update reports this, because a change of sites replaces no task. A task that was
+// created long after the deploy was applied says nothing about the deploy.
 func unservedSite(v state.View, s *state.Service, applied, now time.Time) (why string, overdue bool) {
 	tasks := newTaskView(v)
 	for _, t := range v.TasksByService(s.ID) {
@@ -123,7 +124,8 @@ func unservedSite(v state.View, s *state.Service, applied, now time.Time) (why s
 	return why, false
 }
 
-// LeftBehind returns, by stack, the services that lack their images of a deploy which does not seem to go on.
+// LeftBehind returns, by stack, the services that an apparently interrupted client-driven deploy did not reach: they
+// are missing, or have a different image than the deploy names.
 func LeftBehind(v state.View, now time.Time) map[string][]string {
 	seen, left := map[string]bool{}, map[string][]string{}
 	for _, d := range slices.Backward(v.Deploys("")) {

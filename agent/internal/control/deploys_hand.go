@@ -10,9 +10,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// What a change through the service API means for the deploys of its stack.
+// This file decides what a manual change, made through the service API, means for the deploys of the service's stack.
 
-// deployOf returns the value of Deploy for a service after an update. old is nil for a new service.
+// deployOf returns the new value of s.Deploy, the number of the deploy that the service's spec came from. A manual
+// update resets it to 0, unless it only scales or restarts the service. old is nil for a new service.
 func (b *Backend) deployOf(s, old *state.Service) int {
 	work := func(spec swarm.ServiceSpec) swarm.ServiceSpec {
 		spec = toServiceSpec(spec)
@@ -51,7 +52,8 @@ func (b *Backend) checkHookGoesOn(v state.View, s, old *state.Service) error {
 		"stop the hook, run `meshswarm service rollback %[2]s`", stack, old.Spec.Name)
 }
 
-// olderCommandWarning warns of an update from a client that knows nothing of probes, and so turns them off.
+// olderCommandWarning warns if a manual update drops state.LabelProbe from a stack's service. Older commands do not
+// know that label, and so turn probes off by accident.
 func (b *Backend) olderCommandWarning(s, old *state.Service) []string {
 	_, kept := s.Spec.Labels[state.LabelProbe]
 	losesProbes := !kept && state.Probes(old.Spec.Labels)

@@ -11,7 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The history of a stack has the values of its variables, so it must not outlive the stack.
+// The history of a stack contains the values of the stack's variables, so it must not outlive the stack.
 
 // orphanedHistory is how long the history of a stack without services is kept at least, after its last deploy.
 const orphanedHistory = 7 * 24 * time.Hour
@@ -26,7 +26,7 @@ func (r request) removeDeploys() (any, error) {
 // endHistory deletes the history of a stack whose last service has just been removed, unless a deploy has removed it.
 // `docker stack rm` says in no other way that a stack ends.
 //
-// This is a transaction of its own: two concurrent removals would each still see the other's service.
+// This is a separate transaction: otherwise two concurrent removals would each still see the other's service.
 func (b *Backend) endHistory(removed *swarm.ServiceSpec) error {
 	stack := removed.Labels[state.LabelStack]
 	if stack == "" || b.action != nil {
@@ -52,8 +52,8 @@ func hasServices(v state.View, stack string) bool {
 	})
 }
 
-// isRemoving reports whether a command's deploy or rollback is unfinished, and leaves a service out. Its entry lists
-// every service that stays.
+// isRemoving reports whether d is a client-driven deploy or rollback that is still sending its changes, and removes the
+// service. Such an entry lists every service that stays.
 func isRemoving(d *state.Deploy, service string) bool {
 	stays := slices.ContainsFunc(d.Services, func(s state.DeployedService) bool { return s.Spec.Name == service })
 	return isSending(d) && !stays

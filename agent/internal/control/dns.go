@@ -94,7 +94,7 @@ func describeRecords(s *ownapi.Site, r state.HostRecords) {
 	}
 }
 
-// TroubledRecords returns ownapi.Stats.TroubledRecords.
+// TroubledRecords returns, by host, the managed DNS records that have a problem or are no longer used.
 func TroubledRecords(v state.View) map[string]state.HostRecords {
 	c := v.Cluster()
 	if c == nil {

@@ -35,7 +35,8 @@ func (b *Backend) DryRun(req ownapi.DryRunRequest) (ownapi.DryRunResponse, error
 	return answer, nil
 }
 
-// catchUp adjusts a change to what a stack has now, and reports whether it is still needed.
+// catchUp adjusts a change to the stack's current objects, and reports whether it is still needed. A service is updated
+// if it exists by now, and created otherwise.
 func catchUp(v state.View, stack string, c *ownapi.Change) (needed bool) {
 	if c.Do == deploy.Remove {
 		s := v.Service(c.ID)
@@ -64,7 +65,7 @@ func catchUp(v state.View, stack string, c *ownapi.Change) (needed bool) {
 	return true
 }
 
-// trialNode is this node with another copy of the swarm's state.
+// trialNode is this node with a private copy of the swarm's state. Code detects a dry run by this type.
 type trialNode struct {
 	LocalNode
 	cluster *trialCluster

@@ -27,7 +27,7 @@ const (
 // EventBuffer turns the commits of the manager's store into Docker's events, and keeps the recent ones.
 type EventBuffer struct {
 	cluster func() (Cluster, bool)
-	// refreshes makes run check the store at once. ended is closed when run has ended.
+	// refreshes makes Run check the store at once. ended is closed when Run has returned.
 	refreshes, ended chan struct{}
 
 	mu        sync.Mutex
@@ -45,7 +45,7 @@ type EventBuffer struct {
 // eventReader is one client.
 type eventReader struct {
 	Events chan events.Message
-	late   bool // it missed an event; ch is closed
+	late   bool // it missed an event; Events is closed
 }
 
 // NewEventBuffer returns a buffer for the events after now.
@@ -93,7 +93,7 @@ func (b *EventBuffer) Run(ctx context.Context) {
 	}
 }
 
-// stores returns the node's present store and the one that run follows; nil for none.
+// stores returns the node's present store and the one that Run follows; nil for none.
 func (b *EventBuffer) stores() (now, following *state.Store) {
 	if c, ok := b.cluster(); ok {
 		now = c.Store()
@@ -103,8 +103,8 @@ func (b *EventBuffer) stores() (now, following *state.Store) {
 	return now, b.following
 }
 
-// Refresh returns when run follows the present store, so that the change that a request is about to make becomes an
-// event.
+// Refresh waits until Run follows the present store, so that the change that a request is about to make becomes an
+// event. It waits for at most storePoll.
 func (b *EventBuffer) Refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, storePoll)
 	defer cancel()
@@ -119,7 +119,7 @@ func (b *EventBuffer) Refresh(ctx context.Context) {
 	}
 }
 
-// CatchUp returns when the events of all commits are published.
+// CatchUp waits until the events of all commits so far are published, for at most storePoll.
 func (b *EventBuffer) CatchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, storePoll)
 	defer cancel()
@@ -272,7 +272,7 @@ func (b *EventBuffer) drop(r *eventReader) {
 	}
 }
 
-// swarmEvent returns Docker's event for a change; false for a change that only concerns the swarm itself.
+// swarmEvent returns Docker's event for a change; false for an internal change, for which Docker has no event.
 func swarmEvent(c state.Change) (events.Message, bool) {
 	e := events.Message{Action: events.ActionUpdate}
 	object, changes := c.New, map[string]string{}

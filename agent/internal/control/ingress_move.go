@@ -16,11 +16,12 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// moveLevel is the level from which leaders know subnets that a network leaves.
+// moveLevel is the first swarm level at which leaders can move a network from one subnet to another.
 const moveLevel = 3
 
-// withIngressSubnet returns the network with a new IPv4 subnet in front of its present ones, and the ops that store it.
-// If it has that subnet already, or is moving and none is asked for, there are no ops.
+// withIngressSubnet returns the ingress network with a new IPv4 subnet in front of its present ones, and the ops that
+// store it. An empty subnet means any free one. There are no ops if the network already uses that subnet, or if it is
+// already moving and subnet is empty.
 func withIngressSubnet(v state.View, old *state.Network, subnet string) (*state.Network, []state.Op, error) {
 	var ops []state.Op
 	has := validate.SubnetsOf(old.IPAM)
@@ -70,8 +71,8 @@ func withIngressSubnet(v state.View, old *state.Network, subnet string) (*state.
 	return n, append(ops, specUpdateOp(n)), nil
 }
 
-// freeIngressSubnet returns a subnet that no network has and no node routes. If the swarm has Docker's default pool,
-// the ops replace that: its next network would get the subnet that ingress leaves.
+// freeIngressSubnet returns a subnet that overlaps no network and no node's routes. If the swarm has Docker's default
+// address pool, the ops replace the pool: otherwise the next new network would get the subnet that ingress leaves.
 func freeIngressSubnet(v state.View) (netip.Prefix, []state.Op, error) {
 	c := v.Cluster()
 	var routes []netip.Prefix
@@ -97,13 +98,15 @@ func freeIngressSubnet(v state.View) (netip.Prefix, []state.Op, error) {
 		"with --subnet")
 }
 
-// maxMovesAtOnce bounds the services that one request changes, and so the size of its batch. The next one goes on.
+// maxMovesAtOnce bounds the services that one request changes, and so the size of its batch. The next request continues
+// with the rest.
 const maxMovesAtOnce = 20
 
 func inUpdateState(s *state.Service, states ...swarm.UpdateState) bool {
 	return s.UpdateStatus != nil && slices.Contains(states, s.UpdateStatus.State)
 }
 
+// moveIngress starts or continues moving the ingress network to another subnet, and reports what is left to move.
 func (r request) moveIngress() (any, error) {
 	var move ownapi.IngressMove
 	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
@@ -175,7 +178,7 @@ func (r request) replaceLeaving(v state.View, n *state.Network, move *ownapi.Ing
 	return ops
 }
 
-// Router is a node with a route.
+// Router is a node whose machine has a route to some subnet.
 type Router struct {
 	Name string
 	// Mesh is its own address in the mesh.

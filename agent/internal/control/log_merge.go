@@ -18,8 +18,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// maxHeld limits the bytes of lines that are held until it is known which ones are the last. Beyond it, older lines are
-// sent, too.
+// maxHeld limits the bytes of lines that are buffered to find the last ones, for --tail. Beyond it, the client receives
+// more lines than it asked for.
 const maxHeld = 32 << 20
 
 // taskLog is the log of one task, and how far it was read.

@@ -40,8 +40,9 @@ func logSource(s *state.Service) logs.Source {
 	return logs.Source{Stack: s.Spec.Labels[state.LabelStack], Service: s.Spec.Name, ServiceID: s.ID}
 }
 
-// LogsGoOn returns a function that reports whether a query can still get new lines, as for Docker's route: its task has
-// not ended, or one of its services has not finished. That includes the time in which a removed service's tasks stop.
+// LogsGoOn returns a function that reports whether a query can still match new lines. As for Docker's log route, it can
+// while its task has not ended, or one of its services has not finished. That includes the time in which a removed
+// service's tasks stop.
 func LogsGoOn(q logs.Query) func(state.View) bool {
 	followed := map[string]bool{}
 	return func(v state.View) bool {

@@ -105,8 +105,8 @@ func logTime(name, text string, now time.Time) (time.Time, error) {
 	return time.Unix(sec, nano), nil
 }
 
-// BareLogs is the parameter of a viewer's request. It leaves out what log drivers add to lines, which is labels and
-// variables, and refuses the log of a one-off command.
+// BareLogs is a query parameter that the server adds to a viewer's log request. It leaves out the labels and variables
+// that log drivers add to lines, and refuses the log of a one-off command.
 const BareLogs = "bare"
 
 type (
@@ -291,6 +291,8 @@ func hasLog(t *state.Task) bool {
 		t.Status.ContainerStatus.ContainerID != ""
 }
 
+// findTask appends a task's log to logs, unless it was seen before or cannot be read. A one-off command's log is
+// included only if its task was requested explicitly.
 func (s *logStream) findTask(ctx context.Context, logs []*taskLog, v state.View, t *state.Task) []*taskLog {
 	private := t.OneOff && !slices.Contains(s.tasks, t.ID)
 	if s.seen[t.ID] || !hasLog(t) || private {

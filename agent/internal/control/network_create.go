@@ -166,7 +166,7 @@ func untilFilter(f filters.Args, now time.Time) (time.Time, error) {
 	return time.Unix(sec, nsec), errors.Join(err)
 }
 
-// NameTaken returns libnetwork's error.
+// NameTaken returns the error for a network name that is in use, with the text of Docker's libnetwork.
 func NameTaken(name string) error {
 	exists := reason.Sprintf("network with name %s already exists", name).As(reason.NetworkExists)
 	return apierr.Conflict("%w", exists.Err())

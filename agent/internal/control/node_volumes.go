@@ -125,8 +125,8 @@ func volumeFilters(r *http.Request, known ...string) (filters.Args, error) {
 }
 
 // volumeOwner names a service that has data in a volume of a node, even if no container uses it at present because the
-// service is scaled down or waits for the node. Whoever has created a volume, it belongs to any service that mounts it.
-// It returns "" if there is none.
+// service is scaled down or waits for the node. A volume belongs to any service that mounts it, regardless of who
+// created it. It returns "" if there is no such service.
 func volumeOwner(v state.View, n *state.Node, name string) string {
 	i := slices.IndexFunc(n.Volumes, func(x state.Volume) bool { return x.Name == name })
 	if i < 0 {
@@ -233,8 +233,9 @@ func (r request) createSwarmVolume() (any, error) {
 	return ownapi.SwarmVolume{EngineVolume: got.Volumes[0], NodeID: n.ID, Node: n.Name()}, nil
 }
 
-// awaitReport waits until a node has reported a volume. Before that, a task that mounts it could start with an empty
-// one elsewhere, and a move would not find it. The wait is limited, because a node with very many leaves some out.
+// awaitReport waits until a node has reported a volume. Until then, a task that mounts the volume could start with an
+// empty one elsewhere, and a move would not find it. The wait is limited, because a node with very many volumes does
+// not report them all.
 func awaitReport(ctx context.Context, store *state.Store, node, name string) {
 	ctx, cancel := context.WithTimeout(ctx, volumeTimeout)
 	defer cancel()

@@ -99,7 +99,7 @@ func (r request) removeOneOff() (any, error) {
 	})
 }
 
-// changeOneOff changes the task of a one-off command, unless that has been told to stop.
+// changeOneOff changes the task of a one-off command, unless the task has been told to stop.
 func (r request) changeOneOff(edit func(*state.Task)) error {
 	return change(r.Backend, findOneOff, r.object, func(_ state.View, old *state.Task) ([]state.Op, error) {
 		if !shouldRun(old) {
@@ -119,8 +119,8 @@ func findOneOff(v state.View, term string) (*state.Task, error) {
 	return t, err
 }
 
-// CheckViewer refuses a viewer the log and the processes of a task, if it is a one-off command. An admin may print
-// anything there, as with exec.
+// CheckViewer denies viewers the log and the processes of a one-off command's task. As with exec, an admin's command
+// may print anything, including secrets.
 func CheckViewer(t *state.Task) error {
 	if t.OneOff {
 		return apierr.Forbidden("the output of a one-off command is for admins")
@@ -131,8 +131,8 @@ func CheckViewer(t *state.Task) error {
 // localLogDrivers keep a log with its container, or keep none.
 var localLogDrivers = []string{"", "json-file", "local", "k8s-file", "none"}
 
-// oneOffLogDriver returns the log driver for a command of a service with the given one. It is the engine's default
-// instead of a driver that would send the output to a collector.
+// oneOffLogDriver returns the log driver for a one-off command. It is the service's driver, unless that would send the
+// output to a log collector: then it is the engine's default.
 func oneOffLogDriver(v state.View, ofService *swarm.Driver) *swarm.Driver {
 	if d := cmp.Or(ofService, v.Cluster().Spec.TaskDefaults.LogDriver); d != nil &&
 		!slices.Contains(localLogDrivers, d.Name) {

@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/sched"
 )
 
-// Overrides are the fields of the server's Config with which programs replace functions of package sched.
+// Overrides are the fields of api.Config with which programs that embed the server replace functions of package sched.
 type Overrides struct{ CheckConstraints, Placeable, Held, Explain, PlanRebalance any }
 
 // Apply sets them on a Backend that is not in use yet.
@@ -45,7 +45,7 @@ func (o Overrides) explain(v state.View, id string, now time.Time) (any, error) 
 	return sched.Explain(v, id, now)
 }
 
-// upToDate is sched.UpToDate, in which Placeable judges a change of the placement.
+// upToDate is sched.UpToDate, except that an overridden Placeable decides whether a node fits a changed placement.
 func (o Overrides) upToDate(old, now *state.Revision) func(*state.Node) bool {
 	canJudge := o.Placeable != nil && old != nil && now != nil
 	if !canJudge || sched.UpToDate(old, now)(nil) {

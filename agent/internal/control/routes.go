@@ -13,7 +13,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// request is a request for one of the own routes that need nothing but the swarm's state. Its methods answer them.
+// request is a request for one of meshswarm's own routes that need only the swarm's state. Its methods are their
+// handlers.
 type request struct {
 	*Backend
 	*http.Request
@@ -23,7 +24,8 @@ type request struct {
 	object string
 }
 
-// Routes returns the routes that b answers: Docker's swarm routes, and the own ones that change or explain the swarm.
+// Routes returns the routes that b answers: Docker's swarm routes, and meshswarm's own that change or explain the
+// swarm.
 func (b *Backend) Routes() []router.Route {
 	var all []router.Route
 	for _, r := range b.dockerRoutes() {

@@ -19,7 +19,8 @@ import (
 // A deployer is served by a copy of the Backend (For). Its handlers are the ordinary ones, and two things confine them:
 // View returns only what the deployer sees, and transaction proposes only the ops that scope_guard.go allows.
 
-// For returns the backend that serves one request of a deployer with a scope; b itself if that is nil.
+// For returns the backend that serves one request of a deployer, a user who is limited to the stacks of scope s. It
+// returns b itself if s is nil.
 func (b *Backend) For(s *state.Scope) *Backend {
 	if s == nil {
 		return b
@@ -65,11 +66,11 @@ func (b *Backend) visible(v state.View) state.View {
 // decision returns the ops of a change, for a view.
 type decision func(c Cluster, v state.View) ([]state.Op, error)
 
-// errOthers stands for a refusal that would name something outside a deployer's stacks.
+// errOthers replaces a refusal whose text would name something outside a deployer's stacks.
 var errOthers = apierr.Conflict("this conflicts with something outside your stacks: ask an admin")
 
-// decide returns the ops to propose for the whole swarm v. A deployer's change is decided on what it sees, so that no
-// answer depends on the rest. The same decision on the whole swarm can only refuse it.
+// decide returns the ops to propose for the whole swarm v. A deployer's change is decided on the deployer's own view,
+// so that no answer reveals the rest. The decision also runs on the whole swarm, but only to detect conflicts.
 func (b *Backend) decide(c Cluster, v state.View, decide decision) ([]state.Op, error) {
 	if b.scope == nil {
 		ops, err := decide(c, v)
@@ -92,7 +93,7 @@ func (b *Backend) decide(c Cluster, v state.View, decide decision) ([]state.Op, 
 	return ops, nil
 }
 
-// deployerWarnings tells an admin what a new or changed service gives to deployers.
+// deployerWarnings warns an admin if a new or changed service lets deployers reach beyond their stacks.
 func (b *Backend) deployerWarnings(v state.View, s *state.Service) []string {
 	if b.scope != nil {
 		return nil
@@ -134,7 +135,7 @@ func (r request) checkStack() (any, error) {
 	return all, nil
 }
 
-// hasOwnVersion reports whether a stack has some version of a secret or config, which a deploy keeps or follows up.
+// hasOwnVersion reports whether a stack already has a version of a secret or config, which a deploy keeps or replaces.
 func hasOwnVersion(v state.View, kind state.Kind, want swarm.Annotations) bool {
 	return slices.ContainsFunc(v.Contents(kind), func(o state.Content) bool {
 		a := o.Annotations()
@@ -143,7 +144,8 @@ func hasOwnVersion(v state.View, kind state.Kind, want swarm.Annotations) bool {
 	})
 }
 
-// visibleVolumes returns the volumes that the caller sees, without what they tell of nodes and other stacks.
+// visibleVolumes returns the volumes that the caller may see, without the details that reveal nodes' paths or other
+// stacks.
 func (b *Backend) visibleVolumes(v state.View, all []ownapi.SwarmVolume) (own []ownapi.SwarmVolume) {
 	if b.scope == nil {
 		return all
@@ -186,12 +188,13 @@ func OwnSites(v state.View, all []ownapi.Site) []ownapi.Site {
 	return slices.DeleteFunc(slices.Clone(all), func(s ownapi.Site) bool { return v.Service(s.ServiceID) == nil })
 }
 
-// sendProjectPaths is for an admin who has deployed on a node, where a project's paths remain bind mounts.
+// sendProjectPaths is advice for an admin who has deployed on a node itself, where a project's paths remain bind
+// mounts.
 const sendProjectPaths = "If a path belongs to the project, give its mount `x-mount: send`, or `x-mount: copy` for a " +
 	"writable one, and deploy again"
 
-// admitDeployer returns the owners to record for a new deployer, and what leads out of its stacks. Without force, that
-// is an error.
+// admitDeployer checks the stacks of a new deployer. It returns the new value of state.Cluster.Owners, and a warning
+// for each way in which these stacks reach a node or another stack. Without force, any such way is an error.
 func admitDeployer(
 	v state.View, s *state.Scope, force bool, engines func() []ownapi.SwarmVolume,
 ) (owners []state.Owner, warnings []string, _ error) {

@@ -24,7 +24,8 @@ func (b *Backend) newGuard(v state.View) opGuard {
 	return opGuard{b, v, scope.NewChecker(v, b.scope, b.engineVolumes)}
 }
 
-// guard returns a deployer's ops with those that record what its stacks own, or why they are refused.
+// guard checks a deployer's ops, and returns them together with the op that records the names its stacks now own. The
+// error says why they are refused.
 func (b *Backend) guard(v state.View, ops []state.Op) ([]state.Op, error) {
 	if len(ops) == 0 {
 		return nil, nil
@@ -81,7 +82,7 @@ func (g opGuard) ownsObject(op state.Op, batch []state.Op) bool {
 	return false
 }
 
-// denials returns what an op gives an object that a deployer may not.
+// denials returns everything in an op that a deployer may not do.
 func (g opGuard) denials(op state.Op) (all []ownapi.Denial) {
 	if content, ok := op.Object.(state.Content); ok && op.Action == state.Delete {
 		if name := content.Annotations().Name; g.checker.IsLent(content.Kind(), name) {
@@ -122,7 +123,7 @@ func (g opGuard) secretDenials(spec *swarm.SecretSpec, old *state.Secret) []owna
 	return all
 }
 
-// about names the object of denials.
+// about sets the kind and name of the object in each of the denials.
 func about(kind state.Kind, name string, denials []ownapi.Denial) []ownapi.Denial {
 	for i := range denials {
 		denials[i].Kind, denials[i].Name = kind, name
@@ -130,8 +131,8 @@ func about(kind state.Kind, name string, denials []ownapi.Denial) []ownapi.Denia
 	return denials
 }
 
-// limitRollback takes a service's previous spec away if a deployer could not deploy that. A failing update would
-// otherwise bring it back.
+// limitRollback drops a service's previous spec if the deployer would not be allowed to deploy it. A failing update
+// would otherwise roll back to it.
 func (g opGuard) limitRollback(op state.Op) {
 	s, ok := op.Object.(*state.Service)
 	if !ok || !op.SpecChange || s.PreviousSpec == nil {

@@ -21,7 +21,7 @@ import (
 //   - it is a tag of the stack, or a shared one (package stackimage);
 //   - or it has a digest, and the stack could get it by that name (scope_registries.go).
 //
-// v is the whole swarm, so a message must not quote it.
+// In this file, v is the whole swarm, so a message must not quote anything from it.
 
 // namedImage is an image in an object's spec, with its Compose key.
 type namedImage struct{ key, image string }
@@ -90,7 +90,7 @@ func ImagesOfStacks(v state.View, wanted func(stack string) bool) (names []strin
 	return names
 }
 
-// newImages returns those of the images that a stack does not have.
+// newImages returns those of the images that are not among the stack's ImagesOfStacks.
 func newImages(v state.View, stack string, images []namedImage) []namedImage {
 	if len(images) == 0 {
 		return nil
@@ -109,7 +109,7 @@ func endsLikeNodes(named reference.Named) bool {
 	return slices.ContainsFunc(nodesRepositories, endsWith)
 }
 
-// formDenials returns the new images of a stack that are refused by the form of their names.
+// formDenials returns a denial for each of a stack's new images that its name alone rules out.
 func formDenials(stack string, images []namedImage) (denials []ownapi.Denial) {
 	for _, i := range images {
 		named, err := reference.ParseNormalizedNamed(i.image)

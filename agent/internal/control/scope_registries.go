@@ -24,15 +24,15 @@ const (
 	maxConfirming  = 8
 )
 
-// registryChecks is what one request of a deployer has to do with registries.
+// registryChecks holds the registry login of one deployer's request, and the registries' answers so far.
 type registryChecks struct {
 	// login is the one that came with the service that is being created or updated.
 	login string
-	// answers has an error or nil for each question, because a decision may be repeated.
+	// answers maps each imageQuestion to its error or nil, because a transaction may repeat its decision.
 	answers sync.Map
 }
 
-// imageQuestion asks whether a stack could get an image with a digest.
+// imageQuestion asks whether a stack has built, or can pull with login, the image that name pins by digest.
 type imageQuestion struct{ stack, name, login string }
 
 // limitRegistries makes a deployer's backend resolve tags with its own logins and images only.
@@ -117,7 +117,7 @@ func storedLogin(s *state.Service) string {
 	return s.RegistryAuth
 }
 
-// confirm returns the uses of images that their stacks could not get.
+// confirm resolves the images in parallel, and returns a denial for each that its stack has neither built nor can pull.
 func (g opGuard) confirm(uses []imageUse) (denials []ownapi.Denial) {
 	ctx, cancel := context.WithTimeout(context.Background(), confirmTimeout)
 	defer cancel()
@@ -145,8 +145,8 @@ func (g opGuard) confirm(uses []imageUse) (denials []ownapi.Denial) {
 	return denials
 }
 
-// loginDenials refuses a spec that would take a login of the service old to another registry. Nodes send the login with
-// each pull, and it may be an admin's. No deployer can read what Docker Hub receives.
+// loginDenials refuses a spec that would send the stored login of the service old to another registry. Nodes send the
+// login with each pull, and it may be an admin's. Docker Hub is allowed: no deployer can read what it receives.
 func loginDenials(old *state.Service, login string, spec *swarm.ServiceSpec) []ownapi.Denial {
 	isStored := old != nil && (login == old.RegistryAuth || login == old.PreviousRegistryAuth)
 	if login == "" || !isStored || stackimage.IsReserved(imageOfService(spec)) {

@@ -20,8 +20,8 @@ import (
 const textOlderClient = "`docker stack deploy` and meshswarm 0.3 or older do that by accident: upgrade the meshswarm " +
 	"command on this machine, and deploy with it"
 
-// checkDataStays refuses an update that takes a service's data away from it, unless the new spec says that this is
-// meant. A rollback returns to a spec that has run, so it only gets warnings.
+// checkDataStays refuses an update that would replace a service's data with a bind mount or an empty volume, unless
+// state.LabelReplaceVolume confirms that. A rollback returns to a spec that has run, so it only causes warnings.
 func checkDataStays(v state.View, s, old *state.Service, rollback bool) (warnings []string, _ error) {
 	meant := state.ReplacedVolumes(s.Spec.Labels)
 	var losses []string

@@ -11,7 +11,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// renewLogin replaces the login of a service, and that for a rollback to an image of the same repository.
+// renewLogin replaces a service's registry login. It also replaces the login that a rollback would use, if the previous
+// spec has an image of the same repository.
 func (r request) renewLogin() (any, error) {
 	auth, err := validate.RegistryAuth(r.Header.Get(registry.AuthHeader))
 	if err != nil || auth == "" {

@@ -22,10 +22,10 @@ import (
 const textWebLevel = "a node of the swarm runs an older meshswarm, which serves no sites: upgrade all nodes first " +
 	"(`meshswarm doctor` names them)"
 
-// textGuardsLevel ends the refusal of something that waits for state.GuardsLevel.
+// textGuardsLevel ends the error for a feature that needs meshswarm 0.5 (state.GuardsLevel) on all nodes.
 const textGuardsLevel = "needs meshswarm 0.5 on all nodes: upgrade them first (`meshswarm doctor` names them)"
 
-// waitsForUpgrade says what of a site some nodes do not support yet, or returns "".
+// waitsForUpgrade returns why a site needs an upgrade of some nodes, or "" if all support its options.
 func waitsForUpgrade(v state.View, site state.Site) string {
 	switch {
 	case site.Status != 0 && v.Level() < state.GuardsLevel:
@@ -47,8 +47,8 @@ func claimedSites(s *state.Service) []state.Site {
 	return sites
 }
 
-// handsOver reports whether an update only takes a route from standby, or puts it there. That is no version to which
-// a rollback should return.
+// handsOver reports whether two specs differ only in which sites are on standby, as when a route is handed over between
+// services. A rollback should not return to such an intermediate spec.
 func handsOver(next, old swarm.ServiceSpec) bool {
 	for _, s := range []*swarm.ServiceSpec{&next, &old} {
 		s.Labels = maps.Clone(s.Labels)
@@ -151,13 +151,14 @@ func checkRoutes(v state.View, s *state.Service, sites []state.Site) error {
 	return nil
 }
 
-// takenBy is the name of a service in an error which says that it has a site or a port. It gives that error its reason.
+// takenBy returns a service's name as an error, to be wrapped with %w in an error which says that the service already
+// has a site or a port. That attaches reason.TakenByService to the outer error.
 func takenBy(s *state.Service) error {
 	return reason.Public(s.Spec.Name).With(reason.Reason{Code: reason.TakenByService, ID: s.Spec.Name}).Err()
 }
 
-// takenSiteRemedy says what to do about a site that another service has. If that belongs to another stack, this one is
-// probably a copy of it, which must not take its site.
+// takenSiteRemedy says what to do about a site that the service other already has. If other belongs to another stack,
+// the stack of s is probably a copy of it, and must not take its site.
 func takenSiteRemedy(s, other *state.Service, site state.Site) string {
 	stack, theirs := s.Spec.Labels[state.LabelStack], other.Spec.Labels[state.LabelStack]
 	if stack != "" && theirs != "" && stack != theirs {
@@ -166,7 +167,8 @@ func takenSiteRemedy(s, other *state.Service, site state.Site) string {
 	return "remove it with `meshswarm service update --web-rm " + site.Route() + " " + other.Spec.Name + "`"
 }
 
-// checkWebPorts refuses web ports that something else has. s is a service that is not stored like that yet, or nil.
+// checkWebPorts refuses ports for sites that are already in use. s is the new or changed service, whose spec is not
+// stored yet, or nil.
 func checkWebPorts(v state.View, s *state.Service, ports []uint16) error {
 	s = cmp.Or(s, &state.Service{})
 	for _, port := range ports {
@@ -257,8 +259,8 @@ func checkNotSwarmPort(v state.View, port uint16) error {
 	return nil
 }
 
-// siteWarnings names the nodes that may not open the ports of a service's first sites. The others serve them, and these
-// will as soon as they may.
+// siteWarnings warns, when a service gets its first sites, of the nodes that lack the privileges to open their ports.
+// The other nodes serve the sites, and these will as soon as they are allowed to.
 func siteWarnings(v state.View, s, old *state.Service) []string {
 	ports := v.WebSettings().Ports(s.Sites())
 	if len(ports) == 0 || len(old.Sites()) > 0 {
@@ -324,7 +326,8 @@ func siteWith(s *state.Service, o state.Content) (found state.Site, ok bool) {
 	return found, ok
 }
 
-// checkRotatedUsers refuses new content of a secret that would lock everybody out of a site, or that is a project's.
+// checkRotatedUsers refuses to rotate a site's password file to content that would lock everybody out. It also refuses
+// to rotate a secret that holds a project's files.
 func checkRotatedUsers(v state.View, old state.Content, data []byte) error {
 	if a := old.Annotations(); a.Labels[state.LabelProjectPath] != "" {
 		return apierr.Invalid("secret %s has the files of %s: change them there, and run `meshswarm deploy`", a.Name,

@@ -93,8 +93,8 @@ func (b *Backend) UpdateService(
 // unpinTimeout is enough for a busy registry to say so. A silent one must not use up the timeouts of clients.
 const unpinTimeout = 15 * time.Second
 
-// keepDigest puts a service's digest back into a spec with the same tag while the registry withholds its answer.
-// Docker's clients send the bare tag then, and each node would run whatever it has under that name.
+// keepDigest puts a service's current digest back into a spec with the same tag, if the registry is busy or refuses the
+// login. Docker's clients send the bare tag then, and each node would run whatever it has under that name.
 func (b *Backend) keepDigest(
 	id, auth string, spec *swarm.ServiceSpec, opts swarm.ServiceUpdateOptions,
 ) (warning string, _ error) {
@@ -191,7 +191,7 @@ func nextSpec(spec swarm.ServiceSpec, old *state.Service, opts swarm.ServiceUpda
 	case opts.Rollback == rollbackPrevious:
 		return *old.PreviousSpec, nil
 	}
-	// A policy is shown with more than is stored. If it comes back like that, nothing has changed.
+	// Clients see a restart policy with defaults filled in. If they send that back, nothing has changed.
 	if had := old.Spec.TaskTemplate.RestartPolicy; state.SameJSON(state.ShownRestartPolicy(had),
 		state.ShownRestartPolicy(spec.TaskTemplate.RestartPolicy)) {
 		spec.TaskTemplate.RestartPolicy = had
@@ -244,7 +244,7 @@ func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op
 	return ops
 }
 
-// stopsFirstWarning warns of an update or rollback that asks for start-first, and cannot have it for some tasks.
+// stopsFirstWarning warns if an update or rollback asks for start-first, but some old tasks must stop first.
 func stopsFirstWarning(v state.View, s, old *state.Service, rollback bool) []string {
 	config, next := s.Spec.UpdateConfig, state.TaskSpecOf(&s.Spec)
 	if rollback {
@@ -280,8 +280,8 @@ func (b *Backend) level() int {
 	return c.Store().View().Level()
 }
 
-// planHooks is state.Service.PlanHooks. The status says at once that a hook is due, so that no client takes the time
-// until the leader's next pass for its end.
+// planHooks calls state.Service.PlanHooks. If a pre_start hook is due, it sets the update status at once, so that no
+// client mistakes the time until the leader's next pass for a finished update.
 func (b *Backend) planHooks(s, old *state.Service, rollback bool) {
 	s.PlanHooks(old, rollback)
 	switch {

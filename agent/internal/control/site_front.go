@@ -8,8 +8,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// checkDefaultHost refuses the option default on a second host. A deploy may move it between the services of a stack
-// in any order, so there the command checks the final state.
+// checkDefaultHost refuses the site option "default" on a second host. It ignores the other services of the same stack,
+// because a deploy may move the option between them in any order; the command checks the final state instead.
 func checkDefaultHost(v state.View, s *state.Service, sites []state.Site) error {
 	i := slices.IndexFunc(sites, func(site state.Site) bool { return site.Default })
 	if i < 0 {
@@ -33,7 +33,7 @@ func checkDefaultHost(v state.View, s *state.Service, sites []state.Site) error 
 	return nil
 }
 
-// keyWarnings says with the swarm's first site in HTTPS that only one of several nodes has the keys.
+// keyWarnings warns, when the swarm gets its first HTTPS site, if only one of several nodes has the TLS keys.
 func keyWarnings(v state.View, s *state.Service) []string {
 	secure := func(s *state.Service) bool {
 		return slices.ContainsFunc(s.Sites(), func(site state.Site) bool { return !site.HTTP })

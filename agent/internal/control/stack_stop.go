@@ -126,8 +126,9 @@ func servicesOf(v state.View, stack string) []*state.Service {
 	})
 }
 
-// followStack stops a service that joins a stopped stack, and starts one that leaves it. old is nil for a new service.
-// It returns a warning if the service has no tasks for now. What a deploy changes has been started with the deploy.
+// followStack stops a service that joins a stopped stack, and starts a service that leaves one. old is nil for a new
+// service. It returns a warning if the service stays stopped. It skips a deploy's changes, because submitting the
+// deploy has already started those services.
 func (b *Backend) followStack(v state.View, s, old *state.Service) []string {
 	if b.action != nil || s.Spec.Labels[state.LabelTemporary] != "" {
 		return nil
@@ -160,7 +161,7 @@ func checkStarted(s *state.Service) error {
 	return nil
 }
 
-// shownService is toService for clients, who find state.LabelStackState and reason.Label in it.
+// shownService is toService with the labels that are added for clients: state.LabelStackState and reason.Label.
 func shownService(s *state.Service) swarm.Service {
 	out := toService(s)
 	var message reason.Message

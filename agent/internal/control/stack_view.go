@@ -41,7 +41,9 @@ func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
 	return sw
 }
 
-// seededFiles returns deploy.Service's MergesFiles and LacksFiles, by the volumes on the node of the newest task.
+// seededFiles inspects the volumes that start with a project's files, on the node of the service's newest task. merges
+// is set if such a volume may have been changed, so that new files are merged into it, and lacks if it also has another
+// version of the files than the spec.
 func seededFiles(v state.View, s *state.Service) (merges, lacks bool) {
 	var newest *state.Task
 	for _, t := range v.TasksByService(s.ID) {

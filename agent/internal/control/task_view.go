@@ -119,7 +119,8 @@ func withMessages(t swarm.Task, message, failure reason.Message) swarm.Task {
 	return t
 }
 
-// errorOf returns a task's own error, or else what the swarm knows against it.
+// errorOf returns a task's own error, or else a problem that the swarm knows about it, such as a port that is not
+// served.
 func (v *taskView) errorOf(t *state.Task) reason.Message {
 	if t.Status.Err != "" {
 		return t.StatusErr()
@@ -144,8 +145,8 @@ func (v *taskView) errorOf(t *state.Task) reason.Message {
 	return reason.Public(v.unreached[t.NodeID])
 }
 
-// notListening is the warning for a running task that does not listen on the port of a site that it has just got, or on
-// a published one for which the update has waited in vain.
+// notListening returns a warning if a running task does not listen on the port of a new or changed site, or on a
+// published port for which its update has waited in vain.
 func (v *taskView) notListening(t *state.Task) reason.Message {
 	observed := state.ObservedOf(t.Status)
 	listens := observed.Listens
@@ -178,7 +179,7 @@ func (v *taskView) notListening(t *state.Task) reason.Message {
 	return reason.Message{}
 }
 
-// sitesChanged reports whether the last update of a service has changed its sites. No change counts below
+// sitesChanged reports whether the last update of a service changed its sites. It is always false below
 // state.DeployLevel.
 func (v *taskView) sitesChanged(s *state.Service) bool {
 	if s.PreviousSpec == nil || v.Level() < state.DeployLevel {
@@ -198,7 +199,7 @@ func unreachable(v state.View, t *state.Task) bool {
 	return mayRun && (t.Unreachable || onDownNode)
 }
 
-// asUnreachable does not list such a task as running, so that no client counts it or sends it requests.
+// asUnreachable shows an unreachable task as assigned, not running, so that no client counts it or sends it requests.
 func (v *taskView) asUnreachable(t *state.Task, out swarm.Task) swarm.Task {
 	n, st := v.Node(t.NodeID), &out.Status
 	why := "it goes on if the node returns before another task has taken over"

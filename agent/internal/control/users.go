@@ -142,7 +142,8 @@ func (r request) addUser() (any, error) {
 	return grant, err
 }
 
-// removeUser revokes a user's access. The authority goes with the last one, and the managers close their ports.
+// removeUser revokes a user's access. Removing the last user also deletes the authority, and the managers close their
+// ports for users.
 func (r request) removeUser() (any, error) {
 	named := func(p state.Person) bool { return p.Name == r.object }
 	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {

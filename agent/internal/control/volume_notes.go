@@ -14,8 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/sched"
 )
 
-// volumeWarnings says where tasks of a service may not find the data that its author expects. It leaves out what was
-// true of the old spec, too; old is nil for a new service.
+// volumeWarnings returns warnings that a service's tasks may not find the data that its author expects. It leaves out
+// warnings that also applied to the old spec; old is nil for a new service.
 func volumeWarnings(v state.View, s, old *state.Service) []string {
 	notes := volumeNotes(v, s, old == nil)
 	if old == nil {
@@ -42,8 +42,8 @@ func volumeWarnings(v state.View, s, old *state.Service) []string {
 	return append(notes, copyLosses(v, s, old)...)
 }
 
-// copyLosses says which protection of a service's volumes an update ends. A deploy does that to labels that were added
-// by hand.
+// copyLosses warns of the replication, failover, backups or retention that an update takes from a service's volumes.
+// That happens by accident when a deploy drops labels that were added by hand.
 func copyLosses(v state.View, s, old *state.Service) (notes []string) {
 	was, _ := state.ParseCopyPolicy(old.Spec.Labels)
 	now, _ := state.ParseCopyPolicy(s.Spec.Labels)
@@ -78,7 +78,7 @@ func copyLosses(v state.View, s, old *state.Service) (notes []string) {
 	return notes
 }
 
-// keepsLess reports whether a retention deletes snapshots that an older one has kept. Both are valid.
+// keepsLess reports whether changing the retention policy from was to now deletes snapshots. Both must be valid.
 func keepsLess(now, was string) bool {
 	a, _ := snapshot.ParseKeep(now)
 	b, _ := snapshot.ParseKeep(was)
@@ -86,6 +86,7 @@ func keepsLess(now, was string) bool {
 		a.Monthly < b.Monthly
 }
 
+// volumeNotes returns the warnings about the volumes of one spec, given the nodes that have them now.
 func volumeNotes(v state.View, s *state.Service, isNew bool) []string {
 	notes := append(copyNotes(v, s), backupNotes(v, s)...)
 	for _, name := range state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec) {
@@ -161,7 +162,8 @@ func onlyEnded(usedBy []string) bool {
 // wire format: nodes of every version send "NAME" or "NAME (stopped)", and no container's name has a space.
 func containerRuns(entry string) bool { return !strings.HasSuffix(entry, " (stopped)") }
 
-// changeLostVolumes replaces the entries of Cluster.LostVolumes with a name. change returns false to delete one.
+// changeLostVolumes calls change for each entry of Cluster.LostVolumes (volumes of removed nodes) with this name, and
+// stores the result. change returns false to delete the entry.
 func (r request) changeLostVolumes(name string, change func(l *state.LostVolume) bool) (found bool, _ error) {
 	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		old := v.Cluster()

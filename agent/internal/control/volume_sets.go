@@ -56,7 +56,8 @@ func (r request) failOver() (any, error) {
 	})
 }
 
-// replayUntil lets the change that op begins replay its snapshot's WAL, unless the time is zero.
+// replayUntil makes the failover or restore in op replay its snapshot's write-ahead log (WAL) up to until. It does
+// nothing if until is zero.
 func replayUntil(v state.View, op state.Op, until time.Time) error {
 	change := op.Object.(*state.VolumeSet).Change
 	switch {
@@ -104,7 +105,8 @@ func (r request) withSnapshot(f func(p *volumeset.Planner, volume, id string) (s
 	})
 }
 
-// changeHolder stores the change that begin returns, for a node or for none, and returns the set.
+// changeHolder commits the op that begin plans for a volume set, the volumes that are snapshotted and moved together,
+// and returns the set. begin receives the named node, or nil if node is empty.
 func (r request) changeHolder(node string, begin func(*volumeset.Planner, *state.Node) (state.Op, error)) (any, error) {
 	var op state.Op
 	err := r.transaction(func(_ Cluster, v state.View) (_ []state.Op, err error) {
@@ -193,7 +195,8 @@ func (r request) giveUpVolume(name string, force bool) error {
 	return cmp.Or(err, r.leaveSets("", name))
 }
 
-// deletesSnapshots reports whether removing a volume from a node ends a set of which nodes have snapshots.
+// deletesSnapshots reports whether removing a volume from a node would empty its volume set, and so delete the
+// snapshots that nodes have of it.
 func (r request) deletesSnapshots(node, name string) bool {
 	s := r.view.VolumeSetOf(name)
 	if s != nil && s.BackupOnly && s.Copy(state.Outside).Snapshot != "" {
@@ -209,7 +212,8 @@ func (r request) deletesSnapshots(node, name string) bool {
 	})
 }
 
-// leaveSets tells the sets that a volume was removed from a node, or with "" given up.
+// leaveSets updates the volume sets after a volume was removed from a node. An empty node means that the volume was
+// given up.
 func (r request) leaveSets(node, name string) error {
 	return r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		return sched.VolumePlanner(v, r.Now()).Removed(name, node), nil
@@ -223,8 +227,8 @@ func (r request) adoptVolume(n *state.Node, name string) error {
 	})
 }
 
-// setVolumes returns the volumes of all sets, and the forks on a node. Only a user who names such a volume removes it.
-// One that has just arrived is not among the node's reported volumes yet.
+// setVolumes returns the volumes that a prune on a node must keep: those of all volume sets, and the forks (the data of
+// a replaced holder) on that node. It does not rely on the node's report, which lacks a volume that has just arrived.
 func setVolumes(v state.View, node string) (names []string) {
 	for _, s := range v.VolumeSets() {
 		names = append(names, s.Volumes...)
@@ -237,7 +241,8 @@ func setVolumes(v state.View, node string) (names []string) {
 	return names
 }
 
-// withSets gives the volumes on holders their sets. With missing, it adds those that exist only as snapshots.
+// withSets fills in Set for each volume that is on its set's holder. With missing, it also adds the volumes that exist
+// only as snapshots.
 func withSets(v state.View, list []ownapi.SwarmVolume, missing bool) []ownapi.SwarmVolume {
 	for _, s := range v.VolumeSets() {
 		for _, name := range s.Volumes {
@@ -255,7 +260,7 @@ func withSets(v state.View, list []ownapi.SwarmVolume, missing bool) []ownapi.Sw
 	return list
 }
 
-// copyNotes says what the copies of a service do not cover.
+// copyNotes returns warnings about what a service's volume copies and failover do not protect.
 func copyNotes(v state.View, s *state.Service) (notes []string) {
 	policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
 	if !policy.Active() {

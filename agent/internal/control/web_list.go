@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// ListSites returns all sites with their certificates, in the order of their routes. It has nothing of any key.
+// ListSites returns all sites with their certificates, in the order of their routes. It contains no key material.
 func ListSites(v state.View, now time.Time) []ownapi.Site {
 	all, settings := []ownapi.Site{}, v.WebSettings()
 	closed := map[bool][]string{true: closedOn(v, settings.HTTPPort), false: closedOn(v, settings.HTTPSPort)}

@@ -7,8 +7,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// labels group objects, or have a number, a duration or a keyword. Hooks and sites are labels, too, and are missing
-// because they contain commands and headers.
+// labels are the labels that may leave the swarm: they group objects, or hold a number, a duration or a keyword. The
+// labels of hooks and sites are left out, because they contain commands and headers.
 var labels = []string{
 	state.LabelStack, state.LabelVersionOf, state.LabelHook, state.LabelRuntime, state.LabelHabits,
 	state.LabelSchedule, state.LabelManual, state.LabelRunTimeout,

@@ -80,7 +80,7 @@ func (f *fields) paths() (all []string) {
 
 var scalar = &fields{}
 
-// field returns what is listed of an object's key, nil if it is not.
+// field returns what is listed for a key of an object, or nil if the key is not listed.
 func (f *fields) field(key string) *fields {
 	if f.kind == kindLabels && Label(key) {
 		return scalar
@@ -98,7 +98,7 @@ func (f *fields) takesScalar() bool { return f.below == nil && f.kind == "" }
 type filter struct {
 	// unmarked has the results of Text, because thousands of tasks have the same few messages.
 	unmarked map[string]string
-	// table is that of the object which is being reduced, and shown has what is left of its messages.
+	// table is the reason.Table of the object that is being reduced, and shown collects its reduced messages.
 	table reason.Table
 	shown []reason.Message
 }

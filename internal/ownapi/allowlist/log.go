@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// LogAttr is the slog.HandlerOptions.ReplaceAttr of a node's log. Whichever component logs the failure of a task's
-// command, the log gets neither that command nor its output.
+// LogAttr is the slog.HandlerOptions.ReplaceAttr of a node's log. It keeps a task's command and its output out of the
+// log, whichever component logs their failure.
 func LogAttr(_ []string, a slog.Attr) slog.Attr {
 	if a.Key != "err" {
 		return a
@@ -17,7 +17,7 @@ func LogAttr(_ []string, a slog.Attr) slog.Attr {
 	return slog.String(a.Key, Unquoted(a.Value.String()))
 }
 
-// logKeys have names, numbers and addresses.
+// logKeys are the attributes that are kept, because their values are names, numbers and addresses.
 var logKeys = strings.Fields(`time level component node service task slot network peer addr port term state attempt dur
 	version from to role image volume volumes set snapshot epoch host site webhook container runtime plugin count size
 	index connections method status bytes`)

@@ -107,7 +107,8 @@ is the only node with the sites' TLS keys, so HTTPS depends on it: share them wi
 has a problem|has to leave its node|is adopted: its node is back|assigned
 `
 
-// causes are looked for in the hidden part of a message, which a task may have written. So they have no names.
+// causes are searched for in the hidden part of a message, which a task may have written. So they must not match names,
+// which could carry private text.
 const causes = `
 exit code [0-9]{1,3}|the health check exited with -?[0-9]{1,3}|has not (finished|ended)|it was not healthy once
 executable file not found|exec format error|no such file or directory|not a directory|is a directory|file exists

@@ -15,7 +15,7 @@ func (texts *filter) forObject(table reason.Table) *filter {
 	return &filter{unmarked: texts.unmarked, table: table}
 }
 
-// reduceMessage returns what is left of the message with a text.
+// reduceMessage returns a message's text without its private parts, using the object's table if it has one.
 func (texts *filter) reduceMessage(text string) string {
 	if texts.table != "" {
 		m := texts.table.Of(text)

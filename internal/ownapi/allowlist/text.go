@@ -100,7 +100,7 @@ func Text(message string) string {
 	return withCauses(start, rest)
 }
 
-// withCauses returns start, which may be empty, and what stands for the hidden rest.
+// withCauses returns start, which may be empty, followed by the known causes that occur in rest, and Hidden.
 func withCauses(start, rest string) string {
 	var found []string
 	for _, cause := range knownCause().FindAllString(rest, -1) {
@@ -120,8 +120,8 @@ var quoting = []string{
 	"post_start failed", state.PreStopFailed, "the command " + state.LabelVolumeBefore,
 }
 
-// Unquoted is for a message that otherwise keeps its details, such as an error in a node's own log. If it contains the
-// failure of a task's command, health check or hook, that and the rest pass through Text.
+// Unquoted removes a task's command and output from a message that otherwise keeps its details, such as an error in a
+// node's own log. Everything from the first phrase in quoting onwards passes through Text.
 func Unquoted(message string) string {
 	first := len(message)
 	for _, phrase := range quoting {

@@ -38,8 +38,8 @@ type Keeper struct {
 	Write  func(v state.View, key []byte, w io.Writer) error
 	Logger *slog.Logger
 
-	next     time.Time // of the next look
-	restored bool      // the swarm was at the last look
+	next     time.Time // when to check for changes again
+	restored bool      // whether the swarm was marked as restored at the last check
 	saved    [sha256.Size]byte
 }
 
@@ -50,6 +50,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	}
 }
 
+// step makes a backup if one is due, and records the outcome in the store.
 func (k *Keeper) step(ctx context.Context, now time.Time) {
 	v := k.Cluster.Store().View()
 	if v.Cluster() == nil || v.Cluster().Backups == nil || !k.Cluster.IsLeader() {
@@ -104,7 +105,7 @@ func (k *Keeper) save(ctx context.Context, v state.View, now time.Time) error {
 	return store.PutBackup(ctx, c.ID, now, archive.Bytes())
 }
 
-// fingerprint changes with all that a recovery needs.
+// fingerprint hashes everything that a recovery needs, so a new hash means that a backup is due.
 func fingerprint(v state.View) (sum [sha256.Size]byte) {
 	hash := sha256.New()
 	add := func(values ...any) { _ = json.NewEncoder(hash).Encode(values) } // all of them are stored as JSON

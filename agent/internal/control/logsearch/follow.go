@@ -70,7 +70,8 @@ func (f *follower) timeIsOver() bool {
 	return !f.Query.Until.IsZero() && time.Now().After(f.Query.Until)
 }
 
-// followNode passes on a node's lines until ctx ends, and asks again after a break. The errors are the client's.
+// followNode passes on a node's lines until ctx ends, and reconnects after a break. It fails only if writing to the
+// client does.
 func (f *follower) followNode(ctx context.Context, a *answer) error {
 	defer a.close()
 	warned, worked := a.failed, time.Now()
@@ -101,7 +102,7 @@ func (f *follower) followNode(ctx context.Context, a *answer) error {
 	}
 }
 
-// catchUp asks a node again, and passes on the existing lines that the client has not got.
+// catchUp asks a node again, and passes on the existing lines that the client has not received yet.
 func (f *follower) catchUp(ctx context.Context, a *answer, q logs.Query) error {
 	if isDown(f.View().Node(a.node.ID)) {
 		return nil

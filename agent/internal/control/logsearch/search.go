@@ -51,7 +51,7 @@ func (s *Search) Check() error {
 	return nil
 }
 
-// Run writes the answer. A node that does not answer costs a warning, and is no error.
+// Run writes the matching lines to out. A node that does not answer causes a warning, not an error.
 func (s *Search) Run(ctx context.Context, out *logs.Writer) error {
 	began := time.Now()
 	if !s.Query.Until.IsZero() && s.Query.Until.Before(began) {
@@ -125,8 +125,8 @@ type answer struct {
 	// failed is set once a stream has failed.
 	failed bool
 
-	// since is the time from which a followed stream that breaks is asked for again. sent has how far each source has
-	// been passed on since then.
+	// since is the time from which a broken stream is requested again when following. sent records, for each source,
+	// the position up to which lines have been passed on since then.
 	since time.Time
 	sent  map[logs.Source]*logs.Position
 }

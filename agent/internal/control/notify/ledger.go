@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// maxProblems is how many problems are followed one by one. All further ones count as one, with the key keyMore.
+	// maxProblems is how many problems are tracked individually. The rest are reported as one, with the key keyMore.
 	maxProblems = 100
 	keyMore     = "more"
 	// Limits of a problem's texts, in bytes.
 	maxName, maxText, maxStoredText = 100, 600, 160
 )
 
-// sighting is a problem that was there in each look since a time.
+// sighting is a problem that every look, the periodic check for problems, has found since it began.
 type sighting struct {
 	health.Problem
 	key string
@@ -43,10 +43,11 @@ type news struct {
 // ledger compares the problems with what one webhook has been told. Its maps are by key.
 type ledger struct {
 	grace time.Duration
-	// told has what the receiver has got. tried was in messages that failed: its end is reported, too, so that a
-	// problem is not missed because the receiver was away for as long.
+	// told holds the problems that the receiver has been told about. tried holds those in messages that failed. Their
+	// end is reported, too, so that a problem is not missed if the receiver was down for as long as it lasted.
 	told, tried map[string]state.ReportedProblem
-	// present are the problems of the last look, the worst first. absent has since when the known ones are missing.
+	// present are the problems of the last look, the worst first. absent maps each known problem that has disappeared
+	// to the time when it did.
 	present []sighting
 	absent  map[string]time.Time
 	looked  time.Time
@@ -68,7 +69,7 @@ func (l *ledger) known() map[string]state.ReportedProblem {
 	return all
 }
 
-// observe takes the result of a look, the worst first. Unless the look is complete, it ends no problem.
+// observe records the problems that a look found, the worst first. An incomplete look ends no problem.
 func (l *ledger) observe(now time.Time, problems []health.Problem, complete bool) {
 	before, known, seen := map[string]sighting{}, l.known(), map[string]bool{}
 	for _, s := range l.present {
@@ -114,8 +115,9 @@ func (l *ledger) observe(now time.Time, problems []health.Problem, complete bool
 	l.absent = absent
 }
 
-// due returns what has lasted for the grace time and is not told yet. While more is on its way there, it holds that
-// back for up to half the grace time: one failure often has several effects, which belong in one message.
+// due returns the unreported problems and resolutions that have lasted for the grace period, and whether to send them
+// now. While others are still within their grace period, it waits for up to half a period more: one failure often has
+// several effects, which belong in one message.
 func (l *ledger) due() (n news, ok bool) {
 	var oldest time.Duration
 	var coming bool
@@ -164,7 +166,7 @@ func (l *ledger) sent(n news, arrived bool) {
 	}
 }
 
-// reported returns what is stored of the ledger.
+// reported returns the problems that the receiver has been told about, which is the part of the ledger that is stored.
 func (l *ledger) reported() []state.ReportedProblem {
 	return slices.SortedFunc(maps.Values(l.told), byName)
 }

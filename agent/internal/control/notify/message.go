@@ -46,7 +46,7 @@ type problem struct {
 	Command string `json:"Command,omitempty"`
 }
 
-// newMessage returns a message of the manager with an ID.
+// newMessage returns the message that the manager nodeID sends for an event.
 func newMessage(event string, n news, v state.View, nodeID string) message {
 	m := message{Event: event, Time: time.Now().UTC(), Manager: nodeID, Begun: []problem{}, Over: []problem{}}
 	var name string

@@ -20,12 +20,13 @@ import (
 
 const (
 	tick = time.Second
-	// After a look the leader pauses lookShare times as long as it took, but no longer than maxLookPause.
+	// After a look (a check for problems), the leader pauses lookShare times as long as the look took, but no longer
+	// than maxLookPause.
 	lookShare    = 50
 	maxLookPause = 5 * time.Second
 	// callTimeout limits a look, and a change of the store.
 	callTimeout = 15 * time.Second
-	// keepsFailing is after how many failures in a row a webhook is a problem.
+	// keepsFailing is the number of consecutive failures after which a webhook is itself reported as a problem.
 	keepsFailing = 3
 )
 
@@ -39,7 +40,7 @@ type Cluster interface {
 	IsLeader() bool
 }
 
-// Reader returns what problems are found in. It is called on the leader.
+// Reader returns the state of the swarm that is checked for problems. It is called on the leader.
 type Reader func(context.Context) (health.Swarm, error)
 
 // Notifier sends the notifications of one manager. All fields must be set.
@@ -47,13 +48,13 @@ type Notifier struct {
 	Sender  Sender
 	Cluster Cluster
 	Read    Reader
-	// File keeps the lost majority that this manager has reported.
+	// File is where this manager records that it has reported the loss of the leader, which it cannot put in the store.
 	File   string
 	Logger *slog.Logger
 }
 
-// outboxKey identifies a webhook, also among those that had its name before, and what is sent to it: this manager's own
-// problem, or else the leader's messages.
+// outboxKey identifies an outbox. created tells a webhook apart from earlier ones of the same name. own is set for the
+// outbox in which this manager reports that it has no leader, and unset for the leader's messages.
 type outboxKey struct {
 	name    string
 	created int64
@@ -70,7 +71,7 @@ type outbox struct {
 	sending bool
 	// next is the earliest time for a message.
 	next time.Time
-	// failures counts those in a row, and failure is the last one.
+	// failures counts consecutive failed requests, and failure is the last error's text.
 	failures int
 	failure  string
 	// unsaved is set from a message until its outcome is stored.
@@ -94,7 +95,7 @@ type loop struct {
 	outcomes chan outcome
 }
 
-// Run sends notifications until ctx ends. Without webhooks it only reads that from the store, once a second.
+// Run sends notifications until ctx ends. Without webhooks it only checks the store for new ones, once a second.
 func (n Notifier) Run(ctx context.Context) {
 	l := &loop{Notifier: n, outcomes: make(chan outcome)}
 	defer l.requests.Wait()
@@ -144,7 +145,7 @@ func (l *loop) followWebhooks() {
 	}
 }
 
-// look shows each outbox the present problems.
+// look checks for problems, and records them in the ledger of each outbox.
 func (l *loop) look(ctx context.Context) {
 	var own []health.Problem
 	if id, _ := l.Cluster.Leader(); id == "" {
@@ -171,8 +172,8 @@ func (l *loop) look(ctx context.Context) {
 	l.nextLook = start.Add(min(lookShare*time.Since(start), maxLookPause))
 }
 
-// problems returns those of the swarm as they may leave it, and whether they are all. A leader that cannot look has
-// that as its problem.
+// problems returns the swarm's problems without private details, and whether the list is complete. If the leader cannot
+// read the swarm's state, that is the only problem.
 func (l *loop) problems(ctx context.Context) (found []health.Problem, complete bool) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -183,7 +184,7 @@ func (l *loop) problems(ctx context.Context) (found []health.Problem, complete b
 			Text: "has a leader that cannot look for problems: " + allowlist.Text(err.Error()),
 		}}, false
 	}
-	// Each deploy of an image that was built here begins with a single copy.
+	// An image that was built in the swarm starts out on a single node, which is a problem only if copying it fails.
 	swarm.Stats.LoneImages = slices.DeleteFunc(swarm.Stats.LoneImages, func(i ownapi.LoneImage) bool {
 		return i.Error == ""
 	})
@@ -242,7 +243,7 @@ func (l *loop) finish(end outcome) {
 	o.unsaved = o.unsaved || o.failures >= keepsFailing || end.pause >= backoff.Max
 }
 
-// save stores what an outbox has sent, and how it fails. After an error the next tick tries again.
+// save stores what an outbox has reported, and its last failure. If the swarm's store refuses, the next tick retries.
 func (l *loop) save(ctx context.Context, o *outbox) {
 	switch {
 	case !o.unsaved:

@@ -35,13 +35,13 @@ type Sender struct {
 	Proxy func(*url.URL) (*url.URL, error)
 }
 
-// Test posts a message that says it is a test. The error has no part of the address.
+// Test posts a test message. The error never contains any part of the webhook's address.
 func (s Sender) Test(ctx context.Context, v state.View, w state.Webhook) error {
 	_, err := s.post(ctx, w, newMessage(eventTest, news{}, v, s.NodeID))
 	return err
 }
 
-// post makes one attempt. After a failure, pause is what the receiver has asked for, if anything.
+// post sends a message once. After a failure, pause is the least time to wait before a retry, or 0.
 func (s Sender) post(ctx context.Context, w state.Webhook, m message) (pause time.Duration, err error) {
 	header, body, err := m.body(w.Type)
 	if err != nil {
@@ -97,7 +97,7 @@ func (s Sender) post(ctx context.Context, w state.Webhook, m message) (pause tim
 	return pause, fmt.Errorf("it answers %s", status)
 }
 
-// getInstead repeats a ping as a GET if the receiver may know no POST: Uptime Kuma before version 2 answers it with
+// getInstead repeats a ping as a GET if the receiver may not accept POST: Uptime Kuma before version 2 answers it with
 // 404. It returns the response that counts, and closes the other.
 func getInstead(client *http.Client, post *http.Request, first *http.Response) (*http.Response, error) {
 	switch first.StatusCode {
@@ -149,8 +149,8 @@ func refusal(kind string, body io.Reader) string {
 	return refusals[kind][answer.Code.String()]
 }
 
-// withoutAddress says why a request has failed. The texts of net/http's errors have the URL or its host, and those of
-// a receiver may repeat it.
+// withoutAddress says why a request failed, without revealing the webhook's address, which is a secret. The error's own
+// text may contain the URL or its host.
 func withoutAddress(err error) string {
 	why := "the connection has ended without an answer in HTTP"
 	if errors.Is(err, context.DeadlineExceeded) {

@@ -22,11 +22,12 @@ const (
 type use struct {
 	// key and item are as in ownapi.Denial.
 	key, item string
-	// what names it in messages, and why says why a deployer cannot add it. why is empty for a free use.
+	// what names the use in messages, and why says why a deployer cannot add it. why is empty if any deployer may.
 	what, why string
-	// id is equal for uses that give the same access. If it is empty, a stack that has the use does not keep it.
+	// id is equal for uses that give the same access. A deployer may keep a use whose id the stack already has; never a
+	// use with an empty id.
 	id string
-	// shared is set if all services of the stack may have what one of them has.
+	// shared is set if any service of a stack may add the use once one of its services has it.
 	shared bool
 	// leadsOut is set if it gives access to a node or to another stack.
 	leadsOut bool
@@ -43,12 +44,12 @@ type Checker struct {
 	scope *state.Scope
 	// engines returns the volumes of all nodes. It is called only for a name that has no recorded owner.
 	engines func() []ownapi.SwarmVolume
-	// own are the services in the scope. ours has what they use, and others what all other services use.
+	// own are the specs of the services in the scope. ours lists what they use, and others what all other services use.
 	own          []*swarm.ServiceSpec
 	ours, others *references
-	// planned has the objects that do not exist yet, and have a check of their own.
+	// planned holds the new networks, secrets and configs that were checked separately, so services may refer to them.
 	planned map[reference]bool
-	// owners has the stacks of the live records, once ownerOf has been called.
+	// owners caches, for ownerOf, the stack that owns each name. Its keys have no Stack.
 	owners map[state.Owner]string
 }
 
@@ -118,7 +119,7 @@ func (c *Checker) owns(labels map[string]string) bool {
 	return c.scope.HasStack(labels[state.LabelStack])
 }
 
-// uses takes a spec apart.
+// uses lists everything that a spec asks for.
 func (c *Checker) uses(s *swarm.ServiceSpec) []use {
 	all := slices.Concat(fieldUses(s), labelUses(s), c.networkUses(s), c.portUses(s), c.siteUses(s), c.offSiteUses(s))
 	if container := s.TaskTemplate.ContainerSpec; container != nil {
@@ -127,7 +128,7 @@ func (c *Checker) uses(s *swarm.ServiceSpec) []use {
 	return all
 }
 
-// Service returns all that a deployer may not give a new or existing service. It leaves images to its caller.
+// Service returns everything in a service's spec that the deployer may not use. The caller must check the images.
 func (c *Checker) Service(s *swarm.ServiceSpec) (denials []ownapi.Denial) {
 	deny := func(key, item, message string) {
 		d := ownapi.Denial{Kind: state.KindService, Name: s.Name, Key: key, Item: item, Message: message}
@@ -157,8 +158,8 @@ func (c *Checker) Service(s *swarm.ServiceSpec) (denials []ownapi.Denial) {
 	return denials
 }
 
-// given returns the IDs of the uses that a service may keep. Only the present specs count: with earlier ones, a
-// rollback would bring back what an admin has taken away.
+// given returns the IDs of the uses that a service may keep, because it or its stack has them now. Only the present
+// specs count: with earlier ones, a rollback would bring back what an admin has taken away.
 func (c *Checker) given(s *swarm.ServiceSpec) map[string]bool {
 	ids := map[string]bool{}
 	for _, have := range c.v.Services() {
@@ -197,7 +198,8 @@ func (c *Checker) MountsNodePath() bool {
 	})
 }
 
-// Warnings tells an admin what a new or changed service gives the swarm's deployers. v has the service's earlier spec.
+// Warnings tells an admin how a new or changed service lets deployers reach beyond their stacks. v has the service's
+// earlier spec.
 func Warnings(v state.View, s *swarm.ServiceSpec) (warnings []string) {
 	users := deployers(v)
 	if len(users) == 0 {

@@ -8,9 +8,10 @@
 //	shared.go   the networks, secrets, configs and ports that a service uses; sites.go: its sites
 //	volumes.go  its volumes; owners.go: who owns the names under which nodes keep data
 //
-// A spec is taken apart into uses. A use is free, or needs an admin. A deployer keeps the second kind for as long as
-// the stack has it: a privilege in the same service, and a shared object in any of its services. Whatever is not listed
-// needs an admin, so a new field or label is refused until somebody decides about it.
+// A spec is broken down into uses, the things that it asks for, such as a capability, a port or a network. A use is
+// free, or needs an admin. A deployer may keep a use that needs an admin for as long as the stack has it: a privilege
+// in the same service, and a shared object in any of its services. Whatever is not listed needs an admin, so a new
+// field or label is refused until somebody decides about it.
 //
 // An object belongs to the stack in its label state.LabelStack, and a volume to the stack in state.Cluster.Owners. A
 // name proves nothing: shop_eu_data may belong to shop or to shop_eu. New names have to begin with their stack's only

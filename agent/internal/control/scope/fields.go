@@ -147,9 +147,9 @@ var (
 	// defaultCapabilities are those that a container has on every engine. Adding one undoes `cap_drop: [ALL]`.
 	defaultCapabilities = strings.Fields("CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE SETFCAP SETGID " +
 		"SETPCAP SETUID SYS_CHROOT")
-	// freeUlimits lacks those that give a process priority over others.
+	// freeUlimits are the ulimits that a deployer may set. It omits those that give a process priority over others.
 	freeUlimits = strings.Fields("as core cpu data fsize locks memlock msgqueue nofile nproc rss sigpending stack")
-	// freeTmpfsOption lacks dev, which would make device files work.
+	// freeTmpfsOption matches the tmpfs options that a deployer may set. It omits dev, which makes device files work.
 	freeTmpfsOption = regexp.MustCompile(
 		`^((no)?(exec|suid|atime|diratime|relatime|strictatime)|nodev|a?sync|size|[ug]id|nr_inodes|nr_blocks)$`)
 )

@@ -21,7 +21,8 @@ func (c *Checker) checkStack(labels map[string]string) string {
 		strings.Join(c.scope.Stacks, ", "))
 }
 
-// hasPrefix reports whether a stack may give a new object a name. The names of a project's secrets keep 44 characters.
+// hasPrefix reports whether a name begins with "STACK_", as the names of a stack's new objects must. Only 44 characters
+// are compared, because the names of the secrets with a project's files keep no more of that prefix.
 func hasPrefix(name, stack string) bool {
 	return strings.HasPrefix(name, fmt.Sprintf("%.44s", stack+"_"))
 }
@@ -42,7 +43,7 @@ func (c *Checker) checkServiceName(s *swarm.ServiceSpec) string {
 	return ""
 }
 
-// denials collects those of one object.
+// denials collects the denials of one object.
 type denials struct {
 	kind state.Kind
 	name string
@@ -53,7 +54,8 @@ func (d *denials) add(key, item, message string) {
 	d.all = append(d.all, ownapi.Denial{Kind: d.kind, Name: d.name, Key: key, Item: item, Message: message})
 }
 
-// checkLabels checks the labels of a network, secret or config. had are those that it has now.
+// checkLabels checks the labels of a network, secret or config, and reports whether the object is in the scope. had are
+// its current labels, which it may keep, and listed the reserved labels that a deployer may set.
 func (c *Checker) checkLabels(d *denials, labels, had map[string]string, listed []string) (inScope bool) {
 	if why := c.checkStack(labels); why != "" {
 		d.add("labels", state.LabelStack, why)
@@ -70,7 +72,7 @@ func (c *Checker) checkLabels(d *denials, labels, had map[string]string, listed 
 // freeNetworkOptions affect only the network itself.
 var freeNetworkOptions = []string{state.OptionMTU, "encrypted"}
 
-// Network returns all that a deployer may not give a new network.
+// Network returns everything in a new network's spec that the deployer may not use.
 func (c *Checker) Network(n *swarm.NetworkSpec) []ownapi.Denial {
 	d := denials{kind: state.KindNetwork, name: n.Name}
 	c.planned[refer(d.kind, n.Name)] = true
@@ -97,7 +99,8 @@ func (c *Checker) Network(n *swarm.NetworkSpec) []ownapi.Denial {
 	return d.all
 }
 
-// Secret returns all that a deployer may not give a secret. old is nil for a new one. It leaves images to its caller.
+// Secret returns everything in a secret's spec that the deployer may not use. old is nil for a new secret. The caller
+// must check any image that the secret names.
 func (c *Checker) Secret(s *swarm.SecretSpec, old *state.Secret) []ownapi.Denial {
 	if old != nil {
 		return c.content(state.KindSecret, s.Annotations, &old.Spec.Annotations).all
@@ -144,7 +147,7 @@ func (c *Checker) content(kind state.Kind, a swarm.Annotations, old *swarm.Annot
 	return d
 }
 
-// hasVersions reports whether a stack has a secret or config with a name, or a version of it.
+// hasVersions reports whether a stack has the secret or config named base, or a version of it.
 func (c *Checker) hasVersions(kind state.Kind, base, stack string) bool {
 	return slices.ContainsFunc(c.v.Contents(kind), func(o state.Content) bool {
 		a := o.Annotations()
@@ -152,7 +155,7 @@ func (c *Checker) hasVersions(kind state.Kind, base, stack string) bool {
 	})
 }
 
-// isSwarmSecret reports whether the swarm itself reads the secret with a name, whether or not that exists.
+// isSwarmSecret reports whether the swarm itself reads the secret of this name, even if no such secret exists yet.
 func (c *Checker) isSwarmSecret(name string) bool {
 	names := swarmSecrets(c.v)
 	for _, set := range c.v.VolumeSets() {
@@ -176,7 +179,7 @@ func swarmSecrets(v state.View) []string {
 	return names
 }
 
-// IsLent reports whether something outside the scope uses one of its networks, secrets or configs.
+// IsLent reports whether something outside the scope uses the network, secret, config or volume of this name.
 func (c *Checker) IsLent(kind state.Kind, name string) bool {
 	named := func(other string) bool { return strings.EqualFold(other, name) }
 	return c.others.has(kind, name) || (kind == state.KindSecret && slices.ContainsFunc(swarmSecrets(c.v), named))

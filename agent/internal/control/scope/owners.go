@@ -43,7 +43,8 @@ func unnamedVolumes(v state.View, service string) (names []string) {
 	return names
 }
 
-// isLive reports whether a record still stands for something. used is what all services use.
+// isLive reports whether an ownership record is still needed: a service uses the name, or nodes have data under it.
+// used is what all services use.
 func isLive(v state.View, used *references, o state.Owner) bool {
 	if o.Kind == state.KindService {
 		return used.has(o.Kind, o.Name) || len(unnamedVolumes(v, o.Name)) > 0
@@ -67,7 +68,8 @@ func liveOwners(v state.View) []state.Owner {
 	return slices.DeleteFunc(slices.Clone(v.Cluster().Owners), func(o state.Owner) bool { return !isLive(v, used, o) })
 }
 
-// Claims returns the names that specs make their stacks' own. Each spec is a deployer's, and has passed Service.
+// Claims returns ownership records for the service and volume names that specs claim for their stacks. Each spec must
+// be a deployer's, and have passed Service.
 func (c *Checker) Claims(specs ...*swarm.ServiceSpec) (claims []state.Owner) {
 	for _, s := range specs {
 		stack := stackOf(s)
@@ -84,8 +86,8 @@ func (c *Checker) Claims(specs ...*swarm.ServiceSpec) (claims []state.Owner) {
 // PresentClaims is Claims for what the stacks of the scope have now.
 func (c *Checker) PresentClaims() []state.Owner { return c.Claims(c.own...) }
 
-// Record returns state.Cluster.Owners with further claims, and without the records that stand for nothing any more.
-// The first claim to a name holds.
+// Record returns state.Cluster.Owners with the claims added, and without the records that are no longer needed. The
+// first claim to a name wins.
 func Record(v state.View, claims []state.Owner) ([]state.Owner, error) {
 	owners := liveOwners(v)
 	for _, claim := range claims {
@@ -104,8 +106,8 @@ func Record(v state.View, claims []state.Owner) ([]state.Owner, error) {
 	return owners, nil
 }
 
-// WithoutDevices removes the records of the volumes to which specs give a driver or options. Nodes keep these with the
-// volume, so its owner would still reach the device after an admin has taken the mount away.
+// WithoutDevices removes the ownership records of the volumes to which specs give a driver or options. Nodes keep those
+// settings with the volume, so its owner would still reach the device after an admin has taken the mount away.
 func WithoutDevices(v state.View, owners []state.Owner, specs []*swarm.ServiceSpec) []state.Owner {
 	used := referencesOf(v, specs...)
 	return slices.DeleteFunc(slices.Clone(owners), func(o state.Owner) bool {
@@ -138,6 +140,7 @@ func AdminClaims(v state.View, specs ...*swarm.ServiceSpec) (claims []state.Owne
 	return claims, nil
 }
 
+// checkAdoption refuses a spec that would take over a volume, or a service's unnamed volumes, that another stack owns.
 func checkAdoption(v state.View, owners []state.Owner, s *swarm.ServiceSpec) error {
 	stack, had := stackOf(s), referencesOf(v)
 	if old := v.ServiceByName(s.Name); old != nil {
@@ -170,7 +173,8 @@ func declares(s *swarm.ServiceSpec, volume string) bool {
 	return false
 }
 
-// SameReferences reports whether two specs use the same names outside themselves.
+// SameReferences reports whether two specs refer to the same objects, hosts and ports. It is false if a volume name is
+// a template.
 func SameReferences(v state.View, a, b *swarm.ServiceSpec) bool {
 	x, y := referencesOf(v, a), referencesOf(v, b)
 	return maps.Equal(x.names, y.names) && len(x.templates)+len(y.templates) == 0

@@ -101,13 +101,13 @@ func (r *references) has(kind state.Kind, name string) bool {
 
 var (
 	placeholder = regexp.MustCompile(`(?s)\{\{.*?\}\}`)
-	// fixedPlaceholder matches those whose values a deployer cannot choose.
+	// fixedPlaceholder matches the placeholders whose values a deployer cannot choose.
 	fixedPlaceholder = regexp.MustCompile(`\{\{ *\.(Service\.(ID|Name)|Node\.(ID|Hostname)|Task\.(ID|Name|Slot)) *\}\}`)
 )
 
 func isTemplate(text string) bool { return strings.Contains(text, "{{") }
 
-// expansions matches at least the names that a template can have in the tasks of a service.
+// expansions returns a pattern that matches at least every name that a template can expand to in a service's tasks.
 func expansions(template, service string) *regexp.Regexp {
 	if isTemplate(fixedPlaceholder.ReplaceAllString(template, "")) {
 		start, _, _ := strings.Cut(template, "{{")

@@ -59,7 +59,8 @@ func (c *Checker) contentUses(s *swarm.ServiceSpec) (uses []use) {
 	return uses
 }
 
-// contentUse returns the use of a secret or config. Uses with different keys differ: a site's key is not for tasks.
+// contentUse returns the use of a secret or config. key is the Compose key that refers to it, and is part of the use's
+// id: a secret that an admin has allowed for a site is not thereby allowed for tasks.
 func (c *Checker) contentUse(s *swarm.ServiceSpec, ref contentRef, key string) use {
 	u := use{key: key, item: ref.name, what: "the " + string(ref.kind) + " " + ref.name, why: notYours, shared: true}
 	switch {
@@ -82,7 +83,8 @@ func (c *Checker) contentUse(s *swarm.ServiceSpec, ref contentRef, key string) u
 	return u
 }
 
-// offSiteUses returns a service's own off-site store. Its secret may name any address, or a directory of the nodes.
+// offSiteUses returns the use of a service's own off-site store. That needs an admin, because the store's secret may
+// name any address, or a directory on the nodes.
 func (c *Checker) offSiteUses(s *swarm.ServiceSpec) []use {
 	name := s.Labels[state.LabelVolumeOutside]
 	if name == "" {

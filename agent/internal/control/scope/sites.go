@@ -87,8 +87,8 @@ func (c *Checker) isOwnAuthURL(site state.Site, stack string) bool {
 	return true
 }
 
-// reachedByAuthURL describes the sites of the scope whose auth-url begins to lead to a service of another stack, when
-// that gets the spec s. The URL was allowed because no such service existed.
+// reachedByAuthURL describes the sites of the scope whose auth-url would start to lead to another stack's service once
+// that service has the spec s. The URL was allowed only because no such service existed.
 func (c *Checker) reachedByAuthURL(s *swarm.ServiceSpec) (texts []string) {
 	old := c.v.ServiceByName(s.Name)
 	hadSites := old != nil && len(state.SitesOf(old.Spec.Labels)) > 0
@@ -107,7 +107,8 @@ func (c *Checker) reachedByAuthURL(s *swarm.ServiceSpec) (texts []string) {
 	return texts
 }
 
-// unlistedOptions returns the options of a site that affect other sites, or that nobody has decided on; "" if none.
+// unlistedOptions returns the options of a site that need an admin; "" if none. These are all that are not listed as
+// free below: options that affect other sites, and any new option.
 func unlistedOptions(s state.Site) string {
 	free := state.Site{
 		Host: s.Host, Path: s.Path, Port: s.Port, HTTP: s.HTTP, Strip: s.Strip, H2C: s.H2C, Log: s.Log,

@@ -16,7 +16,7 @@ type selection struct {
 	v       state.View
 	scope   *state.Scope
 	objects []state.Object
-	// services and volumes have names, and used has the IDs of other objects.
+	// services and volumes are sets of names. used is the set of IDs of the other objects that the services use.
 	services, volumes, used map[string]bool
 	hosts, paths, images    map[string]bool
 }
@@ -135,7 +135,7 @@ func (s *selection) ownsSet(set *state.VolumeSet) bool {
 		!slices.ContainsFunc(set.Users, otherUser)
 }
 
-// node lists the fields that it keeps, so that a new one stays hidden.
+// node returns a node as the deployer sees it. It copies fields one by one, so that a new field stays hidden.
 func (s *selection) node(n *state.Node) *state.Node {
 	out := &state.Node{
 		ID: n.ID, Header: state.Header{Meta: n.Meta}, Spec: n.Spec, Role: n.Role, Description: n.Description,
@@ -161,7 +161,8 @@ func (s *selection) node(n *state.Node) *state.Node {
 	return out
 }
 
-// cluster lists the fields that it keeps, so that a new one stays hidden. No route shows Backups.Store or Owners.
+// cluster returns the swarm's own object as the deployer sees it. It copies fields one by one, so that a new field
+// stays hidden. Backups.Store and Owners are for checks only: no route shows them.
 func (s *selection) cluster() *state.Cluster {
 	c := s.v.Cluster()
 	out := &state.Cluster{

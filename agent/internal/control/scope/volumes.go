@@ -46,7 +46,8 @@ func tmpfsUses(m mount.Mount) (uses []use) {
 	return uses
 }
 
-// mountPrivilege returns the use of a mount that stays allowed with the same source, target and options.
+// mountPrivilege returns the use of a mount that needs an admin. A deployer may keep it only with the same source,
+// target and options.
 func mountPrivilege(m mount.Mount, s *swarm.ServiceSpec, what string) use {
 	bind, volume := valueOf(m.BindOptions), valueOf(m.VolumeOptions)
 	bind.CreateMountpoint = false // it depends on the machine that deploys
@@ -89,8 +90,9 @@ func (c *Checker) volumeUse(m mount.Mount, s *swarm.ServiceSpec) use {
 // firstSubpathDocker is the first version of Docker that mounts a part of a volume itself. Podman's are all lower.
 const firstSubpathDocker = 26
 
-// singleFileUse returns the use of a volume's single file. For an engine without subpaths, the node binds the file's
-// path, and a task that had put a link there would get any path of the node.
+// singleFileUse returns the use of a mount of a single project file from a volume. If the engine cannot mount subpaths,
+// the node bind-mounts the file's path, so a task that replaced the file with a symbolic link could reach any path on
+// the node.
 func (c *Checker) singleFileUse(m mount.Mount) use {
 	if !state.IsSeededFile(m) {
 		return use{}
@@ -109,7 +111,7 @@ func (c *Checker) singleFileUse(m mount.Mount) use {
 	return u
 }
 
-// linkedUses returns the volumes beside which a service runs.
+// linkedUses returns the uses of the volumes in sched.LabelLinkedVolumes, on whose node the service asks to run.
 func (c *Checker) linkedUses(s *swarm.ServiceSpec) (uses []use) {
 	isSeparator := func(r rune) bool { return r == ',' || r == ' ' }
 	for _, name := range strings.FieldsFunc(s.Labels[sched.LabelLinkedVolumes], isSeparator) {
@@ -124,7 +126,7 @@ func (c *Checker) linkedUses(s *swarm.ServiceSpec) (uses []use) {
 // nodesName matches the names that nodes give to copies and forks of volumes, and to kept unnamed volumes.
 var nodesName = regexp.MustCompile(`\.(copy|fork|unnamed)-|-fork-[0-9]{8}`)
 
-// checkVolume returns why a stack cannot mount the volume with a name, or "".
+// checkVolume returns why a stack cannot mount the volume of this name, or "".
 func (c *Checker) checkVolume(name, stack string) string {
 	if c.ours.has(kindDevice, name) {
 		return "has a driver or driver_opts, so mounting it in another way " + needsAdmin
@@ -147,7 +149,7 @@ func (c *Checker) checkVolume(name, stack string) string {
 	return ""
 }
 
-// copies returns the volumes with a name on all nodes.
+// copies returns the volumes of this name on all nodes.
 func (c *Checker) copies(name string) (copies []ownapi.SwarmVolume) {
 	for _, v := range c.engines() {
 		if strings.EqualFold(v.Name, name) {
@@ -157,8 +159,8 @@ func (c *Checker) copies(name string) (copies []ownapi.SwarmVolume) {
 	return copies
 }
 
-// isLeftover reports whether a stack of the scope has created a volume before it had a deployer. The volume's label
-// says so, on each node that has it.
+// isLeftover reports whether a volume was created by a stack of the scope before that stack had a deployer. The
+// volume's stack label must say so on each node that has it.
 func (c *Checker) isLeftover(name string) bool {
 	copies := c.copies(name)
 	for _, v := range copies {
@@ -182,7 +184,8 @@ func (c *Checker) isOthersVolume(name string) bool {
 	return c.ownerOf(state.KindVolume, name) != "" || c.others.has(state.KindVolume, name)
 }
 
-// mayAdoptUnnamed reports whether the unnamed volumes that a new service would get by its name are the scope's.
+// mayAdoptUnnamed reports whether a new service may have this name. It would inherit the unnamed volumes that nodes
+// keep under that name, so they must belong to the scope.
 func (c *Checker) mayAdoptUnnamed(service string) bool {
 	if owner := c.ownerOf(state.KindService, service); owner != "" {
 		return c.scope.HasStack(owner)

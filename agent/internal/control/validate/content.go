@@ -133,7 +133,7 @@ func validateReferences(c *swarm.ContainerSpec) error {
 	return nil
 }
 
-// validateSeed checks that a reference with state.SeedMode is the only seed of a mount.
+// validateSeed checks a seed, a secret with the files that a volume starts with: it must be the only seed of a mount.
 func validateSeed(c *swarm.ContainerSpec, r *swarm.SecretReference) error {
 	if _, err := state.SecretPath(r); err != nil {
 		return apierr.Invalid("secret %s: %w", r.SecretName, err)
@@ -238,7 +238,7 @@ func upwardTargets(s *swarm.ServiceSpec) (warnings []string) {
 	return warnings
 }
 
-// checkUpwardTargets rejects such targets while the swarm may have nodes that would reject their tasks.
+// checkUpwardTargets rejects targets with ".." while the swarm may have older nodes, which would reject the tasks.
 func checkUpwardTargets(v state.View, s *state.Service) error {
 	if found := upwardTargets(&s.Spec); len(found) > 0 && v.Level() < 3 {
 		return apierr.Invalid("%s: write that, because .. works only when all nodes run meshswarm 0.3 or later",

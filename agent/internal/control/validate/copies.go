@@ -14,7 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/sched/volumeset"
 )
 
-// volumeLabels begins the labels about a service's volumes.
+// volumeLabels is the prefix of the labels about a service's volumes.
 const volumeLabels = state.LabelPrefix + "volumes."
 
 // Placeholder is the content of a secret or config in a dry run whose request leaves it out.

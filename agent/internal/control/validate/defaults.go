@@ -121,7 +121,7 @@ func updateDefaults(in *swarm.UpdateConfig) *swarm.UpdateConfig {
 	return u
 }
 
-// Templating returns the template driver of a secret or config. One without a name is none.
+// Templating returns the template driver of a secret or config, or nil if d has neither a name nor options.
 func Templating(d *swarm.Driver) *swarm.Driver {
 	if d != nil && d.Name == "" && len(d.Options) == 0 {
 		return nil

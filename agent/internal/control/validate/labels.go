@@ -13,10 +13,11 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// runtimeLevel is the level from which on all nodes and leaders honour state.TaskLabels.
+// runtimeLevel is the first swarm level at which all nodes and leaders honour state.TaskLabels.
 const runtimeLevel = 3
 
-// firstHabits are those that managers of 0.4 accept. They refuse laterHabits, which therefore need state.RunLevel.
+// firstHabits are the values of state.LabelHabits that managers of 0.4 accept. They refuse laterHabits, which therefore
+// need state.RunLevel.
 var (
 	firstHabits = []state.Habit{state.HabitNames, state.HabitSlowStart}
 	laterHabits = []state.Habit{state.HabitPeers, state.HabitBinds}
@@ -125,10 +126,11 @@ func validateTaskLabels(s *swarm.ServiceSpec) error {
 	return validateSecretEnv(s)
 }
 
-// NeedsUpgrade ends the refusal of something that waits for state.DeployLevel.
+// NeedsUpgrade ends the error for a feature that needs meshswarm 0.4 (state.DeployLevel) on all nodes.
 const NeedsUpgrade = "needs meshswarm 0.4 on all nodes: upgrade them first (`meshswarm doctor` names them)"
 
-// checkTaskLabels refuses labels while a node or a later leader could ignore them.
+// checkTaskLabels refuses labels and project files that an older node, or an older manager that becomes the leader,
+// could ignore.
 func checkTaskLabels(v state.View, s *state.Service) error {
 	if s.Spec.Labels[state.LabelUpdateOrder] != "" && v.Level() < state.DeployLevel {
 		return apierr.Invalid("label %s %s", state.LabelUpdateOrder, NeedsUpgrade)

@@ -45,8 +45,8 @@ func modeDefaults(m swarm.ServiceMode) (swarm.ServiceMode, error) {
 	return m, nil
 }
 
-// validateMode checks the numbers of a mode that has its defaults. checkTaskCount, which knows the service as it is,
-// has the exact limit on tasks.
+// validateMode checks the numbers of a mode whose defaults are filled in. The exact limit on tasks depends on the
+// existing service, so checkTaskCount enforces it.
 func validateMode(m swarm.ServiceMode) error {
 	if r := m.Replicated; r != nil {
 		return validateCount(*r.Replicas, maxTasks, "Number of replicas must be non-negative", "Number of replicas")
@@ -72,8 +72,8 @@ func validateMode(m swarm.ServiceMode) error {
 	return nil
 }
 
-// validateCount rejects a negative number that was converted to an unsigned one, with Swarm's text for it (negative),
-// and one that is far too large. limit is the one that the error names.
+// validateCount rejects a negative number that was converted to an unsigned one, with Swarm's error text (negative),
+// and a number above maxCount. limit appears only in the error's text.
 func validateCount(n, limit uint64, negative, what string) error {
 	switch {
 	case int64(n) < 0:

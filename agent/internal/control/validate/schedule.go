@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// scheduleLevel is the level from which on no leader runs a scheduled job at once.
+// scheduleLevel is the first swarm level at which every leader knows schedules. An older one would run the job at once.
 const scheduleLevel = 3
 
 var scheduleLabels = []string{state.LabelSchedule, state.LabelManual, state.LabelRunTimeout}
@@ -44,7 +44,7 @@ func checkSchedule(v state.View, s *state.Service) error {
 	return nil
 }
 
-// validateHooks checks what the pre_start hooks make of a service's container.
+// validateHooks checks each pre_start hook, and the service's container spec with the hook's variables added.
 func validateHooks(s *swarm.ServiceSpec) error {
 	for _, h := range state.PreStartHooks(s) {
 		if state.ModeOf(s.Mode).Job() {

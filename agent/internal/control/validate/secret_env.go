@@ -16,7 +16,8 @@ func validateSecretEnv(s *swarm.ServiceSpec) error {
 	return nil
 }
 
-// checkSecretEnv refuses a secret that no variable can hold. The task's node checks those with a driver or a template.
+// checkSecretEnv refuses a secret whose content an environment variable cannot hold. Secrets with a driver or a
+// template are checked later, by the task's node.
 func checkSecretEnv(v state.View, s *state.Service) error {
 	variables, _ := state.SecretVariables(state.TaskSpecOf(&s.Spec).ContainerSpec) // validateSecretEnv has the error
 	for _, variable := range variables {

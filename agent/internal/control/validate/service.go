@@ -200,7 +200,8 @@ func Service(spec swarm.ServiceSpec) (swarm.ServiceSpec, error) {
 	return spec, err
 }
 
-// ServiceInSwarm checks a prepared service against the swarm's secrets, configs and versions. old is nil for a new one.
+// ServiceInSwarm checks a service whose spec has passed Service against the swarm's secrets, configs and level. old is
+// nil for a new service.
 func ServiceInSwarm(v state.View, s, old *state.Service) error {
 	return cmp.Or(checkReferences(v, s.Spec.TaskTemplate.ContainerSpec), checkTaskCount(s, old), checkTmpfs(v, s, old),
 		checkUpwardTargets(v, s), checkNewConstraints(s, old), checkTaskLabels(v, s), checkCopies(v, s),
