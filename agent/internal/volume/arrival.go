@@ -9,8 +9,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// awaitStart lets the tasks on a new holder start before its first snapshot, which reads everything. It waits no longer
-// than that, because the only copy may be on the machine that is being replaced.
+// awaitStart delays a new holder's first snapshot, which reads every file, until its tasks have started. It waits at
+// most startTime or one interval, because the only copy may be on the machine that is being replaced.
 func (s *set) awaitStart(ctx context.Context, v *state.VolumeSet) {
 	isStarting := func(t state.AssignedTask) bool {
 		return isLive(t) && s.n.cfg.RunningSince(t.Task.ID).IsZero()

@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	// meetTime is how long the holder tries to reach the target of a move, which may hear of it later.
+	// meetTime is how long the holder tries to reach the target of a move, which may learn of the move later.
 	meetTime     = 20 * time.Second
 	prefetchTime = 10 * time.Minute
 )
 
-// errPreparing means that the target of a move does not take the volumes yet.
+// errPreparing means that the target of a move is not ready to receive the volumes yet.
 var errPreparing = errors.New("it is fetching images")
 
 // tellChange reports the progress of the change in v.
@@ -29,7 +29,8 @@ func (s *set) tellChange(v *state.VolumeSet, c state.ChangeReport) {
 	s.tell(v, func(r *state.VolumeSetReport) { r.Change = &c })
 }
 
-// failChange ends the change in v because of err, unless the job was ended.
+// failChange reports to the leader that the change in v has failed. It does nothing if err is nil or the job was
+// canceled.
 func (s *set) failChange(ctx context.Context, v *state.VolumeSet, err error) {
 	if err != nil && ctx.Err() == nil {
 		s.log.Warn("the "+string(v.Change.Kind)+" has failed", "volumes", v.Volumes, "err", err)
@@ -37,7 +38,8 @@ func (s *set) failChange(ctx context.Context, v *state.VolumeSet, err error) {
 	}
 }
 
-// send is the holder's end of a move.
+// send is the holder's end of a move. It copies the volumes to the target while their tasks run, and a last time when
+// the leader has advanced the move to PhaseFinishing.
 func (s *set) send(ctx context.Context, v *state.VolumeSet) {
 	if err := s.covered(ctx, v); err != nil {
 		s.failChange(ctx, v, err)
@@ -94,7 +96,8 @@ func (s *set) fetchImages(ctx context.Context, v *state.VolumeSet) (failed error
 	return failed
 }
 
-// keepImages keeps the images on a keeper that may have to take over: the holder may be the only other node with them.
+// keepImages keeps fetching the images of the set's services on a keeper that may have to take over, because the holder
+// may be the only other node with them.
 func (s *set) keepImages(ctx context.Context, v *state.VolumeSet) {
 	const what = "fetch an image ahead of a failover"
 	defer s.fault(what, nil)
@@ -121,7 +124,7 @@ type moveConn struct {
 // receive is the target's end of a move.
 func (s *set) receive(ctx context.Context, v *state.VolumeSet) {
 	tag := tagOf(s.id, v.Change.ID)
-	// Without the change on disk, a restarted node would take the volumes for those of one that has failed.
+	// Without the change on disk, a restarted node would discard the volumes as leftovers of a failed change.
 	err := s.n.cfg.Save()
 	_ = s.fetchImages(ctx, v) // a task tries again, with its login, and shows the error
 	s.receiving.Store(v.Change.ID)

@@ -18,8 +18,8 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// A keeper records when it has last heard from each holder, and what has happened to itself since. When a holder is
-// down, the leader decides from that whether a failover has to wait for it (sched/volumeset/outage.go).
+// A keeper records when it has last heard from each holder, and whether it has stopped or restarted since. When a
+// holder is down, the leader decides from that whether a failover has to wait for it (sched/volumeset/outage.go).
 
 const (
 	// contactsFile, in Config.Dir, has the contacts by the IDs of their sets.
@@ -36,7 +36,7 @@ type contact struct {
 	Stop    state.HolderStop `json:"Stop,omitzero"`
 }
 
-// contacts has the node's contacts. Its methods are safe for concurrent use.
+// contacts holds the node's contact with the holder of each set. Its methods are safe for concurrent use.
 type contacts struct {
 	dirty chan struct{} // capacity 1: the file is out of date
 	// saving is held while the file is written.
@@ -48,7 +48,8 @@ type contacts struct {
 	restart string
 }
 
-// loadContacts reads the contacts of the node's previous process. If there are none, it counts as crashed.
+// loadContacts reads the contacts that the node's previous process has saved. Without a saved contact, the node counts
+// as having crashed.
 func (n *Node) loadContacts() {
 	var stored map[string]contact
 	err := jsonfile.Read(filepath.Join(n.cfg.Dir, contactsFile), &stored)
@@ -84,7 +85,7 @@ func (n *Node) keepContacts(ctx context.Context) {
 	}
 }
 
-// Stopped records that the node's process ends in order, and not for an upgrade. Call it after Run.
+// Stopped records that the node's process is shutting down cleanly, and not for an upgrade. Call it after Run.
 func (n *Node) Stopped() {
 	n.mu.Lock()
 	n.lulls.stopping = true
@@ -175,7 +176,7 @@ func (n *Node) hear(id string, stop state.HolderStop) {
 	}
 }
 
-// hearQuestion records a node's request for promises, for the sets that it holds.
+// hearQuestion records a node's request for promises as a sign of life, for the sets whose holder is the sender.
 func (n *Node) hearQuestion(from string, q lease.Question) {
 	a, _ := n.assignments()
 	for id := range q.Epochs {
@@ -199,7 +200,8 @@ func (s *set) tellContact(v *state.VolumeSet) {
 	})
 }
 
-// hearSelf reports whether the holder serves under a lease. That is a contact, because a move makes it a keeper.
+// hearSelf reports whether the holder serves under a lease. If so, it records a contact with itself, which it needs
+// when a move turns it into a keeper.
 func (s *set) hearSelf(v *state.VolumeSet) bool {
 	serves := v.Policy.Failover > 0 && s.n.Fence.serves(s.id)
 	if serves {
@@ -208,7 +210,8 @@ func (s *set) hearSelf(v *state.VolumeSet) bool {
 	return serves
 }
 
-// noteAlive adds the holder's process to its report, and the time if it serves without a keeper knowing that.
+// noteAlive adds the ID of the holder's process to its report. isUnseen means that the holder serves while a keeper
+// does not answer. The report then also says when it last served, because that keeper cannot know.
 func (s *set) noteAlive(status *state.HolderStatus, isUnseen bool) {
 	status.Run = s.n.runID
 	if isUnseen {
@@ -226,7 +229,7 @@ func (f *Fence) missesKeeper(id string) bool {
 		func(keeper string) bool { return l.Keepers[keeper] < due })
 }
 
-// withStop adds to a question for a keeper that this node is stopping, and which snapshots have all its writes.
+// withStop adds to a question for a keeper that this node is stopping, and which snapshots contain all its writes.
 func (n *Node) withStop(q lease.Question) lease.Question {
 	n.mu.Lock()
 	stopping, stopped := n.lulls.stopping, n.lulls.stopped
@@ -246,7 +249,8 @@ func (n *Node) withStop(q lease.Question) lease.Question {
 	return q
 }
 
-// tellKeepers gives the keepers the last word of a holder that stops, so that they can pass it on to a later leader.
+// tellKeepers sends the keepers the final snapshot's ID when the holder stops, so that they can pass it on to a later
+// leader. The ID travels in a request for a promise (withStop).
 func (s *set) tellKeepers(ctx context.Context, v *state.VolumeSet, watch *keeperWatch) {
 	if v.Policy.Failover == 0 {
 		return

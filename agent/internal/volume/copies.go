@@ -17,7 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// In the directory of a set: its snapshots, and what the holder knows of its volumes at the last one.
+// The subdirectories of a set's directory: its snapshots, and the holder's list of the files in the last snapshot.
 const repoDir, baseDir = "repository", "base"
 
 // startTime is how long a new holder's first snapshot waits at most for its tasks to start.
@@ -62,7 +62,8 @@ func (s *set) noteStored() {
 	s.stored = make(chan struct{})
 }
 
-// newest returns the node's newest snapshot, without an ID if there is none, and a channel that is closed by the next.
+// newest returns the node's newest snapshot, without an ID if there is none, and a channel that is closed when the next
+// snapshot is stored.
 func (s *set) newest(ctx context.Context) (h snapshot.Header, next <-chan struct{}, err error) {
 	s.mu.Lock()
 	next = s.stored
@@ -74,7 +75,7 @@ func (s *set) newest(ctx context.Context) (h snapshot.Header, next <-chan struct
 	return h, next, err
 }
 
-// tellCopy reports the newest snapshot in a place, or, without an ID, only why there is no newer one.
+// tellCopy reports the newest snapshot in a place. If c names no snapshot, it only updates the place's error.
 func (s *set) tellCopy(v *state.VolumeSet, c state.VolumeCopy) {
 	s.tell(v, func(r *state.VolumeSetReport) {
 		c.Following, c.WAL = s.walCopies[c.Node].following, s.walCopies[c.Node].upTo
@@ -241,7 +242,8 @@ func hasAll(h *snapshot.Header, volumes []string) bool {
 	return !slices.ContainsFunc(volumes, func(name string) bool { return !h.Has(name) })
 }
 
-// takeSnapshot runs the services' commands, and takes one snapshot. mark may add to its header when all is read.
+// takeSnapshot runs the commands that the services want before a snapshot, and takes one snapshot. mark may add to the
+// header after all files were read.
 func (s *set) takeSnapshot(
 	ctx context.Context, v *state.VolumeSet, mark func(*snapshot.Header),
 ) (h snapshot.Header, err error) {
@@ -272,8 +274,9 @@ func (s *set) takeSnapshot(
 	return stored, err
 }
 
-// runBefore runs a service's command in its running tasks. A command that fails may have left half a dump, so there is
-// no snapshot then. One that hangs cannot be ended: it is reported and waited for, and no second one is started.
+// runBefore runs a service's command in its running tasks. A command that fails may have left half a dump, so no
+// snapshot is taken then. A command that hangs cannot be killed: it is reported and waited for, and no second one is
+// started.
 func (s *set) runBefore(ctx context.Context, v *state.VolumeSet, u state.VolumeUser) error {
 	limit := max(v.Policy.Every, maxRetry)
 	defer start(ctx, func(ctx context.Context) {
@@ -330,7 +333,7 @@ func (s *set) capture(
 	return h, nil
 }
 
-// stretch returns nil if the pause has a fixed limit.
+// stretch returns what lets a snapshot's pause exceed its budget, or nil if the policy sets a fixed limit.
 func (s *set) stretch(v *state.VolumeSet) *disk.Stretch {
 	if !v.Policy.AutoPause {
 		return nil
@@ -356,12 +359,12 @@ func (s *set) openOffSite(ctx context.Context) (*snapshot.Repository, error) {
 	return store, nil
 }
 
-// keep is a keeper's job: it reports its newest snapshot, which the holder may not live to do, and applies the
-// retention.
+// keep is a keeper's job. It applies the retention, and reports its newest snapshot, because the holder may fail before
+// it has reported the copy.
 func (s *set) keep(ctx context.Context, v *state.VolumeSet) {
 	defer s.fault(checkOwn, nil)
 	for ctx.Err() == nil {
-		h, next, _ := s.newest(ctx) // prune meets the same error
+		h, next, _ := s.newest(ctx) // prune reports the same error
 		if h.ID != "" {
 			own := copyOf(s.n.cfg.NodeID, h)
 			own.Stored = s.repository().Stored()

@@ -1,6 +1,7 @@
 // Package volume is a node's part in the volume sets of its assignments: it takes and sends snapshots, keeps those of
 // other nodes, moves and restores volumes, and fences its tasks. The leader makes the decisions (sched/volumeset), and
-// internal/snapshot has the repositories. Its subpackages:
+// internal/snapshot has the repositories. A place is where copies are stored: a node, or the off-site store. A set's
+// epoch rises with each new holder. The subpackages:
 //
 //	disk         reads and writes the files of volumes, and captures them at one instant
 //	disk/copier  is the process that touches those files

@@ -24,7 +24,7 @@ const restoreExactly, inexactTime = "restore all attributes of the files", 24 * 
 
 // failOver restores the volumes on the target of a failover, and reports that when the old holder is fenced.
 func (s *set) failOver(ctx context.Context, v *state.VolumeSet) {
-	// With the change on disk, this node promises nothing after a restart either.
+	// Once the change is on disk, this node refuses promises to the old holder even after a restart.
 	if err := s.n.cfg.Save(); err != nil || v.Change.Done {
 		s.failChange(ctx, v, err)
 		return
@@ -51,7 +51,7 @@ type offer struct {
 	snapshot.Header
 	place  string
 	source snapshot.Source
-	// wal is the WAL in that place. Replaying it takes the snapshot to the point reach.
+	// wal is the WAL in that place, and reach is the point to which replaying it advances the snapshot.
 	wal   *snapshot.WAL
 	reach snapshot.WALPoint
 }
@@ -64,7 +64,8 @@ func (o offer) instant() time.Time {
 	return o.Time
 }
 
-// sortOffers puts the newest state first. Of those that reach the same, the newest snapshot has the least to replay.
+// sortOffers puts the newest state first. Among offers that reach the same state, it prefers the newest snapshot, which
+// has the least WAL to replay.
 func sortOffers(offers []offer) {
 	order := func(o offer) int64 { return max(o.Sequence, o.reach.Time.UnixMilli()) }
 	slices.SortStableFunc(offers, func(a, b offer) int {
@@ -115,6 +116,7 @@ func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, u
 	return offers, cmp.Or(errs...)
 }
 
+// offersOf returns the snapshots in one place, each with the WAL that the change c may replay on it.
 func (s *set) offersOf(ctx context.Context, c *state.HolderChange, place string) (offers []offer, err error) {
 	var src snapshot.Source
 	if place == state.Outside {
@@ -177,14 +179,14 @@ func (s *set) awaitFence(ctx context.Context, v *state.VolumeSet) error {
 	}
 }
 
-// restore leaves the set's volumes sealed, from the newest snapshot that the failover may use and that is whole. An
-// automatic failover goes on without a place that fails meanwhile.
+// restore restores the set's volumes from the newest intact snapshot that the change may use. It leaves them sealed:
+// complete, but hidden from tasks. An automatic failover skips a place that fails meanwhile.
 func (s *set) restore(ctx context.Context, v *state.VolumeSet, offers []offer) (offer, error) {
 	c, self := v.Change, s.n.cfg.NodeID
 	tag := func(o offer) string { return tagOf(s.id, c.ID) + "." + o.ID }
 	sealed := s.n.cfg.Disk.Sealed()
 	if i := slices.IndexFunc(offers, func(o offer) bool { return slices.Contains(sealed, tag(o)) }); i >= 0 {
-		return offers[i], nil // before a restart; the leader may have heard of it
+		return offers[i], nil // restored before a restart; the leader may already know of this snapshot
 	}
 	keeps := slices.ContainsFunc(offers, func(o offer) bool { return o.place == self })
 	var failed error
@@ -212,7 +214,7 @@ func (s *set) restore(ctx context.Context, v *state.VolumeSet, offers []offer) (
 				}
 			}
 			err := s.restoreOne(ctx, v, o, tag(o))
-			// Another place may have more of the WAL. A time that a user has chosen is not given up for an earlier one.
+			// Another place may have more of the WAL. But never fall back from a time that a user has chosen.
 			if short, ok := errors.AsType[snapshot.ShortWAL](err); ok && c.Until.IsZero() {
 				o.reach = short.Valid
 				left = append(left, o)
@@ -237,6 +239,7 @@ func (o offer) send(ctx context.Context, names map[string]string, sink snapshot.
 	return snapshot.Restore(ctx, o.source, o.ID, names, o.wal.Overlay(ctx, &o.Header, o.reach, names, sink))
 }
 
+// restoreOne creates the set's volumes under tag, fills them from one offer, and seals them.
 func (s *set) restoreOne(ctx context.Context, v *state.VolumeSet, o offer, tag string) error {
 	var volumes []disk.Volume
 	names := map[string]string{}
@@ -263,7 +266,7 @@ func (s *set) restoreOne(ctx context.Context, v *state.VolumeSet, o offer, tag s
 	return in.Seal()
 }
 
-// counter tells once a second how many bytes have passed.
+// counter is a Sink that reports once a second how many bytes have passed through it.
 type counter struct {
 	snapshot.Sink
 	tell  func(bytes int64)

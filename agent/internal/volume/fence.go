@@ -30,11 +30,11 @@ type FenceConfig struct {
 	NodeID string
 	Leader Ask
 	Keeper func(nodeID string) Ask
-	// Attached returns the IDs of the tasks that have links.
+	// Attached returns the IDs of the tasks that are attached to the data plane.
 	Attached func() []string
-	// Leases are those of the agent that this one replaces (Fence.Leases).
+	// Leases are taken over from the previous agent in an upgrade (Fence.Leases).
 	Leases map[string]lease.Lease
-	// Now is the clock; lease.Now.
+	// Now is the clock: lease.Now, except in tests.
 	Now func() lease.Time
 }
 
@@ -43,7 +43,7 @@ type FenceConfig struct {
 type Fence struct {
 	cfg  FenceConfig
 	wake chan struct{} // capacity 1: there is a new lease to ask for, or one with new terms
-	// until has the time at which a task's links are cut, by its ID. Tasks that no lease concerns are not in it.
+	// until maps a task's ID to the time at which its links are cut. It omits tasks that depend on no lease.
 	until atomic.Pointer[map[string]lease.Time]
 
 	mu       sync.Mutex
@@ -95,8 +95,9 @@ func (f *Fence) Assign(a state.Assignments) {
 		}
 		leases[id] = &held{Lease: lease.Lease{Epoch: s.Epoch}}
 		if len(f.assigned.Nodes) > 0 && s.Obeyed.Wait == 0 {
-			// The failover has just been asked for. None can happen before this node has reported that it obeys, which
-			// it does after a real promise. So the tasks need not be interrupted. Assignments from disk prove nothing.
+			// Failover has just been enabled. None can happen until this node reports that it obeys the terms, which it
+			// does only after a real promise. So the lease starts now, and the tasks are not interrupted. That does not
+			// apply to the first assignments, which may be stale ones from disk.
 			leases[id].Leader = f.cfg.Now()
 		}
 		wakeup.Send(f.wake)
@@ -113,7 +114,7 @@ func (f *Fence) Assign(a state.Assignments) {
 	f.publishLocked(until)
 }
 
-// publishLocked puts the ends of the leases into until, and until into effect.
+// publishLocked updates until with the end of each task's earliest lease, and makes it the map that Fenced reads.
 func (f *Fence) publishLocked(until map[string]lease.Time) {
 	ends := map[string]lease.Time{} // a task may mount volumes of several sets
 	for id, tasks := range f.users {
@@ -155,7 +156,8 @@ func (f *Fence) serves(id string) bool {
 	return f.cfg.Now() < f.endLocked(id)
 }
 
-// obeys returns the terms that the holder can report for a set, or zero.
+// obeys returns the number of the terms (the keepers and the wait) that the holder may report as obeyed. It is zero
+// while the set has a lease for which the leader has not yet given this process a promise.
 func (f *Fence) obeys(id string) uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -218,7 +220,8 @@ func (f *Fence) questions() (map[string]lease.Question, time.Duration) {
 	return questions, pause
 }
 
-// ask asks a keeper, or the leader for "". A failure is not reported; the end of the lease is.
+// ask requests promises from a keeper, or from the leader if keeper is "", and extends the leases. It ignores errors:
+// what is reported is a lease that runs out.
 func (f *Fence) ask(ctx context.Context, keeper string, q lease.Question) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()

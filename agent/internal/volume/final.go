@@ -21,10 +21,10 @@ import (
 // ended, whatever the reason: a service was scaled to 0 or removed, or the node stops.
 
 const (
-	// flushLook is how often Flush looks at the copies.
+	// flushLook is how often Flush checks whether the copies are complete.
 	flushLook = 20 * time.Millisecond
-	// flushPatience is how long Flush waits for a set to get its lease or end a change, and for the leader to take the
-	// last report.
+	// flushPatience is how long Flush waits for a set to get its lease or end a change, and for the leader to accept
+	// the last report.
 	flushPatience = 5 * time.Second
 )
 
@@ -40,7 +40,7 @@ const (
 	nodeStopped = ^lull(0)
 )
 
-// lulls has the present lull of each set that the node holds.
+// lulls tracks the current lull of each set that the node holds.
 type lulls struct {
 	bySet map[string]lull
 	count lull
@@ -48,6 +48,7 @@ type lulls struct {
 	stopping, stopped bool
 }
 
+// assign updates the lulls from new assignments. A set whose last writer has ended begins a new lull.
 func (l *lulls) assign(a state.Assignments, self string) {
 	next := map[string]lull{}
 	for id, s := range a.VolumeSets {
@@ -93,7 +94,7 @@ type outcome struct {
 	err      error
 }
 
-// taken is the holder's last attempt at a snapshot, which began in a lull of an epoch.
+// taken is the holder's last attempt at a snapshot, with the epoch and the lull in which it began.
 type taken struct {
 	outcome
 	epoch uint64
@@ -114,7 +115,7 @@ func (s *set) finalLocked(v *state.VolumeSet) (_ outcome, tried bool) {
 	return outcome{}, false
 }
 
-// noteFinalLocked brings the holder's report up to date.
+// noteFinalLocked writes the final snapshot, and whether the node is stopping, into the holder's status.
 func (s *set) noteFinalLocked(v *state.VolumeSet, status *state.HolderStatus) {
 	final, _ := s.finalLocked(v)
 	_, status.Stopping = s.lull()
@@ -122,7 +123,8 @@ func (s *set) noteFinalLocked(v *state.VolumeSet, status *state.HolderStatus) {
 }
 
 // awaitTurn returns nil when the next snapshot is due: after wait, on request, or as soon as the writers have ended. No
-// more follow the final snapshot of a node that stops, or of services that are gone, so that all places get the same.
+// scheduled snapshot follows the final one of a node that stops, or of services that are gone, so that all places end
+// up with the same snapshot.
 func (s *set) awaitTurn(ctx context.Context, v *state.VolumeSet, wait time.Duration) error {
 	onTime, settled := time.After(wait), time.After(startTime)
 	for {
@@ -175,8 +177,8 @@ func (n *Node) Held() (copied []state.VolumeSet, moving []string) {
 	return copied, moving
 }
 
-// Stopping tells the leader that this node is about to stop in order. From then on, no automatic failover uses an older
-// snapshot than the one of Flush.
+// Stopping tells the leader that this node is about to shut down cleanly. From then on, no automatic failover uses a
+// snapshot older than the one that Flush takes.
 func (n *Node) Stopping() {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -64,10 +64,10 @@ func (s *set) prune(ctx context.Context) {
 	}
 }
 
-// shed has the next prune give up the holder's older snapshots that a keeper or the off-site store has, because the
-// volumes and new snapshots need the space.
+// shed makes the next prune delete those of the holder's older snapshots that a keeper or the off-site store also has,
+// because the volumes and new snapshots need the space.
 func (s *set) shed(ctx context.Context, v *state.VolumeSet) {
-	own, _ := s.repository().Snapshots(ctx) // prune meets the same error
+	own, _ := s.repository().Snapshots(ctx) // prune reports the same error
 	if len(own) < 2 {
 		return
 	}
@@ -102,7 +102,7 @@ func behind(own, other []snapshot.Header) bool {
 	return len(other) > 0 && (len(own) == 0 || snapshot.NewestFirst(other[0], own[0]) < 0)
 }
 
-// fetchHistory fetches older snapshots from another node, after each new one.
+// fetchHistory fetches missing older snapshots from another node, each time this node has stored a new snapshot.
 func (s *set) fetchHistory(ctx context.Context, peer string) {
 	what := "fetch older snapshots from " + s.n.name(peer)
 	defer s.fault(what, nil)
@@ -115,7 +115,7 @@ func (s *set) fetchHistory(ctx context.Context, peer string) {
 		} else {
 			again = time.After(backoff.Pause(failures))
 			failures++
-			// Not at once: the other node may just have pruned a snapshot, or not know this one yet.
+			// Early failures are normal: the peer may just have pruned a snapshot, or not know this node yet.
 			if failures > 2 && ctx.Err() == nil {
 				s.fault(what, err)
 			}
@@ -128,7 +128,8 @@ func (s *set) fetchHistory(ctx context.Context, peer string) {
 	}
 }
 
-// fetchOlder does nothing while this node is behind or short of space: link and disk are for the newest snapshot first.
+// fetchOlder copies the older snapshots that this node lacks and would retain from a peer. It does nothing while this
+// node is behind or short of space, because the newest snapshot needs the network and the disk first.
 func (s *set) fetchOlder(ctx context.Context, peer string) error {
 	src, offered, err := s.n.list(ctx, peer, s.id)
 	own, unread := s.repository().Snapshots(ctx)
@@ -151,7 +152,7 @@ func (s *set) fetchOlder(ctx context.Context, peer string) error {
 	return failed
 }
 
-// retire deletes the node's snapshots of the set, when they are handed on or the set is dissolved.
+// retire deletes the node's snapshots of the set, once the other nodes have fetched them or the set is dissolved.
 func (s *set) retire(ctx context.Context, v *state.VolumeSet) {
 	const what = "give up its snapshots"
 	defer s.fault(what, nil)
@@ -179,8 +180,9 @@ func (s *set) retire(ctx context.Context, v *state.VolumeSet) {
 	})
 }
 
-// handedOn returns an error while a keeper that is up wants a snapshot of this node. If no keeper is up, the holder
-// counts instead. No node can fetch a damaged snapshot, so whole remembers the result for each that was checked.
+// handedOn returns an error while a keeper that is up has yet to fetch one of this node's snapshots. If no keeper is
+// up, the holder counts instead. No node can fetch a damaged snapshot, so those do not count; whole caches which
+// snapshots are intact.
 func (s *set) handedOn(ctx context.Context, whole map[string]bool) error {
 	v, _ := s.view()
 	if v.ID != "" && len(v.Volumes) == 0 {

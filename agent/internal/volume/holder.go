@@ -18,7 +18,7 @@ import (
 )
 
 // pause keeps the writers of a holder without a lease paused, until ctx ends. Their links are cut already. The pause
-// ends what they do without a network, and keeps their health checks from ending them.
+// also stops the work that needs no network, and keeps failing health checks from killing them.
 func (s *set) pause(ctx context.Context, v *state.VolumeSet) {
 	retry(ctx, func() error {
 		resume, err := s.n.cfg.Disk.Pause(ctx, v.Volumes)
@@ -70,12 +70,12 @@ func (s *set) giveUp(ctx context.Context, v *state.VolumeSet) {
 	})
 }
 
-// forkFile stores the name suffix of the forks that are being made, so that a restart continues with the same. It
+// forkFile stores the name suffix of the forks that are being made, so that a restart continues with the same names. It
 // is removed before the node can hold the set again: the forks of a later failover must not count as made.
 const forkFile = "fork"
 
-// fork renames or copies a volume to its fork, unless that was done before. It returns "" if there is neither. size is
-// the approximate size of the whole set.
+// fork renames or copies a volume to its fork, unless that was done before. It returns the fork's name, or "" if
+// neither the volume nor the fork exists. size is the approximate size of the whole set.
 func (s *set) fork(ctx context.Context, name string, size int64) (string, error) {
 	d := s.n.cfg.Disk
 	path := filepath.Join(s.dir, forkFile)

@@ -11,7 +11,8 @@ import (
 // probeEvery is how often a node that stops connects to its keepers. Tests shorten it.
 var probeEvery = time.Second
 
-// silentProbes is how many connections in a row a keeper may miss: they take as long as a transfer's own may.
+// silentProbes is how many probes in a row a keeper may miss. Together they last as long as the timeout with which a
+// transfer connects.
 const silentProbes = 10
 
 // keeperWatch finds the keepers that have gone while this node sends its final snapshots. When a whole swarm stops, no

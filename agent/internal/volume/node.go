@@ -43,7 +43,7 @@ type Disk interface {
 	Discard(ctx context.Context, tag string) error
 }
 
-// RealDisk is the Disk of a node; tests have another.
+// RealDisk adapts disk.Disk to the Disk interface. Tests use a fake instead.
 type RealDisk struct{ *disk.Disk }
 
 // Create implements Disk.
@@ -89,9 +89,9 @@ type Config struct {
 	RunningSince func(taskID string) time.Time
 	// Idle returns an error while a container with a volume runs.
 	Idle func(ctx context.Context, name string) error
-	// Remove removes a volume, and the containers of ended tasks that have it.
+	// Remove removes a volume, and the containers of ended tasks that mount it.
 	Remove func(ctx context.Context, name string) error
-	// Rename gives a volume another name and further labels, and removes the containers of ended tasks that have it.
+	// Rename gives a volume another name and further labels, and removes the containers of ended tasks that mount it.
 	// It returns errors.ErrUnsupported if the engine cannot do that.
 	Rename func(ctx context.Context, from, to string, labels map[string]string) error
 	// Free returns the free bytes for volumes; zero if that is unknown.
@@ -100,7 +100,7 @@ type Config struct {
 	Prefetch func(ctx context.Context, image string) error
 	// Upgraded is set if this process takes over from one that has run until now.
 	Upgraded bool
-	// Attached and Leases are those of FenceConfig.
+	// Attached returns the IDs of the tasks on the data plane. Leases are the previous agent's, in an upgrade.
 	Attached func() []string
 	Leases   map[string]lease.Lease
 	Logger   *slog.Logger
@@ -114,7 +114,7 @@ type Node struct {
 	cfg    Config
 	log    *slog.Logger
 	client *http.Client
-	// promises are this keeper's. Run sets them before it starts anything.
+	// promises are those that this node has given as a keeper. Run sets them before it starts anything.
 	promises *lease.Promises
 	// runID identifies this process.
 	runID    string
@@ -221,7 +221,8 @@ func (n *Node) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// newSets makes and returns the sets that do not run yet: those of the assignments, and those that have left volumes.
+// newSets creates and returns the sets that are not running yet: those in the assignments, and those that have left
+// sealed volumes on this node's disk.
 func (n *Node) newSets(a state.Assignments) (made []*set) {
 	if len(a.Nodes) == 0 { // nothing is known yet
 		return nil

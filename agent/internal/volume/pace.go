@@ -11,10 +11,11 @@ import (
 )
 
 const (
-	// restPerPause is how many times as long as a pause the rest after it is. Pauses then take 0.8 % of the time.
+	// restPerPause is the ratio of the writers' rest between two snapshots to their pause. Pauses then take 0.8 % of
+	// the time.
 	restPerPause = 120
-	// restPerRefusal is the same for attempts that keep ending without a pause, because none would fit. Each reads the
-	// busy files several times.
+	// restPerRefusal is the ratio of the rest to the length of an attempt, when attempts keep failing because no pause
+	// would fit the budget. Each attempt reads the busy files several times.
 	restPerRefusal = 4
 )
 
@@ -24,9 +25,9 @@ type pace struct {
 	policy state.CopyPolicy
 	// pause is the measured cost: the pause of the last snapshot with writers, or a longer one that has failed since.
 	pause time.Duration
-	// every is the interval that has begun with the newest snapshot, and before the one that has ended with it.
+	// every is the interval that follows the newest snapshot, and before is the interval that preceded it.
 	every, before time.Duration
-	// rested is when the writers have made up for their last pause.
+	// rested is when the rest after the writers' last pause ends.
 	rested   time.Time
 	failures int
 }
@@ -60,7 +61,7 @@ func (p *pace) next(base time.Duration, a attempt) time.Duration {
 	}
 	took := a.ended.Sub(a.began)
 	rest := max(p.rested.Sub(a.ended), 0)
-	// Writers that are paused for each snapshot get time between two, however long those take.
+	// Leave the writers some time between two snapshots, however long a snapshot takes.
 	usual := max(base-took, base/10)
 	if a.err == nil {
 		p.pause = cmp.Or(a.pause, p.pause) // a snapshot without writers says nothing about the cost

@@ -13,7 +13,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// tell changes the report to the leader. The jobs of one epoch have ended before anything is told of the next.
+// tell edits the set's report to the leader, and queues it for sending. A new epoch starts with an empty report, which
+// is safe because the jobs of one epoch have ended before those of the next begin.
 func (s *set) tell(v *state.VolumeSet, change func(*state.VolumeSetReport)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -25,14 +26,15 @@ func (s *set) tell(v *state.VolumeSet, change func(*state.VolumeSetReport)) {
 	wakeup.Send(s.dirty)
 }
 
-// reported reports whether the leader has all that was told.
+// reported reports whether the leader has received every change that tell has made.
 func (s *set) reported() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !s.unreported
 }
 
-// fault makes `status` show that this node cannot do what. A call without an error clears the fault.
+// fault makes `status` show that this node cannot do something. what names the action, and completes "it cannot". A
+// call without an error clears the fault.
 func (s *set) fault(what string, err error) {
 	s.mu.Lock()
 	was := s.faults[what]
@@ -63,7 +65,7 @@ func (s *set) sendReports(ctx context.Context) {
 		}
 		s.mu.Lock()
 		s.report.Fault = strings.Join(slices.Sorted(maps.Values(s.faults)), "; ")
-		encoded, _ := json.Marshal(s.report) // it has nothing that JSON lacks
+		encoded, _ := json.Marshal(s.report) // these types cannot fail
 		s.unreported = string(encoded) != sent
 		s.mu.Unlock()
 		if string(encoded) == sent {
@@ -75,7 +77,7 @@ func (s *set) sendReports(ctx context.Context) {
 		if r.Terms != saved && r.Terms != 0 {
 			unsaved = s.n.cfg.Save()
 			if unsaved != nil {
-				r.Terms = 0 // after a restart this node would obey older ones. The rest counts, also on a full disk.
+				r.Terms = 0 // a restart would bring back older terms. The rest is sent even on a full disk.
 			} else {
 				saved = r.Terms
 			}

@@ -19,7 +19,7 @@ import (
 )
 
 // A restore in place replaces the holder's volumes. They are removed only when the holder's own repository has both the
-// snapshot to restore, verified, and one of the volumes as the last writer has left them.
+// snapshot to restore, verified, and a snapshot of the volumes as the last writer has left them.
 
 // prepareRestore fetches and verifies the snapshot while the tasks still run.
 func (s *set) prepareRestore(ctx context.Context, v *state.VolumeSet) {
@@ -33,6 +33,7 @@ func (s *set) prepareRestore(ctx context.Context, v *state.VolumeSet) {
 	}
 }
 
+// fetchWhole copies the snapshot to restore into the holder's repository, and verifies all of it, with its WAL.
 func (s *set) fetchWhole(ctx context.Context, v *state.VolumeSet) error {
 	id := v.Change.Snapshot
 	s.mu.Lock()
@@ -62,8 +63,8 @@ func (s *set) fetchWhole(ctx context.Context, v *state.VolumeSet) error {
 	return cmp.Or(failed, unlisted, errors.New("there is no such snapshot"))
 }
 
-// checkReach returns an error if the WAL does not take the snapshot to an instant, which a place's WAL has reached when
-// the user chose it. A zero instant asks for no WAL.
+// checkReach returns an error if the offer's WAL does not reach the time until. Some place's WAL did reach it when the
+// user chose it. A zero time asks for no WAL.
 func (o offer) checkReach(until time.Time) error {
 	if o.instant().Before(until) {
 		return fmt.Errorf("no place that answers has the WAL of snapshot %s until %s", o.ID, until.Format(time.RFC3339))
@@ -78,7 +79,7 @@ func lacksVolume(id string, v *state.VolumeSet) error {
 
 // restoreInPlace replaces the volumes, which no task uses any more.
 func (s *set) restoreInPlace(ctx context.Context, v *state.VolumeSet) {
-	err := s.n.cfg.Save() // a restarted node must not take the new volumes for those of a change that has failed
+	err := s.n.cfg.Save() // or a restarted node would discard the new volumes as leftovers of a failed change
 	if err == nil {
 		err = s.replace(ctx, v)
 	}
@@ -88,6 +89,8 @@ func (s *set) restoreInPlace(ctx context.Context, v *state.VolumeSet) {
 	}
 }
 
+// replace takes a snapshot of the current files, removes the volumes, and restores the chosen snapshot into new ones,
+// which stay sealed until the change is over.
 func (s *set) replace(ctx context.Context, v *state.VolumeSet) error {
 	d := s.n.cfg.Disk
 	why := reason.Reason{Code: reason.BeforeRestore, ID: v.Change.Snapshot}

@@ -19,7 +19,7 @@ type sender struct {
 	*set
 	v     *state.VolumeSet
 	place string
-	// store is kept, so that the copies go on without a leader.
+	// store is the off-site repository. It stays open, because opening it needs a key from the leader.
 	store *snapshot.Repository
 	// last is the newest snapshot that this sender has sent, at the time at.
 	last snapshot.Header
@@ -75,7 +75,8 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 	}
 }
 
-// deliver brings the place up to date with h and reports that, or returns how long the place is not due.
+// deliver brings the place up to date with h, and reports that to the leader. If the off-site store is not due for a
+// snapshot yet, it only returns how long to wait.
 func (to *sender) deliver(ctx context.Context, h snapshot.Header) (wait time.Duration, err error) {
 	report := copyOf(to.place, h)
 	unchanged := to.store != nil && h.SameFiles(&to.last)
@@ -118,7 +119,7 @@ func (to *sender) deliver(ctx context.Context, h snapshot.Header) (wait time.Dur
 	return 0, err
 }
 
-// settled records the outcome for the holder's snapshot id.
+// settled records the outcome of sending the holder's snapshot id to the place, and reports a success to the leader.
 func (to *sender) settled(report state.VolumeCopy, id string, err error) {
 	if err == nil {
 		to.tellCopy(to.v, report)
@@ -128,8 +129,8 @@ func (to *sender) settled(report state.VolumeCopy, id string, err error) {
 	to.sent[to.place] = outcome{id, err}
 }
 
-// marked returns the snapshots up to h that were taken out of turn since the place's newest, the oldest first. They
-// are never left out. Keepers take only this epoch's, and fetch the others themselves.
+// marked returns the unscheduled snapshots (those with a Reason) that are newer than the place's newest, up to h, the
+// oldest first. A slow place never skips these. Keepers are sent only this epoch's, and fetch the others themselves.
 func (to *sender) marked(ctx context.Context, h snapshot.Header) ([]snapshot.Header, error) {
 	list, err := to.repository().Snapshots(ctx)
 	list = slices.DeleteFunc(list, func(m snapshot.Header) bool {
@@ -156,7 +157,7 @@ func (to *sender) marked(ctx context.Context, h snapshot.Header) ([]snapshot.Hea
 	}), nil
 }
 
-// open opens the off-site store. A read-only store gets no request, and is opened again by the next call.
+// open opens the off-site store. For a read-only store it returns snapshot.ErrReadOnly, and the next call tries again.
 func (to *sender) open(ctx context.Context) error {
 	if to.store != nil {
 		return nil

@@ -71,14 +71,14 @@ func (n *Node) serveLease(w http.ResponseWriter, r *http.Request) {
 	}))
 }
 
-// askKeeper is the holder's end.
+// askKeeper returns the function with which the holder asks a keeper for promises.
 func (n *Node) askKeeper(nodeID string) Ask {
 	return func(ctx context.Context, q lease.Question) (a lease.Answer, err error) {
 		addr, err := n.addrOf(nodeID)
 		if err != nil {
 			return a, err
 		}
-		body, _ := json.Marshal(n.withStop(q)) // it has nothing that JSON lacks
+		body, _ := json.Marshal(n.withStop(q)) // these types cannot fail
 		r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr.String()+"/lease",
 			bytes.NewReader(body))
 		if err != nil {
@@ -107,8 +107,8 @@ func (n *Node) find(r *http.Request) (*set, state.VolumeSet) {
 	return n.sets[v.ID], v
 }
 
-// serveSnapshots lets the holder of a set add snapshots and WAL on its keepers. Both may read, like managers and the
-// target of a failover. A retired node may only list them.
+// serveSnapshots lets the holder of a set add snapshots and WAL on its keepers. The holder, the keepers, managers and
+// the target of a change may read them. A retired node may only list them.
 func (n *Node) serveSnapshots(w http.ResponseWriter, r *http.Request) {
 	s, v := n.find(r)
 	from := n.caller(r)

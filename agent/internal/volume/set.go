@@ -21,9 +21,10 @@ import (
 )
 
 const (
-	// lookEvery is how often a holder looks at its lease. The links do not wait for that.
+	// lookEvery is how often a holder polls its lease. The Fence cuts the tasks' links without waiting for a poll.
 	lookEvery = 250 * time.Millisecond
-	// pauseAfter is how long a holder is without a lease before it pauses its tasks. One that has restarted has none.
+	// pauseAfter is how long a holder is without a lease before it pauses its tasks. A holder that has just restarted
+	// needs that time to get a lease.
 	pauseAfter = 2 * time.Second
 	// A step that has failed is repeated after minRetry, and after twice as long each time up to maxRetry.
 	minRetry, maxRetry = time.Second, time.Minute
@@ -35,7 +36,8 @@ type set struct {
 	id  string
 	dir string
 	log *slog.Logger
-	// conns go to the job that receives a move. receiving has the ID of that move once the job waits for them.
+	// conns passes the holder's connections to the job that receives a move. receiving holds the ID of that move once
+	// the job is ready for them.
 	conns     chan moveConn
 	receiving atomic.Value
 	dirty     chan struct{} // capacity 1: the report has changed
@@ -50,7 +52,7 @@ type set struct {
 	stored chan struct{}        // closed and replaced when the repository gets a snapshot
 	taken  taken
 	sent   map[string]outcome // by place
-	// walCopies has what was last told of each place's WAL.
+	// walCopies holds what was last reported about each place's WAL.
 	walCopies map[string]walCopy
 	// givenUp has the snapshots that this node has shed to free space.
 	givenUp []string
@@ -83,7 +85,7 @@ func (s *set) view() (*state.VolumeSet, <-chan struct{}) {
 	return &v, changed
 }
 
-// job is one kind of work. It gets the set as it was when the job began.
+// job is one kind of work for a set. v is the set as it was assigned when the job began.
 type job func(ctx context.Context, v *state.VolumeSet)
 
 // jobs returns what has to run. A job restarts when its name changes, so the name includes all that it depends on.
@@ -257,8 +259,8 @@ func retry(ctx context.Context, f func() error, failed func(error)) {
 	}
 }
 
-// tagOf is the tag of the volumes that a change brings to this node, while they are hidden. It may go on with a dot and
-// the ID of their snapshot. That of a fork has the fork's name instead of a change's ID.
+// tagOf returns the tag of the volumes that a change brings to this node, while they are hidden. A restore appends a
+// dot and the ID of the snapshot. A fork's tag has the fork's name instead of a change's ID.
 func tagOf(setID, change string) string { return "set." + setID + "." + change }
 
 func parseTag(tag string) (setID, change string, ok bool) {
@@ -269,8 +271,9 @@ func parseTag(tag string) (setID, change string, ok bool) {
 	return parts[1], parts[2], true
 }
 
-// settle shows the hidden volumes of changes that have made this node the holder, and removes those of changes that
-// have failed. A new holder then checks that it has all volumes: the old one removes its own on this node's word.
+// settle commits the hidden volumes of changes that have made this node the holder, and removes those of changes that
+// have failed. A new holder then checks that it has all volumes: the old holder removes its own once this node has
+// reported.
 func (s *set) settle(ctx context.Context, v *state.VolumeSet) (err error) {
 	self, d := s.n.cfg.NodeID, s.n.cfg.Disk
 	isNewHolder := v.Holder == self && v.Arriving

@@ -10,8 +10,9 @@ import (
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
-// isUnchanged reports whether a volume has exactly the files of one of this node's snapshots, and that is whole. A fork
-// would then preserve nothing. The files are compared, because a user may have changed them while the node was stopped.
+// isUnchanged reports whether a volume has exactly the files of one of this node's snapshots, and that snapshot is
+// intact. A fork would then preserve nothing. The files are compared, because a user may have changed them while the
+// node was stopped.
 func (s *set) isUnchanged(ctx context.Context, name, id string) bool {
 	if id == "" {
 		return false

@@ -10,7 +10,8 @@ import (
 )
 
 // Between snapshots, the holder reads PostgreSQL's WAL into its repository (wal_follow.go), and sends it to each place
-// that has a snapshot of the same run (wal_send.go). This file has what those jobs share with the one that takes the
+// that has a snapshot of the same run (wal_send.go). A run is the WAL that was read from one start of the server
+// without a gap, in numbered chunks. This file has the state that those jobs share with the job that takes the
 // snapshots.
 
 const (
@@ -19,7 +20,7 @@ const (
 	// A snapshot is also due after this much WAL, which keeps a replay within seconds. The size is that of PostgreSQL's
 	// own limit for a recovery, the default of max_wal_size.
 	maxReplayBytes, maxReplayRecords = 1 << 30, 10_000_000
-	// pausesAhead is how many pauses the writers may still have to make up for when a run gets its first snapshot.
+	// pausesAhead is how many pauses' worth of rest the writers may still be owed when a run gets its first snapshot.
 	pausesAhead = 3
 	// positionTime is how long a snapshot waits for the position of the WAL.
 	positionTime = 30 * time.Second
@@ -30,7 +31,7 @@ var walSnapshotGap = 3 * time.Second
 
 // walRun is how far the holder has read a run.
 type walRun struct {
-	// WALStart has the index of the next chunk, and written that after the last one with data.
+	// WALStart.Index is the index of the next chunk. written is the index after the last chunk with data.
 	snapshot.WALStart
 	written int64
 	// read is the time of the last chunk.
@@ -43,23 +44,25 @@ func (r walRun) live() bool { return r.Run != "" && !r.ended }
 
 // walState is a holder's knowledge of the WAL of a set.
 type walState struct {
-	// asks go to the job that follows the WAL. It reads once more, and then closes the channel.
+	// asks carries requests to the job that follows the WAL. It reads once more, and closes the channel that it
+	// received.
 	asks chan chan struct{}
 
 	mu      sync.Mutex
 	changed chan struct{} // closed and replaced after each read, and when a place gets a snapshot
-	// postgres is what the last snapshot has found; looked is set if one has looked.
+	// postgres is what the last snapshot has found of PostgreSQL. looked is set once a snapshot has searched for it.
 	postgres *snapshot.Postgres
 	looked   bool
-	// run is the last one, and former the one before.
+	// run is the latest run, and former the one before it.
 	run, former walRun
-	// base is the run as it was at the newest snapshot, if it continues that. The snapshot was complete at taken.
+	// base is the run as it was at the newest snapshot, or zero if no run continues that snapshot. taken is when the
+	// snapshot was complete.
 	base  walRun
 	taken time.Time
 	// tried is the run as it was before the last attempt at a snapshot, which has ended at attempted.
 	tried     walRun
 	attempted time.Time
-	// rested is when the writers will have made up for all pauses.
+	// rested is when the rest that the writers are owed for all their pauses ends.
 	rested time.Time
 	// starts has, by place, where the WAL begins for the last snapshot that the place has got.
 	starts map[string]*snapshot.WALStart
@@ -122,7 +125,8 @@ func followsWAL(v *state.VolumeSet) bool {
 	return v.Policy.WAL != state.WALOff && v.Policy.Active() && v.Open()
 }
 
-// beforePause takes what the snapshot has found so far, and notes a position that the snapshot will have reached.
+// beforePause records what the snapshot has found of PostgreSQL so far, and the WAL's current position, which the
+// snapshot is certain to include.
 func (t *walTie) beforePause(ctx context.Context, found snapshot.Postgres) {
 	if v, _ := t.view(); !followsWAL(v) {
 		return
@@ -137,7 +141,8 @@ func (t *walTie) beforePause(ctx context.Context, found snapshot.Postgres) {
 	}
 }
 
-// mark completes the header, after the pause. The run must have outlasted that: the files could be another database's.
+// mark completes the header after the pause. It ties the snapshot to the run only if the run has outlasted the pause.
+// Otherwise the files could be another database's.
 func (t *walTie) mark(ctx context.Context, h *snapshot.Header) {
 	h.Postgres = t.found
 	if !t.run.live() {
@@ -173,13 +178,14 @@ func (w *walState) current() walRun {
 	return w.run
 }
 
-// outgrows reports whether a run has to be replayed for too long from a snapshot that was taken at base.
+// outgrows reports whether a snapshot that was taken at base is too old for the run: it belongs to another run, or its
+// replay would take too long.
 func (r walRun) outgrows(base walRun) bool {
 	return r.Run != base.Run || r.bytes-base.bytes > maxReplayBytes || r.records-base.records > maxReplayRecords
 }
 
-// needsSnapshot reports whether the WAL calls for a snapshot out of turn: to find the database, to begin a run, or to
-// shorten its replay. If that fails, the next attempt comes in turn.
+// needsSnapshot reports whether the WAL calls for an unscheduled snapshot: to find the database, to begin a run, or to
+// shorten its replay. If that snapshot fails, the next attempt is the scheduled one.
 func (w *walState) needsSnapshot(v *state.VolumeSet) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -189,7 +195,8 @@ func (w *walState) needsSnapshot(v *state.VolumeSet) bool {
 	if !w.run.live() || !w.run.outgrows(w.base) || !w.run.outgrows(w.tried) {
 		return false
 	}
-	// Until a run has a snapshot, its commits are in no copy. So only a server that keeps restarting waits for that.
+	// Until a run has a snapshot, its commits are in no copy. So the writers' rest delays that snapshot only if the
+	// server keeps restarting.
 	var ahead time.Duration
 	if w.run.Run != w.base.Run {
 		ahead = pausesAhead * restPerPause * v.Status.Pause
@@ -197,7 +204,7 @@ func (w *walState) needsSnapshot(v *state.VolumeSet) bool {
 	return time.Since(w.attempted) >= walSnapshotGap && time.Until(w.rested) <= ahead
 }
 
-// replacesSnapshot reports whether a snapshot that is due in turn can wait, because the WAL has all changes.
+// replacesSnapshot reports whether a scheduled snapshot can wait, because the WAL has all changes.
 func (w *walState) replacesSnapshot(v *state.VolumeSet) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

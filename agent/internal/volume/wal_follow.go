@@ -37,7 +37,7 @@ type walFollower struct {
 	failure  error
 	failures int
 	retryAt  time.Time
-	// followed and why are HolderStatus.WAL and NoWAL, as they were told last.
+	// followed and why are HolderStatus.WAL and NoWAL, as last reported.
 	followed, why string
 }
 
@@ -110,7 +110,8 @@ func (f *walFollower) step(ctx context.Context) (more bool, why error) {
 	return more, f.failure
 }
 
-// directories returns the data directories whose WAL the policy asks for, or why it asks for none.
+// directories returns the data directories whose WAL is to be followed. If there are none, the error may tell users
+// why.
 func (f *walFollower) directories() ([]string, error) {
 	f.wal.mu.Lock()
 	found, looked := f.wal.postgres, f.wal.looked

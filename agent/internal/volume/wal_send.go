@@ -19,7 +19,7 @@ var (
 	walLate = 30 * time.Second
 )
 
-// walReportEvery is how often the leader hears how far a place has got that does not follow.
+// walReportEvery is how often the leader is told the progress of a place that lags behind the WAL.
 const walReportEvery = time.Minute
 
 // walRetry is short, because commits are at stake.
@@ -72,8 +72,8 @@ func (s *set) sendWAL(ctx context.Context, v *state.VolumeSet, place string) {
 	}
 }
 
-// noteError reports the outcome of a step, unless a failure is still new. The copy of the snapshots reports a keeper
-// that is down.
+// noteError turns a step's error into a fault, or clears the fault. It ignores errors until the place has lagged for
+// walLate, and those of a keeper that is down, which copyTo reports.
 func (to *walSender) noteError(err error) {
 	if to.n.isKeeperDown(to.place) || time.Since(to.caughtUp) < walLate {
 		err = nil
@@ -141,7 +141,7 @@ func (to *walSender) step(ctx context.Context) (again bool, err error) {
 	if err == nil {
 		err = to.push(ctx, b)
 	}
-	if errors.Is(err, snapshot.ErrNotFound) { // one of the two has pruned it, so only a later snapshot can go on
+	if errors.Is(err, snapshot.ErrNotFound) { // one side has pruned it: resume at a later snapshot
 		hasLaterSnapshot := start != nil && (start.Run != to.run || start.Index > to.next)
 		if !hasLaterSnapshot {
 			return false, nil
@@ -184,7 +184,8 @@ func (w *walState) noteSnapshot(place string, h snapshot.Header) {
 	w.update(func() { w.starts[place] = h.WAL })
 }
 
-// tellWAL reports how a place gets the WAL. Small changes wait, because each report is a write to the store.
+// tellWAL reports whether a place follows the WAL, and how far it has got. Small changes are held back, because each
+// report is a write to the store.
 func (s *set) tellWAL(v *state.VolumeSet, place string, now walCopy) {
 	s.mu.Lock()
 	was := s.walCopies[place]

@@ -22,7 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
-// passMagic begins a pass of internal/snapshot, which an import takes besides tar archives.
+// passMagic is the start of an encoded pass (internal/snapshot). An import accepts that format besides tar archives.
 const passMagic = "MSVS" + string(rune(snapshot.Version))
 
 // validName matches the names that all engines allow for volumes.
@@ -80,7 +80,7 @@ func (d *Disk) importTar(ctx context.Context, w http.ResponseWriter, v Volume, a
 	}
 	in.process.close()
 	in.process = nil
-	// Nobody would commit a sealed one after a crash.
+	// Commit without sealing: after a crash, nothing would commit or discard a sealed import.
 	if err := d.commit(ctx, &in.mark); err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (d *Disk) importTar(ctx context.Context, w http.ResponseWriter, v Volume, a
 	return httputils.WriteJSON(w, http.StatusCreated, ownapi.Imported{Warning: in.Note()})
 }
 
-// exportTar answers with a tar archive. What fails after its first byte is in the trailer.
+// exportTar answers with a tar archive. An error after the first byte is reported in the HTTP trailer.
 func (d *Disk) exportTar(ctx context.Context, w http.ResponseWriter, name string, budget time.Duration) error {
 	names := []string{name}
 	if _, err := d.inspect(ctx, name); err != nil {

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// stretchFactor is how many times as long as expected a stretched pause may last. It is generous, because a pause
-	// that is given up has cost as much as one that succeeds.
+	// stretchFactor times its expected length is the limit of a stretched pause. It is generous, because a pause that
+	// is aborted has cost as much as one that succeeds.
 	stretchFactor = 4
-	// maxStretched is the longest of them. The built-in engine excuses failed health checks for as long.
+	// maxStretched caps that limit. The built-in engine excuses failed health checks for as long.
 	maxStretched = 10 * time.Minute
 	// stoppingLook is how often a stretched pause asks whether a writer has to stop.
 	stoppingLook = 100 * time.Millisecond
@@ -26,13 +26,14 @@ var ErrStopping = errors.New("a task that writes to the volumes is stopping")
 
 // Stretch lets a pause exceed CaptureOptions.Budget.
 type Stretch struct {
-	// Last is how long the last pause took. The passes beside the writers may miss a file that is busy only at times.
+	// Last is how long the last pause took. The passes before a pause may miss a file that is busy only at times.
 	Last time.Duration
 	// Stopping reports whether a writer has to stop.
 	Stopping func() bool
 }
 
-// limit returns how long writers may be paused after the pass last. It fails if a pause would be in vain.
+// limit returns how long writers may be paused, given the result of the last pass. It fails if the pause would not fit,
+// or would delay a writer that has to stop.
 func (o CaptureOptions) limit(last copier.Result) (time.Duration, error) {
 	limit := o.Budget
 	if o.Stretch != nil {

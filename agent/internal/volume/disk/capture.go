@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// Passes beside the writers go on until one finds less than littleLeft bytes or they do not shrink any more, but
-	// not beyond maxPasses.
+	// While the writers run, passes are repeated until one finds less than littleLeft bytes or they stop shrinking, but
+	// at most maxPasses times.
 	littleLeft = 16 << 20
 	maxPasses  = 6
 	// maxPauses is how often a capture pauses if a writer that it has not paused spoils the pass.
@@ -44,10 +44,10 @@ var (
 // CaptureOptions say what Capture takes.
 type CaptureOptions struct {
 	Volumes []string
-	// Dir keeps the base between captures; empty: none is kept. Parent is the result of Base if the sink has that
-	// snapshot, else empty.
+	// Dir keeps the base between captures. If it is empty, no base is kept. Parent is the result of Base if the sink
+	// has that snapshot, else empty.
 	Dir, Parent string
-	// BeforePause, unless nil, is called before the last pass, with what the others have found of PostgreSQL.
+	// BeforePause, unless nil, is called before the last pass, with what the earlier passes have found of PostgreSQL.
 	BeforePause func(snapshot.Postgres)
 	// Budget is how long writers may be paused, unless Stretch is set.
 	Budget  time.Duration
@@ -90,8 +90,8 @@ func KeepBase(dir, id string) error {
 	return os.Rename(filepath.Join(dir, nextBase), filepath.Join(dir, basePrefix+id))
 }
 
-// Capture gives sink several passes, after which it has the volumes as a loss of power at one instant would have left
-// them. After an error it has nothing of use, and only Captured.Pause is valid.
+// Capture sends sink several passes that add up to a crash-consistent copy of the volumes. Only the last pass pauses
+// the writers. After an error, what sink has received is useless, and only Captured.Pause is valid.
 func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink) (c Captured, err error) {
 	if _, err := d.toPause(ctx, o.Volumes); err != nil {
 		return c, err
@@ -148,7 +148,7 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 	})
 }
 
-// converge makes passes beside the writers until another one would not help. It returns the result of the
+// converge makes passes while the writers run, until another one would not help. It returns the result of the
 // last, whose Work is an estimate for the next. If the first pass is incremental, it reads only the busy
 // files, as the next one will. Where that fits the budget, a second one would only store their hot blocks once more.
 func converge(budget time.Duration, incremental bool, scan func() (copier.Result, error)) (copier.Result, error) {
@@ -217,7 +217,7 @@ func (d *Disk) lastPass(ctx context.Context, s *spool, o CaptureOptions, last co
 	return c, d.noWriter(ctx, o.Volumes, known)
 }
 
-// written classifies the error of a scan.
+// written wraps the error of a scan in ErrWritten if a file was changed during the scan.
 func written(r copier.Result, err error) error {
 	if r.Changed != "" {
 		return fmt.Errorf("%w: %w", ErrWritten, err)

@@ -40,7 +40,8 @@ const (
 	// planFile is in the directory of a pause.
 	planFile = "pause.json"
 
-	// labelCopier has the directory of a copier's container, and labelFilled the token of a volume's mark.
+	// labelCopier is on a copier's container, and names its directory. labelFilled is on a volume that this package has
+	// created, and holds the token of the file that marks it as incomplete.
 	labelCopier = "meshswarm.copier"
 	labelFilled = "meshswarm.filled"
 )
@@ -72,7 +73,7 @@ type Config struct {
 	NodeID  string
 	// Dir is an absolute path, for this package alone.
 	Dir string
-	// Changed is called when Incomplete has another result. It must not block.
+	// Changed is called when the result of Incomplete has changed. It must not block.
 	Changed func()
 	Logger  *slog.Logger
 }
@@ -83,8 +84,8 @@ type Disk struct {
 	api     *client.Client
 	helpers Helpers
 	wake    chan struct{} // capacity 1: something is left to remove
-	// pausing has capacity 1, and is full from the search for writers until a capture has resumed them, or Pause
-	// has paused them. The end of one pause would end another one of the same container.
+	// pausing is a lock (capacity 1). It is held from the search for writers until a capture has resumed them, or Pause
+	// has paused them. Pauses must not overlap, because resuming a container would end both.
 	pausing chan struct{}
 
 	mu       sync.Mutex
@@ -115,7 +116,7 @@ func Remove(dir string, volumes bool) error {
 type Volume struct {
 	Name   string            `json:"name"`
 	Labels map[string]string `json:"labels,omitempty"`
-	// From is the volume's name in the stream that fills it, if that is another one.
+	// From is the volume's name in the stream that fills it, if it differs from Name.
 	From string `json:"-"`
 }
 
@@ -134,7 +135,8 @@ func (d *Disk) Describe(ctx context.Context, names []string) (out []Volume, err 
 	return out, nil
 }
 
-// inspect returns a whole volume with files on this node's disk.
+// inspect returns the engine's description of a volume. It fails unless the volume is complete, named, and on this
+// node's disk.
 func (d *Disk) inspect(ctx context.Context, name string) (volume.Volume, error) {
 	inEngine, labels, err := d.helpers.Locate(ctx, name)
 	if err != nil {
@@ -233,7 +235,7 @@ func (d *Disk) clearWork(ctx context.Context) (err error) {
 	return err
 }
 
-// clear ends what an operation has begun.
+// clear cleans up after the operation that used dir: it resumes its paused containers, and removes its copier and dir.
 func (d *Disk) clear(ctx context.Context, dir string) error {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) { // it has just ended
 		return nil

@@ -42,6 +42,8 @@ func (d *Disk) Hiding(ctx context.Context, names []string) (out []Hidden, err er
 	return out, nil
 }
 
+// hiddenPaths returns the paths at which an image's VOLUME covers a part of one of the named volumes, in a container
+// with the mounts mounted. asked lists the mounts that the user has requested.
 func hiddenPaths(mounted []container.MountPoint, asked []mount.Mount, names []string) (out []Hidden) {
 	for _, outer := range mounted {
 		if !outer.RW || !slices.Contains(names, outer.Name) {

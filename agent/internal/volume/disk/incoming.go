@@ -32,11 +32,11 @@ var ErrExists = errors.New("exists already")
 // errSealed means that the volumes of a tag are whole already.
 var errSealed = fmt.Errorf("a whole copy %w", ErrExists)
 
-// mark is the file that makes volumes incomplete. It is on the disk before they are.
+// mark is the file that records volumes as incomplete. It is written before they are created.
 type mark struct {
 	Tag     string   `json:"tag"`
 	Volumes []string `json:"volumes"`
-	// Token is a label of the volumes. One without it is somebody else's, whatever its name.
+	// Token is also a label of the volumes. A volume without it belongs to somebody else, whatever its name.
 	Token string `json:"token"`
 	// Sealed says that they are whole, and wait for Commit or Discard.
 	Sealed bool `json:"sealed,omitempty"`
@@ -111,12 +111,12 @@ type Incoming struct {
 	out    *snapshot.Encoder
 	skip   bool     // the last entry is of another volume
 	whole  bool     // the last pass has ended
-	roots  []string // the volumes of which something has come
+	roots  []string // the volumes for which an entry has arrived
 	result copier.Result
 }
 
-// claim makes the caller the only one that works on a tag, until it calls release. It ends the work of another one, and
-// waits for that.
+// claim makes the caller the only one that works on a tag, until it calls release. It cancels the previous claimant,
+// and waits for it to release the tag.
 func (d *Disk) claim(ctx context.Context, tag string) (context.Context, *Incoming, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	in := &Incoming{disk: d, mark: mark{Tag: tag}, cancel: cancel, closed: make(chan struct{})}
@@ -162,7 +162,7 @@ func (d *Disk) Create(ctx context.Context, tag string, volumes []Volume) (*Incom
 	return in, err
 }
 
-// create also returns a context that ends when the volumes are closed or given up.
+// create is Create, and also returns a context that ends when the volumes are closed or given up.
 func (d *Disk) create(ctx context.Context, tag string, volumes []Volume) (context.Context, *Incoming, error) {
 	ctx, in, err := d.claim(ctx, tag)
 	if err != nil {
@@ -181,6 +181,7 @@ func (d *Disk) create(ctx context.Context, tag string, volumes []Volume) (contex
 	return ctx, in, nil
 }
 
+// create writes the mark, and then creates the empty volumes. It first discards an unsealed attempt with the same tag.
 func (in *Incoming) create(ctx context.Context, volumes []Volume) error {
 	d, m := in.disk, mark{Tag: in.mark.Tag, Token: rand.Text()}
 	old, err := d.mark(m.Tag)
@@ -244,7 +245,8 @@ func (d *Disk) exists(v volume.Volume) error {
 	return fmt.Errorf("volume %s %w, and is never overwritten: choose another name", v.Name, ErrExists)
 }
 
-// write passes a part of a pass to the copier. If that fails, the copier knows why.
+// write passes a part of a pass to the copier, and begins a pass if none is under way. If the write fails, it prefers
+// the copier's error, which names the cause.
 func (in *Incoming) write(part func() error) error {
 	if in.pipe == nil {
 		r, w, err := pipe()

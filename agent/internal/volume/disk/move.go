@@ -23,8 +23,8 @@ import (
 // A move is one connection. The sender writes a line with the volumes as JSON, and then passes, each after the byte
 // passFollows, and at last the byte complete. The receiver writes a line for each of these when it is on its disk, and
 // one each heartbeat to show that it lives. All that the sender writes is one zstd stream, and later passes have only
-// the changed pages of a block: a database changes a page in each of many blocks, and the time to send those is the
-// time that its service is away.
+// the changed pages of a block: a database changes a page in each of many blocks, and its service is down while the
+// last pass is sent.
 const (
 	passFollows = 'p'
 	complete    = 'c'
@@ -118,8 +118,8 @@ func (d *Disk) Send(ctx context.Context, conn net.Conn, o SendOptions) error {
 	return err
 }
 
-// whileRunning makes passes until Last is closed. Once the tasks are stopping it makes one at a time, with a rest
-// before each, because the last one has to wait for it.
+// whileRunning makes passes until Last is closed. Once it has reported Ready, it rests before each further pass,
+// because the final pass would have to wait for one that is under way.
 func (s *sender) whileRunning(ctx context.Context, p *process) error {
 	pass := func() (copier.Result, error) { return s.pass(ctx, p, copier.Request{}) }
 	const incremental = false // the first pass sends everything

@@ -36,7 +36,7 @@ type process struct {
 	conn    *net.UnixConn
 	dir     string
 	volumes []copier.Volume
-	// base is what the receiver has after the last scan; nil: nothing.
+	// base describes what the receiver has after the last scan. It is nil if the receiver has nothing.
 	base *os.File
 	// close removes the container and the directory.
 	close func()
@@ -113,7 +113,7 @@ func (d *Disk) locate(ctx context.Context, p *process, volumes []Volume, write b
 			Type: mount.TypeVolume, Source: inEngine, Target: at.Dir, ReadOnly: !write,
 			VolumeOptions: &mount.VolumeOptions{NoCopy: true},
 		})
-		if info.Builtin() { // its helpers have the machine's files
+		if info.Builtin() { // its helper containers see the machine's file system
 			found, err := d.api.VolumeInspect(ctx, inEngine)
 			if err != nil {
 				return nil, fmt.Errorf("inspect volume %s: %w", v.Name, err)
@@ -140,7 +140,7 @@ func (d *Disk) read(ctx context.Context, names []string) (*process, []Volume, er
 	return p, volumes, err
 }
 
-// request begins a pass, whose end result waits for.
+// request asks the copier for a pass. result waits for the answer.
 func (p *process) request(r copier.Request, files ...*os.File) error {
 	r.Volumes = p.volumes
 	if err := copier.Send(p.conn, r, files...); err != nil {
@@ -149,7 +149,7 @@ func (p *process) request(r copier.Request, files ...*os.File) error {
 	return nil
 }
 
-// result returns the answer to a request. If ctx ends first, the copier does, too.
+// result returns the answer to a request. If ctx ends first, it hangs up, which ends the copier.
 func (p *process) result(ctx context.Context) (r copier.Result, err error) {
 	defer context.AfterFunc(ctx, func() { _ = p.conn.Close() })()
 	if _, err := copier.Receive(p.conn, &r); err != nil {
@@ -189,7 +189,8 @@ func (p *process) tempFile(orMemory bool) (*os.File, error) {
 	return f, err
 }
 
-// scanTo writes the changes since the last scan to out. sent, if not nil, is called when the copier has out.
+// scanTo writes the changes since the last scan to out. sent, if not nil, is called once out has been passed to the
+// copier, so that the caller can close it.
 func (p *process) scanTo(ctx context.Context, r copier.Request, out *os.File, sent func()) (copier.Result, error) {
 	next, err := p.tempFile(diskOrMemory)
 	if err == nil {
@@ -213,7 +214,8 @@ func (p *process) scanTo(ctx context.Context, r copier.Request, out *os.File, se
 	return result, err
 }
 
-// scan is scanTo for a reader of the stream. The copier's error counts more than that of a stream that it has cut off.
+// scan is scanTo with a pipe as the output, which read consumes. The copier's error takes precedence over the one that
+// read gets from the truncated stream.
 func (p *process) scan(ctx context.Context, r copier.Request, read func(io.Reader) error) (copier.Result, error) {
 	in, out, err := pipe()
 	if err != nil {

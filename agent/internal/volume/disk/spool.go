@@ -13,10 +13,11 @@ import (
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
-// maxSpool is how many bytes of blocks the passes beside the writers may put into a spool.
+// maxSpool is how many bytes of blocks the passes before the pause may put into a spool.
 const maxSpool = 2 << 30
 
-// spool is a file with the passes that a copier's base has, and its sink has not got yet.
+// spool buffers a capture's passes in a file, so that a pause never waits for the sink. The copier's base already
+// includes these passes, and the sink receives them in flush.
 type spool struct {
 	copier *process
 	sink   snapshot.Sink
@@ -46,7 +47,7 @@ func (s *spool) scan(ctx context.Context, r copier.Request) (copier.Result, erro
 	return result, err
 }
 
-// scanBeside makes a pass beside the writers. One that does not fit goes to the sink directly.
+// scanBeside makes a pass while the writers run. A pass that does not fit into the spool goes to the sink directly.
 func (s *spool) scanBeside(ctx context.Context, r copier.Request) (copier.Result, error) {
 	if room := s.limit - s.size; room > 0 {
 		limited := r

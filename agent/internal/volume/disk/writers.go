@@ -23,7 +23,7 @@ import (
 type writer struct {
 	pause.Container
 	paused bool
-	// starting: a pause would fail, or harm it.
+	// starting is set while a pause would fail, or would disturb the container's first health check.
 	starting bool
 }
 
@@ -191,7 +191,7 @@ func (d *Disk) Pause(ctx context.Context, names []string) (resume func(), err er
 	}), nil
 }
 
-// resume ends a pause that was left behind, but none that is under way.
+// resume ends a pause that a crash or a failure has left behind. It skips containers that Pause is holding.
 func (d *Disk) resume(ctx context.Context, plan pause.Plan) error {
 	unlock, err := d.lockPauses(ctx)
 	if err != nil {

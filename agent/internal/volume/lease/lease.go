@@ -47,8 +47,9 @@ func (l Lease) Until(wait time.Duration, keepers []string) Time {
 	return asked + Time(wait-wait/10)
 }
 
-// Promises are those of one leader in one term, or of one keeper in one process. The methods are safe for concurrent
-// use. They call their function under a lock, so no promise slips in between a failover and the look at the last one.
+// Promises records the promises that one leader has given in one term, or one keeper in one process. The methods are
+// safe for concurrent use. They call their callback under a lock, so no promise slips in between the start of a
+// failover and the reading of the last promise.
 type Promises struct {
 	now func() Time
 
@@ -75,8 +76,8 @@ func (p *Promises) Give(q Question, renewable func(set string, epoch uint64) boo
 	return a
 }
 
-// Left returns how long the last promise still binds. failover returns the wait, and whether there is a failover, so
-// that Give refuses from now on; Left passes that on.
+// Left returns how long the last promise still binds. failover returns the set's wait, and whether a failover has been
+// ordered, which makes Give refuse from now on. Left returns that flag, too.
 func (p *Promises) Left(set string, failover func() (wait time.Duration, ok bool)) (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -88,7 +89,7 @@ func (p *Promises) Left(set string, failover func() (wait time.Duration, ok bool
 type Question struct {
 	// Epochs has the sets for which a holder wants promises, by ID.
 	Epochs map[string]uint64 `json:"Epochs,omitempty"`
-	// Stopping is the holder's state.HolderStatus.Run while it stops in order. Finals then has the sets' final
+	// Stopping is the holder's state.HolderStatus.Run while it shuts down cleanly. Finals then has the sets' final
 	// snapshots. Only keepers get these.
 	Stopping string            `json:"Stopping,omitempty"`
 	Finals   map[string]string `json:"Finals,omitempty"`

@@ -94,7 +94,7 @@ func (s *search) read(r *tar.Reader) error {
 	}
 }
 
-// visit compares one entry. hashOf reads its content, if it is a file.
+// visit compares one entry with the seed. hashOf hashes its content, if it is a file.
 func (s *search) visit(name string, found Entry, hashOf func() (string, error)) (err error) {
 	if name == top || found.Kind == "" {
 		return nil

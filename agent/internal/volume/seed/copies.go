@@ -9,7 +9,8 @@ import (
 
 // Copy is an engine volume that started with a seed.
 type Copy struct {
-	// Volume is its name in the engine. Labels are its labels there, which tell it from a later volume of that name.
+	// Volume is its name in the engine. Labels are its labels there, which distinguish it from a later volume of that
+	// name.
 	Volume string            `json:"volume"`
 	Labels map[string]string `json:"labels,omitempty"`
 	// Of identifies the volume that it is a copy of.
@@ -20,7 +21,7 @@ type Copy struct {
 	// count as changes, until an update has found their stamps.
 	Foreign bool `json:"foreign,omitempty"`
 	// Adopted is set for an engine's own unnamed volume, which ends with its container unless its files are saved.
-	// Stack is for the labels of the volume that gets them.
+	// Stack goes into the labels of the volume to which they are saved.
 	Adopted bool   `json:"adopted,omitempty"`
 	Stack   string `json:"stack,omitempty"`
 
@@ -32,11 +33,11 @@ type Copy struct {
 	Slot    int    `json:"slot,omitempty"`
 	Target  string `json:"target,omitempty"`
 	Subpath string `json:"subpath,omitempty"`
-	// Releases has the one with which each service last started a task on it.
+	// Releases holds, by service, the Release with which that service last started a task on the copy.
 	Releases map[string]Release `json:"releases,omitempty"`
-	// MountPoints are for a Comparison.
+	// MountPoints are the paths that an engine may have created in it. A Comparison does not count them as changes.
 	MountPoints []string `json:"mount_points,omitempty"`
-	// Claim says whose the seed's files are.
+	// Claim says which user owns the seed's files.
 	Claim Claim `json:"claim,omitzero"`
 
 	// Changed is set once a task has changed it. Examined is set if it was found unchanged after its last task ended.
@@ -46,7 +47,7 @@ type Copy struct {
 	// service is not expected to do that.
 	ForData bool `json:"for_data,omitempty"`
 	Quiet   bool `json:"quiet,omitempty"`
-	// Conflicts are those of the last update.
+	// Conflicts are the paths that the last update has left alone, because a task had changed them.
 	Conflicts []string `json:"conflicts,omitempty"`
 	// Fork is the name by which users know it, once it has become a fork.
 	Fork string `json:"fork,omitempty"`
@@ -112,8 +113,8 @@ func (c *Copy) NeedsLook() bool {
 	return c.Used && !c.Changed && !isExaminedAtRest
 }
 
-// NeedsUpdate reports whether a service's task brings its version into the copy. One that follows a crash does not, so
-// that it never undoes the update of another service.
+// NeedsUpdate reports whether a service's task must merge its version of the seed into the copy. A task that only
+// replaces a crashed one does not, so that it never undoes the update of another service.
 func (c *Copy) NeedsUpdate(service string, r Release) bool {
 	if c.Version == "" {
 		return true
@@ -172,8 +173,8 @@ func (all Copies) Shared(version, mounted string) *Copy {
 	)
 }
 
-// Exclusive is Shared for a task that has to be the only one with its copy. It gets a changed copy even if another
-// task runs with that, and then has to wait.
+// Exclusive is Shared for a task that has to be the only one with its copy. It returns a changed copy even if another
+// task is using it; the new task then has to wait.
 func (all Copies) Exclusive(version, mounted string) *Copy {
 	if current := all.Current(); current != nil && current.Changed {
 		return current

@@ -9,14 +9,15 @@ import (
 	"github.com/docker/docker/api/types/mount"
 )
 
-// An engine without subpaths gets a bind mount of a single file instead, and does not know whose volume that is in. So
-// the container also has the volume itself, read-only, at a path that says whether the file is writable.
+// On an engine without subpaths, a single file of a volume is bind-mounted, and the engine does not know that the
+// container uses the volume. So the container also mounts the volume itself, read-only, at a path that says whether the
+// file is writable.
 const (
 	readMarker  = "/.meshswarm/read/"
 	writeMarker = "/.meshswarm/write/"
 )
 
-// MarkerPath returns that path for the mount of a single file.
+// MarkerPath returns the path of that additional mount, for the mount m of a single file.
 func MarkerPath(m mount.Mount) string {
 	name := fmt.Sprintf("%.4x", sha256.Sum256([]byte(m.Target)))
 	if m.ReadOnly {

@@ -13,8 +13,8 @@ import (
 // The Record stays on its node, but extended attributes travel with a volume's files: in moves, snapshots and exports.
 // So each file of a seed is stamped with its hash, from which a node can rebuild the record.
 
-// stampAttribute has the file's hash, and the start of the hash of its path, because a copy is not the seed's file.
-// Both are binary, so that they fit into an inode.
+// stampAttribute has the file's hash, and the start of the hash of its path, so that a file which a task has copied or
+// renamed does not count as the seed's. Both are binary, so that they fit into an inode.
 const stampAttribute = "user.meshswarm.seed"
 
 const pathHashSize = 8
@@ -24,8 +24,8 @@ func pathHash(name string) string {
 	return string(sum[:pathHashSize])
 }
 
-// stamp marks the file at a path as the seed's file of a name. Without the attribute, which some file systems lack, the
-// file merely counts as a task's if the record is lost. The same goes for one that git ignores.
+// stamp marks the file at the path at as the seed's file name. Errors are ignored: without the attribute, which some
+// file systems lack, the file merely counts as a task's if the record is lost. Files that git ignores are not stamped.
 func stamp(root *os.Root, at, name string, e Entry) {
 	if e.Kind != File || e.NeverAdded {
 		return

@@ -40,7 +40,7 @@ func (s Store) Copy(volume string, labels map[string]string) (*Copy, error) {
 	return c, nil
 }
 
-// Last is Copy for whichever volume last had the name.
+// Last returns what is stored about the last volume with this name, whatever its labels, or nil.
 func (s Store) Last(volume string) (*Copy, error) {
 	c := &Copy{}
 	if found, err := s.read(volume+copySuffix, c); !found {

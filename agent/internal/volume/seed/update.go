@@ -37,7 +37,8 @@ type Update struct {
 	// Record does not list Seed as interrupted, unless an earlier attempt was.
 	Record Record `json:"record"`
 	Seed   Files  `json:"seed"`
-	// Owner gets the entries that are written. With Former, it also gets the unchanged ones of that user.
+	// Owner becomes the owner of the entries that are written. If Former is set, Owner also takes over the unchanged
+	// entries that belong to Former.
 	Owner  Owner  `json:"owner"`
 	Former *Owner `json:"former,omitempty"`
 	// Unused says that no task has ever had the volume, and Changed that a task has changed it.
@@ -218,7 +219,8 @@ func (m *merge) look(name string) (Entry, error) {
 	return found, err
 }
 
-// hasKnownSize reports whether a file could be one of a seed. That spares reading a large database.
+// hasKnownSize reports whether a file has the size that its path has in some seed. Other files need no hash, which
+// spares reading a large database.
 func (m *merge) hasKnownSize(name string, size int64) bool {
 	return slices.ContainsFunc(append(m.Record.versions(), m.Seed), func(files Files) bool {
 		return files[name].Kind == File && files[name].Size == size

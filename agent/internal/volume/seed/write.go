@@ -17,7 +17,7 @@ const staging = ".meshswarm-update"
 // if only seconds are compared.
 const backdating = 2 * time.Second
 
-// write puts an entry of the seed in the place of found. It reports false if something of a task is in the way.
+// write replaces found with an entry of the seed. It reports false if a task's file or change is in the way.
 func (m *merge) write(name string, found Entry, h *tar.Header, content io.Reader) (bool, error) {
 	if ready, err := m.restoreParents(name); !ready {
 		return false, err

@@ -20,7 +20,8 @@ const (
 	maxSyncs = 200
 	// reserve is what a copy leaves free for the volumes that are in use; on a small disk a twentieth.
 	reserve = 64 << 20
-	// stride is the number of writes after which the applier looks at the free space, and has the kernel write.
+	// stride is the number of writes after which the applier looks at the free space, and starts the kernel's
+	// writeback.
 	stride = 64
 )
 
@@ -31,7 +32,7 @@ type applier struct {
 	volumes []Volume
 
 	dirs []*openDir // from a volume's root down to the last entry
-	// file is the last entry while it takes blocks.
+	// file is the open file of the last entry, while blocks may follow.
 	file  *file
 	entry snapshot.Entry
 	// links are the paths that were made as hard links. If one becomes a file of its own, it starts empty.
@@ -303,7 +304,7 @@ func (a *applier) Hole(index, count int64) error {
 		return nil
 	}
 	clear(a.buf)
-	for at, end := index, index+count; at < end; { // the file system cannot
+	for at, end := index, index+count; at < end; { // the file system cannot punch holes
 		from, to := a.file.extent(at, end)
 		for at = from; at < to; at++ {
 			if err := a.Block(at, a.buf[:a.entry.BlockLen(at)]); err != nil {

@@ -21,7 +21,8 @@ const baseMagic = "meshswarm base 1\n"
 // record is what a base has about a path, besides its blocks.
 type record struct {
 	path string
-	// signature changes with the file. It is 0 if that is not certain.
+	// signature is a hash of the file's inode, size and times. It is 0 if the file might change without a new
+	// signature.
 	signature uint64
 	entry     uint64
 	blocks    int64
@@ -98,7 +99,7 @@ type baseReader struct {
 	record
 	r   *bufio.Reader
 	err error
-	// left blocks of the record have not been taken, and the first holes of these are holes.
+	// left counts the record's blocks that take has not returned, and holes the holes with which they begin.
 	left, holes int64
 }
 
@@ -173,7 +174,7 @@ func (b *baseReader) before(path string) bool {
 	return b.path != "" && (path == "" || snapshot.ComparePaths(b.path, path) < 0)
 }
 
-// skipBelow passes the records below a directory.
+// skipBelow skips the records below a directory.
 func (b *baseReader) skipBelow(dir string) {
 	for snapshot.Below(b.path, dir) {
 		b.next()

@@ -33,7 +33,7 @@ type Volume struct {
 	// Name is the first element of its paths in a stream.
 	Name string `json:"name"`
 	Dir  string `json:"dir"`
-	// Owner is whom containers have seen as the owner of all files, if they had a single real user.
+	// Owner is the owner that containers have seen for all files, if their user namespace mapped only one real user.
 	Owner *Owner `json:"owner,omitempty"`
 }
 
@@ -52,7 +52,7 @@ type Request struct {
 	Still  bool `json:"still,omitempty"`
 	Urgent bool `json:"urgent,omitempty"`
 	// Trial says that the scan decides whether writers are paused. It keeps its priority at the disk, because a wait
-	// behind other requests cannot be told from a slow disk.
+	// behind other requests would look like a slow disk.
 	Trial bool `json:"trial,omitempty"`
 	// Spool says that the output is a file. It is compressed with S2, which costs less than the disk would.
 	Spool bool `json:"spool,omitempty"`
@@ -63,7 +63,8 @@ type Request struct {
 	// WAL asks for no pass, but for the new WAL in one of these data directories. It comes with a file for the bytes.
 	WAL []string `json:"wal,omitempty"`
 
-	// pages is what the process remembers of its earlier scans with Patch, and follower of its requests for WAL.
+	// The copier sets these. pages and follower are its state from earlier scans with Patch, and earlier requests for
+	// WAL.
 	pages    pageHashes
 	follower *follower
 	meter    *meter
@@ -80,8 +81,8 @@ type Result struct {
 	Sent  int64 `json:"sent"`
 	// Work is the processor time that the scan has taken, and the time for which it has waited to read from the disk.
 	Work time.Duration `json:"work"`
-	// Lost describes the metadata that all passes so far could not write. Grave: that is more than the owners of
-	// symbolic links, pipes and sockets.
+	// Lost describes the metadata that all passes so far could not write. Grave is set if more was lost than the owners
+	// of symbolic links, pipes and sockets.
 	Lost  string `json:"lost,omitempty"`
 	Grave bool   `json:"grave,omitempty"`
 	// Postgres is what a scan has found of PostgreSQL.
@@ -89,7 +90,7 @@ type Result struct {
 	WAL      WAL               `json:"wal,omitzero"`
 }
 
-// The process begins here, before most other packages are initialized, as in the packages named early.
+// The process begins here, before most other packages are initialized, so that it starts quickly.
 func init() {
 	if len(os.Args) != 3 || os.Args[1] != Command {
 		return
@@ -125,7 +126,7 @@ func Receive(c *net.UnixConn, message any) (files []*os.File, err error) {
 	return fdpass.Files(fds), json.Unmarshal(data[:n], message)
 }
 
-// serve answers requests until the node hangs up, and returns then also in the middle of a pass.
+// serve answers requests until the node hangs up. It then returns, even in the middle of a pass.
 func serve(path string) error {
 	dir, err := os.Open(path)
 	if err != nil {
@@ -159,6 +160,7 @@ func serve(path string) error {
 	}
 }
 
+// run carries out a request: it reads WAL, applies a pass, or scans. A scan that is not Urgent runs at a low priority.
 func (r Request) run(files []*os.File, target *applier, may rights) (Result, error) {
 	if len(r.WAL) > 0 {
 		wal, err := r.follower.read(r, files[0])

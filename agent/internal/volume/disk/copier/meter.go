@@ -51,7 +51,8 @@ func (m *meter) work() time.Duration {
 	return work + max(now.asleep-m.start.asleep-m.excused, 0)
 }
 
-// excusedWriter is the output of a scan. Its receiver may be slow, but the last pass goes to a spool.
+// excusedWriter is the output of a scan. The meter ignores waits for a slow receiver, because the pass during a pause
+// writes to a spool file, and does not have them.
 type excusedWriter struct {
 	io.WriteCloser
 	meter *meter

@@ -17,7 +17,8 @@ const (
 // whose earlier content it lacks is sent whole. A nil one remembers nothing.
 type pageHashes map[uint64][snapshot.BlockSize / snapshot.PageSize]uint64
 
-// changed returns the pages in which a block differs from the one with the hash old. It overwrites data with them.
+// changed returns the pages in which a block differs from its earlier content, whose hash is old. hash is that of data,
+// which is overwritten with the pages.
 func (p pageHashes) changed(old, hash uint64, data []byte) (mask byte, pages []byte) {
 	if p == nil || len(data) < snapshot.BlockSize {
 		return allPages, data
@@ -43,7 +44,7 @@ func (p pageHashes) changed(old, hash uint64, data []byte) (mask byte, pages []b
 	return mask, pages
 }
 
-// send gives out the result of changed.
+// send writes the result of changed to out, as a whole block or as a patch.
 func send(out snapshot.Sink, index int64, mask byte, pages []byte) error {
 	if mask == allPages {
 		return out.Block(index, pages)

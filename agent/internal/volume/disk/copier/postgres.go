@@ -16,15 +16,16 @@ import (
 // Limits of Result.Postgres, which has to fit into a message and into the header of a snapshot.
 const maxDataDirs, maxDataPath = 8, 512
 
-// noteFile remembers the first regular file outside PostgreSQL's data directories. noteDir takes it back if it turns
-// out to be inside one. Hidden files do not count: the volume may be the home of PostgreSQL's user.
+// noteFile remembers the first regular file outside PostgreSQL's data directories. noteDir undoes that if the file
+// turns out to be inside a data directory. Hidden files do not count: the volume may be the home of PostgreSQL's user.
 func (s *scanner) noteFile(path string) {
 	if s.Postgres.Other == "" && !strings.Contains(path, "/.") {
 		s.Postgres.Other = strings.ToValidUTF8(path[:min(len(path), maxDataPath)], "?")
 	}
 }
 
-// noteDir is called after the files of a directory. other is Postgres.Other from before them.
+// noteDir records a directory as a PostgreSQL data directory if it has the entries of one. It runs after the
+// directory's files were scanned, so it resets Postgres.Other to its earlier value, other.
 func (s *scanner) noteDir(path string, names []string, other string) {
 	for _, name := range []string{"PG_VERSION", "global", "pg_wal"} {
 		if _, found := slices.BinarySearch(names, name); !found {
@@ -43,7 +44,8 @@ type WAL struct {
 	// WAL does not continue that of the last answer.
 	Start  *snapshot.WALStart `json:"start,omitempty"`
 	Begins bool               `json:"begins,omitempty"`
-	// These are those of pgwal.Batch.
+	// The batch begins at the WAL position LSN, and has Length bytes and Records records. More is set if further WAL
+	// may be ready to be read.
 	LSN     uint64 `json:"lsn,omitempty"`
 	Length  int    `json:"length,omitempty"`
 	Records int    `json:"records,omitempty"`

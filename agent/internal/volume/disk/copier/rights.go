@@ -11,11 +11,11 @@ import (
 
 // rights are what the process may do with files.
 type rights struct {
-	// uid is its own user.
+	// uid is the process's own user.
 	uid uint32
-	// single: it has no other real user.
+	// single is set if the process can use no other user ID, and so cannot change owners.
 	single bool
-	// bare: it has no capabilities either, so the modes of its own files bind it.
+	// bare is set if it also lacks capabilities, so that even the modes of its own files restrict it.
 	bare bool
 }
 
@@ -29,7 +29,8 @@ func findRights() rights {
 }
 
 // unlock lets a process without capabilities read a file or a directory, which another runtime may have left with any
-// mode. owner is the file's if it has no record.
+// mode. A record is the attribute in which package owners keeps a file's owner and mode. owner applies if the file has
+// none.
 func (s *scanner) unlock(f *file, path string, owner Owner) error {
 	need := uint32(0o400)
 	if f.is(unix.S_IFDIR) {
@@ -62,8 +63,8 @@ func (s *scanner) unlock(f *file, path string, owner Owner) error {
 	return nil
 }
 
-// unrecorded returns the owner of a file unless it has a record, and reports whether tasks have had a single real user
-// for it. parent is the owner of its directory.
+// unrecorded returns the owner that a file has unless its record says otherwise, and reports whether the tasks that
+// used the file ran with a single real user. parent is the owner of its directory.
 func (s *scanner) unrecorded(st *unix.Stat_t, parent Owner) (owner Owner, single bool) {
 	seen := s.volume.Owner != nil && st.Uid == s.uid
 	switch {

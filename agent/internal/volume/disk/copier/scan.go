@@ -31,13 +31,13 @@ var types = map[uint32]snapshot.Type{
 // inode identifies a file with several names.
 type inode struct{ device, number uint64 }
 
-// linked is the first name of such a file.
+// linked describes the first name under which the scan has met a file with hard links.
 type linked struct {
 	path    string
 	mode    uint32
 	owner   Owner
 	hash    uint64 // of its entry
-	missing uint64 // names
+	missing uint64 // names not seen yet
 }
 
 // scanner makes one pass.
@@ -48,7 +48,7 @@ type scanner struct {
 	base   *baseReader
 	next   *baseWriter
 	urgent bool
-	since  int64 // nothing may change after this time; 0: it may
+	since  int64 // no file may change after this time; 0 allows changes
 	limit  int64 // of Sent
 	block  []byte
 	pages  pageHashes // nil unless out is a snapshot.Patcher that may get patches
@@ -56,10 +56,10 @@ type scanner struct {
 	meter  *meter
 
 	volume Volume
-	// trusted: the volume's file system updates a file's times with each change.
+	// trusted is set if the volume's file system updates a file's times with each change.
 	trusted bool
 	links   map[inode]*linked
-	// unlocked has the time of the last change of files whose mode the pass has changed itself.
+	// unlocked holds the ctime of files whose mode the scan itself has changed, so that this does not count as a write.
 	unlocked map[inode]int64
 }
 
@@ -115,7 +115,7 @@ func (s *scanner) removeBefore(path string) error {
 	return nil
 }
 
-// errReplaced means that a name has got another file while the scanner looked at it.
+// errReplaced means that another file has replaced the one that the scanner was examining.
 var errReplaced = errors.New("replaced")
 
 // file is a name in an open directory. fd is -1 unless it is open itself.
@@ -252,7 +252,7 @@ func (s *scanner) spoiled(path string) error {
 	return fmt.Errorf("%.200q was changed meanwhile", path)
 }
 
-// signature never returns 0.
+// signature hashes the metadata that shows whether a file has changed. It never returns 0, which stands for unknown.
 func (s *scanner) signature(st *unix.Stat_t) uint64 {
 	var seen Owner
 	if s.volume.Owner != nil {
@@ -268,7 +268,7 @@ func (s *scanner) signature(st *unix.Stat_t) uint64 {
 	return hashBlock(s.buf)
 }
 
-// keep takes the base's record of a file that has not changed.
+// keep copies the record of an unchanged file from the base to the next base.
 func (s *scanner) keep() {
 	s.Files++
 	s.next.record(s.base.record)
@@ -399,7 +399,7 @@ func (s *scanner) settle(f *file) (uint64, error) {
 	switch err {
 	case nil:
 		return s.signature(&f.stat), nil
-	case unix.EIO, unix.ENOSPC: // the kernel may tell nobody else that data was lost
+	case unix.EIO, unix.ENOSPC: // the kernel may report the lost data only to this call
 		return 0, err
 	}
 	return 0, nil
@@ -451,7 +451,8 @@ func (s *scanner) blocks(f *file, e *snapshot.Entry, base *baseReader, announce 
 	return nil
 }
 
-// extent returns the next blocks with data from the block at on, of all blocks; all and all if there are none.
+// extent returns the next range of blocks with data, from the block at on. all is the file's number of blocks, and is
+// returned twice if only holes follow.
 func (f *file) extent(at, all int64) (from, to int64) {
 	data, err := unix.Seek(f.fd, at*snapshot.BlockSize, unix.SEEK_DATA)
 	if errors.Is(err, unix.ENXIO) {

@@ -84,8 +84,8 @@ func (f *file) setXattr(name string, value []byte) error {
 // rootsAlone reports whether only root can have set a file's attributes. Others must not make up an owner or a device.
 func rootsAlone(uid, mode uint32) bool { return uid == 0 && mode&0o022 == 0 }
 
-// restoreKept takes owners.Attribute out of an entry, and puts in what it says, if that can be believed. So what a node
-// could not give a file is not lost on the way through that node.
+// restoreKept removes owners.Attribute from an entry. If believe is set, it applies the owner, mode, device and
+// attributes that are recorded there. So metadata that a node cannot set on a file survives a stay on that node.
 func restoreKept(e *snapshot.Entry, believe bool) {
 	i := slices.IndexFunc(e.Xattrs, func(x snapshot.Xattr) bool { return x.Name == owners.Attribute })
 	if i < 0 {

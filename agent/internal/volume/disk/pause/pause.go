@@ -56,7 +56,7 @@ type Outcome struct {
 	Took time.Duration `json:"took"`
 }
 
-// The guard begins here, before most other packages are initialized, as in the packages named early.
+// The guard begins here, before most other packages are initialized, so that it starts quickly.
 func init() {
 	if len(os.Args) == 1 && os.Args[0] == guardName {
 		guard()
@@ -64,6 +64,8 @@ func init() {
 	}
 }
 
+// guard is the guard's main function. It reads a Plan from its input, pauses the containers, and resumes them when the
+// input ends, the budget is spent or a signal arrives. It writes a report after both steps.
 func guard() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	defer stop()
@@ -116,7 +118,7 @@ func guard() {
 type Pause struct {
 	input io.Closer
 	over  chan struct{}
-	// They are set when over is closed.
+	// outcome and err are valid once over is closed.
 	outcome Outcome
 	err     error
 }

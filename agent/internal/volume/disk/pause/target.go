@@ -133,8 +133,8 @@ func (t *target) inKernel() bool {
 	return err == nil && s.Native != nil
 }
 
-// reachable reports whether Pid is the first process of a container here, too, and takes this account's signals. The
-// engine may count processes in another namespace.
+// reachable reports whether Pid is the first process of a container in this process's PID namespace, too, and accepts
+// this account's signals. The engine may report PIDs of another namespace.
 func (t *target) reachable() bool {
 	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", t.Pid))
 	_, ids, _ := strings.Cut(string(status), "\nNSpid:")
