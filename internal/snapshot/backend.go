@@ -69,10 +69,10 @@ func (w watched) Read(p []byte) (int, error) {
 // directory is a backend in the file system.
 type directory struct {
 	root string
-	// mounted is set for a directory of the user's. That is never created, because it may be on a disk that is absent.
-	// The gate limits the calls under way: each one that hangs keeps a thread.
+	// mounted is set for an off-site directory that the user has named. Its root is never created, because it may be on
+	// a disk that is not mounted. The gate limits concurrent calls, because each call that hangs blocks a thread.
 	mounted gate
-	// foreign is set for a directory that another process maintains: list does not clean up there.
+	// foreign is set for a directory that another process maintains. list then leaves old temporary files alone.
 	foreign bool
 }
 
@@ -222,7 +222,7 @@ func (d ownDisk) get(ctx context.Context, name string, offset, length int64) ([]
 	return data, err
 }
 
-// ErrReadOnly is the error of each change in a store that ReadOnly describes.
+// ErrReadOnly is returned for every change to an off-site store that was opened read-only (see ReadOnly).
 var ErrReadOnly = errors.New("this swarm was restored from a backup, and only reads its off-site stores: unless this " +
 	"is a drill, run `meshswarm swarm take-over`")
 

@@ -51,7 +51,8 @@ var (
 // block is a block as it is stored, and its data if the reader has asked for that.
 type block struct{ data, frame []byte }
 
-// opener makes a block of a frame, which it keeps. There are three, and each does less than the one before.
+// opener turns a compressed frame into a block, which keeps the frame. The three openers do less and less work:
+// openBlock, checkBlock and passBlock.
 type opener func(h Hash, frame []byte) (block, error)
 
 // openBlock decompresses and verifies a block.
@@ -67,7 +68,7 @@ func checkBlock(h Hash, frame []byte) (block, error) {
 	return block{frame: b.frame}, err
 }
 
-// passBlock is for a block that goes to a node which verifies it.
+// passBlock neither decompresses nor verifies a block. It is for blocks that go to a node which verifies them.
 func passBlock(_ Hash, frame []byte) (block, error) { return block{frame: frame}, nil }
 
 func decompress(h Hash, frame, dst []byte) (block, error) {
@@ -82,11 +83,12 @@ func decompress(h Hash, frame, dst []byte) (block, error) {
 // sealer encrypts what goes off-site. Its zero value leaves everything as it is.
 type sealer struct{ aead cipher.AEAD }
 
-// blocksOf is the name to which the blocks of a pack are bound. It differs from that of the table, because users choose
-// the content of blocks.
+// blocksOf returns the name under which the blocks of a pack are sealed. It differs from the name for the pack's table,
+// so that a block, whose content users choose, can never pass for a table.
 func blocksOf(pack string) string { return pack + " block" }
 
-// additionalData is the name of an object without a pack's epoch, so that the next epoch can take the pack over.
+// additionalData returns the authenticated data for an object: its name, without the epoch if it is a pack, so that the
+// next epoch can take the pack over.
 func additionalData(name string) []byte {
 	parts := strings.SplitN(name, "/", 4)
 	if len(parts) == 4 {
@@ -105,7 +107,7 @@ func (s sealer) seal(dst, frame []byte, name string) []byte {
 	return s.aead.Seal(append(dst, nonce...), nonce, frame, additionalData(name))
 }
 
-// open returns a new slice, which is empty if stored is not authentic.
+// open reverses seal. It returns a new slice, which is empty if stored is not authentic.
 func (s sealer) open(stored []byte, name string) []byte {
 	if s.aead == nil {
 		return append([]byte(nil), stored...)

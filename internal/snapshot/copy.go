@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Copy copies a snapshot to dst, and returns the compressed size of the blocks that dst lacked. It verifies all that it
-// takes, and replaces nothing. A copy that is repeated after a failure uses the packs that have arrived. If dst has the
-// snapshot, it gets the blocks that it has lost.
+// Copy copies a snapshot to dst, and returns the compressed size of the blocks that dst lacked. It verifies every block
+// that it copies, and replaces nothing. A copy that is repeated after a failure uses the packs that have arrived. If
+// dst already has the snapshot, Copy restores the blocks that dst has lost.
 func Copy(ctx context.Context, dst *Repository, src Source, id string) (sent int64, err error) {
 	h, read, done, err := src.open(ctx, id)
 	if err != nil {
@@ -116,10 +116,12 @@ func (r *Repository) inherit(ctx context.Context, last uint64, h *Header, fetch 
 			})
 		}
 	}
-	_ = group.Wait() // what keeps the copy from working fails again in it
+	_ = group.Wait() // the blocks are then sent, which reports a lasting error
 	return nil
 }
 
+// admits calls admit with the repository's newest snapshot, or with h if there is none. It returns that snapshot, and
+// whether h is already stored.
 func (r *Repository) admits(
 	ctx context.Context, h *Header, admit func(*Header) error,
 ) (newest *Header, exists bool, err error) {

@@ -13,7 +13,7 @@ import (
 // place is where a block is stored.
 type place struct{ pack, offset, length uint32 }
 
-// slot is a row of the index. Its shard and key have 132 bits of the hash; reading verifies all of them.
+// slot is a row of the index. Its shard and key hold 132 bits of the block's hash; reading verifies the whole hash.
 type slot struct {
 	key  [15]byte
 	live bool // set by the marking of a sweep
@@ -27,7 +27,8 @@ type pack struct {
 	number uint32
 	name   string
 	size   int64
-	// damaged: a block was discarded. unread: its table cannot be read. removed: its removal may still take effect.
+	// damaged is set if one of its blocks was discarded, and unread if its table cannot be read. removed is set once
+	// its removal was requested, which may take effect even after an error.
 	damaged, unread, removed bool
 }
 
@@ -90,7 +91,7 @@ func (x *index) drop(packs []pack, forget bool) {
 	for _, p := range packs {
 		gone[p.number], p.removed = true, true
 		switch {
-		case x.named[p.name] != p.number: // a refresh has been first
+		case x.named[p.name] != p.number: // a refresh has already dropped it
 		case forget:
 			delete(x.packs, p.number)
 			delete(x.named, p.name)

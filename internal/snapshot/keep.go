@@ -14,8 +14,8 @@ import (
 const DefaultKeep = "last=5,hourly=6,daily=7"
 
 // Keep says which snapshots are retained: the Last ones, and the first of each of the latest hours, days, weeks and
-// months (in UTC) that have one. The newest is always retained, and so are the last one of each former holder and those
-// that were taken out of turn.
+// months (in UTC) that have one. The newest is always retained, and so are the last one of each former holder and
+// unscheduled ones, which have a Reason.
 type Keep struct{ Last, Hourly, Daily, Weekly, Monthly int }
 
 // ParseKeep reads a list such as DefaultKeep, for which the empty text stands. A plain number N means last=N.
@@ -46,7 +46,7 @@ const formerEpochs = 8
 // withReason limits how many snapshots are retained for their Reason, besides those that are Kept.
 const withReason = 5
 
-// retained returns the IDs of the headers that k retains. They are sorted, the newest first.
+// retained returns the IDs of the headers that k retains. headers must be sorted, the newest first.
 func (k Keep) retained(headers []Header, now time.Time) map[string]bool {
 	ids := map[string]bool{}
 	for _, h := range headers[:min(len(headers), max(k.Last, 1))] {
@@ -83,7 +83,8 @@ func (k Keep) retained(headers []Header, now time.Time) map[string]bool {
 		for _, h := range headers {
 			first[rule.period(h.Time.UTC())] = h.ID
 		}
-		// Periods of the future displace none. As many of them are retained, because this clock may be the wrong one.
+		// Periods in the future do not use up the count. Up to as many of them are retained in addition, because it may
+		// be this node's clock that is wrong.
 		periods := slices.Sorted(maps.Keys(first))
 		future, _ := slices.BinarySearch(periods, rule.period(now.UTC())+1)
 		for _, period := range periods[max(0, future-rule.count):future] {

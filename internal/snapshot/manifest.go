@@ -149,7 +149,7 @@ func (c *chunker) flush() error {
 // readFunc returns the blocks with up to batchSize hashes.
 type readFunc func([]Hash, opener) ([]block, error)
 
-// chain reads the blocks whose hashes it reads from another reader, as one stream.
+// chain is an io.Reader of the concatenated data of blocks. It reads their hashes from another reader.
 type chain struct {
 	hashes io.Reader
 	read   readFunc

@@ -29,7 +29,7 @@ type OffSite struct {
 // readOnlyLine ends a file that ReadOnly has returned. Older programs refuse such a file, so they do not write either.
 const readOnlyLine = "\nread-only"
 
-// ReadOnly returns a file for the same store as file, in which each change fails with ErrReadOnly.
+// ReadOnly marks the file that describes an off-site store, so that every change to the store fails with ErrReadOnly.
 func ReadOnly(file []byte) []byte { return append(slices.Clip(file), readOnlyLine...) }
 
 // ReadOffSite is ParseOffSite for the file at a path, whose content it also returns.

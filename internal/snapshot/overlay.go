@@ -101,6 +101,7 @@ func (o *overlay) segment() string {
 	return o.start.Dir + "/" + pgwal.Segment(o.start.Timeline, o.start.SegmentSize, o.lsn)
 }
 
+// begin sends the entry of the WAL file in which the current data belongs, and starts patching its blocks.
 func (o *overlay) begin(e *Entry) error {
 	o.patching, o.base = true, o.lsn-o.lsn%o.start.SegmentSize
 	return o.Sink.Entry(e)

@@ -43,7 +43,8 @@ func (g gate) enter(ctx context.Context) error {
 
 func (g gate) leave() { <-g }
 
-// blockStore is the packs below one prefix of a backend.
+// blockStore stores blocks in the packs below one prefix of a backend. A pack is an object with compressed blocks,
+// followed by a table of their hashes and lengths, and the table's length.
 type blockStore struct {
 	backend backend
 	sealer  sealer

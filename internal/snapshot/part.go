@@ -48,7 +48,7 @@ func (Lister) Needs(string) bool { return false }
 // Extract sends a part of a volume to sink: the paths, all that is below them, and the directories that lead to them.
 // read sends the whole volume in a snapshot to the Selective that it gets, and returns that sink's errors.
 //
-// A hard link to a file outside the part becomes a copy of that file. Such links come last, out of order, and take a
+// A hard link to a file outside the part becomes a copy of that file. Such links come last, out of order, and need a
 // second call of read. If a path is missing, the error wraps ErrNoPath, and End is not called.
 func Extract(paths []string, read func(Sink) error, sink Sink) error {
 	within := func(path string) bool {

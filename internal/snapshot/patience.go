@@ -24,10 +24,10 @@ type patience struct {
 	last time.Time
 }
 
-// WithPatience returns a context for work that a failed request would send back to its start, such as a restore.
-// With it, each request to a bucket is repeated for ten minutes after a stall, a lost connection or a server's error.
-// Without it, a request fails after a few seconds, or after its first stall. So it does in any case until the bucket
-// has answered once, because its address may be wrong.
+// WithPatience returns a context for work that a failed request would send back to its start, such as a restore. With
+// it, each request to a bucket is repeated for ten minutes after a stall, a lost connection or a server's error.
+// Without it, a request fails after a few seconds, or after its first stall. The same applies until the bucket has
+// answered once, because its address may be wrong.
 //
 // report gets a text for users about the first failure, and then at most every 30 seconds, on any goroutine.
 func WithPatience(ctx context.Context, report func(error)) context.Context {

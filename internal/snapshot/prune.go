@@ -27,7 +27,8 @@ type Retention struct {
 	Keep Keep
 	// Spared has the IDs of snapshots that stay. Dropped has those that go in any case, unless one is the newest.
 	Spared, Dropped []string
-	// Idle is set if the files are those of the last Prune. It then makes few requests, however large they are.
+	// Idle is set if the volumes' files have not changed since the last Prune. Prune then makes few requests, however
+	// large the volumes are.
 	Idle bool
 	// Epoch is the holder's. Off-site, Prune returns ErrSuperseded and removes nothing if there is a later one.
 	Epoch uint64
@@ -42,7 +43,7 @@ type pruneState struct {
 	packs, unread int
 	// broken has the snapshots whose manifests the last sweep could not read.
 	broken map[string]bool
-	// damage is the first that the last sweep has found, and damaged is its snapshot.
+	// damage is the first damage that the last sweep has found, and damaged is the ID of the affected snapshot.
 	damage  error
 	damaged string
 }
@@ -176,7 +177,7 @@ func (r *Repository) removeUnreadable(ctx context.Context, names []string) error
 	return damaged("the header of snapshot %s cannot be read", path.Base(names[0]))
 }
 
-// dropUnused frees what a copy has stored that did not fit. If that fails, Prune does it, and reports why.
+// dropUnused frees the blocks of a copy that has run out of space. If that fails, Prune frees them, and reports errors.
 func (r *Repository) dropUnused(ctx context.Context, store *blockStore, epoch uint64) {
 	if headers, unreadable, err := r.list(ctx); err == nil && len(unreadable) == 0 {
 		_ = r.sweep(ctx, store, headers, Retention{Epoch: epoch})
@@ -197,7 +198,7 @@ func (r *Repository) sweep(ctx context.Context, store *blockStore, kept []Header
 	state := &r.pruned
 	before, sure := state.broken, true
 	state.broken = map[string]bool{}
-	packs, _ := store.index.list() // one that a reader's refresh adds later has missed the marking
+	packs, _ := store.index.list() // a pack that a reader's refresh adds later has missed the marking
 	store.index.unmark()
 	var found error
 	for _, h := range kept {
@@ -218,7 +219,7 @@ func (r *Repository) sweep(ctx context.Context, store *blockStore, kept []Header
 		state.swept = time.Time{}
 		return found
 	}
-	if found != nil { // what is lacking may be in these, and the next read may succeed
+	if found != nil { // unreadable packs stay: they may hold the missing blocks, and a later read may succeed
 		packs = slices.DeleteFunc(packs, func(p pack) bool { return p.unread })
 	}
 	if err := store.compact(ctx, packs, waste); err != nil {
@@ -249,7 +250,8 @@ func (r *Repository) removeEpochs(ctx context.Context, kept []Header, own uint64
 	return nil
 }
 
-// mark marks the blocks of a snapshot. lacking is about the first file that lacks a block.
+// mark marks the blocks of a snapshot as in use. lacking names the first file with a missing block, and err means that
+// the manifest cannot be read.
 func (s *blockStore) mark(h *Header, read readFunc) (lacking, err error) {
 	var file string
 	err = walk(h, func(hashes []Hash, open opener) ([]block, error) {

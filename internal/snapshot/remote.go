@@ -39,7 +39,7 @@ type peerError struct {
 func (e peerError) Error() string { return e.text }
 func (e peerError) Unwrap() error { return e.kind }
 
-// wire is one side of an exchange.
+// wire is one side of an exchange of messages with another node.
 type wire struct {
 	in       io.Reader
 	out      io.Writer
@@ -130,9 +130,10 @@ func (w *wire) answer(read readFunc, open opener) error {
 }
 
 // Serve answers a request of a Remote, whose URL is the request's without the last element. The caller decides who may
-// ask. A nil accept allows only reading. Else it is asked about an incoming snapshot twice, before the first block and
-// before the snapshot is stored. No request removes or replaces anything, and one that is not newer than all in the
-// repository is refused: so a sender cannot displace the snapshots that Keep retains for past hours and days.
+// ask. A nil accept allows only reading. Otherwise accept is asked about an incoming snapshot twice, before the first
+// block and before the snapshot is stored. No request removes or replaces anything, and a snapshot that is older than
+// the repository's newest is refused. So a sender cannot displace the snapshots that Keep retains for past hours and
+// days.
 func (r *Repository) Serve(rw http.ResponseWriter, req *http.Request, accept func(Header) error) {
 	control := http.NewResponseController(rw)
 	w := &wire{in: req.Body, out: rw, progress: func() {
@@ -211,7 +212,8 @@ type Remote struct {
 	URL    string
 }
 
-// call sends a request that begins with one message, and lets talk do the rest. It can send only in a push.
+// call sends a request that begins with one message, and lets talk do the rest. talk can send further messages only in
+// a push.
 func (m *Remote) call(ctx context.Context, action string, kind byte, first []byte, talk func(*wire) error) error {
 	ctx, dog := watch(ctx)
 	defer dog.stop()
@@ -253,7 +255,7 @@ func (m *Remote) call(ctx context.Context, action string, kind byte, first []byt
 
 // Push is Copy to the remote repository. It counts all bytes that it sends. Only the newest snapshot can be pushed.
 func (m *Remote) Push(ctx context.Context, src Source, id string) (sent int64, err error) {
-	// The receiver verifies each block. This side does only once that has failed, to find and discard the damaged ones.
+	// The receiver verifies each block. The sender verifies only after a failure, to discard its damaged blocks.
 	if sent, err = m.push(ctx, src, id, passBlock); !errors.Is(err, ErrDamaged) {
 		return sent, err
 	}

@@ -44,10 +44,11 @@ type Header struct {
 	Node     string    `json:"Node,omitempty"`
 	Services []string  `json:"Services,omitempty"`
 	Volumes  []Volume  `json:"Volumes"`
-	// Reason says why a snapshot was taken out of turn. Retention keeps the latest of those, and each that is Kept.
+	// Reason says why an unscheduled snapshot was taken. Retention keeps the latest few of those, and all that are
+	// Kept.
 	Reason string `json:"Reason,omitempty"`
 	Kept   bool   `json:"Kept,omitempty"`
-	// Reasons belongs to Reason. It needs state.ReasonLevel.
+	// Reasons holds the code and the private parts of Reason. It is set only from state.ReasonLevel on.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Postgres and WAL are set only if the set asks for WAL. WAL is nil if no run continues the snapshot.
 	Postgres *Postgres `json:"Postgres,omitempty"`
@@ -62,11 +63,11 @@ type Header struct {
 	Files   int64 `json:"Files"`
 	Size    int64 `json:"Size"`
 	Changed int64 `json:"Changed"`
-	// Root has the blocks of the list of the manifest's blocks.
+	// Root leads to the manifest in two steps: its blocks contain the hashes of the manifest's blocks.
 	Root []Hash `json:"Root"`
 }
 
-// Why returns the reason why the snapshot was taken out of turn, if it was.
+// Why returns the reason for an unscheduled snapshot, and the zero Reason for others.
 func (h *Header) Why() reason.Reason { return h.Reasons.Of(h.Reason).Reason }
 
 // Has reports whether the snapshot contains a volume.
@@ -176,7 +177,7 @@ func (r *Repository) Snapshots(ctx context.Context) ([]Header, error) {
 	return headers, err
 }
 
-// list also returns the names of the headers that cannot be read.
+// list is Snapshots, and also returns the names of the headers that cannot be read.
 func (r *Repository) list(ctx context.Context) (headers []Header, unreadable []string, err error) {
 	sizes, err := r.backend.list(ctx, r.headerName(""))
 	if err != nil {

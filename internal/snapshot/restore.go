@@ -24,7 +24,7 @@ func Restore(ctx context.Context, src Source, id string, names map[string]string
 	if err = walk(h, read, r.take); err == nil {
 		err = r.flush()
 	}
-	if errors.Is(err, ErrDamaged) { // off-site, nothing tells the holder of a reader
+	if errors.Is(err, ErrDamaged) { // the holder prunes off-site without knowing about readers
 		headers, failed := src.Snapshots(ctx)
 		if _, gone := findHeader(headers, id); failed == nil && gone != nil {
 			return fmt.Errorf("%w: retention has removed it while it was read; choose one that is kept longer", gone)

@@ -27,7 +27,7 @@ import (
 	signer "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 )
 
-// bucket is a backend that uses five requests of S3, with the bucket in the path.
+// bucket is the backend for S3. It uses five kinds of request, and path-style addresses.
 type bucket struct {
 	url            *url.URL
 	prefix, region string
@@ -98,7 +98,7 @@ func isEndpoint(u *url.URL) bool {
 	return isHTTP && u.Host != "" && !hasExtras
 }
 
-// mayPass reports whether a request that has failed may succeed when it is repeated.
+// mayPass reports whether an error may be temporary, so that the request is worth repeating.
 func mayPass(err error) bool {
 	if e, refused := errors.AsType[*s3Error](err); refused {
 		timedOut := e.status == http.StatusRequestTimeout || e.Code == "RequestTimeout"
@@ -133,7 +133,7 @@ func (b *bucket) do(ctx context.Context, method string, u *url.URL, header http.
 	}
 }
 
-// remedy returns the end of an error's text if the answer to a request for u points to a wrong endpoint.
+// remedy returns advice to append to an error, if the answer to a request for u suggests a wrong endpoint or region.
 func (b *bucket) remedy(err error, u *url.URL) (text string) {
 	e, refused := errors.AsType[*s3Error](err)
 	name := path.Base(b.url.Path) + "."

@@ -26,7 +26,7 @@ func (r *Repository) fits(size int) error {
 	return nil
 }
 
-// Tight reports whether a node's disk is close to the reserve.
+// Tight reports whether a node's disk has less than twice the reserve free.
 func (r *Repository) Tight() bool {
 	free, total := r.space(r.dir)
 	return total > 0 && free < 2*min(maxReserve, total/20)

@@ -21,7 +21,8 @@ const maxTarFile = 1 << 44
 
 const tarHeaderSize = 512
 
-// endless turns the end of a reader into an error. archive/tar takes an archive that ends between two files as whole.
+// endless turns the end of a reader into an error. Otherwise archive/tar would accept an archive that was cut off
+// between two files.
 type endless struct{ io.Reader }
 
 var errCutOff = damaged("the archive ends too early")

@@ -18,7 +18,7 @@ import (
 
 // Besides its snapshots, a repository can have PostgreSQL's WAL. A run is the WAL that one holder has read from one
 // start of the server, without a gap. It consists of numbered chunks, each with the time at which it was read. A
-// snapshot that was taken during a run names the chunk from which on the run can be laid over it.
+// snapshot that was taken during a run names the first chunk to replay on top of it.
 
 // Postgres says that a snapshot contains PostgreSQL.
 type Postgres struct {
@@ -56,7 +56,7 @@ func (h *Header) Run() string {
 }
 
 // WALPoint is a place in a run: the chunks before Index, of which the last was read at Time. The zero value stands for
-// a snapshot without any.
+// a snapshot without WAL.
 type WALPoint struct {
 	Index int64     `json:"Index"`
 	Time  time.Time `json:"Time"`
@@ -101,7 +101,7 @@ func (c chunk) data() ([]byte, error) {
 	return decompressor().DecodeAll(c[chunkHead:len(c)-chunkTrailer], nil)
 }
 
-// appendChunks appends chunks as the object with a name has them.
+// appendChunks appends chunks to dst as they are stored in the object name: each sealed, and preceded by its length.
 func (s sealer) appendChunks(dst []byte, chunks []chunk, name string) []byte {
 	for _, c := range chunks {
 		at := len(dst)
@@ -231,8 +231,8 @@ func (w *WAL) last(ctx context.Context, run string, until time.Time) (WALPoint, 
 	return WALPoint{}, nil
 }
 
-// Reach returns how far the WAL takes a snapshot, but not beyond until, unless that is zero. The result is zero if the
-// WAL adds nothing. Reach reads only the end: Overlay finds damage before that.
+// Reach returns the point to which the WAL can advance a snapshot, but not beyond until, unless that is zero. The
+// result is zero if the WAL adds nothing. Reach reads only the end of the run; Overlay finds earlier damage.
 func (w *WAL) Reach(ctx context.Context, h *Header, until time.Time) (WALPoint, error) {
 	objects := w.runs[h.Run()]
 	if len(objects) == 0 || objects[0].first > h.WAL.Index {

@@ -29,7 +29,8 @@ type walTail struct {
 	// writing is held during a write, and mu only for the fields, so that readers do not wait for the disk.
 	writing sync.Mutex
 	mu      sync.Mutex
-	// object gets the next chunks, and has these. Without any, only its run counts.
+	// object is where the next chunks are appended, and chunks is its content. While chunks is empty, only object.run
+	// is valid. next is the index of the next chunk.
 	object walObject
 	chunks []chunk
 	next   int64
@@ -84,7 +85,7 @@ type durability bool
 
 const lazily, durably durability = false, true
 
-// storeWAL adds consecutive chunks to a node's repository. It leaves out those that the run has passed.
+// storeWAL adds consecutive chunks to a node's repository. It skips chunks before the stored end of the run.
 func (r *Repository) storeWAL(ctx context.Context, run string, chunks []chunk, how durability) error {
 	t := &r.tail
 	t.writing.Lock()
@@ -200,7 +201,8 @@ func (r *Repository) WALFrom(ctx context.Context, run string, index int64) (WALB
 	return b, nil
 }
 
-// PushWAL stores a batch in an off-site store, with one request. A batch may be repeated with further chunks.
+// PushWAL stores a batch durably, in a keeper's repository or, with one request, off-site. A batch may be repeated with
+// further chunks.
 func (r *Repository) PushWAL(ctx context.Context, b WALBatch) error {
 	if !r.isOffSite() {
 		return r.storeWAL(ctx, b.run, b.chunks, durably)
@@ -209,8 +211,8 @@ func (r *Repository) PushWAL(ctx context.Context, b WALBatch) error {
 	return r.backend.put(ctx, name, r.sealer.appendChunks(nil, b.chunks, name))
 }
 
-// pruneWAL removes the WAL that none of the kept snapshots needs, and that of older ones beyond the limits. all has the
-// headers from before the retention.
+// pruneWAL removes the WAL that none of the kept snapshots needs, and the WAL of older snapshots beyond walAge and the
+// space limit. all lists the snapshots from before the retention was applied.
 func (r *Repository) pruneWAL(ctx context.Context, all, kept []Header, now time.Time) error {
 	if r.isOffSite() && !slices.ContainsFunc(all, func(h Header) bool { return h.WAL != nil }) {
 		return nil // listings cost money
@@ -253,7 +255,7 @@ func firstWith(objects []walObject, index int64) int {
 	return max(after-1, 0)
 }
 
-// neededWAL returns, by run, the index from which on the WAL stays.
+// neededWAL returns, by run, the index of the first chunk that must be kept.
 func (r *Repository) neededWAL(w *WAL, kept []Header, now time.Time) map[string]int64 {
 	needed, sizes := map[string]int64{}, map[string]int64{}
 	tight := !r.isOffSite() && r.Tight()

@@ -164,6 +164,7 @@ func (w *Writer) Close() {
 	}
 }
 
+// writeManifest merges the passes onto the parent's manifest, stores the result, and sets h.Root, Files and Size.
 func (w *Writer) writeManifest(h *Header) error {
 	list := &chunker{emit: func(data []byte) error {
 		hash, err := w.add(data)
