@@ -20,7 +20,7 @@ type adopter struct {
 
 // A node that is down may only be silent. So its tasks are replaced, but not told to stop (state.Task.Unreachable)
 // until a replacement runs. If the node returns before that, they are adopted. This needs no rule about which tasks can
-// run elsewhere: the replacements of the others find no node.
+// run elsewhere: if a task cannot, its replacement finds no node.
 
 const (
 	// jobPatience is how long a job's task waits for its node before it counts as lost.
@@ -43,8 +43,8 @@ func (ad *adopter) abandon(t *state.Task) *state.Task {
 	return &c
 }
 
-// awaitsNode reports whether a job's task keeps its place although its node is down. One that would not be tried again
-// keeps it for good if no other node could do the job's later runs.
+// awaitsNode reports whether a job's task keeps its place although its node is down. It does for jobPatience. A task
+// that would not be retried keeps it indefinitely, if no other node could do the job's later runs.
 func (ad *adopter) awaitsNode(s *serviceInfo, t *state.Task) bool {
 	b := ad.b
 	if t.DesiredState != swarm.TaskStateComplete || !b.silent(t) || b.onDrained(t) {
@@ -98,7 +98,7 @@ func (ad *adopter) revisit(s *serviceInfo, p state.Place) {
 }
 
 // unconfirmed reports whether it is too early to withdraw a replacement that is starting elsewhere: the task's node is
-// back, but may be about to report that it has rebooted. The task has its traffic meanwhile.
+// back, but may be about to report that it has rebooted. The task receives traffic meanwhile.
 func (ad *adopter) unconfirmed(s *serviceInfo, t *taskInfo) bool {
 	b := ad.b
 	next := successor(s.tasksIn(t.Place()), t.Task)
@@ -119,8 +119,9 @@ func (ad *adopter) unconfirmed(s *serviceInfo, t *taskInfo) bool {
 	return end.After(b.now)
 }
 
-// superseded reports whether another task has taken the place of an unreachable one for good. If that has data, it is
-// enough that its replacement has got a node: the place's data is where its last task was.
+// superseded reports whether another task has taken the place of an unreachable one for good. If the unreachable task
+// has data, it is enough that its replacement was assigned to another node, because a place's data is where its last
+// task was.
 func (ad *adopter) superseded(s *serviceInfo, t *state.Task) bool {
 	b := ad.b
 	if r := b.tasks[t.ID].rev; r != nil && b.data.Left(r.data, t) {

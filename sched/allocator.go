@@ -21,7 +21,7 @@ type allocator struct {
 
 	blocked      map[*serviceInfo]reason.Message // why the endpoint of a service has no allocation
 	cooldownEnd  time.Time                       // when the next awaited address becomes free; zero if none
-	lacksAddress bool                            // a task that waits for a node would have one, but no address
+	lacksAddress bool                            // a task has found a node, but no free address
 }
 
 // networks allocates subnets for networks that have none.
@@ -119,11 +119,12 @@ func (a *allocator) overlapError(network string, p netip.Prefix) error {
 	return nil
 }
 
-// family describes where subnets of an address family come from.
+// family describes where the subnets of an address family come from. four is set for IPv4.
 type family struct {
 	four  bool
 	pools []netip.Prefix
-	// size is the default length of a subnet's prefix, and wanted the network's own, which is not longer.
+	// size is the default length of a subnet's prefix, and wanted the length that the network asks for, which may be
+	// shorter.
 	size, wanted int
 }
 

@@ -59,7 +59,7 @@ func (a *allocator) advance(l state.Attachment) {
 	}
 }
 
-// attach returns a task's attachments.
+// attach returns a task's attachments, with the addresses that it would get. They are in use once the task is drafted.
 func (a *allocator) attach(t *taskInfo) ([]state.Attachment, error) {
 	s := a.b.service(t.ServiceID)
 	deleted := s.service == nil && !t.Single()
@@ -137,9 +137,9 @@ func (a *allocator) needsIngress(configs []swarm.NetworkAttachmentConfig, e *swa
 	return in, nil
 }
 
-// nextAddrs returns an address of each family that the network has, with the length of its subnet's prefix. had returns
-// an address that the owner already has, and keeps. If a family has several subnets, the first with a free address is
-// used.
+// nextAddrs returns an address of each family that the network has, with the length of its subnet's prefix. If had
+// returns an address, the owner already has it, and keeps it. If a family has several subnets, the first with a free
+// address is used.
 func (a *allocator) nextAddrs(i *networkInfo, had func(*pool) netip.Addr) ([]netip.Prefix, error) {
 	free := func(p *pool) netip.Addr {
 		addr, _ := p.next(a.b.now)

@@ -11,7 +11,7 @@ import (
 )
 
 // The range of numbers for ports that are published without one (the same as Swarm's). A service keeps its number only
-// within the range, so a smaller one changes ports in use.
+// within the range, so narrowing the range would change ports that are in use.
 const (
 	firstDynamic = 30000
 	lastDynamic  = 32767
@@ -182,7 +182,8 @@ func (a *allocator) ports(s *serviceInfo) ([]swarm.PortConfig, error) {
 	return want, nil
 }
 
-// keepsPort reports whether h, which the service has, is the number that was allocated for p.
+// keepsPort reports whether h, a port in the service's current endpoint, has the number that was dynamically allocated
+// for the port p of its spec.
 func keepsPort(h, p swarm.PortConfig) bool {
 	samePort := h.Protocol == p.Protocol && h.TargetPort == p.TargetPort && h.Name == p.Name
 	dynamic := h.PublishedPort >= firstDynamic && h.PublishedPort <= lastDynamic

@@ -127,8 +127,8 @@ func (as *assessor) inHandOver(s *serviceInfo, tasks []*state.Task) bool {
 	return len(tasks) == 2 && as.order.replacedFirst(s, tasks[0]) && as.specCheck(s).upToDate(tasks[1])
 }
 
-// replaces reports whether t needs no replacement because of n, which is newer, or runs beside it with the current
-// spec.
+// replaces reports whether n makes a replacement of t unnecessary, because n is newer, or runs beside t with the
+// current spec.
 func (as *assessor) replaces(s *serviceInfo, n, t *state.Task) bool {
 	if !live(n) {
 		return false
@@ -181,8 +181,9 @@ const (
 	wanted                   // a task
 )
 
-// coverageBySources is board.coverage for a node that satisfies the constraints. A node without the paths needs no
-// task, but keeps one that has mounted them already. If no node has a path, all keep a pending task that says so.
+// coverageBySources is the part of assessor.coverage that depends on the sources of bind mounts. A node without the
+// paths needs no task, but keeps one that has mounted them already. If no node has a path, all keep a pending task that
+// says so.
 func coverageBySources(s *serviceInfo, n *state.Node) coverage {
 	lacked := s.revision().sourcesElsewhere(n)
 	if len(lacked) == 0 {

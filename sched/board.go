@@ -18,7 +18,8 @@ import (
 // changes only through set and unset: by commits, by drafts, and when refused drafts are reverted. It decides nothing.
 // It only notes in the parts' queues what a change affects.
 type board struct {
-	// jump is how far the clock went back before this board was made. corrected has the results of past.
+	// jump is how far the clock went back before this board was made. corrected caches the times that the method past
+	// has corrected, by their stored value.
 	jump      time.Duration
 	corrected map[int64]time.Time
 
@@ -42,7 +43,7 @@ type board struct {
 	mesh           *pool        // the nodes' mesh addresses
 	ingress        *networkInfo // the network of published ports; nil if there is none
 
-	badDisks       set                  // nodes that get only tasks for which there is no other
+	badDisks       set                  // nodes with a full or failing disk, which are chosen last
 	held           map[string]time.Time // until when nodes get no new tasks
 	global         set                  // services that need a task on each node
 	autoRebalanced set                  // services with automatic rebalancing
@@ -274,7 +275,7 @@ func (b *board) releaseAddr(network string, a netip.Addr, owner string) {
 
 func sorted[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
-// reached reports whether the swarm has a level.
+// reached reports whether the swarm's level is at least level.
 func (b *board) reached(level int) bool { return b.cluster != nil && b.cluster.Level >= level }
 
 // level returns the swarm's level, or 0 while there is no swarm.
@@ -285,14 +286,15 @@ func (b *board) level() int {
 	return b.cluster.Level
 }
 
-// informed returns a deadline, or the later time at which this leader has the reports that may be missing.
+// informed postpones a deadline until the nodes have had reportsDue to report to this leader, so that nothing times out
+// because of a report that was missed between two terms.
 func (b *board) informed(deadline time.Time) time.Time {
 	return later(deadline, b.since.Add(reportsDue))
 }
 
-// past returns when something has happened that the store has a time for. A time in the future is from a clock that was
-// fast. It counts as earlier by the jump that this leader has seen, and at the latest as the moment when the leader
-// first reads it. So no wait is longer than its delay.
+// past corrects the stored time of a past event. A time in the future is from a clock that was fast. It is moved back
+// by the jump that this leader has seen, and at least to the moment when the leader first reads it. So no wait is
+// longer than its delay.
 func (b *board) past(at time.Time) time.Time {
 	if was, ok := b.corrected[at.UnixNano()]; ok {
 		return was

@@ -39,8 +39,8 @@ func (x boardTasks) On(nodeID string) iter.Seq[*state.Task] {
 	}
 }
 
-// diskUsers returns the tasks whose volumes a task continues with, the last one at the end: those of its slot, and
-// before them the hooks that ran for that slot.
+// diskUsers returns the tasks whose volumes t inherits, the most recent last: the hooks that ran for its slot, and then
+// the tasks of that slot.
 func (s *serviceInfo) diskUsers(t *state.Task) []*state.Task {
 	own := s.tasksIn(state.PlaceOf(t.Slot, t.NodeID))
 	ran := s.tasksIn(state.HookPlace)

@@ -111,7 +111,7 @@ func (b *board) nodeOfTask(t *state.Task) *state.Node {
 	return nil
 }
 
-// silent reports whether a task may still run on a node that is down, and could go on if that returns.
+// silent reports whether a task may still be running on a node that is down, and could continue if the node returns.
 func (b *board) silent(t *state.Task) bool {
 	n := b.nodeOfTask(t)
 	if n == nil || !down(n) {
@@ -120,9 +120,9 @@ func (b *board) silent(t *state.Task) bool {
 	return usesNode(t) && !b.displaced(t)
 }
 
-// onDrained reports whether a task has to leave its node. If the node's engine is gone, only tasks leave whose
-// containers can do no harm beside their replacements. The others wait for the engine, and so do tasks that no other
-// node can run.
+// onDrained reports whether a task has to leave its node. If the node's engine is gone, a task leaves only if its
+// container can do no harm beside a replacement. The others wait for the engine, and so do tasks that no other node can
+// run.
 func (b *board) onDrained(t *state.Task) bool {
 	if b.displaced(t) {
 		return true
@@ -137,7 +137,7 @@ func (b *board) onDrained(t *state.Task) bool {
 	return t.Slot > 0 && b.severable(t)
 }
 
-// severable is state.Severable for a task of the board.
+// severable reports whether a task may be replaced although its container cannot be stopped (state.Severable).
 func (b *board) severable(t *state.Task) bool {
 	r := b.service(t.ServiceID).revisions[t.SpecVersion]
 	return r == nil || state.Severable(t.Status.State, &r.Spec)

@@ -47,21 +47,23 @@ type reaperQueue struct {
 	networks set                   // pending deletion
 }
 
-// touch marks a service to be reconciled, except for changes of the current pass, whose parts complete their work
-// anyway.
+// touch marks a service to be reconciled. It does nothing during a pass, because the parts finish the work that their
+// own drafts cause.
 func (b *board) touch(service string) {
 	if !b.drafting {
 		b.toReconcile.services[service] = struct{}{}
 	}
 }
 
-// touchPlace marks a place of a service to be checked. After changes of the current pass, it is only counted again.
+// touchPlace marks a place of a service to be checked. During a pass, the place is only assessed again, and the service
+// is not queued.
 func (b *board) touchPlace(service string, p state.Place) {
 	b.service(service).touch(p)
 	b.touch(service)
 }
 
-// touchNode marks the services that have a task on each node, or are rebalanced automatically.
+// touchNode marks the services that a change of a node affects: global ones, and those that are rebalanced
+// automatically.
 func (b *board) touchNode(id string) {
 	for s := range b.global {
 		b.touchPlace(s, state.Place{NodeID: id})
@@ -115,8 +117,8 @@ func sameAvailability(a, b *state.Node) bool {
 	return a.Status.State == b.Status.State && a.Spec.Availability == b.Spec.Availability && a.Leaving == b.Leaving
 }
 
-// sourcesChanged marks what depends on which nodes have which paths, after a change of a node. Either version may be
-// nil. For a global service, one node's answer can decide about all others.
+// sourcesChanged marks the services whose placement depends on the bind mount sources that a changed node reports.
+// Either version may be nil. For a global service, one node's report can affect all other nodes.
 func (b *board) sourcesChanged(old, n *state.Node) {
 	hasAnswers := func(n *state.Node) bool { return n != nil && len(n.BindSources) > 0 }
 	if !hasAnswers(old) && !hasAnswers(n) {
@@ -137,8 +139,8 @@ func (b *board) sourcesChanged(old, n *state.Node) {
 	}
 }
 
-// endHolds finds nodes that get new tasks again. Pending tasks are tried again, and global services are reconciled
-// there.
+// endHolds releases the nodes whose hold-down for flapping has ended. Pending tasks are tried again, and global
+// services are reconciled on those nodes.
 func (b *board) endHolds() {
 	for id, end := range b.held {
 		if end.After(b.now) {

@@ -137,8 +137,8 @@ func (b *board) history(s *serviceInfo) int {
 	return defaultHistory
 }
 
-// keptAsHistory reports whether a task that has ended and should be removed is kept as history, with its logs: that of
-// a slot which was removed by scaling a replicated service down. It is ignored when the slot is used again.
+// keptAsHistory reports whether an ended task that is marked for removal stays as history, with its logs. That applies
+// to the slots that scaling down a replicated service has removed. Such a task is ignored when the slot is used again.
 func (b *board) keptAsHistory(t *state.Task) bool {
 	if t.Slot <= 0 || t.OneOff || t.NodeID == "" {
 		return false

@@ -9,7 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// queue adds a task to the set of those that wait for the same.
+// queue adds a task to the queue for what it waits for: addresses, a node, or its deletion.
 func (b *board) queue(i *taskInfo) {
 	i.waits = waitsFor(i.Task)
 	if i.waits == forRemoval && b.keptAsHistory(i.Task) {
@@ -150,7 +150,7 @@ func (b *board) exchange(i *taskInfo, t *state.Task) {
 	}
 }
 
-// countsTheSame reports whether two versions of a task use the same of a node, and wait for the same.
+// countsTheSame reports whether two versions of a task use the same resources of a node, and belong in the same queue.
 func countsTheSame(a, b *state.Task) bool {
 	if len(a.GenericResources) > 0 || len(b.GenericResources) > 0 {
 		return false

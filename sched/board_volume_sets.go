@@ -14,11 +14,11 @@ import (
 type volumeSets struct {
 	count   int
 	plan    volumeset.Plan // the last one
-	changed bool           // something that it depends on
+	changed bool           // something that the plan depends on has changed
 }
 
-// takeSets marks what the changes of a commit affect. v has them, and perhaps later ones that the board is about to
-// take.
+// takeSets marks the work that a commit causes for volume sets and their tasks. v includes the commit's changes, and
+// perhaps later ones that the board is about to apply.
 func (b *board) takeSets(v state.View, changes []state.Change) {
 	b.view = v
 	setsChanged := slices.ContainsFunc(changes, func(ch state.Change) bool {
@@ -57,7 +57,8 @@ func sameForTasks(a, b *state.VolumeSet) bool {
 	return a.Holder == b.Holder && sameState && sameContent
 }
 
-// setOf returns the first set that is accepted among those with volumes of a task, and that volume. nil accepts all.
+// setOf returns the first set that contains one of a task's volumes and satisfies accept, and that volume's name. A nil
+// accept matches every set.
 func (b *board) setOf(t *state.Task, accept func(*state.VolumeSet) bool) (*state.VolumeSet, string) {
 	i := b.tasks[t.ID]
 	if b.sets.count == 0 || i == nil || i.rev == nil {

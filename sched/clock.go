@@ -44,7 +44,7 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
-// pollInterval is how often the leader checks on something whose change does not mark the place that waits for it.
+// pollInterval is how often the leader polls for an event that does not itself mark the waiting place to be checked.
 const pollInterval = time.Second
 
 // reportsDue is how long after the start of a term the nodes have to report what happened without a leader.

@@ -14,8 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// clusterVolumes has the cluster volumes, and the tasks that use them. A task's volumes are chosen together with its
-// node.
+// clusterVolumes indexes the cluster volumes (CSI), and the tasks that use them. A task's volumes are chosen together
+// with its node.
 type clusterVolumes struct {
 	volumes  map[string]*volumeInfo
 	names    map[string]string // IDs

@@ -64,8 +64,8 @@ func satisfiable(all []constraint) error {
 	return nil
 }
 
-// constraintSet holds the constraints on one key, each once. Few different ones with == can hold together, so the time
-// of a check is proportional to the length of the list.
+// constraintSet holds the constraints on one key, each once. Only a few different == constraints can be true together,
+// so checking a list takes linear time.
 type constraintSet struct {
 	key        string
 	all, equal []constraint
@@ -147,7 +147,7 @@ func (c *constraint) canonical() string {
 // excludes reports whether no node can satisfy both; key is the canonical key that they share.
 func (c *constraint) excludes(o constraint, key string) bool {
 	if key == "node.role" && c.not && o.not {
-		return !strings.EqualFold(c.value, o.value) // there are two
+		return !strings.EqualFold(c.value, o.value) // there are only two roles
 	}
 	if c.not && o.not {
 		return false

@@ -9,8 +9,8 @@ import (
 	"github.com/meshswarm/meshswarm/sched/internal/placement"
 )
 
-// dataRoom finds the nodes with room for tasks that share volumes, and therefore have to run together. It drafts
-// nothing.
+// dataRoom finds the nodes with room for tasks that share volumes, and therefore have to run together. A task's sharers
+// are the other services that share its volumes. It drafts nothing.
 type dataRoom struct {
 	b      *board
 	stacks *stackOrder
@@ -37,7 +37,7 @@ func (dr *dataRoom) waitingSharers(sharers []placement.Sharer) []*taskInfo {
 	return out
 }
 
-// fitBeside returns those of the waiting sharers that a node can run in addition to it.
+// fitBeside returns those of the waiting sharers that a node can run in addition to a task of r.
 func (dr *dataRoom) fitBeside(n *nodeInfo, r *revisionInfo, waitingSharers []*taskInfo) []*taskInfo {
 	if len(waitingSharers) == 0 {
 		return nil
@@ -90,7 +90,8 @@ func (dr *dataRoom) bestPlace(j *filterRun, places []placement.Place, sharers []
 }
 
 // comingSharers returns the services with constraints that a deploy in progress has yet to create, and that will share
-// volumes with a revision. They may depend on its service, which cannot move for them once it has started.
+// volumes with a revision. Their constraints have to count now, because the revision's task cannot move once it has
+// started.
 func (dr *dataRoom) comingSharers(r *revisionInfo) []placement.Sharer {
 	b := dr.b
 	s := b.services[r.ServiceID]

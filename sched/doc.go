@@ -42,6 +42,9 @@
 // refuses a batch because of a conflicting change, its drafts are reverted on the board and decided again. No decision
 // is ever based on a draft that the store has not accepted.
 //
+// A place is a slot of a service, or a node for a global service. To mark something is to queue it for the next pass.
+// A held task has the desired state READY: its node prepares it, but does not start it until the leader releases it.
+//
 // The other files have the board's entries, and rules that belong to no part:
 //
 //	entries           service.go, revision.go, task.go, node.go, network.go with pool.go, cluster_volumes.go (CSI)

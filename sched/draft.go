@@ -18,7 +18,7 @@ type draft struct {
 
 	unit    int // counts the calls of together
 	entries []draftEntry
-	seen    map[objectKey]struct{} // all except tasks, which record it themselves
+	seen    map[objectKey]struct{} // the objects in entries, except tasks: see taskInfo.pass
 	specs   map[objectKey]struct{} // the objects whose user-defined spec has changed
 }
 
@@ -54,7 +54,7 @@ func (d *draft) begin(at time.Time) {
 	d.seen, d.specs = map[objectKey]struct{}{}, map[objectKey]struct{}{}
 }
 
-// together marks the start of changes that belong in one batch.
+// together starts a new unit: the changes from here to the next call are proposed in one batch.
 func (d *draft) together() { d.unit++ }
 
 // put drafts an object. The caller must not use it afterwards, or share it.
@@ -145,9 +145,9 @@ func (d *draft) setDesired(t *state.Task, s swarm.TaskState) *state.Task {
 	return &c
 }
 
-// end finishes a pass, and splits its draft into batches of up to limit changes. If there are several, the early ones
-// have what the changes of tasks rely on (subnets, virtual IPs), and the later ones may be proposed only after these
-// were accepted.
+// end finishes a pass, and splits its draft into batches of up to limit changes. If there are several, the early
+// batches contain what tasks rely on (subnets, virtual IPs), and the late batches may be proposed only after the early
+// ones were accepted.
 func (d *draft) end(limit int) (early, late []batch) {
 	var first, rest []draftEntry
 	for e := range units(d.entries) {
@@ -183,7 +183,7 @@ func units(entries []draftEntry) iter.Seq[[]draftEntry] {
 	}
 }
 
-// cut splits entries into batches. It splits a unit only if it does not fit into one batch.
+// cut splits entries into batches of up to limit changes. A larger unit stays whole, unless it exceeds maxOps.
 func (d *draft) cut(entries []draftEntry, limit int) []batch {
 	var out []batch
 	var cur batch
@@ -269,7 +269,7 @@ func (d *draft) evict(t *state.Task, message, err string) {
 	d.b.toReconcile.services[t.ServiceID] = struct{}{}
 }
 
-// stopOthers drafts the shutdown of all tasks but one.
+// stopOthers drafts the shutdown of all tasks except the one with the ID but.
 func (d *draft) stopOthers(tasks []*state.Task, but string) {
 	for _, t := range tasks {
 		if t.ID != but {

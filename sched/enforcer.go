@@ -81,7 +81,7 @@ func (e *enforcer) node(i *nodeInfo, was *state.Node) {
 func (e *enforcer) misplaced(t *taskInfo, now, was *state.Node) bool {
 	s := e.b.service(t.ServiceID)
 	if s.removed() || s.service.Mode().PerNode() || s.revision() == nil {
-		return false // the tasks of nodes are reconciled with these
+		return false // the scaler handles the tasks of global services
 	}
 	r := s.revision()
 	if r.placeable(now) {

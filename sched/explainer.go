@@ -27,8 +27,8 @@ type Explanation struct {
 	ServiceID string `json:"ServiceID"`
 	Service   string `json:"Service"` // its name
 	Mode      string `json:"Mode"`    // "replicated", "global", "replicated-job" or "global-job"
-	// Wanted and Running are numbers of tasks. For a job, Wanted is how many have to complete. Completed is that of a
-	// job's current iteration.
+	// Wanted and Running are numbers of tasks. For a job, Wanted is how many have to complete. Completed is how many
+	// have completed in a job's current iteration.
 	Wanted    int `json:"Wanted"`
 	Running   int `json:"Running"`
 	Completed int `json:"Completed,omitempty"`
@@ -45,7 +45,7 @@ type Explanation struct {
 	Nodes []NodeExplanation `json:"Nodes"`
 	// Tasks has an entry for each place that is not as configured.
 	Tasks []TaskExplanation `json:"Tasks,omitempty"`
-	// Reasons belongs to all texts in the explanation.
+	// Reasons holds the codes and the private parts of all texts in the explanation.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 
@@ -174,7 +174,7 @@ func (ex *explainer) explain(serviceID string) (*Explanation, error) {
 func (ex *explainer) explainPorts(e *explanation, s *serviceInfo, nodes []*state.Node) {
 	for _, p := range s.service.Endpoint.Ports {
 		if !state.Ingress(p) {
-			continue // one of the filters
+			continue // the filters explain host-mode ports
 		}
 		if why := state.NowherePublished(nodes, s.service.Spec.Labels, p); why != "" {
 			e.summarize("%s", why)

@@ -45,7 +45,8 @@ func (ex *explainer) sharedNode(s *serviceInfo, r *revisionInfo) *state.Node {
 // maxRecords is how many records an explanation names.
 const maxRecords = 5
 
-// explainRecords adds the records that place the tasks of a service. The holder of a set overrides them.
+// explainRecords adds the records of where the service's data lives (state.Node.Records), which place its tasks. It
+// omits volumes in a set, whose holder overrides the records.
 func (ex *explainer) explainRecords(e *explanation) {
 	var all []reason.Message
 	for _, id := range sorted(ex.b.nodes) {
@@ -130,7 +131,7 @@ func (ex *explainer) explainSharers(e *explanation, s *serviceInfo) {
 	}
 }
 
-// runsOn returns the node of a service's task if it has one replica, or nil.
+// runsOn returns the node of a service's first live task that has a node, or nil.
 func (ex *explainer) runsOn(serviceID string) *nodeInfo {
 	for _, t := range ex.b.liveTasks(serviceID) {
 		if t.NodeID != "" {

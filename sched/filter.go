@@ -24,8 +24,8 @@ type filter struct {
 	// preferenceOnly is set if the filter only prefers other nodes. It does not apply to tasks that no other node can
 	// run.
 	preferenceOnly bool
-	// text returns the message for a number of nodes, in Swarm's words, and reasons what these lack (optional). why
-	// returns the message for a single node that does not fit, with its numbers.
+	// text returns the message for a number of refused nodes, in Swarm's words. reasons, if set, adds what those nodes
+	// lack. why returns the message for a single node that does not fit, with its numbers.
 	text    func(nodes int) string
 	reasons *filterReasons
 	why     func(j *filterRun, n *nodeInfo) reason.Message
@@ -129,6 +129,7 @@ var pipeline = [filters]filter{
 	},
 }
 
+// on returns a filter's text function, which appends "on N nodes" to what.
 func on(what string) func(int) string {
 	return func(nodes int) string {
 		if nodes == 1 {
@@ -201,7 +202,7 @@ func (r *revisionInfo) selectFilters() {
 		}
 	}
 	if len(r.filters) == len(unasked) {
-		return // it has no requirements, like most: these are a class, too
+		return // like most revisions, it has no requirements: these share the class ""
 	}
 	var ports []uint32
 	for _, p := range r.hostPorts {
@@ -382,7 +383,7 @@ func arch(a string) string {
 	return a
 }
 
-// portsAllowed prevents tasks with low host ports on nodes whose agent may not open them.
+// portsAllowed reports whether a node's agent may open all of a revision's host-mode ports, which may be privileged.
 func portsAllowed(n *nodeInfo, r *revisionInfo) bool {
 	return !slices.ContainsFunc(r.hostPorts, func(p portKey) bool { return p.port < uint32(n.node.MinPort) })
 }

@@ -22,8 +22,8 @@ const answerPatience = 5 * time.Second
 type bindRule struct {
 	needed    []bindNeed
 	preferred []bindNeed // see state.LabelBesidePaths
-	// leavesCreated is set if the service limits how long it waits for its data. Directories that the swarm has created
-	// then restrict it only through its wait.
+	// leavesCreated is set if the service limits how long it waits for its data. This filter then ignores directories
+	// that the swarm has created, because they bind a task only until that wait is over.
 	leavesCreated bool
 	nodes         iter.Seq[*state.Node] // all nodes of the swarm
 }
@@ -99,7 +99,8 @@ func (i *revisionInfo) survey(path string) (found pathSurvey) {
 	return found
 }
 
-// mayLeave reports whether a path on a node is a directory without which the service starts after its wait.
+// mayLeave reports whether a path on a node is a directory that the swarm has created, and that the service gives up
+// when its wait for the data is over.
 func (r *bindRule) mayLeave(n *state.Node, path string) bool {
 	return r.leavesCreated && slices.ContainsFunc(n.Paths, func(p state.DataPath) bool {
 		return p.Kind == state.PathDirectory && p.Path == path

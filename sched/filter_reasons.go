@@ -11,9 +11,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// filterReasons has what nodes lack for a task, so that its status contains more than a number of nodes. It has no
-// figures that change with every task, because then the status of all waiting tasks would be written again each time.
-// Explain has the figures.
+// filterReasons describes what refused nodes lack, so that a task's status says more than a number of nodes. It has no
+// figures that change with every task, because the status of all waiting tasks would then be rewritten each time.
+// Explain shows the figures.
 type filterReasons struct {
 	// parts are the requirements of a revision, each in a word or two.
 	parts func(r *revisionInfo) []reason.Message
@@ -53,7 +53,7 @@ func markEach(mark func(string) reason.Message, texts ...string) []reason.Messag
 	return messages
 }
 
-// mask sets a bit for each i below n that is lacking. Those beyond the word's size are not named.
+// mask sets a bit for each i below n that is lacking. It ignores all beyond the first 64.
 func mask(n int, lacking func(i int) bool) (m uint64) {
 	for i := range min(n, 64) {
 		if lacking(i) {

@@ -13,7 +13,8 @@ import (
 )
 
 // hooks runs a service's pre_start hooks one after another, and its one-off commands. Until the hooks have succeeded
-// (Service.PreStart), all tasks count as up to date, and new ones get the spec from before.
+// (Service.PreStart), all tasks count as up to date, and new ones get the previous spec. A variable named gate is that
+// Service.PreStart: the progress of the hooks.
 type hooks struct {
 	b       *board
 	draft   *draft
@@ -27,7 +28,7 @@ type hooks struct {
 // volumeReport is how long the next task waits for a node to report the volumes that a hook has created.
 const volumeReport = 30 * time.Second
 
-// step continues the hooks of a service. It reports whether the service has got another spec.
+// step continues the hooks of a service. It reports whether the service's spec has changed, as by a rollback.
 func (h *hooks) step(s *serviceInfo) bool {
 	version := s.service.SpecVersion
 	mayRun := func(t *state.Task) bool { return h.mayRun(s, t) }
@@ -69,7 +70,7 @@ func (h *hooks) mayRun(s *serviceInfo, t *state.Task) bool {
 	return end.After(b.now)
 }
 
-// set drafts the progress. With nil, the update proper begins.
+// set drafts the progress of the hooks as Service.PreStart. A nil gate ends the hooks, and lets the update begin.
 func (h *hooks) set(s *serviceInfo, gate *state.PreStart) {
 	c := *s.service
 	c.PreStart = gate
@@ -80,7 +81,7 @@ func (h *hooks) set(s *serviceInfo, gate *state.PreStart) {
 	h.draft.put(&c)
 }
 
-// advance makes one move with the current hook. Its commit causes the next one.
+// advance takes one step with the current hook. The commit of that step triggers the next.
 func (h *hooks) advance(s *serviceInfo, gate state.PreStart) {
 	b := h.b
 	t := b.tasks[gate.Task]
@@ -105,7 +106,7 @@ func (h *hooks) advance(s *serviceInfo, gate state.PreStart) {
 	case endedItself(t.Task):
 		h.fail(s, gate, t.ID, reason.Sprintf("task %s", t.ID))
 	case !underway(t.Task), b.lost(t.Task), b.displaced(t.Task):
-		// Nobody knows how far a lost one has got, nor which of the hooks a copy of its volumes has seen.
+		// It is unknown how far a lost hook got, and which hooks ran before its volumes were last copied.
 		if set, _ := b.setOf(t.Task, nil); set != nil {
 			gate.Done = 0
 		}
@@ -149,7 +150,7 @@ func (h *hooks) await(s *serviceInfo, gate state.PreStart, t *taskInfo) {
 		h.fail(s, gate, t.ID, why)
 		return
 	}
-	// The loss of its node, and the end of the tasks that it waits for, do not mark the hook.
+	// Poll: neither the loss of its node nor the end of the tasks that it waits for wakes the hook.
 	b.wakeAt(s.id, b.now.Add(min(pollInterval, end.Sub(b.now))))
 	if t.DesiredState == swarm.TaskStateReady && t.Status.State == swarm.TaskStateReady {
 		h.release(s, gate, t)
@@ -186,8 +187,9 @@ func (h *hooks) create(s *serviceInfo, gate state.PreStart) {
 	h.draft.put(t)
 }
 
-// neighbours reports whether a hook must be alone with the files that it writes to, because it or another task has
-// state.PrivateLocks. It returns the tasks of its node that then have to end before it starts.
+// neighbours reports whether a hook must be the only user of the files that it writes to, because its file locks or
+// another task's do not hold between tasks (state.PrivateLocks). It also returns the tasks on its node that then have
+// to end before it starts.
 func (h *hooks) neighbours(t *taskInfo) (alone bool, beside []*taskInfo) {
 	n := h.b.nodes[t.NodeID]
 	alone = len(state.WritableMounts(&t.rev.Spec)) > 0 && state.PrivateLocks(t.ID, &t.rev.Spec, &n.node.Description)
@@ -271,8 +273,8 @@ func (h *hooks) shares(hook, other *taskInfo) bool {
 	})
 }
 
-// fail ends the update before it has replaced a task. Only a rollback is an alternative to a pause: to continue would
-// start what the hook was to prepare for. taskID is empty for the hook of another service.
+// fail ends the update before it has replaced a task. It rolls back or pauses, but never continues, which would start
+// the version that the hook should have prepared. taskID is empty for the hook of another service.
 func (h *hooks) fail(s *serviceInfo, gate state.PreStart, taskID string, what reason.Message) {
 	if gate.Blocked == "" {
 		h.failStack(s)
@@ -280,7 +282,7 @@ func (h *hooks) fail(s *serviceInfo, gate state.PreStart, taskID string, what re
 	gate.Failed = true
 	gate.Node = ""
 	what = reason.Sprintf("%s %s", state.PreStartFailed, what).With(reason.Reason{Code: reason.HookFailed, ID: taskID})
-	// Paused, an update that another service's hook has blocked would go on with the next restart.
+	// An update that another service's hook has blocked always rolls back: if paused, a restart would resume it.
 	rollsBack := updateConfig(s.service).FailureAction == swarm.UpdateFailureActionRollback || gate.Blocked != ""
 	if rollsBack && s.service.PreviousSpec != nil {
 		h.updater.rollBack(s, dueTo("update rolled back", what))
@@ -290,7 +292,7 @@ func (h *hooks) fail(s *serviceInfo, gate state.PreStart, taskID string, what re
 	h.updater.pause(s, dueTo("update paused", what))
 }
 
-// heldByHook reports whether a task that is held at READY has to wait for a hook that needs its files alone.
+// heldByHook reports whether a task that is held at READY has to wait for a hook that needs exclusive use of its files.
 func (s *serviceInfo) heldByHook(t *state.Task) bool {
 	gate := s.service.PreStart
 	if gate == nil || gate.Node == "" {

@@ -12,7 +12,7 @@ import (
 // oneOffResult is how long the task of a one-off command outlasts the history's limit, for its client to read.
 const oneOffResult = time.Minute
 
-// oneOff makes one move with the task of a one-off command, which the API has created like that of a hook. It is
+// oneOff takes one step with the task of a one-off command, which the API has created like a hook's task. The task is
 // started when its client has attached, and is never replaced.
 func (h *hooks) oneOff(s *serviceInfo, t *taskInfo) {
 	b := h.b

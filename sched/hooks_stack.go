@@ -8,7 +8,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// What the other services of a stack mean for the hooks of one.
+// This file has the rules by which a service's hooks depend on the other services of its stack.
 
 // warmUp is how long a service may take to serve after its task has started, such as a database that creates its files.
 const warmUp = 90 * time.Second
@@ -36,7 +36,8 @@ func (h *hooks) tooEarly(s *serviceInfo, gate state.PreStart, t *state.Task) boo
 	return false
 }
 
-// wasWarmingUp reports whether a task that is starting or running without crashes may not have served yet at a time.
+// wasWarmingUp reports whether a task that is starting, or running without crashes, may not have been ready for clients
+// at the time at.
 func wasWarmingUp(t *state.Task, at time.Time) bool {
 	if t.DesiredState != swarm.TaskStateRunning || t.Crashes > 0 || !usesNode(t) {
 		return false
@@ -68,8 +69,8 @@ func (h *hooks) awaitsStack(s *serviceInfo) bool {
 	return false
 }
 
-// failStack causes the rollback of the updates that wait for the hooks of s, or will. A hook that runs is not
-// interrupted.
+// failStack makes the other updates in the stack roll back, because they wait, or would wait, for the failed hooks of
+// s. A hook that is running is not interrupted.
 func (h *hooks) failStack(s *serviceInfo) {
 	if !migrating(s.service) || !h.b.reached(state.DeployLevel) {
 		return

@@ -162,7 +162,8 @@ func (m *loop) decideSets(ctx context.Context, in *commitQueue) error {
 	return m.awaitCommits(ctx, last, in)
 }
 
-// logChange logs the end of a move or failover, if op has one that the board's view lacks.
+// logChange logs the outcome of a move, failover or restore, if op ends the change that is under way in the board's
+// view.
 func (m *loop) logChange(op state.Op) {
 	s, old := op.Object.(*state.VolumeSet), m.parts.board.view.VolumeSet(op.Object.Key())
 	wasChanging := old != nil && old.Change != nil

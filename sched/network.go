@@ -58,8 +58,8 @@ func (i *networkInfo) family(four bool) []*pool {
 	return out
 }
 
-// occupy records the owner of an address, and note that it was in use. cool keeps an address free until a time. release
-// frees it, and reports whether it had that owner.
+// occupy records the owner of an address. Like note, cool and release, it calls the pool method of the same name for
+// the network's subnets.
 func (i *networkInfo) occupy(a netip.Addr, owner string, since time.Time) {
 	for _, p := range i.pools {
 		p.occupy(a, owner, since)

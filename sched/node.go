@@ -63,6 +63,7 @@ func (n *nodeInfo) remove(t *taskInfo) {
 	n.count(t, -1)
 }
 
+// count adds a task to the node's counters (by is 1), or subtracts it (by is -1).
 func (n *nodeInfo) count(t *taskInfo, by int) {
 	if preassigned(t.Task) {
 		return

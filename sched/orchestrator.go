@@ -131,7 +131,7 @@ func (o *orchestrator) forget(s *serviceInfo) {
 }
 
 // reconcileSingle removes a task without a service once it has ended, because it has no successor and needs no history.
-// It reports whether s stands for such a task.
+// Such a task belongs to a standalone container. The result reports whether s is the entry of such a task.
 func (o *orchestrator) reconcileSingle(s *serviceInfo) bool {
 	found := false
 	for _, p := range sortedPlaces(s.places) {

@@ -25,7 +25,7 @@ type pool struct {
 	since time.Time
 
 	cooling map[netip.Addr]time.Time // addresses in their cooldown, with its end
-	// The same, in the order of their ends, except for those found at the start of a term.
+	// cooldowns lists them in the order of their ends, though those found at the start of a term may be unordered.
 	cooldowns []cooldown
 }
 
@@ -66,7 +66,8 @@ func (p *pool) occupy(a netip.Addr, owner string, since time.Time) {
 	p.note(a, since)
 }
 
-// note moves the cursor to the address of the youngest owner, even if that has released it.
+// note moves the cursor to the address of the youngest owner, even if that owner has released it. since is when the
+// address's owner was created.
 func (p *pool) note(a netip.Addr, since time.Time) {
 	if !p.holds(a) {
 		return

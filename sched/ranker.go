@@ -26,9 +26,9 @@ func (rk *ranker) candidates(j *filterRun, d direction) *spreadTree {
 	return g
 }
 
-// discount makes the scheduler ignore, until it is undone, the tasks that a rebalance moves away and those that the
-// given tasks replace: it places the new ones for the time after these have ended, even if the new tasks start first.
-// The limit of replicas per node still counts all running tasks.
+// discount makes the ranking ignore the tasks that a rebalance moves away, and those that the given tasks replace,
+// until undo is called. New tasks are thus placed for the time after the old ones have ended, even if they start first.
+// If the service limits its replicas per node, all running tasks still count.
 func (rk *ranker) discount(r *revisionInfo, replacements ...queued) (undo func()) {
 	b := rk.b
 	by := map[*nodeInfo]int{}
@@ -62,8 +62,8 @@ func (rk *ranker) discount(r *revisionInfo, replacements ...queued) (undo func()
 	return func() { add(1) }
 }
 
-// discountOutgoing makes the tasks that held ones replace count as gone for the ranking of nodes, so that a replica
-// does not move because of itself.
+// discountOutgoing makes the ranking ignore the running tasks whose replacements are held at READY, until undo is
+// called. Otherwise a replica's own old task would push it to another node.
 func (rk *ranker) discountOutgoing(groups []*group) (undo func()) {
 	var nodes []*nodeInfo
 	for _, g := range groups {

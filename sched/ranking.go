@@ -8,7 +8,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// rank is the node's rank for a new task. A node that would ignore some of the task's options is chosen last, too.
+// rank returns a node's rank for a new task. A node that would ignore some of the task's options is chosen last, like
+// one with many failures.
 func (i *revisionInfo) rank(n *nodeInfo, at time.Time) nodeRank {
 	r := n.rank(revisionKey{i.ServiceID, i.SpecVersion}, at)
 	if i.mayBeIgnored && ignores(&n.node.Description, i.Spec) {
@@ -35,6 +36,7 @@ var gVisorNode = swarm.NodeDescription{
 		state.NoLimit(state.LimitSwap), state.NoLimit(state.LimitSwappiness))},
 }
 
+// ignores reports whether a node's engine would ignore some options of a spec.
 func ignores(d *swarm.NodeDescription, spec swarm.TaskSpec) bool {
 	_, ignored := state.EffectiveSpec(spec, d)
 	return len(ignored) > 0

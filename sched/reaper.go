@@ -49,8 +49,9 @@ func (r *reaper) run() {
 }
 
 // trim deletes the oldest tasks of a place beyond its history limit. The last task of a place stays, because it may be
-// the reason why there is no next one. So does the task that a delayed one waits for, because it determines the delay.
-// If restart attempts are limited, those that count are deleted last, so that moving between nodes does not reset them.
+// the reason why there is no next one. So does the predecessor of a task that is held at READY, because it determines
+// the delay. If restart attempts are limited, the tasks that count as attempts are deleted last, so that moving between
+// nodes does not reset the count.
 func (r *reaper) trim(k placeKey) {
 	s := r.b.services[k.service]
 	if s == nil {
@@ -150,7 +151,7 @@ func (s *serviceInfo) mayStart(version uint64) bool {
 	return version == s.service.SpecVersion || (gate != nil && version == gate.Before)
 }
 
-// abandoned reports whether the end of no remaining task of a service can still be reported.
+// abandoned reports whether all remaining tasks of a service have ended or are lost, so that no report is to come.
 func (r *reaper) abandoned(s *serviceInfo) bool {
 	for _, p := range s.places {
 		for _, t := range p.tasks {

@@ -50,7 +50,7 @@ type planBranch struct {
 	nodes []*planNode
 }
 
-// planNode is a node with the service's tasks that can move, the first one to move last.
+// planNode is a node with the service's tasks that can move. They are taken from the end of the list.
 type planNode struct {
 	*nodeInfo
 	service string

@@ -10,8 +10,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// restarter is the restart supervisor: it replaces tasks that have ended or lost their node, and starts the
-// replacements when their time has come.
+// restarter is the restart supervisor: it replaces tasks that have ended or lost their node. Most replacements are held
+// at the desired state READY, in which their node prepares them, and release starts them when their time has come.
 type restarter struct {
 	b        *board
 	draft    *draft

@@ -32,7 +32,7 @@ type revisionInfo struct {
 	spread         []string // keys of labels, outermost first
 	platforms      []swarm.Platform
 	limits         []state.Limit // those that its tasks have
-	gVisor         bool          // its tasks must run there
+	gVisor         bool          // its tasks must run in gVisor
 	mayBeIgnored   bool          // it has options that some engines ignore
 	maxReplicas    uint64
 	filters        []int  // of the pipeline, those that apply to it
@@ -129,7 +129,7 @@ func (i *revisionInfo) maxAttempts() uint64 {
 	return 0
 }
 
-// revision returns the one that new tasks of the service have, or nil if it is not in the store.
+// revision returns the revision that new tasks of the service get, or nil if it is not in the store.
 func (s *serviceInfo) revision() *revisionInfo { return s.revisions[s.service.SpecVersion] }
 
 // equal compares values as the store would keep them: an empty list equals a missing one.

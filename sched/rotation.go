@@ -62,7 +62,8 @@ func ofContent(o state.Object) bool {
 	return ok
 }
 
-// look does what is due. busy reports whether any rotation is in progress.
+// look advances each rotation, and deletes the old versions that are no longer needed. busy reports whether any
+// rotation or old version is left.
 func (r rotations) look(ctx context.Context, v state.View) (busy bool, err error) {
 	for _, k := range []state.Kind{state.KindSecret, state.KindConfig} {
 		for _, c := range v.Contents(k) {
@@ -145,7 +146,8 @@ func progress(v state.View, s *state.Service) updateStage {
 	return over
 }
 
-// revertRotation returns the name to the previous version, and the services to that version, as in a rollback.
+// revertRotation deletes the new version, gives its name back to the previous version, and rolls the services back to
+// that. culprit is the service whose update has failed.
 func (r rotations) revertRotation(v state.View, c state.Content, culprit *state.Service) []state.Op {
 	k, from := c.Kind(), c.Line().Rotation.From
 	ops := []state.Op{{Action: state.Delete, Object: c, Expected: c.Head().Modified}}
@@ -175,7 +177,8 @@ func (r rotations) revertRotation(v state.View, c state.Content, culprit *state.
 }
 
 // whyTakenBack returns the message for a service that gets the previous version of a secret or config again, because
-// the update of culprit has failed. The culprit keeps its note, by which its rollback stops tasks first.
+// the update of culprit has failed. The culprit keeps its message's note, which may tell its rollback to stop tasks
+// first.
 func whyTakenBack(k state.Kind, name string, s, culprit *state.Service) reason.Message {
 	if culprit.UpdateStatus.State != swarm.UpdateStatePaused {
 		return reason.Sprintf("%s %s taken back: service %s was rolled back", k, name, culprit.Spec.Name)
@@ -206,7 +209,7 @@ func (r rotations) restore(
 	case s.Mode().Job():
 	case gate != nil && compare(&revisionInfo{Revision: cmp.Or(v.Revision(s.ID, gate.Before), &state.Revision{})},
 		&revisionInfo{Revision: s.Revision()}) == different:
-		// The hooks are also those of another update, which must not begin without them.
+		// The pending hooks also belong to another change of the spec, which must not begin without them.
 		s.PreStart, s.UpdateStatus = &state.PreStart{Before: gate.Before}, nil
 	default:
 		s.PreviousSpec, s.Rebalance, s.PreStart = nil, nil, nil

@@ -14,8 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// runs begins and ends the runs of jobs that have a schedule. The time that a run is for and its iteration are one
-// change of the service, so a new leader neither repeats nor forgets a time.
+// runs begins and ends the runs of jobs that have a schedule. A run's scheduled time and its iteration are committed in
+// one change of the service, so a new leader neither repeats nor misses a run.
 type runs struct {
 	b     *board
 	draft *draft
@@ -23,8 +23,8 @@ type runs struct {
 	log   *slog.Logger
 }
 
-// step follows the orchestrator's work on a job. A run that it begins gets its tasks in the next pass, when the store
-// has accepted it.
+// step ends a job's finished run, and begins the next when it is due. A run that it begins gets its tasks in the next
+// pass, when the store has accepted it.
 func (r *runs) step(s *serviceInfo) {
 	b := r.b
 	c := *s.service
@@ -33,7 +33,7 @@ func (r *runs) step(s *serviceInfo) {
 		r.log.Error("the schedule cannot be read", "service", s.id, "err", err)
 		return
 	}
-	if text := c.Spec.Labels[state.LabelSchedule]; c.Runs.Schedule != text { // earlier times are not its times
+	if text := c.Spec.Labels[state.LabelSchedule]; c.Runs.Schedule != text { // a new schedule makes up no earlier runs
 		c.Runs.Schedule = text
 		c.Runs.Checked = b.past(c.UpdatedAt)
 		c.Runs.Skipped = time.Time{}

@@ -259,7 +259,7 @@ func (s *scheduler) assign(t *taskInfo, n *nodeInfo, r *revisionInfo) bool {
 	fresh := addrsReleased(t.Task)
 	s.draft.change(t, &c)
 	if slices.ContainsFunc(t.place.tasks, func(o *state.Task) bool { return o.Unreachable }) {
-		s.b.wakePlace(c.ServiceID, c.Place(), s.b.now) // that one may be superseded now
+		s.b.wakePlace(c.ServiceID, c.Place(), s.b.now) // the unreachable task may be superseded now
 	}
 	if fresh {
 		for _, l := range c.Networks {
@@ -307,8 +307,8 @@ type refusedStatus struct {
 func addrsReleased(t *state.Task) bool { return len(t.Networks) == 0 && t.Status.Err != "" }
 
 // placeReplacements places those tasks of a group that replace a running task, one by one, and leaves the others in the
-// group. The old task does not count towards the limit of replicas. A held task may also have its resources and ports,
-// because it starts after that task has stopped.
+// group. The old task does not count towards the limit of replicas. A replacement that is held at READY may also reuse
+// the old task's resources and ports, because it starts after that task has stopped.
 func (s *scheduler) placeReplacements(g *group) {
 	if len(g.rev.changing) == 0 {
 		return

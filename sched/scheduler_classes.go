@@ -42,7 +42,7 @@ func (r *nodeClasses) class(j *filterRun) *class {
 }
 
 // class has the nodes that pass the filters whose results do not change in a run, in levels by their number of tasks. A
-// node is in the level of its last check. Because nodes only get tasks during a run, it can only have to move up.
+// node stays in its level until walk visits it again. Nodes only gain tasks during a run, so they only move up.
 type class struct {
 	nodes  []*nodeInfo // by ID
 	levels []level     // lowest first, none is empty at the start

@@ -51,7 +51,8 @@ func (s *scheduler) placeEach(r *revisionInfo, tasks []queued, place func(*revis
 	return others
 }
 
-// followOwn follows the ties of a task's sets and paths. It returns false if none of them holds the task.
+// followOwn places a task by its volume sets and paths, or lets it wait for them. It returns false if none of them ties
+// the task to a node.
 func (s *scheduler) followOwn(r *revisionInfo, t *taskInfo) bool {
 	return slices.ContainsFunc(s.b.data.Ties(r.data, t.Task), func(tie placement.Tie) bool {
 		return !tie.Named && s.follow(tie, r, t, nil)
@@ -135,8 +136,8 @@ func (j *filterRun) whyPlacesRefuse(n *nodeInfo, places []placement.Place) reaso
 	return reason.Sprintf("%s and has availability %s", text, n.node.Spec.Availability)
 }
 
-// placeWithSharers is for a task whose shared data does not exist yet, or that has waited for it long enough. It
-// chooses the node where a sharer runs, or otherwise one that can run most of the waiting sharers. If it chooses none,
+// placeWithSharers chooses a node for a task whose shared data does not exist yet, or that has waited for it long
+// enough: the node where a sharer runs, or otherwise one that can run most of the waiting sharers. If it chooses none,
 // the task can run anywhere.
 func (s *scheduler) placeWithSharers(r *revisionInfo, sharers []placement.Sharer) nodeChoice {
 	j := newFilterRun(r, s.b.now)
@@ -170,9 +171,9 @@ func (s *scheduler) assignAll(at nodeChoice, t *taskInfo, r *revisionInfo) {
 	}
 }
 
-// regroup evicts the sharers from a node that cannot run a task, too, if another node can run all of them. That is
-// possible as long as none has started: a stack's services are created one after another, and the first is placed
-// before the others exist. It reports whether they were evicted. Then all are placed together in the next pass.
+// regroup evicts a task's sharers from their node if that has no room for the task, and another node can run them all.
+// That is possible as long as none has started: a stack's services are created one after another, and the first is
+// placed before the others exist. It reports whether they were evicted. Then all are placed together in the next pass.
 func (s *scheduler) regroup(t *taskInfo, r *revisionInfo, at placement.Place, sharers []placement.Sharer) bool {
 	var all, leave []*taskInfo
 	for _, o := range sharers {
@@ -220,8 +221,8 @@ func (s *scheduler) placeMounted(r *revisionInfo, tasks []queued) {
 	}
 }
 
-// awaitSnapshots lets the tasks of a service's new spec wait while a set takes the snapshot from before. It returns the
-// others.
+// awaitSnapshots lets the tasks of a service's new spec wait while a set takes a snapshot of the data before the
+// change. It returns the others.
 func (s *scheduler) awaitSnapshots(r *revisionInfo, tasks []queued) []queued {
 	service := s.b.service(r.ServiceID).service
 	if s.b.sets.count == 0 || service == nil {

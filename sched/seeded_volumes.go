@@ -13,8 +13,8 @@ import (
 // volume, the node gives each version its own copy, and tasks can overlap. A changed one has a single copy, whose files
 // the node updates only while no task of another version runs. The seeder stops those of other services.
 
-// updatedVolume returns a changed volume into which a task brings other files than an older task on its node has, or
-// "". A service without a seed for the volume takes its files as they come.
+// updatedVolume returns the name of a volume that tasks have changed, and into which the revision t brings other files
+// than the revision older, or "". A service that has no files of its own for the volume accepts any.
 func updatedVolume(n *state.Node, t, older *revisionInfo) string {
 	own, theirs := t.Spec.ContainerSpec, older.Spec.ContainerSpec
 	if own == nil || theirs == nil {

@@ -22,7 +22,8 @@ type seeder struct {
 // the new files for all. The others are stopped before that. Their replacements start when the files are in place, or,
 // in a deploy, when it is their turn to get the new version.
 
-// stopSharers stops the tasks for which a task in the place waits on its node, except those that its update replaces.
+// stopSharers stops the tasks on a node that keep a task of the place from updating its volume's files. The service's
+// own old tasks are left to its update, unless the waiting task is a hook.
 func (sd *seeder) stopSharers(s *serviceInfo, p state.Place) {
 	for _, t := range s.tasksIn(p) {
 		if !awaitsOldTasks(t) {
@@ -73,8 +74,8 @@ func (sd *seeder) suspend(t *taskInfo) {
 	sd.draft.put(next)
 }
 
-// awaitsRuns reports whether a prepared task lets its predecessor go on, because it could not start before a job or a
-// one-off command has ended.
+// awaitsRuns reports whether a prepared task has to wait for a hook, a job or a one-off command that uses the volume's
+// older files. Its predecessor keeps running meanwhile.
 func (sd *seeder) awaitsRuns(s *serviceInfo, t *state.Task) bool {
 	next := sd.b.tasks[t.ID]
 	for _, old := range sd.withOlderFiles(next) {
@@ -87,8 +88,8 @@ func (sd *seeder) awaitsRuns(s *serviceInfo, t *state.Task) bool {
 	return false
 }
 
-// awaitsFiles reports whether a task that is held at READY would be in the way of another service's files, or would
-// start with them although a deploy is about to replace it.
+// awaitsFiles reports whether a task must stay at READY, because it would keep another service from updating the files
+// in a shared volume, or would start with those new files although a deploy is about to replace it.
 func (sd *seeder) awaitsFiles(s *serviceInfo, t *state.Task) bool {
 	r := s.revisions[t.SpecVersion]
 	if !r.hasSeeds() {
@@ -150,7 +151,7 @@ func (sd *seeder) deployedBefore(s *serviceInfo, r *revisionInfo) (deployed []*r
 	return deployed
 }
 
-// hold says why a task stays at READY, and has its place checked again.
+// hold records in a task's status why it stays at READY, and schedules another check of its place.
 func (sd *seeder) hold(s *serviceInfo, t *state.Task, why reason.Message) {
 	sd.b.wakePlace(s.id, t.Place(), sd.b.now.Add(pollInterval))
 	if t.Status.State == swarm.TaskStateReady && t.Status.Err != why.String() {

@@ -43,7 +43,7 @@ type placeInfo struct {
 	told      string        // the task whose status reports the delay
 }
 
-// occupancy is what represents a place.
+// occupancy is the state of a place, according to its current task.
 type occupancy int
 
 const (
@@ -91,7 +91,8 @@ func (s *serviceInfo) currentTasks(p state.Place) []*state.Task {
 	return out
 }
 
-// lasting reports whether a place's last task represents it although it has ended.
+// lasting reports whether a place's last task still counts as its current task although it has ended: it has completed
+// its job, its stack was stopped, or the restart policy allows no successor.
 func (s *serviceInfo) lasting(t *state.Task) bool {
 	if t.Iteration != s.iteration() {
 		return false
@@ -249,8 +250,8 @@ func rebalancesItself(s *state.Service) bool {
 	return s != nil && s.Spec.Labels[state.LabelRebalance] == state.RebalanceAuto
 }
 
-// stoppedTask returns the last task of a place if that waits for a successor since its stack was stopped, or nil. A
-// task that has done its work while it was told to stop needs none.
+// stoppedTask returns the last task of a place if the stop of its stack has ended it, and it still needs a successor.
+// Otherwise it returns nil. A task that completed its work while it was being stopped needs none.
 func (s *serviceInfo) stoppedTask(p state.Place) *state.Task {
 	tasks := s.currentTasks(p)
 	if len(tasks) != 1 || !tasks[0].Stopped {

@@ -13,7 +13,7 @@ import (
 
 // LabelLinkedVolumes is a label of a service in a stack. It lists, with commas, the volumes that the service does not
 // mount, but has to run beside, because other services link them to its own. Those services may not exist yet. The
-// label lacks state.LabelPrefix, because managers of 0.3 refuse what they do not know there; they ignore this label.
+// label lacks state.LabelPrefix, because managers of 0.3 refuse unknown labels with that prefix; they ignore this one.
 const LabelLinkedVolumes = placement.LabelLinkedVolumes
 
 // SharedVolume is a volume on a node's own disk that several services mount.

@@ -10,8 +10,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// stackOrder answers what the other services of a stack mean for one: which of them stop or start first. It only reads,
-// so a new leader continues the same order.
+// stackOrder decides which services of a stack stop or start first. It only reads, so a new leader continues in the
+// same order.
 type stackOrder struct {
 	b *board
 }
@@ -61,7 +61,8 @@ func (st *stackOrder) sibling(s *serviceInfo, name string) *serviceInfo {
 	return nil
 }
 
-// stopAwaits returns a service that has to stop before s, or "". It may depend on s through one that has no tasks.
+// stopAwaits returns a service that has to stop before s, or "". That service may depend on s indirectly, through a
+// service that has no tasks.
 func (st *stackOrder) stopAwaits(s *serviceInfo) string {
 	if !st.mayStillRun(s) {
 		return ""
@@ -136,8 +137,8 @@ func willChange(d *state.Deploy, service string) bool {
 	})
 }
 
-// meets reports whether a dependency lets the services that wait for it start. One that gets no further task holds up
-// nothing, and neither does one that fails if it is optional.
+// meets reports whether the dependency s lets the services that wait for it start. A dependency that gets no further
+// task blocks nothing, and neither does an optional one that fails.
 func (st *stackOrder) meets(s *serviceInfo, c state.Condition) bool {
 	if !s.service.Stopped.IsZero() || s.awaitsHooks() {
 		return false

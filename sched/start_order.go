@@ -33,8 +33,8 @@ func (so *startOrder) awaitsOutgoing(s *serviceInfo, t *state.Task) bool {
 		so.oldStopsFirst(s, t.Place())
 }
 
-// stopsFirst is state.TaskStopsFirst for a task that may run, or still be stopping, and its service's present spec. It
-// also holds for a task with a kept volume.
+// stopsFirst reports whether a task that may still be running has to stop before a task of the service's current spec
+// starts: because of file locks (state.TaskStopsFirst), or because it has a kept unnamed volume.
 func (so *startOrder) stopsFirst(s *serviceInfo, t *state.Task) bool {
 	old, next := s.revisions[t.SpecVersion], s.revision()
 	if old == nil || next == nil {
@@ -68,8 +68,8 @@ func (so *startOrder) replacedFirst(s *serviceInfo, t *state.Task) bool {
 	return autoOrder(s.service) && so.stateless(s, t)
 }
 
-// startsBeside reports whether the automatic order starts the prepared task t while old still runs. If t has got the
-// room of old, it has to wait for that.
+// startsBeside reports whether the automatic order starts the prepared task t while old still runs. If t was placed
+// with the resources of old, it has to wait until old has freed them.
 func (so *startOrder) startsBeside(s *serviceInfo, old, t *state.Task) bool {
 	if !autoOrder(s.service) || !so.stateless(s, old) || !so.stateless(s, t) {
 		return false
@@ -102,7 +102,8 @@ func (so *startOrder) hasChangedVolume(r *revisionInfo, t *state.Task) bool {
 	})
 }
 
-// keepsUnnamed reports whether a task has a kept volume, to which its successor must not write beside it.
+// keepsUnnamed reports whether a task has an unnamed volume that is kept for its successor. The two must not write to
+// it at the same time.
 func (so *startOrder) keepsUnnamed(n *nodeInfo, t *state.Task) bool {
 	spec := &so.b.service(t.ServiceID).service.Spec
 	hasCopies := spec.Labels[state.LabelUnnamedGeneration] != ""
@@ -158,7 +159,8 @@ func autoOrder(s *state.Service) bool {
 	return state.AutoOrder(&s.Spec, inState(s, swarm.UpdateStateRollbackStarted))
 }
 
-// heldSince returns from when the time counts that the predecessors of a held task have for stopping.
+// heldSince returns when the time begins that the predecessors of a held task have for stopping. updater.takeOver
+// restarts it by setting AppliedAt.
 func heldSince(t *state.Task) time.Time {
 	if t.DesiredState != swarm.TaskStateReady {
 		return t.CreatedAt

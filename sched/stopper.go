@@ -66,7 +66,8 @@ func (sp *stopper) whileStopped(s *serviceInfo) bool {
 	return true
 }
 
-// stopTasks ends the tasks of a service. One that has just ended for good gets no successor later, either.
+// stopTasks ends the tasks of a service. A task that has just ended, and would not be restarted, gets no successor when
+// the stack starts, either.
 func (sp *stopper) stopTasks(s *serviceInfo) {
 	for _, p := range sortedPlaces(s.places) {
 		for _, t := range s.tasksIn(p) {

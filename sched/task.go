@@ -18,7 +18,7 @@ type taskInfo struct {
 	waits waiting // as counted
 	at    int     // the index in the list of tasks that wait for a node
 	pass  int     // the last pass that drafted a change of the task
-	// back is since when the node of an unreachable task has been ready again.
+	// back is when the node of an unreachable task was first seen ready again.
 	back time.Time
 }
 

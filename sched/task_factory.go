@@ -73,9 +73,9 @@ func (tf *taskFactory) deployOf(s *serviceInfo, version uint64) int {
 }
 
 // versionFor returns the version of the spec with which a place gets a task outside of an update: the current one,
-// unless its update is paused before it ever started there. Then it is the last that ran, whose image is available. A
-// place where nothing has run takes the newest that has started in another. A spec whose hooks have not succeeded is
-// never taken.
+// unless its update is paused. Then it is the last version that started in the place, whose image is available. A place
+// where nothing has run takes the newest version that has started in another place. A spec whose hooks have not
+// succeeded is never taken.
 func (s *serviceInfo) versionFor(p state.Place) uint64 {
 	if gate := s.service.PreStart; gate != nil {
 		if all := s.tasksIn(p); p.Slot > 0 && len(all) > 0 && all[len(all)-1].DesiredState != swarm.TaskStateRemove {

@@ -81,7 +81,7 @@ func (s *serviceInfo) hadSite(site state.Site, updates bool) bool {
 }
 
 // withProbes adds to r the routes that a new task of an update has to answer. old is the running task that the update
-// compares it with. Without one there is no working version to protect, and the task only has to listen.
+// compares the new one with. If old is nil, there is no working version to protect, and the task only has to listen.
 func (tf *taskFactory) withProbes(s *serviceInfo, r *state.Readiness, old *state.Task) *state.Readiness {
 	if r == nil || old == nil {
 		return r

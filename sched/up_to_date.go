@@ -6,6 +6,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// difference is how two revisions differ, as far as their tasks are concerned.
 type difference int
 
 const (
@@ -14,8 +15,8 @@ const (
 	different
 )
 
-// UpToDate returns a function that reports whether an update to the revision now leaves a task of old alone on a node.
-// Revisions and nodes that do not exist are nil.
+// UpToDate returns a function that reports whether a task of the revision old can stay on a node when its service is
+// updated to the revision now. Revisions and nodes that do not exist are nil.
 func UpToDate(old, now *state.Revision) func(n *state.Node) bool {
 	if old == nil || now == nil {
 		return func(*state.Node) bool { return false }

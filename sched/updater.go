@@ -34,7 +34,7 @@ func (u *updater) endRollout(s *serviceInfo) {
 }
 
 // watch checks whether tasks of the update have failed, in the places that have changed. It has to run before anything
-// else changes these. It reports whether the service has got another spec.
+// else changes those places. It reports whether a rollback has changed the service's spec.
 func (u *updater) watch(s *serviceInfo, places []state.Place) bool {
 	r := u.rollouts[s]
 	if r == nil || r.version != s.service.SpecVersion {
@@ -133,7 +133,8 @@ func (u *updater) pause(s *serviceInfo, message reason.Message) {
 	u.log.Warn("update paused", "service", s.id, "err", message.String())
 }
 
-// choose ends the change of a place in its current state. A running task stays, and among two the new one.
+// choose reduces a place with several current tasks to one, when its change cannot continue. It keeps a running task,
+// preferably an up-to-date one, or else the newest.
 func (u *updater) choose(s *serviceInfo, p state.Place) {
 	tasks := s.currentTasks(p)
 	if len(tasks) < 2 || u.assessor.inHandOver(s, tasks) {
@@ -252,7 +253,8 @@ func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message reason
 	u.draft.put(&c)
 }
 
-// note ends the status of the update in progress with a note. NoteInTheWay stays, because oldStopsFirst reads it.
+// note appends a note to the status message of the update in progress. It never replaces NoteInTheWay, because
+// oldStopsFirst reads that.
 func (u *updater) note(s *serviceInfo, note reason.Note) {
 	message := s.service.UpdateMessage()
 	if s.service.UpdateStatus == nil || message.Note == note || message.Note == reason.NoteInTheWay {

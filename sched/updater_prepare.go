@@ -11,12 +11,12 @@ import (
 // one runs until the new one's node reports that it has the image and the container. The automatic order begins
 // in the same way, because only then is it known whether the image has volumes.
 
-// preparesFirst reports whether the swarm's level allows that. A leader of 0.2 would start the held task at once,
-// beside the old one.
+// preparesFirst reports whether the swarm's level allows preparing the new task before the old one stops. A leader of
+// 0.2 would start the held task at once, beside the old one.
 func (u *updater) preparesFirst() bool { return u.b.cluster != nil && u.b.cluster.Level >= 3 }
 
-// takeOver stops the outgoing task when the held task t is prepared. It reports whether t has to wait for that still.
-// It does not wait for a task that can only be prepared when the old one has ended.
+// takeOver stops the outgoing task when the held task t is prepared. It reports whether t must keep waiting. If t can
+// only be prepared after the outgoing task has ended, that task is stopped right away.
 func (u *updater) takeOver(s *serviceInfo, t *state.Task) (waits bool) {
 	b := u.b
 	tasks := s.tasksIn(t.Place())
@@ -47,7 +47,8 @@ func (u *updater) takeOver(s *serviceInfo, t *state.Task) (waits bool) {
 	return false
 }
 
-// needsLeftovers reports whether a task without a node lacks what the old task frees only by its end.
+// needsLeftovers reports whether a task without a node needs something that only the end of the old task frees: an
+// address, a cluster volume, or room for which updates are deadlocked.
 func (u *updater) needsLeftovers(s *serviceInfo, t, old *state.Task) bool {
 	if t.Status.Err == "" || !u.allocator.blocked[s].Empty() {
 		return false
@@ -59,8 +60,8 @@ func (u *updater) needsLeftovers(s *serviceInfo, t, old *state.Task) bool {
 	return needsItsVolume || u.deadlocked(s, u.b.tasks[old.ID])
 }
 
-// deadlocked reports whether updates wait for each other's room in a circle that includes this old task of s, as those
-// of two services do that exchange their host-mode ports or their nodes.
+// deadlocked reports whether updates wait for each other's resources in a cycle that includes this old task of s. That
+// happens when two services swap their host-mode ports or their nodes.
 func (u *updater) deadlocked(s *serviceInfo, old *taskInfo) bool {
 	seen := set{s.id: {}}
 	for blockers := []*taskInfo{old}; len(blockers) > 0; blockers = blockers[1:] {
@@ -139,8 +140,8 @@ func (u *updater) freesRoom() bool {
 	return false
 }
 
-// clearTheWay stops the old tasks for which new ones wait on their nodes. It reports whether all places have to change
-// at once, because their tasks share the volume.
+// clearTheWay stops the old task of each place whose new task waits for it on their node, to update a volume's files.
+// It reports whether all places have to change at once, because their tasks share that volume.
 func (u *updater) clearTheWay(s *serviceInfo, r *rollout) (all bool) {
 	for _, p := range sortedPlaces(r.work) {
 		t := u.b.tasks[r.work[p]]

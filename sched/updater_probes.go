@@ -10,8 +10,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// dropProbes frees a new task from the requests that its predecessor has failed since the task was created. An update
-// that turns probes on begins before the old tasks have had their first.
+// dropProbes removes from a new task's readiness the probes that its predecessor has failed since the task was created.
+// An update that turns probes on begins before the old tasks have been probed.
 func (u *updater) dropProbes(s *serviceInfo, t *state.Task) {
 	if t.Readiness == nil || len(t.Readiness.Probe) == 0 {
 		return
@@ -34,8 +34,8 @@ func (u *updater) dropProbes(s *serviceInfo, t *state.Task) {
 	}
 }
 
-// heldVersions returns the revisions whose tasks stay, and keep the former port of a site until they answer on its new
-// one.
+// heldVersions returns the revisions whose tasks the update does not replace, but which still get a site's requests on
+// its former port until they answer on the new one.
 func (s *serviceInfo) heldVersions() (versions []uint64) {
 	if !state.Probes(s.service.Spec.Labels) {
 		return nil

@@ -11,7 +11,8 @@ import (
 )
 
 // rollout is an update in progress. A new leader derives it from the store (resume), except for the workers that wait
-// out the delay.
+// out the delay. A worker is one of the update's Parallelism: it changes a place, and then waits for the update's
+// Delay.
 type rollout struct {
 	version uint64                   // the version of the new spec
 	moves   bool                     // it moves tasks for a better spread, and not because of another spec
@@ -23,13 +24,13 @@ type rollout struct {
 	failed  int                      // its new tasks that have failed
 	ran     time.Time                // when the last of its tasks started to run
 	givenUp map[state.Place]struct{} // places whose new task took too long, or failed and gets no successor
-	// Until when places wait whose new task has failed beside the old one and is tried again.
+	// again holds the deadline of each place whose new task has failed beside the old one, and is being retried.
 	again map[state.Place]time.Time
-	// Since when it waits for the tasks to answer on a site's new port.
+	// portsAwaited is when it began to wait for the tasks to answer on a site's new port.
 	portsAwaited time.Time
 }
 
-// step continues the update of a service; places are those that have changed.
+// step continues the update of a service, or begins or ends one. changed lists the places that have changed.
 func (u *updater) step(s *serviceInfo, changed []state.Place) {
 	u.dropRebalance(s)
 	if paused(s.service) || s.service.PreStart != nil {
@@ -266,7 +267,7 @@ func (r *rollout) follow(p state.Place, t *state.Task) {
 	r.watched[t.ID] = struct{}{}
 }
 
-// touched reports whether the update is changing a place, or has finished or given up its change.
+// touched reports whether the update is changing a place, is retrying its change, or has given it up.
 func (r *rollout) touched(p state.Place) bool {
 	_, busy := r.work[p]
 	_, tried := r.again[p]

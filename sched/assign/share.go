@@ -65,8 +65,7 @@ type sharedEndpoint struct {
 const (
 	// shareFormat is the first byte of an encoded share, before deflated JSON. No JSON text starts with it.
 	shareFormat = 1
-	// shareRows and shareText are the size from which another share has the rest of a topic's changes, in rows and in
-	// bytes of JSON.
+	// shareRows and shareText limit a share, in rows and in bytes of JSON. The rest goes into further shares.
 	shareRows = 4096
 	shareText = 2 << 20
 	// maxShareText is a receiver's limit, in bytes of JSON. A single row may be larger than shareText.
@@ -130,7 +129,8 @@ func (s *share) add(l *listing, version uint64) {
 	}
 }
 
-// encode never fails: these are our own types.
+// encode returns the share as compressed messages: several if its JSON exceeds shareText. It never fails, because these
+// are our own types.
 func (s share) encode() [][]byte {
 	text, err := json.Marshal(s)
 	if err != nil {

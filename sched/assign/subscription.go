@@ -120,8 +120,8 @@ func (a *Assigner) addOwn(u *Update, own *topic, version uint64) {
 	}
 }
 
-// isIngress reports whether a network is an ingress network. There only a node itself needs the addresses of its tasks,
-// so they are in the node's own topic.
+// isIngress reports whether a network is an ingress network. In that network, only a task's own node needs the address
+// of an unpublished task, so it is in the node's own topic.
 func (a *Assigner) isIngress(network string) bool {
 	r := a.rows[networkRow][network]
 	return r != nil && r.body.(networkBody).Ingress

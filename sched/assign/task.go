@@ -10,6 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// taskBody is a task as its own node receives it, with its spec and the service's labels and credentials.
 type taskBody struct {
 	task     *state.Task
 	revision *state.Revision // nil: none

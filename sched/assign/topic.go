@@ -13,7 +13,8 @@ type topic struct {
 	// first and last are the ends of the list of rows, with the latest change last.
 	first, last *listing
 	rows        int
-	// removed has the rows that have left the topic, the latest last. Those that left up to index floor are deleted.
+	// removed has the rows that have left the topic, the latest last. Removals up to the index floor are forgotten, so
+	// a node that is further behind needs the whole topic.
 	removed []removedRow
 	floor   uint64
 	// listeners are the nodes that have tasks in the network.

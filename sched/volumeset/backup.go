@@ -51,7 +51,7 @@ func (p *Planner) allows(n *state.Node, s *state.Service) bool {
 	return placement == nil || p.Filters.Satisfies(n, placement.Constraints)
 }
 
-// spreader returns a service that a set would tie to the node with a volume although it is free now, or nil.
+// spreader returns a service that a set would tie to the volume's node although it may now run elsewhere, or nil.
 func (p *Planner) spreader(volume string, holder *state.Node) *state.Service {
 	all := p.places[volume]
 	usedThere := slices.ContainsFunc(all, func(at *place) bool { return p.allows(holder, at.service) })
@@ -110,7 +110,8 @@ func (p *Planner) planBackups(taken map[string]bool) {
 	}
 }
 
-// siblingMoves reports whether a volume may have to join a set that takes none now, because it is changing nodes.
+// siblingMoves reports whether a volume may have to join a set that accepts no volumes now, because it is changing
+// nodes.
 func (p *Planner) siblingMoves(volume string) bool {
 	for _, at := range p.places[volume] {
 		for _, name := range at.volumes {
@@ -135,8 +136,8 @@ func (p *Planner) atRest(s *state.VolumeSet) bool {
 	return s.Last == nil || p.due(s.Last.Since.Add(linger))
 }
 
-// releaseVolumes takes from a set that is BackupOnly the volumes that no longer belong there. One that no service
-// mounts stays, so that a stack which is deployed again continues its snapshots.
+// releaseVolumes removes the volumes that no longer belong in a set that is BackupOnly. A volume that no service mounts
+// stays, so that a stack which is deployed again continues its snapshots.
 func (p *Planner) releaseVolumes(s *state.VolumeSet) {
 	holder := p.View.Node(s.Holder)
 	if !p.onlyForBackup(s) || !hasAll(holder, s.Volumes) || !p.atRest(s) {
@@ -146,7 +147,8 @@ func (p *Planner) releaseVolumes(s *state.VolumeSet) {
 		func(name string) bool { return len(p.places[name]) > 0 && !p.backsUp(name, holder) })
 }
 
-// addBackup gives the swarm's store to a set whose services name no other. The policy has what they ask for.
+// addBackup makes the swarm's store the off-site store of a set whose services name no other. On entry, s.Policy is
+// what the services ask for.
 func (p *Planner) addBackup(s *state.VolumeSet) {
 	if s.Policy.Active() {
 		s.BackupOnly = false
@@ -185,8 +187,8 @@ func (p *Planner) offSiteSecretID(s *state.VolumeSet) string {
 	return ""
 }
 
-// chooseKey gives a set its own key when it begins to use a store. One that goes on with the snapshots of 0.4 cannot
-// have it without uploading everything again. before is the set's Policy.Outside until now.
+// chooseKey gives a set its own key when it begins to use a store. A set that continues snapshots of 0.4 keeps the
+// shared key, because a new key would mean uploading everything again. before is the set's Policy.Outside until now.
 func (p *Planner) chooseKey(s *state.VolumeSet, before string) {
 	if s.OwnKey || s.Policy.Outside == "" || p.View.Level() < state.BackupLevel {
 		return

@@ -27,7 +27,8 @@ func (p *Planner) BackupGaps() (gaps []state.BackupGap) {
 	return slices.CompactFunc(gaps, func(a, b state.BackupGap) bool { return a.Name == b.Name })
 }
 
-// whyNoBackup returns why a node's volume is not backed up, and the service to blame. That is nil for an unused volume.
+// whyNoBackup returns why a node's volume is not backed up, and the service to blame. The service is nil for an unused
+// volume.
 func (p *Planner) whyNoBackup(n *state.Node, v state.Volume) (state.GapCause, *state.Service) {
 	if owners := p.owners(v.Name); len(owners) > 0 {
 		return p.whyNotNamed(n, v.Name, owners)
@@ -75,7 +76,7 @@ func whySpreads(s *state.Service) state.GapCause {
 	return state.GapPerNode
 }
 
-// whyNotCovered is for a volume that could be backed up.
+// whyNotCovered returns why a volume is not backed up although nothing in its placement prevents that.
 func (p *Planner) whyNotCovered(owner *state.Service) state.GapCause {
 	switch {
 	case p.storeID() == "":

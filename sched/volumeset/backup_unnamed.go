@@ -6,7 +6,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The swarm's backup of kept volumes. Their unnamed set then has a policy, and lasts as long as the slot uses them.
+// The swarm's backup also covers kept volumes: the unnamed volumes that a slot keeps for its next task. Their set
+// (state.VolumeSet.Unnamed) then has a policy, and lasts as long as the slot uses them.
 
 // backsUpKept reports whether the swarm's backup is meant for the kept volumes of a service.
 func backsUpKept(s *state.Service) bool {

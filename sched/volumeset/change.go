@@ -21,8 +21,8 @@ const (
 	retryFailover = 3 * time.Second
 	// jobWait is the age up to which a move lets the task of a job finish.
 	jobWait = time.Minute
-	// restoreRate is the bytes per second that a failover is expected to restore. It begins that much before the end of
-	// its wait.
+	// restoreRate is the bytes per second that a failover is expected to restore. A failover begins early enough to
+	// have restored the volumes at the end of its wait.
 	restoreRate = 64 << 20
 	// maxSpared limits VolumeSet.Spared.
 	maxSpared = 32
@@ -43,7 +43,8 @@ func (p *Planner) begin(s *state.VolumeSet, kind state.ChangeKind, to string) *s
 	return s.Change
 }
 
-// advance takes the next step of a change. Until its commit, the old holder has the volumes that count.
+// advance takes the next step of a move, failover or restore, or ends it after an error. Until the last step is
+// committed, the old holder's volumes are authoritative. others has changes of other objects for the same batch.
 func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 	c := s.Change
 	next := func(phase state.ChangePhase) { c.Phase, c.Done, c.Since = phase, false, p.Now }
@@ -105,7 +106,7 @@ func (p *Planner) end(s *state.VolumeSet) {
 	s.Last.Since = p.Now
 }
 
-// Spare keeps a snapshot from retention.
+// Spare protects a snapshot from the retention.
 func Spare(s *state.VolumeSet, snapshot string) {
 	if !slices.Contains(s.Spared, snapshot) {
 		s.Spared = append(s.Spared[max(0, len(s.Spared)+1-maxSpared):], snapshot)
@@ -219,7 +220,7 @@ func (p *Planner) handOver(s *state.VolumeSet, to string, fork bool) (others []s
 	return []state.Op{{Action: state.Update, Object: c, Expected: c.Modified}}
 }
 
-// react begins what the state of the holder calls for.
+// react begins the move or failover that the holder's state calls for, or records why there is none.
 func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
 	if s.Behind() {
 		problem(s, "%s", p.behind(s))
@@ -281,8 +282,8 @@ func (p *Planner) behind(s *state.VolumeSet) string {
 		s.Volumes[0] + "`"
 }
 
-// adopt makes a node the holder with the volumes that it has. Those may be empty or old, so nothing else is lost: the
-// newest snapshots are spared, and the old holder makes forks.
+// adopt makes a node the holder with the volumes that it already has. Those may be empty or old, so all other data is
+// preserved: the newest snapshots are spared, and the old holder makes forks.
 func (p *Planner) adopt(s *state.VolumeSet, n *state.Node) (others []state.Op) {
 	for _, c := range s.Copies {
 		if c.Snapshot != "" {
@@ -301,8 +302,9 @@ func (p *Planner) waitEnds(s *state.VolumeSet) time.Time {
 	return time.Time{}
 }
 
-// rejoined returns the node that has the volumes of a removed holder again, or that a user has given others. The
-// former is only the node's word, so the services must be allowed to run there: a holder gets their secrets.
+// rejoined returns a node that has the volumes of a removed holder: the same machine after it has joined again, or a
+// node that a user has chosen. The former rests only on the node's own report, so the services must be allowed to run
+// there: a holder receives their secrets.
 func (p *Planner) rejoined(s *state.VolumeSet) *state.Node {
 	for _, l := range p.View.Cluster().LostVolumes {
 		if !slices.Contains(s.Volumes, l.Name) {
@@ -357,7 +359,7 @@ func (p *Planner) keepers(s *state.VolumeSet) []*state.Node {
 	return slices.DeleteFunc(p.byNewestCopy(s), func(n *state.Node) bool { return !slices.Contains(s.Keepers, n.ID) })
 }
 
-// byNewestCopy returns the candidates in the order of keepers.
+// byNewestCopy returns the nodes other than the holder: those with room for the volumes first, and then by newest copy.
 func (p *Planner) byNewestCopy(s *state.VolumeSet) []*state.Node {
 	nodes, heard := p.candidates(s), p.lastHeard(s)
 	slices.SortStableFunc(nodes, func(a, b *state.Node) int {
@@ -389,7 +391,8 @@ func (p *Planner) newestFor(s *state.VolumeSet, keeper string) state.VolumeCopy 
 	return newest
 }
 
-// failOver begins a failover, if a copy is new enough. After the holder's orderly stop, only its final snapshot is.
+// failOver begins a failover, if a copy is new enough. If the holder has shut down cleanly, only its final snapshot is
+// new enough.
 func (p *Planner) failOver(s *state.VolumeSet) {
 	heard := p.lastHeard(s)
 	oldest := heard.Add(-s.MaxCopyAge())

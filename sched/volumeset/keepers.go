@@ -123,7 +123,8 @@ func (p *Planner) cannotKeep(s *state.VolumeSet, n *state.Node) string {
 	return p.cannotRun(s, n, ignoreRoom)
 }
 
-// chooseKeepers adds keepers until enough are suitable. The others retire when those have a copy, never before.
+// chooseKeepers adds keepers until enough are suitable. Unsuitable keepers retire only once the suitable ones have a
+// copy.
 func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 	if !s.Policy.Active() {
 		return
@@ -166,8 +167,9 @@ func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 	}
 }
 
-// addKeepers adds the nodes that good lacks, and one with room for each that is weak. It also returns why nodes were
-// passed over. The additions are limited, because copies that fail everywhere may be the holder's fault.
+// addKeepers adds keepers until good, the list of suitable ones, is long enough, and a node with room for each weak
+// keeper. It returns the new list, and why nodes were passed over. The additions are limited, because copies that fail
+// everywhere may be the holder's fault.
 func (p *Planner) addKeepers(s *state.VolumeSet, good []string) (_, why []string) {
 	strong := len(slices.DeleteFunc(slices.Clone(good), func(id string) bool { return p.weak(s, id) }))
 	if strong >= s.Policy.Copies {

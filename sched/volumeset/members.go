@@ -123,7 +123,7 @@ func hasAll(n *state.Node, volumes []string) bool {
 	return n != nil && !slices.ContainsFunc(volumes, func(name string) bool { return n.Volume(name) == nil })
 }
 
-// others returns the names of the nodes other than the holder that have all of a set's volumes, and are to keep them.
+// others returns the names of the nodes that have all of a set's volumes, except its holder and its former holders.
 func (p *Planner) others(s *state.VolumeSet) (names []string) {
 	for _, n := range p.View.Nodes() {
 		if n.ID != s.Holder && s.FormerOn(n.ID) == nil && hasAll(n, s.Volumes) {
@@ -182,8 +182,9 @@ func (p *Planner) services(s *state.VolumeSet) (all []*state.Service) {
 	return slices.Compact(all)
 }
 
-// adjustVolumes adds the volumes on the holder that the set's users also mount, unless another set has them. taken has
-// those that this plan has given away. A volume leaves a set by itself only while there is nothing to restore it from.
+// adjustVolumes adds the volumes on the holder that the set's users also mount, unless another set has them. taken
+// lists the volumes that this plan has already added to a set. A volume leaves a set by itself only while there is
+// nothing to restore it from.
 func (p *Planner) adjustVolumes(s *state.VolumeSet, taken map[string]bool) {
 	holder := p.View.Node(s.Holder)
 	if holder == nil || s.Arriving {

@@ -9,8 +9,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The usual wait of a failover assumes that the keeper has watched the holder fail. One that was down itself has not:
-// the holder may have served for long after it, and may only be the last to boot.
+// The usual wait of a failover assumes that the keeper has watched the holder fail. A keeper that was down itself has
+// not: the holder may have served long after the keeper went down, and may just be the last to boot.
 
 // outageWait is how long a keeper that has crashed waits for the holder, from its own return.
 const outageWait = 15 * time.Minute
@@ -44,12 +44,12 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
-// hasAllWrites reports whether a keeper can restore the final snapshot of a holder that has stopped in order.
+// hasAllWrites reports whether a keeper can restore the final snapshot of a holder that has shut down cleanly.
 func (p *Planner) hasAllWrites(s *state.VolumeSet, keeper string) bool {
 	return s.Status.Stopping && s.HasFinal(p.newestFor(s, keeper).Node)
 }
 
-// awaitsHolder returns why a keeper leaves the set to its holder beyond the usual wait, or "".
+// awaitsHolder returns why a keeper must not take over when the usual wait ends, but waits for the holder, or "".
 func (p *Planner) awaitsHolder(s *state.VolumeSet, keeper string) string {
 	holder := p.name(s.Holder)
 	switch {

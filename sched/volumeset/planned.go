@@ -31,9 +31,9 @@ func (p *Planner) isStopped(s *state.VolumeSet) bool {
 		!slices.ContainsFunc(services, func(o *state.Service) bool { return o.StackState() != state.StackStopped })
 }
 
-// lastManagerStops reports whether the swarm's only manager is stopping in order. No failover can happen without it, so
-// the holders are released from their leases. That is an ordinary change of terms: when the manager is back, a failover
-// is possible only after the holder has confirmed its lease again.
+// lastManagerStops reports whether the swarm's only manager is shutting down cleanly. No failover can happen without
+// it, so the holders are released from their leases. That is an ordinary change of terms: when the manager is back, a
+// failover is possible only after the holder has confirmed its lease again.
 func (p *Planner) lastManagerStops() bool {
 	managers := slices.DeleteFunc(p.View.Nodes(), func(n *state.Node) bool { return n.Role != swarm.NodeRoleManager })
 	return len(managers) == 1 && managers[0].Leaving && managers[0].Status.State == swarm.NodeStateReady

@@ -153,7 +153,7 @@ func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, 
 	sources := slices.DeleteFunc(slices.Clone(keepers),
 		func(n *state.Node) bool { return !n.Answers() || s.Copy(n.ID).Snapshot == "" })
 	if len(sources) == 0 && s.OutsideSecret == "" && holder.Answers() {
-		sources = append(sources, holder) // its snapshots are apart from the volumes that it has lost
+		sources = append(sources, holder) // it may have lost the volumes, but not its snapshots
 	}
 	source := state.Outside
 	if len(sources) > 0 && !offSite {
@@ -206,9 +206,9 @@ func (p *Planner) Adopt(volume string, n *state.Node) []state.Op {
 	return append(others, state.Op{Action: state.Update, Object: s, Expected: s.Modified})
 }
 
-// Removed returns the changes for a volume that a user has removed from a node, or with "" has given up: it leaves the
-// forks, or its set. The snapshots go with a set's last volume, but not while another node has one of that name, with
-// which tasks would then start.
+// Removed returns the changes for a volume that a user has removed from a node, or has given up if node is "". The
+// volume leaves its set, or the list of forks. A set's snapshots are deleted with its last volume, but not while
+// another node has a volume of that name, with which tasks would then start.
 func (p *Planner) Removed(volume, node string) (ops []state.Op) {
 	elsewhere := node != "" && slices.ContainsFunc(p.having(volume), func(n *state.Node) bool { return n.ID != node })
 	for _, old := range p.View.VolumeSets() {

@@ -11,7 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A set gets a snapshot out of turn when a user asks for one, before a service that mounts it runs another image, and
+// A set gets an unscheduled snapshot when a user asks for one, before a service that mounts it runs another image, and
 // before pre_start hooks run in its stack: a migration usually reaches the database through the network.
 
 const (
@@ -40,7 +40,8 @@ func cannotSnapshot(v state.View, s *state.VolumeSet) string {
 	return ""
 }
 
-// exposure returns the entries of VolumeSet.Seen for a service as it is now. mounts says whether it mounts the set.
+// exposure returns the entries of VolumeSet.Seen for a service as it is now: its image and its pending hooks. A changed
+// entry calls for a snapshot. mounts says whether the service mounts the set.
 func exposure(v state.View, s *state.VolumeSet, service *state.Service, mounts bool) map[string]string {
 	name, stack := service.Spec.Name, service.Spec.Labels[state.LabelStack]
 	entries := map[string]string{}
@@ -172,8 +173,8 @@ func (p *Planner) change(volume string, f func(*state.VolumeSet) error) (state.O
 	return state.Op{Action: state.Update, Object: s, Expected: s.Modified}, f(s)
 }
 
-// Snapshot returns the change that asks for a snapshot which is kept until a user removes it. The request is the last
-// of the set's.
+// Snapshot returns the change that asks for a snapshot which is kept until a user removes it. The new request is the
+// last in the set's Requests.
 func (p *Planner) Snapshot(volume string) (state.Op, error) {
 	return p.change(volume, func(s *state.VolumeSet) error {
 		if why := cannotSnapshot(p.View, s); why != "" {

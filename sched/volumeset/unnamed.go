@@ -10,8 +10,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Nobody has chosen the node of a kept volume, so it goes with its task: off a drained node, and after the task's named
-// volumes. It moves in a set of its own (state.VolumeSet.Unnamed), which ends after the move.
+// A kept volume is an unnamed volume that a slot keeps for its next task. Nobody has chosen its node, so it follows its
+// task: off a drained node, and after the task's named volumes. It moves in a set of its own (state.VolumeSet.Unnamed),
+// which ends after the move.
 
 // keptSlots returns the slots that have kept volumes on a node, according to its records.
 func keptSlots(n *state.Node) (slots []state.VolumeUser) {
@@ -172,8 +173,9 @@ func (p *Planner) namedVolumes(s *state.VolumeSet, service *state.Service) []str
 		p.View.Node(s.Holder).Description)
 }
 
-// otherData returns the node to which other volumes of an unnamed set's slot have moved, or that they keep the task on
-// the holder for now. The set follows only a finished move, because one that is under way may still fail.
+// otherData returns the node to which the other volumes of an unnamed set's slot have moved. stays is set if they tie
+// the task to the holder for now. The set follows only a finished move, because a move that is under way may still
+// fail.
 func (p *Planner) otherData(s *state.VolumeSet, service *state.Service) (movedTo string, stays bool) {
 	holder := p.View.Node(s.Holder)
 	for _, name := range p.namedVolumes(s, service) {

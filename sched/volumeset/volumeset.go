@@ -13,10 +13,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Level is the swarm's level from which on sets are stored.
+// Level is the lowest level of a swarm that stores sets.
 const Level = 3
 
-// FinalLevel is the level from which on holders report final snapshots, take snapshots on request and restore in
+// FinalLevel is the lowest level at which holders report final snapshots, take snapshots on request and restore in
 // place, and the target of a failover searches all places for the newest snapshot.
 const FinalLevel = 4
 
@@ -24,10 +24,10 @@ const FinalLevel = 4
 // nodes report their volumes.
 const linger = time.Minute
 
-// Filters are the scheduler's.
+// Filters gives the Planner the scheduler's rules about which nodes can run a service.
 type Filters interface {
 	// Refuses returns why a node could not run a task of each of the services, or "". It ignores whether the node is
-	// available, and without room also what its other tasks use.
+	// available, and, unless room is set, the resources that its other tasks use.
 	Refuses(n *state.Node, services []*state.Service, room bool) string
 	// Satisfies reports whether a node satisfies constraints.
 	Satisfies(n *state.Node, constraints []string) bool
@@ -48,7 +48,7 @@ type Planner struct {
 
 // Plan is what is due.
 type Plan struct {
-	// Batches has the changes of each set, which belong together. That of the set itself is the last.
+	// Batches has one batch for each changed set. The change of the set itself is the last in its batch.
 	Batches [][]state.Op
 	// Wake is when something is due without a change of the store; zero for never.
 	Wake time.Time
@@ -109,7 +109,7 @@ func (p *Planner) mayNeedSet() bool {
 		p.storeID() != ""
 }
 
-// step brings a set up to date. It returns the changes of other objects that belong to this.
+// step brings a set up to date. It returns the changes of other objects that must be committed with it.
 func (p *Planner) step(s *state.VolumeSet, taken map[string]bool) (others []state.Op) {
 	s.Problem = ""
 	p.forgetGone(s)
@@ -191,7 +191,8 @@ func (p *Planner) forgetGone(s *state.VolumeSet) {
 	})
 }
 
-// keepFormer has the former holders keep their volumes as forks: the holder is lost, so those may be the best there is.
+// keepFormer makes the former holders keep their volumes as forks, because with the holder lost, those may be the best
+// data that is left.
 func keepFormer(s *state.VolumeSet) {
 	for i := range s.Former {
 		s.Former[i].Fork, s.Former[i].Final = true, ""

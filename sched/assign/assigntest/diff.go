@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Equate has cmp compare assignments by what they mean.
+// Equate makes cmp compare assignments by their meaning.
 var Equate = cmp.Options{
 	cmpopts.EquateEmpty(),
 	cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{}, netip.AddrPort{}),

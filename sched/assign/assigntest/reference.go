@@ -130,7 +130,7 @@ func newService(s *state.Service) service {
 	return out
 }
 
-// newEndpoint is false for a task that other nodes do not see.
+// newEndpoint returns false for a task that other nodes do not see.
 func newEndpoint(v state.View, t *state.Task) (endpoint, bool) {
 	n, s := v.Node(t.NodeID), v.Service(t.ServiceID)
 	rank := state.Rank(t.Status.State)

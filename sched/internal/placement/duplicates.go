@@ -78,9 +78,9 @@ func (m *Map) dataNodes(r *Spec, t *state.Task, sharers []Sharer) (nodes []Place
 	return nodes, reason.Message{}
 }
 
-// wantedDuplicates returns the duplicates of a volume in whose place a single task must not get an empty one, including
-// those that sharers are about to create. A writer of its stack's volume does not want the duplicates of services that
-// the stack keeps away from it, or that have a volume on each of their nodes.
+// wantedDuplicates returns the duplicates of a volume that a single task must use rather than get an empty volume,
+// including those that sharers are about to create. A task that writes to its stack's volume ignores the duplicates of
+// services that the stack keeps away from it, or that have a volume on each of their nodes.
 func (m *Map) wantedDuplicates(r *Spec, name string, sharers []Sharer) []Place {
 	all := slices.DeleteFunc(m.nodesWith(name), func(c Place) bool {
 		id := m.user(name, c.With)
@@ -106,9 +106,9 @@ func onNode(all []Place, n *state.Node) bool {
 	return slices.ContainsFunc(all, func(c Place) bool { return c.Node == n })
 }
 
-// replacements returns the duplicates that may stand for a lost volume; of several, those that the constraints allow.
-// One that a task of another place has created since the loss began empty, and does not count while its service uses
-// it.
+// replacements returns the duplicates that may stand for a lost volume; of several, those that the constraints allow. A
+// duplicate that another slot or service has created since the loss started empty, so it does not count while that
+// service uses it.
 func (m *Map) replacements(r *Spec, l *state.LostVolume) []Place {
 	if n := m.nodes[l.Chosen]; n != nil && l.Is(n) {
 		return []Place{{n, l.Name, data(n, l.Name).Service}}
@@ -125,7 +125,8 @@ func (m *Map) replacements(r *Spec, l *state.LostVolume) []Place {
 	return allowed
 }
 
-// chooseDuplicate corrects the nodes that volumeNodes found for a single task by the duplicates that it does not count.
+// chooseDuplicate revises found, the nodes that volumeNodes has returned for a single task, in the light of other
+// duplicates of its volumes. If it cannot tell which duplicate counts, hold asks the user to choose.
 func (m *Map) chooseDuplicate(
 	r *Spec, t *state.Task, sharers []Sharer, found []Place,
 ) (nodes []Place, hold reason.Message) {
@@ -267,7 +268,7 @@ func (m *Map) ofSibling(r *Spec, c Place) bool {
 }
 
 // keptApart reports whether a stack keeps a writer away from the duplicate of another of its services, as it does with
-// the members of a cluster that each have their own node. A deploy says so.
+// the members of a cluster that each have their own node. The deploy tells the user about such volumes.
 func (m *Map) keptApart(r *Spec, c Place) bool {
 	if !r.writes(c.Volume) || r.Allows(c.Node) {
 		return false
@@ -275,7 +276,7 @@ func (m *Map) keptApart(r *Spec, c Place) bool {
 	return m.ofSibling(r, c) && m.user(c.Volume, c.With) != ""
 }
 
-// mayBeOwn reports whether a duplicate may have later data of a service than the one that was created for it.
+// mayBeOwn reports whether the duplicate c may hold newer data of a service than the volume that was created for it.
 func (m *Map) mayBeOwn(r *Spec, c, created Place) bool {
 	if c.Node == created.Node || m.ofSibling(r, c) {
 		return false
@@ -324,8 +325,8 @@ func (m *Map) lostVolumes(r *Spec, t *state.Task) (lost []*state.LostVolume) {
 	return lost
 }
 
-// hasOwnDuplicate reports whether a task writes to another duplicate than the one that another service has lost: one
-// that it has used, or that its stack gives it.
+// hasOwnDuplicate reports whether a task writes to its own duplicate of a volume that another service has lost: a
+// duplicate that it has used, or that its stack gives it.
 func (m *Map) hasOwnDuplicate(r *Spec, t *state.Task, l *state.LostVolume) bool {
 	if !r.writes(l.Name) || len(m.nodesByVolume[l.Name]) == 0 {
 		return false

@@ -16,7 +16,7 @@ import (
 type pathTie struct {
 	node *state.Node
 	path state.DataPath
-	// loose is set while nothing is known to be written there. The task then goes there only if it can at once.
+	// loose is set while no data is known to be there. The task then prefers the node, but does not wait for it.
 	loose bool
 	hold  reason.Message
 }
@@ -64,7 +64,7 @@ func (m *Map) tieOf(r *Spec, t *state.Task) (own pathTie) {
 		}
 		known := n != nil && rev != nil
 		if known && !last.Hook && !r.addsBinds(rev) {
-			return pathTie{} // what it has used there is the user's
+			return pathTie{} // any directory that it has used there was created by the user
 		}
 		break
 	}

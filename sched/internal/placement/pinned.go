@@ -8,7 +8,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Rules are the scheduler's, for objects of a view. p may be nil.
+// Rules gives this package the scheduler's rules about constraints and tasks. A placement p may be nil.
 type Rules interface {
 	// Pinned returns the only node of the view that the constraints select by its name, ID, address or label, or nil.
 	// If none matches yet, it returns an empty node.
@@ -19,7 +19,8 @@ type Rules interface {
 	Live(t *state.Task) bool
 }
 
-// SeparateVolumes is described in package sched.
+// SeparateVolumes returns the volumes that a new service, pinned to one node, gets empty although other nodes have
+// volumes of the same names. sched.SeparateVolumes lists the conditions.
 func SeparateVolumes(v state.View, s *state.Service, c Rules) (names []string) {
 	_, single := state.WaitsForVolumes(s)
 	changed := s.SpecVersion > 1 || s.PreviousSpec != nil

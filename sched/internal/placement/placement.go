@@ -16,7 +16,7 @@ type Tasks interface {
 	Live(serviceID string) []*state.Task
 	// InPlace returns the tasks in the place of t, the oldest first.
 	InPlace(t *state.Task) []*state.Task
-	// DiskUsers returns the tasks whose volumes t continues with, the last one at the end.
+	// DiskUsers returns the tasks whose volumes t inherits, the most recent last.
 	DiskUsers(t *state.Task) []*state.Task
 	// On yields the tasks of a node, in any order.
 	On(nodeID string) iter.Seq[*state.Task]
@@ -65,7 +65,7 @@ func New(tasks Tasks, rules Rules, v state.View) *Map {
 	}
 }
 
-// SetView takes a later view, whose volume sets count from now on.
+// SetView switches to a later view, whose volume sets count from now on.
 func (m *Map) SetView(v state.View, setsChanged bool) {
 	m.view = v
 	if setsChanged {
@@ -73,7 +73,7 @@ func (m *Map) SetView(v state.View, setsChanged bool) {
 	}
 }
 
-// SetCluster takes the next version of the cluster.
+// SetCluster records the next version of the cluster.
 func (m *Map) SetCluster(c *state.Cluster) {
 	if c.Level != m.cluster.Level {
 		for id := range m.nodes {
@@ -83,7 +83,7 @@ func (m *Map) SetCluster(c *state.Cluster) {
 	m.cluster = c
 }
 
-// SetNode takes the next version of a node, or nil for one that was removed.
+// SetNode records the next version of a node, or nil for one that was removed.
 func (m *Map) SetNode(id string, n *state.Node) {
 	old, next := cmp.Or(m.nodes[id], &state.Node{}), cmp.Or(n, &state.Node{})
 	delete(m.nodes, id)
@@ -128,7 +128,7 @@ func (m *Map) indexVolumes(node string, old, next []state.Volume) {
 	}
 }
 
-// SetService takes the next version of a service, or nil for one that was deleted. It reports whether tasks that wait
+// SetService records the next version of a service, or nil for one that was deleted. It reports whether tasks that wait
 // for their data may no longer have to.
 func (m *Map) SetService(id string, s *state.Service) (freesTasks bool) {
 	old := m.services[id]
@@ -161,7 +161,7 @@ var dataLabels = []string{
 	state.LabelUnnamedGeneration,
 }
 
-// AddSpec takes a new revision. allows reports whether a node satisfies its constraints.
+// AddSpec records a new revision. allows reports whether a node satisfies its constraints.
 func (m *Map) AddSpec(revision *state.Revision, allows func(*state.Node) bool) *Spec {
 	r := newSpec(revision, allows)
 	if m.specs[r.ServiceID] == nil {
@@ -243,7 +243,7 @@ func (m *Map) nodesWith(name string) (all []Place) {
 	return all
 }
 
-// has returns the first volume with data that a task would use on a node and that is accepted, or nil.
+// has returns the first volume with data that a task would use on a node and that satisfies accept, or nil.
 func (m *Map) has(n *state.Node, r *Spec, t *state.Task, accept func(v *state.Volume) bool) *state.Volume {
 	if n == nil || len(n.Volumes) == 0 {
 		return nil
@@ -284,7 +284,7 @@ func isTemplate(name string) bool { return strings.Contains(name, "{{") }
 // FollowsVolumes reports whether tasks of a revision are placed where their named volumes are.
 func (m *Map) FollowsVolumes(r *Spec) bool { return len(r.volumes) > 0 && m.waits(r.ServiceID) }
 
-// waits reports whether a service has not given up its data, with a wait of 0s.
+// waits reports whether a service's tasks wait for their data, which they do unless its state.LabelVolumeWait is 0s.
 func (m *Map) waits(serviceID string) bool {
 	wait, limited := state.VolumeWait(m.services[serviceID])
 	return !limited || wait > 0

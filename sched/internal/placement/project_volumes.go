@@ -8,8 +8,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A volume that stands for a directory of a Compose project is one for all replicas and services, as the directory was.
-// So they all run on its node.
+// A volume that stands for a directory of a Compose project is shared by all replicas and services, as the directory
+// was. So they all run on its node.
 
 // projectVolumes returns the names of such volumes in a container, which may be nil.
 func projectVolumes(c *swarm.ContainerSpec) (names []string) {

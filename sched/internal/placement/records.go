@@ -9,10 +9,10 @@ import (
 
 // A record of a volume that all replicas share is written when a task gets its node. It lasts as long as the volume,
 // even without the service. A record of a slot is written when a task has used the data. It lasts until the slot runs
-// elsewhere, and for a service without state.LabelVolumePlacement only as long as that task is remembered: such a
-// service is placed exactly as it was before there were records.
+// elsewhere, and for a service without state.LabelVolumePlacement only as long as that task is in the history: records
+// do not change where such a service is placed.
 
-// TaskChanged takes a task that was added, changed or deleted.
+// TaskChanged marks the nodes whose records may change because a task was added, changed or deleted.
 func (m *Map) TaskChanged(t *state.Task) {
 	if t.NodeID == "" || t.Slot == 0 {
 		return
@@ -182,7 +182,7 @@ func (m *Map) stands(n *state.Node, record state.DataRecord) bool {
 		return false
 	}
 	if m.lastDiskUser(&state.Task{ServiceID: s.ID, Slot: record.Slot}) != nil {
-		return false // its node gets the records
+		return false // the records follow that task
 	}
 	if record.Kind == "" {
 		return data(n, record.Name) != nil

@@ -19,7 +19,8 @@ func (m *Map) Volumes(r *Spec, t *state.Task) (names []string) {
 	return names
 }
 
-// SetOf returns the first set that is accepted among those with volumes of a task, and that volume. nil accepts all.
+// SetOf returns the first set that contains one of a task's volumes and satisfies accept, and that volume's name. A nil
+// accept matches every set.
 func (m *Map) SetOf(r *Spec, t *state.Task, accept func(*state.VolumeSet) bool) (*state.VolumeSet, string) {
 	if len(m.sets) == 0 {
 		return nil, ""
@@ -141,7 +142,8 @@ func (m *Map) setHold(r *Spec, t *state.Task, first *state.VolumeSet, volume str
 	return reason.Message{}
 }
 
-// WhyNotOnHolder returns why a single writer does not go to a set's holder: it has other data under the same name.
+// WhyNotOnHolder returns why a single writer must not go to a set's holder, or nothing: the task has used another
+// volume of the same name on another node.
 func (m *Map) WhyNotOnHolder(r *Spec, t *state.Task, s *state.VolumeSet) reason.Message {
 	for _, last := range m.lastVolumeNode(r, t) {
 		id := last.Node.ID

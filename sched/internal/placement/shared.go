@@ -8,7 +8,7 @@ import (
 )
 
 // For a service with state.SharesVolumes, a named volume is one volume on one node, and all tasks that mount it run
-// there. A volume that no task has changed holds no data. It only keeps the tasks together that run with it, because
+// there. A volume that no task has changed holds no data. It only keeps its running tasks together on its node, because
 // any of them may write to it later.
 
 func (m *Map) isShared(serviceID string) bool {
@@ -154,8 +154,8 @@ func replaces(t, old *state.Task) bool {
 	return t.Slot == old.Slot || t.SpecVersion != old.SpecVersion
 }
 
-// belongsToOthers reports whether a writer does without a copy, because that is the own volume of a global service of
-// its stack, or of a service that is Apart.
+// belongsToOthers reports whether a writer ignores a duplicate, because it belongs to a global service of the writer's
+// stack, or to a service that is Apart.
 func (m *Map) belongsToOthers(r *Spec, at Place) bool {
 	if !r.writes(at.Volume) {
 		return false
@@ -215,8 +215,8 @@ func (m *Map) lostTie(r *Spec, l *state.LostVolume) Tie {
 	}
 }
 
-// groupTie is for a task whose own volumes could be created anywhere. It goes where another replica or sharer runs, or
-// waits with one that waits for its data. Otherwise that one could not join it later.
+// groupTie returns the tie of a task whose own volumes could be created anywhere. The task goes where another replica
+// or sharer runs, or to the node for which one is waiting. Otherwise that task could not join it later.
 func (m *Map) groupTie(r *Spec, t *state.Task) Tie {
 	for _, member := range append([]Sharer{{r, r.plain[0]}}, m.Sharers(r)...) {
 		for _, other := range m.tasks.Live(member.Spec.ServiceID) {
@@ -255,8 +255,8 @@ func (m *Map) boundFor(t *state.Task) Tie {
 	return Tie{}
 }
 
-// Left reports whether the users of a task's shared volumes have gone on elsewhere while its node was lost. The task
-// must not run again, or there would be two volumes.
+// Left reports whether the other users of a task's shared volumes have moved to another node while its node was lost.
+// The task must not run again, or the volume would exist twice.
 func (m *Map) Left(r *Spec, t *state.Task) bool {
 	if !m.Shares(r) {
 		return false

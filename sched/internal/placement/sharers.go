@@ -10,9 +10,11 @@ import (
 
 // Services that share a volume run on one node, because the volume is on that node's disk. That applies to services
 // with state.SharesVolumes, and to other services with one replica, or a project's volume, that belong to a stack and
-// have no placement of their own. Each stays with its data. One without data goes to the node with that of the others.
+// have no placement of their own. Each service stays with its data. A service without data goes to the node that has
+// the others' data.
 
-// LabelLinkedVolumes is described in package sched.
+// LabelLinkedVolumes lists the volumes that a service does not mount, but has to run beside, because other services
+// mount them together with its own. See sched.LabelLinkedVolumes.
 const LabelLinkedVolumes = "meshswarm-stack.linked-volumes"
 
 // linkedVolumes returns the volumes in a service's LabelLinkedVolumes.
@@ -24,7 +26,7 @@ func (m *Map) linkedVolumes(r *Spec) []string {
 // Sharer is a service that shares data with another one.
 type Sharer struct {
 	Spec *Spec
-	// Volume is how it was found: a volume of the given service, or of a service that shares another volume with it.
+	// Volume is the volume that links it to the given service, directly or through another sharer.
 	Volume string
 }
 

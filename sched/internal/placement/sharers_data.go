@@ -7,8 +7,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// sharedVolumeNode returns the node with the data of others that a task without its own shares: where one of the
-// sharers runs or has its data, or otherwise where there is a volume of an earlier service that shared it.
+// sharedVolumeNode returns the node for a task that has no data of its own, but shares that of other services: where a
+// sharer runs or has its data, or otherwise where an earlier sharer has left a volume.
 func (m *Map) sharedVolumeNode(r *Spec, sharers []Sharer) []Place {
 	if m.sharing(r.ServiceID) == nil {
 		return nil

@@ -16,8 +16,8 @@ type Spec struct {
 	Allows func(*state.Node) bool
 
 	volumes        []string // on the node's own disk, as the spec names them
-	plain          []string // those of them that are no templates
-	projectVolumes []string // those of them that stand for a project's directories
+	plain          []string // the volumes whose names are not templates
+	projectVolumes []string // the volumes that stand for a project's directories
 	binds          []mount.Mount
 }
 

@@ -11,13 +11,13 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Tie is what some of its data demands of a task: to run on one of certain nodes, or to wait.
+// Tie is what a part of a task's data requires of the task: to run on one of certain nodes, or to wait.
 type Tie struct {
 	// Places are the nodes with the data. Any of them will do. There are none if Hold is set.
 	Places []Place
 	// Hold is why no node is right, and what a user can do.
 	Hold reason.Message
-	// Loose is set while there is no data yet. The task then goes there only if it can at once.
+	// Loose is set while there is no data yet. The task then prefers the node, but does not wait for it.
 	Loose bool
 	// Wait is how long after its creation the task gives up the data; zero for never.
 	Wait time.Duration
@@ -115,8 +115,8 @@ func (m *Map) pathTie(r *Spec, t *state.Task) pathTie {
 	return m.tieOf(r, t)
 }
 
-// besideVolumes returns what is left of the tie of a path if the task also has named volumes. Those come first, but a
-// task is not separated from a directory for them.
+// besideVolumes adjusts the tie of a task's path to the tie of its named volumes. Named volumes take precedence, except
+// that the task waits if they are on another node than a directory with its data.
 func (m *Map) besideVolumes(r *Spec, at pathTie, named Tie) pathTie {
 	if at.node == nil || !m.FollowsVolumes(r) {
 		return at
