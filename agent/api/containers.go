@@ -265,8 +265,12 @@ func (*exposedPorts) read(ctx context.Context, eng *engine, image string) nat.Po
 // of them if limit > 0.
 func copyContainers(w io.Writer, r io.Reader, limit int, show func(json.RawMessage) (json.RawMessage, error)) error {
 	dec := json.NewDecoder(r)
-	if t, err := dec.Token(); err != nil || t != json.Delim('[') {
-		return fmt.Errorf("container list does not start with a list: %w", errors.Join(err))
+	first, err := dec.Token()
+	if err != nil {
+		return fmt.Errorf("read the container list: %w", err)
+	}
+	if first != json.Delim('[') {
+		return errors.New("container list does not start with a list")
 	}
 	if _, err := io.WriteString(w, "["); err != nil {
 		return err
@@ -298,7 +302,7 @@ func copyContainers(w io.Writer, r io.Reader, limit int, show func(json.RawMessa
 	if _, err := dec.Token(); err != nil {
 		return fmt.Errorf("container list does not end: %w", err)
 	}
-	_, err := io.WriteString(w, "]\n")
+	_, err = io.WriteString(w, "]\n")
 	return err
 }
 

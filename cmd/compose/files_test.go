@@ -118,6 +118,11 @@ func TestFilesChosen(t *testing.T) {
 			files: map[string]string{"compose.yml": "name: a b\n" + service("web")},
 			want:  `compose.yml:1: invalid stack name: "a b"`,
 		},
+		"long name": {
+			files: map[string]string{"compose.yml": "name: " + strings.Repeat("a", 62) + "\n" + service("web")},
+			want: `compose.yml:1: invalid stack name: "` + strings.Repeat("a", 62) +
+				`": it has 62 characters, but at most 61`,
+		},
 		"wrong variable": {
 			files: map[string]string{"compose.yml": service("web")},
 			env:   []string{"COMPOSE_PROJECT_NAME=a b"},

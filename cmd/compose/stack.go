@@ -124,6 +124,9 @@ const maxServiceName = 63
 
 var swarmName = regexp.MustCompile(`^[a-zA-Z0-9](?:[-_]*[A-Za-z0-9]+)*$`)
 
+// maxStackName leaves room for an underscore and one letter of a service's name.
+const maxStackName = maxServiceName - 2
+
 // CheckName returns an error if a stack cannot have this name. The names of its services begin with it.
 func CheckName(name string) error {
 	switch {
@@ -132,10 +135,9 @@ func CheckName(name string) error {
 	case !swarmName.MatchString(name):
 		return fmt.Errorf("invalid stack name: %q: the names of its services begin with it, so it may have letters, "+
 			"digits, - and _, and must begin and end with a letter or digit", name)
-	case len(name) > maxServiceName-2:
+	case len(name) > maxStackName:
 		return fmt.Errorf("invalid stack name: %q: it has %d characters, but at most %d leave room for a service's "+
-			"name",
-			name, len(name), maxServiceName)
+			"name", name, len(name), maxStackName)
 	}
 	return nil
 }

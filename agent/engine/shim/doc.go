@@ -16,6 +16,6 @@
 //	stop.go       pausing them with signals
 //	server.go     requests; exec.go: other processes in the container
 //	limits.go     what a container may use; memory.go: how much memory it uses
-//	streams.go    the container's input and output
+//	streams.go    the container's input and output; copies.go: copying a process's output
 //	output.go     the log, its rotation, and who else reads the output
 package shim

@@ -155,7 +155,8 @@ func (r *volumeRow) Status() string {
 		return "pending creation"
 	case slices.ContainsFunc(v.PublishStatus,
 		func(p *volume.PublishStatus) bool { return p.State == volume.StatePublished }):
-		return fmt.Sprintf("in use (%s)", output.Plural(len(v.PublishStatus), "node"))
+		nodes := len(v.PublishStatus)
+		return fmt.Sprintf("in use (%d %s)", nodes, output.Plural(nodes, "node"))
 	}
 	return "created"
 }

@@ -56,7 +56,7 @@ func (o *copying) copy(ctx context.Context, node *client.Client, source, target 
 			"it with `meshswarm volume rm %[1]s`", target, nodesOf(existing))
 	}
 	if o.from == "" {
-		if o.from, err = soleNode(ctx, node, source); err != nil {
+		if o.from, err = soleNode(ctx, node, source, "--from"); err != nil {
 			return err
 		}
 	}

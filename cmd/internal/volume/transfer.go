@@ -69,7 +69,7 @@ func exportCommand(p *command.Program) *cli.Command {
 				return errors.New("--path is for a snapshot: add --snapshot newest")
 			}
 			if on == "" {
-				has, err := soleNode(c.Context, node, name)
+				has, err := soleNode(c.Context, node, name, "--node")
 				if err != nil {
 					return suggestDataDir(c.Context, node, err)
 				}
@@ -129,8 +129,8 @@ func nodesOf(volumes []ownapi.SwarmVolume) string {
 	return strings.Join(names, ", ")
 }
 
-// soleNode returns the ID of the one node that has a volume.
-func soleNode(ctx context.Context, node *client.Client, name string) (string, error) {
+// soleNode returns the ID of the one node that has a volume. flag is the option with which the user picks a node.
+func soleNode(ctx context.Context, node *client.Client, name, flag string) (string, error) {
 	found, warnings, err := named(ctx, node, name)
 	if i := slices.IndexFunc(found, func(v ownapi.SwarmVolume) bool { return v.Set != nil }); i >= 0 {
 		found = found[i : i+1] // the holder
@@ -143,8 +143,8 @@ func soleNode(ctx context.Context, node *client.Client, name string) (string, er
 	case len(found) == 0:
 		return "", fmt.Errorf("no such volume: %s: see `meshswarm volume ls`", name)
 	case len(found) > 1:
-		return "", fmt.Errorf("volume %s is on %d nodes (%s): say which one with --node", name, len(found),
-			nodesOf(found))
+		return "", fmt.Errorf("volume %s is on %d nodes (%s): say which one with %s", name, len(found),
+			nodesOf(found), flag)
 	case found[0].ClusterVolume != nil:
 		return "", fmt.Errorf("%s is a cluster volume: back it up with the tools of its storage system", name)
 	}
