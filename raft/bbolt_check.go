@@ -26,9 +26,9 @@ const (
 	boltPageSize = 8 // the page size in a header
 )
 
-// checkHeaders refuses a log with a damaged header. bbolt would silently use the other one, which is the state before
-// the last write, and an acknowledged entry would be lost. The same goes for damaged pages (checkTree). It locks the
-// file, so that nothing writes meanwhile.
+// checkHeaders refuses a log with a damaged header. bbolt would silently use its second header, which describes the
+// state before the last write, and an acknowledged entry would be lost. The same goes for damaged pages (checkTree). It
+// locks the file, so that nothing writes meanwhile.
 func checkHeaders(path string) error {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -113,8 +113,8 @@ func checkSnapshots(dir string, list []*hraft.SnapshotMeta, f *failStop) error {
 	return nil
 }
 
-// checkTerms refuses a ballot that is older than the log or the snapshots: such a ballot would allow a second vote in a
-// term.
+// checkTerms refuses a ballot (the stored term and vote) that is older than the log or the snapshots: such a ballot
+// would allow a second vote in a term.
 func (d *sealedDisk) checkTerms(list []*hraft.SnapshotMeta) error {
 	var newest uint64
 	for _, m := range list {

@@ -13,7 +13,7 @@ import (
 // learner, which does not vote for itself until it has everything that its leader had committed. This state is on disk,
 // to survive a crash.
 
-// keyLearner is on the disks of released versions, as its value says.
+// keyLearner is the key of that state in the stable store. Released versions have written it, so it cannot change.
 const keyLearner = "novice"
 
 var (
@@ -46,7 +46,8 @@ func (d *sealedDisk) loadCaughtUp(cfg Config) error {
 	return d.stable.begin(cfg.Addr, last == 0 && len(snapshots) == 0, cfg.Bootstrap)
 }
 
-// begin decides whether this manager is a learner. first: it bootstraps a new cluster if there is no state.
+// begin decides whether this manager is a learner. With an empty log it is one, unless first is set because it
+// bootstraps a new cluster. Otherwise the mark on disk decides.
 func (s *stableStore) begin(self string, empty, first bool) error {
 	s.self = self
 	mark, err := s.inner.Get([]byte(keyLearner))
@@ -73,7 +74,8 @@ func (s *stableStore) setLearner(is bool) error {
 	return nil
 }
 
-// learn checks the entries from a leader: a manager that has everything that is committed has caught up.
+// learn notes the commit index in a leader's request. The manager has caught up if last, the index of its last entry,
+// has reached that index.
 func (s *stableStore) learn(req *hraft.AppendEntriesRequest, last uint64) {
 	if req.LeaderCommitIndex > 0 {
 		s.committed.Store(req.LeaderCommitIndex)
@@ -87,8 +89,9 @@ func (s *stableStore) learnUpTo(last uint64) {
 	}
 }
 
-// stillLearns reports whether this manager is a learner. It may have caught up with the leader's very last request. If
-// that has also given it its vote, no other manager can be elected.
+// stillLearns reports whether this manager is a learner. It checks the log again, because learn sees each request
+// before its entries are stored. If a dead leader's last request has also made this manager a voter, it may be the only
+// manager that can be elected.
 func (s *stableStore) stillLearns() bool {
 	if s.is.Load() && s.committed.Load() > 0 {
 		last, _ := s.lastIndex()

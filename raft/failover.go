@@ -23,17 +23,18 @@ import (
 // The followers try one after another, so that they do not split the votes.
 
 const (
-	// stagger is the part of the timeout between the attempts of two followers.
+	// stagger divides the timeout: the attempts of two followers are timeout/stagger apart.
 	stagger = 8
-	// deadSilence is the part of the timeout for which a leader has to be silent before its followers check whether it
-	// is dead. It sends at least ten heartbeats in a timeout.
+	// deadSilence divides the timeout, too: followers check whether a leader is dead once it has been silent for
+	// timeout/deadSilence. A leader sends at least ten heartbeats in a timeout.
 	deadSilence = 4
 	// leaseShare and recheckShare keep the order that hashicorp/raft requires: lease <= heartbeat timeout.
 	leaseShare   = 0.9
 	recheckShare = 0.95
 )
 
-// transport is hashicorp/raft's, which also accepts requests from this manager itself.
+// transport wraps hashicorp/raft's transport. It addresses managers by ID, prepares incoming requests (voterCheck), and
+// lets this manager send requests to itself (campaign).
 type transport struct {
 	*hraft.NetworkTransport
 	voterCheck
@@ -171,7 +172,8 @@ func (r *Raft) votes() bool {
 	return ok && m.Voter
 }
 
-// recheckLeader makes hashicorp/raft check the leader now, which it does when its timeout gets shorter.
+// recheckLeader makes hashicorp/raft check the leader now. It has no call for that, but checks whenever its timeout
+// gets shorter, so this resets the timeout and then shortens it slightly.
 func (r *Raft) recheckLeader() {
 	for _, share := range []float64{1, recheckShare} {
 		err := r.reload(func(c *hraft.ReloadableConfig) {

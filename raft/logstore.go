@@ -24,8 +24,8 @@ type sealedLog struct {
 	committed func() uint64
 	// covered is the index of the newest snapshot: before it entries may be missing.
 	covered *atomic.Uint64
-	// spare is told of a damaged entry that the newest snapshot covers, and reports whether this manager can do without
-	// it. Nil: it cannot.
+	// spare is called for a damaged entry that the newest snapshot covers, and reports whether this manager can
+	// continue without the entry. If spare is nil, it cannot.
 	spare func(index uint64, damage error) bool
 }
 

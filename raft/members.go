@@ -131,12 +131,13 @@ func (r *Raft) place(ctx context.Context, id, addr string, add adder) error {
 	})
 }
 
-// nowhere ends the placeholder address of a manager whose address another one has taken over: each needs one, and no
-// two may be the same.
+// nowhere is the suffix of a placeholder address, for a manager whose address another manager has taken over.
+// hashicorp/raft requires a unique address for each member.
 const nowhere = ".moved:0"
 
-// clearAddr takes the address from a manager that has moved: another member answers there now. The manager without an
-// address is dialled at its latest known one (Config.Locate), and gets its new one when it asks to be added.
+// clearAddr replaces the address of m with a placeholder, after checking that the manager by now answers there. known
+// says whether by is a member, which it must be. m is then dialled at its latest known address (Config.Locate), and its
+// new address is stored when it asks to be added.
 func (r *Raft) clearAddr(ctx context.Context, m state.Member, by string, known bool) error {
 	if !known {
 		return errors.New("two managers cannot share an address")

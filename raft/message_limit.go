@@ -28,7 +28,8 @@ type scanner struct {
 	rpc    byte
 	values int64 // msgpack values that are missing in the current message
 	skip   int64 // bytes of the current value to skip
-	// A length of several bytes is being read: want is how many are missing, per what the length counts.
+	// These describe a length field of several bytes that is being read. want is how many of its bytes are missing, per
+	// is what the length counts, and extra is how many bytes follow in addition.
 	want               int
 	length, per, extra int64
 }

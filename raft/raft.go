@@ -59,8 +59,8 @@ type Config struct {
 	Registry prometheus.Registerer // nil: none
 
 	// HeartbeatTimeout is how long a follower goes without its leader before it starts an election, and how long a
-	// leader goes without a majority before it steps down. ElectionTimeout is how long an election may take. Default 1
-	// s each. They must be the same on all managers.
+	// leader goes without a majority before it steps down. ElectionTimeout is how long an election may take. Both
+	// default to one second, and must be the same on all managers.
 	HeartbeatTimeout time.Duration
 	ElectionTimeout  time.Duration
 	// SnapshotThreshold is after how many log entries a snapshot is taken, and how many entries are kept after it,
@@ -94,7 +94,7 @@ type Raft struct {
 	logs   hraft.LogStore
 	fsm    *fsm
 
-	// placing has room for one change of addresses.
+	// placing is a lock (capacity 1) that allows one change of addresses at a time.
 	placing chan struct{}
 	// reloading is held while hashicorp/raft's settings are read and changed.
 	reloading sync.Mutex

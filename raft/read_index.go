@@ -21,7 +21,7 @@ type confirmation struct {
 	term uint64
 
 	mu sync.Mutex
-	// asked numbers the calls; answered has the latest one that each manager confirmed.
+	// asked numbers the calls of confirm. answered holds, by manager, the number of the latest call that it confirmed.
 	asked    uint64
 	answered map[string]uint64
 	busy     map[string]bool
@@ -126,7 +126,8 @@ func (r *Raft) ask(c *confirmation, m state.Member) {
 	}()
 }
 
-// heartbeat sends one heartbeat.
+// heartbeat sends one heartbeat to m, and reports whether m confirmed the term. The answer counts for all calls of
+// confirm up to the number question.
 func (r *Raft) heartbeat(c *confirmation, m state.Member, question uint64) (ok bool) {
 	h := r.header()
 	//lint:ignore SA1019 hashicorp/raft sets Leader, too

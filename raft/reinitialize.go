@@ -29,10 +29,10 @@ func SiblingDirs(dir string) []string {
 	return []string{dir + partSuffix, dir + newSuffix, dir + oldSuffix, dir + damagedSuffix}
 }
 
-// epoch is how many indexes and terms there are for each second since 1970. A new cluster with the state of an old one
-// starts at those of its first second, so that no index or term that a manager or node remembers from the old cluster,
-// or from another restart of it, can be mistaken for one of the new cluster. The numbers stay exact in JSON for two
-// centuries.
+// epoch is how many indexes and terms are set aside for each second since 1970. A cluster that is started from the
+// state of an old cluster begins at the numbers of the current second. So no index or term that a manager or node
+// remembers from the old cluster, or from another restart of it, can be mistaken for one of the new cluster. The
+// numbers stay exact in JSON for two centuries.
 const epoch = 1 << 20
 
 // NextEpoch returns the first index of a cluster that starts now with the state of one whose store was at index i.

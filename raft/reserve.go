@@ -10,8 +10,9 @@ import (
 // reserveSize is how much disk space the log keeps beyond its end: enough for thousands of usual entries.
 const reserveSize = 16 << 20
 
-// reservingLog keeps disk space for a log's file, so that a manager whose disk fills up goes on, and can report that.
-// Space that was set aside in another file would be taken by others as soon as it is freed.
+// reservingLog preallocates disk space beyond the end of the log's file, so that a manager whose disk fills up keeps
+// working, and can report the problem. A separate reserve file would not do: other programs would take its space as
+// soon as it is freed.
 type reservingLog struct {
 	hraft.LogStore
 	path string

@@ -32,8 +32,9 @@ type Salvaged struct {
 	Damage error
 }
 
-// Salvage reads the state in the Dir of a manager that is not running, and does not change the files. Everything before
-// the first damage is recovered: the result is always a state that the cluster once had, or was about to have.
+// Salvage reads the state in the Dir of a manager that is not running. It changes no files, except to finish an
+// interrupted Reinitialize. Everything before the first damage is recovered: the result is always a state that the
+// cluster once had, or was about to have.
 func Salvage(dir string, sealer Sealer) (Salvaged, error) {
 	if err := finishReinitialize(dir); err != nil {
 		return Salvaged{}, err
@@ -79,7 +80,8 @@ func Salvage(dir string, sealer Sealer) (Salvaged, error) {
 	return s, nil
 }
 
-// damaged records the first damage. Data of a newer program counts more, because it must not be dropped.
+// damaged records the first damage. An error about data from a newer binary replaces it, because such data must not be
+// dropped.
 func (s *Salvaged) damaged(err error) {
 	if s.Damage == nil || errors.Is(err, state.ErrNewer) {
 		s.Damage = err

@@ -31,7 +31,7 @@ const (
 //
 // A restart replays at most as much as it loads: a snapshot is due when the log is as large as the last snapshot.
 //
-// A damaged entry costs only minutes, although all entries after it are lost with it: see isAtRisk.
+// Damage to an entry loses only minutes of changes, although all later entries are lost with it: see isAtRisk.
 type snapshotPolicy struct {
 	due chan struct{}
 	min int64
@@ -62,8 +62,8 @@ func (w *snapshotPolicy) applied(bytes int) {
 	}
 }
 
-// isAtRisk reports whether entries have waited long enough for a snapshot. A burst gets one at its end if the snapshot
-// writes no more than the burst did.
+// isAtRisk reports whether entries have waited long enough for a snapshot. After a burst of entries, a snapshot is due
+// as soon as the log is quiet, provided that it writes no more than the burst did.
 func (w *snapshotPolicy) isAtRisk() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -140,7 +140,7 @@ func (s *stableStore) Set(_, candidate []byte) error {
 	return nil
 }
 
-// write is called with mu held.
+// write stores the ballot, and ends the calling goroutine if that fails. The caller holds mu.
 func (s *stableStore) write(b ballot) {
 	if err := s.keep(b); err != nil {
 		runtime.Goexit()

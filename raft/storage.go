@@ -252,6 +252,7 @@ func (r *Raft) hraftConfig(logger *logger, notify chan<- bool) *hraft.Config {
 	return c
 }
 
+// parts are the arguments with which hashicorp/raft is started.
 type parts struct {
 	conf      *hraft.Config
 	fsm       hraft.FSM

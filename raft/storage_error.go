@@ -111,8 +111,8 @@ func (f *failStop) fail(file, doing string, err error) error {
 	return f.err
 }
 
-// Writable reports whether a manager that stopped for lack of space or permission can start again: whether a few
-// entries of the largest size can be written beside dir.
+// Writable checks whether a manager that stopped for lack of space or permission can start again. It returns an error
+// unless a few entries of the largest size can be written beside dir.
 func Writable(dir string) error {
 	f, err := os.CreateTemp(filepath.Dir(dir), ".room-*")
 	if err != nil {

@@ -31,8 +31,8 @@ const (
 	stallTimeout = 30 * time.Second
 )
 
-// stream adapts the Stream to hashicorp/raft: it limits what comes in, has the advertised address, and closes its
-// connections with itself.
+// stream adapts Stream to hashicorp/raft. It limits incoming connections and messages, reports the advertised address
+// as its own, records when each manager answers, and closes all its connections when it is closed.
 type stream struct {
 	inner  Stream
 	addr   advertised

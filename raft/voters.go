@@ -14,9 +14,9 @@ import (
 // Candidates that are not members are refused as before: they may belong to the cluster from before a new one was
 // forced.
 
-// A vote is for a manager, not for its address. hashicorp/raft remembers the address, and takes a second request from
-// it in the same term for a repetition, but another manager may have taken over that address. So the address that it is
-// given starts with the ID (peerAddress).
+// A vote is for a manager, not for its address. hashicorp/raft remembers the candidate's address, and treats a second
+// request from that address in the same term as a repetition. But another manager may have taken over the address. So
+// the address that hashicorp/raft is given starts with the candidate's ID (peerAddress).
 
 // voterCheck checks candidates against the configuration in this manager's log.
 type voterCheck struct {

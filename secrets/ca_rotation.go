@@ -61,8 +61,8 @@ func ParseCustomAuthority(certPEM, keyPEM []byte, now time.Time) (*Authority, er
 	return &Authority{cert: cert, key: key}, nil
 }
 
-// CrossSign returns a certificate for the key of next. Nodes that trust a also trust the certificates of next if that
-// one follows them (WithCrossCert). It is valid as long as both CAs are.
+// CrossSign returns a certificate for the key of next, signed by a. Nodes that trust a also accept certificates signed
+// by next, if this certificate is appended to them (WithCrossCert). It is valid as long as both CAs are.
 func (a *Authority) CrossSign(next *Authority, now time.Time) ([]byte, error) {
 	if !a.HasKey() {
 		return nil, errExternalKey
@@ -95,8 +95,8 @@ func (a *Authority) CrossSign(next *Authority, now time.Time) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: typeCert, Bytes: der}), nil
 }
 
-// WithCrossCert returns this CA with the certificate that another one's CrossSign has made for it. It is appended to
-// every certificate that this CA signs.
+// WithCrossCert returns a copy of this CA that appends cross to every certificate that it signs. cross is the result of
+// another CA's CrossSign for this CA.
 func (a *Authority) WithCrossCert(cross []byte) *Authority {
 	return &Authority{cert: a.cert, key: a.key, chain: cross}
 }

@@ -16,9 +16,9 @@ const (
 	versionHeader = "meshswarm-lock-version"
 )
 
-// maxStorageKeys limits the storage keys of a node. Each time that the swarm locks its managers, they get a new one,
-// and the older ones are needed for the data that they have sealed. At the limit, where the keys take half of the key
-// file, the present one is kept.
+// maxStorageKeys limits the storage keys of a node. Managers add a new key each time that autolock is turned on, and
+// keep the older keys for the data that those have sealed. At the limit, where the keys take half of the largest key
+// file, the current key stays in use.
 const maxStorageKeys = 512
 
 var errKeyring = errors.New("read node key: its headers are damaged")

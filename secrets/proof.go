@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// minGracePeriod is for how long at least a node may renew an expired certificate.
+// minGracePeriod is the least time after its expiry in which a certificate can still be renewed.
 const minGracePeriod = 7 * 24 * time.Hour
 
 // ErrTooLate: the certificate expired too long ago to be renewed.

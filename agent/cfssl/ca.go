@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// After an error, a server is not tried again for minOutage at first, and for maxOutage at last. Requests get the
-	// last error at once meanwhile, instead of waiting for the same one after another.
+	// After an error, a server is skipped for a pause that doubles from minOutage to maxOutage. Meanwhile requests fail
+	// at once with the last error, instead of each waiting for the same timeout.
 	minOutage = time.Second
 	maxOutage = 15 * time.Second
 )
@@ -164,9 +164,9 @@ const (
 	optionLabel   = "label"
 )
 
-// CheckServers checks the servers of a request. New ones that answer must have a certificate of their CA. It returns
-// them with the root certificates of their CAs, so that they still belong to these after a rotation. A server without
-// one belongs to the present CA.
+// CheckServers validates the external CA servers that a user has configured. A server that is not in old, and answers,
+// must present a certificate signed by its CA. A server without CACert gets present, the current root certificate, so
+// that the result still names its CA after a rotation.
 func (e *CA) CheckServers(
 	ctx context.Context, present []byte, old, servers []*swarm.ExternalCA,
 ) ([]*swarm.ExternalCA, error) {
@@ -217,8 +217,8 @@ func (e *CA) check(ctx context.Context, old []*swarm.ExternalCA, s *swarm.Extern
 // ServerStatus is a server, and why it cannot be reached.
 type ServerStatus struct{ URL, Err string }
 
-// Probe connects to the servers, and returns when the first certificate expires that only they can renew. If the
-// managers have the CA's key, the results are empty.
+// Probe connects to the servers of the CA that signs now. It returns their status, and the earliest expiry of a node
+// certificate, which only they can renew. If the managers have the CA's key, the results are empty.
 func (e *CA) Probe(ctx context.Context, view state.View) (servers []ServerStatus, expires time.Time) {
 	c := view.Cluster()
 	if c == nil {

@@ -63,7 +63,8 @@ func (a *Announcer) Run(ctx context.Context) error {
 	return nil
 }
 
-// joining reports whether a node has just joined at this manager, which leads since began. It needs no call.
+// joining reports whether a node has just joined through this manager, whose term started at began. Such a node already
+// knows the leader's address.
 func joining(n *state.Node, began time.Time) bool {
 	age := time.Since(n.CreatedAt)
 	return n.CreatedAt.After(began) && age >= 0 && age < joinTime

@@ -72,8 +72,8 @@ func (g *Gossip) Managers() []string {
 	return slices.Compact(out)
 }
 
-// learn records a node's report about nodes that were managers in the last assignments. If there are too many reports,
-// a manager's own is kept.
+// learn records the addresses that the node from has reported, but only for nodes that are managers in the last
+// assignments. Beyond maxSources reports about a manager, one is dropped, but never the manager's own.
 func (g *Gossip) learn(from string, w managerAddrs) {
 	nodes := g.Nodes()
 	g.mu.Lock()

@@ -14,8 +14,8 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
-// Authorizer decides by this manager's store who is a member: Allowed is for rpc.ServerConfig. Run closes the
-// connections of nodes that are removed or demoted.
+// Authorizer decides from this manager's store which nodes are members. Allowed is meant for rpc.ServerConfig. Run
+// closes the connections of nodes that are removed or demoted.
 type Authorizer struct {
 	store *state.Store
 	cut   func(nodeID string) int
@@ -111,8 +111,8 @@ func (a *Authorizer) disconnect(node, why string) {
 	}
 }
 
-// checkLevel refuses a session to a node whose program is too old for the swarm, and stores that as the reason why the
-// node is down.
+// checkLevel refuses a session to a node whose binary is too old for the swarm's level (state.Level). If the node is
+// down, it stores the refusal as the node's status message.
 func (t *term) checkLevel(r *http.Request, id string) error {
 	view := t.cfg.Store.View()
 	refusal := rpc.CheckLevel(r, view.Level())

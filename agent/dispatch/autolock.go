@@ -22,8 +22,8 @@ func LockOf(c *state.Cluster) (secrets.Lock, error) {
 	return l, nil
 }
 
-// lockFor returns the lock that a node gets with its certificate: a manager seals its key before it gets any of the
-// swarm's data. A worker gets an empty one.
+// lockFor returns the lock that is sent to a node with its certificate, so that a manager can seal its key before it
+// receives any of the swarm's data. For a worker the lock is empty.
 func lockFor(c *state.Cluster, role swarm.NodeRole) (secrets.Lock, error) {
 	if !isManager(role) {
 		return secrets.Lock{}, nil

@@ -8,7 +8,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// watchedSources has the paths that all nodes look for (state.WatchedSources). Only term.observe changes it.
+// watchedSources tracks the host paths that services bind-mount (state.WatchedSources). The leader sends them to all
+// nodes, and each node reports which of them exist on its machine. Only term.observe changes it.
 type watchedSources struct {
 	byService map[string][]string
 	// all is sorted, and is replaced only if it changes. It is nil until the store has been read.
@@ -63,7 +64,7 @@ func (w *watchedSources) read(v state.View, serviceID string) bool {
 	return !slices.Equal(old, paths)
 }
 
-// publish brings all up to date, and reports whether it has changed.
+// publish recomputes w.all from the paths of each service, and reports whether it has changed.
 func (w *watchedSources) publish() bool {
 	all := []string{}
 	for _, paths := range w.byService {

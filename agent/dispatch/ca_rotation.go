@@ -19,10 +19,10 @@ const (
 	renewTime = 10 * time.Second
 )
 
-// rotate makes nodes renew certificates that are not by the CA that signs now, some nodes at a time. During a CA
-// rotation (Cluster.Rotation) that is the next CA. It becomes the swarm's when the last node has a session with a
-// certificate of it. The rotation waits for nodes that are away, until they come back or are removed. All of its state
-// is in the store, so the next leader continues where this one stops.
+// rotate makes nodes renew, a few at a time, the certificates that were not issued by the CA that signs now. During a
+// CA rotation (Cluster.Rotation) the next CA signs. It replaces the current CA once every node has opened a session
+// with a certificate from it. The rotation waits for absent nodes until they return or are removed. All of its state is
+// in the store, so the next leader continues where this one stops.
 func (t *term) rotate(ctx context.Context) error {
 	renewing := map[string]time.Time{} // nodes, since when
 	for ctx.Err() == nil {
@@ -86,8 +86,9 @@ func nodesWithOtherCA(view state.View, ca string) []string {
 	return out
 }
 
-// requestRenewals tells nodes to renew their certificates, as many as may do so at once. It skips a node whose session
-// has the right certificate: only the store does not have that yet.
+// requestRenewals tells the nodes in left to renew their certificates, at most maxRenewing at once, and records in
+// renewing when each was told. It skips a node whose session already uses a certificate from ca, because only the store
+// is behind.
 func (t *term) requestRenewals(left []string, ca string, renewing map[string]time.Time) {
 	now, busy := t.cfg.Clock.Now(), 0
 	for id, since := range renewing {

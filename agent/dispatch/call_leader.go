@@ -11,14 +11,14 @@ import (
 // callTimeout limits one call to one manager.
 const callTimeout = 10 * time.Second
 
-// callLeader makes a call to a route of the leader, whose address any manager returns.
+// callLeader calls a route on the leader. It finds the leader through any of the managers.
 func callLeader(ctx context.Context, client *rpc.Client, managers []string, path string, in, out any) error {
 	return withLeader(ctx, managers, func(ctx context.Context, addr string) error {
 		return client.Call(ctx, addr, path, in, out)
 	})
 }
 
-// leaderFirst returns the addresses of the managers, after that of the last leader.
+// leaderFirst returns the address of the last known leader, followed by the addresses of all managers.
 func (c *Client) leaderFirst() []string {
 	if leader, _ := c.leader.Load().(string); leader != "" {
 		return append([]string{leader}, c.cfg.Managers()...)
@@ -26,7 +26,8 @@ func (c *Client) leaderFirst() []string {
 	return c.cfg.Managers()
 }
 
-// withLeader makes a call to the managers in turn, and to the leader whose address one returns, until one succeeds.
+// withLeader tries call on each manager in turn, and follows redirects to the leader. It stops at the first success, or
+// at an error that no other manager would change.
 func withLeader(ctx context.Context, managers []string, call func(ctx context.Context, addr string) error) error {
 	err := errors.New("no manager is known")
 	for _, addr := range managers {

@@ -35,9 +35,9 @@ const (
 
 // Handler is the node's side of a session.
 type Handler interface {
-	// Assign gets all assignments after each change. It calls inForce as soon as no packet of this node follows older
-	// ones; the rest of its work may take longer. Calls do not overlap. If changes come faster, Assign gets only the
-	// latest assignments. a is shared: it must not be changed.
+	// Assign receives the complete assignments after each change. It calls inForce as soon as this node no longer
+	// routes packets by older assignments; the rest of its work may take longer. Calls do not overlap. If changes come
+	// faster, Assign receives only the latest assignments. a is shared: it must not be changed.
 	Assign(a state.Assignments, inForce func())
 	// Logs opens the output of a task of this node. The reader ends early when ctx does.
 	Logs(ctx context.Context, req LogRequest) (io.ReadCloser, error)
@@ -47,7 +47,7 @@ type Handler interface {
 
 // AssignmentSet holds the assignments that a node gets in one session.
 type AssignmentSet interface {
-	// Share adds a message that many nodes get alike. It takes effect with the next Apply.
+	// Share adds a message that the leader has encoded once for many nodes. It takes effect with the next Apply.
 	Share(message []byte) error
 	// Apply applies a delta, and returns all assignments, which are not changed afterwards. After an error only a full
 	// delta helps.
@@ -131,7 +131,7 @@ func (c *Client) Report(taskID string, st swarm.TaskStatus) { c.outbox.put(taskI
 // Unreported returns the number of statuses that the leader has not acknowledged.
 func (c *Client) Unreported() int { return c.outbox.size() }
 
-// SetAbsence sets how long the leader is to wait for this node after Run has ended, before it counts as down.
+// SetAbsence sets how long the leader should wait after Run has ended, before it marks this node as down.
 func (c *Client) SetAbsence(d time.Duration) { c.absence.Store(int64(d)) }
 
 // Leader returns the control address of the last session's manager.
@@ -151,13 +151,15 @@ func (c *Client) Reconnect() {
 	wakeup.Send(c.reconnect)
 }
 
-// Moved says that Managers returns better addresses now. Without a session, the client tries the first one at once.
+// Moved signals that ClientConfig.Managers returns new addresses. Without a session, the client tries the first address
+// at once.
 func (c *Client) Moved() {
 	wakeup.Send(c.managersMoved)
 }
 
 // Run keeps a session until ctx ends. It returns rpc.ErrRemoved if the node is no longer a member, rpc.ErrOutdated if
-// its program is too old for the swarm, and ErrCopy. After any other error it tries again.
+// its binary is too old for the swarm, and ErrCopy if it is a clone of a running node. After any other error it tries
+// again.
 func (c *Client) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return c.passAssignments(ctx) })
@@ -254,7 +256,8 @@ func (c *Client) pickManager(attempt int) string {
 	return managers[attempt%len(managers)]
 }
 
-// connect has a session with the manager at addr, or with the leader at the address that this manager returns.
+// connect runs one session with the manager at addr, or with the leader that this manager redirects to. welcomed
+// reports whether the leader accepted the session.
 func (c *Client) connect(ctx context.Context, addr string, timeout time.Duration) (welcomed bool, err error) {
 	if addr == "" {
 		return false, errors.New("no manager is known")

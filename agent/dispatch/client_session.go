@@ -18,7 +18,8 @@ import (
 	"github.com/meshswarm/meshswarm/sched/assign"
 )
 
-// maxStreams limits the reverse streams that a node serves at once.
+// maxStreams limits the reverse streams that a node serves at once. In a reverse stream, the node sends logs or an
+// answer about volumes that the leader has requested through the session.
 const maxStreams = 64
 
 var (
@@ -46,7 +47,7 @@ type clientSession struct {
 	welcomed bool
 }
 
-// session has one session with the manager at addr, until it ends; welcomed reports whether it ever began.
+// session runs one session with the manager at addr until it ends. welcomed reports whether the manager accepted it.
 func (c *Client) session(ctx context.Context, addr string, timeout time.Duration) (welcomed bool, err error) {
 	facts := c.cfg.Facts() // may take a moment, and a manager does not wait long for them
 	clientCtx := ctx
@@ -116,7 +117,7 @@ func (s *clientSession) watch() error {
 	check := time.NewTicker(every)
 	defer check.Stop()
 	lastRead, lastCheck := s.stream.LastRead(), time.Now()
-	var late time.Duration // how late this node itself was since then: it may not have read what has arrived
+	var late time.Duration // this process's own delays since lastRead, during which messages may have gone unread
 	for {
 		select {
 		case <-s.ctx.Done():
@@ -140,7 +141,8 @@ func (s *clientSession) watch() error {
 // endingTimeout is how long a process that stops waits until the leader has got its Ending message.
 const endingTimeout = 200 * time.Millisecond
 
-// send sends facts, statuses, other messages, heartbeats, and at last that the node's process stops.
+// send is the session's only writer. It sends facts, statuses, queued messages and heartbeats, and a final Ending
+// message when the node's process stops.
 func (s *clientSession) send(facts Facts) error {
 	if err := s.stream.Send(upMessage{Facts: &facts}); err != nil {
 		return err
@@ -289,7 +291,7 @@ func (s *clientSession) resync(why string, args ...any) {
 	s.enqueue(upMessage{Resync: true})
 }
 
-// join joins the parts of one update; no key is in two of them. It may change a.
+// join merges two parts of one update, which never share a key. It may change a.
 func join(a, b state.Delta) state.Delta {
 	if a.Index == 0 {
 		return b

@@ -24,10 +24,10 @@ var ErrCopy = errors.New("another machine runs with this node's identity")
 const (
 	// cloneNoted is how long a node's status names a clone that was refused. The clone does not try again.
 	cloneNoted = 10 * time.Minute
-	// aliveLook is how often alive looks at a session.
+	// aliveLook is how often alive polls a session.
 	aliveLook = 20 * time.Millisecond
-	// deadPeriods is after how many silent periods a session may be replaced. A node gives up its session after as
-	// many, so one that has moved does not wait.
+	// deadPeriods is the number of silent heartbeat periods after which a session may be replaced. A node gives up its
+	// own session after the same time, so a node that has moved is not kept waiting.
 	deadPeriods = 3
 )
 
@@ -65,7 +65,8 @@ func (s *session) machine() (key [3]string, addr string) {
 	return [3]string{s.addr, s.facts.Addr, s.facts.Description.Hostname}, addr
 }
 
-// refuseClone returns an error, and tells the caller why, if its node has a living session on another machine.
+// refuseClone returns an error if the node already has a live session from another machine. It then tells the clone why
+// it is refused, and notes the clone in the node's status.
 func (s *session) refuseClone(ctx context.Context) error {
 	old := s.term.session(s.node)
 	if old == nil {
@@ -86,7 +87,7 @@ func (s *session) refuseClone(ctx context.Context) error {
 	return ErrCopy
 }
 
-// noteClone makes a note the message of the node's status for cloneNoted.
+// noteClone shows note as the node's status message for the duration cloneNoted. An empty note clears it.
 func (s *session) noteClone(note reason.Message) {
 	s.schedule(func() {
 		s.cloneNote, s.changed = note, true
@@ -100,14 +101,14 @@ func (s *session) noteClone(note reason.Message) {
 	})
 }
 
-// cloneError is what a node reports that was refused because of the one at addr.
+// cloneError is the error that a clone reports when it is refused. addr is the address of the original node.
 func cloneError(addr string) error {
 	return fmt.Errorf("%w, at %s: was this one cloned from it? To make this machine a new node, run `meshswarm leave "+
 		"--force` here, then join again", ErrCopy, state.Clip(addr, maxText))
 }
 
-// CheckControlAddr returns an error if a manager has a living session with this one, in which it gives another control
-// address: then addr belongs to a clone.
+// CheckControlAddr returns an error if the manager nodeID has a live session in which it reports a control address
+// other than addr. The request with addr then comes from a clone.
 func (d *Dispatcher) CheckControlAddr(ctx context.Context, nodeID, addr string) error {
 	t, err := d.current()
 	if err != nil {

@@ -35,9 +35,9 @@ type Content struct {
 	Template bool
 }
 
-// ServeContent is the handler of POST /v1/content: a node gets what its tasks need that run or are to start, and
-// nothing else. The answer is a byte, 1 for a template, and then the content, which is not copied out of the store
-// before.
+// ServeContent is the handler of POST /v1/content. A node may fetch only what its running or starting tasks need. The
+// answer is one byte (1 for a template, otherwise 0) followed by the content, which is written straight from the store
+// without a copy.
 func (d *Dispatcher) ServeContent(w http.ResponseWriter, r *http.Request) {
 	if _, err := d.current(); err != nil {
 		rpc.WriteError(w, err)

@@ -21,9 +21,10 @@ const (
 
 // hearing is what a leader knows about its own ability to listen.
 type hearing struct {
-	// checked is when it last ran. It is zero with a clock that jumps, as those of tests do.
+	// checked is when excuseSilence last ran. It stays zero, which turns the check for pauses off, unless the clock is
+	// the machine's: the clocks of tests jump.
 	checked time.Time
-	// doubted is since when it has a reason to doubt that it hears its nodes.
+	// doubted is when the leader began to suspect that the silence is its own fault; zero while it does not.
 	doubted time.Time
 	// losses is by node ID. It is kept only while there are few nodes.
 	losses map[string]loss
@@ -54,8 +55,9 @@ func (t *term) lossy(id, remote string, now time.Time) bool {
 	return now.Sub(l.last[1]) < 2*t.cfg.Timeout
 }
 
-// excuseSilence moves the deadlines past the time in which the leader could not listen. It is called with the time
-// against which they are checked next, so no pause can come between the two. It needs mu.
+// excuseSilence postpones the nodes' deadlines by the time in which the leader could not listen. now must be the time
+// that the deadlines are compared with next, so that no pause of the process falls between the two steps. The caller
+// holds mu.
 func (t *term) excuseSilence(now time.Time, addrLost bool) {
 	h := &t.hearing
 	var late time.Duration
@@ -89,10 +91,10 @@ func (t *term) excuseSilence(now time.Time, addrLost bool) {
 	}
 }
 
-// doubt returns for how long the leader may blame itself for the present silence, or 0. Nodes whose connections were
-// closed are no reason, and neither is a single one: that cannot be told from a node that has died.
+// doubt returns how long the leader may blame itself for the present silence, or 0. Nodes that closed their connections
+// do not count. Neither does a single silent node, which cannot be told from a node that has died.
 func (t *term) doubt(now time.Time, addrLost bool) time.Duration {
-	var others, silent, heard int // the last without losses
+	var others, silent, heard int // heard: neither silent nor losing packets
 	for id := range t.deadlines {
 		last, known := t.lastContact[id]
 		if !known || id == t.cfg.NodeID {

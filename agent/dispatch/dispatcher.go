@@ -51,7 +51,7 @@ func (systemClock) Timer(at time.Time) (<-chan time.Time, func()) {
 
 // Config is the configuration of a Dispatcher.
 type Config struct {
-	// NodeID is this manager's. Its own session says nothing about its network.
+	// NodeID is this manager's ID. Its session with itself is no evidence that its network works.
 	NodeID   string
 	Store    *state.Store
 	Proposer Proposer
@@ -67,7 +67,7 @@ type Config struct {
 	Answers func(nodeID, addr string, within time.Duration) bool
 	// Retransmitted counts the segments that were sent again over such a connection. nil: unknown.
 	Retransmitted func(nodeID, addr string) uint32
-	// AddrLost reports whether this machine no longer has the address at which nodes call it. nil: it has.
+	// AddrLost reports whether this machine has lost the address at which nodes call it. nil means never.
 	AddrLost func() bool
 	// SecretDriver returns the values of secrets that have a driver. nil: there are none.
 	SecretDriver SecretDriver

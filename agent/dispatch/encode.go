@@ -13,7 +13,8 @@ import (
 // nodes at once needs no more memory than this for each.
 const maxPart = 256 << 10
 
-// updateEncoder encodes an update as messages: its shares, and downMessages in JSON. The rows are JSON already.
+// updateEncoder encodes one update of a node's assignments: first the messages that it shares with other nodes, then
+// one or more downMessages. It writes their JSON by hand, because the rows are already encoded.
 type updateEncoder struct {
 	send  func(messages ...[]byte) error
 	seq   uint64 // of the last delta sent
@@ -109,7 +110,8 @@ func (e *updateEncoder) begin() error {
 	return nil
 }
 
-// item appends one element of a section of a field, to this part or the next.
+// item appends one element to a section (such as "Tasks") of a field ("Set" or "Remove"). If the current part is full,
+// it sends that part first. open is the section's opening bracket.
 func (e *updateEncoder) item(field, section string, open byte, data []byte) error {
 	if len(data) > rpc.MaxDown/2 {
 		return fmt.Errorf("one object of the assignments takes %d bytes: %w", len(data), rpc.ErrMessageSize)
@@ -163,7 +165,7 @@ func (e *updateEncoder) closeField() {
 	e.field = ""
 }
 
-// end sends the part.
+// end closes the current part and sends it. more tells the node that another part follows.
 func (e *updateEncoder) end(more bool) error {
 	e.closeField()
 	e.buf = append(e.buf, '}')

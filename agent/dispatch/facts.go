@@ -30,8 +30,8 @@ const (
 
 	maxTrusts  = 2
 	maxPlugins = 64 // CSI plugins
-	// maxMinPort limits MinPort: only lower ports usually need privileges, and a node must not keep services from
-	// others.
+	// maxMinPort limits the MinPort that a node may report. Usually only lower ports need privileges, and a node must
+	// not be able to block higher ports for services on other nodes.
 	maxMinPort = 1024
 
 	meshKeySize = 32
@@ -121,7 +121,8 @@ func (f *Facts) check() error {
 	return nil
 }
 
-// withoutSeeds returns the facts without what needs state.SeedLevel.
+// withoutSeeds returns the facts without the details about seeded volumes (volumes that start with files), which a
+// swarm below state.SeedLevel cannot store.
 func (f Facts) withoutSeeds() Facts {
 	f.Volumes = slices.Clone(f.Volumes)
 	for i := range f.Volumes {
@@ -231,8 +232,9 @@ func (s *session) register(ctx context.Context) error {
 	}
 }
 
-// endDrill returns the change that lets a restored swarm write to its off-site stores, if n is a node of the backup. A
-// drill has none of those.
+// endDrill returns the change that removes state.LabelRestored, if the swarm was restored from a backup and n is a node
+// from that backup. The label blocks writes to off-site stores, because the restore may be a drill beside the original
+// swarm. No node of the original swarm joins a drill.
 func endDrill(c *state.Cluster, n *state.Node) []state.Op {
 	if at, restored := c.Restored(); !restored || !n.CreatedAt.Before(at) {
 		return nil
@@ -285,7 +287,7 @@ func withoutNextKey(n *state.Node) *state.Node {
 	return next
 }
 
-// engineProblem returns why the node can run no task, if that is so.
+// engineProblem returns why the node cannot start tasks, or an empty message if it can.
 func (f Facts) engineProblem() reason.Message {
 	switch {
 	case f.EngineError != "":
@@ -376,7 +378,8 @@ func keepUnchanged(n, old *state.Node) {
 
 func isManager(r swarm.NodeRole) bool { return r == swarm.NodeRoleManager }
 
-// fillHost returns addr with the host from which its sender called, if addr has none or an unspecified one.
+// fillHost returns addr with callerAddr as its host, if addr has no host or an unspecified one such as 0.0.0.0. It
+// returns "" if addr is invalid.
 func fillHost(addr, callerAddr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -26,7 +26,7 @@ const (
 	DefaultTimeout = 2500 * time.Millisecond
 	// MaxSilence is how long a node may be silent while its machine still acknowledges what it is sent.
 	MaxSilence = maxBusyTimeouts * DefaultTimeout
-	// maxBusyTimeouts is the same in timeouts.
+	// maxBusyTimeouts is MaxSilence as a multiple of the timeout.
 	maxBusyTimeouts = 4
 	// gracePeriods is how many periods a new leader gives all nodes for their first session.
 	gracePeriods = 6
@@ -89,8 +89,9 @@ func (t *term) noteStop(s *session, absence time.Duration) {
 	}
 }
 
-// crashed reports whether a silent node may be one that flaps: its process did not shut down cleanly, and it has had a
-// session in this term. Otherwise it may have failed together with the previous leader, or been that leader.
+// crashed reports whether a node's silence counts as a failure of its own, for the detection of flapping nodes: its
+// process did not shut down cleanly, and it had a session in this term. A node without such a session may have failed
+// together with the previous leader, or been that leader.
 func (t *term) crashed(node string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -99,8 +100,8 @@ func (t *term) crashed(node string) bool {
 	return hadSession && !stopped
 }
 
-// watchDeadlines marks nodes as down after their deadline. Deadlines only move away, and new ones are never closer than
-// the timeout, so it need not be told of them unless the timeout has changed.
+// watchDeadlines marks nodes as down after their deadline. Deadlines are only postponed, and a new deadline is at least
+// one timeout away, so the loop needs waking only when the timeout changes.
 func (t *term) watchDeadlines(ctx context.Context) error {
 	if t.cfg.Clock == (systemClock{}) {
 		t.hearing.checked = time.Now()
@@ -239,7 +240,7 @@ func (t *term) setHeartbeat(c *state.Cluster) {
 }
 
 // timeout is how long a node may be silent. It grows with the heartbeat period of the swarm's spec, but is never below
-// Config.Timeout: nodes always send their heartbeats at the same rate.
+// Config.Timeout, because nodes send their heartbeats at a fixed rate whatever the spec says.
 func (t *term) timeout() time.Duration {
 	period := min(time.Duration(t.heartbeat.Load()), maxHeartbeat)
 	timeout := period.Microseconds() * t.cfg.Timeout.Microseconds() / t.cfg.Period.Microseconds()
@@ -249,10 +250,10 @@ func (t *term) timeout() time.Duration {
 // maxHeartbeat limits the period of the spec: after a typing error, nodes would never be down.
 const maxHeartbeat = time.Hour
 
-// extendBusy gives a node whose deadline has passed a new one, if the node is busy rather than dead, and reports
-// whether it did. That is so while this leader still stores that the node is ready, and does not read its messages yet.
-// And it is so if the node's machine still acknowledges what it is sent: then the node is short of processor time, its
-// tasks run, and starting them elsewhere would make the shortage worse. It needs mu.
+// extendBusy extends the expired deadline of a node that is busy rather than dead, and reports whether it did. There
+// are two such cases. The leader is still registering the node, and does not read its messages yet. Or the node's
+// machine still acknowledges TCP segments: then the node is short of processor time, its tasks run, and starting them
+// elsewhere would make the shortage worse. The caller holds mu.
 func (t *term) extendBusy(id string, now time.Time) bool {
 	last := t.lastContact[id]
 	switch {

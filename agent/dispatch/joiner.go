@@ -27,7 +27,7 @@ const (
 	joinTimeout = 10 * time.Second
 	// maxRenewals is how many certificates a node may request in a minute: each is an entry in the log of all managers.
 	maxRenewals = 10
-	// maxAbsent limits how many nodes one address can add with a join token that then never open a session.
+	// maxAbsent limits the nodes that have joined from one address and have never opened a session.
 	maxAbsent = 100
 )
 

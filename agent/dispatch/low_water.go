@@ -9,11 +9,11 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/keyheap"
 )
 
-// Each delta carries the index of the store that it was made from (Index). The node returns that index once its packets
-// follow these assignments (Applied). A node that no change concerns sends nothing, and counts as up to date. Sessions
-// that asked for an index (Ask) get the low-water mark as soon as it reaches that index (Known, Client.WaitForIndex).
-// Before a node stops a task, it asks for the index at which the task was told to stop. A new leader's mark begins at
-// zero, and is valid again when every node has a session.
+// Each delta carries the store index that it was made from (Index). The node reports that index back once it routes
+// packets by these assignments (Applied). A node that no change concerns sends nothing, and counts as up to date.
+// Sessions that asked for an index (Ask) receive the low-water mark as soon as it reaches that index (Known,
+// Client.WaitForIndex). Before a node stops a task, it asks for the index at which the task was told to stop. A new
+// leader's mark begins at zero, and is valid again when every node has a session.
 
 // lowWater is the low-water mark of the assignments: the index up to which the store is in effect on every node that is
 // ready. Sessions can wait for it to reach an index.
@@ -35,9 +35,11 @@ type lowWater struct {
 type progress struct {
 	ready   bool     // only ready nodes count
 	session *session // nil: none
-	// concerned is the latest index with a change that concerns the node; unsent before its session has sent anything.
+	// concerned is the latest index with a change that concerns the node. It is the constant unsent until the session
+	// has sent its first delta.
 	concerned uint64
-	// seen is the index up to which its session has computed updates; they are in the deltas up to sent.
+	// seen is the index up to which the session has computed updates. sent is the index of the last update that was not
+	// empty, and so was sent as a delta.
 	seen, sent uint64
 	// applied is the index that is in effect on the node at least.
 	applied uint64
@@ -83,7 +85,7 @@ func (l *lowWater) progressOf(node string) *progress {
 	return p
 }
 
-// update puts a node into behind or removes it, after a change of its progress. It needs mu.
+// update adds the node to l.behind or removes it, after a change of its progress. It needs mu.
 func (l *lowWater) update(node string, p *progress) {
 	if !p.ready || p.upToDate() {
 		l.behind.Remove(node)
@@ -252,8 +254,8 @@ func (l *lowWater) applied(s *session, index uint64) {
 	l.notify()
 }
 
-// maxWaitingFor limits the indexes that one session waits for. If there are more, the highest ones stand for the
-// others.
+// maxWaitingFor limits the indexes that one session waits for. Beyond it the lowest are dropped: the answer to a higher
+// index covers them too, only later.
 const maxWaitingFor = 256
 
 // ask makes a session wait for indexes. It gets the mark through s.lowWaterMark when the mark reaches each of them.

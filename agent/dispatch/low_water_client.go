@@ -52,8 +52,9 @@ func (c *Client) WaitForIndex(ctx context.Context, index uint64) error {
 	}
 }
 
-// WaitForApplied blocks until every node that is not down follows the assignments that this node follows now, or newer
-// ones. A caller that has just seen a change in this node's assignments uses it. Without a session it waits for one.
+// WaitForApplied blocks until every node that is not down has applied this node's current assignments, or newer ones.
+// Use it to wait until a change that this node has just seen is in effect everywhere. Without a session it waits for
+// one.
 func (c *Client) WaitForApplied(ctx context.Context) error {
 	for {
 		c.lowWater.mu.Lock()

@@ -28,14 +28,14 @@ type Facts struct {
 	HostPrefixes []netip.Prefix    `json:"HostPrefixes,omitempty"`
 	MinPort      uint16            `json:"MinPort,omitempty"`
 	PortErrors   map[string]string `json:"PortErrors,omitempty"`
-	// PortsElsewhere is state.Node.PortsElsewhere.
+	// PortsElsewhere are the published ports that are bound to addresses which this node does not have.
 	PortsElsewhere []string `json:"PortsElsewhere,omitempty"`
-	// Unreached is state.Node.Unreached.
+	// Unreached are the IDs of the nodes that are up, but to which this node has no path in the mesh.
 	Unreached []string `json:"Unreached,omitempty"`
 	// Volumes are the volumes with data of services, by name. nil: the node could not list them, and the store keeps
 	// what it has.
 	Volumes []state.Volume `json:"Volumes"`
-	// Paths is state.Node.Paths; it counts if Volumes does.
+	// Paths are the places besides Volumes where tasks have data on the node. It is ignored if Volumes is nil.
 	Paths []state.DataPath `json:"Paths,omitempty"`
 	Disk  state.Disk       `json:"Disk,omitzero"`
 	// BindSources has the paths of downMessage.Watch at which the node has looked since its process started.
@@ -46,7 +46,7 @@ type Facts struct {
 	Leaving bool `json:"Leaving,omitempty"`
 	// EngineError is why the node's container engine does not answer; empty if it does.
 	EngineError string `json:"EngineError,omitempty"`
-	// StartError is why the machine lets the engine start no container. Those that run are not affected.
+	// StartError is why the engine cannot start containers on this machine. Running containers are not affected.
 	StartError string `json:"StartError,omitempty"`
 }
 
@@ -73,7 +73,7 @@ const (
 // upMessage is a message from a node. An empty one is a heartbeat.
 type upMessage struct {
 	Facts    *Facts       `json:"Facts,omitempty"`
-	Batch    uint64       `json:"Batch,omitempty"` // number of Statuses
+	Batch    uint64       `json:"Batch,omitempty"` // sequence number of this batch of Statuses
 	Statuses []TaskStatus `json:"Statuses,omitempty"`
 	Resync   bool         `json:"Resync,omitempty"`  // send the full assignments again
 	Applied  uint64       `json:"Applied,omitempty"` // the delta with this index is in effect
@@ -95,7 +95,8 @@ type downMessage struct {
 	Renew   bool         `json:"Renew,omitempty"` // get a new certificate: for another role, or by another CA
 	Roots   []byte       `json:"Roots,omitempty"` // the certificates of the CAs that the node must trust from now on
 	Level   int          `json:"Level,omitempty"` // the swarm's (state.Level)
-	// CopyOf refuses the session: the node has one at this address. Nodes of 0.2 only see the session end.
+	// CopyOf refuses the session of a clone: the original node has a session from this address. Nodes of 0.2 only see
+	// the session end.
 	CopyOf string `json:"CopyOf,omitempty"`
 	// Watch replaces the paths for which the node reports Facts.BindSources. The list may be empty.
 	Watch *[]string `json:"Watch,omitempty"`

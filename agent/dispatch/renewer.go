@@ -65,11 +65,11 @@ func (r *Renewer) Renew() {
 	wakeup.Send(r.wake)
 }
 
-// Run renews the certificate in time until ctx ends. After an error it tries again, first after 5 s, at last every
-// hour.
+// Run renews the certificate in time until ctx ends. After an error it tries again, with a pause that doubles from 5 s
+// to an hour.
 //
-// A node whose certificate has expired proves that it has the key (POST /v1/return). The managers accept that for as
-// long again as the certificate was valid. A manager that gets no answer signs for itself.
+// A node whose certificate has expired proves that it has the key (POST /v1/return). The managers accept that proof
+// after the expiry for as long as the certificate was valid. A manager that gets no answer signs for itself.
 func (r *Renewer) Run(ctx context.Context) error {
 	wait, backoff := r.due(), minRenewBackoff
 	for {

@@ -46,7 +46,8 @@ func (d *Dispatcher) Logs(ctx context.Context, nodeID string, req LogRequest) (i
 	return conn, nil
 }
 
-// Reverse has a node open a stream of some kind. It ends with Close, with the node's last data, or with ctx.
+// Reverse asks a node, through its session, to open a stream back to the leader, and returns the leader's end. kind and
+// req say what the node should send. The stream ends with Close, with the node's last data, or with ctx.
 func (d *Dispatcher) Reverse(ctx context.Context, nodeID, kind string, req any) (io.ReadWriteCloser, error) {
 	t, err := d.current()
 	if err != nil {
@@ -104,7 +105,8 @@ func (t *term) forgetReverse(id string, r *pendingReverse) {
 	}
 }
 
-// claimReverse returns the pending stream with an ID, once, if that node is to open it.
+// claimReverse removes the pending stream with this ID and returns it. It returns nil if the stream was already
+// claimed, or was requested from another node.
 func (t *term) claimReverse(id, node string) *pendingReverse {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -169,7 +171,8 @@ func (d *Dispatcher) ServeReverse(w http.ResponseWriter, r *http.Request) {
 	conn.shutDown()
 }
 
-// reverseConn is the leader's end of a reverse stream. Its calls return before the handler does.
+// reverseConn is the leader's end of a reverse stream: the body and the response of the node's HTTP request. These are
+// invalid after the handler returns, so shutDown first waits for all Reads and Writes.
 type reverseConn struct {
 	r    *http.Request
 	w    http.ResponseWriter
@@ -262,7 +265,8 @@ func (c *reverseConn) Close() error {
 	return nil
 }
 
-// shutDown ends running calls and allows no more. Without running calls the stream ends in order.
+// shutDown interrupts running Reads and Writes, waits for them, and refuses new ones. If none is running, the stream
+// ends cleanly.
 func (c *reverseConn) shutDown() {
 	c.mu.Lock()
 	c.closed = true

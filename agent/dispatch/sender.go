@@ -193,14 +193,14 @@ func (s *session) sendIdentity(view state.View) error {
 	return s.send(downMessage{Renew: true})
 }
 
-// A round begins at once if there were few lately, otherwise after roundGap. If rounds take longer, so does the gap:
-// the leader spends at most half of its time on updates for nodes.
+// A round begins at once if there were few lately, otherwise after roundGap. The gap grows with the duration of the
+// rounds, so that the leader spends at most half of its time on updates for nodes.
 const (
 	roundGap    = 10 * time.Millisecond
 	roundBurst  = 5
 	maxRoundGap = 500 * time.Millisecond
-	// roundStall ends a round after this time without another session that has computed its update: the others are busy
-	// with slow nodes.
+	// roundStall ends a round in which no session has finished for this long. The remaining sessions are blocked by
+	// slow nodes.
 	roundStall = 50 * time.Millisecond
 )
 

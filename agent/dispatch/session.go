@@ -310,7 +310,7 @@ func newNodeLimiter(n int, period time.Duration) *nodeLimiter {
 	return &nodeLimiter{n: n, period: period, nodes: map[string]*rate.Limiter{}}
 }
 
-// allow reports whether a node may do it once more.
+// allow reports whether a node is within its limit, and counts the event if so.
 func (l *nodeLimiter) allow(node string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

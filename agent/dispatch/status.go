@@ -47,7 +47,8 @@ func newInbox() *inbox {
 	return &inbox{ready: make(chan struct{}, 1), full: make(chan struct{}, 1), waiting: map[string]int{}}
 }
 
-// maxWaiting is more than one, because a session may have replaced another one.
+// maxWaiting limits the queued reports of one node. It is above one, because reports of a replaced session may still be
+// queued.
 const maxWaiting = 4
 
 func (i *inbox) put(r report) error {
@@ -161,7 +162,8 @@ func (t *term) store(ctx context.Context, reports []report) error {
 	}
 }
 
-// split makes two reports of a single one; false when there is nothing to split.
+// split prepares reports for storeHalves: it cuts a single report in two, and leaves several as they are. It returns
+// false if there is only one status, which cannot be split.
 func split(reports *[]report) bool {
 	if len(*reports) > 1 {
 		return true
@@ -221,6 +223,7 @@ func (t *term) batchOf(reports []report) state.Batch {
 	return batch
 }
 
+// verdict says whether a reported status is stored, and if not, why. It labels the metric of dropped statuses.
 type verdict string
 
 const (
@@ -284,7 +287,8 @@ func trim(st swarm.TaskStatus) swarm.TaskStatus {
 	return st
 }
 
-// trimmedMessages returns the message and the error of a status after trim. reasons belongs to the whole one.
+// trimmedMessages returns the message and the error of the status trimmed, each with its reason. whole is the status
+// before trim, and reasons describes the texts of whole.
 func trimmedMessages(whole, trimmed swarm.TaskStatus, reasons reason.Table) (message, failure reason.Message) {
 	of := func(before, after string) reason.Message {
 		if before == after {

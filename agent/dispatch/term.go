@@ -45,7 +45,8 @@ type term struct {
 	sendingAll   chan struct{} // a place for each session that sends all assignments
 	round        *round
 	rotationWake chan struct{} // something has changed that rotate may wait for
-	// waitedKey is the next mesh key of the node that others wait for, and since when.
+	// waitedKey is the next mesh key of the node whose key change blocks those of other nodes. waitedKeySince is when
+	// the first of them began to wait.
 	waitedKey      string
 	waitedKeySince time.Time
 }
@@ -54,7 +55,7 @@ type term struct {
 type contact struct {
 	at     time.Time // zero while the node is being registered: its messages are not read yet
 	remote string    // host:port; the connection may outlive the session
-	closed bool      // the session has ended too soon after that for a timeout, so the network was working
+	closed bool      // the session ended too soon after at for a timeout, so the network was working
 }
 
 func newTerm(d *Dispatcher) *term {

@@ -74,8 +74,9 @@ func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.Vo
 	}
 }
 
-// grantedOffSite returns what opens a set's off-site snapshots, to its holder and to the target of its failover, which
-// looks there for the newest snapshot.
+// grantedOffSite returns the credentials for the off-site snapshots of a volume set. Only the set's holder may have
+// them, and the target of its failover, which looks there for the newest snapshot. A restored swarm grants read-only
+// access.
 func grantedOffSite(v state.View, node, id string) (Content, error) {
 	s := v.VolumeSet(id)
 	if s == nil || !holdsOrTakesOver(s, node) {
@@ -96,7 +97,8 @@ func holdsOrTakesOver(s *state.VolumeSet, node string) bool {
 	return s.Change != nil && s.Change.To == node && s.Change.Kind == state.ChangeFailover
 }
 
-// grantFor returns what snapshot.OpenGrant takes. Nodes of 0.4 need the store's file, with the user's key.
+// grantFor returns the set's credentials in the form that snapshot.OpenGrant reads. Below state.BackupLevel it returns
+// the whole file that describes the off-site store, with the user's key, because nodes of 0.4 need that.
 func grantFor(v state.View, s *state.VolumeSet) ([]byte, error) {
 	var file []byte
 	if b := v.Cluster().Backups; s.Policy.Outside == state.SwarmStore && b.StoreID() != "" {

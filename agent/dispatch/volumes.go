@@ -63,8 +63,8 @@ func (s *clientSession) openSource(ctx context.Context, o openRequest) (io.ReadC
 		state.Clip(o.Kind, 64))
 }
 
-// grantedVolume returns what a node needs to mount a cluster volume of its task (state.VolumeGrant), or what it must
-// wait for.
+// grantedVolume returns a state.VolumeGrant as JSON: what a node needs to mount a cluster volume of its task, or in
+// Wait, why it cannot mount the volume yet.
 func grantedVolume(v state.View, t *state.Task, id string) (Content, error) {
 	if !slices.ContainsFunc(t.Volumes, func(u state.VolumeUse) bool { return u.ID == id }) {
 		return Content{}, rpc.ErrForbidden.With("task %s was not given that volume", t.ID)

@@ -22,15 +22,16 @@ import (
 const (
 	// maxAttachmentTasks bounds the attachment tasks of one node.
 	maxAttachmentTasks = 1000
-	// maxAttached bounds the networks, the aliases in each, and the ports of one.
+	// maxAttached bounds the networks and the ports of one container, and its aliases in each network.
 	maxAttached = 64
 	// addressPatience is how long the leader waits until the task has its addresses.
 	addressPatience = 3 * time.Second
-	// endPatience is how long it waits for the end of what the container had before.
+	// endPatience is how long the leader waits until the container's previous tasks have ended.
 	endPatience = 10 * time.Second
 )
 
-// AttachRequest asks for a task for a container.
+// AttachRequest asks the leader to attach a container of `docker run --network` to the swarm's networks. The leader
+// represents the container as a task without a service, which holds its addresses and ports.
 type AttachRequest struct {
 	Name     string                  `json:"Name"`
 	Spec     swarm.TaskSpec          `json:"Spec"`
@@ -56,7 +57,7 @@ func (c Client) Attach(ctx context.Context, req AttachRequest) (taskID string, e
 	return out.TaskID, err
 }
 
-// Detach has the task of a container removed.
+// Detach asks the leader to remove the task of a container.
 func (c Client) Detach(ctx context.Context, taskID string) error {
 	return c.call(ctx, rpc.PathDetach, attachAnswer{taskID}, nil)
 }
@@ -193,8 +194,8 @@ func contains(got []state.Attachment, asked state.Attachment) bool {
 	})
 }
 
-// detachPrevious removes the tasks that the container had before: they may hold an address that it requests again. For
-// a task that joins (state.AttachedTo), that is only the one in the same network.
+// detachPrevious removes the tasks that the container had before: they may hold an address that it requests again. If
+// spec only adds one network to the container (state.AttachedTo), only the task in that network is removed.
 func (c *Cluster) detachPrevious(ctx context.Context, node string, spec swarm.TaskSpec) error {
 	ctx, cancel := context.WithTimeout(ctx, endPatience)
 	defer cancel()
@@ -224,7 +225,7 @@ func isPrevious(v state.View, t *state.Task, spec swarm.TaskSpec) bool {
 	return strings.HasPrefix(r.Spec.NetworkAttachmentSpec.ContainerID+"/", spec.NetworkAttachmentSpec.ContainerID+"/")
 }
 
-// detach has a node's task removed. One that is gone is no error.
+// detach marks a node's attachment task for removal. A task that is already gone is no error.
 func (c *Cluster) detach(ctx context.Context, node, id string) error {
 	return c.changeAttachment(ctx, node, id, func(t *state.Task) {
 		t.DesiredState = swarm.TaskStateRemove

@@ -27,9 +27,9 @@ func (m *Manager) keepAutolock(ctx context.Context) error {
 	})
 }
 
-// applyAutolock seals a manager's key as the cluster's state demands. A manager that replays old log entries keeps the
-// newer lock that it has, and is not done. On the leader the state is right whatever its version: it may come from a
-// backup.
+// applyAutolock seals a manager's key as the cluster's state demands, and reports whether that is done. A follower
+// whose current lock is newer than the state is still replaying old log entries, so it keeps its lock and is not done.
+// On the leader the state wins whatever its version, because it may come from a backup.
 func applyAutolock(
 	current secrets.Lock, lock func(secrets.Lock) error, c *state.Cluster, leads bool,
 ) (done bool, err error) {

@@ -184,7 +184,8 @@ func (c *Cluster) keepLevel(ctx context.Context) error {
 	}, c.raiseLevel)
 }
 
-// raiseLevel reports whether it has to be called again.
+// raiseLevel raises the swarm's level to the highest that all nodes support, and reports whether it has to be called
+// again.
 func (c *Cluster) raiseLevel(ctx context.Context) (again bool) {
 	view := c.store.View()
 	old, known := view.Cluster(), state.Level
@@ -207,8 +208,8 @@ func (c *Cluster) raiseLevel(ctx context.Context) (again bool) {
 	return err != nil
 }
 
-// reconcileLoop calls reconcile at once, after each change of the store that is due, and after retry if it has to be
-// called again, until ctx ends. Changes during a call lead to one more call.
+// reconcileLoop calls reconcile at once, and after each change of the store for which due returns true, until ctx ends.
+// If reconcile returns true, it is called again after retry. Changes during a call lead to one more call.
 func reconcileLoop(
 	ctx context.Context, store *state.Store, retry time.Duration,
 	due func(state.Change) bool, reconcile func(context.Context) (again bool),

@@ -12,7 +12,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// leases is the leader's end of the leases of volume sets. Package lease has the protocol.
+// leases is the leader's end of the leases of volume sets. The leader renews a holder's lease with a promise that no
+// other node takes over for some time. Package lease has the protocol.
 type leases struct {
 	// promises are those of the present term; nil while this manager does not lead.
 	promises atomic.Pointer[lease.Promises]
@@ -26,8 +27,8 @@ func (l *leases) lead(ctx context.Context) error {
 	return nil
 }
 
-// Lease asks the leader for promises, or how long they bind. It calls all managers at once: one that has just died must
-// not use up the time.
+// Lease asks the leader to renew leases, or, for the target of a failover, how long the old holder's lease still runs.
+// It calls all managers at once, so that a manager that has just died does not use up the time.
 func (c Client) Lease(ctx context.Context, q lease.Question) (lease.Answer, error) {
 	type result struct {
 		lease.Answer
@@ -51,7 +52,7 @@ func (c Client) Lease(ctx context.Context, q lease.Question) (lease.Answer, erro
 	return last.Answer, last.err
 }
 
-// serveLease answers rpc.PathLease. The leadership has been verified after the question was asked.
+// serveLease answers rpc.PathLease. It relies on onLeader, which has verified the leadership after the request arrived.
 func (c *Cluster) serveLease(_ context.Context, node string, r *http.Request) (any, error) {
 	var q lease.Question
 	if err := rpc.ReadJSON(r, &q); err != nil {

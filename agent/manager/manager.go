@@ -30,7 +30,7 @@ type Config struct {
 	NodeID string
 	// Listen is where the control port is opened, Advertise where others reach it.
 	Listen, Advertise netip.AddrPort
-	// AddrLost is dispatch.Config.AddrLost.
+	// AddrLost reports whether this machine has lost the address at which nodes call it. It may be nil.
 	AddrLost func() bool
 	// Dir is raft's directory, sealed with Sealer.
 	Dir             string
@@ -52,7 +52,7 @@ type Config struct {
 	DialPeer func(ctx context.Context, to netip.AddrPort) (net.Conn, error)
 	// DialACME connects to the CA of sites, and to their DNS provider.
 	DialACME func(ctx context.Context, network, addr string) (net.Conn, error)
-	// Loopback is cert.LeaderConfig.Loopback.
+	// Loopback is set if the swarm has only loopback addresses, as a lab has, so that no public CA can reach it.
 	Loopback bool
 	// ExternalCA is called if the managers do not have the CA's key.
 	ExternalCA ExternalCA

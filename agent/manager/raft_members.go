@@ -33,8 +33,8 @@ func (c *Cluster) noteAddr(id, addr string) {
 	c.moved[id] = movedManager{addr, agreed}
 }
 
-// locate returns the address from which a manager has called since raft agreed on the one that it has, "" if there is
-// none.
+// locate returns the address from which a manager last asked to join raft, or "". It forgets that address once raft's
+// configuration has changed the manager's address.
 func (c *Cluster) locate(id string) string {
 	agreed, _ := c.raftAddr(id)
 	c.mu.Lock()
@@ -157,8 +157,8 @@ func (c *Cluster) askToJoin(ctx context.Context, client Caller, managers []strin
 	return err
 }
 
-// keepInRaft keeps this manager a voter at addr until ctx ends. Another manager that moves to an address takes it
-// from the member that raft has there, and that may be this one, though it has moved, too.
+// keepInRaft keeps this manager a voter at addr until ctx ends. It can lose its address in raft: if another manager
+// moves to this manager's old address, the leader replaces the old address with a placeholder.
 func (c *Cluster) keepInRaft(ctx context.Context, client Caller, managers func() []string, addr string) error {
 	for ctxtime.Sleep(ctx, memberCheckEvery) == nil {
 		if o, in := c.raftMember(c.nodeID); !in || votesAt(o, addr) {

@@ -36,7 +36,8 @@ func (c *Cluster) keepRoles(ctx context.Context) error {
 	}, c.reconcileRoles)
 }
 
-// roleDue reports whether a node's role has to change.
+// roleDue reports whether a node's role has to change. Former is set from the start of a demotion until the node has
+// presented a worker's certificate, and it cannot be promoted meanwhile.
 func roleDue(n *state.Node) bool {
 	if n.Role == swarm.NodeRoleManager {
 		return n.Former || n.Spec.Role != swarm.NodeRoleManager

@@ -1,9 +1,12 @@
 // Package rpc is the control port: nodes call managers there, and managers call each other.
 //
-// One TCP port (2377) speaks TLS 1.3 with the node certificates of package secrets. ALPN distinguishes two protocols:
+// One TCP port (2377) speaks TLS 1.3 with the node certificates of package secrets. ALPN selects the protocol:
 //
 //	meshswarm-raft  raw streams for raft (RaftStream), managers only
 //	h2              HTTP/2: requests and streams, whose routes are in one table (routes.go)
+//
+// Two more protocols carry other connections: meshswarm-relay leads to the manager's relay for the mesh (relay.go), and
+// meshswarm-tunnel through this manager to another one (tunnel.go).
 //
 // Each route requires an Access. The certificate says who the peer is. ServerConfig.Allowed, which is called for every
 // request and every raft stream, decides whether that node is still a member. Server.Cut closes all connections of a

@@ -38,8 +38,8 @@ func (s *RaftStream) Dial(id, addr string, timeout time.Duration) (net.Conn, err
 	return c, nil
 }
 
-// trustedConn is a connection of another node that is no HTTP: a raft stream, or one to the relay. It is closed when
-// this node no longer trusts the CA of the other's certificate: the other opens another one.
+// trustedConn is a connection from another node that does not carry HTTP: a raft stream, or a connection to the relay.
+// It is closed when this node no longer trusts the CA of the peer's certificate. The peer then reconnects.
 type trustedConn struct {
 	net.Conn
 	identity func() *secrets.Identity

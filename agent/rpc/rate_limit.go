@@ -89,9 +89,9 @@ func (c *callerLimits) dropIdle() {
 }
 
 const (
-	// lineGap is the time between two lines about the same.
+	// lineGap is the least time between two lines with the same peer and message.
 	lineGap = 10 * time.Second
-	// maxLines limits the memory; all others share one line.
+	// maxLines limits how many pairs of peer and message are remembered. All further pairs share one line.
 	maxLines = 1000
 )
 

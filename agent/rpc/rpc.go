@@ -40,7 +40,7 @@ type Error struct {
 	Status  int    `json:"-"`
 	Code    string `json:"code"`
 	Message string `json:"message"`
-	// Leader is the leader's control address, with CodeNotLeader.
+	// Leader is the leader's control address. It is set only with ErrNotLeader.
 	Leader string `json:"leader,omitempty"`
 }
 

@@ -95,8 +95,8 @@ func dialTunnel(ctx context.Context, dial dialFunc, cfg *tls.Config, via, addr s
 	return tunnel{c}, nil
 }
 
-// dialOrTunnel connects to addr directly, or if that fails or takes long, through the first that answers of the
-// managers that others returns then.
+// dialOrTunnel connects to addr directly. If that fails, or takes longer than directTime, it also tries tunnels through
+// the managers that others returns, one more at a time. The first connection that succeeds wins.
 func dialOrTunnel(ctx context.Context, dial dialFunc, cfg func() *tls.Config, addr string, others func() []string) (
 	net.Conn, error,
 ) {

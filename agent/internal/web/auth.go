@@ -19,7 +19,7 @@ const loginPatience = 10 * time.Second
 type logins struct {
 	turn chan struct{} // capacity 1
 	salt string
-	// right has, by a user's hash, the salted digest of the password that matches it.
+	// right maps a user's bcrypt hash to the salted SHA-256 of the password that has matched it.
 	right sync.Map
 }
 

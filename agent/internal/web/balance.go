@@ -17,7 +17,7 @@ const (
 	nearMargin = 5 * time.Millisecond
 	// The estimate of how long answers take begins at firstTypical, and stays above minTypical.
 	firstTypical, minTypical = 10 * time.Millisecond, time.Millisecond
-	// A task is silent after silentFactor times that, but not before minPatience.
+	// A task counts as silent after silentFactor times that estimate, but not before minPatience.
 	silentFactor = 8
 	minPatience  = 250 * time.Millisecond
 )
@@ -25,8 +25,8 @@ const (
 // balancer chooses among the tasks of a route.
 type balancer struct {
 	turn atomic.Uint32
-	// median estimates how long the tasks take for a successful answer, without their distance. It is one figure for
-	// all of them, so that a task gains nothing by quick errors. Zero stands for firstTypical.
+	// median estimates how long the tasks take for a successful answer, without the round trip to their nodes. All
+	// tasks share one estimate, so that a task gains nothing by quick errors. Zero stands for firstTypical.
 	median atomic.Int64
 }
 
@@ -37,8 +37,8 @@ func (b *balancer) typical() time.Duration {
 // patience is how long a task may owe an answer before others are preferred.
 func (b *balancer) patience() time.Duration { return max(silentFactor*b.typical(), minPatience) }
 
-// note takes the status of a task's answer, or 0 if it has broken the connection. A success moves the median a step
-// towards its time, so a long poll moves it no further than any other.
+// note records the status of a task's answer, or 0 if the task has broken the connection. A success moves the median
+// one fixed step towards its duration, so a long poll moves it no further than any other request.
 func (b *balancer) note(t *task, status int, began, now time.Time) {
 	took, typical := now.Sub(began), b.typical()
 	distance := t.answered(now, status, 2*typical-took)
@@ -52,8 +52,9 @@ func (b *balancer) note(t *task, status int, began, now time.Time) {
 	b.median.Store(int64(max(typical+step, minTypical)))
 }
 
-// pick returns a task that has not been tried, or nil. Of those with the best rank it takes the one that is likely to
-// answer first, by its distance and the requests that it has; of equal ones, each in turn.
+// pick returns a task that has not been tried, or nil. Among the healthiest tasks (the lowest rank) it chooses the task
+// that is likely to answer first, by its round-trip time and its open requests. Equal tasks take turns. A silent task
+// that is due for a trial request comes before all others.
 func (b *balancer) pick(tasks, tried []*task, now time.Time) *task {
 	type candidate struct {
 		task *task
@@ -114,7 +115,8 @@ func (b *balancer) pickSticky(tasks, tried []*task, a affinity, now time.Time) *
 	for _, t := range tasks {
 		v := t.look(now, math.MaxInt64)
 		if a.cookie != "" && a.cookie == digest(t.id) {
-			// A new cookie ends the session for good, so what has happened to other requests is not enough.
+			// A new cookie ends the session for good, so the client moves only if the task's node is unreachable, or
+			// the task has refused this very request.
 			refusedThis := v.rank == refused && slices.Contains(tried, t)
 			if !v.unreachable && !refusedThis {
 				return t

@@ -26,7 +26,8 @@ type body struct {
 
 	cancel context.CancelCauseFunc // ends the request to the task
 
-	// conn is set if its uploads count the body, and may end the whole request with refuse.
+	// conn is set for HTTP/2, where the connection charges the body's buffered bytes to the memory budget. If the
+	// budget is exhausted, it ends the whole request with refuse.
 	conn    *conn
 	refuse  context.CancelCauseFunc
 	arrived interface{ Len() int } // the bytes that wait for Read
@@ -84,8 +85,8 @@ func (b *body) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close implements io.Closer. It ends a Read, which the transport of HTTP/2 waits for before it reports that a task has
-// failed. With HTTP/1 that would cost the client's connection.
+// Close implements io.Closer. It interrupts a pending Read, which the HTTP/2 transport waits for before it reports that
+// a task has failed. For a client of HTTP/1 it does nothing, because closing would cost the client's connection.
 func (b *body) Close() error {
 	if b.http1 || !b.begun.Load() {
 		return nil
@@ -94,7 +95,7 @@ func (b *body) Close() error {
 	return b.from.Close()
 }
 
-// setDeadline reports whether the handler still runs.
+// setDeadline sets the read deadline, and reports whether it could, which is only while the handler runs.
 func (b *body) setDeadline(t time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -104,7 +105,7 @@ func (b *body) setDeadline(t time.Time) bool {
 	return b.control != nil
 }
 
-// release is called when the handler returns.
+// release detaches the body from its handler, which is about to return, and interrupts a pending Read of HTTP/1.
 func (b *body) release() {
 	b.mu.Lock()
 	control := b.control

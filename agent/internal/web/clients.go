@@ -40,7 +40,8 @@ type clients struct {
 	ended bool
 }
 
-// client is an IPv4 address, or a /64 of IPv6: what one party easily has.
+// client is one party that connects to the node: an IPv4 address, or an IPv6 /64, since one party easily has a whole
+// /64.
 type client struct {
 	prefix netip.Prefix
 	conns  int // guarded by clients.mu
@@ -54,7 +55,7 @@ type conn struct {
 	all    *clients
 	client *client
 	addr   netip.Addr
-	// from is the values of a header with addr alone. All requests share it.
+	// from is addr as the value of a header, such as X-Forwarded-For. All requests of the connection share the slice.
 	from  []string
 	state atomic.Int32
 	// closed is set by Close. reading is held during each read, also those that follow Close.
@@ -62,13 +63,13 @@ type conn struct {
 	reading sync.Mutex
 	// first, if set, sees the first bytes that are read.
 	first func([]byte)
-	// cost is what it has of the budget, besides its uploads, until clients removes it.
+	// cost is the bytes of the memory budget that the connection holds, besides its uploads, until clients removes it.
 	cost    int64
 	uploads uploads
 }
 
-// admit counts a connection, or closes it and returns nil. When the node has all that it takes, a new one replaces one
-// without a request, so that clients that send nothing cannot keep others out.
+// admit registers a connection, or closes it and returns nil. At the node's limit, a new connection replaces a
+// connection without a request, so that clients that send nothing cannot keep others out.
 func (s *Server) admit(nc net.Conn) *conn { return s.admitAt(nc, connCost) }
 
 // admitAt is admit for a connection that takes cost bytes of the budget.
@@ -131,7 +132,8 @@ func (cs *clients) add(c *conn, all, perClient int) (replaced *conn, ok bool) {
 	return replaced, true
 }
 
-// idleLocked returns a connection without a request: of a sample, the one whose client has most. It may be nil.
+// idleLocked returns a connection without a request, or nil. From a sample, it chooses the connection whose client has
+// the most connections.
 func (cs *clients) idleLocked() (found *conn) {
 	seen := 0
 	for c := range cs.conns {
@@ -146,11 +148,11 @@ func (cs *clients) idleLocked() (found *conn) {
 	return found
 }
 
-// evictFor closes a connection without a request, of a client that has more connections than the one at an address. It
-// reports whether there was one.
+// evictFor makes room for the client at addr: it closes a connection without a request, of a client that has more
+// connections. It reports whether it found one.
 func (cs *clients) evictFor(addr netip.Addr) bool {
 	cs.mu.Lock()
-	own := 1 // the one that it asks for
+	own := 1 // the connection that it is about to open
 	if known := cs.by[budget.ClientOf(addr)]; known != nil {
 		own += known.conns
 	}
@@ -281,7 +283,7 @@ func closeWrite(nc net.Conn) error {
 
 type connKey struct{}
 
-// below returns the conn of what net/http has accepted.
+// below returns the conn underneath a connection that net/http has accepted, which may be wrapped in TLS.
 func below(nc net.Conn) *conn {
 	for {
 		switch c := nc.(type) {

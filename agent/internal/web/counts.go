@@ -46,7 +46,8 @@ func (e *exchange) visitor() visitor {
 	return visitor(maphash.String(visitorSeed, e.clientAddr().String()+" "+e.in.UserAgent()))
 }
 
-// streak is a series of failed requests. Those of one client may be due to what it asks for.
+// streak is a series of failed requests. It notes whether several clients were affected, because the failures of a
+// single client may be due to its own requests.
 type streak struct {
 	length         int
 	first          visitor

@@ -29,13 +29,13 @@ type exchange struct {
 	body    *body // nil if the request has none
 	site    *site // may be nil
 	user    string
-	granted http.Header // of the answer with which the authentication service has admitted the request
+	granted http.Header // the header of the authentication service's answer, if it admitted the request
 	began   time.Time
-	// reserved is how many bytes of the budget it has, for the share of payer.
+	// reserved is how many bytes of the memory budget the request holds. They count against the share of payer.
 	reserved int64
 	payer    netip.Addr
 
-	// informing guards informed: no more informational responses are passed on.
+	// informing guards informed, which is set once informational (1xx) responses must no longer be passed on.
 	informing sync.Mutex
 	informed  bool
 
@@ -118,6 +118,7 @@ func (e *exchange) setWriteDeadline(t time.Time) {
 	_ = http.NewResponseController(e.ResponseWriter).SetWriteDeadline(t)
 }
 
+// finish releases the request's memory and body, and records the request. It runs when the handler returns.
 func (e *exchange) finish() {
 	e.conn.client.active.Store(time.Now().UnixNano())
 	if e.reserved > 0 {

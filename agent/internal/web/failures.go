@@ -9,8 +9,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// bootTime is how long after a change of a site's tasks a task that has never served counts as starting. Only an
-// update waits until a task listens, and an application may need that long while its whole machine boots.
+// bootTime is how long after a change of a site's tasks a task that has never served counts as starting. Only an update
+// waits until a task listens, and an application may need this long to start while its whole machine boots.
 const bootTime = 2 * time.Minute
 
 // recentFailures counts requests by the minute, for ownapi.FailureWindow. It is safe for concurrent use.

@@ -47,7 +47,7 @@ type forwardAuth struct {
 	headers []string
 }
 
-// prepareAuth finds the authentication services of some sites.
+// prepareAuth finds the authentication service of each site in asking.
 func (rs *routes) prepareAuth(asking []*site, services map[string]state.AssignedService) {
 	sites := slices.Concat(slices.Collect(maps.Values(rs.hosts))...)
 	all := make([]state.ServiceSite, len(sites))
@@ -139,8 +139,8 @@ func (a *forwardAuth) ask(ctx context.Context, e *exchange) (*http.Response, []b
 	return resp, text, err
 }
 
-// question returns the header that describes the request to an authentication service. Its rules depend on the host,
-// the path and the address, so these are the node's own findings: a CDN passes on what a client claims.
+// question returns the header that describes the request to an authentication service. The service's rules depend on
+// the host, the path and the client's address, so the node sets these itself: a CDN passes on whatever a client claims.
 func (e *exchange) question() http.Header {
 	h := http.Header{"User-Agent": {""}} // or net/http would send its own
 	for name, values := range e.in.Header {

@@ -83,8 +83,9 @@ func validHost(name string) bool {
 	return strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-_.") == "" && strings.Trim(name, ".") == name
 }
 
-// redirect sends the client to HTTPS, or to the host of the option redirect, in one step. name and port are what the
-// client has named. Without a port it came to the usual one, perhaps through a router, and so finds the other, too.
+// redirect sends the client to HTTPS, or to the host of the option redirect, in one step. name and port are from the
+// client's Host header. A client that named no port reached the default port, perhaps through a router, so the new URL
+// names no port either.
 func (e *exchange) redirect(name, port string) {
 	host, target := e.site.Host, *e.in.URL
 	to := e.site
@@ -104,7 +105,7 @@ func (e *exchange) redirect(name, port string) {
 		e.page(http.StatusNotFound)
 		return
 	}
-	// A proxy that has ended TLS for one site without a certificate does so for the other, too.
+	// A trusted proxy that terminates TLS for this site is assumed to do so for the target, too.
 	secure := e.secure()
 	proxyEndedTLS := secure && e.trusted && e.in.Header.Get("X-Forwarded-Proto") != ""
 	plain := to.HTTP && !proxyEndedTLS

@@ -22,8 +22,8 @@ const (
 	compressorCost = 1 << 20
 )
 
-// How much of a response a task of HTTP/2 may send ahead, in bytes. net/http cannot change that for a connection, so
-// there is one for each size.
+// How much of a response a task may send ahead over HTTP/2, in bytes. net/http cannot change the window of an open
+// connection, so each size has its own connections.
 const (
 	wideWindow   = 4 << 20
 	narrowWindow = 64 << 10
@@ -37,8 +37,9 @@ const retryAfter = "5"
 // maxEvictions is how many idle connections are closed for one new connection or request.
 const maxEvictions = 8
 
-// take takes n bytes of the budget for new work, if necessary from the idle connections of clients that have more
-// connections. A trusted proxy stands for many clients, so it has no share of its own.
+// take reserves n bytes of the memory budget for a new connection or request, and reports whether it could. To make
+// room, it closes idle connections of clients that have more connections. A trusted proxy stands for many clients, so
+// the limit for a single client does not apply to it.
 func (s *Server) take(from netip.Addr, n int64) bool {
 	try := s.cfg.Budget.Admit
 	if s.routes.Load().trusts(from) {
@@ -80,8 +81,9 @@ func (e *exchange) refuse() {
 	e.page(http.StatusServiceUnavailable)
 }
 
-// takeWideWindow reports whether a request of HTTP/2 may have a wide window, which it has until ctx ends. A slow client
-// would fill it. With a task that is near a narrow one is only somewhat slower, so few requests get a wide one there.
+// takeWideWindow reports whether an HTTP/2 request may use a wide window, and reserves its memory until ctx ends. A
+// slow client would fill the whole window. For a nearby task a narrow window is only somewhat slower, so only
+// maxNearWide of its requests get a wide window.
 func (t *task) takeWideWindow(ctx context.Context) bool {
 	wide := t.wide.Add(1)
 	wanted := wide <= maxNearWide || t.isFar()

@@ -12,8 +12,8 @@ import (
 // hstsValue lasts a year. It leaves out subdomains, which may be on other servers.
 var hstsValue = []string{"max-age=31536000"}
 
-// options are those of a site that act on headers and on who may enter, prepared for requests. A site without any has
-// none.
+// options holds the options of a site that change headers or refuse requests, parsed once for all requests. It is nil
+// for a site that needs none.
 type options struct {
 	// response and request have the headers to set; a name without values is removed. Requests share the values.
 	response, request http.Header
@@ -22,7 +22,8 @@ type options struct {
 	reserved map[string]bool
 	allow    []netip.Prefix
 	auth     *forwardAuth
-	// guards are those of the host, unless it has only one site. depth is the number of segments in the site's path.
+	// guards are the host's sites that refuse some requests; nil if the host has only one site. depth is the number of
+	// segments in this site's path.
 	guards []guard
 	depth  int
 }
@@ -90,7 +91,7 @@ func headerOf(lines state.Lines) http.Header {
 	return h
 }
 
-// withHyphens returns a canonical name as the frameworks read it that take "_" for "-".
+// withHyphens returns a canonical header name as it is read by frameworks that treat "_" as "-".
 func withHyphens(name string) string {
 	if !strings.Contains(name, "_") {
 		return name
@@ -124,8 +125,8 @@ func (e *exchange) proxyWithOptions() {
 	}
 }
 
-// setRequestHeaders is the last change to a request for a task. granted is the header of the answer that has admitted
-// it, or nil. o may be nil.
+// setRequestHeaders makes the last changes to a request for a task. granted is the header with which the authentication
+// service admitted the request, or nil. o may be nil.
 func (o *options) setRequestHeaders(out *http.Request, granted http.Header) {
 	if o == nil {
 		return

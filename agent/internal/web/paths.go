@@ -12,8 +12,9 @@ import (
 // The node routes by the exact path, but servers take many spellings for the same one. This file decides which requests
 // are refused because a task might read their path as another site's.
 
-// ambiguous reports whether the usual normalization would give a path to another site, guarded or not. Any ".." counts,
-// because servers differ in what the segment before it is: "%2F" and `\` end one for some, and "//" has an empty one.
+// ambiguous reports whether the usual normalization would give the path p to another site than found, guarded or not.
+// Any ".." counts, because servers disagree about which segment it removes: some end a segment at "%2F" and `\`, and
+// some count the empty segment in "//".
 func (rs *routes) ambiguous(host, p string, found *site) bool {
 	if found.Path == "" && found.AuthURL == "" && len(rs.sitesOf(host)) == 1 {
 		return false
@@ -151,7 +152,8 @@ func unescapeAll(text string) string {
 var ligatures = strings.NewReplacer("ß", "ss", "ﬀ", "ff", "ﬁ", "fi", "ﬂ", "fl", "ﬃ", "ffi", "ﬄ", "ffl", "ﬅ", "st",
 	"ﬆ", "st")
 
-// fold returns the same text for all that a server may take as equal to one text in ASCII, which a site's path is.
+// fold normalizes text, so that every spelling that some server treats as equal to an ASCII text gives the same result.
+// A site's path is always ASCII.
 func fold(text string) string {
 	return ligatures.Replace(strings.Map(foldRune, text))
 }

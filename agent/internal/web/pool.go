@@ -15,8 +15,8 @@ import (
 const (
 	// dialPatience is how long a request waits for a connection to any task.
 	dialPatience = 10 * time.Second
-	// busyPatience takes its place while the tasks answer other requests. In a burst their backlogs are full, and the
-	// kernel ignores further connections until they have caught up.
+	// busyPatience replaces dialPatience while the tasks answer other requests. In a burst their backlogs are full, and
+	// the kernel ignores further connections until they have caught up.
 	busyPatience = time.Minute
 	// startupTime is how long after a change of the tasks a request that all of them refuse is tried again, every
 	// retryPause. Without a health check a task serves before it listens, and its node may learn of it later.
@@ -45,7 +45,7 @@ type pool struct {
 // processStart is the base for times that do not change with the clock.
 var processStart = time.Now()
 
-// mayDialAgain reports whether a request that has been dialling since a time goes on after an error.
+// mayDialAgain reports whether a request that began to dial at since may try again after err.
 func (p *pool) mayDialAgain(since time.Time, err error) bool {
 	waited := time.Since(since)
 	if waited < dialPatience {
@@ -64,7 +64,8 @@ func timedOut(err error) bool {
 type serving struct {
 	tasks []*task
 	since time.Time
-	// replacing is set if there are none because the last ones were told to stop. Requests then wait until holdEnd.
+	// replacing is set if tasks is empty because the last tasks were told to stop. Requests then wait until holdEnd.
+	// others is set if the service has tasks that are starting or stopping.
 	replacing, others bool
 	holdEnd           time.Time
 	outdated          chan struct{} // closed when the pool has other tasks
@@ -113,8 +114,8 @@ func (p *pool) hold(r *http.Request, current *serving, began time.Time) bool {
 	return false
 }
 
-// roundTrip sends a request to one of the site's tasks. It is sent again if the task has got nothing of it, or has not
-// answered and the request is safe to repeat. sticky may be nil. t is the task that was tried last.
+// roundTrip sends a request to one of the site's tasks. It sends the request again if the task has received none of it,
+// or has not answered and the request is safe to repeat. sticky may be nil. t is the task that was tried last.
 func (s *site) roundTrip(r *http.Request, sticky *affinity) (resp *http.Response, t *task, err error) {
 	p, began := s.pool, time.Now()
 	var (
@@ -217,7 +218,7 @@ func (s *site) try(t *task, r *http.Request, fresh bool, began time.Time) (*http
 	return nil, err
 }
 
-// protocol returns how a task of the site takes a request.
+// protocol returns the protocol in which a request is sent to a task of the site.
 func (s *site) protocol(t *task, r *http.Request) protocol {
 	p := protocol{http2: s.http2(r), tls: s.TLS}
 	if t.addr.Port() != s.Port { // it is from before an update

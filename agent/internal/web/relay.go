@@ -17,7 +17,8 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// proxy has a task answer. If the response breaks off, so does the one to the client.
+// proxy passes the request to a task, and the response to the client. If the task's response breaks off, it aborts the
+// response to the client, too.
 func (e *exchange) proxy() {
 	if e.breaksRequestLine() {
 		e.page(http.StatusBadRequest)
@@ -186,8 +187,9 @@ func (e *exchange) tunnel(resp *http.Response, wanted string) error {
 	return nil
 }
 
-// halfOpen writes to the client of a tunnel. A client that has closed its half looks the same as one that is gone.
-// So from then on the task's silence has a limit, or a task that ignores the end would keep the tunnel for ever.
+// halfOpen writes to the client of a tunnel. A client that has closed its sending side looks the same as a client that
+// is gone. From then on the task may be silent only for limit, or a task that ignores the end would keep the tunnel
+// open forever.
 type halfOpen struct {
 	io.Writer
 	limit time.Duration

@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	// smallBuffer takes the place of copyBuffer while crowd writes wait for their clients. That also makes the records
-	// of TLS smaller, of which each such write holds one.
+	// smallBuffer replaces copyBuffer while at least crowd writes are blocked on their clients. That also shrinks the
+	// TLS record that each blocked write holds.
 	smallBuffer = 8 << 10
 	crowd       = 64
 	// A response is fast once its client has taken fastBytes within fastTime. That is more than sockets hold.
@@ -20,7 +20,8 @@ var (
 	smallBuffers = sync.Pool{New: func() any { return new([smallBuffer]byte) }}
 )
 
-// relayBuffer is what a response is copied through. A slow client keeps it occupied, so it is small among many of them.
+// relayBuffer is the buffer through which a response is copied. A slow client keeps it occupied, so it is small while
+// there are many slow clients.
 type relayBuffer struct {
 	large *[copyBuffer]byte
 	small *[smallBuffer]byte

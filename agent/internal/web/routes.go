@@ -130,7 +130,8 @@ func (rs *routes) addSites(service string, assigned *state.AssignedService, last
 	}
 }
 
-// displaces reports whether s serves a route that another service's site has, too: see state.Site.Standby.
+// displaces reports whether s wins a route that a site of another service has, too. A site without the option standby
+// beats a site with it, and among standby sites the lowest service ID wins.
 func (s *site) displaces(other *site) bool {
 	return other.Standby && (!s.Standby || s.service < other.service)
 }

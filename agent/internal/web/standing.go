@@ -12,8 +12,9 @@ const (
 	avoidFor    = 5 * time.Second
 	errorStreak = 3
 	// A task seems to hang if it has answered nothing for hangsAfter, while the clients of hangRequests requests have
-	// given up. One must have come lateAfter into the silence: long polls follow an answer at once, and are given up
-	// whenever a browser closes. If the clients still wait, it takes waitsAfter, which is longer than a long poll.
+	// given up. A request must also have arrived at least lateAfter into the silence, because long polls follow an
+	// answer at once, and are given up whenever a browser closes. If the clients still wait, the task seems to hang
+	// only after waitsAfter, which is longer than a long poll.
 	hangRequests           = 3
 	hangsAfter, waitsAfter = 5 * time.Second, 90 * time.Second
 	lateAfter              = 2 * time.Second
@@ -26,8 +27,8 @@ const (
 	streamsPerRequest = 32
 )
 
-// rank says how much is wrong with a task. One gets requests only if none has a lower rank. Any client can make a
-// healthy task overdue, erring or hung, so these ranks must neither move a session nor be reported.
+// rank says how much is wrong with a task. A task gets requests only if no other task has a lower rank. Any client can
+// make a healthy task overdue, erring or hung, so these ranks must neither move a sticky session nor be reported.
 type rank int
 
 const (
@@ -44,16 +45,17 @@ type standing struct {
 	distance    time.Duration // the round trip to its node
 	unreachable bool
 
-	// waiting are the requests without an answer. early are those that it has failed sooner than answers take, until
-	// that time has passed: a task that fails quickly must not seem idle. streams are the responses in progress.
+	// waiting counts the requests without an answer. early counts the requests that the task has failed unusually fast,
+	// each for a short while, so that a task that fails quickly does not seem idle. streams counts the responses in
+	// progress.
 	waiting, early, streams int
-	// since is when its silence began, with a request or with the last answer; zero if it owes none. lost are the
-	// requests that were given up since then.
+	// since is when the task's silence began, with a request or with its last answer; zero if it owes no answer.
+	// triedAt is when it last got a trial request. lost counts the requests that were given up during the silence.
 	since, triedAt time.Time
 	lost           int
 	// uploads are the waiting requests with a long body, which their clients may send for hours.
 	uploads int
-	// askedAt is when the latest request came. lostUpTo is what that was when the last one was lost.
+	// askedAt is when the latest request came. lostUpTo is the value that askedAt had when a request was last lost.
 	askedAt, lostUpTo time.Time
 
 	// timeouts are the requests that have come since answeredAt, and have exceeded their site's timeout.
@@ -174,8 +176,8 @@ func (s *standing) ask(now time.Time) {
 	})
 }
 
-// answered notes the status of a response; 0 if the task has broken the connection instead. An error counts as load
-// for some time more. It returns the task's distance.
+// answered records the status of a response; 0 if the task has broken the connection instead. A failed request keeps
+// counting as load for the duration more. It returns the round trip to the task's node.
 func (s *standing) answered(now time.Time, status int, more time.Duration) time.Duration {
 	s.lock.Lock()
 	defer s.lock.Unlock()
@@ -207,7 +209,8 @@ func (s *standing) answered(now time.Time, status int, more time.Duration) time.
 // The arguments of gaveUp.
 const requestLost, requestWithdrawn = true, false
 
-// gaveUp notes a request that has ended without an answer. It is lost if the task has had all of it for long enough.
+// gaveUp records a request that has ended without an answer. lost is set if the task had the whole request for long
+// enough to answer it.
 func (s *standing) gaveUp(lost bool) {
 	s.change(func() {
 		s.waiting--

@@ -20,8 +20,8 @@ import (
 const (
 	// maxIdle limits the idle connections to one task.
 	maxIdle = 1024
-	// poolAge is how long a connection gets new requests. Then another replaces it: the agent of the task's node may
-	// have been upgraded, and the old one waits for its end.
+	// poolAge is how long a connection is used for new requests. It is then replaced, because the agent of the task's
+	// node may have been upgraded, and the old agent waits until its connections end.
 	poolAge = 30 * time.Second
 	// idleFor is how long an idle connection of HTTP/1.1 is kept. A request that cannot be repeated fails if the task
 	// closes the connection at that moment, so it takes only one that has been idle for less than certainFor.
@@ -49,7 +49,7 @@ type task struct {
 
 	mu    sync.Mutex
 	conns map[*taskConn]struct{}
-	// idle are those of HTTP/1.1 without a request, the latest last.
+	// idle are the HTTP/1.1 connections without a request, the most recently used last.
 	idle []*keptConn
 	// keeps: the task has shown that it keeps connections open. uWSGI closes each one without saying so.
 	keeps bool
@@ -75,16 +75,17 @@ type keptConn struct {
 	made, idleSince time.Time
 }
 
-// dialError is the error of a request of which the task has got nothing.
+// dialError is the error of a request that has not reached the task at all, and so can be sent again.
 type dialError struct{ error }
 
 // Unwrap returns the error of Config.Dial.
 func (e dialError) Unwrap() error { return e.error }
 
-// handshakeError is in the dialError of a task that has taken the connection, but not TLS.
+// handshakeError is wrapped in a dialError if the task accepted the connection, but the TLS handshake failed.
 type handshakeError struct{ error }
 
-// staleError is the error of a request on a connection that was kept. The task may only have closed that.
+// staleError is the error of a request on a reused connection. The task may be healthy, and may merely have closed the
+// idle connection.
 type staleError struct{ error }
 
 // Unwrap returns the error of the connection.
@@ -282,7 +283,8 @@ func (t *task) tend(now time.Time, retired bool) {
 // closePool closes the idle connections, and those of HTTP/2 when their requests have ended.
 func (t *task) closePool() { t.closeIdle(time.Now(), true) }
 
-// closeIdle closes the idle connections that are old or broken, or all. The others show whether the task keeps any.
+// closeIdle closes the idle connections that are old or broken, or all of them if all is set. From the recently used
+// connections it also learns whether the task keeps connections open.
 func (t *task) closeIdle(now time.Time, all bool) {
 	var closing []*keptConn
 	var h2 map[int]*http.Transport

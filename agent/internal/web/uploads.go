@@ -21,8 +21,9 @@ const (
 
 var errParked = fmt.Errorf("too many uploads wait for tasks: %w", budget.ErrExhausted)
 
-// uploads charges the budget for the bodies of a connection of HTTP/2, as far as they have arrived and wait for a login
-// or a task. To reserve each one's window would cost a MiB for every call of gRPC.
+// uploads charges the memory budget for the request bodies of one HTTP/2 connection. It counts only the bytes that have
+// arrived, and wait for a password check or a task. Reserving each body's whole window would cost a MiB for every gRPC
+// call.
 type uploads struct {
 	any   atomic.Bool  // there are bodies
 	moved atomic.Int64 // bytes that have arrived or were read since the charge was brought up to date
@@ -72,7 +73,8 @@ func (c *conn) removeUpload(b *body) {
 	}
 }
 
-// noteUploads is called after n bytes have arrived on the connection, or were read from one of its bodies.
+// noteUploads records that n bytes have arrived on the connection, or were read from one of its bodies. After every
+// uploadStep bytes it brings the charge up to date.
 func (c *conn) noteUploads(n int) {
 	u := &c.uploads
 	if u.any.Load() && u.moved.Add(int64(n)) >= uploadStep {

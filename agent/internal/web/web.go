@@ -47,7 +47,7 @@ type Config struct {
 	Dial func(ctx context.Context, node netip.Addr, task netip.AddrPort) (net.Conn, error)
 	// Reachable reports whether another node, given its mesh address, answers at present.
 	Reachable func(node netip.Addr) bool
-	// Answers is a steadier Reachable for canServe, which also has the node checked if no packets go there.
+	// Answers is a steadier Reachable, for the health path. It also probes a node to which no packets go.
 	Answers func(node netip.Addr) bool
 	// Distance returns the round trip to another node; zero if it is unknown.
 	Distance func(node netip.Addr) time.Duration
@@ -128,7 +128,7 @@ func New(cfg Config) *Server {
 	return s
 }
 
-// silent takes what net/http says about single connections: anybody can cause that.
+// silent discards net/http's log lines about single connections, which any client can cause.
 var silent = log.New(io.Discard, "", 0)
 
 // Run serves until ctx ends, and then closes all connections and waits for their handlers.
@@ -235,8 +235,8 @@ func (s *Server) passOn(c *conn) bool {
 	return s.cfg.Keys.PassOn(c)
 }
 
-// ServePassed serves the TLS streams that other nodes pass on, until ln is closed. Their RemoteAddr must be the
-// client's. They go on after that.
+// ServePassed serves the TLS streams that other nodes pass on, until ln is closed. Each stream's RemoteAddr must be the
+// client's address. Open streams continue after ln is closed.
 func (s *Server) ServePassed(ln net.Listener) error {
 	for {
 		stream, err := ln.Accept()

@@ -22,10 +22,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// assignmentsConfig says what applies and keeps assignments.
+// assignmentsConfig holds the functions that apply and store assignments.
 type assignmentsConfig struct {
 	nodeID string
-	// fence, which may be nil, gets new assignments before all others.
+	// fence, which may be nil, receives new assignments before the other functions do (Config.Fence).
 	fence func(state.Assignments)
 	// tables, peers and tasks take their part of new assignments; save writes them to disk.
 	tables func(*netstack.Tables)
@@ -68,7 +68,7 @@ func (as *Assignments) Hold(a state.Assignments) {
 	as.current = a
 }
 
-// Synced is closed with the first assignments of a session.
+// Synced returns a channel that is closed once the first assignments from the leader have been applied.
 func (as *Assignments) Synced() <-chan struct{} { return as.synced }
 
 // Restore applies the assignments on disk, unless others have been applied: so the data plane works before a manager
@@ -81,9 +81,10 @@ func (as *Assignments) Restore(a state.Assignments) {
 	}
 }
 
-// Assign takes new assignments from a session, and calls inForce when the data plane follows them. The list of tasks is
-// on disk before the worker gets it: after a crash it has every container that this node has created, and none is
-// removed as a leftover. So is each order to stop, or a node without a leader might start that task again.
+// Assign applies new assignments from a session, and calls inForce once the data plane routes by them. The list of
+// tasks is saved before the worker receives it. After a crash, the file therefore names every container that this node
+// has created, and none is removed as a leftover. Each order to stop a task is saved first, too, or a node without a
+// leader might start that task again.
 func (as *Assignments) Assign(a state.Assignments, inForce func()) {
 	had := as.Get().Tasks
 	as.apply(a, func() {
@@ -151,7 +152,7 @@ func (as *Assignments) Get() state.Assignments {
 	return as.current
 }
 
-// NextMeshKey is the next public key that the other nodes have of this one; "" if there is none.
+// nextMeshKey returns this node's next public key as the leader has announced it to all nodes; "" if there is none.
 func (as *Assignments) nextMeshKey() string { return as.Get().Nodes[as.nodeID].Mesh.NextKey }
 
 // Network returns an assigned network, for sandboxes.

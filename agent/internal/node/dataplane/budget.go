@@ -13,7 +13,8 @@ import (
 // budgetPause is the least time between two looks at the budget.
 const budgetPause = 50 * time.Millisecond
 
-// watchBudget tells the garbage collector how much memory traffic has, and logs refusals, until ctx ends.
+// watchBudget tells the garbage collector how much memory traffic uses, and logs when the memory budget refuses
+// traffic, until ctx ends.
 func (p *Plane) watchBudget(ctx context.Context) {
 	defer gcpolicy.CountTraffic(0, p.Budget.Size())
 	warn := rate.Sometimes{Interval: time.Minute}

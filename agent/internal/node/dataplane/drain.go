@@ -19,16 +19,16 @@ const (
 	// busyClients is how long to wait for clients that keep sending requests over old connections: after that it is
 	// enough that no request is in progress. Only the server can make them leave, once it has its stop signal.
 	busyClients = time.Second
-	// maxWait bounds the wait for clients that never pause. An answer that is still flowing then has the task's grace
-	// period. maxWaitAlone is the bound for all while no other task of the service serves, because new clients are
-	// refused meanwhile.
+	// maxWait bounds the wait for clients that never pause. A response that is still being sent then has the task's
+	// grace period to finish. maxWaitAlone replaces maxWait while no other task of the service serves, because new
+	// clients are refused meanwhile.
 	maxWait      = 5 * time.Second
 	maxWaitAlone = 2 * time.Second
 	// nameTime is how long clients may keep the address of a task that they found by name (ttlTask in netstack/dns).
 	nameTime = time.Second
-	// maxLag bounds how long packets are waited for that are on their way.
+	// maxLag bounds the wait for packets that are still in flight.
 	maxLag = time.Second
-	// Connections are looked at no more often, and at least as often.
+	// minLook and maxLook are the shortest and the longest pause between two checks of the task's connections.
 	minLook = 20 * time.Millisecond
 	maxLook = 100 * time.Millisecond
 )
@@ -48,8 +48,9 @@ type drainer struct {
 	served func(service string) bool
 }
 
-// drain returns when no node sends the task new flows, what was on its way has arrived, and its clients have their
-// answers, or have had a few seconds for them. t is the task as the order to stop brought it.
+// drain returns when no node sends the task new flows, the packets in flight have arrived, and its clients have
+// received their responses, or have had a few seconds to do so. t must be the version of the task that has the order to
+// stop.
 func (d drainer) drain(ctx context.Context, t state.AssignedTask) error {
 	begin := time.Now()
 	if err := d.awaitApplied(ctx, t.Task.Modified); err != nil {
@@ -99,7 +100,7 @@ func (d drainer) awaitIdleUDP(ctx context.Context, addrs []netip.Addr) error {
 	return d.awaitIdle(ctx, addrs, tcp, udp)
 }
 
-// delivered waits until no answer flows any more, as long as another task serves the new clients.
+// delivered waits until the task has sent all its responses, but only while another task serves the new clients.
 func (d drainer) delivered(ctx context.Context, task state.Task) error {
 	for d.served(task.ServiceID) {
 		if t, err := d.traffic(ctx, task.ID); err != nil || t.Answering+t.Unsent == 0 {

@@ -9,7 +9,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// addHabits adds what state.HabitNames means for this node's tasks. tasks has those of each service that have flows.
+// addHabits gives this node's tasks the Compose behavior state.HabitNames, if their service has asked for it: a task
+// reaches itself by its service's names, and published ports reach it at the address of its host name. tasks holds the
+// serving and draining tasks, by service ID.
 func (v view) addHabits(t *netstack.Tables, tasks map[string][]state.Endpoint) {
 	for id, own := range v.Tasks {
 		e, ok := v.Endpoints[id]
@@ -18,7 +20,7 @@ func (v view) addHabits(t *netstack.Tables, tasks map[string][]state.Endpoint) {
 			continue
 		}
 		v.addFallback(t, &own.Task, e)
-		// Replicas that call their own service spread their requests, once they serve.
+		// Once it serves beside other replicas, a task's calls to its own service are balanced as usual.
 		otherServing := func(o state.Endpoint) bool { return o.TaskID != id && o.State == state.EndpointServing }
 		if e.State == state.EndpointUp || !slices.ContainsFunc(tasks[e.ServiceID], otherServing) {
 			v.addOwnNames(t, e)
@@ -26,7 +28,7 @@ func (v view) addHabits(t *netstack.Tables, tasks map[string][]state.Endpoint) {
 	}
 }
 
-// addOwnNames makes the names of a task's service mean the task, for itself.
+// addOwnNames makes the name and aliases of a task's service resolve to the task itself, in its own queries only.
 func (v view) addOwnNames(t *netstack.Tables, e state.Endpoint) {
 	s := v.Services[e.ServiceID]
 	for i := range t.Networks {
@@ -48,7 +50,8 @@ func (v view) addOwnNames(t *netstack.Tables, e state.Endpoint) {
 	}
 }
 
-// addFallback lets published ports try the address of a task's host name, which is that in its first own network.
+// addFallback gives published ports a second address to try if the task refuses a connection: its address in its first
+// network other than ingress. The task's host name resolves to that address, so it may listen only there.
 func (v view) addFallback(t *netstack.Tables, task *state.Task, e state.Endpoint) {
 	first := slices.IndexFunc(task.Networks, func(a state.Attachment) bool { return !v.Networks[a.NetworkID].Ingress })
 	b, ok := v.portBackend(e)
@@ -63,7 +66,7 @@ func (v view) addFallback(t *netstack.Tables, task *state.Task, e state.Endpoint
 	}
 }
 
-// peersByService returns the tasks for which state.HabitPeers currently means something, by service ID.
+// peersByService returns the tasks that addPeers has to handle, by service ID.
 func peersByService(endpoints []state.Endpoint) map[string][]state.Endpoint {
 	peers := map[string][]state.Endpoint{}
 	for _, e := range endpoints {
@@ -74,8 +77,9 @@ func peersByService(endpoints []state.Endpoint) map[string][]state.Endpoint {
 	return peers
 }
 
-// addPeers adds what state.HabitPeers means for a service's VIP in a network. Published ports and sites do not use
-// VIPs, so their clients still reach only healthy tasks.
+// addPeers applies the Compose behavior state.HabitPeers to a service's VIP in a network. Tasks that are still starting
+// receive the VIP's flows while no task is healthy, and the connections of a sole replica come from the VIP. Published
+// ports and sites do not use VIPs, so their clients still reach only healthy tasks.
 func addPeers(vip *netstack.VIP, network string, peers []state.Endpoint) {
 	for _, e := range peers {
 		for _, a := range e.Addrs[network] {

@@ -25,8 +25,8 @@ const (
 // ErrHandover is why the parts of a node end when another agent takes over.
 var ErrHandover = errors.New("another agent takes over")
 
-// HandOver gives the data plane to the next agent, once that has attached the tasks. From then on this one reads no
-// device and no port, and only keeps its connections.
+// HandOver passes the data plane to the next agent in an upgrade, once that agent has attached the tasks. From then on
+// this agent reads no device and no port, and only serves the connections that it already has.
 func (p *Plane) HandOver(next *handover.Conn) error {
 	fds, err := next.Receive(&struct{}{})
 	if err != nil {
@@ -56,8 +56,8 @@ func (p *Plane) HandOver(next *handover.Conn) error {
 	return next.Send(h, fds...)
 }
 
-// Linger returns after HandOver when the connections have ended that stay in this agent, or ctx has. It returns how
-// many are left.
+// Linger waits, after HandOver, until the connections that remain in this agent have ended, or until ctx ends. It
+// returns how many are left.
 func (p *Plane) Linger(ctx context.Context) (left int) {
 	for {
 		// A client of a site has a connection in the stack only during a request.
@@ -71,8 +71,9 @@ func (p *Plane) Linger(ctx context.Context) (left int) {
 	}
 }
 
-// TakeOver attaches the old agent's tasks, and has it leave its data plane to this one, which must be started at once.
-// It reports whether there was one to take over, and closes old.
+// TakeOver is the new agent's side of HandOver: it attaches the running tasks, and then receives the old agent's data
+// plane. The caller must call Start at once. TakeOver reports whether there was a data plane to take over, and closes
+// old.
 func (p *Plane) TakeOver(ctx context.Context, old *handover.Conn, tasks []string) (bool, error) {
 	defer old.Close()
 	defer context.AfterFunc(ctx, func() { _ = old.Close() })()

@@ -16,7 +16,7 @@ type HostPorts struct {
 	Holder func(ctx context.Context, protocol string, port uint16) string // docker.Executor.Publisher
 }
 
-// Permit is task.Config.Permit.
+// Permit implements task.Config.Permit: it rejects a task if one of its host-mode ports cannot be opened.
 func (h HostPorts) Permit(ctx context.Context, t state.AssignedTask) error {
 	if t.EndpointSpec == nil {
 		return nil

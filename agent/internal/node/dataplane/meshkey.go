@@ -107,7 +107,8 @@ type Rekeyer struct {
 	due          chan struct{}
 }
 
-// Renewed is called with each new certificate.
+// Renewed takes each new certificate of the node. It schedules a change of the mesh key if the old certificate was past
+// half of its lifetime, or if the new one is from another CA.
 func (r *Rekeyer) Renewed(old, id *secrets.Identity) {
 	aged := time.Since(old.Issued()) >= old.Expiry().Sub(old.Issued())/2
 	if aged || old.Peer().Issuer != id.Peer().Issuer {
@@ -175,7 +176,7 @@ func (r *Rekeyer) change(ctx context.Context) error {
 	return nil
 }
 
-// announce returns when all nodes accept the next key.
+// announce repeats the next key to the leader until the leader has accepted it, and waits until all nodes know it.
 func (r *Rekeyer) announce(ctx context.Context) error {
 	present, next := r.keys.Public()
 	for look := 0; ; look-- {

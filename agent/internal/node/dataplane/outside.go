@@ -31,7 +31,7 @@ func ServeOutside(ctx context.Context, h *sandbox.Handover, log *slog.Logger) er
 	}
 	defer dns.Close()
 	link := linkConfig(d.NetworkID, *d, nil)
-	d.File = nil // the link's from here on
+	d.File = nil // the link owns the file from here on
 	if _, err := stack.Attach(link); err != nil {
 		return err
 	}

@@ -30,15 +30,19 @@ type Config struct {
 	Seal     datadir.Sealer
 	Sockets  *handover.Sockets
 	Relays   relay.ClientConfig
-	// Assigned is called with all new assignments, before the mesh has their peers. Tasks gets their tasks last.
+	// Assigned is called after each change of the assignments, before the mesh has the new peers. Tasks is called last,
+	// with the assigned tasks.
 	Assigned func()
 	Tasks    func(map[string]state.AssignedTask)
-	// Fence gets all new assignments first, before any task of theirs is attached. Fenced is netstack.Config.Fenced.
+	// Fencing cuts the network of tasks whose volumes may have failed over to another node. Fence receives new
+	// assignments first, before any of their tasks is attached. Fenced reports whether a task is cut off now.
 	Fence  func(state.Assignments)
 	Fenced func(taskID string) bool
-	// Renew keeps tasks from being fenced. It runs as long as this agent carries their packets, also in an upgrade.
+	// Renew renews the volume leases that keep tasks from being fenced. It runs as long as this agent carries their
+	// packets, even during an upgrade.
 	Renew func(context.Context)
-	// PortsChanged is netstack.Config.PortsChanged. KeysChanged sends the node's public mesh keys to the leader.
+	// PortsChanged reports the published ports that this node cannot open (netstack.Config.PortsChanged). KeysChanged
+	// sends the node's public mesh keys to the leader.
 	PortsChanged func(errs map[string]string, elsewhere []string)
 	KeysChanged  func(present, next string)
 	// WaitForIndex and WaitForApplied are those of the session (dispatch.Client).
@@ -46,12 +50,12 @@ type Config struct {
 	WaitForApplied func(ctx context.Context) error
 	// WebKeys has the certificates of sites. They are still needed after a handover.
 	WebKeys web.Keys
-	// RecordRequest is web.Config.Record.
+	// RecordRequest stores a request of a site for `web logs` (web.Config.Record).
 	RecordRequest func(site logs.Source, r logs.Request)
 }
 
-// Plane is a member's netstack, mesh and relay client, and what keeps them in line with its assignments. It ends with
-// the member's other parts, except in an upgrade: then it goes on until the next agent takes over, and the stack until
+// Plane is a member's netstack, mesh and relay client, and the code that applies its assignments to them. It stops with
+// the rest of the node, except in an upgrade. Then it runs until the next agent takes over, and the stack runs until
 // its connections end.
 type Plane struct {
 	Assignments *Assignments
@@ -208,7 +212,8 @@ func (p *Plane) Start(ctx context.Context, afterMesh bool) {
 	}()
 }
 
-// Follow returns the data plane's error, and ends it with ctx, unless that ends for a handover.
+// Follow waits until the data plane ends, and returns its error. It stops the data plane when ctx ends, unless the
+// cause is ErrHandover: then it returns nil and leaves the data plane running.
 func (p *Plane) Follow(ctx context.Context) error {
 	select {
 	case <-p.ended:

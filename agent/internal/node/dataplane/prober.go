@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// lostAfter is for how many seconds the mesh must not have reached a node until that counts as lost. The mesh
-	// itself takes 2 s to notice. Together that outlasts an upgrade of either node, also on a starved machine.
+	// lostAfter is the number of seconds for which a node must be unreachable in the mesh to count as lost. The mesh
+	// itself takes 2 s to notice. The sum outlasts an upgrade of either node, even on a starved machine.
 	lostAfter = 9
 	// probePort is where every node that can have sites accepts connections in the mesh.
 	probePort = meshport.PassedTLS
@@ -27,14 +27,16 @@ type prober struct {
 	dial      func(ctx context.Context, to netip.AddrPort) (net.Conn, error)
 
 	mu sync.Mutex
-	// seconds is how long run has run, and missed for how many of them in a row each node was not reached. They are
-	// counted instead of measured, so that a pause of this process loses no node.
+	// seconds counts the rounds of run, one each second. missed counts, for each node, the consecutive rounds in which
+	// it was unreachable. Rounds are counted instead of measuring time, so that a pause of this process makes no node
+	// look lost.
 	seconds int
 	missed  map[netip.Addr]int
 	asked   map[netip.Addr]bool
 }
 
-// answers reports whether a node is not lost. While run does not run, none is: a retired agent has no mesh of its own.
+// answers reports whether a node is not lost, and has it probed in the next round. While run is not running, no node
+// counts as lost: an agent that has handed over in an upgrade has no mesh of its own.
 func (p *prober) answers(node netip.Addr) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -67,7 +69,7 @@ func (p *prober) run(ctx context.Context) {
 	p.seconds, p.missed = 0, nil
 }
 
-// count adds a second, and returns the nodes that were asked about in it.
+// count updates the counters for one more second, and returns the nodes that were asked about since its last call.
 func (p *prober) count() (asked map[netip.Addr]bool) {
 	nodes := p.nodes()
 	missed := make(map[netip.Addr]int, len(nodes))
@@ -84,6 +86,6 @@ func (p *prober) count() (asked map[netip.Addr]bool) {
 	return asked
 }
 
-// Answers reports whether another node, given its mesh address, has answered in the last seconds. The first call after
-// a quiet time may be too hopeful, but has the node checked.
+// Answers reports whether another node, given its mesh address, has answered in the last seconds. If no packets went
+// there lately, the first call may return true for a lost node. That call starts a probe, so later calls are right.
 func (p *Plane) Answers(node netip.Addr) bool { return p.prober.answers(node) }

@@ -51,12 +51,13 @@ func (v view) addSites(t *netstack.Tables, server *web.Server) {
 	}
 }
 
-// Listeners is task.Config.Listeners.
+// Listeners returns the TCP addresses on which a task listens. It implements task.Config.Listeners.
 func (p *Plane) Listeners(ctx context.Context, task string) ([]netip.AddrPort, error) {
 	return sandbox.Listeners(ctx, p.sandboxDir(task))
 }
 
-// Probe is task.Config.Probe. It dials the address that the proxies will use.
+// Probe sends a task a test request for a site, at the address that the proxies will use. It returns "" if the task
+// passes. It implements task.Config.Probe.
 func (p *Plane) Probe(ctx context.Context, t state.AssignedTask, site state.Site) (failure string) {
 	if len(t.Task.Networks) == 0 || len(t.Task.Networks[0].Addresses) == 0 {
 		return "it has no address"

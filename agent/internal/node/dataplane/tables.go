@@ -26,7 +26,7 @@ type view struct {
 // meshAddr is a node's own address in the mesh; zero while it has none.
 func (v view) meshAddr(node string) netip.Addr { return v.Nodes[node].Mesh.Addr }
 
-// MeshSubnet returns the subnet of all mesh addresses from this node's own; it is invalid while that is.
+// MeshSubnet derives the subnet of all mesh addresses from this node's own address. It is invalid if own is invalid.
 func MeshSubnet(own netip.Addr) netip.Prefix {
 	return netip.PrefixFrom(own, manager.MeshSubnet.Bits()).Masked()
 }
@@ -146,12 +146,14 @@ func (b byState) first(states ...state.EndpointState) []netip.Addr {
 	return nil
 }
 
-// best returns the serving tasks. While there are none it returns those that stop, or else those that start.
+// best returns the addresses of the serving tasks. Without any, it returns those of the draining tasks, or else those
+// of the starting tasks.
 func (b byState) best() []netip.Addr {
 	return b.first(state.EndpointServing, state.EndpointDraining, state.EndpointUp)
 }
 
-// names fills a network's DNS, and the reverse. Services come first: neither tasks nor containers can take their names.
+// names fills in a network's DNS names and PTR records. Services come first: neither tasks nor containers can take
+// their names.
 func (v view) names(n *netstack.Network, endpoints []state.Endpoint) {
 	tasks := map[string]byState{}         // by service ID
 	starting := map[string][]netip.Addr{} // by service ID
@@ -223,8 +225,9 @@ func (v view) serviceNames(n *netstack.Network, s state.AssignedService, tasks b
 	}
 }
 
-// taskNames adds each task's container name, ID, short ID, host name and SLOT.SERVICE. A task has them from its start,
-// because what waits for a peer to become healthy must reach it. A name that tasks share means those that serve.
+// taskNames adds each task's container name, ID, short ID, host name and SLOT.SERVICE. A task has these names from its
+// start, because peers may need to reach it before it is healthy. A name that several tasks share resolves to the tasks
+// that serve.
 func (v view) taskNames(n *netstack.Network, tasks []state.Endpoint) {
 	type key struct{ service, name string }
 	var order []key
@@ -345,7 +348,7 @@ func (v view) portBackend(e state.Endpoint) (netstack.PortBackend, bool) {
 	return b, b.Addr.IsValid()
 }
 
-// HostPorts are the ports that tasks of this node publish on this node only.
+// hostPorts returns the host-mode ports, which tasks of this node publish on this node only.
 func (v view) hostPorts() []netstack.Port {
 	var out []netstack.Port
 	for _, id := range slices.Sorted(maps.Keys(v.Tasks)) {

@@ -17,7 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// TaskAttacher connects tasks' sandboxes to the fabric; it implements docker.Network.
+// TaskAttacher connects tasks' sandboxes to the data plane; it implements docker.Network.
 type TaskAttacher struct {
 	plane *Plane
 
@@ -25,16 +25,16 @@ type TaskAttacher struct {
 	tasks map[string]*attachment
 }
 
-// attachment is what one task has in the fabric: its links and its name server.
+// attachment is what one task has in the data plane: its links and its name server.
 type attachment struct {
 	closers []io.Closer
-	// sandbox is its DNS socket, which no other sandbox has.
+	// sandbox identifies the sandbox by its DNS socket, which no other sandbox has.
 	sandbox os.FileInfo
-	// container is the user's container that the task connects, if any. Its tasks share the address of their name
-	// servers, so each answers for the networks of all.
+	// container is the user's container (docker run --network) that the task attaches, if any. The tasks of one
+	// container share the address of their name servers, so each server answers for the networks of all these tasks.
 	container string
 	networks  []string
-	internal  bool // all networks are
+	internal  bool // all of the task's networks are internal
 }
 
 func (a *attachment) Close() error {
@@ -45,8 +45,9 @@ func (a *attachment) Close() error {
 	return errors.Join(errs...)
 }
 
-// Attach connects a sandbox's devices and DNS sockets to the fabric, in place of those of an earlier sandbox of the
-// task. One that is attached already keeps its flows. Attach takes ownership of the handover's files, also if it fails.
+// Attach connects a sandbox's devices and DNS sockets to the data plane, replacing those of an earlier sandbox of the
+// task. A sandbox that is already attached keeps its flows. Attach takes ownership of the handover's files, even if it
+// fails.
 func (a *TaskAttacher) Attach(ctx context.Context, t state.AssignedTask, h *sandbox.Handover) error {
 	defer h.Close() // closes the files that were not taken over
 	att := &attachment{}
@@ -71,8 +72,8 @@ func (a *TaskAttacher) Attach(ctx context.Context, t state.AssignedTask, h *sand
 	return nil
 }
 
-// flows are the task's open connections. A task that starts has none; one that a restarted agent takes over may have
-// some to VIPs, and the fabric needs their backends again before it forwards a packet.
+// flows returns the task's open connections. A new task has none. A task that a restarted agent takes over may have
+// connections to VIPs, and the data plane must find their backends again before it forwards a packet.
 func (a *TaskAttacher) flows(ctx context.Context, task string) ([]netstack.FlowKey, error) {
 	sockets, err := sandbox.Sockets(ctx, a.plane.sandboxDir(task))
 	if err != nil {
@@ -94,7 +95,7 @@ func (a *TaskAttacher) connect(
 		d := &h.Devices[i]
 		c := linkConfig(t.Task.ID, *d, flows)
 		c.Sockets = h.TaskSockets
-		d.File = nil // the link's from here on
+		d.File = nil // the link owns the file from here on
 		link, err := a.plane.Stack.Attach(c)
 		if err != nil {
 			return fmt.Errorf("attach %s: %w", d.Name, err)
@@ -161,7 +162,7 @@ func (a *TaskAttacher) serveDNS(att *attachment, t state.AssignedTask, h *sandbo
 	return nil
 }
 
-// Detach removes a task from the fabric. Unknown tasks are ignored.
+// Detach removes a task from the data plane. Unknown tasks are ignored.
 func (a *TaskAttacher) Detach(taskID string) {
 	a.mu.Lock()
 	att := a.tasks[taskID]

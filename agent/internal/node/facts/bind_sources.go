@@ -15,7 +15,7 @@ import (
 // sourcesEvery is how often a node looks at the sources of bind mounts again.
 const sourcesEvery = 5 * time.Second
 
-// WatchSources takes the paths for which the leader wants to know whether this node has them.
+// WatchSources sets the bind mount sources that the leader asks about. The node reports whether each path exists.
 func (f *Facts) WatchSources(paths []string) {
 	f.mu.Lock()
 	f.sources = paths

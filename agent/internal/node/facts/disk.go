@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// diskEvery is how often a node looks at its disk, and lasting how many looks in a row make a failure.
+	// diskEvery is how often a node checks its disk. lasting is how many checks in a row must fail before it reports a
+	// failure.
 	diskEvery = 5 * time.Second
 	lasting   = 3
 )
@@ -100,7 +101,8 @@ func freeSpace(volumes, snapshots string) (d state.Disk) {
 // leastInodes is about what a task needs to start.
 const leastInodes = 100
 
-// room returns the free bytes of a file system, which are of no use without inodes. It is not 0, which means unknown.
+// room returns the free bytes of a file system, or 1 if it has almost no free inodes. It never returns 0, which means
+// unknown.
 func room(s *unix.Statfs_t) int64 {
 	if s.Files > 0 && s.Ffree < leastInodes {
 		return 1
@@ -127,12 +129,13 @@ func tryWrite(dir string, sync bool) error {
 
 // diskProbe decides from the results of tryWrite whether a disk fails. A full one does not.
 type diskProbe struct {
-	// worked is set once the directory was not read-only. Before, only this process's view of it may be.
+	// worked is set once the directory was seen writable. If it is read-only from the start, that may be only this
+	// process's view of it, and is no failure.
 	worked   bool
 	failures int
 }
 
-// note takes a result, and returns state.Disk.Err.
+// note records a result of tryWrite, and returns the text for state.Disk.Err: "" unless the disk fails.
 func (p *diskProbe) note(dir string, err error) string {
 	readOnly := errors.Is(err, unix.EROFS)
 	if !readOnly && dir != "" {

@@ -9,7 +9,7 @@ import (
 // tasks wait for it. If it is away for longer than patience, it is given up: the leader starts the tasks elsewhere.
 type EngineWatch struct {
 	patience time.Duration
-	changed  func() // has the node report its facts again
+	changed  func() // makes the node report its facts again
 
 	mu    sync.Mutex
 	err   string // why it does not answer; "" while it does
@@ -17,7 +17,7 @@ type EngineWatch struct {
 	late  *time.Timer // calls changed when patience is over
 }
 
-// Answered takes the result of a call to the engine; nil is an answer.
+// Answered records the result of a call to the engine; nil means that the engine answered.
 func (w *EngineWatch) Answered(err error) {
 	w.mu.Lock()
 	was := w.err

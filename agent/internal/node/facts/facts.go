@@ -29,12 +29,12 @@ const (
 	// glanceEvery is how often the node checks the facts that are cheap to read, and that users change and then try at
 	// once.
 	glanceEvery = time.Second
-	// firstLook is how long a session waits for the first look. Without that, a node that resumes would look to the
-	// leader as if it had lost its CPUs and labels, and its tasks would be moved.
+	// firstLook is how long a session waits for the first description of the node. Without one, a restarted node would
+	// seem to the leader to have lost its CPUs and labels, and its tasks would be moved.
 	firstLook = 5 * time.Second
 	// diskPatience is how long Run waits for the last look at the disk. A call on a broken disk may never return.
 	diskPatience = time.Second
-	// maxElsewhere is how many ports a node reports that it has no address for.
+	// maxElsewhere limits the list of published ports that are bound to addresses which this node does not have.
 	maxElsewhere = 512
 )
 
@@ -70,7 +70,7 @@ type Facts struct {
 	Config
 	// Watch knows whether the engine answers.
 	Watch *EngineWatch
-	// looked is closed after the first look, whatever it saw.
+	// looked is closed after the first call of look, even if the engine did not answer.
 	looked chan struct{}
 	// volumes: the list of volumes may have changed.
 	volumes chan struct{}
@@ -272,6 +272,7 @@ func (f *Facts) lookForVolumes(ctx context.Context) bool {
 	return !same
 }
 
+// look refreshes the facts about the host, the engine and the volumes. It reports whether the engine answered.
 func (f *Facts) look(ctx context.Context) bool {
 	f.lookAtHost()
 	d, err := f.Engine.Describe(ctx)

@@ -178,8 +178,9 @@ func (c *Conn) setBusy() {
 	c.removeIdleLocked()
 }
 
-// setIdleSoon is called when a handler returns. The server still has to send its response, which a replacement would
-// cut off. A client that delays this, by its body or by not reading, cannot keep the connection busy.
+// setIdleSoon marks the connection as idle after flushTime, unless another request has begun. It runs when a handler
+// returns: the server still has to send the response, which closing the connection would cut off. The fixed delay keeps
+// a slow client from holding the connection busy.
 func (c *Conn) setIdleSoon() {
 	c.connLimit.mu.Lock()
 	defer c.connLimit.mu.Unlock()

@@ -111,7 +111,7 @@ func bufferResponses(next http.Handler) http.Handler {
 	})
 }
 
-// setIdle lets a new connection take the place of the request's.
+// setIdle marks the request's connection as idle, so that a new connection may replace it.
 func setIdle(r *http.Request) {
 	if conn := ConnOf(r); conn != nil {
 		conn.setIdle()

@@ -103,8 +103,8 @@ func (t TCP) listen(s *handover.Sockets) (net.Listener, *tls.Config, error) {
 	}, nil
 }
 
-// noBrowsers rejects requests that a web page has made its reader's browser send: these name their origin, or address
-// the server by a name that its certificate does not have.
+// noBrowsers rejects requests that a web page makes a browser send. Such a request has an Origin header, or uses a host
+// name that is not in the server's certificate, as in DNS rebinding.
 func (t TCP) noBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		refuse := func(text string) {

@@ -27,8 +27,8 @@ const (
 // The limits that agent/discovery exports.
 const AnnounceConns, GossipConns = 4, 2
 
-// limits has how many connections one node may have at a port. For HTTP it also has how long a request's header may
-// take, and how long an idle connection stays open.
+// limits holds, for each port, how many connections one node may have. For HTTP ports it also holds how long a
+// request's header may take, and how long an idle connection stays open.
 var limits = map[uint16]struct {
 	conns        int
 	header, idle time.Duration

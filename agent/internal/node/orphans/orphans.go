@@ -54,12 +54,13 @@ type Orphans struct {
 	last map[string]state.AssignedNode
 }
 
-// New constructs them for a node that has just started.
+// New returns the Orphans of a node that has just started.
 func New(c Config) *Orphans {
 	return &Orphans{Config: c, begun: time.Now(), wake: make(chan struct{}, 1)}
 }
 
-// Look is called after every change of the assignments.
+// Look wakes Run on its first call, and if a node has left the swarm since the last call. Call it after every change of
+// the assignments.
 func (o *Orphans) Look() {
 	now := o.Nodes()
 	o.mu.Lock()
@@ -106,8 +107,8 @@ func (o *Orphans) clear(ctx context.Context) error {
 	return err
 }
 
-// end removes the containers of removed nodes, and returns the others. A node that is not in the assignments may be
-// new.
+// end removes the containers of removed nodes, and returns the remaining containers. It asks the leader first, because
+// a node that is missing from the assignments may also be new.
 func (o *Orphans) end(
 	ctx context.Context, others []docker.ForeignContainer,
 ) (left []docker.ForeignContainer, err error) {
@@ -136,7 +137,8 @@ func (o *Orphans) end(
 	return left, err
 }
 
-// Permit is task.Config.Permit: a task waits while another node's container for the same slot writes to the same files.
+// Permit implements task.Config.Permit. It delays a task while a container of a former node of this machine runs in the
+// same slot and writes to the same files.
 func (o *Orphans) Permit(ctx context.Context, t state.AssignedTask) error {
 	mounted := writes(t)
 	if len(mounted) == 0 {
@@ -163,8 +165,8 @@ func (o *Orphans) Permit(ctx context.Context, t state.AssignedTask) error {
 	return nil
 }
 
-// former is empty for a node that shares the engine. Otherwise the node ran on this machine before, and does not stop
-// its containers: the text says how to do that.
+// former explains why a task must wait for a container of the node id: that node ran on this machine before, and will
+// not stop its containers. It returns "" for a node that merely shares the engine.
 func (o *Orphans) former(id string) string {
 	n, member := o.Nodes()[id]
 	switch {

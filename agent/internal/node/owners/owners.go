@@ -1,12 +1,13 @@
-// Package owners keeps the owner and the mode of a file in an extended attribute, for accounts that have a single user.
+// Package owners keeps the owner and the mode of a file in an extended attribute, for accounts that have a single user
+// ID.
 //
 // Such an account cannot give a file away, and must not let a task make a set-user-ID program of its own. Without
 // capabilities it cannot even read its own file of mode 0000. So the file belongs to the account and stays readable to
 // it, and the attribute has a Record of what tasks see. gVisor's file server, the copier of volumes and the adoption of
 // volumes all use it.
 //
-// The real mode is the task's wherever it can be, since other programs on the machine see only that. A recorded mode
-// counts only while the real one is what it was then, so a chmod on the machine takes effect.
+// The real mode equals the task's mode where possible, since other programs on the machine see only the real one. A
+// recorded mode is valid only while the real mode is unchanged, so a chmod on the machine takes effect.
 //
 // Only regular files and directories can have the attribute. Links, pipes and sockets belong to the recorded owner of
 // their directory.
@@ -64,7 +65,7 @@ func meansNoRecord(err error, path string) bool {
 	return errors.Is(err, unix.EACCES) && !listed(path)
 }
 
-// listed reports whether a file has the attribute. That takes no permission.
+// listed reports whether a file has the attribute. Listing attributes needs no read permission.
 func listed(path string) bool {
 	names := make([]byte, maxValue)
 	n, _ := unix.Listxattr(path, names)
@@ -89,13 +90,14 @@ func forOwner(bits, actual uint32) uint32 {
 	return bits
 }
 
-// Unlocked returns a real mode for a task's: one with which the account can read and write the file, and that runs no
-// program as the account.
+// Unlocked returns the real mode to use for the mode that a task has set. It lets the account read and write the file,
+// and has no bits that would run a program as the account. actual is the file's st_mode.
 func Unlocked(mode, actual uint32) uint32 { return harmless(mode, actual) | forOwner(0o600, actual) }
 
-// Write gives a record to one of the account's files, whose st_mode is actual, and sets the real mode. If implied is
-// the record's owner and the real mode says the rest, the file is left without the attribute. With ErrNotKept the file
-// has only got the mode, without the bits that set a user or a group.
+// Write stores a record for one of the account's files, whose st_mode is actual, and sets the real mode. implied, which
+// may be nil, is the owner that readers assume for a file without a record. If it is the record's owner, and the real
+// mode expresses the rest, the file is left without the attribute. With ErrNotKept only the mode was set, without the
+// bits that would run a program as the account.
 func Write(path string, actual uint32, r Record, implied *Owner) error {
 	now := actual & 0o7777
 	mode := harmless(r.Mode, actual) | forOwner(0o400, actual)
@@ -131,9 +133,10 @@ func Write(path string, actual uint32, r Record, implied *Owner) error {
 	return err
 }
 
-// Unlock lets the account read and write one of its files, whatever the mode is. If the file may be given a record,
-// that keeps the mode, and the file stays unlocked; owner is for a file that had none. Otherwise, and if owner is nil,
-// the mode is wrong until the caller calls relock. Unlock does nothing to the files of others.
+// Unlock lets the account read and write one of its files, whatever its mode is. If the file can take a record, the
+// record preserves the old mode and the file stays unlocked; owner is then recorded for a file that had no record.
+// Otherwise, or if owner is nil, the mode is wrong until the caller calls relock. Unlock does nothing to the files of
+// other accounts.
 func Unlock(path string, owner *Owner) (relock func()) {
 	var st unix.Stat_t
 	if unix.Stat(path, &st) != nil || st.Mode&unix.S_IFMT == unix.S_IFLNK {
@@ -152,5 +155,5 @@ func Unlock(path string, owner *Owner) (relock func()) {
 			return func() {}
 		}
 	}
-	return func() { _ = unix.Chmod(path, was) } // it has just been allowed
+	return func() { _ = unix.Chmod(path, was) } // the same chmod has just succeeded
 }

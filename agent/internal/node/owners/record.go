@@ -12,7 +12,7 @@ type Owner struct{ UID, GID uint32 }
 // Xattr is an extended attribute.
 type Xattr struct{ Name, Value string }
 
-// Record is what a file could not be given.
+// Record is the metadata that tasks see for a file, but that the account could not set on it.
 type Record struct {
 	Owner
 	// Mode is as chmod(2) takes it.
@@ -24,9 +24,9 @@ type Record struct {
 	Xattrs []Xattr
 }
 
-// The attribute's value is an entry of package snapshot, which is not imported because processes that start early need
-// this package. Version 0.3 wrote the path v/f, and takes the mode only of a device. Here the path is v/ and the file's
-// real mode at the time, which that version reads as well.
+// The attribute's value has the format of an entry of package snapshot, which is not imported because processes that
+// start early need this package. Version 0.3 wrote "v/f" as the entry's path, and uses the mode only for devices. Here
+// the path is "v/" followed by the file's real mode at the time of writing, which 0.3 can read as well.
 
 // The numbers of an entry, after its path and its link.
 const (
@@ -67,7 +67,7 @@ func (r Record) Encode(actual uint32) []byte {
 	return b
 }
 
-// reader takes a value apart. After a field that is missing, bad is set.
+// reader decodes the fields of an attribute's value. It sets bad if a field is missing.
 type reader struct {
 	rest []byte
 	bad  bool

@@ -10,7 +10,7 @@ import (
 
 // Memory is what this process and its children can use, in bytes.
 type Memory struct {
-	// Available can still be had without swapping. Swap is the free swap space.
+	// Available is the memory that can still be used without swapping. Swap is the free swap space.
 	Total, Available, Swap uint64
 	// Group is the directory of the control group that bounds Available; "" if the machine does.
 	Group string
@@ -55,7 +55,7 @@ func OwnMemory(root fs.FS) (m Memory) {
 	return m
 }
 
-// Counts reports whether the end of a process would add to Available.
+// Counts reports whether a process's memory counts against Available, so that ending the process would raise it.
 func (m Memory) Counts(root fs.FS, pid int) bool {
 	for dir := range CgroupOf(root, pid).upwards("memory") {
 		if dir == m.Group {
@@ -65,8 +65,9 @@ func (m Memory) Counts(root fs.FS, pid int) bool {
 	return m.Group == ""
 }
 
-// OwnCPU returns how many of the machine's processors the quota of this process' control group, or of one above it,
-// amounts to, rounded up. busy is that group's processor time in nanoseconds. ok is false without a quota below all.
+// OwnCPU returns the tightest CPU quota of this process' control group and its ancestors, in processors, rounded up.
+// busy is the processor time of the group with that quota, in nanoseconds. ok is false if no quota is below all, the
+// number of the machine's processors.
 func OwnCPU(root fs.FS, all int) (cores int, busy uint64, ok bool) {
 	own := cgroupOf(root, "self")
 	cores = all
@@ -92,8 +93,8 @@ func OwnCPU(root fs.FS, all int) (cores int, busy uint64, ok bool) {
 	return cores, busy, ok
 }
 
-// upwards yields the group's directory for a controller and those above it, and whether they are of version 1. A
-// container may have only the last, which is its own group then.
+// upwards yields the group's directory for a controller, then each ancestor, and whether they are of version 1. In a
+// container only the topmost directory may exist, which is then the container's own group.
 func (g Cgroup) upwards(controller string) iter.Seq2[string, bool] {
 	return func(yield func(string, bool) bool) {
 		dir, version1 := g[controller]

@@ -99,8 +99,8 @@ func parseRetryAfter(value string, now time.Time) time.Time {
 	return at
 }
 
-// register sets a.account, and creates it or changes its contact if necessary. The key is stored before the CA sees it,
-// because some bindings can be used only once.
+// register sets a.account, and creates the ACME account or changes its contact if necessary. The key is stored before
+// the CA sees it, because some external account bindings can be used only once.
 func (a *attempt) register(ctx context.Context) (err error) {
 	if a.directory, err = a.client.GetDirectory(ctx); err != nil { // first: a mistyped URL must not cost the account
 		return err
@@ -154,7 +154,8 @@ func (a *attempt) newAccount(ctx context.Context, account acme.Account) (acme.Ac
 	return a.client.NewAccount(ctx, account)
 }
 
-// forgetAccount has the next attempt create another account, unless an attempt has done so already.
+// forgetAccount deletes the stored account, so that the next attempt creates a new one. It does nothing if another
+// attempt has already replaced the account.
 func (a *attempt) forgetAccount(ctx context.Context) error {
 	a.registering.Lock()
 	defer a.registering.Unlock()

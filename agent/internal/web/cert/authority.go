@@ -26,9 +26,10 @@ const (
 	backdate = time.Hour
 )
 
-// authorityAt returns an authority that is valid as long as a certificate that it signs now: a, if that is so. Else it
-// makes one, with the key of a unless that is nil, so that clients can trust either. Users add it to their browsers, so
-// its constraints leave it no power over public names, IP addresses, code or mail.
+// authorityAt returns the swarm's own CA for sites, valid for at least the lifetime of a certificate signed now. It
+// returns a if a qualifies. Otherwise it makes a new CA certificate, with the key of a unless a is nil, so that clients
+// can trust either certificate. Users add the CA to their browsers, so its constraints leave it no power over public
+// names, IP addresses, code or mail.
 func authorityAt(a *state.SiteAuthority, swarmID string, now time.Time) (*state.SiteAuthority, error) {
 	if a == nil {
 		_, keyPEM, err := newKey()

@@ -24,7 +24,8 @@ const (
 // encryptedKey matches both forms of a key with a passphrase in PEM.
 var encryptedKey = regexp.MustCompile(`BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED`)
 
-// install makes a chain and its key, in PEM, those of c. With an error c is unchanged. No error quotes the key.
+// install validates a chain and its key, both PEM, and stores them in c with the time of renewal. After an error c is
+// unchanged. No error quotes the key.
 func install(c *state.Certificate, source string, chain, key []byte, now time.Time) (*x509.Certificate, error) {
 	pair, err := tls.X509KeyPair(chain, key)
 	if err != nil {
@@ -99,7 +100,8 @@ func installOwn(c *state.Certificate, v state.View, site state.Site, now time.Ti
 	return fmt.Errorf("secret %s: %w", site.Cert, err)
 }
 
-// CheckOwn returns why the secrets of a site are no certificate for it; nil if they are, or if it names none.
+// CheckOwn returns an error if the secrets that a site names hold no usable certificate for it. It returns nil if the
+// site names none.
 func CheckOwn(v state.View, site state.Site, now time.Time) error {
 	if site.Cert == "" {
 		return nil

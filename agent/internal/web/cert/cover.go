@@ -9,14 +9,15 @@ import (
 )
 
 const (
-	// coverLevel is the level from which hosts use the certificate of a wildcard. Nodes of 0.4 would serve it, but
-	// such a leader would order for each host again, and would withdraw a wildcard that has no site.
+	// coverLevel is the swarm's level from which hosts use the certificate of a wildcard. Nodes of 0.4 would serve that
+	// certificate, but a leader of 0.4 would order for each host again, and would withdraw a wildcard that has no site.
 	coverLevel = 5
-	// coverPatience is how far off the second attempt for a wildcard may be, if its hosts are to wait for that.
+	// coverPatience is how long hosts wait for the retry of their wildcard's first failed attempt.
 	coverPatience = time.Minute
 )
 
-// wildcardOf returns the wildcard whose certificate a host may use, or "". The swarm's authority has no limit to spare.
+// wildcardOf returns the wildcard whose certificate a host may use, or "". Private names use none: sharing saves orders
+// at a CA with rate limits, and the swarm's own CA has no limits.
 func wildcardOf(v state.View, host string) string {
 	first, rest, ok := strings.Cut(host, ".")
 	if !ok || first == "*" {
@@ -52,8 +53,9 @@ func addWildcardsInUse(v state.View, hosts map[string]state.Site, now time.Time)
 	}
 }
 
-// covered reports whether the host needs no order, because the swarm has its wildcard's certificate or is about to get
-// that. If the wildcard's renewal keeps failing, the host has the second half of the remaining time to get its own.
+// covered reports whether the host needs no order, because the swarm has its wildcard's certificate or is about to
+// obtain it. If the wildcard's renewal keeps failing, the host orders its own certificate halfway between the
+// wildcard's renewal time and its expiry.
 func (s step) covered(c *state.Certificate) bool {
 	fromCA := s.wildcard.Host != "" && s.wildcard.Cert == "" && s.settings.dns != ""
 	underWay := c.Order != nil && c.Failure == nil
@@ -68,7 +70,8 @@ func (s step) covered(c *state.Certificate) bool {
 	return w.Source == s.settings.Directory && s.now.Before(halfway)
 }
 
-// keepsFailing reports whether f, which may be nil, is more than one failure that is about to be retried.
+// keepsFailing reports whether f, which may be nil, is a lasting failure. Only a first failure that is retried within
+// coverPatience is not.
 func keepsFailing(f *state.Failure, now time.Time) bool {
 	if f == nil {
 		return false
@@ -77,7 +80,8 @@ func keepsFailing(f *state.Failure, now time.Time) bool {
 	return f.Refusals+f.Outages > 1 || !retriesSoon
 }
 
-// fromWildcard removes what a covered host has, once the wildcard's certificate is there. Nodes then serve that one.
+// fromWildcard removes a covered host's own certificate, order and failure, once the wildcard's certificate exists.
+// Nodes then serve the wildcard's certificate.
 func (s step) fromWildcard(c *state.Certificate) decision {
 	switch {
 	case c.Modified == 0, !isTrusted(s.view.Certificate(s.wildcard.Host), s.now):
@@ -90,8 +94,9 @@ func (s step) fromWildcard(c *state.Certificate) decision {
 	return decision{at: c.Record.RetryAt}
 }
 
-// Of returns the certificate that stands for a host with HTTPS, or nil. If the host uses a wildcard's, Host names that
-// wildcard. A host that is getting its first own one has the dates of what nodes serve meanwhile, and its own failure.
+// Of returns the certificate to show for a host with HTTPS, or nil. If the host uses a wildcard's certificate, Host
+// names that wildcard. A host that still waits for its first own certificate is shown with its own failure, and with
+// the issuer and expiry of the wildcard's certificate, which nodes serve meanwhile.
 func Of(v state.View, host string, now time.Time) *state.Certificate {
 	own, wildcard := v.Certificate(host), wildcardOf(v, host)
 	if wildcard == "" {

@@ -20,8 +20,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// refusalPauses follow the refusals in a row; the last one repeats. The first is short, because the other type of
-// challenge comes next. Let's Encrypt allows five failed validations an hour: these leave one for `web retry`.
+// refusalPauses are the pauses after consecutive refusals; the last pause repeats. The first is short, because another
+// type of challenge is tried next. Let's Encrypt allows five failed validations an hour, and these pauses leave one of
+// them for `web retry`.
 var refusalPauses = []time.Duration{2 * time.Second, 5 * time.Minute, 20 * time.Minute, time.Hour, 2 * time.Hour,
 	6 * time.Hour}
 
@@ -31,7 +32,8 @@ var outageBackoff = ctxtime.Backoff{First: 2 * time.Second, Max: 30 * time.Minut
 const (
 	// Let's Encrypt allows a name failureBurst failed validations, and one more after each failureRefill.
 	failureBurst, failureRefill = 5, 12 * time.Minute
-	// cachePause replaces the first of refusalPauses after an early attempt: the CA may have cached the old address.
+	// cachePause replaces the first of refusalPauses once a pause was ended early (hasten), because the CA may have
+	// cached the name's old address.
 	cachePause = time.Minute
 	// maxWords limits what is kept of the CA's answer.
 	maxWords = 500
@@ -123,7 +125,8 @@ func (a *attempt) outcomeOf(c *state.Certificate, cause error) outcome {
 	return outcome{code: codeNoAnswer, text: "the CA does not answer: " + words}
 }
 
-// countValidation counts a failed validation against the CA's limit. The first one begins the watch of the name.
+// countValidation counts a failed validation against the CA's limit. After the first failure it also records where the
+// name leads, so that the leader can notice a change.
 func (a *attempt) countValidation(w *state.NameWatch, now time.Time) {
 	if w.Forgiven.IsZero() {
 		w.Addrs, w.Signs = a.sight.addrs, a.sight.signs
@@ -131,7 +134,7 @@ func (a *attempt) countValidation(w *state.NameWatch, now time.Time) {
 	w.Forgiven = latest(w.Forgiven, now).Add(failureRefill)
 }
 
-// retryAfterRefusal returns the time of the attempt after a refusal that f does not count yet.
+// retryAfterRefusal returns when to try again after a refusal. f must not count that refusal yet.
 func retryAfterRefusal(f *state.Failure, now time.Time) time.Time {
 	if f.Refusals == 0 && f.Watch.Early > 0 {
 		return latest(now.Add(cachePause), allowedAt(f, 0))
@@ -153,12 +156,14 @@ func (a *attempt) nextType(failed string, refusals int) string {
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-// allowedAt returns from when on a validation may fail, and still leave spare failures within the CA's limit.
+// allowedAt returns the earliest time at which another validation may fail, and still leave room for spare more
+// failures within the CA's limit.
 func allowedAt(f *state.Failure, spare int) time.Time {
 	return f.Watch.Forgiven.Add(-time.Duration(failureBurst-1-spare) * failureRefill)
 }
 
-// hasten ends the pause of c as soon as the CA allows, unless limit pauses have ended early. The pauses start over.
+// hasten moves the next attempt for c to the earliest time that the CA's limits allow, and starts the sequence of
+// pauses over. It does nothing if limit pauses have already been shortened.
 func hasten(c *state.Certificate, limit int, now time.Time) {
 	f := c.Failure
 	if at := latest(now, f.NotBefore, allowedAt(f, 0)); f.Watch.Early < limit && at.Before(f.RetryAt) {

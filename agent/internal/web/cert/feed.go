@@ -18,7 +18,7 @@ import (
 const (
 	// pollTime is how long the leader keeps a request open while it has no news.
 	pollTime = 50 * time.Second
-	// maxNews is the size of the certificates in one answer from which on the others wait for the next one.
+	// maxNews limits the bytes of certificates in one answer. The remaining certificates follow in the next answer.
 	maxNews = 256 << 10
 	// maxChallenges and maxKeyAuthorization keep the challenges within one answer.
 	maxChallenges, maxKeyAuthorization = 512, 256
@@ -26,7 +26,7 @@ const (
 	nodePatience = 10 * time.Second
 )
 
-// public is what all nodes get.
+// public is the part of the leader's offer that all nodes receive, even those that hold no keys.
 type public struct {
 	// Holders are the IDs of the nodes that get keys.
 	Holders []string `json:"Holders,omitempty"`
@@ -54,7 +54,7 @@ type inventory struct {
 	Sums map[string]uint64 `json:"Sums,omitempty"`
 }
 
-// news is the answer.
+// news is the leader's answer to an inventory: the changes that bring the node up to date.
 type news struct {
 	Public public          `json:"Public"`
 	Set    map[string]pair `json:"Set,omitempty"`
@@ -115,7 +115,8 @@ func (o *offer) newsFor(node string, has inventory) (n news, outdated bool) {
 			n.Set[host] = p
 			size += len(host) + len(p.Chain) + len(p.Key)
 		default:
-			// The holders change with the last keys: until then a new one passes streams on.
+			// The new list of holders is sent with the last keys. Until then a new holder still passes its streams to
+			// other holders.
 			n.Public.Holders = has.Public.Holders
 		}
 	}

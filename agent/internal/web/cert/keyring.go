@@ -38,7 +38,7 @@ type KeyringConfig struct {
 	Sealer datadir.Sealer
 	// Call calls the control port of a manager (rpc.Client).
 	Call func(ctx context.Context, addr, path string, in, out any) error
-	// Nodes returns those of the assignments, and Dial connects to a port of one in the mesh.
+	// Nodes returns the nodes of the assignments. Dial connects to a port at a node's mesh address.
 	Nodes func() map[string]state.AssignedNode
 	Dial  func(ctx context.Context, to netip.AddrPort) (net.Conn, error)
 	// Answers reports whether a node has answered in the mesh lately. It stays true while that node is upgraded.
@@ -49,11 +49,11 @@ type KeyringConfig struct {
 // A Keyring has what one node needs for HTTPS: the challenges, and the keys or the nodes that have them.
 type Keyring struct {
 	KeyringConfig
-	process      [8]byte // random
+	process      [8]byte // random; tells holders which of the node's processes passes a stream
 	log          *rpc.LogLimiter
 	ring         atomic.Pointer[ring]
 	wake, closed chan struct{}
-	// answered is the holder that has taken the last stream.
+	// answered is the mesh address of the holder that accepted the last passed stream.
 	answered atomic.Pointer[netip.Addr]
 	// unsaved: the file is out of date, and is written with the leader's next answer. It belongs to Run.
 	unsaved bool
@@ -77,7 +77,8 @@ type keyFile struct {
 	Pairs   map[string]pair `json:"Pairs,omitempty"`
 }
 
-// loaded is a pair that is parsed with its first handshake: most sites of a node with many see none.
+// loaded is a chain and key that are parsed only at their first handshake. On a node with many sites, most never have
+// one.
 type loaded struct {
 	pair
 	parsed atomic.Pointer[tls.Certificate]
@@ -105,8 +106,8 @@ func (k *Keyring) SetLeader(addr string) {
 	wakeup.Send(k.wake)
 }
 
-// SetServing says whether the node has a site with HTTPS, after it has opened the ports. Without one the node asks the
-// leader for nothing, and forgets its keys.
+// SetServing tells the Keyring whether the node has a site with HTTPS. Call it after the ports are open. Without such a
+// site, the node asks the leader for nothing, and forgets its keys.
 func (k *Keyring) SetServing(serving bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -171,7 +172,7 @@ func (r *ring) with(n news) *ring {
 	return next
 }
 
-// apply puts news into effect, after it is on disk: what a node has served once, it serves after a crash.
+// apply saves news to disk and then puts it into effect, so that the node serves the same certificates after a crash.
 func (k *Keyring) apply(n news) {
 	old := k.ring.Load()
 	r := old.with(n)

@@ -29,11 +29,12 @@ const (
 	maxOps = 24
 	// keepUnused is how long the certificate of an ACME server outlives its last site.
 	keepUnused = 30 * day
-	// keepAttempts is how long an open order does, or a failure after its pause: the period of Let's Encrypt's limit.
+	// keepAttempts is how long an open order outlives its last site, and how long a failure is kept after its pause has
+	// ended. It is the period of Let's Encrypt's limit.
 	keepAttempts = time.Hour
-	// maxRest is the longest time between two looks: timers stand still while a machine is suspended.
+	// maxRest is the longest time between two calls of look: timers stand still while a machine is suspended.
 	maxRest = 10 * time.Minute
-	// minRest gathers the changes of a busy store for one look.
+	// minRest is the shortest such time, so that one call handles many changes of a busy store.
 	minRest = 20 * time.Millisecond
 	// storePause follows a change that could not be stored.
 	storePause = time.Second
@@ -133,21 +134,22 @@ func servesAlike(a, b *state.Node) bool {
 	return a.HoldsKeys() == b.HoldsKeys() && a.Answers() == b.Answers() && maps.Equal(a.PortErrors, b.PortErrors)
 }
 
-// term belongs to the goroutine of Run.
+// term is the state of one term of leadership. Only the goroutine of Run uses it.
 type term struct {
 	*Leader
 	settings settings
 	zones    zones
 	turns    turns
-	// busy has the hosts about which a goroutine of orders talks to the CA. It sends the host to done when it ends.
+	// busy holds the hosts for which a goroutine is working, with the function that cancels it. The goroutine sends its
+	// host to done when it ends.
 	busy map[string]context.CancelFunc
-	// cleaning has those of them that only remove a record, which needs no site.
+	// cleaning marks the busy hosts whose goroutine only removes a TXT record, which needs no site.
 	cleaning map[string]bool
 	done     chan string
 	orders   sync.WaitGroup
 }
 
-// turns lets maxOrders goroutines work at once.
+// turns is a semaphore that lets maxOrders goroutines work at once. yield wakes Run through freed.
 type turns struct{ taken, freed chan struct{} }
 
 func (t turns) tryTake() bool {
@@ -176,9 +178,9 @@ type settings struct {
 	watch bool
 	// codes: the swarm's level allows for the code and the parts of a state.Failure.
 	codes bool
-	// dns stands for the DNS credential; "" without one.
+	// dns is a digest of the DNS credential; "" without one.
 	dns string
-	// digest stands for all of them. It begins with ca, which stands for the directory.
+	// digest is a digest of all settings, to notice changes. It begins with ca, the digest of the CA's directory URL.
 	digest, ca string
 }
 
@@ -219,7 +221,8 @@ func hostsOf(v state.View) map[string]state.Site {
 	return hosts
 }
 
-// look does what is due, and returns when to look again if nothing changes.
+// look is one pass over all hosts. It publishes the certificates to the nodes, decides each host's next step, and
+// stores the changes or starts an attempt. It returns when the next pass is due if nothing changes.
 func (t *term) look(ctx context.Context) (next time.Time) {
 	v, now := t.Store.View(), time.Now()
 	hosts := hostsOf(v)
@@ -292,7 +295,7 @@ func (t *term) start(term context.Context, host string, work func(*attempt, cont
 	t.orders.Go(func() {
 		if err := work(a, ctx); err != nil && ctx.Err() == nil {
 			t.Logger.Warn("store a certificate", "host", host, "err", err)
-			_ = ctxtime.Sleep(ctx, outageBackoff.First) // the store has no time for the next attempt
+			_ = ctxtime.Sleep(ctx, outageBackoff.First) // no pause could be stored, so wait here
 		}
 		t.turns.yield()
 		select {

@@ -41,7 +41,7 @@ type attempt struct {
 	client    *acme.Client
 	directory acme.Directory
 	account   acme.Account
-	// sight is where the name led when its first validation had failed.
+	// sight is where the name led when its first validation failed.
 	sight sight
 	// zoneErr is why DNS-01 could not be prepared.
 	zoneErr error
@@ -56,8 +56,8 @@ func (a *attempt) change(ctx context.Context, change func(*state.Certificate)) e
 	})
 }
 
-// run orders a certificate, or only asks when the present one should be renewed. It stores the outcome, also a failure;
-// an error means that it could not.
+// run orders a certificate, or only asks when the present one should be renewed. It stores the outcome, even a failure.
+// It returns an error only if the outcome could not be stored.
 func (a *attempt) run(ctx context.Context) error {
 	a.connect()
 	defer a.transport.CloseIdleConnections()
@@ -221,8 +221,8 @@ func (a *attempt) authorize(ctx context.Context, order acme.Order) error {
 	return nil
 }
 
-// challenge prepares the answer to one of the offered challenges, and then has the CA validate it. If DNS-01 cannot be
-// prepared, the next type takes its place in the same order.
+// challenge prepares the answer to one of the offered challenges, and then asks the CA to validate it. If DNS-01 cannot
+// be prepared, it tries the next type within the same ACME order.
 func (a *attempt) challenge(ctx context.Context, offered []acme.Challenge) error {
 	if slices.ContainsFunc(offered, func(c acme.Challenge) bool { return c.Status != acme.StatusPending }) {
 		return nil // an earlier attempt has told the CA
@@ -272,7 +272,7 @@ func (a *attempt) challengeTypes(ctx context.Context) []string {
 	return []string{http, dns, alpn}
 }
 
-// tellNodes has all nodes answer a challenge.
+// tellNodes stores the answer to a challenge, and waits until the nodes serve it, or for nodePatience.
 func (a *attempt) tellNodes(ctx context.Context, chosen acme.Challenge) error {
 	err := a.change(ctx, func(c *state.Certificate) {
 		c.Challenge = chosen.Type

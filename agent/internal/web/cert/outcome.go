@@ -54,7 +54,7 @@ func validationFromText(text string) (state.FailedValidation, bool) {
 	return state.FailedValidation{Advice: advice, Answer: answer, Earlier: before}, true
 }
 
-// answersOf returns what the CA has said about a validation, followed by the one before it.
+// answersOf returns the CA's answer to a failed validation, followed by its answer to the previous validation.
 func answersOf(v state.FailedValidation) string {
 	if v.Earlier == "" {
 		return v.Answer

@@ -78,8 +78,9 @@ func (w impatient) Write(p []byte) (int, error) {
 	return w.conn.Write(p)
 }
 
-// Announce tells the holders that this process has replaced another agent. They then ask the clients of that one to
-// reconnect, which it cannot do itself.
+// Announce tells the holders that this process has replaced another agent in an upgrade. The holders then ask the
+// clients whose streams the old agent passes on to reconnect. The old agent cannot ask them, because it does not
+// terminate their TLS.
 func (k *Keyring) Announce(ctx context.Context) {
 	if k.holdsKeys() {
 		return
@@ -101,8 +102,9 @@ func (k *Keyring) Announce(ctx context.Context) {
 // Close ends the searches for a holder.
 func (k *Keyring) Close() { close(k.closed) }
 
-// holders returns the mesh addresses of the other holders: the one that has answered last, those that are up, and
-// the rest. Without a leader, the assignments do not tell which are up. Those that the mesh has lost are only counted.
+// holders returns the mesh addresses of the other holders: first the holder that answered last, then those that are up,
+// then those that the assignments call down, which may be outdated without a leader. Holders that the mesh has lost are
+// left out, and counted in lost.
 func (k *Keyring) holders() (addrs []netip.Addr, lost int) {
 	nodes, ids := k.Nodes(), slices.Clone(k.ring.Load().Public.Holders)
 	rand.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
@@ -125,10 +127,10 @@ func (k *Keyring) holders() (addrs []netip.Addr, lost int) {
 	return append(addrs, down...), lost
 }
 
-// findHolder returns a stream to the first holder that accepts it. It asks them in turn, without waiting long for any,
-// and again until passTimeout: a holder is away for a moment while it is upgraded. It does not ask one again that has
-// yet to answer, which would multiply the load of a holder that is slow. When all are lost it gives up at
-// once, so that the client can try another node.
+// findHolder returns a stream to the first holder that accepts it. It asks the holders in turn, without waiting long
+// for any, and repeats that until passTimeout, because a holder is away for a moment while it is upgraded. It never has
+// two requests open at one holder, which would multiply the load of a slow holder. When all holders are lost it gives
+// up at once, so that the client can try another node.
 func (k *Keyring) findHolder(client netip.AddrPort) (net.Conn, netip.Addr) {
 	type stream struct {
 		net.Conn
@@ -178,6 +180,7 @@ func (k *Keyring) findHolder(client netip.AddrPort) (net.Conn, netip.Addr) {
 	return nil, netip.Addr{}
 }
 
+// offerStream connects to one holder, sends the header of a passed stream, and waits until the holder accepts it.
 func (k *Keyring) offerStream(ctx context.Context, to netip.Addr, client netip.AddrPort) (net.Conn, error) {
 	c, err := k.Dial(ctx, netip.AddrPortFrom(to, meshport.PassedTLS))
 	if err != nil {

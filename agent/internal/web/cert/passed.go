@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Passed returns the streams that other nodes pass to mesh, their listener, with their clients' addresses. While
-// this node holds no keys, it refuses them.
+// Passed wraps mesh, the listener to which nodes without keys pass their clients' TLS streams. The connections that it
+// returns have the client's address as RemoteAddr. While this node holds no keys, it refuses all streams.
 func (k *Keyring) Passed(mesh net.Listener) net.Listener {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &passedListener{Listener: mesh, conns: make(chan net.Conn), done: ctx.Done(), cancel: cancel}
@@ -35,7 +35,8 @@ type passedListener struct {
 	done    <-chan struct{}
 	cancel  context.CancelFunc
 	running sync.WaitGroup
-	// senders has the process of each node that has passed on the latest stream, by its mesh address.
+	// senders maps a node's mesh address to the ID of the process that passed its latest stream. A new ID means that
+	// the node's agent was replaced.
 	senders sync.Map
 }
 
@@ -73,8 +74,8 @@ func readHead(r io.Reader) (process [8]byte, client netip.AddrPort, err error) {
 	return [8]byte(head[:]), netip.AddrPortFrom(client.Addr().WithZone(""), client.Port()), nil // a zone is any text
 }
 
-// Accept implements net.Listener. Only here the other node learns that its stream is taken, so that none is lost when
-// the listener closes.
+// Accept implements net.Listener. It confirms the stream to the other node only now, so that no confirmed stream is
+// lost when the listener closes.
 func (l *passedListener) Accept() (net.Conn, error) {
 	for {
 		select {

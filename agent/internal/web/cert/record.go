@@ -72,8 +72,8 @@ func (a *attempt) hasPublicAddr(ctx context.Context) bool {
 	return slices.ContainsFunc(addrs, publicip.Is)
 }
 
-// addRecord adds the TXT record of a challenge, and waits until the zone's name servers have it. Other hosts get the
-// attempt's turn meanwhile. The error is a zoneError, unless the store has failed.
+// addRecord adds the TXT record of a challenge, and waits until the zone's name servers have it. Meanwhile the attempt
+// does not count against maxOrders. The error is a zoneError, unless the store has failed.
 func (a *attempt) addRecord(ctx context.Context, chosen acme.Challenge) error {
 	a.turns.yield()
 	defer a.turns.take()
@@ -104,12 +104,14 @@ func (a *attempt) addRecord(ctx context.Context, chosen acme.Challenge) error {
 	return nil
 }
 
-// txt returns only the one value: a name and its wildcard share the record's name, and so may other clients.
+// txt converts r for libdns, always with its value. A host and its wildcard use the same record name, and so may other
+// ACME clients, whose values must stay.
 func txt(r *state.ChallengeRecord) []libdns.Record {
 	return []libdns.Record{libdns.TXT{Name: r.Name, Text: r.Value}}
 }
 
-// locate returns the zone and the name at which the CA looks for the record with a name: a CNAME may lead elsewhere.
+// locate returns the zone and the name where the TXT record for name must be added. A CNAME may lead the CA to another
+// name.
 func (a *attempt) locate(ctx context.Context, name string) (*state.ChallengeRecord, error) {
 	if a.zones.err != nil {
 		return nil, a.zones.err

@@ -26,7 +26,7 @@ type step struct {
 	wildcard state.Site // the site that wildcardOf names, if it is in use
 }
 
-// decision has at most one field set.
+// decision is the next step for a host. At most one field is set; with none, there is nothing to do.
 type decision struct {
 	op    *state.Op // store this
 	ask   bool      // talk to the CA
@@ -66,8 +66,8 @@ func (s step) decide() decision {
 	return s.fromCA(&c)
 }
 
-// retire removes what a host without a site has, when a new site would gain nothing from it: `stack rm` and `deploy`
-// must neither cost an order, nor end a pause.
+// retire deletes the Certificate of a host without a site, but only when a new site would gain nothing from it: `stack
+// rm` followed by `deploy` must neither cost an order, nor end a pause.
 func (s step) retire(c *state.Certificate) decision {
 	since := cmp.Or(c.Unused, s.now)
 	switch {
@@ -85,7 +85,8 @@ func (s step) retire(c *state.Certificate) decision {
 	return decision{}
 }
 
-// fromSecrets follows the secrets of the site. If their content is of no use, the certificate before stays.
+// fromSecrets installs the certificate from the site's secrets whenever they change. If their content is unusable, it
+// records a failure and keeps the previous certificate.
 func (s step) fromSecrets(c *state.Certificate) decision {
 	ids := secretsOf(s.view, s.site)
 	if c.Secrets == ids {
@@ -99,6 +100,8 @@ func (s step) fromSecrets(c *state.Certificate) decision {
 	return write(c)
 }
 
+// fromSwarm signs or renews the certificate of a private name with the swarm's own CA. If that CA is missing or about
+// to expire, this step stores a new one first.
 func (s step) fromSwarm(c *state.Certificate) decision {
 	early := c.NotAfter.Sub(s.now) > siteLifetime+backdate // a clock was ahead when it was signed
 	signedBySwarm := c.Source == state.SourceSwarm && c.Secrets == ""
@@ -140,6 +143,8 @@ func isUnsignable(host string) bool {
 	return dnszone.Within(host, unsignable...) || !strings.Contains(host, ".")
 }
 
+// fromCA decides the next step for a host whose certificate comes from the ACME server: give up, wait out a pause,
+// order, or check the renewal window.
 func (s step) fromCA(c *state.Certificate) decision {
 	f, fresh := c.Failure, isFresh(c, s.settings, s.now)
 	outdated := f != nil && f.Settings != s.settings.digest
@@ -177,7 +182,8 @@ func (s step) fromCA(c *state.Certificate) decision {
 	return decision{at: c.RenewAt}
 }
 
-// pause waits for the next attempt, or for the return of a node at which the CA has failed.
+// pause waits for the next attempt. If the CA's validation failed at the address of a node that is down, it records
+// that address, and ends the pause early when the node returns.
 func (s step) pause(c *state.Certificate) decision {
 	f := *c.Failure
 	c.Failure = &f

@@ -22,15 +22,16 @@ import (
 )
 
 const (
-	// watchPeriod is how often the leader looks at a name that waits. It begins with one name in each watchGap, so
-	// that up to 1,000 names fit into the period.
+	// watchPeriod is how often the leader looks up a name that waits after a failed validation. The lookups start
+	// watchGap apart, so that up to 1,000 names fit into the period.
 	watchPeriod, watchGap = 20 * time.Second, 20 * time.Millisecond
-	// maxSights is how many looks at a name the leader remembers, to recognize addresses that rotate.
+	// maxSights is how many lookups of a name the leader remembers, to recognize addresses that rotate.
 	maxSights = 30
 	// maxFetches is at how many addresses of a name the leader asks for its token.
 	maxFetches, fetchTimeout = 4, 3 * time.Second
-	// maxEarly limits how many pauses end early until a host gets its certificate. Other addresses alone end only the
-	// first maxGuesses, so that a name which moves around elsewhere leaves some for its arrival.
+	// maxEarly limits how many of a host's pauses may end early until it has its certificate. A mere change of
+	// addresses, without a sign of the swarm, ends only the first maxGuesses. So a name that moves between other
+	// servers leaves some early attempts for when it reaches the swarm.
 	maxEarly, maxGuesses = 8, 4
 	// ownToken begins the tokens that the leader fetches. A CA's tokens have no dot.
 	ownToken = "meshswarm."
@@ -41,13 +42,14 @@ func ownAnswer(v state.View) string {
 	return fmt.Sprintf("%.16x", sha256.Sum256([]byte(ownToken+v.Cluster().ID)))
 }
 
-// sight is where a name leads. Its fields are those of state.NameWatch.
+// sight is the result of one lookup of a name: a digest of its addresses, and the number of signs that they lead to
+// this swarm (see Leader.see).
 type sight struct {
 	addrs string
 	signs int
 }
 
-// watched reports whether a validation of the host has failed at the swarm's present level.
+// watched reports whether the leader watches the host's name, which it does after a failed validation.
 func watched(c *state.Certificate) bool {
 	return c.Failure != nil && !c.Failure.Watch.Forgiven.IsZero()
 }
@@ -80,7 +82,7 @@ func (l *Leader) watch(ctx context.Context) {
 	}
 }
 
-// review looks at the name of c, adds that to seen, and stores what follows.
+// review looks up the name of c, appends the result to seen, and stores any change that judge makes.
 func (l *Leader) review(ctx context.Context, c *state.Certificate, seen *[]sight) {
 	now, err := l.see(ctx, c.Host)
 	if err != nil {
@@ -96,7 +98,8 @@ func (l *Leader) review(ctx context.Context, c *state.Certificate, seen *[]sight
 	}
 }
 
-// judge changes c according to the latest sights of its name.
+// judge ends the pause of c early if its name shows more signs of leading to the swarm than before, or has settled on
+// new addresses. seen holds the recent lookups, the latest last.
 func judge(c *state.Certificate, seen []sight, now time.Time) {
 	w, last := &c.Failure.Watch, seen[len(seen)-1]
 	// Addresses have settled if the name had them at the last two looks, and has not left them before.
@@ -179,7 +182,8 @@ func (l *Leader) fetch(ctx context.Context, host string, addr netip.Addr) string
 	return ""
 }
 
-// nodesByAddr has the nodes by the addresses that the swarm knows. If several share one, it has a node that is up.
+// nodesByAddr indexes the nodes by all their addresses that the swarm knows. If several nodes share an address, it
+// prefers a node that is up.
 func nodesByAddr(v state.View) map[netip.Addr]*state.Node {
 	nodes := map[netip.Addr]*state.Node{}
 	for _, n := range v.Nodes() {

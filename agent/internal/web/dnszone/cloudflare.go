@@ -151,7 +151,8 @@ func list[T any](ctx context.Context, c *cloudflare, path string) (all []T, err 
 	return nil, fmt.Errorf("a list of Cloudflare has more than %d pages", maxPages)
 }
 
-// beats prefers the longer name, but first an active zone: the world does not ask one that is pending or has moved.
+// beats reports whether z is a better match for a host than o. An active zone wins, because resolvers do not use a zone
+// that is pending or has moved. Otherwise the longer name wins.
 func (z cloudflareZone) beats(o cloudflareZone) bool {
 	if (z.Status == "active") != (o.Status == "active") {
 		return z.Status == "active"
@@ -208,7 +209,8 @@ func (c *cloudflare) alias(ctx context.Context, zone, name string) (string, erro
 	return aliasIn(found, name), err
 }
 
-// lookup reads the whole zone for more than one name: requests are limited, their size hardly is.
+// lookup reads the whole zone if there is more than one name, because Cloudflare limits the number of requests, but
+// hardly their size.
 func (c *cloudflare) lookup(
 	ctx context.Context, zone string, names []string, _ func(string) []string,
 ) (found []record, err error) {

@@ -22,14 +22,15 @@ const (
 	maxAddresses = 8
 )
 
-// need is what a host asks of its entry nodes.
+// need is what a host requires of its entry nodes, the nodes that its address records point at.
 type need struct {
 	https bool
 	// private: the name is not in the public DNS, so a private address may do.
 	private bool
 }
 
-// standing is the history of a node in one term, for one need.
+// standing is what the leader has seen of a node in this term, for one need. A node that starts to serve is on hold for
+// a while before it gets records. A node that stops serving keeps its records for a grace period.
 type standing struct {
 	serves bool
 	// until is the end of the hold of a node that serves, or of the grace of one that does not.
@@ -37,7 +38,8 @@ type standing struct {
 	failures []time.Time
 }
 
-// note records whether a node serves now. A new leader knows only the failures that are stored with the node.
+// note records whether a node serves now, and starts its hold or its grace period if that has changed. first is set for
+// a new leader's first look, which knows only the failures that are stored with the node.
 func (s *standing) note(n *state.Node, serves, first bool, now time.Time) {
 	old := func(t time.Time) bool { return now.Sub(t) > holdWindow }
 	switch {
@@ -100,16 +102,16 @@ func entryAddresses(nodes []*state.Node, private bool) map[string][]netip.Addr {
 // entries are the addresses of the entry nodes for one need, at one moment.
 type entries struct {
 	all []netip.Addr
-	// serving are in the order in which their holds end. Those of stable have ended.
+	// serving are ordered by the end of their holds. stable are the serving addresses whose hold has ended.
 	serving, stable []netip.Addr
-	// doubtful are in their grace.
+	// doubtful have stopped serving, and are in their grace period.
 	doubtful []netip.Addr
 }
 
 // history has the standing of each node for one need, by ID.
 type history map[string]standing
 
-// observe returns the next history, and the entries.
+// observe updates the standing of each node from v. It returns the new history, and the resulting entries.
 func (h history) observe(v state.View, d need, now time.Time) (history, entries) {
 	next, e := history{}, entries{}
 	nodes := slices.Clone(v.Nodes())
@@ -141,7 +143,8 @@ func (h history) observe(v state.View, d need, now time.Time) (history, entries)
 	return next, e
 }
 
-// want returns the addresses that a host should have, in order, given those that it has.
+// want returns the addresses that a host's records should have, given the addresses in has that they have now. If no
+// node can serve, it returns has.
 func (e entries) want(has []netip.Addr) (want []netip.Addr) {
 	add := func(from []netip.Addr, limit int, ok func(netip.Addr) bool) {
 		count := map[bool]int{}

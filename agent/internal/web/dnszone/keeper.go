@@ -52,12 +52,13 @@ type host struct {
 	state.HostRecords
 	name    string
 	entries entries
-	// since is when the leader first saw it. aim stands for the entries at the last update; "" before the first.
+	// since is when the leader first saw the host. aim is currentAim at the last update; "" before the first.
 	since time.Time
 	aim   string
 }
 
-// currentAim changes when an update could have another outcome.
+// currentAim returns a fingerprint of the addresses that the host should have. The host needs an update when it
+// changes.
 func (h *host) currentAim() string {
 	want := h.entries.want(h.Addresses)
 	problem, _ := h.entries.problem()
@@ -66,7 +67,7 @@ func (h *host) currentAim() string {
 	}))
 }
 
-// term belongs to the goroutine of Run.
+// term is the state of one term of leadership. Only the goroutine of Run uses it.
 type term struct {
 	Keeper
 	// needs and provider are from the view with this index.
@@ -230,7 +231,8 @@ func (h *host) fail(err error) {
 	}
 }
 
-// store writes what the leader knows into the swarm, if that differs. After a conflict the next look does so.
+// store writes the hosts' records and problems into the store, if they have changed. After a conflict, the next call
+// tries again.
 func (t *term) store(ctx context.Context, now time.Time) {
 	records := map[string]state.HostRecords{}
 	for name, h := range t.hosts {

@@ -18,13 +18,15 @@ func ownerName(host string) string {
 	return "_meshswarm." + host
 }
 
-// holdings are the records of a host, from the view of one swarm.
+// holdings are the DNS records of a host, sorted by who owns them, from the view of one swarm.
 type holdings struct {
 	host, swarm string
-	// own and foreign are address records, and owners the swarm's owner records by their address.
+	// own and foreign are the address records that this swarm has and has not made. owners are the swarm's owner
+	// records, by address.
 	own, foreign []record
 	owners       map[string]record
-	// offer has the record that hands the host over, and rivals the owner records of other swarms.
+	// offer holds the TXT record with which a user hands the host to this swarm. rivals are the owner records of other
+	// swarms.
 	offer, rivals []record
 	alias         string
 	proxied       bool
@@ -77,15 +79,16 @@ func (h holdings) owner(address string) record {
 	return record{name: ownerName(h.host), kind: "TXT", data: h.swarm + " address=" + address, ttl: ttl}
 }
 
-// A step brings a host closer to what it should have. Each half is safe without the other.
+// A step brings a host's records closer to what they should be. The removals and the additions are each safe on their
+// own, because they are sent in separate requests.
 type step struct {
 	remove, add []record
 	// problem says what is in the way, and what to do.
 	problem string
 }
 
-// next returns the next step. It removes an address only while the host has another one that serves, so replacing all
-// takes two steps.
+// next returns the next step. It removes an address only while the host has another address that serves, so replacing
+// all addresses takes two steps.
 func (h holdings) next(e entries) (s step) {
 	handOver := fmt.Sprintf("to hand the name over to this swarm, add the TXT record %s with the value %s",
 		ownerName(h.host), h.swarm)

@@ -51,7 +51,8 @@ type backend interface {
 	lookup(ctx context.Context, zone string, names []string, kindsAt func(name string) []string) ([]record, error)
 	// alias is Provider.Alias, given the name's zone.
 	alias(ctx context.Context, zone, name string) (string, error)
-	// change makes up to maxChanges changes, or none. remove has records from lookup. If add has one, it gets its TTL.
+	// change makes up to maxChanges changes, all or none. remove has records from lookup. A record from lookup in add
+	// only has its TTL changed.
 	change(ctx context.Context, zone string, remove, add []record) error
 	// servers returns HOST:PORT of the zone's authoritative servers.
 	servers(ctx context.Context, zone string) ([]string, error)
@@ -60,8 +61,8 @@ type backend interface {
 // A Provider changes the zones of one credential. It is safe for concurrent use, keeps no connection open, and needs
 // no closing. None of its errors has the token or key.
 type Provider struct {
-	// Dial connects to Cloudflare. Set it before the first use, to what knows the node's HTTPS_PROXY. Name servers
-	// are always dialled directly.
+	// Dial connects to Cloudflare. Set it before the first use, to a dialer that honors the node's HTTPS_PROXY. Name
+	// servers are always dialled directly.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	backend
 }
@@ -163,8 +164,9 @@ func (r record) matches(o record) bool {
 	return r.name == o.name && kindMatches && dataMatches
 }
 
-// find converts records, and returns what the zone has at their names. A CNAME can lead a challenge to any name, where
-// others may have records, too. So it accepts nothing that could match more than one TXT value.
+// find converts recs, and returns them with the TXT records that the zone has at their names. It accepts only TXT
+// records with a value: a CNAME can lead a challenge to any name, and a record without a value would also match the
+// records of others there.
 func (p *Provider) find(ctx context.Context, zone string, recs []libdns.Record) (wanted, found []record, err error) {
 	var names []string
 	for _, rec := range recs {

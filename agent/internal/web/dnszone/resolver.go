@@ -66,7 +66,8 @@ func (r *Resolver) Lookup(ctx context.Context, name string) (last string, addrs 
 var errTooManyAliases = errors.New("too many CNAME records")
 
 // Locate follows the CNAME records of a name at which p is about to add a record, and returns the last name. It ignores
-// those of wildcards, which the new record overrides. No resolver hears of the names in the zones of p.
+// the CNAME records of wildcards, which the new record overrides. Names in the zones of p are read through p, so no
+// resolver caches that they do not exist.
 func (r *Resolver) Locate(ctx context.Context, p *Provider, name string) (string, error) {
 	for range maxAliases {
 		target, err := p.Alias(ctx, name)
@@ -139,7 +140,8 @@ func notFound(err error) bool {
 	return ok && e.IsNotFound
 }
 
-// authoritative returns a name's records of some types, from the first of some domains that turns out to be its zone.
+// authoritative returns a name's records of the given types from its authoritative servers. domains are the candidates
+// for the name's zone, and are tried in order. ok is false if no such server answers.
 func (r *Resolver) authoritative(
 	ctx context.Context, name string, domains []string, kinds ...uint16,
 ) (records []record, ok bool) {

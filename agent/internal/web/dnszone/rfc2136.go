@@ -112,7 +112,7 @@ func question(name string, kind uint16) *dns.Msg {
 	return m
 }
 
-// recordsOf returns the records of an answer that have a name.
+// recordsOf returns the records of an answer that belong to name.
 func recordsOf(answer *dns.Msg, name string) (found []record) {
 	for _, rr := range answer.Answer {
 		h := rr.Header()

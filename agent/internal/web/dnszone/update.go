@@ -10,7 +10,7 @@ import (
 const (
 	// maxSteps is enough to take a host over, replace its addresses, and read the result.
 	maxSteps = 6
-	// maxRejections is after how many rejected hosts the others are not tried one by one.
+	// maxRejections is the number of rejected hosts after which the remaining hosts are no longer tried one by one.
 	maxRejections = 5
 )
 
@@ -76,8 +76,8 @@ func keptKinds(name string) []string {
 	return []string{"A", "AAAA"}
 }
 
-// together makes the changes of many hosts in few requests, each host's in one. If the provider rejects a request, its
-// hosts are tried one by one, so that one bad host does not hold up the others.
+// together sends the changes of many hosts in few requests, and never splits one host's changes. If the provider
+// rejects a request, its hosts are tried one by one, so that one bad host does not hold up the others.
 func together(hosts []*host, changes map[*host][]record, send func([]record) error) {
 	var outage error
 	rejections := 0

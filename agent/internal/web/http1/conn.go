@@ -228,7 +228,8 @@ func (c *call) fail(err error) error {
 // upload writes a request with a body while its response is read: a server may answer before it has all of it.
 type upload struct {
 	body io.Reader
-	// wanted has the server's decision if the request expects "100 Continue". waits belongs to the writer.
+	// wanted receives the server's decision if the request expects "100 Continue". waits is set until the body may be
+	// sent; only the writing goroutine uses it.
 	wanted chan bool
 	waits  bool
 	sent   chan error

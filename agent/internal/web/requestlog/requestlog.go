@@ -53,7 +53,7 @@ type queue struct {
 	lines []logs.Line
 	// bytes includes the lines that are being written.
 	bytes int
-	// overflowed found no room, and unwritten were refused by the store.
+	// overflowed counts the requests that found no room, and unwritten the requests that the store refused.
 	overflowed, unwritten int
 }
 
@@ -169,7 +169,7 @@ func (r *Recorder) keep(source logs.Source, q queue, now time.Time) (lost int) {
 	gap(q.overflowed, "they arrived faster than the node could write them")
 
 	id := fmt.Sprintf("requests %s %s %s %t", source.Stack, source.ServiceID, source.Site, source.Failed)
-	// The store divides a service's space fairly between its versions, so each series is one.
+	// The store divides a service's space fairly between its versions, so each series poses as a version.
 	hash := fnv.New32a()
 	hash.Write([]byte(id))
 	source.Version = uint64(hash.Sum32())
