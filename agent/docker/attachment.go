@@ -61,7 +61,8 @@ const (
 
 var errNeverStarted = errors.New("the container was not started")
 
-// attachmentController runs an attachment: it keeps a sandbox for a container that a user starts.
+// attachmentController runs an attachment: a task without a service that connects a user's own container to the swarm's
+// networks (docker run --network, docker network connect). It manages only the sandbox, and ends with the container.
 type attachmentController struct {
 	api        *client.Client
 	owner      identity
@@ -72,11 +73,11 @@ type attachmentController struct {
 
 	sandbox   taskSandbox
 	container string // ID
-	started   string // when it was last started before
-	joins     bool   // see attachment_join.go
+	started   string // the container's StartedAt when the task was created
+	joins     bool   // the sandbox joins the running container's namespace; see attachment_join.go
 }
 
-// namesContainer reports whether the spec of an attachment has a container and its sandbox.
+// namesContainer reports whether the spec of an attachment names both a container and its sandbox.
 func namesContainer(t *swarm.TaskSpec) bool {
 	if t.ContainerSpec == nil || t.NetworkAttachmentSpec == nil {
 		return false
@@ -200,8 +201,8 @@ func (a *attachmentController) Wait(ctx context.Context) error {
 	}
 }
 
-// restartsItself reports whether the engine restarts a container that has ended by itself. If a user stops the
-// container, its sandbox stays until that is noticed here. After a restart of the engine or the machine, both are dead.
+// restartsItself reports whether a container's restart policy also covers a restart of the engine or the machine. Such
+// a restart shows in a dead sandbox: if a user only stops the container, the sandbox keeps running until Wait notices.
 func restartsItself(h *container.HostConfig) bool {
 	return h != nil &&
 		(h.RestartPolicy.Name == container.RestartPolicyAlways ||
@@ -260,7 +261,7 @@ func (a *attachmentController) Shutdown(ctx context.Context) error {
 		}
 	}
 	a.sandbox.linger(ctx)
-	if a.joins { // it restores resolv.conf, and gets no more queries, before the node stops answering them
+	if a.joins { // the sandbox must restore resolv.conf before the node stops answering its queries
 		err := a.api.ContainerStop(ctx, a.sandbox.name, container.StopOptions{})
 		if err != nil && !cerrdefs.IsNotFound(err) {
 			return wrap("stop sandbox", err)

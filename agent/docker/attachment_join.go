@@ -10,8 +10,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A container that runs gets a further network from a task of its own (state.AttachedTo). That task's sandbox joins the
-// container's network namespace, and adds one device. The engine lets it in, so the node needs no privileges.
+// `docker network connect` adds a network to a running container with a separate task (state.AttachedTo). That task's
+// sandbox joins the container's network namespace, and adds one device. The engine starts the sandbox in that
+// namespace, so the node needs no privileges.
 
 // joinSpec changes the spec of a sandbox that joins a container.
 func (sb *taskSandbox) joinSpec(s *sandbox.Spec) {
@@ -24,7 +25,7 @@ func (sb *taskSandbox) joinSpec(s *sandbox.Spec) {
 	}
 }
 
-// configureJoin changes the container of such a sandbox.
+// configureJoin changes the container configuration of a sandbox that joins a container.
 func (sb *taskSandbox) configureJoin(s sandbox.Spec, cfg *container.Config, host *container.HostConfig) {
 	cfg.Hostname = ""
 	cfg.NetworkDisabled = false

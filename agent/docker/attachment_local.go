@@ -32,10 +32,11 @@ func LocalNetworks(t *swarm.TaskSpec) (local []state.AttachedNetwork) {
 	return local
 }
 
-// attachmentDevices names the devices of an attachment: as the user wants, or with the numbers after the engine's.
+// attachmentDevices names the devices of an attachment. A device gets the name that the user chose, or else the next
+// free ethN after the engine's own devices.
 func (sb *taskSandbox) attachmentDevices(all []sandbox.DeviceSpec) []sandbox.DeviceSpec {
 	if len(sb.task.Spec.Networks) == 0 && sb.task.EndpointSpec == nil {
-		return nil // it was disconnected from all networks, so ingress must not lead it outside
+		return nil // disconnected from all networks: the ingress device must not give it a route to the outside
 	}
 	for i := range all {
 		all[i].Name = sb.task.Spec.ContainerSpec.Labels[interfaceLabel+all[i].NetworkID]
@@ -58,7 +59,7 @@ func (sb *taskSandbox) configureLocal(host *container.HostConfig) {
 	if len(local) == 0 {
 		return
 	}
-	// With an option ndots, some engines would not pass short names on.
+	// Drop the first option, ndots:0. With it, some engines would not forward queries for short names.
 	host.DNSOptions = host.DNSOptions[1:]
 	host.DNS = []string{sandbox.SecondDNSAddr}
 	host.NetworkMode = container.NetworkMode(local[0].Name)
@@ -69,14 +70,15 @@ func (sb *taskSandbox) configureLocal(host *container.HostConfig) {
 	}
 }
 
-// connectLocal connects a sandbox that has not started to its networks of the engine, with the container's names.
+// connectLocal connects a sandbox that has not started yet to the engine's networks that the container asks for. The
+// sandbox gets the container's name and aliases there.
 func (sb *taskSandbox) connectLocal(ctx context.Context, id string) error {
 	if sb.joined != nil {
 		return nil // the container is in them already
 	}
 	for i, n := range LocalNetworks(&sb.task.Spec) {
 		e := &network.EndpointSettings{}
-		if n.Name != network.NetworkBridge { // which has no names
+		if n.Name != network.NetworkBridge { // the default bridge supports no aliases
 			e.Aliases = append(n.Aliases, sb.task.Task.ServiceName)
 		}
 		for _, addr := range n.Addrs {

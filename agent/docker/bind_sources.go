@@ -11,7 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// An engine answers for a path by creating a container, so it is asked rarely.
+// Asking the engine about a path takes a new container, so its answers are cached for these times.
 const (
 	hiddenPresentFor = 10 * time.Minute
 	hiddenMissingFor = time.Minute

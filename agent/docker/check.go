@@ -18,7 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// checker answers what a dry run asks the node.
+// checker answers a dry run's questions about this node: which paths exist, and what would keep tasks from starting.
 type checker struct {
 	engine      *engineClient
 	images      *imageFetcher
@@ -56,7 +56,8 @@ func (ch *checker) check(ctx context.Context, check state.NodeCheck) (found stat
 	return found, nil
 }
 
-// rangeAccount returns the UID of the account, if it runs the built-in engine with a range of IDs, and otherwise 0.
+// rangeAccount returns the UID of the node's account if this is the built-in engine and it maps a range of subordinate
+// IDs. Otherwise it returns 0.
 func (e Engine) rangeAccount() int {
 	for _, status := range e.DriverStatus {
 		if status[0] == binds.RangeStatus {
@@ -67,7 +68,7 @@ func (e Engine) rangeAccount() int {
 	return 0
 }
 
-// imageUsers returns the users of those images that the engine has and can describe.
+// imageUsers returns the USER of each image, by name. It skips images that the engine lacks or cannot inspect.
 func (ch *checker) imageUsers(ctx context.Context, names []string) map[string]string {
 	users := map[string]string{}
 	for _, name := range names {
@@ -82,6 +83,7 @@ func (ch *checker) imageUsers(ctx context.Context, names []string) map[string]st
 	return users
 }
 
+// pathInfo reports whether the source of a bind mount exists, and otherwise whether the engine could create it.
 func (ch *checker) pathInfo(ctx context.Context, path string, info Engine) (state.PathInfo, error) {
 	ownRights := info.Builtin() || hasSecurityOption(info.Info, "rootless")
 	switch _, err := os.Stat(path); {

@@ -34,8 +34,8 @@ func (c *controller) mountClusterVolumes(
 	return devices, err
 }
 
-// remountClusterVolumes mounts them again for a container that was created before this process started: the machine may
-// have been restarted since, and then there is an empty directory in their place.
+// remountClusterVolumes mounts the cluster volumes again for a container that was created before this process started.
+// The machine may have rebooted since, which leaves empty directories in their place.
 func (c *controller) remountClusterVolumes(ctx context.Context) error {
 	if c.mounted {
 		return nil

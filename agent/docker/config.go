@@ -31,7 +31,7 @@ type Config struct {
 	// Client is the engine's client. It must negotiate its version.
 	Client                    *client.Client
 	NodeID, SwarmID, Hostname string
-	// Renamed returns the node's name at present, for templates. Optional: without it, that is Hostname.
+	// Renamed returns the node's current name, for templates. Optional: the default returns Hostname.
 	Renamed func() string
 	// RuntimeWhy is state.Runtime.Why, for the built-in engine.
 	RuntimeWhy string
@@ -59,11 +59,12 @@ type Config struct {
 	ClusterVolumes ClusterVolumes
 	// Images copies images from other nodes. Optional: without it, images are only pulled.
 	Images Images
-	// Pulling is called before a pull, and its result with the image's ID after it (image.Exchange.Fetching). Optional.
+	// Pulling is called before a pull. The function that it returns is called with the image's ID after a successful
+	// pull (image.Exchange.Fetching). Optional.
 	Pulling func(ctx context.Context, name string) (arrived func(id string))
-	// Answered gets the result of calls to the engine: nil, or why it does not answer. It must not block. Optional.
+	// Answered is told whether the engine answers: with nil, or with the error. It must not block. Optional.
 	Answered func(err error)
-	// BeforeRemoval is called before a task's container is removed, which stays after an error. Optional.
+	// BeforeRemoval is called before a task's container is removed. If it fails, the container stays. Optional.
 	BeforeRemoval func(context.Context, container.Summary) error
 	// VolumesChanged is called when the result of DataVolumes may have changed. It must not block. Optional.
 	VolumesChanged func()

@@ -141,14 +141,15 @@ func (cs *containers) remove(ctx context.Context, id string) error {
 	}
 }
 
-// discard removes a container that has done its work for a task. If that fails, it is removed with the task.
+// discard removes a temporary container, even if ctx has ended. A failure is only logged: the container has a task's
+// labels, so it is removed later with that task or as a leftover.
 func (cs *containers) discard(ctx context.Context, id string) {
 	if err := cs.remove(context.WithoutCancel(ctx), id); err != nil {
 		cs.log.Warn("remove a helper's container", "container", id, "err", err)
 	}
 }
 
-// keepLog lets the node copy the rest of a container's log. The container has to stay after an error.
+// keepLog lets the node copy the rest of a container's log. After an error, the caller must not remove the container.
 func (cs *containers) keepLog(ctx context.Context, c container.Summary) error {
 	if cs.beforeRemoval == nil {
 		return nil
@@ -171,7 +172,7 @@ func (cs *containers) publisher(ctx context.Context, protocol string, port uint1
 	return strings.TrimPrefix(list[0].Names[0], "/")
 }
 
-// runningUser returns the name of a container that runs or is paused with one of the engine's volumes, or "".
+// runningUser returns the name of a running or paused container that mounts the volume with this engine name, or "".
 func (cs *containers) runningUser(ctx context.Context, name string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -207,7 +208,7 @@ func (cs *containers) unnamedVolumes(ctx context.Context, taskID string) (names 
 	return names, nil
 }
 
-// hasFiles reports whether a container has a directory at a path that is not empty.
+// hasFiles reports whether a container has a non-empty directory at a path.
 func (cs *containers) hasFiles(ctx context.Context, id, at string) (bool, error) {
 	archive, _, err := cs.engine.api.CopyFromContainer(ctx, id, at+"/.")
 	if cerrdefs.IsNotFound(err) {
@@ -252,7 +253,7 @@ func (cs *containers) readUserFile(ctx context.Context, id, file string) ([]byte
 	return io.ReadAll(io.LimitReader(r, maxUserFile))
 }
 
-// sandboxesLast sorts containers.
+// sandboxesLast is a comparison function that sorts sandboxes after all other containers.
 func sandboxesLast(a, b container.Summary) int {
 	return cmp.Compare(a.Labels[state.LabelSandbox], b.Labels[state.LabelSandbox])
 }

@@ -32,7 +32,7 @@ func (cs *containers) exec(ctx context.Context, taskID string, command []string)
 	return cs.runProcess(ctx, id, container.ExecOptions{Cmd: command}, quoteStderr)
 }
 
-// quotedOutput says which streams of a process that has failed its error quotes.
+// quotedOutput selects the output streams that the error of a failed process quotes.
 type quotedOutput int
 
 const (
@@ -40,7 +40,7 @@ const (
 	quoteBoth
 )
 
-// runProcess runs a process in a container, and waits for its end. The error of one that fails has the end of its
+// runProcess runs a process in a container, and waits until it exits. If it fails, the error quotes the end of its
 // output.
 func (cs *containers) runProcess(
 	ctx context.Context, id string, options container.ExecOptions, quote quotedOutput,

@@ -20,7 +20,7 @@ type ForeignContainer struct {
 	// Service is the name of the task's service, Slot the task's slot.
 	Service string
 	Slot    int
-	// Writes are the volumes, by name, and the machine's own paths that it can write to.
+	// Writes are the names of the volumes, and the host paths, that the container can write to.
 	Writes []string
 }
 

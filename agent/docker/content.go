@@ -210,7 +210,7 @@ func expandTemplates(p state.Placeholders, spec *swarm.ContainerSpec, files []*c
 	return nil
 }
 
-// upload sends the files to the engine as an archive, named by their numbers.
+// upload sends the files to the sandbox's in-memory volume in one tar archive. Each is named by its index in files.
 func (u *unpacker) upload(ctx context.Context, files []*contentFile) error {
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)

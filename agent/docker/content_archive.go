@@ -31,7 +31,7 @@ import (
 // largeMount is the path of that second volume in the sandbox.
 const largeMount = "/run/files"
 
-// unpacker hands the archives of one task to the engine.
+// unpacker writes the secrets, configs and project archives of one task into its sandbox's volumes, through the engine.
 type unpacker struct {
 	api     *client.Client
 	content *contentSource
@@ -71,7 +71,8 @@ func (u *unpacker) writeSmall(w *tar.Writer, f *contentFile, name string) error 
 	})
 }
 
-// unpackLarge unpacks a large archive under a name. It returns the secret files, which are still empty there.
+// unpackLarge unpacks a large archive under a name in the sandbox's volume on disk. Its secret files are left empty
+// there. They are returned, so that the caller can mount them from memory.
 func (u *unpacker) unpackLarge(
 	ctx context.Context, f *contentFile, large *checkout.Large, name string,
 ) (secrets []*contentFile, _ error) {
@@ -107,7 +108,8 @@ func (u *unpacker) isCovered(f *contentFile, target string) bool {
 	return false
 }
 
-// write writes the entries of an archive under a name. An entry that others may not read is for the service's user.
+// write writes the entries of an archive under a name. An entry that is not world-readable is given to the service's
+// user.
 func (u *unpacker) write(w *tar.Writer, f *contentFile, name string, walk func(checkout.Visitor) error) error {
 	types := map[string]byte{}
 	now := time.Now()
@@ -143,8 +145,8 @@ func (u *unpacker) write(w *tar.Writer, f *contentFile, name string, walk func(c
 	return nil
 }
 
-// missingEntries returns the empty entries that an archive with these types needs in order to have a name. There are
-// none if a link or a file is in the way.
+// missingEntries returns the empty file or directories that an archive needs for the path name to exist, parents first.
+// types maps the archive's entries to their tar types. It returns nil if a link or a file is in the way.
 func missingEntries(types map[string]byte, name string, isDir bool) (missing []*tar.Header) {
 	for ; types[name] == 0; name = path.Dir(name) {
 		h := &tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o644}
@@ -191,7 +193,7 @@ func (u *unpacker) unpackAllLarge(
 	return mounts, rest, nil
 }
 
-// bind returns the mount of a file that has a number in one of the sandbox's volumes.
+// bind returns the read-only mount for a file, which is stored under the number n in one of the sandbox's volumes.
 func (u *unpacker) bind(volume string, n int, f *contentFile) (mount.Mount, error) {
 	for _, m := range u.sandbox.Mounts {
 		if m.Destination == volume {

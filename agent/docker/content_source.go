@@ -46,7 +46,7 @@ func (s *contentSource) fetch(ctx context.Context, taskID string, files ...*cont
 	return g.Wait()
 }
 
-// walkImage reads a large archive as its image has it, without the content of its secret files.
+// walkImage reads a large archive from the image that carries it. Its secret files are empty there.
 func (s *contentSource) walkImage(ctx context.Context, large *checkout.Large, visit checkout.Visitor) error {
 	id, err := s.images.fetchFilesImage(ctx, large.Image)
 	if err != nil {
@@ -64,7 +64,8 @@ func (s *contentSource) walkImage(ctx context.Context, large *checkout.Large, vi
 	return checkout.Walk(archive, checkout.MaxSize, visit)
 }
 
-// walkFiles reads all files that the content of a secret stands for.
+// walkFiles visits all files of a project's archive. secret is either the archive itself, or refers to the image of a
+// large archive and holds its secret files.
 func (s *contentSource) walkFiles(ctx context.Context, secret []byte, visit checkout.Visitor) error {
 	large, err := checkout.ParseLarge(secret)
 	if err != nil {

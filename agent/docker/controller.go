@@ -57,16 +57,19 @@ type controller struct {
 
 	mounted bool        // this process has mounted the cluster volumes
 	image   engineImage // zero before Prepare
-	// watched: this process has seen the container run, and the engine has answered ever since.
+	// watched is set if this process has seen the container run, and the engine has answered ever since.
 	watched bool
-	// postStarted and preStopped: this process has run those hooks. Shutdown has yet to report preStopErr.
+	// postStarted and preStopped are set once this process has run those hooks. preStopErr waits for Shutdown to report
+	// it.
 	postStarted, preStopped bool
 	preStopErr              error
 	// outdated is set while the container is created again with other copies of its volumes.
 	outdated bool
-	// stopped: this process has stopped the running container. adopted: it has looked for unnamed volumes to adopt.
+	// stopped is set once this process has stopped the running container, and adopted once it has looked for unnamed
+	// volumes to adopt (unnamed_adopt.go).
 	stopped, adopted bool
-	// slow is set once the task has failed its health checks while it starts. patience ends the wait for it.
+	// slow is set once the starting task has failed its health checks. patience fires when its time to pass them is
+	// over.
 	slow     bool
 	patience <-chan time.Time
 }
@@ -106,7 +109,7 @@ func (c *controller) Prepare(ctx context.Context) error {
 	if err := c.sandbox.ensure(ctx, spec, sb); err != nil {
 		return err
 	}
-	// This happens while the sandbox sets up its devices.
+	// The container is created while the sandbox sets up its devices.
 	var g errgroup.Group
 	g.Go(func() error { return c.sandbox.attach(ctx) })
 	g.Go(func() error { return c.create(ctx, spec) })
@@ -222,6 +225,7 @@ func (c *controller) Start(ctx context.Context) error {
 	return c.start(ctx)
 }
 
+// start starts the container if necessary, runs its post_start hooks, and waits until it is healthy or has ended.
 func (c *controller) start(ctx context.Context) error {
 	kicked, stop := c.events.watch(c.id)
 	defer stop()
@@ -274,8 +278,8 @@ func (c *controller) start(ctx context.Context) error {
 	}
 }
 
-// needsStart reports whether a container has yet to be started. If it runs without a process, the built-in engine is
-// still busy with an earlier request, which may yet fail.
+// needsStart reports whether a container has yet to be started. That includes the state "running" without a process ID:
+// the built-in engine is then still busy with an earlier start, which may yet fail.
 func needsStart(st *container.State) bool {
 	return st.Status == container.StateCreated || (st.Status == container.StateRunning && st.Pid == 0)
 }
@@ -376,7 +380,7 @@ func (c *controller) inspectBoth(ctx context.Context) (*container.InspectRespons
 	return nil, cmp.Or(c.interrupted(ctx, found.State), dead)
 }
 
-// exitError returns nil for exit code 0 without a cause.
+// exitError returns a *task.ExitError for a container that has ended, or nil after exit code 0 without any error.
 func exitError(st *container.State, cause error) error {
 	if cause == nil && st.Error != "" {
 		cause = errors.New(st.Error)
@@ -407,7 +411,8 @@ func (c *controller) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// graceOf returns how many seconds a container has to stop. Podman needs the number, and has no default for zero.
+// graceOf returns a container's stop grace period in whole seconds, rounded up. Podman needs the explicit number,
+// because it has no default for zero.
 func graceOf(s *swarm.ContainerSpec) int {
 	grace := state.DefaultStopGrace
 	if s.StopGracePeriod != nil {

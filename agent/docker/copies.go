@@ -24,17 +24,19 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A volume that starts with files may have several copies in the engine; package seed explains why. This file finds
-// and creates them.
+// A volume that starts with files (its seed, from an image or a project) may have several copies in the engine, one for
+// each version of the seed; package seed explains why. This file finds and creates them. To settle a volume is to find
+// out which of its copies tasks have changed, and to clean up the others (copies_settle.go).
 
 const (
-	// seedsDir, in the data directory, has the records. It outlives the node's membership, as the volumes do.
+	// seedsDir, in the data directory, holds the records of the copies. It outlives the node's membership, as the
+	// volumes do.
 	seedsDir = "seeds"
 	// labelCopy has a random text, which ties a volume to its record.
 	labelCopy = "meshswarm.copy"
 	// labelKeptAt is on an unnamed volume that a slot keeps, and has its path in the container.
 	labelKeptAt = "meshswarm.kept-at"
-	// labelSeedVersion is on a volume that was moved or restored, and has the version of its seed at that time.
+	// labelSeedVersion is on a volume that was moved or restored. Its value is the version of the seed at that time.
 	labelSeedVersion = "meshswarm.seed-version"
 )
 
@@ -55,6 +57,7 @@ type volumeCopies struct {
 	guard   *copyGuard
 }
 
+// inventory lists the engine's volumes, and matches them with the node's records of copies.
 func (vc *volumeCopies) inventory(ctx context.Context) (*inventory, error) {
 	recorded, err := vc.records.Volumes()
 	if err != nil {
@@ -81,7 +84,8 @@ func (vc *volumeCopies) inventory(ctx context.Context) (*inventory, error) {
 	return inv, nil
 }
 
-// mayBeCopy reports cheaply whether a name, of the engine or of the swarm, may belong to a recorded copy.
+// mayBeCopy reports whether a name may belong to a recorded copy, without asking the engine. The name may be the
+// engine's or the swarm's.
 func (vc *volumeCopies) mayBeCopy(name string) (bool, error) {
 	recorded, err := vc.records.Volumes()
 	base := copySuffix.ReplaceAllString(name, "")
@@ -112,10 +116,11 @@ func (vc *volumeCopies) withLocked(ctx context.Context, keys []seed.Key, do func
 	return do(inv)
 }
 
-// settleTimeout bounds the routine look, for which the node's report waits.
+// settleTimeout limits the work of settledInventory, because the node's report to the leader waits for it.
 const settleTimeout = time.Minute
 
-// settledInventory is the routine look at all copies. It leaves out those that a task is busy with.
+// settledInventory returns an inventory after settling the volumes that need it. It is the periodic check of all
+// copies, and does not wait for volumes that a task has locked.
 func (vc *volumeCopies) settledInventory(ctx context.Context) (*inventory, error) {
 	inv, err := vc.inventory(ctx)
 	if err != nil {
@@ -145,8 +150,8 @@ func (vc *volumeCopies) settledInventory(ctx context.Context) (*inventory, error
 	return inv, nil
 }
 
-// create creates an empty volume, which the claimant keeps until its release. The record comes first, so that the
-// volume is never seen without one.
+// create creates the empty volume for a copy, and reserves it for claimant until that is released. The record is
+// written first, so that the volume is never seen without one.
 func (vc *volumeCopies) create(
 	ctx context.Context, inv *inventory, c *seed.Copy, claimant string, files seed.Files,
 ) error {
@@ -173,7 +178,7 @@ func (vc *volumeCopies) create(
 	return nil
 }
 
-// take keeps a copy for a task's container, and stores its record.
+// take reserves a copy for a task, whose container may not exist yet, and stores the copy's record.
 func (vc *volumeCopies) take(c *seed.Copy, taskID string) error {
 	vc.guard.claim(c.Volume, taskID)
 	return vc.records.SaveCopy(c)
@@ -182,8 +187,9 @@ func (vc *volumeCopies) take(c *seed.Copy, taskID string) error {
 // release ends a task's claims on copies.
 func (vc *volumeCopies) release(taskID string) { vc.guard.release(taskID) }
 
-// recognize restores the record of a copy that has arrived from another node with the same version of its seed, and
-// then settles the volume. With another version, the copy counts as changed, and the next update makes the record.
+// recognize examines the copies of a volume that arrived from another node without a record. If a copy has this version
+// of the seed, its record is rebuilt from list. With another version, the copy counts as changed, and the next update
+// creates the record.
 func (vc *volumeCopies) recognize(
 	ctx context.Context, inv *inventory, key seed.Key, version string, list func() (seed.Files, error),
 ) error {
@@ -241,7 +247,7 @@ func isBelowAny(at string, dirs []string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(at, path.Clean(dir)+"/") })
 }
 
-// keyOf tells by its labels what a volume without a record is a copy of.
+// keyOf derives from its labels which volume an engine volume without a record is a copy of.
 func keyOf(v *volume.Volume) (key seed.Key, isCopy bool) {
 	if at := v.Labels[labelKeptAt]; at != "" && state.IsKept(v.Name) {
 		slot, _ := strconv.Atoi(v.Labels[state.LabelSlot])
@@ -264,7 +270,7 @@ func foreignCopy(v *volume.Volume, key seed.Key) *seed.Copy {
 	return c
 }
 
-// createdAt returns the zero time if the engine does not tell.
+// createdAt returns when a volume was created, or the zero time if the engine does not say.
 func createdAt(v *volume.Volume) time.Time {
 	created, _ := time.Parse(time.RFC3339, v.CreatedAt)
 	return created.UTC()
@@ -274,6 +280,7 @@ func describeKey(key seed.Key) string {
 	return cmp.Or(key.Name, fmt.Sprintf("%s of %s.%d", key.Path, key.Service, key.Slot))
 }
 
+// newKept describes a new copy of an unnamed volume that a slot keeps, under a random name.
 func newKept(key seed.Key, stack string) *seed.Copy {
 	labels := map[string]string{labelKeptAt: key.Path, state.LabelStack: stack}
 	if key.Renewal != "" {

@@ -12,7 +12,8 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// The end of an adoption, which unnamed_adopt.go explains and begins.
+// An adopted volume is an anonymous volume of the engine that holds a task's data, and would be removed with its
+// container. This file copies its files into a kept volume when the task has ended. unnamed_adopt.go adopts them.
 
 // rescueAdopted saves the adopted volumes of a container that is about to be removed with them.
 func (vc *volumeCopies) rescueAdopted(ctx context.Context, c container.Summary) error {
@@ -43,7 +44,8 @@ func (vc *volumeCopies) endAdoption(ctx context.Context, inv *inventory, adopted
 	return vc.records.Forget(adopted.Volume)
 }
 
-// saveAdopted copies an adopted volume. Until that is complete, the new volume counts as unused, and no task gets it.
+// saveAdopted copies the files of an adopted volume into a new kept volume. Until that is complete, the new volume
+// counts as unused, and no task gets it.
 func (vc *volumeCopies) saveAdopted(ctx context.Context, inv *inventory, adopted *seed.Copy) error {
 	key := adopted.Of
 	c := newKept(key, adopted.Stack)

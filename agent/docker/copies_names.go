@@ -9,7 +9,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Outside the node, a volume with copies is one volume. This file translates between its name and theirs.
+// A volume that starts with files may have several copies in the engine (package seed), but the rest of the swarm sees
+// one volume. This file translates between the swarm's name for it and the engine's names for its copies.
 
 // named returns the copy that the swarm knows by a name, or nil if that is an ordinary volume.
 func (vc *volumeCopies) named(ctx context.Context, name string) (*seed.Copy, error) {
@@ -32,7 +33,8 @@ func (vc *volumeCopies) engineName(ctx context.Context, name string) (string, er
 	return c.Volume, nil
 }
 
-// removeNamed removes a volume without containers. It keeps a copy with other changes, which then stands for it.
+// removeNamed removes a volume that no container uses, with its unchanged copies. If another copy has changes of its
+// own, that copy stays, and represents the volume from then on.
 func (vc *volumeCopies) removeNamed(ctx context.Context, name string, force bool) error {
 	c, err := vc.named(ctx, name)
 	if err != nil {
@@ -60,8 +62,9 @@ func (vc *volumeCopies) removeNamed(ctx context.Context, name string, force bool
 	})
 }
 
-// findChangedFiles returns state.NodeFindings.ChangedFiles. A volume that cannot be read in time has only the entry
-// ".", so that it does not pass for unchanged. The node still reports its conflicts after the update.
+// findChangedFiles returns the files that tasks have changed in some volumes, as state.NodeFindings.ChangedFiles. A
+// volume that cannot be read in time gets the single entry ".", so that it does not look unchanged. The node still
+// reports its conflicts after the update.
 func (vc *volumeCopies) findChangedFiles(ctx context.Context, names []string) (found map[string]map[string]string) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout/3)
 	defer cancel()
@@ -82,7 +85,8 @@ func (vc *volumeCopies) findChangedFiles(ctx context.Context, names []string) (f
 	return found
 }
 
-// changedFiles returns an entry of state.NodeFindings.ChangedFiles.
+// changedFiles maps the files that tasks have changed in a volume to their hashes in the seed. The hash is "" for a
+// file that is not in the seed. If there are too many, the seed's files are preferred.
 func (vc *volumeCopies) changedFiles(ctx context.Context, name string) (map[string]string, error) {
 	if may, err := vc.mayBeCopy(name); !may {
 		return nil, err

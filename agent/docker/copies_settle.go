@@ -18,7 +18,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/task"
 )
 
-// needsSettling reports whether a routine look has anything to do for a copy.
+// needsSettling reports whether the periodic check has anything to do for a copy: compare it with its seed, remove it,
+// set it aside as a fork, or end its adoption.
 func (vc *volumeCopies) needsSettling(inv *inventory, c *seed.Copy) bool {
 	if c.Fork != "" {
 		return false
@@ -32,7 +33,7 @@ func (vc *volumeCopies) needsSettling(inv *inventory, c *seed.Copy) bool {
 	return isObsolete || slices.Contains(all.Forks(), c) || adoptionEnds
 }
 
-// isFree reports whether no container has a copy, or is about to get it.
+// isFree reports whether no container mounts a copy, and no task has claimed it.
 func (vc *volumeCopies) isFree(inv *inventory, c *seed.Copy) bool {
 	return len(inv.users[c.Volume]) == 0 && !vc.guard.isClaimed(c.Volume)
 }
@@ -76,7 +77,7 @@ func (vc *volumeCopies) settle(ctx context.Context, inv *inventory, key seed.Key
 
 func randomSuffix() string { return strings.ToLower(rand.Text()[:8]) }
 
-// dispose removes a copy without containers, unless a last look finds it changed.
+// dispose removes a copy that no container uses, unless a final comparison shows that a task has changed it.
 func (vc *volumeCopies) dispose(ctx context.Context, inv *inventory, c *seed.Copy) error {
 	if c.Used {
 		if err := vc.examine(ctx, inv, c); err != nil || c.Changed {
@@ -121,7 +122,8 @@ func (vc *volumeCopies) examine(ctx context.Context, inv *inventory, c *seed.Cop
 	return vc.records.SaveCopy(c)
 }
 
-// changesIn compares a copy's directory. If the node's account cannot read all of that, it asks the engine for it.
+// changesIn returns the paths in a copy that differ from its seed. It reads the volume's directory itself if the node's
+// account may, and otherwise reads an archive of it through the engine.
 func (vc *volumeCopies) changesIn(
 	ctx context.Context, inv *inventory, c *seed.Copy, comparison seed.Comparison,
 ) (changes []string, err error) {
@@ -159,7 +161,8 @@ func (vc *volumeCopies) recorded(m container.MountPoint) (*seed.Copy, error) {
 	return vc.records.Last(m.Name)
 }
 
-// settleMounts settles the copies of a container that has ended. then may add to their records, and may be nil.
+// settleMounts settles the copies that an ended container mounts. Unless then is nil, it is called afterwards, with the
+// volumes still locked.
 func (vc *volumeCopies) settleMounts(
 	ctx context.Context, mounts []container.MountPoint, then func(*inventory) error,
 ) error {

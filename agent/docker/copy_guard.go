@@ -9,12 +9,13 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 )
 
-// copyGuard coordinates the work on copies.
+// copyGuard coordinates the work on the copies of volumes that start with files (package seed). It locks volumes,
+// reserves copies for tasks, and limits how often a copy in use is compared with its seed.
 type copyGuard struct {
 	mu sync.Mutex
 	// locks has a channel for each volume that is locked. It is closed at the unlock.
 	locks map[seed.Key]chan struct{}
-	// claims has the ID of the last task that got each copy, whose container may not exist yet.
+	// claims maps each copy to the last task that reserved it. That task's container may not exist yet.
 	claims map[string]string
 	// nextLook is when a copy that is in use may be examined again.
 	nextLook map[string]time.Time
@@ -81,7 +82,8 @@ func (g *copyGuard) release(taskID string) {
 	maps.DeleteFunc(g.claims, func(_, id string) bool { return id == taskID })
 }
 
-// lookPause is how many times as long as a look at a copy has taken the node waits before the next routine one.
+// lookPause limits the cost of comparing a copy: the next periodic comparison waits this many times as long as the last
+// one took.
 const lookPause = 50
 
 func (g *copyGuard) noteLook(volume string, began time.Time) {

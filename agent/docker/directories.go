@@ -45,8 +45,9 @@ func (d *directories) load() (all []state.DataPath, _ error) {
 	return nil, jsonfile.SetAside(d.file)
 }
 
-// note records the directories that the engine is about to create for a task, with their missing parents, and that the
-// task writes to recorded ones. A path that this account cannot look at counts as created.
+// note records which directories the engine is about to create for a task's bind mounts, including missing parents. It
+// also marks recorded directories as used if the task writes to them. A path that this account cannot look at counts as
+// created.
 func (d *directories) note(t *state.Task, spec *swarm.ContainerSpec) error {
 	binds := state.Binds(spec)
 	if len(binds) == 0 {

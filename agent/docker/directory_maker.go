@@ -71,7 +71,8 @@ func (dm *directoryMaker) create(ctx context.Context, id string, dirs []string) 
 	return wrap("create the directories of its volumes", err)
 }
 
-// isUntouched reports whether a directory is missing, or is the top of a volume that is as the engine has created it.
+// isUntouched reports whether a directory still has to be created: it is missing, or it is the root of a volume that is
+// still empty and has the engine's default mode.
 func (dm *directoryMaker) isUntouched(ctx context.Context, id, dir string) (bool, error) {
 	info, err := dm.api.ContainerStatPath(ctx, id, dir)
 	if cerrdefs.IsNotFound(err) {

@@ -29,7 +29,7 @@ type engineClient struct {
 	log        *slog.Logger
 	runtimeWhy string // Config.RuntimeWhy
 
-	// renegotiated is the result of versioned after the engine was away.
+	// renegotiated is the client that versioned returns if the engine has come back with another API version.
 	renegotiated atomic.Pointer[client.Client]
 	// noLogLimit is set if the engine's own configuration does not limit logs.
 	noLogLimit atomic.Bool
@@ -74,8 +74,8 @@ func (ec *engineClient) setInfo(info *Engine) {
 	}
 }
 
-// versioned returns the client for calls that depend on the engine's API version, and for those that take over their
-// connection. Config.Client only knows the version of the engine that it met first.
+// versioned returns the client for calls that depend on the engine's API version, and for those that hijack their
+// connection. Config.Client negotiates its version only once, so it misses an upgrade of the engine.
 func (ec *engineClient) versioned() *client.Client { return cmp.Or(ec.renegotiated.Load(), ec.api) }
 
 // renegotiate gives versioned the API version of an engine that may have been upgraded.
@@ -130,7 +130,7 @@ func (ec *engineClient) volumesDir() string {
 	return info.DockerRootDir
 }
 
-// imageConfig returns an image's defaults. Podman has the health check only in the answer of its own API.
+// imageConfig returns an image's configuration. Podman reports the health check only through its own API.
 func (ec *engineClient) imageConfig(ctx context.Context, name string) (*dockerspec.DockerOCIImageConfig, error) {
 	found, err := ec.api.ImageInspect(ctx, name)
 	if err != nil {

@@ -33,7 +33,7 @@ func anonymous(v *volume.Volume) bool {
 	return marked || randomName.MatchString(v.Name)
 }
 
-// engineVolumes is the engine's volumes under the engine's names, and knows which of them are this node's.
+// engineVolumes manages the engine's volumes under the engine's own names, and knows which of them belong to this node.
 type engineVolumes struct {
 	api         *client.Client
 	owner       identity
@@ -41,7 +41,7 @@ type engineVolumes struct {
 	beingFilled func() []string // Config.Incomplete
 	onChange    func()          // Config.VolumesChanged
 
-	adopted sync.Map // the times of creation of other nodes' volumes that count as this one's, by name
+	adopted sync.Map // CreatedAt by name, for volumes of other nodes that now count as this node's
 	sizes   sizeCache
 }
 
@@ -56,7 +56,7 @@ type volumeUser struct {
 	summary   container.Summary
 }
 
-// String is also an entry of state.EngineVolume.UsedBy, where managers read the suffix, so it must not change.
+// String returns the user's entry in state.EngineVolume.UsedBy. Managers parse the suffix, so it must not change.
 func (u volumeUser) String() string {
 	if u.running {
 		return u.container
@@ -129,8 +129,9 @@ func (ev *engineVolumes) checkComplete(name string) error {
 	return nil
 }
 
-// isForeign reports whether another node created a volume: several nodes may share one engine, for tests. A user
-// can give it to this node with CreateVolume, because that may be the same machine with another name.
+// isForeign reports whether another node created a volume: several nodes may share one engine, for tests. The other
+// node may also be this machine under an earlier name, so a user can transfer the volume to this node with
+// CreateVolume.
 func (ev *engineVolumes) isForeign(v *volume.Volume) bool {
 	if created, ok := ev.adopted.Load(v.Name); ok && created == v.CreatedAt {
 		return false
@@ -168,8 +169,8 @@ func (ev *engineVolumes) changed() {
 	}
 }
 
-// removeContent removes a task's volumes for secrets and configs that are left. After a restart, an engine keeps the
-// volumes of containers that ended before, even if a container is removed together with its volumes.
+// removeContent removes the leftover volumes with a task's secrets and configs. After its own restart, an engine keeps
+// the volumes of containers that had ended before, even if it is asked to remove them with the container.
 func (ev *engineVolumes) removeContent(ctx context.Context, taskID string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -180,7 +181,7 @@ func (ev *engineVolumes) removeContent(ctx context.Context, taskID string) error
 		return wrap("list volumes", err)
 	}
 	for _, v := range left.Volumes {
-		if !ev.owner.owns(v.Labels, taskID) { // Podman lists what has one of the labels
+		if !ev.owner.owns(v.Labels, taskID) { // Podman matches any label of the filter, not all
 			continue
 		}
 		if err := ev.api.VolumeRemove(ctx, v.Name, false); err != nil && !cerrdefs.IsNotFound(err) {

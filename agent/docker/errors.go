@@ -26,11 +26,11 @@ type engineError struct {
 func (e engineError) Error() string { return e.text }
 func (e engineError) Unwrap() error { return e.err }
 
-// wrap adds what was being done, and marks errors that pass when the engine is back as temporary. A viewer sees doing,
-// so it may have names, but no path of the machine and no value from a spec.
+// wrap prefixes an engine's error with what was being done, and marks it as temporary if the engine did not answer.
+// Users with the viewer role see doing, so it may contain names, but no path of the machine and no value from a spec.
 func wrap(doing string, err error) error { return wrapMessage(reason.Public(doing), err) }
 
-// wrapMessage is wrap for words that have a private part.
+// wrapMessage is like wrap for a description with a private part, which viewers do not see.
 func wrapMessage(doing reason.Message, err error) error {
 	if err == nil {
 		return nil
@@ -68,7 +68,7 @@ func isMissingSource(err error) bool {
 // deniedPull matches what engines say when a registry wants a login. The errors of a pull come as text alone.
 var deniedPull = regexp.MustCompile(`(?i)access denied|denied:|unauthorized|authentication required|no basic auth`)
 
-// loginHint adds how a task gets a login, if its pull may have failed for lack of one.
+// loginHint adds advice about --with-registry-auth to the error of a pull that may have failed for lack of a login.
 func loginHint(err error, auth string) error {
 	if auth != "" || !deniedPull.MatchString(err.Error()) {
 		return err

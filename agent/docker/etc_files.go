@@ -30,8 +30,8 @@ const (
 	hostResolvFile = "/etc/resolv.conf"
 )
 
-// etcMounts are the mounts of the files, except where the service mounts something else: a volume, a secret or a
-// config.
+// etcMounts returns the mounts for the task's /etc/hosts, /etc/hostname and /etc/resolv.conf, except where the service
+// mounts something else: a volume, a secret or a config.
 func (sb *taskSandbox) etcMounts(spec *swarm.ContainerSpec, content []mount.Mount) (mounts []mount.Mount) {
 	own := slices.Concat(spec.Mounts, content)
 	for _, m := range []mount.Mount{
@@ -75,7 +75,7 @@ func hasSecurityOption(info system.Info, name string) bool {
 	})
 }
 
-// writeEtcFiles writes the files.
+// writeEtcFiles writes the task's hosts, hostname and resolv.conf files to the sandbox's directory.
 func (sb *taskSandbox) writeEtcFiles(ctx context.Context, spec *swarm.ContainerSpec) error {
 	hosts, err := sb.hosts(ctx, spec)
 	if err != nil {
@@ -135,8 +135,8 @@ func (sb *taskSandbox) hosts(ctx context.Context, spec *swarm.ContainerSpec) (st
 }
 
 // resolvConf returns the task's resolv.conf(5): the node's own name server, and the service's options. A service
-// without search domains gets those of the machine; "." means none. alone is for a task without networks in which other
-// tasks have names: it uses the service's name servers directly.
+// without search domains gets the machine's, which are in search; "." means none. If alone is set, the task needs no
+// service discovery, and uses the service's name servers directly.
 func resolvConf(d *swarm.DNSConfig, search []string, alone bool) string {
 	servers, options := []string{sandbox.DNSAddr}, []string{"ndots:0"}
 	if d != nil {
@@ -167,7 +167,7 @@ func resolvConf(d *swarm.DNSConfig, search []string, alone bool) string {
 	return b.String()
 }
 
-// alone reports whether the task is in no network in which other tasks have names.
+// alone reports whether the task is in no network except ingress, and so cannot look up other tasks by name.
 func (sb *taskSandbox) alone() bool {
 	return !slices.ContainsFunc(sb.task.Task.Networks, func(a state.Attachment) bool {
 		n, ok := sb.network.find(a.NetworkID)

@@ -70,7 +70,7 @@ func (w *eventWatcher) follow(ctx context.Context, connected func()) error {
 	if err != nil {
 		return err
 	}
-	// Of all containers: those that a user connects to a network have no labels of this node.
+	// Follow all containers, because those that a user connects to a network have no labels of this node.
 	f := filters.NewArgs(filters.Arg("type", string(events.ContainerEventType)))
 	// The last two are Podman's names.
 	for action := range strings.FieldsSeq("die health_status oom destroy start unpause update died remove") {
@@ -129,8 +129,8 @@ func (w *eventWatcher) kick(taskID string) {
 // reconcileEvery is the longest time for which a lost event leaves a task in the wrong state.
 const reconcileEvery = 15 * time.Second
 
-// reconcile makes the controllers look at their containers regularly, until ctx ends, because an engine may lose
-// events. One list spares that for tasks which are well, and were the time before.
+// reconcile wakes up the controllers regularly, until ctx ends, because an engine may lose events. To save an inspect
+// for each task, it lists the containers once, and skips the tasks that are well now and were in the previous round.
 func (w *eventWatcher) reconcile(ctx context.Context, every time.Duration) {
 	var before map[string]bool
 	for ctxtime.Sleep(ctx, every) == nil {
@@ -155,7 +155,7 @@ func (w *eventWatcher) reconcile(ctx context.Context, every time.Duration) {
 	}
 }
 
-// wellTasks returns the tasks whose container and sandbox both run, and have no health other than healthy.
+// wellTasks returns the tasks whose container and sandbox both run, and are neither unhealthy nor still starting.
 func wellTasks(list []container.Summary) map[string]bool {
 	running, well := map[string]int{}, map[string]bool{}
 	for _, c := range list {

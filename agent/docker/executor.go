@@ -241,8 +241,8 @@ func (e *Executor) HasHealthCheck(ctx context.Context, taskID string) (bool, err
 	return e.containers.hasHealthCheck(ctx, taskID)
 }
 
-// Publisher returns the name of the engine's running container that has a port of the host. It need not be this node's.
-// The result is "" if there is none, or the engine does not report it.
+// Publisher returns the name of the engine's running container that publishes a host port. The container need not be
+// this node's. The result is "" if there is none, or the engine does not report it.
 func (e *Executor) Publisher(ctx context.Context, protocol string, port uint16) string {
 	return e.containers.publisher(ctx, protocol, port)
 }
@@ -257,8 +257,8 @@ func (e *Executor) RemoveForeign(ctx context.Context, o ForeignContainer) error 
 	return e.containers.removeForeign(ctx, o)
 }
 
-// RemoveDevice takes a network away from the sandbox that a container was started in. release gives the addresses back
-// to the swarm. If it fails, nothing changes.
+// RemoveDevice disconnects the sandbox that a container was started in from one network. release returns the addresses
+// to the swarm. If release fails, nothing changes.
 func (e *Executor) RemoveDevice(
 	ctx context.Context, t state.AssignedTask, networkID string, release func() error,
 ) error {
@@ -366,7 +366,7 @@ func (e *Executor) PruneVolumes(
 	return e.volumes.prune(ctx, all, keep, matches)
 }
 
-// VolumeIdle returns an error that names a container with a volume, if one runs or is paused.
+// VolumeIdle returns an error that names a running or paused container that mounts a volume, or nil if there is none.
 func (e *Executor) VolumeIdle(ctx context.Context, name string) error {
 	return e.volumes.checkIdle(ctx, name)
 }

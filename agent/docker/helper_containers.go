@@ -19,10 +19,11 @@ import (
 // helperCaps let a helper read and write the files of all users, with all their metadata.
 var helperCaps = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "MKNOD", "SETFCAP"}
 
-// volumeMount is where the node's own containers have a volume.
+// volumeMount is the path at which helper containers mount a volume.
 const volumeMount = "/volume"
 
-// helperContainers runs containers of the node's own binary, for what only the engine may do with files.
+// helperContainers runs containers of the node's own binary. They do the work on files for which the engine has the
+// permissions, and the node's account does not.
 type helperContainers struct {
 	api          *client.Client
 	owner        identity
@@ -99,7 +100,8 @@ func (h *helperContainers) readVolume(ctx context.Context, name string, read fun
 	})
 }
 
-// engineHas asks an engine that has more rights than the node for a path: it creates no container with a missing one.
+// engineHas reports whether a path exists, by asking an engine that has more rights than the node. It tries to create a
+// container with a bind mount of the path, which the engine refuses if the source is missing.
 func (h *helperContainers) engineHas(ctx context.Context, path string) (bool, error) {
 	name, err := h.sandboxImage.ensure(ctx)
 	if err != nil {

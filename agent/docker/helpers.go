@@ -13,8 +13,8 @@ type Helpers struct{ *Executor }
 // Engine returns the engine's description.
 func (e Helpers) Engine(ctx context.Context) (Engine, error) { return e.engine.info(ctx) }
 
-// Start runs this binary as "meshswarm COMMAND DIR" in a container without a network, which has the directory dir
-// and the mounts. It returns the container's ID. The engine removes the container when it ends.
+// Start runs this binary as "meshswarm COMMAND DIR" in a container without a network. The container mounts dir at DIR,
+// in addition to mounts. Start returns the container's ID. The engine removes the container when it ends.
 func (e Helpers) Start(
 	ctx context.Context, command, dir string, mounts []mount.Mount, labels map[string]string,
 ) (id string, err error) {
@@ -26,8 +26,8 @@ func (e Helpers) Stop(ctx context.Context, id string) error {
 	return e.containers.remove(ctx, id)
 }
 
-// CreateIncomplete creates a volume of this node that Config.Incomplete names, and returns the engine's volume of this
-// name, which may be an older one. It adds to labels.
+// CreateIncomplete creates a volume that is about to be filled, so Config.Incomplete must already list its name. If a
+// volume of that name exists, it is returned instead. The node's own labels are added to the map labels.
 func (e Helpers) CreateIncomplete(ctx context.Context, name string, labels map[string]string) (volume.Volume, error) {
 	return e.engineVolumes.createIncomplete(ctx, name, labels)
 }
@@ -37,7 +37,8 @@ func (e Helpers) Locate(ctx context.Context, name string) (inEngine string, labe
 	return e.copies.locate(ctx, name)
 }
 
-// MakeRoom removes the volume with a name if no task has changed it or runs with it, so that another can arrive.
+// MakeRoom removes a volume that started with files, so that another volume of that name can arrive. It does nothing if
+// a task has changed the volume or is running with it.
 func (e Helpers) MakeRoom(ctx context.Context, name string) error {
 	return e.volumes.makeRoom(ctx, name)
 }

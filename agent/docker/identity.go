@@ -6,7 +6,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Labels are for containers that are not a task's, but have an attachment: they say whose it is.
+// Labels returns the labels that mark a container as belonging to a node. They are also set on a user's container that
+// is attached to the swarm's networks.
 func Labels(swarmID, nodeID string) map[string]string {
 	return map[string]string{state.LabelSwarm: swarmID, state.LabelNode: nodeID}
 }

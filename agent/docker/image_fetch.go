@@ -136,10 +136,10 @@ func (im *imageFetcher) leave(key wantedImage, f *fetch) {
 	}
 }
 
-// obtain pulls an image, or copies it from another node. An image that the managers know to be in no registry was built
-// or loaded. It is copied without a try to pull it, so that all nodes run the same image. For the same reason a
-// registry is asked for the managers' image, and not for the name: an engine that does not report whether an image came
-// from a registry may have built it.
+// obtain pulls an image, or copies it from another node. If the managers know that the image is in no registry, it was
+// built or loaded, and copying comes first, so that all nodes run the same image. For the same reason, the registry is
+// asked for the digest of the managers' image rather than for the name: some engines do not report whether an image
+// came from a registry, so a manager may have built it.
 func (im *imageFetcher) obtain(ctx context.Context, want wantedImage, report progressFunc) (engineImage, error) {
 	if have, err := im.lookup(ctx, want.name); err != nil || have.name != "" {
 		return have, err // it arrived after this task had looked
@@ -214,8 +214,8 @@ const registryTimeout = 5 * time.Second
 
 var errSilent = reason.Errorf("the registry has said nothing for %v", registryTimeout)
 
-// pull pulls an image by ref, which is the wanted name or a digest of its image. With patience, it gives up with
-// errSilent if the registry is silent for that long.
+// pull pulls an image by ref, which is the wanted name or a digest of its image. Unless patience is 0, it gives up with
+// errSilent if the registry does not answer within that time.
 func (im *imageFetcher) pull(
 	ctx context.Context, ref string, want wantedImage, patience time.Duration, report progressFunc,
 ) (got engineImage, err error) {
@@ -293,7 +293,8 @@ func (im *imageFetcher) readPull(ctx context.Context, ref, auth string, answered
 	})
 }
 
-// fetchFilesImage returns the engine's ID for the image of a large archive. No registry has such an image.
+// fetchFilesImage copies the image that carries a project's large archive from another node, unless the engine has it,
+// and returns the engine's ID for it. No registry has such an image.
 func (im *imageFetcher) fetchFilesImage(ctx context.Context, name string) (id string, _ error) {
 	if image.DigestOf(name) == "" { // a name, or the beginning of an ID, could find the files of another stack
 		return "", fmt.Errorf("the name of their image, %.200q, has no ID: deploy the stack again", name)

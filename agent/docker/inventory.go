@@ -12,7 +12,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// inventory is the engine's volumes at one moment, under the engine's names.
+// inventory is the engine's volumes at one moment, under the engine's names. A volume that starts with files may
+// consist of several of them, its copies (package seed).
 type inventory struct {
 	volumes []*volume.Volume
 	users   map[string][]volumeUser
@@ -45,7 +46,7 @@ func (inv *inventory) of(key seed.Key) seed.Copies {
 	return slices.DeleteFunc(inv.sorted(), func(c *seed.Copy) bool { return c.Of != key || c.Fork != "" })
 }
 
-// publicName returns the name by which the swarm knows a copy, or "" if another copy stands for its volume.
+// publicName returns the name by which the swarm knows a copy, or "" if another copy currently represents its volume.
 func (inv *inventory) publicName(c *seed.Copy) string {
 	switch {
 	case c.Fork != "":
@@ -98,7 +99,7 @@ func (inv *inventory) public() ([]*volume.Volume, map[string][]volumeUser) {
 	return volumes, users
 }
 
-// parts returns the copies that make up the volume that c stands for.
+// parts returns all copies of the volume that c represents. A fork or an adopted volume has only itself.
 func (inv *inventory) parts(c *seed.Copy) seed.Copies {
 	if c.Fork != "" || c.Adopted {
 		return seed.Copies{c}

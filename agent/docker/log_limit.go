@@ -47,8 +47,8 @@ func limitLog(c container.LogConfig, info Engine) container.LogConfig {
 
 // createWithLogLimit creates a task's container with a log that rotates.
 //
-// Docker shows its default log options only in a container that it has made. So the first container after the node has
-// connected is made without a limit, and made again if Docker has given it none.
+// Docker shows its default log options only in a container that it has created. So the first container after the node
+// has connected is created without a limit, and created again if Docker has not added one.
 func (c *controller) createWithLogLimit(
 	ctx context.Context, cfg *container.Config, host *container.HostConfig, info Engine,
 ) (container.CreateResponse, error) {

@@ -21,11 +21,12 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// LabelForkOf marks a volume with what a former holder had when it was replaced. Its value is the name of the original.
-// Only a user removes such a volume, by its name.
+// LabelForkOf marks a fork: a volume with data that was set aside, such as a former holder's files after a failover.
+// Its value is the name of the original. A fork is only removed when a user asks for it by name.
 const LabelForkOf = "meshswarm.fork-of"
 
-// RenameOption is the option of a new volume with which the built-in engine makes it of another one.
+// RenameOption is a driver option for creating a volume in the built-in engine. Its value names an existing volume,
+// which the engine renames instead of creating an empty one.
 const RenameOption = "meshswarm.rename-from"
 
 // maxPathText is the longest path that the leader accepts.
@@ -91,7 +92,7 @@ func (nv *nodeVolumes) addSizes(ctx context.Context, list []state.EngineVolume) 
 		}
 		size, measured := sizes.bytes[inEngine]
 		created, _ := time.Parse(time.RFC3339, v.CreatedAt)
-		// A newer volume only has the name of the one that was measured.
+		// A volume that is newer than the measurement merely has the same name as the measured one.
 		if measured && !created.After(sizes.at) {
 			v.UsageData = &volume.UsageData{Size: int64(size), RefCount: int64(len(v.UsedBy))}
 		}
@@ -241,7 +242,8 @@ func (nv *nodeVolumes) remove(ctx context.Context, name string, force bool) erro
 	return nv.copies.removeNamed(ctx, name, force)
 }
 
-// free returns nil if the volume is this node's, and no container uses it any more.
+// free returns nil if the volume is this node's, and no container uses it any more. With force, it first removes the
+// volume's containers if all of them belong to ended tasks.
 func (nv *nodeVolumes) free(ctx context.Context, name string, force bool) error {
 	all, used, err := nv.withUsers(ctx)
 	if err != nil {
@@ -302,8 +304,8 @@ func (nv *nodeVolumes) prune(
 	return removed, reclaimed, nil
 }
 
-// freedBytes returns the size of what volumeCopies.removeNamed removes for a name of the swarm. sizes has the engine's
-// names.
+// freedBytes returns the size of what volumeCopies.removeNamed removes for a volume. name is the swarm's name for it,
+// while the keys of sizes are the engine's names.
 func freedBytes(inv *inventory, name string, sizes map[string]uint64) (sum uint64) {
 	c := inv.named(name)
 	if c == nil {

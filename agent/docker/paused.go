@@ -6,8 +6,8 @@ import (
 	"github.com/docker/docker/api/types/container"
 )
 
-// Docker calls a container unhealthy from the moment that it is paused until its next check succeeds. If the checks
-// fail instead, it sends no event, because that word stays the same.
+// Docker reports a container as unhealthy from the moment that it is paused until its next check succeeds. If the
+// checks fail instead, Docker sends no event, because the status stays "unhealthy".
 
 const (
 	// defaultHealthRetries is Docker's.
@@ -25,7 +25,7 @@ func failsChecks(c *container.InspectResponse) bool {
 	return h != nil && h.Status == container.Unhealthy && h.FailingStreak >= retries
 }
 
-// recheck returns when to look at a container again although no event has come; nil: never.
+// recheck returns a timer for inspecting an unhealthy container again without an event. It is nil for other containers.
 func recheck(c *container.InspectResponse) <-chan time.Time {
 	if h := c.State.Health; h != nil && h.Status == container.Unhealthy {
 		return time.After(recheckInterval)

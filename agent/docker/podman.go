@@ -42,8 +42,8 @@ const BuiltinID = "meshswarm"
 // Builtin reports whether the engine is the one in this program.
 func (e Engine) Builtin() bool { return e.ID == BuiltinID }
 
-// InspectEngine gets an engine's description. It requests that of Podman only once: each time, Podman looks for the
-// packages of its programs, which takes seconds on a busy machine.
+// InspectEngine returns an engine's description. It detects Podman with a ping, so that it needs only one info request:
+// for each of those, Podman looks up the packages of its programs, which takes seconds on a busy machine.
 func InspectEngine(ctx context.Context, api *client.Client) (Engine, error) {
 	header, _, err := getRaw(ctx, api, "_ping")
 	if err != nil || header.Get(podmanHeader) == "" {
@@ -157,8 +157,8 @@ func (sb *taskSandbox) createContentVolume(ctx context.Context, m *mount.Mount) 
 	return wrap("make the volume for secrets and configs", err)
 }
 
-// withValues returns the variables that have a value. For NAME, and even for NAME*, Podman would give the task the
-// variables of its own process on the node.
+// withValues drops the environment variables without a value. For NAME, and even for NAME*, Podman would give the task
+// the variables of its own process on the node.
 func withValues(env []string) []string {
 	return slices.DeleteFunc(slices.Clone(env), func(v string) bool { return !strings.Contains(v, "=") })
 }

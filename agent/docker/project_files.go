@@ -101,7 +101,8 @@ func (s *archiveStream) Close() error {
 	return err
 }
 
-// serviceUser returns the numbers of the user that the task runs as.
+// serviceUser returns the UID and GID that the task runs as. It looks names up in the image's /etc/passwd and
+// /etc/group.
 func (tv *taskVolumes) serviceUser(ctx context.Context) (*user.ExecUser, error) {
 	name := tv.task.Spec.ContainerSpec.User
 	if name == "" {

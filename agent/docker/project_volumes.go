@@ -13,9 +13,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A volume that stands for a directory of a project (state.LabelProjectPath) gets nothing from the image, so it would
-// be root's, and lack its subpaths. Each directory that a task mounts is therefore created for the task's user, and is
-// writable for all users, as the directories of a laptop are in Docker Desktop.
+// A volume that replaces a directory of a Compose project (state.LabelProjectPath) gets no files from the image, so it
+// would belong to root, and lack its subpaths. Each directory that a task mounts is therefore created for the task's
+// user, and is writable for all users, as the directories of a laptop are in Docker Desktop.
 
 // projectDirectories returns the directories in a mount's volume that have to exist: its own, and the mount points of
 // other such volumes in it.
@@ -36,7 +36,8 @@ func isDirectoryIn(m mount.Mount) bool {
 	return m.VolumeOptions.Subpath != "" && !state.IsSeededFile(m)
 }
 
-// prepareProject creates those directories, through a container that is never started.
+// prepareProject creates the missing directories in the task's project volumes, through a container that is never
+// started.
 func (tv *taskVolumes) prepareProject(ctx context.Context, spec *swarm.ContainerSpec) error {
 	var mounts []mount.Mount
 	var dirs []string

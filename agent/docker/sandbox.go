@@ -61,7 +61,8 @@ type taskSandbox struct {
 	log  *slog.Logger
 	// isAttachment: the task is an attachment, whose container belongs to a user.
 	isAttachment bool
-	// joined is the container whose network namespace the sandbox joins, from Prepare on; nil for most.
+	// joined is the user's container whose network namespace the sandbox joins. Prepare sets it, and only for `docker
+	// network connect`.
 	joined *container.InspectResponse
 	// attached: this process has connected the sandbox.
 	attached bool
@@ -72,7 +73,7 @@ func (sb *taskSandbox) inspect(ctx context.Context) (*container.InspectResponse,
 	return sb.containers.inspectOwn(ctx, sb.name, sb.id)
 }
 
-// ensure creates and starts the task's sandbox, if it is not running. found is its container.
+// ensure creates and starts the task's sandbox, unless it is running. found is the result of inspect, and may be nil.
 func (sb *taskSandbox) ensure(
 	ctx context.Context, spec *swarm.ContainerSpec, found *container.InspectResponse,
 ) error {
@@ -137,6 +138,8 @@ func (sb *taskSandbox) create(ctx context.Context, spec *swarm.ContainerSpec) er
 	return err
 }
 
+// run creates and starts the sandbox's container. If the start fails because the kernel lacks one of the service's
+// sysctls, it tries again without that sysctl.
 func (sb *taskSandbox) run(
 	ctx context.Context, image string, spec *swarm.ContainerSpec, s sandbox.Spec, tun bool,
 ) error {
@@ -248,7 +251,7 @@ func (sb *taskSandbox) alive(ctx context.Context) error {
 	return sb.check(ctx, found)
 }
 
-// check is like alive, for the sandbox's container; nil if there is none.
+// check is like alive for a container that was already inspected. found is nil if the container is gone.
 func (sb *taskSandbox) check(ctx context.Context, found *container.InspectResponse) error {
 	switch {
 	case found == nil:
@@ -343,7 +346,7 @@ func (sb *taskSandbox) devices() ([]sandbox.DeviceSpec, error) {
 			continue
 		}
 		own = append(own, d)
-		if !n.Internal && (!defaultDone || sb.isAttachment) { // a container may leave the first
+		if !n.Internal && (!defaultDone || sb.isAttachment) { // an attached container may later leave the first
 			own[len(own)-1].Default = true
 			defaultDone = true
 		}
@@ -379,8 +382,8 @@ func gateways(addrs []netip.Prefix, all []netip.Addr) []netip.Addr {
 	return out
 }
 
-// config sets NetworkDisabled: then the engine creates an empty network namespace and does not touch it. That
-// takes half the time of the engine's network "none".
+// config returns the configuration of the sandbox's container. With NetworkDisabled, the engine creates an empty
+// network namespace and does not touch it, which takes half the time of the engine's network "none".
 func (sb *taskSandbox) config(image string, spec *swarm.ContainerSpec) *container.Config {
 	return &container.Config{
 		Image:           image,

@@ -18,7 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// sandboxNetwork is what all sandboxes share of the node's network.
+// sandboxNetwork connects sandboxes to the node's data plane. All sandboxes share it.
 type sandboxNetwork struct {
 	api      *client.Client
 	dirs     sandboxDirs
@@ -30,7 +30,8 @@ type sandboxNetwork struct {
 
 	// disconnects is set by Executor.Disconnect.
 	disconnects atomic.Bool
-	// removedDevices has a taskDevice for each result of removeDevice, which a controller's task still lists.
+	// removedDevices is the set of taskDevices that removeDevice has removed. A controller's copy of its task still
+	// lists those networks.
 	removedDevices sync.Map
 }
 

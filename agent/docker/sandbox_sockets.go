@@ -11,8 +11,9 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
 )
 
-// taskSockets decides whether the node may reach the task through sockets in its namespace. The sandbox finds out
-// whether that works. A service can get a site without new tasks, so its present sites and ports do not count.
+// taskSockets decides whether the node may reach the task through kernel sockets in the task's namespace. The sandbox
+// finds out whether that works. The service's current sites and ports are ignored, because it can get a site without
+// new tasks.
 func (sb *taskSandbox) taskSockets(spec *swarm.ContainerSpec) tasksocket.Support {
 	switch {
 	case sb.isAttachment:
@@ -28,7 +29,7 @@ func grantsNetAdmin(capability string) bool {
 	return name == "NET_ADMIN" || name == "ALL"
 }
 
-// addSocketSysctls adds the sysctls for those sockets, as far as the kernel has them.
+// addSocketSysctls adds the sysctls that the node's sockets in the namespace need, as far as the kernel has them.
 func addSocketSysctls(sysctls map[string]string, s sandbox.Spec) {
 	if s.TaskSockets != tasksocket.Available {
 		return

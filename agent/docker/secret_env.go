@@ -23,8 +23,9 @@ import (
 // secretEnvFile is the copy of the node's binary in the data directory. The engine may not reach the original.
 const secretEnvFile = "secret-env"
 
-// secretEnvBinary writes that copy when the first task needs it, once for each process of the node. Running containers
-// keep the file that it replaces.
+// secretEnvBinary copies the node's binary to secretEnvFile, which tasks mount to get secrets as environment variables.
+// Each process of the node writes it once, when the first task needs it. Running containers keep the file that it
+// replaces.
 type secretEnvBinary struct {
 	original string // the node's binary
 	path     string // of the copy
@@ -58,7 +59,8 @@ func (b *secretEnvBinary) ensure() error {
 	return err
 }
 
-// checkSecretVariables refuses secrets that no variable can hold. files are those of contentFiles, with their data.
+// checkSecretVariables refuses secrets that an environment variable cannot hold. files is the result of contentFiles,
+// with the data filled in.
 func checkSecretVariables(spec *swarm.ContainerSpec, files []*contentFile) error {
 	variables, err := state.SecretVariables(spec)
 	for _, v := range variables {
@@ -69,8 +71,8 @@ func checkSecretVariables(spec *swarm.ContainerSpec, files []*contentFile) error
 	return err
 }
 
-// addSecretVariables has the container's command and health check start through secretenv, if the task has secrets as
-// variables. It returns the mount for that.
+// addSecretVariables wraps the container's command and health check in secretenv, if the task gets secrets as
+// environment variables. It returns the mount of the binary that runs secretenv.
 func (c *controller) addSecretVariables(
 	ctx context.Context, spec *swarm.ContainerSpec, cfg *container.Config,
 ) ([]mount.Mount, error) {
@@ -101,8 +103,8 @@ func (c *controller) addSecretVariables(
 	return []mount.Mount{{Type: mount.TypeBind, Source: c.secretEnv.path, Target: secretenv.Path, ReadOnly: true}}, nil
 }
 
-// commandOf returns what Docker would run: an entrypoint of the container replaces the image's command, too, and one
-// that is an empty word stands for none.
+// commandOf returns the command line that Docker would run. An entrypoint in cfg also discards the image's CMD, and the
+// entrypoint [""] means none.
 func commandOf(cfg *container.Config, image *dockerspec.DockerOCIImageConfig) []string {
 	entrypoint, args := []string(cfg.Entrypoint), []string(cfg.Cmd)
 	if len(entrypoint) == 0 && len(args) == 0 {
@@ -117,7 +119,8 @@ func commandOf(cfg *container.Config, image *dockerspec.DockerOCIImageConfig) []
 	return slices.Concat(entrypoint, args)
 }
 
-// checkWithVariables returns a container's health check, or else the image's, as one that has the variables.
+// checkWithVariables returns the container's health check, or else the image's, wrapped in secretenv so that it sees
+// the secret variables.
 func checkWithVariables(own *container.HealthConfig, image *dockerspec.DockerOCIImageConfig) *container.HealthConfig {
 	var h container.HealthConfig
 	if own != nil {

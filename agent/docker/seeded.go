@@ -20,10 +20,12 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A project's volume that starts with the checkout's files (state.IsSeeded). A new copy is filled while its task is
-// prepared. A changed one is updated when the task starts; see task_copies.go.
+// A seeded volume starts with files from a Compose project's checkout, its seed (state.IsSeeded). It may have several
+// copies in the engine (package seed). A new copy is filled while its task is prepared. A copy that tasks have changed
+// is only updated when the task starts; see task_copies.go.
 
-// labelSeedOf, followed by the name of a volume, is on a container. It has the version of the seed that its task has.
+// labelSeedOf is the prefix of a container's label, followed by the name of a volume. The value is the version of the
+// seed that the task expects there.
 const labelSeedOf = "meshswarm.seed."
 
 func labelSeeds(labels map[string]string, spec *swarm.ContainerSpec) {
@@ -123,7 +125,8 @@ func (tv *taskVolumes) listSeed(ctx context.Context, files *swarm.SecretReferenc
 	return list, err
 }
 
-// claimOf returns the task's wish to own the files of a mount.
+// claimOf returns the task's claim to own the files of a mount. If several services share the volume, the strongest
+// claim wins (seed.Claim.Overrides).
 func (tv *taskVolumes) claimOf(ctx context.Context, m mount.Mount) (seed.Claim, error) {
 	who, err := tv.serviceUser(ctx)
 	if err != nil {
@@ -133,7 +136,8 @@ func (tv *taskVolumes) claimOf(ctx context.Context, m mount.Mount) (seed.Claim, 
 	return seed.Claim{Owner: owner, Service: tv.task.Task.ServiceName, Writes: !m.ReadOnly}, nil
 }
 
-// update merges the task's seed into a copy, and gives the files to the service's user if that needs them most.
+// update merges the task's seed into a copy. The files go to the service's user, unless another service has a stronger
+// claim on them.
 func (tv *taskVolumes) update(
 	ctx context.Context, inv *inventory, c *seed.Copy, m mount.Mount, files *swarm.SecretReference,
 ) error {
@@ -176,7 +180,7 @@ func (tv *taskVolumes) update(
 	return tv.copies.records.End(c, files.SecretID, result)
 }
 
-// runUpdate applies an update in a helper.
+// runUpdate applies an update in a helper container, which may write the files of any user.
 func (tv *taskVolumes) runUpdate(
 	ctx context.Context, v *volume.Volume, u seed.Update, archive io.Reader,
 ) (result seed.Result, err error) {
@@ -189,7 +193,7 @@ func (tv *taskVolumes) runUpdate(
 		return result, err
 	}
 	helper := seed.Helper{Volume: volumeMount}
-	if info.Builtin() { // its helpers have the machine's files
+	if info.Builtin() { // its helpers see the machine's file system
 		helper.Volume = v.Mountpoint
 	}
 	if helper.Shared, err = os.MkdirTemp(tv.dirs.of(taskID), "seed"); err != nil {
@@ -197,7 +201,7 @@ func (tv *taskVolumes) runUpdate(
 	}
 	defer os.RemoveAll(helper.Shared)
 	labels := tv.owner.taskLabels(taskID)
-	// An engine goes on with a request that is given up, and the container would then be left behind.
+	// An engine completes a request even if it is cancelled, which would leave the container behind.
 	lasting, id := context.WithoutCancel(ctx), ""
 	helper.Start = func() (err error) {
 		id, err = tv.helpers.start(lasting, seed.Command, helper.Shared, []mount.Mount{ownMount(v.Name)}, labels)

@@ -199,7 +199,7 @@ func (c *controller) labels(s *swarm.ContainerSpec) map[string]string {
 	return out
 }
 
-// tellBuiltin adds what only the built-in engine uses.
+// tellBuiltin adds the settings that only the built-in engine uses to a container's configuration.
 func (c *controller) tellBuiltin(s *swarm.ContainerSpec, cfg *container.Config, host *container.HostConfig) {
 	var targets []string
 	for _, m := range state.Binds(s) { // the node's own mounts are never part of a spec
@@ -207,7 +207,7 @@ func (c *controller) tellBuiltin(s *swarm.ContainerSpec, cfg *container.Config, 
 	}
 	cfg.Labels[binds.Label] = binds.Record(targets)
 	if r := c.task.Spec.Resources; r != nil && r.Reservations != nil {
-		host.MemoryReservation = r.Reservations.MemoryBytes // it spares tasks that use no more than that
+		host.MemoryReservation = r.Reservations.MemoryBytes // the engine spares tasks that use no more than that
 	}
 }
 
@@ -339,7 +339,8 @@ func createMountpoints(h *container.HostConfig) {
 	h.Mounts = kept
 }
 
-// bindOption returns a bind mount whose directory may be missing as SOURCE:TARGET:OPTIONS.
+// bindOption converts a bind mount with CreateMountpoint to the form SOURCE:TARGET:OPTIONS. It returns false for other
+// mounts, and for those that this form cannot express.
 func bindOption(m mount.Mount) (string, bool) {
 	o := m.BindOptions
 	if m.Type != mount.TypeBind || o == nil {

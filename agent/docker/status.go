@@ -18,7 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
-// statusAge is how long Status may use what was seen of a container before.
+// statusAge is how long a cached container status stays valid.
 const statusAge = 100 * time.Millisecond
 
 // Status implements task.Controller.
@@ -59,11 +59,11 @@ func (s *statusCache) take() (swarm.ContainerStatus, bool) {
 	return s.last, time.Since(at) < statusAge
 }
 
-// maxHealthOutput is how many bytes of a health check's output a task's error has.
+// maxHealthOutput is how many bytes of a health check's output a task's error quotes.
 const maxHealthOutput = 240
 
-// healthOutput returns what a health check has printed, in one line. A long output is cut to what begins with its last
-// message, since programs print their error last, and indent its stack trace.
+// healthOutput returns a health check's output as one line. Long output is cut to start at its last unindented line,
+// because programs print their error last, and indent its stack trace.
 func healthOutput(printed string) string {
 	oneLine := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	out := oneLine(printed)
@@ -108,12 +108,12 @@ func failedCheck(st *container.State) reason.Message {
 	return reason.Message{}
 }
 
-// A task's program cannot end its sandbox, and the node stops that only after it has seen the task's end. So a sandbox
-// that has ended together with the task shows that both were stopped from outside.
+// A task's program cannot end its sandbox, and the node only stops the sandbox after it has seen the task's end. So a
+// sandbox that has ended together with the task shows that both were stopped from outside.
 const (
 	// stoppedTogether is how much earlier than its sandbox a container may end when an engine stops both.
 	stoppedTogether = 15 * time.Second
-	// stopSpread is how much later than the end of a container the node may see that of its sandbox then.
+	// stopSpread is how long after the container's end the node may see the sandbox's end, when an engine stops both.
 	stopSpread = 300 * time.Millisecond
 )
 
@@ -121,8 +121,8 @@ const (
 const killed = 128 + int(syscall.SIGKILL)
 
 // isLostRecord reports whether the engine has forgotten a task's container or its sandbox, as the built-in engine does
-// when the power fails soon after their start. It is for tasks of an earlier process. own and sb are nil if they are
-// gone.
+// when the power fails soon after their start. It only applies to tasks that an earlier agent process started. own is
+// the state of the task's container and sb is the sandbox; each is nil if it is gone.
 func isLostRecord(own *container.State, sb *container.InspectResponse) bool {
 	switch {
 	case sb != nil && sb.State.Running:
@@ -173,8 +173,8 @@ func bootTime() time.Time {
 	return time.Now().Add(-time.Duration(up.Nano()))
 }
 
-// interrupted looks at the sandbox, and returns the result of interruption, or why it cannot look. own is nil if the
-// container is gone.
+// interrupted inspects the sandbox, and returns task.ErrRebooted or task.ErrInterrupted if the task was stopped with
+// its machine or engine. Any other error is that of the inspection. own is the container's state, or nil if it is gone.
 func (c *controller) interrupted(ctx context.Context, own *container.State) error {
 	sb, err := c.sandbox.inspect(ctx)
 	if err != nil {
@@ -191,8 +191,9 @@ func (c *controller) interrupted(ctx context.Context, own *container.State) erro
 	return interruption(own, sb, c.watched, bootTime())
 }
 
-// ended returns the result of a container that has run. If that may be the last task of its place, it first gives an
-// engine that is stopping the time to stop the sandbox, too.
+// ended returns the task's result for a container that has exited. If the restart policy might not replace the task, it
+// first waits for stopSpread: an engine that is shutting down then has time to stop the sandbox, too, so that the task
+// counts as interrupted.
 func (c *controller) ended(ctx context.Context, own *container.State) error {
 	if c.watched && mayBeLastTask(c.task.Spec.RestartPolicy, own.ExitCode) {
 		if err := ctxtime.Sleep(ctx, stopSpread); err != nil {
@@ -205,7 +206,8 @@ func (c *controller) ended(ctx context.Context, own *container.State) error {
 	return exitError(own, nil)
 }
 
-// mayBeLastTask reports whether a restart policy may start no other task after one that has ended with an exit code.
+// mayBeLastTask reports whether an exit with this code may use up a restart policy: the policy limits its attempts, or
+// it restarts only failures and the code is 0.
 func mayBeLastTask(p *swarm.RestartPolicy, exitCode int) bool {
 	if p == nil {
 		return false

@@ -20,15 +20,17 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// What happens to a task's copies when it starts and stops.
+// A volume that starts with files may have several copies in the engine (package seed). This file checks and updates a
+// task's copies just before its container starts, and looks for changes in them after it has stopped.
 
-// errOtherCopy means that a container has to be created again. Usually the old task has written on its way out.
+// errOtherCopy means that a container mounts a copy that is no longer the right one, and has to be created again.
+// Usually the old task has written to another copy while it stopped.
 var errOtherCopy = task.Temporary(reason.Errorf("a task has changed another copy of its volume"))
 
 // killedCode is the exit code of a container that has not stopped in time.
 const killedCode = 137
 
-// starter starts one container.
+// starter prepares the copies of one container for its start: check, then refresh, then noteStart.
 type starter struct {
 	taskVolumes
 	spec  *swarm.ContainerSpec
@@ -79,7 +81,7 @@ func (s starter) namedMounts(c *seed.Copy) []mount.Mount {
 	})
 }
 
-// seedOf returns the task's seed for a copy, with a mount that has it. The seed is nil if there is none.
+// seedOf returns the task's seed for a copy, or nil, and the mount that it belongs to. A writable mount is preferred.
 func (s starter) seedOf(c *seed.Copy) (files *swarm.SecretReference, with mount.Mount) {
 	for _, m := range s.namedMounts(c) {
 		if r := state.SeedOf(s.spec, m); r != nil && (files == nil || !m.ReadOnly) {
@@ -127,7 +129,7 @@ func (s starter) release(files *swarm.SecretReference) seed.Release {
 	return seed.Release{Version: files.SecretID, Restarts: s.task.Spec.ForceUpdate}
 }
 
-// awaitOldTasks returns an error that has the leader stop the tasks that are in the way.
+// awaitOldTasks returns a temporary error that asks the leader to stop the older tasks that are in the way.
 func awaitOldTasks(format string, args ...any) error {
 	return task.Temporary(oldTasksError{reason.Errorf(format, args...)})
 }
@@ -138,7 +140,7 @@ func (e oldTasksError) Unwrap() error { return e.error }
 
 func (oldTasksError) Is(target error) bool { return target == task.ErrOldTasksRun }
 
-// refresh brings the task's seed into a copy.
+// refresh merges the task's seed into a copy if the copy has another version, or its files need another owner.
 func (s starter) refresh(ctx context.Context, inv *inventory, c *seed.Copy) error {
 	files, m := s.seedOf(c)
 	if files == nil {
@@ -220,8 +222,9 @@ func (c *controller) recreate(ctx context.Context) error {
 	return nil
 }
 
-// examineCopies finds out what a task that has ended leaves in its copies, before the leader hears of its end. If it
-// was asked to stop, and has left a copy unchanged, the service is not one that writes only then.
+// examineCopies finds out whether an ended task has changed its copies, before the leader hears of its end. If the task
+// stopped in order and left a copy unchanged, that shows that the service does not save data while it stops
+// (noteQuiet).
 func (c *controller) examineCopies(ctx context.Context) {
 	if !state.KeepsUnnamed(c.task.ServiceLabels) && len(c.task.Spec.ContainerSpec.Mounts) == 0 {
 		return
@@ -240,6 +243,8 @@ func (c *controller) examineCopies(ctx context.Context) {
 	}
 }
 
+// noteQuiet records that the service does not write to its data volumes while it stops, for each volume that the
+// container has left unchanged. Its next tasks may then start before their predecessors stop.
 func (c *controller) noteQuiet(inv *inventory, found *container.InspectResponse) (err error) {
 	for _, left := range inv.mountedBy(found) {
 		mayOverlap := left.Of.Name != "" || keepsImageFiles(&c.task)
@@ -257,8 +262,9 @@ func (c *controller) noteQuiet(inv *inventory, found *container.InspectResponse)
 // redisPort is where Redis and its relatives listen. They write nothing until they stop, or for up to an hour.
 const redisPort = 6379
 
-// expectData notes that a copy is at a path for data. The first task with it stops before its successor starts, which
-// shows whether it writes on its way out. A service with clients outside the swarm is spared that outage.
+// expectData marks a copy as mounted at a path that is meant for data. The first task with it stops before its
+// successor starts, which shows whether the service saves data while it stops. A service with clients outside the swarm
+// is spared that outage, unless it is a database without a site.
 func (tv *taskVolumes) expectData(inv *inventory, c *seed.Copy) {
 	ports := state.PublishedTCP(tv.task.EndpointSpec)
 	isRedis := slices.ContainsFunc(ports, func(p swarm.PortConfig) bool { return p.TargetPort == redisPort })

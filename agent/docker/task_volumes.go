@@ -35,14 +35,15 @@ type taskVolumes struct {
 	log   *slog.Logger
 }
 
-// withImage returns a copy for the image that the task's container has.
+// withImage returns a copy of tv for a container of this image.
 func (tv *taskVolumes) withImage(image engineImage) taskVolumes {
 	with := *tv
 	with.image = image
 	return with
 }
 
-// prepare makes the places ready where the task writes, and returns the spec with its kept volumes.
+// prepare creates and fills the task's volumes. It returns a copy of the spec whose mounts use the engine's names for
+// them.
 func (tv *taskVolumes) prepare(ctx context.Context, spec *swarm.ContainerSpec) (*swarm.ContainerSpec, error) {
 	with := *spec // the sandbox is being attached meanwhile
 	if err := tv.directories.note(&tv.task.Task, spec); err != nil {
@@ -82,7 +83,8 @@ func (tv *taskVolumes) createNamed(ctx context.Context, spec *swarm.ContainerSpe
 		o.Labels[state.LabelService] = tv.task.Task.ServiceName
 		o.Labels[state.LabelSlot] = strconv.Itoa(tv.task.Task.Slot)
 		tv.owner.labelVolume(o.Labels)
-		// A copy marks its volume before it creates it, and removes the mark last: so the task looks before and after.
+		// A volume that is being filled is marked as incomplete before it is created, and until it is complete. So
+		// check both before and after creating it.
 		if err := tv.engineVolumes.checkComplete(m.Source); err != nil {
 			return err
 		}

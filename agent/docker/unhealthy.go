@@ -27,7 +27,8 @@ func (c *controller) unhealthy(ctx context.Context, cause error) error {
 	return exitError(st, cause)
 }
 
-// unhealthyAtStart stops a container that has failed its checks before it has passed one, unless it has more time.
+// unhealthyAtStart handles a container that is unhealthy before it has ever passed a check. It stops the container,
+// unless the service has state.HabitSlowStart, no start period, and time left of its update timeout.
 func (c *controller) unhealthyAtStart(ctx context.Context, found *container.InspectResponse) error {
 	cause := unhealthyError(found.State)
 	check := found.Config.Healthcheck

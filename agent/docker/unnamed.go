@@ -19,11 +19,13 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// With state.LabelKeepUnnamed, a slot gets a named volume in place of each unnamed one. The engine fills it from the
-// image, and package seed decides which copy a task gets.
+// With state.LabelKeepUnnamed, a slot gets a named volume in place of each unnamed (anonymous) one, so that its data
+// outlives the task. That is a kept volume. The engine fills it from the image, and package seed decides which copy a
+// task gets.
 //
-// Where the image has regular files, the volume is kept only with state.LabelUnnamedGeneration, and never below a
-// project's mount. There it only shields the image's files, such as node_modules, and each task gets its own.
+// If the image has regular files at the path, the volume is kept only with state.LabelUnnamedGeneration, and never
+// below a project's mount. A volume there only shields the image's files, such as node_modules, so each task gets a new
+// one.
 
 func keepsUnnamed(t *state.AssignedTask) bool {
 	if !state.KeepsUnnamed(t.ServiceLabels) || t.Task.Hook {
@@ -134,9 +136,9 @@ func (tv *taskVolumes) chooseKept(ctx context.Context, inv *inventory, key seed.
 	return c, tv.createCopy(ctx, inv, c, files)
 }
 
-// imagePath is what an image has at a path.
+// imagePath reads the files that an image has below a path.
 type imagePath struct {
-	// list reads all of it, once.
+	// list lists the files. It reads the image only once.
 	list func() (seed.Files, error)
 	// summaries has the results of summary for all images, and key identifies this one.
 	summaries *pathSummaries
@@ -194,8 +196,8 @@ func (tv *taskVolumes) listImage(ctx context.Context, at string) (files seed.Fil
 	return files, cmp.Or(wrap("read "+at, err), tv.containers.remove(ctx, made.ID))
 }
 
-// awaitKept returns a temporary error while another container runs with one of a container's kept volumes. One that
-// the service mounts by its name is shared like any other.
+// awaitKept returns a temporary error while another container is running with one of the kept volumes in mounts. If the
+// service shares its volumes, a kept volume that it mounts by name is exempt.
 func (c *controller) awaitKept(ctx context.Context, mounts []container.MountPoint) error {
 	var shared []string
 	if c.task.ServiceLabels[state.LabelVolumePlacement] == state.VolumesShared {
@@ -217,7 +219,7 @@ func (c *controller) awaitKept(ctx context.Context, mounts []container.MountPoin
 	return nil
 }
 
-// unnamed reports whether a task writes to an unnamed volume there, kept or not.
+// unnamed reports whether a mount is a writable unnamed volume, kept or not.
 func unnamed(m container.MountPoint) bool {
 	return m.RW && (state.IsKept(m.Name) || randomName.MatchString(m.Name))
 }

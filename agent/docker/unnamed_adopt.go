@@ -10,9 +10,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Version 0.4 did not keep a volume if the image had so much as an empty directory there. A task that it has started
-// may thus have the only copy of its data in one of the engine's own unnamed volumes. The node adopts that volume while
-// the task runs, and saves its files in a kept one when the task has ended.
+// Version 0.4 did not keep an unnamed volume if the image had anything at its path, even an empty directory. A task
+// that 0.4 started may thus have its only data in an anonymous volume of the engine, which is removed with the
+// container. The node adopts that volume while the task runs, and saves its files in a kept volume when the task has
+// ended.
 
 // adoptUnnamed adopts those unnamed volumes of a running task that its slot would keep today.
 func (c *controller) adoptUnnamed(ctx context.Context, found *container.InspectResponse) {

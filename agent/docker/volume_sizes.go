@@ -12,7 +12,7 @@ const (
 	sizeRestFactor = 100
 	minSizeRest    = 30 * time.Second
 	sizeTimeout    = 10 * time.Minute
-	// sizePatience is how long a list waits for a walk. After that it has the sizes of the walk before.
+	// sizePatience is how long a request waits for a walk. After that it gets the sizes from the previous walk.
 	sizePatience = 2 * time.Second
 )
 

@@ -59,8 +59,8 @@ func writtenVolumes(spec *swarm.ContainerSpec) (names []string) {
 	return names
 }
 
-// orchestratorOf returns whether Compose or Docker's swarm runs a container on a node, and the command that ends it for
-// good. Both are empty for other containers.
+// orchestratorOf returns the name of the orchestrator that runs a container, Compose or Docker Swarm, and the command
+// that removes the container for good. Both are empty for other containers.
 func orchestratorOf(labels map[string]string, node string) (owner, remedy string) {
 	switch service := labels["com.docker.swarm.service.name"]; {
 	case labels[state.LabelTask] != "": // tasks of meshswarm have Swarm's labels, too
