@@ -13,7 +13,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// loadPlan is the archive by which this node's engine gets an image.
+// loadPlan describes the archive that loads a copied image into this node's engine.
 type loadPlan struct {
 	*outline
 	image variant
@@ -25,9 +25,10 @@ type loadPlan struct {
 	needed []layer
 }
 
-// planLoad leaves out what the engine does not read. Docker's classic store, Podman and the built-in engine skip the
-// lowest layers that they have, and refuse the archive if they do need an empty one. containerd's store would accept it
-// and keep an image that cannot be saved, so it gets all layers.
+// planLoad plans an archive without the layers that the engine would not read. Docker's classic store, Podman and the
+// built-in engine skip the lowest layers if they have them, and refuse the archive if they do need a layer that was
+// left empty. containerd's store would accept such an archive and keep an image that cannot be saved, so it gets all
+// layers.
 func planLoad(o *outline, have inventory) loadPlan {
 	p := loadPlan{outline: o}
 	p.image, _ = o.own()
@@ -39,7 +40,7 @@ func planLoad(o *outline, have inventory) loadPlan {
 	return p
 }
 
-// keys returns what a copy claims before it stages the layers.
+// keys returns the diffIDs that a copy has to claim before it stages the plan's layers.
 func (p loadPlan) keys() []string { return diffIDsOf(p.needed) }
 
 func diffIDsOf(layers []layer) (diffIDs []string) {

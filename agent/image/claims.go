@@ -16,7 +16,8 @@ type claims struct {
 	held map[string]*claim // by key
 }
 
-// claim is the work on some keys.
+// claim is one goroutine's hold on some keys: image IDs or diffIDs. Other goroutines can wait for it, and follow its
+// progress.
 type claim struct {
 	progress atomic.Pointer[string]
 	done     chan struct{}
@@ -50,7 +51,7 @@ func (c *claims) try(keys ...string) (_ *claim, ok bool) {
 	return own, true
 }
 
-// take claims a key, after waiting for those who have it.
+// take claims a key, after waiting until no other claim holds it.
 func (c *claims) take(ctx context.Context, key string, report func(string)) (*claim, error) {
 	for {
 		found, ok := c.try(key)

@@ -86,6 +86,7 @@ func outlineOf(id string, c contents) (*outline, error) {
 	return &w.outline, nil
 }
 
+// outliner builds an outline from the unverified documents (given) and layer sizes that a source has sent.
 type outliner struct {
 	outline
 	given map[string][]byte
@@ -174,7 +175,7 @@ func distinct(layers []layer) []layer {
 	})
 }
 
-// contents returns what another node may know about the image.
+// contents returns the description of the image that is sent to other nodes.
 func (o *outline) contents() contents {
 	c := contents{Documents: slices.Collect(maps.Values(o.documents)), Sizes: map[string]int64{}}
 	for _, l := range o.layers() {

@@ -212,7 +212,7 @@ func (x *Exchange) copy(ctx context.Context, id string, report func(string)) (ow
 	}
 }
 
-// withHolders adds the nodes that a busy source has named.
+// withHolders adds others to the sources. They are the nodes that a busy source has named as already having the image.
 func (x *Exchange) withHolders(sources []holder, others []netip.Addr) []holder {
 	for _, a := range others {
 		listed := slices.ContainsFunc(sources, func(h holder) bool { return h.addr == a })

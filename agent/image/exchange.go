@@ -42,18 +42,19 @@ type Config struct {
 	Engine Engine
 	// Layers is set if the engine can read single layers. Any other engine saves the whole image for that.
 	Layers LayerStore
-	// Dir is the directory for layers on their way. Without it, the node sends and receives only whole archives.
+	// Dir is the directory in which layers are staged during a copy. Without it, the node sends and receives only whole
+	// archives.
 	Dir string
 	// Listen opens the listener that other nodes reach (netstack.ListenPeers).
 	Listen func() (net.Listener, error)
 	// Dial connects to another node (netstack.DialPeer).
 	Dial  func(ctx context.Context, to netip.AddrPort) (net.Conn, error)
 	Peers func() []Peer
-	// Runs reports whether a node has a task of the image with this name in its service. If nil, find requests are
+	// Runs reports whether a node has a task whose service uses the image with this name. If nil, find requests are
 	// rejected.
 	Runs func(nodeID, name string) bool
-	// Needs reports whether a service needs an image with one of the keys (Key), if this node knows that. Fetched is
-	// the record of what this node has fetched. Only Collect needs the two.
+	// Needs reports whether a service needs an image with one of the keys (Key), and whether this node can know that.
+	// Fetched is the record of what this node has fetched. Both are only required for Collect.
 	Needs    func(keys []string) (needed, known bool)
 	Fetched  *Fetched
 	Logger   *slog.Logger

@@ -30,11 +30,12 @@ const (
 	pathNeeded = "/v1/needed"
 	podmanLoad = "loadfromarchive"
 
-	// keepUnneeded is how long an image stays that no service needs, and keepIfTight if the disk is nearly full. The
-	// latter covers the time between the removal of a stack and its next deployment.
+	// keepUnneeded is how long an image stays after the last service has stopped needing it. If the disk is nearly
+	// full, it stays for keepIfTight, which still covers the time between the removal of a stack and its next deploy.
 	keepUnneeded = 24 * time.Hour
 	keepIfTight  = time.Minute
-	// keepBuilt is how long a deployer's image stays on a full disk, too: its deploy may have more images to build.
+	// keepBuilt is how long a deployer's image stays even on a full disk, because its deploy may still be building
+	// others.
 	keepBuilt = time.Hour
 )
 
@@ -88,7 +89,7 @@ func (f *Fetched) update(change func(map[string]fetchedImage)) (map[string]fetch
 	return all, durable.WriteJSON(f.Path, all)
 }
 
-// has reports whether an image is in the record. In doubt it is. f may be nil.
+// has reports whether an image is in the record, and true if the record cannot be read. f may be nil.
 func (f *Fetched) has(id string) bool {
 	if f == nil {
 		return false
@@ -98,8 +99,9 @@ func (f *Fetched) has(id string) bool {
 	return recorded || err != nil
 }
 
-// Fetching is called before an image is pulled or copied for a name in a service. The result is called with the
-// engine's ID for it, after the image has got its names.
+// Fetching prepares to record an image as fetched by this node, so that Collect may remove it later. Call it before
+// pulling or copying the image for a name in a service. Call arrived with the engine's ID after the image has got its
+// tags. An image that the engine had before is not recorded.
 func (x *Exchange) Fetching(ctx context.Context, name string) (arrived func(id string)) {
 	f := x.cfg.Fetched
 	if f == nil {
@@ -126,8 +128,8 @@ func (x *Exchange) Fetching(ctx context.Context, name string) (arrived func(id s
 	}
 }
 
-// naming is called before an image gets the name of a further service, and the result afterwards. Otherwise Collect
-// would take that name for a user's, and never remove the image.
+// naming keeps a fetched image in the record while it gets the tag of another service. Call it before tagging, and its
+// result afterwards. Otherwise Collect would assume that a user added the tag, and never remove the image.
 func (x *Exchange) naming(ctx context.Context, id string) (named func(id string)) {
 	unchanged := func(string) {}
 	f := x.cfg.Fetched
@@ -168,7 +170,8 @@ func (f *Fetched) claimLabelled(ctx context.Context) error {
 	return f.claim(ctx, list)
 }
 
-// claimOfStacks adds the images that only deployers have named to the record, because they cannot remove images.
+// claimOfStacks adds the images whose tags all belong to stacks to the record. Deployers have built or loaded them, and
+// cannot remove images themselves.
 func (f *Fetched) claimOfStacks(ctx context.Context) error {
 	list, err := f.Engine.ImageList(ctx, dockerimage.ListOptions{})
 	if err != nil {
@@ -224,7 +227,7 @@ func (f *Fetched) watch(ctx context.Context) {
 	}
 }
 
-// release drops an image from the record if it arrived before that time.
+// release drops an image from the record if this node fetched it before the time at.
 func (f *Fetched) release(ctx context.Context, name string, at time.Time) {
 	all, _ := f.update(nil) // Collect reports errors of the record
 	if len(all) == 0 {
@@ -237,7 +240,7 @@ func (f *Fetched) release(ctx context.Context, name string, at time.Time) {
 }
 
 // Collect removes the fetched images that no service and no container has needed for a while, and the layers of copies
-// that were not resumed. tight says that the disk is nearly full. Calls must not overlap.
+// that were not resumed. If tight is set, the disk is nearly full, and they are removed sooner. Calls must not overlap.
 func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error {
 	f := x.cfg.Fetched
 	errs := []error{f.claimLabelled(ctx), f.claimOfStacks(ctx)}
@@ -276,7 +279,7 @@ func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error
 	return errors.Join(errs...)
 }
 
-// adopted reports whether somebody else has built or tagged the image since. Then it is theirs.
+// adopted reports whether somebody else has built or tagged the image since it was fetched. It is then never removed.
 func (was fetchedImage) adopted(i dockerimage.InspectResponse) bool {
 	return i.Metadata.LastTagTime.After(was.Tagged) ||
 		slices.ContainsFunc(i.RepoTags, func(tag string) bool { return !slices.Contains(was.Tags, tag) })
@@ -302,7 +305,7 @@ func (was fetchedImage) keys(i dockerimage.InspectResponse) (keys []string) {
 	return keys
 }
 
-// needed asks all managers whether a service needs an image with one of the keys. In doubt it does.
+// needed asks all managers whether a service needs an image with one of the keys. In doubt, it returns true.
 func (x *Exchange) needed(ctx context.Context, keys []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -337,7 +340,7 @@ func (x *Exchange) serveNeeded(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// remove removes an image unless a container has it, whoever that belongs to. It never uses force.
+// remove removes an image unless any container uses it, including those that are not this node's. It never uses force.
 func (x *Exchange) remove(ctx context.Context, i dockerimage.InspectResponse, name string) error {
 	engine := x.cfg.Fetched.Engine
 	list, err := engine.ContainerList(ctx, container.ListOptions{All: true})

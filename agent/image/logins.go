@@ -15,9 +15,9 @@ const (
 	tryRefusedEvery = 6 * time.Hour
 )
 
-// Logins looks after the images that services pull with a login. Those of CI jobs expire within minutes or hours, and
-// nodes can only copy an image that a manager knows. So the leader pulls such an image at once, and SecondCopies does
-// the rest. Each manager has one.
+// Logins checks the registry logins of services, and secures the images that need them. The logins of CI jobs expire
+// within minutes or hours, and after that nodes can only copy an image that a manager knows. So the leader pulls such
+// an image at once, and SecondCopies copies it to a second node. Each manager has one Logins.
 type Logins struct {
 	Exchange *Exchange
 	// Ask asks an image's registry. Its error is ErrUnauthenticated if the login is refused.
@@ -102,7 +102,7 @@ func (l *Logins) Needed(name string) bool {
 	return false
 }
 
-// Refusal returns the registry's words if it has refused a login, or "".
+// Refusal returns the registry's error message if it has refused a login, or "".
 func (l *Logins) Refusal(login Login) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

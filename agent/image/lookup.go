@@ -124,7 +124,8 @@ func Tag(ctx context.Context, engine Tagger, id, name string, digests ...string)
 	return nil
 }
 
-// Reference returns the reference by which a registry returns exactly this image, whatever has the name there now.
+// Reference returns the reference by which a registry returns exactly this image, even if the tag has moved since. It
+// returns name itself if that has a digest, or if there is not exactly one digest to use.
 func (i Image) Reference(name string) string {
 	digests := digestsOf(i.Digests, name)
 	// Several digests are those of a multi-platform image, and of the image for the manager's platform.
@@ -227,7 +228,8 @@ func (i Image) descriptor(name string) ocispec.Descriptor {
 
 const annotationTagged = "meshswarm.tagged"
 
-// Described returns ID, Local, Created and Tagged of the image in an answer of Describe. Only a Local one has ID.
+// Described decodes the descriptor in an answer of Describe. It sets Local, Created and Tagged, and for a local image
+// ID.
 func Described(d ocispec.Descriptor) (i Image) {
 	if d.MediaType == mediaTypeConfig {
 		i.ID, i.Local = d.Digest.String(), true

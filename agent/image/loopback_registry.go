@@ -20,9 +20,9 @@ const (
 	pathUploads    = pathRepository + "/blobs/uploads/"
 )
 
-// loopbackRegistry receives the pushes of one image from this node's Docker. It implements the part of the OCI
-// distribution specification that Docker needs for that, and serves no content. It identifies each upload by its own
-// hash.
+// loopbackRegistry is a short-lived registry that receives the pushes of one image from this node's Docker, which is
+// the only way to read single layers from it. It implements the part of the OCI distribution specification that Docker
+// needs for that, and serves no content. It identifies each upload by hashing it.
 type loopbackRegistry struct {
 	token string
 	id    string
@@ -73,7 +73,7 @@ func (g *loopbackRegistry) serveStat(w http.ResponseWriter, r *http.Request) {
 
 func acceptUpload(w http.ResponseWriter) {
 	w.Header().Set("Location", pathUploads)
-	w.Header().Set("Range", "0-0") // likewise
+	w.Header().Set("Range", "0-0") // Docker only copies this size to the manifest
 	w.WriteHeader(http.StatusAccepted)
 }
 
@@ -129,8 +129,9 @@ func (g *loopbackRegistry) serveManifest(w http.ResponseWriter, r *http.Request)
 		`{"errors":[{"code":"DENIED","message":"meshswarm only reads the new layers; this error is expected"}]}`)
 }
 
-// claimOnlyUnneeded prepares a second push, if Docker has skipped a wanted layer that it had pushed or pulled before.
-// Only the manifest shows which digest belongs to which layer.
+// claimOnlyUnneeded prepares a second push, and reports whether it is needed. In the first push the registry claims to
+// have every layer, so Docker may skip a wanted layer that it has pushed or pulled before. Only the manifest of that
+// push shows which digest belongs to which layer.
 func (g *loopbackRegistry) claimOnlyUnneeded(diffIDs []string) (needsPush bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -147,7 +148,7 @@ func (g *loopbackRegistry) claimOnlyUnneeded(diffIDs []string) (needsPush bool) 
 	return len(unneeded) < len(diffIDs)
 }
 
-// finish describes the image if all that is wanted has arrived. The other layers have the size 0.
+// finish returns the image's outline, and whether all wanted layers have arrived. The other layers have the size 0.
 func (g *loopbackRegistry) finish(diffIDs []string) (_ *outline, complete bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

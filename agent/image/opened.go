@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// keepSaved is how long the archive of an image waits for the next node that needs layers of it.
+// keepSaved is how long the archive of an image is kept for the next node that needs its layers.
 const keepSaved = time.Minute
 
 // LayerStore has the images of an engine that can read single layers: the built-in one.
@@ -74,8 +74,8 @@ func (s *skipper) Write(b []byte) (int, error) {
 	return skipped + n, err
 }
 
-// savedImage has the files of an image's archive in one file without a name, or the layers of a push. Docker's API has
-// no other way to read a layer, or even the configuration.
+// savedImage holds the files of an image's `docker save` archive, or the layers of a push, concatenated in one unlinked
+// temporary file. Docker's API has no other way to read a layer, or even the configuration.
 type savedImage struct {
 	*outline
 	file    *os.File
@@ -160,7 +160,7 @@ func (all *savedImages) release(s *savedImage) {
 	s.expiry.Reset(keepSaved)
 }
 
-// dropUnused gives the disk the space of the archives that nobody reads.
+// dropUnused closes the archives that nobody is reading, which frees their disk space.
 func (all *savedImages) dropUnused() {
 	var used, unused []*savedImage
 	all.mu.Lock()
@@ -179,7 +179,7 @@ func (all *savedImages) dropUnused() {
 	}
 }
 
-// newSavedImage creates an empty file, if the disk has room for an image of some size.
+// newSavedImage creates an empty savedImage, if the disk has room for an image of this size.
 func newSavedImage(staging *staging, size int64) (*savedImage, error) {
 	if err := staging.makeRoom(size); err != nil {
 		return nil, err
@@ -192,7 +192,7 @@ func newSavedImage(staging *staging, size int64) (*savedImage, error) {
 	return &savedImage{file: f, offsets: map[string]int64{}}, nil
 }
 
-// store appends a file.
+// store appends the content of r, and records its offset under its digest.
 func (s *savedImage) store(r io.Reader) (digest string, size int64, err error) {
 	sum := sha256.New()
 	size, err = io.Copy(io.MultiWriter(io.NewOffsetWriter(s.file, s.size), sum), r)
@@ -207,7 +207,7 @@ func (s *savedImage) store(r io.Reader) (digest string, size int64, err error) {
 
 func (x *Exchange) saveToFile(ctx context.Context, found Image) (_ *savedImage, err error) {
 	size := x.archiveSize(ctx, found)
-	if x.staging.makeRoom(size) != nil { // otherwise they stay: a deploy may have several images
+	if x.staging.makeRoom(size) != nil { // only then drop the unused archives: a deploy may have several images
 		x.saved.dropUnused()
 	}
 	s, err := newSavedImage(&x.staging, size)
@@ -232,7 +232,7 @@ func (x *Exchange) saveToFile(ctx context.Context, found Image) (_ *savedImage, 
 	return s, err
 }
 
-// read stores the files of an archive. It goes by their hashes, because each engine has other names for them.
+// read stores the files of an archive. It identifies them by their hashes, because each engine names them differently.
 func (s *savedImage) read(in *tar.Reader) (contents, error) {
 	c := contents{Sizes: map[string]int64{}}
 	var documentsSize int64

@@ -12,7 +12,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// saveCost is how many bytes an engine saves in the time that the network needs for one, roughly.
+// saveCost is roughly how many times faster an engine saves an image than the network transfers it.
 const saveCost = 20
 
 // lister is an engine that can say which layers it has (client.Client). Any other gets all layers of an image.
@@ -94,7 +94,7 @@ func (have inventory) omittable(diffIDs []string) (count int) {
 	return count
 }
 
-// bestDonor returns the image that has the most bytes of some parts, and their number.
+// bestDonor returns the engine's image that contains the most bytes of the missing parts, and that number of bytes.
 func (have inventory) bestDonor(parts []part) (best ownImage, most int64) {
 	for _, own := range have.images {
 		var size int64
@@ -110,8 +110,9 @@ func (have inventory) bestDonor(parts []part) (best ownImage, most int64) {
 	return best, most
 }
 
-// stageOwn stages the layers that the engine has, but needs in the archive all the same: those above other layers than
-// in its own image, and with containerd's store all of them.
+// stageOwn stages layers from the engine's own images, so that they need not be downloaded. The archive needs such a
+// layer although the engine has it if the layers below it differ, and always with containerd's store. It does nothing
+// if saving the donor image would be slower than the network.
 func (x *Exchange) stageOwn(ctx context.Context, have inventory, layers []layer, report func(string)) error {
 	parts := x.missingParts(layers)
 	donor, size := have.bestDonor(parts)

@@ -7,12 +7,12 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// pathPrefetch is like pathKeep. It has its own path, because a node of 0.4 would copy the image a second time for its
-// task.
+// pathPrefetch is a request like pathKeep. It has its own path so that nodes of 0.4 refuse it, because they would copy
+// the image a second time for their task.
 const pathPrefetch = "/v1/prefetch"
 
-// Prefetch has some nodes copy an image now, in this order, because an update is about to give them tasks of it. It
-// does nothing unless this node has the image and no registry does. A failure only costs time: each task fetches its
+// Prefetch asks some nodes to copy an image now, in this order, because an update is about to give them tasks with it.
+// It does nothing unless this node has the image and no registry does. A failure only costs time: each task fetches its
 // image itself, and reports why it cannot.
 func (u *Unpublished) Prefetch(
 	ctx context.Context, name string, nodeIDs []string, pullable func(ctx context.Context, name string) bool,

@@ -65,7 +65,7 @@ type pusher struct {
 	addr, token string
 }
 
-// pushJob asks for the layers of an image above the lowest ones.
+// pushJob asks for the layers of an image, except for the lowest omitted ones.
 type pushJob struct {
 	image   ownImage
 	omitted int
@@ -86,14 +86,15 @@ func newPusher(cfg Config, staging *staging, log *slog.Logger) *pusher {
 	}
 }
 
-// pushable returns an image with its layers if it is large, and Docker's classic store has just built or loaded it.
-// Podman and containerd's store list a digest for each name, so their images do not pass.
+// pushable returns an image with its layers if a push is the better way to read it: the image is large, and Docker's
+// classic store has just built or loaded it. Podman and containerd's store list a digest for each name, so their images
+// never qualify.
 func (x *Exchange) pushable(ctx context.Context, found Image) (_ ownImage, ok bool) {
 	isNew := len(found.Digests) == 0 && time.Since(found.Tagged) < maxPushAge
 	if x.pusher == nil || !isNew || found.Size < minPushSize {
 		return ownImage{}, false
 	}
-	if x.cfg.Fetched.has(found.ID) { // Collect would take the tag for a user's
+	if x.cfg.Fetched.has(found.ID) { // Collect would assume that a user added the push's tag
 		return ownImage{}, false
 	}
 	i, err := x.cfg.Engine.ImageInspect(ctx, found.ID)
@@ -133,7 +134,8 @@ func (p *pusher) upperLayers(ctx context.Context, image ownImage, omitted int) *
 	}
 }
 
-// warmUp has Docker push an image in the background, so that it can skip these layers after the first edit.
+// warmUp makes Docker push an image in the background. Docker then remembers its layers, and can skip them when it
+// pushes the image's next build.
 func (p *pusher) warmUp(image ownImage) {
 	job, _ := p.enqueue(image, len(image.layers))
 	close(job.abandoned)
@@ -151,7 +153,8 @@ func (p *pusher) run(ctx context.Context) {
 	}
 }
 
-// serve answers a job before it removes the tag, so that the other node does not wait for that.
+// serve runs a job. It delivers the result before it removes the temporary tag, so that the other node does not wait
+// for that.
 func (p *pusher) serve(ctx context.Context, job pushJob) {
 	start := time.Now()
 	p.began.Store(&start)
@@ -198,8 +201,8 @@ func (p *pusher) read(ctx context.Context, job pushJob) (_ *savedImage, tag stri
 	if err != nil {
 		return nil, "", err
 	}
-	// In another network namespace, such as rootless Docker's, the port may belong to anyone. So the first request has
-	// no content. It always fails.
+	// If Docker runs in another network namespace, as rootless Docker does, the port may belong to anyone there. So the
+	// first request carries no image data, and only shows whether Docker reaches this registry. It always fails.
 	tag = p.addr + pushTagSuffix
 	_, _ = p.engine.DistributionInspect(ctx, tag, auth)
 	if !g.reached.Load() {
@@ -268,8 +271,9 @@ func (p *pusher) removeOldTags(ctx context.Context) {
 	}
 }
 
-// untag moves a tag to an empty image, and removes that. Docker would delete the real image with its last tag, and a
-// newer build may have taken its other names by now. A rollback still needs it.
+// untag removes a temporary tag without deleting its image: it moves the tag to an empty image, and removes that.
+// Docker deletes an image with its last tag, and a newer build may have taken the other tags by now, but a rollback
+// still needs the image.
 func (p *pusher) untag(ctx context.Context, tag string) {
 	timeout := answerTimeout
 	if ctx.Err() != nil { // the node is stopping

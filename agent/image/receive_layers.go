@@ -30,7 +30,8 @@ type interruptedError struct{ err error }
 func (e *interruptedError) Error() string { return e.err.Error() }
 func (e *interruptedError) Unwrap() error { return e.err }
 
-// errStale: the beginning of a layer from an earlier transfer may have been the wrong part, and is gone now.
+// errStale means that a resumed layer had the wrong hash. The part from the earlier transfer may be to blame, so the
+// layer was deleted, and the copy starts it again.
 var errStale = errors.New("a resumed layer was wrong")
 
 // copyLayers copies the layers of an image that this node lacks, and returns the image's ID in this node's engine.
@@ -93,7 +94,7 @@ func (x *Exchange) askOutline(
 	return outlineOf(id, c)
 }
 
-// carryOut stages the layers of a plan, which the caller has claimed, and loads the image.
+// carryOut downloads the layers of a plan, which the caller has claimed, and loads the image into the engine.
 func (x *Exchange) carryOut(
 	ctx context.Context, from holder, plan loadPlan, have inventory, report func(string),
 ) (own string, err error) {
@@ -117,7 +118,7 @@ func (x *Exchange) carryOut(
 	})
 }
 
-// missingParts returns what has not arrived of some layers.
+// missingParts returns the parts of the layers that have not arrived yet.
 func (x *Exchange) missingParts(layers []layer) (parts []part) {
 	for _, l := range layers {
 		if offset := x.staging.arrived(l); offset < l.size {

@@ -78,6 +78,7 @@ func repack(w io.Writer, r io.Reader, id string) (config string, err error) {
 	return config, p.out.Close()
 }
 
+// packer is the state of one call of repack.
 type packer struct {
 	out       *tar.Writer
 	id        string

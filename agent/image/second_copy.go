@@ -21,9 +21,9 @@ const (
 	// kept is the answer of a node that has the image now. Any other text is the error.
 	kept = "kept"
 
-	// recheck is how long an image counts as safe, as long as the nodes are the same.
+	// recheck is how long an image counts as safe without another check, unless the set of nodes changes.
 	recheck = 5 * time.Minute
-	// lonePatience is how long a first copy may take before the image is reported.
+	// lonePatience is how long the first attempt at a second copy may take before the image is reported as lone.
 	lonePatience = time.Minute
 	// maxKeepers is how many nodes are asked in one round to keep an image.
 	maxKeepers = 3
@@ -39,8 +39,8 @@ type Lone struct {
 	since time.Time
 }
 
-// SecondCopies keeps the images of services on two nodes if no registry has them, or only for a login. Each manager has
-// one. They choose the same nodes, so it does not matter which of them asks first.
+// SecondCopies keeps the images of services on two nodes if no registry has them, or if the registry needs a login.
+// Each manager runs one. All managers choose the same nodes, so it does not matter which of them asks first.
 type SecondCopies struct {
 	Exchange *Exchange
 	// Self is this node's ID.
@@ -49,7 +49,7 @@ type SecondCopies struct {
 	// registry has one.
 	HidesOrigin func(ctx context.Context) bool
 	Pullable    func(ctx context.Context, name string) bool
-	// NeedsLogin, if set, reports whether a registry has an image only for a login, which may expire.
+	// NeedsLogin, if set, reports whether an image can only be pulled with a login, which may expire.
 	NeedsLogin func(name string) bool
 
 	peers []Peer
@@ -102,7 +102,8 @@ func keeperOrder(a, b Peer) int {
 	return 1
 }
 
-// ensure reports whether an image is safe, or unknown to all nodes.
+// ensure makes a second copy of an image if it needs one. It reports whether nothing is left to do: the image is on two
+// nodes, in a public registry, or on no node at all.
 func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, now time.Time) bool {
 	x := s.Exchange
 	found, use, err := Lookup(ctx, x.cfg.Engine, name)
@@ -225,7 +226,8 @@ func (x *Exchange) serveCopy(fetch func(ctx context.Context, id, name string) er
 	}
 }
 
-// keep copies an image unless this node has it. It makes one copy at a time, because all managers ask for the same.
+// keep copies an image unless this node has it. It makes one copy at a time, because all managers ask for the same
+// images.
 func (x *Exchange) keep(ctx context.Context, id, name string) error {
 	select {
 	case x.keeping <- struct{}{}:

@@ -82,7 +82,8 @@ func (x *Exchange) serveFind(w http.ResponseWriter, r *http.Request) {
 }
 
 // requested returns the caller and the image of a request, if the caller is a node that knows the image's full ID.
-// Otherwise it answers the request, with the status missing if the engine does not have the image.
+// Otherwise it writes an error and returns false. missing is the HTTP status for an image that the engine does not
+// have.
 func (x *Exchange) requested(w http.ResponseWriter, r *http.Request, missing int) (from Peer, found Image, ok bool) {
 	id := r.PathValue("id")
 	from, known := x.caller(r)
@@ -100,7 +101,8 @@ func (x *Exchange) requested(w http.ResponseWriter, r *http.Request, missing int
 	return from, found, found.ID == id
 }
 
-// admit takes a slot for a copy to a node. Without one, it answers with the nodes that have the image already.
+// admit takes an upload slot for a copy to a node. If none is free, it answers with 503 and the nodes that already have
+// the image, and returns false.
 func (x *Exchange) admit(w http.ResponseWriter, from Peer, id string) bool {
 	if x.startUpload(from.Addr) {
 		return true

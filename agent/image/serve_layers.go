@@ -18,8 +18,8 @@ const (
 	pathLayers   = "/v1/layers/"
 	// headerLayers is in the answer to HEAD if the node serves single layers.
 	headerLayers = "Image-Layers"
-	// headerDiffIDs is in that answer if the node is faster when it may omit the lowest layers. The caller then says in
-	// paramOmit how many of them it has.
+	// headerDiffIDs, in the same answer, lists the image's layers if the node can serve it faster without the lowest
+	// ones. The caller then says in paramOmit how many of those it has.
 	headerDiffIDs = "Image-Diff-Ids"
 	paramOmit     = "omit"
 
@@ -36,7 +36,8 @@ type part struct {
 // String returns the part as it is in a request.
 func (p part) String() string { return fmt.Sprintf("%s@%d", p.digest, p.offset) }
 
-// parseParts finds the parts of a request among the layers of an image. So a digest alone gets nobody a layer.
+// parseParts finds the parts of a request among the layers of an image. Knowing a layer's digest is therefore not
+// enough to get it: the caller must know the image's ID.
 func parseParts(texts []string, layers []layer) (parts []part, err error) {
 	for _, text := range texts {
 		digest, number, _ := strings.Cut(text, "@")

@@ -31,7 +31,7 @@ const (
 	progressEvery = time.Second
 )
 
-// busyError: the node is sending images to others. These have the image already.
+// busyError means that the source is busy sending images to other nodes. others are nodes that already have the image.
 type busyError struct{ others []netip.Addr }
 
 func (*busyError) Error() string { return "the node is busy giving images to others" }
@@ -95,8 +95,8 @@ func (x *Exchange) copyArchive(
 	return own, err
 }
 
-// download makes a request, and calls use with the answer. Meanwhile it calls tell from time to time, and ends use's
-// context if the node is silent.
+// download makes a request, and calls use with the answer. Meanwhile it calls tell regularly to report the progress,
+// and cancels use's context if the node goes silent.
 func (x *Exchange) download(
 	ctx context.Context, from holder, path string, tell func(*source), use func(context.Context, *source) error,
 ) error {
@@ -148,9 +148,9 @@ func unpacking(from holder) string { return "unpacking the image, which came fro
 // loadedID is the prefix of an engine's message about a loaded image without a name.
 const loadedID = "Loaded image ID: "
 
-// load loads an archive into the engine, and finds the image there. If the engine has another kind of store than the
-// source's, the image has another ID: that of its configuration, which write returns, or of a manifest that the engine
-// has created.
+// load loads the archive that write produces into the engine, and returns the image's ID there. If the engine has
+// another kind of store than the source's, that ID differs from id: it is the hash of the configuration, which write
+// returns, or of a manifest that the engine has created.
 func (x *Exchange) load(
 	ctx context.Context, id string, write func(io.Writer) (config string, err error),
 ) (own string, err error) {

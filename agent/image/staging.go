@@ -25,7 +25,7 @@ const (
 
 var errWrongLayer = errors.New("a layer does not have the content that the image's digests describe")
 
-// diskError is an error of this node's own disk. The whole archive needs no space there.
+// diskError is an error of this node's own disk. The copy then falls back to the whole archive, which needs no staging.
 type diskError struct{ err error }
 
 func (e *diskError) Error() string { return e.err.Error() }
@@ -46,7 +46,8 @@ func freeSpace(dir string) (int64, error) {
 	return int64(s.Bavail) * int64(s.Bsize), err
 }
 
-// makeRoom creates the directory, and checks that its disk can hold some bytes twice: the engine makes a copy.
+// makeRoom creates the directory, and checks that its disk has room for twice the size, because the engine makes its
+// own copy. It frees nothing.
 func (s *staging) makeRoom(size int64) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return &diskError{err}

@@ -18,7 +18,8 @@ const (
 // Unpublished finds the images that exist only on the swarm's nodes. It is safe for concurrent use.
 type Unpublished struct {
 	Exchange *Exchange
-	// HidesOrigin is as in SecondCopies.
+	// HidesOrigin reports whether the engine lists a registry's digest for all images, even those that were built or
+	// loaded.
 	HidesOrigin func(ctx context.Context) bool
 
 	mu    sync.Mutex
@@ -30,7 +31,8 @@ type origin struct {
 	expires  time.Time
 }
 
-// Among returns those of the images that a manager has, and no registry. pullable is asked if the engine cannot tell.
+// Among returns those of the images that a manager has, but no registry. It calls pullable if the engine cannot tell
+// where an image came from.
 func (u *Unpublished) Among(
 	ctx context.Context, names []string, pullable func(ctx context.Context, name string) bool, now time.Time,
 ) []string {
