@@ -18,21 +18,21 @@ import (
 // address, its session or the path to another node.
 const lookupEvery, lookupLost = 10 * time.Second, 2 * time.Second
 
-// addrWatcher follows the address that a member advertises.
+// addrWatcher notices when the address that a member advertises has changed, and makes the node use the new one.
 type addrWatcher struct {
 	settings config.Settings
 	// connected reports whether the node has a session, and unreached lists the nodes that the mesh does not reach.
 	connected func() bool
 	unreached func() []string
-	// moved is called when the settings have the new address.
+	// moved is called after the new address was stored in the settings.
 	moved func(netip.AddrPort)
 
 	// hadAddr is the last advertised address that was one of this machine's.
 	hadAddr atomic.Pointer[netip.Addr]
 }
 
-// run makes the node advertise another address when its own has changed, until ctx ends. Tasks and their
-// connections do not notice that; a manager joins raft again with the new address.
+// run switches the advertised address whenever the node's address changes, until ctx ends. Tasks and their connections
+// are not affected. A manager rejoins raft with the new address.
 func (w *addrWatcher) run(ctx context.Context) error {
 	s := w.settings
 	w.lost() // records the address that the machine has at the start
@@ -44,7 +44,7 @@ func (w *addrWatcher) run(ctx context.Context) error {
 		last = time.Now()
 		old := s.Advertised()
 		now, err := s.AddrNow(ctx, old)
-		if err != nil || now == old || !now.Addr().IsGlobalUnicast() { // the last one is the best guess
+		if err != nil || now == old || !now.Addr().IsGlobalUnicast() { // keep the last known address
 			continue
 		}
 		s.Logger.Info("this node has another address now", "addr", now.String())
@@ -69,7 +69,7 @@ func (w *addrWatcher) lost() bool {
 // addressLook is how often a member that waits for an address checks whether the machine has it.
 const addressLook = 500 * time.Millisecond
 
-// leaveOrder ends the wait for an address: the node is to leave its swarm.
+// leaveOrder is the error that ends the wait for an address. It carries the order to leave the swarm.
 type leaveOrder struct{ *order }
 
 func (*leaveOrder) Error() string { return "the node is to leave its swarm" }
@@ -111,8 +111,8 @@ func (d *daemon) awaitMember(ctx context.Context, o *order, ready func(config.In
 	}
 }
 
-// awaitAddr sets what the node waits for, and lets it accept an order to leave; with "" it refuses further orders. An
-// order that has already arrived is returned.
+// awaitAddr records why the node is waiting, and lets it accept an order to leave meanwhile. An empty problem ends the
+// wait, and further orders are refused. If an order has already arrived, it is returned as a *leaveOrder.
 func (d *daemon) awaitAddr(problem string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -24,7 +24,7 @@ import (
 const (
 	// returnTime is how long requests may wait for a node that has just started to be back in its swarm.
 	returnTime = 10 * time.Second
-	// leftTime bounds how long the parts of a membership may take to end after the node has left.
+	// leftTime limits how long Leave waits for the parts of the membership to stop.
 	leftTime = time.Minute
 )
 
@@ -68,7 +68,8 @@ func (d *daemon) Assignments() state.Assignments {
 	return state.Assignments{}
 }
 
-// member is api.Config.Member.
+// member implements api.Config.Member: it returns the parts of the current membership that the API calls, or false if
+// there is no membership.
 func (d *daemon) member() (api.Member, bool) {
 	m := d.membership()
 	if m == nil {
@@ -160,8 +161,8 @@ func (d *daemon) await(ctx context.Context, want swarm.LocalNodeState) error {
 	}
 }
 
-// usage returns what measures a task's container, because Docker has no statistics of one in a sandbox's network. The
-// built-in engine has them.
+// usage returns the function that measures a task's container, because Docker reports no statistics for a container in
+// a sandbox's network. It returns nil for the built-in engine, which does report them.
 func (d *daemon) usage() func(pid int) (*container.StatsResponse, error) {
 	if d.cfg.UsesBuiltin() {
 		return nil

@@ -27,7 +27,7 @@ type builtin struct {
 	engine  *engine.Engine
 	runtime config.RuntimeChoice
 	dataDir string
-	// end ends it; its containers go on. ended receives the reason for the end.
+	// end stops the engine, but not its containers. ended receives the result of the engine's Run.
 	end   context.CancelFunc
 	ended chan error
 }
@@ -56,7 +56,8 @@ func newBuiltin(dataDir, version, ociRuntime string, log *slog.Logger) (*builtin
 	return &builtin{engine: e, dataDir: dataDir, ended: make(chan error, 1)}, nil
 }
 
-// startError returns why the machine lets the engine start no container; "" if it does, or if b is nil.
+// startError returns why the engine cannot start any container on this machine. It returns "" if it can, or if b is
+// nil.
 func (b *builtin) startError() string {
 	if b != nil {
 		if err := b.engine.Obstacle(); err != nil {
@@ -83,7 +84,7 @@ func (b *builtin) start() error {
 	}
 }
 
-// watch returns when ctx ends, or with an error when the engine does.
+// watch returns nil when ctx ends, or an error if the engine stops first.
 func (b *builtin) watch(ctx context.Context) error {
 	select {
 	case err := <-b.ended:
@@ -100,7 +101,7 @@ func (b *builtin) stop() error {
 }
 
 // RemoveBuiltinEngine removes the built-in engine of a node that has stopped for good, with all its containers, volumes
-// and images. There may be none. The caller makes sure that no node runs on dataDir.
+// and images. It is no error if the node has no such engine. The caller makes sure that no node runs on dataDir.
 func RemoveBuiltinEngine(ctx context.Context, dataDir string) error {
 	if err := removeBuiltinContainers(ctx, dataDir); err != nil {
 		return err
@@ -128,7 +129,7 @@ func removeBuiltinContainers(ctx context.Context, dataDir string) error {
 	return nil
 }
 
-// withBuiltin runs the built-in engine of a node that does not run, for as long as do takes.
+// withBuiltin starts the built-in engine of a stopped node, calls do with a client for it, and stops the engine again.
 func withBuiltin(dataDir string, do func(c *client.Client) error) (err error) {
 	b, err := newBuiltin(dataDir, "", "", slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -154,10 +155,11 @@ func AskEngine(ctx context.Context, c *client.Client) (Engine, error) {
 	return docker.InspectEngine(ctx, c)
 }
 
-// IsBuiltin reports whether an engine is the one in this program.
+// IsBuiltin reports whether an engine is the built-in one.
 func IsBuiltin(e Engine) bool { return e.Builtin() }
 
-// openBuiltin opens the built-in engine with the runtime of this start.
+// openBuiltin chooses the OCI runtime for this start, and opens the built-in engine with it. If the runtime changes,
+// the containers of the previous runtime are stopped first. old is what the last start stored.
 func (d *daemon) openBuiltin(old config.Stored) error {
 	dataDir := d.cfg.DataDir
 	upgrading := d.cfg.Parent != nil && d.cfg.Parent.Next
@@ -165,12 +167,12 @@ func (d *daemon) openBuiltin(old config.Stored) error {
 	if err != nil {
 		return err
 	}
-	// A node that could run nothing chooses again, but not in an upgrade: the old program may have to take over again,
-	// and would not know this runtime.
+	// A node on which no runtime worked chooses again at each start. During an upgrade it does not switch to a runtime
+	// without namespaces: the old binary may have to take over again, and would not know that runtime.
 	if upgrading && changes && engine.IsPlain(c.Runtime) {
 		c.Runtime, changes = "", false
 	}
-	if changes { // the leader, and the owner, take the node's runtime for that of all its containers
+	if changes { // the leader and the user assume that all containers of a node use the same runtime
 		d.cfg.Logger.Info("the runtime changes: containers stop, and tasks are replaced", "runtime", c.Name())
 		if err := withBuiltin(dataDir, endContainers); err != nil {
 			return fmt.Errorf("stop the containers of the last runtime: %w", err)
@@ -179,7 +181,8 @@ func (d *daemon) openBuiltin(old config.Stored) error {
 	if err := old.KeepRuntime(dataDir, c); err != nil {
 		return fmt.Errorf("keep the choice of the runtime: %w", err)
 	}
-	// A node that is about to join may come into a swarm of 0.2.
+	// Version 0.2 cannot read the engine's directory after its conversion, and a node that is about to join may find a
+	// swarm that still runs 0.2.
 	joinsUnconverted := d.cfg.Join != "" && c.Runtime != engine.NativeRuntime
 	mayNeedOldFormat := d.wasMember || upgrading || joinsUnconverted
 	if !mayNeedOldFormat || old.Level >= config.ConversionLevel {
@@ -191,7 +194,8 @@ func (d *daemon) openBuiltin(old config.Stored) error {
 	return err
 }
 
-// allowConversion is called when this node cannot go back to version 0.2 any more.
+// allowConversion lets the built-in engine convert its directory to a format that version 0.2 cannot read. Call it only
+// when this node can no longer go back to that version.
 func allowConversion(c config.Config) {
 	if !c.UsesBuiltin() {
 		return

@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// attachTimeout is how long a container waits for its place in the networks (Swarm's).
+// attachTimeout is how long a container waits to be connected to its networks. The value is Swarm's.
 const attachTimeout = 20 * time.Second
 
 // containerAttacher connects containers of `docker run --network` to the swarm's networks (api.Attacher): the leader
@@ -23,7 +23,7 @@ type containerAttacher struct {
 
 	// leader sends requests to the leader.
 	leader func() manager.Client
-	// await returns when a task of this node has reached a state, or its end.
+	// await returns when a task of this node has reached a state, or has ended.
 	await    func(ctx context.Context, taskID string, st swarm.TaskState) (swarm.TaskStatus, error)
 	executor *docker.Executor
 }
@@ -50,7 +50,7 @@ func (a *containerAttacher) Attach(ctx context.Context, req state.AttachedContai
 		// If no manager answers, the task ends by itself: its container does not start.
 		_ = a.leader().Detach(ctx, taskID)
 	}
-	ready := swarm.TaskStateStarting // then its ports are known to be free, too
+	ready := swarm.TaskStateStarting // by then its ports are known to be free, too
 	if req.Joins {
 		ready = swarm.TaskStateRunning
 	}

@@ -14,8 +14,9 @@ import (
 // doctorTimeout is longer than the checks of `meshswarm doctor` may take.
 const doctorTimeout = 30 * time.Second
 
-// doctor returns api.Config.Doctor, or nil if this program is not meshswarm. The checks are those of the command, in a
-// child of the node: so they see the node's account and limits, and one that hangs can be killed. Requests take turns.
+// doctor returns the function for api.Config.Doctor, or nil if the node has no parent process, because its binary may
+// then not be meshswarm. The function runs `meshswarm doctor` as a child of the node, so the checks see the node's
+// account and limits, and can be killed if they hang. Requests run one at a time.
 func (d *daemon) doctor() func(context.Context) ([]ownapi.Finding, error) {
 	if d.cfg.Parent == nil {
 		return nil
@@ -34,7 +35,7 @@ func (d *daemon) doctor() func(context.Context) ([]ownapi.Finding, error) {
 			"--data-dir="+d.cfg.DataDir)
 		cmd.Args[0], cmd.WaitDelay = "meshswarm", time.Second
 		out, err := cmd.Output()
-		if notJSON := json.Unmarshal(out, &found); notJSON != nil { // it also fails for what is broken
+		if notJSON := json.Unmarshal(out, &found); notJSON != nil { // failed checks also exit with an error
 			return nil, fmt.Errorf("run the node's checks: %w", cmp.Or(ctx.Err(), err, notJSON))
 		}
 		return found, nil

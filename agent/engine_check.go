@@ -10,8 +10,8 @@ import (
 
 const engineTimeout = 10 * time.Second
 
-// checkEngine returns an error if no engine answers. That fails a first start: the address is wrong, or there is no
-// engine. Later on, a node waits for an engine that is away.
+// checkEngine returns an error if no engine answers. That error fails a node's first start, because the address is
+// wrong or there is no engine. On later starts, the node waits for the engine instead.
 func checkEngine(ctx context.Context, engine *client.Client) error {
 	asked, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()
@@ -19,7 +19,7 @@ func checkEngine(ctx context.Context, engine *client.Client) error {
 		if ctx.Err() != nil { // not the engine's fault
 			return context.Cause(ctx)
 		}
-		// The text only: the command line takes the client's own errors for those of a meshswarm node that does not
+		// Not %w: the command line would mistake the Docker client's error for that of a meshswarm node that does not
 		// answer.
 		return fmt.Errorf("no container engine answers at %s: %v: start one, or name another with --docker-host; "+
 			"or use --runtime builtin, which needs none; `meshswarm doctor` says how", engine.DaemonHost(), err)

@@ -19,9 +19,9 @@ import (
 // leaderless.
 const elections = 5
 
-// forceNewCluster makes this manager the only one, with the state that it has, after the majority was lost. It is
-// refused while any leader answers. The other managers become workers: nothing of their old state gets into the swarm
-// before they present a worker's certificate, which they receive when they come back.
+// forceNewCluster makes this manager the only one, with its current state, after the quorum was lost. It refuses while
+// any leader answers. The other managers become workers. Their old state cannot enter the swarm, because they have to
+// present a worker's certificate first, which they receive when they come back.
 func (r *raftRecovery) forceNewCluster(ctx context.Context, loss onLoss) error {
 	if !r.identity.isManager() {
 		return errors.New("this node is a worker, and only managers have the state for a new cluster: use " +
@@ -65,7 +65,8 @@ func (r *raftRecovery) forceNewClusterAtStart(ctx context.Context, asked bool, l
 	return r.member.setRaftDamage(reason)
 }
 
-// reinitialize rewrites the raft state while no manager runs. While it does, the persistent state says so.
+// reinitialize rewrites the raft state with this node as the only manager. No manager may be running.
+// Stored.ForcingNewCluster is set on disk during the rewrite, so that the next start notices a crash.
 func (r *raftRecovery) reinitialize(loss onLoss) error {
 	s := r.settings
 	found, err := raft.Salvage(s.Path(datadir.Raft), r.seal)
@@ -115,8 +116,8 @@ func (r *raftRecovery) reinitialize(loss onLoss) error {
 	return nil
 }
 
-// soleManager is the batch that leaves one manager. All others become workers that still have to give up their manager
-// state.
+// soleManager returns the batch that leaves the node with this ID as the only manager, and how many managers it
+// demotes. Those become workers, and are marked as Former until they have given up their manager state.
 func soleManager(v state.View, id, addr string) (former int, b state.Batch) {
 	b.Time = time.Now()
 	for _, n := range v.Nodes() {

@@ -27,17 +27,19 @@ const (
 	goBackTime = 30 * time.Second
 )
 
-// release is what a new agent needs before it starts.
+// release is the old agent's first message. It holds what the new agent needs before it starts.
 type release struct {
 	// Sockets are the names of the listeners that come with the message.
 	Sockets []string `json:"Sockets,omitempty"`
 	// Unlock is the swarm's unlock key, for a manager that would be locked without it.
 	Unlock []byte `json:"Unlock,omitempty"`
-	// Tasks are those that are attached to the data plane.
+	// Tasks are the IDs of the tasks that are attached to the data plane.
 	Tasks []string `json:"Tasks,omitempty"`
-	// Leases are those of the volume sets that the node holds, by ID: their tasks are not fenced meanwhile.
+	// Leases are the leases of the volume sets that the node holds, by ID. Passing them on keeps their tasks from being
+	// fenced during the upgrade.
 	Leases map[string]lease.Lease `json:"Leases,omitempty"`
-	// Health is the old agent's, which the new one has to reach. Level is the one that it has reported.
+	// Health is the old agent's health, which the new agent has to match. Level is the level that the old agent
+	// reported to the leader.
 	Health       health        `json:"Health"`
 	Level        int           `json:"Level"`
 	DrainTimeout time.Duration `json:"DrainTimeout"`
@@ -77,7 +79,9 @@ func (d *daemon) run(ctx context.Context) error {
 	return nil
 }
 
-// prepareHandover is called before the parts of the node are ended with ErrHandover. m is nil without a membership.
+// prepareHandover keeps the listeners open, tells the leader to expect an absence, gives up the leadership, and lets
+// API requests finish. It returns the beginning of the release message. It runs before the node's parts are stopped
+// with ErrHandover. m is nil without a membership.
 func (d *daemon) prepareHandover(ctx context.Context, m *membership) release {
 	u := d.upgrader
 	u.mu.Lock()
@@ -97,8 +101,8 @@ func (d *daemon) prepareHandover(ctx context.Context, m *membership) release {
 	return r
 }
 
-// handOver gives the node to the next agent, and to another if that fails, and returns when the connections have ended
-// that stay here. Of the node's parts only the data plane of m runs; m may be nil.
+// handOver passes the node to the next agent, and to another one if that agent fails. It returns when the connections
+// that stay in this process have ended. Of the node's parts, only the data plane of m still runs; m may be nil.
 func (d *daemon) handOver(ctx context.Context, m *membership, r release, next *handover.Conn) {
 	log := d.upgrader.log
 	if m != nil {
@@ -124,7 +128,7 @@ func (d *daemon) handOver(ctx context.Context, m *membership, r release, next *h
 	sandbox.TrimMemory()
 	drain, cancel := context.WithTimeout(ctx, r.DrainTimeout)
 	defer cancel()
-	go func() { // later upgrades are not this agent's
+	go func() { // discard the parent's events: later upgrades do not concern this agent
 		for drain.Err() == nil {
 			d.awaitOutcome(drain)
 		}
@@ -152,7 +156,8 @@ func (d *daemon) awaitOutcome(ctx context.Context) *handover.Conn {
 	}
 }
 
-// handTo gives the node to one agent. The parent ends an agent that hangs, and that ends the wait here.
+// handTo passes the listeners and the data plane to one agent. It needs no timeout: the parent kills an agent that
+// hangs, which closes the connection.
 func (d *daemon) handTo(ctx context.Context, m *membership, r release, next *handover.Conn) error {
 	defer next.Close()
 	defer context.AfterFunc(ctx, func() { _ = next.Close() })()

@@ -13,9 +13,9 @@ import (
 type currentIdentity struct {
 	dir        string
 	supervisor *manager.Supervisor
-	// seal has the identity's storage keys.
+	// seal encrypts the node's files with the identity's storage keys.
 	seal *secrets.Sealer
-	// replaced is called after a change: then connections that use the old certificate are opened again.
+	// replaced is called after the certificate has changed, to reopen the connections that use the old one.
 	replaced func()
 
 	mu sync.Mutex
@@ -35,7 +35,7 @@ func newCurrentIdentity(
 
 func (c *currentIdentity) get() *secrets.Identity { return c.current.Load() }
 
-// IsManager reports whether the node is a manager by its certificate.
+// isManager reports whether the node is a manager according to its certificate.
 func (c *currentIdentity) isManager() bool { return c.get().Role() == secrets.RoleManager }
 
 // unlockKey returns the key that the identity on disk is sealed with, nil if there is none.
@@ -45,8 +45,9 @@ func (c *currentIdentity) unlockKey() []byte {
 	return c.saved.Lock().Key
 }
 
-// replace saves a renewed certificate, then uses it. A worker's certificate is not presented before the manager has
-// stopped and its state is deleted: the leader takes a node that presents one for a node without old raft state.
+// replace saves a renewed certificate, then uses it, and starts or stops the manager to match its role. A worker's
+// certificate is only presented after the manager has stopped and its state is deleted, because the leader takes that
+// certificate as proof that the node has no old raft state.
 func (c *currentIdentity) replace(id *secrets.Identity) error {
 	toManager := id.Role() == secrets.RoleManager
 	c.mu.Lock()

@@ -22,7 +22,8 @@ type certRenewer struct {
 	rekeyer  *dataplane.Rekeyer
 }
 
-// run keeps the certificate fresh. That the node was removed is no failure here: the session reports it.
+// run keeps the certificate fresh. It returns nil if the node was removed from the swarm, because the session reports
+// that.
 func (r *certRenewer) run(ctx context.Context) error {
 	if err := r.Run(ctx); !errors.Is(err, rpc.ErrRemoved) {
 		return err
@@ -30,7 +31,7 @@ func (r *certRenewer) run(ctx context.Context) error {
 	return nil
 }
 
-// renewed takes a new certificate.
+// renewed switches to a new certificate, and tells the mesh's rekeyer about it.
 func (r *certRenewer) renewed(id *secrets.Identity) error {
 	old := r.identity.get()
 	if err := r.identity.replace(id); err != nil {

@@ -25,8 +25,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// imageUpkeep looks after images with what the store says about them. On every node it removes those that nobody needs;
-// on managers it also keeps second copies, and watches the logins of services.
+// imageUpkeep maintains the engine's images according to the swarm's store. On every node it removes unused images. On
+// managers it also keeps images that are in no registry on two nodes (second copies), and checks the registry logins of
+// services.
 type imageUpkeep struct {
 	nodeID, dataDir string
 	engine          *client.Client
@@ -40,7 +41,7 @@ type imageUpkeep struct {
 	log             *slog.Logger
 }
 
-// imagePeers are the other nodes that may have an image.
+// imagePeers returns the other nodes that are up, and so can be asked for an image.
 func imagePeers(a state.Assignments, self string) []image.Peer {
 	var out []image.Peer
 	for id, n := range a.Nodes {
@@ -51,8 +52,8 @@ func imagePeers(a state.Assignments, self string) []image.Peer {
 	return out
 }
 
-// runsImage reports whether a node has a task of an image, or may take over its volumes, by this manager's store; on
-// workers it is always false.
+// runsImage reports whether a node has a task with an image, or may take over the volumes of such a task. It reads this
+// manager's store, so on workers it is always false.
 func (u *imageUpkeep) runsImage(nodeID, name string) bool {
 	c := u.cluster()
 	if c == nil {
@@ -74,9 +75,9 @@ const (
 	// secondCopiesEvery and collectImagesEvery are the times between two rounds.
 	secondCopiesEvery  = 15 * time.Second
 	collectImagesEvery = time.Minute
-	// loginsEvery is short, because a login may end with the job that has deployed.
+	// loginsEvery is short, because a registry login may expire with the CI job that deployed the service.
 	loginsEvery = 2 * time.Second
-	// tightDisk is the free part of a disk below which it is nearly full.
+	// tightDisk is the fraction of free space below which a disk counts as nearly full.
 	tightDisk = 0.15
 )
 
@@ -117,7 +118,8 @@ func (u *imageUpkeep) keepSecondCopies(ctx context.Context) error {
 	return nil
 }
 
-// watchLogins looks after the images that need a login, while this node is a manager.
+// watchLogins checks the registry logins of services while this node is a manager. The leader also pulls their images
+// before the logins expire (image.Logins).
 func (u *imageUpkeep) watchLogins(ctx context.Context) error {
 	var tries sync.WaitGroup
 	defer tries.Wait()
@@ -152,7 +154,8 @@ func imageOf(t *swarm.TaskSpec) string {
 	return image.Name(t.ContainerSpec.Image)
 }
 
-// filesImages returns the images with the files of projects that the swarm needs: those that its secrets name.
+// filesImages returns the names of the images that carry the files of Compose projects. Each is named by a label of a
+// secret.
 func filesImages(v state.View) (names []string) {
 	for _, s := range v.Secrets() {
 		if name := s.Spec.Labels[checkout.LabelImage]; name != "" {
@@ -180,7 +183,8 @@ func (u *imageUpkeep) collectImages(ctx context.Context) error {
 	return nil
 }
 
-// needsImage is image.Config.Needs. A manager without a leader may not know the newest services.
+// needsImage implements image.Config.Needs. known is false on workers, and on a manager without a leader, which may not
+// know the newest services.
 func (u *imageUpkeep) needsImage(keys []string) (needed, known bool) {
 	c := u.cluster()
 	if c == nil {
@@ -190,8 +194,8 @@ func (u *imageUpkeep) needsImage(keys []string) (needed, known bool) {
 	return needsImage(c.Store().View(), keys), leader != ""
 }
 
-// needsImage reports whether a spec, a previous spec, a task that has not ended or a secret has an image with one of
-// the keys.
+// needsImage reports whether a spec, a previous spec, a task that has not ended or a secret refers to an image with one
+// of the keys (image.Key).
 func needsImage(v state.View, keys []string) bool {
 	if slices.ContainsFunc(filesImages(v), func(name string) bool { return slices.Contains(keys, image.Key(name)) }) {
 		return true
@@ -219,8 +223,8 @@ func serviceNeedsImage(v state.View, s *state.Service, keys []string) bool {
 	return slices.ContainsFunc(v.Revisions(s.ID), func(r *state.Revision) bool { return hasImage(&r.Spec) && inUse(r) })
 }
 
-// stacksNeed reports whether a hook, or a deploy in the history, has a deployer's image with one of the keys. No
-// registry could bring that image back for a rollback.
+// stacksNeed reports whether a service, a hook or a deploy in the history uses a deployer's image with one of the keys.
+// No registry could bring such an image back for a rollback.
 func stacksNeed(v state.View, keys []string) bool {
 	has := func(spec *swarm.ServiceSpec) bool {
 		names := []string{imageOf(&spec.TaskTemplate)}
@@ -237,7 +241,8 @@ func stacksNeed(v state.View, keys []string) bool {
 	return inHistory || slices.ContainsFunc(v.Services(), func(s *state.Service) bool { return has(&s.Spec) })
 }
 
-// withImages adds to a manager's figures the images that lack their second copy, and the logins that are refused.
+// withImages adds the problems with images to a manager's metrics: missing second copies, images that a backup could
+// not restore, and refused registry logins.
 type withImages struct {
 	api.StatsSource
 	images *imageUpkeep

@@ -11,7 +11,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// backupGaps returns the images of services that a recovery could not pull.
+// backupGaps returns what a recovery from an off-site backup would lack: the images of services that no registry has,
+// and project files that are stored in images. It returns nil if the swarm has no off-site backups.
 func (u *imageUpkeep) backupGaps(v state.View) (gaps []state.BackupGap) {
 	if !control.HasOffSiteBackups(v) {
 		return nil

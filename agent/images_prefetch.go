@@ -14,7 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// minPrefetchPause is the shortest time between two looks for updates.
+// minPrefetchPause is the shortest time between two checks for updates.
 const minPrefetchPause = 20 * time.Millisecond
 
 // serviceUpdate is the update of a service to a version of its spec.
@@ -23,7 +23,7 @@ type serviceUpdate struct {
 	version   uint64
 }
 
-// prefetchImages has the nodes of a service copy its new image as soon as an update begins, while this node is a
+// prefetchImages tells the nodes of a service to copy its new image as soon as an update begins, while this node is a
 // manager. Otherwise each node would begin only when the update reaches it.
 func (u *imageUpkeep) prefetchImages(ctx context.Context) error {
 	var running sync.WaitGroup
@@ -80,8 +80,8 @@ func (u *imageUpkeep) prefetch(ctx context.Context, v state.View, s *state.Servi
 	})
 }
 
-// outdatedNodes returns the nodes that still run an earlier image of a service, in the order of the service's
-// update. After a change of the placement there are none: a node must not learn the ID of an image that it may not run.
+// outdatedNodes returns the nodes that still run an earlier image of a service, in the order of the service's update.
+// It skips tasks whose placement has changed, because a node must not learn the ID of an image that it may not run.
 func outdatedNodes(v state.View, s *state.Service) (nodeIDs []string) {
 	next := &s.Spec.TaskTemplate
 	tasks := slices.SortedFunc(slices.Values(v.TasksByService(s.ID)), func(a, b *state.Task) int {

@@ -130,7 +130,8 @@ func (d *daemon) initOrJoin(ctx context.Context, cfg config.Config) (nodeID stri
 // errState: the node is not in the state that the request needs.
 var errState = errors.New("this node is busy with another change of its membership")
 
-// submit has runMemberships carry out an order if the node is in state from, and returns when the node is ready.
+// submit passes an order to runMemberships if the node is in state from, and returns when the node is ready. In any
+// other state the error is errState.
 func (d *daemon) submit(ctx context.Context, from swarm.LocalNodeState, o *order) (nodeID string, err error) {
 	type answer struct {
 		info config.Info
@@ -174,8 +175,8 @@ func newUnlockKey() (string, error) {
 	return secrets.FormatUnlockKey(key), err
 }
 
-// Unlock implements control.LocalNode. While too few managers are unlocked for a majority it does not wait for the
-// swarm: the node is open, and the next one has to be unlocked, too.
+// Unlock implements control.LocalNode. It waits at most managerTime for the swarm, and then still succeeds: there may
+// be no quorum until further managers are unlocked.
 func (d *daemon) Unlock(ctx context.Context, text string) error {
 	key, err := secrets.ParseUnlockKey(text)
 	if err != nil {

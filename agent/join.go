@@ -21,9 +21,9 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
-// becomeMember resumes the membership on disk, or else joins the swarm that cfg names, or else creates a new one. An
-// order that only resumes gets errNoSwarm if there is nothing on disk, and secrets.ErrLocked if a locked manager's key
-// is missing.
+// becomeMember resumes the membership on disk, or else joins the swarm that o.cfg names, or else creates a new swarm.
+// The error is errNoSwarm if o.resume is set and there is nothing on disk, secrets.ErrLocked if a locked manager's key
+// is missing, and a *notYet if the caller should try again.
 func becomeMember(ctx context.Context, o *order) (*member, error) {
 	cfg := o.cfg
 	old, err := config.Load(cfg.DataDir)
@@ -68,7 +68,8 @@ func becomeMember(ctx context.Context, o *order) (*member, error) {
 	return &member{settings: s, identity: created.Identity, creating: created, created: true}, nil
 }
 
-// notYet: a member cannot resume yet, because the machine lacks an address, or its clock is not set.
+// notYet is the error of a member that cannot resume yet, because the machine lacks an address, or its clock is not
+// set.
 type notYet struct {
 	nodeID string
 	what   string // "network" or "clock"
@@ -78,11 +79,12 @@ type notYet struct {
 func (w *notYet) Error() string { return w.err.Error() }
 func (w *notYet) Unwrap() error { return w.err }
 
-// askTime is how long a member waits for the manager at --join, to learn whose its token is.
+// askTime is how long a member waits for the manager at --join to tell which swarm the token belongs to.
 const askTime = 5 * time.Second
 
-// checkToken rejects the token of another swarm. A token for a CA that the node does not trust may also be one of its
-// own swarm, from before or after a change of the CA: in a script that starts the node at each boot, for example.
+// checkToken rejects a member's --token if it belongs to another swarm. An unknown CA does not prove that: the token
+// may be from before or after a change of this swarm's CA, for example in a script that starts the node at each boot.
+// In that case the manager at --join is asked.
 func checkToken(ctx context.Context, s config.Settings, old config.Stored, identity *secrets.Identity) error {
 	token, err := secrets.ParseToken(s.Token)
 	if err != nil {
@@ -128,6 +130,8 @@ func FindManager(ctx context.Context, addrs []string, token string) (addr string
 	return addr, nil
 }
 
+// resume continues the membership on disk. It tries to renew an expired certificate, and notices a manager's missing
+// raft state.
 func resume(ctx context.Context, s config.Settings, old config.Stored, identity *secrets.Identity) (*member, error) {
 	if now := time.Now(); !now.After(identity.Expiry()) {
 		var clock *secrets.ClockError
@@ -172,7 +176,7 @@ func joinSwarm(ctx context.Context, s config.Settings) (*member, error) {
 	}
 	others := slices.DeleteFunc(resp.Managers, func(addr string) bool { return addr == s.Join })
 	m := &member{settings: s, identity: identity}
-	m.Managers = append([]string{s.Join}, others...) // first the one that has answered
+	m.Managers = append([]string{s.Join}, others...) // the manager that answered comes first
 	if s.AnyPort && resp.DataPathPort != 0 {         // only the answer says which port the swarm uses
 		m.settings.DataPathPort = resp.DataPathPort
 		err = m.settings.MeshAddrs()
@@ -192,8 +196,9 @@ func joinSwarm(ctx context.Context, s config.Settings) (*member, error) {
 // withdrawTime bounds the cleanup after a failed join.
 const withdrawTime = 5 * time.Second
 
-// withdraw undoes the join of a node that cannot start: it is removed from the swarm's list of nodes and from the disk.
-// If no leader answers, both stay. The reason why the node does not start may be the end of ctx.
+// withdraw undoes the join of a node that cannot start: it removes the node from the swarm's list of nodes, and the
+// membership from the disk. If no leader answers, both stay. It ignores the cancellation of ctx, which may be the very
+// reason why the node does not start.
 func (m *member) withdraw(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTime)
 	defer cancel()

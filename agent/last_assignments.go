@@ -19,11 +19,12 @@ const movedPatience = 4 * time.Second
 // lastAssignments are the assignments on disk, with which a node resumes before it has heard from the leader.
 type lastAssignments struct {
 	assignments *dataplane.Assignments
-	// held wait for run, because the node has moved.
+	// held are the assignments from disk that run applies later, because the node's address has changed.
 	held state.Assignments
 }
 
-// load reads the assignments, and applies them unless the node has another address now. In an upgrade it has not moved.
+// load reads the assignments, and applies them unless the node's address has changed since they were saved. During an
+// upgrade it always applies them.
 func (l *lastAssignments) load(s config.Settings, seal *secrets.Sealer, nodeID string, upgrade bool) {
 	last, err := datadir.LoadAssignments(s.DataDir, seal)
 	if err != nil {

@@ -27,7 +27,7 @@ var (
 )
 
 const (
-	// pingTime is how long an engine may take to answer a ping, silentTime is leaver.silence.
+	// pingTime is how long an engine may take to answer a ping, and silentTime is the value of leaver.silence.
 	pingTime   = 2 * time.Second
 	silentTime = 5 * time.Second
 	// stopTime is how long stopping all tasks may take beyond the longest grace period: connections are drained first.
@@ -55,11 +55,12 @@ type leaver struct {
 	connected func() bool
 	// disconnect keeps containers of `docker run --network` alive when the swarm's networks go away.
 	disconnect func()
-	// inEffect waits until all nodes follow the store as it was at an index.
+	// inEffect waits until all nodes have applied the store's state up to an index.
 	inEffect func(ctx context.Context, index uint64) error
 	// announceLeaving tells the leader that this node is about to stop.
 	announceLeaving func()
-	// stopByHand stops the containers that are no tasks, and would have no engine after the node's end; it may be nil.
+	// stopByHand stops the containers that users have started by hand, which would have no engine once the node has
+	// stopped. It may be nil.
 	stopByHand func(ctx context.Context) error
 	// end stops the node; the cause decides what happens afterwards.
 	end func(cause error)
@@ -68,7 +69,7 @@ type leaver struct {
 	ping    func(ctx context.Context) error
 	silence time.Duration
 
-	// waitsFor is what the end is waiting for, a string; empty when it is over.
+	// waitsFor is a string that tells users what Leave or Down is waiting for. It is empty when neither is running.
 	waitsFor atomic.Value
 }
 
@@ -91,7 +92,7 @@ func (l *leaver) Leave(ctx context.Context, force bool) error {
 		return stopped
 	}
 	if stopped == nil {
-		_ = l.flush(ctx) // the log and the swarm's status have it, and the volumes stay on this machine
+		_ = l.flush(ctx) // a failure is in the log and the swarm's status; the volumes stay on this machine
 	}
 	ctx, cancel := context.WithTimeout(ctx, clearTime)
 	defer cancel()
@@ -137,8 +138,8 @@ func ordered(tasks map[string]state.AssignedTask) bool {
 	return true
 }
 
-// Down stops the node and its tasks; the membership stays on disk. Before, it gives volumes that are moving away up to
-// moveTime to arrive.
+// Down stops the node and its tasks; the membership stays on disk. First it waits up to moveTime for volumes that are
+// moving to other nodes.
 func (l *leaver) Down(ctx context.Context, moveTime time.Duration) error {
 	defer l.waitsFor.Store("")
 	l.awaitMoves(ctx, moveTime)

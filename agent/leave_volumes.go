@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	// A move may take downMoveTime when a user stops the node, but only shutdownMoveTime when the machine shuts down:
-	// systemd may kill the node after 90 s. `doctor` and `status` warn if it has less.
+	// A volume's move may take downMoveTime when a user stops the node, but only shutdownMoveTime when the machine
+	// shuts down, because systemd may kill the node after 90 s. `doctor` and `status` warn if the node would get less
+	// time.
 	downMoveTime, shutdownMoveTime = 24 * time.Hour, 30 * time.Second
 	// flushTime bounds the final snapshots and their copies.
 	flushTime = 10 * time.Minute
@@ -22,14 +23,15 @@ const (
 	releaseTime = 5 * time.Second
 )
 
-// volumeSets is the part of volume.Node that the node's end needs.
+// volumeSets is the part of volume.Node that a leaver needs.
 type volumeSets interface {
 	Held() (copied []state.VolumeSet, moving []string)
 	Stopping()
 	Flush(ctx context.Context) error
 }
 
-// guardsVolumes reports whether the node holds volumes with copies, or is the only manager of a swarm with a failover.
+// guardsVolumes reports whether the node must stop in order to protect volumes: it holds volumes that are replicated or
+// moving, or it is the only manager of a swarm in which a volume has automatic failover.
 func (l *leaver) guardsVolumes() bool {
 	c := l.cluster()
 	copied, moving := l.sets.Held()
@@ -61,8 +63,8 @@ func (l *leaver) awaitMoves(ctx context.Context, limit time.Duration) {
 	}
 }
 
-// releaseHolders waits, on the only manager, until the leader has suspended all failovers and the holders know it.
-// They would otherwise cut their tasks off while this node is away.
+// releaseHolders waits, on the only manager, until the leader has suspended all failovers and the holders of the
+// volumes know it. Otherwise their leases would expire while this node is down, and they would fence their tasks.
 func (l *leaver) releaseHolders(ctx context.Context) {
 	c := l.cluster()
 	if c == nil || len(c.Members()) != 1 || len(c.Store().View().VolumeSets()) == 0 {
@@ -84,7 +86,7 @@ func (l *leaver) releaseHolders(ctx context.Context) {
 	}
 }
 
-// flush sends the final snapshots of the volumes with copies, after the tasks have stopped.
+// flush sends the final snapshots of the replicated volumes. The tasks must have stopped.
 func (l *leaver) flush(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, flushTime)
 	defer cancel()

@@ -38,7 +38,8 @@ func lostChanges(found raft.Salvaged) *ownapi.LostChanges {
 	}
 }
 
-// lossRefusal is the error of a repair that the user has to confirm. Its class tells the command line to ask.
+// lossRefusal returns the error for a repair that the user has to confirm. It is a Conflict, which tells the command
+// line to ask.
 func lossRefusal(lost *ownapi.LostChanges, damage error, dataDir string) error {
 	return errdefs.Conflict(fmt.Errorf(`the swarm's state is damaged (%v), and the repair would drop %s.
 Services, secrets and nodes that were added since then would be forgotten, and their tasks stopped. Volumes stay.
@@ -47,7 +48,8 @@ Nothing has been changed. To confirm, use --force-new-cluster --accept-loss with
 		"`meshswarm up`", damage, lost, dataDir))
 }
 
-// recordLoss is the change after which `status` reports a loss, together with any that it reports already.
+// recordLoss returns the change to the store that makes `status` report a loss, added to any loss that it already
+// reports.
 func recordLoss(c *state.Cluster, lost ownapi.LostChanges) (state.Op, error) {
 	if earlier := ownapi.LostChangesOf(c.Spec.Labels); earlier != nil {
 		lost.Count += earlier.Count

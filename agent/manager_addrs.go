@@ -48,8 +48,9 @@ func (a *managerAddrs) others() []string {
 	return slices.DeleteFunc(a.all(), func(addr string) bool { return addr == self })
 }
 
-// reached returns the control addresses of the managers whose relays this node is connected to. Without
-// one, it returns the addresses of its join that no manager advertises: a load balancer's may be the only way in.
+// reached returns the control addresses of the managers whose relays this node is connected to. If there are none, it
+// returns the addresses from the node's join that no manager advertises, because a load balancer may be the only way
+// in.
 func (a *managerAddrs) reached() (addrs []string) {
 	for _, l := range a.relays.Links() {
 		if !l.Tunneled {
@@ -63,8 +64,8 @@ func (a *managerAddrs) reached() (addrs []string) {
 	return slices.DeleteFunc(slices.Clone(a.joined), func(addr string) bool { return slices.Contains(known, addr) })
 }
 
-// withRelay returns the control addresses of the managers, which all have a relay. One that other nodes reach only
-// through relays needs a connection to its own, too.
+// withRelay returns the control addresses of the managers, which all run a relay. A manager's own address is included:
+// if other nodes reach it only through relays, it needs a connection to its own relay, too.
 func (a *managerAddrs) withRelay() (addrs []string) {
 	for id, n := range a.assignments.Get().Nodes {
 		if n.ControlAddr != "" && id != a.nodeID {

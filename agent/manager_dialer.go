@@ -50,15 +50,16 @@ func (d *managerDialer) dial(ctx context.Context, network, addr string) (net.Con
 	return c, err
 }
 
-// proxyError returns why the HTTP proxy has made no connection at the last attempt; "" if it has, or there is none.
+// proxyError returns why the last attempt to connect through the HTTP proxy failed. It returns "" after a success, or
+// without a proxy.
 func (d *managerDialer) proxyError() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.proxyErr
 }
 
-// run closes connections from addresses that the machine has lost, until ctx ends. The kernel leaves them open and
-// silent, and the leader would take the node for down before it has tried a new one.
+// run closes the connections whose local address the machine has lost, until ctx ends. The kernel leaves them open and
+// silent, so the leader would consider the node down before the node tried to reconnect.
 func (d *managerDialer) run(ctx context.Context) error {
 	for ctxtime.Sleep(ctx, addressLook) == nil {
 		d.mu.Lock()

@@ -19,7 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
-// roleLook is how often a node looks whether it has begun or ended to manage.
+// roleLook is how often a node checks whether its manager has started or stopped.
 const roleLook = time.Second
 
 // managerJobs runs what a manager does besides the control plane: it collects the metrics of all nodes, and as the
@@ -51,7 +51,7 @@ func (j *managerJobs) run(ctx context.Context) error {
 	}
 }
 
-// runFor collects, sends notifications and keeps backups, until ctx or that manager ends.
+// runFor collects metrics, sends notifications and makes backups, until ctx ends or the manager behind cluster stops.
 func (j *managerJobs) runFor(ctx context.Context, cluster control.Cluster) {
 	c := stats.NewCollector(stats.CollectorConfig{
 		Store: cluster.Store(),

@@ -37,23 +37,24 @@ func (m *member) update(change func()) error {
 	return nil
 }
 
-// keepFlags writes the persistent state with the flags of this start, after a change.
+// keepFlags applies a change to the persistent state, and writes it together with the flags of this start.
 func (m *member) keepFlags(change func()) error {
 	c := m.settings.Config
-	if m.settings.MachineName { // the machine may have another one by now
+	if m.settings.MachineName { // the machine may be renamed before the next start
 		c.Hostname = ""
 	}
 	return m.update(func() { change(); m.Remember(c) })
 }
 
-// newSwarm returns what the first log entry is made of, nil if this node has none to write.
+// newSwarm returns the content of a new swarm's first raft entry, or nil if this node has no such entry to write.
 func (m *member) newSwarm() *manager.NewSwarm {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.creating
 }
 
-// setJoined records that the node is a member of raft. From here on the swarm's creator is a member on disk.
+// setJoined records that the node is a member of raft. The node that creates a swarm only writes its membership to disk
+// at this point.
 func (m *member) setJoined() error {
 	m.mu.Lock()
 	was, first := m.RaftMember, m.creating != nil
@@ -101,7 +102,7 @@ func (m *member) save() error {
 	return nil
 }
 
-// setLevel records the swarm's level on disk: an older program must not start with this node's data.
+// setLevel records the swarm's level on disk, because an older binary must not start with this node's data.
 func (m *member) setLevel(level int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

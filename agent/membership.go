@@ -45,7 +45,7 @@ type process struct {
 	takeover *takeover
 	// forwarded serves the API's requests that other managers pass on, and taskProxy those that come through the mesh.
 	forwarded, taskProxy http.Handler
-	// readSwarm returns what the leader finds problems in.
+	// readSwarm reads the swarm's state, in which the leader looks for problems to send notifications about.
 	readSwarm notify.Reader
 }
 

@@ -115,7 +115,7 @@ func (m *membership) buildDiscovery() {
 	}
 }
 
-// newKeyring constructs what has the certificates of sites on this node, with those on its disk.
+// newKeyring constructs the store for the sites' certificates on this node, starting with those on its disk.
 func (m *membership) newKeyring() *cert.Keyring {
 	return cert.NewKeyring(cert.KeyringConfig{
 		NodeID: m.nodeID,

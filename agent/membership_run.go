@@ -72,7 +72,7 @@ func (m *membership) run(ctx context.Context) (released bool, err error) {
 	return released, err
 }
 
-// close ends the data plane, and what it has used of the membership.
+// close stops the data plane, and closes the client that it used to reach managers.
 func (m *membership) close() {
 	m.plane.Close()
 	m.client.Close()

@@ -113,7 +113,8 @@ func (m *membership) buildWorker() (err error) {
 	return err
 }
 
-// permit is task.Config.Permit.
+// permit implements task.Config.Permit: it returns an error while volumes, other containers or host ports keep a task
+// from starting.
 func (m *membership) permit(ctx context.Context, t state.AssignedTask) error {
 	if err := m.volumes.Permit(t); err != nil {
 		return err

@@ -20,8 +20,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
-// serveMetrics serves the process's metrics at the configured address until ctx ends. With patient, it waits until the
-// machine has the address.
+// serveMetrics serves the process's metrics at the configured address until ctx ends. If patient is set, it waits until
+// the machine has that address instead of failing.
 func serveMetrics(ctx context.Context, c config.Config, sockets *handover.Sockets, patient bool) error {
 	if c.MetricsAddr == "" || c.Metrics == nil {
 		return nil
@@ -96,7 +96,7 @@ func freeBytes(dir string) float64 {
 	return float64(s.Bavail) * float64(s.Bsize)
 }
 
-// usedBytes is a sum over a few dozen files.
+// usedBytes returns the total size of the regular files below dir. It walks the whole tree at each call.
 func usedBytes(dir string) float64 {
 	total := int64(0)
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
@@ -119,7 +119,8 @@ type metricsScope struct {
 	collectors []prometheus.Collector
 }
 
-// newMetricsScope returns a scope of r, nil if r is, and a function that unregisters all its metrics.
+// newMetricsScope returns a registry that passes metrics on to r, and a function that unregisters all of them. If r is
+// nil, so is the result.
 func newMetricsScope(r prometheus.Registerer) (_ prometheus.Registerer, end func()) {
 	if r == nil {
 		return nil, func() {}
@@ -155,7 +156,7 @@ func (s *metricsScope) MustRegister(cs ...prometheus.Collector) {
 	}
 }
 
-// processorTime returns how long this process has computed.
+// processorTime returns the CPU time that this process has used.
 func processorTime() time.Duration {
 	var u unix.Rusage
 	_ = unix.Getrusage(unix.RUSAGE_SELF, &u) // it fails only for wrong arguments

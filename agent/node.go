@@ -34,9 +34,9 @@ func New(cfg config.Config) (*Node, error) {
 }
 
 // Run runs the node until ctx ends (its tasks keep running, unless the machine shuts down: shutdown.go), until
-// `meshswarm down` (they are stopped), or until something fails that the node cannot do without. The socket outlives
-// the membership: a node that left its swarm can create or join another one. After an upgrade Run returns when the
-// connections that have stayed here have ended.
+// `meshswarm down` (they are stopped), or until an essential part fails. The socket outlives the membership: a node
+// that left its swarm can create or join another one. If an upgrade replaces this agent, Run returns when the
+// connections that stayed in this process have ended.
 func (n *Node) Run(ctx context.Context) error {
 	var t *takeover
 	if n.cfg.Parent != nil && n.cfg.Parent.Next {
@@ -76,7 +76,8 @@ type daemon struct {
 	released *membership
 	// wentDown: serve has ended because of `meshswarm down`.
 	wentDown bool
-	// orders has room for one. The sender has already set the state to pending, and only runMemberships ends that.
+	// orders passes one order at a time to runMemberships. The sender has already set the state to pending, which keeps
+	// other senders out until runMemberships changes the state again.
 	orders chan *order
 	// down ends the process of a node without a membership; ended is closed when runMemberships has returned.
 	down, ended chan struct{}
@@ -97,13 +98,13 @@ type daemon struct {
 	awaitsAddr bool
 }
 
-// order asks for a membership: the one on disk, or else a new one.
+// order is a request to runMemberships. By default it resumes the membership on disk, or else starts a new one.
 type order struct {
 	cfg config.Config
-	// resume: only the one on disk. unlock is the swarm's unlock key, for a locked manager.
+	// resume forbids a new membership. unlock is the swarm's unlock key, for a locked manager.
 	resume bool
 	unlock []byte
-	// purge: delete the one on disk and its tasks, and start no new one.
+	// purge deletes the membership on disk and its tasks, and starts no new one.
 	purge bool
 	// instead is the order to continue with if purge fails; if nil, the node is locked then.
 	instead *order
@@ -192,8 +193,8 @@ func (d *daemon) serve(ctx context.Context) (err error) {
 	return errors.Join(err, d.engine.Close())
 }
 
-// runMemberships runs one membership after another. If the first fails, Run fails; the failure of a later one is the
-// answer to the request that started it.
+// runMemberships carries out one order after another, each of which runs a membership to its end. If the first one
+// fails, Run fails. If a later one fails to start, its error is the answer to the request that asked for it.
 func (d *daemon) runMemberships(ctx context.Context) error {
 	defer close(d.ended)
 	o := &order{cfg: d.cfg, resume: d.cfg.NoSwarm || d.cfg.ForceNewCluster}
@@ -263,7 +264,7 @@ func (d *daemon) runMemberships(ctx context.Context) error {
 		case <-d.down:
 			return errDown
 		case next := <-d.orders:
-			next.cfg.ForceNewCluster = isLocked(err) && o.cfg.ForceNewCluster // once, but not before it is unlocked
+			next.cfg.ForceNewCluster = isLocked(err) && o.cfg.ForceNewCluster // it applies once, after the unlock
 			o = next
 		}
 	}
@@ -273,7 +274,8 @@ func isLocked(err error) bool {
 	return errors.Is(err, secrets.ErrLocked) || errors.Is(err, secrets.ErrUnlockKey)
 }
 
-// started reports to the caller of Run how the start went, once the socket accepts connections.
+// started calls Config.Ready after a successful start, once the socket accepts connections. It adds what the daemon
+// knows about the engine to i.
 func (d *daemon) started(ctx context.Context, i config.Info, err error) {
 	if err != nil || d.cfg.Ready == nil {
 		return

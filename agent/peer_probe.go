@@ -93,11 +93,11 @@ func (d meshDialer) addPaths(probes []ownapi.PeerProbe) {
 	}
 }
 
-// unreachedEvery is how often a node looks which others it does not reach.
+// unreachedEvery is how often a node checks which other nodes it cannot reach.
 const unreachedEvery = 2 * time.Second
 
-// reportUnreached tells the leader which nodes are up and yet not reached, until ctx ends. A node has to be so twice in
-// a row: one that has just come back would otherwise be reported by all others.
+// reportUnreached tells the leader which nodes are up but unreachable from here, until ctx ends. A node has to be
+// unreachable in two checks in a row. Otherwise all nodes would report one that has just come back.
 func (d meshDialer) reportUnreached(ctx context.Context, connected func() bool, report func(ids []string)) error {
 	for before := []string(nil); ctxtime.Sleep(ctx, unreachedEvery) == nil; {
 		nodes := d.plane.Assignments.Get().Nodes

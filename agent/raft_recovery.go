@@ -22,7 +22,7 @@ type raftRecovery struct {
 	seal       *secrets.Sealer
 	supervisor *manager.Supervisor
 	client     *rpc.Client
-	// otherManagers returns control addresses, and renew has the node's certificate renewed.
+	// otherManagers returns control addresses, and renew requests a renewal of the node's certificate.
 	otherManagers func() []string
 	renew         func()
 }

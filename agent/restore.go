@@ -23,7 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
-// Backup is what anybody may read of a backup.
+// Backup is the header of a backup, which can be read without the passphrase.
 type Backup = backup.Header
 
 // BackupKey seals one backup.
@@ -38,8 +38,9 @@ func Restore(ctx context.Context, dataDir string, in io.Reader, passphrase func(
 	return RestoreFrom(ctx, dataDir, in, nil, passphrase)
 }
 
-// RestoreFrom is Restore for a backup from the off-site store that a file describes. If the backups include volumes,
-// the swarm then reads those with this file, whose address and credentials may be newer than the backup's.
+// RestoreFrom is like Restore for a backup from an off-site store, whose description is in storeFile. If the backups
+// include volumes, the restored swarm reads them with that description, because its address and credentials may be
+// newer than those in the backup.
 func RestoreFrom(
 	ctx context.Context, dataDir string, in io.Reader, storeFile []byte, passphrase func() ([]byte, error),
 ) (Backup, error) {
@@ -68,7 +69,7 @@ func RestoreFrom(
 	return about, writeRestored(ctx, dataDir, store, storeFile)
 }
 
-// mayRestore refuses a directory with a state.
+// mayRestore returns an error if dataDir already belongs to a node.
 func mayRestore(dataDir, swarmID string) error {
 	id, err := secrets.LoadIdentity(filepath.Join(dataDir, datadir.Certs), nil)
 	const then = "end the node, keep or remove that directory, or choose another with --data-dir"
@@ -86,7 +87,8 @@ func mayRestore(dataDir, swarmID string) error {
 		dataDir, id.NodeID(), then)
 }
 
-// writeRestored writes a manager's files. The certificate comes last: without it the others belong to no node.
+// writeRestored writes a manager's files. The certificate comes last, because without it the other files count as
+// leftovers.
 func writeRestored(ctx context.Context, dataDir string, store *state.Store, storeFile []byte) error {
 	key, csr, err := secrets.NewKey()
 	if err != nil {

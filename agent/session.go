@@ -38,7 +38,8 @@ type leaderSession struct {
 	supervisor  *manager.Supervisor
 
 	connected atomic.Bool
-	// removed is closed when the node learns that it was removed from the swarm, or is a clone; why says so.
+	// removed is closed when the node learns that it was removed from the swarm, or is a clone. why holds the reason by
+	// then.
 	removed chan struct{}
 	why     string
 }
@@ -49,7 +50,7 @@ type leaderSession struct {
 func (s *leaderSession) run(ctx context.Context) error {
 	err := s.Run(ctx)
 	what, endManager := "this node was removed from the swarm", s.supervisor.Disable
-	if errors.Is(err, dispatch.ErrCopy) { // the other one may be the clone, so a manager keeps its state
+	if errors.Is(err, dispatch.ErrCopy) { // the other node may be the clone, so a manager keeps its state
 		what, endManager = "the swarm refuses this node", func() error { s.supervisor.Suspend(); return nil }
 	} else if !errors.Is(err, rpc.ErrRemoved) {
 		return err
@@ -61,8 +62,8 @@ func (s *leaderSession) run(ctx context.Context) error {
 	return errors.Join(endManager(), s.worker.Stop(ctx), s.assignments.Clear(s.settings.Path(datadir.Assignments)))
 }
 
-// setConnected records the address of the session's leader; empty: there is no session. What has ended a session, or
-// allows one again, may have done the same to the connections to relays.
+// setConnected records the address of the session's leader, which is empty without a session. When a session begins or
+// ends, the connections to relays are checked too, because the same network change may have affected them.
 func (s *leaderSession) setConnected(addr string) {
 	s.siteKeys.SetLeader(addr)
 	if addr != "" {
@@ -73,7 +74,7 @@ func (s *leaderSession) setConnected(addr string) {
 	}
 }
 
-// setLevel takes the swarm's level from the leader.
+// setLevel records the swarm's level, which the leader has sent.
 func (s *leaderSession) setLevel(level int) {
 	s.member.setLevel(level)
 	if level >= config.ConversionLevel {
@@ -81,7 +82,8 @@ func (s *leaderSession) setLevel(level int) {
 	}
 }
 
-// trust takes the root CAs that the leader has sent. If that fails, renewals bring them again until it succeeds.
+// trust stores the root CAs that the leader has sent. If that fails, it requests a renewal of the certificate, which
+// brings the CAs again.
 func (s *leaderSession) trust(rootsPEM []byte) {
 	if err := s.identity.trust(rootsPEM); err != nil {
 		s.settings.Logger.Warn("change the CAs that this node trusts", "err", err)
@@ -100,7 +102,8 @@ func (s *leaderSession) content(ctx context.Context, task string, kind state.Kin
 	return c.Data, c.Template, err
 }
 
-// stepDown has another manager lead, and waits for a session with it, so that it learns that this node comes back.
+// stepDown passes the leadership to another manager, and waits for a session with the new leader. That leader can then
+// be told that this node will come back after the upgrade.
 func (s *leaderSession) stepDown(ctx context.Context) {
 	c := s.supervisor.Cluster()
 	if c == nil || !c.IsLeader() {

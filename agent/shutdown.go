@@ -20,13 +20,13 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// restartFile, in the engine's directory, has the IDs of containers with a restart policy that a shutdown has stopped.
-// The engine takes them for stopped by their user.
+// restartFile, in the engine's directory, lists the containers with a restart policy that were stopped for a shutdown.
+// The node has to start them again, because the engine assumes that their user stopped them.
 const restartFile = "restart"
 
 // downAtShutdown returns a context that ends after ctx. If the machine is shutting down then, the node first stops the
-// containers of its built-in engine, as `meshswarm down` does: systemd would kill them. A node with another engine does
-// so if volumes with copies depend on it.
+// containers of its built-in engine, as `meshswarm down` does, because systemd would kill them. A node with another
+// engine only stops its tasks if replicated volumes depend on it.
 func (d *daemon) downAtShutdown(ctx context.Context) (_ context.Context, release func()) {
 	later, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
@@ -94,14 +94,15 @@ func stopByHand(ctx context.Context, c *client.Client) error {
 	return stopThose(ctx, c, func(labels map[string]string) bool { return labels[state.LabelTask] == "" })
 }
 
-// stopContainers stops all containers of the built-in engine, and last the sandboxes, which have the others' networks.
+// stopContainers stops all containers of the built-in engine. Sandboxes come last, because they own the network
+// namespaces of the other containers.
 func stopContainers(ctx context.Context, c *client.Client) error {
 	return errors.Join(
 		stopThose(ctx, c, func(labels map[string]string) bool { return labels[state.LabelSandbox] == "" }),
 		stopThose(ctx, c, func(map[string]string) bool { return true }))
 }
 
-// stopThose stops containers at once, each with its own signal and grace period.
+// stopThose stops the running containers whose labels match, concurrently, each with its own signal and grace period.
 func stopThose(ctx context.Context, c *client.Client, those func(labels map[string]string) bool) error {
 	running, err := c.ContainerList(ctx, container.ListOptions{})
 	if err != nil {
@@ -128,8 +129,8 @@ func stopThose(ctx context.Context, c *client.Client, those func(labels map[stri
 	return g.Wait()
 }
 
-// endContainers stops all containers, and removes those of tasks that ran. Such a task then counts as failed, and not
-// as complete, which many restart policies would leave at that.
+// endContainers stops all containers, and removes the containers of tasks that were running. Those tasks then count as
+// failed. If they counted as complete, many restart policies would not replace them.
 func endContainers(c *client.Client) error {
 	ctx := context.Background()
 	running, err := c.ContainerList(ctx, container.ListOptions{})

@@ -11,7 +11,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
 )
 
-// runKeyring keeps the keys up to date, and accepts the TLS streams of nodes without keys, until ctx ends.
+// runKeyring keeps the keys of the sites' certificates up to date, until ctx ends. It also serves the TLS connections
+// that nodes without these keys pass on through the mesh.
 func runKeyring(ctx context.Context, keys *cert.Keyring, plane *dataplane.Plane) error {
 	mesh, err := meshport.Listener(plane.Stack, meshport.PassedTLS)()
 	if err != nil {
@@ -29,7 +30,7 @@ func runKeyring(ctx context.Context, keys *cert.Keyring, plane *dataplane.Plane)
 		return nil
 	})
 	keys.Run(ctx)
-	if !errors.Is(context.Cause(ctx), dataplane.ErrHandover) { // then the data plane goes on with its clients
+	if !errors.Is(context.Cause(ctx), dataplane.ErrHandover) { // in an upgrade, the data plane still needs them
 		keys.Close()
 	}
 	return errors.Join(passed.Close(), g.Wait())

@@ -19,12 +19,12 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
-// stackBuilder builds for deployers on a node whose tasks run in another engine. It is a built-in engine that gets only
-// builds, and gives their images to that engine. It starts with the first build.
+// stackBuilder builds the images of deployers. If the node's tasks run in Docker or Podman (outer), it runs a built-in
+// engine just for builds, which passes the finished images to outer. That engine starts with the first build.
 type stackBuilder struct {
 	dataDir string
 	outer   *client.Client
-	// outerIsBuiltin is set if the node's own engine is the built-in one, which needs no second one.
+	// outerIsBuiltin is set if outer is the built-in engine, which then builds the images itself.
 	outerIsBuiltin bool
 	log            *slog.Logger
 
@@ -91,7 +91,7 @@ func (s *stackBuilder) startLocked() error {
 	return nil
 }
 
-// useProxy is engine.Engine.UseProxy.
+// useProxy sets the HTTP proxy for builds, like engine.Engine.UseProxy. It also applies to an engine that starts later.
 func (s *stackBuilder) useProxy(url, without string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

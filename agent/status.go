@@ -88,10 +88,10 @@ func (r *statusReporter) cluster() (control.Cluster, bool) {
 	return c, true
 }
 
-// overlaps returns the subnets that this node knows, and that its machine also has routes to. It knows the mesh, the
-// ingress network, and the networks of its tasks.
+// overlaps returns the swarm's subnets that collide with routes of this machine. It can only check the subnets that
+// this node knows: the mesh, the ingress network, and the networks of its tasks.
 func (r *statusReporter) overlaps() []ownapi.Overlap {
-	prefixes, _ := host.Prefixes() // the facts log an error
+	prefixes, _ := host.Prefixes() // facts.Facts logs the same error
 	a := r.assignments.Get()
 	own := a.Nodes[r.member.identity.NodeID()].Mesh.Addr
 	routes := map[netip.Prefix][]control.Router{}

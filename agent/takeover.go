@@ -26,18 +26,21 @@ const (
 	settleTime = 15 * time.Second
 )
 
-// takeover is the new agent's side of an upgrade; handover.go has the old one's. It is nil in any other agent.
+// takeover is the new agent's side of an upgrade; handover.go has the old agent's. After it has taken over, the new
+// agent is on trial: the parent goes back to the old binary unless it becomes healthy. A *takeover is nil in an agent
+// that no upgrade has started.
 type takeover struct {
 	release
-	listeners []int // that have come with it
+	listeners []int // the descriptors for release.Sockets
 	// old is the connection to the old agent; nil if that has ended, or once the data plane is taken over.
 	old *handover.Conn
-	// done is set when the first membership has its data plane; judged is closed with the upgrade's outcome.
+	// done is set when the first membership has its data plane. judged is closed when the upgrade's outcome is known.
 	done   atomic.Bool
 	judged chan struct{}
 }
 
-// awaitRelease returns when the old agent has left the data directory to this one.
+// awaitRelease waits for the old agent's release message, after which this agent may use the data directory. If the old
+// agent ends without sending it, this agent starts without its sockets.
 func awaitRelease(ctx context.Context, c config.Config) (*takeover, error) {
 	t := &takeover{judged: make(chan struct{})}
 	select {
@@ -68,7 +71,8 @@ func (d *daemon) inherit(t *takeover) error {
 	return d.sockets.Inherit(t.Sockets, t.listeners)
 }
 
-// adopt gives the old agent's data plane to that of the first membership, and reports whether there was one.
+// adopt moves the old agent's data plane into p, and reports whether there was one to take over. Only the first call
+// can find one.
 func (t *takeover) adopt(ctx context.Context, p *dataplane.Plane) (bool, error) {
 	if t == nil {
 		return false, nil
@@ -95,8 +99,8 @@ func (t *takeover) onTrial() bool {
 	}
 }
 
-// level returns the level that the node reports. On trial it is that of the old program: a swarm whose level has risen
-// would refuse to have that back.
+// level returns the level that the node reports. On trial it reports at most the old binary's level: if the swarm's
+// level rose, the node could not go back to that binary.
 func (t *takeover) level() int {
 	if t.onTrial() && t.Level > 0 {
 		return min(state.Level, t.Level)
@@ -109,7 +113,7 @@ func (t *takeover) draining(p *dataplane.Plane) bool {
 	return t != nil && t.done.Load() && p.Stack.HasPredecessor()
 }
 
-// health is what works on a node. A new agent is healthy when all works that did with the old one.
+// health describes what works on a node. A new agent is healthy when everything works that worked with the old agent.
 type health struct {
 	// Member: the node is in a swarm, and ready. Session: it has one with the leader.
 	Member  bool `json:"Member,omitempty"`
@@ -164,7 +168,8 @@ func (h health) lacks(before health) string {
 	return ""
 }
 
-// standTrial reports this agent's health to the parent, until that has decided or ctx ends.
+// standTrial reports this agent's health to the parent, until the parent has decided the upgrade's outcome or ctx ends.
+// The agent counts as healthy once it has lacked nothing for trialTime.
 func (d *daemon) standTrial(ctx context.Context) {
 	since := time.Now()
 	for d.takeover.onTrial() && ctxtime.Sleep(ctx, parent.Heartbeat) == nil {
@@ -191,8 +196,9 @@ func (d *daemon) standTrial(ctx context.Context) {
 	}
 }
 
-// awaitHealth returns when all has worked for trialTime that did before, or after settleTime. An agent that comes back
-// has no trial, and hears the outcome before it has opened its ports: the inherited sockets must stay until then.
+// awaitHealth returns when everything that worked before has worked again for trialTime, or after settleTime. It is for
+// an agent of the old binary that comes back after a failed upgrade. That agent has no trial, and hears the outcome
+// before it has opened its ports, so the inherited sockets must stay open until then.
 func awaitHealth(ctx context.Context, before health, now func() health) {
 	ctx, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()

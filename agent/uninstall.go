@@ -28,9 +28,9 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
-// Purge removes what a node that has stopped for good has left: its tasks' containers in the engine, mounted volumes,
-// and its membership in dataDir. dockerHost is the engine it used; empty = the one in dataDir. A dataDir without a
-// membership is no error. The caller makes sure that no node runs on dataDir.
+// Purge removes what a node leaves behind when it has stopped for good: its tasks' containers in the engine, mounted
+// cluster volumes, and its membership in dataDir. dockerHost is the node's engine; if it is empty, the engine recorded
+// in dataDir is used. A dataDir without a membership is no error. The caller makes sure that no node runs on dataDir.
 func Purge(ctx context.Context, dataDir, dockerHost string) error {
 	if m, err := config.Load(dataDir); err == nil && dockerHost == "" && m.UsesBuiltin() {
 		return withBuiltin(dataDir, func(c *client.Client) error { return Purge(ctx, dataDir, c.DaemonHost()) })
@@ -115,13 +115,13 @@ type LastMembership struct {
 	NodeID, SwarmID string
 	// Manager is set if the node was a manager, and Locked if nothing more can be read without the unlock key.
 	Manager, Locked bool
-	// Managers and Nodes count those of a manager's swarm, with this one.
+	// Managers and Nodes are the size of the swarm, including this node. They are only set for a manager.
 	Managers, Nodes int
 	// Err is set if the node may be in a swarm, but its certificate is damaged or lost.
 	Err error
 }
 
-// ReadLastMembership reads it from a data directory. What cannot be read is zero.
+// ReadLastMembership reads a LastMembership from a data directory. Fields that cannot be read are zero.
 func ReadLastMembership(dataDir string) (m LastMembership) {
 	dir := filepath.Join(dataDir, datadir.Certs)
 	self, err := secrets.LoadPeer(dir)
@@ -155,8 +155,9 @@ func ReadLastMembership(dataDir string) (m LastMembership) {
 	return m
 }
 
-// Uninstall is Purge, and also removes the built-in engine, the images of sandboxes that no other node uses, and if
-// asked to, the node's volumes. It returns the volumes that stay. Files in dataDir that are not the node's stay, too.
+// Uninstall does what Purge does, and also removes the built-in engine, and the sandbox images that no other node uses.
+// If volumes is set, it removes the node's volumes, too. It returns the volumes that stay. Files in dataDir that are
+// not the node's also stay.
 func Uninstall(ctx context.Context, dataDir string, volumes bool) (kept []string, err error) {
 	last, lastErr := config.Load(dataDir)
 	self, _ := secrets.LoadPeer(filepath.Join(dataDir, datadir.Certs)) // none after `leave`
@@ -201,8 +202,9 @@ func Uninstall(ctx context.Context, dataDir string, volumes bool) (kept []string
 	return append(kept, own...), err
 }
 
-// clearEngine removes unused images of sandboxes from an engine, and the volumes of the node with an ID, if any.
-// It returns the other volumes of tasks: they may be those of another node on the engine.
+// clearEngine removes unused sandbox images from an engine. Unless volumesOf is empty, it also removes the volumes of
+// the node with that ID. It returns the volumes of tasks that stay, which may belong to another node on the same
+// engine.
 func clearEngine(ctx context.Context, host, volumesOf string) (kept []string, err error) {
 	c, err := config.EngineClient(host)
 	if err != nil {

@@ -24,7 +24,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// reloadTimeout is the time for a new agent after SIGUSR2, which has no flag for slow machines.
+// reloadTimeout is how long a new agent may take to become healthy after SIGUSR2. It is long, because a signal cannot
+// ask for more time on a slow machine.
 const reloadTimeout = 3 * time.Minute
 
 // upgrader begins the upgrades of a node, and knows how they have ended (api.Upgrader). The parent carries them out.
@@ -149,7 +150,7 @@ func (u *upgrader) begin(ctx context.Context, r ownapi.Upgrade) error {
 	return u.d.cfg.Parent.Upgrade(parent.Upgrade{Program: path, Timeout: r.Timeout})
 }
 
-// checkSuccessor returns an error if a program cannot take over the node of a data directory.
+// checkSuccessor returns an error if a binary of this version cannot take over the node of a data directory.
 func checkSuccessor(v program.Version, dataDir string) error {
 	kept, _ := config.Load(dataDir) // checkRestart has read it
 	switch {
@@ -172,7 +173,7 @@ func (u *upgrader) end(failure string) {
 	u.busy, u.failure = false, failure
 	u.mu.Unlock()
 	if m := u.d.membership(); m != nil {
-		m.facts.Changed() // its level
+		m.facts.Changed() // after the trial, the node reports its own level
 	}
 	if failure != "" {
 		u.log.Error("upgrade has failed: the node keeps its program", "version", u.d.cfg.Version, "err", failure)
@@ -181,7 +182,8 @@ func (u *upgrader) end(failure string) {
 	u.log.Info("upgrade is complete", "version", u.d.cfg.Version)
 }
 
-// run follows the parent until ctx ends, or this agent has to hand over. It then returns the connection to the next.
+// run handles the parent's events until ctx ends, or until this agent has to hand over. In that case it returns the
+// connection to the next agent.
 func (u *upgrader) run(ctx context.Context) *handover.Conn {
 	if !u.d.cfg.Parent.Next {
 		if err := u.programs.Clear(); err != nil {
@@ -217,7 +219,8 @@ func (u *upgrader) run(ctx context.Context) *handover.Conn {
 	}
 }
 
-// checkRestart returns an error if no new agent could start now, whatever its program: there would be no way back.
+// checkRestart returns an error if no new agent could start now, whatever its binary. An upgrade must not begin then,
+// because it could not be undone.
 func (d *daemon) checkRestart(ctx context.Context) error {
 	m := d.membership()
 	if st := d.Status(); st.State != swarm.LocalNodeStateActive && st.State != swarm.LocalNodeStateInactive {

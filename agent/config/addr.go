@@ -72,7 +72,7 @@ func (s *Settings) advertiseAt() error {
 // address.
 func addrPort(v string, port uint16) (netip.AddrPort, error) { return hostPort(v, port, host.Parse) }
 
-// hostPort is addrPort with another meaning of what stands for the address.
+// hostPort is like addrPort, but uses parse to turn the host part into an address.
 func hostPort(v string, port uint16, parse func(string) (netip.Addr, error)) (netip.AddrPort, error) {
 	if v == "" {
 		return netip.AddrPortFrom(netip.IPv4Unspecified(), port), nil
@@ -103,7 +103,8 @@ func hostPort(v string, port uint16, parse func(string) (netip.Addr, error)) (ne
 // lookupTimeout is how long the name of an address may take to be looked up.
 const lookupTimeout = 5 * time.Second
 
-// lookupHost is Parse, but also accepts a host name. Of several addresses it prefers the last one, then IPv4.
+// lookupHost is like host.Parse, but also accepts a host name. If the name has several addresses, it prefers last, the
+// address that was used before, and then IPv4.
 func lookupHost(ctx context.Context, v string, last netip.Addr) (netip.Addr, error) {
 	ip, err := host.Parse(v)
 	if err == nil || !hostName.MatchString(v) {
@@ -152,8 +153,9 @@ func (s *Settings) Advertised() netip.AddrPort {
 	return s.Advertise
 }
 
-// AddrNow returns what a host name or an interface in --advertise-addr stands for. An address that the node has chosen
-// itself stays for as long as the machine has it.
+// AddrNow returns the address that the node should advertise now; old is the current one. It resolves a host name or an
+// interface in --advertise-addr again. Without that flag, the address that the node chose at its start stays for as
+// long as the machine has it.
 func (s *Settings) AddrNow(ctx context.Context, old netip.AddrPort) (netip.AddrPort, error) {
 	if s.AdvertiseAddr != "" {
 		return hostPort(s.AdvertiseAddr, s.Listen.Port(), func(name string) (netip.Addr, error) {
@@ -170,9 +172,9 @@ func (s *Settings) AddrNow(ctx context.Context, old netip.AddrPort) (netip.AddrP
 	return netip.AddrPortFrom(ip, old.Port()), err
 }
 
-// CheckPorts returns an error that lists all ports the node could not open. It is called before the node joins: one
-// that joined and then failed would stay in the list of nodes. Ports that only the swarm can tell a joining node are
-// not tried.
+// CheckPorts returns an error that lists all ports the node could not open. Call it before the node joins, because a
+// node that joined and then failed would stay in the list of nodes. A joining node skips the ports that depend on the
+// swarm's answer.
 func (s *Settings) CheckPorts() error {
 	var errs []error
 	if s.Join == "" {

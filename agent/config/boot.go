@@ -9,8 +9,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 )
 
-// MarkNoBoot records whether the node of a data directory should start at boot, and nothing on its machine can start
-// it. The node reports that to the managers.
+// MarkNoBoot records whether the node of a data directory is meant to start at boot although nothing on its machine can
+// start it. The node reports that to the managers.
 func MarkNoBoot(dir string, noBoot bool) error {
 	path := filepath.Join(dir, datadir.NoBoot)
 	if noBoot {

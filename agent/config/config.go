@@ -37,13 +37,13 @@ const (
 	minEngineTimeout     = time.Second
 	minKeepLogsSize      = 1 << 20
 	minKeepLogsFor       = time.Hour
-	// DefaultMTU is what a packet inside the mesh may measure on an underlay of 1500 bytes: WireGuard over IPv6 takes
-	// 80.
+	// DefaultMTU is the largest packet inside the mesh on an underlay with an MTU of 1500: WireGuard over IPv6 adds 80
+	// bytes.
 	DefaultMTU = 1420
 )
 
-// What Flags.NoOffloads may name: many datagrams of the mesh in one call, sent and received, and large packets of
-// tasks.
+// Values of Flags.NoOffloads. They name sending and receiving many datagrams of the mesh in one system call, and the
+// large packets of tasks.
 const (
 	OffloadSend    = "send"
 	OffloadReceive = "receive"
@@ -84,13 +84,13 @@ type Flags struct {
 	// Runtime says where containers run: RuntimeAuto (the default), RuntimeDocker or RuntimeBuiltin.
 	Runtime string `json:"Runtime,omitempty"`
 	// OCIRuntime runs the containers of the built-in engine: "native", RuntimeBuiltin or "gvisor" for gVisor, or the
-	// program crun or runc. Empty: what the engine had, and for a new one the native runtime if it can run
-	// (runtime.go).
+	// program crun or runc. If it is empty, an engine keeps its last runtime, and a new engine gets the native runtime
+	// if that can run (runtime.go).
 	OCIRuntime string `json:"OCIRuntime,omitempty"`
 	// DockerHost is the engine (unix:///…, tcp://…); empty = the result of EngineAddr.
 	DockerHost string `json:"DockerHost,omitempty"`
-	// LastEngine is no flag, but the engine that an earlier start without DockerHost found; RuntimeBuiltin is the one
-	// in this program.
+	// LastEngine is not a flag. It is the address of the engine that an earlier start without DockerHost found, or
+	// RuntimeBuiltin for the built-in engine.
 	LastEngine string `json:"LastEngine,omitempty"`
 	// EngineTimeout is how long the engine may be away before the node's tasks run elsewhere.
 	EngineTimeout time.Duration `json:"EngineTimeout,omitempty"`
@@ -107,7 +107,7 @@ type Flags struct {
 	NoOffloads []string `json:"NoOffloads,omitempty"`
 }
 
-// or returns the flags, with those of the last start where f has none.
+// or returns f with its unset fields filled in from last, the flags of the last start.
 func (f Flags) or(last Flags) Flags {
 	now, before := reflect.ValueOf(&f).Elem(), reflect.ValueOf(last)
 	for i := range now.NumField() {
@@ -195,7 +195,7 @@ type Info struct {
 	OCIRuntime, RuntimeWhy, RuntimeLimits string
 	// Overlaps has a line for each subnet of the swarm that the machine also has a route to, and one with its remedy.
 	Overlaps string
-	// StartError is why the machine lets the built-in engine start no container; empty if it does.
+	// StartError is why the built-in engine cannot start any container on this machine; empty if it can.
 	StartError string
 	// Drained: the node is not meant to run tasks.
 	Drained bool
@@ -212,9 +212,9 @@ type Settings struct {
 	Publish   netip.Addr
 	Kind      sandbox.Kind
 	pools     []netip.Prefix
-	// AnyPort: no port was chosen for the mesh.
+	// AnyPort is set if no flag chose the mesh's port, so that a joining node takes the swarm's.
 	AnyPort bool
-	// MachineName: Hostname is the machine's, at the start.
+	// MachineName is set if no flag chose Hostname, which is then the machine's name at the start.
 	MachineName bool
 }
 
@@ -373,7 +373,7 @@ func availability(a swarm.NodeAvailability) (swarm.NodeAvailability, error) {
 	return "", fmt.Errorf("invalid Availability: %q: write active, pause or drain", a)
 }
 
-// NewSwarm is what a swarm gets from this node's settings when the node creates it.
+// NewSwarm returns the configuration for a swarm that this node creates.
 func (s *Settings) NewSwarm() manager.SwarmConfig {
 	c := manager.SwarmConfig{
 		Spec:            manager.DefaultSpec(),

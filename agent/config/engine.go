@@ -34,9 +34,9 @@ func EngineClient(dockerHost string) (*client.Client, error) {
 	return engine, nil
 }
 
-// EngineAddr is the address of this machine's engine if no flag gives one: DOCKER_HOST, or last, the address that was
-// used before, or the first socket that answers; empty if none does. node is the address of the node's own socket,
-// which users put into DOCKER_HOST for the docker command, and which is no engine.
+// EngineAddr returns the address of this machine's engine if no flag gives one: DOCKER_HOST, or else last, the address
+// that was used before, or else the first socket that answers; empty if none does. node is the address of the node's
+// own socket. DOCKER_HOST is ignored if it names that socket, as users set it for the docker command.
 func EngineAddr(node, last string) string {
 	if env := os.Getenv(client.EnvOverrideHost); env != "" && env != node {
 		return env
@@ -62,7 +62,8 @@ func answering(sockets []string) string {
 	return ""
 }
 
-// EngineOf is the address of the engine that the node with a data directory used last; empty if it is not a member.
+// EngineOf returns the address of the engine that the node with a data directory used last; empty if its node.json
+// cannot be read.
 func EngineOf(dataDir string) string {
 	st, err := Load(dataDir)
 	if err != nil {
@@ -91,9 +92,9 @@ func BuiltinAddr(dataDir string) string {
 	return "unix://" + engine.SocketPath(filepath.Join(dataDir, datadir.Engine))
 }
 
-// chooseEngine decides where the node's containers run, and keeps the result in LastEngine unless DockerHost names it.
-// c has the flags of this start, now, completed by those of the last one. A node stays with its last engine, because
-// its containers are there.
+// chooseEngine decides where the node's containers run, and stores the result in LastEngine unless DockerHost names the
+// engine. now has only the flags of this start, while c is completed by those of the last start. A node stays with its
+// last engine, because its containers are there.
 func (c *Config) chooseEngine(now Flags) (err error) {
 	switch {
 	case now.Runtime == RuntimeBuiltin && now.DockerHost != "":
@@ -128,8 +129,8 @@ func (c *Config) chooseEngine(now Flags) (err error) {
 	return nil
 }
 
-// hasRun reports whether a data directory is of a member that may have containers. One that was restored from a backup
-// is a manager that has never had assignments.
+// hasRun reports whether a data directory belongs to a member that may have containers. That excludes a manager that
+// has never had assignments, as after a restore from a backup.
 func hasRun(dir string) bool {
 	old, _ := Load(dir) // the caller has read it
 	_, err := os.Stat(filepath.Join(dir, datadir.Assignments))

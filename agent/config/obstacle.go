@@ -12,13 +12,13 @@ import (
 
 // Obstacle is why a built-in engine can start no container.
 type Obstacle struct {
-	// Cause is one line. It has the remedy, unless that is to lift the limit which it names.
+	// Cause is one line. It includes the remedy, unless the remedy is simply to lift the limit that it names.
 	Cause string
 	// Other is a value of --oci-runtime that can run instead; empty if there is none.
 	Other string
 }
 
-// String is the text for a node's facts.
+// String returns the text that the node reports to the managers.
 func (o Obstacle) String() string {
 	if o.Other == "" {
 		return o.Cause
@@ -26,7 +26,8 @@ func (o Obstacle) String() string {
 	return o.Cause + "; lift that limit, or start the node again with --oci-runtime " + o.Other
 }
 
-// Explain completes the error of an engine with this runtime. check is from RuntimeCheck.
+// Explain turns the error of an engine with this runtime into an Obstacle, and looks for another runtime that could run
+// instead. check is from RuntimeCheck.
 func (c RuntimeChoice) Explain(err error, check func(string) error) Obstacle {
 	const maxCause = 430 // with the remedy it fits into a node's facts
 	o := Obstacle{Cause: err.Error()}
@@ -45,8 +46,8 @@ func (c RuntimeChoice) Explain(err error, check func(string) error) Obstacle {
 	return o
 }
 
-// FindObstacle returns what would keep a node that this process starts from starting containers, and the error behind
-// it; nil if nothing would. It changes nothing, so the node may be running.
+// FindObstacle returns why a node with this data directory could not start containers if this process started it, and
+// the underlying error. The error is nil if there is no obstacle. It changes nothing, so the node may be running.
 func FindObstacle(dataDir string) (Obstacle, error) {
 	check := RuntimeCheck(dataDir)
 	c, err := ChoiceOf(dataDir)

@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	// RuntimeFile, in the engine's directory, has a RuntimeChoice. It outlives node.json, which a failed start does not
-	// write, and the end of a membership removes.
+	// RuntimeFile, in the engine's directory, holds a RuntimeChoice. It is separate from node.json, which is not
+	// written by a failed start, and is removed when a membership ends.
 	RuntimeFile = "runtime.json"
 	// ConversionLevel is the level from which on no node goes back to version 0.2.
 	ConversionLevel = 3
-	// maxWhy is the length of a reason, which must fit into a node's facts.
+	// maxWhy limits the length of RuntimeChoice.Why, which must fit into the node's report to the managers.
 	maxWhy = 400
 )
 
@@ -42,7 +42,7 @@ type RuntimeChoice struct {
 	Why     string `json:"Why"`
 }
 
-// Name returns state.Runtime.Name.
+// Name returns the runtime's name as the node reports it in state.Runtime.Name.
 func (c RuntimeChoice) Name() string {
 	if c.Runtime == "" || c.Runtime == RuntimeBuiltin {
 		return state.GVisor
@@ -56,7 +56,8 @@ func (c RuntimeChoice) Chosen() bool { return c.Why == whyChosen }
 // CheckRuntime returns why this machine cannot run a runtime, which is a value of Flags.OCIRuntime, for a new node.
 func CheckRuntime(runtime string) error { return RuntimeCheck("")(runtime) }
 
-// RuntimeCheck returns CheckRuntime for the node of a data directory, which keeps its kind of users.
+// RuntimeCheck returns a function like CheckRuntime for the node of a data directory. An existing engine keeps its kind
+// of users, real or emulated, which affects the result.
 func RuntimeCheck(dataDir string) func(runtime string) error {
 	dir := ""
 	if dataDir != "" {
@@ -98,8 +99,8 @@ func (st Stored) lastRuntime(dataDir string) (c RuntimeChoice, err error) {
 	return c, nil
 }
 
-// ChooseRuntime returns the runtime of a start with this --oci-runtime, and whether containers may have another. It
-// changes nothing. check is from RuntimeCheck.
+// ChooseRuntime returns the runtime for a start with flag as --oci-runtime. changes reports whether that differs from
+// the last runtime, which existing containers may use. It modifies nothing. check is from RuntimeCheck.
 func (st Stored) ChooseRuntime(
 	dataDir, flag string, check func(string) error,
 ) (c RuntimeChoice, changes bool, err error) {
@@ -139,7 +140,8 @@ func (st Stored) mustKeepOldFormat(dataDir string) bool {
 // defaults are the runtimes that a new engine tries, in this order.
 var defaults = []string{engine.NativeRuntime, RuntimeBuiltin, engine.LandlockRuntime}
 
-// firstRuntime returns the first of the defaults that can run, or "", and the different reasons against those before.
+// firstRuntime returns the first of the defaults that can run, or "". against lists why the earlier ones cannot,
+// without duplicates.
 func firstRuntime(check func(string) error) (runtime, against string) {
 	var reasons []string
 	for _, r := range defaults {
@@ -164,7 +166,7 @@ func defaultRuntime(check func(string) error) RuntimeChoice {
 	return RuntimeChoice{runtime, state.Clip(whyNoNative+against, maxWhy)}
 }
 
-// KeepRuntime stores a choice that is not the last one.
+// KeepRuntime writes a choice to RuntimeFile, unless it is the same as at the last start.
 func (st Stored) KeepRuntime(dataDir string, c RuntimeChoice) error {
 	if last, _ := st.lastRuntime(dataDir); last == c {
 		return nil

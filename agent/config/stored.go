@@ -18,7 +18,8 @@ import (
 // Stored is what a node needs to resume before it has reached a manager. Nothing in it is secret. Its keys are
 // those of the released versions.
 type Stored struct {
-	// Managers are the newest known control addresses; a session needs one that answers.
+	// Managers are the control addresses that the node learned when it joined, and those of any later --join. Newer
+	// addresses come with its assignments.
 	Managers []string `json:"Managers"`
 	// RaftMember is set once this manager became a member of raft.
 	RaftMember bool `json:"RaftMember"`
@@ -40,8 +41,8 @@ type ProgramFlags struct {
 	LogLevel string `json:"LogLevel,omitempty"`
 }
 
-// LastProgramFlags reads those of the last start with a data directory; there are none if there was no start, or if
-// they cannot be read.
+// LastProgramFlags returns the ProgramFlags of the last start with a data directory. They are empty if there was no
+// start, or if they cannot be read.
 func LastProgramFlags(dir string) ProgramFlags {
 	st, err := Load(dir)
 	if err != nil {
@@ -111,7 +112,8 @@ func KeepHTTPProxy(dir string, s datadir.Sealer) (rpc.HTTPProxy, error) {
 	return last, nil
 }
 
-// Complete returns what the last start has kept, and c with those flags and its engine. It changes nothing.
+// Complete merges c with what the last start stored in the data directory. It returns that stored state, c with the
+// stored flags and the chosen engine filled in, and the resulting Settings. It changes nothing on disk.
 func (c Config) Complete() (old Stored, whole Config, s Settings, err error) {
 	if old, err = Load(c.DataDir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return old, whole, s, err
@@ -137,7 +139,7 @@ func (c Config) Complete() (old Stored, whole Config, s Settings, err error) {
 	return old, whole, s, err
 }
 
-// KeepFlags has the next start of a node that does not run use the flags of a configuration.
+// KeepFlags stores the flags of a configuration for the next start of a node that is not running.
 func KeepFlags(cfg Config) error {
 	old, whole, _, err := cfg.Complete()
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 var backoff = ctxtime.Backoff{First: time.Second, Max: 30 * time.Second}
 
 const (
-	// maxForced is how often a step of a forced removal is tried before it is left out.
+	// maxForced is how often a step of a forced removal is tried before it is skipped.
 	maxForced = 3
 	// maxAtOnce is how many volumes are worked on at a time.
 	maxAtOnce = 16
@@ -31,8 +31,8 @@ const (
 )
 
 // Lead is the leader's control loop for cluster volumes, for one term of leadership. It creates volumes, and attaches
-// them to the nodes whose tasks need them. This machine must have plugins with CSI's controller service. release has a
-// node unmount a volume (Release there). Lead returns nil when ctx ends.
+// them to the nodes whose tasks need them. This machine must have plugins with CSI's controller service. release asks a
+// node to unmount a volume, by calling Release there. Lead returns nil when ctx ends.
 func (n *Node) Lead(
 	ctx context.Context, store *state.Store,
 	propose func(context.Context, state.Batch) (index uint64, err error),
@@ -75,7 +75,7 @@ type term struct {
 	wake  map[string]chan struct{}     // by volume that has a goroutine; capacity 1: the volume has changed
 }
 
-// begin starts with what the store has.
+// begin finds the users of all volumes in a view of the store, and reconciles each volume.
 func (t *term) begin(v state.View) {
 	t.mu.Lock()
 	clear(t.users)
@@ -216,8 +216,8 @@ func (t *term) end(id string, wake <-chan struct{}) bool {
 	}
 }
 
-// sleep waits before the next try. A change of the volume may be what it waits for, and ends the pause early, but never
-// so early that tries follow each other without any.
+// sleep waits before the next try. A change of the volume may have removed the obstacle, so it ends the pause early. A
+// minimum pause always remains, so that tries never run in a tight loop.
 func sleep(ctx context.Context, pause time.Duration, wake <-chan struct{}) {
 	late := time.After(pause)
 	_ = ctxtime.Sleep(ctx, backoff.First/4)
@@ -228,8 +228,8 @@ func sleep(ctx context.Context, pause time.Duration, wake <-chan struct{}) {
 	}
 }
 
-// reconcile does one step after another until none is left, and reports whether it did any. With force, the first step
-// of a forced removal is left out if it fails.
+// reconcile takes one step after another until none is left, and reports whether it took any. With force, the first
+// step of a forced removal is skipped if it fails.
 func (t *term) reconcile(ctx context.Context, id string, force bool) (moved bool, err error) {
 	select {
 	case t.slots <- struct{}{}:
@@ -264,7 +264,7 @@ func (t *term) setProblem(ctx context.Context, id string, err error) error {
 	})
 }
 
-// change proposes a change of a volume, again if the volume has changed meanwhile. A deleted volume is no error.
+// change proposes a change of a volume, and retries if the volume was modified meanwhile. A deleted volume is no error.
 func (t *term) change(ctx context.Context, id string, do func(*state.ClusterVolume) (changed bool)) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()

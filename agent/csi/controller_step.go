@@ -16,13 +16,14 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// step is one step with a volume. Its result is in the store before the next one begins.
+// step takes a cluster volume one step towards the state that its tasks need. Its result is in the store before the
+// next step begins.
 type step struct {
 	*term
 	view   state.View
 	volume *state.ClusterVolume
-	wanted []string // nodes
-	// force continues where a plugin or a node fails.
+	wanted []string // the nodes whose tasks use the volume
+	// force ignores the failure of a plugin or a node, for a forced removal.
 	force bool
 }
 
@@ -82,14 +83,14 @@ func (s step) callController(
 	})
 }
 
-// nothingMade are the answers after which there is no volume.
+// nothingMade are the error codes of CreateVolume which prove that no volume was created.
 var nothingMade = []codes.Code{
 	codes.InvalidArgument, codes.NotFound, codes.Unimplemented, codes.OutOfRange, codes.PermissionDenied,
 	codes.Unauthenticated,
 }
 
-// create has the plugin create the volume. That is also done for a volume that was removed meanwhile, if it is
-// possible: an earlier call may have created it and lost the answer, and then it has to be deleted.
+// create asks the plugin to create the volume. If possible, it does so even for a volume that a user has removed
+// meanwhile: an earlier call may have created it and lost the answer, and the plugin's ID is needed to delete it.
 func (s step) create(ctx context.Context) (bool, error) {
 	c := s.volume
 	secrets, err := s.view.VolumeSecrets(c)
@@ -251,9 +252,9 @@ func (s step) detach(ctx context.Context, p state.VolumePlace) error {
 	return s.set(ctx, p, "")
 }
 
-// unmount has a node unmount the volume. A forced removal skips a node that is down, and one whose plugin fails. It
+// unmount asks a node to unmount the volume. A forced removal skips a node that is down, and one whose plugin fails. It
 // never skips a task that may still write to the volume: that task was ordered to stop, and the volume stays until its
-// container has. The task's state in the store may be ahead of the container.
+// container has stopped. The task's state in the store may be ahead of the container.
 func (s step) unmount(ctx context.Context, node string) error {
 	n := s.view.Node(node)
 	if n == nil {
@@ -278,7 +279,7 @@ func (s step) unmount(ctx context.Context, node string) error {
 	return nil
 }
 
-// remove has the plugin delete the volume, and forgets it.
+// remove asks the plugin to delete the volume, and then deletes it from the store.
 func (s step) remove(ctx context.Context) error {
 	c := s.volume
 	secrets, err := s.view.VolumeSecrets(c)

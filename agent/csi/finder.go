@@ -114,7 +114,7 @@ func (f *Finder) describe(ctx context.Context) []swarm.NodeCSIInfo {
 	return infos
 }
 
-// log logs a plugin's problem once, and that it is over (nil).
+// log logs a plugin's problem once, and logs its recovery when err is nil again.
 func (f *Finder) log(name string, err error) {
 	text := ""
 	if err != nil {

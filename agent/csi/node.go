@@ -80,10 +80,10 @@ func (n *Node) Tasks() []string {
 	return slices.Compact(out)
 }
 
-// Mount mounts the cluster volumes of a task, and replaces their entries in spec.Mounts by bind mounts of where this
-// machine has them. Block devices become devices of the container. spec must be the caller's own, with the mounts of
-// the task in their order. Mount may be called again for what is mounted. An error that matches task.ErrTemporary
-// passes when the managers or the plugin have got further.
+// Mount mounts the cluster volumes of a task, and replaces their entries in spec.Mounts by bind mounts of their paths
+// on this machine. Block devices become devices of the container. Mount modifies spec, whose mounts must be in the
+// task's order. It may be called again for volumes that are mounted. After an error that matches task.ErrTemporary, a
+// later call may succeed, once the managers or the plugin have made progress.
 func (n *Node) Mount(
 	ctx context.Context, t state.AssignedTask, spec *swarm.ContainerSpec,
 ) (devices []container.DeviceMapping, err error) {

@@ -14,13 +14,14 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// mountedVolume is a volume that is mounted on this node, or may be: it is on disk before the plugin is called.
+// mountedVolume is a volume that is mounted on this node, or may be: the entry is written to disk before the plugin is
+// called.
 type mountedVolume struct {
 	Name   string `json:"Name"`
 	Driver string `json:"Driver"`
 	// VolumeID is the plugin's.
 	VolumeID string `json:"VolumeID"`
-	// Tasks have the volume; their containers may write to it.
+	// Tasks are the IDs of the tasks that use the volume. Their containers may write to it.
 	Tasks []string `json:"Tasks"`
 }
 
@@ -79,8 +80,8 @@ func (n *Node) set(id string, next *mountedVolume) error {
 const releaseStart = 2 * time.Second
 
 // UnmountAll unmounts all volumes of a node that leaves the swarm and has no tasks any more. If the node is still
-// connected to the leader, the leader gets some time to release them: then it knows at once that other nodes may have
-// them. Whatever it does not release in time is unmounted without it.
+// connected, it first gives the leader some time to release the volumes, so that the leader knows at once that other
+// nodes may use them. The rest is unmounted without the leader.
 func (n *Node) UnmountAll(ctx context.Context, connected bool) error {
 	for end := time.Now().Add(releaseStart); connected && len(n.ids()) > 0 && time.Now().Before(end); {
 		if err := ctxtime.Sleep(ctx, releaseStart/40); err != nil {

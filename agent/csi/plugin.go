@@ -49,7 +49,7 @@ type Plugin struct {
 // connection is a connection to a plugin.
 type connection = grpc.ClientConnInterface
 
-// call connects to the plugin and calls do, within a time limit. what is for errors.
+// call connects to the plugin and calls do, within a time limit. what describes the operation in errors.
 func (p Plugin) call(
 	ctx context.Context, limit time.Duration, what string, do func(context.Context, connection) error,
 ) error {

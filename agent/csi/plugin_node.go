@@ -51,7 +51,7 @@ func (p Plugin) describe(ctx context.Context) (out swarm.NodeCSIInfo, err error)
 	return out, err
 }
 
-// stages reports whether the plugin has volumes staged on a node before they are published there.
+// stages reports whether the plugin needs volumes to be staged on a node before they are published there.
 func stages(ctx context.Context, conn connection) (bool, error) {
 	got, err := spec.NewNodeClient(conn).NodeGetCapabilities(ctx, &spec.NodeGetCapabilitiesRequest{})
 	if err != nil {

@@ -57,7 +57,7 @@ func Socket(fd int) (*net.UnixConn, error) {
 	return u, nil
 }
 
-// NewConn is Socket for messages.
+// NewConn turns a descriptor of Pair into a Conn. It owns fd, even if it fails.
 func NewConn(fd int) (*Conn, error) {
 	c, err := Socket(fd)
 	if err != nil {
@@ -129,7 +129,8 @@ func (c *Conn) Dup() (int, error) { return Dup(c.conn) }
 
 func (c *Conn) Close() error { return c.conn.Close() }
 
-// Dup copies a socket's descriptor. Unlike the method File, it cannot end with a socket in blocking mode.
+// Dup copies a socket's descriptor. Unlike going through the method File, it never switches the socket to blocking
+// mode.
 func Dup(c syscall.Conn) (fd int, err error) {
 	raw, err := c.SyscallConn()
 	if err != nil {

@@ -90,7 +90,7 @@ func (s *Sockets) Keep() error {
 	return nil
 }
 
-// Kept returns the sockets that are held, for Inherit in another process. The descriptors stay this one's.
+// Kept returns the sockets that are held, for Inherit in another process. s still owns the descriptors.
 func (s *Sockets) Kept() (names []string, fds []int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,7 +125,8 @@ func (s *Sockets) Inherit(names []string, fds []int) error {
 	return nil
 }
 
-// Shared reports whether another agent may serve an address, now or next.
+// Shared reports whether the socket of an address is held for an upgrade, so that another agent may be serving it, or
+// is about to.
 func (s *Sockets) Shared(network, addr string) bool {
 	if s == nil {
 		return false

@@ -17,7 +17,8 @@ var isAgent bool
 type Client struct {
 	// Program and Log are those of the parent's Config.
 	Program, Log string
-	// Next is true for an agent that takes over from another: Predecessor then gets the connection to that one.
+	// Next is true for an agent that takes over from another. Predecessor then delivers the connection to the old
+	// agent.
 	Next        bool
 	Predecessor chan *handover.Conn
 	// Events are the parent's other messages, in their order.
@@ -26,10 +27,10 @@ type Client struct {
 	conn *handover.Conn
 
 	mu     sync.Mutex
-	report message // what the heartbeat says; none after the trial
+	report message // what the heartbeat repeats; empty after the trial
 }
 
-// Event is a message of the parent. One without a field set is the end of an upgrade that has succeeded.
+// Event is a message from the parent. The zero value means that an upgrade has succeeded.
 type Event struct {
 	// Successor is the connection to an agent that this one has to hand over to.
 	Successor *handover.Conn
@@ -67,8 +68,8 @@ func Connect() (*Client, error) {
 }
 
 // Listen reads the parent's messages, and sends heartbeats during a trial, as long as the process runs. It calls stop
-// when the node is to end. If the parent is killed, it kills this process: the kernel does not, if the
-// program has capabilities.
+// when the node is to end. If the parent dies, Listen kills this process, because the kernel's parent-death signal does
+// not apply to a binary with capabilities.
 func (c *Client) Listen(stop func()) {
 	if c.Next {
 		go c.beat()
@@ -116,7 +117,8 @@ func (c *Client) beat() {
 	}
 }
 
-// say sends a report, and has the heartbeat repeat it. After an empty one, there are no more.
+// say sends a report to the parent, and makes the heartbeat repeat it. An empty message ends the trial, and later
+// reports are dropped.
 func (c *Client) say(m message) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -27,8 +27,8 @@ const self = "/proc/self/exe"
 // stopTime is how long old agents have to end after the current one.
 const stopTime = 10 * time.Second
 
-// Become turns this process into a parent, with these arguments in the list of processes. It returns only after an
-// error.
+// Become turns this process into a parent by executing its own binary again. argv is its command line in the list of
+// processes. Become returns only after an error.
 func Become(c Config, argv []string) error { return state{Config: c}.exec(self, argv) }
 
 // exec executes a program as the parent with this state.
@@ -97,12 +97,13 @@ func setName(name string) {
 	}
 }
 
+// parent is the state of the parent process. Only the main goroutine uses it.
 type parent struct {
 	Config
 	signals, exits chan os.Signal
 	messages       chan received
 
-	// agents are those that run or have messages left; current is the one whose end is the node's.
+	// agents are the children that are running or have unread messages. When current ends, the node ends.
 	agents  []*agent
 	current *agent
 	// stopping: a signal has told the node to end.
@@ -113,18 +114,20 @@ type parent struct {
 type agent struct {
 	pid  int
 	conn *handover.Conn
-	// last is its last report, heard when that came, and tookOver whether it has read the node's devices.
+	// last is the agent's latest message, and heard is when it arrived. tookOver is set once the agent has reported
+	// that it serves the node.
 	last     message
 	heard    time.Time
 	tookOver bool
-	// exited is set with status; closed means that all its messages were read.
+	// exited is set together with status. closed is set when all its messages have been read.
 	exited, closed bool
 	status         unix.WaitStatus
 }
 
 func (a *agent) ended() bool { return a.exited && a.closed }
 
-// wentDown reports whether an agent has ended because it was told to.
+// wentDown reports whether an agent has exited with code 0, which it only does when it was told to stop or was
+// replaced.
 func (a *agent) wentDown() bool { return a.ended() && a.status == 0 }
 
 // send ignores errors: the end of an agent is noticed by its exit.
@@ -137,7 +140,8 @@ type received struct {
 	end bool
 }
 
-// begin starts the first agent, or after an upgrade adopts those that run.
+// begin starts the first agent. If this process was executed after an upgrade, it adopts the running agents instead.
+// text is the state as JSON.
 func (p *parent) begin(text string) (err error) {
 	var s state
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
@@ -200,7 +204,7 @@ func (p *parent) start(program, kind string) (*agent, error) {
 	return a, err
 }
 
-// reopenLog follows a log that an agent has rotated.
+// reopenLog points the standard streams at the log's path again, because an agent may have rotated the file.
 func (p *parent) reopenLog() {
 	if p.Log == "" {
 		return
@@ -263,7 +267,8 @@ func (p *parent) run() int {
 	return p.current.status.ExitStatus()
 }
 
-// next handles the next event, or returns when late does. It returns the event if it is a message.
+// next waits for one signal, exit or message, and handles it. It returns early when late fires. The result is zero
+// unless the event came from an agent's connection.
 func (p *parent) next(late <-chan time.Time) (r received) {
 	select {
 	case <-late:
@@ -310,13 +315,14 @@ func (p *parent) stop() {
 
 func (p *parent) kill(s unix.Signal, agents ...*agent) {
 	for _, a := range agents {
-		if !a.exited { // until then its ID is no other process's
+		if !a.exited { // its PID cannot be reused before it is reaped
 			_ = unix.Kill(a.pid, s)
 		}
 	}
 }
 
-// reap collects the children that have ended. The first process of a container also has others than its agents.
+// reap collects the children that have ended. As PID 1 of a container, the parent also inherits orphans that are not
+// agents.
 func (p *parent) reap() {
 	for {
 		var status unix.WaitStatus

@@ -2,8 +2,8 @@ package parent
 
 import "time"
 
-// Protocol is the version of all that the processes of a node say to each other in an upgrade. Programs with the same
-// one can replace each other.
+// Protocol is the version of the messages that the processes of a node exchange in an upgrade. Binaries with the same
+// version can replace each other.
 const Protocol = 1
 
 // Variables of the environment by which a process knows its role. They are not for users: each removes its own.
@@ -49,8 +49,8 @@ type runningAgent struct {
 
 // Upgrade is an agent's request to be replaced.
 type Upgrade struct {
-	// Program is the path of the new program. If it is not the installed one, the parent renames it to that, or
-	// removes it.
+	// Program is the path of the new binary. Unless it is the installed one, the parent renames it over the installed
+	// binary if the upgrade succeeds, and otherwise removes it.
 	Program string `json:"Program"`
 	// Timeout is how long the new agent may take to become healthy.
 	Timeout time.Duration `json:"Timeout"`
@@ -58,7 +58,8 @@ type Upgrade struct {
 
 // Kinds of message.
 const (
-	// To an agent, as the first message: it is the first agent, or it will get kindTakeOver.
+	// To an agent, as the first message: it is the node's first agent, or it will take over from another and get
+	// kindTakeOver.
 	kindFirst = "first"
 	kindNext  = "next"
 	// To two agents, each with one end of a connection.
@@ -72,7 +73,8 @@ const (
 
 	// From the current agent.
 	kindUpgrade = "upgrade"
-	// From a new agent, in this order. It repeats its last one as a heartbeat. Text is what it still lacks.
+	// From a new agent, in this order. It repeats its latest message as a heartbeat. Text is what it still lacks to be
+	// healthy.
 	kindStarted  = "started"
 	kindTookOver = "took-over"
 	kindHealthy  = "healthy"
@@ -92,6 +94,6 @@ type message struct {
 const (
 	// Heartbeat is how often an agent on trial reports.
 	Heartbeat = 100 * time.Millisecond
-	// silence is how long it may fail to, before it counts as hanging.
+	// silence is how long it may send no report before it counts as hanging.
 	silence = 5 * time.Second
 )

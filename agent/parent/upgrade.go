@@ -48,8 +48,8 @@ func (p *parent) upgrade(u Upgrade) {
 	}
 }
 
-// replace starts an agent of a program, has it take over from another, and waits for its report of a kind. asked is
-// whether from was told to hand over, and so does not serve the node any more.
+// replace starts program as a new agent, lets it take over from the agent from, and waits until it sends a report of
+// this kind. asked reports whether from was told to hand over, and so no longer serves the node.
 func (p *parent) replace(from *agent, program, kind string, timeout time.Duration) (a *agent, asked bool, err error) {
 	limit := time.Now().Add(timeout)
 	if a, err = p.start(program, kindNext); err != nil {
@@ -74,7 +74,8 @@ func (p *parent) replace(from *agent, program, kind string, timeout time.Duratio
 	return a, true, p.await(a, limit, hasReported)
 }
 
-// await handles events until done. It kills an agent that hangs.
+// await handles events until done returns true. It fails if the new agent a ends, hangs or exceeds the limit, or if the
+// node is stopped. It kills an agent that hangs.
 func (p *parent) await(a *agent, limit time.Time, done func() bool) error {
 	tick := time.NewTicker(Heartbeat)
 	defer tick.Stop()
@@ -98,7 +99,7 @@ func (p *parent) await(a *agent, limit time.Time, done func() bool) error {
 		}
 		began := time.Now()
 		p.next(tick.C)
-		silent += min(time.Since(began), Heartbeat) // for longer, the whole machine has stood still
+		silent += min(time.Since(began), Heartbeat) // a longer gap means that the whole machine was paused
 		if a.heard.IsZero() || a.heard != heard {
 			heard, silent = a.heard, 0
 		}
@@ -115,8 +116,9 @@ func (p *parent) discard(a *agent) {
 	}
 }
 
-// goBack has an agent of this program take over after failed has not become healthy: from failed, if that has taken
-// over and still runs, so that its connections go on, too; else from old. If that fails as well, the node ends.
+// goBack undoes an upgrade by starting an agent of the parent's own, old binary. That agent takes over from the failed
+// one if it serves the node and still runs, so that its connections survive, too. Otherwise it takes over from old. If
+// that fails as well, the node ends.
 func (p *parent) goBack(old, failed *agent, why error) {
 	for _, from := range []*agent{failed, old} {
 		if from == failed && (failed.exited || !failed.tookOver) {
@@ -156,8 +158,9 @@ func (p *parent) install(program string) error {
 	return nil
 }
 
-// execInstalled executes the current agent's program, so that nothing of the old one stays in memory or on disk, and
-// the next upgrade goes back to the right one. It returns if that fails.
+// execInstalled replaces the parent's own binary by the newly installed one, and keeps the agents as its children.
+// Nothing of the old binary then stays in memory or on disk, and a later failed upgrade goes back to the new one. It
+// returns only if that fails.
 func (p *parent) execInstalled() {
 	s := state{Config: p.Config}
 	var err error

@@ -16,13 +16,13 @@ import (
 
 // Installation says what prevents an upgrade, and what the user can do. Both are empty if nothing does.
 type Installation struct {
-	// NotReplaceable is about a new program in place of the installed one.
+	// NotReplaceable is why a new binary cannot replace the installed file.
 	NotReplaceable string
-	// NotReloadable is about the installed program in place of the running one.
+	// NotReloadable is why the installed binary cannot replace the running one.
 	NotReloadable string
 }
 
-// Inspect looks at the installed program.
+// Inspect reports what would prevent an upgrade of the installed binary.
 func (s *Store) Inspect(ctx context.Context) (in Installation) {
 	const then = ", then run `meshswarm upgrade` again"
 	had, has := capabilities(s.Running), capabilities(s.Installed)
@@ -82,7 +82,8 @@ func capabilities(path string) uint64 {
 	return uint64(binary.LittleEndian.Uint32(data[4:])) | uint64(binary.LittleEndian.Uint32(data[12:]))<<32
 }
 
-// capNames writes capabilities for setcap. That also takes numbers, for those that a node has no use for.
+// capNames formats capabilities for setcap. Those that a node has no use for are written as numbers, which setcap also
+// accepts.
 func capNames(caps uint64) string {
 	known := map[int]string{
 		unix.CAP_NET_BIND_SERVICE: "cap_net_bind_service",

@@ -55,8 +55,8 @@ func Describe(ctx context.Context, path string) (v Version, err error) {
 	return v, nil
 }
 
-// output runs a command. A file that was just written is busy while a child of this process, between its fork and its
-// exec, still has it open.
+// output runs a command and returns its standard output. It retries after ETXTBSY: a file that was just written is busy
+// while a child of this process, between its fork and its exec, still has it open.
 func output(ctx context.Context, command ...string) ([]byte, error) {
 	for {
 		cmd := exec.CommandContext(ctx, command[0], command[1:]...)

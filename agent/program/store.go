@@ -24,10 +24,10 @@ var (
 	ErrUnknown  = errors.New("the node does not have that program, or another upgrade has removed it")
 )
 
-// Store has the programs of one node.
+// Store manages the binaries of one node.
 type Store struct {
-	// Dir is its directory in the data directory, Installed the path of the installed program, and Running one of the
-	// running program.
+	// Dir is where received binaries are kept, in the data directory. Installed is the path of the installed binary,
+	// and Running a path of the running one.
 	Dir, Installed, Running string
 
 	mu sync.Mutex // held by Stage and Clear
@@ -65,7 +65,8 @@ type fileVersion struct {
 	written  syscall.Timespec
 }
 
-// sum is Sum, which takes a third of a second for a program, but only once for each.
+// sum is like Sum, but caches the result for each version of a file, because hashing a binary takes a third of a
+// second.
 func (s *Store) sum(path string) (string, error) {
 	var st syscall.Stat_t
 	if err := syscall.Stat(path, &st); err != nil {
@@ -95,7 +96,7 @@ func (s *Store) path(sum string) (string, error) {
 	return filepath.Join(s.Dir, sum), nil
 }
 
-// Receive keeps a program in place of the others, if it has this sum.
+// Receive stores the binary in r if its SHA-256 is sum. It first removes the binaries that were stored earlier.
 func (s *Store) Receive(sum string, r io.Reader) error {
 	path, err := s.path(sum)
 	if err != nil {
@@ -130,7 +131,7 @@ func (s *Store) Receive(sum string, r io.Reader) error {
 	return err
 }
 
-// copyFile writes a new file to disk, or none.
+// copyFile copies a file and syncs the copy. After an error it leaves no partial file.
 func copyFile(to string, mode fs.FileMode, from string) error {
 	in, err := os.Open(from)
 	if err != nil {
@@ -155,9 +156,9 @@ func (s *Store) staged() string {
 	return filepath.Join(filepath.Dir(s.Installed), fmt.Sprintf(".meshswarm.%x", node[:4]))
 }
 
-// Stage returns the path from which the program with a sum can run: the installed one, or a copy beside it. An empty
-// sum means the installed one. accept decides about the program's own description. After a Receive the running program
-// is kept, too, so that a later Stage can go back to it.
+// Stage returns the path from which the binary with a sum can run: the installed file, or a copy beside it. An empty
+// sum means the installed binary. Stage runs the binary to get its Version, which accept may reject. After a Receive
+// the running binary is kept, too, so that a later Stage can go back to it.
 func (s *Store) Stage(ctx context.Context, sum string, accept func(Version) error) (path string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

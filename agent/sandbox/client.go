@@ -135,7 +135,8 @@ func requestHandover(ctx context.Context, dir string) (*Handover, error) {
 	return receiveFiles(c, dir, wantHandover)
 }
 
-// receiveFiles asks for one end of all devices.
+// receiveFiles sends a request, wantHandover or wantEnds, and receives the descriptors of the DNS sockets and all
+// devices.
 func receiveFiles(c *net.UnixConn, dir, want string) (*Handover, error) {
 	if err := writeRequest(c, want); err != nil {
 		return nil, err

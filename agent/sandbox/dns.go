@@ -10,7 +10,7 @@ import (
 // DNSAddr is the address of a task's DNS server, as in Docker.
 const DNSAddr = "127.0.0.11"
 
-// SecondDNSAddr is its address where the engine's own server may have taken DNSAddr.
+// SecondDNSAddr replaces DNSAddr in a namespace where the engine's own DNS server may have taken that address.
 const SecondDNSAddr = "127.0.0.12"
 
 const (

@@ -17,7 +17,8 @@ import (
 type Handover struct {
 	Devices []Device
 	// DNSUDP and DNSTCP are the sockets at 127.0.0.11:53 inside the namespace: a bound UDP socket, a listening TCP
-	// socket. In a sandbox of pairs they are pairs to the task's kernel. DNS uses either.
+	// socket. In a sandbox without a namespace (PairsArg), they are socket pairs to the task's kernel. The method DNS
+	// handles both.
 	DNSUDP, DNSTCP *os.File
 	// Warnings say what does not work in the namespace.
 	Warnings []string
@@ -44,7 +45,7 @@ type Device struct {
 	MAC net.HardwareAddr
 }
 
-// Close closes all files in the handover. Set those to nil that have another owner now.
+// Close closes all files in the handover. If a file has got another owner, set its field to nil first.
 func (h *Handover) Close() error {
 	if h == nil {
 		return nil

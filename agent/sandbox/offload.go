@@ -18,7 +18,7 @@ var foreignOffloads = []string{
 	"tx-udp_tnl-segmentation", "tx-udp_tnl-csum-segmentation",
 }
 
-// unreadable returns the offloads whose frames this kernel cannot deliver to a packet socket, such as fd.
+// unreadable returns the offloads whose frames this kernel cannot deliver to a packet socket. fd is such a socket.
 func unreadable(fd int) []string {
 	if knowsUDPSegmentation(fd) {
 		return foreignOffloads

@@ -9,8 +9,9 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
 )
 
-// PairsArg, before the directory in the arguments of Main, makes a sandbox that keeps socket pairs, and needs neither a
-// namespace nor a capability. It is for tasks that bring their own kernel (TakeEnds).
+// PairsArg, before the directory in the arguments of Main, makes the sandbox hold socket pairs in place of network
+// devices, so that it needs neither a namespace nor a capability. It is for tasks that run in their own kernel, gVisor,
+// which gets the other ends with TakeEnds.
 const PairsArg = "--pairs"
 
 // pairBuffer is how many bytes may be under way in each direction of a pair. The kernel grants net.core.wmem_max at
@@ -39,8 +40,9 @@ func (k *serverState) makePairs(spec Spec) error {
 	return nil
 }
 
-// askTask passes a request on to the task's kernel, together with the client's connection: so the sandbox never waits
-// for an answer. Without a task there are no sockets. Those of this process are the machine's.
+// askTask handles a request in a sandbox of socket pairs. It passes the request on to the task's kernel, together with
+// the client's connection, so the sandbox never waits for an answer. While no task runs, it reports no sockets, because
+// those that this process sees are the machine's. wantEnds registers the client as the task's kernel.
 func (k *serverState) askTask(fd int, q request) {
 	if k.task != 0 && await(k.task, unix.POLLRDHUP, 0) {
 		unix.Close(k.task)
@@ -60,7 +62,7 @@ func (k *serverState) askTask(fd int, q request) {
 	case k.task == 0:
 		answerForTask(q, files, noTask{})
 		return
-	case q.Want == wantConnect: // the task's kernel can make no socket of the machine
+	case q.Want == wantConnect: // the task's kernel cannot create a host socket
 		p, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 		if err != nil {
 			refuse(fd, err.Error())

@@ -39,7 +39,8 @@ const maxDNSMessage = 4096
 // dnsPatience is how long a reply waits for a task's kernel that does not read.
 const dnsPatience = time.Second
 
-// dnsPair is the node's end of such a pair. As a net.Listener it accepts a connection for each query.
+// dnsPair is the node's end of a socket pair that carries DNS messages from and to a task's own kernel. As a
+// net.Listener it accepts one connection for each query.
 type dnsPair struct{ net.Conn }
 
 // ReadFrom implements net.PacketConn.

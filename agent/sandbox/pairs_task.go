@@ -17,7 +17,8 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/fdpass"
 )
 
-// Ends are the task's side of a sandbox of pairs. The caller owns the files.
+// Ends are the task's side of a sandbox that holds socket pairs in place of devices (PairsArg). The caller owns the
+// files.
 type Ends struct {
 	*Handover
 	// Requests is for ServeTask. While it is open, no other task gets the ends.
@@ -93,7 +94,8 @@ func ServeTask(requests int, s TaskStack) {
 	}
 }
 
-// answerForTask answers a request on the first of files. A connect request has a socket pair behind that.
+// answerForTask answers a request about the task's sockets. files[0] is the client's connection. For a connect request,
+// both ends of a socket pair follow.
 func answerForTask(q request, files []int, s TaskStack) {
 	client, r := files[0], reply{Version: protocolVersion}
 	switch q.Want {
@@ -125,7 +127,7 @@ func answerForTask(q request, files []int, s TaskStack) {
 	send(client, r)
 }
 
-// openStates are those of Sockets: ESTABLISHED, FIN_WAIT1, FIN_WAIT2 and CLOSE_WAIT.
+// openStates is the bit mask of the TCP states that Sockets lists: ESTABLISHED, FIN_WAIT1, FIN_WAIT2 and CLOSE_WAIT.
 const openStates = 1<<1 | 1<<4 | 1<<5 | 1<<8
 
 func trafficOf(all []TCPSocket) *Traffic {
@@ -140,7 +142,8 @@ func trafficOf(all []TCPSocket) *Traffic {
 			state: c.State, local: c.Local, remote: c.Remote, timed: c.Watched, fresh: c.Fresh,
 			lastSent: ms(c.LastSent), lastRecv: ms(c.LastReceived), lastAck: ms(c.LastAck),
 		}
-		// Linux's clock leaves the order open within a tick. This one does not.
+		// With Linux's coarse clock, equal times mean that the order is unknown. This stack's clock is precise, so keep
+		// the order that rounding to milliseconds has lost.
 		if s.lastSent == s.lastRecv && c.LastSent < c.LastReceived {
 			s.lastRecv++
 		} else if s.lastSent == s.lastRecv && c.LastSent > c.LastReceived {
@@ -176,7 +179,7 @@ func relay(q request, files []int, s TaskStack) error {
 	unix.Close(files[1]) // or the client's end would stay open when the client has gone
 	files[1], files[2] = -1, -1
 	var copies sync.WaitGroup
-	// Without their other methods: io.Copy would try splice(2), which the sentry may not call.
+	// The wrappers hide all other methods, because io.Copy would try splice(2), which the sentry may not call.
 	copies.Go(func() {
 		_, _ = io.Copy(task, struct{ io.Reader }{client})
 		_ = task.(interface{ CloseWrite() error }).CloseWrite()

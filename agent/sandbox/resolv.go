@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A container that the engine has given a network has name servers that do not know the swarm. While sandboxes have
-// joined it, its resolv.conf names theirs alone: musl asks all servers at once, and believes the first answer. Each of
-// these sandboxes holds a shared lock on the file, and the last one restores it.
+// A container in one of the engine's networks has name servers that do not know the swarm's names. While sandboxes have
+// joined it, its resolv.conf lists only their server, because musl asks all servers at once, and believes the first
+// answer. Each of these sandboxes holds a shared lock on the file, and the last one restores it.
 const (
 	ownServer = "nameserver " + SecondDNSAddr + "\n"
 	replaced  = "#meshswarm "
@@ -29,7 +29,7 @@ func takeResolvConf(path string) (fd int, servers []netip.AddrPort, err error) {
 		if len(f) < 2 || f[0] != "nameserver" {
 			return line
 		}
-		// Other loopback addresses are the machine's, which the node asks if there is no server.
+		// Other loopback addresses are the machine's own resolver, which the node asks anyway if servers is empty.
 		if a, err := netip.ParseAddr(f[1]); err == nil && (!a.IsLoopback() || f[1] == DNSAddr) {
 			servers = append(servers, netip.AddrPortFrom(a, dnsPort))
 		}

@@ -147,7 +147,7 @@ func (s *setup) configure(d device, table int) error {
 		}
 	}
 	index, metric := link.Attrs().Index, 0
-	if s.changes { // other sandboxes have devices here, too
+	if s.changes { // other sandboxes may add devices to this namespace, too
 		table, metric = unix.RT_TABLE_LOCAL+index, index // above the kernel's own tables
 	}
 	for _, g := range d.Gateways {
@@ -171,8 +171,8 @@ func (s *setup) configure(d device, table int) error {
 	return s.policy(d, index, table)
 }
 
-// policy makes packets from one of the device's addresses leave through that device, whatever the default route is:
-// answers to clients of published ports must take the way of the requests.
+// policy adds policy routing, so that packets from one of the device's addresses leave through that device, whatever
+// the default route is. Replies to clients of published ports must take the same path as the requests.
 func (s *setup) policy(d device, index, table int) error {
 	if s.noRules {
 		return nil

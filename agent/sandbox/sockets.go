@@ -41,7 +41,8 @@ func kernelSockets(yield func(Socket) bool) {
 	}
 }
 
-// addListener adds an address of the task's own, up to maxListeners.
+// addListener adds an address to all, unless it is a duplicate or the sandbox's DNS socket, or all has maxListeners
+// entries.
 func addListener(all []netip.AddrPort, at netip.AddrPort) []netip.AddrPort {
 	if at.String() != DNSAddr+":53" && len(all) < maxListeners && !slices.Contains(all, at) {
 		return append(all, at)
@@ -49,7 +50,8 @@ func addListener(all []netip.AddrPort, at netip.AddrPort) []netip.AddrPort {
 	return all
 }
 
-// listeners returns where the task listens for TCP, at most maxListeners addresses. gVisor has them only in its files.
+// listeners returns where the task listens for TCP, at most maxListeners addresses. It falls back from sock_diag to
+// /proc, because gVisor lists them only there.
 func listeners() (all []netip.AddrPort) {
 	add := func(at netip.AddrPort) { all = addListener(all, at) }
 	if diagAll(1<<stateListen, func(s diagSocket) { add(s.local) }) == nil {

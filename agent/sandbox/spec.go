@@ -59,9 +59,11 @@ type Spec struct {
 	Devices []DeviceSpec `json:"Devices,omitempty"`
 	// BesideEngine says that the engine has put devices into the namespace, too. Then DNS is at SecondDNSAddr.
 	BesideEngine bool `json:"BesideEngine,omitempty"`
-	// Changes says that devices come and go while the namespace lives. Then several may be Default: the oldest counts.
+	// Changes says that devices are added and removed while the namespace exists. Several devices may then be Default,
+	// and the oldest one wins.
 	Changes bool `json:"Changes,omitempty"`
-	// Joins says that the namespace is that of a running container. A device whose name is taken there gets another.
+	// Joins says that the namespace is that of a running container. If a device's name is taken there, it gets another
+	// name.
 	Joins bool `json:"Joins,omitempty"`
 	// ResolvConf is the path of that container's resolv.conf, if it has to be changed to name SecondDNSAddr.
 	ResolvConf string `json:"ResolvConf,omitempty"`

@@ -47,7 +47,8 @@ func sendUnconnected(fd int, q request) {
 	send(fd, reply{Version: protocolVersion}, sockets...)
 }
 
-// withoutNodeEnds leaves out the node's ends of its connections to the task. Only those have a foreign local address.
+// withoutNodeEnds filters out the node's ends of its connections to the task, which are in the same namespace. Only
+// those have a local address that is not one of the task's.
 func (k *serverState) withoutNodeEnds(all iter.Seq[Socket]) iter.Seq[Socket] {
 	if k.Reply.TaskSockets != tasksocket.Available {
 		return all

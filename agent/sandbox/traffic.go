@@ -26,9 +26,9 @@ const streamPause = time.Second
 type Traffic struct {
 	Connections int `json:"connections"`
 	// Waiting counts connections whose client sent the last data, less than five seconds ago, and waits for an answer.
-	// So does one on which the task has sent nothing yet: the request may be on its way, or has come in the same tick
-	// of the kernel's clock as the handshake. And so does a silent one on which both sides last sent in the same tick:
-	// a request may have followed an answer at once.
+	// It also counts those on which the task has sent nothing yet: the request may be on its way, or have come in the
+	// same tick of the kernel's clock as the handshake. And it counts silent connections on which both sides last sent
+	// in the same tick, because a request may have followed an answer at once.
 	Waiting int `json:"waiting"`
 	// Answering counts connections on which the task is still sending (less than a second ago), long after the last
 	// data of its client (Silence before that): a long answer, or a stream.
@@ -79,7 +79,7 @@ func traffic() (Traffic, error) {
 	return t, err
 }
 
-// count adds a connection.
+// count adds a connection to the totals. incoming says whether the task listens on its local port.
 func (t *Traffic) count(s diagSocket, incoming bool) {
 	if s.remote.Addr().IsLoopback() || !s.remote.Addr().IsValid() || s.nodeEnd {
 		return

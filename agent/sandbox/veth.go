@@ -90,7 +90,8 @@ func (p *packetNamespace) open(d DeviceSpec) (fd int, mac net.HardwareAddr, err 
 	return fd, link.Attrs().HardwareAddr, err
 }
 
-// openPacketSocket is called in the private namespace.
+// openPacketSocket opens the packet socket on the far end of a veth pair. It must run on the private namespace's
+// thread.
 func openPacketSocket(name string) (int, error) {
 	link, err := netlink.LinkByName(name)
 	if err != nil {

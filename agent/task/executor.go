@@ -19,7 +19,7 @@ type Executor interface {
 	Describe(ctx context.Context) (swarm.NodeDescription, error)
 	// Controller returns the controller for a task. It does no IO. An error rejects the task.
 	Controller(t state.AssignedTask) (Controller, error)
-	// Leftovers lists the IDs of this node's tasks of which the runtime still has anything.
+	// Leftovers lists the IDs of this node's tasks for which the runtime still has containers or other resources.
 	Leftovers(ctx context.Context) ([]string, error)
 	// Remove removes all that is left of a task, running or not. It may be called for a task that does not exist.
 	Remove(ctx context.Context, taskID string) error
@@ -65,7 +65,7 @@ func Warn(ctx context.Context, text string) {
 // call's, and so is the goroutine. Each new message goes to the managers, so call Progress every few seconds at most.
 func Progress(ctx context.Context, message string) { ProgressMessage(ctx, reason.FromText(message)) }
 
-// ProgressMessage is Progress for a message that has marks or a reason.
+// ProgressMessage is like Progress for a message with private parts or a reason code.
 func ProgressMessage(ctx context.Context, message reason.Message) {
 	if setMessage, ok := ctx.Value(progressKey{}).(func(reason.Message)); ok {
 		setMessage(message)
@@ -87,7 +87,7 @@ type temporary struct{ error }
 
 func (t temporary) Unwrap() []error { return []error{t.error, ErrTemporary} }
 
-// Errors of Start and Wait for a container that has not ended by itself, whatever its exit code is.
+// Errors of Start and Wait for a container that was stopped with its machine or its engine, whatever its exit code is.
 var (
 	ErrRebooted    = reason.Public(state.WhyRebooted).Err()
 	ErrInterrupted = reason.Public(state.WhyInterrupted).Err()

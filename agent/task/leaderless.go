@@ -25,7 +25,7 @@ type Leaderless struct {
 	UnnamedVolumes func(ctx context.Context, taskID string) ([]string, error)
 }
 
-// contact is how far a node has come in its search for the first leader.
+// contact says whether a node has heard from a leader since its start.
 type contact int
 
 const (
@@ -63,8 +63,8 @@ func (w *Worker) ContinueAlone() {
 	wakeup.Send(w.wake)
 }
 
-// meetLeaderLocked ends the time without a leader. A task that is still starting again is stopped: the leader has it
-// down as running, so it would ignore its lower states, and send it clients however long it takes.
+// meetLeaderLocked records that a leader has answered. A restarted task that is not running yet is stopped: the leader
+// still has it as RUNNING, so it would ignore the earlier states, and send it clients however long its start takes.
 func (w *Worker) meetLeaderLocked() {
 	if w.contact == alone {
 		for id, r := range w.runners {
@@ -116,7 +116,8 @@ func (r *runner) restart(ctx context.Context, o order) error {
 	return r.reset(ctx)
 }
 
-// examineVolumes looks at the task's first container, once. Later ones have the same kinds of volumes.
+// examineVolumes finds out which kinds of unnamed volumes the task has. It looks only once, because later containers of
+// the task have the same kinds.
 func (r *runner) examineVolumes(ctx context.Context, t state.AssignedTask) error {
 	if r.restarts.examined {
 		return nil
@@ -159,7 +160,7 @@ func (r *runner) restartDelay(t state.AssignedTask) time.Duration {
 	return time.Until(s.due)
 }
 
-// reset removes the task's container, and begins its life again unless a leader has answered meanwhile.
+// reset removes the task's container, and takes the task back to ACCEPTED unless a leader has answered meanwhile.
 func (r *runner) reset(ctx context.Context) error {
 	if err := r.w.cfg.Executor.Remove(ctx, r.id); err != nil {
 		r.log.Warn("removing the container of a task that is to start again", "err", err)
@@ -180,7 +181,8 @@ func (r *runner) reset(ctx context.Context) error {
 	return nil
 }
 
-// claimRestart sets the task's first state, and reports whether it could: no leader may have heard of its end.
+// claimRestart sets the task's state to ACCEPTED, and reports whether it could. It refuses once a leader may have heard
+// of the task's end, or while the node is stopping.
 func (r *runner) claimRestart() bool {
 	w := r.w
 	w.mu.Lock()

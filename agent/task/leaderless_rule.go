@@ -26,7 +26,7 @@ type unnamedVolumes struct {
 // whyWait returns why an ended task has to wait for a leader, or "" if its node may start it again alone.
 //
 // The node cannot know whether a leader has replaced the task meanwhile. So it starts a task only if no leader could
-// have, or if the task serves a site and has no data, so that a second one does no harm.
+// have replaced it, or if the task serves a site and has no data, so that a duplicate does no harm.
 func whyWait(t endedTask, a state.Assignments) string {
 	spec := t.Spec.ContainerSpec
 	switch {
@@ -91,7 +91,8 @@ func (t endedTask) hasVolumeInSet(a state.Assignments) bool {
 	return false
 }
 
-// staysOnNode reports whether the leader would wait for the task's node, however long that is away.
+// staysOnNode reports whether the leader would wait for the task's node instead of replacing the task elsewhere,
+// however long the node is down.
 func (t endedTask) staysOnNode(a state.Assignments) bool {
 	if isGlobal := t.Task.Slot == 0; isGlobal {
 		return true
@@ -107,7 +108,8 @@ func (t endedTask) staysOnNode(a state.Assignments) bool {
 	return !givesUpData && len(state.LocalVolumes(t.Spec.ContainerSpec)) > 0
 }
 
-// allowsOnly reports whether a constraint names one node. A node does not know the labels of the others.
+// allowsOnly reports whether a constraint matches only this node, by its ID or host name. Constraints on labels never
+// count, because a node does not know the labels of the others.
 func allowsOnly(constraint, nodeID string, nodes map[string]state.AssignedNode) bool {
 	key, value, _ := strings.Cut(constraint, "==")
 	value = strings.TrimSpace(value)
@@ -125,8 +127,8 @@ func allowsOnly(constraint, nodeID string, nodes map[string]state.AssignedNode) 
 	return false
 }
 
-// quorumNeeds reports whether the swarm can have had no leader while a node was away: it is one of at most two
-// managers.
+// quorumNeeds reports whether the swarm has no quorum without a node, because the node is one of at most two managers.
+// No leader can have replaced its tasks while it was down.
 func quorumNeeds(a state.Assignments, nodeID string) bool {
 	managers := 0
 	for _, n := range a.Nodes {

@@ -18,13 +18,14 @@ import (
 )
 
 const (
-	// publishedWait bounds the wait for published ports, which a new version may have given up on purpose.
+	// publishedWait limits the wait for a task to listen on its published ports, because a new version may have dropped
+	// one on purpose.
 	publishedWait = time.Minute
 	// A task's sockets are read again after a tenth of the time for which it has been watched, within these bounds.
 	minLook, maxReadyLook, maxLook = 20 * time.Millisecond, 500 * time.Millisecond, time.Minute
 	// quietWait is how long a task may wait for its ports without a message.
 	quietWait = time.Second
-	// maxMessages limits the messages about a task's ports, because the leader takes each for progress.
+	// maxMessages limits the messages about a task's ports, because the leader counts each one as progress.
 	maxMessages = 10
 	// maxNamed limits the addresses in such a message.
 	maxNamed = 8
@@ -85,8 +86,8 @@ func (r *runner) readiness(
 	return o, notAnswering(sites, o)
 }
 
-// wait is Controller.Wait. Meanwhile it reports on which of its ports the task listens, and which probes it passes, for
-// its successor's Readiness and for sites that get another port.
+// wait calls Controller.Wait. Meanwhile it reports on which of its ports the task listens, and which probes it passes.
+// The leader needs that for the Readiness of the task's successor, and for sites that move to another port.
 func (r *runner) wait(ctx context.Context) error {
 	var began time.Time
 	var watched []uint16
@@ -128,8 +129,9 @@ func (r *runner) wait(ctx context.Context) error {
 	})
 }
 
-// watchWhile calls look until it returns false, or the task has ended. It calls it again after each new order, and
-// after the pause that it has returned, unless that is 0.
+// watchWhile calls look repeatedly until it returns false, or until the task ends. In the latter case it returns the
+// task's error, or errFinished. look is called again whenever the runner is woken up, and after the pause that it has
+// returned, unless that is 0.
 func (r *runner) watchWhile(ctx context.Context, look func() (pause time.Duration, again bool)) error {
 	pause, again := look()
 	if !again {
@@ -159,7 +161,8 @@ func (r *runner) watchWhile(ctx context.Context, look func() (pause time.Duratio
 	return nil
 }
 
-// lookForVolumes notes in the status if a task has no volumes, where the order of its updates depends on that.
+// lookForVolumes records in the status whether a task has no volumes with data. It only looks if the service's update
+// order is automatic, because the leader then chooses the order by that.
 func (r *runner) lookForVolumes(ctx context.Context) {
 	if r.w.cfg.HasVolumes == nil || r.examined || r.task().ServiceLabels[state.LabelUpdateOrder] != state.OrderAuto {
 		return
@@ -185,7 +188,7 @@ func (r *runner) noteOldTasks(waits bool) {
 	}
 }
 
-// observed adds those of the task's ports that are in listens to what its status has.
+// observed returns the observations in the task's status, with those of its served ports added that are in listens.
 func (r *runner) observed(t state.AssignedTask, listens []uint16) state.Observed {
 	o := state.ObservedOf(r.status)
 	known := slices.Concat(o.Listens, listens)
@@ -224,7 +227,8 @@ func without(ports, others []uint16) []uint16 {
 	return slices.DeleteFunc(slices.Clone(ports), func(p uint16) bool { return slices.Contains(others, p) })
 }
 
-// notListening is the message of a task that lacks a port, and has these listeners, or this error in their place.
+// notListening returns the message for a task that does not listen on a port. all are the addresses that it does listen
+// on, and err is why they could not be read.
 func notListening(port uint16, all []netip.AddrPort, err error) reason.Message {
 	text := reason.Sprintf(state.NotListening+"%d", port).With(reason.Reason{Code: reason.NotServing, Port: port})
 	var names []string

@@ -44,8 +44,9 @@ func (p *prober) close() {
 	p.running.Wait()
 }
 
-// follow probes those of the sites on whose ports the task listens, and no others. It returns the results so far, and
-// false if it has to be called again because the engine did not answer. A new result wakes the runner.
+// follow keeps a probe running for each of the sites on whose port the task listens, and stops all other probes. It
+// returns the results so far, and false if it has to be called again because the engine did not answer. A new result
+// wakes the runner.
 func (p *prober) follow(ctx context.Context, sites []state.Site, o state.Observed) (_ []state.ProbeResult, ok bool) {
 	for site, pr := range p.probes {
 		if !slices.Contains(sites, site) {
@@ -71,7 +72,7 @@ func (p *prober) follow(ctx context.Context, sites []state.Site, o state.Observe
 	return results, ok
 }
 
-// begin starts the probe of a site, and reports whether it could.
+// begin starts the probe of a site, and reports whether it could. A task with a health check passes without a request.
 func (p *prober) begin(ctx context.Context, site state.Site) bool {
 	checked, err := p.r.hasHealthCheck(ctx)
 	if err != nil {
@@ -105,7 +106,8 @@ func (p *prober) repeat(ctx context.Context, pr *probe, site state.Site) {
 	}
 }
 
-// hasHealthCheck asks the engine once, because the check may be the image's.
+// hasHealthCheck reports whether the task's container has a health check. It asks the engine, once, because the check
+// may come from the image.
 func (r *runner) hasHealthCheck(ctx context.Context) (bool, error) {
 	if r.w.cfg.HasHealthCheck == nil {
 		return false, nil

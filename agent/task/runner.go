@@ -42,7 +42,7 @@ type runner struct {
 	reasons  reason.Table // for the texts of status
 	ctl      Controller
 	unfreed  bool // the task ended, and its network may not be freed yet
-	drained  bool // the drain is over
+	drained  bool // drain has finished
 	removed  bool
 	examined bool      // the status says whether the task has volumes
 	checked  *bool     // whether the task has a health check; nil until that is needed
@@ -157,20 +157,21 @@ func (r *runner) step(ctx context.Context, f func(context.Context) error) error 
 	return err
 }
 
-// lastLook is how long a step of a hook may take after its time is over: it may have finished while the node restarted.
+// lastLook is how long a step of a hook may still take after the hook's timeout. It lets the node notice that the hook
+// finished while the node was restarting.
 const lastLook = 2 * time.Second
 
 var errOverdue = reason.Errorf("not finished")
 
-// limitHook ends a step of a hook at the hook's timeout. The leader relies on that if it does not hear from this node,
-// and starts no second run until then.
+// limitHook cancels a hook's step at the hook's timeout. If the leader does not hear from this node, it relies on that
+// limit, and starts no second run before it has passed.
 func (r *runner) limitHook(t state.AssignedTask, cancel context.CancelCauseFunc) (stop func() bool) {
 	if !t.Task.Hook || t.Task.DesiredState != swarm.TaskStateComplete {
 		return func() bool { return false }
 	}
 	limit := cmp.Or(t.Task.Timeout, state.UpdateTimeout(t.ServiceLabels))
 	if r.hookEnd.IsZero() {
-		r.hookEnd = r.status.Timestamp.Add(limit) // it has begun to start then, perhaps under an earlier process
+		r.hookEnd = r.status.Timestamp.Add(limit) // when it began to start, perhaps under an earlier agent
 	}
 	return time.AfterFunc(max(time.Until(r.hookEnd), lastLook), func() {
 		cancel(reason.Errorf("%w after %s", errOverdue, limit))
@@ -242,7 +243,7 @@ func (r *runner) setMessage(message reason.Message) {
 	}
 }
 
-// setError reports why the task stays in its state, or what is wrong while it runs. No message clears the error.
+// setError reports why the task stays in its state, or what is wrong while it runs. An empty failure clears the error.
 func (r *runner) setError(failure reason.Message) {
 	if r.status.Err == failure.String() {
 		return

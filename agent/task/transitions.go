@@ -74,7 +74,7 @@ func (r *runner) prepare(ctx context.Context) error {
 	return err
 }
 
-// try calls f, which may fail. If it succeeds, the task has reached a state.
+// try runs f as a step. If f succeeds, the task moves to the state to. Otherwise fail decides what happens.
 func (r *runner) try(ctx context.Context, f func(context.Context) error, to swarm.TaskState, message string) error {
 	if err := r.step(ctx, f); err != nil {
 		return r.fail(ctx, err)
@@ -114,8 +114,8 @@ func (r *runner) fail(ctx context.Context, err error) error {
 	return r.end(ctx, to, r.status.Message, describe(err))
 }
 
-// describe returns the message for the error of a step. It knows the errors of this package, whichever executor returns
-// them.
+// describe returns the message for the error of a step. It adds the reason codes for this package's errors, whichever
+// executor has returned them.
 func describe(err error) reason.Message {
 	m := reason.FromError(err)
 	exit, exited := errors.AsType[*ExitError](err)
@@ -197,8 +197,8 @@ func (r *runner) shutdown(ctx context.Context, o order) error {
 var severed = reason.Public("its container engine does not answer: the container is cut off from its networks, and " +
 	"is stopped when the engine is back").As(reason.Severed)
 
-// sever cuts off a task that cannot be stopped because the node has given up its engine. It reports whether another
-// task may replace it.
+// sever cuts a task off from its networks if it cannot be stopped, because the engine has been silent for so long that
+// the node has given up on it. It reports whether the task now counts as stopped, so that it can be replaced.
 func (r *runner) sever(err error, o order) bool {
 	if !errors.Is(err, ErrTemporary) || !state.Severable(r.status.State, &o.task.Spec) {
 		return false

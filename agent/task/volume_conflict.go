@@ -14,12 +14,13 @@ import (
 var errConflict = errors.New("waits until another task has stopped")
 
 // conflicting returns a task that has to stop before t may start: one that writes to the same files, was ordered to
-// stop, and has not stopped yet. Two databases on one set of files destroy it. The managers cannot always prevent that:
-// a node that returns gets the end of the old task and the new one at the same time. Only tasks in the same slot of a
-// service count. The service is compared by name, because it may have been removed and created again.
+// stop, and has not stopped yet. Two databases would corrupt the files that they share. The managers cannot always
+// prevent that, because a node that returns gets the order to stop the old task together with the new task. Only tasks
+// in the same slot of a service count. The service is compared by name, because it may have been removed and created
+// again.
 //
-// A hook that must be alone waits for all tasks that write to its files and have started, and all such tasks wait for
-// it.
+// A hook that must run alone waits for all started tasks that write to its files, and tasks with these files wait for
+// the hook.
 func (w *Worker) conflicting(t state.AssignedTask) (id string) {
 	files := writables(t)
 	if len(files) == 0 {
@@ -68,7 +69,7 @@ type writable struct {
 	source string
 }
 
-// writables lists what a task writes to and what outlives it.
+// writables lists the volumes and directories that a task writes to, and that outlive it.
 func writables(t state.AssignedTask) (files []writable) {
 	if t.Spec.ContainerSpec == nil {
 		return nil

@@ -16,7 +16,7 @@ const (
 	whyHeld       = "the leader has not ordered its start yet"
 	whyRestarting = "it is about to start again"
 
-	// allStopped stands for tasks that are not this node's any more, so that it cannot name them.
+	// allStopped is the only line of Waiting if all of the node's tasks were ordered to stop.
 	allStopped = "all: the leader has stopped this node's tasks, as it does when a node shuts down"
 )
 

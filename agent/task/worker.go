@@ -39,7 +39,8 @@ type Config struct {
 	// ctx ends after the task's grace period, or a second after the whole node was ordered to stop. Its error is
 	// logged; the task stops either way. Optional: without it, tasks stop at once.
 	Drain func(ctx context.Context, t state.AssignedTask) error
-	// Permit is called before a task is started. Its error rejects the task. Optional.
+	// Permit is called before a task is started. An ErrTemporary makes the task wait, and any other error rejects it.
+	// Optional.
 	Permit func(ctx context.Context, t state.AssignedTask) error
 	// Listeners returns where a task with networks listens for TCP. Optional: without it, a task's state.Readiness
 	// has no effect.
@@ -126,8 +127,8 @@ func NewWorker(cfg Config) (*Worker, error) {
 	return w, nil
 }
 
-// Assign replaces the set of tasks. It must be the whole assignment, as new as the node has it: after the first call,
-// the worker removes what the executor has of all other tasks. Assign may be called before Run, and does not block.
+// Assign replaces the set of tasks. It must be the node's complete and latest assignment, because after the first call
+// the worker removes the leftovers of all other tasks. Assign may be called before Run, and does not block.
 func (w *Worker) Assign(tasks map[string]state.AssignedTask) {
 	w.mu.Lock()
 	w.assigned = maps.Clone(tasks)
@@ -139,7 +140,7 @@ func (w *Worker) Assign(tasks map[string]state.AssignedTask) {
 }
 
 // ReportAll reports the status of each task again. A new session needs that: its leader may have been restored from a
-// backup, and would take a task that has ended since for running.
+// backup, and would assume that a task is running although it has ended since.
 func (w *Worker) ReportAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock() // so that no later status is overtaken
@@ -279,7 +280,8 @@ func (w *Worker) notify() {
 	wakeup.Send(w.save)
 }
 
-// removeLeftovers removes once what the executor has of tasks that are not assigned.
+// removeLeftovers removes the containers and other resources of tasks that are not assigned. It retries until that has
+// succeeded once.
 func (w *Worker) removeLeftovers(ctx context.Context) error {
 	for {
 		ids, err := w.cfg.Executor.Leftovers(ctx)

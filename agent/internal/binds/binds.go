@@ -1,9 +1,9 @@
 // Package binds is what a node and its built-in engine both know about bind mounts: which of them a service has
 // declared, and which are closed.
 //
-// With a range of IDs, the account's files belong to root in a container. A file is closed if it denies the container's
-// user something that it allows the account. The engine lets certain users of closed mounts override file permissions
-// (agent/engine/range.go), and the node tells `deploy` about such mounts beforehand.
+// With a range of subordinate IDs, the files of the node's account belong to root in a container. A file is closed if
+// it denies the container's user an access that it allows the account. The engine lets certain users of closed mounts
+// override file permissions (agent/engine/range.go), and the node tells `deploy` about such mounts beforehand.
 package binds
 
 import (
@@ -55,7 +55,8 @@ type Use struct {
 	RootGroup bool
 }
 
-// Closed reports whether a file is the account's, and denies the use something that it allows the account.
+// Closed reports whether a file belongs to the node's account, and denies the container's user an access that u needs
+// and that the account has.
 func (u Use) Closed(st unix.Stat_t) bool {
 	needed, allowed := st.Mode>>6&7, st.Mode&7
 	if !u.Writes {

@@ -57,6 +57,7 @@ func (s *Store) Append(id string, source logs.Source, r logs.Reader) error {
 	}
 }
 
+// hold returns the series of an origin, which it creates if necessary, and keeps it in memory until Release.
 func (s *Store) hold(o origin) *series {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,8 +133,8 @@ func (a *appender) add(l logs.Line) error {
 	return a.writeFrame()
 }
 
-// fits reports whether a segment can take a line with this time. Whole segments are deleted, so each holds a small part
-// of the budget's size and age.
+// fits reports whether a segment can take a line with this time. Only whole segments are deleted, so each may cover
+// only a small fraction of the budget's size and age.
 func (a *appender) fits(e extent, at int64) bool {
 	return e.Size < a.maxSize && at-e.First < int64(a.store.cfg.Age/segmentsPerAge) && !e.Protected
 }
@@ -172,7 +173,8 @@ func (sr *series) lastSegment() *segment {
 
 var unsafeInName = regexp.MustCompile(`[^a-zA-Z0-9_-]`)
 
-// fileName begins with the service's name, for users who read the files. The Store reads only their headers.
+// fileName returns the name of a segment's file. It begins with the service's name, for users who read the files. The
+// Store ignores the names, and reads the headers.
 func fileName(o origin, number uint32) string {
 	sum := sha256.Sum256([]byte(o.Series))
 	service := unsafeInName.ReplaceAllString(cmp.Or(o.Source.Service, "none"), "_")
@@ -279,7 +281,8 @@ func (a *appender) abandon() {
 	a.segment.busy = false
 }
 
-// Protect marks the end of a series as a first crash, which the rest of its version cannot displace.
+// Protect marks the last two segments of a series as the log of a first crash. When the budget is full, other logs of
+// the same version of the service are deleted first (weigher.victim).
 func (s *Store) Protect(id string) error {
 	done, err := s.beginWrite()
 	if err != nil {
@@ -303,7 +306,8 @@ func (s *Store) Protect(id string) error {
 	return err
 }
 
-// protect needs the series' lock, which makes the caller the only writer of the segment's extent.
+// protect marks one segment, in memory and in its header. The caller holds the series' appending lock, which makes it
+// the only writer of the segment's extent.
 func (s *Store) protect(seg *segment) error {
 	if seg.Protected {
 		return nil

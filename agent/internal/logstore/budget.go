@@ -16,7 +16,7 @@ import (
 
 const (
 	defaultSize = 1 << 30
-	// maxFiles limits the Store's memory and inodes: each file counts as this fraction of the budget at least.
+	// maxFiles limits the Store's memory and inodes: each file counts as at least 1/maxFiles of the budget.
 	maxFiles = 16384
 	// blockSize is the unit in which files take space.
 	blockSize = 4 << 10
@@ -29,7 +29,8 @@ const (
 
 	// maxReserve is the free space below which nothing is written. On a small disk it is a twentieth.
 	maxReserve = 512 << 20
-	// On a disk that fills up, the Store shrinks to this fraction of its budget. The rest may explain what happened.
+	// On a disk that fills up, the Store shrinks down to 1/lastShare of its budget. What remains may explain what
+	// happened.
 	lastShare = 16
 
 	// separateVersions is how many of a service's versions have a share of their own. Earlier ones share one, so that
@@ -64,7 +65,7 @@ func (s *Store) budget(d disk) int64 {
 	return min(defaultSize, d.size/20)
 }
 
-// admit returns the size at which a segment ends, or why none may be written.
+// admit returns the maximum size of a segment, or ErrDiskFull if the disk has too little free space for any write.
 func (s *Store) admit() (segmentSize int64, err error) {
 	d, err := s.cfg.space(s.cfg.Dir)
 	if err != nil {
@@ -121,8 +122,8 @@ func (s *Store) trimIfFull() {
 	}
 }
 
-// dropVictim takes one segment off the list if they exceed a limit. It returns nil if they do not, or if that segment
-// is being written: its writer trims next.
+// dropVictim takes one segment off the list if the total size exceeds limit, and returns it. It returns nil if the
+// total fits, or if the chosen segment is being written: its writer trims again afterwards.
 func (s *Store) dropVictim(w weigher, limit int64) *segment {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -163,7 +164,7 @@ func (s *Store) removeFile(seg *segment) {
 	}
 }
 
-// weigher counts segments against the budget.
+// weigher counts segments against the budget. Each one counts as whole blocks, and as no fewer bytes than least.
 type weigher struct{ least int64 }
 
 func (w weigher) sum(segments []*segment) (total int64) {
@@ -173,9 +174,9 @@ func (w weigher) sum(segments []*segment) (total int64) {
 	return total
 }
 
-// victim returns the segment to delete next: the oldest one of the largest version of the largest service. Logs can
-// therefore never displace smaller ones. A version's earliest crash goes last, and the first crashes of its later loops
-// only if they take more than the rest of it.
+// victim returns the segment to delete next: the oldest one of the largest version of the largest service. A large log
+// can therefore never displace smaller ones. Protected segments are the exception. Those of a version's earliest crash
+// are deleted last, and those of its later crashes only if they take more space than its unprotected segments.
 func (w weigher) victim(all []*segment) *segment {
 	type service struct {
 		kind        logs.Kind
@@ -208,7 +209,7 @@ func (w weigher) victim(all []*segment) *segment {
 	return earliest
 }
 
-// versions divides the segments of a service.
+// versions groups the segments of a service by version. All versions before the latest separateVersions form one group.
 func versions(ofService []*segment) [][]*segment {
 	type version struct {
 		serviceID string

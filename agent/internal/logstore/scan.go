@@ -40,7 +40,7 @@ type scanner struct {
 	buffers *buffers
 	matcher *logs.Matcher
 	clock   clock
-	// text is the rest of the frame, and folded the same for the matcher.
+	// text is the unread rest of the frame, and folded is the same text as Matcher.Fold returns it.
 	text, folded []byte
 	hasGap       bool
 }

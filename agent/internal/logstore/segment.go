@@ -65,7 +65,7 @@ type extent struct {
 	Same, Lines uint64
 	// Number grows from one segment of a series to the next.
 	Number uint32
-	// Protected is set for the end of a first crash.
+	// Protected is set if the segment holds the last lines before a first crash (Store.Protect).
 	Protected bool
 }
 

@@ -38,7 +38,8 @@ func (v *View) skipToTail(ctx context.Context, n int) {
 	})
 }
 
-// collect adds the times of the span's last lines, and reports whether it is known to have no wanted line.
+// collect adds the times of the span's last matching lines to last. It returns true if the span is known to have no
+// matching line.
 func (s *scanner) collect(last *lastTimes) (none bool) {
 	s.begin()
 	defer s.release()

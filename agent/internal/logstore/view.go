@@ -13,7 +13,7 @@ import (
 type View struct {
 	store *Store
 	query logs.Query
-	// since is the query's own, which skipToTail replaces.
+	// since is the query's original Since, because skipToTail overwrites that field.
 	since time.Time
 	spans []span
 	// ends has how far each series had been written.
@@ -35,7 +35,8 @@ func (s *Store) View(q logs.Query) *View {
 	return s.viewAfter(q, nil, "")
 }
 
-// viewAfter returns a view of what was appended after some ends: to one series, or with "" to any.
+// viewAfter returns a view of the lines that were appended after the ends in before. Unless only is "", it covers just
+// the series with that ID.
 func (s *Store) viewAfter(q logs.Query, before map[string]end, only string) *View {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -30,7 +30,7 @@ const (
 	copyAfter   = 512 << 10
 	minInterval = time.Second
 	maxInterval = 30 * time.Second
-	// rest is how many times as long as a copy has taken the next one waits at least. That limits what a task that
+	// rest makes the next copy wait at least this many times as long as the last one took. That limits what a task that
 	// floods its log can cost its node, and thereby itself.
 	rest = 12
 
@@ -132,7 +132,7 @@ func (c *Collector) refresh(ctx context.Context) []listed {
 	return all
 }
 
-// copyDue copies the logs whose time has come. It returns when the next one is due, which is next at the latest.
+// copyDue copies the logs that are due. It returns when the next copy is due, but no later than next.
 func (c *Collector) copyDue(ctx context.Context, all []listed, next time.Time) time.Time {
 	statuses := c.cfg.Statuses()
 	for _, t := range all {
@@ -192,8 +192,8 @@ func (c *Collector) copy(ctx context.Context, t listed) error {
 // entryCost is about what engines add to each line in their files.
 const entryCost = 70
 
-// interval returns the time until the next copy of a log that has grown by some bytes in some time. It at most doubles,
-// because a task that has just started or written may soon write much more.
+// interval returns the time until the next copy of a log that has grown by grown bytes during the interval in. The
+// interval at most doubles, because a task that has just started or written may soon write much more.
 func interval(grown int64, in time.Duration, fileSize int64) time.Duration {
 	wanted := int64(copyAfter)
 	if fileSize > 0 {
@@ -216,7 +216,8 @@ func (c *Collector) logFailure(ctx context.Context, t listed, err error) {
 	c.cfg.Logger.Warn("read a task's log", "task", t.Source.Task, "service", t.Source.Service, "err", err)
 }
 
-// protectIfFirstCrash needs t.copying.
+// protectIfFirstCrash protects the end of a fully copied log from being displaced, if its task failed and did not
+// itself follow a crash. The first crash of a loop usually shows the cause. The caller holds t.copying.
 func (c *Collector) protectIfFirstCrash(t *taskLog, statuses map[string]swarm.TaskStatus) {
 	crashedFirst := statuses[t.Source.Task].State == swarm.TaskStateFailed && !t.Repeats
 	if !crashedFirst || t.protected || t.copied.Load() < 0 {

@@ -47,7 +47,8 @@ func Record(t *state.AssignedTask) string {
 	return string(text)
 }
 
-// recordIn reads a container's label. One of 0.4 has none: its task tells the same, or else Docker's labels tell most.
+// recordIn returns the record in a container's labels. Containers of 0.4 have no Label, so it falls back to the
+// assigned task, and then to Docker's labels, which lack some fields.
 func (c *Collector) recordIn(labels map[string]string) (r record) {
 	id := labels[state.LabelTask]
 	if json.Unmarshal([]byte(labels[Label]), &r) == nil && r.Source.Task == id {
@@ -72,7 +73,8 @@ type taskLog struct {
 	created time.Time
 	// format is nil until the container has been inspected.
 	format atomic.Pointer[format]
-	// copied is the number of lines in the series once it has the whole log, and until then negative.
+	// copied is the number of lines in the series once the whole log of the ended container is copied, and -1 until
+	// then.
 	copied atomic.Int64
 
 	// copying is held during a copy, and guards the rest.
@@ -82,7 +84,8 @@ type taskLog struct {
 	lines     int
 	// triedEnded is set if the container had ended before the last copy.
 	triedEnded bool
-	// Each of these happens once: the log is protected, a failure is logged, and the container is given up.
+	// These are set once the log is protected, a failure was logged, and BeforeRemoval has finished with the ended
+	// container.
 	protected, warned, removed bool
 }
 
@@ -153,7 +156,8 @@ func (c *Collector) list(ctx context.Context) (all []listed, err error) {
 	return all, err
 }
 
-// logOf returns the log of a container, unless it has none that is kept.
+// logOf returns the log of a container. It returns false for containers whose logs are not kept: those of other nodes,
+// sandboxes, one-off commands, and containers that were never started.
 func (c *Collector) logOf(summary container.Summary) (listed, bool) {
 	labels := summary.Labels
 	_, isSandbox := labels[state.LabelSandbox]

@@ -32,7 +32,8 @@ type frames struct {
 	tty bool
 	// complete is set if nothing more can be written. Otherwise an unfinished last line is left for the next read.
 	complete bool
-	// joined is the text of a line that came in pieces, and held the piece after it.
+	// joined is the text of a line that came in pieces. held is a piece that was read ahead, and belongs to the next
+	// line.
 	joined []byte
 	held   []logs.Line
 

@@ -12,9 +12,9 @@ import (
 	"github.com/meshswarm/meshswarm/internal/logs"
 )
 
-// Engines find a time by reading a log from its beginning, but find its last lines at once. So a reader asks for
-// minTail lines from the end, and then for growth times as many, until they reach back to its position. Beyond maxTail,
-// and for a position in the first shortLog lines, it asks for all.
+// Engines find a time by reading a log from its beginning, but find its last lines at once. So a reader first asks for
+// minTail lines from the end, and multiplies that number by growth until the lines reach back to its position. Beyond
+// maxTail, and for a position in the first shortLog lines, it asks for the whole log.
 const (
 	minTail  = 32
 	growth   = 4
@@ -32,7 +32,7 @@ type request struct {
 	// from is the position after which lines are returned. expected is about how many there are.
 	from     logs.Position
 	expected int
-	// since and last allow the reader to begin later: before that time, or that many lines from the end.
+	// since and last allow the reader to skip lines: it may begin anywhere before since, or last lines from the end.
 	since time.Time
 	last  int
 	// follow asks for new lines, too. The caller has to read again if they end before the container does.
@@ -97,7 +97,9 @@ func (c *Collector) read(ctx context.Context, t listed, req request) (*reader, e
 	}
 }
 
-// seek reads up to the first line with the position's time. It reports whether the engine's lines begin early enough.
+// seek skips the lines before the position's time. It reports whether the engine's lines begin early enough; otherwise
+// the caller has to ask for a longer tail. whole says that they are the entire log. If lines are missing even then, the
+// engine has dropped them, and the reader begins with a gap.
 func (r *reader) seek(req request, whole bool) (found bool, err error) {
 	l, err := r.frames.Next()
 	isFirst := true

@@ -27,7 +27,8 @@ func (c *Collector) Search(ctx context.Context, q logs.Query, w *logs.Writer) er
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s := &search{Collector: c, query: q, cursors: map[string]*cursor{}, warned: map[string]bool{}}
-	// In this order, a container that is being removed is in the list, or all of its lines are in the view.
+	// List the containers before taking the view. A container that is being removed is then either in the list, or all
+	// of its lines are in the view.
 	containers, listErr := s.selected(ctx)
 	s.view = c.cfg.Store.View(q)
 	parts := s.view.Parts(ctx)
@@ -83,7 +84,8 @@ func (s *search) cursorOf(t listed) *cursor {
 	return s.cursors[t.id]
 }
 
-// unkept returns the wanted lines that a container has beyond those in the search's view.
+// unkept reads the matching lines of a container that were not yet copied to the store when the search took its view.
+// They come from the engine.
 type unkept struct {
 	search *search
 	log    listed
@@ -91,7 +93,7 @@ type unkept struct {
 
 	matcher *logs.Matcher
 	engine  *reader
-	// instead is set once the engine has nothing more to return.
+	// instead replaces engine once that has nothing more to return. It may hold a warning, or lines from the store.
 	instead logs.Reader
 }
 
@@ -130,7 +132,8 @@ func (u *unkept) begin(ctx context.Context) {
 	}
 }
 
-// end ends the lines, with a warning if err is a fault. The engine's own text is not for viewers.
+// end stops reading from the engine, and queues a warning unless err is io.EOF. The warning omits the engine's error
+// text, which users with the viewer role must not see.
 func (u *unkept) end(err error) {
 	u.close()
 	u.instead = logs.Slice()
