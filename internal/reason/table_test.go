@@ -73,7 +73,10 @@ func FuzzTable(f *testing.F) {
 		if cause := m.Cause().String(); !strings.HasSuffix(text, cause) {
 			t.Errorf("the cause %q does not end the text", cause)
 		}
-		m.WithNote("").Cause() // must not panic, even if the text lacks its note
+		bare := m.WithNote("") // the text may lack its note
+		if cause := bare.Cause().String(); !strings.HasSuffix(bare.String(), cause) {
+			t.Errorf("without the note, the cause %q does not end %q", cause, bare)
+		}
 
 		stored := TableOf(m)
 		if len(stored) > 2048 {
