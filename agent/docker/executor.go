@@ -171,7 +171,7 @@ func (e *Executor) attachment(t state.AssignedTask) (*attachmentController, erro
 	return a, nil
 }
 
-// sandbox returns the sandbox of a task. name is that of its container.
+// sandbox returns the sandbox of a task. name is the name of the task's container.
 func (e *Executor) sandbox(t *state.AssignedTask, name string, log *slog.Logger) taskSandbox {
 	return taskSandbox{
 		owner: e.owner, engine: e.engine, containers: e.containers, sandboxImage: e.sandboxImage, dirs: e.dirs,
@@ -269,7 +269,7 @@ func (e *Executor) RemoveDevice(
 // stay when the node leaves the swarm.
 func (e *Executor) Disconnect() { e.network.disconnects.Store(true) }
 
-// Prefetch fetches the image of a task that may come to this node, without a login, and loads that of its sandbox.
+// Prefetch fetches the image of a task that may come to this node, without a login, and loads the sandbox's image.
 func (e *Executor) Prefetch(ctx context.Context, name string) error {
 	if _, err := e.sandboxImage.ensure(ctx); err != nil {
 		return err

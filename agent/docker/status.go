@@ -174,7 +174,7 @@ func bootTime() time.Time {
 }
 
 // interrupted inspects the sandbox, and returns task.ErrRebooted or task.ErrInterrupted if the task was stopped with
-// its machine or engine. Any other error is that of the inspection. own is the container's state, or nil if it is gone.
+// its machine or engine. Any other error comes from the inspection. own is the container's state, or nil if it is gone.
 func (c *controller) interrupted(ctx context.Context, own *container.State) error {
 	sb, err := c.sandbox.inspect(ctx)
 	if err != nil {

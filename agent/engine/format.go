@@ -40,7 +40,7 @@ func AllowConversion(dir string) error {
 	return format{}.write(dir)
 }
 
-// readFormat returns the format of an engine's directory; nil: that of version 0.2.
+// readFormat returns the format of an engine's directory, or nil if it has the format of version 0.2.
 func readFormat(dir string, log *slog.Logger) (*format, error) {
 	if !Convertible(dir) {
 		return nil, nil

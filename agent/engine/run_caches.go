@@ -23,7 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
-// cachesDir has a directory for each cache mount, whose modification time is that of its last use.
+// cachesDir has a directory for each cache mount, whose modification time records its last use.
 const (
 	cachesDir  = "caches"
 	cacheFiles = "files"

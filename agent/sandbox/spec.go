@@ -62,7 +62,7 @@ type Spec struct {
 	// Changes says that devices are added and removed while the namespace exists. Several devices may then be Default,
 	// and the oldest one wins.
 	Changes bool `json:"Changes,omitempty"`
-	// Joins says that the namespace is that of a running container. If a device's name is taken there, it gets another
+	// Joins says that the namespace belongs to a running container. If a device's name is taken there, it gets another
 	// name.
 	Joins bool `json:"Joins,omitempty"`
 	// ResolvConf is the path of that container's resolv.conf, if it has to be changed to name SecondDNSAddr.

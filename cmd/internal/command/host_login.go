@@ -214,7 +214,7 @@ func (l *Login) Failure() error {
 			return advice
 		}
 	}
-	if last == "" || l.code < 0 { // after a signal, the text is that of login scripts
+	if last == "" || l.code < 0 { // after a signal, the text comes from login scripts
 		return errors.New("ssh exited without a response")
 	}
 	return errors.New(last)

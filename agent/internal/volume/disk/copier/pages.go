@@ -17,8 +17,8 @@ const (
 // whose earlier content it lacks is sent whole. A nil one remembers nothing.
 type pageHashes map[uint64][snapshot.BlockSize / snapshot.PageSize]uint64
 
-// changed returns the pages in which a block differs from its earlier content, whose hash is old. hash is that of data,
-// which is overwritten with the pages.
+// changed returns the pages in which a block differs from its earlier content, whose hash is old. hash is the hash of
+// data. The pages overwrite data.
 func (p pageHashes) changed(old, hash uint64, data []byte) (mask byte, pages []byte) {
 	if p == nil || len(data) < snapshot.BlockSize {
 		return allPages, data
