@@ -30,14 +30,14 @@ const (
 	NATSome      // cone or symmetric; a second peer would show which
 )
 
-// String returns a word for users, or none if the kind is unknown.
+// String returns a word for users, or "" if the kind is unknown.
 func (n NAT) String() string {
 	return map[NAT]string{NATNone: "none", NATCone: "cone", NATSymmetric: "symmetric", NATSome: "yes"}[n]
 }
 
 // ownAddrs knows the addresses at which this node may be reached.
 type ownAddrs struct {
-	only netip.Addr // unspecified: those of all interfaces
+	only netip.Addr // the only local address to use; if it is unspecified, those of all interfaces are used
 	port func() uint16
 
 	mu        sync.Mutex
@@ -57,12 +57,13 @@ type sighting struct {
 func (o *ownAddrs) seen(addr, by netip.AddrPort) (translated bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	// If only the port differs, the peer's own router has changed it.
+	// Ports are not compared: if only the port differs, the peer's router has changed it, not this node's NAT.
 	translated = !addr.Addr().IsLoopback() && !slices.Contains(o.local(), addr.Addr())
 	// If the peer saw another address before, the NAT has forgotten its mappings, and what others saw is outdated.
 	forgotten := slices.ContainsFunc(o.sightings, func(s sighting) bool { return s.by == by && s.addr != addr })
 	o.sightings = slices.DeleteFunc(o.sightings, func(s sighting) bool { return forgotten || s.by == by })
-	if len(o.sightings) == maxSightings { // neighbours must not displace the few peers that see the NAT
+	// Drop an untranslated sighting first, so that peers on the local network do not displace those beyond the NAT.
+	if len(o.sightings) == maxSightings {
 		i := slices.IndexFunc(o.sightings, func(s sighting) bool { return !s.translated })
 		if i < 0 {
 			i = maxSightings - 1
@@ -97,15 +98,15 @@ func (o *ownAddrs) nat() NAT {
 		switch {
 		case !s.translated:
 			kind = max(kind, NATNone)
-		case s.addr == first:
+		case s.addr == first: // two peers see the same address and port
 			return NATCone
-		case !first.IsValid():
+		case !first.IsValid(): // the first translated sighting
 			kind, first = NATSome, s.addr
-		case s.addr.Addr() == first.Addr():
+		case s.addr.Addr() == first.Addr(): // two peers see the same address with different ports
 			kind = NATSymmetric
 		}
 	}
-	if kind == NATSome && first.Port() == port {
+	if kind == NATSome && first.Port() == port { // a NAT that preserves the port is assumed to be a cone
 		return NATCone
 	}
 	return kind

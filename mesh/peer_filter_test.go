@@ -261,7 +261,7 @@ func TestReachabilityChanges(t *testing.T) {
 		if up {
 			status[0].LastHandshake = now
 		}
-		for range 3 * unreachableAfter {
+		for range 3 * logUnreachableAfter {
 			f.update(status, now)
 			lost, back := f.reachabilityChanges()
 			for range lost {

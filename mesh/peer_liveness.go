@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// maxSessionAge is the age of a handshake after which a peer counts as down. A session is renewed after 120 s; if
-	// neither side has sent anything, just before it is refused, after 180 s. The limit is some seconds earlier,
-	// because sessions are checked once a second, and packets that are read for a peer whose session is refused wait
-	// for the next session.
+	// maxSessionAge is the age of a handshake after which a peer counts as down. WireGuard renews a busy session after
+	// 120 s (for idle ones, see idleRekey), and rejects any session after 180 s. The limit is a few seconds earlier,
+	// because sessions are checked only once a second, and packets for a rejected session would queue up until the next
+	// handshake.
 	maxSessionAge = wg.RejectAfterTime - 3*time.Second
 	// maxStagedPerPeer is how many packets for a peer that is down may wait in WireGuard at a time, and maxStagedInAll
 	// how many for all such peers: enough to cause a handshake. After stagedLifetime (in seconds) they are useless, and
@@ -31,8 +31,8 @@ const (
 	// node starts a handshake. The number doubles after each handshake that brings no data, up to renewAfterMost,
 	// because the peer may simply have nothing to send.
 	renewAfter, renewAfterMost = 3, 48
-	// unreachableAfter is after how many seconds without a session a peer is reported in the log.
-	unreachableAfter = 30
+	// logUnreachableAfter is for how many seconds a peer may be down or silent before that is logged.
+	logUnreachableAfter = 30
 	// unreachedAfter is after how many seconds without an answer Mesh.Unreached lists a peer. That is longer than the
 	// leader takes to notice a node that is down.
 	unreachedAfter = 10
@@ -45,7 +45,7 @@ type peerState struct {
 	key PublicKey
 
 	up         atomic.Bool
-	silent     atomic.Bool  // PeerStatus.Silent
+	silent     atomic.Bool  // it has not answered on any path for some seconds (PeerStatus.Silent)
 	received   atomic.Bool  // a packet from it arrived since the last update
 	sentTo     atomic.Bool  // a packet went to it since the last call of unresponsive
 	stageable  atomic.Int64 // how many more packets may wait for its session
@@ -61,12 +61,12 @@ type peerState struct {
 	hasSession        bool      // its last handshake is recent enough
 	rxBytes           uint64    // received from it until the last call of unresponsive
 
-	// In seconds.
-	stagedFor   int // since packets for it wait for a session
-	nothingFor  int // in which packets were sent to it and not a byte arrived
-	noDataFor   int // in which packets were sent to it and no data arrived
-	noDataLimit int // for noDataFor
-	downFor     int // without a session, up to unreachableAfter
+	// Counters and a limit, in seconds.
+	stagedFor   int // how long packets have waited for a session
+	nothingFor  int // seconds in which packets were sent to it, since the last byte from it
+	noDataFor   int // like nothingFor, but counts only with a session, and restarts when it reaches noDataLimit
+	noDataLimit int // the value of noDataFor at which this node starts a handshake
+	downFor     int // how long it has been down or silent, up to logUnreachableAfter
 }
 
 // alive reports whether the peer has a session and sends something. The caller holds peerFilter.mu.
@@ -142,7 +142,8 @@ func (f *peerFilter) update(status []PeerStatus, now time.Time) {
 			p.endpoint = s.Endpoint
 		}
 		p.silent.Store(s.Silent)
-		p.up.Store(p.received.Swap(false) || p.alive())
+		received := p.received.Swap(false)
+		p.up.Store(received || p.alive())
 	}
 	f.updatedAt = now
 	f.countUnreachable()
@@ -159,7 +160,7 @@ func (f *peerFilter) expiredStaged() (expired []PublicKey) {
 		case p.up.Load():
 			p.stagedFor = 0
 			p.stageable.Store(limit)
-		case p.stageable.Load() >= limit:
+		case p.stageable.Load() >= limit: // its allowance is still full, so there is nothing to expire
 		case p.stagedFor < stagedLifetime:
 			p.stagedFor++
 		default:
@@ -215,13 +216,13 @@ func (f *peerFilter) reachabilityChanges() (lost, back []netip.AddrPort) {
 	for _, p := range f.peers {
 		switch {
 		case p.answers() || !p.hasAddrs:
-			if p.downFor >= unreachableAfter && p.hasAddrs {
+			if p.downFor >= logUnreachableAfter && p.hasAddrs {
 				back = append(back, p.endpoint)
 			}
 			p.downFor = 0
-		case p.downFor < unreachableAfter:
+		case p.downFor < logUnreachableAfter:
 			p.downFor++
-			if p.downFor == unreachableAfter {
+			if p.downFor == logUnreachableAfter {
 				lost = append(lost, p.endpoint)
 			}
 		}

@@ -25,7 +25,8 @@ const (
 	evictedErr     = "assigned node no longer meets constraints"
 )
 
-// run checks the nodes that have changed. Nodes that get no new tasks keep theirs.
+// run evicts the tasks that use drained volumes, and checks the nodes that have changed. It skips nodes that are down,
+// paused or drained.
 func (e *enforcer) run() {
 	b := e.b
 	e.volumes()
@@ -76,7 +77,7 @@ func (e *enforcer) node(i *nodeInfo, was *state.Node) {
 	}
 }
 
-// misplaced reports whether the service's current spec does not allow a task's node because of a change of the node.
+// misplaced reports whether a task's node has changed so that the service's current spec no longer allows it.
 // Tasks that an update is going to move are left to the update.
 func (e *enforcer) misplaced(t *taskInfo, now, was *state.Node) bool {
 	s := e.b.service(t.ServiceID)
@@ -88,7 +89,8 @@ func (e *enforcer) misplaced(t *taskInfo, now, was *state.Node) bool {
 		return false
 	}
 	wasPlaceable := was != nil && r.placeable(was)
-	return wasPlaceable || !t.rev.placeable(now)
+	violatesOwnSpec := !t.rev.placeable(now) // then a newer spec is not the only cause
+	return wasPlaceable || violatesOwnSpec
 }
 
 func (e *enforcer) evict(t *state.Task, message, err string) {
@@ -123,11 +125,11 @@ func (e *enforcer) orphanTasks(node, message string) {
 	for _, id := range sorted(n.tasks) {
 		switch t := n.tasks[id]; {
 		case state.Terminal(t.Status.State):
-		case mayReturn && t.Single():
+		case mayReturn && t.Single(): // a standalone container's network attachment, which nothing replaces
 		case mayReturn && liveOrUnreachable(t.Task) && len(t.Volumes) == 0:
 			e.b.toEnforce.orphanAt[node] = e.b.now.Add(orphanAfter)
 		default:
-			e.draft.together()
+			e.draft.together() // starts a new unit of changes for each task
 			e.draft.setStatus(t.Task, swarm.TaskStateOrphaned, reason.Public(message), reason.Message{})
 			e.b.toReconcile.services[t.ServiceID] = struct{}{}
 		}

@@ -30,7 +30,8 @@ func (p Plugin) describe(ctx context.Context) (out swarm.NodeCSIInfo, err error)
 		if err != nil {
 			return err
 		}
-		// Managers reject the whole description of a node with such texts, and then the node gets no tasks.
+		// Managers reject a node's whole description if a text in it is too long or contains a control character. The
+		// node would then get no tasks.
 		texts := []string{info.NodeId}
 		for k, v := range info.AccessibleTopology.GetSegments() {
 			texts = append(texts, k, v)
@@ -65,6 +66,8 @@ func stages(ctx context.Context, conn connection) (bool, error) {
 	return false, nil
 }
 
+// staged and published return a volume's staging and target paths below dir: p.Dir for the plugin's view, or p.Host for
+// the machine's. onHost returns the machine's path to the published volume.
 func (p Plugin) staged(dir, id string) string    { return filepath.Join(dir, "staged", id) }
 func (p Plugin) published(dir, id string) string { return filepath.Join(dir, "published", id) }
 func (p Plugin) onHost(id string) string         { return filepath.Join(p.HostPublished, id) }
@@ -73,8 +76,9 @@ func (p Plugin) onHost(id string) string         { return filepath.Join(p.HostPu
 func (p Plugin) mount(ctx context.Context, id string, g state.VolumeGrant) error {
 	// CSI requires that the directory for staging exists, and the parent of the one for publishing. This account may be
 	// unable to make those inside of an engine's plugin: then they are left to the plugin.
+	managedByEngine := p.Host != p.Dir
 	for _, dir := range []string{p.staged(p.Host, id), filepath.Dir(p.onHost(id))} {
-		if err := os.MkdirAll(dir, 0o700); err != nil && p.Host == p.Dir {
+		if err := os.MkdirAll(dir, 0o700); err != nil && !managedByEngine {
 			return fmt.Errorf("create a directory for CSI plugin %s: %w", p.Name, err)
 		}
 	}

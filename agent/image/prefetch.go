@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// pathPrefetch is a request like pathKeep. It has its own path so that nodes of 0.4 refuse it, because they would copy
-// the image a second time for their task.
+// pathPrefetch asks a node to copy an image, like pathKeep. It is a separate path so that nodes of version 0.4 reject
+// the request. If they accepted it, they would copy the image again when their task starts.
 const pathPrefetch = "/v1/prefetch"
 
 // Prefetch asks some nodes to copy an image now, in this order, because an update is about to give them tasks with it.
@@ -18,13 +18,13 @@ func (u *Unpublished) Prefetch(
 	ctx context.Context, name string, nodeIDs []string, pullable func(ctx context.Context, name string) bool,
 ) {
 	x := u.Exchange
-	found, use, err := Lookup(ctx, x.cfg.Engine, name)
-	if err != nil || use == "" || !u.isOnlyHere(ctx, found, name, pullable) {
+	found, localName, err := Lookup(ctx, x.cfg.Engine, name)
+	if err != nil || localName == "" || !u.isOnlyHere(ctx, found, name, pullable) {
 		return
 	}
 	peers := x.cfg.Peers()
 	var g errgroup.Group
-	g.SetLimit(maxUploads - 1) // the task whose turn it is must not find this node busy
+	g.SetLimit(maxUploads - 1) // leave one upload free for the task that the update is starting now
 	for _, id := range nodeIDs {
 		i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == id })
 		if i < 0 {
@@ -42,7 +42,7 @@ func (u *Unpublished) Prefetch(
 
 // prefetch copies an image, unless a task would find one by that name.
 func (x *Exchange) prefetch(ctx context.Context, id, name string) error {
-	if _, use, err := Lookup(ctx, x.cfg.Engine, name); err != nil || use != "" {
+	if _, localName, err := Lookup(ctx, x.cfg.Engine, name); err != nil || localName != "" {
 		return err
 	}
 	_, err := x.Copy(ctx, id, name, func(string) {})

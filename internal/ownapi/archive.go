@@ -15,7 +15,8 @@ import (
 // DefaultExportPause is how long an export may pause the writers of a volume.
 const DefaultExportPause = 2 * time.Second
 
-// The response for PathNodeExport has these fields. Texts are quoted as in Go, because file names are any bytes.
+// The headers and the trailer of the response for PathNodeExport. Warnings and errors are Go string literals
+// (strconv.QuoteToASCII), because the file names in them may contain any bytes.
 const (
 	// SizeHeader has the archive's approximate size in bytes, if the node knows it.
 	SizeHeader = "X-Meshswarm-Size"
@@ -41,10 +42,10 @@ func (e *Export) Read(b []byte) (int, error) {
 	if err == nil {
 		return n, nil
 	} else if err != io.EOF {
-		return n, fmt.Errorf("the node has broken off: %w", err)
+		return n, fmt.Errorf("the transfer from the node was interrupted: %w", err)
 	}
 	if result := e.response.Trailer.Get(ResultTrailer); result != ResultOK {
-		return n, errors.New(cmp.Or(unquote(result), "the node has broken off"))
+		return n, errors.New(cmp.Or(unquote(result), "the transfer from the node was interrupted"))
 	}
 	return n, io.EOF
 }

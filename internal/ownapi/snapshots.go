@@ -69,7 +69,8 @@ func (c Client) ReadWithWAL(
 	defer response.Body.Close()
 	err = snapshot.Decode(bufio.NewReaderSize(response.Body, snapshot.BlockSize), sink)
 	if err == io.EOF || err == io.ErrUnexpectedEOF {
-		return errors.New(cmp.Or(unquote(response.Trailer.Get(ResultTrailer)), "the manager has broken off"))
+		result := unquote(response.Trailer.Get(ResultTrailer))
+		return errors.New(cmp.Or(result, "the transfer from the manager was interrupted"))
 	}
 	return err
 }

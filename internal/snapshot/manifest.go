@@ -88,16 +88,17 @@ func (t *tree) check(it item) error {
 		return t.at.span(it.index, 1)
 	}
 	parent := path.Dir(e.Path)
+	followsPrevious := ComparePaths(t.at.entry.Path, e.Path) < 0
+	linksForward := e.Type == HardLink && ComparePaths(e.Link, e.Path) >= 0
 	switch {
-	case e.Type == Removed, ComparePaths(t.at.entry.Path, e.Path) >= 0,
-		e.Type == HardLink && ComparePaths(e.Link, e.Path) >= 0:
+	case e.Type == Removed, !followsPrevious, linksForward:
 		return damaged("%.200q is out of order", e.Path)
 	case parent == ".":
 		if !slices.ContainsFunc(t.volumes, func(v Volume) bool { return v.Name == e.Path }) {
 			return damaged("the header does not list volume %q", e.Path)
 		}
 		t.roots++
-	case parent != t.dir && !Below(t.dir, parent):
+	case parent != t.dir && !Below(t.dir, parent): // the parent must be t.dir or one of its ancestors
 		return damaged("%.200q is not in a directory", e.Path)
 	}
 	t.dir = parent
@@ -126,6 +127,8 @@ type chunker struct {
 func (c *chunker) Write(p []byte) (int, error) {
 	for _, b := range p {
 		c.buf = append(c.buf, b)
+		// A rolling hash, as in Gear: each byte is shifted out after 64 steps. After a minimum of 2 KiB, a block ends
+		// where the top 13 bits are zero, which happens about once in 8 KiB.
 		c.sum = c.sum<<1 + (uint64(b)+1)*0x9e3779b97f4a7c15
 		atBoundary := len(c.buf) >= 2048 && c.sum>>51 == 0
 		if atBoundary || len(c.buf) == BlockSize {
@@ -146,7 +149,7 @@ func (c *chunker) flush() error {
 	return c.emit(full)
 }
 
-// readFunc returns the blocks with up to batchSize hashes.
+// readFunc returns the blocks that the hashes identify. It takes at most batchSize hashes.
 type readFunc func([]Hash, opener) ([]block, error)
 
 // chain is an io.Reader of the concatenated data of blocks. It reads their hashes from another reader.
@@ -198,7 +201,9 @@ func joinHashes(hashes []Hash) (raw []byte) {
 
 // walk reads and checks the manifest of a snapshot, and calls visit for each item.
 func walk(h *Header, read readFunc, visit func(item) error) error {
-	manifest := &chain{read: read, hashes: &chain{read: read, hashes: bytes.NewReader(joinHashes(h.Root))}}
+	// The blocks of h.Root contain the hashes of the manifest's blocks.
+	hashes := &chain{read: read, hashes: bytes.NewReader(joinHashes(h.Root))}
+	manifest := &chain{read: read, hashes: hashes}
 	in, t := newItemReader(manifest), tree{volumes: h.Volumes}
 	for {
 		it, err := in.item()

@@ -11,16 +11,17 @@ import (
 	"time"
 )
 
-// watchedFrom is the length in bytes from which a body counts as an upload.
-const watchedFrom = 32 << 10
-
 // body is a request's body. It stays open when a task cannot be dialled, and fails when the client stalls.
 type body struct {
 	from  io.ReadCloser
 	http1 bool
 	stall time.Duration // 0: it may pause for any time
 
-	begun, ended, broken, stalled, closed atomic.Bool
+	begun   atomic.Bool // Read has been called
+	ended   atomic.Bool // Read has returned io.EOF
+	broken  atomic.Bool // the last Read failed, and not because of Close
+	stalled atomic.Bool // the last Read timed out
+	closed  atomic.Bool // Close has closed from
 	// reader is held during Read.
 	reader sync.Mutex
 
@@ -47,8 +48,9 @@ func (e *exchange) limitBody() {
 		control: http.NewResponseController(e.ResponseWriter),
 	}
 	if e.body.http1 {
-		_ = e.body.control.EnableFullDuplex()            // a task may answer while it reads
-		e.body.setDeadline(time.Now().Add(e.body.stall)) // net/http reads some of a body that nobody wants
+		_ = e.body.control.EnableFullDuplex() // a task may answer while it reads
+		// net/http drains part of an unread body. The deadline keeps a stalled client from blocking that.
+		e.body.setDeadline(time.Now().Add(e.body.stall))
 	} else {
 		ctx, refuse := context.WithCancelCause(e.in.Context())
 		e.in = e.in.WithContext(ctx)
@@ -114,7 +116,8 @@ func (b *body) release() {
 	if b.conn != nil {
 		b.conn.removeUpload(b)
 	}
-	// If net/http had to end a Read itself, it would clear the deadline, and then wait for the rest of the body.
+	// Interrupt a pending Read with a deadline in the past, wait for it to return, and set a normal deadline again. If
+	// net/http interrupted the Read, it would clear the deadline, and could wait forever for the rest of the body.
 	if b.http1 && b.begun.Load() && !b.ended.Load() {
 		_ = control.SetReadDeadline(time.Unix(1, 0))
 		b.reader.Lock()

@@ -24,6 +24,8 @@ const (
 	retryPause  = 25 * time.Millisecond
 	// maxResends is how often a request without an answer is sent again. It may be what has crashed the task.
 	maxResends = 2
+	// uploadThreshold is the length in bytes above which a body counts as an upload. So does a body of unknown length.
+	uploadThreshold = 32 << 10
 	// When the last task of a site is told to stop, requests wait for its successor: at most maxHeld of them, until
 	// holdTime has passed, or until the service has had no task at all for holdGap.
 	holdTime = time.Minute
@@ -183,7 +185,7 @@ func (s *site) try(t *task, r *http.Request, fresh bool, began time.Time) (*http
 	if s.Timeout > 0 {
 		r, limit = withTimeLimit(r, s.Timeout)
 	}
-	if r.ContentLength < 0 || r.ContentLength > watchedFrom {
+	if r.ContentLength < 0 || r.ContentLength > uploadThreshold {
 		t.upload(1)
 		defer t.upload(-1)
 	}

@@ -65,7 +65,9 @@ func (plan *stackPlan) prepare(ctx context.Context) error {
 func (plan *stackPlan) submit(ctx context.Context, request ownapi.DeployRequest) error {
 	api := ownapi.New(plan.node)
 	accepted, err := api.SubmitDeploy(ctx, plan.stack.Name, request)
-	if err != nil && (ownapi.StatusOf(err) == 0 || ownapi.StatusOf(err) >= http.StatusInternalServerError) {
+	status := ownapi.StatusOf(err) // 0 if err is not an HTTP error response
+	outcomeUnknown := status == 0 || status >= http.StatusInternalServerError
+	if err != nil && outcomeUnknown {
 		return &command.IncompleteError{Err: err, Remaining: fmt.Sprintf("The leader may have got the deploy: see "+
 			"`meshswarm stack history %s`. It is safe to run the same command again.", plan.stack.Name)}
 	}
@@ -86,7 +88,8 @@ func (plan *stackPlan) auth(ref string) (string, error) {
 	return image.RegistryAuth(ref)
 }
 
-// renewLogins sends the user's logins for the services that stay as they are, as Docker does: theirs may have expired.
+// renewLogins sends the user's registry logins for unchanged services, as Docker does, because the stored logins may
+// have expired.
 func (plan *stackPlan) renewLogins(ctx context.Context) error {
 	if !plan.o.auth {
 		return nil

@@ -22,7 +22,7 @@ func (c *Checker) checkStack(labels map[string]string) string {
 }
 
 // hasPrefix reports whether a name begins with "STACK_", as the names of a stack's new objects must. Only 44 characters
-// are compared, because the names of the secrets with a project's files keep no more of that prefix.
+// are compared, because a deploy cuts the prefix to that length when it names the secrets that hold a project's files.
 func hasPrefix(name, stack string) bool {
 	return strings.HasPrefix(name, fmt.Sprintf("%.44s", stack+"_"))
 }
@@ -37,7 +37,9 @@ func (c *Checker) checkServiceName(s *swarm.ServiceSpec) string {
 		return ""
 	case !hasPrefix(s.Name, stack):
 		return needsPrefix(stack)
-	case have != nil, c.others.has(state.KindService, s.Name), !c.mayAdoptUnnamed(s.Name):
+	case have != nil, c.others.has(state.KindService, s.Name): // another stack has the name, or others refer to it
+		return taken
+	case !c.mayAdoptUnnamed(s.Name): // the service would inherit unnamed volumes from outside the scope
 		return taken
 	}
 	return ""
@@ -54,15 +56,15 @@ func (d *denials) add(key, item, message string) {
 	d.all = append(d.all, ownapi.Denial{Kind: d.kind, Name: d.name, Key: key, Item: item, Message: message})
 }
 
-// checkLabels checks the labels of a network, secret or config, and reports whether the object is in the scope. had are
-// its current labels, which it may keep, and listed the reserved labels that a deployer may set.
-func (c *Checker) checkLabels(d *denials, labels, had map[string]string, listed []string) (inScope bool) {
+// checkLabels checks the labels of a network, secret or config, and reports whether the object is in the scope. The
+// object may keep its current labels. allowed lists the reserved labels that a deployer may set.
+func (c *Checker) checkLabels(d *denials, labels, current map[string]string, allowed []string) (inScope bool) {
 	if why := c.checkStack(labels); why != "" {
 		d.add("labels", state.LabelStack, why)
 		return false
 	}
-	for _, key := range unlistedLabels(labels, listed) {
-		if old, has := had[key]; !has || old != labels[key] {
+	for _, key := range unlistedLabels(labels, allowed) {
+		if old, has := current[key]; !has || old != labels[key] {
 			d.add("labels", key, "the label "+state.Clip(key, 200)+" "+needsAdmin)
 		}
 	}
@@ -75,7 +77,7 @@ var freeNetworkOptions = []string{state.OptionMTU, "encrypted"}
 // Network returns everything in a new network's spec that the deployer may not use.
 func (c *Checker) Network(n *swarm.NetworkSpec) []ownapi.Denial {
 	d := denials{kind: state.KindNetwork, name: n.Name}
-	c.planned[refer(d.kind, n.Name)] = true
+	c.planned[refer(d.kind, n.Name)] = true // services that are checked later may refer to it
 	if !c.checkLabels(&d, n.Labels, nil, networkLabels) {
 		return d.all
 	}
@@ -103,9 +105,9 @@ func (c *Checker) Network(n *swarm.NetworkSpec) []ownapi.Denial {
 // must check any image that the secret names.
 func (c *Checker) Secret(s *swarm.SecretSpec, old *state.Secret) []ownapi.Denial {
 	if old != nil {
-		return c.content(state.KindSecret, s.Annotations, &old.Spec.Annotations).all
+		return c.checkContent(state.KindSecret, s.Annotations, &old.Spec.Annotations).all
 	}
-	d := c.content(state.KindSecret, s.Annotations, nil)
+	d := c.checkContent(state.KindSecret, s.Annotations, nil)
 	if s.Driver != nil { // it would fetch whatever the secret's name and labels ask for
 		d.add("driver", "", "a secret driver "+needsAdmin)
 	}
@@ -115,28 +117,30 @@ func (c *Checker) Secret(s *swarm.SecretSpec, old *state.Secret) []ownapi.Denial
 // Config is Secret for a config.
 func (c *Checker) Config(s *swarm.ConfigSpec, old *state.Config) []ownapi.Denial {
 	if old != nil {
-		return c.content(state.KindConfig, s.Annotations, &old.Spec.Annotations).all
+		return c.checkContent(state.KindConfig, s.Annotations, &old.Spec.Annotations).all
 	}
-	return c.content(state.KindConfig, s.Annotations, nil).all
+	return c.checkContent(state.KindConfig, s.Annotations, nil).all
 }
 
-func (c *Checker) content(kind state.Kind, a swarm.Annotations, old *swarm.Annotations) *denials {
-	d, had := &denials{kind: kind, name: a.Name}, valueOf(old).Labels
-	c.planned[refer(kind, a.Name)] = true
-	if !c.checkLabels(d, a.Labels, had, contentLabels) {
+// checkContent checks the name and labels of a secret or config. old is nil for a new one.
+func (c *Checker) checkContent(kind state.Kind, a swarm.Annotations, old *swarm.Annotations) *denials {
+	d, current := &denials{kind: kind, name: a.Name}, valueOf(old).Labels
+	c.planned[refer(kind, a.Name)] = true // services that are checked later may refer to it
+	if !c.checkLabels(d, a.Labels, current, contentLabels) {
 		return d
 	}
 	stack, base := a.Labels[state.LabelStack], a.Labels[state.LabelVersionOf]
-	if old != nil && had[state.LabelStack] != stack {
+	if old != nil && current[state.LabelStack] != stack {
 		d.add("labels", state.LabelStack, "moving it to another stack "+needsAdmin)
 	}
 	hasVersions := base != "" && c.hasVersions(kind, base, stack)
 	if base != "" && !hasVersions {
 		d.add("labels", state.LabelVersionOf, "a version of "+state.Clip(base, 200)+" "+needsAdmin)
 	}
+	// A version's name has at most 53 characters of base, a dash and a suffix of 10, to fit the limit of 64.
 	isVersion := hasVersions && strings.HasPrefix(a.Name, fmt.Sprintf("%.53s-", base))
 	switch {
-	case old != nil:
+	case old != nil: // only the name of a new object is checked
 	case !hasPrefix(a.Name, stack) && !isVersion:
 		d.add("name", "", "the name "+needsPrefix(stack))
 	case findContent(c.v, kind, "", a.Name).object != nil, c.others.has(kind, a.Name):

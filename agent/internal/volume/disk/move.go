@@ -278,7 +278,7 @@ func (d *Disk) receive(ctx context.Context, conn net.Conn, tag string, names []s
 		say(answer{OK: true})
 		switch next, err := r.ReadByte(); {
 		case err != nil:
-			return fmt.Errorf("the other node has broken off: %w", err)
+			return fmt.Errorf("the transfer from the other node was interrupted: %w", err)
 		case next == complete:
 			stop()
 			return in.Seal()
