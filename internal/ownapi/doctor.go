@@ -11,6 +11,8 @@ type Finding struct {
 	Found string `json:"Found"`
 	// Fix is a command, or a few words, that remove the restriction.
 	Fix string `json:"Fix,omitempty"`
+	// ForRoot is set if Fix is a shell command that needs sudo, and that `node add --sudo` may run.
+	ForRoot bool `json:"ForRoot,omitempty"`
 }
 
 // The states of a Finding. What is limited works, with restrictions.

@@ -66,12 +66,14 @@ func TestDoctorNodeAlone(t *testing.T) {
 		alone bool
 		want  finding
 	}{
-		"manager": {"active/manager", true, finding{"node", stateBroken, "manager n1 at 192.0.2.1, without a " +
-			"majority of the managers: nothing can be changed", command.LostMajority}},
+		"manager": {"active/manager", true, finding{
+			Check: "node", State: stateBroken, Fix: command.LostMajority,
+			Found: "manager n1 at 192.0.2.1, without a majority of the managers: nothing can be changed",
+		}},
 		"worker": {"active/worker", true, finding{
-			"node", stateLimited, "worker n1 at 192.0.2.1, without a connection to a leader: none of its tasks is " +
-				"changed or replaced, and `meshswarm status` lists those that do not run",
-			"start the managers, and let TCP through to them",
+			Check: "node", State: stateLimited, Fix: "start the managers, and let TCP through to them",
+			Found: "worker n1 at 192.0.2.1, without a connection to a leader: none of its tasks is changed or " +
+				"replaced, and `meshswarm status` lists those that do not run",
 		}},
 		"worker that is heard": {"active/worker", false,
 			finding{Check: "node", State: stateOK, Found: "worker n1 at 192.0.2.1"}},

@@ -69,8 +69,10 @@ func checkNamespaces(context.Context) []finding {
 	if closed == nil {
 		return oneFinding(check, stateOK, "", "available")
 	}
-	return oneFinding(check, stateLimited, closed.Command, "%s. The native runtime and rootless engines need them",
-		closed.Cause)
+	return []finding{{
+		Check: check, State: stateLimited, Found: closed.Cause + ". The native runtime and rootless engines need them",
+		Fix: closed.Command, ForRoot: closed.Command != "",
+	}}
 }
 
 // checkCgroups says what the machine's control groups mean for limits on the node's engine.
@@ -139,15 +141,15 @@ func (d *doctor) checkPorts(context.Context) []finding {
 	var out []finding
 	for _, port := range slices.Sorted(maps.Keys(d.node.PortErrors)) {
 		number, _, _ := strings.Cut(port, "/")
-		fix := "free it, or have the service publish another"
-		if n, _ := strconv.Atoi(number); !command.IsRoot() && n < int(first) {
-			fix = state.AllowPorts(uint32(min(n, 80)))
+		why := strings.TrimPrefix(d.node.PortErrors[port], "port "+number+": ")
+		closed := finding{
+			Check: check, State: stateLimited, Found: port + " of a service is not served here: " + why,
+			Fix: "free it, or have the service publish another",
 		}
-		out = append(out, finding{
-			check, stateLimited, port + " of a service is not served here: " +
-				strings.TrimPrefix(d.node.PortErrors[port], "port "+number+": "),
-			fix,
-		})
+		if n, _ := strconv.Atoi(number); !command.IsRoot() && n < int(first) {
+			closed.Fix, closed.ForRoot = state.AllowPorts(uint32(min(n, 80))), true
+		}
+		out = append(out, closed)
 	}
 	if len(out) > 0 {
 		return out
@@ -155,8 +157,10 @@ func (d *doctor) checkPorts(context.Context) []finding {
 	if command.IsRoot() || (known && first <= 80) {
 		return oneFinding(check, stateOK, "", "all")
 	}
-	return oneFinding(check, stateLimited, state.AllowPorts(80),
-		"from %d on: a lower one must be allowed on every node that publishes it", max(first, 1))
+	return []finding{{
+		Check: check, State: stateLimited, Fix: state.AllowPorts(80), ForRoot: true,
+		Found: fmt.Sprintf("from %d on: a lower one must be allowed on every node that publishes it", max(first, 1)),
+	}}
 }
 
 func checkBuffers(context.Context) []finding {

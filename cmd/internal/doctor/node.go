@@ -120,14 +120,18 @@ func hybridCgroups() bool {
 func engineLimits(info agent.Engine, hybrid bool) (out []finding) {
 	const check = "engine"
 	if info.Podman && hybrid && info.DefaultRuntime == "crun" {
-		out = append(out, finding{check, stateBroken, "crun cannot start containers on a machine with both versions " +
-			"of control groups",
-			"install runc, and write runtime = \"runc\" under [engine] in ~/.config/containers/containers.conf"})
+		out = append(out, finding{
+			Check: check, State: stateBroken,
+			Found: "crun cannot start containers on a machine with both versions of control groups",
+			Fix:   "install runc, and write runtime = \"runc\" under [engine] in ~/.config/containers/containers.conf",
+		})
 	}
 	if info.Driver == "vfs" {
-		out = append(out, finding{check, stateLimited, "vfs copies a whole image for each container: tasks start " +
-			"late and fill the disk",
-			"start the engine with --storage-driver overlay2, or fuse-overlayfs where the kernel refuses that"})
+		out = append(out, finding{
+			Check: check, State: stateLimited,
+			Found: "vfs copies a whole image for each container: tasks start late and fill the disk",
+			Fix:   "start the engine with --storage-driver overlay2, or fuse-overlayfs where the kernel refuses that",
+		})
 	}
 	return out
 }
@@ -233,10 +237,11 @@ func checkSigners(ctx context.Context, node *client.Client) []finding {
 			continue
 		}
 		out = append(out, finding{
-			check, stateLimited, fmt.Sprintf("%s, which signs them, cannot be reached: %s. Existing ones stay valid, "+
+			Check: check, State: stateLimited,
+			Found: fmt.Sprintf("%s, which signs them, cannot be reached: %s. Existing ones stay valid, "+
 				"the first until %s; without a server no node can join",
 				s.URL, s.Err, probe.Expires.Local().Format(time.DateTime)),
-			"start it, or name another with meshswarm swarm update --external-ca",
+			Fix: "start it, or name another with meshswarm swarm update --external-ca",
 		})
 	}
 	return out
@@ -277,18 +282,24 @@ func (d *doctor) checkPeers(ctx context.Context, node *client.Client) []finding 
 				relayed++
 			}
 		case p.Addr == "":
-			out = append(out, finding{check, stateLimited, p.Hostname + " has joined, but its node never started",
-				"start it, or meshswarm node rm --force " + p.Hostname})
+			out = append(out, finding{
+				Check: check, State: stateLimited, Found: p.Hostname + " has joined, but its node never started",
+				Fix: "start it, or meshswarm node rm --force " + p.Hostname,
+			})
 		case p.Down:
-			out = append(out, finding{check, stateLimited, fmt.Sprintf("%s (%s) is down", p.Hostname, p.Addr),
-				"start it, or meshswarm node rm " + p.Hostname})
+			out = append(out, finding{
+				Check: check, State: stateLimited, Found: fmt.Sprintf("%s (%s) is down", p.Hostname, p.Addr),
+				Fix: "start it, or meshswarm node rm " + p.Hostname,
+			})
 		default:
 			fix := "let UDP through between the two machines, or TCP from both to one manager"
 			if d.node.NoLeader { // no leader could mark it as down
 				fix = "start it if it is not running; otherwise " + fix
 			}
-			out = append(out, finding{check, stateBroken, fmt.Sprintf("%s does not answer at UDP %s: %s", p.Hostname,
-				p.Addr, p.Err), fix})
+			out = append(out, finding{
+				Check: check, State: stateBroken, Fix: fix,
+				Found: fmt.Sprintf("%s does not answer at UDP %s: %s", p.Hostname, p.Addr, p.Err),
+			})
 		}
 	}
 	if len(peers) == 0 {

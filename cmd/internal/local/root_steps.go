@@ -56,15 +56,12 @@ func findingSteps(found []ownapi.Finding, noTasks bool) (steps []enroll.RootStep
 		} else if f.Check != "published ports" {
 			continue
 		}
-		if isRootCommand(f.Fix) && !slices.Contains(steps, step) {
+		if f.ForRoot && !slices.Contains(steps, step) {
 			steps = append(steps, step)
 		}
 	}
 	return steps
 }
-
-// isRootCommand reports whether a finding's fix is a shell command for root, and not advice in words.
-func isRootCommand(fix string) bool { return strings.Contains(fix, "sudo ") }
 
 // systemdSteps returns the steps for what the account's own systemd lacks: lingering, time to stop, and delegated
 // control groups.

@@ -16,10 +16,11 @@ import (
 var ada = &user.User{Uid: "1000", Username: "ada"}
 
 func TestFindingSteps(t *testing.T) {
-	profile := ownapi.Finding{Check: "user namespaces", Fix: "echo … | sudo tee"}
-	port := ownapi.Finding{Check: "published ports", Fix: "sudo sysctl"}
+	profile := ownapi.Finding{Check: "user namespaces", Fix: "echo … | sudo tee", ForRoot: true}
+	port := ownapi.Finding{Check: "published ports", Fix: "sudo sysctl", ForRoot: true}
 	others := []ownapi.Finding{
-		profile, port, port, {Check: "UDP buffers", Fix: "sudo more"}, {Check: "published ports", Fix: "free it"},
+		profile, port, port, {Check: "UDP buffers", Fix: "sudo more"},
+		{Check: "published ports", Fix: "free it: sudo ss -ltp shows its program"},
 	}
 	want := []enroll.RootStep{{For: forNative, Command: profile.Fix}, {For: forPorts, Command: port.Fix}}
 	for _, c := range []struct {
