@@ -252,7 +252,9 @@ type withImages struct {
 func (w withImages) Stats() ownapi.Stats {
 	s := w.StatsSource.Stats()
 	for _, l := range w.images.secondCopies.Lone(time.Now()) {
-		s.LoneImages = append(s.LoneImages, ownapi.LoneImage{Image: l.Name, NodeID: l.NodeID, Error: l.Err})
+		s.LoneImages = append(s.LoneImages, ownapi.LoneImage{
+			Image: l.Name, NodeID: l.NodeID, Error: l.Err, Reasons: l.Reasons,
+		})
 	}
 	if c := w.images.cluster(); c != nil {
 		s.BackupGaps = w.images.backupGaps(c.Store().View())

@@ -156,7 +156,7 @@ func (ex *explainer) explainSets(e *explanation) {
 			e.summarize("it %s", text)
 		}
 		if s.Problem != "" {
-			e.summarize("it %s", reason.FromText(s.Problem))
+			e.summarize("it %s", s.Reasons.Of(s.Problem))
 		}
 	}
 }

@@ -1,8 +1,6 @@
 package sched
 
 import (
-	"cmp"
-	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -11,6 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/cron"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -68,7 +67,7 @@ func (r *runs) watch(s *serviceInfo, all *state.Runs, limit time.Duration) {
 		if end := b.informed(b.past(run.Started).Add(limit)); limit > 0 && end.After(b.now) {
 			b.wakeAt(s.id, end)
 		} else if limit > 0 && run.Error == "" {
-			run.Error = fmt.Sprintf("not finished within its time limit of %s", limit)
+			run.SetError(b.level(), reason.Sprintf("not finished within its time limit of %s", limit))
 		}
 		return
 	}
@@ -81,20 +80,28 @@ func (r *runs) watch(s *serviceInfo, all *state.Runs, limit time.Duration) {
 	for _, p := range sortedPlaces(s.places) {
 		if s.occupancy(p) == spent && run.Error == "" {
 			t := s.currentTasks(p)[0]
-			run.Error = cmp.Or(t.Status.Err, "its task was stopped, or lost with its node")
+			run.SetError(b.level(), runError(t))
 			if c := t.Status.ContainerStatus; c != nil && endedItself(t) {
 				run.ExitCode = c.ExitCode
 			}
 		}
 	}
 	if run.Error == "" && s.counts[finished] == 0 && s.service.Mode().PerNode() {
-		run.Error = "no node can run it"
+		run.SetError(b.level(), reason.Public("no node can run it"))
 	}
 	run.Ended = b.now
 	all.Last, all.Current = *run, state.Run{}
 	if all.Last.Error != "" {
-		r.log.Warn("run failed", "service", s.id, "err", allowlist.Text(all.Last.Error))
+		r.log.Warn("run failed", "service", s.id, "err", allowlist.Shown(all.Last.Reasons.Of(all.Last.Error)))
 	}
+}
+
+// runError returns the error of a run whose last try was this task.
+func runError(t *state.Task) reason.Message {
+	if t.Status.Err == "" {
+		return reason.Public("its task was stopped, or lost with its node")
+	}
+	return t.StatusErr()
 }
 
 // retire stops the tasks that belong to no run in progress. They stay as history, with their logs.
@@ -116,7 +123,7 @@ func (r *runs) suspend(s *serviceInfo) {
 	c.Runs.Next = time.Time{}
 	isOver := s.counts[occupied] == 0 && s.counts[finished]+s.counts[spent] > 0
 	if run := &c.Runs.Current; run.Exists() && run.Error == "" && !isOver {
-		run.Error = runInterrupted
+		run.SetError(r.b.level(), reason.Public(runInterrupted))
 	}
 	if c.Runs.Current.Exists() {
 		r.watch(s, &c.Runs, 0)

@@ -8,6 +8,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -114,5 +116,28 @@ func TestRunSurvivesRefusals(t *testing.T) {
 			t.Errorf("batch %d refused:\n%s", refused, s.tasks(""))
 		}
 		s.close()
+	}
+}
+
+// A run's error keeps the marks that its task's error has.
+func TestRunKeepsMarks(t *testing.T) {
+	s := &scenario{world: newWorld(t), specs: map[string]map[string][]string{}}
+	defer s.close()
+	s.network("ingress", []string{"ingress"})
+	s.node("n1", nil)
+	s.service("job", strings.Fields("mode=replicated-job restart=none label=meshswarm.schedule=@hourly"))
+	s.settle()
+	s.advance(time.Hour + time.Minute)
+	s.work()
+
+	task := s.store.View().Tasks()[0].Clone()
+	task.Status.State = swarm.TaskStateFailed
+	task.SetMessages(state.ReasonLevel, reason.Message{}, reason.Sprintf("new words: %s", reason.Private("hunter2")))
+	s.apply(state.Op{Action: state.Update, Object: task, Expected: task.Modified})
+	s.settle()
+
+	runs := map[string]state.Runs{"job": s.store.View().ServiceByName("job").Runs}
+	if got, want := allowlist.Copy(allowlist.Runs, runs)["job"].Last.Error, "new words "+allowlist.Hidden; got != want {
+		t.Errorf("a viewer sees %q, want %q", got, want)
 	}
 }

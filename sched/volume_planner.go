@@ -1,10 +1,10 @@
 package sched
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/volumeset"
 )
@@ -27,6 +27,11 @@ func (setFilters) Satisfies(n *state.Node, exprs []string) bool {
 
 // Refuses implements volumeset.Filters.
 func (f setFilters) Refuses(n *state.Node, services []*state.Service, room bool) string {
+	return f.Refusal(n, services, room).String()
+}
+
+// Refusal is Refuses with the marks of its private parts. The planner prefers it.
+func (f setFilters) Refusal(n *state.Node, services []*state.Service, room bool) reason.Message {
 	b := newBoard(state.New().View(), f.now)
 	b.set(n)
 	setAll(b, f.view.ClusterVolumes())
@@ -49,12 +54,12 @@ func (f setFilters) Refuses(n *state.Node, services []*state.Service, room bool)
 		j.r.followBinds(s, f.allNodes)
 		for _, i := range j.r.filters {
 			if pipeline[i].asks != nil && !j.passes(i, node) {
-				return fmt.Sprintf("%s: %s", s.Spec.Name, pipeline[i].why(j, node))
+				return reason.Sprintf("%s: %s", s.Spec.Name, pipeline[i].why(j, node))
 			}
 		}
 		node.reserve(j.r, 1)
 	}
-	return ""
+	return reason.Message{}
 }
 
 // allNodes yields the nodes of the swarm.

@@ -340,10 +340,11 @@ func TestViewerStats(t *testing.T) {
 	all.Webhooks[0].Failure, all.ClosedWebPorts[0].Error, all.TroubledSites[0].Problem = "", "", ""
 	all.TroubledSites[0].DNSProblem, all.TroubledSites[0].AuthProblem = "", ""
 	for host, r := range all.TroubledRecords {
-		r.Problem, r.Command = "", ""
+		r.Problem, r.Command, r.Reasons = "", "", ""
 		all.TroubledRecords[host] = r
 	}
-	all.Reasons = ""     // a viewer gets another table
+	// A viewer gets other tables.
+	all.Reasons, all.TroubledSites[0].Reasons, all.LoneImages[0].Reasons, all.Backups.Reasons = "", "", "", ""
 	all.VolumeSets = nil // TestViewerVolumeSets
 	node := goldentest.Filled[ownapi.NodeHistory]()
 	node.Now.EngineError, node.Now.Disks[0].Path = "", ""

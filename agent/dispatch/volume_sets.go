@@ -59,6 +59,9 @@ func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.Vo
 			s.Status.Run = ""
 			s.Status.Served = time.Time{}
 		}
+		if v.Level() < state.ReasonLevel {
+			s.Reasons = ""
+		}
 		if reflect.DeepEqual(old, s) {
 			return nil
 		}

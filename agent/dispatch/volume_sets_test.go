@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/internal/snapshot/snapshottest"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -67,6 +68,21 @@ func TestVolumeSets(t *testing.T) {
 		}
 		if stored := f.store.View().VolumeSet("set").Contacts; (len(stored) == 1) != (level == state.AdaptLevel) {
 			t.Errorf("at level %d, these contacts are stored: %+v", level, stored)
+		}
+	}
+	fault := reason.Sprintf("it cannot read %s", reason.Private("a file"))
+	marked := state.VolumeSetReport{Set: "set", Epoch: 1, Fault: fault.String(), Reasons: reason.TableOf(fault)}
+	for _, level := range []int{4, state.ReasonLevel} {
+		f.setLevel(level)
+		if err := holder.client.ReportVolumeSet(t.Context(), marked); err != nil {
+			t.Fatal(err)
+		}
+		want := marked.Reasons
+		if level < state.ReasonLevel {
+			want = ""
+		}
+		if stored := f.store.View().VolumeSet("set").Reasons; stored != want {
+			t.Errorf("at level %d, the table is %q, want %q", level, stored, want)
 		}
 	}
 	change(f, f.store.View().VolumeSet("set").Clone(), func(s *state.VolumeSet) { s.Keepers, s.Change = nil, nil })

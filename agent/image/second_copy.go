@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -14,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 const (
@@ -35,6 +36,8 @@ type Lone struct {
 	Name, NodeID string
 	// Err is why there is no second copy; "" while it is being made.
 	Err string
+	// Reasons has the private parts of Err.
+	Reasons reason.Table
 
 	since time.Time
 }
@@ -155,7 +158,10 @@ func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, no
 		if err == nil {
 			return true
 		}
-		lone.Err = cmp.Or(lone.Err, fmt.Sprintf("the copy to %s failed: %v", p.Hostname, err))
+		if lone.Err == "" {
+			failure := reason.Sprintf("the copy to %s failed: %v", p.Hostname, err)
+			lone.Err, lone.Reasons = failure.String(), reason.TableOf(failure)
+		}
 	}
 	s.setLone(name, &lone)
 	return false

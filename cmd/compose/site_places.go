@@ -56,24 +56,19 @@ func (p sitePlaces) position(path ...string) string {
 
 // PlaceOf returns the position for an error about the service, as "compose.yaml:12: ", or "". If the error names a
 // site, it is the position of that site or of its option.
+//
+// Deprecated: PlaceOf depends on the wording of the message. Look up "ROUTE OPTION" of a state.SiteError in SitesAt.
 func (s *Service) PlaceOf(message string) string {
-	route, option := siteNamedIn(message)
-	if at := s.SitesAt[route+" "+option]; at != "" || s.At == "" {
+	route, rest, _ := strings.Cut(strings.TrimPrefix(message, "site "), " ")
+	option := regexp.MustCompile(`\b(auth-url|dns|default)\b`).FindString(rest)
+	if at := s.SitesAt[strings.TrimSuffix(route, ":")+" "+option]; at != "" || s.At == "" {
 		return at
 	}
 	return s.At + ": "
 }
 
-// siteNamedIn returns the route and the option, if any, that a refusal of a site names. The managers send only a text,
-// and only the line number in the error depends on it.
-func siteNamedIn(message string) (route, option string) {
-	route, rest, _ := strings.Cut(strings.TrimPrefix(message, "site "), " ")
-	return strings.TrimSuffix(route, ":"), namedOption.FindString(rest)
-}
-
-var namedOption = regexp.MustCompile(`\b(auth-url|dns|default)\b`)
-
-// optionPositions returns the positions of sites and of each namedOption, by "ROUTE OPTION".
+// optionPositions returns the positions of sites and of the options that a state.SiteError names, by "ROUTE OPTION".
+// A site itself has the option "".
 func optionPositions(byRoute map[string]sitePlaces) map[string]string {
 	at := map[string]string{}
 	for route, places := range byRoute {

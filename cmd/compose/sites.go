@@ -20,7 +20,7 @@ import (
 const webKey = "x-web"
 
 // addSites sets the label with a service's sites. If two sites have the same route, the later one wins, so that an
-// override file can replace a site. It returns the positions for Service.PlaceOf.
+// override file can replace a site. It returns the positions for Service.SitesAt.
 func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]string) map[string]string {
 	noteStrayWebKeys(l, name, s, labels)
 	value, at := s.Extensions[webKey], []string{"services", name, webKey}

@@ -49,7 +49,7 @@ type Service struct {
 	// Aliases are its container_name, and the names that links give it.
 	Aliases     []string
 	Corrections Corrections
-	// SitesAt has the positions that PlaceOf returns.
+	// SitesAt has the positions of the sites, as "compose.yaml:12: ", by "ROUTE OPTION" of a state.SiteError.
 	SitesAt map[string]string
 }
 

@@ -2,6 +2,7 @@ package ownapi
 
 import (
 	"encoding/json"
+	"errors"
 
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -40,11 +41,18 @@ type Refusal struct {
 	Message string `json:"Message"`
 	// Reasons belongs to Message.
 	Reasons reason.Table `json:"Reasons,omitempty"`
+	// Route and Option are those of a state.SiteError, if a site was refused. Managers before 0.5 send neither.
+	Route  string `json:"Route,omitempty"`
+	Option string `json:"Option,omitempty"`
 }
 
 // NewRefusal returns the refusal of the change with an index.
 func NewRefusal(change int, err error) Refusal {
-	return Refusal{Change: change, Message: err.Error(), Reasons: reason.TableOf(reason.FromError(err))}
+	r := Refusal{Change: change, Message: err.Error(), Reasons: reason.TableOf(reason.FromError(err))}
+	if site, ok := errors.AsType[*state.SiteError](err); ok {
+		r.Route, r.Option = site.Route, site.Option
+	}
+	return r
 }
 
 // Reason returns why the change was refused.

@@ -68,6 +68,8 @@ type LoneImage struct {
 	NodeID string `json:"NodeID"`
 	// Error is why the second copy has failed; empty while it is being made.
 	Error string `json:"Error,omitempty"`
+	// Reasons belongs to Error.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 
 // RefusedLogin is a service whose login a registry no longer accepts.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // Site is an element of the response of GET /meshswarm/sites.
@@ -40,6 +42,8 @@ type Site struct {
 	// cannot.
 	Addresses  []string `json:"Addresses,omitempty"`
 	DNSProblem string   `json:"DNSProblem,omitempty"`
+	// Reasons has the private parts of Problem, AuthProblem and DNSProblem.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 
 // The states of a site.

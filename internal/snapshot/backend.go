@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
@@ -223,8 +224,8 @@ func (d ownDisk) get(ctx context.Context, name string, offset, length int64) ([]
 }
 
 // ErrReadOnly is returned for every change to an off-site store that was opened read-only (see ReadOnly).
-var ErrReadOnly = errors.New("this swarm was restored from a backup, and only reads its off-site stores: unless this " +
-	"is a drill, run `meshswarm swarm take-over`")
+var ErrReadOnly = reason.Errorf("this swarm was restored from a backup, and only reads its off-site stores: unless " +
+	"this is a drill, run `meshswarm swarm take-over`")
 
 // readOnly is a backend that refuses changes.
 type readOnly struct{ backend }

@@ -1,6 +1,10 @@
 package state
 
-import "time"
+import (
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
+)
 
 // Backups says where the leader keeps backups of the swarm. Workers get only the credentials of its store.
 type Backups struct {
@@ -17,6 +21,14 @@ type BackupStatus struct {
 	// Last is the time of the newest backup, and Err is why there is no newer one.
 	Last time.Time `json:"Last,omitzero"`
 	Err  string    `json:"Err,omitempty"`
+	// Reasons has the private parts of Err. It needs ReasonLevel.
+	Reasons reason.Table `json:"Reasons,omitempty"`
+}
+
+// SetErr says why there is no newer backup. level is the swarm's.
+func (s *BackupStatus) SetErr(level int, err reason.Message) {
+	s.Err = err.String()
+	s.Reasons = storedReasons(level, err)
 }
 
 // LabelRestored is a label of a swarm that was restored from a backup, with the time of the restore. The restore may be

@@ -80,6 +80,8 @@ type ChallengeRecord struct {
 type Failure struct {
 	// Text is for users, and ends with the CA's own words.
 	Text string `json:"Text"`
+	// Reasons has the private parts of Text. It needs ReasonLevel.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Code says how an attempt at the CA has failed; agent/internal/web/cert has the values. Validation has the parts
 	// of Text if the CA's validation has failed. Both need ReasonLevel.
 	Code       reason.Code      `json:"Code,omitempty"`
@@ -95,6 +97,12 @@ type Failure struct {
 	NotBefore time.Time `json:"NotBefore,omitzero"`
 	// Watch is set once a validation has failed. It needs SiteOptionsLevel.
 	Watch NameWatch `json:"Watch,omitzero"`
+}
+
+// SetText sets the failure's text. level is the swarm's.
+func (f *Failure) SetText(level int, text reason.Message) {
+	f.Text = text.String()
+	f.Reasons = storedReasons(level, text)
 }
 
 // FailedValidation describes a challenge that the CA could not validate.

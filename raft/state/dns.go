@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 const (
@@ -111,6 +113,15 @@ type HostRecords struct {
 	// Problem says why the records are not as they should be, and Command what helps.
 	Problem string `json:"Problem,omitempty"`
 	Command string `json:"Command,omitempty"`
+	// Reasons has the private parts of Problem and Command. It needs ReasonLevel.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Unused is when the host lost its last site with the option; zero while it has one.
 	Unused time.Time `json:"Unused,omitzero"`
+}
+
+// SetProblem sets the problem, and the command that helps. Either may be empty. level is the swarm's.
+func (r *HostRecords) SetProblem(level int, problem, command reason.Message) {
+	r.Problem = problem.String()
+	r.Command = command.String()
+	r.Reasons = storedReasons(level, problem, command)
 }

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // Labels of jobs that run on a schedule or on request. Package internal/cron reads them. They wait for level 3.
@@ -49,6 +51,14 @@ type Run struct {
 	// with an error is being stopped.
 	Error    string `json:"Error,omitempty"`
 	ExitCode int    `json:"ExitCode,omitempty"`
+	// Reasons has the private parts of Error. It needs ReasonLevel.
+	Reasons reason.Table `json:"Reasons,omitempty"`
+}
+
+// SetError says why the run has failed. level is the swarm's.
+func (r *Run) SetError(level int, err reason.Message) {
+	r.Error = err.String()
+	r.Reasons = storedReasons(level, err)
 }
 
 // Exists reports whether r is a run, and not the zero value.

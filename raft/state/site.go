@@ -84,6 +84,17 @@ type Site struct {
 	MaxBody int64 `json:"MaxBody,omitempty"`
 }
 
+// SiteError says which site an error is about, so that a command can point at its line in a Compose file. It adds
+// nothing to the text of Err.
+type SiteError struct {
+	// Route is Site.Route. Option is the name of the option at fault, as ParseSite reads it, or "" for the whole site.
+	Route, Option string
+	Err           error
+}
+
+func (e *SiteError) Error() string { return e.Err.Error() }
+func (e *SiteError) Unwrap() error { return e.Err }
+
 // These expressions do not check lengths, because a counted repetition such as {1,63} costs every process about a
 // kilobyte for each count.
 var (
@@ -278,7 +289,7 @@ func ParseSites(value string) ([]Site, error) {
 		case err != nil:
 			return nil, err
 		case routes[s.Route()]:
-			return nil, fmt.Errorf("site %s is listed twice", s.Route())
+			return nil, &SiteError{Route: s.Route(), Err: fmt.Errorf("site %s is listed twice", s.Route())}
 		case len(out) == maxSites:
 			return nil, fmt.Errorf("a service can have %d sites", maxSites)
 		}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // ServiceSite is a site with the name of its service.
@@ -19,7 +21,8 @@ type ServiceSite struct {
 
 // FindAuthSite returns the index of the site whose tasks answer AuthURL. The URL's host is the name of a service that
 // has a site at the URL's port (byName), or else the host of a site. stack is the stack of s, or "": its services come
-// first, and need no prefix. The error says what to do.
+// first, and need no prefix. The error says what to do. It marks the parts of the URL as private, and so the route
+// to which the URL leads.
 //
 // Any answer with status 200 admits the client, so no other site may stand in for one that is removed. Therefore a host
 // never means a wildcard or a default site, nor a site with a path, whose requests would fall to a shorter one.
@@ -54,27 +57,29 @@ func (s Site) FindAuthSite(stack string, all []ServiceSite) (found int, byName b
 			found = i
 		}
 	}
+	urlHost, urlPort := reason.Private(host), reason.Private(strconv.Itoa(port))
 	switch {
 	case found < 0 && ports != nil:
 		slices.Sort(ports)
-		err = fmt.Errorf("no service %s has a site with port %d, only with %s: correct the URL's port, or add a site",
-			host, port, strings.ReplaceAll(strings.Trim(fmt.Sprint(slices.Compact(ports)), "[]"), " ", " and "))
+		others := strings.ReplaceAll(strings.Trim(fmt.Sprint(slices.Compact(ports)), "[]"), " ", " and ")
+		err = reason.Errorf("no service %s has a site with port %s, only with %s: correct the URL's port, or add a "+
+			"site", urlHost, urlPort, others)
 	case found < 0 && !strings.Contains(host, "."):
-		err = fmt.Errorf("no service %s has a site with port %d: give it one, such as "+
-			"`x-web: auth.example.org:%[2]d`, or write STACK_%[1]s for a service of another stack", host, port)
+		err = reason.Errorf("no service %s has a site with port %s: give it one, such as "+
+			"`x-web: auth.example.org:%[2]s`, or write STACK_%[1]s for a service of another stack", urlHost, urlPort)
 	case found < 0:
-		err = fmt.Errorf("%s%s is not a site of this swarm, and nodes ask no server outside it: deploy the "+
-			"authentication service first, with that site", host, u.EscapedPath())
+		err = reason.Errorf("%s is not a site of this swarm, and nodes ask no server outside it: deploy the "+
+			"authentication service first, with that site", reason.Private(host+u.EscapedPath()))
 	case all[found].Path != "" || all[found].Redirect != "" || all[found].AuthURL != "":
-		err = fmt.Errorf("it leads to the site %s, which has a path, redirect or auth-url: name the authentication "+
-			"service, as in http://SERVICE:PORT/PATH", all[found].Route())
+		err = reason.Errorf("it leads to the site %s, which has a path, redirect or auth-url: name the "+
+			"authentication service, as in http://SERVICE:PORT/PATH", reason.Private(all[found].Route()))
 	case all[found].Status != 0:
-		err = fmt.Errorf("it leads to the site %s, which has a fixed status: name the authentication service, as in "+
-			"http://SERVICE:PORT/PATH", all[found].Route())
+		err = reason.Errorf("it leads to the site %s, which has a fixed status: name the authentication service, as "+
+			"in http://SERVICE:PORT/PATH", reason.Private(all[found].Route()))
 	default:
 		return found, false, nil
 	}
-	return 0, false, fmt.Errorf("auth-url: %w", err)
+	return 0, false, reason.Errorf("auth-url: %w", err)
 }
 
 // htpasswdLine is a user with a hash of bcrypt. Its cost is at most 14, about a second.

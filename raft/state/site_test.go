@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 func TestSiteOptions(t *testing.T) {
@@ -122,6 +124,33 @@ func TestFindAuthSite(t *testing.T) {
 		if (err == nil && fmt.Sprint(all[i].Route(), " ", byName) != want) ||
 			(err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %s, %v, %v; want %q", url, all[i].Route(), byName, err, want)
+		}
+	}
+}
+
+// TestAuthErrorMarks: no part of the URL is public, and the advice is.
+func TestAuthErrorMarks(t *testing.T) {
+	var all []ServiceSite
+	label := "hush.test/hush:80 hush.test,status=404"
+	for _, s := range SitesOf(map[string]string{LabelWeb: label}) {
+		all = append(all, ServiceSite{"hush", &s})
+	}
+	for url, advice := range map[string]string{
+		"http://hush:777/":           "only with 80: correct the URL's port",
+		"http://hushed:777/":         "for a service of another stack",
+		"http://hushed.test/hush":    "deploy the authentication service first",
+		"http://hush.test/hush/hush": "auth-url: name the authentication service",
+		"http://hush.test/":          "status: name the authentication service",
+	} {
+		_, _, err := Site{AuthURL: url}.FindAuthSite("", all)
+		public := ""
+		for part, mark := range reason.FromError(err).Parts() {
+			if mark == reason.MarkPublic {
+				public += part
+			}
+		}
+		if !strings.Contains(public, advice) || strings.Contains(public, "hush") || strings.Contains(public, "777") {
+			t.Errorf("%s: %q is public of %v", url, public, err)
 		}
 	}
 }

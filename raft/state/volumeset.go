@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // VolumeSet is a group of local volumes that must stay together on one node: the volumes of a task, and of the services
@@ -79,6 +81,9 @@ type VolumeSet struct {
 	Problem string `json:"Problem,omitempty"`
 	// Faults are what its nodes report besides, such as damaged snapshots. A node has at most one.
 	Faults []NodeFault `json:"Faults,omitempty"`
+	// Reasons has the private parts of Problem, Status.NoWAL and every Err in the set. SetReasons maintains it. It
+	// needs ReasonLevel.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 
 // Outside stands for the off-site store (CopyPolicy.Outside) where a node's ID is expected.

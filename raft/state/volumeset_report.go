@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // VolumeSetReport is what a node tells the leader about a set. It may be repeated. The leader ignores a report of
@@ -36,6 +38,8 @@ type VolumeSetReport struct {
 	Deleted bool `json:"Deleted,omitempty"`
 	// Fault is the node's entry in VolumeSet.Faults, or "" for none.
 	Fault string `json:"Fault,omitempty"`
+	// Reasons belongs to the report's texts. Nodes up to 0.4 send none, and leaders up to 0.4 ignore it.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 
 // ChangeReport is the progress of a HolderChange in a phase. Its fields are documented in HolderChange. An Err ends the
@@ -54,13 +58,14 @@ type ChangeReport struct {
 
 // Limits of what a node can put into a VolumeSet.
 const (
-	maxReportText = 512
-	maxEpoch      = 1 << 48
-	maxForks      = 64
+	maxReportText  = 512
+	maxReportTable = 16 << 10
+	maxEpoch       = 1 << 48
+	maxForks       = 64
 )
 
 // WithReport returns a copy of the set with a node's report applied. It ignores the parts that are not that node's to
-// report.
+// report. The caller has to drop Reasons below ReasonLevel.
 func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *VolumeSet {
 	s = s.Clone()
 	if r.Epoch != s.Epoch {
@@ -107,6 +112,11 @@ func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *V
 		s.Retired = slices.DeleteFunc(s.Retired, func(id string) bool { return id == node })
 	}
 	s.noteFault(NodeFault{node, Clip(r.Fault, maxReportText)})
+	var messages []reason.Message
+	if slices.Contains(s.Nodes(), node) {
+		messages = r.clippedMessages()
+	}
+	s.SetReasons(ReasonLevel, messages...)
 	return s
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -48,7 +49,9 @@ func (p *Planner) begin(s *state.VolumeSet, kind state.ChangeKind, to string) *s
 func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 	c := s.Change
 	next := func(phase state.ChangePhase) { c.Phase, c.Done, c.Since = phase, false, p.Now }
-	c.Err = cmp.Or(c.Err, p.obstacle(s))
+	if why := p.obstacle(s); why != "" && c.Err == "" {
+		p.setText(s, &c.Err, reason.Public(why))
+	}
 	switch {
 	case c.Err != "":
 		p.end(s)
@@ -113,7 +116,7 @@ func Spare(s *state.VolumeSet, snapshot string) {
 	}
 }
 
-// obstacle returns why a change cannot go on, or "".
+// obstacle returns why a change cannot go on, or "". The text is public.
 func (p *Planner) obstacle(s *state.VolumeSet) string {
 	c := s.Change
 	from, to := p.View.Node(c.From), p.View.Node(c.To)
@@ -223,7 +226,7 @@ func (p *Planner) handOver(s *state.VolumeSet, to string, fork bool) (others []s
 // react begins the move or failover that the holder's state calls for, or records why there is none.
 func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
 	if s.Behind() {
-		problem(s, "%s", p.behind(s))
+		p.problem(s, "%s", p.behind(s))
 		return nil
 	}
 	holder := p.View.Node(s.Holder)
@@ -242,7 +245,8 @@ func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
 		// No task has used the moved volumes, and the old ones are still there. If both nodes are lost, the first to
 		// return goes on.
 		if f := s.FormerOn(c.From); f != nil && !f.Fork && p.View.Node(c.From).Answers() {
-			c.Err, c.Since = "node "+p.name(c.To)+" was lost", p.Now
+			p.setText(s, &c.Err, reason.Sprintf("node %s was lost", p.name(c.To)))
+			c.Since = p.Now
 			return p.handOver(s, c.From, withoutForks)
 		}
 	}
@@ -254,7 +258,7 @@ func (p *Planner) react(s *state.VolumeSet) (others []state.Op) {
 	switch {
 	case s.Policy.Failover == 0 || !isLost:
 	case p.isStopped(s): // nothing needs the volumes, and the holder may return before anything does
-		problem(s, noFailover, "its stack is stopped")
+		p.problem(s, noFailover, "its stack is stopped")
 	case holder == nil || p.due(p.waitEnds(s).Add(-ahead)):
 		p.failOver(s)
 	default:
@@ -314,7 +318,7 @@ func (p *Planner) rejoined(s *state.VolumeSet) *state.Node {
 			if !l.Is(n) || s.FormerOn(n.ID) != nil || !hasAll(n, s.Volumes) {
 				continue
 			}
-			if n.ID == l.Chosen || p.cannotRun(s, n, ignoreRoom) == "" {
+			if n.ID == l.Chosen || p.cannotRun(s, n, ignoreRoom).Empty() {
 				return n
 			}
 		}
@@ -322,35 +326,35 @@ func (p *Planner) rejoined(s *state.VolumeSet) *state.Node {
 	return nil
 }
 
-// resting returns why a node is not tried yet after a change that has failed, or "".
-func (p *Planner) resting(s *state.VolumeSet, node string, pause time.Duration) string {
+// resting returns why a node is not tried yet after a change that has failed, or nothing.
+func (p *Planner) resting(s *state.VolumeSet, node string, pause time.Duration) reason.Message {
 	switch c := s.Last; {
 	case c == nil || c.Err == "":
 	case c.To == node && !p.due(c.Since.Add(3*pause)):
-		return "has failed, and is tried again: " + c.Err
+		return reason.Sprintf("has failed, and is tried again: %s", s.Reasons.Of(c.Err))
 	case !p.due(c.Since.Add(pause)):
-		return "is tried in a moment"
+		return reason.Public("is tried in a moment")
 	}
-	return ""
+	return reason.Message{}
 }
 
 // drain moves a set off its drained holder, to a keeper if possible, because that has the snapshots.
 func (p *Planner) drain(s *state.VolumeSet) {
-	if why := p.leftBehind(s); why != "" {
-		problem(s, "stays on the drained node %s, with its tasks: %s", p.name(s.Holder), why)
+	if why := p.leftBehind(s); !why.Empty() {
+		p.problem(s, "stays on the drained node %s, with its tasks: %s", p.name(s.Holder), why)
 		return
 	}
-	var why []string
+	var why []reason.Message
 	for _, n := range p.byNewestCopy(s) {
 		no := cmp.Or(p.cannotHold(s, n), p.cannotKeep(s, n), p.resting(s, n.ID, retryDrain))
-		if no == "" {
+		if no.Empty() {
 			p.begin(s, state.ChangeMove, n.ID)
 			return
 		}
-		why = append(why, n.Name()+" "+no)
+		why = append(why, reason.Sprintf("%s %s", n.Name(), no))
 	}
 	p.plan.Tasks = true // one that ends may make room
-	problem(s, "stays on the drained node %s, with its tasks: %s", p.name(s.Holder),
+	p.problem(s, "stays on the drained node %s, with its tasks: %s", p.name(s.Holder),
 		reasons(why, "the swarm has no other node"))
 }
 
@@ -396,24 +400,24 @@ func (p *Planner) newestFor(s *state.VolumeSet, keeper string) state.VolumeCopy 
 func (p *Planner) failOver(s *state.VolumeSet) {
 	heard := p.lastHeard(s)
 	oldest := heard.Add(-s.MaxCopyAge())
-	var why []string
+	var why []reason.Message
 	for _, n := range p.keepers(s) {
 		no := p.cannotHold(s, n)
 		c := p.newestFor(s, n.ID)
 		final := p.hasAllWrites(s, n.ID)
 		switch {
-		case no != "":
+		case !no.Empty():
 		case c.Snapshot == "":
-			no = "has no copy yet"
+			no = reason.Public("has no copy yet")
 		case !s.Status.Stopping && c.UpTo(heard).Before(oldest):
-			no = "has a copy that is older than " + s.MaxCopyAge().String() + " (" + state.LabelVolumeMaxAge + ")"
+			no = reason.Sprintf("has a copy that is older than %s (%s)", s.MaxCopyAge(), state.LabelVolumeMaxAge)
 		case p.awaitsHolder(s, n.ID) != "":
-			no = p.awaitsHolder(s, n.ID)
+			no = reason.Public(p.awaitsHolder(s, n.ID))
 		case unfenced(s, n.ID):
-			no = "is not known to fence the lost node"
+			no = reason.Public("is not known to fence the lost node")
 		case isFailedFailover(s.Last) && cramped(s, n) != "":
-			no = cramped(s, n) // another attempt would only fill its disk again
-		case p.resting(s, n.ID, retryFailover) != "":
+			no = reason.Public(cramped(s, n)) // another attempt would only fill its disk again
+		case !p.resting(s, n.ID, retryFailover).Empty():
 			no = p.resting(s, n.ID, retryFailover)
 		case final:
 			change := p.begin(s, state.ChangeFailover, n.ID)
@@ -426,8 +430,8 @@ func (p *Planner) failOver(s *state.VolumeSet) {
 			}
 			return
 		}
-		why = append(why, n.Name()+" "+no)
+		why = append(why, reason.Sprintf("%s %s", n.Name(), no))
 	}
 	p.plan.Tasks = true // one that ends may make room
-	problem(s, noFailover, reasons(why, "no other node has a copy"))
+	p.problem(s, noFailover, reasons(why, "no other node has a copy"))
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/go-units"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -99,26 +100,34 @@ func occupied(s *state.VolumeSet, n *state.Node) string {
 // Values for the room argument of Filters.Refuses: whether the resources that other tasks use count.
 const needRoom, ignoreRoom = true, false
 
-// cannotRun returns why a node could not run the set's services, or "".
-func (p *Planner) cannotRun(s *state.VolumeSet, n *state.Node, room bool) string {
-	if why := p.Filters.Refuses(n, p.services(s), room); why != "" {
-		return "cannot run " + why
+// cannotRun returns why a node could not run the set's services, or nothing.
+func (p *Planner) cannotRun(s *state.VolumeSet, n *state.Node, room bool) reason.Message {
+	if why := p.refusal(n, p.services(s), room); !why.Empty() {
+		return reason.Sprintf("cannot run %s", why)
 	}
-	return ""
+	return reason.Message{}
 }
 
-// cannotHold returns why a node cannot become the holder now, or "".
-func (p *Planner) cannotHold(s *state.VolumeSet, n *state.Node) string {
-	return cmp.Or(unavailable(n), occupied(s, n), p.cannotRun(s, n, needRoom))
+// refusal is Filters.Refuses as a message. Without marks, all of it is private, because it may quote a spec.
+func (p *Planner) refusal(n *state.Node, services []*state.Service, room bool) reason.Message {
+	if filters, ok := p.Filters.(markingFilters); ok {
+		return filters.Refusal(n, services, room)
+	}
+	return reason.Private(p.Filters.Refuses(n, services, room))
 }
 
-// cannotKeep returns why a node should have no copies, or "".
-func (p *Planner) cannotKeep(s *state.VolumeSet, n *state.Node) string {
+// cannotHold returns why a node cannot become the holder now, or nothing.
+func (p *Planner) cannotHold(s *state.VolumeSet, n *state.Node) reason.Message {
+	return cmp.Or(reason.Public(unavailable(n)), reason.Public(occupied(s, n)), p.cannotRun(s, n, needRoom))
+}
+
+// cannotKeep returns why a node should have no copies, or nothing.
+func (p *Planner) cannotKeep(s *state.VolumeSet, n *state.Node) reason.Message {
 	if drained(n) || n.Disk.Err != "" || p.downFor(n, keeperPatience) {
-		return unavailable(n)
+		return reason.Public(unavailable(n))
 	}
 	if s.Policy.Keepers != "" && !p.Filters.Satisfies(n, strings.Split(s.Policy.Keepers, ",")) {
-		return "does not satisfy " + s.Policy.Keepers
+		return reason.Sprintf("does not satisfy %s", reason.Private(s.Policy.Keepers))
 	}
 	return p.cannotRun(s, n, ignoreRoom)
 }
@@ -132,7 +141,7 @@ func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 	var good []string
 	for _, id := range s.Keepers {
 		n := p.View.Node(id)
-		if n == nil || p.cannotKeep(s, n) != "" {
+		if n == nil || !p.cannotKeep(s, n).Empty() {
 			continue
 		}
 		isLostHolder := s.FormerOn(id) != nil && !n.Answers() // the set does not wait for it
@@ -142,19 +151,19 @@ func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 	}
 	good, why := p.addKeepers(s, good)
 	if len(good) < s.Policy.Copies {
-		problem(s, "has nodes for only %d of %d copies: %s", len(good), s.Policy.Copies,
+		p.problem(s, "has nodes for only %d of %d copies: %s", len(good), s.Policy.Copies,
 			reasons(why, "the swarm has no further node"))
 		return
 	}
 	p.retireKeepers(s, good)
-	var short []string
+	var short []reason.Message
 	for _, id := range good {
 		if n := p.View.Node(id); cramped(s, n) != "" {
-			short = append(short, n.Name()+" "+cramped(s, n))
+			short = append(short, reason.Sprintf("%s %s", n.Name(), cramped(s, n)))
 		}
 	}
 	if len(short) > 0 && len(short) == len(good) {
-		problem(s, "fits on none of its keepers: %s; free some space there, or add a node", reasons(short, ""))
+		p.problem(s, "fits on none of its keepers: %s; free some space there, or add a node", reasons(short, ""))
 	}
 	canTakeOver := func(id string) bool {
 		n := p.View.Node(id)
@@ -162,7 +171,7 @@ func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 	}
 	if s.Policy.Failover > 0 && !slices.ContainsFunc(s.Keepers, canTakeOver) {
 		if n := p.View.Node(s.Keepers[0]); n != nil {
-			problem(s, "has no node for a failover: %s %s", n.Name(), occupied(s, n))
+			p.problem(s, "has no node for a failover: %s %s", n.Name(), occupied(s, n))
 		}
 	}
 }
@@ -170,20 +179,20 @@ func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 // addKeepers adds keepers until good, the list of suitable ones, is long enough, and a node with room for each weak
 // keeper. It returns the new list, and why nodes were passed over. The additions are limited, because copies that fail
 // everywhere may be the holder's fault.
-func (p *Planner) addKeepers(s *state.VolumeSet, good []string) (_, why []string) {
+func (p *Planner) addKeepers(s *state.VolumeSet, good []string) (_ []string, why []reason.Message) {
 	strong := len(slices.DeleteFunc(slices.Clone(good), func(id string) bool { return p.weak(s, id) }))
 	if strong >= s.Policy.Copies {
 		return good, nil
 	}
 	for _, n := range lastOf(p.candidates(s), func(n *state.Node) bool { return cramped(s, n) != "" }) {
-		no := cmp.Or(unavailable(n), p.cannotKeep(s, n))
+		no := cmp.Or(reason.Public(unavailable(n)), p.cannotKeep(s, n))
 		roomy := cramped(s, n) == ""
 		replaces := roomy && strong < s.Policy.Copies && len(good) <= 2*s.Policy.Copies
 		isNeeded := len(good) < s.Policy.Copies || replaces
 		switch {
 		case !isNeeded || slices.Contains(good, n.ID):
-		case no != "":
-			why = append(why, n.Name()+" "+no)
+		case !no.Empty():
+			why = append(why, reason.Sprintf("%s %s", n.Name(), no))
 		case !slices.Contains(s.Retired, n.ID):
 			good = append(good, n.ID)
 			s.Keepers = append(s.Keepers, n.ID)
@@ -231,7 +240,7 @@ func (p *Planner) candidates(s *state.VolumeSet) []*state.Node {
 	}
 	nodes := slices.DeleteFunc(p.View.Nodes(), func(n *state.Node) bool { return n.ID == s.Holder })
 	for _, n := range nodes {
-		if p.cannotHold(s, n) != "" {
+		if !p.cannotHold(s, n).Empty() {
 			load[n.ID] += 2 * (len(sets) + 1)
 		}
 		if s.Policy.Failover > 0 && n.Role == swarm.NodeRoleManager {

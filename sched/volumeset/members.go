@@ -241,7 +241,7 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 			Before: labels[state.LabelVolumeBefore],
 		})
 		if n := p.View.Node(at.node); hasOtherFiles(s, n, at.volumes) {
-			problem(s, "has copies only of its files on %s: service %s has other files under that name on %s, "+
+			p.problem(s, "has copies only of its files on %s: service %s has other files under that name on %s, "+
 				"and needs a volume with another name", p.name(s.Holder), name, n.Name())
 		}
 		own, _ := state.ParseCopyPolicyAt(labels, level)
@@ -250,21 +250,21 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 			continue
 		}
 		if conflicts(s.Policy, own) {
-			problem(s, "does not get the outside, keep or keepers that service %s asks for, because another of its "+
+			p.problem(s, "does not get the outside, keep or keepers that service %s asks for, because another of its "+
 				"services asks for others: give them the same labels", name)
 		}
 		s.Policy, s.PolicyLevel = merge(s.Policy, own), level
 		for _, volume := range at.volumes {
 			if other := p.View.VolumeSetOf(volume); other != nil && other.ID != s.ID {
-				problem(s, "is neither copied at one instant nor moved with volume %s, which service %s also mounts: "+
-					"each had copies before", volume, name)
+				p.problem(s, "is neither copied at one instant nor moved with volume %s, which service %s also "+
+					"mounts: each had copies before", volume, name)
 			}
 		}
 	}
 	for _, at := range users {
 		if network := state.OwnNetworkOf(&at.service.Spec.TaskTemplate); Unfenced(network) && s.Policy.Failover > 0 {
 			s.Policy.Failover, s.Policy.MaxAge = 0, 0
-			problem(s, "has no failover while service %s, which shares the volumes, is in the network %s",
+			p.problem(s, "has no failover while service %s, which shares the volumes, is in the network %s",
 				at.service.Spec.Name, network)
 		}
 	}
@@ -274,7 +274,7 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 	p.addBackup(s)
 	s.OutsideSecret = p.offSiteSecretID(s)
 	if s.OutsideSecret == "" && s.Policy.Outside != "" {
-		problem(s, "has no copies outside, because there is no secret %s", s.Policy.Outside)
+		p.problem(s, "has no copies outside, because there is no secret %s", s.Policy.Outside)
 	}
 	return released && !s.Policy.Active()
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -95,20 +96,20 @@ func (p *Planner) anyStayedUp(s *state.VolumeSet) bool {
 
 // announceWait records during the usual wait that no failover will follow it.
 func (p *Planner) announceWait(s *state.VolumeSet) {
-	var why []string
+	var why []reason.Message
 	for _, n := range p.keepers(s) {
 		no := p.awaitsHolder(s, n.ID)
 		if n.Status.State == swarm.NodeStateDown {
 			no = unavailable(n)
 		}
 		if no != "" {
-			why = append(why, n.Name()+" "+no)
+			why = append(why, reason.Sprintf("%s %s", n.Name(), no))
 		} else if n.Answers() {
 			return
 		}
 	}
 	if len(why) > 0 {
-		problem(s, noFailover, reasons(why, ""))
+		p.problem(s, noFailover, reasons(why, ""))
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -81,26 +82,26 @@ func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
 			return op, err
 		}
 	}
-	if why := p.leftBehind(s); why != "" {
+	if why := p.leftBehind(s); !why.Empty() {
 		return op, fmt.Errorf("volume %s cannot move: %s", volume, why)
 	}
-	if why := p.cannotHold(s, to); why != "" {
+	if why := p.cannotHold(s, to); !why.Empty() {
 		return op, fmt.Errorf("node %s %s", to.Name(), why)
 	}
 	p.begin(s, state.ChangeMove, to.ID).ByHand = true
 	return op, nil
 }
 
-// leftBehind returns why a move would separate a service from data that is in no volume, or "".
-func (p *Planner) leftBehind(s *state.VolumeSet) string {
+// leftBehind returns why a move would separate a service from data that is in no volume, or nothing.
+func (p *Planner) leftBehind(s *state.VolumeSet) reason.Message {
 	for _, service := range p.services(s) {
 		if dirs := state.DirectoriesOf(service, p.View.Node(s.Holder)); len(dirs) > 0 {
-			return fmt.Sprintf("service %s also has files in the directory %s, which would stay behind: make that a "+
-				"volume, or set the label %s=true to move without it", service.Spec.Name, dirs[0].Path,
-				state.LabelSharedBinds)
+			return reason.Sprintf("service %s also has files in the directory %s, which would stay behind: make "+
+				"that a volume, or set the label %s=true to move without it", service.Spec.Name,
+				reason.Private(dirs[0].Path), state.LabelSharedBinds)
 		}
 	}
-	return ""
+	return reason.Message{}
 }
 
 func (p *Planner) busy(s *state.VolumeSet, volume string) error {
@@ -169,19 +170,19 @@ func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, 
 		}
 	}
 	isSilent := holder != nil && !holder.Answers()
-	var why []string
+	var why []reason.Message
 	for _, n := range targets {
 		no := p.cannotHold(s, n)
 		if isSilent && s.Obeyed.Wait > 0 && unfenced(s, n.ID) {
-			no = cmp.Or(no, "cannot fence "+holder.Name()+": remove that node first")
+			no = cmp.Or(no, reason.Sprintf("cannot fence %s: remove that node first", holder.Name()))
 		}
-		if no == "" {
+		if no.Empty() {
 			c := p.begin(s, state.ChangeFailover, n.ID)
 			c.ByHand, c.Source, c.Snapshot = true, source, snapshot
 			return state.Op{Action: state.Update, Object: s, Expected: s.Modified}, nil
 		}
-		if text := n.Name() + " " + no; !slices.Contains(why, text) {
-			why = append(why, text)
+		if m := reason.Sprintf("%s %s", n.Name(), no); !slices.Contains(why, m) {
+			why = append(why, m)
 		}
 	}
 	return state.Op{}, fmt.Errorf("no node can take volume %s: %s", s.Name(),

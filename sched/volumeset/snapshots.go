@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -62,25 +63,25 @@ func exposure(v state.View, s *state.VolumeSet, service *state.Service, mounts b
 }
 
 // reasonFor returns why a service's present spec needs a snapshot that has not been requested, or "".
-func reasonFor(v state.View, s *state.VolumeSet, entries map[string]string) (reason string) {
+func reasonFor(v state.View, s *state.VolumeSet, entries map[string]string) (why string) {
 	for _, key := range slices.Sorted(maps.Keys(entries)) {
 		what, service, _ := strings.Cut(key, " of ")
 		switch was, known := s.Seen[key]; {
 		case was == entries[key]:
 		case what == "hooks":
-			reason = "before the pre_start hooks of " + service
+			why = "before the pre_start hooks of " + service
 		case known:
 			image, _, _ := strings.Cut(entries[key], "@")
-			reason = "before " + service + " ran " + image
+			why = "before " + service + " ran " + image
 		}
 	}
-	if reason == "" || v.Level() < FinalLevel {
+	if why == "" || v.Level() < FinalLevel {
 		return ""
 	}
 	if !hasSnapshots(s) || cannotSnapshot(v, s) != "" {
 		return ""
 	}
-	return reason
+	return why
 }
 
 // AwaitsSnapshot reports whether the tasks of a service's present spec have to wait for a snapshot of a set. mounts
@@ -110,8 +111,8 @@ func (p *Planner) guard(s *state.VolumeSet) {
 			continue
 		}
 		entries := exposure(p.View, s, service, mounts)
-		if reason := reasonFor(p.View, s, entries); reason != "" {
-			p.request(s, service.Spec.Name, reason)
+		if why := reasonFor(p.View, s, entries); why != "" {
+			p.request(s, service.Spec.Name, why)
 		}
 		maps.Copy(current, entries)
 	}
@@ -123,9 +124,9 @@ func (p *Planner) guard(s *state.VolumeSet) {
 		switch q := &s.Requests[i]; {
 		case !q.Pending():
 		case cannotSnapshot(p.View, s) != "":
-			q.Err = cannotSnapshot(p.View, s)
+			p.setText(s, &q.Err, reason.Public(cannotSnapshot(p.View, s)))
 		case q.Service != "" && p.due(q.Since.Add(p.patience(s, q.Service))):
-			q.Err = "it took more than " + p.patience(s, q.Service).String()
+			p.setText(s, &q.Err, reason.Sprintf("it took more than %s", p.patience(s, q.Service)))
 		}
 	}
 	s.Requests = slices.DeleteFunc(s.Requests, func(q state.SnapshotRequest) bool {
@@ -145,7 +146,7 @@ func (p *Planner) patience(s *state.VolumeSet, name string) time.Duration {
 }
 
 // request adds a request, and reports whether the set had room for it.
-func (p *Planner) request(s *state.VolumeSet, service, reason string) bool {
+func (p *Planner) request(s *state.VolumeSet, service, why string) bool {
 	if len(s.Requests) == state.MaxSnapshotRequests {
 		i := slices.IndexFunc(s.Requests, func(q state.SnapshotRequest) bool { return !q.Pending() })
 		if i < 0 {
@@ -154,7 +155,7 @@ func (p *Planner) request(s *state.VolumeSet, service, reason string) bool {
 		s.Requests = slices.Delete(s.Requests, i, i+1)
 	}
 	s.Requests = append(s.Requests, state.SnapshotRequest{
-		SnapshotAnswer: state.SnapshotAnswer{ID: p.NewID()}, Service: service, Reason: reason, Since: p.Now,
+		SnapshotAnswer: state.SnapshotAnswer{ID: p.NewID()}, Service: service, Reason: why, Since: p.Now,
 	})
 	return true
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -106,24 +107,24 @@ func (p *Planner) followTask(s *state.VolumeSet) {
 	}
 	p.plan.Tasks = true // one that ends may make room
 	elsewhere := func(t *state.Task) bool { return t.NodeID != "" && t.NodeID != s.Holder }
-	if slices.ContainsFunc(p.slotTasks(s), elsewhere) || p.leftBehind(s) != "" {
+	if slices.ContainsFunc(p.slotTasks(s), elsewhere) || !p.leftBehind(s).Empty() {
 		return
 	}
 	target = cmp.Or(target, p.sharersNode(s, services[0]))
-	var why []string
+	var why []reason.Message
 	for _, n := range p.candidates(s) {
 		if target != "" && n.ID != target {
 			continue
 		}
 		no := cmp.Or(p.cannotHold(s, n), p.resting(s, n.ID, retryDrain))
-		if no == "" {
+		if no.Empty() {
 			p.begin(s, state.ChangeMove, n.ID)
 			p.leaving[s.Holder] = n.ID
 			return
 		}
-		why = append(why, n.Name()+" "+no)
+		why = append(why, reason.Sprintf("%s %s", n.Name(), no))
 	}
-	problem(s, "cannot leave node %s with its task: %s", holder.Name(), reasons(why, "the swarm has no other node"))
+	p.problem(s, "cannot leave node %s with its task: %s", holder.Name(), reasons(why, "the swarm has no other node"))
 }
 
 // slotTasks returns the tasks that should run in the slot of an unnamed set, and have not ended.
@@ -216,7 +217,7 @@ func (p *Planner) sharersNode(s *state.VolumeSet, service *state.Service) string
 			if n == nil || n.ID == s.Holder {
 				continue
 			}
-			if state.SharesVolumes(&at.service.Spec) && p.cannotRun(s, n, ignoreRoom) == "" {
+			if state.SharesVolumes(&at.service.Spec) && p.cannotRun(s, n, ignoreRoom).Empty() {
 				return n.ID
 			}
 		}

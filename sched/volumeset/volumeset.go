@@ -2,14 +2,13 @@ package volumeset
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -31,6 +30,13 @@ type Filters interface {
 	Refuses(n *state.Node, services []*state.Service, room bool) string
 	// Satisfies reports whether a node satisfies constraints.
 	Satisfies(n *state.Node, constraints []string) bool
+}
+
+// markingFilters are Filters that know which parts of a refusal are private. Filters itself is released, so it cannot
+// get another method.
+type markingFilters interface {
+	// Refusal is Refuses with the marks.
+	Refusal(n *state.Node, services []*state.Service, room bool) reason.Message
 }
 
 // Planner decides about the sets of one view. It is for one goroutine and one call.
@@ -70,6 +76,7 @@ func (p *Planner) Plan() Plan {
 		s := old.Clone()
 		ops := p.step(s, taken)
 		p.guard(s)
+		s.SetReasons(p.View.Level()) // drops the entries of texts that are gone, whoever has removed them
 		switch {
 		case p.over(s):
 			ops = append(ops, state.Op{Action: state.Delete, Object: old, Expected: old.Modified})
@@ -204,7 +211,7 @@ func dissolve(s *state.VolumeSet) {
 	retired := slices.Concat(s.Retired, s.Keepers, []string{s.Holder})
 	slices.Sort(retired)
 	*s = state.VolumeSet{
-		ID: s.ID, Header: s.Header, Epoch: s.Epoch, Former: s.Former, Forks: s.Forks,
+		ID: s.ID, Header: s.Header, Epoch: s.Epoch, Former: s.Former, Forks: s.Forks, Reasons: s.Reasons,
 		Retired: slices.DeleteFunc(slices.Compact(retired), func(id string) bool { return id == "" }),
 	}
 }
@@ -236,10 +243,16 @@ func (p *Planner) due(at time.Time) bool {
 	return !at.After(p.Now)
 }
 
-// problem records what cannot be done, as text that follows the names of the volumes.
-// The last one counts: the steps end with the most urgent.
-func problem(s *state.VolumeSet, format string, args ...any) {
-	s.Problem = fmt.Sprintf(format, args...)
+// setText stores a message in one of the set's fields, and its marks in the set's table.
+func (p *Planner) setText(s *state.VolumeSet, field *string, m reason.Message) {
+	*field = m.String()
+	s.SetReasons(p.View.Level(), m)
+}
+
+// problem records what cannot be done, as text that follows the names of the volumes. As in reason.Sprintf, plain
+// arguments are public. The last problem counts: the steps end with the most urgent.
+func (p *Planner) problem(s *state.VolumeSet, format string, args ...any) {
+	p.setText(s, &s.Problem, reason.Sprintf(format, args...))
 }
 
 // name returns a node's name for users.
@@ -251,9 +264,9 @@ func (p *Planner) name(id string) string {
 }
 
 // reasons joins what speaks against several nodes.
-func reasons(list []string, none string) string {
+func reasons(list []reason.Message, none string) reason.Message {
 	if len(list) > 3 {
-		list = append(list[:3:3], fmt.Sprintf("%d more", len(list)-3))
+		list = append(list[:3:3], reason.Sprintf("%d more", len(list)-3))
 	}
-	return cmp.Or(strings.Join(list, "; "), none)
+	return cmp.Or(reason.Join(list, "; "), reason.Public(none))
 }

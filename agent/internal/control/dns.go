@@ -7,6 +7,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/agent/internal/web/dnszone"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -68,8 +69,9 @@ func checkDNSSites(v state.View, s *state.Service) error {
 		}
 		hosts[site.Host] = true
 		if v.DNSProvider().Secret == "" {
-			return apierr.Invalid("site %s: the option dns needs a DNS provider: put its API token into a secret, and "+
+			err := apierr.Invalid("site %s: the option dns needs a DNS provider: put its API token into a secret, and "+
 				"run `%s` (or SERVER:SECRET with a TSIG key)", site.Route(), state.SetDNSProvider)
+			return &state.SiteError{Route: site.Route(), Option: "dns", Err: err}
 		}
 	}
 	if len(hosts) > 0 {
@@ -85,13 +87,14 @@ func checkDNSSites(v state.View, s *state.Service) error {
 	return nil
 }
 
-func describeRecords(s *ownapi.Site, r state.HostRecords) {
-	s.DNSProblem = r.Problem
+// describeRecords adds the addresses of a host's records to s, and returns their problem, if they have one.
+func describeRecords(s *ownapi.Site, r state.HostRecords) reason.Message {
 	if r.Unused.IsZero() {
 		for _, a := range r.Addresses {
 			s.Addresses = append(s.Addresses, a.String())
 		}
 	}
+	return r.Reasons.Of(r.Problem)
 }
 
 // TroubledRecords returns, by host, the managed DNS records that have a problem or are no longer used.

@@ -25,17 +25,25 @@ const textWebLevel = "a node of the swarm runs an older meshswarm, which serves 
 // textGuardsLevel ends the error for a feature that needs meshswarm 0.5 (state.GuardsLevel) on all nodes.
 const textGuardsLevel = "needs meshswarm 0.5 on all nodes: upgrade them first (`meshswarm doctor` names them)"
 
-// waitsForUpgrade returns why a site needs an upgrade of some nodes, or "" if all support its options.
-func waitsForUpgrade(v state.View, site state.Site) string {
+// waitsForUpgrade returns why a site needs an upgrade of some nodes, or "" if all support its options. option is for a
+// state.SiteError.
+func waitsForUpgrade(v state.View, site state.Site) (why, option string) {
 	switch {
 	case site.Status != 0 && v.Level() < state.GuardsLevel:
-		return "the option status " + textGuardsLevel
+		return "the option status " + textGuardsLevel, ""
 	case site.MaxBody != 0 && v.Level() < state.GuardsLevel:
-		return "the option max-body " + textGuardsLevel
+		return "the option max-body " + textGuardsLevel, ""
 	case site.NewOption() != "" && v.Level() < state.SiteOptionsLevel:
-		return site.NewOption() + " " + validate.NeedsUpgrade
+		return site.NewOption() + " " + validate.NeedsUpgrade, placedOptions[site.NewOption()]
 	}
-	return ""
+	return "", ""
+}
+
+// placedOptions has the options at whose own line in a Compose file a refusal points, by their Site.NewOption.
+var placedOptions = map[string]string{
+	state.Site{AuthURL: "http://login"}.NewOption(): "auth-url",
+	state.Site{Default: true}.NewOption():           "default",
+	state.Site{DNS: true}.NewOption():               "dns",
 }
 
 // claimedSites returns the sites of a service, and those that a rollback of its present update would bring back.
@@ -70,31 +78,37 @@ func checkSites(v state.View, s *state.Service, dryRun bool) error {
 		return nil
 	}
 	if v.Level() < state.WebLevel {
-		return apierr.Invalid("site %s: %s", sites[0].Route(), textWebLevel)
+		return invalidSite(sites[0], "", errors.New(textWebLevel))
 	}
 	for _, site := range sites {
-		if why := waitsForUpgrade(v, site); why != "" {
-			return apierr.Invalid("site %s: %s", site.Route(), why)
+		if why, option := waitsForUpgrade(v, site); why != "" {
+			return invalidSite(site, option, errors.New(why))
 		}
 		for _, name := range site.Secrets() {
 			if err := checkSiteSecret(v.SecretByName(name), name == site.Auth, dryRun); err != nil {
-				return apierr.Invalid("site %s: secret %s: %w", site.Route(), name, err)
+				return invalidSite(site, "", fmt.Errorf("secret %s: %w", name, err))
 			}
 		}
 		// A certificate that has expired must not block the service's updates.
 		if !dryRun && !slices.Contains(v.Service(s.ID).Sites(), site) {
 			if err := cert.CheckOwn(v, site, time.Now()); err != nil {
-				return apierr.Invalid("site %s: its certificate cannot be used: %w", site.Route(), err)
+				return invalidSite(site, "", fmt.Errorf("its certificate cannot be used: %w", err))
 			}
 		}
 		if err := cert.CheckWildcard(v, s, site); err != nil {
-			return apierr.Invalid("site %s: %w", site.Route(), err)
+			return invalidSite(site, "", err)
 		}
 	}
 	if err := cmp.Or(checkRoutes(v, s, sites), checkDefaultHost(v, s, sites), checkDNSSites(v, s)); err != nil {
 		return err
 	}
 	return checkWebPorts(v, s, v.WebSettings().Ports(sites))
+}
+
+// invalidSite refuses a site because of an option, or as a whole if option is "".
+func invalidSite(site state.Site, option string, why error) error {
+	err := apierr.Invalid("site %s: %w", site.Route(), why)
+	return &state.SiteError{Route: site.Route(), Option: option, Err: err}
 }
 
 func checkSiteSecret(s *state.Secret, auth, dryRun bool) error {

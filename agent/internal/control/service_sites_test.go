@@ -2,12 +2,15 @@ package control
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/docker/docker/api/server/httpstatus"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -181,5 +184,32 @@ func TestSiteWarnings(t *testing.T) {
 	if got := fmt.Sprint(siteWarnings(v, s, nil)); !strings.Contains(got, "privileges on user.") ||
 		!strings.Contains(got, state.AllowPorts(80)) {
 		t.Error(got)
+	}
+}
+
+// TestRefusedSite: a refusal has the route and the option as values, and its error keeps its status.
+func TestRefusedSite(t *testing.T) {
+	const invalid, conflict = http.StatusBadRequest, http.StatusConflict
+	for name, c := range map[string]struct {
+		level         int
+		sites         string
+		route, option string
+		status        int
+	}{
+		"no sites yet":   {2, "a.test:80", "a.test", "", invalid},
+		"a new option":   {3, "a.test:80 a.test/x:80,auth-url=http://b", "a.test/x", "auth-url", invalid},
+		"a lost secret":  {4, "a.test:80 b.test:80,auth=dns", "b.test", "", invalid},
+		"no provider":    {4, "a.test:80 b.test:80,dns", "b.test", "dns", invalid},
+		"second default": {4, "a.test:80 b.test:80,default", "b.test", "default", conflict},
+	} {
+		v := siteView(t, c.level, siteService("shop", "shop.test:80,default"))
+		err := checkSites(v, siteService("next", c.sites), true)
+		if err == nil {
+			t.Fatalf("%s: accepted", name)
+		}
+		r, status := ownapi.NewRefusal(0, err), httpstatus.FromError(err)
+		if r.Route != c.route || r.Option != c.option || status != c.status {
+			t.Errorf("%s: got %+v with the status %d", name, r, status)
+		}
 	}
 }

@@ -25,8 +25,9 @@ func checkDefaultHost(v state.View, s *state.Service, sites []state.Site) error 
 	for service, claimed := range claims {
 		for _, site := range claimed {
 			if site.Default && site.Host != sites[i].Host {
-				return apierr.Conflict("site %s cannot have the option default, because site %s of service %s has "+
+				err := apierr.Conflict("site %s cannot have the option default, because site %s of service %s has "+
 					"it: only one host can be the default", sites[i].Route(), site.Route(), service.Spec.Name)
+				return &state.SiteError{Route: sites[i].Route(), Option: "default", Err: err}
 			}
 		}
 	}

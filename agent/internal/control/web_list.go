@@ -9,6 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -19,6 +20,7 @@ func ListSites(v state.View, now time.Time) []ownapi.Site {
 	allClosed := cert.PortsClosed(v)
 	var served []state.ServiceSite
 	var stacks []string
+	var problems [][]reason.Message // of each site
 	v.ServedSites(func(service *state.Service, site state.Site) {
 		served = append(served, state.ServiceSite{Service: service.Spec.Name, Site: &site})
 		stacks = append(stacks, service.Spec.Labels[state.LabelStack])
@@ -27,29 +29,34 @@ func ListSites(v state.View, now time.Time) []ownapi.Site {
 			ServiceID: service.ID, Service: service.Spec.Name, State: ownapi.SiteReady, ClosedOn: closed[site.HTTP],
 			Status: site.Status, MaxBody: site.MaxBody,
 		}
+		var problem, dnsProblem reason.Message
 		if v.Level() < state.WebLevel { // a manager of 0.2 accepts any label
-			out.State, out.Problem = ownapi.SiteFailed, textWebLevel
+			out.State, problem = ownapi.SiteFailed, reason.Public(textWebLevel)
 		} else if v.TooOldToGuard(site) {
-			out.State, out.Problem = ownapi.SiteFailed, waitsForUpgrade(v, site)
+			why, _ := waitsForUpgrade(v, site)
+			out.State, problem = ownapi.SiteFailed, reason.Public(why)
 		} else if !site.HTTP {
 			c := cert.Of(v, site.Host, now)
-			describeCertificate(&out, c, allClosed, now)
+			problem = describeCertificate(&out, c, allClosed, now)
 			if !out.Retry.IsZero() {
-				out.Problem = cert.Explain(v, c.Failure)
+				problem = cert.Explain(v, c.Failure)
 			}
 		}
 		if c := v.Cluster(); c != nil {
-			describeRecords(&out, c.Records[site.Host])
+			dnsProblem = describeRecords(&out, c.Records[site.Host])
 		}
+		out.Problem, out.DNSProblem = problem.String(), dnsProblem.String()
+		problems = append(problems, []reason.Message{problem, dnsProblem})
 		all = append(all, out)
 	})
 	for i, site := range served {
-		if site.AuthURL == "" {
-			continue
+		var authProblem reason.Message
+		if site.AuthURL != "" {
+			_, _, err := site.FindAuthSite(stacks[i], served)
+			authProblem = reason.FromError(err)
 		}
-		if _, _, err := site.FindAuthSite(stacks[i], served); err != nil {
-			all[i].AuthProblem = err.Error()
-		}
+		all[i].AuthProblem = authProblem.String()
+		all[i].Reasons = reason.TableOf(append(problems[i], authProblem)...)
 	}
 	slices.SortFunc(all, func(a, b ownapi.Site) int { return strings.Compare(a.Route, b.Route) })
 	return all
@@ -65,10 +72,11 @@ func closedOn(v state.View, port uint16) (names []string) {
 	return names
 }
 
-func describeCertificate(s *ownapi.Site, c *state.Certificate, allClosed bool, now time.Time) {
+// describeCertificate adds a certificate and its state to s, and returns its problem, if it has one.
+func describeCertificate(s *ownapi.Site, c *state.Certificate, allClosed bool, now time.Time) reason.Message {
 	if c == nil {
 		s.State = ownapi.SitePending
-		return
+		return reason.Message{}
 	}
 	s.Source, s.Issuer, s.Expires = c.Source, c.Issuer, c.NotAfter
 	if c.Host != s.Host {
@@ -78,23 +86,25 @@ func describeCertificate(s *ownapi.Site, c *state.Certificate, allClosed bool, n
 		s.Source = "acme"
 	}
 	valid := now.Before(c.NotAfter)
+	var problem reason.Message
 	switch {
 	case c.Failure != nil && (!allClosed || c.Failure.RetryAt.IsZero()):
-		s.Problem, s.Retry = c.Failure.Text, c.Failure.RetryAt
+		problem, s.Retry = c.Failure.Reasons.Of(c.Failure.Text), c.Failure.RetryAt
 	case c.Secrets != "" && now.After(c.RenewAt):
-		s.Problem = "it is your own: replace it with `meshswarm secret rotate`"
+		problem = reason.Public("it is your own: replace it with `meshswarm secret rotate`")
 	case allClosed && (c.Failure != nil || now.After(c.RenewAt)):
-		s.Problem = "no node can open a port for sites, and the CA is not asked until one can"
+		problem = reason.Public("no node can open a port for sites, and the CA is not asked until one can")
 	case !valid:
 		s.State = ownapi.SitePending
-		return
+		return reason.Message{}
 	default:
-		return
+		return reason.Message{}
 	}
 	s.State = ownapi.SiteFailed
 	if valid {
 		s.State = ownapi.SiteAtRisk
 	}
+	return problem
 }
 
 func (r request) listSites() (any, error) { return r.visibleSites() }

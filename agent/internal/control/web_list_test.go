@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -91,4 +92,37 @@ func TestCheckCertificateSettings(t *testing.T) {
 	wantRefusal(t, "no secret", checkACME(v, map[string]string{state.LabelACMEBinding: "id:none"}), "does not exist")
 	wantRefusal(t, "no certificate", checkSites(v, siteService("a", "a.test:80,cert=plain"), false),
 		"its certificate cannot be used: secret plain")
+}
+
+// TestSiteProblemMarks: the table of a site has the marks of all three of its problems.
+func TestSiteProblemMarks(t *testing.T) {
+	private := reason.Private("private")
+	failure, records := &state.Failure{}, state.HostRecords{}
+	failure.SetText(state.ReasonLevel, reason.Sprintf("no certificate for %s", private))
+	records.SetProblem(state.ReasonLevel, reason.Sprintf("no records for %s", private), reason.Message{})
+	store, batch := state.New(), state.Batch{}
+	for _, o := range []state.Object{
+		&state.Cluster{ID: "swarm", Level: state.ReasonLevel, Records: map[string]state.HostRecords{"a.test": records}},
+		&state.Certificate{Host: "a.test", Failure: failure},
+		siteService("a", "a.test:80,dns,auth-url=https://private.test/path"),
+	} {
+		batch.Ops = append(batch.Ops, state.Op{Action: state.Create, Object: o})
+	}
+	if err := store.Apply(1, batch); err != nil {
+		t.Fatal(err)
+	}
+	s := ListSites(store.View(), time.Now())[0]
+	for text, want := range map[string]string{
+		s.Problem: "private", s.DNSProblem: "private", s.AuthProblem: "private.test/path",
+	} {
+		hidden := ""
+		for part, mark := range s.Reasons.Of(text).Parts() {
+			if mark != reason.MarkPublic {
+				hidden += part
+			}
+		}
+		if hidden != want {
+			t.Errorf("%q hides %q, want %q", text, hidden, want)
+		}
+	}
 }

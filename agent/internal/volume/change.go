@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"slices"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -21,7 +21,7 @@ const (
 )
 
 // errPreparing means that the target of a move is not ready to receive the volumes yet.
-var errPreparing = errors.New("it is fetching images")
+var errPreparing = reason.Errorf("it is fetching images")
 
 // tellChange reports the progress of the change in v.
 func (s *set) tellChange(v *state.VolumeSet, c state.ChangeReport) {
@@ -34,7 +34,10 @@ func (s *set) tellChange(v *state.VolumeSet, c state.ChangeReport) {
 func (s *set) failChange(ctx context.Context, v *state.VolumeSet, err error) {
 	if err != nil && ctx.Err() == nil {
 		s.log.Warn("the "+string(v.Change.Kind)+" has failed", "volumes", v.Volumes, "err", err)
-		s.tellChange(v, state.ChangeReport{Err: err.Error()})
+		s.tell(v, func(r *state.VolumeSetReport) {
+			r.Change = &state.ChangeReport{ID: v.Change.ID}
+			setError(r, &r.Change.Err, err)
+		})
 	}
 }
 
@@ -55,7 +58,7 @@ func (s *set) send(ctx context.Context, v *state.VolumeSet) {
 		conn, err = s.dialTarget(ctx, v.Change)
 	}
 	if err != nil {
-		s.failChange(ctx, v, fmt.Errorf("reach the target: %w", err))
+		s.failChange(ctx, v, reason.Errorf("reach the target: %w", err))
 		return
 	}
 	last := make(chan struct{})

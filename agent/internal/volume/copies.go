@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -40,8 +39,9 @@ func (s *set) covered(ctx context.Context, v *state.VolumeSet) error {
 		return err
 	}
 	h := hidden[0]
-	return fmt.Errorf("the image of container %s declares %s as a VOLUME, so the files there are not in volume %s: "+
-		"save them with `meshswarm service exec`, and mount the volume at %[2]s", h.Container, h.Path, h.Volume)
+	return reason.Errorf("the image of container %s declares %s as a VOLUME, so the files there are not in volume "+
+		"%s: save them with `meshswarm service exec`, and mount the volume at %[2]s",
+		reason.Private(h.Container), h.Path, h.Volume)
 }
 
 // repository returns the node's own repository of the set.
@@ -75,19 +75,30 @@ func (s *set) newest(ctx context.Context) (h snapshot.Header, next <-chan struct
 	return h, next, err
 }
 
-// tellCopy reports the newest snapshot in a place. If c names no snapshot, it only updates the place's error.
+// tellCopy reports the newest snapshot in a place.
 func (s *set) tellCopy(v *state.VolumeSet, c state.VolumeCopy) {
+	s.tell(v, func(r *state.VolumeSetReport) { s.noteCopyLocked(r, c) })
+}
+
+// tellCopyError reports why a place has no newer snapshot.
+func (s *set) tellCopyError(v *state.VolumeSet, place string, err error) {
 	s.tell(v, func(r *state.VolumeSetReport) {
-		c.Following, c.WAL = s.walCopies[c.Node].following, s.walCopies[c.Node].upTo
-		switch i := slices.IndexFunc(r.Copies, func(o state.VolumeCopy) bool { return o.Node == c.Node }); {
-		case i < 0:
-			r.Copies = append(r.Copies, c)
-		case c.Snapshot == "":
-			r.Copies[i].Err = c.Err
-		default:
-			r.Copies[i] = c
-		}
+		s.noteCopyLocked(r, state.VolumeCopy{Node: place, Err: err.Error()})
+		r.SetReasons(reason.FromError(err))
 	})
+}
+
+// noteCopyLocked writes a copy into the report. If c names no snapshot, it only updates the place's error.
+func (s *set) noteCopyLocked(r *state.VolumeSetReport, c state.VolumeCopy) {
+	c.Following, c.WAL = s.walCopies[c.Node].following, s.walCopies[c.Node].upTo
+	switch i := slices.IndexFunc(r.Copies, func(o state.VolumeCopy) bool { return o.Node == c.Node }); {
+	case i < 0:
+		r.Copies = append(r.Copies, c)
+	case c.Snapshot == "":
+		r.Copies[i].Err = c.Err
+	default:
+		r.Copies[i] = c
+	}
 }
 
 func copyOf(place string, h snapshot.Header) state.VolumeCopy {
@@ -113,7 +124,7 @@ func (s *set) tellFailure(v *state.VolumeSet, err error) {
 	was := ""
 	s.tell(v, func(r *state.VolumeSetReport) {
 		was = r.Status.Err
-		r.Status.Err = errorText(err)
+		setError(r, &r.Status.Err, err)
 		r.Status.OverBudget = errors.Is(err, disk.ErrBudget)
 	})
 	if err != nil && err.Error() != was {
@@ -197,6 +208,7 @@ func (s *set) takeNext(ctx context.Context, v *state.VolumeSet) error {
 		if request.ID != "" && !postponed(err) {
 			answer := state.SnapshotAnswer{ID: request.ID, Snapshot: h.ID, Taken: h.Time, Err: errorText(err)}
 			r.Answers = append(r.Answers[max(0, len(r.Answers)+1-state.MaxSnapshotRequests):], answer)
+			r.SetReasons(reason.FromError(err))
 		}
 	})
 	if err == nil {
@@ -261,7 +273,7 @@ func (s *set) takeSnapshot(
 		h.Services = append(h.Services, u.Service)
 		if u.Before != "" {
 			if err := s.runBefore(ctx, v, u); err != nil {
-				return h, fmt.Errorf("the command %s of service %s: %w", state.LabelVolumeBefore, u.Service, err)
+				return h, reason.Errorf("the command %s of service %s: %w", state.LabelVolumeBefore, u.Service, err)
 			}
 		}
 	}
@@ -281,7 +293,7 @@ func (s *set) runBefore(ctx context.Context, v *state.VolumeSet, u state.VolumeU
 	limit := max(v.Policy.Every, maxRetry)
 	defer start(ctx, func(ctx context.Context) {
 		if ctxtime.Sleep(ctx, limit) == nil {
-			s.tellFailure(v, fmt.Errorf("the command %s of service %s has not ended after %s",
+			s.tellFailure(v, reason.Errorf("the command %s of service %s has not ended after %s",
 				state.LabelVolumeBefore, u.Service, limit))
 		}
 	})()
@@ -350,11 +362,11 @@ func (s *set) stretch(v *state.VolumeSet) *disk.Stretch {
 func (s *set) openOffSite(ctx context.Context) (*snapshot.Repository, error) {
 	grant, err := s.n.cfg.OffSite(ctx, s.id)
 	if err != nil {
-		return nil, fmt.Errorf("get the key of the off-site store: %w", err)
+		return nil, reason.Errorf("get the key of the off-site store: %w", err)
 	}
 	store, err := snapshot.OpenGrant(grant, s.id)
 	if err != nil {
-		return nil, fmt.Errorf("open the off-site store: %w", err)
+		return nil, reason.Errorf("open the off-site store: %w", err)
 	}
 	return store, nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/lease"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -32,7 +32,7 @@ func (s *set) failOver(ctx context.Context, v *state.VolumeSet) {
 	offers, unlisted := s.search(ctx, v)
 	used, err := s.restore(ctx, v, offers)
 	if err != nil && unlisted != nil {
-		err = fmt.Errorf("%w; %w", err, unlisted)
+		err = reason.Errorf("%w; %w", err, unlisted)
 	} else if err == nil {
 		err = s.awaitFence(ctx, v)
 	}
@@ -97,7 +97,7 @@ func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, u
 			found[i], errs[i] = s.offersOf(ctx, v.Change, place)
 			if errs[i] != nil {
 				s.log.Warn("a failover goes without the snapshots of a place", "peer", place, "err", errs[i])
-				errs[i] = fmt.Errorf("list the snapshots of %s: %w", s.n.name(place), errs[i])
+				errs[i] = reason.Errorf("list the snapshots of %s: %w", s.n.name(place), errs[i])
 			}
 		})
 	}
@@ -197,10 +197,10 @@ func (s *set) restore(ctx context.Context, v *state.VolumeSet, offers []offer) (
 		switch {
 		case c.Snapshot != "" && o.ID != c.Snapshot, slices.Contains(lost, o.place):
 		case o.instant().Before(c.NotBefore):
-			old := fmt.Errorf("snapshot %s of %s is older than %s allows",
+			old := reason.Errorf("snapshot %s of %s is older than %s allows",
 				o.ID, o.instant().UTC().Format(time.RFC3339), state.LabelVolumeMaxAge)
 			if failed != nil {
-				old = fmt.Errorf("%w; %w", failed, old)
+				old = reason.Errorf("%w; %w", failed, old)
 			}
 			return o, old
 		case o.checkReach(c.Until) != nil:
@@ -231,7 +231,7 @@ func (s *set) restore(ctx context.Context, v *state.VolumeSet, offers []offer) (
 			failed = cmp.Or(failed, err)
 		}
 	}
-	return offer{}, cmp.Or(failed, errors.New("there is no such snapshot"))
+	return offer{}, cmp.Or(failed, reason.Errorf("there is no such snapshot"))
 }
 
 // send sends the snapshot with its WAL to sink, like snapshot.Restore.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 	"os"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -196,10 +196,10 @@ func (s *set) handedOn(ctx context.Context, whole map[string]bool) error {
 	for _, node := range slices.Concat([]string{v.Holder}, s.n.up(v.Keepers)) {
 		_, has, err := s.n.list(ctx, node, s.id)
 		if err != nil {
-			return fmt.Errorf("ask %s for its own: %w", s.n.name(node), err)
+			return reason.Errorf("ask %s for its own: %w", s.n.name(node), err)
 		}
 		if behind(has, own) {
-			return fmt.Errorf("%s has no newer one yet", s.n.name(node))
+			return reason.Errorf("%s has no newer one yet", s.n.name(node))
 		}
 		if node == v.Holder && len(s.n.up(v.Keepers)) > 0 {
 			continue // it fetches them from the keepers, if it has the space
@@ -210,7 +210,7 @@ func (s *set) handedOn(ctx context.Context, whole map[string]bool) error {
 				whole[h.ID] = !errors.Is(err, snapshot.ErrDamaged)
 			}
 			if whole[h.ID] {
-				return fmt.Errorf("%s has not fetched snapshot %s yet", s.n.name(node), h.ID)
+				return reason.Errorf("%s has not fetched snapshot %s yet", s.n.name(node), h.ID)
 			}
 		}
 	}

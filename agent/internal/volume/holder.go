@@ -3,7 +3,6 @@ package volume
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
@@ -43,7 +43,7 @@ func (s *set) giveUp(ctx context.Context, v *state.VolumeSet) {
 			if former.Fork && !s.isUnchanged(ctx, name, former.Final) {
 				fork, err := s.fork(ctx, name, v.Status.Size)
 				if err != nil {
-					return fmt.Errorf("keep volume %s as a fork: %w", name, err)
+					return reason.Errorf("keep volume %s as a fork: %w", name, err)
 				}
 				if fork != "" {
 					forks = append(forks, fork)
@@ -65,7 +65,7 @@ func (s *set) giveUp(ctx context.Context, v *state.VolumeSet) {
 	}, func(err error) {
 		if time.Since(began) > state.DefaultStopGrace { // not while the tasks are still stopping
 			s.log.Warn("give up volumes that another node holds now", "err", err)
-			s.tell(v, func(r *state.VolumeSetReport) { r.FormerErr = err.Error() })
+			s.tell(v, func(r *state.VolumeSetReport) { setError(r, &r.FormerErr, err) })
 		}
 	})
 }
@@ -111,7 +111,7 @@ func (s *set) fork(ctx context.Context, name string, size int64) (string, error)
 		return fork, err
 	}
 	if free := s.n.cfg.Free(); free > 0 && free < size {
-		return "", fmt.Errorf("the copy needs %s, and %s are free: free some space, or save the volume with "+
+		return "", reason.Errorf("the copy needs %s, and %s are free: free some space, or save the volume with "+
 			"`meshswarm volume export --node` and remove it", units.BytesSize(float64(size)),
 			units.BytesSize(float64(free)))
 	}

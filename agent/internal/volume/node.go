@@ -3,7 +3,6 @@ package volume
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -260,7 +259,7 @@ func (n *Node) addrOf(nodeID string) (netip.AddrPort, error) {
 	a, _ := n.assignments()
 	addr := a.Nodes[nodeID].Mesh.Addr
 	if !addr.IsValid() {
-		return netip.AddrPort{}, fmt.Errorf("node %s is not in the mesh", nodeID)
+		return netip.AddrPort{}, reason.Errorf("node %s is not in the mesh", nodeID)
 	}
 	return netip.AddrPortFrom(addr, meshport.Volumes), nil
 }

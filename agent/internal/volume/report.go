@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -26,6 +27,13 @@ func (s *set) tell(v *state.VolumeSet, change func(*state.VolumeSetReport)) {
 	wakeup.Send(s.dirty)
 }
 
+// setError stores an error, which may be nil, in one of the report's fields, and its marks in the report's table.
+func setError(r *state.VolumeSetReport, field *string, err error) {
+	m := reason.FromError(err)
+	*field = m.String()
+	r.SetReasons(m)
+}
+
 // reported reports whether the leader has received every change that tell has made.
 func (s *set) reported() bool {
 	s.mu.Lock()
@@ -33,14 +41,14 @@ func (s *set) reported() bool {
 	return !s.unreported
 }
 
-// fault makes `status` show that this node cannot do something. what names the action, and completes "it cannot". A
-// call without an error clears the fault.
+// fault makes `status` show that this node cannot do something. what names the action, and completes "it cannot".
+// Viewers see it. A call without an error clears the fault.
 func (s *set) fault(what string, err error) {
 	s.mu.Lock()
 	was := s.faults[what]
 	delete(s.faults, what)
 	if err != nil {
-		s.faults[what] = "it cannot " + what + ": " + err.Error()
+		s.faults[what] = reason.Sprintf("it cannot %s: %s", what, err)
 	}
 	now := s.faults[what]
 	s.mu.Unlock()
@@ -51,6 +59,12 @@ func (s *set) fault(what string, err error) {
 	if err != nil {
 		s.log.Warn("this node cannot "+what, "err", err)
 	}
+}
+
+// faultLocked returns all faults as one message.
+func (s *set) faultLocked() reason.Message {
+	byText := func(a, b reason.Message) int { return strings.Compare(a.String(), b.String()) }
+	return reason.Join(slices.SortedFunc(maps.Values(s.faults), byText), "; ")
 }
 
 // sendReports gives the leader the newest report whenever that differs from the last, until ctx ends.
@@ -64,7 +78,9 @@ func (s *set) sendReports(ctx context.Context) {
 		case <-s.dirty:
 		}
 		s.mu.Lock()
-		s.report.Fault = strings.Join(slices.Sorted(maps.Values(s.faults)), "; ")
+		fault := s.faultLocked()
+		s.report.Fault = fault.String()
+		s.report.SetReasons(fault)
 		encoded, _ := json.Marshal(s.report) // these types cannot fail
 		s.unreported = string(encoded) != sent
 		s.mu.Unlock()

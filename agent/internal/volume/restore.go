@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -60,20 +59,21 @@ func (s *set) fetchWhole(ctx context.Context, v *state.VolumeSet) error {
 		}
 		failed = cmp.Or(failed, err)
 	}
-	return cmp.Or(failed, unlisted, errors.New("there is no such snapshot"))
+	return cmp.Or(failed, unlisted, reason.Errorf("there is no such snapshot"))
 }
 
 // checkReach returns an error if the offer's WAL does not reach the time until. Some place's WAL did reach it when the
 // user chose it. A zero time asks for no WAL.
 func (o offer) checkReach(until time.Time) error {
 	if o.instant().Before(until) {
-		return fmt.Errorf("no place that answers has the WAL of snapshot %s until %s", o.ID, until.Format(time.RFC3339))
+		return reason.Errorf("no place that answers has the WAL of snapshot %s until %s", o.ID,
+			until.Format(time.RFC3339))
 	}
 	return nil
 }
 
 func lacksVolume(id string, v *state.VolumeSet) error {
-	return fmt.Errorf("snapshot %s lacks one of the volumes %s: restore those that it has with `meshswarm volume "+
+	return reason.Errorf("snapshot %s lacks one of the volumes %s: restore those that it has with `meshswarm volume "+
 		"restore NAME --as NEW`", id, strings.Join(v.Volumes, ", "))
 }
 
@@ -102,18 +102,18 @@ func (s *set) replace(ctx context.Context, v *state.VolumeSet) error {
 		saved, err = newest, nil // this node has restarted since
 	}
 	if err != nil {
-		return fmt.Errorf("save the present files: %w", err)
+		return reason.Errorf("save the present files: %w", err)
 	}
 	isChosen := func(o offer) bool { return o.ID == v.Change.Snapshot }
 	offers, err := s.offersOf(ctx, v.Change, s.n.cfg.NodeID)
 	if err != nil || !slices.ContainsFunc(offers, isChosen) {
-		return cmp.Or(err, errors.New("the snapshot was removed meanwhile"))
+		return cmp.Or(err, reason.Errorf("the snapshot was removed meanwhile"))
 	}
 	if until := v.Change.Until; !until.IsZero() { // the WAL may be elsewhere
 		offers, _ = s.search(ctx, v) // the next check says what is missing
 		offers = slices.DeleteFunc(offers, func(o offer) bool { return o.checkReach(until) != nil })
 		if !slices.ContainsFunc(offers, isChosen) {
-			return errors.New("the WAL was removed meanwhile, or its node does not answer")
+			return reason.Errorf("the WAL was removed meanwhile, or its node does not answer")
 		}
 	}
 	for _, name := range v.Volumes {
@@ -131,8 +131,8 @@ func (s *set) replace(ctx context.Context, v *state.VolumeSet) error {
 		_, err = s.restore(ctx, v, offers)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; snapshot %s has the files from before, and `meshswarm volume restore %s` brings them "+
-			"back if they are gone", err, saved.ID, v.Volumes[0])
+		return reason.Errorf("%w; snapshot %s has the files from before, and `meshswarm volume restore %s` brings "+
+			"them back if they are gone", err, saved.ID, v.Volumes[0])
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -57,11 +58,11 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 			if errors.Is(err, snapshot.ErrReadOnly) {
 				again = time.After(backoff.Pause(min(failures, 1)))
 			} else if s.n.isKeeperDown(place) {
-				err = errors.New("that node is down")
+				err = reason.Errorf("that node is down")
 			}
 			failures++
 			if failures > 1 { // a new keeper may hear of the set later than the holder
-				s.tellCopy(v, state.VolumeCopy{Node: place, Err: err.Error()})
+				s.tellCopyError(v, place, err)
 			}
 			if failures == 2 {
 				s.log.Warn("copy a snapshot", "volumes", v.Volumes, "peer", place, "err", err)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -47,9 +48,9 @@ type set struct {
 
 	mu     sync.Mutex
 	report state.VolumeSetReport
-	faults map[string]string    // by the work that fails
-	repo   *snapshot.Repository // nil until it is needed
-	stored chan struct{}        // closed and replaced when the repository gets a snapshot
+	faults map[string]reason.Message // by the work that fails
+	repo   *snapshot.Repository      // nil until it is needed
+	stored chan struct{}             // closed and replaced when the repository gets a snapshot
 	taken  taken
 	sent   map[string]outcome // by place
 	// walCopies holds what was last reported about each place's WAL.
@@ -68,7 +69,7 @@ func newSet(n *Node, id string) *set {
 		log:    n.log.With("set", id),
 		conns:  make(chan moveConn),
 		dirty:  make(chan struct{}, 1),
-		faults: map[string]string{},
+		faults: map[string]reason.Message{},
 		stored: make(chan struct{}),
 		sent:   map[string]outcome{},
 
@@ -304,10 +305,10 @@ func (s *set) settle(ctx context.Context, v *state.VolumeSet) (err error) {
 	}
 	if isNewHolder && len(v.Volumes) > 0 && errors.Is(err, disk.ErrNoVolume) {
 		if v.Last != nil && v.Last.Kind == state.ChangeRestore {
-			return fmt.Errorf("%w; `meshswarm volume restore %s` brings back the files from before the restore", err,
+			return reason.Errorf("%w; `meshswarm volume restore %s` brings back the files from before the restore", err,
 				v.Volumes[0])
 		}
-		return fmt.Errorf("%w; stop this node with `meshswarm down`: a move is then undone, and after a failover "+
+		return reason.Errorf("%w; stop this node with `meshswarm down`: a move is then undone, and after a failover "+
 			"`meshswarm volume restore %s` continues on another node", err, v.Volumes[0])
 	}
 	return err

@@ -2,12 +2,12 @@ package volume
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -121,13 +121,14 @@ func (f *walFollower) directories() ([]string, error) {
 	asked := f.v.Policy.WAL == state.WALOn
 	switch {
 	case found == nil && looked && asked:
-		return nil, errors.New("the last snapshot has found no data directory of PostgreSQL")
+		return nil, reason.Errorf("the last snapshot has found no data directory of PostgreSQL")
 	case found == nil:
 		return nil, nil
 	case !asked && len(f.v.Volumes) > 1:
-		return nil, errors.New("the set has other volumes, " + optIn)
+		return nil, reason.Errorf("the set has other volumes, " + optIn)
 	case !asked && found.Other != "":
-		return nil, fmt.Errorf("the volume has other files, such as %.100q, %s", found.Other, optIn)
+		file := reason.Private(fmt.Sprintf("%.100q", found.Other))
+		return nil, reason.Errorf("the volume has other files, such as %s, %s", file, optIn)
 	}
 	return found.Dirs, nil
 }
@@ -208,7 +209,10 @@ func (f *walFollower) tellStatus(why error) {
 		return
 	}
 	f.followed, f.why = volume, errorText(why)
-	f.tell(f.v, func(r *state.VolumeSetReport) { r.Status.WAL, r.Status.NoWAL = f.followed, f.why })
+	f.tell(f.v, func(r *state.VolumeSetReport) {
+		r.Status.WAL = f.followed
+		setError(r, &r.Status.NoWAL, why)
+	})
 	if why != nil {
 		f.log.Info("the WAL of PostgreSQL is not replicated", "volumes", f.v.Volumes, "err", why)
 	}

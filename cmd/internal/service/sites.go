@@ -166,15 +166,17 @@ func CheckSites(ctx context.Context, node *client.Client, removed []swarm.Servic
 		for _, site := range state.SitesOf(s.Labels) {
 			for _, o := range all {
 				if site.Default && o.Default && o.Host != site.Host {
-					return i, fmt.Errorf("site %s cannot have the option default, because site %s of service %s has "+
+					err := fmt.Errorf("site %s cannot have the option default, because site %s of service %s has "+
 						"it: only one host can be the default", site.Route(), o.Route(), o.Service)
+					return i, &state.SiteError{Route: site.Route(), Option: "default", Err: err}
 				}
 			}
 			if site.AuthURL == "" {
 				continue
 			}
 			if _, _, err := site.FindAuthSite(s.Labels[state.LabelStack], all); err != nil {
-				return i, fmt.Errorf("site %s: %w", site.Route(), err)
+				err = fmt.Errorf("site %s: %w", site.Route(), err)
+				return i, &state.SiteError{Route: site.Route(), Option: "auth-url", Err: err}
 			}
 		}
 	}

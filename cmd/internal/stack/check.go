@@ -75,7 +75,7 @@ func (plan *stackPlan) refusalErrors(steps []planStep, refused []ownapi.Refusal)
 			if slices.ContainsFunc(references(&s.Spec), func(what string) bool { return missing[what] }) {
 				continue
 			}
-			place = s.PlaceOf(r.Message)
+			place = refusalPlace(s, r)
 		}
 		if r.Reason().Code == reason.NetworkExists {
 			r.Message += " in the node's engine; if Compose runs this project there, stop that with `docker compose " +

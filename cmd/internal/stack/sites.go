@@ -9,8 +9,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -35,9 +37,20 @@ func (plan *stackPlan) checkSites(ctx context.Context) error {
 		specs = append(specs, s.Spec)
 	}
 	if i, err := service.CheckSites(ctx, plan.node, plan.removed, specs...); err != nil {
-		return fmt.Errorf("%sservice %s: %w", plan.stack.Services[i].PlaceOf(err.Error()), specs[i].Name, err)
+		place := refusalPlace(&plan.stack.Services[i], ownapi.NewRefusal(i, err))
+		return fmt.Errorf("%sservice %s: %w", place, specs[i].Name, err)
 	}
 	return nil
+}
+
+// refusalPlace returns the position of what was refused, as "compose.yaml:12: ", or "". That is a site's option, or
+// else the site, or else the service.
+func refusalPlace(s *compose.Service, r ownapi.Refusal) string {
+	at := cmp.Or(s.SitesAt[r.Route+" "+r.Option], s.SitesAt[r.Route+" "])
+	if at != "" || s.At == "" {
+		return at
+	}
+	return s.At + ": "
 }
 
 // loss is something that a deploy takes away, such as a site that was added by hand.

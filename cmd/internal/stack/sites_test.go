@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -47,6 +48,27 @@ func TestSiteLosses(t *testing.T) {
 		}
 		if len(got) != min(len(c.want), 1) || !strings.Contains(strings.Join(got, ""), c.want) {
 			t.Errorf("%s to %s: %q, want %q", c.before, c.after, got, c.want)
+		}
+	}
+}
+
+// TestRefusalPlace: the line depends on a refusal's route and option, and not on its words.
+func TestRefusalPlace(t *testing.T) {
+	s := &loadServices(t, `a: {image: a, x-web: [
+    "a.test:80",
+    {host: b.test, port: 80,
+      default: true}]}`).Services[0]
+	for name, c := range map[string]struct {
+		refusal ownapi.Refusal
+		want    string
+	}{
+		"a site":                   {ownapi.Refusal{Route: "a.test"}, ":2: "},
+		"an option":                {ownapi.Refusal{Route: "b.test", Option: "default"}, ":4: "},
+		"an option without a line": {ownapi.Refusal{Route: "b.test", Option: "later"}, ":3: "},
+		"an older manager":         {ownapi.Refusal{Message: "site b.test cannot have the option default"}, ":1: "},
+	} {
+		if got := refusalPlace(s, c.refusal); !strings.HasSuffix(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }

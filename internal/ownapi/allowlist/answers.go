@@ -87,7 +87,7 @@ const (
 		Change{` + changeFields + `} Last{` + changeFields + `}
 		Copies{Node Snapshot SameAs Taken Sent Err:t Following WAL}
 		Former{Node Volumes Fork Err:t} Forks{Node Volume Time} Faults{Node Err:t}
-		Contacts{Node Restart Orderly Heard}`
+		Contacts{Node Restart Orderly Heard} =Reasons`
 
 	volumeFields = `Name Driver Scope CreatedAt Labels:l UsedBy NodeID Node Away Set{` + setFields + `}
 		UsageData{Size RefCount}
@@ -116,10 +116,10 @@ const (
 		Rebalance{Requested Tasks} Tasks{ID Slot NodeID Node State DesiredState Crashes Reason:t Next} =Reasons
 		Nodes{ID Hostname Order Fits Filters{Filter OK Detail:t} Failures ServiceTasks Tasks HeldUntil Volumes}`
 
-	runFields  = `{Iteration Due Started Ended Error:t ExitCode}`
+	runFields  = `{Iteration Due Started Ended Error:t ExitCode =Reasons}`
 	runsFields = `*{Schedule Next Skipped Overlap Current` + runFields + ` Last` + runFields + `}`
 	siteFields = `Route Host URL ServiceID Service Port Redirect Source Issuer Expires State Problem:t Retry ClosedOn
-		Addresses DNSProblem:t AuthProblem:t Status MaxBody Wildcard`
+		Addresses DNSProblem:t AuthProblem:t Status MaxBody Wildcard =Reasons`
 
 	deployFields = `Stack Number CreatedAt User Restores Found Applied Outcome Safe
 		Run{Phase Began Previous Undone Changes{Name} Stayed{Name}}
@@ -135,7 +135,7 @@ const (
 		LogsNotKept TrafficBudget{Size Used Refusals Refusing}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
-		Backups{Last Err:t} BackupGaps{Cause Name Service} Rollbacks{*:t} =Reasons LeftBehind{*}
+		Backups{Last Err:t =Reasons} BackupGaps{Cause Name Service} Rollbacks{*:t} =Reasons LeftBehind{*}
 		FailedDeploys{Stack Number Service Undone Stayed CanRollBack}
 		Webhooks{` + webhookFields + `} FailingDisks{*:t} MetricsError:t
 		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient NeedsTask
@@ -144,8 +144,8 @@ const (
 		LostChanges{Count Uncertain Since Repaired}
 		Overlaps{Network Ingress Subnet Node Route Hidden}
 		Traffic{From To Sent Received` + tcpFields + `}
-		TroubledSites{` + siteFields + `} TroubledRecords{*{Zone Addresses Problem:t Command:t Unused}}
-		LoneImages{Image NodeID Error:t} RefusedLogins{ServiceID Error:t}`
+		TroubledSites{` + siteFields + `} TroubledRecords{*{Zone Addresses Problem:t Command:t Unused =Reasons}}
+		LoneImages{Image NodeID Error:t =Reasons} RefusedLogins{ServiceID Error:t}`
 	historyFields = ` Tasks{ID NodeID Slot` + usageFields + `} History{Times Restarts` + usageFields + `}`
 
 	cpuFields      = `cpu_usage{total_usage percpu_usage} system_cpu_usage online_cpus`

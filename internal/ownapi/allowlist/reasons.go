@@ -1,7 +1,9 @@
 package allowlist
 
 import (
+	"cmp"
 	"reflect"
+	"slices"
 
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
@@ -29,8 +31,12 @@ func (texts *filter) reduceMessage(text string) string {
 	return texts.unmarked[text]
 }
 
-// shownTable returns the table for the messages that reduceMessage has returned.
-func (texts *filter) shownTable() reason.Table { return reason.TableOf(texts.shown...) }
+// shownTable returns the table for the messages that reduceMessage has returned. It sorts them, because the fields of a
+// JSON object are reduced in random order.
+func (texts *filter) shownTable() reason.Table {
+	slices.SortStableFunc(texts.shown, func(a, b reason.Message) int { return cmp.Compare(a.String(), b.String()) })
+	return reason.TableOf(texts.shown...)
+}
 
 // jsonPlace returns the object and the key that have the table at a path. The object is nil if it is missing.
 func jsonPlace(object map[string]any, path []string) (map[string]any, string) {

@@ -8,7 +8,9 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func TestShown(t *testing.T) {
@@ -41,6 +43,41 @@ func TestReasonsPassTheFilter(t *testing.T) {
 	node := swarm.Node{Status: swarm.NodeStatus{Message: m.String()}}
 	node.Description.Engine.Labels = labels
 	checkFiltered(t, Node, node, m, reason.NodeMessage)
+
+	var run state.Run
+	run.SetError(state.ReasonLevel, m)
+	runs := map[string]state.Runs{"job": {Last: run}}
+	checkFiltered(t, Runs, runs, m, func(all *map[string]state.Runs) reason.Message {
+		last := (*all)["job"].Last
+		return last.Reasons.Of(last.Error)
+	})
+}
+
+// Each kind of object in the stats has its own table.
+func TestReasonsInStatsPassTheFilter(t *testing.T) {
+	m := reason.Sprintf("new words: %s", reason.Private("hunter2"))
+	text, table := m.String(), reason.TableOf(m)
+	stats := ownapi.Stats{
+		Backups:         &state.BackupStatus{Err: text, Reasons: table},
+		LoneImages:      []ownapi.LoneImage{{Error: text, Reasons: table}},
+		VolumeSets:      []*state.VolumeSet{{Problem: text, Reasons: table}},
+		TroubledSites:   []ownapi.Site{{Problem: text, Reasons: table}},
+		TroubledRecords: map[string]state.HostRecords{"a.example": {Problem: text, Reasons: table}},
+	}
+	for name, read := range map[string]func(*ownapi.Stats) reason.Message{
+		"backups": func(s *ownapi.Stats) reason.Message { return s.Backups.Reasons.Of(s.Backups.Err) },
+		"image":   func(s *ownapi.Stats) reason.Message { return s.LoneImages[0].Reasons.Of(s.LoneImages[0].Error) },
+		"set":     func(s *ownapi.Stats) reason.Message { return s.VolumeSets[0].Reasons.Of(s.VolumeSets[0].Problem) },
+		"site": func(s *ownapi.Stats) reason.Message {
+			return s.TroubledSites[0].Reasons.Of(s.TroubledSites[0].Problem)
+		},
+		"records": func(s *ownapi.Stats) reason.Message {
+			records := s.TroubledRecords["a.example"]
+			return records.Reasons.Of(records.Problem)
+		},
+	} {
+		t.Run(name, func(t *testing.T) { checkFiltered(t, Stats, stats, m, read) })
+	}
 }
 
 func checkFiltered[T any](t *testing.T, list List, object T, whole reason.Message, read func(*T) reason.Message) {

@@ -178,7 +178,7 @@ func (m *Map) awaitsUnnamed(t *state.Task) Tie {
 			return Tie{Hold: m.whyChanging(s, s.Volumes[0])}
 		case s.Failed() && holder.Answers() && holder.Spec.Availability == swarm.NodeAvailabilityDrain:
 			return Tie{Hold: reason.Sprintf("waits for another attempt to move its volume %s off node %s: %s",
-				s.Volumes[0], holder.Name(), reason.FromText(s.Last.Err))}
+				s.Volumes[0], holder.Name(), s.Reasons.Of(s.Last.Err))}
 		}
 	}
 	return m.awaitsExamination(t)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -72,7 +73,8 @@ func (k *Keeper) step(ctx context.Context, now time.Time) {
 	} else if ctx.Err() != nil {
 		return
 	} else {
-		status = state.BackupStatus{Last: b.Last, Err: err.Error()}
+		status = state.BackupStatus{Last: b.Last}
+		status.SetErr(v.Level(), reason.FromError(err))
 		k.next = now.Add(retryEvery)
 		if b.Err == "" {
 			k.Logger.Warn("write an off-site backup", "err", err)

@@ -16,8 +16,9 @@ func validateSites(s *swarm.ServiceSpec) error {
 	case len(sites) == 0:
 		return apierr.Invalid("label %s is empty: write HOST[/PATH]:PORT, or leave it out", state.LabelWeb)
 	case own != "":
-		return apierr.Invalid("site %s: the service is in the network %q of its nodes, where the swarm's requests "+
+		err = apierr.Invalid("site %s: the service is in the network %q of its nodes, where the swarm's requests "+
 			"cannot reach it: leave out that network", sites[0].Route(), own)
+		return &state.SiteError{Route: sites[0].Route(), Err: err}
 	}
 	return nil
 }

@@ -2,12 +2,11 @@ package disk
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 const (
@@ -22,7 +21,7 @@ const (
 
 // ErrStopping is the error of a capture that needs a stretched pause while a writer has to stop. A paused process
 // handles no signal, so it would be killed at the end of its grace period.
-var ErrStopping = errors.New("a task that writes to the volumes is stopping")
+var ErrStopping = reason.Errorf("a task that writes to the volumes is stopping")
 
 // Stretch lets a pause exceed CaptureOptions.Budget.
 type Stretch struct {
@@ -40,7 +39,7 @@ func (o CaptureOptions) limit(last copier.Result) (time.Duration, error) {
 		limit = min(stretchFactor*max(o.Budget, last.Work, o.Stretch.Last), maxStretched)
 	}
 	if last.Work > limit {
-		return 0, fmt.Errorf("%w of %v: checking %d files and reading those that change takes %v",
+		return 0, reason.Errorf("%w of %v: checking %d files and reading those that change takes %v",
 			ErrBudget, limit, last.Files, last.Work.Round(time.Millisecond))
 	}
 	if o.Stretch != nil && last.Work > o.Budget && o.Stretch.Stopping() {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 	"os"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
@@ -33,12 +33,12 @@ const (
 
 var (
 	// ErrBudget is wrapped by the error of a capture that would pause the writers for longer than its budget.
-	ErrBudget = errors.New("the pause does not fit its budget")
+	ErrBudget = reason.Errorf("the pause does not fit its budget")
 	// ErrStarting is wrapped by the error of a capture that has to wait until a container is healthy. Docker would take
 	// a pause for the end of its start period, and put off its first check.
-	ErrStarting = errors.New("is still starting")
+	ErrStarting = reason.Errorf("is still starting")
 	// ErrWritten is wrapped by the error of a pass during which something has written to the volumes.
-	ErrWritten = errors.New("something else writes to the volumes")
+	ErrWritten = reason.Errorf("something else writes to the volumes")
 )
 
 // CaptureOptions say what Capture takes.
@@ -192,7 +192,7 @@ func (d *Disk) lastPass(ctx context.Context, s *spool, o CaptureOptions, last co
 	paused, end, err := d.pause(ctx, writers, limit)
 	if err != nil {
 		if now, unknown := d.toPause(ctx, o.Volumes); unknown == nil && !slices.Equal(now, writers) {
-			err = fmt.Errorf("%w: %w", ErrWritten, err) // one has just ended
+			err = reason.Errorf("%w: %w", ErrWritten, err) // one has just ended
 		}
 		return c, err
 	}
@@ -209,7 +209,7 @@ func (d *Disk) lastPass(ctx context.Context, s *spool, o CaptureOptions, last co
 	case resumed != nil || ctx.Err() != nil:
 		return c, cmp.Or(resumed, context.Cause(ctx))
 	case !outcome.Held:
-		return c, fmt.Errorf("%w of %v: the files that change were not read in that time", ErrBudget, limit)
+		return c, reason.Errorf("%w of %v: the files that change were not read in that time", ErrBudget, limit)
 	case err != nil:
 		return c, written(r, err)
 	}
@@ -220,7 +220,7 @@ func (d *Disk) lastPass(ctx context.Context, s *spool, o CaptureOptions, last co
 // written wraps the error of a scan in ErrWritten if a file was changed during the scan.
 func written(r copier.Result, err error) error {
 	if r.Changed != "" {
-		return fmt.Errorf("%w: %w", ErrWritten, err)
+		return reason.Errorf("%w: %w", ErrWritten, err)
 	}
 	return err
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
 	"maps"
@@ -26,6 +25,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -52,7 +52,7 @@ func anonymous(name string) bool {
 }
 
 // ErrNoVolume is wrapped by the error for a volume that this node does not have.
-var ErrNoVolume = errors.New("no such volume")
+var ErrNoVolume = reason.Errorf("no such volume")
 
 // Helpers runs the containers of copiers, and creates the volumes that they fill (docker.Helpers).
 type Helpers interface {
@@ -148,14 +148,14 @@ func (d *Disk) inspect(ctx context.Context, name string) (volume.Volume, error) 
 	}
 	switch {
 	case cerrdefs.IsNotFound(err), err == nil && (v.Name != inEngine || d.isIncomplete(name)):
-		return v, fmt.Errorf("%w: %s", ErrNoVolume, name)
+		return v, reason.Errorf("%w: %s", ErrNoVolume, name)
 	case err != nil:
-		return v, fmt.Errorf("inspect volume %s: %w", name, err)
+		return v, reason.Errorf("inspect volume %s: %w", name, err)
 	case anonymous(name): // engines remove it with the last container that has it, such as a copier
-		return v, fmt.Errorf("volume %s has no name of its own: only named volumes are copied", name)
+		return v, reason.Errorf("volume %s has no name of its own: only named volumes are copied", name)
 	case v.Driver != "local" || v.Options["device"] != "" || v.Options["type"] != "":
-		return v, fmt.Errorf("volume %s has a driver or a mount of its own: only volumes on a node's disk are copied",
-			name)
+		return v, reason.Errorf("volume %s has a driver or a mount of its own: only volumes on a node's disk are "+
+			"copied", name)
 	}
 	return v, nil
 }
@@ -243,7 +243,7 @@ func (d *Disk) clear(ctx context.Context, dir string) error {
 	var plan pause.Plan
 	if jsonfile.Read(filepath.Join(dir, planFile), &plan) == nil {
 		if err := d.resume(ctx, plan); err != nil {
-			return fmt.Errorf("resume: %w", err)
+			return reason.Errorf("resume: %w", err)
 		}
 	}
 	if err := d.removeCopiers(ctx, dir); err != nil {

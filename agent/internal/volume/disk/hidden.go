@@ -2,7 +2,6 @@ package disk
 
 import (
 	"context"
-	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -22,7 +22,7 @@ type Hidden struct{ Container, Path, Volume string }
 func (d *Disk) Hiding(ctx context.Context, names []string) (out []Hidden, err error) {
 	list, err := d.api.ContainerList(ctx, container.ListOptions{})
 	if err != nil {
-		return nil, fmt.Errorf("list containers: %w", err)
+		return nil, reason.Errorf("list containers: %w", err)
 	}
 	for _, c := range list {
 		if len(hiddenPaths(c.Mounts, nil, names)) == 0 {
@@ -32,7 +32,7 @@ func (d *Disk) Hiding(ctx context.Context, names []string) (out []Hidden, err er
 		if cerrdefs.IsNotFound(err) {
 			continue
 		} else if err != nil {
-			return nil, fmt.Errorf("inspect container %.12s: %w", c.ID, err)
+			return nil, reason.Errorf("inspect container %.12s: %w", c.ID, err)
 		}
 		for _, h := range hiddenPaths(c.Mounts, found.HostConfig.Mounts, names) {
 			h.Container = strings.TrimPrefix(found.Name, "/")

@@ -21,16 +21,17 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
 // ErrExists is wrapped by the error for a new volume whose name is taken.
-var ErrExists = errors.New("exists already")
+var ErrExists = reason.Errorf("exists already")
 
 // errSealed means that the volumes of a tag are whole already.
-var errSealed = fmt.Errorf("a whole copy %w", ErrExists)
+var errSealed = reason.Errorf("a whole copy %w", ErrExists)
 
 // mark is the file that records volumes as incomplete. It is written before they are created.
 type mark struct {
@@ -125,7 +126,7 @@ func (d *Disk) claim(ctx context.Context, tag string) (context.Context, *Incomin
 		if other == nil {
 			return ctx, in, nil
 		}
-		other.cancel(errors.New("this copy has been given up"))
+		other.cancel(reason.Errorf("this copy has been given up"))
 		select {
 		case <-other.closed:
 		case <-ctx.Done():
@@ -207,14 +208,14 @@ func (in *Incoming) create(ctx context.Context, volumes []Volume) error {
 			found.Name = v.Name
 			return d.exists(found)
 		} else if err != nil && !cerrdefs.IsNotFound(err) {
-			return fmt.Errorf("inspect volume %s: %w", v.Name, err)
+			return reason.Errorf("inspect volume %s: %w", v.Name, err)
 		}
 		m.Volumes = append(m.Volumes, v.Name)
 	}
 	marks := filepath.Dir(d.markPath(m.Tag))
 	if err := cmp.Or(os.MkdirAll(marks, 0o700), durable.SyncDir(d.cfg.Dir), durable.SyncDir(filepath.Dir(d.cfg.Dir)),
 		durable.WriteJSON(d.markPath(m.Tag), m)); err != nil {
-		return fmt.Errorf("mark %s as incomplete: %w", nameVolumes(m.Volumes), err)
+		return reason.Errorf("mark %s as incomplete: %w", nameVolumes(m.Volumes), err)
 	}
 	in.mark.Token, in.mark.Volumes = m.Token, m.Volumes
 	for _, v := range volumes {
@@ -227,7 +228,7 @@ func (in *Incoming) create(ctx context.Context, volumes []Volume) error {
 			return err
 		}
 		if made.Labels[labelFilled] != m.Token {
-			return fmt.Errorf("volume %s %w: something else has just created it", v.Name, ErrExists)
+			return reason.Errorf("volume %s %w: something else has just created it", v.Name, ErrExists)
 		}
 	}
 	return nil
@@ -235,14 +236,14 @@ func (in *Incoming) create(ctx context.Context, volumes []Volume) error {
 
 func (d *Disk) exists(v volume.Volume) error {
 	if d.isIncomplete(v.Name) {
-		return fmt.Errorf("volume %s %w, and is being filled", v.Name, ErrExists)
+		return reason.Errorf("volume %s %w, and is being filled", v.Name, ErrExists)
 	}
 	if node := v.Labels[state.LabelNode]; node != "" && node != d.cfg.NodeID {
-		return fmt.Errorf("volume %s %w in this node's container engine, where node %s has created it, and is "+
+		return reason.Errorf("volume %s %w in this node's container engine, where node %s has created it, and is "+
 			"never overwritten: nodes that share an engine have the same volumes",
 			v.Name, ErrExists, v.Labels[state.LabelHost])
 	}
-	return fmt.Errorf("volume %s %w, and is never overwritten: choose another name", v.Name, ErrExists)
+	return reason.Errorf("volume %s %w, and is never overwritten: choose another name", v.Name, ErrExists)
 }
 
 // write passes a part of a pass to the copier, and begins a pass if none is under way. If the write fails, it prefers
@@ -326,7 +327,7 @@ func (in *Incoming) Note() string {
 
 func (in *Incoming) checkWhole() error {
 	if !in.whole || len(in.roots) != len(in.mark.Volumes) {
-		return fmt.Errorf("not all of %s has arrived", nameVolumes(in.mark.Volumes))
+		return reason.Errorf("not all of %s has arrived", nameVolumes(in.mark.Volumes))
 	}
 	return nil
 }
@@ -340,7 +341,7 @@ func (in *Incoming) Seal() error {
 	sealed := in.mark
 	sealed.Sealed = true
 	if err := durable.WriteJSON(in.disk.markPath(sealed.Tag), sealed); err != nil {
-		return fmt.Errorf("mark %s as whole: %w", nameVolumes(sealed.Volumes), err)
+		return reason.Errorf("mark %s as whole: %w", nameVolumes(sealed.Volumes), err)
 	}
 	in.mark.Sealed = true
 	if in.Note() != "" {
@@ -379,7 +380,7 @@ func (d *Disk) Commit(ctx context.Context, tag string) error {
 		return err
 	}
 	if !m.Sealed {
-		return fmt.Errorf("the copy of %s is not whole", nameVolumes(m.Volumes))
+		return reason.Errorf("the copy of %s is not whole", nameVolumes(m.Volumes))
 	}
 	return d.commit(ctx, m)
 }
@@ -389,7 +390,7 @@ func (d *Disk) commit(ctx context.Context, m *mark) error {
 		if ours, err := d.marked(ctx, m, name); err != nil {
 			return err
 		} else if !ours {
-			return fmt.Errorf("%w: the copy of %s has been removed from the container engine", ErrNoVolume, name)
+			return reason.Errorf("%w: the copy of %s has been removed from the container engine", ErrNoVolume, name)
 		}
 	}
 	return d.removeMark(m.Tag)
@@ -399,7 +400,7 @@ func (d *Disk) commit(ctx context.Context, m *mark) error {
 func (d *Disk) marked(ctx context.Context, m *mark, name string) (bool, error) {
 	v, err := d.api.VolumeInspect(ctx, name)
 	if err != nil && !cerrdefs.IsNotFound(err) {
-		return false, fmt.Errorf("inspect volume %s: %w", name, err)
+		return false, reason.Errorf("inspect volume %s: %w", name, err)
 	}
 	return err == nil && v.Labels[labelFilled] == m.Token, nil
 }
@@ -440,7 +441,7 @@ func (d *Disk) discard(ctx context.Context, m *mark) error {
 			err = errors.Join(err, d.helpers.Stop(ctx, c.ID))
 		}
 		if err = errors.Join(err, d.api.VolumeRemove(ctx, name, false)); err != nil {
-			return fmt.Errorf("remove the incomplete volume %s: %w", name, err)
+			return reason.Errorf("remove the incomplete volume %s: %w", name, err)
 		}
 	}
 	return d.removeMark(m.Tag)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
@@ -182,7 +183,8 @@ func (s *sender) listen(ctx context.Context, conn net.Conn) error {
 		var a answer
 		_ = conn.SetReadDeadline(time.Now().Add(silence))
 		if !lines.Scan() {
-			return fmt.Errorf("the other node does not answer any more: %w", cmp.Or(lines.Err(), io.ErrUnexpectedEOF))
+			return reason.Errorf("the other node does not answer any more: %w",
+				cmp.Or(lines.Err(), io.ErrUnexpectedEOF))
 		}
 		if err := json.Unmarshal(lines.Bytes(), &a); err != nil || a.Error != "" {
 			return cmp.Or(err, errors.New(a.Error))
@@ -224,7 +226,7 @@ func (d *Disk) Receive(ctx context.Context, conn net.Conn, tag string, names []s
 	say := func(a answer) {
 		_ = conn.SetWriteDeadline(time.Now().Add(silence))
 		if err := json.NewEncoder(conn).Encode(a); err != nil { // one write, so lines do not mix
-			cancel(fmt.Errorf("the other node does not answer any more: %w", err))
+			cancel(reason.Errorf("the other node does not answer any more: %w", err))
 		}
 	}
 	beating.Go(func() {
@@ -260,10 +262,10 @@ func (d *Disk) receive(ctx context.Context, conn net.Conn, tag string, names []s
 		err = json.Unmarshal(line, &volumes)
 	}
 	if err != nil {
-		return fmt.Errorf("read which volumes come: %w", err)
+		return reason.Errorf("read which volumes come: %w", err)
 	}
 	if !slices.EqualFunc(volumes, names, func(v Volume, name string) bool { return v.Name == name }) {
-		return fmt.Errorf("the other node does not send %s", nameVolumes(names))
+		return reason.Errorf("the other node does not send %s", nameVolumes(names))
 	}
 	given, in, err := d.create(ctx, tag, volumes)
 	if errors.Is(err, errSealed) {
@@ -278,7 +280,7 @@ func (d *Disk) receive(ctx context.Context, conn net.Conn, tag string, names []s
 		say(answer{OK: true})
 		switch next, err := r.ReadByte(); {
 		case err != nil:
-			return fmt.Errorf("the transfer from the other node was interrupted: %w", err)
+			return reason.Errorf("the transfer from the other node was interrupted: %w", err)
 		case next == complete:
 			stop()
 			return in.Seal()

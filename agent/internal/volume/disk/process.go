@@ -20,6 +20,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
@@ -92,7 +93,8 @@ func (d *Disk) start(ctx context.Context, volumes []Volume, write bool) (_ *proc
 		return nil, context.Cause(ctx)
 	}
 	if p.conn, err = ln.AcceptUnix(); err != nil {
-		return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("the container that copies volumes does not answer: %w", err))
+		return nil, cmp.Or(context.Cause(ctx),
+			reason.Errorf("the container that copies volumes does not answer: %w", err))
 	}
 	return p, nil
 }
@@ -116,7 +118,7 @@ func (d *Disk) locate(ctx context.Context, p *process, volumes []Volume, write b
 		if info.Builtin() { // its helper containers see the machine's file system
 			found, err := d.api.VolumeInspect(ctx, inEngine)
 			if err != nil {
-				return nil, fmt.Errorf("inspect volume %s: %w", v.Name, err)
+				return nil, reason.Errorf("inspect volume %s: %w", v.Name, err)
 			}
 			at.Dir = found.Mountpoint
 			if text, ok := found.Status[engine.OwnerStatus].(string); ok {
@@ -144,7 +146,7 @@ func (d *Disk) read(ctx context.Context, names []string) (*process, []Volume, er
 func (p *process) request(r copier.Request, files ...*os.File) error {
 	r.Volumes = p.volumes
 	if err := copier.Send(p.conn, r, files...); err != nil {
-		return fmt.Errorf("the container that copies volumes has ended: %w", err)
+		return reason.Errorf("the container that copies volumes has ended: %w", err)
 	}
 	return nil
 }
@@ -153,7 +155,7 @@ func (p *process) request(r copier.Request, files ...*os.File) error {
 func (p *process) result(ctx context.Context) (r copier.Result, err error) {
 	defer context.AfterFunc(ctx, func() { _ = p.conn.Close() })()
 	if _, err := copier.Receive(p.conn, &r); err != nil {
-		return r, cmp.Or(context.Cause(ctx), fmt.Errorf("the container that copies volumes has ended: %w", err))
+		return r, cmp.Or(context.Cause(ctx), reason.Errorf("the container that copies volumes has ended: %w", err))
 	}
 	if r.Error != "" {
 		return r, errors.New(r.Error)

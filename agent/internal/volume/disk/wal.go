@@ -2,13 +2,13 @@ package disk
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"slices"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // keptBuffer is the size up to which a WALReader keeps its memory for the next batch.
@@ -31,7 +31,7 @@ type WALReader struct {
 func (d *Disk) OpenWAL(ctx context.Context, names []string) (*WALReader, error) {
 	fd, err := unix.MemfdCreate("wal", unix.MFD_CLOEXEC)
 	if err != nil {
-		return nil, fmt.Errorf("create a buffer for the WAL: %w", err)
+		return nil, reason.Errorf("create a buffer for the WAL: %w", err)
 	}
 	r := &WALReader{shared: os.NewFile(uintptr(fd), "wal")}
 	if r.copier, _, err = d.read(ctx, names); err != nil {

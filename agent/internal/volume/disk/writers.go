@@ -3,7 +3,6 @@ package disk
 import (
 	"context"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/pause"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // writer is a container that has not ended, and can write to a volume.
@@ -35,7 +35,7 @@ func (d *Disk) writers(ctx context.Context, names []string) (out []writer, err e
 	}
 	list, err := d.api.ContainerList(ctx, container.ListOptions{})
 	if err != nil {
-		return nil, fmt.Errorf("list containers: %w", err)
+		return nil, reason.Errorf("list containers: %w", err)
 	}
 	inEngine, err := d.engineNames(ctx, names)
 	if err != nil {
@@ -51,7 +51,7 @@ func (d *Disk) writers(ctx context.Context, names []string) (out []writer, err e
 		case cerrdefs.IsNotFound(err):
 			continue
 		case err != nil:
-			return nil, fmt.Errorf("inspect container %.12s: %w", c.ID, err)
+			return nil, reason.Errorf("inspect container %.12s: %w", c.ID, err)
 		case !found.State.Running && !found.State.Paused:
 			continue
 		}
@@ -88,7 +88,7 @@ func (d *Disk) toPause(ctx context.Context, names []string) ([]pause.Container, 
 	all, err := d.writers(ctx, names)
 	for _, w := range all {
 		if w.starting && !w.paused {
-			return nil, fmt.Errorf("container %s %w", w.Name, ErrStarting)
+			return nil, reason.Errorf("container %s %w", reason.Private(w.Name), ErrStarting)
 		}
 	}
 	return running(all), err
@@ -99,7 +99,8 @@ func (d *Disk) noWriter(ctx context.Context, names []string, except func(writer)
 	all, err := d.writers(ctx, names)
 	for _, w := range all {
 		if except == nil || !except(w) {
-			return fmt.Errorf("%w: container %s runs with %s", ErrWritten, w.Name, nameVolumes(names))
+			return reason.Errorf("%w: container %s runs with %s", ErrWritten, reason.Private(w.Name),
+				nameVolumes(names))
 		}
 	}
 	return err
@@ -157,13 +158,13 @@ func (d *Disk) pause(
 		outcome, err := p.End()
 		done(err != nil)
 		if err != nil {
-			err = fmt.Errorf("resume: %w", err)
+			err = reason.Errorf("resume: %w", err)
 		}
 		return outcome, err
 	}
 	if err != nil {
 		_, resumed := end()
-		return nil, nil, errors.Join(fmt.Errorf("pause: %w", err), resumed)
+		return nil, nil, errors.Join(reason.Errorf("pause: %w", err), resumed)
 	}
 	return paused, end, nil
 }

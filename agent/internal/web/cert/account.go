@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"strconv"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -147,8 +147,9 @@ func (a *attempt) newAccount(ctx context.Context, account acme.Account) (acme.Ac
 		key := strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(s.bindingKey) // CAs print both kinds of base64
 		err := account.SetExternalAccountBinding(ctx, a.client, acme.EAB{KeyID: s.BindingID, MACKey: key})
 		if err != nil || key == "" {
-			return account, refusal(fmt.Sprintf("the account cannot be bound: secret %s has no key in base64",
-				s.BindingSecret))
+			// The name of the secret may be the key itself, by mistake.
+			return account, refusal("the account cannot be bound: secret %s has no key in base64",
+				reason.Private(s.BindingSecret))
 		}
 	}
 	return a.client.NewAccount(ctx, account)

@@ -6,11 +6,11 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"regexp"
 	"strings"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -38,14 +38,14 @@ func install(c *state.Certificate, source string, chain, key []byte, now time.Ti
 	chain = encodeChain(pair.Certificate...)
 	switch {
 	case len(chain) > maxChain:
-		return nil, fmt.Errorf("its chain has more than %d KiB", maxChain>>10)
+		return nil, reason.Errorf("its chain has more than %d KiB", maxChain>>10)
 	case leaf.VerifyHostname(c.Host) != nil:
-		return nil, fmt.Errorf("it is not for %s, but for %s", c.Host,
-			state.Clip(cmp.Or(strings.Join(leaf.DNSNames, ", "), "no DNS name"), 200))
+		return nil, reason.Errorf("it is not for %s, but for %s", c.Host,
+			reason.Private(state.Clip(cmp.Or(strings.Join(leaf.DNSNames, ", "), "no DNS name"), 200)))
 	case now.After(leaf.NotAfter):
-		return nil, fmt.Errorf("it expired on %s", leaf.NotAfter.UTC().Format(time.DateOnly))
+		return nil, reason.Errorf("it expired on %s", leaf.NotAfter.UTC().Format(time.DateOnly))
 	case source == state.SourceSecret && leaf.NotBefore.After(now.Add(backdate)):
-		return nil, fmt.Errorf("it is not valid before %s", leaf.NotBefore.UTC().Format(time.RFC3339))
+		return nil, reason.Errorf("it is not valid before %s", leaf.NotBefore.UTC().Format(time.RFC3339))
 	}
 	left := leaf.NotAfter.Sub(now) / 3
 	if source == state.SourceSecret {
@@ -77,9 +77,9 @@ func installOwn(c *state.Certificate, v state.View, site state.Site, now time.Ti
 	for i, name := range []string{site.Cert, cmp.Or(site.Key, site.Cert)} {
 		switch s := v.SecretByName(name); {
 		case s == nil:
-			return fmt.Errorf("secret %s does not exist", name)
+			return reason.Errorf("secret %s does not exist", reason.Private(name)) // it may be a key, by mistake
 		case s.Spec.Driver != nil:
-			return fmt.Errorf("secret %s has a driver, which only tasks can read", name)
+			return reason.Errorf("secret %s has a driver, which only tasks can read", name)
 		default:
 			// A byte order mark would hide the block that follows it.
 			data[i] = bytes.ReplaceAll(s.Spec.Data, []byte("\ufeff"), nil)
@@ -90,14 +90,14 @@ func installOwn(c *state.Certificate, v state.View, site state.Site, now time.Ti
 	case err == nil:
 		return nil
 	case encryptedKey.Match(data[1]):
-		return fmt.Errorf("secret %s: the key has a passphrase: remove it with `openssl pkey`",
+		return reason.Errorf("secret %s: the key has a passphrase: remove it with `openssl pkey`",
 			cmp.Or(site.Key, site.Cert))
 	case site.Key != "":
-		return fmt.Errorf("secrets %s and %s: %w", site.Cert, site.Key, err)
+		return reason.Errorf("secrets %s and %s: %w", site.Cert, site.Key, err)
 	case !bytes.Contains(data[1], []byte("PRIVATE KEY-----")) && bytes.Contains(data[0], []byte("CERTIFICATE-----")):
-		return fmt.Errorf("secret %s has no key: name the secret that has it with key=SECRET", site.Cert)
+		return reason.Errorf("secret %s has no key: name the secret that has it with key=SECRET", site.Cert)
 	}
-	return fmt.Errorf("secret %s: %w", site.Cert, err)
+	return reason.Errorf("secret %s: %w", site.Cert, err)
 }
 
 // CheckOwn returns an error if the secrets that a site names hold no usable certificate for it. It returns nil if the

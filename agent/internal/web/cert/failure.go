@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/web/dnszone"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -39,10 +39,13 @@ const (
 	maxWords = 500
 )
 
-// refusal is the text of a failure that another attempt soon after would repeat.
-type refusal string
+// refusalError is a failure that another attempt soon after would repeat.
+type refusalError struct{ text reason.Message }
 
-func (r refusal) Error() string { return string(r) }
+func (r refusalError) Error() string { return r.text.String() }
+
+// refusal returns a refusalError, with the marks of reason.Sprintf.
+func refusal(format string, args ...any) error { return refusalError{reason.Sprintf(format, args...)} }
 
 // refused reports whether the CA's last answer was about the request, and not about the CA's load or health.
 func (a *attempt) refused() bool {
@@ -100,8 +103,8 @@ func (a *attempt) record(c *state.Certificate, cause error, now time.Time) {
 
 // outcomeOf classifies the error of an attempt. c.Failure still describes the attempt before.
 func (a *attempt) outcomeOf(c *state.Certificate, cause error) outcome {
-	if own, ok := errors.AsType[refusal](cause); ok {
-		return outcome{code: codeRefused, text: string(own)}
+	if own, ok := errors.AsType[refusalError](cause); ok {
+		return outcome{code: codeRefused, text: own.text}
 	}
 	problem, isProblem := errors.AsType[acme.Problem](cause)
 	_, validated := problem.Resource.(acme.Authorization)
@@ -109,20 +112,21 @@ func (a *attempt) outcomeOf(c *state.Certificate, cause error) outcome {
 	orderIsInvalid := isProblem && status/100 == 2
 	switch {
 	case validated:
-		failed := state.FailedValidation{Advice: explain(problem.Type, c.Challenge), Answer: words}
+		failed := state.FailedValidation{Advice: explain(problem.Type, c.Challenge), Answer: words.String()}
 		if a.zoneErr != nil && !errors.Is(a.zoneErr, dnszone.ErrNoZone) {
-			failed.Answer += "; " + a.zoneText()
+			failed.Answer += "; " + a.zoneText().String()
 		}
 		if before, ok := validationOf(c.Failure); ok { // the other port's answer may tell more
 			failed.Earlier = before.Advice + says + before.Answer
 		}
-		return outcome{code: codeValidationFailed, text: failed.Advice + says + answersOf(failed), validation: failed}
+		text := withAnswers(reason.Public(failed.Advice), failed)
+		return outcome{code: codeValidationFailed, text: text, validation: failed}
 	case problem.Type == acme.ProblemTypeRateLimited, status == http.StatusTooManyRequests:
-		return outcome{code: codeRateLimited, text: "the CA's rate limit is reached: " + words}
+		return outcome{code: codeRateLimited, text: reason.Sprintf("the CA's rate limit is reached: %s", words)}
 	case a.refused(), orderIsInvalid:
-		return outcome{code: codeRefused, text: "the CA refuses: " + words}
+		return outcome{code: codeRefused, text: reason.Sprintf("the CA refuses: %s", words)}
 	}
-	return outcome{code: codeNoAnswer, text: "the CA does not answer: " + words}
+	return outcome{code: codeNoAnswer, text: reason.Sprintf("the CA does not answer: %s", words)}
 }
 
 // countValidation counts a failed validation against the CA's limit. After the first failure it also records where the
@@ -191,31 +195,38 @@ func addrsIn(text string) (addrs []netip.Addr) {
 }
 
 // Explain returns the text of a failure for users.
-func Explain(v state.View, f *state.Failure) string {
+func Explain(v state.View, f *state.Failure) reason.Message {
 	if addr, err := netip.ParseAddr(f.Watch.Down); err == nil {
 		if n := nodesByAddr(v)[addr]; n != nil {
 			failed, _ := validationOf(f)
-			return fmt.Sprintf("the name points at %s, the address of node %s, which is down: start the node, or "+
-				"remove that address from DNS%s%s", addr, n.Name(), says, answersOf(failed))
+			advice := reason.Sprintf("the name points at %s, the address of node %s, which is down: start the node, "+
+				"or remove that address from DNS", addr, n.Name())
+			return withAnswers(advice, failed)
 		}
 	}
-	return f.Text
+	return f.Reasons.Of(f.Text)
+}
+
+// withAnswers returns advice, followed by the CA's answers to a failed validation.
+func withAnswers(advice reason.Message, v state.FailedValidation) reason.Message {
+	return reason.Join([]reason.Message{advice, unmarked(answersOf(v))}, says)
 }
 
 // wordsOf returns what the CA has said, or why it was not reached.
-func wordsOf(cause error) string {
+func wordsOf(cause error) reason.Message {
 	if e, ok := errors.AsType[*url.Error](cause); ok {
 		cause = e.Err
 	}
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](cause); ok {
-		return "its own certificate is not trusted: name its root with `meshswarm swarm update --acme-ca`"
+		return reason.Public("its own certificate is not trusted: name its root with " +
+			"`meshswarm swarm update --acme-ca`")
 	}
 	problem, _ := errors.AsType[acme.Problem](cause)
 	words := cmp.Or(problem.Detail, cause.Error())
 	for _, sub := range problem.Subproblems {
 		words += "; " + sub.Detail
 	}
-	return state.Clip(words, maxWords)
+	return unmarked(state.Clip(words, maxWords))
 }
 
 // explain says what a failed validation means for the user (RFC 8555, 6.7).

@@ -176,8 +176,8 @@ type settings struct {
 	private bool
 	// watch: the swarm's level allows for a state.NameWatch.
 	watch bool
-	// codes: the swarm's level allows for the code and the parts of a state.Failure.
-	codes bool
+	// level is the swarm's. It decides how much of a state.Failure is stored.
+	level int
 	// dns is a digest of the DNS credential; "" without one.
 	dns string
 	// digest is a digest of all settings, to notice changes. It begins with ca, the digest of the CA's directory URL.
@@ -189,7 +189,7 @@ func settingsOf(v state.View, loopback bool) (s settings) {
 	s.ACMESettings, _ = state.ParseACMESettings(labels) // wrong ones fail at the CA
 	s.private = loopback && labels[state.LabelACMEDirectory] == ""
 	s.watch = v.Level() >= state.SiteOptionsLevel
-	s.codes = v.Level() >= state.ReasonLevel
+	s.level = v.Level()
 	secretID := ""
 	if secret := v.SecretByName(s.BindingSecret); secret != nil {
 		s.bindingKey, secretID = strings.TrimSpace(string(secret.Spec.Data)), secret.ID

@@ -247,7 +247,7 @@ func (a *attempt) challenge(ctx context.Context, offered []acme.Challenge) error
 		return err
 	}
 	if a.zoneErr != nil {
-		return refusal(a.zoneText())
+		return refusalError{a.zoneText()}
 	}
 	return refusal("the CA refuses: it offers no challenge that the swarm can answer")
 }
@@ -319,7 +319,7 @@ func (a *attempt) download(ctx context.Context, url string, key []byte) error {
 	err = update(ctx, a.Leader, a.certificate, func(c *state.Certificate) error {
 		now := time.Now()
 		if _, err := install(c, a.settings.Directory, chains[0].ChainPEM, key, now); err != nil {
-			return refusal("the CA's certificate cannot be used: " + err.Error())
+			return refusal("the CA's certificate cannot be used: %s", err)
 		}
 		followWindow(c, *cmp.Or(chains[0].RenewalInfo, &acme.RenewalInfo{}), now)
 		return nil

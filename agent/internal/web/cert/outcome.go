@@ -1,6 +1,7 @@
 package cert
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/meshswarm/meshswarm/internal/reason"
@@ -22,18 +23,21 @@ const says, earlier = "; the CA says: ", "; before that: "
 // outcome is how an attempt has failed.
 type outcome struct {
 	code reason.Code
-	text string
+	text reason.Message
 	// validation is set with codeValidationFailed.
 	validation state.FailedValidation
 }
 
 // storeIn writes as much of the outcome into f as the swarm's level allows.
 func (o outcome) storeIn(f *state.Failure, s settings) {
-	f.Text = o.text
-	if s.codes {
+	f.SetText(s.level, o.text)
+	if s.level >= state.ReasonLevel {
 		f.Code, f.Validation = o.code, o.validation
 	}
 }
+
+// unmarked returns the words of a CA or a DNS provider as a message. Viewers see only the known phrases in them.
+func unmarked(words string) reason.Message { return reason.FromError(errors.New(words)) }
 
 // validationOf returns the parts of a failed validation, or false if f has another cause.
 func validationOf(f *state.Failure) (state.FailedValidation, bool) {

@@ -1,11 +1,14 @@
 package cert
 
 import (
+	"crypto/x509"
+	"errors"
 	"testing"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -19,22 +22,22 @@ func TestOutcomeAtEachLevel(t *testing.T) {
 	want := state.FailedValidation{
 		Advice: "port 443" + closed, Answer: "second", Earlier: "port 80" + closed + says + "first",
 	}
-	for name, codes := range map[string][2]bool{
-		"below the level": {false, false},
-		"upgraded":        {false, true},
-		"at the level":    {true, true},
+	for name, levels := range map[string][2]int{
+		"below the level": {state.ReasonLevel - 1, state.ReasonLevel - 1},
+		"upgraded":        {state.ReasonLevel - 1, state.ReasonLevel},
+		"at the level":    {state.ReasonLevel, state.ReasonLevel},
 	} {
 		c := &state.Certificate{Challenge: acme.ChallengeTypeHTTP01}
 		for i, detail := range []string{"first", "second"} {
-			a := &attempt{settings: settings{codes: codes[i]}}
+			a := &attempt{settings: settings{level: levels[i]}}
 			a.record(c, failedValidation(detail), time.Now())
 		}
 		f := c.Failure
 		if got, ok := validationOf(f); !ok || got != want {
 			t.Errorf("%s: got %+v, want %+v", name, got, want)
 		}
-		stored := f.Code != "" || f.Validation != (state.FailedValidation{})
-		if stored != codes[1] {
+		stored := f.Code != "" || f.Validation != (state.FailedValidation{}) || f.Reasons != ""
+		if stored != (levels[1] >= state.ReasonLevel) {
 			t.Errorf("%s: stored %+v", name, f)
 		}
 	}
@@ -42,7 +45,7 @@ func TestOutcomeAtEachLevel(t *testing.T) {
 
 // TestCodeOutranksText: words in an answer of the CA do not change what a failure with a code means.
 func TestCodeOutranksText(t *testing.T) {
-	a := &attempt{settings: settings{codes: true}}
+	a := &attempt{settings: settings{level: state.ReasonLevel}}
 	c := &state.Certificate{}
 	const answer = "one" + earlier + "two"
 	a.record(c, failedValidation(answer), time.Now())
@@ -52,5 +55,65 @@ func TestCodeOutranksText(t *testing.T) {
 	a.record(c, refusal("no"+says+"192.0.2.1"), time.Now())
 	if got, ok := validationOf(c.Failure); ok || got != (state.FailedValidation{}) {
 		t.Errorf("a refusal counts as the validation %+v", got)
+	}
+}
+
+// publicPart returns a message with "…" for each part that its writer has not marked as public.
+func publicPart(m reason.Message) (text string) {
+	for part, mark := range m.Parts() {
+		if mark != reason.MarkPublic {
+			part = "…"
+		}
+		text += part
+	}
+	return text
+}
+
+// TestFailureMarks: our advice is public, and the words of a CA are not.
+func TestFailureMarks(t *testing.T) {
+	for want, cause := range map[string]error{
+		"port 80 is closed for the CA, or the name points elsewhere" + says + "…": failedValidation("its words"),
+
+		"the CA's rate limit is reached: …": acme.Problem{Type: acme.ProblemTypeRateLimited, Detail: "its words"},
+		"the CA does not answer: …":         errors.New("its words"),
+		"it cannot be used: …":              refusal("it cannot be used: %s", errors.New("its words")),
+
+		"the CA does not answer: its own certificate is not trusted: name its root with " +
+			"`meshswarm swarm update --acme-ca`": x509.UnknownAuthorityError{},
+	} {
+		a := &attempt{settings: settings{level: state.ReasonLevel}}
+		c := &state.Certificate{Challenge: acme.ChallengeTypeHTTP01}
+		a.record(c, cause, time.Now())
+		if got := publicPart(Explain(state.New().View(), c.Failure)); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+// TestGiveUpAtEachLevel: a lasting failure gets its table with the upgrade, and is written once at each level.
+func TestGiveUpAtEachLevel(t *testing.T) {
+	const text = "no public CA signs this name: use one in a domain of yours, or one that ends in .internal"
+	c := &state.Certificate{Host: shop}
+	c.Modified = 1
+	for _, at := range []struct {
+		level  int
+		public string
+	}{{state.ReasonLevel - 1, "…"}, {state.ReasonLevel, text}} {
+		store := state.New()
+		create := state.Op{Action: state.Create, Object: &state.Cluster{ID: "swarm", Level: at.level}}
+		if err := store.Apply(1, state.Batch{Ops: []state.Op{create}}); err != nil {
+			t.Fatal(err)
+		}
+		v := store.View()
+		s := step{view: v, settings: settingsOf(v, false), host: shop}
+		if s.fromCA(c).op == nil {
+			t.Fatalf("level %d: the failure is not written", at.level)
+		}
+		if got := publicPart(Explain(v, c.Failure)); got != at.public || c.Failure.Text != text {
+			t.Errorf("level %d: %q is public of %+v", at.level, got, c.Failure)
+		}
+		if s.fromCA(c).op != nil {
+			t.Errorf("level %d: the failure is written again", at.level)
+		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/web/dnszone"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/publicip"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -38,8 +39,8 @@ type zones struct {
 // zoneError is why DNS-01 cannot be used.
 type zoneError struct{ error }
 
-func (a *attempt) zoneText() string {
-	return "DNS-01 has failed: " + state.Clip(a.zoneErr.Error(), maxWords)
+func (a *attempt) zoneText() reason.Message {
+	return reason.Sprintf("DNS-01 has failed: %s", unmarked(state.Clip(a.zoneErr.Error(), maxWords)))
 }
 
 // CheckWildcard refuses a new wildcard site of a service, if it could get no certificate that clients accept.

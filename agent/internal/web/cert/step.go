@@ -11,6 +11,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/meshswarm/meshswarm/agent/internal/web/dnszone"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -94,7 +95,8 @@ func (s step) fromSecrets(c *state.Certificate) decision {
 	}
 	if err := installOwn(c, s.view, s.site, s.now); err != nil {
 		c.Order = nil
-		c.Failure = &state.Failure{Text: "its own certificate cannot be used: " + err.Error()}
+		c.Failure = &state.Failure{}
+		c.Failure.SetText(s.view.Level(), reason.Sprintf("its own certificate cannot be used: %s", err))
 	}
 	c.Secrets = ids
 	return write(c)
@@ -122,17 +124,20 @@ func (s step) fromSwarm(c *state.Certificate) decision {
 		_, err = install(c, state.SourceSwarm, chain, key, s.now)
 	}
 	if err != nil {
-		return s.giveUp(c, "the swarm's authority cannot sign: "+err.Error())
+		return s.giveUp(c, reason.Sprintf("the swarm's authority cannot sign: %s", err))
 	}
 	return write(c)
 }
 
-// giveUp records a failure that no further attempt would change.
-func (s step) giveUp(c *state.Certificate, text string) decision {
-	if c.Failure != nil && c.Failure.Text == text {
+// giveUp records a failure that no further attempt would change. A failure from below state.ReasonLevel is written once
+// more, with its table, because nothing else would replace it.
+func (s step) giveUp(c *state.Certificate, text reason.Message) decision {
+	f := &state.Failure{Settings: s.settings.digest}
+	f.SetText(s.view.Level(), text)
+	if c.Failure != nil && c.Failure.Text == f.Text && c.Failure.Reasons == f.Reasons {
 		return decision{}
 	}
-	c.Failure = &state.Failure{Text: text, Settings: s.settings.digest}
+	c.Failure = f
 	return write(c)
 }
 
@@ -153,12 +158,13 @@ func (s step) fromCA(c *state.Certificate) decision {
 		c.Secrets, c.Failure = "", nil
 		return write(c)
 	case s.settings.Directory == state.LetsEncrypt && isUnsignable(s.host):
-		return s.giveUp(c, "no public CA signs this name: use one in a domain of yours, or one that ends in .internal")
+		return s.giveUp(c, reason.Public("no public CA signs this name: use one in a domain of yours, or one that "+
+			"ends in .internal"))
 	case s.site.Wildcard() && s.settings.dns == "":
-		return s.giveUp(c, textNoCredential)
+		return s.giveUp(c, reason.Public(textNoCredential))
 	case s.settings.private:
-		return s.giveUp(c, "Let's Encrypt cannot reach a swarm on loopback addresses: use a name that ends in "+
-			".localhost, or name a CA with `meshswarm swarm update --acme-directory`")
+		return s.giveUp(c, reason.Public("Let's Encrypt cannot reach a swarm on loopback addresses: use a name that "+
+			"ends in .localhost, or name a CA with `meshswarm swarm update --acme-directory`"))
 	case outdated && s.now.Before(f.NotBefore) && strings.HasPrefix(f.Settings, s.settings.ca):
 		return decision{at: f.NotBefore} // the pause that the CA has asked for outlasts other settings
 	case outdated, f != nil && fresh:

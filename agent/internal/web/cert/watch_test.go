@@ -237,7 +237,8 @@ func TestNodeReturns(t *testing.T) {
 	become(swarm.NodeStateDown)
 	c := s.await(shop, func(c *state.Certificate) bool { return c.Failure.Watch.Down != "" })
 	const want = "the name points at 127.0.0.2, the address of node node2, which is down: start the node"
-	if text := Explain(s.store.View(), c.Failure); !strings.HasPrefix(text, want) || !strings.Contains(text, says) {
+	text := publicPart(Explain(s.store.View(), c.Failure))
+	if !strings.HasPrefix(text, want) || !strings.Contains(text, says) {
 		t.Error(text)
 	}
 
@@ -258,7 +259,7 @@ func TestLabelledAddress(t *testing.T) {
 	n.Spec.Labels = map[string]string{state.LabelWebAddress: "192.0.2.2"}
 	s.put(n)
 	f := &state.Failure{Watch: state.NameWatch{Down: "192.0.2.2"}}
-	if text := Explain(s.store.View(), f); !strings.Contains(text, "node node2, which is down") {
+	if text := Explain(s.store.View(), f).String(); !strings.Contains(text, "node node2, which is down") {
 		t.Errorf("got %q", text)
 	}
 }

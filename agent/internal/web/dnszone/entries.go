@@ -174,7 +174,7 @@ func (e entries) want(has []netip.Addr) (want []netip.Addr) {
 	return want
 }
 
-// problem says why no address can serve, and what helps.
+// problem says why no address can serve, and what helps. Viewers see both texts whole.
 func (e entries) problem() (text, command string) {
 	switch {
 	case len(e.all) == 0:

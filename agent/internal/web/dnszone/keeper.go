@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -55,6 +56,13 @@ type host struct {
 	// since is when the leader first saw the host. aim is currentAim at the last update; "" before the first.
 	since time.Time
 	aim   string
+	// level is the swarm's at the last update.
+	level int
+}
+
+// setProblem gives the host a problem, and a command that helps, or "". Viewers see the whole command.
+func (h *host) setProblem(problem reason.Message, command string) {
+	h.SetProblem(h.level, problem, reason.Public(command))
 }
 
 // currentAim returns a fingerprint of the addresses that the host should have. The host needs an update when it
@@ -183,18 +191,19 @@ func (t *term) update(ctx context.Context, v state.View, due []*host) {
 	var outage error
 	for _, h := range due {
 		before[h] = h.HostRecords
+		h.level = v.Level()
 		h.HostRecords = state.HostRecords{Zone: h.Zone, Addresses: h.Addresses}
 		if before[h].Problem != "" && t.pause > firstRetry { // the name may be in another zone by now
 			h.Zone = ""
 		}
 		switch {
 		case restored: // it has the ID of the swarm that made the backup
-			h.Problem, h.Command = "the swarm was restored, and might be a drill", "meshswarm swarm take-over"
+			h.setProblem(reason.Public("the swarm was restored, and might be a drill"), "meshswarm swarm take-over")
 		case t.provider == nil:
-			h.Problem = cmp.Or(t.unusable, errors.New("the swarm has no DNS provider")).Error()
-			h.Command = state.SetDNSProvider
+			why := cmp.Or(reason.FromError(t.unusable), reason.Public("the swarm has no DNS provider"))
+			h.setProblem(why, state.SetDNSProvider)
 		case len(ownerName(h.name)) > 253:
-			h.Problem = "the name is too long for its owner record: remove the option dns"
+			h.setProblem(reason.Public("the name is too long for its owner record: remove the option dns"), "")
 		case h.Zone == "" && outage != nil:
 			h.fail(outage)
 		case h.Zone == "":
@@ -224,11 +233,14 @@ func (t *term) update(ctx context.Context, v state.View, due []*host) {
 	}
 }
 
+// fail makes an error the host's problem. Its text stays unmarked, because it may quote the provider.
 func (h *host) fail(err error) {
-	h.Problem, h.Command = state.Clip(err.Error(), 400), ""
+	problem := reason.FromError(errors.New(state.Clip(err.Error(), 400)))
 	if errors.Is(err, ErrNoZone) {
-		h.Zone, h.Problem = "", ErrNoZone.Error()+": extend the credential to its zone, or remove the option dns"
+		h.Zone = ""
+		problem = reason.Public(ErrNoZone.Error() + ": extend the credential to its zone, or remove the option dns")
 	}
+	h.setProblem(problem, "")
 }
 
 // store writes the hosts' records and problems into the store, if they have changed. After a conflict, the next call
@@ -256,6 +268,6 @@ func (t *term) store(ctx context.Context, now time.Time) {
 
 func sameRecords(a, b state.HostRecords) bool {
 	sameAddresses := a.Zone == b.Zone && slices.Equal(a.Addresses, b.Addresses)
-	sameProblem := a.Problem == b.Problem && a.Command == b.Command
+	sameProblem := a.Problem == b.Problem && a.Command == b.Command && a.Reasons == b.Reasons
 	return sameAddresses && sameProblem && a.Unused.Equal(b.Unused)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/integration/dnstest"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -396,4 +397,59 @@ func TestSteps(t *testing.T) {
 	if got := many.want(many.stable[19:]); len(got) != maxAddresses || !slices.Contains(got, many.stable[19]) {
 		t.Errorf("of 20 nodes: %v", got)
 	}
+}
+
+// publicPart returns a message with "…" for each part that its writer has not marked as public.
+func publicPart(m reason.Message) (text string) {
+	for part, mark := range m.Parts() {
+		if mark != reason.MarkPublic {
+			part = "…"
+		}
+		text += part
+	}
+	return text
+}
+
+// TestProblemMarks: problems get their table with the upgrade, and cause no further write, not even by a new leader.
+func TestProblemMarks(t *testing.T) {
+	withEach(t, func(t *testing.T, dns *dnstest.Server) {
+		dns.Add(t, shop+". 3600 A 198.51.100.9", "www.example.org. CNAME example.net.")
+		s := newSwarm(t, dns, "a")
+		setLevel := func(level int) {
+			cluster := s.store.View().Cluster().Clone()
+			cluster.Level = level
+			s.put(cluster)
+		}
+		setLevel(state.ReasonLevel - 1)
+		public := map[string]string{
+			shop: "it has a record for … that the swarm has not made: delete it at the DNS provider, or, to hand the " +
+				"name over to this swarm, add the TXT record _meshswarm.shop.example.org with the value swarm=a",
+			"www.example.org": "it is a CNAME for …: delete that record at the DNS provider, or remove the option dns",
+			"example.com":     ErrNoZone.Error() + ": extend the credential to its zone, or remove the option dns",
+		}
+		s.sites(shop, "www.example.org", "example.com")
+		s.pass(soon)
+		for host := range public {
+			if r := s.store.View().Cluster().Records[host]; r.Problem == "" || r.Reasons != "" {
+				t.Errorf("below the level, %s has %+v", host, r)
+			}
+		}
+
+		setLevel(state.ReasonLevel)
+		s.pass(lastRetry)
+		for host, want := range public {
+			r := s.store.View().Cluster().Records[host]
+			if got := publicPart(r.Reasons.Of(r.Problem)); got != want {
+				t.Errorf("%s: got %q, want %q", host, got, want)
+			}
+		}
+
+		index := s.store.Index()
+		s.pass(lastRetry)
+		s.elect()
+		s.pass(soon)
+		if got := s.store.Index(); got != index {
+			t.Errorf("the leader has written %d times", got-index)
+		}
+	})
 }

@@ -1,11 +1,11 @@
 package dnszone
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -84,20 +84,21 @@ func (h holdings) owner(address string) record {
 type step struct {
 	remove, add []record
 	// problem says what is in the way, and what to do.
-	problem string
+	problem reason.Message
 }
 
 // next returns the next step. It removes an address only while the host has another address that serves, so replacing
 // all addresses takes two steps.
 func (h holdings) next(e entries) (s step) {
-	handOver := fmt.Sprintf("to hand the name over to this swarm, add the TXT record %s with the value %s",
+	handOver := reason.Sprintf("to hand the name over to this swarm, add the TXT record %s with the value %s",
 		ownerName(h.host), h.swarm)
 	switch {
 	case h.alias != "":
-		return step{problem: "it is a CNAME for " + state.Clip(h.alias, 100) + ": delete that record at the DNS " +
-			"provider, or remove the option dns"}
+		return step{problem: reason.Sprintf("it is a CNAME for %s: delete that record at the DNS provider, or remove "+
+			"the option dns", reason.Private(state.Clip(h.alias, 100)))}
 	case h.proxied:
-		return step{problem: `it is proxied by Cloudflare: switch its records to "DNS only", or remove the option dns`}
+		return step{problem: reason.Public(`it is proxied by Cloudflare: switch its records to "DNS only", or remove ` +
+			"the option dns")}
 	case h.offer != nil && h.foreign != nil:
 		for _, r := range h.foreign {
 			r.ttl = ttl
@@ -107,10 +108,10 @@ func (h holdings) next(e entries) (s step) {
 	case h.offer != nil:
 		return step{remove: slices.Concat(h.rivals, h.offer)}
 	case h.rivals != nil:
-		return step{problem: "its records belong to another swarm: " + handOver}
+		return step{problem: reason.Sprintf("its records belong to another swarm: %s", handOver)}
 	case h.foreign != nil:
-		s.problem = fmt.Sprintf("it has a record for %s that the swarm has not made: delete it at the DNS provider, "+
-			"or, %s", h.foreign[0].data, handOver)
+		s.problem = reason.Sprintf("it has a record for %s that the swarm has not made: delete it at the DNS "+
+			"provider, or, %s", reason.Private(h.foreign[0].data), handOver)
 		if h.own == nil { // the name may lead to another server, which must not lose a part of its clients
 			return s
 		}

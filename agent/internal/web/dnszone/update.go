@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 const (
@@ -40,12 +42,14 @@ func (t *term) updateZone(ctx context.Context, swarmID, zone string, hosts []*ho
 			switch {
 			case h.Problem != "": // its last step has failed
 			case s.remove == nil && s.add == nil:
-				h.Problem = s.problem
+				h.setProblem(s.problem, "")
 				if h.Problem == "" {
-					h.Problem, h.Command = h.entries.problem()
+					text, command := h.entries.problem()
+					h.setProblem(reason.Public(text), command)
 				}
 			case left == 0:
-				h.Problem = "the DNS provider accepts changes, but does not show them: check the key's rights and views"
+				h.setProblem(reason.Public("the DNS provider accepts changes, but does not show them: check the "+
+					"key's rights and views"), "")
 			default:
 				remove[h], add[h] = s.remove, s.add
 				return false

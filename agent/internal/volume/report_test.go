@@ -1,0 +1,49 @@
+package volume
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
+	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// publicParts returns one of a set's texts with a question mark for each part that is not public.
+func publicParts(s *state.VolumeSet, text string) (public string) {
+	for part, mark := range s.Reasons.Of(text).Parts() {
+		if mark != reason.MarkPublic {
+			part = "?"
+		}
+		public += part
+	}
+	return public
+}
+
+func TestOwnErrorIsPublic(t *testing.T) {
+	w := newTestSwarm(t, nil)
+	d := w.disks["self"]
+	d.with(func() { d.fail = disk.ErrBudget })
+	s := w.await("the error", func(s *state.VolumeSet) bool { return s.Status.OverBudget })
+	if got := publicParts(s, s.Status.Err); got != "the pause does not fit its budget" {
+		t.Errorf("%q is public of %q", got, s.Status.Err)
+	}
+}
+
+func TestFaultKeepsItsMarks(t *testing.T) {
+	w := newTestSwarm(t, nil)
+	d := w.disks["self"]
+	d.with(func() { d.hidden = []disk.Hidden{{Container: "db", Path: "/db/data", Volume: "data-1"}} })
+	const want = "it cannot copy all files: the image of container ? declares /db/data as a VOLUME"
+	w.await("the fault", func(s *state.VolumeSet) bool {
+		return len(s.Faults) > 0 && strings.Contains(publicParts(s, s.Faults[0].Err), want)
+	})
+}
+
+func TestFileNameIsPrivate(t *testing.T) {
+	w := withPostgres(t, state.WALAlone, func(p *fakePostgres) { p.found.Other = "data-1/upload" })
+	s := w.await("the reason", func(s *state.VolumeSet) bool { return strings.Contains(s.Status.NoWAL, "upload") })
+	if got := publicParts(s, s.Status.NoWAL); !strings.HasPrefix(got, "the volume has other files, such as ?, which") {
+		t.Errorf("%q is public of %q", got, s.Status.NoWAL)
+	}
+}
