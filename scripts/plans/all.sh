@@ -23,7 +23,7 @@ fuzz() {
   [ "$plan" != long ] || inputs=100000x
   for target in secrets:FuzzArchive raft:FuzzEntry sched/assign:FuzzShare agent/internal/node/fdpass:FuzzParseRights \
     mesh/device:FuzzMessages internal/snapshot:FuzzManifest agent/engine/internal/dockerfile:FuzzPlan \
-    agent/docker:FuzzUnpack internal/lib/pgwal:FuzzRead internal/snapshot:FuzzWAL; do
+    internal/checkout:FuzzWalk internal/lib/pgwal:FuzzRead internal/snapshot:FuzzWAL; do
     gotest "./${target%:*}" -run '^$' -fuzz "^${target#*:}\$" -fuzztime "$inputs" -fuzzminimizetime 100x || failed=1
   done
   return $failed
