@@ -1,6 +1,10 @@
 package lab
 
-import "testing"
+import (
+	"net"
+	"strings"
+	"testing"
+)
 
 // TestReadLab: the lab can be listed while one of its nodes takes long to start.
 func TestReadLab(t *testing.T) {
@@ -22,5 +26,20 @@ func TestReadLab(t *testing.T) {
 	l, err := readLab(dir)
 	if err != nil || len(l.Nodes) != 2 {
 		t.Errorf("%+v, %v", l, err)
+	}
+}
+
+func TestTakenAddrHint(t *testing.T) {
+	other, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	if hint := takenAddrHint(t.Context(), other.Addr().String()); !strings.Contains(hint, "meshswarm lab down") {
+		t.Errorf("beside another lab: %q", hint)
+	}
+	const free = "127.0.0.1:0" // nothing can listen at port 0
+	if hint := takenAddrHint(t.Context(), free); hint != "" {
+		t.Errorf("at a free address: %q", hint)
 	}
 }

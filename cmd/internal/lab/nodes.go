@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -44,7 +45,7 @@ func (l *lab) start(ctx context.Context, n *labNode, from *command.JoinInfo) err
 	defer cancel()
 	node, err := local.Spawn(ctx, o, n.logPath())
 	if err != nil {
-		return fmt.Errorf("start %s: %w", n.Name, err)
+		return fmt.Errorf("start %s: %w%s", n.Name, err, takenAddrHint(ctx, o.ListenAddr))
 	}
 	if n.Process, err = process.Find(node.PID); err != nil {
 		return fmt.Errorf("start %s: it exited right after starting; its log is %s", n.Name, n.logPath())
@@ -54,6 +55,19 @@ func (l *lab) start(ctx context.Context, n *labNode, from *command.JoinInfo) err
 		return fmt.Errorf("%s runs, but %s", n.Name, node.Info.Problem)
 	}
 	return nil
+}
+
+// takenAddrHint returns a line for the error of a node that has not started, if another program listens at its address.
+// The node advises flags for other addresses, which a lab does not have.
+func takenAddrHint(ctx context.Context, addr string) string {
+	var dialer net.Dialer
+	conn, err := dialer.DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return ""
+	}
+	conn.Close()
+	return fmt.Sprintf("\nA lab cannot use other addresses. If another lab has %s, end it first with "+
+		"`meshswarm lab down`, and its --dir if it has one.", addr)
 }
 
 // startAll starts the first manager, then the other managers one after another, then all workers at once.

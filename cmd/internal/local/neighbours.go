@@ -27,6 +27,8 @@ const (
 		"cannot export them. " + seeMoving
 	seeMoving = "See docs/guides/migration.md"
 
+	// ownPlatform is the platform's name in the version that a node reports.
+	ownPlatform    = "meshswarm"
 	composeProject = "com.docker.compose.project"
 	// neighboursTimeout keeps a slow engine from delaying `up` for a hint.
 	neighboursTimeout = 3 * time.Second
@@ -52,6 +54,10 @@ func FindNeighbours(ctx context.Context, host string) (n Neighbours) {
 	defer engine.Close()
 	ctx, cancel := context.WithTimeout(ctx, neighboursTimeout)
 	defer cancel()
+	version, err := engine.ServerVersion(ctx)
+	if err == nil && version.Platform.Name == ownPlatform {
+		return n // DOCKER_HOST names a node, whose swarm is not Docker's
+	}
 	info, err := engine.Info(ctx)
 	if err != nil {
 		return n

@@ -26,9 +26,17 @@ const (
 		{"Labels":{"com.docker.compose.project":"only-built-the-image"}}]`
 )
 
-// mockEngine returns the address of an engine with these answers.
+// mockEngine returns the address of a Docker with these answers.
 func mockEngine(t *testing.T, info, containers string) string {
+	return mockPlatform(t, "Docker Engine - Community", info, containers)
+}
+
+// mockPlatform is mockEngine for any server of Docker's API.
+func mockPlatform(t *testing.T, name, info, containers string) string {
 	mux := http.NewServeMux()
+	mux.HandleFunc("/v1.51/version", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `{"Platform":{"Name":%q}}`, name)
+	})
 	mux.HandleFunc("/_ping", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Api-Version", "1.51") })
 	for path, answer := range map[string]string{"/v1.51/info": info, "/v1.51/containers/json": containers} {
 		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, answer) })
@@ -84,6 +92,7 @@ func TestGreetNeighbours(t *testing.T) {
 
 func TestBlameDockerSwarm(t *testing.T) {
 	manager, alone := mockEngine(t, dockerManager, `[]`), mockEngine(t, `{}`, `[]`)
+	node := mockPlatform(t, "meshswarm", dockerManager, `[]`)
 	for name, c := range map[string]struct {
 		engine string
 		addr   net.Addr
@@ -94,6 +103,7 @@ func TestBlameDockerSwarm(t *testing.T) {
 		"mesh port":     {manager, &net.UDPAddr{Port: 4789}, syscall.EADDRINUSE, true},
 		"another port":  {manager, &net.TCPAddr{Port: 4789}, syscall.EADDRINUSE, false},
 		"another error": {manager, &net.TCPAddr{Port: 2377}, syscall.EADDRNOTAVAIL, false},
+		"another node":  {node, &net.TCPAddr{Port: 2377}, syscall.EADDRINUSE, false},
 		"no swarm":      {alone, &net.TCPAddr{Port: 2377}, syscall.EADDRINUSE, false},
 	} {
 		o := NewUpOptions()
