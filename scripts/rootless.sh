@@ -67,7 +67,7 @@ start() {
   # has no bridge. It still runs what meshswarm needs: containers without a network, and with another container's.
   local net=slirp4netns port=builtin flags=()
   if ! as_user sh -c ': <>/dev/net/tun' 2>/dev/null; then
-    net=host port=none flags=(--bridge=none --iptables=false --ip6tables=false)
+    net=host port=none flags=(--bridge=none --iptables=false --ip6tables=false --ip-forward=false)
   fi
   : >"$log"
   chown "$user:" "$log"

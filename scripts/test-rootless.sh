@@ -79,6 +79,14 @@ start_podman() {
   return 1
 }
 
+# forget_podman_processes removes what Podman expects a reboot to remove: the IDs of its processes in earlier runs. It
+# does not start if another process of the account has got the ID of its pause process.
+forget_podman_processes() {
+  local runtime
+  runtime=$(scripts/rootless.sh run printenv XDG_RUNTIME_DIR)
+  rm -rf --one-file-system "${runtime:?}"/{libpod,containers}
+}
+
 # stop_engines leaves only an engine that ran before.
 stop_engines() {
   [ ! -s "$dir/podman/pid" ] || kill -- "-$(cat "$dir/podman/pid")" || true
@@ -92,6 +100,7 @@ if [[ $kind = docker || $kind = podman ]]; then
   engine=$(scripts/rootless.sh start)
   engine=${engine#DOCKER_HOST=}
   ids=$(scripts/rootless.sh run sh -c 'echo "$(id -u):$(id -g)"')
+  [ -n "$ran_before" ] || forget_podman_processes
   DOCKER_HOST=$engine go run ./integration/images/load "${images[@]}"
   if [ "$kind" = podman ]; then # it cannot import an image with a health check, so it gets Docker's
     docker --host "$engine" save --output "$dir/images.tar" "${images[@]}"

@@ -30,6 +30,12 @@ func startPodman(t *testing.T, flags ...string) string {
 		args = append([]string{"--runtime", "runc"}, args...)
 	}
 	service := exec.Command("podman", args...)
+	said, err := os.Create(filepath.Join(dir, "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer said.Close()
+	service.Stdout, service.Stderr = said, said
 	service.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := service.Start(); err != nil {
 		t.Fatal(err)
@@ -47,7 +53,8 @@ func startPodman(t *testing.T, flags ...string) string {
 	lab.Eventually(t, time.Minute, "Podman", func() error {
 		out, err := lab.Command("docker", []string{"DOCKER_HOST=" + host}, "info")
 		if err != nil {
-			return fmt.Errorf("%w %s", err, out)
+			cause, _ := os.ReadFile(said.Name()) // it only adds to the error
+			return fmt.Errorf("%w %s\nPodman has printed: %s", err, out, cause)
 		}
 		return nil
 	})
