@@ -25,12 +25,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-const (
-	// pauseSamples is the number of snapshots whose pauses are measured: enough for a 99th percentile.
-	pauseSamples = 100
-	// afterCopy still counts as part of a copy, once the keeper has it. The nodes apply the retention then.
-	afterCopy = 5 * time.Second
-)
+// afterCopy still counts as part of a copy, once the keeper has it. The nodes apply the retention then.
+const afterCopy = 5 * time.Second
 
 // BenchmarkPostgres measures moves, copies and failovers while pgbench runs as fast as it can. Each part is repeated as
 // often as -benchtime says. Docker's node is the first holder.
@@ -225,17 +221,18 @@ func (s *swarm) timeRestic(dir, older, newer string) (seconds float64) {
 func (s *swarm) measurePauses(b *testing.B) {
 	var pauses []float64
 	s.label("every=1s")
+	last := time.Now()
 	for b.Loop() {
-		for last := time.Now(); len(pauses) < pauseSamples; {
-			var set state.VolumeSet
-			lab.Eventually(b, patience, "there is a new snapshot", func() (err error) {
-				if set, err = s.set(1); err == nil && !set.Copy(set.Holder).Taken.After(last) {
-					err = fmt.Errorf("%+v", set.Status)
-				}
-				return err
-			})
-			last, pauses = set.Copy(set.Holder).Taken, append(pauses, set.Status.Pause.Seconds())
-		}
+		var set state.VolumeSet
+		lab.Eventually(b, patience, "there is a new snapshot", func() (err error) {
+			set, err = s.set(1)
+			if err == nil && !set.Copy(set.Holder).Taken.After(last) {
+				err = fmt.Errorf("%+v", set.Status)
+			}
+			return err
+		})
+		last = set.Copy(set.Holder).Taken
+		pauses = append(pauses, set.Status.Pause.Seconds())
 	}
 	s.label("every=24h")
 	b.ReportMetric(lab.Median(pauses), "s-pause")
