@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
+	"os"
 	"strconv"
 	"strings"
 	"testing"
@@ -22,7 +23,30 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	if err := createCoders(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	goleak.VerifyTestMain(m)
+}
+
+// createCoders writes a line and reads it, because package logstore creates its coders at their first use. If that were
+// in a test's bubble, their channels would belong to it, and the next test to use them would crash.
+func createCoders() error {
+	dir, err := os.MkdirTemp("", "logs")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	store := logstore.New(logstore.Config{Dir: dir})
+	defer store.Close()
+	line := logs.Line{Time: time.Now(), Stream: logs.Stdout, Text: []byte("a")}
+	if err := store.Append("task", logs.Source{Task: "task"}, logs.Slice(line)); err != nil {
+		return err
+	}
+	return store.Search(context.Background(), logs.Query{}, logs.NewWriter(io.Discard, nil))
+}
 
 // copyAll copies every log, whether it is due or not.
 func copyAll(t *testing.T, c *Collector) {
