@@ -30,6 +30,9 @@ var kills = flag.Int("kills", 1, "how many leaders TestCertificates kills in the
 const (
 	shop   = "shop.example.org"
 	worker = 4
+	// renewalLoad is in requests a second. It is low, because all requests end at the worker, and other labs may leave
+	// that node only a tenth of a processor.
+	renewalLoad = 40
 )
 
 // swarm has three managers and a worker, which runs the only task.
@@ -368,7 +371,7 @@ func (s *swarm) renewal(t *testing.T) {
 	s.point(host, 1, 2, 3, worker)
 	s.On(t, 1, "service", "update", "--detach", "--web-add", host+":8080", "shop_app")
 	first := s.await(t, host, 1, 2, 3, worker)
-	stop := s.LoadSiteWith(t, &tls.Config{RootCAs: s.ca.Roots}, lab.Offered(), host, "/who")
+	stop := s.LoadSiteWith(t, &tls.Config{RootCAs: s.ca.Roots}, renewalLoad, host, "/who")
 	for i := 1; i <= s.Nodes; i++ {
 		lab.Eventually(t, time.Minute, "the next certificate", func() error {
 			cert, err := s.visit(host, i)
