@@ -10,8 +10,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/lib/glob"
 )
 
 var (
@@ -168,7 +169,7 @@ func openKey(data, unlock []byte) ([]byte, error) {
 // removeTempKeys removes the temporary key files of a write that crashed (package durable): an unsealed copy must not
 // stay beside a sealed one.
 func removeTempKeys(dir string) error {
-	left, err := filepath.Glob(filepath.Join(dir, "."+keyFile+"*"))
+	left, err := glob.In(dir, "."+keyFile+"*")
 	if err != nil {
 		return err
 	}

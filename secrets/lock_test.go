@@ -67,7 +67,10 @@ func searchFiles(t *testing.T, dir string, texts []string) {
 func TestLock(t *testing.T) {
 	a := mustAuthority(t)
 	open := mustIdentity(t, a, "node1", RoleManager, time.Now(), time.Hour)
-	dir := t.TempDir()
+	dir := filepath.Join(t.TempDir(), "node[1]") // as a pattern, this name would not match itself
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
 	// The temporary file of an interrupted Save.
 	if err := os.WriteFile(filepath.Join(dir, "."+nextKeyFile+".123"), open.keyPEM, 0o600); err != nil {
 		t.Fatal(err)

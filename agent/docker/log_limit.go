@@ -9,6 +9,8 @@ import (
 	"regexp"
 
 	"github.com/docker/docker/api/types/container"
+
+	"github.com/meshswarm/meshswarm/internal/lib/glob"
 )
 
 // A task's log has at most logFiles files of logSize, unless its service or its engine says otherwise.
@@ -87,7 +89,7 @@ func podmanLimitsLogs() bool {
 		own, _ := os.UserConfigDir()
 		for _, dir := range []string{"/usr/share", "/etc", own} {
 			file := filepath.Join(dir, "containers", "containers.conf")
-			more, _ := filepath.Glob(file + ".d/*.conf")
+			more, _ := glob.In(file+".d", "*.conf")
 			files = append(append(files, file), more...)
 		}
 	}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/glob"
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
@@ -160,7 +161,7 @@ func endShim(dir string) {
 func (c *ctr) removeLeftovers() {
 	patterns := []string{containerFile + ".tmp", "." + containerFile + ".*", "written.tar.tmp", "changes-*.tar"}
 	for _, pattern := range patterns {
-		left, _ := filepath.Glob(filepath.Join(c.dir, pattern))
+		left, _ := glob.In(c.dir, pattern)
 		for _, path := range left {
 			_ = os.Remove(path)
 		}

@@ -26,6 +26,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc/sentry"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/internal/lib/glob"
 )
 
 // gVisor returns gVisor's command line. host-uds and host-fifo are for sockets and pipes in mounts: those of the
@@ -189,7 +190,7 @@ func hasMountPoints(root fs.FS, o *specs.Spec) bool {
 
 // deleteGVisor removes what a gVisor that was killed has left of a container.
 func (rt *runtimes) deleteGVisor(c *ctr) {
-	left, _ := filepath.Glob(rt.dir.path("run", "*"+c.ID[:12]+"*"))
+	left, _ := glob.In(rt.dir.path("run"), "*"+c.ID[:12]+"*")
 	var machine unix.Sysinfo_t
 	_ = unix.Sysinfo(&machine)
 	// gVisor kills the processes whose IDs it has stored. After a reboot, those IDs belong to other processes.

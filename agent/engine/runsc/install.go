@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/meshswarm/meshswarm/agent/engine/runsc/sentry"
+	"github.com/meshswarm/meshswarm/internal/lib/glob"
 )
 
 // self is this process' own program, even if its file was replaced or deleted meanwhile.
@@ -102,7 +103,7 @@ func RemoveOthers(dir string, used map[string]bool) error {
 			errs = append(errs, os.RemoveAll(path))
 			continue
 		}
-		halves, _ := filepath.Glob(filepath.Join(path, ".copy-*")) // of a process that was killed
+		halves, _ := glob.In(path, ".copy-*") // of a process that was killed
 		for _, half := range halves {
 			errs = append(errs, os.Remove(half))
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/adrg/xdg"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/lib/glob"
 )
 
 // unitText is the unit of the packages, for the system and for accounts alike.
@@ -152,7 +153,7 @@ func (s systemd) off(ctx context.Context) error {
 }
 
 func (s systemd) status(ctx context.Context) string {
-	if links, _ := filepath.Glob(filepath.Join(filepath.Dir(s.path), "*.wants", unitName)); len(links) == 0 {
+	if links, _ := glob.In(filepath.Dir(s.path), "*.wants/"+unitName); len(links) == 0 {
 		return ""
 	}
 	how := "the node starts at boot, by systemd"
