@@ -39,21 +39,7 @@ var errMember = errors.New(
 // Init implements control.LocalNode.
 func (d *daemon) Init(ctx context.Context, req swarm.InitRequest) (string, error) {
 	if m := d.membership(); m != nil && req.ForceNewCluster {
-		if a := req.AdvertiseAddr; a != "" && a != m.settings.Advertised().String() &&
-			a != m.settings.Advertised().Addr().String() {
-			return "", errdefs.InvalidParameter(errors.New("a running node keeps its address: end it, and begin " +
-				"with `meshswarm up --force-new-cluster --advertise-addr " + a + "`"))
-		}
-		loss := acceptLossIf(req.Spec.Labels[ownapi.LabelAcceptLoss] == "true")
-		if err := m.recovery.forceNewCluster(ctx, loss); err != nil {
-			return "", err
-		}
-		for c := m.supervisor.Cluster(); c == nil || !c.IsLeader(); c = m.supervisor.Cluster() {
-			if err := ctxtime.Sleep(ctx, pollEvery); err != nil {
-				return "", errLate
-			}
-		}
-		return m.nodeID, nil
+		return becomeOnlyManager(ctx, m, req)
 	}
 	delete(req.Spec.Labels, ownapi.LabelAcceptLoss) // there is no state to repair
 	cfg := d.cfg
@@ -72,6 +58,28 @@ func (d *daemon) Init(ctx context.Context, req swarm.InitRequest) (string, error
 	cfg.SubnetSize = cmp.Or(int(req.SubnetSize), cfg.SubnetSize)
 	cfg.Availability, cfg.Spec = cmp.Or(req.Availability, cfg.Availability), &req.Spec
 	return d.initOrJoin(ctx, cfg)
+}
+
+// becomeOnlyManager answers `swarm init --force-new-cluster` on a running member. It returns when the node leads.
+func becomeOnlyManager(ctx context.Context, m *membership, req swarm.InitRequest) (nodeID string, _ error) {
+	asked, current := req.AdvertiseAddr, m.settings.Advertised()
+	keepsAddress := asked == "" || asked == current.String() || asked == current.Addr().String()
+	if !keepsAddress {
+		return "", errdefs.InvalidParameter(errors.New("a running node keeps its address: end it, and begin " +
+			"with `meshswarm up --force-new-cluster --advertise-addr " + asked + "`"))
+	}
+	loss := acceptLossIf(req.Spec.Labels[ownapi.LabelAcceptLoss] == "true")
+	if err := m.recovery.forceNewCluster(ctx, loss); err != nil {
+		return "", err
+	}
+	for {
+		if c := m.supervisor.Cluster(); c != nil && c.IsLeader() {
+			return m.nodeID, nil
+		}
+		if err := ctxtime.Sleep(ctx, pollEvery); err != nil {
+			return "", errLate
+		}
+	}
 }
 
 // Join implements control.LocalNode.

@@ -41,44 +41,43 @@ func (b *Backend) UpdateService(
 	if err != nil {
 		return nil, err
 	}
-	kept, err := b.keepDigest(id, auth, &spec, opts)
+	digestWarning, err := b.keepDigest(id, auth, &spec, opts)
 	if err != nil {
 		return nil, err
 	}
-	out := swarm.ServiceUpdateResponse{Warnings: warnings(kept)}
-	if queryRegistry && opts.Rollback != rollbackPrevious {
-		out.Warnings = append(out.Warnings, warnings(b.pinImage(&spec, cmp.Or(auth, b.keptAuth(id, opts))))...)
+	out := swarm.ServiceUpdateResponse{Warnings: warnings(digestWarning)}
+	rollback := opts.Rollback == rollbackPrevious
+	if queryRegistry && !rollback {
+		pinWarning := b.pinImage(&spec, cmp.Or(auth, b.keptAuth(id, opts)))
+		out.Warnings = append(out.Warnings, warnings(pinWarning)...)
 	}
 	out.Warnings = append(out.Warnings, validate.Warnings(&spec)...)
-	var order []string
+	var changeWarnings []string
 	err = change(b, FindService, id, func(v state.View, old *state.Service) ([]state.Op, error) {
 		if old.Version.Index != version {
 			return nil, outOfSequence()
 		}
 		s := old.Clone()
-		if s.Spec, err = nextSpec(spec, old, opts); err != nil {
+		s.Spec, err = nextSpec(spec, old, opts)
+		if err != nil {
 			return nil, err
 		}
 		s.RegistryAuth = cmp.Or(auth, authFrom(old, opts))
 		if err := b.checkService(v, s, old); err != nil {
 			return nil, err
 		}
-		if order, err = checkDataStays(v, s, old, opts.Rollback == rollbackPrevious); err != nil {
+		dataWarnings, err := checkDataStays(v, s, old, rollback)
+		if err != nil {
 			return nil, err
 		}
-		order = append(order, stopsFirstWarning(v, s, old, opts.Rollback == rollbackPrevious)...)
-		if b.action == nil { // the plan of a deploy has named them
-			order = append(order, removedSites(v, s, old)...)
-		}
-		order = append(order, volumeWarnings(v, s, old)...)
-		order = slices.Concat(order, siteWarnings(v, s, old), keyWarnings(v, s), optionWarnings(v, s))
-		order = slices.Concat(order, b.olderCommandWarning(s, old), b.deployerWarnings(v, s))
-		order = append(order, b.followStack(v, s, old)...)
+		changeWarnings = append(dataWarnings, b.updateWarnings(v, s, old, rollback)...)
+		stackWarnings := b.followStack(v, s, old)
+		changeWarnings = append(changeWarnings, stackWarnings...)
 		if v.Level() >= state.DeployLevel {
 			s.KeepPorts(old, revisionsOf(v, old))
 		}
-		ops := append(b.serviceUpdate(s, old, opts.Rollback == rollbackPrevious), keepFailure(v, old, b.Now())...)
-		if opts.Rollback == rollbackPrevious {
+		ops := append(b.serviceUpdate(s, old, rollback), keepFailure(v, old, b.Now())...)
+		if rollback {
 			return ops, nil
 		}
 		return ops, b.checkHookGoesOn(v, s, old)
@@ -86,8 +85,26 @@ func (b *Backend) UpdateService(
 	if err != nil {
 		return nil, err
 	}
-	out.Warnings = append(out.Warnings, order...)
+	out.Warnings = append(out.Warnings, changeWarnings...)
 	return &out, nil
+}
+
+// updateWarnings returns what the user should know about a valid change of a service from old to s.
+func (b *Backend) updateWarnings(v state.View, s, old *state.Service, rollback bool) []string {
+	var removed []string
+	if b.action == nil { // the plan of a deploy has already named the sites that it removes
+		removed = removedSites(v, s, old)
+	}
+	return slices.Concat(
+		stopsFirstWarning(v, s, old, rollback),
+		removed,
+		volumeWarnings(v, s, old),
+		siteWarnings(v, s, old),
+		keyWarnings(v, s),
+		optionWarnings(v, s),
+		b.olderCommandWarning(s, old),
+		b.deployerWarnings(v, s),
+	)
 }
 
 // unpinTimeout is enough for a busy registry to say so. A silent one must not use up the timeouts of clients.
@@ -205,11 +222,12 @@ func nextSpec(spec swarm.ServiceSpec, old *state.Service, opts swarm.ServiceUpda
 // possible.
 func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op {
 	now := b.Now()
+	onlyHandsOverSites := old.PreviousSpec != nil && handsOver(s.Spec, old.Spec)
 	switch {
 	case rollback:
 		prev := old.Spec
 		s.PreviousSpec, s.PreviousRegistryAuth = &prev, old.RegistryAuth
-	case !state.SameJSON(s.Spec, old.Spec) && (old.PreviousSpec == nil || !handsOver(s.Spec, old.Spec)):
+	case !state.SameJSON(s.Spec, old.Spec) && !onlyHandsOverSites:
 		s.PreviousSpec, s.PreviousRegistryAuth = old.Before()
 	}
 	s.UpdateStatus, s.Rebalance, s.Deploy = nil, nil, b.deployOf(s, old)
@@ -229,10 +247,10 @@ func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op
 			Message:   "manually requested rollback",
 		}
 	}
-	ops := []state.Op{{}}
+	var newRevision []state.Op
 	if !state.SameJSON(s.Revision(), old.Revision()) {
 		s.SpecVersion++
-		ops = append(ops, state.Op{Action: state.Create, Object: s.Revision()})
+		newRevision = []state.Op{{Action: state.Create, Object: s.Revision()}}
 	}
 	if s.UpdateStatus == nil && len(s.FormerPorts[s.SpecVersion]) > 0 {
 		// A site waits for its new port. No task is out of date, so only the status keeps clients waiting.
@@ -240,8 +258,7 @@ func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op
 			State: swarm.UpdateStateUpdating, StartedAt: &now, Message: "update in progress",
 		}
 	}
-	ops[0] = specUpdateOp(s)
-	return ops
+	return append([]state.Op{specUpdateOp(s)}, newRevision...)
 }
 
 // stopsFirstWarning warns if an update or rollback asks for start-first, but some old tasks must stop first.
