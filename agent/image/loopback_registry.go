@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"crypto/subtle"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"slices"
@@ -44,7 +45,7 @@ type loopbackRegistry struct {
 func (g *loopbackRegistry) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("HEAD "+pathRepository+"/blobs/{digest}", g.serveStat)
-	mux.HandleFunc("POST "+pathUploads, func(w http.ResponseWriter, _ *http.Request) { acceptUpload(w) })
+	mux.HandleFunc("POST "+pathUploads, func(w http.ResponseWriter, _ *http.Request) { acceptUpload(w, 0) })
 	mux.HandleFunc("PATCH "+pathUploads, g.serveUpload)
 	mux.HandleFunc("PUT "+pathUploads, g.serveCommit)
 	mux.HandleFunc("PUT "+pathRepository+"/manifests/{tag}", g.serveManifest)
@@ -71,17 +72,29 @@ func (g *loopbackRegistry) serveStat(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Length", "1") // Docker only copies it to the manifest
 }
 
-func acceptUpload(w http.ResponseWriter) {
+// acceptUpload acknowledges the bytes of an upload. If any of the image's configuration seem to be missing, Docker ends
+// the push before it sends the manifest.
+func acceptUpload(w http.ResponseWriter, received byteCount) {
 	w.Header().Set("Location", pathUploads)
-	w.Header().Set("Range", "0-0") // Docker only copies this size to the manifest
+	w.Header().Set("Range", fmt.Sprintf("0-%d", max(received-1, 0)))
 	w.WriteHeader(http.StatusAccepted)
 }
 
 // serveUpload always reads an upload to its end. Otherwise Docker would record a wrong digest for the layer, or retry.
 func (g *loopbackRegistry) serveUpload(w http.ResponseWriter, r *http.Request) {
-	_ = g.keep(bufio.NewReader(r.Body)) // finish notices what is missing
-	_, _ = io.Copy(io.Discard, r.Body)
-	acceptUpload(w)
+	var received byteCount
+	body := io.TeeReader(r.Body, &received)
+	_ = g.keep(bufio.NewReader(body)) // finish notices what is missing
+	_, _ = io.Copy(io.Discard, body)
+	acceptUpload(w, received)
+}
+
+// byteCount counts the bytes that are written to it.
+type byteCount int64
+
+func (c *byteCount) Write(b []byte) (int, error) {
+	*c += byteCount(len(b))
+	return len(b), nil
 }
 
 // keep stores an upload if it is the image's configuration or a wanted layer.

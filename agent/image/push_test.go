@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -39,8 +40,9 @@ func (e *pushingEngine) ImageInspect(
 	return i, err
 }
 
-// callRegistry makes a request to the registry in an image's name, and returns the status.
-func callRegistry(name, auth, method, path, body string) int {
+// callRegistry makes a request to the registry in an image's name, and returns the response without its body. The
+// response is empty if the request fails.
+func callRegistry(name, auth, method, path, body string) http.Response {
 	host, _, _ := strings.Cut(name, "/")
 	login, _ := registry.DecodeAuthConfig(auth)
 	req, _ := http.NewRequest(method, "http://"+host+pathRepository+path, strings.NewReader(body))
@@ -48,10 +50,10 @@ func callRegistry(name, auth, method, path, body string) int {
 	req.Close = true
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return 0
+		return http.Response{}
 	}
 	resp.Body.Close()
-	return resp.StatusCode
+	return *resp
 }
 
 func (e *pushingEngine) DistributionInspect(
@@ -80,12 +82,20 @@ func (e *pushingEngine) ImagePush(_ context.Context, name string, o dockerimage.
 		digest := digestOf(blob.Bytes())
 		m.Layers = append(m.Layers, descriptor{Digest: digest})
 		isKnown := slices.Contains(e.uploaded, layer)
-		if !isKnown || callRegistry(name, o.RegistryAuth, http.MethodHead, "/blobs/"+digest, "") != http.StatusOK {
-			callRegistry(name, o.RegistryAuth, http.MethodPatch, "/blobs/uploads/", blob.String())
-			e.uploaded = append(e.uploaded, layer)
+		if isKnown {
+			stat := callRegistry(name, o.RegistryAuth, http.MethodHead, "/blobs/"+digest, "")
+			if stat.StatusCode == http.StatusOK {
+				continue
+			}
 		}
+		callRegistry(name, o.RegistryAuth, http.MethodPatch, "/blobs/uploads/", blob.String())
+		e.uploaded = append(e.uploaded, layer)
 	}
-	callRegistry(name, o.RegistryAuth, http.MethodPatch, "/blobs/uploads/", configOf(layers))
+	config := configOf(layers)
+	upload := callRegistry(name, o.RegistryAuth, http.MethodPatch, "/blobs/uploads/", config)
+	if upload.Header.Get("Range") != fmt.Sprintf("0-%d", len(config)-1) {
+		return io.NopCloser(strings.NewReader(`{"error":"short copy"}`)), nil
+	}
 	callRegistry(name, o.RegistryAuth, http.MethodPut, "/manifests/temporary", encoded(m))
 	return io.NopCloser(strings.NewReader(`{"error":"denied"}`)), nil
 }
