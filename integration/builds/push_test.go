@@ -25,44 +25,42 @@ services:
 `,
 }
 
-// BenchmarkEditWithoutSave checks that a node gives an edit's layers to another one without `docker save`, and leaves
-// no names in Docker. It needs an idle machine, because a node saves the image if the push is slow. `make bench-builds`
-// runs it.
-func BenchmarkEditWithoutSave(b *testing.B) {
-	lab.AsRoot(b, "start Docker in a machine's network namespace")
-	m := lab.NewMachines(b, 2)
-	m.Engine = startDockerd(b, m, 1)
+// After an edit, a node gives the new layers to another one without `docker save`, and leaves no names in Docker.
+func TestEditWithoutSave(t *testing.T) {
+	lab.AsRoot(t, "start Docker in a machine's network namespace")
+	m := lab.NewMachines(t, 2)
+	m.Engine = startDockerd(t, m, 1)
 	dockerCommand := "docker -H " + m.Engine
 	m.Start(1, "--listen-addr", lab.MachineAddr(1), "--advertise-addr", lab.MachineAddr(1))
 	m.Engine = ""
 	m.Join(2, "worker", lab.MachineAddr(1)+":2377", "--listen-addr", lab.MachineAddr(2),
 		"--advertise-addr", lab.MachineAddr(2))
 
-	maker := images.Builder{Dir: "bin/images", Source: ".", Out: b.Output()}
+	maker := images.Builder{Dir: "bin/images", Source: ".", Out: t.Output()}
 	files, err := maker.File(images.Shell)
-	check(b, err)
+	check(t, err)
 	files, err = filepath.Abs(files)
-	check(b, err)
-	shell(b, b.TempDir(), fmt.Sprintf("cp %q base.tar; truncate -s 33M zeros; tar -rf base.tar zeros; "+
+	check(t, err)
+	shell(t, t.TempDir(), fmt.Sprintf("cp %q base.tar; truncate -s 33M zeros; tar -rf base.tar zeros; "+
 		"%s import base.tar %s", files, dockerCommand, editBase))
 
-	dir := b.TempDir()
+	dir := t.TempDir()
 	for name, content := range pushProject {
-		put(b, dir, name, content)
+		put(t, dir, name, content)
 	}
-	lab.Eventually(b, patience, "a deploy without a save", func() error { // the first one saves, and so may a slow one
+	lab.Eventually(t, patience, "a deploy without a save", func() error { // the first one saves, and so may a slow one
 		start := time.Now()
-		put(b, dir, "page", rand.Text())
-		shell(b, dir, fmt.Sprintf("%s -H %s deploy --build --wait", m.Binary, m.Nodes[0].Host))
-		saves := shell(b, dir, fmt.Sprintf("%s events --filter event=save --since %s --until 0s", dockerCommand,
+		put(t, dir, "page", rand.Text())
+		shell(t, dir, fmt.Sprintf("%s -H %s deploy --build --wait", m.Binary, m.Nodes[0].Host))
+		saves := shell(t, dir, fmt.Sprintf("%s events --filter event=save --since %s --until 0s", dockerCommand,
 			start.Format(time.RFC3339Nano)))
 		if saves != "" {
 			return fmt.Errorf("the engine reports %s", saves)
 		}
 		return nil
 	})
-	lab.Eventually(b, patience, "no temporary tag or digest", func() error {
-		list := shell(b, dir, dockerCommand+" images --digests")
+	lab.Eventually(t, patience, "no temporary tag or digest", func() error {
+		list := shell(t, dir, dockerCommand+" images --digests")
 		if strings.Contains(list, "127.0.0.1") || strings.Contains(list, "sha256:") {
 			return fmt.Errorf("the engine lists\n%s", list)
 		}
