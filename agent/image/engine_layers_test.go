@@ -94,11 +94,18 @@ func inflated(layer string) string {
 func layersIn(data []byte, id string) (diffIDs, layers []string) {
 	c, files := contents{Sizes: map[string]int64{}}, map[string]string{}
 	for in := tar.NewReader(bytes.NewReader(data)); ; {
-		if _, err := in.Next(); err != nil {
+		h, err := in.Next()
+		if err != nil {
 			break
 		}
-		b, _ := io.ReadAll(in)
-		c.Documents, c.Sizes[digestOf(b)], files[digestOf(b)] = append(c.Documents, b), int64(len(b)), string(b)
+		b := make([]byte, h.Size)
+		if _, err := io.ReadFull(in, b); err != nil {
+			break
+		}
+		digest := digestOf(b)
+		c.Documents = append(c.Documents, b)
+		c.Sizes[digest] = h.Size
+		files[digest] = string(b)
 	}
 	o, err := outlineOf(id, c)
 	if err != nil {

@@ -144,6 +144,9 @@ type fakeEngine struct {
 	mu       sync.Mutex
 	images   map[string][]byte // by ID
 	tags     map[string]string // name → ID
+	// diffIDs are the layers of each image, by ID. They are computed once, because an inspection that reads the archive
+	// can exceed requestTimeout under the race detector.
+	diffIDs map[string][]string
 	// digests are those in registries, by ID.
 	digests map[string][]string
 	// size is the reported size of each image; zero: the length of its archive.
@@ -160,14 +163,16 @@ type fakeEngine struct {
 func newFakeEngine() *fakeEngine {
 	return &fakeEngine{
 		images: map[string][]byte{}, tags: map[string]string{}, digests: map[string][]string{},
-		events: make(chan events.Message),
+		diffIDs: map[string][]string{}, events: make(chan events.Message),
 	}
 }
 
 func (e *fakeEngine) add(id string, data []byte, tags ...string) {
+	diffIDs, _ := layersIn(data, id)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.images[id] = data
+	e.diffIDs[id] = diffIDs
 	for _, t := range tags {
 		e.tags[t] = id
 	}
@@ -209,7 +214,7 @@ func (e *fakeEngine) ImageInspect(
 		Architecture: "amd64",
 		Os:           "linux",
 	}
-	r.RootFS.Layers, _ = layersIn(e.images[id], id)
+	r.RootFS.Layers = e.diffIDs[id]
 	for t, of := range e.tags {
 		if of == id {
 			r.RepoTags = append(r.RepoTags, t)
