@@ -2,6 +2,12 @@ module github.com/meshswarm/meshswarm
 
 go 1.26.8
 
+// The tests and linters unpack other projects' files here.
+ignore (
+	./bin
+	node_modules
+)
+
 require (
 	github.com/adrg/xdg v0.5.3
 	github.com/anishathalye/porcupine v1.3.1

@@ -8,7 +8,7 @@ dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 
 # The tests need Linux, so an overlay hides them from vet.
-find . -name '*_test.go' -not -path './bin/*' -printf '"%p":""\n' | paste -sd, |
+find . -path ./bin -prune -o -name '*_test.go' -printf '"%p":""\n' | paste -sd, |
   sed 's/.*/{"Replace":{&}}/' >"$dir/overlay"
 for target in darwin/arm64 windows/amd64; do
   (
