@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -39,7 +40,7 @@ func inspectCommand(p *command.Program) *cli.Command {
 				if err != nil || !strings.Contains(format, ".Way") {
 					return n, raw, err
 				}
-				out := nodeWithWay{Node: n}
+				out := nodeView{Node: n}
 				if n.Status.State != swarm.NodeStateDown { // the attempt would take seconds
 					ways, _ := pathsFrom(c.Context, node, n.ID) // the rest is worth showing without it
 					out.Way = ways[n.ID]
@@ -50,10 +51,23 @@ func inspectCommand(p *command.Program) *cli.Command {
 	}
 }
 
-// nodeWithWay is a node, with the path by which the answering node reaches it (see PathTo).
-type nodeWithWay struct {
+// nodeView is a node, with the path by which the answering node reaches it (see PathTo).
+type nodeView struct {
 	swarm.Node
 	Way string
+}
+
+// Remedy says how a node that is down, drained or paused gets tasks again. `status` refers users to it.
+func (v nodeView) Remedy() string {
+	switch {
+	case v.Status.State == swarm.NodeStateDown:
+		return "start its machine, or run `meshswarm doctor` there"
+	case health.CannotStart(&v.Node): // making it active would not help
+		return ""
+	case v.Spec.Availability == swarm.NodeAvailabilityDrain, v.Spec.Availability == swarm.NodeAvailabilityPause:
+		return "to give it tasks again, run `meshswarm node update --availability active " + v.ID + "`"
+	}
+	return ""
 }
 
 const nodePretty = `ID:			{{.ID}}
@@ -78,6 +92,9 @@ Status:
 {{- end}}
 {{- with .Way}}
  Way:			{{.}}
+{{- end}}
+{{- with .Remedy}}
+ Next step:		{{.}}
 {{- end}}
 {{- with .ManagerStatus}}
 Manager Status:
