@@ -54,6 +54,7 @@ var CommandHints = map[string]string{
 	"disable":  "`meshswarm boot off` for this machine's node, `meshswarm scale SERVICE=0` for a service",
 	"enable":   "`meshswarm boot on` for this machine's node; services always start with the swarm",
 	"env":      "`meshswarm service update --env-add NAME=VALUE SERVICE`",
+	"events":   "`meshswarm dashboard`, or `docker events` on a manager's meshswarm socket",
 	"redeploy": "`meshswarm deploy` for a changed Compose file, or `meshswarm service restart SERVICE`",
 	"reload":   "`meshswarm deploy` for a changed Compose file, or `meshswarm service restart SERVICE`",
 	"server":   "`meshswarm node add ssh://USER@HOST`",
@@ -136,7 +137,7 @@ var synonyms = map[string][]string{
 }
 
 // engineCommands are commands of docker for one machine's images and containers.
-var engineCommands = strings.Fields("builder buildx commit container diff events export " +
+var engineCommands = strings.Fields("builder buildx commit container diff export " +
 	"import manifest pause plugin rename search system trust unpause wait")
 
 // CommandHint returns the replacement of an unknown command, "" if there is none. rest are the arguments after it,

@@ -27,7 +27,9 @@ func explainCommand(p *command.Program) *cli.Command {
 		ArgsUsage: "SERVICE",
 		Description: "The first lines summarize the service. A table lists the tasks with problems, and another the\n" +
 			"nodes: the order in which they receive new tasks (1 is next), how many tasks they run, and why they do " +
-			"not fit.",
+			"not fit.\n\n" +
+			"\"Another task\" and the order refer to an additional replica. A replica that has data in a volume\n" +
+			"waits for that volume's node instead. NEXT LOOK is when the leader checks a task again.",
 		Flags: []cli.Flag{flags.String(&format, "format,f", command.InspectUsage)},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			if err := command.ExactArgs(c, 1); err != nil {
