@@ -141,7 +141,11 @@ func TestBurst(t *testing.T) {
 }
 
 func downloadAtOnce(t *testing.T, w *nearWorld) {
-	const clients, size = 800, 300_000
+	const clients = 800
+	size := int64(300_000)
+	if raceDetector { // it slows the stack so much that the last clients would wait for longer than busyDialTimeout
+		size = 3000
+	}
 	_ = w.link.dev.raw.Control(func(fd uintptr) {
 		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, 212992)
 	})
