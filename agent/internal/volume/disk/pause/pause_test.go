@@ -165,8 +165,12 @@ func TestJobControl(t *testing.T) {
 		if _, err := p.End(); err != nil || during != "TTT" {
 			t.Fatalf("pause %d: states %s, %v", i, during, err)
 		}
-		polltest.Until(t, "the shell waits, or has ended", func() bool { return strings.Contains("SZ", state(all[0])) })
-		if after := state(all[0]) + state(all[1]); after != "ST" {
+		var shellState string // not read again below: a job's SIGCHLD can wake the shell at any time
+		polltest.Until(t, "the shell waits, or has ended", func() bool {
+			shellState = state(all[0])
+			return shellState == "S" || shellState == "Z"
+		})
+		if after := shellState + state(all[1]); after != "ST" {
 			t.Fatalf("after pause %d, the shell and the stopped job have the states %s", i, after)
 		}
 	}
