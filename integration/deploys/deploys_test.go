@@ -1,11 +1,14 @@
 package deploys
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"os/exec"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -21,6 +24,7 @@ func TestDeploys(t *testing.T) {
 	l := lab.NewOn(t, "", 3, 1)
 	l.LoadArchive(t, lab.EngineHost(t), images.Web, images.Postgres)
 	l.UseWebPorts(t)
+	l.SiteTimeout = time.Minute // a site may hold requests for this long if the old task stops first
 	working := scenarios{
 		"never listens": testNeverListens, "routes move": testRoutesMove, "hooks and history": testHooksAndHistory,
 		"README": testREADME, "stop and start": testStopAndStart,
@@ -89,8 +93,29 @@ func underLoad(t *testing.T, l *lab.Lab, host string, change func()) {
 	stops := []func() load.Report{l.LoadSite(t, 6, host, "/name"), l.LoadSite(t, 0, host, "/slow?for=1s")}
 	change()
 	for _, stop := range stops {
-		if r := stop(); r.Failed > 0 || r.Sent == 0 {
-			t.Errorf("%d of %d requests failed:\n%s", r.Failed, r.Sent, strings.Join(r.Errors, "\n"))
-		}
+		checkNoneFailed(t, stop())
+	}
+}
+
+// loadPort sends requests to a published port of node 2, each over a new connection. A dozen scenarios run at once,
+// so it takes a small share of what the machine can answer.
+func loadPort(t *testing.T, port int) (stop func() load.Report) {
+	t.Helper()
+	url := fmt.Sprintf("http://%s:%d/name", lab.Addr(2), port)
+	lab.AnswerOf(t, url)
+	ctx, cancel := context.WithCancel(t.Context())
+	report := make(chan load.Report, 1)
+	config := load.Config{URLs: []string{url}, Rate: lab.Offered() / 12, Workers: 4, Timeout: time.Minute}
+	go func() { report <- load.Run(ctx, config) }()
+	return func() load.Report {
+		cancel()
+		return <-report
+	}
+}
+
+func checkNoneFailed(t *testing.T, r load.Report) {
+	t.Helper()
+	if r.Failed > 0 || r.Sent == 0 {
+		t.Errorf("%d of %d requests failed:\n%s", r.Failed, r.Sent, strings.Join(r.Errors, "\n"))
 	}
 }

@@ -51,8 +51,8 @@ func (u update) run(t *testing.T, l *lab.Lab) {
 	underLoad(t, l, host, func() {
 		if u.port != 0 {
 			lab.AnswerOf(t, fmt.Sprintf("http://%s:%d/name", lab.Addr(1), u.port))
-			stop := lab.StartLoad(t, u.port, "/name", 2)
-			defer func() { lab.CheckFailures(t, stop(), time.Time{}) }()
+			stop := loadPort(t, u.port)
+			defer func() { checkNoneFailed(t, stop()) }()
 		}
 		expect(t, l, "", "service update --quiet --env-add VERSION=2 "+u.change+" "+u.name, 0)
 		lab.Eventually(t, time.Minute, "the old tasks end", func() error {

@@ -6,13 +6,16 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 )
 
 // Lab is a swarm of nodes in separate processes, on 127.0.0.1, 127.0.0.2, …
 type Lab struct {
 	Binary, Dir, Engine string
 	Nodes               int
-	watch               *watch // nil without nodes
+	// SiteTimeout is how long the clients of LoadSite wait for a response; zero means the default of load.Config.
+	SiteTimeout time.Duration
+	watch       *watch // nil without nodes
 }
 
 // New starts a lab, and removes it at the end of the test. Its leader waits half a minute before it declares a silent

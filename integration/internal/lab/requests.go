@@ -20,8 +20,7 @@ type Result struct {
 }
 
 // StartLoad sends requests to a published port of the given nodes until stop is called, each over a separate
-// connection. There are a few workers per node, with short pauses, so that a machine with two processors is busy, but
-// not overloaded.
+// connection. Each node gets a fifth of the load that the machine can answer, so that it is busy, but not overloaded.
 func StartLoad(t *testing.T, port int, path string, nodes ...int) (stop func() []Result) {
 	t.Helper()
 	for _, n := range nodes {
@@ -32,10 +31,12 @@ func StartLoad(t *testing.T, port int, path string, nodes ...int) (stop func() [
 	var all []Result
 	var wg sync.WaitGroup
 	const workers = 4
+	perNode := fullLoad() / 5
+	pause := workers * time.Second / time.Duration(perNode)
 	for _, n := range nodes {
 		for range workers {
 			wg.Go(func() {
-				tick := time.NewTicker(20 * time.Millisecond)
+				tick := time.NewTicker(pause)
 				defer tick.Stop()
 				for {
 					x := Request(n, port, path)

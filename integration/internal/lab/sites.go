@@ -92,6 +92,7 @@ func (l *Lab) LoadSiteWith(t *testing.T, secure *tls.Config, rate int, host, pat
 			{Rate: share/50 + 1, Once: true, Transport: SiteTransport(i, secure, http1)},
 		} {
 			c.URLs, c.Workers = urls, 64
+			c.Timeout = l.SiteTimeout
 			wg.Go(func() { reports <- load.Run(ctx, c) })
 		}
 	}
