@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/godbus/dbus/v5"
@@ -87,12 +88,36 @@ func (w *shutdownWatch) shuttingDown(ctx context.Context) (bool, error) {
 		if manager == "--user" && command.IsRoot() {
 			continue
 		}
-		out, _ := exec.CommandContext(ctx, "systemctl", manager, "is-system-running").Output() // 1 unless "running"
-		if strings.TrimSpace(string(out)) == "stopping" {
+		if systemState(ctx, manager) == "stopping" {
 			return true, nil
 		}
 	}
 	return false, ctx.Err()
+}
+
+// systemState returns the state of one of systemd's managers, or "" if it gives none. When systemd ends a login, it
+// also signals the processes that start meanwhile. That can hit systemctl, which is then run again.
+func systemState(ctx context.Context, manager string) string {
+	const pause = 50 * time.Millisecond
+	for {
+		out, err := exec.CommandContext(ctx, "systemctl", manager, "is-system-running").Output() // 1 unless "running"
+		if !endedByStopSignal(err) {
+			return strings.TrimSpace(string(out))
+		}
+		if ctxtime.Sleep(ctx, pause) != nil {
+			return ""
+		}
+	}
+}
+
+// endedByStopSignal reports whether a command has died of a signal with which systemd stops a unit.
+func endedByStopSignal(err error) bool {
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	if !ok {
+		return false
+	}
+	status, _ := exit.Sys().(syscall.WaitStatus)
+	return status.Signal() == syscall.SIGTERM || status.Signal() == syscall.SIGHUP
 }
 
 // awaitShutdown returns nil when logind announces a shutdown, which it does before any unit stops.
