@@ -24,7 +24,6 @@ func TestDeploys(t *testing.T) {
 	l := lab.NewOn(t, "", 3, 1)
 	l.LoadArchive(t, lab.EngineHost(t), images.Web, images.Postgres)
 	l.UseWebPorts(t)
-	l.SiteTimeout = time.Minute // a site may hold requests for this long if the old task stops first
 	working := scenarios{
 		"never listens": testNeverListens, "routes move": testRoutesMove, "hooks and history": testHooksAndHistory,
 		"README": testREADME, "stop and start": testStopAndStart,

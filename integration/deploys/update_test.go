@@ -42,6 +42,11 @@ var updates = []update{
 }
 
 func (u update) run(t *testing.T, l *lab.Lab) {
+	if u.stopsFirst {
+		patient := *l
+		patient.SiteTimeout = time.Minute // the site may hold requests for this long
+		l = &patient
+	}
 	host := u.name + ".test"
 	if u.port != 0 {
 		u.create += fmt.Sprintf(" --publish %d:8080", u.port)
