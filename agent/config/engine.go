@@ -20,16 +20,20 @@ import (
 func EngineClient(dockerHost string) (*client.Client, error) {
 	dockerHost = cmp.Or(dockerHost, EngineAddr("", ""), client.DefaultDockerHost)
 	var own *http.Client
+	var base *http.Transport
 	engine, err := client.NewClientWithOpts(client.FromEnv, client.WithAPIVersionNegotiation(),
 		client.WithHost(dockerHost), func(c *client.Client) error {
 			own = c.HTTPClient()
+			base, _ = own.Transport.(*http.Transport) // WithHost refuses any other
 			return client.WithHTTPClient(own)(c)
 		})
 	if err != nil {
 		return nil, fmt.Errorf("container engine: %w: check --docker-host", err)
 	}
+	// Wrap the transport only now: the client must find its TLS settings first.
+	own.Transport = newShutdownGuard(own.Transport, base)
 	if os.Getenv(client.EnvOverrideAPIVersion) == "" {
-		own.Transport = &renegotiator{next: own.Transport} // only now: the client must find its TLS settings first
+		own.Transport = &renegotiator{next: own.Transport}
 	}
 	return engine, nil
 }

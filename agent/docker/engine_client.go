@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/url"
 	"path/filepath"
 	"slices"
@@ -86,9 +87,9 @@ func (ec *engineClient) renegotiate(ctx context.Context) {
 	if err != nil {
 		return // it is away again
 	}
-	dial := ec.api.Dialer()
+	// It keeps no connection: an engine that is shutting down would still create containers over it.
 	c, err := client.NewClientWithOpts(client.WithVersionFromEnv(), client.WithAPIVersionNegotiation(),
-		client.WithDialContext(func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }))
+		client.WithHTTPClient(withoutKeepAlives(ec.api)))
 	if err != nil {
 		return
 	}
@@ -96,6 +97,15 @@ func (ec *engineClient) renegotiate(ctx context.Context) {
 	if c.ClientVersion() != ec.versioned().ClientVersion() {
 		ec.renegotiated.Store(c)
 	}
+}
+
+// withoutKeepAlives returns an HTTP client that makes a new connection to api's engine for each request.
+func withoutKeepAlives(api *client.Client) *http.Client {
+	dial := api.Dialer()
+	return &http.Client{Transport: &http.Transport{
+		DisableKeepAlives: true,
+		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
+	}}
 }
 
 // hasSubpaths reports whether the engine can mount a part of a volume.

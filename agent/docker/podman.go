@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -74,16 +73,11 @@ func InspectEngine(ctx context.Context, api *client.Client) (Engine, error) {
 
 // getRaw makes a request that Docker's client does not have.
 func getRaw(ctx context.Context, api *client.Client, path string) (http.Header, []byte, error) {
-	dial := api.Dialer()
-	h := http.Client{Transport: &http.Transport{
-		DisableKeepAlives: true,
-		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
-	}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://engine/"+path, nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	resp, err := h.Do(req)
+	resp, err := withoutKeepAlives(api).Do(req)
 	if err != nil {
 		return nil, nil, err
 	}
