@@ -197,6 +197,9 @@ func (s *set) takeNext(ctx context.Context, v *state.VolumeSet) error {
 		}
 	})
 	if ctx.Err() != nil {
+		if err == nil {
+			s.noteStored() // the senders may outlive this job, and its successor waits for a whole interval
+		}
 		return err
 	}
 	if current, _ := s.view(); followsWAL(current) && !postponed(err) {

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -163,5 +164,43 @@ func TestRestoreInPlace(t *testing.T) {
 	headers, _ := w.snapshots("self", "self")
 	if h := headers[0]; !h.Kept || h.Reason != "before the restore of "+old || steps() != "[remove] 1" {
 		t.Errorf("the newest snapshot is %+v, and the disk has done %s", h, steps())
+	}
+}
+
+// endsAtCommit is the context of a job that is stopped just as it has committed a snapshot.
+type endsAtCommit struct {
+	context.Context
+	wal   *walState
+	began time.Time
+}
+
+func (c endsAtCommit) Err() error {
+	c.wal.mu.Lock()
+	defer c.wal.mu.Unlock()
+	if c.wal.taken.After(c.began) {
+		return context.Canceled
+	}
+	return c.Context.Err()
+}
+
+// A new policy replaces the job that takes the snapshots, but not those that send them.
+func TestSnapshotOfStoppedJobWakesSenders(t *testing.T) {
+	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Policy = state.CopyPolicy{} })
+	held := newSet(w.nodes["self"], "s") // no job runs on it
+	held.dir = t.TempDir()
+	v, _ := held.view()
+	held.tell(v, func(r *state.VolumeSetReport) { r.Status = &state.HolderStatus{} })
+	_, stored, err := held.newest(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if err := held.takeNext(endsAtCommit{t.Context(), held.wal, time.Now()}, v); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case <-stored:
+	default:
+		t.Error("the senders still wait for a snapshot")
 	}
 }
