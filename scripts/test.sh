@@ -29,7 +29,9 @@ trap 'report; exit 130' INT
 # Only `make check` takes results from Go's cache.
 count=-count=1
 [ "$plan" != check ] || count=
-gotest() { go test -json -vet=off -timeout 40m -exec "'$runner' guard" $count "$@"; }
+# The limit is for a whole package, and is only there to end a test that hangs. On two slow cores, integration/volumes
+# can take over 40 minutes, because it shares them with four other packages.
+gotest() { go test -json -vet=off -timeout 60m -exec "'$runner' guard" $count "$@"; }
 # `make test` has given each property its 100 cases; races show in fewer.
 cases=20
 [ "$plan" != long ] || cases=100
