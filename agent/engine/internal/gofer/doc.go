@@ -15,7 +15,8 @@
 //
 // lisafs calls the methods from many goroutines.
 //
-//	gofer.go      the process, its filter and its mounts
+//	gofer.go      the process and its mounts
+//	filter.go     its seccomp filter
 //	extension.go  the same server in gVisor's own gofer process
 //	file.go       finding and describing files
 //	change.go     owners, modes, sizes, times and attributes

@@ -63,7 +63,7 @@ func (e *Extension) PrepareGofer(c extension.GoferPrepareContext) (_ extension.G
 // SeccompRules implements extension.Extension.
 func (e *Extension) SeccompRules() seccomp.SyscallRules {
 	if e.server == nil {
-		return seccomp.NewSyscallRules()
+		return libcRules()
 	}
 	return extraRules().Add(unix.SYS_FCHDIR, seccomp.PerArg{seccomp.EqualTo(e.descriptors)})
 }

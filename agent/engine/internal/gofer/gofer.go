@@ -3,17 +3,12 @@ package gofer
 import (
 	"fmt"
 	"sync"
-	"time"
 
 	"golang.org/x/sys/unix"
 	"gvisor.dev/gvisor/pkg/abi/linux"
 	"gvisor.dev/gvisor/pkg/lisafs"
-	"gvisor.dev/gvisor/pkg/log"
-	"gvisor.dev/gvisor/pkg/seccomp"
 	"gvisor.dev/gvisor/pkg/unet"
-	"gvisor.dev/gvisor/runsc/config"
 	"gvisor.dev/gvisor/runsc/fsgofer"
-	"gvisor.dev/gvisor/runsc/fsgofer/filter"
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/owners"
 )
@@ -88,34 +83,6 @@ func serve(c Config, confine func(sockets bool) error) error {
 	}
 	files.Wait()
 	return nil
-}
-
-func installFilter(sockets bool) error {
-	time.AfterFunc(time.Hour, func() {}).Stop() // Go makes its epoll with the first timer, which the filter forbids
-	defer log.SetTarget(log.Log().Emitter)
-	log.SetLevel(log.Warning)
-	log.SetTarget(&log.MultiEmitter{}) // gVisor warns about each filter that it has not compiled in advance
-	return filter.Install(filter.Options{
-		UDSOpenEnabled:   sockets,
-		UDSCreateEnabled: sockets,
-		CgoEnabled:       config.CgoEnabled,
-		ExtraRules:       []seccomp.SyscallRules{extraRules()},
-	})
-}
-
-// extraRules allow the system calls that this server needs and gVisor's own does not. They follow the links in
-// /proc/self/fd.
-func extraRules() seccomp.SyscallRules {
-	return seccomp.MakeSyscallRules(map[uintptr]seccomp.SyscallRule{
-		unix.SYS_GETXATTR:    seccomp.MatchAll{},
-		unix.SYS_SETXATTR:    seccomp.MatchAll{},
-		unix.SYS_LISTXATTR:   seccomp.MatchAll{},
-		unix.SYS_REMOVEXATTR: seccomp.MatchAll{},
-		unix.SYS_LINKAT: seccomp.PerArg{
-			seccomp.AnyValue{}, seccomp.AnyValue{}, seccomp.NonNegativeFD{}, seccomp.AnyValue{},
-			seccomp.EqualTo(unix.AT_SYMLINK_FOLLOW),
-		},
-	})
 }
 
 // mount is a lisafs.ConnectionImpl. It supports the messages that gVisor's own does.
