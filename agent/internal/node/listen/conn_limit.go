@@ -24,6 +24,9 @@ const flushTime = time.Second
 // one (without a request), so that clients that send nothing, or send it slowly, cannot keep others out. It replaces
 // the one that has been idle the longest, of the client address that has most idle connections. If all connections are
 // busy, the new one waits.
+//
+// An address that holds more than half of the connections, busy or not, loses its idle ones first. It never replaces a
+// connection of another address: its new one is refused instead.
 type connLimit struct {
 	net.Listener
 	limit int
@@ -31,18 +34,20 @@ type connLimit struct {
 	done  chan struct{}
 	once  sync.Once
 
-	mu    sync.Mutex
-	count int
-	idle  *list.List // of *limitedConn, the longest idle first
+	mu         sync.Mutex
+	count      int
+	perAddress map[string]int // open connections
+	idle       *list.List     // of *Conn, the longest idle first
 }
 
 func newConnLimit(ln net.Listener, limit int) *connLimit {
 	return &connLimit{
-		Listener: ln,
-		limit:    limit,
-		freed:    make(chan struct{}, 1),
-		done:     make(chan struct{}),
-		idle:     list.New(),
+		Listener:   ln,
+		limit:      limit,
+		freed:      make(chan struct{}, 1),
+		done:       make(chan struct{}),
+		perAddress: map[string]int{},
+		idle:       list.New(),
 	}
 }
 
@@ -89,16 +94,33 @@ func ConnOf(r *http.Request) *Conn {
 	return conn
 }
 
+// errRefused means that a new connection's address already has more than its share.
+var errRefused = errors.New("too many connections from this address")
+
 // Accept implements net.Listener.
 func (l *connLimit) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
 	for {
-		conn, oldest := l.admit(c)
-		if conn != nil {
+		c, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		conn, err := l.admit(c)
+		if err == nil {
 			return conn, nil
+		}
+		_ = c.Close()
+		if !errors.Is(err, errRefused) {
+			return nil, err
+		}
+	}
+}
+
+// admit makes room for c, or waits for it. It fails with errRefused or net.ErrClosed.
+func (l *connLimit) admit(c net.Conn) (*Conn, error) {
+	for {
+		conn, oldest, err := l.tryAdmit(c)
+		if conn != nil || err != nil {
+			return conn, err
 		}
 		if oldest != nil {
 			_ = oldest.Close()
@@ -107,24 +129,34 @@ func (l *connLimit) Accept() (net.Conn, error) {
 		select {
 		case <-l.freed:
 		case <-l.done:
-			_ = c.Close()
 			return nil, net.ErrClosed
 		}
 	}
 }
 
-// admit accepts c, or returns the idle connection to close first. It returns neither if all are busy.
-func (l *connLimit) admit(c net.Conn) (conn, oldest *Conn) {
+// tryAdmit accepts c, refuses it, or returns the idle connection to close first. It returns nothing if all are busy.
+func (l *connLimit) tryAdmit(c net.Conn) (conn, oldest *Conn, err error) {
+	from, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // a unix socket's has none
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.count < l.limit {
 		l.count++
-		from, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // a unix socket's has none
+		l.perAddress[from]++
 		conn = &Conn{Conn: c, connLimit: l, from: from}
 		conn.idleEntry = l.idle.PushBack(conn)
-		return conn, nil
+		return conn, nil, nil
 	}
-	return nil, l.longestIdle()
+	oldest = l.longestIdle()
+	replacesAnother := oldest != nil && oldest.from != from
+	if replacesAnother && l.holdsMajority(from) {
+		return nil, nil, errRefused
+	}
+	return nil, oldest, nil
+}
+
+// holdsMajority reports whether an address has more than half of the allowed connections. The caller holds mu.
+func (l *connLimit) holdsMajority(from string) bool {
+	return l.perAddress[from] > l.limit/2
 }
 
 // longestIdle returns the connection to close for a new one; nil if all are busy. The caller holds mu.
@@ -134,11 +166,24 @@ func (l *connLimit) longestIdle() (first *Conn) {
 		count[e.Value.(*Conn).from]++
 	}
 	for e := l.idle.Front(); e != nil; e = e.Next() {
-		if conn := e.Value.(*Conn); first == nil || count[conn.from] > count[first.from] {
+		conn := e.Value.(*Conn)
+		if l.holdsMajority(conn.from) {
+			return conn
+		}
+		if first == nil || count[conn.from] > count[first.from] {
 			first = conn
 		}
 	}
 	return first
+}
+
+// release frees the place of a closed connection. The caller holds mu.
+func (l *connLimit) release(from string) {
+	l.count--
+	l.perAddress[from]--
+	if l.perAddress[from] == 0 {
+		delete(l.perAddress, from)
+	}
 }
 
 // open returns the number of connections.
@@ -227,7 +272,7 @@ func (c *Conn) Close() error {
 	if !c.closed {
 		c.closed = true
 		c.removeIdleLocked()
-		c.connLimit.count--
+		c.connLimit.release(c.from)
 	}
 	c.connLimit.mu.Unlock()
 	c.connLimit.signalFreed()

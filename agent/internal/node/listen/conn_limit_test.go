@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -155,6 +156,81 @@ func TestMetricsFlood(t *testing.T) {
 	}
 	if err := <-done; !errors.Is(err, http.ErrServerClosed) {
 		t.Error(err)
+	}
+}
+
+func TestWhichConnectionIsClosed(t *testing.T) {
+	type client struct {
+		from byte // the last byte of its address
+		busy bool
+	}
+	idle := func(from byte) client { return client{from: from} }
+	busy := func(from byte) client { return client{from: from, busy: true} }
+	const limit = 4
+	for name, tc := range map[string]struct {
+		clients []client // in the order in which they connect
+		closed  []int    // indexes of clients
+	}{
+		"the longest idle": {
+			[]client{busy(1), idle(2), idle(3), idle(4), idle(5)}, []int{1},
+		},
+		"of the address with most idle ones": {
+			[]client{idle(1), idle(2), idle(2), idle(3), idle(4)}, []int{1},
+		},
+		"a flood replaces its own last idle one": {
+			[]client{idle(1), busy(2), busy(2), idle(2), idle(2)}, []int{3},
+		},
+		"another address replaces the flood's last idle one": {
+			[]client{idle(1), busy(2), busy(2), idle(2), idle(3)}, []int{3},
+		},
+		"a busy flood is refused": {
+			[]client{idle(1), busy(2), busy(2), busy(2), idle(2), idle(2)}, []int{4, 5},
+		},
+		"a refusal keeps no other address waiting": {
+			[]client{idle(1), busy(2), busy(2), busy(2), idle(2), idle(3)}, []int{0, 4},
+		},
+		"idle addresses do not keep out a busy one": {
+			[]client{busy(1), busy(1), idle(2), idle(3), idle(1)}, []int{2},
+		},
+		"closed connections do not count": {
+			[]client{idle(1), idle(1), idle(1), idle(2), idle(3), idle(4), idle(5), idle(1)}, []int{0, 1, 2, 3},
+		},
+		"none if all are busy": {
+			[]client{busy(1), busy(1), busy(1), busy(1), idle(1)}, nil,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Test(t, func(t *testing.T) {
+				ln := pipes{make(chan net.Conn), make(chan struct{})}
+				block := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
+				srv := &http.Server{Handler: http.HandlerFunc(block)}
+				go func() { _ = newConnLimit(ln, limit).serve(srv, nil) }()
+				defer srv.Close()
+
+				ended := make(chan int, len(tc.clients))
+				for i, c := range tc.clients {
+					near, far := net.Pipe()
+					ln.conns <- pipeFrom{far, net.TCPAddr{IP: net.IPv4(192, 0, 2, c.from), Port: 1}}
+					go func() {
+						if c.busy {
+							_, _ = io.WriteString(near, "GET / HTTP/1.1\r\nHost: d\r\n\r\n")
+						}
+						_, _ = io.Copy(io.Discard, near)
+						ended <- i
+					}()
+					synctest.Wait()
+				}
+
+				var closed []int
+				for len(ended) > 0 {
+					closed = append(closed, <-ended)
+				}
+				slices.Sort(closed)
+				if !slices.Equal(closed, tc.closed) {
+					t.Errorf("closed connections %v, want %v", closed, tc.closed)
+				}
+			})
+		})
 	}
 }
 
