@@ -54,7 +54,9 @@ func (p *predecessor) run(ctx context.Context, out func([]packet.Packet)) error 
 		}
 		out(pkts)
 	}, func(netip.Addr) {})
-	if errors.Is(err, os.ErrDeadlineExceeded) { // the socket is for the next process
+	handedOver := errors.Is(err, os.ErrDeadlineExceeded) // the socket is for the next process
+	if handedOver || ctx.Err() != nil {
+		// The old process still has its connections. This process's stack would reset them if it got their packets.
 		close(p.stopped)
 		<-ctx.Done()
 		return nil

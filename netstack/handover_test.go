@@ -227,6 +227,10 @@ func (m *machine) open(t *testing.T) (all []net.Conn, check func(when string)) {
 		sizes[m.dial(t, "udp", "port")] = 1
 	}
 	sizes[m.dial(t, "tcp", "port")], sizes[m.dial(t, "tcp", "203.0.113.9:80")] = 1<<20, 1<<20
+	remote := map[net.Conn]net.Addr{} // a task's connection forgets it when it is reset
+	for c := range sizes {
+		remote[c] = c.RemoteAddr()
+	}
 	first := map[net.Conn]string{}
 	check = func(when string) {
 		t.Helper()
@@ -236,8 +240,7 @@ func (m *machine) open(t *testing.T) (all []net.Conn, check func(when string)) {
 				first[c], all = got, append(all, c)
 			}
 			if err != nil || got != first[c] {
-				t.Fatalf("%s: %s to %s: %q, at first %q: %v", when, c.RemoteAddr().Network(), c.RemoteAddr(), got,
-					first[c], err)
+				t.Fatalf("%s: %s to %s: %q, at first %q: %v", when, remote[c].Network(), remote[c], got, first[c], err)
 			}
 		}
 	}
@@ -288,6 +291,36 @@ func TestConnectionsOutliveAgents(t *testing.T) {
 	}
 	polltest.Until(t, "the new agent knows of that", func() bool { return !third.HasPredecessor() })
 	m.open(t)
+}
+
+// While an agent stops, its stack may still get packets. It would reset the connections of an old agent, which the next
+// one can continue.
+func TestConnectionsStayUntilOldAgentEnds(t *testing.T) {
+	for name, oldEnds := range map[string]bool{"the old agent ends": true, "the new agent stops": false} {
+		t.Run(name, func(t *testing.T) {
+			theirs, own := socketPair(t)
+			defer theirs.Close()
+			conn := Tuple{
+				Local:  netip.MustParseAddrPort("203.0.113.9:80"),
+				Remote: netip.MustParseAddrPort("10.0.16.2:4000"),
+			}
+			old := predecessors{newPredecessor(own, []Tuple{conn})}
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			if oldEnds {
+				_ = theirs.Close()
+			} else {
+				stop()
+			}
+			if err := old[0].run(ctx, nil); err != nil {
+				t.Fatal(err)
+			}
+			want := !oldEnds
+			if old.any() != want || old.has(conn) != want {
+				t.Errorf("the old agent runs: %t, has its connection: %t; want %t", old.any(), old.has(conn), want)
+			}
+		})
+	}
 }
 
 // A task's UDP socket keeps its address outside.
