@@ -125,10 +125,10 @@ func TestTenThousandFlows(t *testing.T) {
 	for end, now := n1.flows.clock.Load()+idleClosed+20, n1.flows.clock.Load(); now < end; now++ {
 		n1.flows.age(now)
 	}
-	n, mine := n1.flows.count.Load(), client.link.flows.Load()
-	if n != 0 || mine != 0 {
-		t.Errorf("%d flows are left, %d of the task's", n, mine)
-	}
+	// The fabric's own tick may have joined in, and still be removing a flow.
+	polltest.Until(t, "neither the node nor the task has a flow", func() bool {
+		return n1.flows.count.Load() == 0 && client.link.flows.Load() == 0
+	})
 	noBuffersInUse(t)
 	clear(served)
 	if kept := heapInUse() - heap; kept > 4<<20 {
