@@ -47,6 +47,8 @@ type ipStack struct {
 	inUse func(Tuple) bool
 	// closing is set before close aborts the endpoints.
 	closing atomic.Bool
+	// dialUDPMu is held from finding a free UDP port until it is taken.
+	dialUDPMu sync.Mutex
 
 	mu  sync.Mutex
 	own map[netip.Addr]struct{} // the addresses that the NIC has

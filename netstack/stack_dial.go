@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"gvisor.dev/gvisor/pkg/tcpip"
+	"gvisor.dev/gvisor/pkg/tcpip/stack"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/udp"
 	"gvisor.dev/gvisor/pkg/waiter"
@@ -107,9 +108,39 @@ func stackError(doing string, err tcpip.Error) error {
 
 var errRefused = errors.New("connection refused")
 
-// dialUDP opens a connected UDP socket from src to dst. If src's port is in use, it chooses one.
+// dialUDP opens a connected UDP socket from src to dst. If src's port is zero, it chooses one that is free for dst.
+//
+// Otherwise src identifies a client, which may have several sockets to dst: see stackPacketConn.claimAnswers.
 func (ip *ipStack) dialUDP(src, dst netip.AddrPort) (*stackPacketConn, error) {
-	return fromFreePort(src, func(src netip.AddrPort) (*stackPacketConn, error) { return ip.openUDP(src, dst) })
+	ip.dialUDPMu.Lock()
+	defer ip.dialUDPMu.Unlock()
+	return fromFreePort(src, func(local netip.AddrPort) (*stackPacketConn, error) {
+		portChosen := local != src
+		if portChosen && ip.hasUDP(local, dst) {
+			return nil, fmt.Errorf("bind to %s: %w", local, errPortTaken)
+		}
+		return ip.openUDP(local, dst)
+	})
+}
+
+// hasUDP reports whether a socket of this process, or of an earlier one, gets the datagrams from remote to local.
+func (ip *ipStack) hasUDP(local, remote netip.AddrPort) bool {
+	if ip.udpReceiver(local, remote) != nil {
+		return true
+	}
+	return ip.inUse != nil && ip.inUse(Tuple{UDP: true, Local: local, Remote: remote})
+}
+
+// udpReceiver returns the endpoint that gets the datagrams from remote to local, or nil.
+func (ip *ipStack) udpReceiver(local, remote netip.AddrPort) tcpip.Endpoint {
+	id := stack.TransportEndpointID{
+		LocalAddress:  tcpipAddr(local.Addr()),
+		LocalPort:     local.Port(),
+		RemoteAddress: tcpipAddr(remote.Addr()),
+		RemotePort:    remote.Port(),
+	}
+	ep, _ := ip.FindTransportEndpoint(protocolOf(local.Addr()), udp.ProtocolNumber, id, nicID).(tcpip.Endpoint)
+	return ep
 }
 
 // openUDP binds a UDP socket to local, and connects it to remote if that is valid.
@@ -119,7 +150,7 @@ func (ip *ipStack) openUDP(local, remote netip.AddrPort) (*stackPacketConn, erro
 	if err != nil {
 		return nil, stackError("open socket", err)
 	}
-	// Sockets that share a source port have different destinations.
+	// Connected sockets may share a port. Unlike for TCP, gVisor allows that even if they have the same destination.
 	ep.SocketOptions().SetReuseAddress(remote.IsValid())
 	if err := ep.Bind(fullAddr(local)); err != nil {
 		ep.Close()
@@ -132,7 +163,7 @@ func (ip *ipStack) openUDP(local, remote netip.AddrPort) (*stackPacketConn, erro
 		}
 	}
 	ep.SocketOptions().SetReceiveBufferSize(udpBuffer, true)
-	return newStackPacketConn(wq, ep), nil
+	return newStackPacketConn(ip, wq, ep, Tuple{UDP: true, Local: local, Remote: remote}), nil
 }
 
 // stackListener is a TCP listener of the stack.

@@ -15,12 +15,14 @@ import (
 // stackPacketConn is a UDP socket of the gVisor stack.
 type stackPacketConn struct {
 	*gonet.UDPConn
-	ep tcpip.Endpoint
-	wq *waiter.Queue
+	ip    *ipStack
+	ep    tcpip.Endpoint
+	wq    *waiter.Queue
+	tuple Tuple // without Remote if the socket is not connected
 }
 
-func newStackPacketConn(wq *waiter.Queue, ep tcpip.Endpoint) *stackPacketConn {
-	return &stackPacketConn{UDPConn: gonet.NewUDPConn(wq, ep), ep: ep, wq: wq}
+func newStackPacketConn(ip *ipStack, wq *waiter.Queue, ep tcpip.Endpoint, tuple Tuple) *stackPacketConn {
+	return &stackPacketConn{UDPConn: gonet.NewUDPConn(wq, ep), ip: ip, ep: ep, wq: wq, tuple: tuple}
 }
 
 // next waits for a datagram, and returns it in a chunk, which the caller puts back into chunks.
@@ -61,6 +63,9 @@ func (c *stackPacketConn) tryRead(b []byte) (int, netip.AddrPort, error) {
 // send sends a datagram. to may be invalid if the socket is connected. A datagram is lost if the queue is full, as in
 // any network.
 func (c *stackPacketConn) send(b []byte, to netip.AddrPort) error {
+	if err := c.claimAnswers(); err != nil {
+		return err
+	}
 	var opts tcpip.WriteOptions
 	if to.IsValid() {
 		opts.To = new(fullAddr(to))
@@ -75,4 +80,19 @@ func (c *stackPacketConn) send(b []byte, to netip.AddrPort) error {
 		return errRefused
 	}
 	return fmt.Errorf("send to the stack: %s", err)
+}
+
+// claimAnswers makes a connected socket the one that gets its peer's datagrams.
+//
+// A client that reaches a task through several nodes or ports has a socket for each, all with the same addresses. It
+// expects an answer from where it has just sent to, but gVisor delivers to the socket that was connected last.
+func (c *stackPacketConn) claimAnswers() error {
+	local, remote := c.tuple.Local, c.tuple.Remote
+	if !remote.IsValid() || c.ip.udpReceiver(local, remote) == c.ep {
+		return nil
+	}
+	if err := c.ep.Connect(fullAddr(remote)); err != nil {
+		return stackError("connect to "+remote.String(), err)
+	}
+	return nil
 }
