@@ -94,7 +94,6 @@ func (s *layersSwarm) deploy(t *testing.T, builder layersNode, base string) stri
 }
 
 func TestLayers(t *testing.T) {
-	lab.OnlyOnce(t)
 	lab.AsRoot(t, "start nodes of several accounts and engines")
 	t.Run("only new ones", testOnlyNewLayers)
 	if !skiptest.Once() {
