@@ -127,6 +127,9 @@ func (m *membership) newKeyring() *cert.Keyring {
 			return m.plane.Stack.DialPeer(ctx, to)
 		},
 		Answers: func(node netip.Addr) bool { return m.plane.Answers(node) },
-		Logger:  m.settings.Logger.With("component", "certificates"),
+		RelayKeepalives: func(holder, client net.Conn) func() {
+			return m.plane.Stack.RelayKeepalives(holder, client)
+		},
+		Logger: m.settings.Logger.With("component", "certificates"),
 	})
 }

@@ -86,6 +86,9 @@ func (m nodeMeter) describe(r *stats.Report) {
 	r.TrafficBudget = ownapi.TrafficBudget{
 		Size: uint64(budget.Size), Used: uint64(budget.Used), Refusals: budget.Refusals, Refusing: budget.Refusing,
 	}
+	for _, s := range budget.Shortages {
+		r.Shortages = append(r.Shortages, ownapi.Shortage{Service: s.Service, Cause: string(s.Cause), Count: s.Count})
+	}
 	paths := m.plane.Paths()
 	for id, n := range m.plane.Assignments.Get().Nodes {
 		switch {

@@ -43,13 +43,8 @@ func (hostDialer) ListenPacket(ctx context.Context, network string) (net.PacketC
 }
 
 const (
-	// The connections of one task, and of all. Each needs a file descriptor of this process.
-	maxTaskConns   = 4096
-	maxEgressConns = 16384
-	// The UDP sockets that a task keeps when the table is full, and the table's size. Each needs a socket of this
-	// process.
+	// taskUDPShare is how many UDP sockets a task keeps when the table is full.
 	taskUDPShare = 512
-	maxUDPFlows  = 8192
 	// egressDialTimeout is how long a destination may take to accept. The task's SYNs are not answered meanwhile.
 	egressDialTimeout = 30 * time.Second
 )
@@ -65,7 +60,6 @@ type egress struct {
 	tcp      *tcp.Forwarder
 	udp      *egressUDP
 	attempts *attempts
-	conns    *connLimit
 	pings    *pinger
 	flows    flowSet[netip.Addr] // by task
 }
@@ -74,7 +68,6 @@ func newEgress(run *proxyRun) *egress {
 	e := &egress{
 		ip: run.ip, tables: run.proxy.tables, outside: run.proxy.outside, run: run,
 		attempts: newAttempts(attemptLimits{maxDestinationAttempts, maxTaskAttempts, maxAttempts}),
-		conns:    newConnLimit(maxTaskConns, maxEgressConns),
 		udp:      newEgressUDP(run),
 	}
 	const unlimited = math.MaxInt // the forwarder would drop an admitted SYN without a word

@@ -61,3 +61,6 @@ type siteConn struct {
 
 // RemoteAddr implements net.Conn. gVisor's is nil once the task has reset the connection.
 func (c siteConn) RemoteAddr() net.Addr { return c.task }
+
+// NetConn is for tcpconn.Innermost.
+func (c siteConn) NetConn() net.Conn { return c.stackConn }

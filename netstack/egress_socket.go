@@ -55,7 +55,7 @@ func openEgressSocket(ctx context.Context, p *proxy, task netip.Addr) (egressSoc
 	}
 	if u, ok := pc.(*net.UDPConn); ok {
 		s := &hostEgressSocket{udpSocket: udpSocket{UDPConn: u, v6: task.Is6()}}
-		s.prepareForBursts(p.metrics.overflows)
+		s.prepareForBursts(func(n uint32) { p.overflowed(p.tables().serviceOf(task), n) })
 		return s, nil
 	}
 	return otherEgressSocket{pc, task.Is6()}, nil

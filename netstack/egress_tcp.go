@@ -13,6 +13,7 @@ import (
 	"gvisor.dev/gvisor/pkg/waiter"
 
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
+	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
 )
 
 // handleTCP handles the segments that belong to no connection of the stack. It passes a permitted SYN to the forwarder,
@@ -30,6 +31,7 @@ func (e *egress) handleTCP(id stack.TransportEndpointID, pkt *stack.PacketBuffer
 	case noRoom:
 		// The SYN is dropped, not refused, so the client's kernel tries again after a second.
 		e.run.proxy.metrics.egress.WithLabelValues("tcp", "limit").Inc()
+		e.run.proxy.budget.Drop(e.tables().serviceOf(src.Addr()), budget.Attempts, 1)
 		return true
 	case repeated:
 		return true
@@ -59,7 +61,8 @@ func (e *egress) forwardTCP(r *tcp.ForwarderRequest) {
 		e.acceptSite(r, t.siteServer(src.Addr(), dst))
 		return
 	}
-	if !e.acquire(src.Addr()) {
+	claim := e.claimOf(src.Addr(), hostSpliceCost)
+	if !e.run.admit(claim) {
 		e.run.proxy.metrics.egress.WithLabelValues("tcp", "limit").Inc()
 		r.Complete(withReset)
 		e.attempts.release(id)
@@ -69,28 +72,17 @@ func (e *egress) forwardTCP(r *tcp.ForwarderRequest) {
 	e.attempts.release(id)
 	if err != nil {
 		e.run.proxy.metrics.egress.WithLabelValues("tcp", "failed").Inc()
-		e.release(src.Addr())
+		e.run.release(claim)
 		return
 	}
 	e.run.proxy.metrics.egress.WithLabelValues("tcp", "ok").Inc()
-	e.splice(src.Addr(), in, out)
+	e.splice(src.Addr(), &taskConn{client: out, task: in, claim: claim})
 }
 
-// acquire reports whether a task may have one more connection. If so, release must follow.
-func (e *egress) acquire(task netip.Addr) bool {
-	if !e.conns.Acquire(task) {
-		return false
-	}
-	if !e.run.proxy.budget.Extend(task, budget.StackConn) {
-		e.conns.Release(task)
-		return false
-	}
-	return true
-}
-
-func (e *egress) release(task netip.Addr) {
-	e.conns.Release(task)
-	e.run.proxy.budget.Release(task, budget.StackConn)
+// claimOf returns the claim for a socket of the host that stands for one of a task.
+func (e *egress) claimOf(task netip.Addr, bytes int64) budget.Claim {
+	service := e.tables().serviceOf(task)
+	return budget.Claim{Service: service, Client: ipv6only.Origin(task), Bytes: bytes, Files: 1, Preferred: true}
 }
 
 // open dials the destination, and then accepts the task's connection.
@@ -120,6 +112,8 @@ func (e *egress) dial(id stack.TransportEndpointID, dst netip.AddrPort) (duplex,
 	e.attempts.beginDial(id, cancel)
 	c, err := e.outside.DialContext(ctx, "tcp", dst)
 	if e.attempts.endDial(id) {
+		task, _ := idAddrs(id)
+		e.run.proxy.budget.Drop(e.tables().serviceOf(task.Addr()), budget.Attempts, 1)
 		if err == nil {
 			duplexOf(c).abort()
 		}
@@ -132,12 +126,10 @@ func (e *egress) dial(id stack.TransportEndpointID, dst netip.AddrPort) (duplex,
 }
 
 // splice joins a task's connection with that to the outside until both have ended.
-func (e *egress) splice(task netip.Addr, in, out duplex) {
-	c := &taskConn{client: out, task: in}
+func (e *egress) splice(task netip.Addr, c *taskConn) {
 	remove, ok := e.flows.add(task, c.cut, c.drain)
 	if !ok {
-		c.cut()
-		e.release(task)
+		c.discard(e.run)
 		return
 	}
 	gauge := e.run.proxy.metrics.conns.WithLabelValues("egress")
@@ -145,6 +137,5 @@ func (e *egress) splice(task netip.Addr, in, out duplex) {
 	c.start(e.run, func() {
 		gauge.Dec()
 		remove()
-		e.release(task)
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/netstack/dns"
 )
 
@@ -25,6 +26,7 @@ type egressUDP struct {
 // udpMapping is a socket of a task, and the host's socket that represents it.
 type udpMapping struct {
 	task  netip.AddrPort
+	claim budget.Claim
 	out   egressSocket
 	timer udpTimer
 	held  *heldPorts[uint16]
@@ -36,8 +38,8 @@ type udpMapping struct {
 	other, done bool
 }
 
-func (m *udpMapping) entry() (netip.AddrPort, netip.Addr, *udpTimer) {
-	return m.task, m.task.Addr(), &m.timer
+func (m *udpMapping) entry() (netip.AddrPort, budget.Claim, *udpTimer) {
+	return m.task, m.claim, &m.timer
 }
 
 func (m *udpMapping) close() {
@@ -50,8 +52,9 @@ func (m *udpMapping) close() {
 	_ = m.out.Close()
 }
 
+// newEgressUDP returns a table that leaves half of the host's ephemeral ports to other programs.
 func newEgressUDP(run *proxyRun) *egressUDP {
-	flows := newUDPFlows[netip.AddrPort, *udpMapping](run.proxy.budget, taskUDPShare, maxUDPFlows)
+	flows := newUDPFlows[netip.AddrPort, *udpMapping](run.proxy.budget, taskUDPShare, ephemeralPorts()/2)
 	flows.evicted = run.proxy.metrics.evictionsOf("egress")
 	return &egressUDP{run: run, udpFlows: flows}
 }
@@ -96,17 +99,18 @@ func (u *egressUDP) of(task netip.AddrPort) *udpMapping {
 		return m
 	}
 	result := u.run.proxy.metrics.egress
-	if !u.acquire(task.Addr()) {
+	claim := u.run.egress.claimOf(task.Addr(), udpFlowCost)
+	if !u.acquire(claim) {
 		result.WithLabelValues("udp", "limit").Inc()
 		return nil
 	}
 	out, err := u.open(task.Addr())
 	if err != nil {
-		u.release(task.Addr())
+		u.release(claim)
 		result.WithLabelValues("udp", "failed").Inc()
 		return nil
 	}
-	m = &udpMapping{task: task, out: out, held: &u.held, peers: make(map[netip.Addr]struct{})}
+	m = &udpMapping{task: task, claim: claim, out: out, held: &u.held, peers: make(map[netip.Addr]struct{})}
 	m.timer.original() // or it would seem to have timed out
 	if !u.put(m) || !u.run.spawn(func() { u.answer(m) }) {
 		u.end(m)

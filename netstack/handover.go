@@ -159,7 +159,7 @@ func (n *Netstack) Connections() int {
 		return 0
 	}
 	// A host connection may exist before or after its counterpart in the stack, so both kinds are counted.
-	return max(len(r.tuples()), r.publish.conns.count()+r.egress.conns.count())
+	return max(len(r.tuples()), int(r.admitted.Load()))
 }
 
 // HasPredecessor reports whether an earlier process still has connections.

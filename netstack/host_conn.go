@@ -13,6 +13,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/lib/tcpconn"
 )
 
 // hostConn is a TCP connection of the host's kernel.
@@ -158,21 +160,19 @@ func (c *hostConn) available() (n int, err error) {
 }
 
 // unacknowledged implements duplex.
-func (c *hostConn) unacknowledged() (n int) {
-	_ = c.raw.Control(func(fd uintptr) {
-		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		if err == nil && info.State != unix.BPF_TCP_CLOSE { // a reset does not clear the count
-			n, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ)
-		}
-	})
-	return n
-}
+func (c *hostConn) unacknowledged() int { return tcpconn.Unacknowledged(c.raw) }
+
+// Abort implements tcpconn.Resettable.
+func (c *hostConn) Abort() { c.abort() }
+
+// Unacknowledged implements tcpconn.Resettable.
+func (c *hostConn) Unacknowledged() int { return c.unacknowledged() }
 
 // untouched is the buffer for peeks that only count bytes. Nothing writes to it, so it occupies no physical memory.
 var untouched [streamBatch]byte
 
 // take implements duplex.
-func (c *hostConn) take(src duplex, n int) (int, error) {
+func (c *hostConn) take(src duplex, n int, waits func()) (int, error) {
 	if task, ok := src.(*kernelConn); ok {
 		return task.give(c, n)
 	}
@@ -181,7 +181,7 @@ func (c *hostConn) take(src duplex, n int) (int, error) {
 		return copyAvailable(c, src, n)
 	}
 	w := &c.writer
-	w.from, w.left, w.err = from, n, nil
+	w.from, w.waits, w.left, w.err = from, waits, n, nil
 	switch closed := c.raw.Write(w.retry); {
 	case closed != nil:
 		return 0, closed
@@ -194,6 +194,7 @@ func (c *hostConn) take(src duplex, n int) (int, error) {
 // socketWriter copies data from a stackConn to a kernel socket, piece by piece, as far as the socket has room.
 type socketWriter struct {
 	from         *stackConn
+	waits        func()
 	fd           uintptr
 	left, done   int
 	err, readErr error
@@ -211,7 +212,11 @@ func (w *socketWriter) send(fd uintptr) bool {
 	w.fd = fd
 	w.done, w.readErr = w.from.readTo(w)
 	w.noteLocked(w.err)
-	return w.done > 0 || w.err != unix.EAGAIN
+	ended := w.done > 0 || w.err != unix.EAGAIN
+	if !ended {
+		w.waits()
+	}
+	return ended
 }
 
 // noteLocked stores the error of a write for the reader, if it means that the connection has broken.
@@ -262,7 +267,7 @@ func (c otherConn) available() (int, error) {
 
 func (c otherConn) unacknowledged() int { return 0 }
 
-func (c otherConn) take(src duplex, n int) (int, error) { return copyAvailable(c, src, n) }
+func (c otherConn) take(src duplex, n int, _ func()) (int, error) { return copyAvailable(c, src, n) }
 
 // copyAvailable is duplex.take through a buffer.
 func copyAvailable(dst io.Writer, src duplex, n int) (int, error) {

@@ -14,6 +14,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/tcpconn"
 	"github.com/meshswarm/meshswarm/netstack/internal/congestion"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
@@ -49,15 +50,35 @@ type probedConn struct {
 	probes  atomic.Uint64 // counts them, so that one that waits notices the next
 }
 
-// watch begins to hold back the probes that arrive at task, until stop is called. It does nothing for connections whose
-// probes the stack does not see, or cannot pass on.
-func (k *keepalives) watch(task, peer duplex) (stop func()) {
-	conn, inStack := task.(*stackConn)
-	_, fromHost := peer.(*hostConn)
-	_, fromNode := peer.(*stackConn)
-	if !inStack || !(fromHost || fromNode) {
+// RelayKeepalives lets the keepalives of a task find out that a client is dead, until stop is called. It is for a
+// program that joins a client of Port.Serve or ListenPeers with a connection of DialTask or DialPeer. Both may be
+// inside wrappers that have a method NetConn, as tls.Conn does.
+func (n *Netstack) RelayKeepalives(task, client net.Conn) (stop func()) {
+	r := n.proxy.live.Load()
+	from, isOwn := tcpconn.Innermost(task).(duplex)
+	peer, isOwnPeer := tcpconn.Innermost(client).(duplex)
+	if r == nil || !isOwn || !isOwnPeer {
 		return func() {}
 	}
+	return r.relayProbes(from, peer)
+}
+
+// relayProbes passes the probes that arrive at task on to peer, until stop is called. It does nothing if the peer
+// cannot be probed.
+func (r *proxyRun) relayProbes(task, peer duplex) (stop func()) {
+	if _, other := peer.(otherConn); !other {
+		switch task := task.(type) {
+		case *stackConn:
+			return r.keepalives.watch(task, peer)
+		case *kernelConn:
+			return r.watchKernelProbes(task, peer)
+		}
+	}
+	return func() {}
+}
+
+// watch begins to hold back the probes that arrive at conn, until stop is called.
+func (k *keepalives) watch(conn *stackConn, peer duplex) (stop func()) {
 	key, c := conn.tuple(), &probedConn{conn: conn, peer: peer}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -122,19 +143,24 @@ func (r *proxyRun) holdProbe(ip []byte) bool {
 // peerAnswers probes the peer, and reports whether it answers before the task's next probe.
 func (r *proxyRun) peerAnswers(ctx context.Context, c *probedConn) bool {
 	probe := c.probes.Add(1)
-	var answered func() bool
-	switch peer := c.peer.(type) {
+	return r.probePeer(ctx, c.peer, probePatience, func() bool { return c.probes.Load() == probe })
+}
+
+// probePeer sends one probe, and reports whether the peer answers within patience, and while the answer is wanted.
+func (r *proxyRun) probePeer(ctx context.Context, peer duplex, patience time.Duration, wanted func() bool) bool {
+	answered := func() bool { return true }
+	switch peer := peer.(type) {
 	case *hostConn:
 		answered = peer.probe()
 	case *stackConn:
 		answered = r.probeNode(peer)
 	}
 	began := time.Now()
-	for n := 0; c.probes.Load() == probe; n++ {
+	for n := 0; wanted(); n++ {
 		if answered() {
 			return true
 		}
-		if time.Since(began) > probePatience || ctxtime.Sleep(ctx, answerChecks.Pause(n)) != nil {
+		if time.Since(began) > patience || ctxtime.Sleep(ctx, answerChecks.Pause(n)) != nil {
 			break
 		}
 	}

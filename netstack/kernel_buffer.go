@@ -10,8 +10,8 @@ import (
 
 // The two sizes of a kernel socket's receive buffer, in bytes.
 const (
-	// firstSocketBuffer holds the window of 64 KiB that the SYN has offered. The budget covers it with
-	// budget.StackConn.
+	// firstSocketBuffer holds the window of 64 KiB that the SYN has offered. Like the buffers of a client's socket,
+	// it is limited by the kernel's own account (tcp_mem).
 	firstSocketBuffer = 72 << 10
 	// largeSocketBuffer is what net.core.rmem_max allows on most distributions.
 	largeSocketBuffer = 416 << 10

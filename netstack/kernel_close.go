@@ -64,6 +64,12 @@ func (c *kernelConn) abort() {
 	c.all.remove(c)
 }
 
+// Abort implements tcpconn.Resettable.
+func (c *kernelConn) Abort() { c.abort() }
+
+// Unacknowledged implements tcpconn.Resettable.
+func (c *kernelConn) Unacknowledged() int { return c.unacknowledged() }
+
 // hasEnded reports whether the task has ended its direction or reset the connection.
 func (c *kernelConn) hasEnded() (ended bool) {
 	_ = c.socket.raw.Control(func(fd uintptr) {

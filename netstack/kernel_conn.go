@@ -198,7 +198,7 @@ func (c *kernelConn) available() (int, error) {
 }
 
 // take implements duplex.
-func (c *kernelConn) take(src duplex, n int) (int, error) {
+func (c *kernelConn) take(src duplex, n int, _ func()) (int, error) {
 	from, ok := src.(*hostConn)
 	if !ok {
 		return copyAvailable(c, src, n)

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
 )
 
@@ -105,7 +106,7 @@ func (l *Link) askSandbox(ctx context.Context, family int) bool {
 		closeSockets(sockets)
 		return false
 	}
-	l.f.socketFiles.used.Add(int64(len(sockets)))
+	l.f.socketFiles.add(len(sockets))
 	k.spare[family] = append(k.spare[family], sockets...)
 	return true
 }
@@ -132,8 +133,9 @@ func closeSockets(fds []int) {
 
 // socketFiles counts the descriptors of the sockets in all tasks' namespaces. The last batch may exceed the limit.
 type socketFiles struct {
-	limit int64
-	used  atomic.Int64
+	limit  int64
+	used   atomic.Int64
+	budget *budget.Budget
 }
 
 func socketFileLimit() int64 {
@@ -142,8 +144,18 @@ func socketFileLimit() int64 {
 	return int64(open.Cur / socketFileShare)
 }
 
-func (s *socketFiles) isUsedUp() bool { return s.used.Load() >= s.limit }
-func (s *socketFiles) release(n int)  { s.used.Add(-int64(n)) }
+// isUsedUp reports whether the sockets have reached their limit, or as many descriptors as are left for clients.
+func (s *socketFiles) isUsedUp() bool {
+	used := s.used.Load()
+	return used >= s.limit || used >= s.budget.FreeFiles()
+}
+
+func (s *socketFiles) add(n int) {
+	s.used.Add(int64(n))
+	s.budget.SetAside(int64(n))
+}
+
+func (s *socketFiles) release(n int) { s.add(-n) }
 
 // supportCollector reports how many tasks have each tasksocket.Support.
 type supportCollector struct{ f *fabric }

@@ -19,7 +19,10 @@ const (
 	copySize = 32 << 10
 )
 
-var copyBuffers = sync.Pool{New: func() any { return new([copySize]byte) }}
+var (
+	copyBuffers = sync.Pool{New: func() any { return new(make([]byte, copySize)) }}
+	leanBuffers = sync.Pool{New: func() any { return new(make([]byte, leanBuffer)) }}
+)
 
 // pipePool moves data between two kernel sockets. The zero value is ready. Safe for concurrent use.
 type pipePool struct {
@@ -39,9 +42,14 @@ func (p *pipePool) move(dst, src *hostConn, n int) (int, error) {
 			return moved, err
 		}
 	}
-	buffer := copyBuffers.Get().(*[copySize]byte)
-	defer copyBuffers.Put(buffer)
-	n, err := src.receive(buffer[:min(n, copySize)], 0)
+	pool := &copyBuffers
+	if n <= leanBuffer {
+		pool = &leanBuffers
+	}
+	pooled := pool.Get().(*[]byte)
+	defer pool.Put(pooled)
+	buffer := *pooled
+	n, err := src.receive(buffer[:min(n, len(buffer))], 0)
 	if err != nil {
 		return 0, err
 	}

@@ -156,7 +156,7 @@ func TestPublishedFlowsLeaveNothing(t *testing.T) {
 	p := n.Netstack.proxy.live.Load().publish
 	listening := len(p.run.ip.RegisteredEndpoints())
 	idle := func() bool { // not even in TIME-WAIT
-		return p.conns.count() == 0 && p.halfOpen.count() == 0 && len(p.run.ip.RegisteredEndpoints()) <= listening
+		return p.run.admitted.Load() == 0 && len(p.run.ip.RegisteredEndpoints()) <= listening
 	}
 	polltest.Until(t, "no connection", idle)
 	goroutines, heap := runtime.NumGoroutine(), heapInUse()
@@ -179,7 +179,7 @@ func TestPublishedFlowsLeaveNothing(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if got := p.conns.count(); got != clients {
+			if got := p.run.admitted.Load(); got != clients {
 				t.Errorf("%d connections, want %d", got, clients)
 			}
 			end(conns)

@@ -117,6 +117,9 @@ type limitedConn struct {
 // RemoteAddr implements net.Conn. gVisor's is nil once the connection has been reset.
 func (c *limitedConn) RemoteAddr() net.Addr { return c.remote }
 
+// NetConn is for tcpconn.Innermost.
+func (c *limitedConn) NetConn() net.Conn { return c.Conn }
+
 // CloseWrite ends the sending side.
 func (c *limitedConn) CloseWrite() error { return duplexOf(c.Conn).CloseWrite() }
 

@@ -84,6 +84,7 @@ func newProxy(cfg Config, tables func() *tables) (*proxy, error) {
 		begun:     make(chan struct{}),
 		link:      func(netip.Addr) *Link { return nil },
 	}
+	countRefusals(cfg.Registry, p.budget)
 	p.setBegun = sync.OnceFunc(func() { close(p.begun) })
 	if p.outside == nil {
 		p.uplink = newUplink(p.log)
@@ -208,6 +209,7 @@ type proxyRun struct {
 	poller   poller
 
 	keepalives keepalives
+	admitted   atomic.Int64 // TCP connections that hold a claim
 
 	mu    sync.Mutex
 	ended bool
@@ -320,6 +322,20 @@ func (r *proxyRun) add() bool {
 }
 
 func (r *proxyRun) done() { r.flows.Done() }
+
+// admit reports whether the budget has room for a TCP connection. If so, release must follow.
+func (r *proxyRun) admit(c budget.Claim) bool {
+	ok := r.proxy.budget.Admit(c)
+	if ok {
+		r.admitted.Add(1)
+	}
+	return ok
+}
+
+func (r *proxyRun) release(c budget.Claim) {
+	r.proxy.budget.Release(c)
+	r.admitted.Add(-1)
+}
 
 // gatewayFor returns the gateway, of a's IP version, of the network that a is in, or the zero Addr.
 func gatewayFor(t *tables, a netip.Addr) netip.Addr {

@@ -3,6 +3,8 @@ package netstack
 import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
 )
 
 // proxyMetrics counts connections and queries that end in this node.
@@ -55,4 +57,22 @@ func newProxyMetrics(reg prometheus.Registerer) *proxyMetrics {
 func (m *proxyMetrics) evictionsOf(kind string) func(int) {
 	counter := m.evictions.WithLabelValues(kind)
 	return func(n int) { counter.Add(float64(n)) }
+}
+
+// countRefusals exports the totals of a budget.
+func countRefusals(reg prometheus.Registerer, b *budget.Budget) {
+	for _, cause := range budget.Causes() {
+		promauto.With(reg).NewCounterFunc(prometheus.CounterOpts{
+			Name: "meshswarm_netstack_shortages_total",
+			Help: "Refusals and drops for lack of room, by cause: memory, files, client, udp-flows, udp-burst, " +
+				"attempts.",
+			ConstLabels: prometheus.Labels{"cause": string(cause)},
+		}, func() float64 { return float64(b.Total(cause)) })
+	}
+}
+
+// overflowed counts datagrams for a service that did not fit into a socket of the host.
+func (p *proxy) overflowed(service string, n uint32) {
+	p.metrics.overflows.Add(float64(n))
+	p.budget.Drop(service, budget.UDPBurst, uint64(n))
 }

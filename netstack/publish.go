@@ -13,27 +13,18 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 )
 
-const (
-	// listenRetry is the interval in which ports that could not be opened are tried again.
-	listenRetry = 3 * time.Second
-	// The clients of one address, and all, for which a backend is still being dialled.
-	maxClientHalfOpen  = 1024
-	maxPublishHalfOpen = 4096
-	// maxPublishConns limits the connections of all published ports together.
-	maxPublishConns = 16384
-)
+// listenRetry is the interval in which ports that could not be opened are tried again.
+const listenRetry = 3 * time.Second
 
 // publisher serves the published ports. It listens on the host for each port that has a serving backend, and joins each
 // client with a task, on this node or through the mesh on another.
 type publisher struct {
-	run      *proxyRun
-	sockets  Sockets
-	halfOpen *connLimit
-	conns    *connLimit
-	avoid    avoidList
-	flows    flowSet[backendKey]
-	peer     *peerServer
-	udp      *udpTable
+	run     *proxyRun
+	sockets Sockets
+	avoid   avoidList
+	flows   flowSet[backendKey]
+	peer    *peerServer
+	udp     *udpTable
 
 	state atomic.Pointer[publishState]
 
@@ -73,12 +64,10 @@ type taskPort struct {
 
 func newPublisher(r *proxyRun) *publisher {
 	p := &publisher{
-		run:      r,
-		udp:      newUDPTable(r.proxy),
-		sockets:  cmp.Or[Sockets](r.proxy.cfg.Sockets, newSockets{}),
-		halfOpen: newConnLimit(maxClientHalfOpen, maxPublishHalfOpen),
-		conns:    newConnLimit(maxPublishConns, maxPublishConns),
-		ports:    make(map[portKey]*publishedPort), failed: make(map[string]string), taken: make(map[portKey]takenPort),
+		run:     r,
+		udp:     newUDPTable(r.proxy),
+		sockets: cmp.Or[Sockets](r.proxy.cfg.Sockets, newSockets{}),
+		ports:   make(map[portKey]*publishedPort), failed: make(map[string]string), taken: make(map[portKey]takenPort),
 		changed: make(chan struct{}, 1),
 	}
 	p.avoid.reachable = r.proxy.cfg.Reachable
@@ -104,6 +93,7 @@ func (p *publisher) serve(ctx context.Context) error {
 			p.run.egress.udp.expire(now)
 			p.run.egress.udp.held.expire(now)
 			p.run.ip.held.expire(now)
+			p.run.ip.buffers.reclaimIfScarce()
 		}
 	}
 }
@@ -122,7 +112,8 @@ func (p *publisher) apply(t *tables) {
 		}
 		table := newPortTable(port, t.Self)
 		if len(table.all) > 0 {
-			table.traffic = p.run.proxy.pairs.get(Pair{To: t.Services[table.all[0].Addr]})
+			table.serviceID = t.Services[table.all[0].Addr]
+			table.traffic = p.run.proxy.pairs.get(Pair{To: table.serviceID})
 		}
 		wanted[key] = table
 		for _, b := range table.all {

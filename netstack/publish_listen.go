@@ -133,13 +133,13 @@ func (p *publishedPort) accept(ln net.Listener) {
 			_ = tcp.SetKeepAliveConfig(hostKeepalive)
 			limitUnsent(tcp)
 		}
+		client := duplexOf(c)
 		if serve := p.table.Load().serve; serve != nil {
-			if !p.pub.run.spawn(func() { serve(c) }) {
-				_ = c.Close()
+			if !p.pub.run.spawn(func() { serve(client) }) {
+				client.abort()
 			}
 			continue
 		}
-		client := duplexOf(c)
 		if !p.pub.run.spawn(func() { p.serve(client) }) {
 			client.abort()
 		}

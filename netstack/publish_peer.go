@@ -16,13 +16,11 @@ import (
 )
 
 const (
-	// The connection attempts of one node, and of all, that have not reached their task yet.
-	maxNodeHalfOpen = 2048
-	maxPeerHalfOpen = 8192
+	// The connections of one node, and of all, whose requests have not arrived yet. The budget admits the others.
+	maxNodeUnread = 2048
+	maxPeerUnread = 8192
 	// peerHeaderTimeout is how long a node may take to send its request.
 	peerHeaderTimeout = 3 * time.Second
-	// maxPeerConns limits the connections of all nodes together.
-	maxPeerConns = 32768
 	// maxEarlyData is how many of the client's bytes go with the request. They fit into TCP's first window.
 	maxEarlyData = 8 << 10
 )
@@ -152,11 +150,10 @@ func peerError(answer byte) error {
 
 // peerServer serves other nodes at the mesh address: it joins their clients with tasks of this node.
 type peerServer struct {
-	pub      *publisher
-	halfOpen *connLimit
-	conns    *connLimit
-	flows    flowSet[taskPort]
-	udp      *peerUDP
+	pub    *publisher
+	unread *connLimit
+	flows  flowSet[taskPort]
+	udp    *peerUDP
 
 	mu   sync.Mutex
 	self netip.Addr // where it has to listen
@@ -164,12 +161,7 @@ type peerServer struct {
 }
 
 func newPeerServer(p *publisher) *peerServer {
-	return &peerServer{
-		pub:      p,
-		halfOpen: newConnLimit(maxNodeHalfOpen, maxPeerHalfOpen),
-		conns:    newConnLimit(maxPeerConns, maxPeerConns),
-		udp:      newPeerUDP(p),
-	}
+	return &peerServer{pub: p, unread: newConnLimit(maxNodeUnread, maxPeerUnread), udp: newPeerUDP(p)}
 }
 
 // apply listens at self, and no longer elsewhere.
@@ -236,41 +228,35 @@ func (s *peerServer) accept(ln *stackListener) {
 	}
 }
 
-// serve joins one connection of another node with the task that it asks for, within the limits for that node.
+// serve joins one connection of another node with the task that it asks for.
 func (s *peerServer) serve(peer duplex) {
 	node := addrPortOf(peer.RemoteAddr()).Addr()
 	if !s.pub.run.proxy.tables().inMesh(node) {
 		peer.abort()
 		return
 	}
-	if !s.conns.Acquire(node) {
-		_, _ = peer.Write([]byte{peerBusy})
-		_ = peer.Close()
-		return
+	req, err := s.readRequest(peer, node)
+	var c *taskConn
+	if err == nil {
+		c, err = s.open(peer, node, req)
 	}
-	release := func() { s.conns.Release(node) }
-	if !s.halfOpen.Acquire(node) {
-		_, _ = peer.Write([]byte{peerBusy})
-		closeUnread(peer)
-		release()
-		return
-	}
-	req, task, err := s.open(peer, node)
-	s.halfOpen.Release(node)
 	if err != nil {
 		s.pub.run.proxy.log.Debug("client of a peer got no task", "peer", node, "err", err)
 		closeUnread(peer)
-		release()
 		return
 	}
-	s.join(taskPort{"tcp", req.task}, peer, task, func() {
-		release()
-		s.pub.run.proxy.budget.Release(req.payer(node), peerConnCost)
-	})
+	s.join(taskPort{"tcp", req.task}, c)
 }
 
-// peerConnCost is what another node's client takes of the budget: a connection with that node, and one with the task.
-const peerConnCost = 2 * budget.StackConn
+func (s *peerServer) readRequest(peer duplex, node netip.Addr) (peerRequest, error) {
+	if !s.unread.Acquire(node) {
+		_, _ = peer.Write([]byte{peerBusy})
+		return peerRequest{}, errors.New("too many connections of the node have sent no request")
+	}
+	defer s.unread.Release(node)
+	_ = peer.SetDeadline(time.Now().Add(s.pub.run.proxy.limits.header))
+	return readPeerRequest(peer)
+}
 
 // payer returns the address whose share of the budget is charged for a node's request: the client, or the node if there
 // is none. Sites name no client, because they use one connection for several clients.
@@ -290,49 +276,44 @@ func closeUnread(peer duplex) {
 	_ = peer.Close()
 }
 
-// open reads the node's request, dials the task and answers. Unless it fails, it has taken peerConnCost.
-func (s *peerServer) open(peer duplex, node netip.Addr) (peerRequest, duplex, error) {
-	limits := &s.pub.run.proxy.limits
-	_ = peer.SetDeadline(time.Now().Add(limits.header))
-	req, err := readPeerRequest(peer)
-	if err != nil {
-		return req, nil, err
-	}
-	_ = peer.SetDeadline(time.Now().Add(limits.answer))
+// open dials the task of a request, and answers.
+func (s *peerServer) open(peer duplex, node netip.Addr, req peerRequest) (*taskConn, error) {
+	proxy := s.pub.run.proxy
+	_ = peer.SetDeadline(time.Now().Add(proxy.limits.answer))
 	if !s.pub.state.Load().hasTask(taskPort{"tcp", req.task}) {
 		_, _ = peer.Write([]byte{peerUnknown})
-		return req, nil, fmt.Errorf("task %s: not served by this node", req.task)
+		return nil, fmt.Errorf("task %s: not served by this node", req.task)
 	}
-	memory := s.pub.run.proxy.budget
-	if !memory.Admit(req.payer(node), peerConnCost) {
+	claim := budget.Claim{Service: proxy.tables().serviceOf(req.task.Addr()), Client: req.payer(node)}
+	claim.Bytes = peerSpliceCost
+	claim.Preferred = claim.Client == node // it stands for many clients
+	if !s.pub.run.admit(claim) {
 		_, _ = peer.Write([]byte{peerBusy})
-		return req, nil, budget.ErrExhausted
+		return nil, budget.ErrExhausted
 	}
 	task, err := s.pub.dialTask(s.pub.run.ctx, req.client, req.task)
 	if err != nil {
-		memory.Release(req.payer(node), peerConnCost)
+		s.pub.run.release(claim)
 		answer := byte(peerRefused)
 		if timedOut(err) {
 			answer = peerLate
 		}
 		_, _ = peer.Write([]byte{answer})
-		return req, nil, err
+		return nil, err
 	}
 	if _, err := peer.Write([]byte{peerOK}); err != nil {
 		task.abort()
-		memory.Release(req.payer(node), peerConnCost)
-		return req, nil, fmt.Errorf("answer: %w", err)
+		s.pub.run.release(claim)
+		return nil, fmt.Errorf("answer: %w", err)
 	}
 	_ = peer.SetDeadline(time.Time{})
-	return req, task, nil
+	return &taskConn{client: peer, task: task, claim: claim}, nil
 }
 
-func (s *peerServer) join(key taskPort, peer, task duplex, done func()) {
-	c := &taskConn{client: peer, task: task}
+func (s *peerServer) join(key taskPort, c *taskConn) {
 	remove, ok := s.flows.add(key, c.cut, c.drain)
 	if !ok {
-		c.cut()
-		done()
+		c.discard(s.pub.run)
 		return
 	}
 	if !s.pub.state.Load().hasTask(key) {
@@ -344,6 +325,5 @@ func (s *peerServer) join(key taskPort, peer, task duplex, done func()) {
 	c.start(s.pub.run, func() {
 		gauge.Dec()
 		remove()
-		done()
 	})
 }

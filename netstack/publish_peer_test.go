@@ -121,5 +121,5 @@ func TestRefusalOfEarlyData(t *testing.T) {
 	}
 	c.abort()
 	polltest.Until(t, "the node has closed",
-		func() bool { return n1.proxy.live.Load().publish.peer.conns.count() == 0 })
+		func() bool { return n1.proxy.live.Load().admitted.Load() == 0 })
 }

@@ -2,15 +2,12 @@ package netstack
 
 import (
 	"errors"
+	"math"
 	"net"
 	"net/netip"
 	"sync/atomic"
-)
 
-// The UDP flows to tasks of this node that another node keeps when the table is full, and the table's size.
-const (
-	nodeUDPShare    = 8192
-	maxPeerUDPFlows = 16384
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
 )
 
 // peerUDP exchanges datagrams of published ports with other nodes, through one socket at the mesh address. It does so
@@ -30,19 +27,20 @@ type peerFlowKey struct {
 }
 
 type peerFlow struct {
-	key    peerFlowKey
-	client netip.AddrPort
-	conn   *stackPacketConn
-	timer  udpTimer
+	key     peerFlowKey
+	client  netip.AddrPort
+	service string // its ID
+	conn    *stackPacketConn
+	timer   udpTimer
 }
 
-func (f *peerFlow) entry() (peerFlowKey, netip.Addr, *udpTimer) {
-	return f.key, f.key.node.Addr(), &f.timer
+func (f *peerFlow) entry() (peerFlowKey, budget.Claim, *udpTimer) {
+	return f.key, udpClaim(f.service, f.client.Addr()), &f.timer
 }
 func (f *peerFlow) close() { f.conn.closeFlow(&f.timer) }
 
 func newPeerUDP(pub *publisher) *peerUDP {
-	flows := newUDPFlows[peerFlowKey, *peerFlow](pub.run.proxy.budget, nodeUDPShare, maxPeerUDPFlows)
+	flows := newUDPFlows[peerFlowKey, *peerFlow](pub.run.proxy.budget, clientUDPShare, math.MaxInt)
 	flows.evicted = pub.run.proxy.metrics.evictionsOf("peer")
 	return &peerUDP{pub: pub, udpFlows: flows}
 }
@@ -151,7 +149,8 @@ func (p *peerUDP) flowOf(from netip.AddrPort, d peerDatagram, source netip.AddrP
 	if f != nil { // the node has restarted, and uses the number for another client
 		p.end(f)
 	}
-	if !p.pub.state.Load().hasTask(taskPort{"udp", d.task}) || !p.acquire(from.Addr()) {
+	claim := udpClaim(p.pub.run.proxy.tables().serviceOf(d.task.Addr()), d.client.Addr())
+	if !p.pub.state.Load().hasTask(taskPort{"udp", d.task}) || !p.acquire(claim) {
 		return nil
 	}
 	var conn *stackPacketConn
@@ -162,10 +161,10 @@ func (p *peerUDP) flowOf(from netip.AddrPort, d peerDatagram, source netip.AddrP
 		conn, err = p.pub.openTaskUDP(d.client, d.task)
 	}
 	if err != nil {
-		p.release(from.Addr())
+		p.release(claim)
 		return nil
 	}
-	f = &peerFlow{key: key, client: d.client, conn: conn}
+	f = &peerFlow{key: key, client: d.client, service: claim.Service, conn: conn}
 	f.timer.original()
 	if !p.put(f) || !p.pub.run.spawn(func() { p.answer(f) }) { // one goroutine at a time adds flows
 		p.end(f)

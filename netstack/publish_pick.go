@@ -18,13 +18,15 @@ const avoidFor = 5 * time.Second
 // portTable has the backends of a published port. It is immutable. A backend on this node has no Node.
 type portTable struct {
 	service string
-	host    bool
-	at      []netip.Addr // Port.At
-	all     []PortBackend
-	serving []PortBackend  // those that get new clients
-	since   time.Time      // when they last changed
-	traffic *counters      // of its clients and its service; it may be nil
-	serve   func(net.Conn) // Port.Serve
+	// serviceID is from Tables.Services.
+	serviceID string
+	host      bool
+	at        []netip.Addr // Port.At
+	all       []PortBackend
+	serving   []PortBackend  // those that get new clients
+	since     time.Time      // when they last changed
+	traffic   *counters      // of its clients and its service; it may be nil
+	serve     func(net.Conn) // Port.Serve
 }
 
 // inherit keeps the old table's since if the serving backends are unchanged, and returns t.

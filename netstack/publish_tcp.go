@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/tcpconn"
 )
 
 const (
@@ -62,51 +63,31 @@ type caller struct {
 func (p *publishedPort) serve(client duplex) {
 	pub, result := p.pub, p.pub.run.proxy.metrics.published
 	from := addrPortOf(client.RemoteAddr())
-	traffic := p.table.Load().traffic
-	memory := pub.run.proxy.budget
-	if !memory.Admit(from.Addr(), budget.StackConn) { // not the service's refusal, so its traffic does not count it
+	table := p.table.Load()
+	claim := budget.Claim{Service: table.serviceID, Client: from.Addr(), Bytes: hostSpliceCost, Files: 1}
+	if !pub.run.admit(claim) { // not the service's refusal, so its traffic does not count it
 		result.WithLabelValues("tcp", "limit").Inc()
 		client.abort()
 		return
 	}
-	traffic.addConnection()
-	refuse := func(why string) {
-		result.WithLabelValues("tcp", why).Inc()
-		traffic.addRefusal()
-		client.abort()
-	}
-	if !pub.conns.Acquire(from.Addr()) {
-		refuse("limit")
-		memory.Release(from.Addr(), budget.StackConn)
-		return
-	}
-	release := func() {
-		pub.conns.Release(from.Addr())
-		memory.Release(from.Addr(), budget.StackConn)
-	}
-	if !pub.halfOpen.Acquire(from.Addr()) {
-		refuse("limit")
-		release()
-		return
-	}
+	table.traffic.addConnection()
 	conn, _ := client.(*hostConn)
-	task, b, err := p.connect(caller{addr: from, conn: conn, traffic: traffic, near: p.table.Load().host})
-	pub.halfOpen.Release(from.Addr())
-	if errors.Is(err, budget.ErrExhausted) { // on the task's node
-		result.WithLabelValues("tcp", "limit").Inc()
-		client.abort()
-		release()
-		return
-	}
+	task, b, err := p.connect(caller{addr: from, conn: conn, traffic: table.traffic, near: table.host})
 	if err != nil {
-		pub.run.proxy.log.Debug("no backend for a client of a published port", "port", p.key, "err", err)
-		refuse("none")
-		release()
+		if errors.Is(err, budget.ErrExhausted) { // on the task's node
+			result.WithLabelValues("tcp", "limit").Inc()
+		} else {
+			pub.run.proxy.log.Debug("no backend for a client of a published port", "port", p.key, "err", err)
+			result.WithLabelValues("tcp", "none").Inc()
+			table.traffic.addRefusal()
+		}
+		client.abort()
+		pub.run.release(claim)
 		return
 	}
 	result.WithLabelValues("tcp", placeOf(b)).Inc()
-	c := &taskConn{client: client, task: task, remote: b.Node.IsValid(), traffic: traffic}
-	pub.join(backendKey{p.key, b.Addr}, c, release)
+	c := &taskConn{client: client, task: task, remote: b.Node.IsValid(), claim: claim, traffic: table.traffic}
+	pub.join(backendKey{p.key, b.Addr}, c)
 }
 
 func placeOf(b PortBackend) string {
@@ -116,13 +97,11 @@ func placeOf(b PortBackend) string {
 	return "local"
 }
 
-// join splices a client and a task until both have ended, or the tables no longer allow the connection, and then calls
-// done.
-func (p *publisher) join(key backendKey, c *taskConn, done func()) {
+// join splices a client and a task until both have ended, or the tables no longer allow the connection.
+func (p *publisher) join(key backendKey, c *taskConn) {
 	remove, ok := p.flows.add(key, c.cut, c.drain)
 	if !ok {
-		c.cut()
-		done()
+		c.discard(p.run)
 		return
 	}
 	if !p.state.Load().hasBackend(key) {
@@ -133,7 +112,6 @@ func (p *publisher) join(key backendKey, c *taskConn, done func()) {
 	c.start(p.run, func() {
 		gauge.Dec()
 		remove()
-		done()
 	})
 }
 
@@ -272,7 +250,7 @@ const (
 	remoteLinger = time.Second
 	// clientLinger is how long the client may read nothing while there is still data of a task that is gone, or that
 	// has reset the connection.
-	clientLinger = 10 * time.Second
+	clientLinger = tcpconn.Patience
 )
 
 // taskConn is a client's connection joined with one to a task, or to the task's node. For egress, the task's server
@@ -281,6 +259,8 @@ const (
 type taskConn struct {
 	client, task duplex
 	remote       bool // the connection leads to the task's node
+	// claim is what the budget has admitted. It is released when the connections have ended.
+	claim budget.Claim
 	// traffic counts the data. It is nil on the task's node if the client is another node's.
 	traffic *counters
 
@@ -292,11 +272,11 @@ type taskConn struct {
 // start joins the connections until both have ended, and then calls done. It does not wait for that.
 func (c *taskConn) start(r *proxyRun, done func()) {
 	if !r.add() {
-		c.cut()
+		c.discard(r)
 		done()
 		return
 	}
-	r.splice(c.client, c.task, c.traffic, func(ended bool) {
+	r.splice(c.client, c.task, c.claim, c.traffic, func(ended bool) {
 		c.chunks.Add(1)
 		if ended {
 			c.sent.Store(true)
@@ -305,7 +285,14 @@ func (c *taskConn) start(r *proxyRun, done func()) {
 		defer r.done()
 		c.ended.Store(true)
 		done()
+		r.release(c.claim)
 	})
+}
+
+// discard ends connections that cannot be started.
+func (c *taskConn) discard(r *proxyRun) {
+	c.cut()
+	r.release(c.claim)
 }
 
 // cut ends both connections at once.

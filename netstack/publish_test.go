@@ -97,8 +97,7 @@ func TestPublishTCP(t *testing.T) {
 	}
 	polltest.Until(t, "no connection is left", func() bool {
 		r1, r2 := n1.proxy.live.Load(), n2.proxy.live.Load()
-		return r1.publish.conns.count() == 0 && r2.publish.peer.halfOpen.count() == 0 &&
-			r1.publish.halfOpen.count() == 0
+		return r1.admitted.Load() == 0 && r2.admitted.Load() == 0 && r2.publish.peer.unread.count() == 0
 	})
 }
 

@@ -3,20 +3,19 @@ package netstack
 import (
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"net"
 	"net/netip"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
-const (
-	// The UDP flows that a client keeps when the table is full, and the table's size.
-	clientUDPShare     = 1024
-	maxPublishUDPFlows = 16384
-)
+// clientUDPShare is how many UDP flows a client keeps when the table is full.
+const clientUDPShare = 1024
 
 // udpClient is a client of a published UDP port, and the host's address that it uses.
 type udpClient struct {
@@ -30,14 +29,20 @@ type udpFlow struct {
 	id      uint32
 	client  udpClient
 	socket  *udpSocket
+	service string // its ID
 	backend PortBackend
 	task    netip.AddrPort
 	conn    *stackPacketConn // to a task of this node; nil if it is on another
 	timer   udpTimer
 }
 
-func (f *udpFlow) entry() (udpClient, netip.Addr, *udpTimer) {
-	return f.client, f.client.client.Addr(), &f.timer
+func (f *udpFlow) entry() (udpClient, budget.Claim, *udpTimer) {
+	return f.client, udpClaim(f.service, f.client.client.Addr()), &f.timer
+}
+
+// udpClaim returns the claim of a flow to a task.
+func udpClaim(service string, client netip.Addr) budget.Claim {
+	return budget.Claim{Service: service, Client: client, Bytes: udpFlowCost, Preferred: true}
 }
 
 func (f *udpFlow) close() {
@@ -56,7 +61,7 @@ type udpTable struct {
 
 func newUDPTable(p *proxy) *udpTable {
 	t := &udpTable{
-		udpFlows: newUDPFlows[udpClient, *udpFlow](p.budget, clientUDPShare, maxPublishUDPFlows),
+		udpFlows: newUDPFlows[udpClient, *udpFlow](p.budget, clientUDPShare, math.MaxInt),
 		nextID:   rand.Uint32(),
 		byID:     map[uint32]*udpFlow{},
 	}
@@ -74,14 +79,14 @@ func (t *udpTable) findID(id uint32) *udpFlow {
 // add adds the flow, and numbers it unless it has a free number. If there are too many, it replaces others. It returns
 // false if the client already has a flow, or the table is closed.
 func (t *udpTable) add(f *udpFlow) bool {
-	owner := f.client.client.Addr()
-	if t.find(f.client) != nil || !t.acquire(owner) {
+	_, claim, _ := f.entry()
+	if t.find(f.client) != nil || !t.acquire(claim) {
 		return false
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.ended || t.flows[f.client] != nil {
-		t.release(owner)
+		t.release(claim)
 		return false
 	}
 	for f.id == 0 || t.byID[f.id] != nil {
@@ -107,7 +112,7 @@ func (p *publishedPort) listenUDP(lc *net.ListenConfig, addr string) (*udpSocket
 	local := u.LocalAddr().(*net.UDPAddr).AddrPort().Addr()
 	s := &udpSocket{UDPConn: u, v6: local.Is6() && !local.Is4In6(), any: local.IsUnspecified(), local: local.Unmap()}
 	s.port = p
-	s.prepareForBursts(p.pub.run.proxy.metrics.overflows)
+	s.prepareForBursts(func(n uint32) { p.pub.run.proxy.overflowed(p.table.Load().serviceID, n) })
 	if s.any {
 		if err := s.wantDestination(); err != nil {
 			_ = u.Close()
@@ -189,6 +194,7 @@ func (p *publishedPort) beginUDP(s *udpSocket, c udpClient) *udpFlow {
 // addUDP adds a flow, and starts to carry the answers. It returns false if the flow cannot be added.
 func (p *publisher) addUDP(f *udpFlow) bool {
 	f.timer.original()
+	f.service = p.run.proxy.tables().serviceOf(f.backend.Addr)
 	if !p.udp.add(f) {
 		p.run.proxy.metrics.published.WithLabelValues("udp", "limit").Inc()
 		f.close()

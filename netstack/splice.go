@@ -7,6 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
+	"github.com/meshswarm/meshswarm/internal/lib/tcpconn"
 )
 
 // chunkSize is the size of the largest datagram.
@@ -31,8 +34,9 @@ type duplex interface {
 	// and errIdle if there was none for idleAfter and the connection is a sleeper. A reset is an error that follows the
 	// data, even if a write has reported it already.
 	available() (int, error)
-	// take waits for room, and sends up to n bytes that are available in src. It returns how many.
-	take(src duplex, n int) (int, error)
+	// take waits for room, and sends up to n bytes that are available in src. It returns how many. It calls
+	// waits first if data is about to pile up in a buffer of the stack.
+	take(src duplex, n int, waits func()) (int, error)
 	// unacknowledged returns how many written bytes the peer has yet to acknowledge. The end of the data counts as one.
 	// It returns 0 if the connection is broken.
 	unacknowledged() int
@@ -54,15 +58,14 @@ type sleeper interface {
 // spliced is a pair of connections that are joined.
 type spliced struct {
 	a, b    duplex
-	poller  *poller
+	proxy   *proxyRun
 	traffic *counters
 	users   atomic.Int32 // the directions that have not ended, and the resets that wait
 	done    func()
 
-	// keepalives watches the pair once a direction has been idle, so short connections cost it nothing.
-	keepalives *keepalives
-	watched    sync.Once
-	unwatch    func()
+	// The task's keepalives are watched once a direction has been idle, so short connections cost nothing.
+	watched sync.Once
+	unwatch func()
 }
 
 // half is one direction of a spliced pair.
@@ -71,6 +74,8 @@ type half struct {
 	dst, src duplex
 	note     func(ended bool)
 	reverse  *half
+	memory   backlogMemory
+	pay      func() // memory.pay, so that no step allocates it
 
 	moved  atomic.Int64 // bytes
 	ended  atomic.Bool
@@ -86,15 +91,20 @@ const (
 // splice copies between a and b in both directions until both have ended. Then it closes both and calls done. It does
 // not wait for that. The end of one direction becomes a half-close, and an error of one side a reset of the other, once
 // that has received the earlier data. splice calls note after each piece of data from b to a, and after b's end.
-// traffic, which may be nil, counts the data with a as the client. b leads to the task.
-func (r *proxyRun) splice(a, b duplex, traffic *counters, note func(ended bool), done func()) {
-	s := &spliced{a: a, b: b, poller: &r.poller, traffic: traffic, done: done, keepalives: &r.keepalives}
+// traffic, which may be nil, counts the data with a as the client. b leads to the task. Data that has to wait is
+// charged to the service and the client of owner.
+func (r *proxyRun) splice(a, b duplex, owner budget.Claim, traffic *counters, note func(ended bool), done func()) {
+	r.ip.buffers.reclaimIfScarce()
+	s := &spliced{a: a, b: b, proxy: r, traffic: traffic, done: done}
 	s.users.Store(2)
 	toA := &half{spliced: s, dst: a, src: b, note: note}
 	toB := &half{spliced: s, dst: b, src: a, note: func(bool) {}, reverse: toA}
 	toA.reverse = toB
-	go toA.run()
-	go toB.run()
+	for _, h := range [...]*half{toA, toB} {
+		h.memory = newBacklogMemory(r.proxy.budget, owner, h.dst, h.src)
+		h.pay = h.memory.pay
+		go h.run()
+	}
 }
 
 // run copies from src to dst until the direction ends. If src is idle, it returns, and is called again when data
@@ -107,8 +117,9 @@ func (h *half) run() {
 			h.move(n)
 			continue
 		case errors.Is(err, errIdle):
-			h.watched.Do(func() { h.unwatch = h.keepalives.watch(h.b, h.a) })
-			h.src.(sleeper).sleep(h.poller, h.run)
+			h.memory.rest()
+			h.watched.Do(func() { h.unwatch = h.proxy.relayProbes(h.b, h.a) })
+			h.src.(sleeper).sleep(&h.proxy.poller, h.run)
 			return
 		case errors.Is(err, io.EOF):
 			if h.reverse.broken.Load() || h.dst.CloseWrite() != nil { // no clean end after discarded data
@@ -120,6 +131,7 @@ func (h *half) run() {
 			h.ended.Store(true)
 			h.fail()
 		}
+		h.memory.release()
 		h.release()
 		return
 	}
@@ -134,7 +146,7 @@ func (h *half) move(n int) {
 		}
 		return
 	}
-	n, err := h.dst.take(h.src, n)
+	n, err := h.dst.take(h.src, h.memory.piece(n), h.pay)
 	if err != nil {
 		h.reverse.fail()
 		return
@@ -159,25 +171,13 @@ func (h *half) fail() {
 	}()
 }
 
-// maxFlushPause is the longest pause between two checks of a send buffer. Neither the kernel nor gVisor has an event
-// for an empty one.
-const maxFlushPause = 200 * time.Millisecond
-
 // flush waits until the direction has ended and its data is acknowledged, or has made no progress for clientLinger.
 func (h *half) flush() {
-	var delivered int64
-	progress := time.Now()
-	for pause := time.Millisecond; time.Since(progress) < clientLinger; pause = min(2*pause, maxFlushPause) {
+	tcpconn.Await(func() (delivered int64, done bool) {
 		ended := h.ended.Load()
 		left := h.dst.unacknowledged()
-		if ended && left == 0 {
-			return
-		}
-		if n := h.moved.Load() - int64(left); n != delivered {
-			delivered, progress = n, time.Now()
-		}
-		time.Sleep(pause)
-	}
+		return h.moved.Load() - int64(left), ended && left == 0
+	})
 }
 
 func (s *spliced) release() {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
@@ -180,7 +181,7 @@ func TestHostConnResetAfterWrite(t *testing.T) {
 	for err == nil || errors.Is(err, errIdle) {
 		var n int
 		if n, err = from.available(); err == nil {
-			_, err = c.take(from, n)
+			_, err = c.take(from, n, func() {})
 		}
 	}
 	if _, err := c.available(); !errors.Is(err, syscall.ECONNRESET) || c.unacknowledged() != 0 {
@@ -191,7 +192,7 @@ func TestHostConnResetAfterWrite(t *testing.T) {
 // unwritable is an open connection to which every write fails, as when the kernel has no memory.
 type unwritable struct{ otherConn }
 
-func (unwritable) take(duplex, int) (int, error) { return 0, syscall.ENOMEM }
+func (unwritable) take(duplex, int, func()) (int, error) { return 0, syscall.ENOMEM }
 
 func TestFailedWriteIsNoCleanEnd(t *testing.T) {
 	a, reader := hostPair(t)
@@ -200,7 +201,8 @@ func TestFailedWriteIsNoCleanEnd(t *testing.T) {
 	_ = writer.CloseWrite()
 	done := make(chan struct{})
 	to, from := unwritable{otherConn{a, bufio.NewReader(a)}}, otherConn{b, bufio.NewReader(b)}
-	new(proxyRun).splice(to, from, nil, func(ended bool) {
+	run := newTestWorld(t).node("100.127.0.1", nil).proxy.live.Load()
+	run.splice(to, from, budget.Claim{}, nil, func(ended bool) {
 		if ended {
 			a.abort()
 		}

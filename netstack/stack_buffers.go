@@ -100,3 +100,10 @@ func (s *stackBuffers) reclaim() {
 		b.shrinkIfIdle()
 	}
 }
+
+// reclaimIfScarce makes room for new connections before the budget has to refuse any.
+func (s *stackBuffers) reclaimIfScarce() {
+	if s.budget.Scarce() {
+		s.reclaim()
+	}
+}

@@ -133,9 +133,10 @@ func TestFastClientsShareBuffers(t *testing.T) {
 
 // useUp takes all of a node's budget, and returns the function that gives it back.
 func (n *testNode) useUp() (release func()) {
-	b, other := n.proxy.budget, netip.MustParseAddr("192.0.2.1")
-	b.Charge(other, b.Size())
-	return func() { b.Release(other, b.Size()) }
+	b := n.proxy.budget
+	all := budget.Claim{Service: "other", Bytes: b.Size()}
+	b.Charge(all)
+	return func() { b.Release(all) }
 }
 
 func awaitEmptyBudgets(t *testing.T, nodes ...*testNode) {

@@ -109,6 +109,12 @@ func (c *stackConn) abort() {
 	c.buffers.release()
 }
 
+// Abort implements tcpconn.Resettable.
+func (c *stackConn) Abort() { c.abort() }
+
+// Unacknowledged implements tcpconn.Resettable.
+func (c *stackConn) Unacknowledged() int { return c.unacknowledged() }
+
 var errWouldBlock = errors.New("no data yet")
 
 // The events after which a read or a write does not block: data or room, an end or an error.
@@ -184,7 +190,7 @@ func (c *stackConn) readTo(w io.Writer) (int, error) {
 }
 
 // take implements duplex.
-func (c *stackConn) take(src duplex, n int) (int, error) {
+func (c *stackConn) take(src duplex, n int, waits func()) (int, error) {
 	c.growSendBuffer(n)
 	p := &c.taken
 	*p = payload{src: src, size: min(n, streamBatch)}
@@ -192,6 +198,7 @@ func (c *stackConn) take(src duplex, n int) (int, error) {
 		n, err := c.await(writeEvents, func() (int, error) {
 			n, err := c.ep.Write(p, tcpip.WriteOptions{})
 			if _, full := err.(*tcpip.ErrWouldBlock); full && p.read == 0 {
+				waits()
 				return 0, errWouldBlock
 			} else if err != nil || int(n) != p.read {
 				return 0, fmt.Errorf("write to the stack: %d of %d bytes: %v", n, p.read, err)

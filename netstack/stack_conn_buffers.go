@@ -8,15 +8,16 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/netstack/internal/congestion"
 )
 
 // The sizes of a connection's buffers, in bytes. gVisor offers half of a receive buffer as its window, and keeps the
 // other half for the overhead of segments.
 const (
-	// budget.StackConn includes the buffers that a connection starts with. Each has room for TCP's first window.
-	firstReceiveBuffer = 32 << 10
-	firstSendBuffer    = 16 << 10
+	// Whoever uses a connection pays for the buffers that it starts with.
+	firstReceiveBuffer = budget.FirstReceiveBuffer
+	firstSendBuffer    = budget.FirstSendBuffer
 	// maxTCPBuffer is the largest size. Linux's tcp_rmem has 6 MiB; that carries 1 Gbit/s with a round trip of 50 ms.
 	maxTCPBuffer = 8 << 20
 	// These are enough with a task of this node. More would only leave the processor's cache.
@@ -135,16 +136,40 @@ func (b *connBuffers) afterRead(n int) {
 	was := o.GetReceiveBufferSize()
 	size, short := b.growLocked(&b.receive, was, b.wantedLocked(n))
 	if size > was {
-		// gVisor announces a larger window only if the old one was closed, so it is told that there was no buffer.
-		o.SetReceiveBufferSize(size, false)
-		_, announce := b.ep.OnSetReceiveBufferSize(size, 0)
-		announce()
+		b.enlargeReceiveLocked(size)
 		b.setLargeLocked(size > thriftyBuffer)
 	}
 	b.mu.Unlock()
 	if short {
 		b.all.reclaim()
 	}
+}
+
+func (b *connBuffers) enlargeReceiveLocked(size int64) {
+	// gVisor announces a larger window only if the old one was closed, so it is told that there was no buffer.
+	b.ep.SocketOptions().SetReceiveBufferSize(size, false)
+	_, announce := b.ep.OnSetReceiveBufferSize(size, 0)
+	announce()
+}
+
+// resizeReceive changes the receive buffer by so many bytes, which the caller accounts for. The window that was offered
+// stays, but segments that no longer fit are dropped before they are acknowledged.
+func (b *connBuffers) resizeReceive(by int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	o := b.ep.SocketOptions()
+	if size := o.GetReceiveBufferSize() + by; by > 0 {
+		b.enlargeReceiveLocked(size)
+	} else {
+		o.SetReceiveBufferSize(size, false)
+	}
+}
+
+// resizeSend is resizeReceive for the send buffer. Only the writer calls it.
+func (b *connBuffers) resizeSend(by int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.setSendBufferLocked(b.ep.SocketOptions().GetSendBufferSize() + by)
 }
 
 // wantedLocked counts n bytes that were read, and returns the size of the receive buffer that the reader's pace needs.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
 	"github.com/meshswarm/meshswarm/netstack/dns"
 )
 
@@ -27,7 +28,8 @@ type Tables struct {
 	// Fallbacks maps the address of a task of this node to a second address, which is tried if the first refuses a TCP
 	// client.
 	Fallbacks map[netip.Addr]netip.Addr
-	// Services maps the addresses of tasks and VIPs to their service, for Netstack.Traffic.
+	// Services maps the addresses of tasks and VIPs to their service, for Netstack.Traffic and for the shares of
+	// Config.Budget.
 	Services map[netip.Addr]string
 }
 
@@ -251,6 +253,9 @@ func (c *tables) networkOf(a netip.Addr) *network {
 	}
 	return nil
 }
+
+// serviceOf returns the ID of the service of a task's address, or "".
+func (c *tables) serviceOf(task netip.Addr) string { return c.Services[ipv6only.Origin(task)] }
 
 // inMesh reports whether a is in the subnet of the nodes' mesh addresses.
 func (c *tables) inMesh(a netip.Addr) bool {

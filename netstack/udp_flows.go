@@ -49,19 +49,24 @@ func (t *udpTimer) deadline() int64 {
 	return t.last.Load() + int64(idle)
 }
 
+// inUse reports whether a flow may still get an answer. One whose only query was answered does not.
+func (t *udpTimer) inUse(now time.Time) bool {
+	return t.turns.Load() != 1 && now.Sub(time.Unix(0, t.last.Load())) < answerTime
+}
+
 func (t *udpTimer) expired(now time.Time) bool { return t.deadline() < now.UnixNano() }
 
 // timedFlow is a flow in udpFlows.
 type timedFlow[K comparable] interface {
 	comparable
-	// entry returns the flow's key, the address for whose share it counts, and its timer.
-	entry() (key K, owner netip.Addr, timer *udpTimer)
+	// entry returns the flow's key, what it holds of the budget, and its timer.
+	entry() (key K, claim budget.Claim, timer *udpTimer)
 	// close may be called more than once.
 	close()
 }
 
-// udpFlows is a table of UDP flows. One owner may fill it, but keeps only its share once others need room. Safe for
-// concurrent use.
+// udpFlows is a table of UDP flows. One service or client may fill it, but keeps only its share once others need room.
+// Safe for concurrent use.
 type udpFlows[K comparable, F timedFlow[K]] struct {
 	budget *budget.Budget
 	// removed, if set, is called with mu held for each flow that leaves the table.
@@ -73,17 +78,24 @@ type udpFlows[K comparable, F timedFlow[K]] struct {
 	roomMu      sync.Mutex
 	size, share int
 	places      atomic.Int64 // the flows, and those that are being opened
+	fruitless   time.Time    // when a scan has last found too few flows of a service
 
 	mu    sync.Mutex
 	ended bool
 	flows map[K]F
 }
 
-// udpFlowCost is what a flow takes of the budget, in bytes. Its datagrams are passed on as they come.
-const udpFlowCost = 8 << 10
+const (
+	// udpFlowCost is what a flow takes of the budget, in bytes. Its datagrams are passed on as they come.
+	udpFlowCost = 10 << 10
+	// A service whose share of the budget is used up replaces its own flows if it has at least minEvictable. Otherwise
+	// the table is not scanned for that again until rescanPause has passed.
+	minEvictable = 64
+	rescanPause  = 100 * time.Millisecond
+)
 
 // newUDPFlows returns a table that takes a quarter of the budget at most, because anybody can forge the senders of
-// datagrams.
+// datagrams. share is what a client keeps of a full table.
 func newUDPFlows[K comparable, F timedFlow[K]](b *budget.Budget, share, size int) *udpFlows[K, F] {
 	size = int(min(int64(size), b.Size()/4/udpFlowCost))
 	return &udpFlows[K, F]{size: size, share: min(share, size/2), budget: b, flows: map[K]F{}}
@@ -95,12 +107,12 @@ func (t *udpFlows[K, F]) find(key K) F {
 	return t.flows[key]
 }
 
-// acquire counts a new flow of an owner, and reports whether the table and the budget have room for it.
-func (t *udpFlows[K, F]) acquire(owner netip.Addr) bool {
-	if !t.reserve() {
+// acquire counts a new flow, and reports whether the table and the budget have room for it.
+func (t *udpFlows[K, F]) acquire(claim budget.Claim) bool {
+	if !t.reserve(claim) {
 		return false
 	}
-	if !t.budget.Extend(owner, udpFlowCost) {
+	if !t.budget.Admit(claim) {
 		t.places.Add(-1)
 		return false
 	}
@@ -108,25 +120,28 @@ func (t *udpFlows[K, F]) acquire(owner netip.Addr) bool {
 }
 
 // release undoes acquire.
-func (t *udpFlows[K, F]) release(owner netip.Addr) {
+func (t *udpFlows[K, F]) release(claim budget.Claim) {
 	t.places.Add(-1)
-	t.budget.Release(owner, udpFlowCost)
+	t.budget.Release(claim)
 }
 
 // reserve takes a place in the table. If that is full, it first ends an eighth of the flows, so that the next new flows
-// need no scan.
-func (t *udpFlows[K, F]) reserve() bool {
+// need no scan. If only the service's share of the budget is used up, it does so with the flows of that service.
+func (t *udpFlows[K, F]) reserve(claim budget.Claim) bool {
 	t.roomMu.Lock()
 	defer t.roomMu.Unlock()
 	full := func() bool { return t.places.Load() >= int64(t.size) }
 	if full() {
-		victims := t.evictionOrder()
-		victims = victims[:(len(victims)+7)/8]
-		for _, f := range victims {
-			t.end(f)
-		}
-		if t.evicted != nil {
-			t.evicted(len(victims))
+		t.evict(t.list())
+	} else if t.budget.Lack(claim) != "" && time.Since(t.fruitless) > rescanPause {
+		own := slices.DeleteFunc(t.list(), func(f F) bool {
+			_, other, _ := f.entry()
+			return other.Service != claim.Service
+		})
+		if len(own) >= minEvictable {
+			t.evict(own)
+		} else {
+			t.fruitless = time.Now()
 		}
 	}
 	if full() {
@@ -136,29 +151,60 @@ func (t *udpFlows[K, F]) reserve() bool {
 	return true
 }
 
-// evictionOrder returns the flows that their owners have beyond their shares, and then the others. Each part begins
-// with those that would time out first.
-func (t *udpFlows[K, F]) evictionOrder() []F {
-	type aged struct {
-		flow  F
-		owner netip.Prefix
-		end   int64
+// evict ends an eighth of the flows.
+func (t *udpFlows[K, F]) evict(flows []F) {
+	victims, now := t.evictionOrder(flows)[:(len(flows)+7)/8], time.Now()
+	for _, f := range victims {
+		if _, claim, timer := f.entry(); timer.inUse(now) {
+			t.budget.Drop(claim.Service, budget.UDPFlows, 1)
+		}
+		t.end(f)
 	}
-	flows := t.list()
-	all, owned := make([]aged, len(flows)), map[netip.Prefix]int{}
+	if t.evicted != nil {
+		t.evicted(len(victims))
+	}
+}
+
+// evictionOrder first returns what services have beyond an equal share of the flows, and then the rest. Within each,
+// it first returns what clients have beyond their shares, and begins with the flows that would time out first.
+func (t *udpFlows[K, F]) evictionOrder(flows []F) []F {
+	type client struct {
+		service string
+		prefix  netip.Prefix
+	}
+	type aged struct {
+		flow   F
+		client client
+		end    int64
+	}
+	all, ofService, ofClient := make([]aged, len(flows)), map[string]int{}, map[client]int{}
 	for i, f := range flows {
-		_, owner, timer := f.entry()
-		all[i] = aged{f, budget.ClientOf(owner), timer.deadline()}
-		owned[all[i].owner]++
+		_, claim, timer := f.entry()
+		all[i] = aged{f, client{claim.Service, budget.ClientOf(claim.Client)}, timer.deadline()}
+		ofService[claim.Service]++
+		ofClient[all[i].client]++
 	}
 	slices.SortFunc(all, func(a, b aged) int { return cmp.Compare(a.end, b.end) })
-	var surplus, within []F
-	for _, a := range all {
-		if owned[a.owner] > t.share {
-			owned[a.owner]--
-			surplus = append(surplus, a.flow)
+	all = surplusFirst(all, t.share, ofClient, func(a aged) client { return a.client })
+	serviceShare := len(flows) / max(len(ofService), 1)
+	all = surplusFirst(all, serviceShare, ofService, func(a aged) string { return a.client.service })
+	order := make([]F, len(all))
+	for i, a := range all {
+		order[i] = a.flow
+	}
+	return order
+}
+
+// surplusFirst moves the first elements of each owner to the front, as many as it has beyond a share. It changes owned,
+// which counts the elements of each owner.
+func surplusFirst[E any, O comparable](list []E, share int, owned map[O]int, ownerOf func(E) O) []E {
+	var surplus, within []E
+	for _, e := range list {
+		if owner := ownerOf(e); owned[owner] > share {
+			owned[owner]--
+			surplus = append(surplus, e)
 		} else {
-			within = append(within, a.flow)
+			within = append(within, e)
 		}
 	}
 	return append(surplus, within...)
@@ -181,11 +227,11 @@ func (t *udpFlows[K, F]) list() []F {
 
 // end removes and closes a flow. The next datagram starts a new one. It may be called more than once.
 func (t *udpFlows[K, F]) end(f F) {
-	key, owner, _ := f.entry()
+	key, claim, _ := f.entry()
 	t.mu.Lock()
 	if t.flows[key] == f {
 		delete(t.flows, key)
-		t.release(owner)
+		t.release(claim)
 		if t.removed != nil {
 			t.removed(f)
 		}

@@ -3,14 +3,13 @@ package netstack
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
 )
@@ -23,14 +22,19 @@ func (t *udpFlows[K, F]) resize(size int) {
 	t.size = size
 }
 
-// namedFlow belongs to the owner that the first letter of its name stands for.
+// namedFlow belongs to the client that the first letter of its name stands for. Capital letters are clients of a second
+// service.
 type namedFlow struct {
 	name  string
 	timer udpTimer
 }
 
-func (f *namedFlow) entry() (string, netip.Addr, *udpTimer) {
-	return f.name, netip.AddrFrom4([4]byte{203, 0, 113, f.name[0]}), &f.timer
+func (f *namedFlow) entry() (string, budget.Claim, *udpTimer) {
+	service := "lower"
+	if f.name[0] >= 'A' && f.name[0] <= 'Z' {
+		service = "upper"
+	}
+	return f.name, udpClaim(service, netip.AddrFrom4([4]byte{203, 0, 113, f.name[0]})), &f.timer
 }
 func (f *namedFlow) close() {}
 
@@ -41,6 +45,8 @@ func TestUDPEviction(t *testing.T) {
 		{"a stream outlasts queries", "a1! b1 c1 d1 e1 f1 g1 h1 i1", "b1"},
 		{"a surplus goes first", "a1 b1 c1 d1 e1 f1! f2! f3! g1", "f1!"},
 		{"but not a share", "a1 b1 c1 d1 e1 f1 f2 f3 g1 h1", "a1 f1"},
+		{"the larger service gives way", "A1 B1 a1 b1 c1 d1 e1 f1 g1 h1", "a1 b1"},
+		{"whoever needs the room", "A1 a1 b1 c1 d1 e1 f1 g1 B1", "a1"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			table := newUDPFlows[string, *namedFlow](budget.ForMemory(0), 2, 8)
@@ -64,6 +70,28 @@ func TestUDPEviction(t *testing.T) {
 				t.Errorf("evicted %q and counted %d, want %q", got, counted, tc.evicted)
 			}
 		})
+	}
+}
+
+// A service whose connections use up its share still gets new flows, at the expense of its old ones.
+func TestUDPFlowsReplaceThoseOfTheirService(t *testing.T) {
+	b := budget.New(32 << 20)
+	table := newUDPFlows[string, *namedFlow](b, clientUDPShare, math.MaxInt)
+	add := func(name string) {
+		f := &namedFlow{name: name}
+		f.timer.original()
+		if _, claim, _ := f.entry(); !table.acquire(claim) {
+			t.Fatalf("no room for %s", name)
+		}
+		table.put(f)
+	}
+	add("A1")
+	b.Charge(budget.Claim{Service: "lower", Bytes: b.Size()*7/8 - 4*minEvictable*udpFlowCost})
+	for i := range 8 * minEvictable {
+		add(fmt.Sprintf("%c%d", 'a'+i%26, i))
+	}
+	if table.find("A1") == nil || b.Total(budget.UDPFlows) == 0 {
+		t.Errorf("the other service has the flow %v, and %d were counted", table.find("A1"), b.Total(budget.UDPFlows))
 	}
 }
 
@@ -150,14 +178,6 @@ func TestHeldPortsBecomeFree(t *testing.T) {
 	}
 }
 
-// sum is a counter whose value can be read.
-type sum struct {
-	prometheus.Counter
-	total float64
-}
-
-func (s *sum) Add(n float64) { s.total += n }
-
 // Each datagram of a burst is either read or counted, and the count does not hide a datagram's destination.
 func TestOverflowsAreCounted(t *testing.T) {
 	c, err := net.ListenUDP("udp", nil)
@@ -166,8 +186,8 @@ func TestOverflowsAreCounted(t *testing.T) {
 	}
 	defer c.Close()
 	at := c.LocalAddr().(*net.UDPAddr).AddrPort()
-	s, dropped := &udpSocket{UDPConn: c, v6: at.Addr().Is6(), any: true}, new(sum)
-	s.prepareForBursts(dropped)
+	s, dropped := &udpSocket{UDPConn: c, v6: at.Addr().Is6(), any: true}, 0
+	s.prepareForBursts(func(n uint32) { dropped += int(n) })
 	if err := s.wantDestination(); err != nil {
 		t.Fatal(err)
 	}
@@ -195,8 +215,8 @@ func TestOverflowsAreCounted(t *testing.T) {
 			send(1) // the kernel reports its drops with the next datagram that fits
 			continue
 		}
-		if dropped.total == 0 || read+int(dropped.total) != number {
-			t.Errorf("of %d datagrams, %d were read and %v counted", number, read, dropped.total)
+		if dropped == 0 || read+dropped != number {
+			t.Errorf("of %d datagrams, %d were read and %v counted", number, read, dropped)
 		}
 		return
 	}

@@ -1,7 +1,9 @@
 package netstack
 
 import (
+	"fmt"
 	"maps"
+	"os"
 	"sync"
 	"time"
 )
@@ -42,4 +44,15 @@ func (h *heldPorts[K]) expire(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	maps.DeleteFunc(h.until, func(_ K, until time.Time) bool { return now.After(until) })
+}
+
+// ephemeralPorts returns among how many ports the host chooses that of a socket.
+func ephemeralPorts() int {
+	const usual = 60999 - 32768 + 1
+	var first, last int
+	text, _ := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range")
+	if _, err := fmt.Sscan(string(text), &first, &last); err != nil {
+		return usual
+	}
+	return last - first + 1
 }

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
 	"golang.org/x/sys/unix"
@@ -30,13 +29,13 @@ type udpSocket struct {
 	any   bool
 	local netip.Addr // the address that it is bound to
 
-	overflows prometheus.Counter // may be nil
-	dropped   uint32             // the kernel's last count; only the reader uses it
+	overflowed func(n uint32) // may be nil
+	dropped    uint32         // the kernel's last count; only the reader uses it
 }
 
-// prepareForBursts enlarges the receive buffer, and counts the datagrams that still do not fit.
-func (s *udpSocket) prepareForBursts(overflows prometheus.Counter) {
-	s.overflows = overflows
+// prepareForBursts enlarges the receive buffer, and tells overflowed how many datagrams still do not fit.
+func (s *udpSocket) prepareForBursts(overflowed func(n uint32)) {
+	s.overflowed = overflowed
 	raw, err := s.SyscallConn()
 	if err != nil {
 		return
@@ -51,16 +50,17 @@ func (s *udpSocket) prepareForBursts(overflows prometheus.Counter) {
 
 // countDrops reads the socket's count of drops, which comes first in a datagram's control messages unless it is zero.
 func (s *udpSocket) countDrops(oob []byte) {
-	if s.overflows == nil || len(oob) < unix.CmsgLen(4) {
+	if s.overflowed == nil || len(oob) < unix.CmsgLen(4) {
 		return
 	}
 	h, data, _, err := unix.ParseOneSocketControlMessage(oob)
 	if err != nil || h.Level != unix.SOL_SOCKET || h.Type != unix.SO_RXQ_OVFL {
 		return
 	}
-	total := binary.NativeEndian.Uint32(data)
-	s.overflows.Add(float64(total - s.dropped))
-	s.dropped = total
+	if total := binary.NativeEndian.Uint32(data); total != s.dropped {
+		s.overflowed(total - s.dropped)
+		s.dropped = total
+	}
 }
 
 func (s *udpSocket) wantDestination() error {

@@ -19,13 +19,14 @@ const ReportPath = "/stats"
 
 // Limits of a Report.
 const (
-	maxReportTasks = 2048
-	maxReportPairs = 4096
-	maxReportSites = 2048
-	maxReportWays  = 100
-	maxEngineError = 256
-	maxReportDisks = 2
-	maxReportBytes = 2 << 20
+	maxReportTasks     = 2048
+	maxReportPairs     = 4096
+	maxReportSites     = 2048
+	maxReportWays      = 100
+	maxEngineError     = 256
+	maxReportDisks     = 2
+	maxReportShortages = 8
+	maxReportBytes     = 2 << 20
 	// maxReportValues bounds the memory of a decoded report: a value of two bytes could become a whole struct.
 	maxReportValues = 1 << 16
 )
@@ -54,6 +55,8 @@ type Report struct {
 	Disks []ownapi.Disk `json:"Disks,omitempty"`
 	// TrafficBudget is absent from a node of 0.4 or earlier.
 	TrafficBudget ownapi.TrafficBudget `json:"TrafficBudget,omitzero"`
+	// Shortages has the most frequent first. It is absent from a node of 0.5 or earlier.
+	Shortages []ownapi.Shortage `json:"Shortages,omitempty"`
 	// Relayed are the IDs of nodes that it reaches through a relay, Unreached of those that it does not reach.
 	Relayed   []string            `json:"Relayed,omitempty"`
 	Unreached []string            `json:"Unreached,omitempty"`
@@ -146,6 +149,10 @@ func (r *Report) clip() {
 	r.Sites = first(r.Sites, maxReportSites)
 	r.Unreached = first(r.Unreached, maxReportWays)
 	r.Relayed = first(r.Relayed, maxReportWays-len(r.Unreached))
+	r.Shortages = first(r.Shortages, maxReportShortages)
+	for i, s := range r.Shortages {
+		r.Shortages[i].Service, r.Shortages[i].Cause = line(s.Service), line(s.Cause)
+	}
 	r.EngineError = line(r.EngineError)
 	r.Disks = first(r.Disks, maxReportDisks)
 	for i := range r.Disks {

@@ -34,8 +34,8 @@ type SamplerConfig struct {
 	Memory func(pid int) uint64
 	// Traffic returns the data plane's counts: of tasks by their IDs, and of pairs.
 	Traffic func() (map[string]Counts, []PairReport)
-	// Describe sets DiskFree, Disks, NoBoot, ShutdownRisk, EngineError, LogsNotKept, TrafficBudget, Relayed, Unreached,
-	// Sites and RefusedBalancer.
+	// Describe sets DiskFree, Disks, NoBoot, ShutdownRisk, EngineError, LogsNotKept, TrafficBudget, Shortages, Relayed,
+	// Unreached, Sites and RefusedBalancer.
 	Describe func(*Report)
 }
 

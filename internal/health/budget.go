@@ -2,24 +2,61 @@ package health
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// budgetProblems finds the nodes that refuse traffic for lack of memory.
-func budgetProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Problem) {
+// budgetProblems finds the nodes that refuse or drop traffic for lack of room.
+func budgetProblems(nodes []swarm.Node, services []swarm.Service, stats []ownapi.NodeStats) (found []Problem) {
 	for _, n := range stats {
-		if !n.TrafficBudget.Refusing {
-			continue
+		shortages := n.Shortages
+		if len(shortages) == 0 && n.TrafficBudget.Refusing { // a node of 0.5 names no cause
+			shortages = []ownapi.Shortage{{Cause: string(budget.NoMemory)}}
 		}
-		p := nodeWarning(nodes, n.ID, "traffic budget")
-		p.Text = fmt.Sprintf("has refused connections or requests within the last minute, to stay within its memory "+
-			"budget for traffic (%s): if its log names a client that you do not expect, block it in your firewall; "+
-			"otherwise add memory, or spread the clients over more nodes", size(n.TrafficBudget.Size))
-		p.Command = "meshswarm node logs " + nodeWord(nodes, p)
-		found = append(found, p)
+		for _, s := range shortages {
+			p := nodeWarning(nodes, n.ID, "traffic budget")
+			p.Text = shortageText(s, serviceWords(services, s.Service), size(n.TrafficBudget.Size))
+			p.Command = "meshswarm node logs " + nodeWord(nodes, p)
+			found = append(found, p)
+		}
 	}
 	return found
+}
+
+// serviceWords returns " of service NAME", or "" if there is no service with the ID.
+func serviceWords(services []swarm.Service, id string) string {
+	i := slices.IndexFunc(services, func(s swarm.Service) bool { return s.ID == id })
+	if i < 0 {
+		return ""
+	}
+	return " of service " + services[i].Spec.Name
+}
+
+// shortageText has no counts, so that a problem stays the same while it lasts.
+func shortageText(s ownapi.Shortage, ofService, budgetSize string) string {
+	refused := "has refused connections or requests" + ofService + " within the last minute"
+	switch budget.Cause(s.Cause) {
+	case budget.NoFiles:
+		return refused + ", because it has too few file descriptors: raise its hard limit (ulimit -Hn, or " +
+			"LimitNOFILE in its unit) and restart it"
+	case budget.ClientShare:
+		return fmt.Sprintf("%s, because one client uses too much of its file descriptors or its memory budget for "+
+			"traffic (%s): if its log names a client that you do not expect, block it in your firewall; otherwise "+
+			"add memory", refused, budgetSize)
+	case budget.UDPFlows:
+		return fmt.Sprintf("keeps ending UDP flows%s that are in use, to stay within its memory budget for traffic "+
+			"(%s): add memory, or spread the clients over more nodes", ofService, budgetSize)
+	case budget.UDPBurst:
+		return "keeps dropping datagrams" + ofService + " that arrive faster than it passes them on: raise " +
+			"net.core.rmem_max to 4194304 and restart it, or give it more processor time"
+	case budget.Attempts:
+		return "keeps dropping attempts" + ofService + " to connect to the outside, because too many get no answer: " +
+			"check that the hosts it uses are up, and that no firewall drops its packets"
+	}
+	return fmt.Sprintf("%s, to stay within its memory budget for traffic (%s): add memory, or spread the clients "+
+		"over more nodes", refused, budgetSize)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -31,6 +32,23 @@ func TestBudgetProblems(t *testing.T) {
 		}
 		if (got.Command == "meshswarm node logs small") != (tc.want != "") || !strings.Contains(got.Text, tc.want) {
 			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}
+
+func TestShortagesNameServiceAndRemedy(t *testing.T) {
+	nodes := []swarm.Node{{ID: "n1", Description: swarm.NodeDescription{Hostname: "small"}}}
+	services := []swarm.Service{{ID: "s1", Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "broker"}}}}
+	remedies := map[budget.Cause]string{
+		budget.NoMemory: "add memory", budget.NoFiles: "LimitNOFILE", budget.ClientShare: "block it",
+		budget.UDPFlows: "UDP flows", budget.UDPBurst: "rmem_max", budget.Attempts: "firewall drops",
+	}
+	for _, cause := range budget.Causes() {
+		stats := []ownapi.NodeStats{{ID: "n1", Shortages: []ownapi.Shortage{{Service: "s1", Cause: string(cause)}}}}
+		got := budgetProblems(nodes, services, stats)
+		if len(got) != 1 || !strings.Contains(got[0].Text, "of service broker") ||
+			remedies[cause] == "" || !strings.Contains(got[0].Text, remedies[cause]) {
+			t.Errorf("%s: got %+v", cause, got)
 		}
 	}
 }

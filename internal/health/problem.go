@@ -98,7 +98,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, pathProblems(nodes, services, byService, withoutMoved(stats.Paths, stats.VolumeSets))...)
 	found = append(found, diskProblems(nodes, stats)...)
 	found = append(found, shortageProblems(nodes, stats)...)
-	found = append(found, budgetProblems(nodes, stats.Nodes)...)
+	found = append(found, budgetProblems(nodes, services, stats.Nodes)...)
 	found = append(found, backupProblems(nodes, stats, now)...)
 	found = append(found, gapProblems(services, stats)...)
 	found = append(found, deployProblems(stats)...)

@@ -147,6 +147,8 @@ type NodeStats struct {
 	RefusedBalancer string `json:"RefusedBalancer,omitempty"`
 	// TrafficBudget is absent for a node of 0.4 or earlier.
 	TrafficBudget TrafficBudget `json:"TrafficBudget,omitzero"`
+	// Shortages is absent for a node of 0.5 or earlier.
+	Shortages []Shortage `json:"Shortages,omitempty"`
 	// Tasks is the sum of the node's tasks.
 	Tasks Usage `json:"Tasks"`
 	// Ways has the way to each other node, by its ID. In a swarm of more than 100 nodes it has only ways that are not
@@ -163,6 +165,16 @@ type TrafficBudget struct {
 	// after each refusal.
 	Refusals uint64 `json:"Refusals"`
 	Refusing bool   `json:"Refusing,omitempty"`
+}
+
+// Shortage says that a node has refused traffic of a service within the last minute, or keeps dropping some.
+type Shortage struct {
+	// Service is an ID. It is empty for traffic whose service is not known.
+	Service string `json:"Service,omitempty"`
+	// Cause is "memory", "files", "client", "udp-flows", "udp-burst" or "attempts".
+	Cause string `json:"Cause"`
+	// Count is the number of refusals or drops since the shortage began.
+	Count uint64 `json:"Count"`
 }
 
 // Disk describes a file system.

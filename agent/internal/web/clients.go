@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
+	"github.com/meshswarm/meshswarm/internal/lib/tcpconn"
 )
 
 // Values of conn.state.
@@ -24,8 +25,12 @@ const (
 	idle
 )
 
-// evictionSample is how many connections are looked at for one that a new one can replace.
-const evictionSample = 64
+const (
+	// evictionSample is how many connections are looked at for one that a new one can replace.
+	evictionSample = 64
+	// firstRequestTime is how long a new connection has for its first request before it counts as idle.
+	firstRequestTime = 3 * time.Second
+)
 
 // lingerTime is how long a closed connection waits for the client's end of it.
 const lingerTime = 30 * time.Second
@@ -62,63 +67,45 @@ type conn struct {
 	closed  atomic.Bool
 	reading sync.Mutex
 	// first, if set, sees the first bytes that are read.
-	first func([]byte)
-	// cost is the bytes of the memory budget that the connection holds, besides its uploads, until clients removes it.
-	cost    int64
+	first  func([]byte)
+	opened time.Time
+	// claim is what the connection holds of the budget, besides its uploads, until clients removes it. It counts for
+	// the service of site, which is that of its latest request. clients.mu guards claim.
+	claim   budget.Claim
+	site    atomic.Pointer[site]
 	uploads uploads
 }
 
-// admit registers a connection, or closes it and returns nil. At the node's limit, a new connection replaces a
+// admit registers a connection, or closes it and returns nil. If the budget is full, a new connection replaces a
 // connection without a request, so that clients that send nothing cannot keep others out.
-func (s *Server) admit(nc net.Conn) *conn { return s.admitAt(nc, connCost) }
+func (s *Server) admit(nc net.Conn) *conn { return s.admitAt(nc, connCost, 1) }
 
-// admitAt is admit for a connection that takes cost bytes of the budget.
-func (s *Server) admitAt(nc net.Conn, cost int64) *conn {
+// admitAt is admit for a connection that takes so many bytes and descriptors of the budget.
+func (s *Server) admitAt(nc net.Conn, bytes, files int64) *conn {
 	from, _ := netip.ParseAddrPort(nc.RemoteAddr().String())
-	c := &conn{Conn: nc, all: &s.clients, addr: from.Addr().Unmap().WithZone(""), cost: cost}
+	c := &conn{Conn: nc, all: &s.clients, addr: from.Addr().Unmap().WithZone(""), opened: time.Now()}
 	c.from = []string{c.addr.String()}
 	c.state.Store(fresh)
-	if !s.take(c.addr, cost) {
+	c.claim = s.claimOf("", c.addr, bytes)
+	c.claim.Files = files
+	if !s.take(c.claim) {
 		_ = nc.Close()
 		return nil
 	}
-	trusted := s.routes.Load().trusts(c.addr)
-	replaced, ok := s.clients.add(c, s.limits.all, s.clientLimit(trusted))
-	if replaced != nil {
-		_ = replaced.Conn.Close()
-	}
-	if !ok {
-		s.cfg.Budget.Release(c.addr, cost)
+	if !s.clients.add(c) {
+		s.cfg.Budget.Release(c.claim)
 		_ = nc.Close()
 		return nil
 	}
 	return c
 }
 
-// clientLimit returns how many connections a client may have. A trusted proxy stands for many.
-func (s *Server) clientLimit(trusted bool) int {
-	if trusted {
-		return s.limits.all
-	}
-	return s.limits.perClient
-}
-
-func (cs *clients) add(c *conn, all, perClient int) (replaced *conn, ok bool) {
+func (cs *clients) add(c *conn) bool {
 	prefix := budget.ClientOf(c.addr)
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if cs.ended {
-		return nil, false
-	}
-	if known := cs.by[prefix]; known != nil && known.conns >= perClient {
-		return nil, false
-	}
-	if len(cs.conns) >= all {
-		replaced = cs.idleLocked()
-		if replaced == nil {
-			return nil, false
-		}
-		cs.removeLocked(replaced)
+		return false
 	}
 	if cs.conns == nil {
 		cs.conns, cs.by = map[*conn]struct{}{}, map[netip.Prefix]*client{}
@@ -129,15 +116,45 @@ func (cs *clients) add(c *conn, all, perClient int) (replaced *conn, ok bool) {
 	cs.conns[c] = struct{}{}
 	c.client = cs.by[prefix]
 	c.client.conns++
-	return replaced, true
+	return true
 }
 
-// idleLocked returns a connection without a request, or nil. From a sample, it chooses the connection whose client has
-// the most connections.
-func (cs *clients) idleLocked() (found *conn) {
+// serve makes the connection count for the service of a site, which may be nil. Otherwise the visitors of one site
+// could use up the share of all new connections.
+func (c *conn) serve(s *site) {
+	if s == nil || c.site.Load() == s {
+		return
+	}
+	c.all.mu.Lock()
+	defer c.all.mu.Unlock()
+	c.site.Store(s)
+	if _, open := c.all.conns[c]; open {
+		before := c.claim
+		c.claim.Service = s.service
+		c.all.budget.Replace(before, c.claim)
+	}
+}
+
+// service returns the ID of the service that the connection counts for, or "".
+func (c *conn) service() string {
+	if s := c.site.Load(); s != nil {
+		return s.service
+	}
+	return ""
+}
+
+// evictFor makes room for a claim: it closes a connection without a request, and reports whether it found one. From a
+// sample, it chooses the connection whose client has the most connections.
+func (cs *clients) evictFor(claim budget.Claim, lack budget.Cause) bool {
+	cs.mu.Lock()
+	own := 1 // the connection that it is about to open
+	if known := cs.by[budget.ClientOf(claim.Client)]; known != nil {
+		own += known.conns
+	}
+	var found *conn
 	seen := 0
 	for c := range cs.conns {
-		if c.state.Load() != busy && (found == nil || c.client.conns > found.client.conns) {
+		if c.yieldsLocked(claim, lack, own) && (found == nil || c.client.conns > found.client.conns) {
 			found = c
 		}
 		seen++
@@ -145,27 +162,30 @@ func (cs *clients) idleLocked() (found *conn) {
 			break
 		}
 	}
-	return found
-}
-
-// evictFor makes room for the client at addr: it closes a connection without a request, of a client that has more
-// connections. It reports whether it found one.
-func (cs *clients) evictFor(addr netip.Addr) bool {
-	cs.mu.Lock()
-	own := 1 // the connection that it is about to open
-	if known := cs.by[budget.ClientOf(addr)]; known != nil {
-		own += known.conns
-	}
-	c := cs.idleLocked()
-	found := c != nil && c.client.conns > own
-	if found {
-		cs.removeLocked(c)
+	if found != nil {
+		cs.removeLocked(found)
 	}
 	cs.mu.Unlock()
-	if found {
-		_ = c.Conn.Close()
+	if found != nil {
+		_ = found.Conn.Close()
 	}
-	return found
+	return found != nil
+}
+
+// yieldsLocked reports whether a connection may be closed for the claim of a client that has own connections. Any
+// without a request may if its client has more. An idle one also may unless the claim's client has its share already,
+// or the two are of different services.
+func (c *conn) yieldsLocked(claim budget.Claim, lack budget.Cause, own int) bool {
+	state := c.state.Load()
+	if state == busy {
+		return false
+	}
+	if c.client.conns > own {
+		return true
+	}
+	isIdle := state == idle || time.Since(c.opened) > firstRequestTime
+	otherService := claim.Service != "" && c.claim.Service != "" && claim.Service != c.claim.Service
+	return isIdle && lack != budget.ClientShare && !otherService
 }
 
 func (cs *clients) remove(c *conn) {
@@ -179,7 +199,7 @@ func (cs *clients) removeLocked(c *conn) {
 		return
 	}
 	delete(cs.conns, c)
-	cs.budget.Release(c.addr, c.cost)
+	cs.budget.Release(c.claim)
 	c.client.conns--
 	if c.client.conns == 0 {
 		delete(cs.by, c.client.prefix)
@@ -202,12 +222,15 @@ func (cs *clients) closeIdle(before time.Time) {
 	}
 }
 
-// end closes all connections, and admits no more.
+// end closes all connections, and admits no more. Those with a request are reset, so that no cut response looks whole.
 func (cs *clients) end() {
 	cs.mu.Lock()
 	cs.ended = true
 	cs.mu.Unlock()
 	for _, c := range cs.list() {
+		if c.state.Load() == busy {
+			tcpconn.Abort(c)
+		}
 		c.drop()
 	}
 }
@@ -270,6 +293,9 @@ func (c *conn) drop() {
 	c.all.remove(c)
 	_ = c.Conn.Close()
 }
+
+// NetConn is for tcpconn.Innermost.
+func (c *conn) NetConn() net.Conn { return c.Conn }
 
 // CloseWrite is for streams, which end in one direction at a time.
 func (c *conn) CloseWrite() error { return closeWrite(c.Conn) }

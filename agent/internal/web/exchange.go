@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"net/netip"
 	"sync"
 	"time"
 
@@ -31,9 +30,7 @@ type exchange struct {
 	user    string
 	granted http.Header // the header of the authentication service's answer, if it admitted the request
 	began   time.Time
-	// reserved is how many bytes of the memory budget the request holds. They count against the share of payer.
-	reserved int64
-	payer    netip.Addr
+	claim   budget.Claim // what the request holds
 
 	// informing guards informed, which is set once informational (1xx) responses must no longer be passed on.
 	informing sync.Mutex
@@ -121,8 +118,8 @@ func (e *exchange) setWriteDeadline(t time.Time) {
 // finish releases the request's memory and body, and records the request. It runs when the handler returns.
 func (e *exchange) finish() {
 	e.conn.client.active.Store(time.Now().UnixNano())
-	if e.reserved > 0 {
-		e.server.cfg.Budget.Release(e.payer, e.reserved)
+	if e.claim.Bytes > 0 {
+		e.server.cfg.Budget.Release(e.claim)
 	}
 	if e.body != nil {
 		e.body.release()

@@ -237,13 +237,14 @@ func TestProxyProtocol(t *testing.T) {
 
 func TestProxyProtocolLimits(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, func(l *limits) { l.perClient = 1 })
+	n := newNodeWithin(t, smallBudget)
 	n.sites("s", "b.test:80,http", trustsLocalhost)
+	n.useShare("", strings.Fields(proxyV1)[2])
 	var got []int
-	for _, header := range []string{proxyV1, proxyV1, proxyV2TCP, proxyLocal, proxyLocal} {
+	for _, header := range []string{proxyV1, proxyV2TCP, proxyLocal, proxyLocal} {
 		got = append(got, status(n.raw(1, header+get)))
 	}
-	if !slices.Equal(got, []int{404, 0, 404, 404, 404}) || n.Connections() != 4 {
+	if !slices.Equal(got, []int{0, 404, 404, 404}) || n.Connections() != 3 {
 		t.Errorf("got %v with %d connections", got, n.Connections())
 	}
 

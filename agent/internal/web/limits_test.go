@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"strings"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
@@ -174,9 +176,13 @@ func TestStreamLimit(t *testing.T) {
 	}
 }
 
-// TestConnectionLimits: one address gets only its share. Silent connections make room, those with requests stay.
+// TestConnectionLimits: one address gets only its share of the descriptors. Silent connections make room, those with
+// requests stay.
 func TestConnectionLimits(t *testing.T) {
-	n := newNode(t, func(l *limits) { l.all, l.perClient, l.header = 4, 2, time.Hour })
+	const spare, share = 48, 28 // two thirds of seven eighths
+	b := budget.ForMemory(0)
+	b.SetAside(b.FreeFiles() - spare)
+	n := startNode(t, nil, b, func(l *limits) { l.header = time.Hour })
 	n.sites("s", "a.test:80,http")
 	n.task("s", "t", hangs)
 	has := func(conns int, requests int64) {
@@ -185,18 +191,27 @@ func TestConnectionLimits(t *testing.T) {
 			return n.Connections() == conns && n.handlers.Load() == requests
 		})
 	}
-	n.raw(1, get)
+	n.raw(2, get)
+	has(1, 1)
 	n.raw(1, get)
 	has(2, 2)
+	silent := 0
+	for ; b.Lack(budget.Claim{Client: netip.MustParseAddr("127.0.0.1"), Files: 1}) == ""; silent++ {
+		n.raw(1, "")
+		has(3+silent, 2)
+	}
+	if silent < share-2 || silent > share {
+		t.Errorf("one address has got %d connections", silent)
+	}
 	untilClosed(t, n.raw(1, ""))
-	n.raw(2, get)
-	silent := n.raw(2, "")
-	has(4, 3)
-	n.raw(3, get)
-	untilClosed(t, silent)
-	has(4, 4)
-	untilClosed(t, n.raw(4, ""))
-	has(4, 4)
+	b.SetAside(b.FreeFiles() - 1)
+	polltest.Within(t, patience, "a new client is served", func() bool { // each attempt closes some
+		n.raw(3, get)
+		return n.handlers.Load() > 2
+	})
+	if n.Connections() >= 2+silent {
+		t.Errorf("%d connections are open", n.Connections())
+	}
 }
 
 // Run returns only after the handlers, which write the log.

@@ -13,11 +13,16 @@ const (
 	// connCost is for the goroutines and buffers of net/http and TLS.
 	connCost = 40 << 10
 	// passedCost is in addition for a stream that this node passes on to another.
-	passedCost = budget.StackConn + 2*copyBuffer
+	passedCost = stackCost + 2*copyBuffer
+	// stackCost is for a connection of the node's stack, or a kernel socket in its place, that may be filled to read.
+	stackCost = budget.StackConn + budget.FirstReceiveBuffer
 	// requestCost is for a request's goroutine, the buffer of its response, and its connection to a task.
-	requestCost = 16<<10 + copyBuffer + budget.StackConn
-	// copyBuffer is in addition for a request's body, and for each direction of a WebSocket.
+	requestCost = 16<<10 + copyBuffer + stackCost
+	// bodyCost is in addition for a request's body.
+	bodyCost   = copyBuffer + budget.FirstSendBuffer
 	copyBuffer = 32 << 10
+	// tunnelCost replaces requestCost once a request has become a WebSocket, which is mostly idle.
+	tunnelCost = 16<<10 + budget.StackConn
 	// compressorCost is for a gzip.Writer.
 	compressorCost = 1 << 20
 )
@@ -37,20 +42,20 @@ const retryAfter = "5"
 // maxEvictions is how many idle connections are closed for one new connection or request.
 const maxEvictions = 8
 
-// take reserves n bytes of the memory budget for a new connection or request, and reports whether it could. To make
-// room, it closes idle connections of clients that have more connections. A trusted proxy stands for many clients, so
-// the limit for a single client does not apply to it.
-func (s *Server) take(from netip.Addr, n int64) bool {
-	try := s.cfg.Budget.Admit
-	if s.routes.Load().trusts(from) {
-		try = s.cfg.Budget.Extend
-	}
-	for evicted := 0; !try(from, n); evicted++ {
-		if evicted == maxEvictions || !s.clients.evictFor(from) {
-			return false
+// claimOf returns the claim of a client. A trusted proxy stands for many clients, so it gets more than one.
+func (s *Server) claimOf(service string, from netip.Addr, bytes int64) budget.Claim {
+	return budget.Claim{Service: service, Client: from, Bytes: bytes, Preferred: s.routes.Load().trusts(from)}
+}
+
+// take reports whether the budget admits a new connection or request. It closes idle connections to make room.
+func (s *Server) take(claim budget.Claim) bool {
+	for range maxEvictions {
+		lack := s.cfg.Budget.Lack(claim)
+		if lack == "" || !s.clients.evictFor(claim, lack) {
+			break
 		}
 	}
-	return true
+	return s.cfg.Budget.Admit(claim)
 }
 
 // reserve takes the request's memory, and reports whether it has got it. finish gives it back.
@@ -62,17 +67,26 @@ func (e *exchange) reserve() bool {
 		}
 	}
 	if e.body != nil {
-		cost += copyBuffer
+		cost += bodyCost
 	}
-	if e.in.Header["Upgrade"] != nil {
-		cost += 2 * copyBuffer
+	service := ""
+	if e.site != nil {
+		service = e.site.service
 	}
-	payer := e.clientAddr()
-	if !e.server.take(payer, cost) {
+	claim := e.server.claimOf(service, e.clientAddr(), cost)
+	if !e.server.take(claim) {
 		return false
 	}
-	e.payer, e.reserved = payer, cost
+	e.claim = claim
+	e.conn.serve(e.site)
 	return true
+}
+
+// becomeTunnel gives back the memory that a request no longer needs after it has switched protocols.
+func (e *exchange) becomeTunnel() {
+	request := e.claim
+	e.claim.Bytes -= requestCost - tunnelCost
+	e.server.cfg.Budget.Replace(request, e.claim)
 }
 
 // refuse answers a request for which there is no memory.

@@ -43,13 +43,15 @@ func (n *node) awaitEmptyBudget(t *testing.T) {
 	})
 }
 
-// useShare takes all of the budget that a client gets, and returns the function that gives it back.
-func (n *node) useShare(addr string) (release func()) {
-	from, taken := netip.MustParseAddr(addr), int64(0)
-	for n.cfg.Budget.Admit(from, 1<<10) {
-		taken += 1 << 10
+// useShare takes all of the budget that a client of a service gets, and returns the function that gives it back.
+func (n *node) useShare(service, addr string) (release func()) {
+	step := budget.Claim{Service: service, Client: netip.MustParseAddr(addr), Bytes: 1 << 10}
+	taken := step
+	taken.Bytes = 0
+	for n.cfg.Budget.Admit(step) {
+		taken.Bytes += step.Bytes
 	}
-	return func() { n.cfg.Budget.Release(from, taken) }
+	return func() { n.cfg.Budget.Release(taken) }
 }
 
 // One client cannot use the whole budget.
@@ -82,7 +84,7 @@ func TestRequestLimit(t *testing.T) {
 
 func TestConnectionBeyondTheBudget(t *testing.T) {
 	n, _ := crowdedNode(t)
-	release := n.useShare("127.0.0.1")
+	release := n.useShare("", "127.0.0.1")
 	if got := untilClosed(t, n.raw(1, getQuick+"\r\n")); got != "" {
 		t.Errorf("got %q", got)
 	}
@@ -93,7 +95,7 @@ func TestConnectionBeyondTheBudget(t *testing.T) {
 func TestClientsOfAProxyHaveTheirOwnShares(t *testing.T) {
 	n, _ := crowdedNode(t)
 	n.sites("s", "a.test:80,http", trustsLocalhost)
-	n.useShare("192.0.2.1")
+	n.useShare("s", "192.0.2.1")
 	n.want("503 503 Service Unavailable", "http://a.test/quick", "X-Forwarded-For", "192.0.2.1")
 	n.want("200 ", "http://a.test/quick", "X-Forwarded-For", "192.0.2.2")
 }
@@ -105,12 +107,54 @@ func TestIdleConnectionsMakeRoom(t *testing.T) {
 		n.raw(1, "")
 	}
 	polltest.Within(t, patience, "the connections are admitted", func() bool { return n.Connections() == silent })
-	// What is left is just too little for a connection with a request.
-	state := n.cfg.Budget.State()
-	n.cfg.Budget.Charge(netip.MustParseAddr("192.0.2.1"), state.Size-state.Used-16*(connCost+requestCost))
+	for n.cfg.Budget.Lack(budget.Claim{Bytes: connCost}) == "" {
+		n.cfg.Budget.Charge(budget.Claim{Service: "other", Bytes: 1 << 10})
+	}
 	if got := status(n.raw(2, getQuick+"\r\n")); got != http.StatusOK || n.Connections() > silent {
 		t.Errorf("got %d, with %d connections", got, n.Connections())
 	}
+}
+
+// Visitors who have left their connections open do not keep new ones out, even if each has only one.
+func TestIdleVisitorsMakeRoom(t *testing.T) {
+	const visitors = 120 // their connections alone would exceed the budget
+	n := newNodeWithin(t, visitors*connCost)
+	n.sites("s", "a.test:80,http")
+	n.task("s", "t", func(http.ResponseWriter, *http.Request) {})
+	for i := range visitors {
+		if got := status(n.raw(byte(2+i), getQuick+"\r\n")); got != http.StatusOK {
+			t.Fatalf("visitor %d gets %d", i, got)
+		}
+	}
+	if state := n.cfg.Budget.State(); state.Refusing {
+		t.Errorf("the budget reports %+v", state.Shortages)
+	}
+}
+
+// The WebSockets of one service, with their connections, leave room for another.
+func TestFullServiceLeavesRoom(t *testing.T) {
+	n := newNodeWithin(t, smallBudget)
+	n.sites("s", "a.test:80,http")
+	n.rawTask(func(c net.Conn, _ *http.Request) bool {
+		_, _ = io.WriteString(c, switched)
+		<-t.Context().Done()
+		return false
+	})
+	n.sites("other", "b.test:80,http")
+	n.task("other", "u", func(http.ResponseWriter, *http.Request) {})
+	tunnels := 0
+	for status(n.raw(byte(2+tunnels%250), upgrade)) == http.StatusSwitchingProtocols {
+		tunnels++
+	}
+	if cost := smallBudget / tunnels; cost > 100<<10 || cost < connCost+tunnelCost {
+		t.Errorf("%d tunnels fit", tunnels)
+	}
+	n.want("200 ", "http://b.test/")
+	if s := n.cfg.Budget.State().Shortages; len(s) != 1 || s[0].Service != "s" || s[0].Cause != budget.NoMemory {
+		t.Errorf("the budget reports %+v", s)
+	}
+	n.stop()
+	n.awaitEmptyBudget(t)
 }
 
 func TestBusyNodeOfTheTask(t *testing.T) {

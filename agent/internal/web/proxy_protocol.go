@@ -151,5 +151,8 @@ func (c *proxied) Read(p []byte) (int, error) {
 // RemoteAddr implements net.Conn.
 func (c *proxied) RemoteAddr() net.Addr { return c.client }
 
+// NetConn is for tcpconn.Innermost.
+func (c *proxied) NetConn() net.Conn { return c.Conn }
+
 // CloseWrite ends the stream towards the client.
 func (c *proxied) CloseWrite() error { return closeWrite(c.Conn) }

@@ -3,7 +3,6 @@ package web
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -11,10 +10,10 @@ import (
 	"net/textproto"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"golang.org/x/net/http/httpguts"
+
+	"github.com/meshswarm/meshswarm/internal/lib/tcpconn"
 )
 
 // proxy passes the request to a task, and the response to the client. If the task's response breaks off, it aborts the
@@ -60,6 +59,9 @@ func (e *exchange) proxy() {
 	}
 	e.err = e.relay(resp)
 	if e.err != nil {
+		if !e.in.ProtoAtLeast(1, 1) { // a clean close may mark the end of the body
+			tcpconn.Reset(e.conn)
+		}
 		panic(http.ErrAbortHandler)
 	}
 }
@@ -139,92 +141,6 @@ func (e *exchange) relay(resp *http.Response) error {
 func hasBuffered(body io.Reader) bool {
 	b, ok := body.(interface{ Buffered() int })
 	return ok && b.Buffered() > 0
-}
-
-// tunnel connects the client with a task that has switched to another protocol, until that ends. It returns an error
-// only before the client has got anything.
-func (e *exchange) tunnel(resp *http.Response, wanted string) error {
-	task, ok := resp.Body.(io.ReadWriteCloser)
-	if got := upgradeOf(resp.Header); !ok || wanted == "" || !strings.EqualFold(got, wanted) {
-		return fmt.Errorf("the task has switched to the protocol %.32q, and the client wants %.32q", got, wanted)
-	}
-	if e.bodyUnread() { // its reader still uses the client's connection
-		return errors.New("the task has switched protocols before the end of the request's body")
-	}
-	client, buffered, err := http.NewResponseController(e.ResponseWriter).Hijack()
-	if err != nil {
-		return err
-	}
-	e.count(resp.StatusCode)
-	e.setResponseHeaders(resp.Header)
-	var sending sync.WaitGroup
-	defer sending.Wait()
-	defer client.Close()
-	defer task.Close()
-	fmt.Fprint(buffered, "HTTP/1.1 101 Switching Protocols\r\n")
-	_ = resp.Header.Write(buffered)
-	fmt.Fprint(buffered, "\r\n")
-	if buffered.Flush() != nil {
-		return nil
-	}
-	toClient := &halfOpen{Writer: client, limit: e.server.limits.idle}
-	defer toClient.stop()
-	sending.Go(func() {
-		early, _ := buffered.Peek(buffered.Reader.Buffered())
-		_, err := task.Write(early)
-		if err == nil {
-			_, err = io.Copy(task, client)
-		}
-		if half, ok := task.(interface{ CloseWrite() error }); ok && err == nil && half.CloseWrite() == nil {
-			toClient.watch(task)
-		} else {
-			_ = task.Close()
-		}
-	})
-	if _, err := io.Copy(toClient, task); err == nil && closeWrite(client) == nil {
-		sending.Wait()
-	}
-	return nil
-}
-
-// halfOpen writes to the client of a tunnel. A client that has closed its sending side looks the same as a client that
-// is gone. From then on the task may be silent only for limit, or a task that ignores the end would keep the tunnel
-// open forever.
-type halfOpen struct {
-	io.Writer
-	limit time.Duration
-
-	mu      sync.Mutex
-	timer   *time.Timer // nil until the client has closed its half
-	stopped bool
-}
-
-// watch closes the task's connection once nothing has been written for the limit.
-func (h *halfOpen) watch(task io.Closer) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if !h.stopped {
-		h.timer = time.AfterFunc(h.limit, func() { _ = task.Close() })
-	}
-}
-
-// Write implements io.Writer.
-func (h *halfOpen) Write(p []byte) (int, error) {
-	h.mu.Lock()
-	if h.timer != nil {
-		h.timer.Reset(h.limit)
-	}
-	h.mu.Unlock()
-	return h.Writer.Write(p)
-}
-
-func (h *halfOpen) stop() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.stopped = true
-	if h.timer != nil {
-		h.timer.Stop()
-	}
 }
 
 // fail answers a request that no task has answered.

@@ -128,6 +128,9 @@ type abrupt struct {
 // Close implements net.Conn.
 func (c abrupt) Close() error { return c.below.Close() }
 
+// NetConn is for tcpconn.Innermost.
+func (c abrupt) NetConn() net.Conn { return c.below }
+
 // CloseWrite is for tunnels, which end in one direction at a time.
 func (c abrupt) CloseWrite() error { return closeWrite(c.Conn) }
 
@@ -336,6 +339,9 @@ func (c *taskConn) Read(b []byte) (int, error) {
 	}
 	return c.Conn.Read(b)
 }
+
+// NetConn is for tcpconn.Innermost.
+func (c *taskConn) NetConn() net.Conn { return c.Conn }
 
 // CloseWrite ends the stream towards the task.
 func (c *taskConn) CloseWrite() error { return closeWrite(c.Conn) }

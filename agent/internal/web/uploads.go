@@ -30,7 +30,7 @@ type uploads struct {
 
 	mu      sync.Mutex
 	bodies  []*body // the latest last
-	charged int64
+	charged budget.Claim
 }
 
 // arrivedOf returns the buffer in which net/http keeps a body of HTTP/2. It has no API for that. If a version of Go has
@@ -68,7 +68,7 @@ func (c *conn) removeUpload(b *body) {
 	defer u.mu.Unlock()
 	u.bodies = slices.DeleteFunc(u.bodies, func(other *body) bool { return other == b })
 	u.any.Store(len(u.bodies) > 0)
-	if u.charged > 0 {
+	if u.charged.Bytes > 0 {
 		c.settleUploadsLocked()
 	}
 }
@@ -97,14 +97,19 @@ func (c *conn) settleUploadsLocked() {
 				latest = i
 			}
 		}
-		if more := waiting - u.charged; more <= 0 {
-			c.all.budget.Release(c.addr, -more)
-		} else if !c.all.budget.Extend(c.addr, more) {
+		if u.charged.Bytes == 0 {
+			u.charged = budget.Claim{Service: c.service(), Client: c.addr, Preferred: true}
+		}
+		more := u.charged
+		more.Bytes = waiting - u.charged.Bytes
+		if more.Bytes <= 0 {
+			c.all.budget.Charge(more)
+		} else if !c.all.budget.Admit(more) {
 			u.bodies[latest].refuse(errParked)
 			u.bodies = slices.Delete(u.bodies, latest, latest+1)
 			continue
 		}
-		u.charged = waiting
+		u.charged.Bytes = waiting
 		return
 	}
 }

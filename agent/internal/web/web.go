@@ -45,6 +45,9 @@ type Config struct {
 	// Dial connects to a task. node is the mesh address of the task's node, zero for this one. A connection is used
 	// again only if it has a method Quiet() bool, which reports that a Read would wait.
 	Dial func(ctx context.Context, node netip.Addr, task netip.AddrPort) (net.Conn, error)
+	// RelayKeepalives lets a task's keepalives find out that the client of a tunnel is dead, until stop is called. It
+	// may be nil.
+	RelayKeepalives func(task, client net.Conn) (stop func())
 	// Reachable reports whether another node, given its mesh address, answers at present.
 	Reachable func(node netip.Addr) bool
 	// Answers is a steadier Reachable, for the health path. It also probes a node to which no packets go.
@@ -69,13 +72,11 @@ type limits struct {
 	headerBytes         int
 	// streams are those of one HTTP/2 connection.
 	streams int
-	// all and perClient limit connections, each of which needs a file descriptor.
-	all, perClient int
 }
 
 var defaultLimits = limits{
 	header: 10 * time.Second, idle: 2 * time.Minute, stall: time.Minute,
-	headerBytes: 64 << 10, streams: 128, all: 16384, perClient: 4096,
+	headerBytes: 64 << 10, streams: 128,
 }
 
 const (
@@ -111,6 +112,9 @@ type Server struct {
 // New returns a Server without sites.
 func New(cfg Config) *Server {
 	cfg.Budget = cmp.Or(cfg.Budget, budget.ForMemory(0))
+	if cfg.RelayKeepalives == nil {
+		cfg.RelayKeepalives = func(_, _ net.Conn) func() { return func() {} }
+	}
 	s := &Server{
 		cfg:      cfg,
 		limits:   defaultLimits,
@@ -230,8 +234,9 @@ func (s *Server) AcceptHTTPS(client net.Conn) {
 }
 
 func (s *Server) passOn(c *conn) bool {
-	s.cfg.Budget.Charge(c.addr, passedCost)
-	defer s.cfg.Budget.Release(c.addr, passedCost)
+	claim := s.claimOf("", c.addr, passedCost)
+	s.cfg.Budget.Charge(claim)
+	defer s.cfg.Budget.Release(claim)
 	return s.cfg.Keys.PassOn(c)
 }
 
@@ -245,7 +250,7 @@ func (s *Server) ServePassed(ln net.Listener) error {
 		} else if err != nil {
 			return fmt.Errorf("accept the clients of other nodes: %w", err)
 		}
-		if c := s.admitAt(stream, connCost+budget.StackConn); c != nil {
+		if c := s.admitAt(stream, connCost+stackCost+budget.FirstSendBuffer, 0); c != nil {
 			s.accepted.put(tls.Server(c, s.tls))
 		}
 	}

@@ -173,6 +173,8 @@ func (n *node) dial(_ context.Context, _ netip.Addr, task netip.AddrPort) (net.C
 // peeking has the method Quiet of the data plane's connections.
 type peeking struct{ *net.TCPConn }
 
+func (c peeking) NetConn() net.Conn { return c.TCPConn }
+
 func (c peeking) Quiet() (quiet bool) {
 	raw, err := c.SyscallConn()
 	return err == nil && raw.Control(func(fd uintptr) {

@@ -1,17 +1,19 @@
-// Package budget limits the memory that a node spends on traffic: connections, requests and their buffers. It only
-// keeps the account. Callers estimate what their work costs, take that before they begin, and give it back afterwards.
+// Package budget limits the memory and the file descriptors that a node spends on traffic: connections, requests and
+// their buffers. It only keeps the account. Callers claim what their work costs before they begin, and release it
+// afterwards.
 //
-// As the budget fills, memory is refused in this order:
+// As the budget fills, it refuses in this order:
 //
-//	Grow    what only makes traffic faster, such as larger buffers. It has half of the budget at most
-//	Admit   new work: first for clients that already use a lot, and finally for everyone
-//	Extend  work that is under way, or that a task or a trusted proxy asks for
+//	Grow    what only makes traffic faster, such as larger buffers. It has half of the memory at most, and none of
+//	        the last quarter
+//	Admit   new work of clients that already use a lot, then of services that do, and finally of everyone
 //
 // The swarm's own traffic only calls Grow, so it is never refused.
 package budget
 
 import (
 	"errors"
+	"math"
 	"net/netip"
 	"sync"
 	"time"
@@ -26,15 +28,21 @@ const (
 	minSize      = 32 << 20
 	// unknownMemory is assumed if the size of the machine's memory is unknown.
 	unknownMemory = 16 << 30
+	// The process keeps one part in ownFileShare of its descriptors for its other work, and at least minOwnFiles.
+	ownFileShare = 16
+	minOwnFiles  = 128
 	// step is by how many bytes the use changes between two signals of Changed.
 	step = 4 << 20
-	// refusingFor is how long a refusal shows in State.Refusing.
-	refusingFor = time.Minute
 )
 
-// StackConn is the cost in bytes of a TCP connection in the node's gVisor stack, including its initial buffers. A
-// caller that admits a client adds it for each such connection that the client needs.
-const StackConn = 60 << 10
+// StackConn is the cost in bytes of a TCP connection in the node's gVisor stack while its buffers are empty.
+const StackConn = 10 << 10
+
+// The sizes in bytes that the buffers of such a connection start with. Each has room for TCP's first window.
+const (
+	FirstReceiveBuffer = 32 << 10
+	FirstSendBuffer    = 16 << 10
+)
 
 // NearRTT is the round-trip time below which a peer counts as near, so that small TCP windows barely slow it down.
 const NearRTT = 2 * time.Millisecond
@@ -42,24 +50,47 @@ const NearRTT = 2 * time.Millisecond
 // ErrExhausted is the error of work that a budget has refused.
 var ErrExhausted = errors.New("the node's memory budget for traffic is used up")
 
-// Budget is the account of one node. All sizes are bytes. It is safe for concurrent use.
+// Claim is what one piece of work holds, and for whom.
+type Claim struct {
+	// Service is the ID of the service that the work is for. It is empty if there is none, or it is not known yet.
+	Service string
+	Client  netip.Addr
+	// Bytes is memory, and Files counts descriptors.
+	Bytes, Files int64
+	// Preferred is for work that is under way, or that a task or a trusted proxy asks for. Such a client gets more.
+	Preferred bool
+}
+
+// amount is what a node, a service or a client holds.
+type amount struct{ bytes, files int64 }
+
+// clientKey is a client of one service. Behind a NAT or a load balancer, all services have the same client.
+type clientKey struct {
+	service string
+	client  netip.Prefix
+}
+
+// Budget is the account of one node. It is safe for concurrent use.
 type Budget struct {
 	size    int64
 	changed chan struct{}
 
 	mu        sync.Mutex
-	used      int64 // includes grown
+	files     int64  // the descriptors that claims may hold
+	used      amount // includes grown
 	grown     int64
-	clients   map[netip.Prefix]int64
-	signalled int64 // used, when changed was last signalled
-	refusals  uint64
-	refusedAt time.Time
-	refused   netip.Prefix
+	services  map[string]amount
+	clients   map[clientKey]amount
+	signalled int64 // used.bytes, when changed was last signalled
+	tally     tally
 }
 
-// New returns a budget of a size.
+// New returns a budget of so many bytes, and any number of descriptors.
 func New(size int64) *Budget {
-	return &Budget{size: size, changed: make(chan struct{}, 1), clients: map[netip.Prefix]int64{}}
+	return &Budget{
+		size: size, files: math.MaxInt32, changed: make(chan struct{}, 1),
+		services: map[string]amount{}, clients: map[clientKey]amount{},
+	}
 }
 
 // ForMemory returns the budget of a node that can use so much memory. 0 means that the amount is unknown.
@@ -70,6 +101,14 @@ func ForMemory(total uint64) *Budget {
 	return New(max(int64(total/machineShare), minSize))
 }
 
+// WithFileLimit limits a new budget to the descriptors that a process with this RLIMIT_NOFILE can spare, and returns
+// it.
+func (b *Budget) WithFileLimit(open uint64) *Budget {
+	limit := int64(min(open, math.MaxInt32))
+	b.files = limit - max(limit/ownFileShare, minOwnFiles)
+	return b
+}
+
 // ClientOf returns the prefix that counts as one client: an IPv4 address, or a /64 of IPv6, which one party can easily
 // control.
 func ClientOf(addr netip.Addr) netip.Prefix {
@@ -78,56 +117,89 @@ func ClientOf(addr netip.Addr) netip.Prefix {
 	return client
 }
 
-// Admit takes n bytes for new work of a client, and reports whether the work may begin. One client gets at most two
-// thirds of the budget, which is generous because many users may share an address. The last quarter is reserved for
-// clients that use little, so a few greedy clients cannot lock the others out.
-func (b *Budget) Admit(from netip.Addr, n int64) bool {
-	return b.take(from, n, func(own, free int64) bool {
-		hasLittle := own <= free/16
-		withinShare := own <= 2*free && free >= b.size/4
-		return hasLittle || withinShare
-	})
-}
-
-// Extend is like Admit, for work that has precedence. It reserves only the last eighth for clients that use little.
-func (b *Budget) Extend(from netip.Addr, n int64) bool {
-	return b.take(from, n, func(own, free int64) bool { return own <= free/4 || free >= b.size/8 })
-}
-
-// Charge takes n bytes for a client, even if that exceeds the budget.
-func (b *Budget) Charge(from netip.Addr, n int64) {
-	b.take(from, n, func(_, _ int64) bool { return true })
-}
-
-// take takes n bytes if allowed returns true. allowed receives the client's use and the free bytes as they would be
-// afterwards.
-func (b *Budget) take(from netip.Addr, n int64, allowed func(own, free int64) bool) bool {
-	client := ClientOf(from)
+// Admit takes a claim if the shares of its service and its client allow it, and reports whether the work may begin.
+// Otherwise it counts a refusal.
+func (b *Budget) Admit(c Claim) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	own := b.clients[client] + n
-	if !allowed(own, b.size-b.used-n) {
-		b.refusals++
-		b.refusedAt, b.refused = time.Now(), client
+	if cause := b.lackLocked(c); cause != "" {
+		b.tally.add(c.Service, cause, ClientOf(c.Client), 1)
 		wakeup.Send(b.changed)
 		return false
 	}
-	b.clients[client] = own
-	b.addLocked(n)
+	b.addLocked(c, c.Bytes, c.Files)
 	return true
 }
 
-// Release gives back n bytes of Admit, Extend or Charge.
-func (b *Budget) Release(from netip.Addr, n int64) {
-	client := ClientOf(from)
+// Lack returns why Admit would refuse a claim, or "". It counts nothing, so the caller can make room first.
+func (b *Budget) Lack(c Claim) Cause {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if own := b.clients[client] - n; own == 0 {
-		delete(b.clients, client)
-	} else {
-		b.clients[client] = own
+	return b.lackLocked(c)
+}
+
+func (b *Budget) lackLocked(c Claim) Cause {
+	service, client := b.services[c.Service], b.clients[clientKey{c.Service, ClientOf(c.Client)}]
+	memory := holdings{size: b.size, all: b.used.bytes, service: service.bytes, client: client.bytes}
+	if cause := memory.lack(c.Bytes, c.Preferred, NoMemory); cause != "" {
+		return cause
 	}
-	b.addLocked(-n)
+	files := holdings{size: b.files, all: b.used.files, service: service.files, client: client.files}
+	return files.lack(c.Files, c.Preferred, NoFiles)
+}
+
+// Charge takes a claim even if that exceeds the budget.
+func (b *Budget) Charge(c Claim) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.addLocked(c, c.Bytes, c.Files)
+}
+
+// Release gives back a claim of Admit or Charge.
+func (b *Budget) Release(c Claim) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.addLocked(c, -c.Bytes, -c.Files)
+}
+
+// Replace releases one claim and charges another, in one step.
+func (b *Budget) Replace(old, next Claim) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.addLocked(old, -old.Bytes, -old.Files)
+	b.addLocked(next, next.Bytes, next.Files)
+}
+
+func (b *Budget) addLocked(owner Claim, bytes, files int64) {
+	addTo(b.services, owner.Service, bytes, files)
+	addTo(b.clients, clientKey{owner.Service, ClientOf(owner.Client)}, bytes, files)
+	b.used.files += files
+	b.useLocked(bytes)
+}
+
+func addTo[K comparable](held map[K]amount, key K, bytes, files int64) {
+	sum := amount{held[key].bytes + bytes, held[key].files + files}
+	if sum == (amount{}) {
+		delete(held, key)
+		return
+	}
+	held[key] = sum
+}
+
+func (b *Budget) useLocked(bytes int64) {
+	b.used.bytes += bytes
+	if max(b.used.bytes-b.signalled, b.signalled-b.used.bytes) >= step {
+		b.signalled = b.used.bytes
+		wakeup.Send(b.changed)
+	}
+}
+
+// SetAside makes the budget smaller by descriptors that count for no service's share, such as listeners. A negative
+// number gives them back.
+func (b *Budget) SetAside(files int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.files -= files
 }
 
 // Grow takes between least and most bytes for a buffer that has already grown by held bytes, and returns how many it
@@ -136,13 +208,13 @@ func (b *Budget) Release(from netip.Addr, n int64) {
 func (b *Budget) Grow(held, least, most int64) int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	left := min(b.size/2-b.grown, b.size-b.size/8-b.used)
+	left := min(b.size/2-b.grown, b.size-b.size/4-b.used.bytes)
 	n := min(most, (left+held)/4-held)
 	if n < least {
 		return 0
 	}
 	b.grown += n
-	b.addLocked(n)
+	b.useLocked(n)
 	return n
 }
 
@@ -151,19 +223,25 @@ func (b *Budget) Shrink(n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.grown -= n
-	b.addLocked(-n)
+	b.useLocked(-n)
 }
 
-func (b *Budget) addLocked(n int64) {
-	b.used += n
-	if max(b.used-b.signalled, b.signalled-b.used) >= step {
-		b.signalled = b.used
-		wakeup.Send(b.changed)
-	}
-}
-
-// Size returns the whole budget.
+// Size returns the bytes of the whole budget.
 func (b *Budget) Size() int64 { return b.size }
+
+// Scarce reports whether more than half of the memory is in use, so that idle buffers should shrink.
+func (b *Budget) Scarce() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.used.bytes > b.size/2
+}
+
+// FreeFiles returns how many descriptors are left for claims.
+func (b *Budget) FreeFiles() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.files - b.used.files
+}
 
 // Changed returns a channel that is signalled after a refusal, and after the use has changed by a few MiB. It supports
 // only one reader.
@@ -171,20 +249,27 @@ func (b *Budget) Changed() <-chan struct{} { return b.changed }
 
 // State describes a Budget at one moment.
 type State struct {
+	// Size and Used are bytes.
 	Size, Used int64
-	// Refusals counts the calls of Admit and Extend that have failed. Refusing is set for a minute after each.
+	// Refusals counts the calls of Admit that have failed. Refusing is set for a minute after each.
 	Refusals uint64
 	Refusing bool
-	// Refused is the client of the last refusal.
-	Refused netip.Prefix
+	// Shortages are the refusals of the last minute, and the drops that persist, the most frequent first.
+	Shortages []Shortage
 }
 
 // State returns the present state.
 func (b *Budget) State() State {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return State{
-		Size: b.size, Used: b.used, Refusals: b.refusals, Refused: b.refused,
-		Refusing: b.refusals > 0 && time.Since(b.refusedAt) < refusingFor,
+	s := State{Size: b.size, Used: b.used.bytes, Shortages: b.tally.current()}
+	for cause, n := range b.tally.totals {
+		if cause.isRefusal() {
+			s.Refusals += n
+		}
 	}
+	for _, shortage := range s.Shortages {
+		s.Refusing = s.Refusing || shortage.Cause.isRefusal()
+	}
+	return s
 }

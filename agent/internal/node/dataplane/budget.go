@@ -2,16 +2,30 @@ package dataplane
 
 import (
 	"context"
+	"os"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
 
+	"github.com/meshswarm/meshswarm/agent/internal/node/usage"
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/gcpolicy"
 )
 
 // budgetPause is the least time between two looks at the budget.
 const budgetPause = 50 * time.Millisecond
+
+// newBudget returns the budget that suits the limits of this process.
+func newBudget() *budget.Budget {
+	b := budget.ForMemory(usage.OwnMemory(os.DirFS("/")).Total)
+	var open unix.Rlimit
+	if unix.Getrlimit(unix.RLIMIT_NOFILE, &open) != nil {
+		return b
+	}
+	return b.WithFileLimit(open.Cur)
+}
 
 // watchBudget tells the garbage collector how much memory traffic uses, and logs when the memory budget refuses
 // traffic, until ctx ends.
@@ -28,10 +42,18 @@ func (p *Plane) watchBudget(ctx context.Context) {
 		gcpolicy.CountTraffic(state.Used, state.Size)
 		if state.Refusals > seen {
 			seen = state.Refusals
-			warn.Do(func() {
-				p.cfg.Settings.Logger.Warn("refuse traffic: the memory budget, or a client's share, is used up",
-					"addr", state.Refused, "used", state.Used, "budget", state.Size)
-			})
+			warn.Do(func() { p.logShortages(state) })
+		}
+	}
+}
+
+func (p *Plane) logShortages(state budget.State) {
+	services := p.Assignments.Get().Services
+	for _, s := range state.Shortages {
+		if s.Client.IsValid() {
+			p.cfg.Settings.Logger.Warn("refuse traffic: the memory budget, or a client's share, is used up",
+				"addr", s.Client, "used", state.Used, "budget", state.Size, "service", services[s.Service].Name,
+				"cause", s.Cause)
 		}
 	}
 }

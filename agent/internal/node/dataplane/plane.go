@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/netip"
-	"os"
 	"slices"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/agent/internal/node/usage"
 	"github.com/meshswarm/meshswarm/agent/internal/web"
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/internal/logs"
@@ -80,7 +78,7 @@ type Plane struct {
 // New constructs a data plane, and reads or makes the node's mesh key. Nothing runs yet.
 func New(c Config) (*Plane, error) {
 	s := c.Settings
-	p := &Plane{cfg: c, Budget: budget.ForMemory(usage.OwnMemory(os.DirFS("/")).Total)}
+	p := &Plane{cfg: c, Budget: newBudget()}
 	if err := p.buildMesh(); err != nil {
 		return nil, err
 	}
@@ -90,15 +88,16 @@ func New(c Config) (*Plane, error) {
 		dial:      p.Stack.DialPeer,
 	}
 	p.Web = web.New(web.Config{
-		NodeID:    c.NodeID,
-		Dial:      p.Stack.DialTask,
-		Reachable: p.Mesh.Reachable,
-		Answers:   p.Answers,
-		Distance:  p.Mesh.Distance,
-		Keys:      c.WebKeys,
-		Budget:    p.Budget,
-		Record:    c.RecordRequest,
-		Logger:    s.Logger.With("component", "web"),
+		NodeID:          c.NodeID,
+		Dial:            p.Stack.DialTask,
+		RelayKeepalives: p.Stack.RelayKeepalives,
+		Reachable:       p.Mesh.Reachable,
+		Answers:         p.Answers,
+		Distance:        p.Mesh.Distance,
+		Keys:            c.WebKeys,
+		Budget:          p.Budget,
+		Record:          c.RecordRequest,
+		Logger:          s.Logger.With("component", "web"),
 	})
 	p.Assignments = newAssignments(assignmentsConfig{
 		nodeID: c.NodeID,

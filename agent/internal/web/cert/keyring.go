@@ -43,7 +43,9 @@ type KeyringConfig struct {
 	Dial  func(ctx context.Context, to netip.AddrPort) (net.Conn, error)
 	// Answers reports whether a node has answered in the mesh lately. It stays true while that node is upgraded.
 	Answers func(node netip.Addr) bool
-	Logger  *slog.Logger
+	// RelayKeepalives passes a holder's keepalive probes on to a client, until stop is called. It may be nil.
+	RelayKeepalives func(holder, client net.Conn) (stop func())
+	Logger          *slog.Logger
 }
 
 // A Keyring has what one node needs for HTTPS: the challenges, and the keys or the nodes that have them.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/tcpconn"
 )
 
 // A passed stream begins with eight bytes that identify the sender's process, the length of the client's address in one
@@ -51,23 +52,47 @@ func (k *Keyring) PassOn(client net.Conn) bool {
 		_ = holder.Close()
 	}
 	defer end()
+	cut := func() {
+		tcpconn.Abort(client)
+		tcpconn.Abort(holder)
+	}
+	if k.RelayKeepalives != nil {
+		defer k.RelayKeepalives(holder, client)()
+	}
 	up.Go(func() { // the client cannot notice the loss: this node's kernel acknowledges all that it sends
 		for ctxtime.Sleep(open, watchEvery) == nil {
 			if !k.Answers(at) {
-				end()
+				cut()
 			}
 		}
 	})
 	up.Go(func() {
-		_, err := io.Copy(impatient{holder}, client)
-		if half, ok := holder.(interface{ CloseWrite() error }); err != nil || !ok || half.CloseWrite() != nil {
-			end()
-		}
+		passUp(open, holder, client)
 		_ = holder.SetReadDeadline(time.Now().Add(halfClosed))
 	})
-	_, _ = io.Copy(impatient{client}, holder) // how a client's connection ends is no news
+	if _, err := io.Copy(impatient{client}, holder); err != nil {
+		tcpconn.Reset(client)
+		tcpconn.Abort(holder)
+	}
 	return true
 }
+
+// passUp passes on what the client sends, and then how it has ended. Once open has ended, the stream is over.
+func passUp(open context.Context, holder, client net.Conn) {
+	_, err := io.Copy(impatient{holder}, client)
+	_, holderFailed := errors.AsType[writeError](err)
+	switch half, canHalfClose := holder.(interface{ CloseWrite() error }); {
+	case open.Err() != nil:
+	case holderFailed: // the client still gets what the holder has sent
+	case err != nil:
+		tcpconn.Reset(holder)
+	case !canHalfClose || half.CloseWrite() != nil:
+		_ = holder.Close()
+	}
+}
+
+// writeError is an error of the connection that io.Copy writes to.
+type writeError struct{ error }
 
 // impatient is a connection whose writes fail after stall.
 type impatient struct{ conn net.Conn }
@@ -75,7 +100,11 @@ type impatient struct{ conn net.Conn }
 // Write implements io.Writer.
 func (w impatient) Write(p []byte) (int, error) {
 	_ = w.conn.SetWriteDeadline(time.Now().Add(stall))
-	return w.conn.Write(p)
+	n, err := w.conn.Write(p)
+	if err != nil {
+		return n, writeError{err}
+	}
+	return n, nil
 }
 
 // Announce tells the holders that this process has replaced another agent in an upgrade. The holders then ask the

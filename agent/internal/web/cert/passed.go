@@ -106,6 +106,9 @@ type passedConn struct {
 // RemoteAddr implements net.Conn.
 func (c *passedConn) RemoteAddr() net.Addr { return c.client }
 
+// NetConn is for tcpconn.Innermost.
+func (c *passedConn) NetConn() net.Conn { return c.Conn }
+
 // CloseWrite ends the stream towards the client.
 func (c *passedConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {

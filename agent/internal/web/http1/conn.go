@@ -70,7 +70,8 @@ func (s *sender) Write(p []byte) (int, error) {
 func (s *sender) ReadFrom(r io.Reader) (int64, error) { return io.Copy(struct{ io.Writer }{s}, r) }
 
 // RoundTrip implements http.RoundTripper. The request's method, target and header must be valid, and its body is not
-// closed. The body of a response with status 101 is the connection.
+// closed. The body of a response with status 101 is the connection, a net.Conn that no longer ends with the request's
+// context.
 func (c *Conn) RoundTrip(req *http.Request) (*http.Response, error) {
 	call := &call{conn: c, ctx: req.Context(), unwatch: context.AfterFunc(req.Context(), c.close)}
 	if req.Body != nil {
@@ -83,7 +84,8 @@ func (c *Conn) RoundTrip(req *http.Request) (*http.Response, error) {
 	case err != nil:
 		return nil, call.fail(fmt.Errorf("read the response: %w", err))
 	case resp.StatusCode == http.StatusSwitchingProtocols:
-		resp.Body = tunnel{c.r, c.conn}
+		call.unwatch()
+		resp.Body = tunnel{c.conn, c.r}
 	case resp.Body == http.NoBody:
 		call.end(!resp.Close)
 	default:
@@ -161,13 +163,19 @@ func (c *Conn) readHeader(req *http.Request, up *upload) (*http.Response, error)
 
 // tunnel is a connection after its change to another protocol.
 type tunnel struct {
-	io.Reader
-	io.WriteCloser
+	net.Conn
+	r *bufio.Reader // may have read beyond the response
 }
+
+// Read implements net.Conn.
+func (t tunnel) Read(p []byte) (int, error) { return t.r.Read(p) }
+
+// NetConn returns the connection that was given to New.
+func (t tunnel) NetConn() net.Conn { return t.Conn }
 
 // CloseWrite ends the stream towards the server, if the connection can do that.
 func (t tunnel) CloseWrite() error {
-	if half, ok := t.WriteCloser.(interface{ CloseWrite() error }); ok {
+	if half, ok := t.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
 	return errors.ErrUnsupported
