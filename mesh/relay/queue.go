@@ -11,14 +11,12 @@ const (
 	chunkSize = 16 << 10
 	// maxQueue is how many bytes may be queued for one connection.
 	maxQueue = 1 << 20
-	// maxWait is how long datagrams may wait. Dropping them early tells the TCP senders inside that the connection is
-	// slow.
-	maxWait = 200 * time.Millisecond
 )
 
 // chunk is a sequence of frames that is written at once.
 type chunk struct {
 	frames []byte
+	count  int       // of frames
 	since  time.Time // when the first one was queued
 }
 
@@ -26,7 +24,7 @@ var chunks = sync.Pool{New: func() any { return &chunk{frames: make([]byte, 0, c
 
 func (c *chunk) release() {
 	if cap(c.frames) <= chunkSize {
-		c.frames = c.frames[:0]
+		c.frames, c.count = c.frames[:0], 0
 		chunks.Put(c)
 	}
 }
@@ -36,6 +34,7 @@ func (c *chunk) release() {
 type flow struct {
 	chunks []*chunk
 	size   int
+	codel  codel
 }
 
 // queue holds the frames that wait to be written to a connection. The flows take turns, a chunk at a time. When there
@@ -43,6 +42,8 @@ type flow struct {
 type queue struct {
 	conn   net.Conn
 	socket *socket // below conn; nil: it is not Batched
+	// dropped is told how many frames are lost, with mu held.
+	dropped func(frames int)
 
 	mu      sync.Mutex
 	flows   map[string]*flow
@@ -54,16 +55,18 @@ type queue struct {
 }
 
 func newQueue(c net.Conn) *queue {
-	return &queue{conn: c, socket: takeSocket(c), flows: map[string]*flow{}, ready: make(chan struct{}, 1)}
+	return &queue{
+		conn: c, socket: takeSocket(c), dropped: func(int) {}, flows: map[string]*flow{}, ready: make(chan struct{}, 1),
+	}
 }
 
-// push appends datagrams to the flow called name, each in a frame with id, and returns how many it has dropped. The
-// caller then calls send.
-func (q *queue) push(name, id string, datagrams ...[]byte) (dropped int) {
+// push appends datagrams to the flow called name, each in a frame with id. The caller then calls send.
+func (q *queue) push(name, id string, datagrams ...[]byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
-		return len(datagrams)
+		q.dropped(len(datagrams))
+		return
 	}
 	f := q.flows[name]
 	if f == nil {
@@ -73,7 +76,7 @@ func (q *queue) push(name, id string, datagrams ...[]byte) (dropped int) {
 	for _, d := range datagrams {
 		size := headerSize + len(id) + len(d)
 		if q.size+size > maxQueue && !q.makeRoom(f, size) {
-			dropped++
+			q.dropped(1)
 			continue
 		}
 		if len(f.chunks) == 0 {
@@ -81,13 +84,13 @@ func (q *queue) push(name, id string, datagrams ...[]byte) (dropped int) {
 		}
 		c := f.last(size)
 		c.frames = appendFrame(c.frames, id, d)
+		c.count++
 		f.size += size
 		q.size += size
 	}
 	if len(f.chunks) == 0 {
 		delete(q.flows, name)
 	}
-	return dropped
 }
 
 // last returns the flow's last chunk, or appends a new chunk if a frame of size bytes does not fit.
@@ -114,7 +117,7 @@ func (q *queue) makeRoom(f *flow, size int) bool {
 		if l := q.flows[longest]; l == nil || l.size <= f.size+size {
 			return false
 		}
-		q.take(longest).release()
+		q.drop(q.take(longest))
 	}
 	return true
 }
@@ -138,19 +141,24 @@ func (q *queue) take(name string) *chunk {
 	return c
 }
 
-// pop returns the next chunk, or nil. Chunks that have waited too long are dropped, unless nothing else is there: a
-// connection that has been idle is not slow.
+func (q *queue) drop(c *chunk) {
+	q.dropped(c.count)
+	c.release()
+}
+
+// pop returns the next chunk, or nil. It drops chunks of flows that keep waiting too long, but never a flow's last.
 func (q *queue) pop(now time.Time) *chunk {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for len(q.turns) > 0 {
 		name := q.turns[0]
+		f := q.flows[name]
 		c := q.take(name)
 		if len(q.turns) > 0 && q.turns[0] == name { // it has more
 			q.turns = append(q.turns[1:], name)
 		}
-		if q.size > 0 && now.Sub(c.since) > maxWait {
-			c.release()
+		if f.size > 0 && f.codel.drop(now, now.Sub(c.since)) {
+			q.drop(c)
 			continue
 		}
 		return c

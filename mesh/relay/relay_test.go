@@ -186,7 +186,6 @@ func TestSlowNode(t *testing.T) {
 	for range 20000 {
 		_ = a.Links()[0].Send("s", burst)
 	}
-	// In a queue with others, a datagram is dropped after maxWait.
 	polltest.Until(t, "the relay has taken the flood", func() bool {
 		q := a.Links()[0].queue
 		q.mu.Lock()
@@ -225,9 +224,7 @@ func TestFairness(t *testing.T) {
 		t.Fatalf("%d bytes wait", q.size)
 	}
 	for i := range 100 {
-		if dropped := q.push("calm", "calm", fmt.Appendf(nil, "%d", i)); dropped > 0 {
-			t.Fatal("a datagram of the calm sender was dropped")
-		}
+		q.push("calm", "calm", fmt.Appendf(nil, "%d", i))
 	}
 	if first := q.pop(now); !strings.Contains(string(first.frames), "loud") {
 		t.Error("the first in the queue is not the first to leave")
@@ -238,12 +235,39 @@ func TestFairness(t *testing.T) {
 			t.Fatalf("frame %d is %q from %q, %v", i, d, id, err)
 		}
 	}
-	n := 0
-	for c := q.pop(now.Add(2 * maxWait)); c != nil; c = q.pop(now.Add(2 * maxWait)) {
-		n++
-	}
-	if n != 1 || q.size != 0 || len(q.flows) != 0 {
-		t.Errorf("%d late chunks were sent, %d bytes of %d flows are left", n, q.size, len(q.flows))
+}
+
+// TestDrops: a pause of the process costs nothing, a slow connection loses gradually, and each loss is counted.
+func TestDrops(t *testing.T) {
+	const pushed = 1000 // more than fit
+	for name, tc := range map[string]struct {
+		pause, perChunk time.Duration
+		least, most     int // of the queued frames, in percent
+	}{
+		"a pause":           {pause: 5 * time.Second, perChunk: time.Millisecond},
+		"a slow connection": {perChunk: 10 * time.Millisecond, least: 1, most: 10},
+		"a very slow one":   {perChunk: 200 * time.Millisecond, least: 80, most: 95},
+	} {
+		q, dropped, sent := newQueue(nil), 0, 0
+		q.dropped = func(n int) { dropped += n }
+		for range pushed {
+			q.push("a", "a", make([]byte, 1400))
+		}
+		now, queued := time.Now(), pushed-dropped
+		for _, c := range q.flows["a"].chunks {
+			c.since = now
+		}
+		now = now.Add(tc.pause)
+		for c := q.pop(now); c != nil; c = q.pop(now) {
+			sent += c.count
+			now = now.Add(tc.perChunk)
+		}
+		if lost := 100 * (queued - sent) / queued; lost < tc.least || lost > tc.most || sent+dropped != pushed {
+			t.Errorf("%s: of %d frames, %d were queued, %d sent and %d counted", name, pushed, queued, sent, dropped)
+		}
+		if q.size != 0 || len(q.flows) != 0 {
+			t.Errorf("%s: %d bytes of %d flows are left", name, q.size, len(q.flows))
+		}
 	}
 }
 

@@ -77,6 +77,7 @@ func (s *Server) notify(n *node) {
 // the ID. A new connection of a node replaces its last one.
 func (s *Server) Serve(c net.Conn, id string) error {
 	self := &node{conn: c, queue: newQueue(c)}
+	self.queue.dropped = func(frames int) { s.dropped.Add(float64(frames)) }
 	s.mu.Lock()
 	old := s.nodes[id]
 	s.nodes[id] = self
@@ -138,7 +139,7 @@ func (s *Server) read(c io.Reader, id string, self *node) error {
 			filled[self.queue] = true
 		default:
 			s.relayed.Inc()
-			s.dropped.Add(float64(n.queue.push(id, id, datagram)))
+			n.queue.push(id, id, datagram)
 			filled[n.queue] = true
 		}
 	}
