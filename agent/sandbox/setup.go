@@ -134,6 +134,9 @@ func (s *setup) configure(d device, table int) error {
 	if err := netlink.LinkSetMTU(link, d.MTU); err != nil {
 		return fmt.Errorf("set MTU %d: %w", d.MTU, err)
 	}
+	if _, isTUN := link.(*netlink.Tuntap); isTUN {
+		_ = netlink.LinkSetTxQLen(link, tunQueue) // the kernel's own length only loses more of a burst
+	}
 	if err := netlink.LinkSetUp(link); err != nil {
 		return fmt.Errorf("set up: %w", err)
 	}

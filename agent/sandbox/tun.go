@@ -9,6 +9,9 @@ import (
 // TUNPath is the device file for TUN devices.
 const TUNPath = "/dev/net/tun"
 
+// tunQueue is how many packets of a task may wait for the agent. The kernel drops the rest of a burst of datagrams.
+const tunQueue = 4096
+
 // Offloads of linux/if_tun.h. USO came with Linux 6.2.
 const (
 	tunCSUM   = 0x01
