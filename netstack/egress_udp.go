@@ -3,6 +3,7 @@ package netstack
 import (
 	"net/netip"
 	"sync"
+	"time"
 
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
@@ -130,6 +131,24 @@ func (u *egressUDP) open(task netip.Addr) (egressSocket, error) {
 		_ = out.Close()
 	}
 	return nil, errPortTaken
+}
+
+// tend ends idle mappings, and frees held ports. It must be called more often than answerTime.
+func (u *egressUDP) tend(now time.Time) {
+	u.expire(now)
+	if p := u.run.proxy; len(p.earlierPorts) > 0 && p.hasPredecessor() {
+		u.held.holdAll(p.earlierPorts)
+	}
+	u.held.expire(now)
+}
+
+// ports returns the host's ports at which answers may still arrive.
+func (u *egressUDP) ports() []uint16 {
+	var ports []uint16
+	for _, m := range u.list() {
+		ports = append(ports, portOf(m.out))
+	}
+	return append(ports, u.held.list()...)
 }
 
 // answer carries datagrams from outside to the task until the mapping ends.

@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
-// A poller waits for data on all idle connections of the host with one goroutine, which starts with the first
-// connection. The zero value is ready.
+// A poller waits for input on all idle sockets of the host with one goroutine, which starts with the first
+// socket. The zero value is ready.
 type poller struct {
 	mu      sync.Mutex
 	entries map[uint64]*pollEntry
@@ -21,18 +22,57 @@ type poller struct {
 	closed  bool
 }
 
-// pollEntry is an idle connection.
+// A nap is the state of a socket that may be waiting in a poller. The zero value is ready.
+type nap struct {
+	mu     sync.Mutex
+	ended  bool
+	asleep *pollEntry // while the socket has no reader
+}
+
+// pollEntry is an idle socket.
 type pollEntry struct {
 	poller *poller
 	ready  func()
-	conn   *hostConn
+	nap    *nap
 	number uint64
+}
+
+// sleep calls ready once, in a new goroutine, when the socket has input, or end is called.
+func (n *nap) sleep(p *poller, socket syscall.RawConn, ready func()) {
+	e := &pollEntry{poller: p, ready: ready, nap: n}
+	n.mu.Lock()
+	n.asleep = e
+	ended := n.ended
+	n.mu.Unlock()
+	if ended || p.watch(socket, e) != nil {
+		n.wake()
+	}
+}
+
+// wake continues with reading, if the socket is idle.
+func (n *nap) wake() {
+	n.mu.Lock()
+	e := n.asleep
+	n.asleep = nil
+	n.mu.Unlock()
+	if e != nil {
+		e.poller.forget(e)
+		go e.ready()
+	}
+}
+
+// end wakes the reader of a socket that has been closed.
+func (n *nap) end() {
+	n.mu.Lock()
+	n.ended = true
+	n.mu.Unlock()
+	n.wake()
 }
 
 var errPollerClosed = errors.New("the poller is closed")
 
-// watch wakes c when there is something to read.
-func (p *poller) watch(c *hostConn, e *pollEntry) error {
+// watch wakes an entry when its socket has something to read.
+func (p *poller) watch(socket syscall.RawConn, e *pollEntry) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -43,15 +83,11 @@ func (p *poller) watch(c *hostConn, e *pollEntry) error {
 			return err
 		}
 	}
-	raw, err := c.SyscallConn()
-	if err != nil {
-		return err
-	}
 	p.last++
-	e.conn, e.number = c, p.last
+	e.number = p.last
 	p.entries[e.number] = e
 	var failed error
-	err = raw.Control(func(fd uintptr) {
+	err := socket.Control(func(fd uintptr) {
 		failed = p.control(unix.EPOLL_CTL_ADD, int(fd), unix.EPOLLIN|unix.EPOLLRDHUP|unix.EPOLLONESHOT, e.number)
 		if errors.Is(failed, unix.EEXIST) { // it was idle before
 			failed = p.control(unix.EPOLL_CTL_MOD, int(fd), unix.EPOLLIN|unix.EPOLLRDHUP|unix.EPOLLONESHOT, e.number)
@@ -106,7 +142,7 @@ func (p *poller) run() {
 			entry := p.entries[number]
 			p.mu.Unlock()
 			if entry != nil {
-				entry.conn.wake()
+				entry.nap.wake()
 			}
 		}
 	}
@@ -119,7 +155,7 @@ func (p *poller) forget(e *pollEntry) {
 	delete(p.entries, e.number)
 }
 
-// close ends the goroutine. No connection may be idle any more.
+// close ends the goroutine. No socket may be idle any more.
 func (p *poller) close() {
 	p.mu.Lock()
 	p.closed = true

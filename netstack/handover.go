@@ -32,6 +32,10 @@ type Handover struct {
 	// ports to this node's tasks.
 	Clients     []UDPFlow `json:"Clients,omitempty"`
 	PeerClients []UDPFlow `json:"PeerClients,omitempty"`
+	// Held are the source ports in the stack of UDP flows that have ended while answers could still come. HeldPorts are
+	// those of the host, and also has the ports of the flows that stay in old processes.
+	Held      []Tuple  `json:"Held,omitempty"`
+	HeldPorts []uint16 `json:"HeldPorts,omitempty"`
 	// Staying lists the connections that stay in old processes: first for the process that hands over, then for each
 	// earlier process.
 	Staying [][]Tuple `json:"Staying"`
@@ -90,6 +94,7 @@ func (n *Netstack) HandOver(conn *net.UnixConn) (h Handover, earlier []*net.Unix
 		r.publish.closePorts()
 		next.moved.Flows = n.fabric.flows.export()
 		next.moved.Clients, next.moved.PeerClients = r.publish.exportUDP()
+		next.moved.Held, next.moved.HeldPorts = r.ip.held.list(), r.egress.udp.ports()
 	}
 	if !r.spawn(func() { next.run(r) }) {
 		close(next.ended)
@@ -119,6 +124,7 @@ func (n *Netstack) TakeOver(h Handover, conns []*net.UnixConn) {
 		n.predecessors = append(n.predecessors, newPredecessor(conn, staying))
 	}
 	n.fabric.stack, n.proxy.inUse = sharedStack{n}, n.predecessors.has
+	n.proxy.hasPredecessor, n.proxy.earlierPorts = n.predecessors.any, h.HeldPorts
 	n.proxy.inherited.Store(&h)
 	n.fabric.importFlows(h.Flows)
 }

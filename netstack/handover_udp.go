@@ -56,6 +56,8 @@ func (c *stackPacketConn) source() netip.AddrPort {
 
 // restoreUDP opens the flows of exportUDP whose ports and tasks still exist. No datagram has been read yet.
 func (p *publisher) restoreUDP(h *Handover) {
+	p.run.ip.held.holdAll(h.Held)
+	p.run.egress.udp.held.holdAll(h.HeldPorts)
 	for _, v := range h.Clients {
 		f := p.inheritedFlow(v)
 		if f == nil {

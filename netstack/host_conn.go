@@ -25,10 +25,10 @@ type hostConn struct {
 	reader   socketReader
 	writer   socketWriter
 
+	nap nap
+
 	mu      sync.Mutex
 	aborted bool
-	closed  bool
-	asleep  *pollEntry // while the connection has no reader
 }
 
 // newHostConn makes the socket end with a reset, unless Close ends it. If this process is killed, the kernel would
@@ -60,37 +60,12 @@ func (c *hostConn) Close() error {
 		_ = c.SetLinger(-1)
 	}
 	c.mu.Unlock()
-	err := c.TCPConn.Close()
-	c.mu.Lock()
-	c.closed = true
-	c.mu.Unlock()
-	c.wake()
-	return err
+	defer c.nap.end()
+	return c.TCPConn.Close()
 }
 
 // sleep implements sleeper.
-func (c *hostConn) sleep(p *poller, ready func()) {
-	e := &pollEntry{poller: p, ready: ready}
-	c.mu.Lock()
-	c.asleep = e
-	closed := c.closed
-	c.mu.Unlock()
-	if closed || p.watch(c, e) != nil {
-		c.wake()
-	}
-}
-
-// wake continues with reading, if the connection is idle.
-func (c *hostConn) wake() {
-	c.mu.Lock()
-	e := c.asleep
-	c.asleep = nil
-	c.mu.Unlock()
-	if e != nil {
-		e.poller.forget(e)
-		go e.ready()
-	}
-}
+func (c *hostConn) sleep(p *poller, ready func()) { c.nap.sleep(p, c.raw, ready) }
 
 // transfer calls recv(2) or send(2) without waiting. It never blocks, so it can use a raw system call.
 func transfer(call, fd uintptr, b *byte, n int, flags uintptr) (int, error) {

@@ -76,7 +76,7 @@ func TestPollerForgetsClosedConns(t *testing.T) {
 	_ = c.Close()
 	var p poller
 	defer p.close()
-	if err := p.watch(duplexOf(c).(*hostConn), &pollEntry{poller: &p}); err == nil || len(p.entries) != 0 {
+	if err := p.watch(duplexOf(c).(*hostConn).raw, &pollEntry{poller: &p}); err == nil || len(p.entries) != 0 {
 		t.Errorf("%d entries, %v", len(p.entries), err)
 	}
 }

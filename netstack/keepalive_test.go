@@ -52,7 +52,7 @@ func TestKeepaliveOfHostConnections(t *testing.T) {
 	w.publish("tcp", port, backend(t1, n1))
 	pub := n1.proxy.live.Load().publish
 	pub.mu.Lock()
-	ln := pub.ports[portKey{"tcp", port}].open[0].Closer.(*net.TCPListener)
+	ln := pub.ports[portKey{"tcp", port}].open[0].Closer.(*portReader).socket.(*net.TCPListener)
 	pub.mu.Unlock()
 	out, err := hostDialer{}.DialContext(t.Context(), "tcp", netip.MustParseAddrPort(ln.Addr().String()))
 	if err != nil {

@@ -138,10 +138,11 @@ type socketFiles struct {
 	budget *budget.Budget
 }
 
-func socketFileLimit() int64 {
+// openFileLimit returns how many descriptors this process may open, or 0 if that is unknown.
+func openFileLimit() int64 {
 	var open unix.Rlimit
-	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &open) // without a limit, the stack makes all connections
-	return int64(open.Cur / socketFileShare)
+	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &open)
+	return int64(open.Cur)
 }
 
 // isUsedUp reports whether the sockets have reached their limit, or as many descriptors as are left for clients.

@@ -98,7 +98,8 @@ func New(cfg Config) (*Netstack, error) {
 	n.proxy.toTask = n.stackToTask
 	n.proxy.isTask = func(a netip.Addr) bool { return n.fabric.link(a) != nil }
 	n.fabric = newFabric(cfg, n.tabs.Load, n.proxy)
-	n.fabric.socketFiles.limit, n.fabric.socketFiles.budget = socketFileLimit(), n.proxy.budget
+	n.fabric.socketFiles.limit = openFileLimit() / socketFileShare
+	n.fabric.socketFiles.budget = n.proxy.budget
 	n.proxy.link = n.fabric.link
 	return n, nil
 }

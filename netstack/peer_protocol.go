@@ -26,6 +26,10 @@ import (
 //	1        kind: 1 to the task, 2 to the client, 3 the task cannot be reached (no payload)
 //	2..5     flow, a number that the client's node has chosen
 //	6..23    task    24..41  client (as above)
+//
+// A payload that does not fit behind that header goes in two datagrams, whose kinds have the bits udpTail and udpBody.
+// Both begin with the same serial number of four bytes. The first has the payload's last 128 bytes, and the second the
+// rest. Nodes of 0.5 and earlier drop them.
 const (
 	peerPort    = 2378
 	peerVersion = 1
@@ -43,6 +47,8 @@ const (
 	udpToTask   = 1
 	udpToClient = 2
 	udpFailed   = 3
+	udpTail     = 0x40
+	udpBody     = 0x80
 )
 
 func appendAddrPort(b []byte, ap netip.AddrPort) []byte {
@@ -97,7 +103,7 @@ func parsePeerDatagram(b []byte) (peerDatagram, []byte, bool) {
 		task:   parseAddrPort(b[6:]),
 		client: parseAddrPort(b[6+addrPortSize:]),
 	}
-	if d.kind < udpToTask || d.kind > udpFailed {
+	if whole := d.kind &^ (udpTail | udpBody); whole < udpToTask || whole > udpFailed {
 		return peerDatagram{}, nil, false
 	}
 	return d, b[udpHeaderSize:], true

@@ -50,6 +50,9 @@ type proxy struct {
 	inherited atomic.Pointer[Handover]
 	// inUse reports whether an earlier process has a connection; nil if there is no such process.
 	inUse func(Tuple) bool
+	// earlierPorts are the host's UDP ports that earlier processes use or hold, as long as hasPredecessor returns true.
+	earlierPorts   []uint16
+	hasPredecessor func() bool
 	// toTask and isTask are passed on to stackLink, which documents them.
 	toTask func(packet.VnetHeader, [][]byte, int) bool
 	isTask func(netip.Addr) bool
@@ -84,6 +87,7 @@ func newProxy(cfg Config, tables func() *tables) (*proxy, error) {
 		begun:     make(chan struct{}),
 		link:      func(netip.Addr) *Link { return nil },
 	}
+	redirectedLog().to.Store(p.log)
 	countRefusals(cfg.Registry, p.budget)
 	p.setBegun = sync.OnceFunc(func() { close(p.begun) })
 	if p.outside == nil {

@@ -13,8 +13,12 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 )
 
-// listenRetry is the interval in which ports that could not be opened are tried again.
-const listenRetry = 3 * time.Second
+const (
+	// listenRetry is the interval in which ports that could not be opened are tried again.
+	listenRetry = 3 * time.Second
+	// maxLoggedPorts is how many of those the log names.
+	maxLoggedPorts = 16
+)
 
 // publisher serves the published ports. It listens on the host for each port that has a serving backend, and joins each
 // client with a task, on this node or through the mesh on another.
@@ -90,8 +94,7 @@ func (p *publisher) serve(ctx context.Context) error {
 			p.openAll()
 			p.udp.expire(now)
 			p.peer.udp.expire(now)
-			p.run.egress.udp.expire(now)
-			p.run.egress.udp.held.expire(now)
+			p.run.egress.udp.tend(now)
 			p.run.ip.held.expire(now)
 			p.run.ip.buffers.reclaimIfScarce()
 		}
@@ -102,6 +105,10 @@ func (p *publisher) serve(ctx context.Context) error {
 func (p *publisher) apply(t *tables) {
 	state := &publishState{clients: make(map[backendKey]struct{}), tasks: make(map[taskPort]portKey)}
 	wanted := make(map[portKey]*portTable)
+	servicePorts := make(map[string]int)
+	for i := range t.Ports {
+		servicePorts[t.Ports[i].Service]++
+	}
 	for i := range t.Ports {
 		port := &t.Ports[i]
 		key := portKey{port.Protocol, port.Port}
@@ -111,6 +118,7 @@ func (p *publisher) apply(t *tables) {
 			continue
 		}
 		table := newPortTable(port, t.Self)
+		table.servicePorts = servicePorts[port.Service]
 		if len(table.all) > 0 {
 			table.serviceID = t.Services[table.all[0].Addr]
 			table.traffic = p.run.proxy.pairs.get(Pair{To: table.serviceID})
@@ -186,8 +194,12 @@ func (p *publisher) report() {
 	p.mu.Lock()
 	failed, elsewhere := maps.Clone(p.failed), p.elsewhere
 	p.mu.Unlock()
-	for key, why := range failed {
-		p.run.proxy.log.Warn("published port cannot be opened", "port", key, "err", why)
+	for i, key := range slices.Sorted(maps.Keys(failed)) {
+		if i == maxLoggedPorts {
+			p.run.proxy.log.Warn("more published ports cannot be opened", "count", len(failed)-i)
+			break
+		}
+		p.run.proxy.log.Warn("published port cannot be opened", "port", key, "err", failed[key])
 	}
 	if p.run.proxy.cfg.PortsChanged != nil {
 		p.run.proxy.cfg.PortsChanged(failed, elsewhere)
@@ -200,11 +212,12 @@ func (p *publisher) openAll() {
 	defer p.mu.Unlock()
 	failed := make(map[string]string)
 	var elsewhere []string
-	for key, port := range p.ports {
-		if err := port.listen(); err != nil {
-			failed[key.String()] = err.Error()
+	round := newListenRound(p.run.proxy.budget)
+	for _, port := range p.unsettledLocked() {
+		if err := port.listen(round); err != nil {
+			failed[port.key.String()] = err.Error()
 		} else if len(port.open) == 0 {
-			elsewhere = append(elsewhere, key.String())
+			elsewhere = append(elsewhere, port.key.String())
 		}
 	}
 	p.stillTaken(failed)
@@ -214,6 +227,21 @@ func (p *publisher) openAll() {
 	}
 	p.failed, p.elsewhere = failed, elsewhere
 	wakeup.Send(p.changed) // serve will report this change together with the last one
+}
+
+// unsettledLocked returns the ports that are not open at exactly their addresses, by their numbers. So the same ports
+// fail in the same way each time.
+func (p *publisher) unsettledLocked() (ports []*publishedPort) {
+	for _, port := range p.ports {
+		want := p.addrsOf(port.table.Load().at)
+		if !slices.EqualFunc(port.open, want, func(l publishedListener, at netip.Addr) bool { return l.at == at }) {
+			ports = append(ports, port)
+		}
+	}
+	slices.SortFunc(ports, func(a, b *publishedPort) int {
+		return cmp.Or(cmp.Compare(a.key.port, b.key.port), cmp.Compare(a.key.protocol, b.key.protocol))
+	})
+	return ports
 }
 
 // closePorts ends all listeners. Clients that were accepted are still served.

@@ -13,11 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/budget"
 )
-
-// acceptPause is the wait after an error of a listener or socket, such as an accept without a free descriptor.
-const acceptPause = 100 * time.Millisecond
 
 func (k portKey) String() string { return k.protocol + "/" + strconv.Itoa(int(k.port)) }
 
@@ -61,7 +58,7 @@ func newPublishedPort(p *publisher, key portKey, table *portTable) *publishedPor
 // listen opens the port at each address where it must be open, and closes it at others. Accepted connections stay. The
 // error says what the user can do. It is no error if the host lacks an address of the port, unless only tasks of this
 // host serve the port.
-func (p *publishedPort) listen() error {
+func (p *publishedPort) listen(round *listenRound) error {
 	table := p.table.Load()
 	want := p.pub.addrsOf(table.at)
 	p.open = slices.DeleteFunc(p.open, func(l publishedListener) bool {
@@ -77,14 +74,14 @@ func (p *publishedPort) listen() error {
 		if slices.ContainsFunc(p.open, func(l publishedListener) bool { return l.at == at }) {
 			continue
 		}
-		l, err := p.listenAt(at)
+		l, err := p.listenAt(at, round.mayOpen(table))
 		switch {
 		case err == nil:
 			p.open = append(p.open, l)
 		case len(table.at) > 0 && errors.Is(err, syscall.EADDRNOTAVAIL):
-			missing = explainListen(p.key, at, err)
+			missing = round.explain(p.key, at, err)
 		default:
-			errs = append(errs, explainListen(p.key, at, err))
+			errs = append(errs, round.explain(p.key, at, err))
 		}
 	}
 	if len(errs) == 0 && len(p.open) == 0 && table.host {
@@ -93,24 +90,31 @@ func (p *publishedPort) listen() error {
 	return errors.Join(errs...)
 }
 
-func (p *publishedPort) listenAt(at netip.Addr) (publishedListener, error) {
+func (p *publishedPort) listenAt(at netip.Addr, hasFile bool) (publishedListener, error) {
 	if err := p.pub.mayListen(at); err != nil {
 		return publishedListener{}, err
+	}
+	if !hasFile {
+		return publishedListener{}, syscall.EMFILE
 	}
 	addr := publishAddr(at, p.key.port)
 	lc := net.ListenConfig{KeepAlive: -1} // accept sets it, also for an inherited socket
 	lc.SetMultipathTCP(false)             // Go's default is true, which is slower
 	if p.key.protocol == "udp" {
 		s, err := p.listenUDP(&lc, addr)
-		return publishedListener{at: at, Closer: s, udp: s}, err
+		if err != nil {
+			return publishedListener{}, err
+		}
+		reader := p.pub.run.readPort(s.UDPConn, func() error { return p.receive(s) })
+		return publishedListener{at: at, Closer: reader, udp: s}, nil
 	}
 	ln, err := p.pub.sockets.Listen("tcp", addr, func() (net.Listener, error) {
 		return lc.Listen(p.pub.run.ctx, "tcp", addr)
 	})
-	if err == nil {
-		p.pub.run.spawn(func() { p.accept(ln) })
+	if err != nil {
+		return publishedListener{}, err
 	}
-	return publishedListener{at: at, Closer: ln}, err
+	return publishedListener{at: at, Closer: p.pub.run.readPort(ln, func() error { return p.accept(ln) })}, nil
 }
 
 func (p *publishedPort) close() {
@@ -120,30 +124,68 @@ func (p *publishedPort) close() {
 	p.open = nil
 }
 
-func (p *publishedPort) accept(ln net.Listener) {
-	for {
-		c, err := ln.Accept()
-		if err != nil {
-			if errors.Is(err, net.ErrClosed) || ctxtime.Sleep(p.pub.run.ctx, acceptPause) != nil {
-				return
-			}
-			continue
-		}
-		if tcp, ok := c.(*net.TCPConn); ok {
-			_ = tcp.SetKeepAliveConfig(hostKeepalive)
-			limitUnsent(tcp)
-		}
-		client := duplexOf(c)
-		if serve := p.table.Load().serve; serve != nil {
-			if !p.pub.run.spawn(func() { serve(client) }) {
-				client.abort()
-			}
-			continue
-		}
-		if !p.pub.run.spawn(func() { p.serve(client) }) {
-			client.abort()
+// accept waits for a client, and starts to serve it.
+func (p *publishedPort) accept(ln net.Listener) error {
+	c, err := ln.Accept()
+	if err != nil {
+		return err
+	}
+	if tcp, ok := c.(*net.TCPConn); ok {
+		_ = tcp.SetKeepAliveConfig(hostKeepalive)
+		limitUnsent(tcp)
+	}
+	client := duplexOf(c)
+	serve := func() { p.serve(client) }
+	if site := p.table.Load().serve; site != nil {
+		serve = func() { site(client) }
+	}
+	if !p.pub.run.spawn(serve) {
+		client.abort()
+	}
+	return nil
+}
+
+const (
+	// A service with more than largeRange ports leaves an eighth of the descriptors to the node's connections, up to
+	// maxSparedFiles.
+	largeRange     = 64
+	maxSparedFiles = 1024
+	// maxOwnerSearches is for how many ports of a round the process is named. Each search reads all of /proc.
+	maxOwnerSearches = 4
+)
+
+// listenRound is one attempt to open all ports.
+type listenRound struct {
+	budget   *budget.Budget
+	spared   int64 // descriptors
+	searches int
+}
+
+func newListenRound(b *budget.Budget) *listenRound {
+	return &listenRound{budget: b, spared: min(openFileLimit()/8, maxSparedFiles)}
+}
+
+// mayOpen reports whether the node can spare a descriptor for a port.
+func (r *listenRound) mayOpen(port *portTable) bool {
+	return port.servicePorts <= largeRange || r.budget.FreeFiles() > r.spared
+}
+
+func (r *listenRound) explain(key portKey, at netip.Addr, err error) error {
+	if errors.Is(err, syscall.EADDRINUSE) {
+		r.searches++
+		if r.searches > maxOwnerSearches {
+			return portInUse(key, "")
 		}
 	}
+	return explainListen(key, at, err)
+}
+
+// portInUse returns the error for a port that another socket has. owner may be "".
+func portInUse(key portKey, owner string) error {
+	if owner == "" {
+		return fmt.Errorf("port %d: address already in use", key.port)
+	}
+	return fmt.Errorf("port %d: address already in use by %s", key.port, owner)
 }
 
 // explainListen adds to an error of listen which process has the port, or what the user can do.
@@ -152,10 +194,7 @@ func explainListen(key portKey, at netip.Addr, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, syscall.EADDRINUSE):
-		if owner := portOwner(key, at); owner != "" {
-			return fmt.Errorf("port %d: address already in use by %s", key.port, owner)
-		}
-		return fmt.Errorf("port %d: address already in use", key.port)
+		return portInUse(key, portOwner(key, at))
 	case errors.Is(err, syscall.EACCES), errors.Is(err, syscall.EPERM):
 		alt := int(key.port) + 8000
 		return fmt.Errorf("port %d needs privileges: publish %d, or lower net.ipv4.ip_unprivileged_port_start",

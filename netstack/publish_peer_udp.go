@@ -15,8 +15,9 @@ import (
 // none waits for another.
 type peerUDP struct {
 	*udpFlows[peerFlowKey, *peerFlow]
-	pub  *publisher
-	sock atomic.Pointer[stackPacketConn]
+	pub   *publisher
+	sock  atomic.Pointer[stackPacketConn]
+	parts datagramParts
 }
 
 // peerFlowKey identifies a flow of another node to a task of this one.
@@ -69,12 +70,12 @@ func (p *peerUDP) send(node netip.Addr, d peerDatagram, payload []byte) {
 
 func (p *peerUDP) sendTo(node netip.AddrPort, d peerDatagram, payload []byte) {
 	sock := p.sock.Load()
-	chunk := chunks.Get().(*[]byte)
-	defer chunks.Put(chunk)
-	if sock == nil || udpHeaderSize+len(payload) > len(*chunk) {
+	if sock == nil {
 		return
 	}
-	_ = sock.send(append(d.append((*chunk)[:0]), payload...), node)
+	chunk := chunks.Get().(*[]byte)
+	defer chunks.Put(chunk)
+	p.parts.split(d, payload, *chunk, func(datagram []byte) { _ = sock.send(datagram, node) })
 }
 
 func (p *peerUDP) receive(sock *stackPacketConn) {
@@ -87,8 +88,12 @@ func (p *peerUDP) receive(sock *stackPacketConn) {
 			return
 		}
 		d, payload, ok := parsePeerDatagram((*chunk)[:n])
+		ok = ok && p.pub.run.proxy.tables().inMesh(from.Addr())
+		if ok {
+			d, payload, ok = p.parts.join(from.Addr(), d, payload)
+		}
 		switch {
-		case !ok || !p.pub.run.proxy.tables().inMesh(from.Addr()):
+		case !ok:
 		case d.kind == udpToTask:
 			p.toTask(from, d, payload)
 		default:

@@ -20,13 +20,15 @@ type portTable struct {
 	service string
 	// serviceID is from Tables.Services.
 	serviceID string
-	host      bool
-	at        []netip.Addr // Port.At
-	all       []PortBackend
-	serving   []PortBackend  // those that get new clients
-	since     time.Time      // when they last changed
-	traffic   *counters      // of its clients and its service; it may be nil
-	serve     func(net.Conn) // Port.Serve
+	// servicePorts is how many ports the service has.
+	servicePorts int
+	host         bool
+	at           []netip.Addr // Port.At
+	all          []PortBackend
+	serving      []PortBackend  // those that get new clients
+	since        time.Time      // when they last changed
+	traffic      *counters      // of its clients and its service; it may be nil
+	serve        func(net.Conn) // Port.Serve
 }
 
 // inherit keeps the old table's since if the serving backends are unchanged, and returns t.

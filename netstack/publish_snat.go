@@ -14,26 +14,39 @@ func (p *publisher) sendFromPort(task, to netip.AddrPort, payload []byte) bool {
 		return false
 	}
 	c := udpClient{port: key, client: to}
+	f := p.udp.findLatest(c)
+	if f == nil || f.task != task || f.socket.closed() {
+		f = p.flowFrom(c, task)
+	}
+	if f == nil || f.task != task {
+		return false
+	}
+	f.timer.reply()
+	f.socket.reply(payload, f.client)
+	return true
+}
+
+// flowFrom finds or opens the flow through which a task sends to a client. It returns nil if there can be none.
+func (p *publisher) flowFrom(c udpClient, task netip.AddrPort) *udpFlow {
 	p.mu.Lock()
-	port := p.ports[key]
+	port := p.ports[c.port]
 	var s *udpSocket
 	if port != nil {
 		s = port.sourceSocket(&c)
 	}
 	p.mu.Unlock()
 	if s == nil {
-		return false
+		return nil
 	}
 	f := p.udp.find(c)
+	if f != nil && f.socket != s { // as in forward
+		p.udp.end(f)
+		f = nil
+	}
 	if f == nil {
 		f = port.openFrom(s, c, task)
 	}
-	if f == nil || f.task != task {
-		return false
-	}
-	f.timer.reply()
-	s.reply(payload, c)
-	return true
+	return f
 }
 
 // sourceSocket returns the socket from which the port sends to a client, and sets c.local to its address. It prefers

@@ -8,10 +8,7 @@ import (
 	"net"
 	"net/netip"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
 // clientUDPShare is how many UDP flows a client keeps when the table is full.
@@ -23,6 +20,9 @@ type udpClient struct {
 	client netip.AddrPort
 	local  netip.Addr
 }
+
+// anywhere leaves out the host's address.
+func (c udpClient) anywhere() udpClient { return udpClient{port: c.port, client: c.client} }
 
 // udpFlow joins a client with a backend until it times out or the backend is gone.
 type udpFlow struct {
@@ -57,6 +57,8 @@ type udpTable struct {
 	// mu guards these, too.
 	nextID uint32
 	byID   map[uint32]*udpFlow
+	// latest has each client's newest flow, whatever address of the host it uses.
+	latest map[udpClient]*udpFlow
 }
 
 func newUDPTable(p *proxy) *udpTable {
@@ -64,10 +66,23 @@ func newUDPTable(p *proxy) *udpTable {
 		udpFlows: newUDPFlows[udpClient, *udpFlow](p.budget, clientUDPShare, math.MaxInt),
 		nextID:   rand.Uint32(),
 		byID:     map[uint32]*udpFlow{},
+		latest:   map[udpClient]*udpFlow{},
 	}
 	t.evicted = p.metrics.evictionsOf("published")
-	t.removed = func(f *udpFlow) { delete(t.byID, f.id) }
+	t.removed = func(f *udpFlow) {
+		delete(t.byID, f.id)
+		if t.latest[f.client.anywhere()] == f {
+			delete(t.latest, f.client.anywhere())
+		}
+	}
 	return t
+}
+
+// findLatest returns a client's newest flow at a port, or nil.
+func (t *udpTable) findLatest(c udpClient) *udpFlow {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.latest[c.anywhere()]
 }
 
 func (t *udpTable) findID(id uint32) *udpFlow {
@@ -93,7 +108,7 @@ func (t *udpTable) add(f *udpFlow) bool {
 		f.id = t.nextID
 		t.nextID++
 	}
-	t.flows[f.client], t.byID[f.id] = f, f
+	t.flows[f.client], t.byID[f.id], t.latest[f.client.anywhere()] = f, f, f
 	return true
 }
 
@@ -119,27 +134,19 @@ func (p *publishedPort) listenUDP(lc *net.ListenConfig, addr string) (*udpSocket
 			return nil, fmt.Errorf("ask for packet info: %w", err)
 		}
 	}
-	p.pub.run.spawn(func() { p.serveUDP(s) })
 	return s, nil
 }
 
-func (p *publishedPort) serveUDP(s *udpSocket) {
+// receive waits for a datagram, and forwards it.
+func (p *publishedPort) receive(s *udpSocket) error {
 	p.pub.run.proxy.awaitTakeover() // its clients' flows come first
-	for {
-		chunk, n, from, local, err := s.receive()
-		if err != nil {
-			if errors.Is(err, net.ErrClosed) {
-				return
-			}
-			// The kernel reports that an earlier client is unreachable.
-			if !errors.Is(err, unix.ECONNREFUSED) && ctxtime.Sleep(p.pub.run.ctx, acceptPause) != nil {
-				return
-			}
-			continue
-		}
-		p.forward(s, udpClient{port: p.key, client: from, local: local}, (*chunk)[:n])
-		chunks.Put(chunk)
+	chunk, n, from, local, err := s.receive()
+	if err != nil {
+		return err
 	}
+	p.forward(s, udpClient{port: p.key, client: from, local: local}, (*chunk)[:n])
+	chunks.Put(chunk)
+	return nil
 }
 
 // forward sends a client's datagram to the backend of its flow. If there is no flow, it opens one.

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gvisor.dev/gvisor/pkg/log"
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/network/ipv4"
@@ -55,15 +54,12 @@ type ipStack struct {
 	own map[netip.Addr]struct{} // the addresses that the NIC has
 }
 
-// limitGVisorLog stops gVisor from logging each odd packet of a task to standard error. Its log level is global.
-var limitGVisorLog = sync.OnceFunc(func() { log.SetLevel(log.Warning) })
-
 func newIPStack(link *stackLink, b *budget.Budget) (*ipStack, error) {
 	return newIPStackOn(tcpip.NewStdClock(), link, b)
 }
 
 func newIPStackOn(clock tcpip.Clock, link *stackLink, b *budget.Budget) (*ipStack, error) {
-	limitGVisorLog()
+	redirectedLog()
 	windows := newShrunkWindows(clock, link.Deliver)
 	link.acks.clock, link.windows = clock, windows
 	s := stack.New(stack.Options{

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"slices"
 	"sync"
 	"time"
 )
@@ -21,16 +22,31 @@ type heldPorts[K comparable] struct {
 
 // hold keeps the port of a flow that is about to be closed.
 func (h *heldPorts[K]) hold(port K, timer *udpTimer) {
-	until := time.Unix(0, timer.last.Load()).Add(answerTime)
-	if time.Now().After(until) {
-		return
+	if until := time.Unix(0, timer.last.Load()).Add(answerTime); time.Now().Before(until) {
+		h.holdUntil(port, until)
 	}
+}
+
+// holdAll keeps the ports that another process has held.
+func (h *heldPorts[K]) holdAll(ports []K) {
+	for _, port := range ports {
+		h.holdUntil(port, time.Now().Add(answerTime))
+	}
+}
+
+func (h *heldPorts[K]) holdUntil(port K, until time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.until == nil {
 		h.until = map[K]time.Time{}
 	}
 	h.until[port] = until
+}
+
+func (h *heldPorts[K]) list() []K {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Collect(maps.Keys(h.until))
 }
 
 func (h *heldPorts[K]) has(port K) bool {

@@ -63,6 +63,12 @@ func (s *udpSocket) countDrops(oob []byte) {
 	}
 }
 
+// closed reports whether Close was called. It makes no system call.
+func (s *udpSocket) closed() bool {
+	raw, err := s.SyscallConn()
+	return err != nil || raw.Control(func(uintptr) {}) != nil
+}
+
 func (s *udpSocket) wantDestination() error {
 	if s.v6 {
 		return ipv6.NewPacketConn(s.UDPConn).SetControlMessage(ipv6.FlagDst, true)

@@ -1,10 +1,16 @@
 package handover
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
+	"math"
 	"net"
 	"os"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -17,6 +23,8 @@ type Sockets struct {
 	mu sync.Mutex
 	// opened has the last socket of each name; its owner may have closed it.
 	opened map[string]syscall.Conn
+	// optional has the names of MarkOptional.
+	optional map[string]bool
 	// kept are copies that stay open until Release: inherited, or to be passed on.
 	kept map[string]int
 }
@@ -73,21 +81,60 @@ func (s *Sockets) inherited(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// Keep holds all sockets that are open now until Release, also if their owners close them.
+// MarkOptional says that the next agent can also open a socket again, so that it closes for a moment.
+func (s *Sockets) MarkOptional(network, addr string) {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.optional == nil {
+		s.optional = map[string]bool{}
+	}
+	s.optional[socketName(network, addr)] = true
+}
+
+// Keep holds the sockets that are open now until Release, also if their owners close them. Optional ones take at most
+// half of the free descriptors, those with the lowest ports first.
 func (s *Sockets) Keep() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for name, c := range s.opened {
-		switch fd, err := Dup(c); {
+	spare := (freeFiles() + len(s.kept)) / 2
+	for _, name := range slices.SortedFunc(maps.Keys(s.opened), comparePorts) {
+		if s.optional[name] && spare <= 0 {
+			continue
+		}
+		switch fd, err := Dup(s.opened[name]); {
 		case errors.Is(err, net.ErrClosed):
 			delete(s.opened, name)
+			delete(s.optional, name)
 		case err != nil:
 			return fmt.Errorf("keep %s open: %w", name, err)
 		default:
 			s.keepLocked(name, fd)
+			spare--
 		}
 	}
 	return nil
+}
+
+// comparePorts orders the names of sockets by the numbers at their ends.
+func comparePorts(a, b string) int {
+	port := func(name string) int {
+		n, _ := strconv.Atoi(name[strings.LastIndexByte(name, ':')+1:])
+		return n
+	}
+	return cmp.Compare(port(a), port(b))
+}
+
+// freeFiles returns how many more descriptors this process may open. If that is unknown, it assumes plenty.
+func freeFiles() int {
+	var limit unix.Rlimit
+	open, err := os.ReadDir("/proc/self/fd")
+	if err != nil || unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil {
+		return math.MaxInt32
+	}
+	return int(min(limit.Cur, math.MaxInt32)) - len(open)
 }
 
 // Kept returns the sockets that are held, for Inherit in another process. s still owns the descriptors.

@@ -129,3 +129,19 @@ func (p *Plane) attachAll(ctx context.Context, tasks []string) {
 	}
 	_ = g.Wait()
 }
+
+// portSockets are the sockets of published ports. An upgrade passes them on as far as descriptors allow, because a
+// range of ports may take most of those.
+type portSockets struct{ all *handover.Sockets }
+
+// Listen implements netstack.Sockets.
+func (s portSockets) Listen(network, addr string, open func() (net.Listener, error)) (net.Listener, error) {
+	s.all.MarkOptional(network, addr)
+	return s.all.Listen(network, addr, open)
+}
+
+// ListenPacket implements netstack.Sockets.
+func (s portSockets) ListenPacket(network, addr string, open func() (net.PacketConn, error)) (net.PacketConn, error) {
+	s.all.MarkOptional(network, addr)
+	return s.all.ListenPacket(network, addr, open)
+}

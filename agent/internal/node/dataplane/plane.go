@@ -134,7 +134,7 @@ func (p *Plane) buildMesh() (err error) {
 	}
 	p.Stack, err = netstack.New(netstack.Config{
 		MTU:          config.DefaultMTU,
-		Sockets:      c.Sockets,
+		Sockets:      portSockets{c.Sockets},
 		Budget:       p.Budget,
 		PublishAddr:  s.Publish,
 		PortsChanged: c.PortsChanged,
