@@ -51,6 +51,25 @@ func newAccountNode(t testing.TB, l *Lab, account int) *SoleNode {
 	return n
 }
 
+// WithoutPrivileges makes the nodes that start from now on run under an account without privileges.
+func (s *Machines) WithoutPrivileges() {
+	s.T.Helper()
+	id := fmt.Sprint(plainAccount)
+	// The account may not be able to read this checkout.
+	binary := filepath.Join(s.Nodes[0].Dir, "meshswarm")
+	must(s.T, "install", nil, s.Binary, binary)
+	s.Binary = binary
+	for _, n := range s.Nodes {
+		if err := os.Chown(n.Dir, plainAccount, plainAccount); err != nil {
+			s.T.Fatal(err)
+		}
+		n.Wrapper = []string{
+			"setpriv", "--reuid", id, "--regid", id, "--clear-groups",
+			"env", "-C", n.Dir, "HOME=" + n.Dir, "XDG_RUNTIME_DIR=" + n.Dir,
+		}
+	}
+}
+
 // MountDir makes a directory for bind mounts, as the node's account would.
 func (n *SoleNode) MountDir(t testing.TB) string {
 	t.Helper()

@@ -50,10 +50,18 @@ var nets atomic.Int32
 // NewMachines prepares n machines; no node runs yet. It needs root, to create networks.
 func NewMachines(t testing.TB, n int) *Machines {
 	t.Helper()
+	s := NewMachinesWithEngines(t, n)
+	s.Engine = EngineHost(t)
+	return s
+}
+
+// NewMachinesWithEngines is like NewMachines, but each node uses its built-in engine, so the test needs no shared one.
+func NewMachinesWithEngines(t testing.TB, n int) *Machines {
+	t.Helper()
 	AsRoot(t, "give each node a network of its own")
 	skiptest.Program(t, "ip", "iproute2")
 	skiptest.Program(t, "nsenter", "util-linux")
-	s := &Machines{T: t, Engine: EngineHost(t), Binary: Binary(t), Tag: fmt.Sprint(tempPrefix(), "net", nets.Add(1))}
+	s := &Machines{T: t, Binary: Binary(t), Tag: fmt.Sprint(tempPrefix(), "net", nets.Add(1))}
 	if out, err := Command("ip", nil, "netns", "add", s.Tag+"-0"); err != nil {
 		skiptest.Lacks(t, "no network namespace can be made here: %v %s", err, out)
 	}
@@ -189,6 +197,16 @@ func (s *Machines) Kill(i int) {
 	if err := killNode(s.Nodes[i-1].Dir); err != nil {
 		s.T.Error(err)
 	}
+}
+
+// KillAgent is like Kill, but begins with the agent, which therefore has no chance to notice that its parent is gone.
+func (s *Machines) KillAgent(i int) {
+	s.T.Helper()
+	s.Disturb()
+	if err := syscall.Kill(AgentOf(s.T, processOf(s.Nodes[i-1].Dir)), syscall.SIGKILL); err != nil {
+		s.T.Fatal(err)
+	}
+	s.Kill(i)
 }
 
 // PlugCable connects a node's machine to the others, or disconnects it.

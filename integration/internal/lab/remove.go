@@ -63,25 +63,34 @@ func killNode(dir string) error {
 	return nil
 }
 
-func signalNode(dir string, sig syscall.Signal) bool {
+// processOf returns the ID of the process of the node in dir, or 0 if it does not run.
+func processOf(dir string) int {
 	var owner struct{ PID int }
 	if jsonfile.Read(filepath.Join(dir, "d", "lock"), &owner) != nil || owner.PID == 0 {
-		return false
+		return 0
 	}
 	// Another process may have this ID by now.
 	cmd, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", owner.PID))
 	if err != nil || !strings.Contains(string(cmd), dir) {
+		return 0
+	}
+	return owner.PID
+}
+
+func signalNode(dir string, sig syscall.Signal) bool {
+	pid := processOf(dir)
+	if pid == 0 {
 		return false
 	}
 	if sig != 0 {
 		noteFault(dir, time.Now(), aftermath)
 	}
 	if sig == syscall.SIGSTOP || sig == syscall.SIGCONT { // no process can pass these on
-		for _, agent := range Children(owner.PID) {
+		for _, agent := range Children(pid) {
 			_ = syscall.Kill(agent, sig)
 		}
 	}
-	return syscall.Kill(owner.PID, sig) == nil
+	return syscall.Kill(pid, sig) == nil
 }
 
 // locked reports whether a node's directory is locked. A process that dies loses its command line before its locks.
