@@ -1,0 +1,9 @@
+package conformance
+
+import (
+	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+)
+
+func TestMain(m *testing.M) { lab.Main(m) }
