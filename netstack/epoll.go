@@ -37,7 +37,7 @@ type pollEntry struct {
 	number uint64
 }
 
-// sleep calls ready once, in a new goroutine, when the socket has input, or end is called.
+// sleep calls ready once when the socket has input, or end is called. ready must not wait.
 func (n *nap) sleep(p *poller, socket syscall.RawConn, ready func()) {
 	e := &pollEntry{poller: p, ready: ready, nap: n}
 	n.mu.Lock()
@@ -57,7 +57,7 @@ func (n *nap) wake() {
 	n.mu.Unlock()
 	if e != nil {
 		e.poller.forget(e)
-		go e.ready()
+		e.ready()
 	}
 }
 

@@ -205,7 +205,7 @@ func (f *fabric) fromStack(pkts []packet.Packet) {
 		}
 		dst := packet.Dst(p.IP)
 		if to := f.link(dst); to != nil {
-			to.awaitReader(p.IP)
+			to.awaitReader(p.IP, len(p.IP))
 			f.stackToLink(to, p)
 		} else if t.inMesh(dst) && dst != t.Self {
 			q := pkt{Packet: p.Take()}

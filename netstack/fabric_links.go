@@ -25,7 +25,7 @@ var ErrClosed = errors.New("netstack is closed")
 func (f *fabric) attach(cfg LinkConfig) (*Link, error) {
 	cfg.Addrs = slices.Clone(cfg.Addrs)
 	l := &Link{f: f, queue: &sendQueue{port: f.mesh}, done: make(chan struct{})}
-	l.pressure = backpressure{turnEnded: make(chan struct{}, 1), patience: readerPatience}
+	l.pressure.init()
 	l.kernel = kernelLink{asking: make(chan struct{}, 1), spare: map[int][]int{}}
 	dev, err := openDevice(&cfg, l.rest)
 	if err != nil {

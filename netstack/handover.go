@@ -191,7 +191,7 @@ func (n *Netstack) stackToTask(hdr packet.VnetHeader, parts [][]byte, size int) 
 		return false
 	}
 	n.fabric.metrics.fromStack.Add(uint64(size))
-	to.awaitReader(parts[0])
+	to.awaitReader(parts[0], size)
 	to.writeParts(hdr, parts, size)
 	return true
 }

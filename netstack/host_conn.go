@@ -64,6 +64,18 @@ func (c *hostConn) Close() error {
 	return c.TCPConn.Close()
 }
 
+// Quiet reports whether a Read would wait: the connection is open, and has no data.
+func (c *hostConn) Quiet() bool {
+	var err error
+	closed := c.raw.Control(func(fd uintptr) {
+		_, err = transfer(unix.SYS_RECVFROM, fd, &untouched[0], 1, unix.MSG_PEEK|unix.MSG_TRUNC)
+	})
+	if err != nil && err != unix.EAGAIN {
+		_ = c.noteFailure(err)
+	}
+	return cmp.Or(closed, err) == unix.EAGAIN
+}
+
 // sleep implements sleeper.
 func (c *hostConn) sleep(p *poller, ready func()) { c.nap.sleep(p, c.raw, ready) }
 
@@ -153,6 +165,7 @@ func (c *hostConn) take(src duplex, n int, waits func()) (int, error) {
 	}
 	from, ok := src.(*stackConn)
 	if !ok {
+		waits()
 		return copyAvailable(c, src, n)
 	}
 	w := &c.writer
@@ -242,7 +255,10 @@ func (c otherConn) available() (int, error) {
 
 func (c otherConn) unacknowledged() int { return 0 }
 
-func (c otherConn) take(src duplex, n int, _ func()) (int, error) { return copyAvailable(c, src, n) }
+func (c otherConn) take(src duplex, n int, waits func()) (int, error) {
+	waits()
+	return copyAvailable(c, src, n)
+}
 
 // copyAvailable is duplex.take through a buffer.
 func copyAvailable(dst io.Writer, src duplex, n int) (int, error) {

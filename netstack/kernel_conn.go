@@ -174,16 +174,7 @@ func (c *kernelConn) opError(op string, err error) error {
 func (c *kernelConn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.tuple.Remote) }
 
 // Quiet reports whether a Read would wait: the connection is open, and has no data.
-func (c *kernelConn) Quiet() bool {
-	var err error
-	closed := c.socket.raw.Control(func(fd uintptr) {
-		_, err = transfer(unix.SYS_RECVFROM, fd, &untouched[0], 1, unix.MSG_PEEK|unix.MSG_TRUNC)
-	})
-	if err != nil && err != unix.EAGAIN {
-		_ = c.socket.noteFailure(err)
-	}
-	return cmp.Or(closed, err) == unix.EAGAIN
-}
+func (c *kernelConn) Quiet() bool { return c.socket.Quiet() }
 
 // available implements duplex. It checks the fence after the data has arrived, so no data from after the check passes.
 func (c *kernelConn) available() (int, error) {
@@ -198,9 +189,10 @@ func (c *kernelConn) available() (int, error) {
 }
 
 // take implements duplex.
-func (c *kernelConn) take(src duplex, n int, _ func()) (int, error) {
+func (c *kernelConn) take(src duplex, n int, waits func()) (int, error) {
 	from, ok := src.(*hostConn)
 	if !ok {
+		waits()
 		return copyAvailable(c, src, n)
 	}
 	if err := c.awaitPassage(c.socket.whileOpen); err != nil {

@@ -9,7 +9,6 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
-	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
 const (
@@ -28,12 +27,25 @@ const (
 // acknowledgement of the stack makes the task send more. In a burst hundreds of goroutines send those, and the reader
 // is only one among them. So they wait while the reader is behind.
 type backpressure struct {
-	written   atomic.Int32  // segments since the end of the reader's last turn
-	read      int           // packets in this turn; only the reader uses it
-	turnEnded chan struct{} // capacity 1
-	patience  time.Duration // readerPatience; tests extend it
+	written  atomic.Int32  // segments since the end of the reader's last turn
+	read     int           // packets in this turn; only the reader uses it
+	patience time.Duration // readerPatience; tests extend it
+	// Bare acknowledgements have their own line. They come from the few goroutines that handle the segments of all
+	// connections. Behind thousands of writers, those would acknowledge nothing, and both sides would repeat
+	// everything.
+	acks, others writerLine
+}
+
+// writerLine is where writers wait for the reader.
+type writerLine struct {
 	// first is held by the writer that waits for the reader. The others line up behind it, so a turn wakes few.
-	first sync.Mutex
+	first     sync.Mutex
+	turnEnded chan struct{} // capacity 1
+}
+
+func (b *backpressure) init() {
+	b.patience = readerPatience
+	b.acks.turnEnded, b.others.turnEnded = make(chan struct{}, 1), make(chan struct{}, 1)
 }
 
 // countRead counts a packet of the reader, and ends its turn after readsInTurn.
@@ -48,20 +60,28 @@ func (b *backpressure) countRead() {
 func (b *backpressure) endTurn() {
 	b.read = 0
 	b.written.Store(0)
-	wakeup.Send(b.turnEnded)
+	wakeup.Send(b.others.turnEnded)
+	wakeup.Send(b.acks.turnEnded)
 }
 
 // awaitReader delays a packet of the stack to the task while the link's reader is behind, for at most readerPatience
-// once it is first in line.
-func (l *Link) awaitReader(ip []byte) {
+// once it is first in line. ip has at least the headers of the packet's size bytes.
+func (l *Link) awaitReader(ip []byte, size int) {
 	b := &l.pressure
-	if !asksForMore(ip) || b.written.Add(1) <= writesAhead {
+	segment := tcpHeaderOf(ip)
+	// The reader's goroutine sends no TCP segments but resets, so it never waits for its own turn.
+	asksForMore := segment != nil && segment.Flags()&header.TCPFlagRst == 0
+	if !asksForMore || b.written.Add(1) <= writesAhead {
 		return
 	}
-	b.first.Lock()
-	defer b.first.Unlock()
+	line, hasData := &b.others, size > len(ip)-len(segment)+int(segment.DataOffset())
+	if segment.Flags() == header.TCPFlagAck && !hasData {
+		line = &b.acks
+	}
+	line.first.Lock()
+	defer line.first.Unlock()
 	select {
-	case <-b.turnEnded: // an earlier turn
+	case <-line.turnEnded: // an earlier turn
 	default:
 	}
 	if b.written.Add(1) <= writesAhead {
@@ -69,21 +89,25 @@ func (l *Link) awaitReader(ip []byte) {
 	}
 	if l.dev.hasInput() {
 		select {
-		case <-b.turnEnded:
+		case <-line.turnEnded:
+			b.written.Add(1)
+			return
 		case <-time.After(b.patience):
 		}
 	}
 	b.written.Store(1)
 }
 
-// asksForMore reports whether a packet of the stack is a TCP segment other than a reset. The reader's goroutine never
-// sends such segments, so it never waits for its own turn.
-func asksForMore(ip []byte) bool {
+// tcpHeaderOf returns what follows the IP header in a TCP segment of the stack, or nil for other packets.
+func tcpHeaderOf(ip []byte) header.TCP {
 	proto, l4 := ip[9], int(ip[0]&15)*4
 	if ip[0]>>4 == 6 {
 		proto, l4 = ip[6], header.IPv6MinimumSize
 	}
-	return proto == unix.IPPROTO_TCP && len(ip) >= l4+header.TCPMinimumSize && ip[l4+13]&packet.RST == 0
+	if proto != unix.IPPROTO_TCP || len(ip) < l4+header.TCPMinimumSize {
+		return nil
+	}
+	return ip[l4:]
 }
 
 // hasInput reports whether packets wait for the reader.

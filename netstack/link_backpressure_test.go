@@ -54,6 +54,22 @@ func TestStackWaitsForReader(t *testing.T) {
 	}
 }
 
+// An acknowledgement does not wait behind other segments.
+func TestAcknowledgementsHaveTheirOwnLine(t *testing.T) {
+	f, l, _ := unreadLink(t)
+	l.pressure.written.Store(writesAhead)
+	l.pressure.others.first.Lock()
+	defer l.pressure.others.first.Unlock()
+	var sent atomic.Bool
+	go func() {
+		p, _ := packet.Copy(segmentTo("10.0.16.2:80", packet.ACK))
+		defer sent.Store(true)
+		defer p.Release()
+		f.fromStack([]packet.Packet{p})
+	}()
+	polltest.Until(t, "it is sent", sent.Load)
+}
+
 // A reader that is stuck, perhaps behind the mesh, only slows the stack down.
 func TestStackOutwaitsReader(t *testing.T) {
 	f, _, task := unreadLink(t)

@@ -211,6 +211,7 @@ type proxyRun struct {
 	gateways *gatewayDNS
 	peers    *peerListeners
 	poller   poller
+	crowd    *spliceCrowd
 
 	keepalives keepalives
 	admitted   atomic.Int64 // TCP connections that hold a claim
@@ -228,7 +229,7 @@ func newProxyRun(ctx context.Context, p *proxy, out func([]packet.Packet)) (*pro
 	if err != nil {
 		return nil, fmt.Errorf("start the IP stack: %w", err)
 	}
-	r := &proxyRun{proxy: p, out: out, ip: ip, kernel: newKernelConns(p, ip.buffers)}
+	r := &proxyRun{proxy: p, out: out, ip: ip, kernel: newKernelConns(p, ip.buffers), crowd: newSpliceCrowd(p.budget)}
 	ip.inUse = func(t Tuple) bool { return r.kernel.has(t) || (p.inUse != nil && p.inUse(t)) }
 	r.ctx, r.cancel = context.WithCancel(ctx)
 	r.gateways = newGatewayDNS(r)

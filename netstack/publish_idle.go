@@ -43,12 +43,14 @@ func (r *proxyRun) readPort(socket io.Closer, next func() error) *portReader {
 	switch {
 	case !r.add():
 	case p.raw == nil:
-		go p.read()
+		p.wake()
 	default:
-		p.nap.sleep(&r.poller, p.raw, p.read)
+		p.nap.sleep(&r.poller, p.raw, p.wake)
 	}
 	return p
 }
+
+func (p *portReader) wake() { go p.read() }
 
 func (p *portReader) read() {
 	for {
@@ -60,7 +62,7 @@ func (p *portReader) read() {
 		case err == nil:
 		case errors.Is(err, syscall.ECONNREFUSED): // the kernel reports that an earlier client is unreachable
 		case p.raw != nil && errors.Is(err, os.ErrDeadlineExceeded):
-			p.nap.sleep(&p.run.poller, p.raw, p.read)
+			p.nap.sleep(&p.run.poller, p.raw, p.wake)
 			return
 		case errors.Is(err, net.ErrClosed), ctxtime.Sleep(p.run.ctx, acceptPause) != nil:
 			p.run.done()

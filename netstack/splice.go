@@ -35,7 +35,7 @@ type duplex interface {
 	// data, even if a write has reported it already.
 	available() (int, error)
 	// take waits for room, and sends up to n bytes that are available in src. It returns how many. It calls
-	// waits first if data is about to pile up in a buffer of the stack.
+	// waits before it waits, unless both connections are kernel sockets.
 	take(src duplex, n int, waits func()) (int, error)
 	// unacknowledged returns how many written bytes the peer has yet to acknowledge. The end of the data counts as one.
 	// It returns 0 if the connection is broken.
@@ -51,8 +51,11 @@ var errIdle = errors.New("nothing came for a while")
 
 // sleeper is a duplex that can wait for data without a goroutine.
 type sleeper interface {
-	// sleep calls ready once, in a new goroutine, when there is data, an end or an error to read.
+	// sleep calls ready once when there is data, an end or an error to read. ready must not wait, nor use the
+	// connection.
 	sleep(p *poller, ready func())
+	// Quiet reports whether there is nothing of that now.
+	Quiet() bool
 }
 
 // spliced is a pair of connections that are joined.
@@ -75,7 +78,8 @@ type half struct {
 	note     func(ended bool)
 	reverse  *half
 	memory   backlogMemory
-	pay      func() // memory.pay, so that no step allocates it
+	place    crowdPlace
+	waits    func() // beforeWait, so that no step allocates it
 
 	moved  atomic.Int64 // bytes
 	ended  atomic.Bool
@@ -102,8 +106,9 @@ func (r *proxyRun) splice(a, b duplex, owner budget.Claim, traffic *counters, no
 	toA.reverse = toB
 	for _, h := range [...]*half{toA, toB} {
 		h.memory = newBacklogMemory(r.proxy.budget, owner, h.dst, h.src)
-		h.pay = h.memory.pay
-		go h.run()
+		h.place = crowdPlace{crowd: r.crowd, service: owner.Service, run: h.run}
+		h.waits = h.beforeWait
+		h.place.wake()
 	}
 }
 
@@ -111,15 +116,19 @@ func (r *proxyRun) splice(a, b duplex, owner budget.Claim, traffic *counters, no
 // arrives.
 func (h *half) run() {
 	for {
+		if h.mustSleep() {
+			h.sleep()
+			return
+		}
 		n, err := h.src.available()
 		switch {
 		case err == nil:
 			h.move(n)
+			h.place.endTurn()
 			continue
 		case errors.Is(err, errIdle):
 			h.memory.rest()
-			h.watched.Do(func() { h.unwatch = h.proxy.relayProbes(h.b, h.a) })
-			h.src.(sleeper).sleep(&h.proxy.poller, h.run)
+			h.sleep()
 			return
 		case errors.Is(err, io.EOF):
 			if h.reverse.broken.Load() || h.dst.CloseWrite() != nil { // no clean end after discarded data
@@ -132,9 +141,36 @@ func (h *half) run() {
 			h.fail()
 		}
 		h.memory.release()
+		h.place.leave()
 		h.release()
 		return
 	}
+}
+
+// mustSleep reports whether the source has no data, and there is no memory for a goroutine that waits for more.
+func (h *half) mustSleep() bool {
+	src, canSleep := h.src.(sleeper)
+	if !canSleep || h.memory.copies() {
+		h.place.endTurn() // they may wait without notice
+	}
+	if h.place.lingers || !canSleep || !src.Quiet() {
+		return false
+	}
+	h.place.endTurn()
+	return !h.place.linger() && !h.memory.paysForTransfer()
+}
+
+// sleep has run called again when there is data. The caller must not use h afterwards.
+func (h *half) sleep() {
+	h.place.leave()
+	h.watched.Do(func() { h.unwatch = h.proxy.relayProbes(h.b, h.a) })
+	h.src.(sleeper).sleep(&h.proxy.poller, h.place.wake)
+}
+
+// beforeWait is called when data has to wait for room.
+func (h *half) beforeWait() {
+	h.place.endTurn()
+	h.memory.pay()
 }
 
 // move passes on up to n available bytes. It discards them if dst is broken, because a client may not read its answer
@@ -146,7 +182,7 @@ func (h *half) move(n int) {
 		}
 		return
 	}
-	n, err := h.dst.take(h.src, h.memory.piece(n), h.pay)
+	n, err := h.dst.take(h.src, h.memory.piece(n), h.waits)
 	if err != nil {
 		h.reverse.fail()
 		return

@@ -9,7 +9,7 @@ const (
 	hostSpliceCost = budget.StackConn + 6<<10
 	peerSpliceCost = 2*budget.StackConn + 2<<10
 	// waitingCost is for the goroutine of a direction that waits for room.
-	waitingCost = 8 << 10
+	waitingCost = goroutineCost / 2
 	// leanBuffer is the size of a buffer that the budget has no room for.
 	leanBuffer = 4 << 10
 )
@@ -68,6 +68,15 @@ func (m *backlogMemory) pay() {
 		m.budget.Charge(m.claim)
 	}
 	m.setLean(!m.paid)
+}
+
+// paysForTransfer reports whether the direction has paid, and so must live to call rest. It first tries to if more than
+// a message is on its way.
+func (m *backlogMemory) paysForTransfer() bool {
+	if m.to != nil && m.to.unacknowledged() > leanBuffer {
+		m.pay()
+	}
+	return m.paid
 }
 
 func (m *backlogMemory) setLean(lean bool) {

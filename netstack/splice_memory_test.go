@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -72,6 +73,72 @@ func TestBacklogMemory(t *testing.T) {
 				t.Error("a smaller buffer counts as a refusal")
 			}
 		})
+	}
+}
+
+// Connections that wake up together beyond the limit keep no goroutines, and a stalled one keeps no turn.
+func TestCrowdOfSplices(t *testing.T) {
+	const clients = crowdTurns + 8
+	w, n, _, task, _ := twoNodes(t)
+	crowd := n.proxy.live.Load().crowd
+	crowd.lingering.Add(crowd.limit)
+	task.echoTCP(t, 80)
+	port := freePort(t, "tcp")
+	w.publish("tcp", port, backend(task, n))
+	var stalled []*net.TCPConn
+	for range clients {
+		c := dialPublished(t, port)
+		_ = c.SetReadBuffer(4 << 10)
+		who(t, c)
+		stalled = append(stalled, c)
+	}
+	if got := n.proxy.budget.State().Used; got != clients*hostSpliceCost {
+		t.Errorf("each client takes %d bytes", got/clients)
+	}
+	if got := crowd.lingering.Load(); got != crowd.limit {
+		t.Errorf("%d directions linger beyond the limit", got-crowd.limit)
+	}
+	for _, c := range stalled {
+		go func() { _, _ = c.Write(lossData) }() // its echo is not read
+	}
+	polltest.Until(t, "all have stalled", func() bool {
+		return n.proxy.budget.State().Used >= clients*(hostSpliceCost+waitingCost+firstReceiveBuffer)
+	})
+	c := dialPublished(t, port)
+	who(t, c)
+	echoes(t, c, 256<<10)
+	closeAll(append(stalled, c))
+	awaitEmptyBudgets(t, n)
+	polltest.Until(t, "all places and turns are given back", func() bool {
+		crowd.mu.Lock()
+		defer crowd.mu.Unlock()
+		return crowd.lingering.Load() == crowd.limit && crowd.turns == 0
+	})
+}
+
+func TestServicesTakeTurnsInACrowd(t *testing.T) {
+	crowd, started := newSpliceCrowd(budget.New(0)), make(chan *crowdPlace, 2*crowdTurns)
+	wake := func(service string) {
+		p := &crowdPlace{crowd: crowd, service: service}
+		p.run = func() { started <- p }
+		p.wake()
+	}
+	var running *crowdPlace
+	for range crowdTurns {
+		wake("busy")
+		running = <-started
+	}
+	for _, service := range []string{"busy", "busy", "busy", "quiet"} {
+		wake(service)
+	}
+	var order []string
+	for range 4 {
+		running.leave()
+		running = <-started
+		order = append(order, running.service)
+	}
+	if got := strings.Join(order, " "); got != "busy quiet busy busy" {
+		t.Errorf("the order is %q", got)
 	}
 }
 

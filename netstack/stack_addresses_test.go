@@ -96,3 +96,27 @@ func BenchmarkClientAddresses(b *testing.B) {
 		}
 	}
 }
+
+// BenchmarkDestinations measures a new connection to the outside while 4,000 are open, to few addresses or to many.
+// Each needs four descriptors here.
+func BenchmarkDestinations(b *testing.B) {
+	const open = 4000
+	for _, addresses := range []int{10, 10_000} {
+		b.Run(fmt.Sprint(addresses), func(b *testing.B) {
+			_, task, _, _ := egressWorld(b)
+			connect := func(i int) *stackConn {
+				c, err := task.dial(b.Context(), netip.AddrPortFrom(nthClient(i%addresses), 443).String())
+				if err != nil {
+					b.Fatal(err)
+				}
+				return c
+			}
+			for i := range open {
+				defer connect(i).abort()
+			}
+			for i := open; b.Loop(); i++ {
+				connect(i).abort()
+			}
+		})
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -27,6 +28,7 @@ type stackConn struct {
 	sender  *congestion.Sender // nil if the peer is a task of this node
 	muted   *congestion.Muted  // nil unless the peer is a task of this node
 	taken   payload            // reused by take
+	alarm   *alarm             // nil until the reader has slept
 }
 
 func newStackConn(all *stackBuffers, wq *waiter.Queue, ep tcpip.Endpoint) *stackConn {
@@ -239,20 +241,29 @@ func (p *payload) Read(b []byte) (n int, err error) {
 
 // sleep implements sleeper.
 func (c *stackConn) sleep(_ *poller, ready func()) {
-	var once sync.Once
-	var entry waiter.Entry
-	wake := func(waiter.EventMask) {
-		once.Do(func() {
-			go func() { // the caller holds the queue's lock
-				c.wq.EventUnregister(&entry)
-				ready()
-			}()
-		})
+	if c.alarm == nil {
+		c.alarm = new(alarm)
+		c.alarm.entry.Init(c.alarm, readEvents)
+		c.wq.EventRegister(&c.alarm.entry)
 	}
-	entry = waiter.NewFunctionEntry(readEvents, wake)
-	c.wq.EventRegister(&entry)
-	if c.ep.Readiness(readEvents) != 0 {
-		wake(readEvents)
+	a := c.alarm
+	a.ready.Store(&ready)
+	if !c.Quiet() {
+		a.NotifyEvent(readEvents)
+	}
+}
+
+// An alarm wakes the reader of a connection that sleeps. It stays registered, because gVisor holds the queue's lock
+// during an event.
+type alarm struct {
+	entry waiter.Entry
+	ready atomic.Pointer[func()]
+}
+
+// NotifyEvent implements waiter.EventListener.
+func (a *alarm) NotifyEvent(waiter.EventMask) {
+	if ready := a.ready.Swap(nil); ready != nil {
+		(*ready)()
 	}
 }
 

@@ -16,8 +16,8 @@ type gvisorLog struct{ to atomic.Pointer[slog.Logger] }
 
 var redirectedLog = sync.OnceValue(func() *gvisorLog {
 	l := new(gvisorLog)
+	log.SetLevel(log.Warning) // first, because some of gVisor's packages keep the logger that SetTarget replaces
 	log.SetTarget(l)
-	log.SetLevel(log.Warning)
 	return l
 })
 

@@ -22,7 +22,7 @@ const (
 	bodyCost   = copyBuffer + budget.FirstSendBuffer
 	copyBuffer = 32 << 10
 	// tunnelCost replaces requestCost once a request has become a WebSocket, which is mostly idle.
-	tunnelCost = 16<<10 + budget.StackConn
+	tunnelCost = 24<<10 + budget.StackConn
 	// compressorCost is for a gzip.Writer.
 	compressorCost = 1 << 20
 )

@@ -3,16 +3,19 @@ package cert
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/netip"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/tcpconn"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -86,6 +89,44 @@ func TestPassOn(t *testing.T) {
 	alone.Close()
 	if !alone.PassOn(accepted) || alone.Available() {
 		t.Error("a worker without a holder answers a handshake itself")
+	}
+}
+
+// A reset passes a stream in both directions, after the data, and the holder's keepalives reach the client.
+func TestPassOnReset(t *testing.T) {
+	for _, fromClient := range []bool{true, false} {
+		front, back, c := listen(t), listen(t), newSwarm(t).keyringConfig("worker")
+		c.Nodes = func() map[string]state.AssignedNode {
+			return map[string]state.AssignedNode{"holder": {Mesh: state.MeshIdentity{Addr: netip.IPv6Loopback()}}}
+		}
+		c.Dial = func(context.Context, netip.AddrPort) (net.Conn, error) {
+			return net.Dial("tcp", back.Addr().String())
+		}
+		var relayed atomic.Bool
+		c.RelayKeepalives = func(_, _ net.Conn) func() { return func() { relayed.Store(true) } }
+		k := NewKeyring(c)
+		k.apply(news{Public: public{Holders: []string{"holder"}}})
+		client, accepted, ended := must(net.Dial("tcp", front.Addr().String())), must(front.Accept()), make(chan bool)
+		go func() { ended <- k.PassOn(accepted) }()
+		holder := must(back.Accept())
+		_, _, _ = readHead(holder)
+		must(holder.Write([]byte{1, 2}))
+		must(client.Read([]byte{0}))
+		from, to := holder, client
+		if fromClient {
+			from, to = client, holder
+		}
+		must(io.WriteString(from, "last words"))
+		tcpconn.Reset(from)
+		_ = to.SetDeadline(time.Now().Add(time.Minute))
+		if got, err := io.ReadAll(to); string(got) != "last words" || !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("from the client: %t: got %q, and then %v", fromClient, got, err)
+		}
+		_ = to.Close()
+		<-ended
+		if !relayed.Load() {
+			t.Error("no keepalives were relayed")
+		}
 	}
 }
 
