@@ -51,7 +51,7 @@ help:
 	@echo "make bench-builds   builds beside \`docker build\`, and an edit beside Compose, as root; it prints tables"
 	@echo "make bench-logs     search 1 GB of kept logs beside \`zstdcat | grep\`, and what keeping costs a task; it prints tables"
 	@echo "make bench-sites    sites beside Caddy, nginx and Traefik, as root; the result goes there, too"
-	@echo "make bench-memory   what slow downloads cost, and a manager in 512 MiB under ten times its budget; as root"
+	@echo "make bench-memory   what slow downloads and idle clients cost, and a manager in 512 MiB under ten times its budget; as root"
 	@echo "make clean   remove bin"
 
 setup:
@@ -188,7 +188,7 @@ bench-sites: build
 
 bench-memory: build
 	go run ./integration/images/load meshswarm-example/site:1
-	CGO_ENABLED=0 go test ./integration/traffic -run - -bench 'SlowDownloads|Overload' -benchtime 1x -timeout 30m -v
+	CGO_ENABLED=0 go test ./integration/traffic -run - -bench 'SlowDownloads|Overload|IdleClients' -benchtime 1x -timeout 40m -v
 
 clean:
 	rm -rf bin

@@ -103,11 +103,12 @@ func relayedCrowd(b *testing.B) (rows string) {
 	}
 	s.On(1, "service", "create", lab.Unwatched, "--name", "probe", "--mode", "global", "--publish", "8090:8080",
 		"--constraint", "node.role==worker", images.Probe)
-	term := func() float64 {
+	metric := func(name string) float64 {
 		metrics, _ := s.FetchFrom(1, "http://127.0.0.1:9464/metrics")
-		return lab.Number(b, `\nmeshswarm_raft_term_count (\d+)`, metrics)
+		return lab.Number(b, `\n`+name+` ([\d.]+)`, metrics)
 	}
-	var rate, elections [2]float64
+	const term, processorTime = "meshswarm_raft_term_count", "process_cpu_seconds_total"
+	var rate, elections, leaderLoad [2]float64
 	var changes [2][]float64
 	for _, way := range []int{1, 0} {
 		for i := managers + 1; way == 0 && i <= managers+workers; i++ {
@@ -116,23 +117,27 @@ func relayedCrowd(b *testing.B) (rows string) {
 		for i := managers + 1; way == 0 && i <= managers+workers; i++ {
 			awaitOutput(s, i, `NAT of this node: none$`, "doctor", "network") // no hint follows
 		}
-		before := term()
-		rate[way], changes[way] = downloadAll(s, managers+1, workers)
-		elections[way] = term() - before
+		termBefore, timeBefore := metric(term), 0.0
+		rate[way], changes[way] = downloadAll(s, managers+1, workers, func() { timeBefore = metric(processorTime) })
+		elections[way] = metric(term) - termBefore
+		leaderLoad[way] = (metric(processorTime) - timeBefore) / downloadsLast.Seconds()
 	}
 	return fmt.Sprintf("| `up --join` begins → first response from a remote task, ms "+
 		"| | %.0f | longest %.0f |\n",
 		lab.Median(first), slices.Max(first)) +
 		fmt.Sprintf("| 210 pairs together, Gbit/s | %.2f | %.2f | |\n", rate[0], rate[1]) +
+		fmt.Sprintf("| the leader's processor time for each byte, ns | %.1f | %.1f | |\n",
+			leaderLoad[0]*8/rate[0], leaderLoad[1]*8/rate[1]) +
 		fmt.Sprintf("| an API change under that load, median and longest, ms | %.0f, %.0f | %.0f, %.0f | |\n",
 			lab.Median(changes[0]), slices.Max(changes[0]), lab.Median(changes[1]), slices.Max(changes[1])) +
 		fmt.Sprintf("| elections under that load | %.0f | %.0f | |\n", elections[0], elections[1])
 }
 
+const downloadsLast = 20 * time.Second
+
 // downloadAll has some machines download from the tasks on all of them. It returns the rate in Gbit/s, and how many
-// milliseconds changes of the swarm took meanwhile.
-func downloadAll(s *lab.Machines, from, count int) (rate float64, changes []float64) {
-	const lasts = 20 * time.Second
+// milliseconds changes of the swarm took meanwhile. It calls connected before the first download.
+func downloadAll(s *lab.Machines, from, count int, connected func()) (rate float64, changes []float64) {
 	var clients []*http.Client
 	for i := from; i < from+count; i++ {
 		for seen := map[string]bool{taskOn(s, i, "probe")[:12]: true}; len(seen) < count; {
@@ -152,15 +157,16 @@ func downloadAll(s *lab.Machines, from, count int) (rate float64, changes []floa
 	}
 	var bytes atomic.Int64
 	var running sync.WaitGroup
+	connected()
 	begin := time.Now()
 	for _, c := range clients {
 		running.Go(func() {
-			for time.Since(begin) < lasts && !s.T.Failed() {
+			for time.Since(begin) < downloadsLast && !s.T.Failed() {
 				bytes.Add(download(s, c, "/big?n=262144", io.Discard))
 			}
 		})
 	}
-	for tick := time.Tick(200 * time.Millisecond); time.Since(begin) < lasts; <-tick {
+	for tick := time.Tick(200 * time.Millisecond); time.Since(begin) < downloadsLast; <-tick {
 		asked := time.Now()
 		spec := swarm.ConfigSpec{Annotations: swarm.Annotations{Name: fmt.Sprint(asked.UnixNano())}, Data: []byte("x")}
 		if _, err := s.Nodes[0].API.ConfigCreate(s.T.Context(), spec); err != nil {

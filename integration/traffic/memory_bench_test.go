@@ -108,7 +108,7 @@ func BenchmarkOverload(b *testing.B) {
 		{count: 1800, http2: true, client: upload("/upload", time.Second)}, // 140 KiB
 		{count: 300, http2: true, client: upload("/held", 0)},              // 1.1 MiB
 		{count: 2000, client: idleAtSite},                                  // 40 KiB
-		{count: 2600, client: idleAtPort},                                  // 60 KiB
+		{count: 2600, client: idleAtPort},                                  // 16 KiB
 	}
 	ctx, cancel := context.WithCancel(b.Context())
 	var running sync.WaitGroup
@@ -124,7 +124,7 @@ func BenchmarkOverload(b *testing.B) {
 			status, _ = l.Run("-H", l.Socket(1), "status")
 		}
 	})
-	visits := visit(b, &flood{from: 100, http2: true, secure: secure})
+	visits := visit(b, &flood{from: 100, http2: true, secure: secure}, floodFor, floodSite, floodPublished)
 	downloads := floods[0].served.Load() + floods[1].served.Load()
 	cancel()
 	running.Wait()
@@ -144,10 +144,10 @@ func BenchmarkOverload(b *testing.B) {
 	b.ReportMetric(slices.Max(visits), "ms-slowest")
 }
 
-// visit is an ordinary client of the site and the port, with a new connection each time. It returns the times in ms.
-func visit(b *testing.B, from *flood) (times []float64) {
-	for end := time.Now().Add(floodFor); time.Now().Before(end); _ = ctxtime.Sleep(b.Context(), 200*time.Millisecond) {
-		for _, base := range []string{floodSite, floodPublished} {
+// visit is an ordinary client of some URLs, with a new connection each time. It returns the times in ms.
+func visit(b *testing.B, from *flood, d time.Duration, bases ...string) (times []float64) {
+	for end := time.Now().Add(d); time.Now().Before(end); _ = ctxtime.Sleep(b.Context(), 200*time.Millisecond) {
+		for _, base := range bases {
 			c, began := from.newClient(), time.Now()
 			c.Timeout = 20 * time.Second
 			resp, err := c.Get(base + "/who")
@@ -179,7 +179,7 @@ func elections(b *testing.B, l *lab.Lab) (n int) {
 // smallLeader starts three managers, of which the first stays in a control group with little memory. A node reads its
 // limit when it starts, so all start in that group.
 func smallLeader(b *testing.B) (*lab.Lab, memoryGroup) {
-	own, small := newMemoryGroup(b)
+	own, small := newMemoryGroup(b, "leader", smallMachine)
 	small.add(b, os.Getpid())
 	defer own.add(b, os.Getpid())
 	l := lab.New(b, 3, 3)
@@ -192,9 +192,10 @@ func smallLeader(b *testing.B) (*lab.Lab, memoryGroup) {
 // memoryGroup is a control group of the memory controller.
 type memoryGroup struct{ dir, peakFile string }
 
-// newMemoryGroup returns the group of this process, and a new one with the memory of a smallMachine.
-func newMemoryGroup(b *testing.B) (own, small memoryGroup) {
-	const root, name = "/sys/fs/cgroup", "meshswarm-bench"
+// newMemoryGroup returns the group of this process, and a new one with so many bytes of memory.
+func newMemoryGroup(b *testing.B, name string, memory int) (own, small memoryGroup) {
+	const root = "/sys/fs/cgroup"
+	name = "meshswarm-bench-" + name
 	groups, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		b.Fatal(err)
@@ -213,7 +214,7 @@ func newMemoryGroup(b *testing.B) (own, small memoryGroup) {
 	b.Cleanup(func() {
 		lab.Eventually(b, time.Minute, "the control group is removed", func() error { return os.Remove(small.dir) })
 	})
-	small.write(b, limitFile, smallMachine)
+	small.write(b, limitFile, memory)
 	return own, small
 }
 

@@ -34,8 +34,9 @@ backend runs as a task. Caddy and nginx run directly on the host, in front of th
 Caddy also run the way a swarm needs them: as services with a published port, in front of the task.
 
 All proxies use the same ECDSA certificate, and reuse their connections to the backend. wrk keeps 64 connections busy
-with HTTP/1.1 over TLS, on the same cores. The CPU time is the proxy's own. For a service, it includes the agent, which
-carries the service's packets. The proxies take turns, and the results are medians of %d rounds of %v.
+with HTTP/1.1 over TLS, on the same cores. h2load does the same for the p99, which leaves out the first two seconds with
+their handshakes. The CPU time is the proxy's own. For a service, it includes the agent, which carries the service's
+packets. The proxies take turns, and the results are medians of %d rounds of %v.
 
 ` + "`make bench-sites`" + ` writes this section.
 
@@ -98,6 +99,7 @@ var peerFiles = map[string]string{
 // BenchmarkSites compares sites with other proxies, and measures their memory. `make bench-sites` runs it.
 func BenchmarkSites(b *testing.B) {
 	skiptest.Program(b, "wrk", "wrk")
+	skiptest.Program(b, "h2load", "nghttp2-client")
 	l, dir := lab.New(b, 1, 1), peerDirectory(b)
 	l.UseWebPorts(b)
 	l.On(b, 1, "network", "create", "app")
@@ -151,6 +153,9 @@ func reportProxies(b *testing.B, proxies []*proxy, memory string) {
 		b.Errorf("a site must answer %v times the requests of Caddy on the host, and more than each service",
 			minAgainstCaddy)
 	}
+	if lab.Median(own.p99) > lab.Median(proxies[1].p99) {
+		b.Error("the p99 of a site must not exceed that of Caddy on the host")
+	}
 	table := fmt.Sprintf(sitesMethod, len(own.rate), *benchFor)
 	for _, p := range proxies {
 		table += fmt.Sprintf("| %s | %.0f | %.2f | %.1f | %.0f |\n", p.name, lab.Median(p.rate), times(p),
@@ -194,19 +199,36 @@ type proxy struct {
 
 func (p *proxy) measure(b *testing.B) {
 	before := p.processorTime(b)
-	out, err := lab.Command("wrk", nil, "--threads", "1", "--connections", "64", "--latency",
-		"--timeout", "20s", "--duration", benchSeconds(), p.url)
-	_, rest, ok := strings.Cut(out, " 99% ")
-	if err != nil || !ok || strings.Contains(out, "Non-2xx") || strings.Contains(out, "Socket errors") {
+	out, err := lab.Command("wrk", nil, "--threads", "1", "--connections", "64", "--timeout", "20s",
+		"--duration", benchSeconds(), p.url)
+	if err != nil || strings.Contains(out, "Non-2xx") || strings.Contains(out, "Socket errors") {
 		b.Fatalf("%s: %v\n%s", p.name, err, out)
 	}
-	slow, err := time.ParseDuration(strings.Fields(rest)[0])
-	if err != nil {
-		b.Fatal(err)
-	}
 	p.rate = append(p.rate, lab.Number(b, `Requests/sec: +([0-9.]+)`, out))
-	p.p99 = append(p.p99, slow.Seconds()*1000)
 	p.cpu = append(p.cpu, (p.processorTime(b)-before)*1e6/lab.Number(b, `(\d+) requests in`, out))
+	p.p99 = append(p.p99, p.establishedP99(b))
+}
+
+// establishedP99 returns the 99th percentile in ms of requests on connections that are already open. wrk cannot leave
+// its start out, and counts each request that is slow then as many.
+func (p *proxy) establishedP99(b *testing.B) float64 {
+	file := filepath.Join(b.TempDir(), "requests")
+	out, err := lab.Command("h2load", nil, "--h1", "--clients", "64", "--warm-up-time", "2",
+		"--duration", benchSeconds(), "--log-file", file, p.url)
+	log, _ := os.ReadFile(file)
+	if err != nil || !strings.Contains(out, " 0 failed") {
+		b.Fatalf("%s: %v\n%s", p.name, err, out)
+	}
+	var times []float64
+	for line := range strings.Lines(string(log)) {
+		var began, status, microseconds float64
+		if _, err := fmt.Sscan(line, &began, &status, &microseconds); err != nil {
+			b.Fatalf("%q: %v", line, err)
+		}
+		times = append(times, microseconds/1000)
+	}
+	slices.Sort(times)
+	return times[len(times)*99/100]
 }
 
 // processorTime returns how many seconds the proxy's processes have computed.
