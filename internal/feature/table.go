@@ -3,7 +3,7 @@ package feature
 import "github.com/containerd/errdefs"
 
 // releases has the first release of each level. What a released level means never changes.
-var releases = map[int]string{1: "0.1", 2: "0.2", 3: "0.3", 4: "0.4", 5: "0.5"}
+var releases = map[int]string{1: "0.1", 2: "0.2", 3: "0.3", 4: "0.4", 5: "0.5", 6: "0.6"}
 
 var table []*Feature
 
@@ -207,4 +207,11 @@ var (
 	})
 	// Older holders need the whole file that describes the off-site store, with the user's key.
 	SetKeys = since(5, Feature{name: "a key for each volume set in the off-site store"})
+)
+
+// Level 6.
+var (
+	// Lists of ports are stored and sent as ranges. Without that, a service has room for about 5,000 ports.
+	PortRanges = since(6, Feature{name: "a large range of ports", instead: "publish fewer ports"})
+	SetAside   = since(6, Feature{name: "recording which objects are too large to be changed"})
 )

@@ -53,11 +53,11 @@ agent/api: agent/access agent/handover agent/image agent/internal/control agent/
     agent/internal/control/logsearch raft/state sched
 agent/cfssl: raft/state secrets
 agent/discovery: agent/rpc raft/state
-agent/dispatch: agent/rpc raft/state sched/assign secrets
+agent/dispatch: agent/rpc internal/oversize raft/state sched/assign secrets
 agent/internal/control: agent/access agent/internal/control/apierr agent/internal/control/validate
     agent/internal/control/scope
     agent/internal/web/cert agent/internal/web/dnszone internal/backup internal/cron internal/deploy internal/ownapi
-    raft/state sched sched/volumeset
+    internal/oversize raft/state sched sched/volumeset
 agent/internal/control/apierr:
 agent/internal/control/scope: internal/checkout internal/ownapi raft/state sched
 agent/internal/control/backups: agent/internal/control/apierr internal/backup raft/state secrets
@@ -133,8 +133,10 @@ internal/health: internal/ownapi/allowlist internal/cron internal/ownapi raft/st
 internal/house:
 internal/lib:
 internal/logs:
+internal/oversize: raft/state
 internal/ownapi: raft/state
 internal/ownapi/allowlist: internal/ownapi raft/state
+internal/portrange:
 internal/reason:
 internal/runner:
 internal/snapshot:
@@ -149,7 +151,7 @@ netstack/internal/congestion:
 netstack/packet:
 raft: raft/state
 raft/state:
-sched: internal/ownapi/allowlist internal/cron raft/state sched/assign sched/internal/placement
+sched: internal/ownapi/allowlist internal/cron internal/oversize raft/state sched/assign sched/internal/placement
     sched/volumeset
 sched/assign: raft/state
 sched/internal/placement: raft/state
@@ -180,6 +182,7 @@ var leaves = map[string]string{
 	"internal/feature":             "",
 	"internal/lib":                 "",
 	"internal/logs":                "",
+	"internal/portrange":           "",
 	"internal/reason":              "",
 	"internal/snapshot":            "",
 	"internal/stackimage":          "",

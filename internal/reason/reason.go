@@ -61,6 +61,8 @@ const (
 	NoStart Code = "no-start"
 	// Cloned is for a node of which a clone has asked for a session.
 	Cloned Code = "cloned"
+	// SetAside is for a node that gets tasks, but is too large for what the leader would store about them.
+	SetAside Code = "set-aside"
 )
 
 // The codes of snapshots that were taken out of turn.

@@ -104,6 +104,13 @@ func sameClaims(c Change) bool {
 		return Terminal(is.Status.State) || slices.EqualFunc(was.Networks, is.Networks, func(a, b Attachment) bool {
 			return a.NetworkID == b.NetworkID && slices.Equal(a.Addresses, b.Addresses)
 		})
+	case *Service:
+		is, ok := c.New.(*Service)
+		if !ok || was.Spec.Name != is.Spec.Name || was.PendingDelete != is.PendingDelete {
+			return false
+		}
+		sameAddrs := slices.Equal(was.Endpoint.VirtualIPs, is.Endpoint.VirtualIPs)
+		return sameAddrs && slices.Equal(was.Endpoint.Ports, is.Endpoint.Ports)
 	case *Node:
 		is, ok := c.New.(*Node)
 		if !ok {

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
 )
 
 // Kind implements Object.
@@ -139,7 +141,7 @@ func deepen(v reflect.Value) {
 		}
 		c := reflect.MakeSlice(v.Type(), v.Len(), v.Len())
 		reflect.Copy(c, v)
-		if !plain(v.Type().Elem().Kind()) {
+		if !plain(v.Type().Elem()) {
 			for i := range c.Len() {
 				deepen(c.Index(i))
 			}
@@ -160,6 +162,7 @@ func deepen(v reflect.Value) {
 	}
 }
 
-func plain(k reflect.Kind) bool {
-	return k <= reflect.Complex128 || k == reflect.String
+// plain reports whether a type is known to have no pointers, slices or maps. A list may have thousands of ports.
+func plain(t reflect.Type) bool {
+	return t.Kind() <= reflect.Complex128 || t.Kind() == reflect.String || t == reflect.TypeFor[swarm.PortConfig]()
 }

@@ -35,7 +35,8 @@
 // nothing between. A reader that is too slow for its watch gets ErrLagged, and starts again from a view.
 //
 // A batch travels as one byte for the level and JSON (encode.go); a snapshot is lines of JSON with a checksum
-// (snapshot.go). How managers of two versions handle each other's data: level.go, unknown.go.
+// (snapshot.go). Both have ranges of ports in a short form (port_ranges.go). How managers of two versions handle each
+// other's data: level.go, unknown.go.
 //
 // The store consists of copy-on-write B-trees (table.go). A version of its whole content is called an edition
 // (edition.go), because "version" already refers to a spec. A published edition never changes; the next one shares with

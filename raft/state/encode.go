@@ -40,7 +40,7 @@ func (b Batch) Encode(level int) ([]byte, error) {
 	w := wireBatch{Time: b.Time.UTC().Round(0), Ops: make([]wireOp, len(b.Ops))}
 	for i, op := range b.Ops {
 		var err error
-		if w.Ops[i], err = encodeOp(op); err != nil {
+		if w.Ops[i], err = encodeOp(op, level); err != nil {
 			return nil, fmt.Errorf("encode op %d: %w", i, err)
 		}
 	}
@@ -57,7 +57,7 @@ func (b Batch) Encode(level int) ([]byte, error) {
 	return buf.Bytes(), nil
 }
 
-func encodeOp(op Op) (wireOp, error) {
+func encodeOp(op Op, level int) (wireOp, error) {
 	if isNil(op.Object) {
 		return wireOp{}, fmt.Errorf("%w: %s without an object", ErrInvalid, op.Action)
 	}
@@ -66,7 +66,7 @@ func encodeOp(op Op) (wireOp, error) {
 	case Delete, Verify:
 		w.Key = op.Object.Key()
 	case Create, Update:
-		data, err := marshalObject(op.Object)
+		data, err := marshalObject(packed(op.Object, level))
 		if err != nil {
 			return wireOp{}, fmt.Errorf("%s %s: %w", w.Kind, op.Object.Key(), err)
 		}
@@ -86,9 +86,11 @@ func DecodeBatch(data []byte) (Batch, error) {
 	if len(data) == 0 {
 		return Batch{}, fmt.Errorf("%w: empty", ErrInvalid)
 	}
-	if level := int(data[0]); level > Level {
+	level := int(data[0])
+	if level > Level {
 		return Batch{}, Newer(level)
-	} else if level == 0 {
+	}
+	if level == 0 {
 		return Batch{}, fmt.Errorf("%w: level 0", ErrInvalid)
 	}
 	var w wireBatch
@@ -98,28 +100,28 @@ func DecodeBatch(data []byte) (Batch, error) {
 	b := Batch{Time: w.Time.UTC(), Ops: make([]Op, len(w.Ops))}
 	for i, op := range w.Ops {
 		var err error
-		if b.Ops[i], err = op.decode(); err != nil {
+		if b.Ops[i], err = op.decode(level); err != nil {
 			return Batch{}, fmt.Errorf("decode op %d: %w", i, err)
 		}
 	}
 	return b, nil
 }
 
-func (w wireOp) decode() (Op, error) {
+func (w wireOp) decode(level int) (Op, error) {
 	op := Op{Action: w.Action, Expected: w.Expected, SpecChange: w.SpecChange}
 	var err error
 	switch w.Action {
 	case Delete, Verify:
 		op.Object, err = newObjectWithKey(w.Kind, w.Key)
 	case Create, Update:
-		op.Object, err = decodeObject(w.Kind, w.Object)
+		op.Object, err = decodeObject(w.Kind, w.Object, level)
 	default:
 		err = fmt.Errorf("%w: unknown action %q", ErrInvalid, w.Action)
 	}
 	return op, err
 }
 
-func decodeObject(k Kind, data []byte) (Object, error) {
+func decodeObject(k Kind, data []byte, level int) (Object, error) {
 	o := newObject(k)
 	if o == nil {
 		return nil, unknownKind(k)
@@ -130,5 +132,5 @@ func decodeObject(k Kind, data []byte) (Object, error) {
 	if err := unmarshalObject(data, o); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrInvalid, k, err)
 	}
-	return o, nil
+	return unpacked(o, level), nil
 }

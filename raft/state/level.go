@@ -15,10 +15,10 @@ import (
 //
 // Level 5 is released with 0.5, and what a released level means never changes. Whatever 0.5 does not store waits for
 // level 6: a field, a kind of object, an action of a batch. Managers of 0.5 would preserve a new field, but decide as
-// if it were not there. The first such change raises Level, and all changes until the next release share it;
-// TestReleasedFields fails for one that does not wait. A new field in a message, or a new meaning of a stored value,
-// waits, too, if 0.5 would do something wrong with it.
-const Level = 5
+// if it were not there. All changes until the next release share level 6; TestReleasedFields fails for one that does
+// not wait. A new field in a message, or a new meaning of a stored value, waits, too, if 0.5 would do something wrong
+// with it.
+const Level = 6
 
 // ErrNewer refuses data of a level above this program's.
 var ErrNewer = errors.New("written by a newer meshswarm")

@@ -101,6 +101,9 @@ type Cluster struct {
 	Records map[string]HostRecords `json:"Records,omitempty"`
 	// Owners records the names that belong to the stacks of deployers. It needs feature.Deployers.
 	Owners []Owner `json:"Owners,omitempty"`
+	// SetAside has the objects that are too large for a change that the leader wants to make, as "KIND/KEY". An entry
+	// counts while the object's Header.Modified has this value. It needs feature.SetAside.
+	SetAside map[string]uint64 `json:"SetAside,omitempty"`
 }
 
 // RootRotation is the next CA. It signs all new certificates, and replaces the present CA when no node has a
@@ -158,7 +161,8 @@ type Node struct {
 	HostPrefixes []netip.Prefix `json:"HostPrefixes,omitempty"`
 	// MinPort is the lowest port that the node's agent may listen on (1 if it is privileged, otherwise usually 1024).
 	MinPort uint16 `json:"MinPort,omitempty"`
-	// PortErrors has the errors of published ports ("8080/tcp") that this node could not open.
+	// PortErrors has the errors of published ports ("8080/tcp") that this node could not open. If they are very
+	// many, one entry sums up the rest (internal/portrange).
 	PortErrors map[string]string `json:"PortErrors,omitempty"`
 	// PortsElsewhere are the published ports with addresses that this node does not have (LabelPublish).
 	PortsElsewhere []string `json:"PortsElsewhere,omitempty"`

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -24,7 +25,7 @@ func Ingress(p swarm.PortConfig) bool { return p.PublishMode != swarm.PortConfig
 
 // PortName is the name of a published port: "5432/tcp".
 func PortName(p swarm.PortConfig) string {
-	return fmt.Sprintf("%d/%s", p.PublishedPort, Protocol(p))
+	return strconv.FormatUint(uint64(p.PublishedPort), 10) + "/" + string(Protocol(p))
 }
 
 // AllowPorts returns the command that lets all accounts of a machine open the ports with the number from or higher,
@@ -40,7 +41,11 @@ func PublishedAt(labels map[string]string, p swarm.PortConfig) []netip.Addr {
 	if len(labels) == 0 {
 		return nil
 	}
-	at, err := ParsePublishAt(labels[LabelPublish+PortName(p)])
+	value := labels[LabelPublish+PortName(p)]
+	if value == "" {
+		return nil
+	}
+	at, err := ParsePublishAt(value)
 	if err != nil {
 		return nil
 	}
@@ -98,6 +103,9 @@ func ParsePublishAt(value string) ([]netip.Addr, error) {
 // NowherePublished returns a message if a service's port is open on no node, because none has its addresses; otherwise
 // "".
 func NowherePublished(nodes []*Node, labels map[string]string, p swarm.PortConfig) string {
+	if len(PublishedAt(labels, p)) == 0 { // the label may just have been removed
+		return ""
+	}
 	some := false
 	for _, n := range nodes {
 		if !n.Answers() {
@@ -108,7 +116,7 @@ func NowherePublished(nodes []*Node, labels map[string]string, p swarm.PortConfi
 		}
 		some = true
 	}
-	if !some || len(PublishedAt(labels, p)) == 0 { // the label has just been removed
+	if !some {
 		return ""
 	}
 	return fmt.Sprintf("port %s is open on no node: none has the address %s to publish on", PortName(p),

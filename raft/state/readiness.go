@@ -8,6 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
@@ -110,7 +111,12 @@ func (f FormerPorts) Sites(labels map[string]string) (ports []uint16) {
 }
 
 // Target returns the port at which the task serves a published port, or 0 if that is the port's own target.
-func (f FormerPorts) Target(p swarm.PortConfig) uint16 { return f[":"+PortName(p)] }
+func (f FormerPorts) Target(p swarm.PortConfig) uint16 {
+	if len(f) == 0 {
+		return 0
+	}
+	return f[":"+PortName(p)]
+}
 
 // KeepPorts sets FormerPorts for a service whose spec has changed. Of the revisions that may still have tasks, those
 // that the update replaces keep their ports. The others follow the new spec at once, except with LabelProbe: then the
@@ -153,9 +159,9 @@ func (r *Revision) work() any {
 }
 
 func formerTargets(old, next *swarm.EndpointSpec) FormerPorts {
-	ports := FormerPorts{}
+	ports, before := FormerPorts{}, portrange.NewIndex(old)
 	for _, p := range portsOf(next) {
-		if was, ok := SamePublished(old, p); ok && Ingress(p) && was.TargetPort != p.TargetPort {
+		if was, ok := before.Find(p); ok && Ingress(p) && was.TargetPort != p.TargetPort {
 			ports[":"+PortName(p)] = uint16(was.TargetPort)
 		}
 	}
@@ -163,7 +169,7 @@ func formerTargets(old, next *swarm.EndpointSpec) FormerPorts {
 }
 
 // SamePublished returns the port of e that clients know as p: the port with the same published number and protocol. If
-// p has no published number, the target must be the same, too.
+// p has no published number, the target must be the same, too. It searches the whole list.
 func SamePublished(e *swarm.EndpointSpec, p swarm.PortConfig) (swarm.PortConfig, bool) {
 	for _, o := range portsOf(e) {
 		sameName := o.PublishedPort == p.PublishedPort && Protocol(o) == Protocol(p)
@@ -176,9 +182,13 @@ func SamePublished(e *swarm.EndpointSpec, p swarm.PortConfig) (swarm.PortConfig,
 
 // PublishedTCP returns the published TCP ports of a spec, which may be nil.
 func PublishedTCP(e *swarm.EndpointSpec) []swarm.PortConfig {
-	return slices.DeleteFunc(slices.Clone(portsOf(e)), func(p swarm.PortConfig) bool {
-		return Protocol(p) != swarm.PortConfigProtocolTCP
-	})
+	var tcp []swarm.PortConfig
+	for _, p := range portsOf(e) {
+		if Protocol(p) == swarm.PortConfigProtocolTCP {
+			tcp = append(tcp, p)
+		}
+	}
+	return tcp
 }
 
 func portsOf(e *swarm.EndpointSpec) []swarm.PortConfig {

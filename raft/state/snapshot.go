@@ -69,11 +69,11 @@ func (v View) Snapshot(w io.Writer) error {
 // every object again to check that it is JSON.
 func (v View) writeKind(w io.Writer, k Kind) (int, error) {
 	var line bytes.Buffer
-	n := 0
+	n, level := 0, v.Level()
 	for o := range v.at.table(k).each("") {
 		line.Reset()
 		line.WriteString(`{"Kind":"` + string(k) + `","Object":`)
-		if err := writeObject(&line, o); err != nil {
+		if err := writeObject(&line, packed(o, level)); err != nil {
 			return n, fmt.Errorf("%s %s: %w", k, o.Key(), err)
 		}
 		line.WriteString("}\n")
@@ -117,13 +117,13 @@ func readSnapshot(r io.Reader) (*edition, uint64, error) {
 		return nil, 0, Newer(head.Version)
 	}
 	c := newEdition()
-	if err := readObjects(lines, c, head.Index); err != nil {
+	if err := readObjects(lines, c, head); err != nil {
 		return nil, 0, err
 	}
 	return c, head.Index, nil
 }
 
-func readObjects(lines *lineReader, c *edition, index uint64) error {
+func readObjects(lines *lineReader, c *edition, head snapshotHead) error {
 	for count := 0; ; count++ {
 		sum := hex.EncodeToString(lines.sum.Sum(nil))
 		var l snapshotLine
@@ -131,7 +131,7 @@ func readObjects(lines *lineReader, c *edition, index uint64) error {
 			return err
 		}
 		if l.Kind != "" {
-			if err := readObject(c, l, index); err != nil {
+			if err := readObject(c, l, head); err != nil {
 				return fmt.Errorf("%w: object %d: %w", ErrDamaged, count, err)
 			}
 			continue
@@ -143,14 +143,14 @@ func readObjects(lines *lineReader, c *edition, index uint64) error {
 	}
 }
 
-func readObject(c *edition, l snapshotLine, index uint64) error {
-	o, err := decodeObject(l.Kind, l.Object)
+func readObject(c *edition, l snapshotLine, head snapshotHead) error {
+	o, err := decodeObject(l.Kind, l.Object, head.Version)
 	if err != nil {
 		return err
 	}
-	if o.Key() == "" || o.Head().Modified > index {
+	if o.Key() == "" || o.Head().Modified > head.Index {
 		return fmt.Errorf("%w: %s %q changed at %d, snapshot at %d", ErrInvalid, l.Kind, o.Key(), o.Head().Modified,
-			index)
+			head.Index)
 	}
 	t, err := c.change(l.Kind)
 	if err != nil {

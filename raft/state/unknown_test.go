@@ -110,7 +110,7 @@ func TestUnknownFieldsFollow(t *testing.T) {
 			[]string{`"Depth":2,"ReadOnly":true,"Target":"/b"`}, nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			o, err := decodeObject(KindService, []byte(text))
+			o, err := decodeObject(KindService, []byte(text), Level)
 			if err != nil {
 				t.Fatal(err)
 			}

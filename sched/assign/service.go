@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -28,12 +30,14 @@ func newServiceBody(v source, s *state.Service) *serviceBody {
 	b := &serviceBody{AssignedService: state.AssignedService{
 		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[state.LabelStack], Removed: s.PendingDelete,
 	}}
+	var ports []swarm.PortConfig
 	if !s.PendingDelete {
-		b.Ports = s.Endpoint.Ports
+		ports = s.Endpoint.Ports
 	}
+	b.Ports = sentPorts(v.Level())(ports)
 	b.Web = v.AssignedWeb(s)
 	b.published = len(b.Ports) > 0 || b.Web != nil
-	for _, p := range b.Ports {
+	for _, p := range ports {
 		if at := state.PublishedAt(s.Spec.Labels, p); len(at) > 0 {
 			if b.PublishAt == nil {
 				b.PublishAt = map[string][]netip.Addr{}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/netip"
 
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -71,6 +72,8 @@ func (s *Set) Apply(d state.Delta) (state.Assignments, error) {
 			return state.Assignments{}, err
 		}
 	}
+	d.Set = unpackPorts(d.Set)
+	sharePorts(d.Set.Tasks, s.own.Tasks)
 	s.own = Patch(s.own, d)
 	touch(stale.networks, d.Set.Networks, d.Remove.Networks)
 	touch(stale.services, d.Set.Services, d.Remove.Services)
@@ -112,8 +115,8 @@ func (s *Set) applyShare(m share, stale *stale) error {
 	}
 	for _, o := range m.Services {
 		v := state.AssignedService{
-			ID: o.ID, Name: o.Name, Stack: o.Stack, Removed: o.Removed, Ports: o.Ports, PublishAt: o.PublishAt,
-			Web: o.Web,
+			ID: o.ID, Name: o.Name, Stack: o.Stack, Removed: o.Removed, Ports: portrange.Unpack(o.Ports),
+			PublishAt: o.PublishAt, Web: o.Web,
 		}
 		if len(o.VIPs) > 0 {
 			v.VIPs = map[string][]netip.Addr{m.Network: o.VIPs}

@@ -17,12 +17,13 @@ type taskBody struct {
 	labels   map[string]string
 	auth     string
 	former   state.FormerPorts
+	level    int // the swarm's
 	// networks are those that the node needs for this task.
 	networks []string
 }
 
 func newTaskBody(v source, t *state.Task) *taskBody {
-	b := &taskBody{task: t, revision: v.Revision(t.ServiceID, t.SpecVersion)}
+	b := &taskBody{task: t, revision: v.Revision(t.ServiceID, t.SpecVersion), level: v.Level()}
 	if s := v.Service(t.ServiceID); s != nil {
 		b.labels = s.Spec.Labels
 		b.auth = s.RegistryAuth
@@ -55,7 +56,8 @@ func registryOf(spec *swarm.TaskSpec) string {
 func (b *taskBody) value(func(string) bool) any {
 	a := state.AssignedTask{Task: *b.task, ServiceLabels: b.labels, RegistryAuth: b.auth, FormerPorts: b.former}
 	if b.revision != nil {
-		a.Spec, a.EndpointSpec = b.revision.Spec, b.task.Published(b.revision.Endpoint)
+		a.Spec = b.revision.Spec
+		a.EndpointSpec = sentPorts(b.level).Endpoint(b.task.Published(b.revision.Endpoint))
 	}
 	return a
 }

@@ -50,17 +50,6 @@ type Sealer interface {
 	Open(ad, sealed []byte) ([]byte, error)
 }
 
-// LoadAssignments reads the last assignments. A missing or damaged file means no assignments: the next session brings
-// them; the error says why.
-func LoadAssignments(dir string, s Sealer) (state.Assignments, error) {
-	return LoadSealed[state.Assignments](dir, Assignments, s)
-}
-
-// SaveAssignments keeps the assignments for the next start.
-func SaveAssignments(dir string, s Sealer, a state.Assignments) error {
-	return SaveSealed(dir, Assignments, s, a)
-}
-
 // LoadSealed reads what SaveSealed has written. A missing file is the zero value.
 func LoadSealed[T any](dir, name string, s Sealer) (v T, err error) {
 	var none T

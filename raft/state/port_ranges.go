@@ -1,0 +1,59 @@
+package state
+
+import (
+	"slices"
+
+	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/portrange"
+)
+
+// With feature.PortRanges, log entries and snapshots have the lists of ports in the short form of package portrange.
+// Objects in memory always list single ports.
+
+// packed returns an object as an entry or a snapshot of this level has it.
+func packed(o Object, level int) Object {
+	if !feature.PortRanges.At(level) {
+		return o
+	}
+	return withPorts(o, portrange.Pack)
+}
+
+// unpacked reverses packed.
+func unpacked(o Object, level int) Object {
+	if !feature.PortRanges.At(level) {
+		return o
+	}
+	return withPorts(o, portrange.Unpack)
+}
+
+// withPorts returns an object with all its lists of published ports converted. It shares everything else with o.
+func withPorts(o Object, convert portrange.Convert) Object {
+	switch o := o.(type) {
+	case *Service:
+		s := *o
+		s.Spec = *convert.Spec(&o.Spec)
+		s.PreviousSpec = convert.Spec(o.PreviousSpec)
+		s.Endpoint.Spec.Ports = convert(o.Endpoint.Spec.Ports)
+		s.Endpoint.Ports = convert(o.Endpoint.Ports)
+		return &s
+	case *Revision:
+		r := *o
+		r.Endpoint = convert.Endpoint(o.Endpoint)
+		return &r
+	case *Deploy:
+		d := *o
+		d.Services = slices.Clone(o.Services)
+		for i := range d.Services {
+			d.Services[i].Spec = *convert.Spec(&o.Services[i].Spec)
+		}
+		if o.Run != nil {
+			d.Run = new(*o.Run)
+			d.Run.Changes = slices.Clone(o.Run.Changes)
+			for i, c := range o.Run.Changes {
+				d.Run.Changes[i].Before = convert.Spec(c.Before)
+			}
+		}
+		return &d
+	}
+	return o
+}
