@@ -7,6 +7,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -75,16 +77,21 @@ func (a *allocator) withEndpoint(s *serviceInfo) (*state.Service, error) {
 
 // checkSize returns an error if a service would not fit into the log with an endpoint, which has each port twice more.
 func (a *allocator) checkSize(withEndpoint *state.Service) error {
-	_, err := state.Batch{Ops: []state.Op{{Action: state.Update, Object: withEndpoint}}}.Encode(a.b.level())
+	op := state.Op{Action: state.Update, Object: withEndpoint, Expected: withEndpoint.Modified}
+	_, err := state.Batch{Ops: []state.Op{op}, Time: a.b.now}.Encode(a.b.level())
 	if !errors.Is(err, state.ErrTooLarge) {
 		return nil
 	}
-	if ports := len(withEndpoint.Endpoint.Ports); ports > 0 {
-		return reason.Errorf("the service is too large to be stored with its %d published ports: publish fewer ports, "+
-			"or use the network host", ports)
+	ports := len(withEndpoint.Endpoint.Ports)
+	if ports < portrange.Large {
+		return reason.Errorf("the service is too large to be stored with its virtual IPs: shorten its labels or " +
+			"environment")
 	}
-	return reason.Errorf("the service is too large to be stored with its virtual IPs: shorten its labels or " +
-		"environment")
+	remedy := "update it to have them stored as ranges, or publish fewer"
+	if !a.b.supports(feature.PortRanges) {
+		remedy = "upgrade all nodes to " + feature.PortRanges.Release() + ", or publish fewer"
+	}
+	return reason.Errorf("the service is too large to be stored with its %d published ports: %s", ports, remedy)
 }
 
 func sameEndpoint(a, b swarm.Endpoint) bool {
@@ -170,7 +177,6 @@ func (a *allocator) ports(s *serviceInfo) ([]swarm.PortConfig, error) {
 		return nil, nil
 	}
 	want := slices.Clone(s.service.Spec.EndpointSpec.Ports)
-	had := slices.Clone(s.service.Endpoint.Ports)
 	mine := map[portKey]bool{}
 	for i := range want {
 		p := &want[i]
@@ -187,18 +193,23 @@ func (a *allocator) ports(s *serviceInfo) ([]swarm.PortConfig, error) {
 			mine[k] = true
 		}
 	}
+	had := dynamicPorts(s.service.Endpoint.Ports)
+	lowest := map[swarm.PortConfigProtocol]uint32{} // that may still be free
 	for i := range want {
 		p := &want[i]
 		if p.PublishedPort != 0 || !state.Ingress(*p) {
 			continue
 		}
-		reusable := func(h swarm.PortConfig) bool {
-			return keepsPort(h, *p) && !mine[portKey{h.Protocol, h.PublishedPort}]
+		kept := had[*p]
+		for len(kept) > 0 && mine[portKey{p.Protocol, kept[0]}] {
+			kept = kept[1:]
 		}
-		if j := slices.IndexFunc(had, reusable); j >= 0 {
-			p.PublishedPort = had[j].PublishedPort
+		had[*p] = kept
+		if len(kept) > 0 {
+			p.PublishedPort = kept[0]
 		} else {
-			p.PublishedPort = a.dynamicPort(p.Protocol, mine)
+			p.PublishedPort = a.dynamicPort(p.Protocol, lowest[p.Protocol], mine)
+			lowest[p.Protocol] = p.PublishedPort
 		}
 		if p.PublishedPort == 0 {
 			return nil, reason.Errorf("no %s port from %d to %d is free: choose the published port yourself",
@@ -209,16 +220,22 @@ func (a *allocator) ports(s *serviceInfo) ([]swarm.PortConfig, error) {
 	return want, nil
 }
 
-// keepsPort reports whether h, a port in the service's current endpoint, has the number that was dynamically allocated
-// for the port p of its spec.
-func keepsPort(h, p swarm.PortConfig) bool {
-	samePort := h.Protocol == p.Protocol && h.TargetPort == p.TargetPort && h.Name == p.Name
-	dynamic := h.PublishedPort >= firstDynamic && h.PublishedPort <= lastDynamic
-	return samePort && dynamic && state.Ingress(h)
+// dynamicPorts returns the numbers of an endpoint that may have been allocated, by the ports of the spec that ask for
+// them.
+func dynamicPorts(ports []swarm.PortConfig) map[swarm.PortConfig][]uint32 {
+	numbers := map[swarm.PortConfig][]uint32{}
+	for _, p := range ports {
+		if number := p.PublishedPort; number >= firstDynamic && number <= lastDynamic && state.Ingress(p) {
+			p.PublishedPort, p.PublishMode = 0, swarm.PortConfigPublishModeIngress
+			numbers[p] = append(numbers[p], number)
+		}
+	}
+	return numbers
 }
 
-func (a *allocator) dynamicPort(proto swarm.PortConfigProtocol, mine map[portKey]bool) uint32 {
-	for port := uint32(firstDynamic); port <= lastDynamic; port++ {
+// dynamicPort returns the lowest free port that is not below from, or 0.
+func (a *allocator) dynamicPort(proto swarm.PortConfigProtocol, from uint32, mine map[portKey]bool) uint32 {
+	for port := max(from, firstDynamic); port <= lastDynamic; port++ {
 		k := portKey{proto, port}
 		if a.b.ports[k] == "" && !mine[k] && !a.hostPort(k) {
 			return port

@@ -3,6 +3,8 @@ package sched
 import (
 	"hash/fnv"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
@@ -19,13 +21,13 @@ func (a *allocator) choosePorts(task string, n *nodeInfo, r *revisionInfo) ([]ui
 	const width = lastDynamic - firstOpen + 1
 	start := h.Sum32() % width
 	out := make([]uint32, 0, len(r.openPorts))
-	mine := map[portKey]bool{}
+	tried := map[swarm.PortConfigProtocol]uint32{}
 next:
 	for _, proto := range r.openPorts {
-		for i := range uint32(width) {
-			k := portKey{proto, firstOpen + (start+i)%width}
-			if !mine[k] && !n.hasPort(k) && a.b.ports[k] == "" {
-				mine[k] = true
+		for tried[proto] < width {
+			k := portKey{proto, firstOpen + (start+tried[proto])%width}
+			tried[proto]++
+			if !n.hasPort(k) && a.b.ports[k] == "" {
 				out = append(out, k.port)
 				continue next
 			}

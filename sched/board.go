@@ -48,7 +48,7 @@ type board struct {
 	held           map[string]time.Time // until when nodes get no new tasks
 	global         set                  // services that need a task on each node
 	autoRebalanced set                  // services with automatic rebalancing
-	setAside       map[objectKey]uint64 // the versions of objects that are too large to be changed
+	setAside       map[objectKey]aside  // objects that are too large to be changed
 
 	toEnforce   enforcerQueue
 	toAllocate  allocatorQueue
@@ -88,7 +88,7 @@ func newBoard(v state.View, at time.Time) *board {
 		held:           map[string]time.Time{},
 		global:         set{},
 		autoRebalanced: set{},
-		setAside:       map[objectKey]uint64{},
+		setAside:       map[objectKey]aside{},
 		toEnforce: enforcerQueue{
 			changedNodes: map[string]*state.Node{}, removedNodes: set{}, orphanAt: map[string]time.Time{},
 		},
@@ -177,12 +177,6 @@ func (b *board) get(o state.Object) state.Object {
 		}
 	}
 	return nil
-}
-
-// isSetAside reports whether the leader has failed to store a change to this version of an object.
-func (b *board) isSetAside(o state.Object) bool {
-	version, ok := b.setAside[objectKey{o.Kind(), o.Key()}]
-	return ok && version == o.Head().Modified
 }
 
 // set adds an object, or replaces the one with its key.

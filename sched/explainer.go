@@ -3,11 +3,12 @@ package sched
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/oversize"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -164,6 +165,9 @@ func (ex *explainer) explain(serviceID string) (*Explanation, error) {
 	if !s.service.Stopped.IsZero() {
 		ex.explainStopped(e, s)
 	}
+	if why := oversize.Why(b.view, s.service); !why.Empty() {
+		e.summarize("%s", why)
+	}
 	e.Summary = e.text(e.summary)
 	e.Reasons = reason.TableOf(append(e.messages, s.service.UpdateMessage())...)
 	return &e.Explanation, nil
@@ -172,21 +176,23 @@ func (ex *explainer) explain(serviceID string) (*Explanation, error) {
 // explainPorts adds the ingress ports that some nodes cannot serve, because another program uses them there, and those
 // for which no node has addresses.
 func (ex *explainer) explainPorts(e *explanation, s *serviceInfo, nodes []*state.Node) {
-	for _, p := range s.service.Endpoint.Ports {
-		if !state.Ingress(p) {
-			continue // the filters explain host-mode ports
-		}
-		if why := state.NowherePublished(nodes, s.service.Spec.Labels, p); why != "" {
+	// The filters explain host-mode ports.
+	ingress := slices.DeleteFunc(slices.Clone(s.service.Endpoint.Ports), func(p swarm.PortConfig) bool {
+		return !state.Ingress(p)
+	})
+	for _, r := range portrange.Fold(ingress) {
+		if why := state.NowherePublished(nodes, s.service.Spec.Labels, r.First); why != "" {
 			e.summarize("%s", why)
 		}
-		key := state.PortName(p)
-		for _, id := range sorted(ex.b.nodes) {
-			n := ex.b.nodes[id]
-			if !n.node.Answers() || n.node.PortErrors[key] == "" {
-				continue
-			}
-			why := strings.TrimPrefix(n.node.PortErrors[key], fmt.Sprintf("port %d: ", p.PublishedPort))
-			e.summarize("port %s is not served on %s: %s", key, nodeName(n), reason.FromText(why))
+	}
+	index := portrange.NewIndex(&swarm.EndpointSpec{Ports: ingress})
+	for _, id := range sorted(ex.b.nodes) {
+		n := ex.b.nodes[id]
+		if !n.node.Answers() {
+			continue
+		}
+		for _, u := range portrange.Describe(index.Errors(n.node.PortErrors)) {
+			e.summarize("%s not served on %s: %s", u.Subject(), nodeName(n), reason.FromText(u.Cause))
 		}
 	}
 }

@@ -214,7 +214,7 @@ func (r *revisionInfo) selectFilters() {
 	r.class = fmt.Sprintf("%q %q %q %q %q %t %d", r.constraints.texts(), r.platforms, r.volumeDrivers, r.logDriver,
 		r.limits, r.gVisor, ports[:min(1, len(ports))])
 	r.class += r.bindRule.class()
-	r.ask = fmt.Sprintf("%s %d %d %v %v", r.class, r.cpu, r.memory, r.generic, r.hostPorts)
+	r.ask = fmt.Sprintf("%s %d %d %v %v", r.class, r.cpu, r.memory, r.generic, r.hostRanges)
 	for _, m := range r.mounts {
 		r.ask += fmt.Sprintf(" %q %t", m.Source, m.ReadOnly)
 	}
@@ -389,7 +389,8 @@ func portsAllowed(n *nodeInfo, r *revisionInfo) bool {
 }
 
 func portsFree(n *nodeInfo, r *revisionInfo) bool {
-	return !slices.ContainsFunc(r.hostPorts, n.hasPort)
+	hasTask := func(p portKey) bool { return n.ports[p] > 0 }
+	return !slices.ContainsFunc(r.hostPorts, hasTask) && !slices.ContainsFunc(r.neededPorts, n.hasPort)
 }
 
 // hasPort reports whether a host-mode port is in use on a node, by a task or by another program that the node's agent
@@ -408,6 +409,8 @@ func whyPortUsed(j *filterRun, n *nodeInfo) reason.Message {
 		if n.ports[p] > 0 {
 			return reason.Sprintf("port %d/%s is in use by another task", p.port, p.proto)
 		}
+	}
+	for _, p := range j.r.neededPorts {
 		if e := n.portError(p); e != "" {
 			return reason.FromText(e)
 		}

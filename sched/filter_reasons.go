@@ -156,26 +156,33 @@ var platformReasons = &filterReasons{
 	lacks: func(*filterRun, *nodeInfo) uint64 { return 1 },
 }
 
-var lowPortReasons = &filterReasons{
-	parts: portNames,
-	lacks: func(j *filterRun, n *nodeInfo) uint64 {
-		return mask(len(j.r.hostPorts), func(i int) bool { return j.r.hostPorts[i].port < uint32(n.node.MinPort) })
-	},
-}
+var lowPortReasons = portReasons(func(n *nodeInfo, p portKey, _ bool) bool { return p.port < uint32(n.node.MinPort) })
 
-var takenPortReasons = &filterReasons{
-	parts: portNames,
-	lacks: func(j *filterRun, n *nodeInfo) uint64 {
-		return mask(len(j.r.hostPorts), func(i int) bool { return n.hasPort(j.r.hostPorts[i]) })
-	},
-}
+var takenPortReasons = portReasons(func(n *nodeInfo, p portKey, inRange bool) bool {
+	return n.ports[p] > 0 || (!inRange && n.hasPort(p))
+})
 
-func portNames(r *revisionInfo) []reason.Message {
-	parts := make([]reason.Message, len(r.hostPorts))
-	for i, p := range r.hostPorts {
-		parts[i] = reason.Sprintf("%d/%s", p.port, p.proto)
+// portReasons names the host-mode ports that nodes lack. A large range is one part.
+func portReasons(lacks func(n *nodeInfo, p portKey, inRange bool) bool) *filterReasons {
+	return &filterReasons{
+		parts: func(r *revisionInfo) (parts []reason.Message) {
+			for _, ports := range r.hostRanges {
+				parts = append(parts, reason.Sprintf("%s/%s", ports.Published(), state.Protocol(ports.First)))
+			}
+			return parts
+		},
+		lacks: func(j *filterRun, n *nodeInfo) uint64 {
+			return mask(len(j.r.hostRanges), func(i int) bool {
+				r := j.r.hostRanges[i]
+				for port := r.First.PublishedPort; port <= r.Last.PublishedPort; port++ {
+					if lacks(n, portKey{state.Protocol(r.First), port}, r.Len() > 1) {
+						return true
+					}
+				}
+				return false
+			})
+		},
 	}
-	return parts
 }
 
 func platforms(r *revisionInfo) string {

@@ -108,6 +108,9 @@ func (m *loop) pass(ctx context.Context, in *commitQueue) error {
 	if err := m.decideSets(ctx, in); err != nil {
 		return err
 	}
+	if err := m.recordSetAside(ctx, in); err != nil {
+		return err
+	}
 	early, late := m.parts.decide(now(m.clock), max(minOps, maxOps>>m.refusals))
 	m.met.pass.Observe(time.Since(start).Seconds())
 	m.met.pending.Set(float64(len(b.toAllocate.tasks) + len(b.toPlace.tasks)))

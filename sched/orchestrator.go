@@ -34,10 +34,14 @@ func (o *orchestrator) run() {
 	o.stopper.wakeWaiting()
 	for _, id := range sorted(b.toReconcile.services) {
 		s := b.services[id]
-		if s == nil || (s.service != nil && b.isSetAside(s.service)) {
+		if s == nil {
 			continue
 		}
 		o.draft.together()
+		if s.service != nil && b.isSetAside(s.service) {
+			o.maintain(s)
+			continue
+		}
 		o.reconcile(s)
 		o.draft.together()
 		o.expire(s)
@@ -109,6 +113,32 @@ func (o *orchestrator) reconcile(s *serviceInfo) {
 	} else if scheduled {
 		o.runs.step(s)
 	}
+}
+
+// maintain is reconcile for a service that is set aside. It restarts and scales tasks, which needs no change of the
+// service itself.
+func (o *orchestrator) maintain(s *serviceInfo) {
+	hasLastingTasks := !s.service.Mode().Job() && s.service.Stopped.IsZero() && s.service.PreStart == nil
+	if o.b.isFrozen(s.service) || s.removed() || s.revision() == nil || !hasLastingTasks {
+		return
+	}
+	places := slices.DeleteFunc(o.assessor.placesToCheck(s), func(p state.Place) bool { return p == state.HookPlace })
+	clear(s.recent)
+	for _, p := range places {
+		o.adopter.revisit(s, p)
+		o.restarter.restart(s, p)
+	}
+	o.assessor.assess(s)
+	if s.service.Mode() == state.ModeReplicated {
+		o.scaler.scale(s, places)
+	} else {
+		o.scaler.reconcileNodes(s, places)
+	}
+	o.assessor.assess(s)
+	for _, p := range sortedPlaces(s.recent) {
+		o.restarter.release(s, p)
+	}
+	o.assessor.assess(s)
 }
 
 // removeAll removes the tasks of a removed service.

@@ -3,12 +3,17 @@ package sched
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/oversize"
+	"github.com/meshswarm/meshswarm/internal/portrange/portrangetest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -37,8 +42,7 @@ func (l *swarmTest) create(id string, change func(*swarm.ServiceSpec)) {
 	change(&spec)
 	l.apply(state.Op{Action: state.Create, Object: &state.Revision{
 		ServiceID: id, SpecVersion: 1, Spec: spec.TaskTemplate, Endpoint: spec.EndpointSpec,
-	}})
-	l.apply(state.Op{Action: state.Create, Object: &state.Service{ID: id, SpecVersion: 1, Spec: spec}})
+	}}, state.Op{Action: state.Create, Object: &state.Service{ID: id, SpecVersion: 1, Spec: spec}})
 }
 
 // awaitTasks waits until both tasks of a service satisfy ok.
@@ -129,5 +133,91 @@ func TestUnstorableObjectIsSetAside(t *testing.T) {
 			return "the smaller network has no subnet"
 		}
 		return ""
+	})
+}
+
+func (l *swarmTest) raiseLevel() {
+	l.change(func(v state.View) state.Object { return v.Cluster() }, func(o state.Object) {
+		o.(*state.Cluster).Level = state.Level
+	})
+}
+
+func withVolume(s *swarm.ServiceSpec) {
+	s.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{{Type: "volume", Source: "data-{{.Task.Slot}}", Target: "/d"}}
+}
+
+// The leader stores in the nodes where data lives. Large nodes do not fit into one entry, and a full one into none.
+func TestLargeNodesHoldUpNothing(t *testing.T) {
+	l := newSwarmTest(t)
+	labels := func(o state.Object) *map[string]string { return &o.(*state.Node).Spec.Labels }
+	for i := range 5 {
+		node := func(v state.View) state.Object { return v.Node(fmt.Sprint("n", i)) }
+		l.change(node, func(o state.Object) {
+			o.(*state.Node).Mesh.Addr = netip.AddrFrom4([4]byte{100, 127, 0, byte(10 + i)})
+			o.(*state.Node).Volumes = []state.Volume{{Name: fmt.Sprint("data-", i+1), Service: "db", Slot: i + 1}}
+			*labels(o) = map[string]string{"text": strings.Repeat("x", state.MaxBatch/3)}
+		})
+		if i == 0 {
+			l.fillUp(node, labels)
+		}
+	}
+	l.create("db", func(s *swarm.ServiceSpec) {
+		withVolume(s)
+		*s.Mode.Replicated.Replicas = 5
+	})
+	for i := range 5 {
+		l.apply(state.Op{Action: state.Create, Object: &state.Task{
+			ID: fmt.Sprint("db", i), ServiceID: "db", ServiceName: "db", SpecVersion: 1, Slot: i + 1,
+			NodeID: fmt.Sprint("n", i), RunningAt: time.Now(),
+			DesiredState: swarm.TaskStateRunning, Status: swarm.TaskStatus{State: swarm.TaskStateRunning},
+		}})
+	}
+	l.raiseLevel()
+	l.lead()
+	l.eventually(func(v state.View) string {
+		for _, n := range v.Nodes() {
+			isFull, isSetAside := n.ID == "n0", !oversize.Why(v, n).Empty()
+			if isSetAside != isFull || (len(n.Records) == 0 && !isFull) {
+				return fmt.Sprintf("%s has %d records, and is set aside: %t", n.ID, len(n.Records), isSetAside)
+			}
+		}
+		return ""
+	})
+	l.create("web", withLabelOf(0))
+	l.awaitTasks("web", hasStarted)
+}
+
+// The reason why a task waits quotes the spec, and each replica stores it.
+func TestLongRefusalIsClipped(t *testing.T) {
+	l := newSwarmTest(t)
+	l.create("web", func(s *swarm.ServiceSpec) {
+		s.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.id==" + strings.Repeat("x", 1<<16)}}
+	})
+	l.lead()
+	l.awaitTasks("web", func(t *state.Task) bool { return t.Status.Err != "" && len(t.Status.Err) < 1<<12 })
+}
+
+// A large range in host mode needs no single port, but no two tasks can share it.
+func TestBusyPortOfHostRange(t *testing.T) {
+	l := newSwarmTest(t)
+	l.raiseLevel()
+	l.apply(state.Op{Action: state.Create, Object: &state.Network{
+		ID: "ingress", Spec: swarm.NetworkSpec{Annotations: swarm.Annotations{Name: "ingress"}, Ingress: true},
+	}})
+	for i := range 5 {
+		l.change(func(v state.View) state.Object { return v.Node(fmt.Sprint("n", i)) }, func(o state.Object) {
+			o.(*state.Node).PortErrors = map[string]string{"3478/udp": "in use"}
+			if i == 0 {
+				o.(*state.Node).PortErrors = map[string]string{"50000/udp": "in use"}
+			}
+		})
+	}
+	l.create("turn", func(s *swarm.ServiceSpec) {
+		s.EndpointSpec = &swarm.EndpointSpec{Ports: portrangetest.Coturn("host")}
+	})
+	l.lead()
+	const waits = "host-mode port already in use on 5 nodes: 3478/tcp, 3478/udp, 49152-65535/udp"
+	l.awaitTasks("turn", func(t *state.Task) bool { // only one of them waits for a port of the range
+		return (hasStarted(t) && t.NodeID == "n0") || strings.Contains(t.Status.Err, waits)
 	})
 }

@@ -187,7 +187,7 @@ func (r *reaper) network(n *networkInfo) {
 // an address there any more.
 func (r *reaper) leftSubnets() {
 	in := r.b.ingress
-	if in == nil {
+	if in == nil || r.b.isSetAside(in.network) {
 		return
 	}
 	i := slices.IndexFunc(in.pools, func(p *pool) bool { return in.leaves(p) && p.vacant() })

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/internal/placement"
 )
@@ -19,6 +20,8 @@ type revisionInfo struct {
 	cpu, memory    int64
 	generic        []genericNeed
 	hostPorts      []portKey
+	hostRanges     []portrange.Range          // hostPorts, with each large range as one entry
+	neededPorts    []portKey                  // those in no large range: no other program may have them
 	openPorts      []swarm.PortConfigProtocol // host-mode ports whose numbers depend on the node
 	own            bool                       // in a network of its node, whose engine opens the host-mode ports
 	volumeDrivers  []string                   // except the engine's own
@@ -63,6 +66,9 @@ func newRevisionInfo(r *state.Revision) *revisionInfo {
 			}
 		}
 	}
+	if len(i.hostPorts) > 0 {
+		i.foldHostPorts()
+	}
 	if p := r.Spec.Placement; p != nil {
 		i.constraints = parseConstraints(p.Constraints)
 		i.platforms = p.Platforms
@@ -75,6 +81,18 @@ func newRevisionInfo(r *state.Revision) *revisionInfo {
 	i.logDriver = driverToFind(r.Spec.LogDriver)
 	i.selectFilters()
 	return i
+}
+
+func (i *revisionInfo) foldHostPorts() {
+	for _, r := range portrange.Fold(i.Endpoint.Ports) {
+		if state.Ingress(r.First) || r.First.PublishedPort == 0 {
+			continue
+		}
+		i.hostRanges = append(i.hostRanges, r)
+		if r.Len() == 1 {
+			i.neededPorts = append(i.neededPorts, portKey{state.Protocol(r.First), r.First.PublishedPort})
+		}
+	}
 }
 
 // driverToFind returns the log driver that an engine must have, or "" if any engine is suitable.

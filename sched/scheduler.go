@@ -275,9 +275,15 @@ func (s *scheduler) refuseAll(tasks []queued, why reason.Message) {
 	}
 }
 
+// maxRefusal limits the error of a waiting task, which may quote the spec, and is stored once for each replica.
+const maxRefusal = 2 << 10
+
 // refuse records why a task has no node, if its status does not have the reason already. It releases the task's
 // addresses, because the task may wait for a long time, and others can use them.
 func (s *scheduler) refuse(t *state.Task, why reason.Message) {
+	if len(why.String()) > maxRefusal {
+		why = why.Reworded(reason.FromText(state.Clip(why.String(), maxRefusal)))
+	}
 	if t.Status.Err == why.String() && len(t.Networks) == 0 {
 		return
 	}

@@ -18,7 +18,9 @@ func (s *scheduler) recordData() {
 		s.draft.together()
 	}
 	for _, n := range nodes {
-		s.draft.put(n)
+		if !s.b.isSetAside(n) {
+			s.draft.put(n)
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -60,9 +61,10 @@ func (s *serviceInfo) readinessAfter(old *state.Task, sites []state.Site, update
 			r.Except = append(r.Except, site.Port)
 		}
 	}
-	if was := s.revisions[old.SpecVersion]; was != nil {
-		for _, p := range state.PublishedTCP(s.service.Spec.EndpointSpec) {
-			if o, ok := state.SamePublished(was.Endpoint, p); ok && slices.Contains(listens, uint16(o.TargetPort)) {
+	if was := s.revisions[old.SpecVersion]; was != nil && len(listens) > 0 {
+		before := portrange.NewIndex(was.Endpoint)
+		for _, p := range portrange.Singles(state.PublishedTCP(s.service.Spec.EndpointSpec)) {
+			if o, ok := before.Find(p); ok && slices.Contains(listens, uint16(o.TargetPort)) {
 				r.Published = append(r.Published, uint16(p.TargetPort))
 			}
 		}

@@ -1,6 +1,8 @@
 package sched
 
 import (
+	"slices"
+
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -42,7 +44,7 @@ func compare(a, b *revisionInfo) difference {
 	if a == nil || b == nil {
 		return different
 	}
-	if !equal(state.OrderedPorts(a.Endpoint), state.OrderedPorts(b.Endpoint)) {
+	if !samePorts(a.Endpoint, b.Endpoint) {
 		return different
 	}
 	as, bs := state.Ordered(a.Spec), state.Ordered(b.Spec)
@@ -55,4 +57,15 @@ func compare(a, b *revisionInfo) difference {
 		return same
 	}
 	return placementOnly
+}
+
+// samePorts compares endpoints, whatever the order of their ports. It avoids reflection, because they may be thousands.
+func samePorts(a, b *swarm.EndpointSpec) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	if a.Mode != b.Mode {
+		return false
+	}
+	return slices.Equal(a.Ports, b.Ports) || slices.Equal(state.OrderedPorts(a).Ports, state.OrderedPorts(b).Ports)
 }

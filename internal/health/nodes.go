@@ -71,6 +71,8 @@ func nodeProblems(n swarm.Node, names map[string]int) []Problem {
 		p.Severity, p.Text = Warning, "has not reported to the leader yet"
 	case reason.NodeMessage(&n).Code == reason.Cloned:
 		p.Severity, p.Text = Warning, message
+	case reason.NodeMessage(&n).Code == reason.SetAside:
+		p.Severity, p.Text = Warning, because("has a problem", message)
 	case message != "":
 		p.Severity, p.Text = Warning, because("accepts no new tasks", message)
 	case n.Spec.Availability == swarm.NodeAvailabilityDrain:
