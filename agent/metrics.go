@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 )
 
 // serveMetrics serves the process's metrics at the configured address until ctx ends. If patient is set, it waits until
@@ -59,7 +60,7 @@ func (m *membership) registerMetrics() (err error) {
 		{"unreported_statuses_count", "Task statuses that are not in the store yet, as far as the node knows.",
 			func() float64 { return float64(m.session.Unreported()) }},
 		{"unserved_ports_count", "Published ports that the node cannot open.",
-			func() float64 { return float64(len(m.facts.Ports())) }},
+			func() float64 { return float64(portrange.Count(m.facts.Ports())) }},
 		{"disk_free_bytes", "Room for the node's account on the file system of its data.",
 			func() float64 { return freeBytes(dir) }},
 		{"disk_used_bytes", "What the node's data takes.", func() float64 { return usedBytes(dir) }},

@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/parent"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -160,10 +161,8 @@ func (h health) lacks(before health) string {
 	case before.Mesh && !h.Mesh:
 		return "it reaches no other node in the mesh"
 	}
-	for port, why := range h.PortErrors {
-		if before.PortErrors[port] == "" {
-			return "it cannot publish " + why
-		}
+	if why := portrange.NewError(before.PortErrors, h.PortErrors); why != "" {
+		return "it cannot publish " + why
 	}
 	return ""
 }

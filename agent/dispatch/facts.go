@@ -145,6 +145,7 @@ func isMeshKey(text string) bool {
 
 // register stores the node's facts, and that it is ready, if the store differs.
 func (s *session) register(ctx context.Context) error {
+	var tooLarge [2]uint64 // the versions of the node and of its facts that did not fit together
 	for {
 		view := s.term.cfg.Store.View()
 		old := view.Node(s.node)
@@ -163,6 +164,10 @@ func (s *session) register(ctx context.Context) error {
 		n := s.describe(old, facts)
 		n.BindSources = mergeSources(old.BindSources, facts.BindSources, watched)
 		n.SetMessage(view.Level(), cmp.Or(facts.engineProblem(), note))
+		isFull := tooLarge == [2]uint64{old.Modified, version}
+		if isFull {
+			asFull(n, old, view.Level())
+		}
 		ops := endDrill(view.Cluster(), old)
 		if other := nodeChangingKey(view, n); n.Mesh.NextKey != "" && other != nil {
 			if s.term.keyChangeOverdue(other) {
@@ -193,6 +198,10 @@ func (s *session) register(ctx context.Context) error {
 		})
 		keyChangeCollided := errors.Is(err, state.ErrTaken) && n.Mesh.NextKey != ""
 		if retry(err) || keyChangeCollided {
+			continue
+		}
+		if errors.Is(err, state.ErrTooLarge) && !isFull {
+			tooLarge = [2]uint64{old.Modified, version}
 			continue
 		}
 		if err != nil {

@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -206,6 +207,9 @@ func (t *term) markDown(ctx context.Context, nodes []string) error {
 		_, err := t.cfg.Proposer.Propose(ctx, batch)
 		if retry(err) {
 			continue
+		}
+		if errors.Is(err, state.ErrTooLarge) {
+			return t.markLargeDown(ctx, nodes)
 		}
 		if err != nil {
 			return fmt.Errorf("mark nodes down: %w", err)

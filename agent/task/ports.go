@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -197,7 +198,8 @@ func (r *runner) observed(t state.AssignedTask, listens []uint16) state.Observed
 }
 
 // servedPorts returns the TCP ports at which a task gets the clients of sites and published ports, sorted. With
-// probes, they include the ports that its sites are to move to.
+// probes, they include the ports that its sites are to move to. A program listens in a large range only on demand, so
+// those ports do not count.
 func servedPorts(t state.AssignedTask) []uint16 {
 	if len(t.Task.Networks) == 0 || t.Task.DesiredState != swarm.TaskStateRunning {
 		return nil
@@ -206,7 +208,7 @@ func servedPorts(t state.AssignedTask) []uint16 {
 	if state.Probes(t.ServiceLabels) {
 		ports = append(ports, state.FormerPorts{}.Sites(t.ServiceLabels)...)
 	}
-	for _, p := range state.PublishedTCP(t.EndpointSpec) {
+	for _, p := range portrange.Singles(state.PublishedTCP(t.EndpointSpec)) {
 		ports = append(ports, uint16(p.TargetPort))
 	}
 	slices.Sort(ports)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/portrange/portrangetest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -102,4 +103,16 @@ func TestReadiness(t *testing.T) {
 		n.assign(at)
 		n.awaitListens(at.Task.ID)
 	})
+}
+
+// A status has room for 64 ports, and those of sites must be among them.
+func TestLargeRangeIsNotWatched(t *testing.T) {
+	t.Parallel()
+	n, listen := listening(t)
+	listen("0.0.0.0:21", "0.0.0.0:1500", "0.0.0.0:8080")
+	at := withSite("a.test:8080", nil)
+	passive := portrangetest.Ports("tcp", "ingress", 1000, 1999)
+	at.EndpointSpec = &swarm.EndpointSpec{Ports: append(passive, swarm.PortConfig{PublishedPort: 21, TargetPort: 21})}
+	n.assign(at)
+	n.awaitListens(at.Task.ID, 21, 8080)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -67,6 +68,9 @@ func Size(d *state.Deploy, sw *Swarm) int {
 	const perService = 600 // its steps, its change and its messages
 	total, largest := 0, 0
 	add := func(spec swarm.ServiceSpec) {
+		if sw.PortRanges {
+			spec.EndpointSpec = portrange.Convert(portrange.Pack).Endpoint(portrange.Sort(spec.EndpointSpec))
+		}
 		text, _ := json.Marshal(spec) // plain data
 		total += len(text)
 		largest = max(largest, len(text))

@@ -8,6 +8,7 @@ import (
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -114,8 +115,9 @@ func (s *listed) repository() string {
 
 // sharesPort reports whether two services publish the same port.
 func sharesPort(a, b *swarm.ServiceSpec) bool {
+	other := portrange.NewIndex(b.EndpointSpec)
 	return slices.ContainsFunc(valueOf(a.EndpointSpec).Ports, func(p swarm.PortConfig) bool {
-		_, both := state.SamePublished(b.EndpointSpec, p)
+		_, both := other.Find(p)
 		return both && p.PublishedPort != 0
 	})
 }

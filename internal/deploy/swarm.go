@@ -20,6 +20,8 @@ type Swarm struct {
 	Stopping map[string]bool
 	// Standby is set if the swarm supports sites on standby (feature.Standby).
 	Standby bool
+	// PortRanges is set if the swarm stores ranges of ports in a short form (feature.PortRanges).
+	PortRanges bool
 }
 
 // Service is a service as the API shows it, except that its specs name their networks.

@@ -105,6 +105,9 @@ func (b *Backend) transaction(decide func(c Cluster, v state.View) ([]state.Op, 
 		if derr != nil || len(ops) == 0 {
 			return derr
 		}
+		if err := checkSizes(v, ops); err != nil {
+			return err
+		}
 		if _, err = c.Propose(ctx, state.Batch{Ops: ops, Time: b.Now()}); err == nil {
 			return nil
 		}

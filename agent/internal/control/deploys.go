@@ -60,6 +60,9 @@ func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (
 	req.Origin = state.Clip(req.Origin, 64)
 	withdraw := func() {}
 	dropEntryReasons(req.Services)
+	for i := range req.Services {
+		sortPorts(&req.Services[i].Spec, b.level())
+	}
 	err = b.transaction(func(_ Cluster, v state.View) (ops []state.Op, _ error) {
 		d := req.Deploy(stack)
 		withdraw() // the attempt before has failed
@@ -180,6 +183,9 @@ func checkEntry(stack string, services []state.DeployedService) error {
 // appendDeploy numbers a deploy, and returns the ops that add it to a history and delete what is too old.
 func (b *Backend) appendDeploy(v state.View, history []*state.Deploy, d *state.Deploy) []state.Op {
 	noteSecrets(v, d)
+	for i := range d.Services {
+		sortPorts(&d.Services[i].Spec, v.Level())
+	}
 	ops := orphanedDeploys(v, d.Stack, b.Now())
 	d.Number = 1
 	if len(history) > 0 {

@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/oversize"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
@@ -107,7 +108,7 @@ func (v *nodeView) node(n *state.Node) swarm.Node {
 	out.Status.State = cmp.Or(out.Status.State, swarm.NodeStateUnknown)
 	message := n.StatusMessage()
 	if out.Status.State == swarm.NodeStateReady && message.Empty() {
-		message = reason.Public(v.held(n, v.now))
+		message = cmp.Or(oversize.Why(v.View, n), reason.Public(v.held(n, v.now)))
 	}
 	out.Status.Message = message.String()
 	out.Description.Engine.Labels = reason.Labeled(n.Description.Engine.Labels, message)

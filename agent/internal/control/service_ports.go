@@ -20,8 +20,17 @@ func newPorts(s, old *state.Service) []swarm.PortConfig {
 	if s.Spec.EndpointSpec == nil {
 		return nil
 	}
+	had := map[swarm.PortConfig]bool{}
+	if old != nil && old.Spec.EndpointSpec != nil {
+		if slices.Equal(old.Spec.EndpointSpec.Ports, s.Spec.EndpointSpec.Ports) {
+			return nil
+		}
+		for _, p := range old.Spec.EndpointSpec.Ports {
+			had[p] = true
+		}
+	}
 	for _, p := range s.Spec.EndpointSpec.Ports {
-		if old == nil || old.Spec.EndpointSpec == nil || !slices.Contains(old.Spec.EndpointSpec.Ports, p) {
+		if !had[p] {
 			out = append(out, p)
 		}
 	}
@@ -57,13 +66,18 @@ func checkPrivileged(v state.View, s *state.Service, ports []swarm.PortConfig) e
 		fits = sched.Placeable(p)
 	}
 	everywhere := s.Spec.Mode.Global != nil || s.Spec.Mode.GlobalJob != nil
+	all, open := v.Nodes(), uint32(0) // every node may open the ports from open on
+	for _, n := range all {
+		open = max(open, uint32(n.MinPort))
+	}
+	ports = slices.DeleteFunc(slices.Clone(ports), func(p swarm.PortConfig) bool { return p.PublishedPort >= open })
 	for _, p := range slices.SortedFunc(slices.Values(ports), func(x, y swarm.PortConfig) int {
 		return cmp.Compare(x.PublishedPort, y.PublishedPort)
 	}) {
 		var unable []string
 		able := false
 		at := state.PublishedAt(s.Spec.Labels, p)
-		for _, n := range v.Nodes() {
+		for _, n := range all {
 			switch {
 			case p.PublishedPort == 0 || !n.Answers() || !opensAt(n, at):
 			case !state.Ingress(p) && !fits(n): // only the nodes of its tasks open a host-mode port
@@ -180,22 +194,31 @@ func assignedPorts(v state.View, s *state.Service) []swarm.PortConfig {
 // that the service already had, which may be left over from a port that is no longer published: clients that remove the
 // port do not know the label.
 func checkPublishAt(s, old *state.Service) error {
+	var published map[string]bool
 	for _, k := range slices.Sorted(maps.Keys(s.Spec.Labels)) {
 		name, ours := strings.CutPrefix(k, state.LabelPublish)
 		unchanged := old != nil && old.Spec.Labels[k] == s.Spec.Labels[k]
 		if !ours || unchanged {
 			continue
 		}
-		published := s.Spec.EndpointSpec != nil &&
-			slices.ContainsFunc(s.Spec.EndpointSpec.Ports, func(p swarm.PortConfig) bool {
-				return p.PublishedPort != 0 && state.PortName(p) == name
-			})
-		if !published {
+		if published == nil {
+			published = publishedNames(s.Spec.EndpointSpec)
+		}
+		if !published[name] {
 			return apierr.Invalid("label %s: the service does not publish port %s: name one that it does, such as "+
 				"%s8080/tcp", k, name, state.LabelPublish)
 		}
 	}
 	return nil
+}
+
+// publishedNames returns the names of the ports that have a published number. e may be nil.
+func publishedNames(e *swarm.EndpointSpec) map[string]bool {
+	names := map[string]bool{}
+	for _, p := range cmp.Or(e, &swarm.EndpointSpec{}).Ports {
+		names[state.PortName(p)] = p.PublishedPort != 0
+	}
+	return names
 }
 
 type portKey struct {

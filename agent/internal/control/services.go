@@ -33,7 +33,7 @@ func (b *Backend) GetServices(opts swarm.ServiceListOptions) ([]swarm.Service, e
 		if !visibleService(s) || !matchService(f, s) {
 			continue
 		}
-		svc := shownService(s)
+		svc := shownService(v, s)
 		if opts.Status {
 			svc.ServiceStatus = serviceStatus(v, s)
 		}
@@ -61,7 +61,7 @@ func (b *Backend) GetService(id string, insertDefaults bool) (swarm.Service, err
 	if err != nil {
 		return swarm.Service{}, err
 	}
-	out := shownService(s)
+	out := shownService(v, s)
 	if insertDefaults {
 		out.Spec = validate.WithDefaults(out.Spec)
 	}
@@ -136,6 +136,10 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 		b.overrides.checkConstraints(s.Spec.TaskTemplate.Placement)); err != nil {
 		return err
 	}
+	sortPorts(&s.Spec, v.Level())
+	if err := checkAssigned(v, s, old); err != nil {
+		return err
+	}
 	networks, err := b.resolveNetworks(v, s.Spec.TaskTemplate.Networks)
 	if err != nil {
 		return err
@@ -164,9 +168,12 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 // it.
 func (b *Backend) RemoveService(id string) error {
 	var removed *state.Service
-	err := change(b, FindService, id, func(_ state.View, old *state.Service) ([]state.Op, error) {
+	err := change(b, FindService, id, func(v state.View, old *state.Service) ([]state.Op, error) {
 		removed = old.Clone()
 		removed.PendingDelete = true
+		if opSize(updateOp(removed), v.Level()) > state.MaxBatch-1<<10 { // the leader adds little
+			shrink(removed)
+		}
 		return []state.Op{updateOp(removed)}, nil
 	})
 	if err != nil {

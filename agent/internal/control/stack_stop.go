@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/oversize"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -159,13 +161,14 @@ func checkStarted(s *state.Service) error {
 }
 
 // shownService is toService with the labels that are added for clients: state.LabelStackState and reason.Label.
-func shownService(s *state.Service) swarm.Service {
+func shownService(v state.View, s *state.Service) swarm.Service {
 	out := toService(s)
+	out.UpdateStatus = shownUpdate(v, s)
 	var message reason.Message
 	if u := s.UpdateStatus; u != nil && u.CompletedAt == nil { // the label ends with the update
 		message = s.UpdateMessage()
 	}
-	out.Spec.Labels = reason.Labeled(shownLabels(s), message)
+	out.Spec.Labels = reason.Labeled(shownLabels(s), cmp.Or(oversize.Why(v, s), message))
 	return out
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -13,6 +14,7 @@ import (
 func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
 	sw := &deploy.Swarm{
 		Now: b.Now(), Services: map[string]*deploy.Service{}, Stopping: map[string]bool{}, Standby: true,
+		PortRanges: feature.PortRanges.At(v.Level()),
 	}
 	tasks := newTaskView(v)
 	tasks.overrides = b.overrides
@@ -80,6 +82,7 @@ func (v *taskView) deployService(s *state.Service) *deploy.Service {
 		Service: toService(s), Deploy: s.Deploy, RollbackCause: s.RollbackCause, Stopped: !s.Stopped.IsZero(),
 		Reasons: s.Reasons, Login: s.RegistryAuth, PreviousLogin: s.PreviousRegistryAuth,
 	}
+	out.UpdateStatus = shownUpdate(v.View, s)
 	name := func(id string) string { return v.network(id).Spec.Name }
 	out.Spec = deploy.NameNetworks(out.Spec, name)
 	if out.PreviousSpec != nil {

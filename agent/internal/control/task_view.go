@@ -2,14 +2,13 @@ package control
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/oversize"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -137,13 +136,21 @@ func (v *taskView) errorOf(t *state.Task) reason.Message {
 	if t.Status.State != swarm.TaskStateRunning || t.DesiredState != swarm.TaskStateRunning {
 		return reason.Message{}
 	}
-	if warning := cmp.Or(v.portErrors(t), v.notListening(t)); !warning.Empty() || len(t.Networks) == 0 {
+	if warning := cmp.Or(v.setAside(t), v.portErrors(t), v.notListening(t)); !warning.Empty() || len(t.Networks) == 0 {
 		return warning
 	}
 	if v.unreached == nil {
 		v.unreached = state.Unreached(v.Nodes())
 	}
 	return reason.Public(v.unreached[t.NodeID])
+}
+
+// setAside returns why the leader leaves a task's service as it is, if it does.
+func (v *taskView) setAside(t *state.Task) reason.Message {
+	if s := v.Service(t.ServiceID); s != nil {
+		return oversize.Why(v.View, s)
+	}
+	return reason.Message{}
 }
 
 // notListening returns a warning if a running task does not listen on the port of a new or changed site, or on a
@@ -229,7 +236,7 @@ func (v *taskView) hostPorts(t *state.Task) []swarm.PortConfig {
 	}
 	var out []swarm.PortConfig
 	for _, p := range t.Published(r.Endpoint).Ports {
-		if _, no := taken[state.PortName(p)]; !no && !state.Ingress(p) {
+		if !state.Ingress(p) && taken[state.PortName(p)] == "" {
 			out = append(out, p)
 		}
 	}
@@ -245,49 +252,6 @@ func (v *taskView) publishAt(t *swarm.Task) {
 			}
 		}
 	}
-}
-
-// portErrors returns which published ports of a task's service some node cannot serve, and why. For host-mode ports,
-// only the task's own node counts.
-func (v *taskView) portErrors(t *state.Task) reason.Message {
-	s := v.Service(t.ServiceID)
-	if s == nil || !visibleService(s) {
-		return reason.Message{}
-	}
-	everywhere, known := v.ports[s.ID]
-	if !known {
-		var parts []reason.Message
-		for _, p := range s.Endpoint.Ports {
-			if why := state.NowherePublished(v.Nodes(), s.Spec.Labels, p); why != "" && state.Ingress(p) {
-				parts = append(parts, reason.Public(why))
-			}
-			for _, n := range v.Nodes() {
-				if state.Ingress(p) {
-					parts = appendPortError(parts, p, n)
-				}
-			}
-		}
-		slices.SortFunc(parts, func(a, b reason.Message) int { return cmp.Compare(a.String(), b.String()) })
-		everywhere = parts
-		v.ports[s.ID] = parts
-	}
-	parts := slices.Clip(everywhere)
-	for _, p := range t.Published(&swarm.EndpointSpec{Ports: s.Endpoint.Ports}).Ports {
-		if n := v.Node(t.NodeID); n != nil && !state.Ingress(p) {
-			parts = appendPortError(parts, p, n)
-		}
-	}
-	return reason.Join(parts, "; ")
-}
-
-func appendPortError(parts []reason.Message, p swarm.PortConfig, n *state.Node) []reason.Message {
-	key := state.PortName(p)
-	why, ok := n.PortErrors[key]
-	if !ok || n.Status.State == swarm.NodeStateDown {
-		return parts
-	}
-	why = strings.TrimPrefix(why, fmt.Sprintf("port %d: ", p.PublishedPort))
-	return append(parts, reason.Sprintf("port %s is not served on %s: %s", key, n.Name(), reason.FromText(why)))
 }
 
 // upToDate reports whether a task follows its service's spec, as progress displays need it. Replicas that are about to

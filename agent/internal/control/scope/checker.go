@@ -144,6 +144,7 @@ func (c *Checker) Service(s *swarm.ServiceSpec) (denials []ownapi.Denial) {
 		deny("", "", "the name "+why)
 	}
 	var given map[string]bool
+	ports := 0
 	for _, u := range c.uses(s) {
 		if u.why == "" {
 			continue
@@ -151,9 +152,16 @@ func (c *Checker) Service(s *swarm.ServiceSpec) (denials []ownapi.Denial) {
 		if given == nil {
 			given = c.given(s)
 		}
-		if u.id == "" || !given[u.id] {
-			deny(u.key, u.item, state.Clip(u.what, 200)+" "+u.why)
+		if u.id != "" && given[u.id] {
+			continue
 		}
+		if u.key == "ports" {
+			ports++
+			if ports > maxDeniedPorts {
+				continue
+			}
+		}
+		deny(u.key, u.item, state.Clip(u.what, 200)+" "+u.why)
 	}
 	return denials
 }

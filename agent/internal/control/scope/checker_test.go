@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/portrange/portrangetest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -235,6 +236,14 @@ var specCases = []specCase{
 	{label("meshswarm-stack.linked-volumes", "shop_eu_data"), "does not belong", false},
 	{label(state.LabelBesidePaths, `["/root"]`), "the node's path /root", false},
 	{label("meshswarm-stack.new", "1"), "deploy.labels: the label meshswarm-stack.new needs an admin", true},
+}
+
+func TestDeniedRangeIsShort(t *testing.T) {
+	s := specOf(t, "shop_web", "shop", port(0))
+	s.EndpointSpec.Ports = portrangetest.Ports("udp", "ingress", 1, 2000)
+	if got := NewChecker(testSwarm(t), shop, engines).Service(s); len(got) != maxDeniedPorts {
+		t.Errorf("%d denials", len(got))
+	}
 }
 
 // TestSpecs: a deployer cannot add what a case denies, but keeps it once the service has it.

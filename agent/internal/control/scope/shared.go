@@ -100,7 +100,14 @@ const firstFreePort = 1024
 // defaultControlPort is where a worker will listen if it is promoted.
 const defaultControlPort = 2377
 
+// maxDeniedPorts limits the denials about the ports of a service. A range may have thousands.
+const maxDeniedPorts = 16
+
 func (c *Checker) portUses(s *swarm.ServiceSpec) (uses []use) {
+	if len(valueOf(s.EndpointSpec).Ports) == 0 {
+		return nil
+	}
+	ofSwarm := c.swarmPorts()
 	for _, p := range valueOf(s.EndpointSpec).Ports {
 		name, number := state.PortName(p), strconv.Itoa(int(p.PublishedPort))
 		u := use{key: "ports", item: number, what: "the port " + name, id: identity(kindPort, name), shared: true}
@@ -108,7 +115,7 @@ func (c *Checker) portUses(s *swarm.ServiceSpec) (uses []use) {
 		case p.PublishedPort == 0:
 		case p.PublishedPort < firstFreePort:
 			u.why = needsAdmin + ": publish one from 1024 on, or give the service a site with x-web"
-		case c.isSwarmPort(p.PublishedPort), c.others.has(kindPort, name):
+		case ofSwarm[uint16(p.PublishedPort)], c.others.has(kindPort, name):
 			u.why = taken
 		}
 		uses = append(uses, u)
@@ -116,8 +123,8 @@ func (c *Checker) portUses(s *swarm.ServiceSpec) (uses []use) {
 	return uses
 }
 
-// isSwarmPort reports whether nodes listen at a port for themselves, or would for sites.
-func (c *Checker) isSwarmPort(port uint32) bool {
+// swarmPorts returns the ports at which nodes listen for themselves, or would for sites.
+func (c *Checker) swarmPorts() map[uint16]bool {
 	cluster, web := c.v.Cluster(), c.v.WebSettings()
 	metrics, _ := state.MetricsAddr(cluster.Spec.Labels[state.LabelMetrics], netip.IPv4Unspecified())
 	ports := map[uint16]bool{
@@ -128,5 +135,5 @@ func (c *Checker) isSwarmPort(port uint32) bool {
 		control, _ := netip.ParseAddrPort(n.ControlAddr)
 		ports[control.Port()], ports[n.Mesh.Endpoint.Port()] = true, true
 	}
-	return ports[uint16(port)]
+	return ports
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -148,15 +149,20 @@ func (s *selection) node(n *state.Node) *state.Node {
 		Paths:       only(n.Paths, func(p state.DataPath) bool { return s.services[p.Service] }),
 		BindSources: onlyKeys(n.BindSources, s.paths),
 	}
+	if len(n.PortErrors)+len(n.PortsElsewhere) == 0 {
+		return out
+	}
 	ports := map[string]bool{}
+	var all swarm.EndpointSpec
 	for _, o := range s.objects {
 		if service, ok := o.(*state.Service); ok {
+			all.Ports = append(all.Ports, service.Endpoint.Ports...)
 			for _, p := range service.Endpoint.Ports {
 				ports[state.PortName(p)] = true
 			}
 		}
 	}
-	out.PortErrors = onlyKeys(n.PortErrors, ports)
+	out.PortErrors = portrange.NewIndex(&all).Errors(n.PortErrors)
 	out.PortsElsewhere = only(n.PortsElsewhere, func(port string) bool { return ports[port] })
 	return out
 }

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/host"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -16,12 +17,13 @@ type HostPorts struct {
 	Holder func(ctx context.Context, protocol string, port uint16) string // docker.Executor.Publisher
 }
 
-// Permit implements task.Config.Permit: it rejects a task if one of its host-mode ports cannot be opened.
+// Permit implements task.Config.Permit: it rejects a task if one of its host-mode ports cannot be opened. A large
+// range is not checked: the task can do without some of its ports, and the data plane reports those.
 func (h HostPorts) Permit(ctx context.Context, t state.AssignedTask) error {
 	if t.EndpointSpec == nil {
 		return nil
 	}
-	for _, p := range t.EndpointSpec.Ports {
+	for _, p := range portrange.Singles(t.EndpointSpec.Ports) {
 		if state.Ingress(p) || p.PublishedPort == 0 {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/portrange/portrangetest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -49,6 +50,7 @@ func TestHostPortsArePermitted(t *testing.T) {
 		want  string
 	}{
 		{"none", nil, ""},
+		{"one of a large range", portrangetest.Ports("udp", "host", 1, 100), ""},
 		{"ingress", []swarm.PortConfig{{PublishedPort: 80, PublishMode: swarm.PortConfigPublishModeIngress}}, ""},
 		{"free", []swarm.PortConfig{{PublishedPort: 81, PublishMode: swarm.PortConfigPublishModeHost}}, ""},
 		{"a container's", []swarm.PortConfig{{PublishedPort: 80, PublishMode: swarm.PortConfigPublishModeHost}},

@@ -297,34 +297,55 @@ func addName(names map[string][]netstack.Name, name string, to netstack.Name) {
 
 // ingressPorts are a service's published ports that every node serves, with its tasks that may have flows.
 func (v view) ingressPorts(s state.AssignedService, tasks []state.Endpoint) []netstack.Port {
-	var out []netstack.Port
+	if len(s.Ports) == 0 {
+		return nil
+	}
+	backends, former := v.portBackends(tasks...)
+	out := make([]netstack.Port, 0, len(s.Ports))
 	for _, p := range s.Ports {
-		if state.Ingress(p) && p.PublishedPort != 0 {
-			out = append(out, v.port(p, s.Name, s.PublishAt[state.PortName(p)], tasks...))
+		if !state.Ingress(p) || p.PublishedPort == 0 {
+			continue
 		}
+		port := newPort(p, s.Name, backends)
+		if len(s.PublishAt) > 0 {
+			port.At = s.PublishAt[state.PortName(p)]
+		}
+		if len(former) > 0 {
+			port.Backends = slices.Clone(backends)
+		}
+		for i, ports := range former {
+			port.Backends[i].Target = ports.Target(p)
+		}
+		out = append(out, port)
 	}
 	return out
 }
 
-// port is a published port of a service, at some addresses of the machine or at all.
-func (v view) port(p swarm.PortConfig, service string, at []netip.Addr, tasks ...state.Endpoint) netstack.Port {
-	port := netstack.Port{
+// newPort returns a published port of a service. Its ports share their backends, because they may be thousands.
+func newPort(p swarm.PortConfig, service string, backends []netstack.PortBackend) netstack.Port {
+	return netstack.Port{
 		Protocol: string(state.Protocol(p)),
 		Port:     uint16(p.PublishedPort),
 		Target:   uint16(p.TargetPort),
 		Host:     !state.Ingress(p),
 		Service:  service,
-		At:       at,
+		Backends: backends,
 	}
+}
+
+// portBackends returns the backends for tasks, and by their indexes the former ports of those that have some.
+func (v view) portBackends(tasks ...state.Endpoint) ([]netstack.PortBackend, map[int]state.FormerPorts) {
+	var backends []netstack.PortBackend
+	former := map[int]state.FormerPorts{}
 	for _, e := range tasks {
 		if b, ok := v.portBackend(e); ok {
-			if !port.Host {
-				b.Target = e.FormerPorts.Target(p)
+			if len(e.FormerPorts) > 0 {
+				former[len(backends)] = e.FormerPorts
 			}
-			port.Backends = append(port.Backends, b)
+			backends = append(backends, b)
 		}
 	}
-	return port
+	return slices.Clip(backends), former
 }
 
 // portBackend is how published ports reach a task: at its ingress address, or at any it has.
@@ -357,9 +378,12 @@ func (v view) hostPorts() []netstack.Port {
 		if !ok || t.EndpointSpec == nil || e.State == state.EndpointUp {
 			continue
 		}
+		backends, _ := v.portBackends(e)
 		for _, p := range t.EndpointSpec.Ports {
 			if !state.Ingress(p) && p.PublishedPort != 0 {
-				out = append(out, v.port(p, t.Task.ServiceName, t.PublishedAt(p), e))
+				port := newPort(p, t.Task.ServiceName, backends)
+				port.At = t.PublishedAt(p)
+				out = append(out, port)
 			}
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/internal/node/host"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -181,7 +182,7 @@ func (f *Facts) SetPorts(errs map[string]string, elsewhere []string) {
 	for _, k := range elsewhere[:min(len(elsewhere), maxElsewhere)] {
 		others = append(others, apiKey(k))
 	}
-	f.update(func(c *dispatch.Facts) { c.PortErrors, c.PortsElsewhere = ports, others })
+	f.update(func(c *dispatch.Facts) { c.PortErrors, c.PortsElsewhere = portrange.Bound(ports), others })
 }
 
 // Ports returns the errors that SetPorts took last.

@@ -3,6 +3,7 @@ package facts
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/internal/node/host"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -151,4 +153,17 @@ func newFacts(c Config) *Facts {
 		c.StartError = func() string { return "" }
 	}
 	return New(c)
+}
+
+// The leader ends the session of a node that reports thousands of errors.
+func TestPortErrorsAreBounded(t *testing.T) {
+	errs := map[string]string{}
+	for port := 50000; port < 60000; port++ {
+		errs[fmt.Sprint("udp/", port)] = "too many open files"
+	}
+	f := newFacts(Config{Changed: func() {}})
+	f.SetPorts(errs, nil)
+	if got := f.Ports(); len(got) > 200 || portrange.Count(got) != len(errs) {
+		t.Errorf("%d entries stand for %d ports", len(got), portrange.Count(got))
+	}
 }
