@@ -224,6 +224,9 @@ func (l *load) merge(ctx context.Context) (err error) {
 	if l.tooLarge != nil {
 		return l.tooLarge
 	}
+	if ctx.Err() != nil { // the loader does not look, and takes seconds for large ranges of ports
+		return context.Cause(ctx)
+	}
 	if err != nil {
 		return l.explainErrors(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -164,8 +165,8 @@ func newServiceRow(s *swarm.Service) serviceRow {
 	default:
 		row.Mode, row.Replicas = "replicated", valueOf(mode.Replicated).Replicas
 	}
-	for _, p := range s.Endpoint.Ports {
-		row.Ports = append(row.Ports, fmt.Sprintf("%d→%d/%s", p.PublishedPort, p.TargetPort, p.Protocol))
+	for _, p := range portrange.Fold(s.Endpoint.Ports) {
+		row.Ports = append(row.Ports, fmt.Sprintf("%s→%s/%s", p.Published(), p.Targets(), p.First.Protocol))
 	}
 	for _, vip := range s.Endpoint.VirtualIPs {
 		row.Address = append(row.Address, vip.Addr)

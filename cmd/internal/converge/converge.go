@@ -19,9 +19,10 @@ import (
 )
 
 const (
-	// Poll is the time between two polls of a service.
-	Poll    = 200 * time.Millisecond
-	maxBars = 20
+	// Poll is the time between two polls of a service. It grows up to longestPoll if polls are slow.
+	Poll        = 200 * time.Millisecond
+	longestPoll = 2 * time.Second
+	maxBars     = 20
 )
 
 // Options says what a command waits for.
@@ -43,6 +44,7 @@ type Options struct {
 func Wait(ctx context.Context, p *command.Program, node *client.Client, service string, what Options) error {
 	w := NewWatch(node, service, output.NewDisplay(p.Out, what.Quiet), time.Now(), what)
 	for {
+		asked := time.Now()
 		done, err := w.Step(ctx)
 		if (err != nil || done) && ctx.Err() == nil {
 			w.show.Close()
@@ -52,7 +54,9 @@ func Wait(ctx context.Context, p *command.Program, node *client.Client, service 
 			}
 			return err
 		}
-		if ctxtime.Sleep(ctx, Poll) != nil {
+		// A service with thousands of ports takes megabytes, and its polls must leave the manager time for other work.
+		pause := max(Poll, min(2*time.Since(asked), longestPoll))
+		if ctxtime.Sleep(ctx, pause) != nil {
 			w.show.Close()
 			if w.convergedAt.IsZero() {
 				fmt.Fprintf(p.Out, "Operation continuing in background.\nUse `meshswarm service ps %s` to check "+

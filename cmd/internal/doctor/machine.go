@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -20,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -139,15 +139,17 @@ func (d *doctor) checkPorts(context.Context) []finding {
 	const check = "published ports"
 	first, known := kernelNumber("net/ipv4/ip_unprivileged_port_start")
 	var out []finding
-	for _, port := range slices.Sorted(maps.Keys(d.node.PortErrors)) {
-		number, _, _ := strings.Cut(port, "/")
-		why := strings.TrimPrefix(d.node.PortErrors[port], "port "+number+": ")
+	for _, u := range portrange.Describe(d.node.PortErrors) {
+		what := u.Port + " of a service is"
+		if u.Count > 1 {
+			what = fmt.Sprintf("%s and %d more ports of services are", u.Port, u.Count-1)
+		}
 		closed := finding{
-			Check: check, State: stateLimited, Found: port + " of a service is not served here: " + why,
+			Check: check, State: stateLimited, Found: what + " not served here: " + u.Cause,
 			Fix: "free it, or have the service publish another",
 		}
-		if n, _ := strconv.Atoi(number); !command.IsRoot() && n < int(first) {
-			closed.Fix, closed.ForRoot = state.AllowPorts(uint32(min(n, 80))), true
+		if !command.IsRoot() && u.Number < int(first) {
+			closed.Fix, closed.ForRoot = state.AllowPorts(uint32(min(u.Number, 80))), true
 		}
 		out = append(out, closed)
 	}

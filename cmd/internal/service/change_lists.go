@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 	"strings"
 
 	"github.com/docker/cli/opts"
@@ -160,19 +159,29 @@ func (c *specChange) applyMounts() error {
 
 // changePorts removes ports by target port, protocol and mode, and adds those that are not in the list yet.
 func changePorts(ports, add, remove []swarm.PortConfig) []swarm.PortConfig {
-	ports = slices.DeleteFunc(slices.Clone(ports), func(p swarm.PortConfig) bool {
-		return slices.ContainsFunc(remove, func(r swarm.PortConfig) bool {
-			p, r := FullPort(p), FullPort(r)
-			return p.TargetPort == r.TargetPort && p.Protocol == r.Protocol && p.PublishMode == r.PublishMode
-		})
-	})
-	for _, p := range add {
-		same := func(old swarm.PortConfig) bool { return portKey(old) == portKey(p) }
-		if !slices.ContainsFunc(ports, same) {
-			ports = append(ports, p)
+	byTarget := func(p swarm.PortConfig) swarm.PortConfig {
+		p.Name, p.PublishedPort = "", 0
+		return FullPort(p)
+	}
+	removed := map[swarm.PortConfig]bool{}
+	for _, p := range remove {
+		removed[byTarget(p)] = true
+	}
+	byKey := map[string][]swarm.PortConfig{}
+	for _, p := range ports {
+		if key := portKey(p); !removed[byTarget(p)] {
+			byKey[key] = append(byKey[key], p)
 		}
 	}
-	sort.SliceStable(ports, func(i, j int) bool { return portKey(ports[i]) < portKey(ports[j]) })
+	for _, p := range add {
+		if key := portKey(p); byKey[key] == nil {
+			byKey[key] = []swarm.PortConfig{p}
+		}
+	}
+	ports = ports[:0:0]
+	for _, key := range slices.Sorted(maps.Keys(byKey)) {
+		ports = append(ports, byKey[key]...)
+	}
 	return ports
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 )
 
 func inspectCommand(p *command.Program) *cli.Command {
@@ -46,7 +47,7 @@ func inspectCommand(p *command.Program) *cli.Command {
 				if err != nil || !pretty {
 					return s, raw, suggestIfMissing(c.Context, node, name, err)
 				}
-				view := serviceView{Service: s}
+				view := serviceView{Service: s, Ports: portrange.Fold(s.Endpoint.Ports)}
 				for _, n := range s.Spec.TaskTemplate.Networks {
 					name := n.Target
 					if found, err := node.NetworkInspect(c.Context, name,
@@ -64,6 +65,7 @@ func inspectCommand(p *command.Program) *cli.Command {
 // serviceView is the data of the --pretty template.
 type serviceView struct {
 	swarm.Service
+	Ports    []portrange.Range
 	Networks []string
 }
 
@@ -255,13 +257,13 @@ Resources:
 Networks:	{{join . " "}}
 {{- end}}
 Endpoint Mode:	{{.Endpoint.Spec.Mode}}
-{{- with .Endpoint.Ports}}
+{{- with .Ports}}
 Ports:
 {{- range .}}
- PublishedPort = {{.PublishedPort}}
-  Protocol = {{.Protocol}}
-  TargetPort = {{.TargetPort}}
-  PublishMode = {{.PublishMode}}
+ PublishedPort = {{.Published}}
+  Protocol = {{.First.Protocol}}
+  TargetPort = {{.Targets}}
+  PublishMode = {{.First.PublishMode}}
 {{- end}}{{end}}
 {{- with .Sites}}
 Sites:

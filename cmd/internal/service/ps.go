@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -260,12 +261,12 @@ func (r *taskRow) Error() string {
 	return `"` + text + `"`
 }
 
-// Ports are the task's host-mode ports.
+// Ports are the task's host-mode ports, with a large range as one entry.
 func (r *taskRow) Ports() string {
 	var ports []string
-	for _, port := range r.t.Status.PortStatus.Ports {
-		for _, host := range publishedHosts(r.t.Labels, port) {
-			ports = append(ports, fmt.Sprintf("%s:%d->%d/%s", host, port.PublishedPort, port.TargetPort, port.Protocol))
+	for _, p := range portrange.Fold(r.t.Status.PortStatus.Ports) {
+		for _, host := range publishedHosts(r.t.Labels, p.First) {
+			ports = append(ports, fmt.Sprintf("%s:%s->%s/%s", host, p.Published(), p.Targets(), p.First.Protocol))
 		}
 	}
 	return strings.Join(ports, ",")

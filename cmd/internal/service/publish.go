@@ -1,11 +1,13 @@
 package service
 
 import (
+	"cmp"
 	"encoding/csv"
 	"fmt"
 	"maps"
 	"net"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/go-connections/nat"
 
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -21,6 +24,7 @@ import (
 type publishOption struct {
 	swarmopts.PortOpt
 	addrs map[string][]string // the addresses of ports, by their service label
+	known map[swarm.PortConfig]bool
 }
 
 // Set implements value.
@@ -29,20 +33,28 @@ func (o *publishOption) Set(text string) error {
 	if err != nil {
 		return err
 	}
-	if len(addrs) == 0 {
-		return o.PortOpt.Set(plain)
-	}
-	var one swarmopts.PortOpt
-	if err := one.Set(plain); err != nil {
+	ports, err := parsePorts(plain)
+	if err != nil {
 		return err
 	}
-	for _, p := range one.Value() {
+	if o.known == nil {
+		o.known = map[swarm.PortConfig]bool{}
+	}
+	for _, p := range ports {
+		isKnown := o.known[p]
+		o.known[p] = true
+		if len(addrs) == 0 {
+			if err := o.PortOpt.Set(longForm(p)); err != nil {
+				return err
+			}
+			continue
+		}
 		label := publishLabel(p)
 		if p.PublishedPort == 0 {
 			return fmt.Errorf("%s: a port with an address needs a number: write %s:8080:%d", text,
 				hostOf(addrs[0]), p.TargetPort)
 		}
-		if len(o.addrs[label]) > 0 && slices.Contains(o.Value(), p) { // another address for the same port
+		if len(o.addrs[label]) > 0 && isKnown { // another address for the same port
 			o.addrs[label] = append(o.addrs[label], addrs...)
 			continue
 		}
@@ -55,6 +67,33 @@ func (o *publishOption) Set(text string) error {
 		}
 	}
 	return nil
+}
+
+// longRanges finds the fields of the long form that have a range.
+var longRanges = regexp.MustCompile(`(?i)\b(published|target)=(\d+)-(\d+)\b`)
+
+// parsePorts returns the ports of a value without addresses, in ascending order. Unlike with the docker command, the
+// long form may have ranges, because only that form has a mode: published=5000-5999,target=5000-5999,mode=host.
+func parsePorts(text string) ([]swarm.PortConfig, error) {
+	var first swarmopts.PortOpt
+	if err := first.Set(longRanges.ReplaceAllString(text, "$1=$2")); err != nil {
+		return nil, err
+	}
+	if !longRanges.MatchString(text) {
+		return slices.SortedStableFunc(slices.Values(first.Value()), func(a, b swarm.PortConfig) int {
+			return cmp.Compare(a.TargetPort, b.TargetPort)
+		}), nil
+	}
+	var last swarmopts.PortOpt
+	if err := last.Set(longRanges.ReplaceAllString(text, "$1=$3")); err != nil {
+		return nil, err
+	}
+	ports := portrange.Range{First: first.Value()[0], Last: last.Value()[0]}.Ports()
+	if len(ports) == 0 || (len(ports) > 1 && ports[0].PublishedPort == ports[1].PublishedPort) {
+		return nil, fmt.Errorf("%s: write ascending ranges of the same length, such as "+
+			"published=5000-5999,target=5000-5999", text)
+	}
+	return ports, nil
 }
 
 // longForm formats a port for PortOpt.

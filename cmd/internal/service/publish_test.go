@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/portrange/portrangetest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -43,6 +44,12 @@ func TestPublishOption(t *testing.T) {
 			map[string]string{label + "53/tcp": "::1,127.0.0.1"}, ""},
 		{"a range", []string{"127.0.0.1:8000-8001:8000-8001"}, "8000:8000/tcp/ingress, 8001:8001/tcp/ingress",
 			map[string]string{label + "8000/tcp": "127.0.0.1", label + "8001/tcp": "127.0.0.1"}, ""},
+		{"long ranges", []string{"published=90-91,target=80-81,mode=host"}, "90:80/tcp/host, 91:81/tcp/host",
+			nil, ""},
+		{"one target", []string{"published=90-91,target=80"}, "90:80/tcp/ingress, 91:80/tcp/ingress", nil, ""},
+		{"one published port", []string{"published=90,target=80-81"}, "", nil, "ranges of the same length"},
+		{"other lengths", []string{"published=90-92,target=80-81"}, "", nil, "ranges of the same length"},
+		{"descending", []string{"published=91-90,target=81-80"}, "", nil, "ascending ranges"},
 		{"no number", []string{"127.0.0.1::80"}, "", nil, "a port with an address needs a number: write " +
 			"127.0.0.1:8080:80"},
 		{"no address", []string{"target=80,published=80,host_ip=localhost"}, "", nil,
@@ -66,20 +73,11 @@ func TestPublishOption(t *testing.T) {
 			}
 			spec := swarm.ServiceSpec{}
 			o.addLabels(&spec)
-			if err != nil || sortedText(o.String()) != tt.ports || !maps.Equal(spec.Labels, tt.labels) {
+			if err != nil || o.String() != tt.ports || !maps.Equal(spec.Labels, tt.labels) {
 				t.Errorf("%s %v, %v; want %s %v", o.String(), spec.Labels, err, tt.ports, tt.labels)
 			}
 		})
 	}
-}
-
-// The order of a range's ports is not fixed.
-func sortedText(list string) string {
-	a, b, two := strings.Cut(list, ", ")
-	if two && b < a {
-		return b + ", " + a
-	}
-	return list
 }
 
 // A port that is published again gets the addresses of the new value. A port that is removed leaves no label.
@@ -126,6 +124,11 @@ func TestPublishedHosts(t *testing.T) {
 	want = "*:80->80/tcp,127.0.0.1:81->81/tcp,[::1]:81->81/tcp"
 	if got := task.Ports(); got != want {
 		t.Errorf("service ps: %s, want %s", got, want)
+	}
+	task.t.Status.PortStatus.Ports = portrangetest.Coturn("host")
+	want = "*:3478->3478/tcp,*:3478->3478/udp,*:49152-65535->49152-65535/udp"
+	if got := task.Ports(); got != want {
+		t.Errorf("service ps: %.200s, want %s", got, want)
 	}
 }
 
