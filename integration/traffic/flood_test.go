@@ -24,10 +24,11 @@ const (
 	floodPublished = "http://flood.test:" + floodPort
 )
 
-// A flood is a number of clients at one address of loopback, which all do the same at node 1 until ctx ends.
+// A flood is a number of clients at one address of loopback, which all do the same at one node until ctx ends.
 type flood struct {
 	count  int
 	from   byte
+	entry  int // the node; 0 is the first
 	http2  bool
 	client func(ctx context.Context, f *flood, c *http.Client)
 
@@ -39,7 +40,7 @@ type flood struct {
 func (f *flood) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	_, port, _ := net.SplitHostPort(addr)
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 9, f.from)}}
-	return d.DialContext(ctx, network, net.JoinHostPort(lab.Addr(1), port))
+	return d.DialContext(ctx, network, net.JoinHostPort(lab.Addr(max(f.entry, 1)), port))
 }
 
 // newClient returns a client with one connection. Its windows are HTTP/2's default, so they hide little of its pace.

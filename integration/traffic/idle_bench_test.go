@@ -42,7 +42,8 @@ type idleClient struct {
 // idleCase is one kind of client. least is how many must fit.
 type idleCase struct {
 	name        string
-	node, least int // node is the task's
+	entry, node int // where the clients connect, and where the task runs. Node 2 is a worker, which has no keys
+	least       int
 	open        func(c net.Conn, secure *tls.Config) (ask func() error, err error)
 	port        string
 }
@@ -51,16 +52,18 @@ type idleCase struct {
 // another service must still serve, and all clients ask at once. `make bench-memory` runs it.
 func BenchmarkIdleClients(b *testing.B) {
 	for _, tc := range []idleCase{
-		{"port local", 1, 10_000, openAtPort, floodPort}, {"port remote", 2, 8000, openAtPort, floodPort},
-		{"WebSocket local", 1, 2500, openWebSocket, lab.HTTPSPort},
-		{"WebSocket remote", 2, 2500, openWebSocket, lab.HTTPSPort},
+		{"port local", 1, 1, 10_000, openAtPort, floodPort},
+		{"port remote", 1, 2, 8000, openAtPort, floodPort},
+		{"WebSocket local", 1, 1, 2500, openWebSocket, lab.HTTPSPort},
+		{"WebSocket remote", 1, 2, 2500, openWebSocket, lab.HTTPSPort},
+		{"WebSocket passed", 2, 1, 2500, openWebSocket, lab.HTTPSPort},
 	} {
 		b.Run(tc.name, tc.run)
 	}
 }
 
 func (tc idleCase) run(b *testing.B) {
-	l := limitedLab(b, tc.node)
+	l := limitedLab(b, max(tc.entry, tc.node))
 	secure, agents := floodedService(b, l, tc.node), l.Agents(b)
 	l.On(b, 1, "service", "create", lab.Unwatched, "--name", "other", "--stop-grace-period=0s", "--constraint",
 		fmt.Sprint("node.hostname==node", tc.node), "--publish", otherPort+":8080", "--web", "other.test:8080",
@@ -82,7 +85,8 @@ func (tc idleCase) run(b *testing.B) {
 		}
 		return nil
 	})
-	visits := visit(b, &flood{from: 100, secure: secure}, 15*time.Second, otherSite, "http://other.test:"+otherPort)
+	visitor := &flood{from: 100, entry: tc.entry, secure: secure}
+	visits := visit(b, visitor, 15*time.Second, otherSite, "http://other.test:"+otherPort)
 	for i, pid := range agents {
 		cost := float64(agentKiB(b, pid, "RssAnon:")-before[i]) / float64(len(clients))
 		b.ReportMetric(cost, fmt.Sprintf("KiB/client@node%d", i+1))
@@ -134,7 +138,7 @@ func (tc idleCase) fill(b *testing.B, secure *tls.Config) (clients []idleClient)
 
 func (tc idleCase) connect(ctx context.Context, number int, secure *tls.Config) (idleClient, error) {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 9, byte(number/250), byte(1+number%250))}}
-	c, err := d.DialContext(ctx, "tcp", net.JoinHostPort(lab.Addr(1), tc.port))
+	c, err := d.DialContext(ctx, "tcp", net.JoinHostPort(lab.Addr(tc.entry), tc.port))
 	if err != nil {
 		return idleClient{}, err
 	}

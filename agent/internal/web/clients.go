@@ -67,8 +67,9 @@ type conn struct {
 	closed  atomic.Bool
 	reading sync.Mutex
 	// first, if set, sees the first bytes that are read.
-	first  func([]byte)
-	opened time.Time
+	first   func([]byte)
+	opened  time.Time
+	inStack bool
 	// claim is what the connection holds of the budget, besides its uploads, until clients removes it. It counts for
 	// the service of site, which is that of its latest request. clients.mu guards claim.
 	claim   budget.Claim
@@ -78,16 +79,23 @@ type conn struct {
 
 // admit registers a connection, or closes it and returns nil. If the budget is full, a new connection replaces a
 // connection without a request, so that clients that send nothing cannot keep others out.
-func (s *Server) admit(nc net.Conn) *conn { return s.admitAt(nc, connCost, 1) }
+func (s *Server) admit(nc net.Conn) *conn { return s.admitAt(nc, onHost) }
 
-// admitAt is admit for a connection that takes so many bytes and descriptors of the budget.
-func (s *Server) admitAt(nc net.Conn, bytes, files int64) *conn {
+// Where a connection ends: the stack has the streams that other nodes pass on.
+const inStack, onHost = true, false
+
+// admitAt is admit for a connection that may be in the node's stack.
+func (s *Server) admitAt(nc net.Conn, isInStack bool) *conn {
 	from, _ := netip.ParseAddrPort(nc.RemoteAddr().String())
 	c := &conn{Conn: nc, all: &s.clients, addr: from.Addr().Unmap().WithZone(""), opened: time.Now()}
 	c.from = []string{c.addr.String()}
 	c.state.Store(fresh)
-	c.claim = s.claimOf("", c.addr, bytes)
-	c.claim.Files = files
+	c.claim, c.inStack = s.claimOf("", c.addr, connCost), isInStack
+	if isInStack {
+		c.claim.Bytes += budget.StackConn
+	} else {
+		c.claim.Files = 1
+	}
 	if !s.take(c.claim) {
 		_ = nc.Close()
 		return nil
@@ -125,22 +133,19 @@ func (c *conn) serve(s *site) {
 	if s == nil || c.site.Load() == s {
 		return
 	}
-	c.all.mu.Lock()
-	defer c.all.mu.Unlock()
 	c.site.Store(s)
-	if _, open := c.all.conns[c]; open {
-		before := c.claim
-		c.claim.Service = s.service
-		c.all.budget.Replace(before, c.claim)
-	}
+	c.changeClaim(func(claim *budget.Claim) { claim.Service = s.service })
 }
 
-// service returns the ID of the service that the connection counts for, or "".
-func (c *conn) service() string {
-	if s := c.site.Load(); s != nil {
-		return s.service
+// changeClaim does nothing once the claim has been released.
+func (c *conn) changeClaim(change func(*budget.Claim)) {
+	c.all.mu.Lock()
+	defer c.all.mu.Unlock()
+	if _, open := c.all.conns[c]; open {
+		before := c.claim
+		change(&c.claim)
+		c.all.budget.Replace(before, c.claim)
 	}
-	return ""
 }
 
 // evictFor makes room for a claim: it closes a connection without a request, and reports whether it found one. From a

@@ -9,6 +9,7 @@
 //	           node
 //	memory     memory.go has what each thing takes of the node's budget; uploads.go counts the bodies of HTTP/2
 //	proxying   forwarded.go builds the request for a task; relay.go returns the response; pool.go retries
+//	streams    tunnel.go joins the two ends of a WebSocket; pass.go is for TLS that a node without keys passes on
 //	balancing  balance.go chooses a task by its recent behavior (standing.go); task.go keeps its idle connections
 //	options    options.go (headers, allow, status), auth.go, forward_auth.go, max_body.go, compress.go; only sites
 //	           that set them pay for them

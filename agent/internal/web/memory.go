@@ -13,7 +13,7 @@ const (
 	// connCost is for the goroutines and buffers of net/http and TLS.
 	connCost = 40 << 10
 	// passedCost is in addition for a stream that this node passes on to another.
-	passedCost = stackCost + 2*copyBuffer
+	passedCost = stackCost
 	// stackCost is for a connection of the node's stack, or a kernel socket in its place, that may be filled to read.
 	stackCost = budget.StackConn + budget.FirstReceiveBuffer
 	// requestCost is for a request's goroutine, the buffer of its response, and its connection to a task.
@@ -60,7 +60,7 @@ func (s *Server) take(claim budget.Claim) bool {
 
 // reserve takes the request's memory, and reports whether it has got it. finish gives it back.
 func (e *exchange) reserve() bool {
-	cost := int64(requestCost + len(e.in.RequestURI))
+	cost := e.transferCost() + int64(len(e.in.RequestURI))
 	for name, values := range e.in.Header {
 		for _, value := range values {
 			cost += int64(len(name) + len(value))
@@ -69,11 +69,7 @@ func (e *exchange) reserve() bool {
 	if e.body != nil {
 		cost += bodyCost
 	}
-	service := ""
-	if e.site != nil {
-		service = e.site.service
-	}
-	claim := e.server.claimOf(service, e.clientAddr(), cost)
+	claim := e.server.claimOf(e.site.serviceID(), e.clientAddr(), cost)
 	if !e.server.take(claim) {
 		return false
 	}
@@ -82,10 +78,18 @@ func (e *exchange) reserve() bool {
 	return true
 }
 
+// transferCost returns requestCost, and the buffers of the client's connection if the kernel does not have them.
+func (e *exchange) transferCost() int64 {
+	if e.conn.inStack && e.in.ProtoMajor == 1 { // the streams of HTTP/2 share them
+		return requestCost + budget.FirstSendBuffer
+	}
+	return requestCost
+}
+
 // becomeTunnel gives back the memory that a request no longer needs after it has switched protocols.
 func (e *exchange) becomeTunnel() {
 	request := e.claim
-	e.claim.Bytes -= requestCost - tunnelCost
+	e.claim.Bytes -= e.transferCost() - tunnelCost
 	e.server.cfg.Budget.Replace(request, e.claim)
 }
 

@@ -4,10 +4,12 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/tls"
 	"io"
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -151,6 +153,56 @@ func TestFullServiceLeavesRoom(t *testing.T) {
 	}
 	n.want("200 ", "http://b.test/")
 	if s := n.cfg.Budget.State().Shortages; len(s) != 1 || s[0].Service != "s" || s[0].Cause != budget.NoMemory {
+		t.Errorf("the budget reports %+v", s)
+	}
+	n.stop()
+	n.awaitEmptyBudget(t)
+}
+
+// clientHello returns the first bytes of a client of a host.
+func clientHello(host string) []byte {
+	client, server := net.Pipe()
+	defer server.Close()
+	go func() { _ = tls.Client(client, &tls.Config{ServerName: host}).Handshake() }()
+	hello := make([]byte, maxRecord)
+	n, _ := server.Read(hello)
+	return hello[:n]
+}
+
+// A node without keys tells the services apart by the names in their clients' handshakes.
+func TestPassedStreamsHaveShares(t *testing.T) {
+	n := newNodeWithin(t, smallBudget)
+	n.sites("s", "a.test:80")
+	n.sites("other", "*.b.test:80")
+	n.mu.Lock()
+	n.echoing = true
+	n.mu.Unlock()
+	passes := func(from int, hello []byte) bool {
+		c, err := n.connect(byte(from), n.https)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close() })
+		_ = c.SetDeadline(time.Now().Add(patience))
+		for piece := range slices.Chunk(hello, len(hello)/2+1) {
+			_, _ = c.Write(piece)
+			if _, err := io.ReadFull(c, make([]byte, len(piece))); err != nil {
+				return false
+			}
+		}
+		return true
+	}
+	streams := 0
+	for hello := clientHello("A.test"); passes(2+streams%250, hello); {
+		streams++
+	}
+	if cost := smallBudget / streams; cost > 100<<10 || cost < connCost+passedCost {
+		t.Errorf("%d streams fit", streams)
+	}
+	if !passes(255, clientHello("www.b.test")) {
+		t.Error("another service's client is refused")
+	}
+	if s := n.cfg.Budget.State().Shortages; len(s) != 1 || s[0].Service != "s" {
 		t.Errorf("the budget reports %+v", s)
 	}
 	n.stop()

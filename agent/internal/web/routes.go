@@ -35,6 +35,14 @@ type site struct {
 	stack, serviceName string
 }
 
+// serviceID returns "" for nil.
+func (s *site) serviceID() string {
+	if s == nil {
+		return ""
+	}
+	return s.service
+}
+
 // Assign follows new assignments. When it returns, no new request goes to a task that does not serve in them.
 func (s *Server) Assign(a state.Assignments) {
 	s.assigning.Lock()
@@ -143,6 +151,14 @@ func (rs *routes) sitesOf(host string) []*site {
 	}
 	if first, rest, ok := strings.Cut(host, "."); ok && first != "" {
 		return rs.hosts["*."+rest]
+	}
+	return nil
+}
+
+// anySiteOf returns the site of a host with the shortest path, or nil.
+func (rs *routes) anySiteOf(host string) *site {
+	if sites := rs.sitesOf(rs.orDefault(host)); len(sites) > 0 {
+		return sites[len(sites)-1]
 	}
 	return nil
 }

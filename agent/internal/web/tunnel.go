@@ -10,18 +10,10 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/internal/lib/tcpconn"
-)
-
-const (
-	// messageBuffer is what each direction of a tunnel waits with, in bytes. A transfer borrows a larger buffer, for
-	// borrowTime at a time.
-	messageBuffer = 2 << 10
-	borrowTime    = time.Second
 )
 
 // tunnel connects the client with a task that has switched to another protocol, until that ends. It returns an error
@@ -101,7 +93,7 @@ func (from *tunnelEnd) copyTo(to *tunnelEnd, memory *budget.Budget) {
 	defer buffer.release()
 	for {
 		data, err := buffer.read()
-		if len(data) > 0 && !to.write(data) {
+		if len(data) > 0 && !to.write(data, from.conn) {
 			tcpconn.Reset(from.conn)
 			return
 		}
@@ -120,14 +112,18 @@ func (from *tunnelEnd) copyTo(to *tunnelEnd, memory *budget.Budget) {
 }
 
 // write sends data to an end. If that is broken, it discards the data, because a client may not read its answer before
-// it has written its whole request. It returns false if no answer is left to wait for.
-func (e *tunnelEnd) write(data []byte) bool {
+// it has written its whole request. The sender then has a limited time to take that answer. write returns false if
+// none is left to wait for.
+func (e *tunnelEnd) write(data []byte, sender net.Conn) bool {
 	_, err := e.out.Write(data)
 	if err == nil {
 		return true
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if !e.broken {
+		_ = sender.SetWriteDeadline(time.Now().Add(tcpconn.Patience))
+	}
 	e.broken = true
 	return !e.drained
 }
@@ -138,44 +134,6 @@ func (e *tunnelEnd) finish() (broken bool) {
 	defer e.mu.Unlock()
 	e.drained = true
 	return e.broken
-}
-
-// tunnelBuffer is the buffer of one direction. Most tunnels are idle, so it is large only while much data arrives, and
-// the budget can spare that.
-type tunnelBuffer struct {
-	from   net.Conn
-	memory *budget.Budget
-	small  [messageBuffer]byte
-	large  *[copyBuffer]byte
-	filled bool // the last read has filled small
-}
-
-// read waits for data, which is valid until the next call.
-func (b *tunnelBuffer) read() ([]byte, error) {
-	if b.filled && b.memory.Grow(0, copyBuffer, copyBuffer) > 0 {
-		b.large = largeBuffers.Get().(*[copyBuffer]byte)
-		_ = b.from.SetReadDeadline(time.Now().Add(borrowTime))
-	}
-	b.filled = false
-	if b.large != nil {
-		n, err := b.from.Read(b.large[:])
-		if !timedOut(err) || errors.Is(err, syscall.ETIMEDOUT) {
-			return b.large[:n], err
-		}
-		b.release()
-		_ = b.from.SetReadDeadline(time.Time{})
-	}
-	n, err := b.from.Read(b.small[:])
-	b.filled = n == len(b.small)
-	return b.small[:n], err
-}
-
-func (b *tunnelBuffer) release() {
-	if b.large != nil {
-		largeBuffers.Put(b.large)
-		b.memory.Shrink(copyBuffer)
-	}
-	b.large = nil
 }
 
 // halfOpen writes to the client of a tunnel. A client that has closed its sending side looks the same as a client that

@@ -98,7 +98,7 @@ func (c *conn) settleUploadsLocked() {
 			}
 		}
 		if u.charged.Bytes == 0 {
-			u.charged = budget.Claim{Service: c.service(), Client: c.addr, Preferred: true}
+			u.charged = budget.Claim{Service: c.site.Load().serviceID(), Client: c.addr, Preferred: true}
 		}
 		more := u.charged
 		more.Bytes = waiting - u.charged.Bytes

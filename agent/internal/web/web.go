@@ -34,7 +34,8 @@ type Keys interface {
 	Token(host, token string) (answer string, ok bool)
 	// PassOn is called with each client of the HTTPS port, before its handshake. A node without keys passes the stream
 	// to one that has them, and returns true when the stream has ended, or none takes it. The Server then closes it.
-	PassOn(client net.Conn) bool
+	// pipe copies one direction until it ends, within the budget. It changes the read deadline of from.
+	PassOn(client net.Conn, pipe func(to io.Writer, from net.Conn) error) bool
 	// Available reports whether this node has the keys, or reaches one that has them.
 	Available() bool
 }
@@ -233,13 +234,6 @@ func (s *Server) AcceptHTTPS(client net.Conn) {
 	s.accepted.put(tls.Server(c, s.tls))
 }
 
-func (s *Server) passOn(c *conn) bool {
-	claim := s.claimOf("", c.addr, passedCost)
-	s.cfg.Budget.Charge(claim)
-	defer s.cfg.Budget.Release(claim)
-	return s.cfg.Keys.PassOn(c)
-}
-
 // ServePassed serves the TLS streams that other nodes pass on, until ln is closed. Each stream's RemoteAddr must be the
 // client's address. Open streams continue after ln is closed.
 func (s *Server) ServePassed(ln net.Listener) error {
@@ -250,7 +244,7 @@ func (s *Server) ServePassed(ln net.Listener) error {
 		} else if err != nil {
 			return fmt.Errorf("accept the clients of other nodes: %w", err)
 		}
-		if c := s.admitAt(stream, connCost+stackCost+budget.FirstSendBuffer, 0); c != nil {
+		if c := s.admitAt(stream, inStack); c != nil {
 			s.accepted.put(tls.Server(c, s.tls))
 		}
 	}

@@ -48,6 +48,7 @@ type node struct {
 	tasks   map[netip.Addr]string // where each listens
 	log     bytes.Buffer
 	passing bool
+	echoing bool // passed streams come back
 	keyless bool
 	lost    []netip.Addr // other nodes
 }
@@ -193,13 +194,17 @@ func (n *node) Certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error)
 
 func (n *node) Token(host, token string) (string, bool) { return host + " " + token, token == "known" }
 
-func (n *node) PassOn(c net.Conn) bool {
+func (n *node) PassOn(c net.Conn, pipe func(io.Writer, net.Conn) error) bool {
 	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.passing {
+	passing, echoing := n.passing, n.echoing
+	n.mu.Unlock()
+	if passing {
 		io.WriteString(c, "passed on")
 	}
-	return n.passing
+	if echoing {
+		_ = pipe(c, c)
+	}
+	return passing || echoing
 }
 
 // Write takes the log.

@@ -38,7 +38,7 @@ var limits = map[uint16]struct {
 	Gossip:    {conns: GossipConns},
 	TaskProxy: {256, 10 * time.Second, 10 * time.Second},
 	Volumes:   {256, 10 * time.Second, 20 * time.Second},
-	PassedTLS: {conns: 8192},
+	PassedTLS: {conns: 1 << 16}, // as many as it has ports: the budget limits them
 }
 
 // Stack opens ports in the mesh (netstack.Netstack).

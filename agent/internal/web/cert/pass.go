@@ -34,7 +34,8 @@ const (
 
 // PassOn carries a client's TLS stream to a holder and back, until one side ends it or the holder is lost. It
 // returns false, and has not touched the stream, if this node is a holder itself. If none answers, it returns true.
-func (k *Keyring) PassOn(client net.Conn) bool {
+// pipe copies one direction until it ends.
+func (k *Keyring) PassOn(client net.Conn, pipe func(to io.Writer, from net.Conn) error) bool {
 	if k.holdsKeys() {
 		return false
 	}
@@ -67,19 +68,20 @@ func (k *Keyring) PassOn(client net.Conn) bool {
 		}
 	})
 	up.Go(func() {
-		passUp(open, holder, client)
-		_ = holder.SetReadDeadline(time.Now().Add(halfClosed))
+		passEnd(open, holder, pipe(impatient{holder}, client))
+		if ctxtime.Sleep(open, halfClosed) == nil {
+			cut()
+		}
 	})
-	if _, err := io.Copy(impatient{client}, holder); err != nil {
+	if pipe(impatient{client}, holder) != nil {
 		tcpconn.Reset(client)
 		tcpconn.Abort(holder)
 	}
 	return true
 }
 
-// passUp passes on what the client sends, and then how it has ended. Once open has ended, the stream is over.
-func passUp(open context.Context, holder, client net.Conn) {
-	_, err := io.Copy(impatient{holder}, client)
+// passEnd tells the holder how the client's direction has ended. Once open has ended, the stream is over.
+func passEnd(open context.Context, holder net.Conn, err error) {
 	_, holderFailed := errors.AsType[writeError](err)
 	switch half, canHalfClose := holder.(interface{ CloseWrite() error }); {
 	case open.Err() != nil:
@@ -91,7 +93,7 @@ func passUp(open context.Context, holder, client net.Conn) {
 	}
 }
 
-// writeError is an error of the connection that io.Copy writes to.
+// writeError is an error of the connection that is written to.
 type writeError struct{ error }
 
 // impatient is a connection whose writes fail after stall.

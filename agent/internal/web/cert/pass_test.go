@@ -35,6 +35,11 @@ func must[T any](v T, err error) T {
 	return v
 }
 
+func pipe(to io.Writer, from net.Conn) error {
+	_, err := io.Copy(to, from)
+	return err
+}
+
 // TestPassOn: of three holders one hangs, and one has no keys yet.
 func TestPassOn(t *testing.T) {
 	s, ids := newSwarm(t), []string{"hangs", "late", "holder"}
@@ -63,11 +68,11 @@ func TestPassOn(t *testing.T) {
 	client := must(net.Dial("tcp", front.Addr().String()))
 	defer client.Close()
 	accepted := must(front.Accept())
-	if holder.PassOn(accepted) {
+	if holder.PassOn(accepted, pipe) {
 		t.Fatal("a holder passes a stream on")
 	}
 	ended := make(chan bool)
-	go func() { ended <- worker.PassOn(accepted) }()
+	go func() { ended <- worker.PassOn(accepted, pipe) }()
 	must(io.WriteString(client, "hello"))
 	_ = client.(*net.TCPConn).CloseWrite()
 	stream := must(passed.Accept()).(*passedConn)
@@ -87,7 +92,7 @@ func TestPassOn(t *testing.T) {
 
 	alone := keyring("worker")
 	alone.Close()
-	if !alone.PassOn(accepted) || alone.Available() {
+	if !alone.PassOn(accepted, pipe) || alone.Available() {
 		t.Error("a worker without a holder answers a handshake itself")
 	}
 }
@@ -107,7 +112,7 @@ func TestPassOnReset(t *testing.T) {
 		k := NewKeyring(c)
 		k.apply(news{Public: public{Holders: []string{"holder"}}})
 		client, accepted, ended := must(net.Dial("tcp", front.Addr().String())), must(front.Accept()), make(chan bool)
-		go func() { ended <- k.PassOn(accepted) }()
+		go func() { ended <- k.PassOn(accepted, pipe) }()
 		holder := must(back.Accept())
 		_, _, _ = readHead(holder)
 		must(holder.Write([]byte{1, 2}))
@@ -128,6 +133,24 @@ func TestPassOnReset(t *testing.T) {
 			t.Error("no keepalives were relayed")
 		}
 	}
+}
+
+func TestHeadlessStreamsAreLimited(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		var l passedListener
+		var ended atomic.Int32
+		for range maxHeadless + 1 {
+			_, silent := net.Pipe()
+			go func() {
+				l.admit(t.Context(), silent, true)
+				ended.Add(1)
+			}()
+		}
+		<-time.After(passTimeout / 2)
+		if got := ended.Load(); got != 1 {
+			t.Errorf("%d streams were refused", got)
+		}
+	})
 }
 
 // TestLostHolder: its streams end, and new ones are refused without a wait, although no leader calls it down.
@@ -152,7 +175,7 @@ func TestLostHolder(t *testing.T) {
 		client, accepted := net.Pipe()
 		upgrading.Store(true)
 		time.AfterFunc(3*time.Second, func() { upgrading.Store(false) })
-		go k.PassOn(accepted)
+		go k.PassOn(accepted, pipe)
 		<-time.After(time.Hour)
 		_ = client.SetDeadline(time.Now().Add(2 * watchEvery))
 		must(client.Write([]byte{1}))
@@ -165,7 +188,7 @@ func TestLostHolder(t *testing.T) {
 		if _, err := client.Read([]byte{0}); err != io.EOF {
 			t.Errorf("the stream to a lost holder: %v", err)
 		}
-		if began := time.Now(); !k.PassOn(accepted) || time.Since(began) > 0 || k.Available() {
+		if began := time.Now(); !k.PassOn(accepted, pipe) || time.Since(began) > 0 || k.Available() {
 			t.Errorf("the next client has waited for %s; available: %v", time.Since(began), k.Available())
 		}
 	})

@@ -8,8 +8,12 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 )
+
+// maxHeadless is how many streams of one node may be waiting for their first bytes. The budget limits the others.
+const maxHeadless = 2048
 
 // Passed wraps mesh, the listener to which nodes without keys pass their clients' TLS streams. The connections that it
 // returns have the client's address as RemoteAddr. While this node holds no keys, it refuses all streams.
@@ -38,16 +42,25 @@ type passedListener struct {
 	// senders maps a node's mesh address to the ID of the process that passed its latest stream. A new ID means that
 	// the node's agent was replaced.
 	senders sync.Map
+	// headless maps a node's mesh address to an *atomic.Int32, which counts its streams in admit.
+	headless sync.Map
 }
 
 // admit reads the beginning of a stream, and hands the rest to Accept.
 func (l *passedListener) admit(ctx context.Context, c net.Conn, holdsKeys bool) {
+	node, _, _ := net.SplitHostPort(c.RemoteAddr().String())
+	counter, _ := l.headless.LoadOrStore(node, new(atomic.Int32))
+	headless := counter.(*atomic.Int32)
+	defer headless.Add(-1)
+	if headless.Add(1) > maxHeadless {
+		_ = c.Close()
+		return
+	}
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	_ = c.SetDeadline(time.Now().Add(passTimeout))
 	process, client, err := readHead(c)
 	stillOpen := stop()
 	if stillOpen && holdsKeys && err == nil {
-		node, _, _ := net.SplitHostPort(c.RemoteAddr().String())
 		l.senders.Store(node, process)
 		replaced := func() bool { latest, _ := l.senders.Load(node); return latest != process }
 		select {
