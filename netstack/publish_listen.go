@@ -38,7 +38,11 @@ type publishedPort struct {
 	// accepted is when a backend has last accepted a client.
 	accepted atomic.Pointer[time.Time]
 
-	open []publishedListener // guarded by publisher.mu
+	// publisher.mu guards these.
+	open []publishedListener
+	// inUse names the process that has the port, as of inUseAt. The search takes seconds if there are many sockets.
+	inUse   error
+	inUseAt time.Time
 }
 
 // publishedListener is a published port at one address; the zero Addr is all addresses.
@@ -79,10 +83,15 @@ func (p *publishedPort) listen(round *listenRound) error {
 		case err == nil:
 			p.open = append(p.open, l)
 		case len(table.at) > 0 && errors.Is(err, syscall.EADDRNOTAVAIL):
-			missing = round.explain(p.key, at, err)
+			missing = explainListen(p.key, at, err)
+		case errors.Is(err, syscall.EADDRINUSE):
+			errs = append(errs, p.explainInUse(round, at))
 		default:
-			errs = append(errs, round.explain(p.key, at, err))
+			errs = append(errs, explainListen(p.key, at, err))
 		}
+	}
+	if len(errs) == 0 {
+		p.inUse = nil
 	}
 	if len(errs) == 0 && len(p.open) == 0 && table.host {
 		return missing
@@ -146,12 +155,14 @@ func (p *publishedPort) accept(ln net.Listener) error {
 }
 
 const (
-	// A service with more than largeRange ports leaves an eighth of the descriptors to the node's connections, up to
+	// A service with largeRange ports or more leaves an eighth of the descriptors to the node's connections, up to
 	// maxSparedFiles.
-	largeRange     = 64
+	largeRange     = 100
 	maxSparedFiles = 1024
-	// maxOwnerSearches is for how many ports of a round the process is named. Each search reads all of /proc.
+	// maxOwnerSearches is for how many ports of a round the process is named. Each search reads all of /proc, so
+	// its result is kept for ownerMemory.
 	maxOwnerSearches = 4
+	ownerMemory      = 10 * time.Minute
 )
 
 // listenRound is one attempt to open all ports.
@@ -167,17 +178,19 @@ func newListenRound(b *budget.Budget) *listenRound {
 
 // mayOpen reports whether the node can spare a descriptor for a port.
 func (r *listenRound) mayOpen(port *portTable) bool {
-	return port.servicePorts <= largeRange || r.budget.FreeFiles() > r.spared
+	return port.servicePorts < largeRange || r.budget.FreeFiles() > r.spared
 }
 
-func (r *listenRound) explain(key portKey, at netip.Addr, err error) error {
-	if errors.Is(err, syscall.EADDRINUSE) {
-		r.searches++
-		if r.searches > maxOwnerSearches {
-			return portInUse(key, "")
-		}
+// explainInUse returns the error for a port that another socket has at an address.
+func (p *publishedPort) explainInUse(round *listenRound, at netip.Addr) error {
+	round.searches++
+	if round.searches > maxOwnerSearches {
+		return portInUse(p.key, "")
 	}
-	return explainListen(key, at, err)
+	if p.inUse == nil || time.Since(p.inUseAt) > ownerMemory {
+		p.inUse, p.inUseAt = portInUse(p.key, portOwner(p.key, at)), time.Now()
+	}
+	return p.inUse
 }
 
 // portInUse returns the error for a port that another socket has. owner may be "".
@@ -202,8 +215,7 @@ func explainListen(key portKey, at netip.Addr, err error) error {
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return fmt.Errorf("port %d: this host has no address %s to publish on", key.port, at)
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
-		return fmt.Errorf("port %d: too many open files: raise the limit (ulimit -n) or publish fewer ports: %w",
-			key.port, err)
+		return fmt.Errorf("port %d: too many open files: raise the limit (ulimit -n) or publish fewer ports", key.port)
 	case errors.Is(err, context.Canceled):
 		return fmt.Errorf("port %d: %w", key.port, context.Canceled)
 	}
