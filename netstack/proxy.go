@@ -330,6 +330,11 @@ func (r *proxyRun) done() { r.flows.Done() }
 
 // admit reports whether the budget has room for a TCP connection. If so, release must follow.
 func (r *proxyRun) admit(c budget.Claim) bool {
+	if r.proxy.budget.Lack(c) != "" {
+		r.egress.udp.makeRoom(c)
+		r.publish.udp.makeRoom(c)
+		r.publish.peer.udp.makeRoom(c)
+	}
 	ok := r.proxy.budget.Admit(c)
 	if ok {
 		r.admitted.Add(1)

@@ -215,7 +215,8 @@ func explainListen(key portKey, at netip.Addr, err error) error {
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return fmt.Errorf("port %d: this host has no address %s to publish on", key.port, at)
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
-		return fmt.Errorf("port %d: too many open files: raise the limit (ulimit -n) or publish fewer ports", key.port)
+		return fmt.Errorf("port %d: too many open files: raise the limit (ulimit -Hn, or LimitNOFILE in the node's "+
+			"unit) well above the number of ports, and restart the node", key.port)
 	case errors.Is(err, context.Canceled):
 		return fmt.Errorf("port %d: %w", key.port, context.Canceled)
 	}

@@ -42,7 +42,7 @@ func (f *udpFlow) entry() (udpClient, budget.Claim, *udpTimer) {
 
 // udpClaim returns the claim of a flow to a task.
 func udpClaim(service string, client netip.Addr) budget.Claim {
-	return budget.Claim{Service: service, Client: client, Bytes: udpFlowCost, Preferred: true}
+	return budget.Claim{Service: service, Client: client, Bytes: udpFlowCost}
 }
 
 func (f *udpFlow) close() {

@@ -76,7 +76,7 @@ func TestBacklogMemory(t *testing.T) {
 	}
 }
 
-// Connections that wake up together beyond the limit keep no goroutines, and a stalled one keeps no turn.
+// Connections that wake up together beyond the limit keep no goroutines, and stalled ones hold up no other.
 func TestCrowdOfSplices(t *testing.T) {
 	const clients = crowdTurns + 8
 	w, n, _, task, _ := twoNodes(t)
@@ -114,6 +114,20 @@ func TestCrowdOfSplices(t *testing.T) {
 		defer crowd.mu.Unlock()
 		return crowd.lingering.Load() == crowd.limit && crowd.turns == 0
 	})
+}
+
+// A direction whose first step has to wait for its peer passes its turn on.
+func TestWaitingEndsTheTurn(t *testing.T) {
+	memory := budget.New(0)
+	h := &half{memory: backlogMemory{budget: memory}, place: crowdPlace{crowd: newSpliceCrowd(memory), run: func() {}}}
+	h.place.wake()
+	if h.place.crowd.turns != 1 {
+		t.Fatal("the direction has no turn")
+	}
+	h.beforeWait()
+	if h.place.crowd.turns != 0 {
+		t.Error("it has kept its turn")
+	}
 }
 
 func TestServicesTakeTurnsInACrowd(t *testing.T) {

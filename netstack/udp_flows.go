@@ -126,29 +126,52 @@ func (t *udpFlows[K, F]) release(claim budget.Claim) {
 }
 
 // reserve takes a place in the table. If that is full, it first ends an eighth of the flows, so that the next new flows
-// need no scan. If only the service's share of the budget is used up, it does so with the flows of that service.
+// need no scan. If only a share of the budget is used up, it does so with the flows that count for that share.
 func (t *udpFlows[K, F]) reserve(claim budget.Claim) bool {
 	t.roomMu.Lock()
 	defer t.roomMu.Unlock()
 	full := func() bool { return t.places.Load() >= int64(t.size) }
 	if full() {
 		t.evict(t.list())
-	} else if t.budget.Lack(claim) != "" && time.Since(t.fruitless) > rescanPause {
-		own := slices.DeleteFunc(t.list(), func(f F) bool {
-			_, other, _ := f.entry()
-			return other.Service != claim.Service
-		})
-		if len(own) >= minEvictable {
-			t.evict(own)
-		} else {
-			t.fruitless = time.Now()
-		}
+	} else {
+		t.evictOwnLocked(claim, func(F) bool { return true })
 	}
 	if full() {
 		return false
 	}
 	t.places.Add(1)
 	return true
+}
+
+// makeRoom ends flows that are not in use, if they keep the budget from admitting a connection. A task does not say
+// when it closes a UDP socket.
+func (t *udpFlows[K, F]) makeRoom(claim budget.Claim) {
+	t.roomMu.Lock()
+	defer t.roomMu.Unlock()
+	now := time.Now()
+	t.evictOwnLocked(claim, func(f F) bool {
+		_, _, timer := f.entry()
+		return !timer.inUse(now)
+	})
+}
+
+// evictOwnLocked does nothing if the budget has room for a claim. Otherwise it evicts among the dispensable flows of
+// the claim's service, or of its client if that is who has too much. The caller holds roomMu.
+func (t *udpFlows[K, F]) evictOwnLocked(claim budget.Claim, dispensable func(F) bool) {
+	lack := t.budget.Lack(claim)
+	if lack == "" || time.Since(t.fruitless) < rescanPause {
+		return
+	}
+	own := slices.DeleteFunc(t.list(), func(f F) bool {
+		_, other, _ := f.entry()
+		otherClient := budget.ClientOf(other.Client) != budget.ClientOf(claim.Client)
+		return other.Service != claim.Service || (lack == budget.ClientShare && otherClient) || !dispensable(f)
+	})
+	if len(own) >= minEvictable {
+		t.evict(own)
+	} else {
+		t.fruitless = time.Now()
+	}
 }
 
 // evict ends an eighth of the flows.

@@ -95,6 +95,42 @@ func TestUDPFlowsReplaceThoseOfTheirService(t *testing.T) {
 	}
 }
 
+// The flows of a task's closed UDP sockets do not keep it from connecting.
+func TestIdleUDPFlowsMakeRoomForConnections(t *testing.T) {
+	n, task, _, _ := egressWorld(t)
+	r, b := n.proxy.live.Load(), n.proxy.budget
+	b.SetAside(b.FreeFiles() - 4*minEvictable)
+	for port := uint16(1); b.Lack(r.egress.claimOf(task.addr, udpFlowCost)) == ""; port++ {
+		r.egress.udp.of(netip.AddrPortFrom(task.addr, port)).timer.reply()
+	}
+	for range minEvictable {
+		c, err := task.dial(t.Context(), "203.0.113.9:80")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.abort()
+	}
+}
+
+// A client whose connections use up its share cannot end the flows of others.
+func TestGreedyClientEvictsNoOthers(t *testing.T) {
+	b := budget.New(32 << 20)
+	table := newUDPFlows[string, *namedFlow](b, clientUDPShare, math.MaxInt)
+	for i := range 2 * minEvictable {
+		f := &namedFlow{name: fmt.Sprint("a", i)}
+		_, claim, _ := f.entry()
+		table.acquire(claim)
+		table.put(f)
+	}
+	_, greedy, _ := (&namedFlow{name: "z"}).entry()
+	for b.Lack(greedy) == "" {
+		b.Charge(greedy)
+	}
+	if table.acquire(greedy) || table.count() != 2*minEvictable {
+		t.Errorf("the table has %d flows", table.count())
+	}
+}
+
 // Each scan of a full table makes room for many flows, even if the new flows' owners already have some.
 func TestUDPTableIsRarelyScanned(t *testing.T) {
 	const size, flows = 800, 8000

@@ -46,7 +46,7 @@ func shortageText(s ownapi.Shortage, ofService, budgetSize string) string {
 	case budget.ClientShare:
 		return fmt.Sprintf("%s, because one client uses too much of its file descriptors or its memory budget for "+
 			"traffic (%s): if its log names a client that you do not expect, block it in your firewall; otherwise "+
-			"add memory", refused, budgetSize)
+			"raise the limit on open files if the log shows few free ones, or add memory", refused, budgetSize)
 	case budget.UDPFlows:
 		return fmt.Sprintf("keeps ending UDP flows%s that are in use, to stay within its memory budget for traffic "+
 			"(%s): add memory, or spread the clients over more nodes", ofService, budgetSize)

@@ -52,7 +52,7 @@ func checkSizes(v state.View, ops []state.Op) error {
 	including := "room for what the swarm adds"
 	switch o.Kind() {
 	case state.KindService:
-		including = "a copy for its tasks, and the spec before an update"
+		including = "a copy for its tasks, and the spec before an update. So keep the spec below 500 KiB"
 	case state.KindDeploy:
 		including = "all services of the stack"
 	}

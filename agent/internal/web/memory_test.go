@@ -143,15 +143,24 @@ func TestFullServiceLeavesRoom(t *testing.T) {
 		return false
 	})
 	n.sites("other", "b.test:80,http")
-	n.task("other", "u", func(http.ResponseWriter, *http.Request) {})
+	var served atomic.Int64
+	n.task("other", "u", func(_ http.ResponseWriter, r *http.Request) {
+		served.Add(1)
+		<-r.Context().Done()
+	})
 	tunnels := 0
-	for status(n.raw(byte(2+tunnels%250), upgrade)) == http.StatusSwitchingProtocols {
+	for status(n.raw(byte(2+tunnels%190), upgrade)) == http.StatusSwitchingProtocols {
 		tunnels++
 	}
 	if cost := smallBudget / tunnels; cost > 100<<10 || cost < connCost+tunnelCost {
 		t.Errorf("%d tunnels fit", tunnels)
 	}
-	n.want("200 ", "http://b.test/")
+	for visitor := range int64(6) {
+		n.raw(byte(200+visitor), "GET / HTTP/1.1\r\nHost: b.test\r\n\r\n")
+		polltest.Within(t, patience, "the other service's visitor is served", func() bool {
+			return served.Load() > visitor
+		})
+	}
 	if s := n.cfg.Budget.State().Shortages; len(s) != 1 || s[0].Service != "s" || s[0].Cause != budget.NoMemory {
 		t.Errorf("the budget reports %+v", s)
 	}

@@ -104,6 +104,10 @@ func TestClientHasAShareOfEachService(t *testing.T) {
 	if got := fill(b, balancer).Bytes; got < size/8 {
 		t.Errorf("with another service, the client gets %d KiB", got>>10)
 	}
+	fill(b, preferred(balancer))
+	if lack := b.Lack(preferred(balancer)); lack != NoMemory {
+		t.Errorf("a preferred client lacks %q", lack)
+	}
 }
 
 func TestFilesThatAreSetAside(t *testing.T) {

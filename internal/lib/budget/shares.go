@@ -35,7 +35,7 @@ func (h holdings) lack(n int64, preferred bool, exhausted Cause) Cause {
 		return exhausted
 	case h.client == 0, hasLittle, withinShare:
 		return ""
-	case h.client >= capacity/16:
+	case !preferred && h.client >= capacity/16: // nobody would block a task or their own proxy
 		return ClientShare
 	}
 	return exhausted

@@ -16,7 +16,7 @@ const (
 	// NoMemory and NoFiles: the service has all the memory, or all the descriptors, that it can get.
 	NoMemory Cause = "memory"
 	NoFiles  Cause = "files"
-	// ClientShare: one client has a large part of that.
+	// ClientShare: one client that is not preferred has a large part of that.
 	ClientShare Cause = "client"
 	// UDPFlows: a flow that was still in use had to make room for a new one.
 	UDPFlows Cause = "udp-flows"

@@ -1,12 +1,13 @@
 package dataplane
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
-	"golang.org/x/time/rate"
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/usage"
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
@@ -31,8 +32,8 @@ func newBudget() *budget.Budget {
 // traffic, until ctx ends.
 func (p *Plane) watchBudget(ctx context.Context) {
 	defer gcpolicy.CountTraffic(0, p.Budget.Size())
-	warn := rate.Sometimes{Interval: time.Minute}
-	for seen := uint64(0); ctxtime.Sleep(ctx, budgetPause) == nil; {
+	logged := map[loggedShortage]time.Time{}
+	for ctxtime.Sleep(ctx, budgetPause) == nil {
 		select {
 		case <-p.Budget.Changed():
 		case <-ctx.Done():
@@ -40,20 +41,37 @@ func (p *Plane) watchBudget(ctx context.Context) {
 		}
 		state := p.Budget.State()
 		gcpolicy.CountTraffic(state.Used, state.Size)
-		if state.Refusals > seen {
-			seen = state.Refusals
-			warn.Do(func() { p.logShortages(state) })
-		}
+		p.logRefusals(state, logged)
 	}
 }
 
-func (p *Plane) logShortages(state budget.State) {
-	services := p.Assignments.Get().Services
+type loggedShortage struct {
+	service string
+	cause   budget.Cause
+}
+
+// logRefusals writes a line a minute for each service and cause. logged has when it last did.
+func (p *Plane) logRefusals(state budget.State, logged map[loggedShortage]time.Time) {
+	maps.DeleteFunc(logged, func(_ loggedShortage, at time.Time) bool { return time.Since(at) > time.Minute })
 	for _, s := range state.Shortages {
-		if s.Client.IsValid() {
-			p.cfg.Settings.Logger.Warn("refuse traffic: the memory budget, or a client's share, is used up",
-				"addr", s.Client, "used", state.Used, "budget", state.Size, "service", services[s.Service].Name,
-				"cause", s.Cause)
+		key := loggedShortage{s.Service, s.Cause}
+		if _, recently := logged[key]; recently || !s.Client.IsValid() {
+			continue
+		}
+		logged[key] = time.Now()
+		p.cfg.Settings.Logger.Warn("refuse traffic: a share of the memory budget or of the file descriptors is used up",
+			"service", p.serviceName(s.Service), "cause", s.Cause, "addr", s.Client,
+			"used", state.Used, "budget", state.Size, "free_files", p.Budget.FreeFiles())
+	}
+}
+
+// serviceName returns the name of a service that this node has a port or a task of, and otherwise its ID.
+func (p *Plane) serviceName(id string) string {
+	assigned := p.Assignments.Get()
+	for _, t := range assigned.Tasks {
+		if t.Task.ServiceID == id {
+			return t.Task.ServiceName
 		}
 	}
+	return cmp.Or(assigned.Services[id].Name, id)
 }
