@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 	"unsafe"
@@ -24,6 +25,7 @@ type hostConn struct {
 	deadline time.Time // for reading
 	reader   socketReader
 	writer   socketWriter
+	writes   atomic.Int32 // calls of Write that have not returned
 
 	nap nap
 
@@ -62,6 +64,31 @@ func (c *hostConn) Close() error {
 	c.mu.Unlock()
 	defer c.nap.end()
 	return c.TCPConn.Close()
+}
+
+// Write implements net.Conn. It keeps a reset for Read, because the kernel reports it only once.
+func (c *hostConn) Write(b []byte) (int, error) {
+	c.writes.Add(1)
+	defer c.writes.Add(-1)
+	n, err := c.TCPConn.Write(b)
+	if errno, ok := errors.AsType[syscall.Errno](err); ok && errno != unix.EPIPE {
+		_ = c.noteFailure(errno)
+	}
+	return n, err
+}
+
+// Read implements net.Conn. It returns io.EOF only if the peer has closed its side.
+func (c *hostConn) Read(b []byte) (int, error) {
+	n, err := c.TCPConn.Read(b)
+	if err != io.EOF {
+		return n, err
+	}
+	// A write may just have got the reset. One that waits for room has not.
+	tcpconn.Await(func() (int64, bool) { return 0, c.writes.Load() == 0 || c.unacknowledged() > 0 })
+	if failure := c.noteFailure(nil); failure != nil {
+		return 0, &net.OpError{Op: "read", Net: "tcp", Addr: c.RemoteAddr(), Err: os.NewSyscallError("read", failure)}
+	}
+	return 0, io.EOF
 }
 
 // Quiet reports whether a Read would wait: the connection is open, and has no data.

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
 // hostPair returns the two ends of a connection of the host.
@@ -106,5 +108,19 @@ func TestReadChunkIsInterrupted(t *testing.T) {
 	defer chunks.Put(chunk)
 	if got := string((*chunk)[:n]); got != "hello" {
 		t.Errorf("got %q", got)
+	}
+}
+
+// A site's client that resets its connection is no clean end for the reader, even if a write has found out first.
+func TestReadAfterAWriteHasGotTheReset(t *testing.T) {
+	c, peer := hostPair(t)
+	_ = peer.SetLinger(0)
+	_ = peer.Close()
+	polltest.Until(t, "a write fails", func() bool {
+		_, err := c.Write([]byte{1})
+		return err != nil
+	})
+	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the reader gets %v", err)
 	}
 }

@@ -52,8 +52,9 @@ func switchProtocols(client *bufio.ReadWriter, header http.Header, task io.Write
 	if err := client.Flush(); err != nil {
 		return err
 	}
-	early, _ := client.Peek(client.Reader.Buffered())
-	_, _ = task.Write(early) // if the task has closed, the client still gets what it has sent
+	if early, _ := client.Peek(client.Reader.Buffered()); len(early) > 0 {
+		_, _ = task.Write(early) // the reader learns of a failure, after what the task has sent
+	}
 	return nil
 }
 
@@ -100,7 +101,6 @@ func (from *tunnelEnd) copyTo(to *tunnelEnd, memory *budget.Budget) {
 		if err == nil {
 			continue
 		}
-		// The kernel reports a reset only once. If the writer has got it, the reader sees an ordinary end.
 		if broken := from.finish(); broken || err != io.EOF {
 			tcpconn.Reset(to.conn)
 			tcpconn.Abort(from.conn)
