@@ -135,7 +135,7 @@ func closeSockets(fds []int) {
 type socketFiles struct {
 	limit  int64
 	used   atomic.Int64
-	budget *budget.Budget
+	budget *budget.Account
 }
 
 // openFileLimit returns how many descriptors this process may open, or 0 if that is unknown.

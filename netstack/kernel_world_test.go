@@ -39,7 +39,7 @@ type nearWorld struct {
 	server *net.TCPListener
 	link   *Link
 	ports  *machine // keeps the published ports for the next agent
-	budget *budget.Budget
+	budget *budget.Account
 	flows  []FlowKey // the next agent finds them in the task
 	// fenced is for the newest agent. The leases of earlier ones have run out.
 	fenced      *atomic.Bool
@@ -144,7 +144,7 @@ func (w *nearWorld) openSockets(_ context.Context, family int) (fds []int, err e
 func (w *nearWorld) startAgent() (old *testAgent) {
 	t, fenced := w.t, new(atomic.Bool)
 	n, err := New(Config{
-		Sockets: w, Budget: w.budget, Registry: prometheus.NewPedanticRegistry(),
+		Sockets: w, Budget: w.budget.Released(), Registry: prometheus.NewPedanticRegistry(),
 		Fenced: func(string) bool { return fenced.Load() },
 	})
 	if err != nil {

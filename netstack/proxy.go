@@ -34,7 +34,7 @@ type proxy struct {
 	tables    func() *tables
 	outside   Outside
 	uplink    *uplink // nil with a Config.Outside
-	budget    *budget.Budget
+	budget    *budget.Account
 	limits    dialLimits
 	metrics   *proxyMetrics
 	pairs     pairTable // of published ports
@@ -78,7 +78,7 @@ func newProxy(cfg Config, tables func() *tables) (*proxy, error) {
 		log:       cfg.Logger.With("component", "netstack"),
 		tables:    tables,
 		outside:   cfg.Outside,
-		budget:    cmp.Or(cfg.Budget, budget.ForMemory(0)),
+		budget:    cmp.Or(budget.AccountOf(cfg.Budget), budget.ForMemory(0)),
 		limits:    defaultDialLimits,
 		metrics:   newProxyMetrics(cfg.Registry),
 		resolvers: dns.NewResolvConf(resolvConf, cfg.Resolvers),

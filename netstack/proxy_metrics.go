@@ -60,7 +60,7 @@ func (m *proxyMetrics) evictionsOf(kind string) func(int) {
 }
 
 // countRefusals exports the totals of a budget.
-func countRefusals(reg prometheus.Registerer, b *budget.Budget) {
+func countRefusals(reg prometheus.Registerer, b *budget.Account) {
 	for _, cause := range budget.Causes() {
 		promauto.With(reg).NewCounterFunc(prometheus.CounterOpts{
 			Name: "meshswarm_netstack_shortages_total",

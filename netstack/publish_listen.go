@@ -167,12 +167,12 @@ const (
 
 // listenRound is one attempt to open all ports.
 type listenRound struct {
-	budget   *budget.Budget
+	budget   *budget.Account
 	spared   int64 // descriptors
 	searches int
 }
 
-func newListenRound(b *budget.Budget) *listenRound {
+func newListenRound(b *budget.Account) *listenRound {
 	return &listenRound{budget: b, spared: min(openFileLimit()/8, maxSparedFiles)}
 }
 

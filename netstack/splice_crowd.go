@@ -29,7 +29,7 @@ type spliceCrowd struct {
 	services []string
 }
 
-func newSpliceCrowd(b *budget.Budget) *spliceCrowd {
+func newSpliceCrowd(b *budget.Account) *spliceCrowd {
 	return &spliceCrowd{limit: b.Size() / lingerShare / goroutineCost, waiting: map[string][]*crowdPlace{}}
 }
 

@@ -18,7 +18,7 @@ const (
 // straight through, they are empty and cost nothing. If the budget has no room, they shrink, which slows the sender
 // down. Only the direction's goroutine uses it.
 type backlogMemory struct {
-	budget *budget.Budget
+	budget *budget.Account
 	claim  budget.Claim
 	// from and to are the two connections, or nil for those that are not in the stack.
 	from, to *stackConn
@@ -26,7 +26,7 @@ type backlogMemory struct {
 	lean     bool // the buffers have shrunk
 }
 
-func newBacklogMemory(b *budget.Budget, owner budget.Claim, dst, src duplex) backlogMemory {
+func newBacklogMemory(b *budget.Account, owner budget.Claim, dst, src duplex) backlogMemory {
 	m := backlogMemory{budget: b, claim: budget.Claim{Service: owner.Service, Client: owner.Client, Preferred: true}}
 	m.from, _ = src.(*stackConn)
 	m.to, _ = dst.(*stackConn)

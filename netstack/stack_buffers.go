@@ -22,7 +22,7 @@ const reclaimEvery = time.Second
 // stackBuffers lets the buffers of a stack's connections grow within the node's budget, as tcp_mem does on Linux.
 // gVisor only limits each connection by itself. Safe for concurrent use.
 type stackBuffers struct {
-	budget  *budget.Budget
+	budget  *budget.Account
 	clock   tcpip.Clock
 	large   atomic.Int32 // the receive buffers above thriftyBuffer
 	crowded atomic.Bool  // at least crowd readers had stalled at the last search
@@ -45,7 +45,7 @@ type handshake struct {
 	at  tcpip.MonotonicTime
 }
 
-func newStackBuffers(b *budget.Budget, clock tcpip.Clock) *stackBuffers {
+func newStackBuffers(b *budget.Account, clock tcpip.Clock) *stackBuffers {
 	return &stackBuffers{
 		budget: b, clock: clock, reclaimed: clock.NowMonotonic(),
 		grown: map[grownBuffer]struct{}{}, shortest: map[netip.Addr]handshake{},

@@ -68,7 +68,7 @@ type timedFlow[K comparable] interface {
 // udpFlows is a table of UDP flows. One service or client may fill it, but keeps only its share once others need room.
 // Safe for concurrent use.
 type udpFlows[K comparable, F timedFlow[K]] struct {
-	budget *budget.Budget
+	budget *budget.Account
 	// removed, if set, is called with mu held for each flow that leaves the table.
 	removed func(F)
 	// evicted, if set, is told how many flows were ended to make room.
@@ -96,7 +96,7 @@ const (
 
 // newUDPFlows returns a table that takes a quarter of the budget at most, because anybody can forge the senders of
 // datagrams. share is what a client keeps of a full table.
-func newUDPFlows[K comparable, F timedFlow[K]](b *budget.Budget, share, size int) *udpFlows[K, F] {
+func newUDPFlows[K comparable, F timedFlow[K]](b *budget.Account, share, size int) *udpFlows[K, F] {
 	size = int(min(int64(size), b.Size()/4/udpFlowCost))
 	return &udpFlows[K, F]{size: size, share: min(share, size/2), budget: b, flows: map[K]F{}}
 }

@@ -37,7 +37,7 @@ const lingerTime = 30 * time.Second
 
 // clients has the connections of all clients.
 type clients struct {
-	budget *budget.Budget
+	budget *budget.Account
 
 	mu    sync.Mutex
 	conns map[*conn]struct{}

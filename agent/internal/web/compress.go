@@ -29,7 +29,7 @@ var compressibleTypes = []string{
 type compressor struct {
 	http.ResponseWriter
 	in     *http.Request
-	budget *budget.Budget
+	budget *budget.Account
 	gzip   *gzip.Writer // nil unless the response is compressed
 }
 

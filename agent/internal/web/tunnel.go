@@ -70,7 +70,7 @@ type tunnelEnd struct {
 
 // join copies between a client and a task until both have ended. The end of one direction becomes a half-close. If one
 // side breaks, the other is reset once it has what came before. The end of ctx resets both.
-func join(ctx context.Context, memory *budget.Budget, clientConn, taskConn net.Conn, silence time.Duration) {
+func join(ctx context.Context, memory *budget.Account, clientConn, taskConn net.Conn, silence time.Duration) {
 	abort := func() {
 		tcpconn.Abort(clientConn)
 		tcpconn.Abort(taskConn)
@@ -89,7 +89,7 @@ func join(ctx context.Context, memory *budget.Budget, clientConn, taskConn net.C
 }
 
 // copyTo passes on what an end sends, and then how it has ended.
-func (from *tunnelEnd) copyTo(to *tunnelEnd, memory *budget.Budget) {
+func (from *tunnelEnd) copyTo(to *tunnelEnd, memory *budget.Account) {
 	buffer := tunnelBuffer{from: from.conn, memory: memory}
 	defer buffer.release()
 	for {

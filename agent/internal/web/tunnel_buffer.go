@@ -21,7 +21,7 @@ const (
 // the budget can spare that.
 type tunnelBuffer struct {
 	from   net.Conn
-	memory *budget.Budget
+	memory *budget.Account
 	small  [messageBuffer]byte
 	large  *[copyBuffer]byte
 	filled bool // the last read has filled small

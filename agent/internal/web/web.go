@@ -58,7 +58,7 @@ type Config struct {
 	// Keys may be nil: then every TLS handshake fails.
 	Keys Keys
 	// Budget limits the memory of connections and requests. The default suits a large machine.
-	Budget *budget.Budget
+	Budget *budget.Account
 	// Record takes the requests that have failed, and all of a site with the option log.
 	// It must not wait, and may be nil.
 	Record func(site logs.Source, r logs.Request)

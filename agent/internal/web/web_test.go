@@ -62,7 +62,7 @@ func newNodeOn(t testing.TB, p *pipes, change ...func(*limits)) *node {
 // newNodeWithin returns a node with a budget of some bytes.
 func newNodeWithin(t testing.TB, size int64) *node { return startNode(t, nil, budget.New(size)) }
 
-func startNode(t testing.TB, p *pipes, b *budget.Budget, change ...func(*limits)) *node {
+func startNode(t testing.TB, p *pipes, b *budget.Account, change ...func(*limits)) *node {
 	n := &node{t: t, pipes: p, tasks: map[netip.Addr]string{}}
 	n.a = state.Assignments{Services: map[string]state.AssignedService{}, Endpoints: map[string]state.Endpoint{}}
 	sample := httptest.NewTLSServer(nil)

@@ -70,8 +70,8 @@ type clientKey struct {
 	client  netip.Prefix
 }
 
-// Budget is the account of one node. It is safe for concurrent use.
-type Budget struct {
+// Account is the budget of one node. It is safe for concurrent use.
+type Account struct {
 	size    int64
 	changed chan struct{}
 
@@ -86,15 +86,15 @@ type Budget struct {
 }
 
 // New returns a budget of so many bytes, and any number of descriptors.
-func New(size int64) *Budget {
-	return &Budget{
+func New(size int64) *Account {
+	return &Account{
 		size: size, files: math.MaxInt32, changed: make(chan struct{}, 1),
 		services: map[string]amount{}, clients: map[clientKey]amount{},
 	}
 }
 
 // ForMemory returns the budget of a node that can use so much memory. 0 means that the amount is unknown.
-func ForMemory(total uint64) *Budget {
+func ForMemory(total uint64) *Account {
 	if total == 0 {
 		total = unknownMemory
 	}
@@ -103,7 +103,7 @@ func ForMemory(total uint64) *Budget {
 
 // WithFileLimit limits a new budget to the descriptors that a process with this RLIMIT_NOFILE can spare, and returns
 // it.
-func (b *Budget) WithFileLimit(open uint64) *Budget {
+func (b *Account) WithFileLimit(open uint64) *Account {
 	limit := int64(min(open, math.MaxInt32))
 	b.files = limit - max(limit/ownFileShare, minOwnFiles)
 	return b
@@ -119,7 +119,7 @@ func ClientOf(addr netip.Addr) netip.Prefix {
 
 // Admit takes a claim if the shares of its service and its client allow it, and reports whether the work may begin.
 // Otherwise it counts a refusal.
-func (b *Budget) Admit(c Claim) bool {
+func (b *Account) Admit(c Claim) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if cause := b.lackLocked(c); cause != "" {
@@ -132,13 +132,13 @@ func (b *Budget) Admit(c Claim) bool {
 }
 
 // Lack returns why Admit would refuse a claim, or "". It counts nothing, so the caller can make room first.
-func (b *Budget) Lack(c Claim) Cause {
+func (b *Account) Lack(c Claim) Cause {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.lackLocked(c)
 }
 
-func (b *Budget) lackLocked(c Claim) Cause {
+func (b *Account) lackLocked(c Claim) Cause {
 	service, client := b.services[c.Service], b.clients[clientKey{c.Service, ClientOf(c.Client)}]
 	memory := holdings{size: b.size, all: b.used.bytes, service: service.bytes, client: client.bytes}
 	if cause := memory.lack(c.Bytes, c.Preferred, NoMemory); cause != "" {
@@ -149,28 +149,28 @@ func (b *Budget) lackLocked(c Claim) Cause {
 }
 
 // Charge takes a claim even if that exceeds the budget.
-func (b *Budget) Charge(c Claim) {
+func (b *Account) Charge(c Claim) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.addLocked(c, c.Bytes, c.Files)
 }
 
 // Release gives back a claim of Admit or Charge.
-func (b *Budget) Release(c Claim) {
+func (b *Account) Release(c Claim) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.addLocked(c, -c.Bytes, -c.Files)
 }
 
 // Replace releases one claim and charges another, in one step.
-func (b *Budget) Replace(old, next Claim) {
+func (b *Account) Replace(old, next Claim) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.addLocked(old, -old.Bytes, -old.Files)
 	b.addLocked(next, next.Bytes, next.Files)
 }
 
-func (b *Budget) addLocked(owner Claim, bytes, files int64) {
+func (b *Account) addLocked(owner Claim, bytes, files int64) {
 	addTo(b.services, owner.Service, bytes, files)
 	addTo(b.clients, clientKey{owner.Service, ClientOf(owner.Client)}, bytes, files)
 	b.used.files += files
@@ -186,7 +186,7 @@ func addTo[K comparable](held map[K]amount, key K, bytes, files int64) {
 	held[key] = sum
 }
 
-func (b *Budget) useLocked(bytes int64) {
+func (b *Account) useLocked(bytes int64) {
 	b.used.bytes += bytes
 	if max(b.used.bytes-b.signalled, b.signalled-b.used.bytes) >= step {
 		b.signalled = b.used.bytes
@@ -196,7 +196,7 @@ func (b *Budget) useLocked(bytes int64) {
 
 // SetAside makes the budget smaller by descriptors that count for no service's share, such as listeners. A negative
 // number gives them back.
-func (b *Budget) SetAside(files int64) {
+func (b *Account) SetAside(files int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.files -= files
@@ -205,7 +205,7 @@ func (b *Budget) SetAside(files int64) {
 // Grow takes between least and most bytes for a buffer that has already grown by held bytes, and returns how many it
 // took. It returns 0 if it cannot spare least. No buffer gets more than a quarter of what is left for growth, so some
 // always remains for the next.
-func (b *Budget) Grow(held, least, most int64) int64 {
+func (b *Account) Grow(held, least, most int64) int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	left := min(b.size/2-b.grown, b.size-b.size/4-b.used.bytes)
@@ -219,7 +219,7 @@ func (b *Budget) Grow(held, least, most int64) int64 {
 }
 
 // Shrink gives back n bytes of Grow.
-func (b *Budget) Shrink(n int64) {
+func (b *Account) Shrink(n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.grown -= n
@@ -227,17 +227,17 @@ func (b *Budget) Shrink(n int64) {
 }
 
 // Size returns the bytes of the whole budget.
-func (b *Budget) Size() int64 { return b.size }
+func (b *Account) Size() int64 { return b.size }
 
 // Scarce reports whether more than half of the memory is in use, so that idle buffers should shrink.
-func (b *Budget) Scarce() bool {
+func (b *Account) Scarce() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.used.bytes > b.size/2
 }
 
 // FreeFiles returns how many descriptors are left for claims.
-func (b *Budget) FreeFiles() int64 {
+func (b *Account) FreeFiles() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.files - b.used.files
@@ -245,10 +245,10 @@ func (b *Budget) FreeFiles() int64 {
 
 // Changed returns a channel that is signalled after a refusal, and after the use has changed by a few MiB. It supports
 // only one reader.
-func (b *Budget) Changed() <-chan struct{} { return b.changed }
+func (b *Account) Changed() <-chan struct{} { return b.changed }
 
-// State describes a Budget at one moment.
-type State struct {
+// Report describes an Account at one moment.
+type Report struct {
 	// Size and Used are bytes.
 	Size, Used int64
 	// Refusals counts the calls of Admit that have failed. Refusing is set for a minute after each.
@@ -259,10 +259,10 @@ type State struct {
 }
 
 // State returns the present state.
-func (b *Budget) State() State {
+func (b *Account) State() Report {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s := State{Size: b.size, Used: b.used.bytes, Shortages: b.tally.current()}
+	s := Report{Size: b.size, Used: b.used.bytes, Shortages: b.tally.current()}
 	for cause, n := range b.tally.totals {
 		if cause.isRefusal() {
 			s.Refusals += n

@@ -27,7 +27,7 @@ func preferred(c Claim) Claim {
 }
 
 // fill admits a claim until it is refused, and returns the sum of what it has got.
-func fill(b *Budget, c Claim) Claim {
+func fill(b *Account, c Claim) Claim {
 	got := Claim{Service: c.Service, Client: c.Client}
 	for b.Admit(c) {
 		got.Bytes += c.Bytes
@@ -37,7 +37,7 @@ func fill(b *Budget, c Claim) Claim {
 }
 
 // crowd admits a claim for one new client after the other, and returns how many got it.
-func crowd(b *Budget, c Claim) (clients int) {
+func crowd(b *Account, c Claim) (clients int) {
 	for c.Client = client(0); b.Admit(c); c.Client = client(clients) {
 		clients++
 	}
@@ -205,7 +205,7 @@ func TestRefusalShowsForAMinute(t *testing.T) {
 			t.Error("a lack of growth, or a question, counts as a refusal")
 		}
 		b.Admit(all)
-		want := State{Size: size, Refusals: 1, Refusing: true}
+		want := Report{Size: size, Refusals: 1, Refusing: true}
 		want.Shortages = []Shortage{{Service: "s", Cause: NoMemory, Count: 1, Client: ClientOf(client(1))}}
 		if got := b.State(); !reflect.DeepEqual(got, want) || len(b.Changed()) == 0 {
 			t.Errorf("got %+v, want %+v and a signal", got, want)

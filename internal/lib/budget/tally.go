@@ -101,14 +101,14 @@ func (t *tally) current() []Shortage {
 }
 
 // Drop counts n datagrams, flows or attempts of a service that the node has given up.
-func (b *Budget) Drop(service string, cause Cause, n uint64) {
+func (b *Account) Drop(service string, cause Cause, n uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.tally.add(service, cause, netip.Prefix{}, n)
 }
 
 // Total returns how many refusals or drops have had a cause.
-func (b *Budget) Total(cause Cause) uint64 {
+func (b *Account) Total(cause Cause) uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.tally.totals[cause]

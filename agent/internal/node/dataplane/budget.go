@@ -19,7 +19,7 @@ import (
 const budgetPause = 50 * time.Millisecond
 
 // newBudget returns the budget that suits the limits of this process.
-func newBudget() *budget.Budget {
+func newBudget() *budget.Account {
 	b := budget.ForMemory(usage.OwnMemory(os.DirFS("/")).Total)
 	var open unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &open) != nil {
@@ -51,7 +51,7 @@ type loggedShortage struct {
 }
 
 // logRefusals writes a line a minute for each service and cause. logged has when it last did.
-func (p *Plane) logRefusals(state budget.State, logged map[loggedShortage]time.Time) {
+func (p *Plane) logRefusals(state budget.Report, logged map[loggedShortage]time.Time) {
 	maps.DeleteFunc(logged, func(_ loggedShortage, at time.Time) bool { return time.Since(at) > time.Minute })
 	for _, s := range state.Shortages {
 		key := loggedShortage{s.Service, s.Cause}

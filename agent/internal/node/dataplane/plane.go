@@ -65,7 +65,7 @@ type Plane struct {
 	Rekeyer     *Rekeyer
 	Web         *web.Server
 	// Budget limits the memory of Stack and Web together.
-	Budget *budget.Budget
+	Budget *budget.Account
 
 	cfg    Config
 	prober *prober
@@ -135,7 +135,7 @@ func (p *Plane) buildMesh() (err error) {
 	p.Stack, err = netstack.New(netstack.Config{
 		MTU:          config.DefaultMTU,
 		Sockets:      portSockets{c.Sockets},
-		Budget:       p.Budget,
+		Budget:       p.Budget.Released(),
 		PublishAddr:  s.Publish,
 		PortsChanged: c.PortsChanged,
 		Fenced:       c.Fenced,
