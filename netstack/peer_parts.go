@@ -10,7 +10,7 @@ import (
 const (
 	// maxPeerPayload is the most that fits into one datagram between nodes, after its header.
 	maxPeerPayload = 65507 - udpHeaderSize
-	// tailSize is how many bytes of a larger payload go ahead. The rest then fits, also if the client uses IPv6.
+	// tailSize is how many bytes of a larger payload go ahead. The rest then fits, even if the client uses IPv6.
 	tailSize   = 128
 	serialSize = 4
 	// maxTails limits the tails that wait for their bodies. More mean that bodies were lost.

@@ -165,7 +165,8 @@ func (t *udpFlows[K, F]) evictOwnLocked(claim budget.Claim, dispensable func(F) 
 	own := slices.DeleteFunc(t.list(), func(f F) bool {
 		_, other, _ := f.entry()
 		otherClient := budget.ClientOf(other.Client) != budget.ClientOf(claim.Client)
-		return other.Service != claim.Service || (lack == budget.ClientShare && otherClient) || !dispensable(f)
+		otherShare := other.Service != claim.Service || (lack == budget.ClientShare && otherClient)
+		return otherShare || !dispensable(f)
 	})
 	if len(own) >= minEvictable {
 		t.evict(own)

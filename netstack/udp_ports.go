@@ -62,7 +62,7 @@ func (h *heldPorts[K]) expire(now time.Time) {
 	maps.DeleteFunc(h.until, func(_ K, until time.Time) bool { return now.After(until) })
 }
 
-// ephemeralPorts returns among how many ports the host chooses that of a socket.
+// ephemeralPorts returns the size of the host's range of ephemeral ports.
 func ephemeralPorts() int {
 	const usual = 60999 - 32768 + 1
 	var first, last int

@@ -94,7 +94,7 @@ func (s *Sockets) MarkOptional(network, addr string) {
 	s.optional[socketName(network, addr)] = true
 }
 
-// Keep holds the sockets that are open now until Release, also if their owners close them. Optional ones take at most
+// Keep holds the sockets that are open now until Release, even if their owners close them. Optional ones take at most
 // half of the free descriptors, those with the lowest ports first.
 func (s *Sockets) Keep() error {
 	s.mu.Lock()

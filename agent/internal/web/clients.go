@@ -71,7 +71,7 @@ type conn struct {
 	opened  time.Time
 	inStack bool
 	// claim is what the connection holds of the budget, besides its uploads, until clients removes it. It counts for
-	// the service of site, which is that of its latest request. clients.mu guards claim.
+	// the service of site, where its latest request went. clients.mu guards claim.
 	claim   budget.Claim
 	site    atomic.Pointer[site]
 	uploads uploads

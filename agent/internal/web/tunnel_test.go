@@ -152,7 +152,7 @@ func TestCutTunnelIsReset(t *testing.T) {
 	}
 }
 
-// A client of HTTP/1.0 has only the end of the connection to tell whether a body is whole.
+// An HTTP/1.0 client can tell a whole body from a cut one only by how the connection ends.
 func TestCutResponseIsReset(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)

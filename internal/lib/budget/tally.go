@@ -43,7 +43,7 @@ type Shortage struct {
 	Service string
 	Cause   Cause
 	Count   uint64
-	// Client is that of the last refusal. It is invalid for drops.
+	// Client is who was refused last. It is invalid for drops.
 	Client netip.Prefix
 }
 
