@@ -90,6 +90,7 @@ func (r *Raft) watchLeader(ctx context.Context) error {
 				r.takeOver(ctx)
 			}
 		case <-look.C:
+			r.terms.observe(r.node.CurrentTerm())
 			last := r.node.LastContact()
 			if r.node.State() != hraft.Follower || last.IsZero() || last.Equal(rechecked) {
 				continue

@@ -101,7 +101,7 @@ func TestGolden(t *testing.T) {
 
 func ballotIn(mem *hraft.InmemStore) *stableStore {
 	inner := newSafeStore(disk{logs: mem, stable: mem})
-	return &stableStore{inner: inner, sealer: plainSealer{}, failStop: newFailStop()}
+	return newStableStore(inner, plainSealer{}, newFailStop(), "")
 }
 
 type sink struct{ io.Writer }

@@ -66,6 +66,10 @@ type Config struct {
 	// SnapshotThreshold is after how many log entries a snapshot is taken, and how many entries are kept after it,
 	// until the swarm's spec is known, which always sets them (agent/manager/bootstrap.go). Default 4096.
 	SnapshotThreshold uint64
+
+	// BeforeWrite, if not nil, is called before each synced write of the log, the term or the vote, and counts as a
+	// part of it. Tests block in it to make the disk slow. Calls may be concurrent.
+	BeforeWrite func()
 }
 
 const (
@@ -84,6 +88,7 @@ type Raft struct {
 	ready   chan struct{}
 	stopped chan struct{}
 	calls   inflight
+	terms   recentTerms
 	// faults is for tests: it wraps the disk.
 	faults func(disk) disk
 
@@ -93,6 +98,7 @@ type Raft struct {
 	trans  *transport
 	logs   hraft.LogStore
 	fsm    *fsm
+	writes *writeTimes
 
 	// placing is a lock (capacity 1) that allows one change of addresses at a time.
 	placing chan struct{}
@@ -173,6 +179,7 @@ func (r *Raft) Run(ctx context.Context) error {
 	r.trans = s.trans
 	r.logs = s.logs
 	r.fsm = s.fsm
+	r.writes = &s.store.writes
 	r.calls.open()
 	close(r.ready)
 

@@ -35,7 +35,9 @@ var errStalled = fmt.Errorf("the disk has not answered for %d seconds", stallLim
 // panics on invalid pages, and reading a mapped file that was truncated, or has unreadable blocks, is a memory fault.
 type safeStore struct {
 	hraft.LogStore
-	stable hraft.StableStore
+	stable      hraft.StableStore
+	beforeWrite func() // Config.BeforeWrite
+	writes      writeTimes
 
 	mu sync.Mutex
 	// calls in progress, with the ticks that each has lasted; no ticks are counted while the process is stopped
@@ -61,6 +63,18 @@ func (s *safeStore) call(op func() error) (err error) {
 		}
 	}()
 	return op()
+}
+
+// write is call for a synced write, and measures it.
+func (s *safeStore) write(op func() error) error {
+	end := s.writes.begin()
+	defer end()
+	return s.call(func() error {
+		if s.beforeWrite != nil {
+			s.beforeWrite()
+		}
+		return op()
+	})
 }
 
 // tick reports whether a call takes too long.
@@ -102,11 +116,11 @@ func (s *safeStore) GetLog(index uint64, l *hraft.Log) error {
 func (s *safeStore) StoreLog(l *hraft.Log) error { return s.StoreLogs([]*hraft.Log{l}) }
 
 func (s *safeStore) StoreLogs(logs []*hraft.Log) error {
-	return s.call(func() error { return s.LogStore.StoreLogs(logs) })
+	return s.write(func() error { return s.LogStore.StoreLogs(logs) })
 }
 
 func (s *safeStore) DeleteRange(from, to uint64) error {
-	return s.call(func() error { return s.LogStore.DeleteRange(from, to) })
+	return s.write(func() error { return s.LogStore.DeleteRange(from, to) })
 }
 
 // Get returns a value of the stable store, nil when there is none.
@@ -120,7 +134,7 @@ func (s *safeStore) Get(key []byte) (v []byte, err error) {
 
 // Set writes a value of the stable store.
 func (s *safeStore) Set(key, v []byte) error {
-	return s.call(func() error { return s.stable.Set(key, v) })
+	return s.write(func() error { return s.stable.Set(key, v) })
 }
 
 // stopTimeout is how long users of the disk may take to finish: as long as any call, because a busy machine is not a

@@ -213,7 +213,7 @@ func (s *Salvaged) countLost(log *safeStore, sealer Sealer, first, last uint64) 
 }
 
 func (s *Salvaged) ballot(d *safeStore, sealer Sealer) error {
-	store := &stableStore{inner: d, sealer: sealer, failStop: newFailStop()}
+	store := newStableStore(d, sealer, newFailStop(), "")
 	err := store.load()
 	s.Term = max(s.Term, store.now.term)
 	return err

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"sync"
 )
 
 // Keys of the stable store. The first three are hashicorp/raft's.
@@ -59,10 +58,18 @@ type stableStore struct {
 
 	learner
 
-	mu   sync.Mutex
+	// busy is a lock (capacity 1) for the fields below. Held during a write, a mutex would stop a virtual clock.
+	busy chan struct{}
 	now  ballot
 	next uint64 // the term of a vote whose candidate has not been set yet
 }
+
+func newStableStore(inner *safeStore, sealer Sealer, f *failStop, file string) *stableStore {
+	return &stableStore{inner: inner, sealer: sealer, failStop: f, file: file, busy: make(chan struct{}, 1)}
+}
+
+func (s *stableStore) lock()   { s.busy <- struct{}{} }
+func (s *stableStore) unlock() { <-s.busy }
 
 // load reads the ballot. A log without a ballot is new.
 func (s *stableStore) load() error {
@@ -91,8 +98,8 @@ func (s *stableStore) load() error {
 }
 
 func (s *stableStore) GetUint64(k []byte) (uint64, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.lock()
+	defer s.unlock()
 	switch string(k) {
 	case keyTerm:
 		return s.now.term, nil
@@ -103,8 +110,8 @@ func (s *stableStore) GetUint64(k []byte) (uint64, error) {
 }
 
 func (s *stableStore) Get(k []byte) ([]byte, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.lock()
+	defer s.unlock()
 	if string(k) != keyCandidate || s.now.candidate == nil {
 		return nil, errNotFound
 	}
@@ -114,8 +121,8 @@ func (s *stableStore) Get(k []byte) ([]byte, error) {
 // SetUint64 sets the current term, or the term of a vote. hashicorp/raft sets the vote's candidate right after that,
 // and answers only then, so both are written together.
 func (s *stableStore) SetUint64(k []byte, v uint64) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.lock()
+	defer s.unlock()
 	if string(k) == keyVoteTerm {
 		s.next = v
 		return nil
@@ -134,13 +141,13 @@ func (s *stableStore) Set(_, candidate []byte) error {
 	if string(candidate) == s.self && s.stillLearns() {
 		return errLearner
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.lock()
+	defer s.unlock()
 	s.write(ballot{term: max(s.now.term, s.next), voteTerm: s.next, candidate: candidate})
 	return nil
 }
 
-// write stores the ballot, and ends the calling goroutine if that fails. The caller holds mu.
+// write stores the ballot, and ends the calling goroutine if that fails. The caller holds the lock.
 func (s *stableStore) write(b ballot) {
 	if err := s.keep(b); err != nil {
 		runtime.Goexit()

@@ -107,7 +107,7 @@ func openDisk(dir string, sealer Sealer, faults func(disk) disk, logger *logger)
 		committed: d.committed,
 		covered:   &d.snapshots.covered,
 	}
-	d.stable = &stableStore{inner: d.store, sealer: sealer, failStop: d.failStop, file: path}
+	d.stable = newStableStore(d.store, sealer, d.failStop, path)
 	if err := d.check(snapshots); err != nil {
 		return nil, errors.Join(err, d.close())
 	}
@@ -182,6 +182,7 @@ func (r *Raft) open() (*openStorage, error) {
 	if err != nil {
 		return nil, err
 	}
+	d.store.beforeWrite = r.cfg.BeforeWrite
 	d.log.spare = func(index uint64, damage error) bool {
 		// A leader reads such entries only for followers, and sends the snapshot if one is missing.
 		node := d.agreed.Load()
