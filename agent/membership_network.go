@@ -81,12 +81,8 @@ func (m *membership) buildDiscovery() {
 	announcements := &discovery.Listener{
 		Listen:    meshport.Listener(m.plane.Stack, meshport.Announce),
 		IsManager: m.assignments.IsManager,
-		Announced: func() {
-			if !m.session.connected.Load() {
-				m.session.Moved()
-			}
-		},
-		Logger: m.settings.Logger,
+		Announced: func() { m.session.Follow(m.managers.announcements.Leader()) },
+		Logger:    m.settings.Logger,
 	}
 	gossip := &discovery.Gossip{
 		NodeID: m.nodeID,

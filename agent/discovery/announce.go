@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -27,16 +28,22 @@ const (
 	announceTimeout = 3 * time.Second
 	// Nodes without a session are called often at first, when many wait for a leader, and then seldom: they may be
 	// down.
-	announceFirst  = time.Second
 	announceOften  = 250 * time.Millisecond
 	announceSeldom = 30 * time.Second
 	dialTimeout    = time.Second
 	announceAtOnce = 16
+	// answerLife is how long an answer shows that a node is alive. A round with silent nodes takes nearly as long.
+	answerLife = 5 * time.Second
 	// joinTime is how long a new node may take for its first session.
 	joinTime = 10 * time.Second
 )
 
-// Announcer sends the managers' addresses to nodes without a session, while this manager leads.
+// termNote follows the addresses in an announcement. Nodes up to 0.5 do not read it, and their leaders send none.
+type termNote struct {
+	Term uint64 `json:"Term"`
+}
+
+// Announcer sends the managers' addresses and its term to nodes without a session, while this manager leads.
 type Announcer struct {
 	NodeID string // this manager's
 	Store  *state.Store
@@ -47,12 +54,23 @@ type Announcer struct {
 	// Dial connects to a node's mesh address.
 	Dial   func(ctx context.Context, to netip.AddrPort) (net.Conn, error)
 	Logger *slog.Logger
+	// Term returns the term in which this manager leads. It may be nil.
+	Term func() uint64
+
+	answers sync.Map // the time of each node's last answer, by its ID
+}
+
+// Answered reports whether a node has answered an announcement in the last seconds.
+func (a *Announcer) Answered(nodeID string) bool {
+	at, ok := a.answers.Load(nodeID)
+	return ok && time.Since(at.(time.Time)) < answerLife
 }
 
 // Run calls nodes until ctx ends: often at first, when many wait for a leader, and then seldom.
 func (a *Announcer) Run(ctx context.Context) error {
 	began := time.Now()
-	wait := announceFirst // most nodes find the leader by themselves
+	defer a.answers.Clear()
+	var wait time.Duration
 	for ctxtime.Sleep(ctx, wait) == nil {
 		a.round(ctx, began)
 		wait = announceOften
@@ -72,7 +90,7 @@ func joining(n *state.Node, began time.Time) bool {
 
 // round calls every node without a session once.
 func (a *Announcer) round(ctx context.Context, began time.Time) {
-	message, err := json.Marshal(a.Managers())
+	message, err := a.message()
 	if err != nil {
 		return
 	}
@@ -86,28 +104,40 @@ func (a *Announcer) round(ctx context.Context, began time.Time) {
 		g.Go(func() error {
 			if err := a.call(ctx, n.Mesh.Addr, message); err != nil {
 				a.Logger.Debug("a silent node is not reached through the mesh", "peer", n.ID, "err", err)
+				return nil
 			}
+			a.answers.Store(n.ID, time.Now())
 			return nil
 		})
 	}
 	_ = g.Wait() // only logged
 }
 
+func (a *Announcer) message() ([]byte, error) {
+	addrs, err := json.Marshal(a.Managers())
+	if err != nil || a.Term == nil {
+		return addrs, err
+	}
+	note, err := json.Marshal(termNote{a.Term()})
+	return append(addrs, note...), err
+}
+
 func (a *Announcer) call(ctx context.Context, to netip.Addr, message []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	conn, err := a.Dial(ctx, netip.AddrPortFrom(to, AnnouncePort))
+	conn, err := a.Dial(dialCtx, netip.AddrPortFrom(to, AnnouncePort))
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	if err := conn.SetDeadline(time.Now().Add(announceTimeout)); err != nil {
 		return err
 	}
 	if _, err := conn.Write(message); err != nil {
 		return err
 	}
-	// The other side closes when it has read.
+	// The node answers with one byte. Nodes up to 0.5 close the connection instead.
 	_, err = io.Copy(io.Discard, io.LimitReader(conn, 1))
 	return err
 }

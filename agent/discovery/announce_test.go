@@ -25,10 +25,11 @@ func TestAnnounce(t *testing.T) {
 	var manager atomic.Pointer[netip.Addr]
 	is := func(addr string) { a := netip.MustParseAddr(addr); manager.Store(&a) }
 	is("127.0.0.1")
+	announced := make(chan struct{}, 8)
 	b := &Listener{
 		Listen:    func() (net.Listener, error) { return ln, nil },
 		IsManager: func(a netip.Addr) bool { return a == *manager.Load() },
-		Announced: func() {},
+		Announced: func() { announced <- struct{}{} },
 		Logger:    slog.New(slog.DiscardHandler),
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -77,7 +78,17 @@ func TestAnnounce(t *testing.T) {
 	}}); err != nil {
 		t.Fatal(err)
 	}
-	c.round(ctx, began)
+	for _, wantTerm := range []uint64{0, 7} { // leaders up to 0.5 name none
+		c.round(ctx, began)
+		<-announced
+		if addr, term := b.Leader(); addr != want[0] || term != wantTerm {
+			t.Errorf("%s leads in term %d, want %d", addr, term, wantTerm)
+		}
+		c.Term = func() uint64 { return 7 }
+	}
+	if !c.Answered("silent") || c.Answered("joining") {
+		t.Error("only the node that was called has answered")
+	}
 	if got := b.Managers(); !slices.Equal(got, want) {
 		t.Errorf("heard of %v", got)
 	}

@@ -5,7 +5,8 @@
 // authenticates it. Two protocols use that, each with a port of its own at the nodes' mesh addresses:
 //
 //   - The leader announces the managers' addresses to nodes without a session (Announcer, announce.go), which listen
-//     for that (Listener, listen.go).
+//     for that (Listener, listen.go). It adds its term, so that nodes leave a stalled predecessor, and their answers
+//     show that they are alive.
 //   - If most managers have moved, they do not find each other, and there is no leader. But they reach nodes with
 //     unchanged addresses. So a manager without a leader sends them its address, and asks for those of other managers
 //     (Gossip, gossip.go).

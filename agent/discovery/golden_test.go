@@ -15,6 +15,7 @@ import (
 // The messages between nodes keep their form.
 func TestGolden(t *testing.T) {
 	goldentest.Check(t, "word", goldentest.JSON[managerAddrs]())
+	goldentest.Check(t, "term", goldentest.JSON[termNote]())
 	goldentest.CheckValue(t, "beacon", announced(t), []string{"192.0.2.7:2377", "192.0.2.8:2377"})
 	goldentest.CheckWords(t, map[string]any{"2380": AnnouncePort, "2381": GossipPort})
 }
@@ -51,7 +52,7 @@ func announced(t *testing.T) goldentest.Codec[[]string] {
 		Decode: func(said []byte) ([]string, error) {
 			near, far := net.Pipe()
 			defer near.Close()
-			go func() { _, _ = near.Write(said) }()
+			go func() { _, _ = near.Write(said); near.Close() }()
 			b := &Listener{IsManager: func(netip.Addr) bool { return true }, Announced: func() {}, Logger: log}
 			err := b.receive(from{far, "100.127.0.1:9"})
 			return b.Managers(), err

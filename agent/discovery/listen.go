@@ -32,6 +32,7 @@ type Listener struct {
 
 	mu    sync.Mutex
 	addrs []string
+	term  uint64
 }
 
 // Managers returns the control addresses of the last announcement.
@@ -39,6 +40,16 @@ func (l *Listener) Managers() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.addrs
+}
+
+// Leader returns the control address and the term of the leader that has sent the last announcement.
+func (l *Listener) Leader() (addr string, term uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.addrs) == 0 {
+		return "", 0
+	}
+	return l.addrs[0], l.term
 }
 
 // Rejected returns how many announcements were not accepted.
@@ -82,7 +93,8 @@ func (l *Listener) receive(c net.Conn) error {
 		return err
 	}
 	var addrs []string
-	if err := json.NewDecoder(io.LimitReader(c, maxAnnouncement)).Decode(&addrs); err != nil {
+	in := json.NewDecoder(io.LimitReader(c, maxAnnouncement))
+	if err := in.Decode(&addrs); err != nil {
 		return err
 	}
 	if len(addrs) == 0 || len(addrs) > maxManagers {
@@ -93,9 +105,13 @@ func (l *Listener) receive(c net.Conn) error {
 			return err
 		}
 	}
+	// The answer makes the leader close the connection, so the wait for a term ends even if the leader sends none.
+	_, _ = c.Write([]byte{'\n'})
+	var note termNote
+	_ = in.Decode(&note)
 	l.mu.Lock()
 	news := !slices.Equal(l.addrs, addrs)
-	l.addrs = addrs
+	l.addrs, l.term = addrs, note.Term
 	l.mu.Unlock()
 	if news {
 		l.Logger.Info("the leader has announced the managers' addresses", "addr", addrs)

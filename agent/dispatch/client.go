@@ -90,6 +90,7 @@ type Client struct {
 	factsChanged  chan struct{} // the node's facts have changed
 	reconnect     chan struct{} // a new session must begin
 	managersMoved chan struct{} // the managers have other addresses
+	target        target
 	latest        *latestAssignments
 	lowWater      *lowWaterClient
 	leader        atomic.Value // string: the control address of the last session's manager
@@ -151,8 +152,8 @@ func (c *Client) Reconnect() {
 	wakeup.Send(c.reconnect)
 }
 
-// Moved signals that ClientConfig.Managers returns new addresses. Without a session, the client tries the first address
-// at once.
+// Moved signals that ClientConfig.Managers returns new addresses. The client ends its attempt or session, and tries the
+// first address at once.
 func (c *Client) Moved() {
 	wakeup.Send(c.managersMoved)
 }
@@ -179,7 +180,7 @@ func (c *Client) keepSession(ctx context.Context) error {
 	pauses, failed := 0, 0
 	timeout := openTimeout
 	for attempt := 0; ctx.Err() == nil; attempt++ {
-		addr := c.pickManager(attempt)
+		addr := cmp.Or(c.target.takeNext(), c.pickManager(attempt))
 		welcomed, err := c.connectUnlessMoved(ctx, addr, timeout)
 		failed++
 		if welcomed {
@@ -198,6 +199,9 @@ func (c *Client) keepSession(ctx context.Context) error {
 			pauses = 0
 			continue
 		case errors.Is(err, errMoved):
+			if welcomed {
+				c.log.Info("session ended: another leader was elected", "addr", addr)
+			}
 			attempt, pauses = -1, 0
 			continue
 		case welcomed:
@@ -220,7 +224,7 @@ func (c *Client) keepSession(ctx context.Context) error {
 
 var errMoved = errors.New("the managers have other addresses")
 
-// connectUnlessMoved is connect, but returns errMoved if Moved is called before a session has begun.
+// connectUnlessMoved is connect, but returns errMoved if Moved is called meanwhile.
 func (c *Client) connectUnlessMoved(
 	ctx context.Context, addr string, timeout time.Duration,
 ) (welcomed bool, err error) {
@@ -263,6 +267,8 @@ func (c *Client) connect(ctx context.Context, addr string, timeout time.Duration
 		return false, errors.New("no manager is known")
 	}
 	err = rpc.FollowLeader(addr, func(addr string) error {
+		c.target.try(addr)
+		defer c.target.try("")
 		welcomed, err = c.session(ctx, addr, timeout)
 		return err
 	})

@@ -32,7 +32,7 @@ type clientSession struct {
 	*Client
 	addr         string
 	ctx          context.Context
-	clientCtx    context.Context // the client's: when it ends, the node's process ends
+	clientCtx    context.Context // the client's; see processEnds
 	receiverDone chan struct{}   // closed after the manager's last message
 	stream       *rpc.Stream
 	toSend       chan upMessage // resyncs and refusals, for the sender
@@ -84,7 +84,7 @@ func (c *Client) session(ctx context.Context, addr string, timeout time.Duration
 	c.outbox.reset()
 	c.lowWater.reset()
 	stop := context.AfterFunc(ctx, func() {
-		if clientCtx.Err() != nil { // send reports it, and the leader ends the session
+		if s.processEnds() { // send reports it, and the leader ends the session
 			select {
 			case <-s.receiverDone:
 			case <-time.After(c.endingTimeout):
@@ -101,6 +101,11 @@ func (c *Client) session(ctx context.Context, addr string, timeout time.Duration
 		c.cfg.Connected("")
 	}
 	return s.welcomed, err
+}
+
+// processEnds reports whether the session ends because the node's process does.
+func (s *clientSession) processEnds() bool {
+	return s.clientCtx.Err() != nil && !errors.Is(context.Cause(s.clientCtx), errMoved)
 }
 
 // cause returns why ctx was cancelled, or err if it was not.
@@ -157,7 +162,7 @@ func (s *clientSession) send(facts Facts) error {
 		var err error
 		select {
 		case <-s.ctx.Done():
-			if s.clientCtx.Err() != nil {
+			if s.processEnds() {
 				return s.stream.Send(upMessage{Ending: true, Absence: time.Duration(s.absence.Load())})
 			}
 			return nil
@@ -226,6 +231,7 @@ func (s *clientSession) receive() error {
 		}
 		if m.Welcome != nil && !s.welcomed {
 			s.welcomed = true
+			s.target.welcome(m.Welcome.Term)
 			s.leader.Store(s.addr)
 			s.log.Info("session begins", "addr", s.addr)
 			if s.cfg.Connected != nil {

@@ -58,6 +58,11 @@ type Config struct {
 	// Leader returns the control address of the leader, "" if there is none. Nodes get it while this manager does not
 	// lead.
 	Leader func() string
+	// Term returns the term in Raft for which Run is called. nil: unknown.
+	Term func() uint64
+	// Alive reports whether a node has lately answered this manager outside of a session. It must not block. nil:
+	// unknown.
+	Alive func(nodeID string) bool
 	// Acknowledges reports whether a node's machine acknowledges what is sent over its connection from addr, even if
 	// the node itself is silent (rpc.Server.Acknowledges). nil: unknown.
 	Acknowledges func(nodeID, addr string, within time.Duration) bool
@@ -114,6 +119,9 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 	t := newTerm(d)
 	g, ctx := errgroup.WithContext(ctx)
 	t.ctx = ctx
+	if d.cfg.Term != nil {
+		t.number = d.cfg.Term()
+	}
 	d.mu.Lock()
 	if d.term != nil {
 		d.mu.Unlock()

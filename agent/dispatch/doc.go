@@ -9,9 +9,10 @@
 //	            (client.go)
 //	Renewer     on every node: replaces the node's certificate in time (renewer.go)
 //
-// Three rules are explained at the top of their files:
+// These rules are explained at the top of their files:
 //
 //	failure_detector.go  when a silent node counts as down; deafness.go: when the leader itself cannot listen
+//	arrival.go           how long a new leader waits for nodes; client_follow.go: how they learn of it
 //	features.go          what is removed from reports until the swarm's level allows it
 //	low_water.go         when a change is in effect on all nodes. A task's stop signal waits for that, so that no
 //	                     client still connects to it

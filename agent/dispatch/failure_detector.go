@@ -16,7 +16,7 @@ import (
 // The end of a connection means nothing: a node is down when it has been silent for 2.5 s, and may come back before
 // that. A silent node whose machine still acknowledges TCP segments gets 10 s. It is short of processor time rather
 // than dead, its tasks are running, and starting them elsewhere at once would make the shortage worse. A new leader
-// grants all nodes six periods. A node that was itself late does not blame the leader.
+// waits for the nodes to arrive (arrival.go). A node that was itself late does not blame the leader.
 
 // The failure detector: each node that is not down has a deadline, which each of its messages extends.
 const (
@@ -164,7 +164,7 @@ func (t *term) removeSilent() []string {
 	now := t.cfg.Clock.Now()
 	t.excuseSilence(now, lost)
 	for id, at := range t.deadlines {
-		if now.Before(at) || t.extendBusy(id, now) {
+		if now.Before(at) || t.extendBusy(id, now) || t.extendAwaited(id, now) {
 			continue
 		}
 		nodes = append(nodes, id)

@@ -105,6 +105,8 @@ type downMessage struct {
 type welcome struct {
 	Period  time.Duration `json:"Period"`
 	Timeout time.Duration `json:"Timeout"`
+	// Term is the leader's term in Raft. Leaders up to 0.5 send none.
+	Term uint64 `json:"Term,omitempty"`
 }
 
 // openRequest makes the node open a reverse stream. openRefusal is its answer if it does not.

@@ -195,7 +195,7 @@ func (s *session) welcome(ctx context.Context) error {
 	}
 	s.term.extendDeadline(s)
 	cfg := s.term.cfg
-	return s.send(downMessage{Welcome: &welcome{Period: cfg.Period, Timeout: cfg.Timeout}})
+	return s.send(downMessage{Welcome: &welcome{Period: cfg.Period, Timeout: cfg.Timeout, Term: s.term.number}})
 }
 
 // runReceiver handles the node's messages.

@@ -23,6 +23,8 @@ type term struct {
 	ctx      context.Context // ends with the term; for handlers
 	handlers sync.WaitGroup  // running handlers; Add under mu while not closed
 	inbox    *inbox
+	number   uint64 // in Raft
+	began    time.Time
 
 	mu       sync.Mutex
 	closed   bool
@@ -30,6 +32,7 @@ type term struct {
 	// deadlines are when a ready or new node counts as down, by node ID.
 	deadlines    map[string]time.Time
 	lastContact  map[string]contact         // by node ID
+	lastArrival  time.Time                  // of a node that had no session in this term before
 	stopped      map[string]struct{}        // nodes whose process shut down cleanly and is not back
 	heartbeat    atomic.Int64               // the period in the swarm's spec
 	newHeartbeat chan struct{}              // capacity 1: that period has changed
@@ -61,6 +64,7 @@ type contact struct {
 func newTerm(d *Dispatcher) *term {
 	return &term{
 		Dispatcher:   d,
+		began:        d.cfg.Clock.Now(),
 		sessions:     map[string]*session{},
 		deadlines:    map[string]time.Time{},
 		lastContact:  map[string]contact{},
@@ -120,6 +124,9 @@ func (t *term) addSession(s *session) error {
 	old := t.sessions[s.node]
 	t.sessions[s.node] = s
 	t.deadlines[s.node] = t.cfg.Clock.Now().Add(t.timeout())
+	if _, known := t.lastContact[s.node]; !known {
+		t.lastArrival = t.cfg.Clock.Now()
+	}
 	t.lastContact[s.node] = contact{remote: s.remote}
 	delete(t.stopped, s.node)
 	t.lowWater.addSession(s)

@@ -20,8 +20,8 @@ type leases struct {
 }
 
 // lead keeps the promises of one term, until ctx ends.
-func (l *leases) lead(ctx context.Context) error {
-	l.promises.Store(lease.NewPromises(lease.Now))
+func (l *leases) lead(ctx context.Context, now func() lease.Time) error {
+	l.promises.Store(lease.NewPromises(now))
 	<-ctx.Done()
 	l.promises.Store(nil)
 	return nil

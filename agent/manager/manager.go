@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/discovery"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
+	"github.com/meshswarm/meshswarm/agent/internal/volume/lease"
 	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
 	"github.com/meshswarm/meshswarm/agent/internal/web/dnszone"
 	"github.com/meshswarm/meshswarm/agent/rpc"
@@ -62,6 +65,11 @@ type Config struct {
 	ClusterVolumes ClusterVolumes
 	Logger         *slog.Logger
 	Registry       prometheus.Registerer
+
+	// A swarm in one process replaces the network, the clock and the disk. All three are nil on a real machine.
+	ListenControl func(addr string) (net.Listener, error) // instead of rpc.Listen
+	LeaseClock    func() lease.Time                       // instead of lease.Now
+	BeforeWrite   func()                                  // see raft.Config
 }
 
 // ClusterVolumes is the leader's part of cluster volumes (csi.Node).
@@ -89,10 +97,17 @@ type Manager struct {
 	announcer  *discovery.Announcer
 	sites      *cert.Leader
 	cluster    *Cluster
+	term       atomic.Uint64 // the last one in which this manager has led
 }
 
 // New constructs a manager. Nothing runs yet.
 func New(c Config) (*Manager, error) {
+	if c.ListenControl == nil {
+		c.ListenControl = rpc.Listen
+	}
+	if c.LeaseClock == nil {
+		c.LeaseClock = lease.Now
+	}
 	m := &Manager{Config: c, store: state.New()}
 	for _, step := range []func() error{m.buildRaft, m.buildLeader, m.buildRoutes} {
 		if err := step(); err != nil {
@@ -131,6 +146,7 @@ func (m *Manager) buildRaft() (err error) {
 		Stream:           m.stream,
 		Locate:           func(id string) string { return m.cluster.locate(id) },
 		Sealer:           m.Sealer,
+		BeforeWrite:      m.BeforeWrite,
 		Bootstrap:        m.NewSwarm() != nil,
 		Logger:           m.Logger,
 		Registry:         m.Registry,
@@ -145,6 +161,8 @@ func (m *Manager) buildLeader() (err error) {
 		Store:         m.store,
 		Proposer:      m.raft,
 		Leader:        func() string { _, addr := m.raft.Leader(); return addr },
+		Term:          m.term.Load,
+		Alive:         m.isAlive,
 		Acknowledges:  m.server.Acknowledges,
 		Retransmitted: m.server.Retransmitted,
 		AddrLost:      m.AddrLost,
@@ -180,12 +198,19 @@ func (m *Manager) buildLeader() (err error) {
 	m.announcer = &discovery.Announcer{
 		NodeID:     m.NodeID,
 		Store:      m.store,
+		Term:       m.term.Load,
 		HasSession: m.dispatcher.HasSession,
 		Managers:   m.cluster.Addrs,
 		Dial:       m.DialPeer,
 		Logger:     m.Logger,
 	}
 	return nil
+}
+
+// isAlive reports whether a node answers this leader's announcements, or its heartbeats in Raft.
+func (m *Manager) isAlive(nodeID string) bool {
+	answersRaft := func(x state.Member) bool { return x.ID == nodeID && !x.Silent }
+	return m.announcer.Answered(nodeID) || slices.ContainsFunc(m.raft.Members(), answersRaft)
 }
 
 // buildRoutes registers what the control port serves.
@@ -213,7 +238,7 @@ func (m *Manager) Cluster() *Cluster { return m.cluster }
 // Run implements Instance: it serves the control port and takes part in raft. When outer ends, leadership is
 // transferred before anything here stops.
 func (m *Manager) Run(outer context.Context, up func()) error {
-	ln, err := rpc.Listen(m.Listen.String())
+	ln, err := m.ListenControl(m.Listen.String())
 	if err != nil {
 		return err
 	}
@@ -277,7 +302,8 @@ func (m *Manager) joinRaft(ctx context.Context, up func()) error {
 }
 
 // leadTerm runs the leader's loops until ctx ends, for one term. An error from any of them ends the leadership.
-func (m *Manager) leadTerm(ctx context.Context, _ uint64) error {
+func (m *Manager) leadTerm(ctx context.Context, term uint64) error {
+	m.term.Store(term)
 	if m.store.View().Cluster() == nil {
 		if err := m.createCluster(ctx); err != nil {
 			return err
@@ -292,7 +318,7 @@ func (m *Manager) leadTerm(ctx context.Context, _ uint64) error {
 		m.dispatcher.Run,
 		m.cluster.keepRoles,
 		m.cluster.keepLevel,
-		m.cluster.leases.lead,
+		func(ctx context.Context) error { return m.cluster.leases.lead(ctx, m.LeaseClock) },
 		m.announcer.Run,
 		m.sites.Run,
 		dnszone.Keeper{

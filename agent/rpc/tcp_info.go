@@ -40,6 +40,9 @@ func acknowledges(c net.Conn, within time.Duration) bool {
 
 // tcpInfo returns nil unless c is an established TCP connection.
 func tcpInfo(c net.Conn) *unix.TCPInfo {
+	if simulated, ok := c.(interface{ TCPInfo() *unix.TCPInfo }); ok {
+		return simulated.TCPInfo()
+	}
 	sc, ok := c.(syscall.Conn)
 	if !ok {
 		return nil

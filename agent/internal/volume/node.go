@@ -102,7 +102,9 @@ type Config struct {
 	// Attached returns the IDs of the tasks on the data plane. Leases are the previous agent's, in an upgrade.
 	Attached func() []string
 	Leases   map[string]lease.Lease
-	Logger   *slog.Logger
+	// Now is the leases' clock; nil means lease.Now.
+	Now    func() lease.Time
+	Logger *slog.Logger
 }
 
 // Node does what the volume sets in a node's assignments demand.
@@ -128,6 +130,9 @@ type Node struct {
 
 // New returns a Node without assignments.
 func New(c Config) *Node {
+	if c.Now == nil {
+		c.Now = lease.Now
+	}
 	n := &Node{
 		cfg:     c,
 		log:     c.Logger.With("component", "volume"),
@@ -143,7 +148,7 @@ func New(c Config) *Node {
 		Keeper:   n.askKeeper,
 		Attached: c.Attached,
 		Leases:   c.Leases,
-		Now:      lease.Now,
+		Now:      c.Now,
 	})
 	return n
 }
@@ -201,7 +206,7 @@ func (n *Node) Permit(t state.AssignedTask) error {
 
 // Run follows the assignments until ctx ends. Call it once.
 func (n *Node) Run(ctx context.Context) error {
-	n.promises = lease.NewPromises(lease.Now)
+	n.promises = lease.NewPromises(n.cfg.Now)
 	n.loadContacts()
 	defer start(context.WithoutCancel(ctx), n.keepContacts)()
 	defer n.client.CloseIdleConnections()
