@@ -65,7 +65,7 @@ func newParts(b *board, cfg Config) *parts {
 	p.allocator = &allocator{b: b, draft: p.draft, blocked: map[*serviceInfo]reason.Message{}}
 	p.scheduler = &scheduler{
 		b: b, draft: p.draft, order: p.order, ranker: p.ranker, room: p.room, allocator: p.allocator,
-		dataWaits: keyheap.New[string](time.Time.Before),
+		waits: keyheap.New[string](time.Time.Before),
 	}
 	p.factory = &taskFactory{b: b, assessor: p.assessor, newID: cfg.NewID}
 	p.seeder = &seeder{b: b, draft: p.draft, stacks: p.stacks, assessor: p.assessor, factory: p.factory}
@@ -112,7 +112,7 @@ func (p *parts) nextWake() (first time.Time, due bool) {
 	if _, at, ok := p.board.toReconcile.timers.Min(); ok {
 		consider(at)
 	}
-	if _, at, ok := p.scheduler.dataWaits.Min(); ok {
+	if _, at, ok := p.scheduler.waits.Min(); ok {
 		consider(at)
 	}
 	for _, at := range []time.Time{p.allocator.cooldownEnd, p.board.sets.plan.Wake} {

@@ -22,8 +22,9 @@ type scheduler struct {
 	room      *dataRoom
 	allocator *allocator
 
-	dataWaits *keyheap.Heap[string, time.Time] // until when tasks wait for the node with their data
-	classes   *nodeClasses                     // for the current run
+	waits   *keyheap.Heap[string, time.Time] // until when tasks wait for their data or their turn
+	turns   map[string]time.Time             // see comingTurns; for the current run
+	classes *nodeClasses                     // for the current run
 	// refusals caches the reasons why no node fits, by the requirements of revisions. They are valid until a task is
 	// placed.
 	refusals map[string]reason.Message
@@ -36,7 +37,7 @@ type scheduler struct {
 // run places the tasks that it has not tried yet, or all pending ones if a node may accept more than before.
 func (s *scheduler) run() {
 	b := s.b
-	if len(s.dataWaits.Take(b.now)) > 0 {
+	if len(s.waits.Take(b.now)) > 0 {
 		b.toPlace.retryAll = true
 	}
 	s.recordData()
@@ -54,6 +55,7 @@ func (s *scheduler) run() {
 	undo := s.ranker.discountOutgoing(groups)
 	defer undo()
 	s.classes = newNodeClasses(b)
+	s.turns = s.comingTurns()
 	s.refusals = map[string]reason.Message{}
 	s.tables = map[refusedStatus]reason.Table{}
 	for _, g := range groups {
@@ -101,6 +103,7 @@ func (s *scheduler) place(todo *group) {
 	b := s.b
 	r := todo.rev
 	tasks := s.placeByData(r, s.awaitSnapshots(r, todo.tasks))
+	tasks = s.awaitTurns(r, tasks)
 	for len(tasks) > 0 && tasks[0].task.NodeID != "" {
 		s.placePreassigned(r, tasks[0].task)
 		tasks = tasks[1:]

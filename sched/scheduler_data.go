@@ -103,7 +103,7 @@ func (s *scheduler) follow(tie placement.Tie, r *revisionInfo, t *taskInfo, shar
 		return true
 	}
 	if tie.Wait > 0 {
-		s.dataWaits.Lower(t.ID, end)
+		s.waits.Lower(t.ID, end)
 	}
 	why := tie.Hold
 	if why.Empty() {
@@ -263,6 +263,6 @@ func (s *scheduler) awaitsAnswers(g *group) bool {
 	if !end.After(s.b.now) || !slices.ContainsFunc(slices.Concat(rule.needed, rule.preferred), isOpen) {
 		return false
 	}
-	s.dataWaits.Lower(oldest.ID, end)
+	s.waits.Lower(oldest.ID, end)
 	return true
 }
