@@ -46,6 +46,7 @@ func (m *membership) newManager(r prometheus.Registerer) (manager.Instance, erro
 		Lock:            m.identity.lock,
 		Client:          m.client,
 		Managers:        m.managers.all,
+		Follow:          m.session.Follow,
 		Forwarded:       m.forwarded,
 		NewSwarm:        m.member.newSwarm,
 		Joined:          m.member.setJoined,

@@ -56,6 +56,8 @@ type Announcer struct {
 	Logger *slog.Logger
 	// Term returns the term in which this manager leads. It may be nil.
 	Term func() uint64
+	// TellSelf announces this manager to its own node, which the mesh does not reach. It may be nil.
+	TellSelf func()
 
 	answers sync.Map // the time of each node's last answer, by its ID
 }
@@ -93,6 +95,9 @@ func (a *Announcer) round(ctx context.Context, began time.Time) {
 	message, err := a.message()
 	if err != nil {
 		return
+	}
+	if a.TellSelf != nil && !a.HasSession(a.NodeID) {
+		a.TellSelf()
 	}
 	var g errgroup.Group
 	g.SetLimit(announceAtOnce)

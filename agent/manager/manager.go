@@ -45,6 +45,9 @@ type Config struct {
 	Client   *rpc.Client
 	// Managers returns the control addresses to try.
 	Managers func() []string
+	// Follow is called while this manager leads, and its own node has no session with it (dispatch.Client.Follow). It
+	// may be nil.
+	Follow func(addr string, term uint64)
 	// Forwarded serves API requests that other managers pass on to this one.
 	Forwarded http.Handler
 	// NewSwarm is the swarm that this node has created, while its first log entry is not written yet; otherwise nil.
@@ -203,6 +206,9 @@ func (m *Manager) buildLeader() (err error) {
 		Managers:   m.cluster.Addrs,
 		Dial:       m.DialPeer,
 		Logger:     m.Logger,
+	}
+	if m.Follow != nil {
+		m.announcer.TellSelf = func() { m.Follow(m.Advertise.String(), m.term.Load()) }
 	}
 	return nil
 }
