@@ -50,6 +50,8 @@ const (
 type Config struct {
 	// Socket is the path of the unix socket.
 	Socket string
+	// Listener replaces both Socket and TCP, in a swarm that runs in one process.
+	Listener net.Listener
 	// TCP is an additional address for the API.
 	TCP  listen.TCP
 	Node control.LocalNode
@@ -168,7 +170,7 @@ func New(cfg Config) (*Server, error) {
 		cfg.Node = cfg.Local
 	}
 	switch {
-	case cfg.Socket == "":
+	case cfg.Socket == "" && cfg.Listener == nil:
 		return nil, errors.New("api: no socket path")
 	case cfg.Node == nil:
 		return nil, errors.New("api: no Node")
@@ -248,7 +250,10 @@ func (s *Server) Listening() <-chan struct{} { return s.listening }
 func (s *Server) Run(ctx context.Context) error {
 	defer s.engine.close()
 	g, gctx := errgroup.WithContext(ctx)
-	if err := s.servers.ServeAPI(gctx, g, s.cfg.Socket, s.cfg.TCP, http.HandlerFunc(s.serveSocket)); err != nil {
+	handler := http.HandlerFunc(s.serveSocket)
+	if s.cfg.Listener != nil {
+		s.servers.Serve(gctx, g, s.cfg.Listener, handler, nil)
+	} else if err := s.servers.ServeAPI(gctx, g, s.cfg.Socket, s.cfg.TCP, handler); err != nil {
 		return err
 	}
 	close(s.listening)

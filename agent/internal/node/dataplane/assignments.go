@@ -14,6 +14,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/web"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
@@ -59,6 +60,22 @@ type Assignments struct {
 
 func newAssignments(c assignmentsConfig) *Assignments {
 	return &Assignments{assignmentsConfig: c, dirty: make(chan struct{}, 1), synced: make(chan struct{})}
+}
+
+// AssignmentsWithoutPlane returns Assignments that route no packets, for a swarm in one process.
+func AssignmentsWithoutPlane(c Config) *Assignments { return newAssignments(c.assignments()) }
+
+// assignments returns the part of an assignmentsConfig that needs no Plane.
+func (c Config) assignments() assignmentsConfig {
+	return assignmentsConfig{
+		nodeID: c.NodeID,
+		fence:  c.Fence,
+		tables: func(*netstack.Tables) {},
+		peers:  func([]mesh.Peer) error { return nil },
+		tasks:  c.Tasks,
+		save:   func(a state.Assignments) error { return datadir.SaveAssignments(c.Settings.DataDir, c.Seal, a) },
+		log:    c.Settings.Logger,
+	}
 }
 
 // Hold makes a the present assignments without applying them.

@@ -99,20 +99,14 @@ func New(c Config) (*Plane, error) {
 		Record:          c.RecordRequest,
 		Logger:          s.Logger.With("component", "web"),
 	})
-	p.Assignments = newAssignments(assignmentsConfig{
-		nodeID: c.NodeID,
-		fence:  c.Fence,
-		tables: p.Stack.SetTables,
-		sites:  p.Web,
-		peers: func(peers []mesh.Peer) error {
-			c.Assigned()
-			p.Relays.Refresh()
-			return p.Mesh.SetPeers(peers)
-		},
-		tasks: c.Tasks,
-		save:  func(a state.Assignments) error { return datadir.SaveAssignments(s.DataDir, c.Seal, a) },
-		log:   s.Logger,
-	})
+	assignments := c.assignments()
+	assignments.tables, assignments.sites = p.Stack.SetTables, p.Web
+	assignments.peers = func(peers []mesh.Peer) error {
+		c.Assigned()
+		p.Relays.Refresh()
+		return p.Mesh.SetPeers(peers)
+	}
+	p.Assignments = newAssignments(assignments)
 	p.Tasks = &TaskAttacher{plane: p, tasks: map[string]*attachment{}}
 	p.Rekeyer = &Rekeyer{
 		keys:         p.Keys,
