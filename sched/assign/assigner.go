@@ -87,6 +87,9 @@ func (a *Assigner) start(v state.View) {
 	for _, s := range v.VolumeSets() {
 		a.setVolumeSet(s.ID, s)
 	}
+	for t := range a.touched {
+		t.changedAt(a.index)
+	}
 	clear(a.touched)
 }
 
@@ -283,6 +286,7 @@ func (a *Assigner) node(id string) *nodeInfo {
 	n := a.nodes[id]
 	if n == nil {
 		n = &nodeInfo{own: newTopic("", a.index), networks: map[string]int{}}
+		n.own.private = true
 		n.own.listeners[id] = struct{}{}
 		a.nodes[id] = n
 	}

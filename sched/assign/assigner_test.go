@@ -22,10 +22,11 @@ import (
 // listener is a node that assembles its assignments from updates.
 type listener struct {
 	*Subscription
-	set  *Set
-	have state.Assignments
-	full int  // how many full updates it got
-	late bool // it left something for the next update
+	set      *Set
+	received Received
+	have     state.Assignments
+	full     int  // how many full updates it got
+	late     bool // it left something for the next update
 }
 
 // receive gets the next update, encoded as for a node.
@@ -45,6 +46,7 @@ func (l *listener) receive(t interface{ Fatalf(string, ...any) }, full bool) Upd
 	if l.have, err = l.set.Apply(d); err != nil {
 		t.Fatalf("%v", err)
 	}
+	l.received.Add(d, u.Hashes)
 	if u.Full {
 		l.full++
 	}
@@ -55,7 +57,7 @@ func decodeRows(t interface{ Fatalf(string, ...any) }, r Rows) state.Assignments
 	var a state.Assignments
 	for entries, into := range map[*[][]byte]any{
 		&r.Tasks: &a.Tasks, &r.Networks: &a.Networks, &r.Services: &a.Services, &r.Endpoints: &a.Endpoints,
-		&r.Nodes: &a.Nodes,
+		&r.Nodes: &a.Nodes, &r.VolumeSets: &a.VolumeSets,
 	} {
 		object := slices.Concat([]byte("{"), bytes.Join(*entries, []byte(",")), []byte("}"))
 		if err := json.Unmarshal(object, into); err != nil {
@@ -163,7 +165,12 @@ func (w *randomStore) step(r *rapid.T) {
 func (w *randomStore) op() state.Op {
 	v := w.store.View()
 	var next, old state.Object
-	switch w.pick("kind", "task", "task", "task", "task", "service", "node", "network", "revision", "secret") {
+	switch w.pick("kind", "task", "task", "task", "task", "service", "node", "network", "revision", "secret", "set") {
+	case "set":
+		next = &state.VolumeSet{ID: "data", Holder: w.pick("node", w.nodes...), Keepers: w.nodes[:1]}
+		if s := v.VolumeSet("data"); s != nil {
+			old = s
+		}
 	case "secret":
 		data := w.pick("user", "ada", "bob") + ":$2y$05$" + strings.Repeat("a", 53)
 		spec := swarm.SecretSpec{Annotations: swarm.Annotations{Name: "users"}, Data: []byte(data)}

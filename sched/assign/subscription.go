@@ -16,6 +16,7 @@ type Subscription struct {
 	epoch    int
 	index    uint64
 	networks map[string]struct{} // the networks whose topics it has
+	digest   *Digest             // what it has from earlier sessions; nil after the first Update
 }
 
 // Update is what a node has to receive.
@@ -26,6 +27,8 @@ type Update struct {
 	Full bool
 	// Shares are the parts that other nodes receive, too. Each is a separate message (Set.Share), and read-only.
 	Shares [][]byte
+	// Hashes has the new hash of each topic that has Shares, by network; "" is the common topic.
+	Hashes map[string]uint64
 	// Forget has the networks that the node no longer needs.
 	Forget []string
 	// Set and Remove are for this node only.
@@ -45,6 +48,15 @@ func (a *Assigner) Subscribe(node string) *Subscription {
 	return s
 }
 
+// Resume makes the first Update contain only what differs from the node's digest. That Update is never Empty, so the
+// node learns its index. Call it before Next. A digest that is nil or too large has no effect, and a false one harms
+// only its node: the digest never decides which topics the node gets.
+func (s *Subscription) Resume(d *Digest) {
+	if d != nil && d.isUsable() {
+		s.digest = d
+	}
+}
+
 // Close ends the subscription.
 func (s *Subscription) Close() {
 	s.a.mu.Lock()
@@ -56,7 +68,7 @@ func (s *Subscription) Close() {
 
 // Empty reports whether the update changes nothing.
 func (u *Update) Empty() bool {
-	n := len(u.Shares) + len(u.Forget)
+	n := len(u.Shares) + len(u.Hashes) + len(u.Forget)
 	for k := range rowKinds {
 		n += len(*u.Set.of(k)) + len(*removals(&u.Remove, k))
 	}
@@ -64,8 +76,8 @@ func (u *Update) Empty() bool {
 }
 
 // Next returns what has changed for the node since the last call. It returns all assignments if full is true, on the
-// first call, and when the Assigner no longer has the changes since then. ok is false while the Assigner does not have
-// the node.
+// first call without Resume, and when the Assigner no longer has the changes since then. ok is false while the Assigner
+// does not have the node.
 func (s *Subscription) Next(full bool) (u Update, ok bool) {
 	a := s.a
 	a.mu.RLock()
@@ -74,28 +86,89 @@ func (s *Subscription) Next(full bool) (u Update, ok bool) {
 	if n == nil || !n.exists {
 		return Update{}, false
 	}
-	u = Update{Index: a.index, Full: full || s.epoch != a.epoch || n.own.floor > s.index}
-	if u.Full {
-		s.epoch, s.index, s.networks = a.epoch, 0, nil
+	u = Update{Index: a.index, Hashes: map[string]uint64{}}
+	if s.digest != nil && !full {
+		s.resume(&u, n)
+	} else {
+		u.Full = full || s.epoch != a.epoch || n.own.floor > s.index
+		s.advance(&u, n)
 	}
-	u.Shares = a.common.messages(u.Full, s.index, a.index)
-	networks := make(map[string]struct{}, len(n.networks))
+	s.epoch, s.index, s.digest = a.epoch, a.index, nil
+	return u, true
+}
+
+// advance adds what has changed since the last Update, or everything if u is a full one.
+func (s *Subscription) advance(u *Update, n *nodeInfo) {
+	if u.Full {
+		s.index, s.networks = 0, nil
+	}
+	s.addShared(u, n, func(*topic) uint64 { return s.index })
+	s.a.addOwn(u, n.own, s.index)
+}
+
+// resume adds what differs from the node's digest.
+func (s *Subscription) resume(u *Update, n *nodeInfo) {
+	s.networks = keys{}
+	for id := range s.digest.Topics {
+		if id != "" {
+			s.networks[id] = struct{}{}
+		}
+	}
+	s.addShared(u, n, func(t *topic) uint64 { return t.versionWith(s.digest.Topics[t.network]) })
+	s.a.addOwnDifferences(u, n.own, s.digest)
+	u.Hashes[""] = s.a.common.hash // even if nothing differs
+}
+
+// addShared adds the changes of the topics that the node shares with others, and updates s.networks. versionOf returns
+// the version of a topic that the node has already, or 0 if that is unknown.
+func (s *Subscription) addShared(u *Update, n *nodeInfo, versionOf func(*topic) uint64) {
+	a := s.a
+	u.addTopic(a.common, versionOf(a.common))
+	networks := make(keys, len(n.networks))
 	for id := range n.networks {
 		if a.rows[networkRow][id] == nil {
 			continue
 		}
 		networks[id] = struct{}{}
-		_, had := s.networks[id]
-		u.Shares = append(u.Shares, a.networks[id].messages(!had, s.index, a.index)...)
+		var version uint64
+		if _, had := s.networks[id]; had {
+			version = versionOf(a.networks[id])
+		}
+		u.addTopic(a.networks[id], version)
 	}
 	for id := range s.networks {
 		if _, ok := networks[id]; !ok {
 			u.Forget = append(u.Forget, id)
 		}
 	}
-	a.addOwn(&u, n.own, s.index)
-	s.index, s.networks = a.index, networks
-	return u, true
+	s.networks = networks
+}
+
+// addTopic adds what has changed in a shared topic since version.
+func (u *Update) addTopic(t *topic, version uint64) {
+	if shares := t.messages(version, u.Index); len(shares) > 0 {
+		u.Shares = append(u.Shares, shares...)
+		u.Hashes[t.network] = t.hash
+	}
+}
+
+// addOwnDifferences adds the rows in which a node's own topic differs from its digest.
+func (a *Assigner) addOwnDifferences(u *Update, own *topic, d *Digest) {
+	own.since(0, func(l *listing) {
+		r := l.row
+		if hash, has := d.of(r.kind)[r.key]; !has || hash != r.ownHash(a.isIngress) {
+			set := u.Set.of(r.kind)
+			*set = append(*set, r.json(a.isIngress))
+		}
+	})
+	for kind := range rowKinds {
+		for key := range d.of(kind) {
+			if r := a.rows[kind][key]; r == nil || !r.isListed(own) {
+				keys := removals(&u.Remove, kind)
+				*keys = append(*keys, key)
+			}
+		}
+	}
 }
 
 // addOwn adds what has changed since version in a node's own topic.

@@ -10,6 +10,7 @@ import (
 type topic struct {
 	network     string // the topic's network, or ""
 	addrNetwork string // the network whose addresses are in its shares
+	private     bool   // it is for a single node, and so has no shares, hash or changes
 	// first and last are the ends of the list of rows, with the latest change last.
 	first, last *listing
 	rows        int
@@ -22,6 +23,10 @@ type topic struct {
 	// changes has the last indexes at which the topic changed, at least one. Between two of them, all listeners have
 	// the same state.
 	changes []uint64
+	// hash is the sum of the rows' hashes, so it depends on neither their order nor the leader. hashes has its value at
+	// each index in changes.
+	hash   uint64
+	hashes []uint64
 
 	// The rest is a cache, which subscriptions fill while the topic does not change.
 	mu sync.Mutex
@@ -37,6 +42,7 @@ type listing struct {
 	row            *row
 	topic          *topic
 	onlyStateSince uint64 // since this index, only the endpoint's state has changed here
+	hash           uint64 // its part of topic.hash
 	prev           *listing
 	next           *listing
 }
@@ -50,8 +56,10 @@ type removedRow struct {
 const (
 	// minRemoved is how many removed rows a topic keeps at least. It keeps as many as it has rows, if that is more.
 	minRemoved = 256
-	// maxChanges is how many indexes of changes a topic keeps.
-	maxChanges = 64
+	// maxChanges is how many indexes of changes a topic keeps at least: ten seconds of the fastest rounds.
+	maxChanges = 1024
+	// maxUpdates limits the cache of updates, whose keys nodes can choose with their digests.
+	maxUpdates = 64
 )
 
 // newTopic returns an empty topic that has all changes after index.
@@ -62,6 +70,7 @@ func newTopic(network string, index uint64) *topic {
 		floor:       index,
 		listeners:   map[string]struct{}{},
 		changes:     []uint64{index},
+		hashes:      []uint64{0},
 	}
 }
 
@@ -75,6 +84,10 @@ func (t *topic) add(l *listing) {
 	}
 	t.last = l
 	t.rows++
+	if !t.private {
+		l.hash = l.sharedHash()
+		t.hash += l.hash
+	}
 }
 
 // unlink removes l from the list.
@@ -90,6 +103,7 @@ func (t *topic) unlink(l *listing) {
 		t.last = l.prev
 	}
 	t.rows--
+	t.hash -= l.hash
 }
 
 // remove removes l, and records that for the listeners that have its row.
@@ -105,14 +119,30 @@ func (t *topic) remove(l *listing, version uint64) {
 
 // changedAt records that rows have changed or left at index.
 func (t *topic) changedAt(index uint64) {
+	if t.private {
+		return
+	}
 	t.updates = nil
-	if t.changes[len(t.changes)-1] == index {
+	if last := len(t.changes) - 1; t.changes[last] == index {
+		t.hashes[last] = t.hash
 		return
 	}
 	if len(t.changes) >= 2*maxChanges {
 		t.changes = append(t.changes[:0], t.changes[maxChanges:]...)
+		t.hashes = append(t.hashes[:0], t.hashes[maxChanges:]...)
 	}
 	t.changes = append(t.changes, index)
+	t.hashes = append(t.hashes, t.hash)
+}
+
+// versionWith returns the last index at which the topic had a hash, or 0 if none is known.
+func (t *topic) versionWith(hash uint64) uint64 {
+	for i, h := range slices.Backward(t.hashes) {
+		if h == hash {
+			return t.changes[i]
+		}
+	}
+	return 0
 }
 
 // since calls fn for the rows that have changed after version, the latest first.
@@ -132,12 +162,12 @@ func (t *topic) removedSince(version uint64, fn func(removedRow)) {
 // unused reports whether the topic has neither rows nor listeners.
 func (t *topic) unused() bool { return t.rows == 0 && len(t.listeners) == 0 }
 
-// messages returns the encoded shares for a node that has the topic as of version. It returns the whole topic if all is
-// true, or if the topic no longer has the changes since then.
-func (t *topic) messages(all bool, version, index uint64) [][]byte {
+// messages returns the encoded shares for a node that has the topic as of version. It returns the whole topic for
+// version 0, or if the topic no longer has the changes since then.
+func (t *topic) messages(version, index uint64) [][]byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if all || t.floor > version {
+	if version == 0 || t.floor > version {
 		return t.fullLocked(index)
 	}
 	return t.updatesLocked(version)
@@ -157,7 +187,7 @@ func (t *topic) updatesLocked(version uint64) [][]byte {
 		for _, s := range t.shares(version) {
 			encoded = append(encoded, s.encode()...)
 		}
-		if t.updates == nil {
+		if t.updates == nil || len(t.updates) >= maxUpdates {
 			t.updates = map[uint64][][]byte{}
 		}
 		t.updates[version] = encoded
