@@ -45,7 +45,7 @@ type Handler interface {
 	Volumes(ctx context.Context, req state.VolumeRequest) (state.VolumeAnswer, error)
 }
 
-// AssignmentSet holds the assignments that a node gets in one session.
+// AssignmentSet holds the assignments of a node. It serves several sessions if they are resumed.
 type AssignmentSet interface {
 	// Share adds a message that the leader has encoded once for many nodes. It takes effect with the next Apply.
 	Share(message []byte) error
@@ -62,7 +62,7 @@ type ClientConfig struct {
 	// Facts describes the node. It is called at the beginning of each session and after Refresh.
 	Facts   func() Facts
 	Handler Handler
-	// NewSet returns an empty set for a new session; nil means assign.NewSet.
+	// NewSet returns an empty set for a session that is not resumed; nil means assign.NewSet.
 	NewSet func() AssignmentSet
 	// Picture is the name of NewSet in version 0.1.
 	//
@@ -91,6 +91,7 @@ type Client struct {
 	reconnect     chan struct{} // a new session must begin
 	managersMoved chan struct{} // the managers have other addresses
 	target        target
+	held          heldAssignments
 	latest        *latestAssignments
 	lowWater      *lowWaterClient
 	leader        atomic.Value // string: the control address of the last session's manager
@@ -126,7 +127,7 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 }
 
 // Report sends the status of a task to the leader, now or as soon as there is a session. It never blocks. Of several
-// statuses of one task the leader may get only the last one.
+// statuses of one task the leader may get only the last one. A status that the leader has already is not sent again.
 func (c *Client) Report(taskID string, st swarm.TaskStatus) { c.outbox.put(taskID, st) }
 
 // Unreported returns the number of statuses that the leader has not acknowledged.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"sync"
 	"time"
@@ -40,16 +39,17 @@ type clientSession struct {
 	slots        chan struct{} // for reverse streams
 
 	// Used by the receiver only.
-	set      AssignmentSet
-	partial  state.Delta // the parts of an update that have arrived
-	seq      uint64
-	synced   bool // no delta is missing since the last full one
-	welcomed bool
+	partial   partialUpdate
+	seq       uint64
+	resyncing bool // a delta was missing or unusable, and the full one has not come yet
+	assigned  bool // an update has been applied
+	welcomed  bool
 }
 
 // session runs one session with the manager at addr until it ends. welcomed reports whether the manager accepted it.
 func (c *Client) session(ctx context.Context, addr string, timeout time.Duration) (welcomed bool, err error) {
 	facts := c.cfg.Facts() // may take a moment, and a manager does not wait long for them
+	first := upMessage{Facts: &facts, Digest: c.digest()}
 	clientCtx := ctx
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -79,7 +79,6 @@ func (c *Client) session(ctx context.Context, addr string, timeout time.Duration
 		toSend:       make(chan upMessage, 2*maxStreams),
 		group:        g,
 		slots:        make(chan struct{}, maxStreams),
-		set:          c.cfg.NewSet(),
 	}
 	c.outbox.reset()
 	c.lowWater.reset()
@@ -94,7 +93,7 @@ func (c *Client) session(ctx context.Context, addr string, timeout time.Duration
 	})
 	defer stop()
 	g.Go(s.receive)
-	g.Go(func() error { return s.send(facts) })
+	g.Go(func() error { return s.send(first) })
 	g.Go(s.watch)
 	err = g.Wait()
 	if s.welcomed && c.cfg.Connected != nil {
@@ -148,8 +147,8 @@ const endingTimeout = 200 * time.Millisecond
 
 // send is the session's only writer. It sends facts, statuses, queued messages and heartbeats, and a final Ending
 // message when the node's process stops.
-func (s *clientSession) send(facts Facts) error {
-	if err := s.stream.Send(upMessage{Facts: &facts}); err != nil {
+func (s *clientSession) send(first upMessage) error {
+	if err := s.sendFirst(first); err != nil {
 		return err
 	}
 	heartbeat := time.NewTicker(s.cfg.Period)
@@ -213,124 +212,62 @@ func (s *clientSession) receive() error {
 		if err != nil {
 			return err
 		}
-		if assign.IsShare(message) {
-			if err := s.set.Share(message); err != nil {
-				return err
-			}
-			continue
-		}
-		var m downMessage
-		if len(message) > 0 {
-			err = json.Unmarshal(message, &m)
-		}
-		if err != nil {
-			return fmt.Errorf("decode message: %w", err)
-		}
-		if m.CopyOf != "" {
-			return cloneError(m.CopyOf)
-		}
-		if m.Welcome != nil && !s.welcomed {
-			s.welcomed = true
-			s.target.welcome(m.Welcome.Term)
-			s.leader.Store(s.addr)
-			s.log.Info("session begins", "addr", s.addr)
-			if s.cfg.Connected != nil {
-				s.cfg.Connected(s.addr)
-			}
-		}
-		if m.Delta != nil {
-			s.apply(*m.Delta, m.More)
-		}
-		if m.Ack != 0 {
-			s.outbox.ack(m.Ack)
-		}
-		if m.Known != 0 {
-			s.lowWater.reach(m.Known)
-		}
-		if m.Level != 0 && s.cfg.Level != nil {
-			s.cfg.Level(m.Level)
-		}
-		if m.Watch != nil && s.cfg.Watch != nil {
-			s.cfg.Watch(*m.Watch)
-		}
-		if len(m.Roots) > 0 && s.cfg.Trust != nil {
-			s.cfg.Trust(m.Roots)
-		}
-		if m.Renew && s.cfg.Renew != nil {
-			s.cfg.Renew()
-		}
-		if m.Open != nil {
-			s.handleOpen(*m.Open)
+		if err := s.handle(message); err != nil {
+			return err
 		}
 	}
 }
 
-// apply applies one delta, or a part of one. After a gap it ignores all deltas until the next full one, which it
-// requests once.
-func (s *clientSession) apply(d state.Delta, more bool) {
-	switch {
-	case d.Full:
-		s.partial, s.synced = state.Delta{}, true
-	case !s.synced:
-		return
-	case d.Seq != s.seq+1:
-		s.resync("assignments have a gap", "have", s.seq, "got", d.Seq)
-		return
+func (s *clientSession) handle(message []byte) error {
+	if len(message) == 0 {
+		return nil
 	}
-	s.partial, s.seq = join(s.partial, d), d.Seq
-	if more {
-		return
+	if assign.IsShare(message) {
+		s.partial.shares = append(s.partial.shares, message)
+		return nil
 	}
-	whole, err := s.set.Apply(s.partial)
-	s.partial = state.Delta{}
-	if err != nil {
-		s.resync("assignments do not fit together", "err", err)
-		return
+	var m downMessage
+	if err := json.Unmarshal(message, &m); err != nil {
+		return fmt.Errorf("decode message: %w", err)
 	}
-	s.latest.put(whole, d.Index)
-}
-
-// resync requests all assignments again.
-func (s *clientSession) resync(why string, args ...any) {
-	s.log.Warn(why, append(args, "addr", s.addr)...)
-	s.synced = false
-	s.enqueue(upMessage{Resync: true})
-}
-
-// join merges two parts of one update, which never share a key. It may change a.
-func join(a, b state.Delta) state.Delta {
-	if a.Index == 0 {
-		return b
+	if m.CopyOf != "" {
+		return cloneError(m.CopyOf)
 	}
-	a.Shares += b.Shares
-	a.Forget = append(a.Forget, b.Forget...)
-	a.Set = state.Assignments{
-		Tasks:     joinMap(a.Set.Tasks, b.Set.Tasks),
-		Networks:  joinMap(a.Set.Networks, b.Set.Networks),
-		Services:  joinMap(a.Set.Services, b.Set.Services),
-		Endpoints: joinMap(a.Set.Endpoints, b.Set.Endpoints),
-		Nodes:     joinMap(a.Set.Nodes, b.Set.Nodes),
-
-		VolumeSets: joinMap(a.Set.VolumeSets, b.Set.VolumeSets),
+	if m.Welcome != nil && !s.welcomed {
+		s.welcomed = true
+		s.held.digest = nil
+		s.target.welcome(m.Welcome.Term)
+		s.leader.Store(s.addr)
+		s.log.Info("session begins", "addr", s.addr)
+		if s.cfg.Connected != nil {
+			s.cfg.Connected(s.addr)
+		}
 	}
-	a.Remove = state.Removals{
-		Tasks:     append(a.Remove.Tasks, b.Remove.Tasks...),
-		Networks:  append(a.Remove.Networks, b.Remove.Networks...),
-		Services:  append(a.Remove.Services, b.Remove.Services...),
-		Endpoints: append(a.Remove.Endpoints, b.Remove.Endpoints...),
-		Nodes:     append(a.Remove.Nodes, b.Remove.Nodes...),
-
-		VolumeSets: append(a.Remove.VolumeSets, b.Remove.VolumeSets...),
+	if m.Delta != nil {
+		s.apply(m)
 	}
-	return a
-}
-
-func joinMap[V any](a, b map[string]V) map[string]V {
-	if a == nil {
-		return b
+	if m.Ack != 0 {
+		s.outbox.ack(m.Ack)
 	}
-	maps.Copy(a, b)
-	return a
+	if m.Known != 0 {
+		s.lowWater.reach(m.Known)
+	}
+	if m.Level != 0 && s.cfg.Level != nil {
+		s.cfg.Level(m.Level)
+	}
+	if m.Watch != nil && s.cfg.Watch != nil {
+		s.cfg.Watch(*m.Watch)
+	}
+	if len(m.Roots) > 0 && s.cfg.Trust != nil {
+		s.cfg.Trust(m.Roots)
+	}
+	if m.Renew && s.cfg.Renew != nil {
+		s.cfg.Renew()
+	}
+	if m.Open != nil {
+		s.handleOpen(*m.Open)
+	}
+	return nil
 }
 
 // handleOpen serves a reverse stream, or refuses it.

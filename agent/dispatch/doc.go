@@ -34,13 +34,13 @@
 //
 // # Sessions
 //
-// A session is one full-duplex stream (rpc.Stream). The node begins with its Facts; the leader answers with a welcome
-// and all assignments. From then on both sides send what they have, or an empty message after a heartbeat period of
-// silence. Deltas are numbered: a node that finds a gap requests all assignments again. A large delta is sent in parts
-// (More), which take effect when the last one has arrived. What many nodes need is encoded once for all of them, and
-// sent before the delta that refers to it, in messages that are not JSON (assign.IsShare). Statuses travel in numbered
-// batches, one at a time. The node keeps each until the leader has stored it, so no status is lost with a connection or
-// a leader.
+// A session is one full-duplex stream (rpc.Stream). The node begins with its Facts and a digest of the assignments that
+// it has; the leader answers with a welcome and the assignments that differ. From then on both sides send what they
+// have, or an empty message after a heartbeat period of silence (heartbeat.go). Deltas are numbered: a node that finds
+// a gap requests all assignments again. A large delta is sent in parts (More), which take effect when the last one has
+// arrived (client_assignments.go). What many nodes need is encoded once for all of them, and sent before the delta that
+// refers to it, in messages that are not JSON (assign.IsShare). Statuses travel in numbered batches, one at a time. The
+// node repeats each until the leader has stored it, and again if a later leader lacks it (outbox.go).
 //
 // The leader updates the nodes in rounds. A commit wakes the sessions of the nodes that it concerns (assign.Assigner).
 // Whatever is committed before all of them have computed their updates belongs to the next round, so a thousand

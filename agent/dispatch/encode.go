@@ -16,11 +16,12 @@ const maxPart = 256 << 10
 // updateEncoder encodes one update of a node's assignments: first the messages that it shares with other nodes, then
 // one or more downMessages. It writes their JSON by hand, because the rows are already encoded.
 type updateEncoder struct {
-	send  func(messages ...[]byte) error
-	seq   uint64 // of the last delta sent
-	index uint64
-	first *assign.Update // what the next part begins with; nil after that was sent
-	rest  [][]byte       // messages that are sent before the next part
+	send   func(messages ...[]byte) error
+	seq    uint64 // of the last delta sent
+	index  uint64
+	hashes map[string]uint64
+	first  *assign.Update // what the next part begins with; nil after that was sent
+	rest   [][]byte       // messages that are sent before the next part
 
 	buf     []byte
 	empty   bool   // buf has no section yet
@@ -31,6 +32,7 @@ type updateEncoder struct {
 // encode sends an update in as many messages as it needs. It changes seq.
 func (e *updateEncoder) encode(u *assign.Update) error {
 	e.index = u.Index
+	e.hashes = u.Hashes
 	e.first = u
 	e.rest = u.Shares
 	if err := e.begin(); err != nil {
@@ -171,6 +173,12 @@ func (e *updateEncoder) end(more bool) error {
 	e.buf = append(e.buf, '}')
 	if more {
 		e.buf = append(e.buf, `,"More":true`...)
+	} else if len(e.hashes) > 0 {
+		hashes, err := json.Marshal(e.hashes)
+		if err != nil {
+			return fmt.Errorf("encode message: %w", err)
+		}
+		e.buf = append(append(e.buf, `,"Hashes":`...), hashes...)
 	}
 	e.buf = append(e.buf, '}')
 	messages := append(e.rest[:len(e.rest):len(e.rest)], e.buf)

@@ -81,13 +81,14 @@ func TestEncodeInParts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &clientSession{Client: c, ctx: t.Context(), toSend: make(chan upMessage, 10), set: assign.NewSet()}
+	s := &clientSession{Client: c, ctx: t.Context(), toSend: make(chan upMessage, 10)}
+	c.digest()
 	var got []state.Assignments
 	for i, m := range sent {
 		if m.Delta.Seq != uint64(6+i) || m.Delta.Full != (i == 0 || i == len(sent)-1) {
 			t.Errorf("message %d: seq %d, full %v", i, m.Delta.Seq, m.Delta.Full)
 		}
-		s.apply(*m.Delta, m.More)
+		s.apply(m)
 		a, index, ok := c.latest.take()
 		if ok == m.More || (ok && index != m.Delta.Index) {
 			t.Errorf("message %d: passed on %v at %d, more %v", i, ok, index, m.More)

@@ -45,7 +45,7 @@ type progress struct {
 	applied uint64
 }
 
-// unsent is an index that no delta has: the session must still send all assignments.
+// unsent is an index that no delta has: the session must still send its first one.
 const unsent = math.MaxUint64
 
 func newLowWater() *lowWater {

@@ -115,6 +115,16 @@ func (l *lowWaterClient) reach(index uint64) {
 	}
 }
 
+// rewind forgets a mark beyond the index of a session's first update. The store was then restored from a backup, and
+// will use those indexes again for changes that no node has seen.
+func (l *lowWaterClient) rewind(index uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.known > index {
+		l.known = 0
+	}
+}
+
 // take returns what was not sent to the leader in this session.
 func (l *lowWaterClient) take() (applied uint64, asks []uint64) {
 	l.mu.Lock()
@@ -136,6 +146,7 @@ func (l *lowWaterClient) take() (applied uint64, asks []uint64) {
 func (l *lowWaterClient) reset() {
 	l.mu.Lock()
 	clear(l.asked)
+	l.unsent = false
 	l.mu.Unlock()
 	wakeup.Send(l.wake)
 }

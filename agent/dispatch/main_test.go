@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched/assign"
 	"github.com/meshswarm/meshswarm/secrets"
 	"github.com/meshswarm/meshswarm/secrets/secretstest"
 )
@@ -256,10 +257,11 @@ type node struct {
 	stop   func()
 	renews atomic.Int32 // requests to renew the certificate; -1 after the client has given up
 
-	mu   sync.Mutex
-	last state.Assignments
-	hold chan struct{} // assignments are not in effect before this is closed; nil: at once
-	logs func(ctx context.Context, req LogRequest) (io.ReadCloser, error)
+	mu     sync.Mutex
+	last   state.Assignments
+	deltas []state.Delta
+	hold   chan struct{} // assignments are not in effect before this is closed; nil: at once
+	logs   func(ctx context.Context, req LogRequest) (io.ReadCloser, error)
 }
 
 func (n *node) Assign(a state.Assignments, inForce func()) {
@@ -325,6 +327,7 @@ func (f *swarmFixture) runNode(id string, managers ...*manager) *node {
 			return Facts{Description: swarm.NodeDescription{Hostname: "host-" + id}, MinPort: 1024}
 		},
 		Handler: n,
+		NewSet:  func() AssignmentSet { return recordingSet{assign.NewSet(), n} },
 		Renew:   func() { n.renews.Add(1) },
 	})
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched/assign"
 )
 
 // Facts is what a node reports about itself when a session begins, and after each change.
@@ -82,6 +83,8 @@ type upMessage struct {
 	Ending   bool         `json:"Ending,omitempty"` // the node's process shuts down cleanly; its tasks continue
 	// Absence, with Ending, is how long it may take to come back, because it is being upgraded.
 	Absence time.Duration `json:"Absence,omitempty"`
+	// Digest, in the first message, describes the assignments that the node has already. Leaders up to 0.5 ignore it.
+	Digest *assign.Digest `json:"Digest,omitempty"`
 }
 
 // downMessage is a message from the leader. An empty one is a heartbeat.
@@ -100,6 +103,8 @@ type downMessage struct {
 	CopyOf string `json:"CopyOf,omitempty"`
 	// Watch replaces the paths for which the node reports Facts.BindSources. The list may be empty.
 	Watch *[]string `json:"Watch,omitempty"`
+	// Hashes comes with the last part of a delta (assign.Update.Hashes).
+	Hashes map[string]uint64 `json:"Hashes,omitempty"`
 }
 
 type welcome struct {

@@ -108,7 +108,7 @@ func (s *session) sendUpdate(ctx context.Context) error {
 	if err := s.sendWatched(); err != nil {
 		return err
 	}
-	if full {
+	if full || s.seq == 0 { // even a resumed session may need nearly everything
 		release, err := s.term.acquireFull(ctx)
 		if err != nil {
 			return err

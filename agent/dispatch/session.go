@@ -56,7 +56,7 @@ type session struct {
 	facts        Facts
 	factsVersion uint64 // counts the changes of facts
 	changed      bool   // the store or the facts have changed
-	full         bool   // all assignments must be sent
+	full         bool   // the node has requested all assignments
 	ack          uint64
 	lowWaterMark uint64 // to be sent; 0: none
 	toOpen       []openRequest
@@ -130,7 +130,6 @@ func newSession(t *term, peer secrets.Peer, remote string, stream *rpc.Stream) *
 		wake:         make(chan struct{}, 1),
 		heard:        time.Now(),
 		changed:      true,
-		full:         true,
 		messageLimit: limitOf(maxMessages, time.Second),
 		factsLimit:   limitOf(20, 10*time.Second),
 	}
@@ -146,7 +145,8 @@ func (s *session) serve(parent context.Context) error {
 	stopTerm := context.AfterFunc(s.term.ctx, func() { cancel(errTermOver) })
 	defer stopTerm()
 
-	if err := s.readFacts(); err != nil {
+	first, err := s.readFirst()
+	if err != nil {
 		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
@@ -160,32 +160,33 @@ func (s *session) serve(parent context.Context) error {
 		if err := s.term.addSession(s); err != nil {
 			return err
 		}
+		s.assignments.Resume(first.Digest)
 		if err := s.welcome(ctx); err != nil {
 			return err
 		}
 		g.Go(s.runReceiver)
 		return s.runSender(ctx)
 	})
-	err := g.Wait()
+	err = g.Wait()
 	if cause := context.Cause(s.ctx); cause != nil {
 		err = cause
 	}
 	return err
 }
 
-// readFacts reads the node's first message.
-func (s *session) readFacts() error {
+// readFirst reads the node's first message, and records the facts in it.
+func (s *session) readFirst() (upMessage, error) {
 	timer := time.AfterFunc(s.term.cfg.Timeout, func() { s.cancel(errSilent) })
 	defer timer.Stop()
 	var first upMessage
 	if err := s.stream.Receive(&first); err != nil {
-		return fmt.Errorf("read facts: %w", err)
+		return first, fmt.Errorf("read facts: %w", err)
 	}
 	if first.Facts == nil {
-		return errors.New("read facts: the first message holds none")
+		return first, errors.New("read facts: the first message holds none")
 	}
 	timer.Stop()
-	return s.setFacts(*first.Facts)
+	return first, s.setFacts(*first.Facts)
 }
 
 // welcome stores that the node is ready. From then on its heartbeats count.

@@ -195,7 +195,8 @@ func TestClientNoticesGap(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &clientSession{Client: c, ctx: t.Context(), toSend: make(chan upMessage, 10), set: assign.NewSet()}
+	s := &clientSession{Client: c, ctx: t.Context(), toSend: make(chan upMessage, 10)}
+	c.digest()
 	tasks := func(ids ...string) state.Assignments {
 		a := state.Assignments{Tasks: map[string]state.AssignedTask{}}
 		for _, id := range ids {
@@ -203,21 +204,21 @@ func TestClientNoticesGap(t *testing.T) {
 		}
 		return a
 	}
-	s.apply(state.Delta{Seq: 1, Index: 11, Full: true, Set: tasks("a")}, false)
-	s.apply(state.Delta{Seq: 2, Index: 13, Set: tasks("b")}, true) // more to come
+	s.apply(downMessage{Delta: &state.Delta{Seq: 1, Index: 11, Full: true, Set: tasks("a")}})
+	s.apply(downMessage{Delta: &state.Delta{Seq: 2, Index: 13, Set: tasks("b")}, More: true})
 	if a, index, _ := c.latest.take(); len(a.Tasks) != 1 || index != 11 {
 		t.Errorf("half an update was passed on: %v, %d", a.Tasks, index)
 	}
-	s.apply(state.Delta{Seq: 3, Index: 13, Set: tasks("c")}, false)
+	s.apply(downMessage{Delta: &state.Delta{Seq: 3, Index: 13, Set: tasks("c")}})
 	if a, index, _ := c.latest.take(); len(a.Tasks) != 3 || index != 13 {
 		t.Errorf("have %v, %d", a.Tasks, index)
 	}
-	s.apply(state.Delta{Seq: 5, Set: tasks("e")}, false)
-	s.apply(state.Delta{Seq: 6, Set: tasks("f")}, false)
+	s.apply(downMessage{Delta: &state.Delta{Seq: 5, Set: tasks("e")}})
+	s.apply(downMessage{Delta: &state.Delta{Seq: 6, Set: tasks("f")}})
 	if _, _, ok := c.latest.take(); ok || len(s.toSend) != 1 || !(<-s.toSend).Resync {
 		t.Error("no resync after a gap, or more than one")
 	}
-	s.apply(state.Delta{Seq: 7, Index: 17, Full: true, Set: tasks("z")}, false)
+	s.apply(downMessage{Delta: &state.Delta{Seq: 7, Index: 17, Full: true, Set: tasks("z")}})
 	if a, index, _ := c.latest.take(); len(a.Tasks) != 1 || index != 17 {
 		t.Errorf("after resync %v, %d", a.Tasks, index)
 	}
