@@ -16,7 +16,7 @@ func (t *term) extendAwaited(id string, now time.Time) bool {
 	if hasArrived || now.Sub(t.began) >= arrivalTime {
 		return false
 	}
-	othersArrive := now.Sub(t.lastArrival) < t.cfg.Timeout
+	othersArrive := now.Sub(t.lastArrival) < t.stretch.of(t.cfg.Timeout)
 	isAlive := t.cfg.Alive != nil && t.cfg.Alive(id)
 	if !othersArrive && !isAlive {
 		return false

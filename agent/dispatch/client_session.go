@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -37,6 +38,8 @@ type clientSession struct {
 	toSend       chan upMessage // resyncs and refusals, for the sender
 	group        *errgroup.Group
 	slots        chan struct{} // for reverse streams
+	stretch      stretch
+	handling     atomic.Bool // the receiver is busy with a message, and so reads no other
 
 	// Used by the receiver only.
 	partial   partialUpdate
@@ -49,7 +52,7 @@ type clientSession struct {
 // session runs one session with the manager at addr until it ends. welcomed reports whether the manager accepted it.
 func (c *Client) session(ctx context.Context, addr string, timeout time.Duration) (welcomed bool, err error) {
 	facts := c.cfg.Facts() // may take a moment, and a manager does not wait long for them
-	first := upMessage{Facts: &facts, Digest: c.digest()}
+	first := upMessage{Facts: &facts, Digest: c.digest(), CanStretch: true}
 	clientCtx := ctx
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -135,7 +138,10 @@ func (s *clientSession) watch() error {
 			if last := s.stream.LastRead(); last != lastRead {
 				lastRead, late = last, 0
 			}
-			if now.Sub(lastRead) > s.cfg.Timeout-every+late {
+			if s.handling.Load() {
+				late = now.Sub(lastRead)
+			}
+			if now.Sub(lastRead) > s.stretch.of(s.cfg.Timeout)-every+late {
 				return errManagerSilent
 			}
 		}
@@ -151,8 +157,12 @@ func (s *clientSession) send(first upMessage) error {
 	if err := s.sendFirst(first); err != nil {
 		return err
 	}
-	heartbeat := time.NewTicker(s.cfg.Period)
+	heartbeat := time.NewTimer(s.cfg.Period)
 	defer heartbeat.Stop()
+	send := func(m any) error {
+		heartbeat.Reset(s.stretch.of(s.cfg.Period))
+		return s.stream.Send(m)
+	}
 	// The leader ends a session with more than 20 facts in 10 s. Beyond this pace, changes are collected.
 	factsPace := limitOf(15, 10*time.Second)
 	factsChanged := s.factsChanged
@@ -166,10 +176,10 @@ func (s *clientSession) send(first upMessage) error {
 			}
 			return nil
 		case <-heartbeat.C:
-			err = s.stream.Send(nil)
+			err = send(nil)
 		case <-factsChanged:
 			facts := s.cfg.Facts()
-			err = s.stream.Send(upMessage{Facts: &facts})
+			err = send(upMessage{Facts: &facts})
 			if wait := factsPace.Reserve().Delay(); wait > 0 {
 				factsChanged = nil
 				factsAllowed = time.After(wait)
@@ -177,14 +187,14 @@ func (s *clientSession) send(first upMessage) error {
 		case <-factsAllowed:
 			factsChanged, factsAllowed = s.factsChanged, nil
 		case m := <-s.toSend:
-			err = s.stream.Send(m)
+			err = send(m)
 		case <-s.lowWater.wake:
 			if applied, asks := s.lowWater.take(); applied != 0 || len(asks) > 0 {
-				err = s.stream.Send(upMessage{Applied: applied, Ask: asks})
+				err = send(upMessage{Applied: applied, Ask: asks})
 			}
 		case <-s.outbox.wake:
 			if batch, statuses := s.outbox.take(); len(statuses) > 0 {
-				err = s.stream.Send(upMessage{Batch: batch, Statuses: statuses})
+				err = send(upMessage{Batch: batch, Statuses: statuses})
 			}
 		}
 		if err != nil {
@@ -212,7 +222,10 @@ func (s *clientSession) receive() error {
 		if err != nil {
 			return err
 		}
-		if err := s.handle(message); err != nil {
+		s.handling.Store(true)
+		err = s.handle(message)
+		s.handling.Store(false)
+		if err != nil {
 			return err
 		}
 	}
@@ -242,6 +255,9 @@ func (s *clientSession) handle(message []byte) error {
 		if s.cfg.Connected != nil {
 			s.cfg.Connected(s.addr)
 		}
+	}
+	if m.Stretch != 0 {
+		s.stretch.set(m.Stretch)
 	}
 	if m.Delta != nil {
 		s.apply(m)

@@ -34,7 +34,7 @@ const (
 // alive reports whether the node goes on sending in this session. It waits for two messages with a pause between them,
 // because the last ones of a dead session may be late.
 func (s *session) alive(ctx context.Context) bool {
-	period := s.term.cfg.Period
+	period := s.term.period()
 	asked := time.Now()
 	for first := (time.Time{}); ; {
 		s.mu.Lock()

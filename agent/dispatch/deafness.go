@@ -7,7 +7,7 @@ import "time"
 //
 // The leader adds the time in which it did not run to all deadlines. While it lacks its address, or all of several
 // other nodes lose packets or are silent without having closed their connections, it marks no node as down. That lasts
-// for at most 30 s, or for 5 s if a quarter of many nodes are silent.
+// for at most 30 s, or for two timeouts if a quarter of many nodes are silent.
 
 const (
 	// tick is how often a leader checks whether it runs; a delay below usualDelay does not count.
@@ -68,7 +68,7 @@ func (t *term) excuseSilence(now time.Time, addrLost bool) {
 	if late <= usualDelay {
 		late = 0
 	} else if late > t.cfg.Timeout-t.cfg.Period { // the nodes may have given up their sessions
-		least = now.Add(gracePeriods * t.cfg.Period)
+		least = now.Add(gracePeriods * t.period())
 	}
 	patience := t.doubt(now, addrLost)
 	if patience == 0 {
@@ -105,7 +105,7 @@ func (t *term) doubt(now time.Time, addrLost bool) time.Duration {
 			continue
 		}
 		others++
-		if !last.at.IsZero() && now.Sub(last.at) >= 2*t.cfg.Period {
+		if !last.at.IsZero() && now.Sub(last.at) >= 2*t.period() {
 			silent++
 		} else if !lossy {
 			heard++
@@ -115,7 +115,7 @@ func (t *term) doubt(now time.Time, addrLost bool) time.Duration {
 	case addrLost, others > 1 && silent > 0 && heard == 0:
 		return maxDeafness
 	case others >= manyNodes && 4*silent > others:
-		return 2 * t.cfg.Timeout
+		return 2 * t.stretch.of(t.cfg.Timeout)
 	}
 	return 0
 }

@@ -20,10 +20,11 @@ import (
 
 // The failure detector: each node that is not down has a deadline, which each of its messages extends.
 const (
-	// DefaultPeriod is the time between two heartbeats, in each direction.
+	// DefaultPeriod is the time between two heartbeats, in each direction. Large swarms stretch it (heartbeat.go).
 	DefaultPeriod = 750 * time.Millisecond
 	// DefaultTimeout is how long a node may be silent before it counts as down, and how long nodes wait for a silent
-	// manager. avoidFor in netstack/publish_pick.go must be longer.
+	// manager. avoidFor in netstack/publish_pick.go must be longer. Where a stretched timeout exceeds it, a dead node
+	// is merely tried once more.
 	DefaultTimeout = 2500 * time.Millisecond
 	// MaxSilence is how long a node may be silent while its machine still acknowledges what it is sent.
 	MaxSilence = maxBusyTimeouts * DefaultTimeout
@@ -244,11 +245,11 @@ func (t *term) setHeartbeat(c *state.Cluster) {
 }
 
 // timeout is how long a node may be silent. It grows with the heartbeat period of the swarm's spec, but is never below
-// Config.Timeout, because nodes send their heartbeats at a fixed rate whatever the spec says.
+// the stretched Config.Timeout, because the spec does not change how often nodes send their heartbeats.
 func (t *term) timeout() time.Duration {
 	period := min(time.Duration(t.heartbeat.Load()), maxHeartbeat)
 	timeout := period.Microseconds() * t.cfg.Timeout.Microseconds() / t.cfg.Period.Microseconds()
-	return max(t.cfg.Timeout, time.Duration(timeout)*time.Microsecond)
+	return max(t.stretch.of(t.cfg.Timeout), time.Duration(timeout)*time.Microsecond)
 }
 
 // maxHeartbeat limits the period of the spec: after a typing error, nodes would never be down.
@@ -263,7 +264,7 @@ func (t *term) extendBusy(id string, now time.Time) bool {
 	switch {
 	case last.at.IsZero() && t.sessions[id] != nil:
 	case t.cfg.Acknowledges == nil, now.Sub(last.at) >= maxBusyTimeouts*t.cfg.Timeout,
-		!t.cfg.Acknowledges(id, last.remote, 2*t.cfg.Period):
+		!t.cfg.Acknowledges(id, last.remote, 2*t.period()):
 		return false
 	}
 	t.deadlines[id] = now.Add(t.cfg.Period)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -36,6 +37,7 @@ type swarmFixture struct {
 	clock     Clock // of managers when they sign; nil: the machine's
 	// endingTimeout is that of the nodes' clients; zero is the usual one.
 	endingTimeout time.Duration
+	wire          *wire // nil: TCP on loopback
 
 	mu     sync.Mutex
 	leader *manager
@@ -184,7 +186,7 @@ func (f *swarmFixture) startManager(id string, options ...managerOption) *manage
 	}
 	m.dispatcher.Register(m.server)
 	joiner.Register(m.server)
-	ln, err := rpc.Listen("127.0.0.1:0")
+	ln, err := f.listen()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -192,6 +194,13 @@ func (f *swarmFixture) startManager(id string, options ...managerOption) *manage
 	f.run("server", func(ctx context.Context) error { return m.server.Run(ctx, ln) })
 	f.run("authorizer", authorizer.Run)
 	return m
+}
+
+func (f *swarmFixture) listen() (net.Listener, error) {
+	if f.wire != nil {
+		return f.wire, nil
+	}
+	return rpc.Listen("127.0.0.1:0")
 }
 
 // lead makes m the leader until the test or stopTerm ends it.
@@ -243,7 +252,11 @@ func (f *swarmFixture) run(name string, fn func(context.Context) error) (stop fu
 
 func (f *swarmFixture) rpcClient(id *secrets.Identity) *rpc.Client {
 	f.t.Helper()
-	c, err := rpc.NewClient(rpc.ClientConfig{Identity: func() *secrets.Identity { return id }})
+	cfg := rpc.ClientConfig{Identity: func() *secrets.Identity { return id }}
+	if f.wire != nil {
+		cfg.Dial = f.wire.dial
+	}
+	c, err := rpc.NewClient(cfg)
 	if err != nil {
 		f.t.Fatal(err)
 	}

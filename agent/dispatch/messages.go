@@ -85,6 +85,8 @@ type upMessage struct {
 	Absence time.Duration `json:"Absence,omitempty"`
 	// Digest, in the first message, describes the assignments that the node has already. Leaders up to 0.5 ignore it.
 	Digest *assign.Digest `json:"Digest,omitempty"`
+	// CanStretch, in the first message, says that the node follows downMessage.Stretch.
+	CanStretch bool `json:"CanStretch,omitempty"`
 }
 
 // downMessage is a message from the leader. An empty one is a heartbeat.
@@ -105,6 +107,8 @@ type downMessage struct {
 	Watch *[]string `json:"Watch,omitempty"`
 	// Hashes comes with the last part of a delta (assign.Update.Hashes).
 	Hashes map[string]uint64 `json:"Hashes,omitempty"`
+	// Stretch is the factor for the session's heartbeat period and timeout from now on. It begins at 1.
+	Stretch int `json:"Stretch,omitempty"`
 }
 
 type welcome struct {

@@ -2,11 +2,12 @@ package dispatch
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/assign"
@@ -39,32 +40,19 @@ func (s *session) runSender(ctx context.Context) error {
 	}
 }
 
-// sendHeartbeats sends heartbeats, also while the sender waits for other sessions or for the store: on a busy manager
-// that can take longer than a node's timeout. While a message is being sent, it needs no heartbeat.
-func (s *session) sendHeartbeats(ctx context.Context) error {
-	for range ctxtime.Ticks(ctx, s.term.cfg.Period) {
-		if !s.sending.TryLock() {
-			continue
-		}
-		err := s.stream.SendRaw(nil)
-		s.sending.Unlock()
-		if err != nil {
-			return err
-		}
-	}
-	return context.Cause(ctx)
-}
-
 // send sends one message, and sendRaw encoded ones.
 func (s *session) send(m downMessage) error {
-	s.sending.Lock()
-	defer s.sending.Unlock()
-	return s.stream.Send(m)
+	message, err := json.Marshal(m)
+	if err != nil {
+		return fmt.Errorf("encode message: %w", err)
+	}
+	return s.sendRaw(message)
 }
 
 func (s *session) sendRaw(messages ...[]byte) error {
-	s.sending.Lock()
-	defer s.sending.Unlock()
+	s.sending <- struct{}{}
+	defer func() { <-s.sending }()
+	s.sentAt = time.Now()
 	return s.stream.SendRaw(messages...)
 }
 

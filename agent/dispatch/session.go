@@ -49,8 +49,10 @@ type session struct {
 
 	waitingFor []uint64 // indexes, for lowWater
 
-	// sending is held while something is sent: by the sender or by sendHeartbeats.
-	sending sync.Mutex
+	// sending is full while the sender or sendHeartbeats sends something. It guards the next two fields.
+	sending     chan struct{}
+	sentAt      time.Time
+	sentStretch stretch
 
 	mu           sync.Mutex
 	facts        Facts
@@ -128,6 +130,8 @@ func newSession(t *term, peer secrets.Peer, remote string, stream *rpc.Stream) *
 		remote:       remote,
 		stream:       stream,
 		wake:         make(chan struct{}, 1),
+		sending:      make(chan struct{}, 1),
+		sentAt:       time.Now(),
 		heard:        time.Now(),
 		changed:      true,
 		messageLimit: limitOf(maxMessages, time.Second),
@@ -152,7 +156,7 @@ func (s *session) serve(parent context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	stop2 := context.AfterFunc(ctx, s.stream.Close)
 	defer stop2()
-	g.Go(func() error { return s.sendHeartbeats(ctx) })
+	g.Go(func() error { return s.sendHeartbeats(ctx, first.CanStretch) })
 	g.Go(func() error {
 		if err := s.refuseClone(ctx); err != nil {
 			return err
@@ -176,7 +180,7 @@ func (s *session) serve(parent context.Context) error {
 
 // readFirst reads the node's first message, and records the facts in it.
 func (s *session) readFirst() (upMessage, error) {
-	timer := time.AfterFunc(s.term.cfg.Timeout, func() { s.cancel(errSilent) })
+	timer := time.AfterFunc(maxBusyTimeouts*s.term.cfg.Timeout, func() { s.cancel(errSilent) })
 	defer timer.Stop()
 	var first upMessage
 	if err := s.stream.Receive(&first); err != nil {

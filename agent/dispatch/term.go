@@ -25,6 +25,8 @@ type term struct {
 	inbox    *inbox
 	number   uint64 // in Raft
 	began    time.Time
+	nodes    int // in the swarm; only observe uses it
+	stretch  stretch
 
 	mu       sync.Mutex
 	closed   bool
@@ -150,7 +152,7 @@ func (t *term) removeSession(s *session) {
 	if t.sessions[s.node] == s {
 		delete(t.sessions, s.node)
 		last := t.lastContact[s.node]
-		last.closed = last.at.IsZero() || t.cfg.Clock.Now().Sub(last.at) < 2*t.cfg.Period
+		last.closed = last.at.IsZero() || t.cfg.Clock.Now().Sub(last.at) < 2*t.period()
 		t.lastContact[s.node] = last
 	}
 	t.lowWater.removeSession(s)
@@ -170,8 +172,10 @@ func (t *term) observe(ctx context.Context) error {
 	return t.cfg.Store.Follow(ctx, func(view state.View) {
 		t.setHeartbeat(view.Cluster())
 		var ready []string
-		for _, n := range view.Nodes() {
-			t.addDeadline(n, max(gracePeriods*t.cfg.Period, t.timeout()))
+		nodes := view.Nodes()
+		t.countNodes(len(nodes))
+		for _, n := range nodes {
+			t.addDeadline(n, max(gracePeriods*t.period(), t.timeout()))
 			if n.Answers() {
 				ready = append(ready, n.ID)
 			}
@@ -209,9 +213,10 @@ func (t *term) observe(ctx context.Context) error {
 func (t *term) handleNodeChange(c state.Change) {
 	t.wakeRotationFor(c)
 	if n, ok := c.New.(*state.Node); ok {
-		grace := gracePeriods * t.cfg.Period
+		grace := gracePeriods * t.period()
 		if c.Old == nil {
 			grace = joinGrace
+			t.countNodes(t.nodes + 1)
 		}
 		if n.Status.State == swarm.NodeStateDown {
 			t.dropDeadline(n.ID)
@@ -226,6 +231,7 @@ func (t *term) handleNodeChange(c state.Change) {
 	if !ok || c.New != nil {
 		return
 	}
+	t.countNodes(t.nodes - 1)
 	t.lowWater.setReady(n.ID, false)
 	t.mu.Lock()
 	delete(t.deadlines, n.ID)

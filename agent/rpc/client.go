@@ -23,9 +23,10 @@ import (
 
 const (
 	dialTimeout = 3 * time.Second
-	// A connection to a manager that does not answer is closed after pingAfter + pingTimeout.
-	pingAfter   = time.Second
-	pingTimeout = 4 * time.Second
+	// A connection to a manager that does not answer is closed after pingAfter + pingTimeout. pingAfter is longer than
+	// any heartbeat period, so that a healthy session causes no pings.
+	pingAfter   = 2500 * time.Millisecond
+	pingTimeout = 2500 * time.Millisecond
 )
 
 // ErrUnreachable: nothing answers at the manager's address.
