@@ -2,11 +2,13 @@ package agent
 
 import (
 	"context"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/net/http/httpproxy"
 
 	"github.com/meshswarm/meshswarm/agent/cfssl"
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/internal/control/backups"
 	"github.com/meshswarm/meshswarm/agent/internal/control/notify"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
@@ -41,7 +43,7 @@ func (m *membership) newManager(r prometheus.Registerer) (manager.Instance, erro
 		AddrLost:        m.address.lost,
 		Dir:             s.Path(datadir.Raft),
 		Sealer:          m.seal,
-		ElectionTimeout: s.ElectionTimeout,
+		ElectionTimeout: fixedElectionTimeout(s.ElectionTimeout),
 		Identity:        m.identity.get,
 		Lock:            m.identity.lock,
 		Client:          m.client,
@@ -94,4 +96,13 @@ func (m *membership) buildManagerJobs() {
 		},
 		backup: backups.Writer{NodeID: m.nodeID, Version: s.Version, Logger: s.Logger},
 	}
+}
+
+// fixedElectionTimeout returns the timeout that the user has chosen, or 0 for the default, which adapts. The value
+// decides, because nodes remember the default as if it had been given, and giving it is the only way back to it.
+func fixedElectionTimeout(flag time.Duration) time.Duration {
+	if flag == config.DefaultElectionTimeout {
+		return 0
+	}
+	return flag
 }

@@ -3,6 +3,7 @@ package raft
 import (
 	"io"
 	"strings"
+	"time"
 
 	hraft "github.com/hashicorp/raft"
 )
@@ -42,9 +43,15 @@ func (t *transport) AppendEntriesPipeline(id hraft.ServerID, at hraft.ServerAddr
 	return t.NetworkTransport.AppendEntriesPipeline(id, peerAddress(id, at))
 }
 
-// RequestVote implements hraft.Transport.
+// RequestVote implements hraft.Transport. It asks once more after a timeout, which hashicorp/raft would take for a
+// refusal: the voter has two synced writes to make.
 func (t *transport) RequestVote(id hraft.ServerID, at hraft.ServerAddress, req *hraft.RequestVoteRequest,
 	resp *hraft.RequestVoteResponse) error {
+	began := time.Now()
+	err := t.NetworkTransport.RequestVote(id, peerAddress(id, at), req, resp)
+	if err == nil || time.Since(began) < transportTimeout {
+		return err
+	}
 	return t.NetworkTransport.RequestVote(id, peerAddress(id, at), req, resp)
 }
 

@@ -10,6 +10,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // In hashicorp/raft a follower checks its leader at random times, one to three timeouts after the last contact. This
@@ -17,7 +18,7 @@ import (
 //
 //   - A leader whose process has ended is replaced as soon as that is certain: its connections have ended, its address
 //     refuses new ones, and it has been silent for a quarter of the timeout.
-//   - A leader that is only silent is replaced when the timeout is over.
+//   - A leader that is only silent is replaced when the timeout is over (timeouts.go).
 //   - A manager that is the only one leads at once.
 //
 // The followers try one after another, so that they do not split the votes.
@@ -72,15 +73,11 @@ func newTransport(inner *hraft.NetworkTransport, stable *stableStore, closed <-c
 // Consumer implements hraft.Transport.
 func (t *transport) Consumer() <-chan hraft.RPC { return t.requests }
 
-// watchLeader starts an election when the leader is dead or silent, until ctx ends.
+// watchLeader starts an election when the leader is dead, until ctx ends.
 func (r *Raft) watchLeader(ctx context.Context) error {
-	timeout := r.cfg.HeartbeatTimeout
 	if r.voters() == 1 && r.votes() {
 		r.campaign(ctx)
 	}
-	look := time.NewTicker(timeout / 20)
-	defer look.Stop()
-	var rechecked time.Time // the last contact with the leader that was already given up
 	for {
 		select {
 		case <-ctx.Done():
@@ -89,31 +86,21 @@ func (r *Raft) watchLeader(ctx context.Context) error {
 			if r.isDead(ctx) {
 				r.takeOver(ctx)
 			}
-		case <-look.C:
-			r.terms.observe(r.node.CurrentTerm())
-			last := r.node.LastContact()
-			if r.node.State() != hraft.Follower || last.IsZero() || last.Equal(rechecked) {
-				continue
-			}
-			if time.Since(last) >= timeout+r.electionDelay() {
-				rechecked = last
-				r.recheckLeader()
-			}
 		}
 	}
 }
 
+// earlierFollowers returns the followers whose turn to become a candidate comes before this one's.
+func (r *Raft) earlierFollowers() []state.Member {
+	leader, _ := r.Leader()
+	return slices.DeleteFunc(r.Members(), func(m state.Member) bool {
+		return !m.Voter || m.ID == leader || m.ID >= r.cfg.NodeID
+	})
+}
+
 // electionDelay returns how long this follower waits, so that the followers do not all become candidates at once.
 func (r *Raft) electionDelay() time.Duration {
-	leader, _ := r.Leader()
-	var ids []string
-	for _, m := range r.Members() {
-		if m.Voter && m.ID != leader {
-			ids = append(ids, m.ID)
-		}
-	}
-	slices.Sort(ids)
-	return time.Duration(max(0, slices.Index(ids, r.cfg.NodeID))) * r.cfg.HeartbeatTimeout / stagger
+	return time.Duration(len(r.earlierFollowers())) * r.cfg.HeartbeatTimeout / stagger
 }
 
 // isDead reports whether the leader's process has surely ended: nothing listens at its address, and it is silent.
@@ -126,7 +113,7 @@ func (r *Raft) isDead(ctx context.Context) bool {
 	_ = ctxtime.Sleep(ctx, silence-time.Since(r.node.LastContact()))
 	for ctx.Err() == nil {
 		since := time.Since(r.node.LastContact())
-		if leader, _ := r.Leader(); leader != id || since < silence || since > r.cfg.HeartbeatTimeout {
+		if leader, _ := r.Leader(); leader != id || since < silence || since > r.followerTimeout() {
 			return false
 		}
 		c, err := r.stream.Dial(hraft.ServerAddress(addr), silence)
@@ -145,18 +132,38 @@ func (r *Raft) isDead(ctx context.Context) bool {
 // takeOver makes this manager a candidate after its electionDelay, unless another manager was faster.
 func (r *Raft) takeOver(ctx context.Context) {
 	dead, _ := r.Leader()
+	earlier := r.earlierFollowers()
 	_ = ctxtime.Sleep(ctx, r.electionDelay())
+	if !r.mayReplace(dead) || r.anyCampaigns(ctx, earlier) {
+		return
+	}
+	if r.mayReplace(dead) { // the answers took time
+		r.log.Info("the leader is dead: asking for the votes", "node", r.cfg.NodeID, "peer", dead)
+		r.campaign(ctx)
+	}
+}
+
+// mayReplace reports whether this manager is a follower that knows of no other successor to a dead leader.
+func (r *Raft) mayReplace(dead string) bool {
 	leader, _ := r.Leader()
 	replaced := leader != "" && leader != dead
 	heardRecently := time.Since(r.node.LastContact()) < r.cfg.HeartbeatTimeout/deadSilence
-	if replaced || heardRecently {
-		return
+	if replaced || heardRecently || r.trans.stable.isVoting() {
+		return false
 	}
-	if r.node.State() != hraft.Follower || !r.votes() {
-		return
-	}
-	r.log.Info("the leader is dead: asking for the votes", "node", r.cfg.NodeID, "peer", dead)
-	r.campaign(ctx)
+	return r.node.State() == hraft.Follower && r.votes()
+}
+
+// anyCampaigns reports whether one of the followers may be a candidate whose request has not arrived yet. A candidate
+// first writes its term, and answers nothing meanwhile.
+func (r *Raft) anyCampaigns(ctx context.Context, followers []state.Member) bool {
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.HeartbeatTimeout/2)
+	defer cancel()
+	term := r.node.CurrentTerm()
+	return slices.ContainsFunc(followers, func(m state.Member) bool {
+		answer, _ := r.probe(ctx, m, term) // one that cannot be reached is no rival
+		return answer.Term > term || ctx.Err() != nil
+	})
 }
 
 // campaign starts an election, by the request that a leader sends to transfer its leadership (TimeoutNow).
@@ -171,20 +178,6 @@ func (r *Raft) campaign(ctx context.Context) {
 func (r *Raft) votes() bool {
 	m, ok := r.member(r.cfg.NodeID)
 	return ok && m.Voter
-}
-
-// recheckLeader makes hashicorp/raft check the leader now. It has no call for that, but checks whenever its timeout
-// gets shorter, so this resets the timeout and then shortens it slightly.
-func (r *Raft) recheckLeader() {
-	for _, share := range []float64{1, recheckShare} {
-		err := r.reload(func(c *hraft.ReloadableConfig) {
-			c.HeartbeatTimeout = time.Duration(float64(r.cfg.HeartbeatTimeout) * share)
-		})
-		if err != nil {
-			r.log.Warn("look for the leader", "err", err)
-			return
-		}
-	}
 }
 
 func (r *Raft) header() hraft.RPCHeader {

@@ -43,7 +43,7 @@ func (r *Raft) Members() []state.Member {
 		}
 		m := state.Member{ID: string(s.ID), Addr: addr, Voter: s.Suffrage == hraft.Voter}
 		if lead.leader && m.ID != r.cfg.NodeID {
-			m.Silent = time.Since(later(lead.since, r.stream.lastAnswer(m.ID))) > silentTimeout*r.cfg.HeartbeatTimeout
+			m.Silent = time.Since(later(lead.since, r.stream.lastAnswer(m.ID))) > silentTimeout*r.followerTimeout()
 		}
 		out = append(out, m)
 	}
@@ -158,9 +158,10 @@ func (r *Raft) clearAddr(ctx context.Context, m state.Member, by string, known b
 
 // addNonvoter adds a manager without a vote and waits until it answers.
 func (r *Raft) addNonvoter(ctx context.Context, id, addr string) error {
-	wait, cancel := context.WithTimeoutCause(ctx, answerTimeout,
+	limit := r.extend(answerTimeout)
+	wait, cancel := context.WithTimeoutCause(ctx, limit,
 		fmt.Errorf("no answer from %s within %s: its control port must be reachable from this manager",
-			addr, answerTimeout))
+			addr, limit.Round(time.Second)))
 	defer cancel()
 	err := r.place(wait, id, addr, r.node.AddNonvoter)
 	if err == nil {
@@ -169,7 +170,7 @@ func (r *Raft) addNonvoter(ctx context.Context, id, addr string) error {
 	if err == nil {
 		return nil
 	}
-	undo, stop := context.WithTimeout(context.WithoutCancel(ctx), enqueueTimeout)
+	undo, stop := context.WithTimeout(context.WithoutCancel(ctx), r.extend(enqueueTimeout))
 	defer stop()
 	if undoErr := r.RemoveManager(undo, id); undoErr != nil {
 		return errors.Join(err, undoErr)
@@ -208,7 +209,7 @@ func (r *Raft) RemoveManager(ctx context.Context, id string) error {
 // majorityWithout waits for signs of life from a majority of the other managers: they alone have to confirm the change,
 // and without a majority it would stop the cluster.
 func (r *Raft) majorityWithout(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, signTimeout*r.cfg.HeartbeatTimeout)
+	ctx, cancel := context.WithTimeout(ctx, signTimeout*r.followerTimeout())
 	defer cancel()
 	signs, voters, alive := make(chan error), 0, 0
 	for _, m := range r.Members() {
@@ -255,7 +256,7 @@ func (r *Raft) correctAddr() {
 	r.log.Info("own address changed", "addr", r.cfg.Addr)
 	go func() {
 		defer r.calls.done()
-		ctx, cancel := context.WithTimeout(context.Background(), enqueueTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), r.extend(enqueueTimeout))
 		defer cancel()
 		if err := r.AddManager(ctx, r.cfg.NodeID, r.cfg.Addr); err != nil && !errors.Is(err, ErrLeadershipLost) &&
 			!errors.Is(err, ErrStopped) {

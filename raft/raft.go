@@ -60,7 +60,8 @@ type Config struct {
 
 	// HeartbeatTimeout is how long a follower goes without its leader before it starts an election, and how long a
 	// leader goes without a majority before it steps down. ElectionTimeout is how long an election may take. Both
-	// default to one second, and must be the same on all managers.
+	// default to one second, and must be the same on all managers. If neither is set, followers and candidates wait
+	// longer, up to 10 s, while the managers are slow.
 	HeartbeatTimeout time.Duration
 	ElectionTimeout  time.Duration
 	// SnapshotThreshold is after how many log entries a snapshot is taken, and how many entries are kept after it,
@@ -100,6 +101,12 @@ type Raft struct {
 	fsm    *fsm
 	writes *writeTimes
 
+	// adapts is set if Config left the timeouts open.
+	adapts  bool
+	backoff backoff
+	// leaderGone is the last contact with a leader that is known to lead no more.
+	leaderGone atomic.Pointer[time.Time]
+
 	// placing is a lock (capacity 1) that allows one change of addresses at a time.
 	placing chan struct{}
 	// reloading is held while hashicorp/raft's settings are read and changed.
@@ -128,11 +135,13 @@ func New(cfg Config) (*Raft, error) {
 		return nil, fmt.Errorf("raft: own address: %w", err)
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	adapts := cfg.HeartbeatTimeout <= 0 && cfg.ElectionTimeout <= 0
 	cfg.HeartbeatTimeout = cmp.Or(max(cfg.HeartbeatTimeout, 0), defaultTimeout)
 	cfg.ElectionTimeout = cmp.Or(max(cfg.ElectionTimeout, 0), defaultTimeout)
 	cfg.SnapshotThreshold = cmp.Or(cfg.SnapshotThreshold, defaultSnapshotThreshold)
 	r := &Raft{
 		cfg:     cfg,
+		adapts:  adapts,
 		log:     cfg.Logger.With("component", "raft"),
 		ready:   make(chan struct{}),
 		stopped: make(chan struct{}),
@@ -186,6 +195,10 @@ func (r *Raft) Run(ctx context.Context) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return r.watchLeadership(gctx, s.notify) })
 	g.Go(func() error { return r.watchLeader(gctx) })
+	g.Go(func() error { return r.keepTimeouts(gctx) })
+	if r.adapts {
+		g.Go(func() error { return r.watchSilence(gctx) })
+	}
 	g.Go(func() error { return r.snapshotWhenDue(gctx, s.snapshotPolicy) })
 	g.Go(func() error { return r.followSettings(gctx, s.files) })
 	g.Go(func() error { return s.store.watch(gctx, s.log.file, s.failStop) })

@@ -61,7 +61,7 @@ func newMark() []byte {
 // this manager has applied that index, its log shows which. nil and Apply's errors mean that the batch was committed,
 // errReplaced that it was not, and ErrLeadershipLost that this is not known yet.
 func (r *Raft) awaitResult(ctx context.Context, index uint64, mark []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, resultTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.extend(resultTimeout))
 	defer cancel()
 	if index == 0 {
 		return ErrLeadershipLost

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"sync/atomic"
+	"time"
 )
 
 // Keys of the stable store. The first three are hashicorp/raft's.
@@ -57,6 +59,8 @@ type stableStore struct {
 	file     string
 
 	learner
+	// votingUntil is when isVoting ends after the last write.
+	votingUntil atomic.Pointer[time.Time]
 
 	// busy is a lock (capacity 1) for the fields below. Held during a write, a mutex would stop a virtual clock.
 	busy chan struct{}
@@ -149,10 +153,23 @@ func (s *stableStore) Set(_, candidate []byte) error {
 
 // write stores the ballot, and ends the calling goroutine if that fails. The caller holds the lock.
 func (s *stableStore) write(b ballot) {
+	began := time.Now()
 	if err := s.keep(b); err != nil {
 		runtime.Goexit()
 	}
 	s.now = b
+	grace := min(time.Since(began), defaultTimeout)
+	s.votingUntil.Store(new(time.Now().Add(grace)))
+}
+
+// isVoting reports whether the term or a vote is being written, or has just been. The grace covers the requests that
+// queued up behind a slow write.
+func (s *stableStore) isVoting() bool {
+	if len(s.busy) > 0 {
+		return true
+	}
+	until := s.votingUntil.Load()
+	return until != nil && time.Now().Before(*until)
 }
 
 func (s *stableStore) keep(b ballot) error {

@@ -29,7 +29,7 @@ type Timing struct {
 
 // Timing returns this manager's own measurements. It never waits for the disk.
 func (r *Raft) Timing() Timing {
-	t := Timing{Elections: r.terms.count(), ElectionTimeout: r.cfg.HeartbeatTimeout}
+	t := Timing{Elections: r.terms.count(), ElectionTimeout: r.followerTimeout()}
 	if r.isReady() {
 		t.Write = max(r.writes.typical(), r.writes.stalled())
 	}
@@ -81,6 +81,20 @@ func (w *writeTimes) typical() time.Duration {
 	}
 	slices.Sort(recent)
 	return recent[(len(recent)-1)/2]
+}
+
+// latest returns how long the last write took, or 0 if it ended more than maxTimeout ago.
+func (w *writeTimes) latest() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.done) == 0 {
+		return 0
+	}
+	last := w.done[len(w.done)-1]
+	if time.Since(last.ended) > maxTimeout {
+		return 0
+	}
+	return last.took
 }
 
 // stalled returns how long the oldest write has been in progress, or 0 if that is less than stalledWrite.

@@ -40,6 +40,9 @@ func (e *voterCheck) admit(rpc hraft.RPC) {
 		from = &req.RPCHeader
 	case *hraft.RequestPreVoteRequest:
 		from = &req.RPCHeader
+		if e.stable.isVoting() {
+			req.Term = 0 // so it is refused: a second candidate would spoil the election that is in progress
+		}
 	case *hraft.AppendEntriesRequest:
 		e.stable.learn(req, node.LastIndex())
 		return

@@ -28,7 +28,7 @@ import (
 const (
 	DefaultControlPort  = 2377
 	DefaultDataPathPort = 4789
-	// DefaultElectionTimeout suits a local network, also on busy machines (raft/DESIGN.md, Times).
+	// DefaultElectionTimeout suits a local network. Unlike other values, it grows on slow machines (raft/DESIGN.md).
 	DefaultElectionTimeout = time.Second
 	minElectionTimeout     = 200 * time.Millisecond
 	maxElectionTimeout     = time.Minute

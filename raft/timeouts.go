@@ -1,0 +1,160 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"math"
+	"syscall"
+	"time"
+
+	hraft "github.com/hashicorp/raft"
+
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// Unless Config sets them, the timeouts of followers and candidates adapt to slow machines (DESIGN.md, Slow machines).
+
+const (
+	// looks is how often in a configured timeout a manager looks at the state of hashicorp/raft.
+	looks = 20
+	// electionWrites is how many synced writes a candidate waits for: its own term and vote, those of a voter, and one
+	// to spare.
+	electionWrites = 5
+)
+
+// followerTimeout returns how long another manager may be silent.
+func (r *Raft) followerTimeout() time.Duration {
+	if !r.adapts {
+		return r.cfg.HeartbeatTimeout
+	}
+	return r.backoff.timeout()
+}
+
+// candidateTimeout returns how long an election, or a transfer of the leadership, may take.
+func (r *Raft) candidateTimeout() time.Duration {
+	if !r.adapts {
+		return r.cfg.ElectionTimeout
+	}
+	write := max(r.writes.typical(), r.writes.latest())
+	return min(max(r.backoff.timeout(), electionWrites*write), maxTimeout)
+}
+
+// extend adds to a time limit what an election and a commit take longer while the managers are slow.
+func (r *Raft) extend(limit time.Duration) time.Duration {
+	return limit + 2*(r.candidateTimeout()-r.cfg.ElectionTimeout)
+}
+
+// heartbeatTimeout returns the value for hashicorp/raft's setting of that name. A leader derives the pause between its
+// heartbeats from it, and its lease cannot grow. So it keeps the configured value, as does a candidate, which may lead
+// at any moment. A follower waits longer only for a leader that may still lead.
+func (r *Raft) heartbeatTimeout() time.Duration {
+	gone := r.leaderGone.Load()
+	leaderIsGone := gone != nil && gone.Equal(r.node.LastContact())
+	if leaderIsGone || r.node.State() != hraft.Follower {
+		return r.cfg.HeartbeatTimeout
+	}
+	return r.followerTimeout()
+}
+
+// keepTimeouts keeps hashicorp/raft's timeouts up to date, and makes it notice a silent leader on time, until ctx ends.
+// It waits for neither the disk nor the network.
+func (r *Raft) keepTimeouts(ctx context.Context) error {
+	var current election
+	var rechecked time.Time // the last contact with the leader that was already given up
+	for range ctxtime.Ticks(ctx, r.cfg.HeartbeatTimeout/looks) {
+		term := r.node.CurrentTerm()
+		leader, _ := r.Leader()
+		r.terms.observe(term)
+		if current.observe(term, leader) {
+			r.noteSetback("an election timed out")
+		}
+		timeout := r.heartbeatTimeout()
+		r.setTimeouts(timeout)
+
+		last := r.node.LastContact()
+		if r.node.State() != hraft.Follower || last.IsZero() || last.Equal(rechecked) {
+			continue
+		}
+		if time.Since(last) >= timeout+r.electionDelay() {
+			rechecked = last
+			// hashicorp/raft has no call to check the leader now, but does so whenever its timeout gets shorter.
+			r.setTimeouts(time.Duration(float64(timeout) * recheckShare))
+		}
+	}
+	return nil
+}
+
+func (r *Raft) setTimeouts(heartbeat time.Duration) {
+	candidate := max(heartbeat, r.candidateTimeout())
+	err := r.reload(func(c *hraft.ReloadableConfig) {
+		c.HeartbeatTimeout = heartbeat
+		c.ElectionTimeout = candidate
+	})
+	if err != nil {
+		r.log.Warn("set the election timeout", "err", err)
+	}
+}
+
+func (r *Raft) noteSetback(what string) {
+	before := r.followerTimeout()
+	r.backoff.addSetback()
+	if now := r.followerTimeout(); now > before {
+		r.log.Info(what+": raising the election timeout for a while", "node", r.cfg.NodeID, "dur", now)
+	}
+}
+
+// watchSilence finds out what has become of each leader that falls silent, until ctx ends.
+func (r *Raft) watchSilence(ctx context.Context) error {
+	var examined time.Time
+	for range ctxtime.Ticks(ctx, defaultTimeout/deadSilence) {
+		term, last := r.node.CurrentTerm(), r.node.LastContact()
+		id, addr := r.Leader()
+		follows := id != "" && id != r.cfg.NodeID
+		if !follows || last.Equal(examined) || time.Since(last) < defaultTimeout/2 {
+			continue
+		}
+		examined = last
+		if r.hasLostTerm(ctx, state.Member{ID: id, Addr: addr}, term, last) {
+			_ = ctxtime.Sleep(ctx, r.electionDelay())
+			r.leaderGone.Store(&last)
+		}
+	}
+	return nil
+}
+
+// hasLostTerm reports whether the leader of a term, silent since last, surely leads no more. If it says so itself, it
+// was only slow, which is a setback.
+func (r *Raft) hasLostTerm(ctx context.Context, leader state.Member, term uint64, last time.Time) bool {
+	ctx, cancel := context.WithDeadline(ctx, last.Add(maxTimeout))
+	defer cancel()
+	for ctx.Err() == nil {
+		answer, err := r.probe(ctx, leader, term)
+		if errors.Is(err, syscall.ECONNREFUSED) {
+			return true
+		}
+		if answer.Granted || answer.Term > term {
+			r.noteSetback("a slow leader lost its term")
+			return true
+		}
+		_ = ctxtime.Sleep(ctx, defaultTimeout/deadSilence)
+		if r.node.LastContact().After(last) && r.node.CurrentTerm() == term {
+			return false
+		}
+	}
+	return false
+}
+
+// probe asks a manager for a pre-vote, which changes nothing. The answer has the manager's term if that is later, and
+// is granted only if the manager knows no leader. It is zero after an error.
+func (r *Raft) probe(ctx context.Context, m state.Member, term uint64) (hraft.RequestPreVoteResponse, error) {
+	req := hraft.RequestPreVoteRequest{RPCHeader: r.header(), Term: term, LastLogTerm: math.MaxUint64}
+	var answer hraft.RequestPreVoteResponse
+	err := r.await(ctx, func() error {
+		return r.trans.RequestPreVote(hraft.ServerID(m.ID), hraft.ServerAddress(m.Addr), &req, &answer)
+	})
+	if err != nil {
+		return hraft.RequestPreVoteResponse{}, err
+	}
+	return answer, nil
+}

@@ -1,0 +1,38 @@
+package raft
+
+import (
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
+)
+
+func TestTiming(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		r := &Raft{ready: make(chan struct{}), writes: new(writeTimes)}
+		close(r.ready)
+		write := func(d time.Duration) {
+			end := r.writes.begin()
+			<-time.After(d)
+			end()
+		}
+		check := func(when string, want Timing) {
+			t.Helper()
+			if got := r.Timing(); got != want {
+				t.Errorf("%s: got %+v, want %+v", when, got, want)
+			}
+		}
+		r.terms.observe(7)
+		write(5 * time.Second)
+		check("after an outlier", Timing{})
+		write(time.Second)
+		r.terms.observe(9)
+		r.terms.observe(9)
+		check("after two slow writes and an election", Timing{Write: time.Second, Elections: 1})
+		<-time.After(electionWindow)
+		check("after an idle time", Timing{})
+		r.writes.begin()
+		<-time.After(stalledWrite)
+		check("during a stall", Timing{Write: stalledWrite})
+	})
+}
