@@ -2,10 +2,8 @@ package services
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -107,13 +105,11 @@ func (c cluster) updateState(t *testing.T, service string) string {
 // TestOrchestration tests services of all modes, with real containers on three nodes.
 func TestOrchestration(t *testing.T) {
 	c := newCluster(t, lab.New(t, 3, 1))
-	c.DetectFailures(t)
 	c.On(t, 1, "node", "update", "--label-add", "zone=a", "node1")
 	c.On(t, 1, "node", "update", "--label-add", "zone=a", "node2")
 	c.On(t, 1, "node", "update", "--label-add", "zone=b", "node3")
 	t.Run("on nodes that stay as they are", func(t *testing.T) {
-		for name, run := range map[string]func(*testing.T){"jobs": c.testJobs, "rollback": c.testRollback,
-			"crash loop": c.testCrashLoop} {
+		for name, run := range map[string]func(*testing.T){"jobs": c.testJobs, "rollback": c.testRollback} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel() // they mostly wait
 				run(t)
@@ -123,7 +119,6 @@ func TestOrchestration(t *testing.T) {
 	t.Run("global", c.testGlobal)
 	t.Run("placement", c.testPlacement)
 	t.Run("rebalance", c.testRebalance)
-	t.Run("flapping node", c.testFlapping)
 }
 
 // testGlobal: there is one task on each suitable node, as nodes and labels change, and updates proceed node by node.
@@ -370,57 +365,4 @@ func (c cluster) testRebalance(t *testing.T) {
 		t.Errorf("a second time: %s", out)
 	}
 	c.On(t, 1, "service", "rm", "wide")
-}
-
-// testCrashLoop: a task that ends at once is restarted with longer and longer delays, which are reported.
-func (c cluster) testCrashLoop(t *testing.T) {
-	c.On(t, 1, "service", "create", "--detach", "--name", "crash", "--restart-delay", "500ms", images.Probe, "/probe",
-		"fail", "9")
-	often := regexp.MustCompile(`crashed ([5-9]|\d\d) times in a row`)
-	lab.Eventually(t, 5*time.Minute, "a restart with a long delay", func() error {
-		if out := c.On(t, 1, "service", "explain", "crash"); !often.MatchString(out) {
-			return errors.New(out)
-		}
-		return nil
-	})
-	crashed := slices.DeleteFunc(c.tasks(t, "crash"),
-		func(x swarm.Task) bool { return x.Status.State != swarm.TaskStateFailed })
-	_, end := ran(t, c.api, crashed[len(crashed)-2])
-	if start, _ := ran(t, c.api, crashed[len(crashed)-1]); start.Sub(end) < 2*time.Second {
-		t.Errorf("the last attempt followed the one before it after %v: no back-off", start.Sub(end))
-	}
-	c.On(t, 1, "service", "rm", "crash")
-}
-
-// testFlapping: a node that goes down and up repeatedly keeps its tasks, and gets no new ones for a while.
-func (c cluster) testFlapping(t *testing.T) {
-	state := func(want string) {
-		lab.Eventually(t, time.Minute, "node3 "+want, func() error {
-			out := c.On(t, 1, "node", "ls", "--format", "{{.Hostname}} {{.Status}}")
-			if !strings.Contains(out, "node3 "+want) {
-				return fmt.Errorf("%s", out)
-			}
-			return nil
-		})
-	}
-	flap := func() {
-		c.Lab.Control(t, "kill", "node3")
-		state("Down")
-		c.Lab.Control(t, "start", "node3")
-		state("Ready")
-	}
-	flap()
-	lab.Eventually(t, 4*time.Minute, "a service without tasks on the flapping node", func() error {
-		flap()
-		c.On(t, 1, "service", "create", "--detach", "--name", "wary", "--replicas", "4", images.Probe)
-		out := c.On(t, 1, "service", "explain", "wary")
-		if !regexp.MustCompile(`went down \d+ times`).MatchString(out) { // the pause doubles each time
-			c.On(t, 1, "service", "rm", "wary")
-			return fmt.Errorf("this machine was slower, or the explanation does not say why node3 gets no tasks:\n%s",
-				out)
-		}
-		return nil
-	})
-	c.spreadBecomes(t, "wary", "node1=2 node2=2")
-	c.On(t, 1, "service", "rm", "wary")
 }

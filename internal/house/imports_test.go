@@ -160,7 +160,8 @@ secrets:
 secrets/durable:
 
 # Tests, examples and separate modules.
-agent/internal/swarmtest: agent/api agent/config agent/discovery agent/dispatch agent/internal/control
+agent/internal/swarmtest: agent agent/api agent/config agent/discovery agent/dispatch agent/internal/control
+    agent/internal/control/backups
     agent/internal/node/datadir agent/internal/node/dataplane agent/internal/node/facts agent/internal/volume
     agent/internal/volume/disk agent/manager agent/rpc agent/stats agent/task internal/health internal/ownapi raft
     raft/state secrets

@@ -231,6 +231,8 @@ func (h sessionHandler) Volumes(ctx context.Context, req state.VolumeRequest) (a
 			answer.Volumes = append(answer.Volumes, listed)
 		}
 		return answer, h.node.engine.call(ctx)
+	case state.VolumesCreate:
+		return h.node.disk.createEmpty(ctx, req.Name)
 	case state.VolumesRemove:
 		if err := h.node.engine.volumeIdle(ctx, req.Name); err != nil {
 			return answer, err

@@ -83,6 +83,26 @@ func (d *memoryDisk) write(name, content string) (old string, ok bool) {
 	return old, true
 }
 
+// content returns a volume's file, whatever the disk's condition is.
+func (d *memoryDisk) content(name string) string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if v := d.volumes[name]; v != nil {
+		return v.File
+	}
+	return ""
+}
+
+// createEmpty creates a volume for a user, unless it exists.
+func (d *memoryDisk) createEmpty(ctx context.Context, name string) (state.VolumeAnswer, error) {
+	if err := d.fault.pass(ctx); err != nil {
+		return state.VolumeAnswer{}, err
+	}
+	var created state.EngineVolume
+	created.Name, created.Driver = name, "local"
+	return state.VolumeAnswer{Volumes: []state.EngineVolume{created}}, d.mount([]string{name}, state.Task{})
+}
+
 func (d *memoryDisk) list() []state.Volume {
 	d.mu.Lock()
 	defer d.mu.Unlock()

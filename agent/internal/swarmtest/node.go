@@ -46,7 +46,7 @@ type Node struct {
 }
 
 func (s *Swarm) newNode(name string) *Node {
-	n := &Node{Name: name, swarm: s, dir: filepath.Join(s.dir, name)}
+	n := &Node{Name: name, swarm: s, dir: filepath.Join(s.dir, name), meshKey: newMeshKey()}
 	n.Engine = newFault(func(what string) { n.note("the engine %s", what) })
 	n.Disk = newFault(func(what string) { n.note("the disk %s", what) })
 	n.Network = newFault(func(what string) {
@@ -61,12 +61,15 @@ func (s *Swarm) newNode(name string) *Node {
 			a.facts.VolumesChanged()
 		}
 	})
-	var key [32]byte
-	_, _ = rand.Read(key[:])
-	n.meshKey = base64.StdEncoding.EncodeToString(key[:])
 	s.Must(os.Mkdir(n.dir, 0o700))
 	s.Nodes = append(s.Nodes, n)
 	return n
+}
+
+func newMeshKey() string {
+	var key [32]byte
+	_, _ = rand.Read(key[:])
+	return base64.StdEncoding.EncodeToString(key[:])
 }
 
 // createSwarm gives the first manager its identity.
@@ -157,6 +160,15 @@ func (n *Node) PowerOff() {
 	n.Kill()
 	n.engine.powerOff()
 	n.booted = time.Time{}
+}
+
+// Written returns the time of the last write that the node's disk has in a volume, or zero.
+func (n *Node) Written(volume string) time.Time {
+	sinceStart, err := time.ParseDuration(n.disk.content(volume))
+	if err != nil {
+		return time.Time{}
+	}
+	return n.swarm.history.began.Add(sinceStart)
 }
 
 // Running reports whether the node's agent runs.

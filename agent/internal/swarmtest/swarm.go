@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -40,7 +39,7 @@ func Run(t *testing.T, size Size, scenario func(*Swarm)) {
 	if err := startCodecs(t.Context(), dir); err != nil {
 		t.Fatal(err)
 	}
-	bubbletest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		s := &Swarm{
 			T:       t,
 			dir:     dir,
@@ -158,6 +157,16 @@ func (s *Swarm) Eventually(limit time.Duration, what string, try func() error) {
 	}
 }
 
+// Throughout lets virtual time pass, and ends the test if check fails meanwhile.
+func (s *Swarm) Throughout(d time.Duration, what string, check func() error) {
+	s.Helper()
+	for began := time.Now(); time.Since(began) < d; s.Pass(writeEvery) {
+		if err := check(); err != nil {
+			s.Must(fmt.Errorf("%s: only for %v: %w", what, time.Since(began), err))
+		}
+	}
+}
+
 // Leading returns the manager that leads and is followed by a majority, or nil.
 func (s *Swarm) Leading() *Node {
 	leader, _ := s.leading()
@@ -254,6 +263,19 @@ func (s *Swarm) Containers(service string) (all []Container) {
 	}
 	slices.SortStableFunc(all, func(a, b Container) int { return a.Started.Compare(b.Started) })
 	return slices.DeleteFunc(all, func(c Container) bool { return c.Task.Task.ServiceName != service })
+}
+
+// AwaitRunning waits until a service has a number of running containers, and returns them.
+func (s *Swarm) AwaitRunning(service string, want int) (found []Container) {
+	s.Helper()
+	s.Eventually(time.Minute, fmt.Sprintf("%s has %d containers", service, want), func() error {
+		found = slices.DeleteFunc(s.Containers(service), func(c Container) bool { return !c.Running() })
+		if len(found) != want {
+			return fmt.Errorf("it has %d", len(found))
+		}
+		return nil
+	})
+	return found
 }
 
 // Partition cuts the paths between some nodes and all others.

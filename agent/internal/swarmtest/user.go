@@ -1,11 +1,13 @@
 package swarmtest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"net"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -127,6 +129,9 @@ func (s *Swarm) AwaitCopies(volume string) (holder *Node) {
 	return holder
 }
 
+// statusPause is the least time between two polls of `status`, which lists the whole swarm.
+const statusPause = 2 * time.Second
+
 // Problems returns what `meshswarm status` reports on a manager.
 func (n *Node) Problems(ctx context.Context) ([]health.Problem, error) {
 	read, err := health.Read(ctx, n.Docker(), n.API(), nil)
@@ -143,8 +148,60 @@ func (s *Swarm) AwaitRest() {
 		problems, err := s.Leader().Problems(s.Context())
 		problems = slices.DeleteFunc(problems, func(p health.Problem) bool { return p.Severity == health.Info })
 		if err == nil && len(problems) > 0 {
+			s.Pass(statusPause)
 			return fmt.Errorf("status reports %+v", problems)
 		}
 		return err
 	})
+}
+
+// AwaitProblem waits until `status` reports a problem whose text or command contains text.
+func (s *Swarm) AwaitProblem(text string) (found health.Problem) {
+	s.Helper()
+	s.Eventually(time.Minute, fmt.Sprintf("status reports %q", text), func() error {
+		problems, err := s.Leader().Problems(s.Context())
+		for _, found = range problems {
+			if strings.Contains(found.Text+"\n"+found.Command, text) {
+				return nil
+			}
+		}
+		s.Pass(statusPause)
+		return cmp.Or(err, fmt.Errorf("it reports %+v", problems))
+	})
+	return found
+}
+
+// AwaitSet waits until a volume's set is as wanted.
+func (s *Swarm) AwaitSet(volume string, limit time.Duration, what string, ok func(*state.VolumeSet) bool) {
+	s.Helper()
+	s.Eventually(limit, what, func() error {
+		if set := s.VolumeSet(volume); !ok(set) {
+			return fmt.Errorf("%+v, change %+v, last %+v", *set, set.Change, set.Last)
+		}
+		return nil
+	})
+}
+
+// VolumeSet returns the set that a volume belongs to.
+func (s *Swarm) VolumeSet(volume string) *state.VolumeSet {
+	s.Helper()
+	var set state.VolumeSet
+	s.Eventually(time.Minute, "the set of "+volume, func() (err error) {
+		set, err = s.Leader().API().VolumeSet(s.Context(), volume)
+		return err
+	})
+	return &set
+}
+
+// Create creates a service outside of any stack, and does not wait for its tasks.
+func (s *Swarm) Create(spec swarm.ServiceSpec) {
+	s.Helper()
+	_, err := s.Leader().Docker().ServiceCreate(s.Context(), spec, swarm.ServiceCreateOptions{})
+	s.Must(err)
+}
+
+// On returns a spec whose tasks run only on nodes that meet a constraint.
+func On(constraint string, spec swarm.ServiceSpec) swarm.ServiceSpec {
+	spec.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{constraint}}
+	return spec
 }
