@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/internal/lib/gcpolicy"
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -180,6 +181,7 @@ func (d *daemon) serve(ctx context.Context) (err error) {
 	g.Go(func() error { return d.stackBuilder.run(ctx) })
 	g.Go(func() error { return serveMetrics(ctx, d.cfg, d.sockets, d.wasMember) })
 	g.Go(func() error { return d.runMemberships(ctx) })
+	g.Go(func() error { lag.Process.Run(ctx); return nil })
 	g.Go(func() error { return gcpolicy.TrimWhileIdle(ctx, processorTime, sandbox.TrimMemory) })
 	err = g.Wait()
 	if errors.Is(err, errDown) {

@@ -68,10 +68,10 @@ type controller struct {
 	// stopped is set once this process has stopped the running container, and adopted once it has looked for unnamed
 	// volumes to adopt (unnamed_adopt.go).
 	stopped, adopted bool
-	// slow is set once the starting task has failed its health checks. patience fires when its time to pass them is
-	// over.
+	// slow is set once the starting task has failed its health checks. patience fires when it has to be judged again.
 	slow     bool
 	patience <-chan time.Time
+	reprieve reprieve
 }
 
 // Prepare implements task.Controller.
@@ -304,7 +304,8 @@ func (c *controller) started(ctx context.Context) (bool, error) {
 		c.status.put(statusOf(found))
 		return true, nil
 	}
-	if failsChecks(found) {
+	c.patience = recheck(found)
+	if c.reprieve.condemns(found) {
 		return false, c.unhealthyAtStart(ctx, found)
 	}
 	return false, nil
@@ -327,7 +328,7 @@ func (c *controller) Wait(ctx context.Context) error {
 			return cmp.Or(c.interrupted(ctx, found.State), reason.Errorf("the task's container was never started"))
 		case !found.State.Running:
 			return c.ended(ctx, found.State)
-		case failsChecks(found):
+		case c.reprieve.condemns(found):
 			return c.unhealthy(ctx, unhealthyError(found.State))
 		case found.State.Error != warning: // other engines keep the error of a start that has failed before
 			if info, err := c.engine.info(ctx); err == nil && info.Builtin() {

@@ -11,10 +11,12 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
+	"golang.org/x/time/rate"
 
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -44,6 +46,7 @@ type Executor struct {
 	imagePaths     *pathSummaries
 	remover        *taskRemover
 	checker        *checker
+	giveUps        *rate.Limiter
 }
 
 var _ task.Executor = (*Executor)(nil)
@@ -73,7 +76,7 @@ func New(cfg Config) (*Executor, error) {
 func assemble(cfg Config) *Executor {
 	cfg = cfg.withDefaults()
 	api, log := cfg.Client, cfg.Logger.With("component", "docker")
-	e := &Executor{cfg: cfg, log: log}
+	e := &Executor{cfg: cfg, log: log, giveUps: newGiveUps()}
 
 	e.owner = identity{swarmID: cfg.SwarmID, nodeID: cfg.NodeID, hostname: cfg.Hostname}
 	e.engine = &engineClient{api: api, log: log, runtimeWhy: cfg.RuntimeWhy}
@@ -143,6 +146,7 @@ func (e *Executor) controller(t state.AssignedTask) *controller {
 		remover: e.remover, clusterVolumes: e.cfg.ClusterVolumes,
 		nodeName: e.cfg.Renamed, publishAddr: e.cfg.PublishAddr,
 		id: t.Task.ID, task: t, name: t.Task.Name(), log: log,
+		reprieve: reprieve{lag: lag.Process, giveUps: e.giveUps},
 	}
 	c.sandbox = e.sandbox(&c.task, sandboxName(c.id), log)
 	c.volumes = taskVolumes{

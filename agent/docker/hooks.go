@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/secretenv"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -66,7 +67,11 @@ func (c *controller) runHooks(ctx context.Context, id, label string, limit time.
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	withTimeout := context.WithTimeout // others rely on the end of the grace period
+	if label == state.LabelPostStart {
+		withTimeout = lag.Process.WithTimeout
+	}
+	ctx, cancel := withTimeout(ctx, limit)
 	defer cancel()
 	for _, h := range all {
 		options := container.ExecOptions{Cmd: h.Command, User: h.User, WorkingDir: h.WorkingDir, Env: h.Environment}
@@ -75,7 +80,7 @@ func (c *controller) runHooks(ctx context.Context, id, label string, limit time.
 		}
 		err := c.containers.runProcess(ctx, id, options, quoteBoth)
 		switch {
-		case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
+		case err != nil && errors.Is(context.Cause(ctx), context.DeadlineExceeded):
 			return reason.Private(fmt.Sprintf("%s has not finished after %s", h.Command[0], limit)).Err()
 		case err != nil:
 			return reason.Errorf("%s: %w", reason.Private(h.Command[0]), err)

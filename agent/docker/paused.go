@@ -17,12 +17,16 @@ const (
 
 // failsChecks reports whether a container is unhealthy because of its checks, and not because of a pause.
 func failsChecks(c *container.InspectResponse) bool {
-	retries := defaultHealthRetries
-	if check := c.Config.Healthcheck; check != nil && check.Retries > 0 {
-		retries = check.Retries
-	}
 	h := c.State.Health
-	return h != nil && h.Status == container.Unhealthy && h.FailingStreak >= retries
+	return h != nil && h.Status == container.Unhealthy && h.FailingStreak >= retriesOf(c)
+}
+
+// retriesOf returns how many checks in a row have to fail.
+func retriesOf(c *container.InspectResponse) int {
+	if check := c.Config.Healthcheck; check != nil && check.Retries > 0 {
+		return check.Retries
+	}
+	return defaultHealthRetries
 }
 
 // recheck returns a timer for inspecting an unhealthy container again without an event. It is nil for other containers.

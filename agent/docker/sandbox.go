@@ -23,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -221,10 +222,11 @@ func (sb *taskSandbox) attach(ctx context.Context) error {
 // handover gets the sandbox's descriptors. It waits while the sandbox is running, up to SandboxTimeout. A sandbox that
 // runs and cannot be reached, because its directory is gone, has no network for its task any more.
 func (sb *taskSandbox) handover(ctx context.Context) (*sandbox.Handover, error) {
-	patience, cancel := context.WithTimeout(ctx, sb.timeout)
+	patience, cancel := lag.Process.WithTimeout(ctx, sb.timeout)
 	defer cancel()
-	for {
-		slice, done := context.WithTimeout(patience, askTimeout)
+	for began := time.Now(); ; {
+		// On a starved node, each answer may take longer than askTimeout.
+		slice, done := context.WithTimeout(patience, max(min(askTimeout, sb.timeout), time.Since(began)/4))
 		h, err := sandbox.RequestHandover(slice, sb.dirs.of(sb.id))
 		done()
 		if err == nil {

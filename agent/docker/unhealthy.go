@@ -33,12 +33,16 @@ func (c *controller) unhealthyAtStart(ctx context.Context, found *container.Insp
 	cause := unhealthyError(found.State)
 	check := found.Config.Healthcheck
 	hasStartPeriod := check != nil && check.StartPeriod > 0
+	started := timeOf(found.State.StartedAt)
+	if hasStartPeriod && c.reprieve.lag.Left(started, check.StartPeriod) > 0 {
+		return nil // the engine has counted time that the node lost
+	}
 	if hasStartPeriod || !state.HabitSlowStart.In(c.task.ServiceLabels) {
 		return c.unhealthy(ctx, reason.Errorf("%w; correct the check, or for a slow start raise its start_period",
 			cause))
 	}
 	limit := state.UpdateTimeout(c.task.ServiceLabels)
-	left := time.Until(timeOf(found.State.StartedAt).Add(limit))
+	left := c.reprieve.lag.Left(started, limit)
 	if left <= 0 {
 		never := reason.Sprintf("%s%s", state.NeverHealthy, limit).As(reason.NeverHealthy)
 		return c.unhealthy(ctx, reason.Errorf("%w; %s", cause, never))

@@ -35,22 +35,22 @@ type execution struct {
 	id      string
 	c       *ctr
 	options container.ExecOptions
-	// check is set for a health check, which is killed when nobody waits for it any more.
-	check    bool
-	started  bool
-	running  bool
-	pid      int
-	code     *int
-	terminal *os.File
+	// checkRuns is set for a health check, which is killed when nobody waits for it any more. It is called when the
+	// process has started.
+	checkRuns func()
+	started   bool
+	running   bool
+	pid       int
+	code      *int
+	terminal  *os.File
 }
 
 // ContainerExecCreate implements Docker's container backend.
 func (e *execs) ContainerExecCreate(name string, o *container.ExecOptions) (string, error) {
-	const healthCheck = false
-	return e.create(name, o, healthCheck)
+	return e.create(name, o, nil)
 }
 
-func (e *execs) create(name string, o *container.ExecOptions, check bool) (string, error) {
+func (e *execs) create(name string, o *container.ExecOptions, checkRuns func()) (string, error) {
 	c, err := e.table.find(name)
 	if err != nil {
 		return "", err
@@ -65,7 +65,7 @@ func (e *execs) create(name string, o *container.ExecOptions, check bool) (strin
 	case len(o.Cmd) == 0:
 		return "", errdefs.InvalidParameter(errors.New("no exec command specified"))
 	}
-	x := &execution{id: newID(), c: c, options: *o, check: check}
+	x := &execution{id: newID(), c: c, options: *o, checkRuns: checkRuns}
 	x.options.User = cmp.Or(x.options.User, c.Config.User)
 	x.options.WorkingDir = cmp.Or(x.options.WorkingDir, c.Config.WorkingDir)
 	e.mu.Lock()
@@ -196,8 +196,11 @@ func (e *execs) run(ctx context.Context, x *execution, o backend.ExecStartConfig
 		once.Do(runs)
 	}
 	defer s.finish()
-	if x.check {
-		return x.c.shim().Check(ctx, data, s.theirs, started)
+	if x.checkRuns != nil {
+		return x.c.shim().Check(ctx, data, s.theirs, func(pid int) {
+			x.checkRuns()
+			started(pid)
+		})
 	}
 	return x.c.shim().Exec(ctx, data, x.options.Tty, s.theirs, started)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/docker/docker/api/types/events"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 )
 
 // Docker's defaults for health checks.
@@ -21,6 +22,7 @@ const (
 	healthInterval      = 30 * time.Second
 	healthTimeout       = 30 * time.Second
 	healthStartInterval = 5 * time.Second
+	healthLaunch        = 30 * time.Second // to start the process
 	healthRetries       = 3
 	keptChecks          = 5
 	maxCheckOutput      = 4096
@@ -94,11 +96,10 @@ func (hc *healthChecker) check(
 	ctx context.Context, c *ctr, command []string, limit time.Duration,
 ) *container.HealthcheckResult {
 	r := &container.HealthcheckResult{Start: time.Now(), ExitCode: -1}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, runs, cancel := withCheckTimeout(ctx, lag.Process, limit)
 	defer cancel()
-	const healthCheck = true
 	options := &container.ExecOptions{Cmd: command, AttachStdout: true, AttachStderr: true}
-	id, err := hc.execs.create(c.ID, options, healthCheck)
+	id, err := hc.execs.create(c.ID, options, runs)
 	var out limitedBuffer
 	if err == nil {
 		err = hc.execs.ContainerExecStart(ctx, id, backend.ExecStartConfig{Stdout: &out, Stderr: &out})
@@ -115,6 +116,22 @@ func (hc *healthChecker) check(
 		}
 	}
 	return r
+}
+
+// withCheckTimeout returns the context of a check. As in Docker, its timeout begins when the process has started, which
+// the caller reports with runs. Time that the node loses does not count. Calls of runs and cancel must not overlap.
+func withCheckTimeout(ctx context.Context, m *lag.Meter, limit time.Duration) (_ context.Context, runs, cancel func()) {
+	ctx, expire := context.WithCancel(ctx)
+	stop := m.AfterFunc(max(limit, healthLaunch), expire)
+	runs = func() {
+		stop()
+		stop = m.AfterFunc(limit, expire)
+	}
+	cancel = func() {
+		stop()
+		expire()
+	}
+	return ctx, runs, cancel
 }
 
 // note changes the container's health by the result of a check. Failures while it starts do not count.

@@ -22,6 +22,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 )
 
 const (
@@ -102,7 +103,7 @@ func (l *lifecycle) ContainerStart(ctx context.Context, name, checkpoint, _ stri
 // awaitStart waits until a container runs. It returns an error if the container could not be started, but not if it has
 // started and already exited.
 func (l *lifecycle) awaitStart(ctx context.Context, c *ctr) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, startTime, errors.New("the container did not start in time"))
+	ctx, cancel := lag.Process.WithTimeoutCause(ctx, startTime, errors.New("the container did not start in time"))
 	defer cancel()
 	return l.table.await(ctx, c, func() (bool, error) {
 		if !c.Running && c.Pid == 0 && c.Exit.Error != "" {

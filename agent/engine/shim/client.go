@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 )
 
 const (
@@ -66,7 +68,7 @@ func (c Client) Follow(ctx context.Context, started func(pid int)) (Exit, error)
 // It calls unmet for the first program that emulated users cannot satisfy. A shim of 0.3 reports no such program.
 func (c Client) Watch(ctx context.Context, started func(pid int), oom func(), unmet func(string)) (Exit, error) {
 	conn, err := c.dial(ctx)
-	for until := time.Now().Add(startPatience); err != nil; conn, err = c.dial(ctx) {
+	for began := time.Now(); err != nil; conn, err = c.dial(ctx) {
 		if e, rerr := ReadExit(c.Dir); rerr == nil {
 			return e, nil
 		}
@@ -77,7 +79,7 @@ func (c Client) Watch(ctx context.Context, started func(pid int), oom func(), un
 		// and died, for example in a loss of power.
 		_, statErr := os.Stat(filepath.Join(c.Dir, socketFile))
 		hasRun := statErr == nil && !Alive(c.Dir)
-		if hasRun || time.Now().After(until) {
+		if hasRun || lag.Process.Left(began, startPatience) <= 0 {
 			return c.died()
 		}
 		time.Sleep(startPoll)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -32,7 +33,7 @@ const (
 func Probe(
 	ctx context.Context, dial func(context.Context, netip.AddrPort) (net.Conn, error), addr netip.Addr, of state.Site,
 ) (failure string) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := lag.Process.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	t := &task{taskKey: taskKey{addr: netip.AddrPortFrom(addr, of.Port)}, cfg: &Config{
 		Budget: budget.New(0), // for the windows of HTTP/2, which stay narrow

@@ -10,6 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 )
 
 // An engine that is away is told of at once, and given up only when it stays away.
@@ -57,5 +58,20 @@ func TestEngineWatch(t *testing.T) {
 		expect("it stays away", 4, "connection refused", true)
 		f.Watch.Answered(nil)
 		expect("it is back", 5, "", false)
+	})
+}
+
+func TestEngineWatchLeavesOutLostTime(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		w, began := &EngineWatch{patience: 30 * time.Second, lag: new(lag.Meter), changed: func() {}}, time.Now()
+		w.Answered(errors.New("timeout"))
+		<-time.After(20 * time.Second)
+		w.lag.Lose(began)
+		for _, want := range []bool{false, true} {
+			<-time.After(20 * time.Second)
+			if _, givenUp := w.State(); givenUp != want {
+				t.Errorf("after %v, given up: %v", time.Since(began), givenUp)
+			}
+		}
 	})
 }

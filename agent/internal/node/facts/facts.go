@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/internal/node/host"
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -89,7 +90,7 @@ func New(c Config) *Facts {
 	s := c.Settings
 	return &Facts{
 		Config:     c,
-		Watch:      &EngineWatch{patience: s.EngineTimeout, changed: c.Changed},
+		Watch:      &EngineWatch{patience: s.EngineTimeout, lag: lag.Process, changed: c.Changed},
 		looked:     make(chan struct{}),
 		volumes:    make(chan struct{}, 1),
 		newSources: make(chan struct{}, 1),
