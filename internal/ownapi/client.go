@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/docker/client"
 )
 
@@ -49,6 +50,19 @@ type Error struct {
 // Error has the prefix that Docker's client has.
 func (e *Error) Error() string {
 	return "Error response from daemon: " + cmp.Or(e.Message, "the node answers "+e.Status+" to "+e.Request)
+}
+
+// Unwrap returns the class of the status, so that errdefs.IsUnavailable and the like work as with Docker's client.
+func (e *Error) Unwrap() error { return errorClasses[e.Code] }
+
+var errorClasses = map[int]error{
+	http.StatusBadRequest:         errdefs.ErrInvalidArgument,
+	http.StatusUnauthorized:       errdefs.ErrUnauthenticated,
+	http.StatusForbidden:          errdefs.ErrPermissionDenied,
+	http.StatusNotFound:           errdefs.ErrNotFound,
+	http.StatusConflict:           errdefs.ErrConflict,
+	http.StatusNotImplemented:     errdefs.ErrNotImplemented,
+	http.StatusServiceUnavailable: errdefs.ErrUnavailable,
 }
 
 // StatusOf returns the HTTP status of an Error, and 0 for any other error.

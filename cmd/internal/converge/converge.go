@@ -43,9 +43,15 @@ type Options struct {
 // the display, not the update.
 func Wait(ctx context.Context, p *command.Program, node *client.Client, service string, what Options) error {
 	w := NewWatch(node, service, output.NewDisplay(p.Out, what.Quiet), time.Now(), what)
+	heard := time.Now()
 	for {
 		asked := time.Now()
 		done, err := w.Step(ctx)
+		if err == nil {
+			heard = time.Now()
+		} else if Hiccup(err, heard) {
+			done, err = false, nil
+		}
 		if (err != nil || done) && ctx.Err() == nil {
 			w.show.Close()
 			PrintWarnings(p, w)

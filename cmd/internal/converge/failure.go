@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -29,7 +30,16 @@ const patience = time.Minute
 // Hiccup reports whether a request that only reads is worth repeating, as during an election. heard is when the
 // managers have last answered.
 func Hiccup(err error, heard time.Time) bool {
-	return (errdefs.IsUnavailable(err) || client.IsErrConnectionFailed(err)) && time.Since(heard) < patience
+	return (errdefs.IsUnavailable(err) || lostConnection(err)) && time.Since(heard) < patience
+}
+
+// lostConnection reports whether a request got no complete answer, through Docker's client or ownapi's.
+func lostConnection(err error) bool {
+	if client.IsErrConnectionFailed(err) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return true
+	}
+	_, isNetwork := errors.AsType[net.Error](err)
+	return isNetwork && !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded)
 }
 
 // persistentFailure returns an error if a slot has failed so often since the first poll, or in such a way, that the

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -18,7 +17,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/lib/spelling"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // This file interprets names as users of Compose type them: a stack's name, or a service's name without its stack.
@@ -89,7 +87,7 @@ func similarService(ctx context.Context, node *client.Client, name string) strin
 
 // suggestIfMissing is suggestService for any error of a request that names a service.
 func suggestIfMissing(ctx context.Context, node *client.Client, name string, err error) error {
-	if errdefs.IsNotFound(err) || ownapi.StatusOf(err) == http.StatusNotFound {
+	if errdefs.IsNotFound(err) {
 		return suggestService(ctx, node, name, err)
 	}
 	return err

@@ -224,10 +224,14 @@ func (t oneOff) run(ctx context.Context, o *ExecOptions) (started bool, _ error)
 // await returns the task when it has reached a state. If that takes longer than a second, it prints the reason.
 func (t oneOff) await(ctx context.Context, goal swarm.TaskState) (swarm.Task, error) {
 	began := time.Now()
+	heard := began
 	var told string
 	for {
 		task, _, err := t.node.TaskInspectWithRaw(ctx, t.id)
-		failed := err != nil && !converge.Hiccup(err, began)
+		if err == nil {
+			heard = time.Now()
+		}
+		failed := err != nil && !converge.Hiccup(err, heard)
 		if failed || state.Rank(task.Status.State) >= state.Rank(goal) {
 			return task, err
 		}

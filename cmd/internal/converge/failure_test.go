@@ -1,0 +1,68 @@
+package converge
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// managerThat returns a client of a manager that answers pings, and leaves other requests to answer.
+func managerThat(t *testing.T, answer func(http.ResponseWriter)) *client.Client {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/_ping" {
+			answer(w)
+		}
+	}))
+	t.Cleanup(server.Close)
+	node, err := client.NewClientWithOpts(client.WithHost("tcp://" + server.Listener.Addr().String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { node.Close() })
+	return node
+}
+
+func TestStoppingManagerIsHiccup(t *testing.T) {
+	for name, c := range map[string]struct {
+		answer func(http.ResponseWriter)
+		want   bool
+	}{
+		"no leader":           {func(w http.ResponseWriter) { w.WriteHeader(http.StatusServiceUnavailable) }, true},
+		"gone after the ping": {func(http.ResponseWriter) { panic(http.ErrAbortHandler) }, true},
+		"gone amid an answer": {func(w http.ResponseWriter) { w.Header().Set("Content-Length", "9") }, true},
+		"no access":           {func(w http.ResponseWriter) { w.WriteHeader(http.StatusForbidden) }, false},
+	} {
+		const withServices = true
+		_, err := ownapi.New(managerThat(t, c.answer)).DeployProgress(t.Context(), "shop", 2, 0, withServices)
+		if got := Hiccup(err, time.Now()); got != c.want {
+			t.Errorf("%s: Hiccup(%v) = %v", name, err, got)
+		}
+		if Hiccup(err, time.Now().Add(-patience)) {
+			t.Errorf("%s: the command would never give up", name)
+		}
+	}
+}
+
+func TestWaitOutlastsElection(t *testing.T) {
+	var elected atomic.Bool
+	node := managerThat(t, func(w http.ResponseWriter) {
+		if !elected.Swap(true) {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		io.WriteString(w, `{"Spec": {"Labels": {"`+state.LabelStackState+`": "`+state.StackStopped+`"}}}`)
+	})
+	p := &command.Program{Out: io.Discard, Err: io.Discard}
+	if err := Wait(t.Context(), p, node, "web", Options{}); err != nil {
+		t.Error(err)
+	}
+}
