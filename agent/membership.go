@@ -126,9 +126,9 @@ func build(p process, s config.Settings, self *member, end func(error)) (*member
 		}
 	}
 	m.recovery = m.newRecovery()
-	meter := nodeMeter{m.nodeID, s.DataDir, m.plane, m.worker, m.facts, m.logStore, s.ShutdownRisk}
-	m.sampler = meter.newSampler(m.builtin != nil)
 	m.buildBackend(end)
+	meter := nodeMeter{m.nodeID, s.DataDir, m.plane, m.worker, m.facts, m.logStore, m.status, s.ShutdownRisk}
+	m.sampler = meter.newSampler(m.builtin != nil)
 	m.buildManagerJobs()
 	m.last = &lastAssignments{assignments: m.assignments}
 	m.last.load(s, seal, m.nodeID, p.takeover != nil)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/logstore"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
@@ -25,6 +26,7 @@ type nodeMeter struct {
 	worker          *task.Worker
 	facts           *facts.Facts
 	logs            *logstore.Store
+	status          *statusReporter
 	shutdownRisk    func() string // may be nil
 }
 
@@ -77,6 +79,7 @@ func (m nodeMeter) describe(r *stats.Report) {
 	if m.shutdownRisk != nil {
 		r.ShutdownRisk = m.shutdownRisk()
 	}
+	r.Pace = control.PaceOf(m.status.get())
 	r.Disks = m.facts.Disks()
 	r.LogsNotKept = logsNotKept(m.logs)
 	r.EngineError, _ = m.facts.Watch.State()

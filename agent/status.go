@@ -58,6 +58,9 @@ func (r *statusReporter) get() control.Status {
 	}
 	st.Drained = r.assignments.Get().Nodes[st.NodeID].Drained
 	st.WaitsFor, _ = r.leaver.waitsFor.Load().(string)
+	if c := r.supervisor.Cluster(); c != nil {
+		st.Raft = c
+	}
 	if st.NoLeader {
 		st.ProxyError = r.dialer.proxyError()
 		st.Waiting = r.session.worker.Waiting()

@@ -82,6 +82,7 @@ func TestOwnClientRequests(t *testing.T) {
 		"GET /engine":                       func() { c.Engine(ctx) },
 		"GET /peers?measure=1&node=n":       func() { c.Peers(ctx, ownapi.ProbeOptions{Node: "n", Measure: true}) },
 		"GET /authority":                    func() { c.Authority(ctx) },
+		"GET /managers":                     func() { c.Managers(ctx) },
 		"POST /down":                        func() { c.Down(ctx) },
 		"POST /backup content":              func() { c.Backup(ctx, data) },
 		"GET /state":                        func() { c.State(ctx) },

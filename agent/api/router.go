@@ -99,6 +99,7 @@ func (s *Server) allRoutes() []route {
 	add(http.MethodPost, ownapi.PathDown, byNode, s.down)
 	add(http.MethodGet, ownapi.PathMachine, byNode, s.describeMachine)
 	add(http.MethodGet, ownapi.PathPeers, byNode, s.probePeers)
+	add(http.MethodGet, ownapi.PathManagers, byEither, s.probeManagers)
 	add(http.MethodGet, ownapi.PathStats, byNode, s.getStats)
 	add(http.MethodGet, ownapi.PathServiceStats, byNode, s.serviceStats)
 	add(http.MethodGet, ownapi.PathNodeStats, byNode, s.nodeStats)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
@@ -24,6 +25,7 @@ type soloQuorum struct{ *rafttest.Proposer }
 func (soloQuorum) Leader() (id, addr string)                        { return "m1", "" }
 func (soloQuorum) IsLeader() bool                                   { return true }
 func (soloQuorum) Serves() bool                                     { return true }
+func (soloQuorum) Timing() raft.Timing                              { return raft.Timing{} }
 func (soloQuorum) Members() []state.Member                          { return nil }
 func (soloQuorum) AddManager(context.Context, string, string) error { return nil }
 func (soloQuorum) RemoveManager(context.Context, string) error      { return nil }

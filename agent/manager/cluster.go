@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/raft"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -27,6 +28,7 @@ type raftNode interface {
 	IsLeader() bool
 	Serves() bool
 	Members() []state.Member
+	Timing() raft.Timing
 	AddManager(ctx context.Context, id, addr string) error
 	RemoveManager(ctx context.Context, id string) error
 	TransferLeadership(ctx context.Context) error
@@ -93,6 +95,12 @@ func (c *Cluster) IsLeader() bool { return c.raft.Serves() }
 
 // Members implements control.Cluster.
 func (c *Cluster) Members() []state.Member { return c.raft.Members() }
+
+// Timing implements control.Raft.
+func (c *Cluster) Timing() (write time.Duration, elections int) {
+	t := c.raft.Timing()
+	return t.Write, t.Elections
+}
 
 // RemoveManager implements control.Cluster.
 func (c *Cluster) RemoveManager(ctx context.Context, id string) error {

@@ -57,6 +57,8 @@ type Report struct {
 	TrafficBudget ownapi.TrafficBudget `json:"TrafficBudget,omitzero"`
 	// Shortages has the most frequent first. It is absent from a node of 0.5 or earlier.
 	Shortages []ownapi.Shortage `json:"Shortages,omitempty"`
+	// Pace is absent from a node of 0.5 or earlier.
+	Pace ownapi.Pace `json:"Pace,omitzero"`
 	// Relayed are the IDs of nodes that it reaches through a relay, Unreached of those that it does not reach.
 	Relayed   []string            `json:"Relayed,omitempty"`
 	Unreached []string            `json:"Unreached,omitempty"`

@@ -6,7 +6,7 @@
 // problem.go. The dashboard and notifications get their texts through the allowlist (public.go): list the fields that a
 // new check reads in internal/ownapi/allowlist.
 //
-//	nodes     nodes.go, shortage.go (disk and memory), boot.go, damaged.go, overlaps.go
+//	nodes     nodes.go, shortage.go (disk and memory), overload.go, boot.go, damaged.go, overlaps.go
 //	services  services.go, runs.go (jobs and hooks), options.go, figures.go (refused clients, failing sites)
 //	images    images.go, running_images.go
 //	volumes   copies.go (replication), volumes.go, data.go, writers.go

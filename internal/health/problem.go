@@ -53,12 +53,14 @@ func (p Problem) Key() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// NoLeader is the problem of a swarm whose managers cannot list anything.
+const noLeaderUntil = "has no leader that this manager can reach: running tasks continue, but nothing is changed or " +
+	"replaced until more than half of the managers "
+
+// NoLeader is the problem of a swarm whose managers cannot list anything. Leaderless also names the cause.
 func NoLeader() Problem {
 	return Problem{
 		Severity: Error, Kind: KindSwarm, Topic: "leader", Command: "meshswarm doctor",
-		Text: "has no leader that this manager can reach: running tasks continue, but nothing is changed or " +
-			"replaced until more than half of the managers are back",
+		Text: noLeaderUntil + "run, and answer each other in time",
 	}
 }
 
@@ -98,6 +100,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, pathProblems(nodes, services, byService, withoutMoved(stats.Paths, stats.VolumeSets))...)
 	found = append(found, diskProblems(nodes, stats)...)
 	found = append(found, shortageProblems(nodes, stats)...)
+	found = append(found, overloadProblems(nodes, stats.Nodes)...)
 	found = append(found, budgetProblems(nodes, services, stats.Nodes)...)
 	found = append(found, backupProblems(nodes, stats, now)...)
 	found = append(found, gapProblems(services, stats)...)

@@ -11,6 +11,7 @@ import (
 func TestGolden(t *testing.T) {
 	goldentest.Check(t, "state", goldentest.JSON[StateDigest]())
 	goldentest.Check(t, "peers", goldentest.JSON[[]PeerProbe]())
+	goldentest.Check(t, "managers", goldentest.JSON[[]ManagerProbe]())
 	goldentest.Check(t, "authority", goldentest.JSON[CAProbe]())
 	goldentest.Check(t, "engine", goldentest.JSON[EngineAddr]())
 	goldentest.Check(t, "machine", goldentest.JSON[Machine]())

@@ -11,6 +11,7 @@ const (
 	PathMachine   = "/meshswarm/machine"
 	PathEngine    = "/meshswarm/engine"
 	PathPeers     = "/meshswarm/peers"
+	PathManagers  = "/meshswarm/managers"
 	PathAuthority = "/meshswarm/authority"
 	PathDown      = "/meshswarm/down"
 	PathBackup    = "/meshswarm/backup"

@@ -147,6 +147,8 @@ type NodeStats struct {
 	RefusedBalancer string `json:"RefusedBalancer,omitempty"`
 	// TrafficBudget is absent for a node of 0.4 or earlier.
 	TrafficBudget TrafficBudget `json:"TrafficBudget,omitzero"`
+	// Pace is absent for a worker that keeps up.
+	Pace Pace `json:"Pace,omitzero"`
 	// Shortages is absent for a node of 0.5 or earlier.
 	Shortages []Shortage `json:"Shortages,omitempty"`
 	// Tasks is the sum of the node's tasks.

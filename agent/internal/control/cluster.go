@@ -102,4 +102,6 @@ type Status struct {
 	PortErrors map[string]string
 	// Managers are the managers that this node knows.
 	Managers []swarm.Peer
+	// Raft is nil unless a manager runs on this node.
+	Raft Raft
 }

@@ -58,7 +58,10 @@ func (a *agent) serveTaskProxy(ctx context.Context) error {
 		Containers: func() map[string]stats.Container { return nil },
 		Memory:     func(int) uint64 { return 0 },
 		Traffic:    func() (map[string]stats.Counts, []stats.PairReport) { return nil, nil },
-		Describe:   func(r *stats.Report) { r.EngineError, _ = a.facts.Watch.State() },
+		Describe: func(r *stats.Report) {
+			r.EngineError, _ = a.facts.Watch.State()
+			r.Pace = control.PaceOf(a.Status())
+		},
 	})
 	return meshport.Serve(ctx, meshport.TaskProxy, meshport.Listener(a.sockets, meshport.TaskProxy), sampler, nil)
 }
@@ -83,6 +86,9 @@ func (a *agent) Status() control.Status {
 		Manager:  a.identity().Role() == secrets.RoleManager,
 		Error:    a.supervisor.Problem(),
 		NoLeader: !a.connected.Load(),
+	}
+	if c := a.supervisor.Cluster(); c != nil {
+		status.Raft = c
 	}
 	if status.Error != "" {
 		status.State = swarm.LocalNodeStateError

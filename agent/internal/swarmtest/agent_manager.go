@@ -40,7 +40,7 @@ func (a *agent) newManager(ctx context.Context) (manager.Instance, error) {
 		Dir:       a.settings.Path(datadir.Raft),
 		Sealer:    a.seal,
 		Identity:  a.identity,
-		Lock:      func(secrets.Lock) error { return errNeedsLab },
+		Lock:      func(secrets.Lock) error { return nil },
 		Client:    a.client,
 		Managers:  a.managers,
 		Follow:    a.session.Follow,

@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/checkup"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -212,8 +213,8 @@ func (d *doctor) checkLeaderless(ctx context.Context, node *client.Client, s swa
 		return oneFinding(check, stateBroken, "if the managers run, restart the node with the right HTTPS_PROXY, or "+
 			"an empty one", "%s cannot reach any manager: %s", s.NodeID, d.node.ProxyError)
 	case command.IsManager(ctx, node):
-		return oneFinding(check, stateBroken, command.LostMajority, "manager %s at %s, without a majority of the "+
-			"managers: nothing can be changed", s.NodeID, s.NodeAddr)
+		return noLeaderFinding(ctx, node, check, fmt.Sprintf("manager %s at %s, without a majority of the "+
+			"managers: nothing can be changed", s.NodeID, s.NodeAddr))
 	case d.node.NoLeader:
 		return oneFinding(check, stateLimited, "start the managers, and let TCP through to them",
 			"worker %s at %s, without a connection to a leader: none of its tasks is changed or replaced, "+
@@ -221,6 +222,15 @@ func (d *doctor) checkLeaderless(ctx context.Context, node *client.Client, s swa
 			s.NodeID, s.NodeAddr)
 	}
 	return oneFinding(check, stateOK, "", "worker %s at %s", s.NodeID, s.NodeAddr)
+}
+
+// noLeaderFinding describes a manager without a leader. ifMissing is the text unless enough managers run.
+func noLeaderFinding(ctx context.Context, node *client.Client, check, ifMissing string) []finding {
+	managers, _ := ownapi.New(node).Managers(ctx) // 0.5 lacks the route
+	if health.MajorityRuns(managers) {
+		return oneFinding(check, stateBroken, health.ElectionRemedy, "enough managers run, but no leader answers")
+	}
+	return oneFinding(check, stateBroken, command.LostMajority, "%s", ifMissing)
 }
 
 // checkSigners checks the external CA, if the managers do not sign certificates themselves.
@@ -252,7 +262,7 @@ func checkQuorum(ctx context.Context, node *client.Client) []finding {
 	const check = "managers"
 	nodes, err := node.NodeList(ctx, swarm.NodeListOptions{})
 	if err != nil {
-		return oneFinding(check, stateBroken, command.LostMajority, "%v", err)
+		return noLeaderFinding(ctx, node, check, err.Error())
 	}
 	var found []finding
 	for _, f := range checkup.CheckSwarm(nodes) {

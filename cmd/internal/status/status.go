@@ -204,14 +204,12 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 	case in.ControlAvailable:
 		err := s.readSwarm(ctx, node)
 		if errdefs.IsUnavailable(err) {
-			s.Problems = append(s.Problems, health.NoLeader())
+			err = s.explainNoLeader(ctx, node, err)
 		}
 		return s, err
 	case command.IsManager(ctx, node):
-		s.Problems = append(s.Problems, health.NoLeader())
-		return s, errors.New("this manager cannot reach a majority of the managers, so it cannot report on the " +
-			"swarm: " +
-			command.LostMajority)
+		return s, s.explainNoLeader(ctx, node, errors.New("this manager cannot reach a majority of the managers, so "+
+			"it cannot report on the swarm: "+command.LostMajority))
 	case machine.NoLeader:
 		s.Node.Error = "it reaches no leader"
 		s.note = "It cannot reach a leader: see `meshswarm doctor`.\n"
@@ -219,6 +217,17 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 	s.Node.Role = "worker"
 	s.note += "Only managers can list the nodes and services: run this command on a manager.\n"
 	return s, nil
+}
+
+// explainNoLeader adds the problems of a swarm without a leader. It returns the command's error, which is ifMissing
+// unless enough managers run.
+func (s *swarmStatus) explainNoLeader(ctx context.Context, node *client.Client, ifMissing error) error {
+	managers, _ := ownapi.New(node).Managers(ctx) // 0.5 lacks the route
+	s.Problems = append(s.Problems, health.Leaderless(managers)...)
+	if health.MajorityRuns(managers) {
+		return errors.New("this manager cannot report on the swarm until an election succeeds")
+	}
+	return ifMissing
 }
 
 func (s *swarmStatus) readSwarm(ctx context.Context, node *client.Client) error {

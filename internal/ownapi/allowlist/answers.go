@@ -132,7 +132,8 @@ const (
 	usageFields = ` CPU Memory DiskRead DiskWrite BytesIn BytesOut` + tcpFields
 	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead NoBoot EngineError:t Ways{*}
 		Disks{Path:t Free Size FreeInodes Inodes ReadOnly} RefusedBalancer ShutdownRisk Tasks{` + usageFields + `}
-		LogsNotKept TrafficBudget{Size Used Refusals Refusing} Shortages{Service Cause Count}`
+		LogsNotKept TrafficBudget{Size Used Refusals Refusing} Shortages{Service Cause Count}
+		Pace{Starved RaftWrite Elections}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
 		Backups{Last Err:t =Reasons} BackupGaps{Cause Name Service} Rollbacks{*:t} =Reasons LeftBehind{*}

@@ -1,0 +1,27 @@
+package ownapi
+
+import "context"
+
+// Pace describes how well a node keeps up with its work. It is zero for a node of 0.5 or earlier.
+type Pace struct {
+	// Starved is set if the node has waited for a processor for most of the last minute.
+	Starved bool `json:"Starved,omitempty"`
+	// RaftWrite is how long a manager's recent synced writes took, in seconds; 0 if it has made none.
+	RaftWrite float64 `json:"RaftWrite,omitempty"`
+	// Elections is how many elections a manager has seen in the last five minutes, or since its start.
+	Elections int `json:"Elections,omitempty"`
+}
+
+// ManagerProbe is a voting manager, as another manager finds it.
+type ManagerProbe struct {
+	ID      string `json:"ID"`
+	Answers bool   `json:"Answers"`
+	// Hostname and Pace are absent if it does not answer, or runs 0.5 or earlier.
+	Hostname string `json:"Hostname,omitempty"`
+	Pace     Pace   `json:"Pace,omitzero"`
+}
+
+// Managers has the node ask all voting managers about themselves. It needs no leader, and is empty on a worker.
+func (c Client) Managers(ctx context.Context) ([]ManagerProbe, error) {
+	return Get[[]ManagerProbe](ctx, c, PathManagers)
+}
