@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/internal/node/host"
+	"github.com/meshswarm/meshswarm/agent/internal/node/leave"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
@@ -99,7 +100,7 @@ func (d *daemon) awaitMember(ctx context.Context, o *order, ready func(config.In
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		case <-d.down:
-			return nil, errDown
+			return nil, leave.ErrDown
 		case leave := <-d.orders:
 			return nil, &leaveOrder{leave}
 		case <-late:

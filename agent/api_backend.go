@@ -15,6 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
+	"github.com/meshswarm/meshswarm/agent/internal/node/leave"
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
@@ -125,7 +126,7 @@ func (d *daemon) waitsForNetwork() bool {
 }
 
 // Down implements control.LocalNode.
-func (d *daemon) Down(ctx context.Context) error { return d.downWithin(ctx, downMoveTime) }
+func (d *daemon) Down(ctx context.Context) error { return d.downWithin(ctx, leave.DownMoveTime) }
 
 // downWithin is Down with a limit on the wait for volumes that are moving.
 func (d *daemon) downWithin(ctx context.Context, moveTime time.Duration) error {

@@ -19,6 +19,9 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
+// pollEvery is how often a request looks at the state that it waits for.
+const pollEvery = 20 * time.Millisecond
+
 // dockerListenAddr is what the docker command sends when no address was chosen. The node's own flags take precedence
 // over it.
 const dockerListenAddr = "0.0.0.0:2377"

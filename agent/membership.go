@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
+	"github.com/meshswarm/meshswarm/agent/internal/node/leave"
 	"github.com/meshswarm/meshswarm/agent/internal/node/orphans"
 	"github.com/meshswarm/meshswarm/agent/internal/tasklog"
 	"github.com/meshswarm/meshswarm/agent/internal/volume"
@@ -93,7 +94,7 @@ type membership struct {
 
 	// What answers the API.
 	status     *statusReporter
-	leaver     *leaver
+	leaver     *leave.Leaver
 	nodes      meshDialer
 	containers *containerAttacher
 
@@ -200,28 +201,27 @@ func (m *membership) buildSession() (err error) {
 
 // buildBackend constructs what answers the API for this membership.
 func (m *membership) buildBackend(end func(error)) {
-	m.leaver = &leaver{
-		settings:    m.settings,
-		assignments: m.assignments,
-		worker:      m.worker,
-		executor:    m.executor,
-		volumes:     m.clusterVolumes,
-		sets:        m.volumes,
-		inEffect:    m.session.WaitForIndex,
-		client:      m.client,
-		connected:   m.session.connected.Load,
-		silence:     silentTime,
-		ping: func(ctx context.Context) error {
+	m.leaver = &leave.Leaver{
+		Settings:    m.settings,
+		Assignments: m.assignments,
+		Worker:      m.worker,
+		Executor:    m.executor,
+		Volumes:     m.clusterVolumes,
+		Sets:        m.volumes,
+		InEffect:    m.session.WaitForIndex,
+		Client:      m.client,
+		Connected:   m.session.connected.Load,
+		Ping: func(ctx context.Context) error {
 			_, err := m.engine.Ping(ctx)
 			return err
 		},
-		disconnect:      m.executor.Disconnect,
-		announceLeaving: m.facts.Leave,
-		end:             end,
-		cluster:         m.supervisor.Cluster,
+		Disconnect:      m.executor.Disconnect,
+		AnnounceLeaving: m.facts.Leave,
+		End:             end,
+		Cluster:         m.supervisor.Cluster,
 	}
 	if m.builtin != nil {
-		m.leaver.stopByHand = func(ctx context.Context) error { return stopByHand(ctx, m.engine) }
+		m.leaver.StopByHand = func(ctx context.Context) error { return stopByHand(ctx, m.engine) }
 	}
 	m.nodes = meshDialer{m.nodeID, m.settings.Path(datadir.Sandboxes), m.plane, m.executor}
 	m.containers = &containerAttacher{

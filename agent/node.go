@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/node/leave"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/internal/lib/gcpolicy"
 	"github.com/meshswarm/meshswarm/internal/lib/lag"
@@ -184,7 +185,7 @@ func (d *daemon) serve(ctx context.Context) (err error) {
 	g.Go(func() error { lag.Process.Run(ctx); return nil })
 	g.Go(func() error { return gcpolicy.TrimWhileIdle(ctx, processorTime, sandbox.TrimMemory) })
 	err = g.Wait()
-	if errors.Is(err, errDown) {
+	if errors.Is(err, leave.ErrDown) {
 		d.cfg.Logger.Info("node is down", "err", err)
 		d.wentDown = true
 		err = nil
@@ -217,20 +218,20 @@ func (d *daemon) runMemberships(ctx context.Context) error {
 			}
 			answered = true
 		})
-		var leave *leaveOrder
+		var toLeave *leaveOrder
 		switch {
-		case ctx.Err() != nil, errors.Is(err, errDown):
+		case ctx.Err() != nil, errors.Is(err, leave.ErrDown):
 			return err
-		case errors.As(err, &leave):
+		case errors.As(err, &toLeave):
 			if !answered {
 				o.done(config.Info{Socket: d.cfg.Socket, State: swarm.LocalNodeStateInactive}, nil)
 			}
 			o.done = func(config.Info, error) {}
 			o.resume = true // it is a member
-			leave.instead = o
-			o = leave.order
+			toLeave.instead = o
+			o = toLeave.order
 			continue
-		case errors.Is(err, errLeft):
+		case errors.Is(err, leave.ErrLeft):
 			keepFlags(d.cfg)
 			d.allowConversionIfFree()
 			d.setState(swarm.LocalNodeStateInactive, "")
@@ -264,7 +265,7 @@ func (d *daemon) runMemberships(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-d.down:
-			return errDown
+			return leave.ErrDown
 		case next := <-d.orders:
 			next.cfg.ForceNewCluster = isLocked(err) && o.cfg.ForceNewCluster // it applies once, after the unlock
 			o = next
@@ -330,7 +331,7 @@ func (d *daemon) runMembership(ctx context.Context, o *order, ready func(config.
 			return err
 		}
 		ready(config.Info{})
-		return errLeft
+		return leave.ErrLeft
 	}
 	if o.cfg.Join != "" && !datadir.IsMember(o.cfg.DataDir) { // before a node that can run nothing joins
 		if err := checkEngine(ctx, d.engine); err != nil {
@@ -369,14 +370,14 @@ func (d *daemon) runMembership(ctx context.Context, o *order, ready func(config.
 		d.released = m
 	}
 	switch cause := context.Cause(ctx); {
-	case errors.Is(cause, errLeft):
+	case errors.Is(cause, leave.ErrLeft):
 		if err := errors.Join(err, datadir.Forget(s.DataDir)); err != nil {
 			return err
 		}
 		s.Logger.Info("node left the swarm")
-		return errLeft
-	case errors.Is(cause, errDown):
-		return errors.Join(err, errDown)
+		return leave.ErrLeft
+	case errors.Is(cause, leave.ErrDown):
+		return errors.Join(err, leave.ErrDown)
 	case !began && !self.resumed && !self.created: // it failed, or its start was cancelled
 		return errors.Join(err, self.withdraw(ctx))
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
+	"github.com/meshswarm/meshswarm/agent/internal/node/leave"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
@@ -32,7 +33,7 @@ func (d *daemon) downAtShutdown(ctx context.Context) (_ context.Context, release
 	stop := context.AfterFunc(ctx, func() {
 		defer end(context.Cause(ctx))
 		m := d.membership()
-		stopsContainers := d.builtin != nil || (m != nil && m.leaver.guardsVolumes())
+		stopsContainers := d.builtin != nil || (m != nil && m.leaver.GuardsVolumes())
 		if !stopsContainers || d.cfg.ShuttingDown == nil {
 			return
 		}
@@ -47,9 +48,9 @@ func (d *daemon) downAtShutdown(ctx context.Context) (_ context.Context, release
 		}
 		d.cfg.Logger.Info("the machine shuts down: the node stops its containers")
 		if m != nil {
-			m.leaver.sets.Stopping() // first of all: the node may have only moments to rule out a failover to old data
+			m.leaver.Sets.Stopping() // first of all: the node may have only moments to rule out a failover to old data
 		}
-		if err := errors.Join(d.noteRestarts(later), d.downWithin(later, shutdownMoveTime)); err != nil {
+		if err := errors.Join(d.noteRestarts(later), d.downWithin(later, leave.ShutdownMoveTime)); err != nil {
 			d.cfg.Logger.Warn("stop the containers", "err", err)
 		}
 	})
@@ -114,7 +115,7 @@ func stopThose(ctx context.Context, c *client.Client, those func(labels map[stri
 			continue
 		}
 		g.Go(func() error {
-			limit := stopTime
+			limit := leave.StopTime
 			if whole, err := c.ContainerInspect(ctx, one.ID); err == nil && whole.Config.StopTimeout != nil {
 				limit += time.Duration(max(0, *whole.Config.StopTimeout)) * time.Second
 			}

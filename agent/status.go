@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
 	"github.com/meshswarm/meshswarm/agent/internal/node/host"
+	"github.com/meshswarm/meshswarm/agent/internal/node/leave"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -39,7 +40,7 @@ type statusReporter struct {
 	dialer      *managerDialer
 	session     *leaderSession
 	supervisor  *manager.Supervisor
-	leaver      *leaver
+	leaver      *leave.Leaver
 }
 
 // get describes the node as a member of its swarm.
@@ -57,7 +58,7 @@ func (r *statusReporter) get() control.Status {
 		PortErrors:  r.facts.Ports(),
 	}
 	st.Drained = r.assignments.Get().Nodes[st.NodeID].Drained
-	st.WaitsFor, _ = r.leaver.waitsFor.Load().(string)
+	st.WaitsFor = r.leaver.WaitsFor()
 	if c := r.supervisor.Cluster(); c != nil {
 		st.Raft = c
 	}

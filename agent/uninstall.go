@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/node/leave"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -67,7 +68,7 @@ func Purge(ctx context.Context, dataDir, dockerHost string) error {
 	if err != nil {
 		return err
 	}
-	if err := removeAll(ctx, executor); err != nil {
+	if err := leave.RemoveAll(ctx, executor); err != nil {
 		return err
 	}
 	// A plugin that is gone for good must not keep the node in the swarm: the next call finds no membership.
@@ -75,27 +76,6 @@ func Purge(ctx context.Context, dataDir, dockerHost string) error {
 		err = fmt.Errorf("cluster volumes stay mounted: %w", err)
 	}
 	return errors.Join(err, datadir.Forget(dataDir))
-}
-
-// remover removes tasks in any state (docker.Executor).
-type remover interface {
-	Leftovers(ctx context.Context) ([]string, error)
-	Remove(ctx context.Context, taskID string) error
-}
-
-// removeAll removes every task of the node from the engine.
-func removeAll(ctx context.Context, r remover) error {
-	tasks, err := r.Leftovers(ctx)
-	if err != nil {
-		return fmt.Errorf("list the node's tasks: %w", err)
-	}
-	var errs []error
-	for _, id := range tasks {
-		if err := r.Remove(ctx, id); err != nil {
-			errs = append(errs, fmt.Errorf("remove task %s: %w", id, err))
-		}
-	}
-	return errors.Join(errs...)
 }
 
 // noNetwork is for an executor that only removes tasks.

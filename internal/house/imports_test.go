@@ -39,11 +39,11 @@ cmd/internal/local: agent agent/config agent/engine agent/parent agent/program a
 agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery agent/dispatch agent/docker
     agent/engine agent/handover agent/image agent/internal/control agent/internal/control/backups
     agent/internal/control/notify agent/internal/control/validate agent/internal/node/datadir
-    agent/internal/node/dataplane agent/internal/node/facts agent/internal/node/host agent/internal/node/listen
-    agent/internal/node/orphans agent/internal/volume agent/internal/volume/disk agent/internal/web/cert agent/manager
-    agent/internal/web/requestlog
-    agent/parent agent/program agent/rpc agent/sandbox agent/secretdriver agent/specs agent/stats agent/task
-    agent/internal/tasklog internal/backup internal/ownapi mesh mesh/relay netstack raft raft/state sched secrets
+    agent/internal/node/dataplane agent/internal/node/facts agent/internal/node/host agent/internal/node/leave
+    agent/internal/node/listen agent/internal/node/orphans agent/internal/tasklog agent/internal/volume
+    agent/internal/volume/disk agent/internal/web/cert agent/internal/web/requestlog agent/manager agent/parent
+    agent/program agent/rpc agent/sandbox agent/secretdriver agent/specs agent/stats agent/task internal/backup
+    internal/ownapi mesh mesh/relay netstack raft raft/state sched secrets
 
 # The control plane.
 agent/access: internal/ownapi/allowlist internal/ownapi raft/state
@@ -92,6 +92,7 @@ agent/internal/node/dataplane: agent/config agent/docker agent/handover agent/in
 agent/internal/node/facts: agent/config agent/dispatch agent/internal/node/host internal/ownapi raft/state
 agent/internal/node/fdpass:
 agent/internal/node/host: raft/state
+agent/internal/node/leave: agent/config agent/internal/control agent/internal/node/dataplane agent/manager raft/state
 agent/internal/node/listen: agent/handover
 agent/internal/node/meshport:
 agent/internal/node/orphans: agent/dispatch agent/docker agent/task raft/state
@@ -161,10 +162,9 @@ secrets/durable:
 
 # Tests, examples and separate modules.
 agent/internal/swarmtest: agent agent/api agent/config agent/discovery agent/dispatch agent/internal/control
-    agent/internal/control/backups
-    agent/internal/node/datadir agent/internal/node/dataplane agent/internal/node/facts agent/internal/volume
-    agent/internal/volume/disk agent/manager agent/rpc agent/stats agent/task internal/health internal/ownapi raft
-    raft/state secrets
+    agent/internal/control/backups agent/internal/node/datadir agent/internal/node/dataplane agent/internal/node/facts
+    agent/internal/node/leave agent/internal/volume agent/internal/volume/disk agent/manager agent/rpc agent/stats
+    agent/task internal/health internal/ownapi raft raft/state secrets
 dist:
 examples:
 integration:

@@ -7,6 +7,7 @@
 //	facts      collects what the node reports about itself to the leader
 //	fdpass     passes file descriptors over unix sockets
 //	host       finds the machine's addresses and routes, and the ports that the node may open
+//	leave      stops the node in order, or ends its membership
 //	listen     opens the API's socket and TCP address, and the metrics addresses
 //	meshport   lists the TCP ports at a node's mesh address, and serves HTTP on them
 //	orphans    handles containers that other nodes have left in the engine

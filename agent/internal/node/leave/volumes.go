@@ -1,4 +1,4 @@
-package agent
+package leave
 
 import (
 	"context"
@@ -13,28 +13,28 @@ import (
 )
 
 const (
-	// A volume's move may take downMoveTime when a user stops the node, but only shutdownMoveTime when the machine
+	// A volume's move may take DownMoveTime when a user stops the node, but only ShutdownMoveTime when the machine
 	// shuts down, because systemd may kill the node after 90 s. `doctor` and `status` warn if the node would get less
 	// time.
-	downMoveTime, shutdownMoveTime = 24 * time.Hour, 30 * time.Second
+	DownMoveTime, ShutdownMoveTime = 24 * time.Hour, 30 * time.Second
 	// flushTime bounds the final snapshots and their copies.
 	flushTime = 10 * time.Minute
 	// releaseTime is how long the only manager waits for holders to learn that they need no lease.
 	releaseTime = 5 * time.Second
 )
 
-// volumeSets is the part of volume.Node that a leaver needs.
+// volumeSets is the part of volume.Node that a Leaver needs.
 type volumeSets interface {
 	Held() (copied []state.VolumeSet, moving []string)
 	Stopping()
 	Flush(ctx context.Context) error
 }
 
-// guardsVolumes reports whether the node must stop in order to protect volumes: it holds volumes that are replicated or
+// GuardsVolumes reports whether the node must stop in order to protect volumes: it holds volumes that are replicated or
 // moving, or it is the only manager of a swarm in which a volume has automatic failover.
-func (l *leaver) guardsVolumes() bool {
-	c := l.cluster()
-	copied, moving := l.sets.Held()
+func (l *Leaver) GuardsVolumes() bool {
+	c := l.Cluster()
+	copied, moving := l.Sets.Held()
 	if len(copied)+len(moving) > 0 {
 		return true
 	}
@@ -44,15 +44,15 @@ func (l *leaver) guardsVolumes() bool {
 }
 
 // awaitMoves waits while volumes are moving away from this node, as after a drain. Without a leader they never arrive.
-func (l *leaver) awaitMoves(ctx context.Context, limit time.Duration) {
+func (l *Leaver) awaitMoves(ctx context.Context, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for heard := time.Now(); time.Since(heard) < l.silence; {
-		_, moving := l.sets.Held()
+	for heard := time.Now(); time.Since(heard) < silentTime; {
+		_, moving := l.Sets.Held()
 		if len(moving) == 0 {
 			return
 		}
-		if l.connected() {
+		if l.Connected() {
 			heard = time.Now()
 		}
 		l.waitsFor.Store(fmt.Sprintf("volume %s to move; `meshswarm volume move --cancel %s` ends that",
@@ -65,8 +65,8 @@ func (l *leaver) awaitMoves(ctx context.Context, limit time.Duration) {
 
 // releaseHolders waits, on the only manager, until the leader has suspended all failovers and the holders of the
 // volumes know it. Otherwise their leases would expire while this node is down, and they would fence their tasks.
-func (l *leaver) releaseHolders(ctx context.Context) {
-	c := l.cluster()
+func (l *Leaver) releaseHolders(ctx context.Context) {
+	c := l.Cluster()
 	if c == nil || len(c.Members()) != 1 || len(c.Store().View().VolumeSets()) == 0 {
 		return
 	}
@@ -77,7 +77,7 @@ func (l *leaver) releaseHolders(ctx context.Context) {
 		if !slices.ContainsFunc(v.VolumeSets(), func(s *state.VolumeSet) bool {
 			return s.Policy.Failover > 0 && s.Change == nil && v.Node(s.Holder).Answers()
 		}) {
-			_ = l.inEffect(ctx, v.Index()) // a holder that has not heard of it stays fenced, which is safe
+			_ = l.InEffect(ctx, v.Index()) // a holder that has not heard of it stays fenced, which is safe
 			return
 		}
 		if ctxtime.Sleep(ctx, pollEvery) != nil {
@@ -87,16 +87,16 @@ func (l *leaver) releaseHolders(ctx context.Context) {
 }
 
 // flush sends the final snapshots of the replicated volumes. The tasks must have stopped.
-func (l *leaver) flush(ctx context.Context) error {
+func (l *Leaver) flush(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, flushTime)
 	defer cancel()
-	if copied, _ := l.sets.Held(); len(copied) > 0 {
+	if copied, _ := l.Sets.Held(); len(copied) > 0 {
 		l.waitsFor.Store("the final snapshots of its volumes to be copied")
 	}
-	err := l.sets.Flush(ctx)
+	err := l.Sets.Flush(ctx)
 	if err == nil {
 		return nil
 	}
-	l.settings.Logger.Warn("the node stops, and copies lack its last writes", "err", err)
+	l.Settings.Logger.Warn("the node stops, and copies lack its last writes", "err", err)
 	return fmt.Errorf("%w: %w. The volumes on this node are whole: start it again to use them", control.ErrUnsent, err)
 }

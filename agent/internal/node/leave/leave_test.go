@@ -1,4 +1,4 @@
-package agent
+package leave
 
 import (
 	"context"
@@ -40,13 +40,13 @@ func TestDownTellsTheLeaderFirst(t *testing.T) {
 	tell(swarm.TaskStateRunning)
 	worker := &stopped{assignments: p}
 	var end error
-	l := &leaver{
-		assignments: p, worker: worker, ping: func(context.Context) error { return nil }, silence: time.Minute,
-		sets: new(heldSets), cluster: func() *manager.Cluster { return nil },
-		end:             func(cause error) { end = cause },
-		announceLeaving: func() { go tell(swarm.TaskStateShutdown) }, // as the leader does
+	l := &Leaver{
+		Assignments: p, Worker: worker, Ping: func(context.Context) error { return nil },
+		Sets: new(heldSets), Cluster: func() *manager.Cluster { return nil },
+		End:             func(cause error) { end = cause },
+		AnnounceLeaving: func() { go tell(swarm.TaskStateShutdown) }, // as the leader does
 	}
-	if err := l.Down(t.Context(), time.Minute); err != nil || end != errDown || worker.was != swarm.TaskStateShutdown {
+	if err := l.Down(t.Context(), time.Minute); err != nil || end != ErrDown || worker.was != swarm.TaskStateShutdown {
 		t.Errorf("down: %v; the node's end: %v; the task was to be %q when it was stopped", err, end, worker.was)
 	}
 }
@@ -66,31 +66,30 @@ func (noVolumes) UnmountAll(context.Context, bool) error { return nil }
 
 // A node goes down, and leaves if forced, though its engine does not answer, and reports what it waits for.
 func TestEndWithoutEngine(t *testing.T) {
-	for name, do := range map[string]func(context.Context, *leaver) error{
-		"down": func(ctx context.Context, l *leaver) error {
+	for name, do := range map[string]func(context.Context, *Leaver) error{
+		"down": func(ctx context.Context, l *Leaver) error {
 			err := l.Down(ctx, time.Minute)
 			if !errors.Is(err, control.ErrStillRunning) {
 				t.Errorf("down says %v", err)
 			}
 			return nil
 		},
-		"leave":         func(ctx context.Context, l *leaver) error { return l.Leave(ctx, true) },
-		"leave, unless": func(ctx context.Context, l *leaver) error { return l.Leave(ctx, false) },
+		"leave":         func(ctx context.Context, l *Leaver) error { return l.Leave(ctx, true) },
+		"leave, unless": func(ctx context.Context, l *Leaver) error { return l.Leave(ctx, false) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			var end error
 			log := slog.New(slog.DiscardHandler)
-			l := &leaver{
-				settings: config.Settings{Config: config.Config{Logger: log}}, assignments: new(dataplane.Assignments),
-				worker: stuck{}, volumes: noVolumes{}, sets: new(heldSets), announceLeaving: func() {},
-				disconnect: func() {},
-				cluster:    func() *manager.Cluster { return nil }, connected: func() bool { return true },
-				silence: 50 * time.Millisecond,
-				end:     func(cause error) { end = cause },
+			l := &Leaver{
+				Settings: config.Settings{Config: config.Config{Logger: log}}, Assignments: new(dataplane.Assignments),
+				Worker: stuck{}, Volumes: noVolumes{}, Sets: new(heldSets), AnnounceLeaving: func() {},
+				Disconnect: func() {},
+				Cluster:    func() *manager.Cluster { return nil }, Connected: func() bool { return true },
+				End: func(cause error) { end = cause },
 			}
 			said := false
-			l.ping = func(context.Context) error {
-				waits, _ := l.waitsFor.Load().(string)
+			l.Ping = func(context.Context) error {
+				waits := l.WaitsFor()
 				said = said || strings.Contains(waits, "does not answer")
 				return errors.New("connection refused")
 			}
@@ -147,15 +146,15 @@ func TestDownWithVolumes(t *testing.T) {
 			bubbletest.Test(t, func(t *testing.T) {
 				h := &heldSets{arrives: time.Now().Add(c.move), unsent: c.unsent}
 				var end error
-				l := &leaver{
-					settings:    config.Settings{Config: config.Config{Logger: slog.New(slog.DiscardHandler)}},
-					assignments: new(dataplane.Assignments), worker: h, sets: h, announceLeaving: func() {},
-					cluster: func() *manager.Cluster { return nil }, connected: func() bool { return !c.noLeader },
-					ping: func(context.Context) error { return nil }, silence: silentTime,
-					end: func(cause error) { end = cause },
+				l := &Leaver{
+					Settings:    config.Settings{Config: config.Config{Logger: slog.New(slog.DiscardHandler)}},
+					Assignments: new(dataplane.Assignments), Worker: h, Sets: h, AnnounceLeaving: func() {},
+					Cluster: func() *manager.Cluster { return nil }, Connected: func() bool { return !c.noLeader },
+					Ping: func(context.Context) error { return nil },
+					End:  func(cause error) { end = cause },
 				}
 				err := l.Down(t.Context(), time.Minute)
-				if got := strings.Join(h.steps, " "); got != c.want || end != errDown {
+				if got := strings.Join(h.steps, " "); got != c.want || end != ErrDown {
 					t.Errorf("steps %q, want %q; the node's end: %v", got, c.want, end)
 				}
 				if !errors.Is(err, c.unsent) || errors.Is(err, control.ErrUnsent) != (c.unsent != nil) {
