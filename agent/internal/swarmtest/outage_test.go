@@ -109,6 +109,7 @@ func (d database) wantFailoverWithAllWrites() {
 
 func TestHolderStopsInOrder(t *testing.T) {
 	runDatabase(t, oneManager, func(d database) {
+		d.holder.Disk.Slow(time.Second) // the node has to wait for its final snapshot
 		d.Must(d.holder.Shutdown())
 		d.wantFailoverWithAllWrites()
 	})
