@@ -9,6 +9,7 @@ cd "$(dirname "$0")/.."
 plan=${1:-}
 [[ $plan =~ ^(check|test|stress|ci|all|long)$ ]] || { sed -n '2,5s/^# \{0,1\}//p' "$0" >&2; exit 2; }
 export CGO_ENABLED=0
+unset MESHSWARM_TEST_ONCE # only ci.sh may leave tests out
 # The properties get the same cases in every run, so that a commit passes or fails. `make test-long` draws new ones.
 if [ "$plan" = long ]; then export MESHSWARM_TEST_LONG=1; else export RAPID_SEED=${RAPID_SEED:-1}; fi
 logs=bin/test/$plan
@@ -41,8 +42,8 @@ exec 3>&2
 
 # The areas are the packages that start labs. The longest come first, so that none of them is left alone at the end,
 # and those that keep the processors busy alternate with those that mostly wait.
-areas=(./integration/{volumes,runtimes,engines,upgrade,managers,faults,copies,certificates,services,recovery,manual})
-areas+=(./integration/{chaos,nodes,laptop,firewalls,traffic,clients})
+areas=(./integration/{volumes,released,manual,firewalls,managers,runtimes,services,traffic,engines,trust,monitoring})
+areas+=(./integration/{certificates,compat,faults,copies,upgrade,laptop,recovery,chaos,nodes,power,network,clients})
 areas+=($(dirname $(grep -l 'lab\.Main' ./integration/*/*_test.go)))
 # These do little at once, and start the binary or read files again and again, which is slow with the race detector.
 commands=(./cmd/meshswarm ./cmd/internal/stack ./cmd/compose ./internal/house)
@@ -116,7 +117,7 @@ prepare_machine() {
 alone='^Test(Core|Deploys|OlderSwarm|MainJob|UpdateLosesNothing|Handover|HandoverFromRelease|Memory)$'
 # The other areas. Builds run at a low priority: beside other labs they starve, and take many times as long. The
 # lab with systemd has a stage of its own.
-mapfile -t together < <(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|projects|core|deploys|systemd)$')
+mapfile -t together < <(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|projects|core|systemd)$')
 docker=unix:///var/run/docker.sock
 
 # linters only compile, on the processor time that the other stages leave.

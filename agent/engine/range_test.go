@@ -19,6 +19,7 @@ import (
 
 // What has run with a single user goes on when the account gets a range of IDs.
 func TestRangeBreaksNothing(t *testing.T) {
+	skiptest.NotInCI(t)
 	skiptest.Program(t, "newuidmap", "uidmap")
 	t.Parallel()
 	const high, team = "1000680000", 4321

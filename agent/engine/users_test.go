@@ -127,6 +127,7 @@ func testGuesses(t *testing.T, e *testEngine) {
 
 // When an account gets a range of IDs, users become real, and volumes keep the owner that their files seemed to have.
 func TestFromOneUserToRange(t *testing.T) {
+	skiptest.NotInCI(t)
 	skiptest.Program(t, "newuidmap", "uidmap")
 	t.Parallel()
 	e := newEngine(t, testProgram(t), nobody(t)) // gVisor

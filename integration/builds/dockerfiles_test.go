@@ -21,7 +21,7 @@ var update = flag.Bool("update", false, "write what Docker builds into the cases
 
 const testdata = "integration/builds/testdata"
 
-// shortCases are those of -short.
+// shortCases are those of -short and CI.
 var shortCases = []string{"copy-from", "database", "deletions", "heredoc-run", "mount-secret", "node-app"}
 
 // hasAllCases is false for gVisor, which takes four times as long, and gets the other cases in `make test-long`.
@@ -79,7 +79,7 @@ func (d dockerfile) listing(t *testing.T, b *builder, dir string, bases map[stri
 func TestDockerfiles(t *testing.T) {
 	names := []string{images.Shell, images.Apt, images.Languages}
 	// The cases without a listing need Docker and the large images.
-	all := slices.Contains(kinds(), docker) && !testing.Short()
+	all := slices.Contains(kinds(), docker) && !testing.Short() && !skiptest.Once()
 	if !all {
 		names = names[:1]
 	}
@@ -111,6 +111,7 @@ func TestDockerfiles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			if !slices.Contains(shortCases, name) {
 				skiptest.Long(t)
+				skiptest.NotInCI(t)
 			}
 			archive, err := txtar.ParseFile(path)
 			check(t, err)

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // testNeighbours deploys an image that the node has built, and checks that later builds leave its service alone.
@@ -84,6 +85,7 @@ func (n node) testNetwork(t *testing.T, published string) {
 
 // TestFullDisk: a build that needs more than the disk has ends with a sentence, and gives the space back.
 func TestFullDisk(t *testing.T) {
+	skiptest.NotInCI(t)
 	lab.AsRoot(t, "mount a small disk")
 	for i, kind := range kinds() {
 		if kind == docker {

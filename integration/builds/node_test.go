@@ -19,6 +19,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // node is a builder whose steps the test can hold: a request for /hold waits until the test answers it.
@@ -59,6 +60,9 @@ func TestNode(t *testing.T) {
 		// Only root can run all scenarios on an account's node. The report knows a test by its name.
 		name := map[string]string{native: "root", gvisor: "account", own: "account"}[kind]
 		t.Run(name, func(t *testing.T) {
+			if kind == gvisor {
+				skiptest.NotInCI(t)
+			}
 			t.Parallel()
 			n := startNode(t, newBuilder(t, kind, i+1))
 			t.Run("cache", n.testCache)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // pushProject runs only on the worker. Its image is large enough for a push, and has a layer above the changed one.
@@ -27,6 +28,7 @@ services:
 
 // After an edit, a node gives the new layers to another one without `docker save`, and leaves no names in Docker.
 func TestEditWithoutSave(t *testing.T) {
+	skiptest.NotInCI(t)
 	lab.AsRoot(t, "start Docker in a machine's network namespace")
 	m := lab.NewMachines(t, 2)
 	m.Engine = startDockerd(t, m, 1)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -61,6 +62,7 @@ func plan(managers int) []round {
 
 // TestChaos causes faults on one machine at a time, and checks the stack after each.
 func TestChaos(t *testing.T) {
+	skiptest.NotInCI(t)
 	for _, managers := range []int{1, 3} {
 		t.Run(fmt.Sprint(managers, " managers"), func(t *testing.T) {
 			t.Parallel()

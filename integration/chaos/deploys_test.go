@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/integration/load"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -78,6 +79,7 @@ type ending struct {
 
 // TestDeployModel mixes deploys and faults in rounds of three operations, and checks the stack at rest after each.
 func TestDeployModel(t *testing.T) {
+	skiptest.NotInCI(t)
 	m := &model{Lab: lab.NewOn(t, "", 4, 3), t: t, random: rand.New(rand.NewPCG(*seed, 0))}
 	defer m.commands.Wait()
 	m.LoadArchive(t, lab.EngineHost(t), images.Web, images.Postgres)

@@ -37,6 +37,7 @@ func clientFile(t *testing.T, name string) string {
 
 // TestClients: unmodified programs for Swarm managers, as the distribution packages them.
 func TestClients(t *testing.T) {
+	skiptest.NotInCI(t)
 	l := lab.Shared(t)
 	env := []string{"DOCKER_HOST=" + l.Socket(1), "IMAGE=" + images.Probe}
 

@@ -184,6 +184,7 @@ func (a rawAPI) flatten(out map[string]string, path string, v any) {
 
 // Tools such as Terraform compare what they have sent with what they read, and were written for Docker's answers.
 func TestSpecsComeBackAsFromDocker(t *testing.T) {
+	skiptest.NotInCI(t)
 	engine, pid := dockerSwarm(t)
 	theirs := rawAPI{engine, map[string]string{}}
 	l := lab.New(t, 1, 1)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // serviceFlag is a flag of `service create`, the corresponding one of `service update`, and their effects.
@@ -141,6 +142,7 @@ var specFlags = []serviceFlag{
 // TestServiceFlags: each flag of a service has the same effect as with Docker, in the engine that runs the task. The
 // test uses both our command and Docker's.
 func TestServiceFlags(t *testing.T) {
+	skiptest.NotInCI(t)
 	l := lab.New(t, 1, 1, "--generic-resource", "gpu=9", "--generic-resource", "lamp=9")
 	dir := t.TempDir()
 	for name, text := range map[string]string{"env": "F=file\n", "key": "sesame",

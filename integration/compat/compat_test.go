@@ -10,6 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
 	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/internal/lib/compattest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 func compare(was, now []step) (found []compattest.Difference) {
@@ -56,6 +57,7 @@ func TestEverydayCommands(t *testing.T) {
 
 // TestScriptsOf04: the comparison finds what 0.5 has broken, and today's version has restored what it could.
 func TestScriptsOf04(t *testing.T) {
+	skiptest.NotInCI(t)
 	program := lab.Binary(t)
 	v04 := stepsOf(t, "0.4.0", releases.Program(t, "3a576ced"))
 	v05 := stepsOf(t, "0.5.0", releases.Program(t, "d966a9bb"))

@@ -42,6 +42,7 @@ type faults struct {
 
 // TestFaults causes faults in a swarm that replicates only snapshots, and beside it in swarms that replicate WAL, too.
 func TestFaults(t *testing.T) {
+	skiptest.NotInCI(t)
 	skiptest.Long(t)
 	t.Parallel()
 	t.Run("snapshots", func(t *testing.T) {

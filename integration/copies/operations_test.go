@@ -150,6 +150,7 @@ type operator struct {
 func TestOperations(t *testing.T) {
 	skiptest.Long(t)
 	t.Run("snapshots", func(t *testing.T) {
+		skiptest.NotInCI(t)
 		o := newOperator(t, lab.EngineHost(t), redis)
 		o.run(o.all(), func(state.VolumeSet) {})
 	})

@@ -9,12 +9,11 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 var (
-	walFaultCount = flag.Int("faults", 0, "faults in each swarm of TestFaults/WAL; 0 is one of each kind, or two in CI")
+	walFaultCount = flag.Int("faults", 0, "faults in each swarm of TestFaults/WAL; 0 is one of each kind")
 	walSwarms     = flag.Uint64("swarms", 1, "swarms of TestFaults/WAL for each PostgreSQL, with consecutive seeds")
 )
 
@@ -55,7 +54,6 @@ type walFault struct {
 	cause func(*walFaults)
 }
 
-// walFaultKinds begins with those that CI has time for.
 var walFaultKinds = []walFault{
 	{"a crash of PostgreSQL", func(f *walFaults) { f.restartPostgres("immediate") }},
 	{"a failover from a fenced holder", func(f *walFaults) { f.failOver(cutOff) }},
@@ -111,9 +109,6 @@ func testWALFaults(t *testing.T, r release, seed uint64) {
 // choose returns the faults, among which all kinds are about equally frequent.
 func (f *walFaults) choose() (all []walFault) {
 	count := *walFaultCount
-	if count == 0 && skiptest.Once() {
-		return walFaultKinds[:2]
-	}
 	if count == 0 {
 		count = len(walFaultKinds)
 	}

@@ -62,7 +62,7 @@ func testWALOperations(t *testing.T, r release) {
 		source: o.source,
 	}
 	all := map[string]func(holder, keeper int){"a dropped table": o.restoreToTime}
-	if !skiptest.Once() || *operations > 0 { // CI runs the others with Redis
+	if !skiptest.Once() || *operations > 0 {
 		maps.Copy(all, o.all())
 		all["a crash"] = o.crashWithWAL
 		all["a new volume for a time"] = o.restoreAsNew

@@ -9,6 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // The commits of the releases whose commands carry out deploys themselves.
@@ -38,6 +39,7 @@ services:
 
 // TestOlderSwarm deploys to a swarm of 0.4, whose leader leaves the work to the command.
 func TestOlderSwarm(t *testing.T) {
+	skiptest.NotInCI(t)
 	l := lab.NewOf(t, releases.Program(t, release04), "", 1, 1)
 	l.LoadArchive(t, lab.EngineHost(t), images.Postgres)
 	const wait, versions = deploy + "--quiet --wait old", versionsOf + "old_web old_worker"

@@ -40,6 +40,7 @@ func testDeployersLogin(t *testing.T, n buildNode) {
 
 // TestDeployerBuildsOnDocker: the same holds where Docker runs the tasks.
 func TestDeployerBuildsOnDocker(t *testing.T) {
+	skiptest.NotInCI(t)
 	e := newEngine(t)
 	e.load(t, images.Tools)
 	n := startBuildNode(t, lab.NewSoleNode(t, &lab.Lab{Binary: lab.Binary(t)}), "--docker-host", e.host())

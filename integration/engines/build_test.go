@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // buildNode is a node, and the environment of the commands that build on it.
@@ -83,6 +84,7 @@ func startBuildNode(t *testing.T, n *lab.SoleNode, args ...string) buildNode {
 // TestBuildAsAccount has the commands on the node of an account without Docker, root and a range of user IDs. What
 // Dockerfiles mean is tested in integration/builds.
 func TestBuildAsAccount(t *testing.T) {
+	skiptest.NotInCI(t)
 	lab.OnlyOnce(t)
 	create := lab.NewSoleNode
 	if os.Geteuid() == 0 {

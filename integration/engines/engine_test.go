@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // engine is a Docker engine that belongs to the test, which may stop and start it.
@@ -92,6 +93,7 @@ func (e *engine) load(t *testing.T, image string) {
 // TestEngineRestart stops the engine. The nodes stay up and report it, their tasks show what they wait for, and
 // everything recovers by itself.
 func TestEngineRestart(t *testing.T) {
+	skiptest.NotInCI(t)
 	e := newEngine(t)
 	e.load(t, images.Probe)
 	l := lab.NewOn(t, e.host(), 2, 1)

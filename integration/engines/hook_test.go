@@ -5,12 +5,14 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // TestHookIsAloneInGVisor: a hook that writes to the files of a task that 0.3 has started runs after the task has
 // ended, which takes it seconds, and before the next one starts. After a failure the old spec runs again. The locks of
 // that new task hold, so the next hook runs beside it.
 func TestHookIsAloneInGVisor(t *testing.T) {
+	skiptest.NotInCI(t)
 	lab.OnlyOnce(t)
 	n := startSoleBuiltin(t, releases.Program(t, "66d62435"))
 	hook := func(end string) string {

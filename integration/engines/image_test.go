@@ -10,12 +10,14 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // TestImageCopies: each node has its own engine, and there is no registry. An image that only the manager's engine has
 // runs on both nodes, unchanged, even after another image has got its name. If no node has the image, the error says
 // what to do.
 func TestImageCopies(t *testing.T) {
+	skiptest.NotInCI(t)
 	first, second := newEngine(t), newEngine(t)
 	first.load(t, images.Probe)
 	l := lab.NewOn(t, first.host(), 1, 1)

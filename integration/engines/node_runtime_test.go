@@ -84,6 +84,7 @@ func programOf02(t *testing.T) string {
 
 // TestConversionWaitsForLevel: a worker goes back to 0.2 as long as another node runs that, and not after it.
 func TestConversionWaitsForLevel(t *testing.T) {
+	skiptest.NotInCI(t)
 	lab.OnlyOnce(t)
 	t.Setenv(client.EnvOverrideHost, "")
 	old := programOf02(t)
@@ -106,6 +107,7 @@ func TestConversionWaitsForLevel(t *testing.T) {
 // TestRuntimeOfReleasedNode: a node of 0.2 keeps gVisor, and its data in start-first updates, until its owner changes
 // the runtime; and cannot do that while it may have to go back.
 func TestRuntimeOfReleasedNode(t *testing.T) {
+	skiptest.NotInCI(t)
 	lab.OnlyOnce(t)
 	n := startSoleBuiltin(t, programOf02(t))
 	n.Do(t, append([]string{"service", "create", "--name", "db", "--update-order", "start-first",
@@ -142,6 +144,7 @@ func TestRuntimeOfReleasedNode(t *testing.T) {
 // TestMachineShutsDown: containers stop with the machine and with `down`, and not with the node alone. scripts/vm.sh
 // shows the same with a real systemd.
 func TestMachineShutsDown(t *testing.T) {
+	skiptest.NotInCI(t)
 	lab.OnlyOnce(t)
 	tools := t.TempDir()
 	systemIs := func(state string) {

@@ -11,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/closed"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // restricted is a swarm of one node, whose account's machine imposes restrictions.
@@ -94,6 +95,7 @@ func TestReadyWithoutNamespaces(t *testing.T) {
 
 // The native runtime has unpacked the images in a namespace, which the machine then stops allowing.
 func TestImagesOutliveNamespaces(t *testing.T) {
+	skiptest.NotInCI(t)
 	n := newRestricted(t, lab.NewAccountNode)
 	n.start(nil)
 	lab.ImportImage(t, n.Host, images.Probe)
@@ -108,6 +110,7 @@ func TestImagesOutliveNamespaces(t *testing.T) {
 }
 
 func TestReadyWithoutLandlock(t *testing.T) {
+	skiptest.NotInCI(t)
 	n := newRestricted(t, lab.NewAccountNode)
 	n.takesNoTasks(n.start(closed.Args(closed.Namespaces+","+closed.Landlock)),
 		"may not use user namespaces.*no Landlock.*--oci-runtime gvisor-unconfined")
@@ -117,6 +120,7 @@ func TestReadyWithoutLandlock(t *testing.T) {
 
 // A pod without a seccomp profile has user namespaces, but neither a /proc of its own nor sysctls in them.
 func TestReadyWithClosedProc(t *testing.T) {
+	skiptest.NotInCI(t)
 	n := newRestricted(t, lab.NewAccountNode)
 	bind := func(what string) []string {
 		return []string{"unshare", "--mount", "sh", "-c", "mount --bind " + what + ` && exec "$@"`, "sh"}
@@ -128,6 +132,7 @@ func TestReadyWithClosedProc(t *testing.T) {
 
 // Emulated users need ptrace, and so does gVisor. Real users do not.
 func TestReadyWithoutPtrace(t *testing.T) {
+	skiptest.NotInCI(t)
 	n := newRestricted(t, lab.NewAccountNode)
 	n.takesNoTasks(n.start(closed.Args(closed.Ptrace)), "ptrace is forbidden.*range of user IDs")
 
@@ -138,6 +143,7 @@ func TestReadyWithoutPtrace(t *testing.T) {
 
 // The node looks again by itself.
 func TestReadyOnNoexec(t *testing.T) {
+	skiptest.NotInCI(t)
 	n := newRestricted(t, lab.NewAccountNode)
 	mount := n.MountDir(t)
 	if err := os.Symlink(mount, n.data()); err != nil {
@@ -158,6 +164,7 @@ func TestReadyOnNoexec(t *testing.T) {
 
 // Where newuidmap fails, a new node emulates users. One that has had real users waits for them.
 func TestReadyWithFailingNewuidmap(t *testing.T) {
+	skiptest.NotInCI(t)
 	n := newRestricted(t, lab.NewRangeNode)
 	noPrivileges := []string{"setpriv", "--no-new-privs"}
 	matches(t, n.start(noPrivileges), "with the native runtime", "emulated.*newuidmap fails.*NoNewPrivileges",

@@ -17,11 +17,13 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // TestReboot: tasks that have ended with their machine are replaced, whatever their exit code and their attempts are.
 // Docker stops them in order. The built-in engine loses its power.
 func TestReboot(t *testing.T) {
+	skiptest.NotInCI(t)
 	for _, engine := range []string{"docker", "builtin"} {
 		t.Run(engine, func(t *testing.T) {
 			host := &lab.Lab{Binary: lab.Binary(t), Engine: lab.DockerHost(t)}
@@ -181,6 +183,7 @@ func killContainers(t *testing.T, dir string) {
 
 // TestJoinOfMember: a node that has a swarm of its own does not claim to have joined another.
 func TestJoinOfMember(t *testing.T) {
+	skiptest.NotInCI(t)
 	l := lab.Shared(t)
 	n := lab.NewSoleNode(t, l)
 	n.Up(t, "--listen-addr", "127.0.0.83", "--docker-host", l.Engine)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // fault is a row of the table.
@@ -42,6 +43,9 @@ func TestStatus(t *testing.T) {
 		t.Run(f.name, func(t *testing.T) {
 			if f.cause == "" || f.remedy == "" {
 				t.Fatal("the row lacks a cause or a remedy")
+			}
+			if f.ownLab {
+				skiptest.NotInCI(t)
 			}
 			cause, remedy := regexp.MustCompile(f.cause), regexp.MustCompile(f.remedy)
 			host := f.make(t)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -103,7 +104,7 @@ func TestFirewalls(t *testing.T) {
 	awaitWay(s, coneA, coneB, "direct")
 	awaitWay(s, symmetricA, symmetricB, "node2")
 
-	if !testing.Short() {
+	if !testing.Short() && !skiptest.Once() {
 		next := filepath.Join(t.TempDir(), "next")
 		if out, err := lab.Command("sh", nil, "-c", `{ cat "$0" && echo next; } >"$1"`, s.Binary, next); err != nil {
 			t.Fatalf("%v %s", err, out)
@@ -158,6 +159,7 @@ func swarmBehindObstacles(t *testing.T, password string) *lab.Machines {
 // service's displays say why. When its way is back, the manager gets another address under its name, and then the
 // worker: no connection is lost, and the swarm learns the addresses.
 func TestUnreachedNode(t *testing.T) {
+	skiptest.NotInCI(t)
 	s := newGuardedMachines(t, 2)
 	hosts := filepath.Join(t.TempDir(), "hosts")
 	name := func(addr string) {

@@ -44,6 +44,7 @@ func shim(name, script string) string {
 }
 
 func TestRefusalsOfNodeAdd(t *testing.T) {
+	skiptest.NotInCI(t)
 	t.Parallel()
 	s := newHosts(t, 2)
 	laptop, h := s.Laptop, s.Servers[1]
@@ -159,6 +160,7 @@ func converse(t *testing.T, h *lab.Host, script string, talk ...string) string {
 // TestBreaks holds `node add` at a step, by a program that the step needs, and cuts the machine's power or kills the
 // command. Each run finds what the one before has left.
 func TestBreaks(t *testing.T) {
+	skiptest.NotInCI(t)
 	t.Parallel()
 	s := newHosts(t, 2)
 	laptop := s.Laptop

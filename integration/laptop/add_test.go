@@ -185,6 +185,7 @@ func TestFromLaptop(t *testing.T) {
 
 // TestEmptiedMachine adds a machine again whose swarm the laptop still has.
 func TestEmptiedMachine(t *testing.T) {
+	skiptest.NotInCI(t)
 	t.Parallel()
 	s := newHosts(t, 1)
 	h := s.Servers[0]

@@ -64,6 +64,7 @@ func awaitText(t *testing.T, h *lab.Host, script, want string) {
 // TestCloudMachines adds, reinstalls and removes machines of one image behind 1:1 NATs. The third restricts its
 // account.
 func TestCloudMachines(t *testing.T) {
+	skiptest.NotInCI(t)
 	t.Parallel()
 	s := newHosts(t, 3)
 	laptop, third := s.Laptop, s.Servers[2]

@@ -9,6 +9,7 @@ import (
 // TestClosedPorts adds a machine whose firewall rejects two ports, as Oracle's images do, and drops the packets to a
 // third, as a security group does.
 func TestClosedPorts(t *testing.T) {
+	skiptest.NotInCI(t)
 	t.Parallel()
 	skiptest.Program(t, "nft", "nftables")
 	s := newHosts(t, 1)

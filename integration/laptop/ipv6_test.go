@@ -34,6 +34,7 @@ CMD ["/probe", "serve"]
 // TestIPv6Only goes from empty machines without IPv4 to a site, with default settings. Only the second machine has
 // NAT64. It also has no namespaces, so its task has gVisor's TCP/IP stack instead of the kernel's.
 func TestIPv6Only(t *testing.T) {
+	skiptest.NotInCI(t)
 	t.Parallel()
 	skiptest.Program(t, "curl", "curl")
 	s := newHosts(t, 2)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // handLab is a node on which containers are run by hand. Their names are unique in the shared engine.
@@ -63,6 +64,9 @@ func (h handLab) isIn(id, want string) {
 func TestConnect(t *testing.T) {
 	for name, engine := range map[string]string{"engine": lab.EngineHost(t), "built-in": ""} {
 		t.Run(name, func(t *testing.T) {
+			if engine == "" {
+				skiptest.NotInCI(t)
+			}
 			h := handLab{lab.NewOn(t, engine, 1, 1), t}
 			if engine == "" {
 				h.LoadArchive(t, lab.EngineHost(t), images.Probe)

@@ -9,11 +9,13 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // TestResume: after SIGTERM the tasks still run, and a later `up` without flags is the same node with the same tasks.
 // Another swarm uses the same engine, and is not affected.
 func TestResume(t *testing.T) {
+	skiptest.NotInCI(t)
 	l := lab.New(t, 1, 1)
 	l.DetectFailures(t)
 	l.Deploy(t, "--name", "neighbour", "--replicas", "2", images.Probe)
@@ -103,6 +105,7 @@ func TestResume(t *testing.T) {
 // TestRemovedNode: a dead node can be removed, and then another node with the same engine stops its tasks. When the
 // removed node restarts, it reports what has happened, and can join again after `leave`.
 func TestRemovedNode(t *testing.T) {
+	skiptest.NotInCI(t)
 	l := lab.New(t, 1, 1)
 	l.DetectFailures(t)
 	join := func() []string {

@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // TestStarvedNode gives a worker no processor time, as an overloaded machine does. The leader waits longer for it than
 // for a dead one, and takes it back afterwards. The test does this behind the lab's back, so the lab has to report it.
 func TestStarvedNode(t *testing.T) {
+	skiptest.NotInCI(t)
 	l := lab.NewOn(t, "", 2, 1)
 	l.DetectFailures(t)
 	agent, stopped := l.Agents(t)[1], time.Now()

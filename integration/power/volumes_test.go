@@ -10,6 +10,7 @@ import (
 
 // TestFilesInVolumesSurvive cuts the power right after each command that puts files into a volume.
 func TestFilesInVolumesSurvive(t *testing.T) {
+	skiptest.NotInCI(t)
 	skiptest.Long(t)
 	s := newSwarm(t)
 	for _, step := range steps[:4] { // up to the deploy

@@ -4,6 +4,7 @@
 // systems. It compares responses and data with the recorded ones after the first start, after an update, and after all
 // nodes have lost power. The projects run side by side on one swarm. With MESHSWARM_TEST_COMPOSE the test uses that
 // program instead, with a Docker engine of its own, and UPDATE=1 then records the results. The test needs root.
+// CI runs only projectsInCI.
 //
 //	go test ./integration/projects -run TestProjects/rails
 //	UPDATE=1 MESHSWARM_TEST_COMPOSE=/path/to/docker-compose go test ./integration/projects -run TestProjects/rails

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -20,6 +21,9 @@ import (
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
+
+// projectsInCI cover builds, a migration, a database in the checkout, shared directories and every kind of mount.
+var projectsInCI = []string{"counter", "django", "gallery", "supabase", "generated-1"}
 
 const (
 	// sideBySide is how many projects start or update at once. They mostly wait, but a node queues only 8 builds.
@@ -87,7 +91,12 @@ func (r *trial) run(t *testing.T) {
 		ended.Go(func() {
 			arrive := sync.OnceFunc(updated.Done)
 			defer arrive() // the project has failed, or -run leaves it out
-			t.Run(name, func(t *testing.T) { run(t, func() { arrive(); <-restarted }) })
+			t.Run(name, func(t *testing.T) {
+				if !slices.Contains(projectsInCI, name) {
+					skiptest.NotInCI(t)
+				}
+				run(t, func() { arrive(); <-restarted })
+			})
 		})
 	}
 	for _, p := range readProjects(t) {

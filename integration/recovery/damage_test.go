@@ -105,6 +105,7 @@ func TestRepairAsksFirst(t *testing.T) {
 
 // TestOldDamageCostsNothing damages an entry of a burst after which the only manager has taken a snapshot.
 func TestOldDamageCostsNothing(t *testing.T) {
+	skiptest.NotInCI(t)
 	skiptest.Long(t)
 	l := lab.New(t, 3, 1)
 	damaged := createConfig(t, l, "first")

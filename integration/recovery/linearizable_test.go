@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/rafttest"
 )
@@ -29,6 +30,7 @@ const faults = 5
 // and disconnected. The responses are linearizable, no acknowledged change is lost, no address, port or slot has two
 // owners, and in the end all managers have the same state.
 func TestLinearizable(t *testing.T) {
+	skiptest.NotInCI(t)
 	s := lab.NewMachines(t, 3)
 	s.Swarm(3)
 	h := rafttest.NewHistory()

@@ -9,12 +9,14 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // TestWorkersAlone: while no manager is up, names, VIPs and published ports still work, even on a worker whose agent
 // restarts meanwhile. When the manager returns with another address, the workers find it, and what has failed meanwhile
 // is repaired.
 func TestWorkersAlone(t *testing.T) {
+	skiptest.NotInCI(t)
 	s := lab.NewMachines(t, 3)
 	s.Swarm(1)
 	manager := s.Nodes[0]

@@ -42,6 +42,7 @@ type stack struct {
 // TestApplications runs servers whose entry scripts begin as root, chown their data, and start again as another user.
 // The account has no range of user IDs. Each keeps its data through an update, a kill and a shutdown.
 func TestApplications(t *testing.T) {
+	skiptest.NotInCI(t)
 	skiptest.Long(t)
 	lab.AsRoot(t, "start a node of another account")
 	if kind(*applicationsOn) == docker { // to check the scripts themselves; this engine outlives the node

@@ -17,6 +17,7 @@ import (
 // TestSharedDatabases: in gVisor, two SQLite writers lose nothing, and a second MariaDB leaves the first one's files
 // alone.
 func TestSharedDatabases(t *testing.T) {
+	skiptest.NotInCI(t)
 	skiptest.Long(t)
 	lab.AsRoot(t, "start a node of another account")
 	archive := applicationImages(t, "sqlite", "mariadb")

@@ -35,6 +35,7 @@ var ownerProbes = []probe{
 
 // TestSeveralOwners runs programs that need files of different owners in one container.
 func TestSeveralOwners(t *testing.T) {
+	skiptest.NotInCI(t)
 	skiptest.Long(t)
 	lab.AsRoot(t, "compare nodes of several accounts")
 	compare(t, daemonsImage(t), []string{string(docker), string(ranged), string(emulated)}, ownerProbes)

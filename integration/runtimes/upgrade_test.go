@@ -9,11 +9,13 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // TestUsersOutliveAgent: a task with emulated users gets the right IDs while its agent is replaced, stopped and
 // killed.
 func TestUsersOutliveAgent(t *testing.T) {
+	skiptest.NotInCI(t)
 	lab.AsRoot(t, "start a node of another account")
 	n := startNode(t, emulated, 1, probeImages(t))
 	dir := n.MountDir(t)

@@ -11,10 +11,12 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // TestTaskWaitsForItsPath: nodes report the source of a bind mount, so its task waits instead of being rejected.
 func TestTaskWaitsForItsPath(t *testing.T) {
+	skiptest.NotInCI(t)
 	l := lab.Shared(t)
 	source := filepath.Join(l.Dir, rand.Text()[:8]+".conf") // nodes may still report the file of an earlier run
 	stack := fmt.Sprintf(`services: {web: {image: %q, volumes: [{type: bind, source: %q, target: /conf,

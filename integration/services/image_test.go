@@ -7,11 +7,13 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // TestWrongImage: an update to an image ID that no node has stops nothing, although the new task needs the old one's
 // port. The next update gets that port, whatever its order.
 func TestWrongImage(t *testing.T) {
+	skiptest.NotInCI(t)
 	l := lab.Shared(t)
 	l.Deploy(t, lab.Unwatched, "--name", "one", "--constraint", "node.hostname==node1",
 		"--publish", "mode=host,published=8131,target=8080", images.Probe)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // deployText deploys a Compose file as the stack s, and waits for it.
@@ -94,6 +95,7 @@ jobs:
 // TestFailingHookCostsNoRequest: the hook of an update takes a while and fails, under load. It gets none of the
 // requests, and the old tasks answer all.
 func TestFailingHookCostsNoRequest(t *testing.T) {
+	skiptest.NotInCI(t)
 	l := lab.Shared(t)
 	file := func(hook string) string {
 		return fmt.Sprintf(`

@@ -92,6 +92,7 @@ func TestMainJob(t *testing.T) {
 
 // TestNginx runs an image that was not made for meshswarm.
 func TestNginx(t *testing.T) {
+	skiptest.NotInCI(t)
 	l := lab.NewOwn(t, 2, 1, images.Nginx)
 	l.Deploy(t, "--name", "nginx", "--replicas", "2", "--publish", "8081:80", images.Nginx)
 	for i := 1; i <= 2; i++ {

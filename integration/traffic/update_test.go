@@ -28,10 +28,10 @@ func TestUpdateLosesNothing(t *testing.T) {
 		"at-once":  {"--stop-signal=SIGKILL"},
 		"stack":    {"--stop-signal=SIGKILL", "--cap-add=NET_ADMIN"}, // the site gets no kernel sockets
 	} {
-		if name == "stack" && skiptest.Once() {
-			continue
-		}
 		t.Run(name, func(t *testing.T) {
+			if name != "at-once" {
+				skiptest.NotInCI(t)
+			}
 			if name == "graceful" { // the easier case
 				skiptest.Long(t)
 			}

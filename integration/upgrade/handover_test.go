@@ -72,6 +72,7 @@ func TestHandoverFromRelease(t *testing.T) {
 // TestHandover upgrades a swarm of this program to a later one. Unless -short is set, the connections then also outlive
 // an upgrade of three locked managers, in which a site gets the full rate, and one that fails and is taken back.
 func TestHandover(t *testing.T) {
+	skiptest.NotInCI(t)
 	next := os.Getenv(envNext)
 	if next == "" {
 		skiptest.Long(t)

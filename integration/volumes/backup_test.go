@@ -8,12 +8,14 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // TestBackupOlderThanFailover: the managers are restored to a state whose holder has been replaced since. The service
 // does not start on that node's stale volume, and nothing is deleted. A task that has ended since is replaced.
 func TestBackupOlderThanFailover(t *testing.T) {
+	skiptest.NotInCI(t)
 	lab.OnlyOnce(t)
 	l := lab.NewOn(t, "", 3, 1)
 	l.DetectFailures(t)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -41,6 +42,7 @@ volumes: {db: , cache: }
 // TestDrainMovesCopies: a drain moves the volume with copies and the unnamed one, and names the command for the third,
 // which two replicas share. The snapshots outlive the stack, and go with the volume.
 func TestDrainMovesCopies(t *testing.T) {
+	skiptest.NotInCI(t)
 	lab.OnlyOnce(t)
 	l := lab.NewOn(t, "", 3, 1) // each node needs volumes of its own
 	l.LoadArchive(t, lab.EngineHost(t), images.Tools)

@@ -160,6 +160,7 @@ func listArchive(t *testing.T, archive string) (lines []string) {
 }
 
 func TestFilesOfVolumes(t *testing.T) {
+	skiptest.NotInCI(t)
 	k := newKindsOfNodes(t)
 	t.Run("moves keep everything", k.movesKeepEverything)
 	t.Run("owner as the container sees it", k.emulatedOwner)

@@ -11,12 +11,14 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // TestReaderFollowsVolume: a service that reads the volume of another runs beside it. The volumes that hold configs are
 // not listed, and --force removes a volume that only ended tasks hold.
 func TestReaderFollowsVolume(t *testing.T) {
+	skiptest.NotInCI(t)
 	l := lab.New(t, 2, 1)
 	name := "meshswarm-test-" + state.NewID()
 	t.Cleanup(func() { _, _ = lab.Command("docker", []string{"DOCKER_HOST=" + l.Engine}, "volume", "rm", name) })

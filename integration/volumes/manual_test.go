@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 	"github.com/meshswarm/meshswarm/internal/snapshot/snapshottest"
 )
 
@@ -65,6 +66,7 @@ type manual struct {
 
 // TestManual runs the commands of those pages as they are written, with PostgreSQL and a real S3 server.
 func TestManual(t *testing.T) {
+	skiptest.NotInCI(t)
 	lab.OnlyOnce(t)
 	conf, objects := snapshottest.S3(t)
 	m := &manual{Lab: lab.NewOn(t, "", 3, 1), unread: map[string][]string{}, objects: objects}

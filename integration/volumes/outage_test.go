@@ -19,6 +19,7 @@ import (
 // TestAllMachinesStop stops the three machines of a swarm in the orders that could lose writes. No snapshot is due
 // meanwhile, and the holder is always the last to return.
 func TestAllMachinesStop(t *testing.T) {
+	skiptest.NotInCI(t)
 	skiptest.Long(t)
 	c := counting{Machines: lab.NewMachines(t, 3), volume: "data"}
 	archive := filepath.Join(t.TempDir(), "image.tar")

@@ -61,6 +61,7 @@ type recipes struct {
 
 // TestRecipes runs the blocks of that guide as they are written, with PostgreSQL.
 func TestRecipes(t *testing.T) {
+	skiptest.NotInCI(t)
 	lab.OnlyOnce(t)
 	skiptest.Program(t, "openssl", "openssl")
 	r := &recipes{manual: &manual{Lab: lab.NewOn(t, "", 1, 1), unread: lab.Documented(t, "databases")}}

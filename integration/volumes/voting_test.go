@@ -11,11 +11,13 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
 // TestVoting deploys examples/voting, votes, and checks that the votes are still there after the database's task was
 // killed.
 func TestVoting(t *testing.T) {
+	skiptest.NotInCI(t)
 	stack := fmt.Sprintf("voting%d", os.Getpid()) // volumes outlive stacks, and the engine may have some
 	var l *lab.Lab
 	t.Cleanup(func() { // after the end of the lab

@@ -20,10 +20,13 @@ const (
 	slowest = 30
 	// listed is how many failures or warnings the summary lists, and width how long their lines are.
 	listed, width = 5, 117
+	// notInCI is the reason that skiptest.NotInCI gives.
+	notInCI = "not in CI: make test-all runs it"
 )
 
 // report prints an outline of each failure, and then a summary of all stages in dir that fits on one screen. The
-// details go into a file. It returns errFailed if anything has failed. With strict, a test that never ran is a failure.
+// details go into a file. It returns errFailed if anything has failed. With strict, a test that never ran is a failure,
+// unless it is left to `make test-all`.
 func report(dir string, strict bool, out io.Writer) error {
 	stages, err := load(dir)
 	if err != nil {
@@ -37,7 +40,7 @@ func report(dir string, strict bool, out io.Writer) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(reasons)) {
 		line := name + ": " + reasons[name]
-		if strict {
+		if strict && reasons[name] != notInCI {
 			failures = append(failures, "no stage ran "+line)
 		} else {
 			skipped = append(skipped, line)

@@ -1,5 +1,5 @@
-# The stages of `make test-all` and `make test-long`: the race detector everywhere, and the scenarios on Docker, under
-# accounts without privileges, and from every release.
+# The stages of `make test-all` and `make test-long`: the race detector everywhere, and all labs, including those that
+# CI leaves out: on Docker, under accounts without privileges, and from every release.
 # shellcheck shell=bash disable=SC2154 # scripts/test.sh has the functions and variables
 
 # `make test` has the tests that only compute, and TestManagersMove, which the race detector leaves out, too. One of
@@ -29,6 +29,12 @@ fuzz() {
   return $failed
 }
 
+seeds() {
+  local count=100
+  [ "$plan" != long ] || count=500
+  gotest -run '^TestSeeds$' ./agent/internal/swarmtest -args -seeds $count
+}
+
 prepare_machine
 export MESHSWARM_TEST_ENGINE=$docker
 prepare images images &
@@ -44,6 +50,7 @@ export MESHSWARM_TEST_BINARY=$PWD/bin/meshswarm
   stage laptop scripts/test-laptop.sh -json
   stage modules other_modules
   stage fuzz fuzz
+  stage seeds seeds
 ) &
 stage rootless-builtin scripts/test-rootless.sh builtin -json
 wait $!

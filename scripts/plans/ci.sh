@@ -1,5 +1,6 @@
-# The stages of .ci/run after `make test` and `make demo`: every other scenario once, and the linters. Labs use the
-# built-in engine unless the engine is their subject. The repetitions are in all.sh.
+# The stages of .ci/run after `make test` and `make demo`: a lab for each feature, the compatibility checks and the
+# linters. Labs use the built-in engine unless the engine is their subject. Those that call skiptest.NotInCI, and the
+# repetitions, run only in all.sh.
 # shellcheck shell=bash disable=SC2154 # scripts/test.sh has the functions and variables
 
 # The arguments with which `go test` runs the unit tests that `make test` has skipped in the minimal system.
@@ -21,9 +22,12 @@ mapfile -t raced < <(without "${areas[@]}" "${commands[@]}" ./integration/sim | 
 # Compiling for the race detector can take as long as its tests, so it gets the time that earlier stages leave.
 compile_raced() { [ ${#raced[@]} = 0 ] || CGO_ENABLED=1 scripts/idle.sh go list -race -test -export "${raced[@]}"; }
 
+# These take long with the race detector, and other tests of their packages run the same code.
+slow_when_raced='^Test(DeployModel|LargeDeploy|ReleasedData|Seeds)$'
+
 race_changed() {
   [ ${#raced[@]} != 0 ] || { echo "no package has changed" && return; }
-  racing -short -skip "$computing" -p 3 -parallel 8 "${raced[@]}"
+  racing -short -skip "$computing|$slow_when_raced" -p 3 -parallel 8 "${raced[@]}"
 }
 
 other_units() {
@@ -34,9 +38,6 @@ other_units() {
   (cd dist && gotest .) || failed=1
   return $failed
 }
-
-# These are about the programs of 0.2 to 0.4.
-earlier_releases='^Test(ScriptsOf04|ConversionWaitsForLevel|RuntimeOfReleasedNode|HookIsAloneInGVisor|OlderSwarm)$'
 
 on_docker() { MESHSWARM_TEST_ENGINE=$docker gotest "$@"; }
 
@@ -57,19 +58,17 @@ stage units other_units
 wait $! $imaging
 
 stage engine scripts/engine.sh start
-stage alone gotest -p 1 -run "$alone" -skip "$earlier_releases" ./integration/{deploys,traffic,upgrade,nodes}
+stage alone gotest -p 1 -run "$alone" ./integration/{deploys,traffic,upgrade,nodes}
 stage builds gotest ./integration/builds
 # Each of these three leaves the processors idle for much of its time.
 stage projects gotest ./integration/projects &
 projects=$!
 AREAS=engines stage mixed scripts/test-rootless.sh docker -json &
 mixed=$!
-stage docker on_docker -p 1 -run '^Test(Volumes|Network|Connect)$' -skip '^TestConnect$/^built-in$' \
-  ./integration/{volumes,network}
-wait $projects $mixed
 stage systemd gotest ./integration/systemd
+wait $projects $mixed
 stage race race_changed
-stage integration gotest -p 5 -skip "$alone|$earlier_releases" "${together[@]}"
+stage integration gotest -p 5 -skip "$alone" "${together[@]}"
 
 # The load of the main job needs both processors.
 stage main-docker on_docker -run '^TestMainJob$' ./integration/traffic

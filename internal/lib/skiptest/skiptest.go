@@ -1,8 +1,8 @@
-// Package skiptest provides the four reasons for which a test may be skipped. Tests do not call Skip themselves, which
+// Package skiptest provides the five reasons for which a test may be skipped. Tests do not call Skip themselves, which
 // a test in internal/house enforces.
 //
-// CI runs every test, so it sets MESHSWARM_TEST_STRICT=1. In this strict mode Lacks and Lab fail the test, and
-// internal/runner fails the run if a test was skipped in every stage that includes it.
+// CI sets MESHSWARM_TEST_STRICT=1. In this strict mode Lacks and Lab fail the test, and internal/runner fails the run
+// if a test was skipped in every stage that includes it. Only NotInCI is excused.
 package skiptest
 
 import (
@@ -45,5 +45,13 @@ func Long(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("a long test: make test-all runs it")
+	}
+}
+
+// NotInCI leaves a lab, or one of its subtests, to `make test-all`. Its feature must have another lab that CI runs.
+func NotInCI(t testing.TB) {
+	t.Helper()
+	if Once() {
+		t.Skipf("not in CI: make test-all runs it") // internal/runner knows this text
 	}
 }

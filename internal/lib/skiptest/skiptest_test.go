@@ -25,6 +25,16 @@ func (e *ending) Skipf(format string, args ...any) {
 	runtime.Goexit()
 }
 
+func endingOf(test func(testing.TB)) string {
+	e, done := &ending{how: "goes on"}, make(chan struct{})
+	go func() {
+		defer close(done)
+		test(e)
+	}()
+	<-done
+	return e.how
+}
+
 func TestProgram(t *testing.T) {
 	for _, c := range []struct{ name, strict, program, want string }{
 		{"installed", "1", "sh", "goes on"},
@@ -34,15 +44,20 @@ func TestProgram(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Setenv("CI", "true") // hosted CI sets it, whatever the machine has
 			t.Setenv("MESHSWARM_TEST_STRICT", c.strict)
-			e, done := &ending{how: "goes on"}, make(chan struct{})
-			go func() {
-				defer close(done)
-				Program(e, c.program, "its-package")
-			}()
-			<-done
-			if !strings.HasPrefix(e.how, c.want) {
-				t.Errorf("the test %s, want that it %s", e.how, c.want)
+			how := endingOf(func(t testing.TB) { Program(t, c.program, "its-package") })
+			if !strings.HasPrefix(how, c.want) {
+				t.Errorf("the test %s, want that it %s", how, c.want)
 			}
 		})
+	}
+}
+
+func TestNotInCI(t *testing.T) {
+	t.Setenv("MESHSWARM_TEST_STRICT", "1")
+	for once, want := range map[string]string{"": "goes on", "1": "skipped: not in CI: make test-all runs it"} {
+		t.Setenv("MESHSWARM_TEST_ONCE", once)
+		if got := endingOf(NotInCI); got != want {
+			t.Errorf("with MESHSWARM_TEST_ONCE=%s: %q, want %q", once, got, want)
+		}
 	}
 }
