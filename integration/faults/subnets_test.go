@@ -32,5 +32,5 @@ var _ = add(fault{
 		s.Swarm(1)
 		return s.Nodes[0].Host
 	},
-	cause: `the mesh .* cannot reach a machine at 240.127.0.1`, remedy: `addresses outside of 240.127.0.0/16`,
+	cause: `the mesh .* cannot reach a machine at 240.127.0.\d+`, remedy: `addresses outside of 240.127.0.0/16`,
 })
