@@ -62,7 +62,7 @@ func (e starvedEngine) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), err
 }
 
-// stops runs a step of two tasks for an hour, and returns the seconds at which it has given them up.
+// stops runs a step of two tasks for 15 checks, and returns the seconds at which it has given them up.
 func (e starvedEngine) stops(t *testing.T, step func(*controller, context.Context) error) (seconds []int) {
 	e.began, e.meter = time.Now(), new(lag.Meter)
 	api, err := client.NewClientWithOpts(client.WithHTTPClient(&http.Client{Transport: e}))
@@ -70,7 +70,7 @@ func (e starvedEngine) stops(t *testing.T, step func(*controller, context.Contex
 		t.Fatal(err)
 	}
 	executor := assemble(Config{Client: api, NodeID: "n", SwarmID: "s"})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	ctx, cancel := context.WithTimeout(t.Context(), 15*e.check.Interval)
 	defer cancel()
 	var mu sync.Mutex
 	var tasks sync.WaitGroup

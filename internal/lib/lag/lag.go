@@ -1,9 +1,10 @@
 // Package lag measures the time that a process loses because it gets no processor, and has timeouts that leave it out.
 //
 // A Meter sleeps until random moments, and notes whether it wakes up on time. The share of late wake-ups estimates the
-// share of time in which the process could not have run. That needs no privileges, and covers every cause: a control
-// group's quota, a hypervisor's steal time, a long run queue, swapping, or a frozen machine. Unlike the kernel's
-// pressure figures, it ignores other processes that are merely busy, or throttled by limits of their own.
+// share of time in which the process could not have run. That needs no privileges, and covers a control group's quota,
+// a hypervisor's steal time, and a frozen machine. While the run queue is long, it also tries how quickly it gets a
+// little work done (run_queue.go). Unlike the kernel's pressure figures, both ignore other processes that are merely
+// busy, or throttled by limits of their own.
 //
 // Never use these timeouts where another machine relies on the deadline, as with a lease.
 package lag
@@ -35,9 +36,10 @@ var Process = new(Meter)
 // A Meter records lost time. Unless it runs, no time is lost, and its timeouts are ordinary ones. The zero value is
 // ready, and safe for concurrent use.
 type Meter struct {
-	mu     sync.Mutex
-	lost   []span // oldest first, without overlaps
-	asleep span   // the pause in progress, if any
+	mu      sync.Mutex
+	lost    []span // oldest first, without overlaps
+	asleep  span   // the pause in progress, if any
+	crowded bool   // the last trial has failed, so all time is lost until the next
 }
 
 type span struct{ from, to time.Time }
@@ -47,23 +49,33 @@ func (s span) overlap(o span) time.Duration {
 }
 
 // Run measures until ctx ends.
-func (m *Meter) Run(ctx context.Context) { m.run(ctx, ctxtime.Sleep) }
+func (m *Meter) Run(ctx context.Context) { m.run(ctx, ctxtime.Sleep, isCrowded) }
 
-func (m *Meter) run(ctx context.Context, sleep func(context.Context, time.Duration) error) {
-	pause := m.sample()
-	for sleep(ctx, pause) == nil {
-		pause = m.sample()
+func (m *Meter) run(ctx context.Context, sleep func(context.Context, time.Duration) error, isCrowded func() bool) {
+	due, tried := m.sample(), time.Now()
+	for sleep(ctx, time.Until(due)) == nil {
+		due = m.sample()
+		if time.Since(tried) >= trialEvery {
+			m.setCrowded(isCrowded())
+			tried = time.Now()
+		}
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.asleep = span{}
 }
 
-// sample ends a pause and returns the length of the next. A late wake-up stands for the whole pause before it.
-func (m *Meter) sample() time.Duration {
+func (m *Meter) setCrowded(crowded bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.noteOverdueLocked()
+	m.crowded = crowded
+}
+
+// sample ends a pause and returns the end of the next. A late wake-up stands for the whole pause before it.
+func (m *Meter) sample() time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.notePauseLocked()
 	mean := idlePause
 	if n := len(m.lost); n > 0 && time.Since(m.lost[n-1].to) < alertTime {
 		mean = alertPause
@@ -71,11 +83,14 @@ func (m *Meter) sample() time.Duration {
 	pause := mean/2 + rand.N(mean) // a fixed pause would fall in step with a quota's period
 	now := time.Now()
 	m.asleep = span{now, now.Add(pause)}
-	return pause
+	return m.asleep.to
 }
 
-func (m *Meter) noteOverdueLocked() {
-	if !m.asleep.to.IsZero() && time.Since(m.asleep.to) > tolerance {
+func (m *Meter) notePauseLocked() {
+	if m.asleep.to.IsZero() {
+		return
+	}
+	if m.crowded || time.Since(m.asleep.to) > tolerance {
 		m.loseLocked(m.asleep.from)
 	}
 }
@@ -102,7 +117,7 @@ func (m *Meter) loseLocked(from time.Time) {
 func (m *Meter) lostIn(period span) (sum time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.noteOverdueLocked() // after a freeze, the caller may wake up before Run does
+	m.notePauseLocked() // after a freeze, the caller may wake up before Run does
 	for _, s := range slices.Backward(m.lost) {
 		if s.to.Before(period.from) {
 			break

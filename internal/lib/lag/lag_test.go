@@ -19,7 +19,7 @@ func throttled(t *testing.T, quota, period, over time.Duration) *Meter {
 			d += period - due%period
 		}
 		return ctxtime.Sleep(ctx, d)
-	})
+	}, func() bool { return false })
 	return m
 }
 
@@ -79,4 +79,26 @@ func TestStopDuringExtension(t *testing.T) {
 		stop()
 		<-time.After(time.Hour)
 	})
+}
+
+func TestLongRunQueue(t *testing.T) {
+	if got := runnable("14.47 13.27 14.92 31/156 10873\n"); got != 31 {
+		t.Errorf("%d threads are runnable, want 31", got)
+	}
+	for rivals, want := range map[time.Duration]bool{0: false, 3: false, 12: true} {
+		const slice, reading = 3 * time.Millisecond, 10 * time.Microsecond
+		var worked time.Duration
+		clock := func() time.Time {
+			worked += reading
+			return time.Time{}.Add(worked + worked.Truncate(slice)*rivals)
+		}
+		bubbletest.Test(t, func(t *testing.T) {
+			m := new(Meter)
+			go m.run(t.Context(), ctxtime.Sleep, func() bool { return failsTrial(clock) })
+			<-time.After(time.Minute)
+			if m.Starved() != want {
+				t.Errorf("with %d rivals, starved is not %v", rivals, want)
+			}
+		})
+	}
 }
