@@ -102,7 +102,7 @@ test-long:
 SIM ?= -agents 1000 -tasks 20000
 
 sim:
-	GOGC=200 go test ./integration/sim -run TestControlLoop -count 1 -timeout 60m -v -args -slack 1 -downlink 100 -patience 10m -report RESULTS.md $(SIM)
+	GOGC=200 go test ./integration/sim -run TestControlLoop -count 1 -timeout 60m -v -args -strict -downlink 100 -patience 10m -report RESULTS.md $(SIM)
 
 ON_DOCKER := MESHSWARM_TEST_ENGINE=$(or $(MESHSWARM_TEST_ENGINE),unix:///var/run/docker.sock)
 

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/netip"
 	"sync"
-	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 	"golang.org/x/sync/errgroup"
@@ -37,7 +36,6 @@ type agent struct {
 	link     *link
 	facts    dispatch.Facts
 	witness  bool // keeps all assignments
-	slack    time.Duration
 
 	stop func() error // ends the current life; nil while there is none
 
@@ -52,10 +50,8 @@ type agent struct {
 // agentID returns the ID of node i.
 func agentID(i int) string { return fmt.Sprintf("node%05d", i) }
 
-func newAgent(i int, identity *secrets.Identity, managers []string, w *world, down *downlink, witness bool,
-	slack time.Duration) *agent {
-	a := &agent{id: agentID(i), identity: identity, engine: newEngine(w), link: newLink(i, down), witness: witness,
-		slack: slack}
+func newAgent(i int, identity *secrets.Identity, managers []string, w *world, down *downlink) *agent {
+	a := &agent{id: identity.NodeID(), identity: identity, engine: newEngine(w), link: newLink(i, down)}
 	for k := range managers {
 		a.managers = append(a.managers, managers[(i+k)%len(managers)])
 	}
@@ -70,6 +66,7 @@ func newAgent(i int, identity *secrets.Identity, managers []string, w *world, do
 		MeshKey: base64.StdEncoding.EncodeToString(key[:]), MinPort: 1024,
 		Endpoint: netip.AddrPortFrom(netip.IPv4Unspecified(), 51820),
 	}
+	state.SetProgram(&a.facts.Description, state.Program{Level: state.Level})
 	return a
 }
 
@@ -83,7 +80,6 @@ func (a *agent) start() error {
 	client, err := dispatch.NewClient(dispatch.ClientConfig{
 		RPC: conn, Managers: func() []string { return a.managers }, Facts: func() dispatch.Facts { return a.facts },
 		Handler: a, NewSet: a.newSet, Connected: a.noteConnected,
-		Period: a.slack * dispatch.DefaultPeriod, Timeout: a.slack * dispatch.DefaultTimeout,
 	})
 	if err != nil {
 		return err
@@ -166,6 +162,9 @@ func (a *agent) noteConnected(addr string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.connected = addr
+	if addr != "" {
+		a.worker.ReportAll() // as in the product
+	}
 }
 
 // session returns the manager that the node has a session with, or "".

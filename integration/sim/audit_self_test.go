@@ -92,7 +92,7 @@ func TestWorldFindsViolations(t *testing.T) {
 	if s.explains(w.overlaps[0]) {
 		t.Error("an overlap on reliable nodes is accepted")
 	}
-	s.giveUp("n1")
+	s.giveUp(&state.Node{ID: "n1"})
 	if !s.explains(w.overlaps[0]) || s.falselyDown() != 1 {
 		t.Error("an overlap with an unreliable node is reported")
 	}

@@ -65,7 +65,7 @@ func (a *audit) begin(v state.View) {
 	a.restarts++
 	for _, n := range v.Nodes() {
 		if n.Status.State == swarm.NodeStateDown {
-			a.unreliable.giveUp(n.ID)
+			a.unreliable.giveUp(n)
 		}
 	}
 	for _, s := range v.Services() {
@@ -111,7 +111,7 @@ func (a *audit) commit(c state.Commit) {
 			}
 		case *state.Node:
 			if o.Status.State == swarm.NodeStateDown {
-				a.unreliable.giveUp(o.ID)
+				a.unreliable.giveUp(o)
 			}
 			continue
 		default:

@@ -30,6 +30,10 @@ func (s *simulation) checkAll() {
 		s.report.Store.MostTasks = max(s.report.Store.MostTasks, a.maxTasks)
 	}
 	s.report.FalselyDown = s.unreliable.falselyDown()
+	s.report.NeedlessElections = s.term() - s.expectedTerm
+	if r := s.report; s.strict && r.FalselyDown+r.NeedlessElections > 0 {
+		s.Errorf("%d live nodes were given up, and %d elections were needless", r.FalselyDown, r.NeedlessElections)
+	}
 }
 
 func (s *simulation) reportProblems(list []string, n int) {
@@ -48,7 +52,7 @@ func (s *simulation) checkSame() state.View {
 		var sums [managers][sha256.Size]byte
 		var views [managers]state.View
 		for i, m := range s.managers {
-			views[i] = m.alive().store.View()
+			views[i] = m.alive().Store().View()
 			if views[i].Index() != views[0].Index() {
 				return fmt.Errorf("%s is at index %d, %s at %d", m.id, views[i].Index(), s.managers[0].id,
 					views[0].Index())

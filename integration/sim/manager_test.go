@@ -3,146 +3,114 @@ package sim
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
+	"net/netip"
 	"sync"
+	"sync/atomic"
 	"testing"
-	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshswarm/meshswarm/agent/dispatch"
+	product "github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/raft"
-	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/raft/state"
-	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
-// manager is one of the swarm's managers, over several lives. It is constructed like in package agent.
+// manager is one of the swarm's managers, over several lives.
 type manager struct {
 	t          testing.TB
-	id, addr   string
+	id         string // its name in messages
+	addr       netip.AddrPort
 	dir        string
-	identity   *secrets.Identity
-	sealer     *rafttest.Sealer
+	node       *agent // holds its session; it is drained, and so gets no tasks
+	sealer     *secrets.Sealer
 	unreliable *unreliable
-	conns      int // the limit of the control port
-	slack      time.Duration
 	log        *slog.Logger
-	// first is the swarm's first batch, which only the manager that creates the swarm has.
-	first *state.Batch
+	newSwarm   atomic.Pointer[product.NewSwarm] // set until this manager has created the swarm
 
 	mu   sync.Mutex
 	life *life // nil while it is down
 }
 
-// life has a manager's parts, from its start to its end.
+// life is a manager from its start to its end.
 type life struct {
-	store      *state.Store
-	raft       *raft.Raft
-	server     *rpc.Server
-	client     *rpc.Client
-	guard      *dispatch.Authorizer
-	dispatcher *dispatch.Dispatcher
-	leader     *sched.Leader
-	audit      *audit
-	cancel     context.CancelFunc
-	ended      chan error
+	*product.Cluster
+	audit    *audit
+	metrics  *prometheus.Registry
+	listener net.Listener
+	wait     func() error
 }
 
 // start starts the manager with the content of its disk.
 func (m *manager) start() {
 	m.t.Helper()
-	l, err := m.construct()
+	l, err := m.run()
 	if err != nil {
 		m.t.Fatalf("start %s: %v", m.id, err)
 	}
-	ln, err := rpc.Listen(m.addr)
-	if err != nil {
-		m.t.Fatalf("start %s: %v", m.id, err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	l.cancel, l.ended = cancel, make(chan error, 1)
-	go func() { l.ended <- m.run(ctx, l, ln) }()
 	m.mu.Lock()
 	m.life = l
 	m.mu.Unlock()
 }
 
-func (m *manager) construct() (*life, error) {
-	l := &life{store: state.New()}
-	l.audit = newAudit(m.id, m.unreliable)
-	identity := func() *secrets.Identity { return m.identity }
-	var err error
-	l.server, err = rpc.NewServer(rpc.ServerConfig{
-		Identity: identity, Logger: m.log, Limits: rpc.Limits{Conns: m.conns},
-		Allowed: func(p secrets.Peer, a rpc.Access) error { return l.guard.Allowed(p, a) },
+func (m *manager) run() (*life, error) {
+	l := &life{audit: newAudit(m.id, m.unreliable), metrics: prometheus.NewRegistry()}
+	identity := func() *secrets.Identity { return m.node.identity }
+	client, err := rpc.NewClient(rpc.ClientConfig{Identity: identity})
+	if err != nil {
+		return nil, err
+	}
+	instance, err := product.New(product.Config{
+		NodeID:         m.node.id,
+		Listen:         m.addr,
+		Advertise:      m.addr,
+		ListenControl:  func(string) (net.Listener, error) { return l.listener, nil },
+		Dir:            m.dir,
+		Sealer:         m.sealer,
+		Identity:       identity,
+		Lock:           func(secrets.Lock) error { return nil },
+		Client:         client,
+		Managers:       func() []string { return m.node.managers },
+		Forwarded:      http.NotFoundHandler(),
+		NewSwarm:       m.newSwarm.Load,
+		Joined:         func() error { m.newSwarm.Store(nil); return nil },
+		DialPeer:       func(context.Context, netip.AddrPort) (net.Conn, error) { return nil, errors.ErrUnsupported },
+		DialACME:       func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported },
+		Loopback:       true,
+		ClusterVolumes: noClusterVolumes{},
+		Logger:         m.log,
+		Registry:       l.metrics,
 	})
 	if err != nil {
 		return nil, err
 	}
-	l.guard = dispatch.NewAuthorizer(l.store, l.server.Cut, m.log)
-	l.client, err = rpc.NewClient(rpc.ClientConfig{Identity: identity, Allowed: l.guard.Allowed})
+	l.Cluster = instance.Cluster()
+	l.listener, err = rpc.Listen(m.addr.String())
 	if err != nil {
 		return nil, err
 	}
-	l.raft, err = raft.New(raft.Config{
-		NodeID: m.id, Addr: m.addr, Dir: m.dir, Store: l.store, Stream: l.server.RaftStream(m.addr, l.client),
-		Sealer:    m.sealer,
-		Bootstrap: m.first != nil, Logger: m.log, HeartbeatTimeout: m.slack * time.Second,
-		ElectionTimeout: m.slack * time.Second,
-	})
-	if err != nil {
-		return nil, err
-	}
-	l.dispatcher, err = dispatch.New(dispatch.Config{
-		Store: l.store, Proposer: l.raft, Logger: m.log,
-		Period: m.slack * dispatch.DefaultPeriod, Timeout: m.slack * dispatch.DefaultTimeout,
-		Leader: func() string { _, addr := l.raft.Leader(); return addr },
-	})
-	if err != nil {
-		return nil, err
-	}
-	l.dispatcher.Register(l.server)
-	l.leader, err = sched.New(sched.Config{Store: l.store, Proposer: l.raft, Logger: m.log})
-	return l, err
-}
-
-func (m *manager) run(ctx context.Context, l *life, ln net.Listener) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return l.server.Run(ctx, ln) })
-	g.Go(func() error { return l.raft.Run(ctx) })
-	g.Go(func() error { return l.guard.Run(ctx) })
-	g.Go(func() error { return l.store.Follow(ctx, l.audit.begin, l.audit.commits) })
+	g, ctx := errgroup.WithContext(context.Background())
 	g.Go(func() error {
-		err := l.raft.Lead(ctx, func(ctx context.Context, _ uint64) error { return m.term(ctx, l) })
-		if errors.Is(err, raft.ErrStopped) {
-			return nil
-		}
-		return err
+		defer client.Close()
+		return instance.Run(ctx, func() {})
 	})
-	err := g.Wait()
-	l.client.Close()
-	return err
+	g.Go(func() error { return l.Store().Follow(ctx, l.audit.begin, l.audit.commits) })
+	l.wait = g.Wait
+	return l, m.node.start()
 }
 
-// term runs during a term of leadership.
-func (m *manager) term(ctx context.Context, l *life) error {
-	if l.store.View().Cluster() == nil {
-		if m.first == nil {
-			return errors.New("leads an empty cluster that it did not create")
-		}
-		if _, err := l.raft.Propose(ctx, *m.first); err != nil {
-			return fmt.Errorf("create the swarm: %w", err)
-		}
-	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return l.leader.Run(ctx) })
-	g.Go(func() error { return l.dispatcher.Run(ctx) })
-	return g.Wait()
+type noClusterVolumes struct{}
+
+// Lead implements manager.ClusterVolumes.
+func (noClusterVolumes) Lead(
+	context.Context, *state.Store, func(context.Context, state.Batch) (uint64, error),
+	func(context.Context, string, string) ([]string, error),
+) error {
+	return nil
 }
 
 // alive returns the current life, or nil.
@@ -152,7 +120,7 @@ func (m *manager) alive() *life {
 	return m.life
 }
 
-// kill ends the current life, and returns its error.
+// kill ends the current life by closing its control port, so that it has no chance to hand over its leadership.
 func (m *manager) kill() error {
 	m.mu.Lock()
 	l := m.life
@@ -161,6 +129,25 @@ func (m *manager) kill() error {
 	if l == nil {
 		return nil
 	}
-	l.cancel()
-	return <-l.ended
+	m.unreliable.lose([]string{m.node.id})
+	m.node.link.cut()
+	defer m.node.link.heal()
+	_ = l.listener.Close()
+	err := l.wait()
+	if errors.Is(err, net.ErrClosed) {
+		err = nil
+	}
+	return errors.Join(err, m.node.stop())
+}
+
+// term returns the leader's term in Raft.
+func (s *simulation) term() int {
+	families, err := s.leading().metrics.Gather()
+	for _, f := range families {
+		if f.GetName() == "meshswarm_raft_term_count" {
+			return int(f.GetMetric()[0].GetGauge().GetValue())
+		}
+	}
+	s.Fatalf("the metrics have no term: %v", err)
+	return 0
 }

@@ -8,11 +8,9 @@ import (
 	"net/rpc/jsonrpc"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
-	"github.com/meshswarm/meshswarm/secrets/secretstest"
 )
 
 // nodesEnv has the socket on which the process with the managers waits for the one with the nodes.
@@ -24,7 +22,7 @@ func serveNodes(t *testing.T, path string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &Nodes{t: t, world: newWorld()}
+	n := &Nodes{world: newWorld()}
 	done := make(chan struct{})
 	var sampled sync.WaitGroup
 	sampled.Go(func() { n.sampler.run(done) })
@@ -42,7 +40,6 @@ func serveNodes(t *testing.T, path string) {
 
 // Nodes has all simulated nodes. The process with the managers calls its exported methods.
 type Nodes struct {
-	t       *testing.T
 	world   *world
 	sampler sampler
 	down    *downlink
@@ -53,26 +50,27 @@ type Nodes struct {
 
 // Plan describes the nodes to make.
 type Plan struct {
-	Agents, Witnesses, Slack int
-	Downlink                 float64 // bytes per second, for all nodes together
-	Managers                 []string
-	Cert, Key                []byte // of the CA
+	Agents, Witnesses int
+	SwarmID           string
+	Downlink          float64 // bytes per second, for all nodes together
+	Managers          []string
+	Cert, Key         []byte // of the CA
 }
 
 // Make makes the nodes, but does not start them.
 func (n *Nodes) Make(p Plan, _ *struct{}) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	authority, err := secrets.ParseAuthority(p.Cert, p.Key)
-	if err != nil {
-		return err
-	}
 	n.down = &downlink{rate: p.Downlink}
 	every := max(1, p.Agents/max(1, p.Witnesses))
 	for i := range p.Agents {
-		identity := secretstest.Identity(n.t, authority, agentID(i), secrets.RoleWorker)
-		n.agents = append(n.agents, newAgent(i, identity, p.Managers, n.world, n.down, i%every == 0 &&
-			p.Witnesses > 0, time.Duration(p.Slack)))
+		identity, err := p.identity(agentID(i), secrets.RoleWorker)
+		if err != nil {
+			return err
+		}
+		a := newAgent(i, identity, p.Managers, n.world, n.down)
+		a.witness = p.Witnesses > 0 && i%every == 0
+		n.agents = append(n.agents, a)
 	}
 	return nil
 }

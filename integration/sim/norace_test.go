@@ -6,5 +6,4 @@ package sim
 const (
 	defaultAgents = 100
 	defaultTasks  = 2000
-	defaultSlack  = 2
 )

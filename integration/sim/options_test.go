@@ -16,7 +16,7 @@ type options struct {
 	patience                      time.Duration
 	report                        string
 	verbose                       bool
-	slack                         int
+	strict                        bool
 	downlink                      float64
 }
 
@@ -35,8 +35,8 @@ func init() {
 		"nodes that keep all assignments, to be compared with the store at the end")
 	flag.DurationVar(&flags.patience, "patience", 3*time.Minute, "how long any step may take")
 	flag.StringVar(&flags.report, "report", "", "write the report to this file, and as JSON beside it")
-	flag.IntVar(&flags.slack, "slack", defaultSlack,
-		"factor by which the periods and timeouts of raft and sessions are longer than the product's")
+	flag.BoolVar(&flags.strict, "strict", false,
+		"fail on a needless election or a live node given up; only for a machine that runs nothing else")
 	flag.Float64Var(&flags.downlink, "downlink", 30, "what all nodes together can receive, in megabytes per second")
 	flag.BoolVar(&flags.verbose, "sim.v", false, "show the managers' log")
 }

@@ -6,5 +6,4 @@ package sim
 const (
 	defaultAgents = 60
 	defaultTasks  = 1000
-	defaultSlack  = 4
 )

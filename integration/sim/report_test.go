@@ -24,6 +24,8 @@ type report struct {
 	// FalselyDown is the number of nodes that the managers counted as down by mistake, because the machine was too
 	// busy.
 	FalselyDown int
+	// NeedlessElections counts the terms that began while the leader was alive.
+	NeedlessElections int
 
 	log     func(string) // gets each measurement as it is made
 	look    func() Look
@@ -127,7 +129,7 @@ func (r *report) table() string {
 	}{
 		{"raft entries", r.Store.RaftEntries}, {"changes in them", r.Store.Changes},
 		{"most tasks, with history", r.Store.MostTasks}, {"tasks at the end, with history", r.Store.TasksAtEnd},
-		{"nodes given up though they lived", r.FalselyDown},
+		{"nodes given up though they lived", r.FalselyDown}, {"needless elections", r.NeedlessElections},
 	} {
 		fmt.Fprintf(&b, "| %s | %d |\n", row.what, row.value)
 	}

@@ -110,6 +110,7 @@ func (s *simulation) cutLinks() {
 	watch = s.report.stopwatch()
 	s.nodes.do(healNodes, g.numbers)
 	s.nodesReady(s.agents)
+	s.unreliable.regain(g.nodes)
 	s.until("the end of replaced tasks on the returned nodes", func() error {
 		if n := s.leading().audit.countSuperfluous(g.nodes); n > 0 {
 			return fmt.Errorf("%d tasks still run", n)
@@ -148,6 +149,8 @@ func (s *simulation) rollingUpdate() {
 	}
 	s.nodes.do(startNodes, g.numbers)
 	dead.start()
+	s.nodesReady(s.agents)
+	s.unreliable.regain(g.nodes)
 
 	for _, name := range []string{bigService, frontService} {
 		s.until("update", func() error { return s.updated(name) })
@@ -166,6 +169,7 @@ func (s *simulation) killLeader() *manager {
 			}
 		}
 	}
+	term := s.term()
 	up := s.nodes.look().Alive
 	s.past = append(s.past, dead.alive().audit)
 	watch := s.report.stopwatch()
@@ -182,6 +186,7 @@ func (s *simulation) killLeader() *manager {
 			Internal: true},
 	}})
 	watch("death of the leader → first acknowledged write")
+	s.expectedTerm += s.term() - term // a split vote takes more than one
 	s.nodesReady(up)
 	watch("death of the leader → all sessions with the next")
 	if err := <-ended; err != nil {

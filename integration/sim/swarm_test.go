@@ -4,21 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"math/bits"
-	"net/netip"
-	"os"
-	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/raft/rafttest"
 	"github.com/meshswarm/meshswarm/raft/state"
-	"github.com/meshswarm/meshswarm/secrets"
-	"github.com/meshswarm/meshswarm/secrets/secretstest"
 )
 
 const managers = 3
@@ -33,112 +24,8 @@ type simulation struct {
 	services   []service
 	report     *report
 	past       []*audit // of earlier lives
-}
-
-// newSimulation makes managers and nodes, but does not start them.
-func newSimulation(t *testing.T, o options) *simulation {
-	s := &simulation{T: t, options: o, unreliable: newUnreliable(), report: newReport(o)}
-	log := slog.New(slog.DiscardHandler)
-	if o.verbose {
-		log = slog.New(slog.NewTextHandler(os.Stderr, nil))
-	}
-	authority := secretstest.Authority(t)
-	dir := t.TempDir()
-	var addrs []string
-	for i := range managers {
-		// The addresses must remain free while a manager is down.
-		m := &manager{
-			t: t, id: fmt.Sprintf("manager%d", i+1),
-			addr: fmt.Sprintf("127.%d.%d.%d:2377", 2+i, os.Getpid()>>8&0xff, os.Getpid()&0xff),
-			dir:  filepath.Join(dir, fmt.Sprintf("manager%d", i+1)), sealer: rafttest.NewSealer(),
-			unreliable: s.unreliable,
-			conns:      2*o.agents + 100, slack: time.Duration(o.slack),
-			log: log.With("node", fmt.Sprintf("manager%d", i+1)),
-		}
-		m.identity = secretstest.Identity(t, authority, m.id, secrets.RoleManager)
-		s.managers = append(s.managers, m)
-		addrs = append(addrs, m.addr)
-	}
-	first := s.firstBatch(authority)
-	s.managers[0].first = &first
-	key, err := authority.KeyPEM()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.nodes = startProcess(t)
-	s.report.look, s.report.log = s.nodes.glance, func(text string) { t.Log(text) }
-	s.nodes.call("Make", Plan{o.agents, o.witnesses, o.slack, 1e6 * o.downlink, addrs, authority.CertPEM(), key},
-		&struct{}{})
-	return s
-}
-
-// firstBatch returns the swarm's first log entry, like that of package agent. Its subnets are large enough for the
-// tasks.
-func (s *simulation) firstBatch(authority *secrets.Authority) state.Batch {
-	key, err := authority.KeyPEM()
-	if err != nil {
-		s.Fatal(err)
-	}
-	history := int64(5)
-	spec := swarm.Spec{Annotations: swarm.Annotations{Name: "default"},
-		Orchestration: swarm.OrchestrationConfig{TaskHistoryRetentionLimit: &history}}
-	return state.Batch{Time: time.Now(), Ops: []state.Op{
-		{Action: state.Create, Object: &state.Cluster{
-			ID: secretstest.SwarmID, Spec: spec, RootCert: authority.CertPEM(), RootKey: key, DataPathPort: 51820,
-			DefaultAddrPool: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")},
-			// Room for twice the tasks of the largest network, because the addresses of lost nodes' tasks remain in
-			// use.
-			SubnetSize: 32 - bits.Len(uint(2*s.tasks+64)),
-			MeshSubnet: netip.MustParsePrefix("100.96.0.0/11"),
-		}},
-		{Action: state.Create, Object: &state.Network{ID: "ingress-network", Spec: swarm.NetworkSpec{
-			Annotations: swarm.Annotations{Name: "ingress"}, DriverConfiguration: &swarm.Driver{Name: "overlay"},
-			Ingress: true, Scope: "swarm",
-		}}},
-	}}
-}
-
-// boot starts the managers, makes them one quorum, and starts the nodes.
-func (s *simulation) boot() {
-	for _, m := range s.managers {
-		m.start()
-	}
-	for _, m := range s.managers[1:] {
-		s.until("manager joins", func() error {
-			l := s.leader()
-			if l == nil {
-				return errors.New("no leader")
-			}
-			ctx, cancel := context.WithTimeout(s.Context(), 15*time.Second)
-			defer cancel()
-			return l.raft.AddManager(ctx, m.id, m.addr)
-		})
-	}
-	s.until("creation of the swarm", func() error {
-		if l := s.leader(); l == nil || l.store.View().Cluster() == nil {
-			return errors.New("no cluster object")
-		}
-		return nil
-	})
-	for chunk := range slices.Chunk(numbersBelow(s.agents), 200) {
-		var ops []state.Op
-		for _, i := range chunk {
-			n := &state.Node{
-				ID: agentID(i), Role: swarm.NodeRoleWorker,
-				Spec:   swarm.NodeSpec{Role: swarm.NodeRoleWorker, Availability: swarm.NodeAvailabilityActive},
-				Status: swarm.NodeStatus{State: swarm.NodeStateUnknown},
-			}
-			n.Spec.Labels = map[string]string{zoneLabel: zoneName(i % s.zones)}
-			ops = append(ops, state.Op{Action: state.Create, Object: n})
-		}
-		s.propose(ops...)
-	}
-	started := 0
-	for chunk := range slices.Chunk(numbersBelow(s.agents), 100) {
-		s.nodes.do(startNodes, chunk)
-		started += len(chunk)
-		s.nodesReady(started)
-	}
+	// expectedTerm is the term in Raft after only those elections that the scenario has caused.
+	expectedTerm int
 }
 
 // stop ends everything that still runs, and reports errors.
@@ -154,7 +41,7 @@ func (s *simulation) stop() {
 // leader returns the life of the manager that considers itself the leader, or nil.
 func (s *simulation) leader() *life {
 	for _, m := range s.managers {
-		if l := m.alive(); l != nil && l.raft.IsLeader() {
+		if l := m.alive(); l != nil && l.IsLeader() {
 			return l
 		}
 	}
@@ -196,7 +83,7 @@ func (s *simulation) tryPropose(ops ...state.Op) error {
 	}
 	ctx, cancel := context.WithTimeout(s.Context(), 10*time.Second)
 	defer cancel()
-	_, err := l.raft.Propose(ctx, state.Batch{Ops: ops, Time: time.Now()})
+	_, err := l.Propose(ctx, state.Batch{Ops: ops, Time: time.Now()})
 	return err
 }
 
@@ -208,7 +95,7 @@ func (s *simulation) change(id string, version uint64, f func(*swarm.ServiceSpec
 		if l == nil {
 			return errors.New("no leader")
 		}
-		old := l.store.View().Service(id)
+		old := l.Store().View().Service(id)
 		if old.SpecVersion == version {
 			return nil // a leader that was lost meanwhile has made the change
 		}
@@ -228,7 +115,7 @@ func revision(s *state.Service) *state.Revision {
 		Endpoint: s.Spec.EndpointSpec}
 }
 
-// nodesReady waits until this number of nodes are ready and have a session with the leader.
+// nodesReady waits until this number of workers are ready and have a session with the leader.
 func (s *simulation) nodesReady(n int) {
 	s.Helper()
 	s.until(fmt.Sprintf("%d nodes ready", n), func() error {
@@ -237,12 +124,12 @@ func (s *simulation) nodesReady(n int) {
 			return errors.New("no leader")
 		}
 		ready := 0
-		for _, node := range l.store.View().Nodes() {
-			if node.Status.State == swarm.NodeStateReady {
+		for _, node := range l.Store().View().Nodes() {
+			if node.Role == swarm.NodeRoleWorker && node.Status.State == swarm.NodeStateReady {
 				ready++
 			}
 		}
-		_, addr := l.raft.Leader()
+		_, addr := l.Leader()
 		sessions := s.nodes.look().Sessions[addr]
 		if ready < n || sessions < n {
 			return fmt.Errorf("%d nodes are ready, %d have a session", ready, sessions)

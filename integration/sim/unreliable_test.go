@@ -1,33 +1,54 @@
 package sim
 
-import "sync"
+import (
+	"sync"
+	"time"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
 
 // unreliable has the nodes whose running tasks are unknown: those that the scenario has ever made unreachable, and
 // those that the managers counted as down by mistake, on a busy machine.
 type unreliable struct {
 	mu       sync.Mutex
 	nodes    map[string]bool
-	mistakes int
+	away     map[string]bool      // unreachable at present
+	back     map[string]time.Time // when they were last ready again
+	mistakes map[string]bool
 }
 
-func newUnreliable() *unreliable { return &unreliable{nodes: map[string]bool{}} }
+func newUnreliable() *unreliable {
+	return &unreliable{
+		nodes: map[string]bool{}, away: map[string]bool{}, back: map[string]time.Time{}, mistakes: map[string]bool{},
+	}
+}
 
 // lose records that nodes are unreachable from now on.
 func (s *unreliable) lose(nodes []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range nodes {
-		s.nodes[id] = true
+		s.nodes[id], s.away[id] = true, true
 	}
 }
 
-// giveUp records that the managers count a node as down.
-func (s *unreliable) giveUp(node string) {
+// regain records that lost nodes are ready again, so that it is a mistake to give them up once more.
+func (s *unreliable) regain(nodes map[string]bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.nodes[node] {
-		s.nodes[node] = true
-		s.mistakes++
+	for id := range nodes {
+		s.back[id] = time.Now()
+		delete(s.away, id)
+	}
+}
+
+// giveUp records that the managers count a node as down. A manager that replays its log reports that late.
+func (s *unreliable) giveUp(n *state.Node) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.nodes[n.ID] = true
+	if !s.away[n.ID] && !n.Down.Before(s.back[n.ID]) {
+		s.mistakes[n.ID] = true
 	}
 }
 
@@ -42,7 +63,7 @@ func (s *unreliable) has(node string) bool {
 func (s *unreliable) falselyDown() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mistakes
+	return len(s.mistakes)
 }
 
 // explains reports whether an overlap exists only because of unreliable nodes.
