@@ -24,7 +24,7 @@ const (
 	// The time between two rounds is minInterval for each nodesPerInterval nodes.
 	minInterval      = 5 * time.Second
 	nodesPerInterval = 250
-	// maxFetches is how many nodes are asked at once, fetchTimeout how long each may take.
+	// maxFetches is how many nodes are asked at once, fetchTimeout how long a round waits for each.
 	maxFetches   = 16
 	fetchTimeout = 4 * time.Second
 	// staleAfter is how long, in addition to two rounds, a node's last report stays valid if no new one arrives.
@@ -54,6 +54,7 @@ type Collector struct {
 	cfg      CollectorConfig
 	now      atomic.Pointer[snapshot]
 	restarts restarts
+	fetches  fetches
 	listener atomic.Pointer[listenerStatus]
 	read     atomic.Int64  // when a client has last read the figures, in seconds since 1970
 	measured chan struct{} // closed after the first round
@@ -74,6 +75,7 @@ func NewCollector(cfg CollectorConfig) *Collector {
 func (c *Collector) Run(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
+	defer c.fetches.close()
 	_, w := c.cfg.Store.ViewAndWatch()
 	all.Go(func() { c.restarts.follow(ctx, c.cfg.Store, w) })
 	all.Go(func() { c.serveMetrics(ctx) })
@@ -106,7 +108,7 @@ func (c *Collector) round(ctx context.Context, now time.Time) *snapshot {
 		default:
 			g.Go(func() error {
 				n := c.ask(ctx, n.ID, before, now)
-				if n != nil && now.Sub(n.at) <= 2*interval+staleAfter {
+				if n != nil && now.Sub(n.at) <= 2*interval+n.validFor() {
 					results[i] = n
 				}
 				return nil
@@ -114,6 +116,7 @@ func (c *Collector) round(ctx context.Context, now time.Time) *snapshot {
 		}
 	}
 	_ = g.Wait()
+	c.fetches.keep(func(id string) bool { return v.Node(id) != nil && v.Node(id).Answers() })
 	reports := make(map[string]*node, len(nodes))
 	for i, n := range results {
 		if n != nil {
@@ -142,7 +145,7 @@ func (c *Collector) snapshot() *snapshot {
 func (c *Collector) ask(ctx context.Context, id string, last *node, now time.Time) *node {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	r, err := c.cfg.Report(ctx, id)
+	r, err := c.fetches.get(ctx, id, c.cfg.Report)
 	if err != nil {
 		c.cfg.Logger.Debug("a node sends no statistics", "peer", id, "err", err)
 		return last

@@ -21,7 +21,8 @@
 // belongs in the metrics.go of the package that measures it.
 //
 // What runs: a Sampler has no goroutine. Collector.Run has one for the rounds, one that counts restarts in the store's
-// changes, and one for the metrics address. Readers get the immutable snapshot of the last round.
+// changes, one for the metrics address, and one for each request for a report (fetches.go). Readers get the immutable
+// snapshot of the last round.
 //
 // The package does not count packets (netstack does), and stores nothing on disk.
 package stats

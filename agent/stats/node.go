@@ -140,6 +140,14 @@ func newNode(v state.View, id string, r *Report, last *node, now time.Time) *nod
 	return n
 }
 
+// validFor returns how long, in addition to two rounds, the report stays valid if no new one arrives.
+func (n *node) validFor() time.Duration {
+	if n.report.Pace.Starved {
+		return staleAfter + lateTimeout
+	}
+	return staleAfter
+}
+
 // mayRest reports whether an idle node was asked recently enough to be skipped in this round. n may be nil.
 func (n *node) mayRest(now time.Time) bool { return n != nil && n.idle && now.Sub(n.at) < idleInterval }
 
