@@ -8,6 +8,8 @@ import (
 	"time"
 
 	hraft "github.com/hashicorp/raft"
+
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 )
 
 // silentLayer is silentStream for hashicorp/raft itself.
@@ -110,4 +112,23 @@ func TestTermNeverGoesBack(t *testing.T) {
 	if err := d.close(); err != nil {
 		t.Error(err)
 	}
+}
+
+func TestNoPreVoteWhileVoting(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		mem := hraft.NewInmemStore()
+		store := newSafeStore(disk{logs: mem, stable: mem})
+		store.beforeWrite = func() { <-time.After(time.Second) }
+		check := voterCheck{stable: newStableStore(store, plainSealer{}, newFailStop(), "")}
+		check.stable.now.term = 1
+		go func() { _ = check.stable.SetUint64([]byte(keyTerm), 2) }()
+		for i, want := range []uint64{0, 0, 2} { // during the write, just after it, and later
+			<-time.After(700 * time.Millisecond)
+			req := &hraft.RequestPreVoteRequest{Term: 2}
+			check.admit(hraft.RPC{Command: req})
+			if req.Term != want {
+				t.Errorf("request %d is for term %d, want %d", i, req.Term, want)
+			}
+		}
+	})
 }

@@ -94,12 +94,26 @@ func (c *slowCluster) silence(m *rafttest.Manager, d time.Duration) {
 	c.Net.Rejoin(m.Addr)
 }
 
-// stallLeaders makes one leader after another lose its term.
+// stallLeaders makes the leader lose its term again and again.
 func (c *slowCluster) stallLeaders() {
 	for range 10 {
 		c.silence(c.Leader(), 2*time.Second)
 		pass(2 * time.Second)
 	}
+}
+
+// growAllTimeouts stalls two different leaders, because a leader does not count its own stalls.
+func (c *slowCluster) growAllTimeouts() {
+	c.stallLeaders()
+	c.transfer(c.Leader())
+	c.stallLeaders()
+}
+
+func (c *slowCluster) transfer(leader *rafttest.Manager) {
+	if err := leader.Raft.TransferLeadership(c.t.Context()); err != nil {
+		c.t.Fatal(err)
+	}
+	pass(time.Second)
 }
 
 func (c *slowCluster) wantLongestTimeout(want time.Duration) {
@@ -193,13 +207,15 @@ func TestGrownTimeout(t *testing.T) {
 			c.electedWithin(time.Second/2, c.others(leader))
 		},
 		"heartbeats keep the lease while followers write": func(c *slowCluster, leader *rafttest.Manager) {
+			c.transfer(leader) // to a follower that has its long timeout
+			leader = c.Leader()
 			c.slowDown(4*time.Second, c.others(leader)...)
 			c.staysLeader(leader)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withSlowCluster(t, adaptive, func(_ *testing.T, c *slowCluster) {
-				c.stallLeaders()
+				c.growAllTimeouts()
 				leader := c.Leader()
 				pass(time.Second)
 				test(c, leader)
@@ -234,11 +250,7 @@ func TestOtherFaultsKeepTheTimeout(t *testing.T) {
 			c.Start(c.Index(follower))
 			c.Start(c.Index(leader))
 		},
-		"transfers": func(c *slowCluster, leader *rafttest.Manager) {
-			if err := leader.Raft.TransferLeadership(c.t.Context()); err != nil {
-				c.t.Fatal(err)
-			}
-		},
+		"transfers": (*slowCluster).transfer,
 	} {
 		t.Run(name, func(t *testing.T) {
 			withSlowCluster(t, adaptive, func(_ *testing.T, c *slowCluster) {

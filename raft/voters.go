@@ -30,6 +30,9 @@ func (e *voterCheck) admit(rpc hraft.RPC) {
 	if req, ok := rpc.Command.(*hraft.RequestVoteRequest); ok {
 		req.Addr = []byte(peerAddress(hraft.ServerID(req.ID), hraft.ServerAddress(req.Addr)))
 	}
+	if req, ok := rpc.Command.(*hraft.RequestPreVoteRequest); ok && e.stable.isVoting() {
+		req.Term = 0 // so it is refused: a second candidate would spoil the election that is in progress
+	}
 	node := e.node.Load()
 	if node == nil {
 		return
@@ -40,9 +43,6 @@ func (e *voterCheck) admit(rpc hraft.RPC) {
 		from = &req.RPCHeader
 	case *hraft.RequestPreVoteRequest:
 		from = &req.RPCHeader
-		if e.stable.isVoting() {
-			req.Term = 0 // so it is refused: a second candidate would spoil the election that is in progress
-		}
 	case *hraft.AppendEntriesRequest:
 		e.stable.learn(req, node.LastIndex())
 		return
