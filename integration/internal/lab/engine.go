@@ -38,7 +38,7 @@ func (l *Lab) LoadArchive(t testing.TB, engine string, names ...string) {
 }
 
 // ImportImage builds an example image and loads it into the node at socket. The other nodes copy it from there.
-func ImportImage(t *testing.T, socket, name string) {
+func ImportImage(t testing.TB, socket, name string) {
 	t.Helper()
 	builder := images.Builder{Dir: t.TempDir(), Source: ".", Out: t.Output()}
 	if err := builder.Ensure(t.Context(), Connect(t, socket), name); err != nil {
