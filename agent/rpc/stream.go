@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
@@ -82,20 +83,30 @@ func (s *Stream) SendRaw(messages ...[]byte) error {
 		return fmt.Errorf("send message: %w", err)
 	}
 	defer func() { _ = s.setDeadline(time.Time{}) }()
-	for _, m := range messages {
-		var header [headerLen]byte
-		binary.BigEndian.PutUint32(header[:], uint32(len(m)))
-		if _, err := s.out.Write(header[:]); err != nil {
-			return fmt.Errorf("send message: %w", err)
-		}
-		if _, err := s.out.Write(m); err != nil {
-			return fmt.Errorf("send message: %w", err)
-		}
+	if err := s.write(messages); err != nil {
+		return fmt.Errorf("send message: %w", err)
 	}
 	if err := s.flush(); err != nil {
 		return fmt.Errorf("send message: %w", err)
 	}
 	return nil
+}
+
+// shortMessage is the size up to which messages are joined for sending, and read into a buffer of their claimed length.
+const shortMessage = 64 << 10
+
+// write joins messages and their lengths, because each write to s.out may cost an HTTP/2 frame and a system call.
+func (s *Stream) write(messages [][]byte) error {
+	size := 0
+	for _, m := range messages {
+		size += headerLen + len(m)
+	}
+	w := bufio.NewWriterSize(s.out, min(size, shortMessage))
+	for _, m := range messages {
+		_, _ = w.Write(binary.BigEndian.AppendUint32(w.AvailableBuffer(), uint32(len(m)))) // Flush returns any error
+		_, _ = w.Write(m)
+	}
+	return w.Flush()
 }
 
 // ReceiveRaw returns the next message, encoded; it may be empty. io.EOF means that the stream ended in order.
@@ -164,7 +175,7 @@ const headerLen = 4
 
 // AppendFrame appends the length of a message in four bytes (big endian), and the message, to buf.
 //
-// Deprecated: Stream.SendRaw writes frames without copying them.
+// Deprecated: Stream.SendRaw writes the frames itself.
 func AppendFrame(buf, message []byte, limit int) ([]byte, error) {
 	if err := checkSize(message, limit); err != nil {
 		return buf, err
@@ -195,7 +206,7 @@ func ReadFrame(r io.Reader, limit int) ([]byte, error) {
 		return nil, nil
 	}
 	var buf bytes.Buffer
-	buf.Grow(int(min(n, 64<<10)))
+	buf.Grow(int(min(n, shortMessage)) + bytes.MinRead) // without room to spare, it grows again to find the end
 	if _, err := io.CopyN(&buf, r, n); err != nil {
 		if errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
