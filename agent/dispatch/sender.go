@@ -182,11 +182,13 @@ func (s *session) sendIdentity(view state.View) error {
 }
 
 // A round begins at once if there were few lately, otherwise after roundGap. The gap grows with the duration of the
-// rounds, so that the leader spends at most half of its time on updates for nodes.
+// rounds, so that the leader spends at most half of its time on updates for nodes. It also grows by roundGapPerNode
+// with the nodes that a round concerns: most of the cost of their messages and answers comes after the round.
 const (
-	roundGap    = 10 * time.Millisecond
-	roundBurst  = 5
-	maxRoundGap = 500 * time.Millisecond
+	roundGapPerNode = 250 * time.Microsecond
+	roundGap        = 10 * time.Millisecond
+	roundBurst      = 5
+	maxRoundGap     = 500 * time.Millisecond
 	// roundStall ends a round in which no session has finished for this long. The remaining sessions are blocked by
 	// slow nodes.
 	roundStall = 50 * time.Millisecond

@@ -202,7 +202,8 @@ func (t *term) observe(ctx context.Context) error {
 		t.round.begin(concerned)
 		t.markChanged(concerned...)
 		t.round.wait(ctx)
-		rounds.add(time.Now(), min(time.Since(start), maxRoundGap))
+		cost := max(time.Since(start), time.Duration(len(concerned))*roundGapPerNode)
+		rounds.add(time.Now(), min(cost, maxRoundGap))
 		if wait := rounds.wait(time.Now()); wait > 0 {
 			_ = ctxtime.Sleep(ctx, wait) // what is committed meanwhile belongs to the next round
 		}

@@ -9,7 +9,7 @@
 // compared with the store at the end.
 //
 // Two things take longer than in reality. There is no mesh, so nodes have to find a new leader without its
-// announcement. And the kernel acknowledges packets even for a lost node, which therefore gets dispatch.MaxSilence.
+// announcement. And the kernel acknowledges packets even for a lost node, so it gets up to dispatch.MaxSilence.
 //
 // The managers and the checks run in the process of the test, and the nodes in another one (nodes_test.go). So the
 // processor time and memory of managers and nodes are measured separately. The nodes share a link of limited rate
