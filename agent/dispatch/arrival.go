@@ -1,6 +1,9 @@
 package dispatch
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // A new leader has heard from no node yet, so their silence means little. It gives them gracePeriods for their first
 // session, and waits longer while other nodes are still arriving, or while a node shows in another way that it is
@@ -23,4 +26,20 @@ func (t *term) extendAwaited(id string, now time.Time) bool {
 	}
 	t.deadlines[id] = now.Add(t.cfg.Period)
 	return true
+}
+
+// noteAttempt extends the deadline of a node that has asked for a session. A starved node may be heard only in such
+// attempts, which it gives up before it has sent its facts. They count for arrivalTime after its last message.
+func (t *term) noteAttempt(id string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := t.cfg.Clock.Now()
+	lastHeard := cmp.Or(t.lastContact[id].at, t.began)
+	if now.Sub(lastHeard) >= arrivalTime {
+		return
+	}
+	later := now.Add(maxBusyTimeouts * t.cfg.Timeout)
+	if deadline, has := t.deadlines[id]; has && deadline.Before(later) {
+		t.deadlines[id] = later
+	}
 }

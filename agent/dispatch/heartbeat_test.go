@@ -11,8 +11,11 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/secrets/secretstest"
 )
 
 // wire connects nodes to one manager in memory, and counts the writes of each side.
@@ -102,5 +105,25 @@ func TestOldNodeInLargeSwarm(t *testing.T) {
 			t.Errorf("the session ended after %v", after)
 		}
 		m.becomes("n1", swarm.NodeStateDown)
+	})
+}
+
+func TestAttemptsKeepNodeUpForAWhile(t *testing.T) {
+	onVirtualClock(t, func(t *testing.T, m *manager) {
+		m.addNode("n1", swarm.NodeRoleWorker)
+		m.raw("n1").Close()
+		began := time.Now()
+		c := m.rpcClient(secretstest.Identity(t, m.authority, "n1", secrets.RoleWorker))
+		for m.nodeState("n1") == swarm.NodeStateReady && time.Since(began) < 2*arrivalTime {
+			s, err := c.Open(t.Context(), m.addr, rpc.PathSession)
+			if err != nil {
+				t.Fatal(err)
+			}
+			s.Close()
+			<-time.After(2 * DefaultTimeout)
+		}
+		if after := time.Since(began); after < arrivalTime || after > arrivalTime+MaxSilence {
+			t.Errorf("the node stayed up for %v", after)
+		}
 	})
 }

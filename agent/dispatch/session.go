@@ -95,6 +95,7 @@ func (d *Dispatcher) ServeSession(w http.ResponseWriter, r *http.Request) {
 		rpc.WriteError(w, err)
 		return
 	}
+	t.noteAttempt(peer.NodeID)
 	stream, err := rpc.AcceptStream(w, r)
 	if err != nil {
 		return
