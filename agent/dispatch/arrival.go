@@ -1,9 +1,6 @@
 package dispatch
 
-import (
-	"cmp"
-	"time"
-)
+import "time"
 
 // A new leader has heard from no node yet, so their silence means little. It gives them gracePeriods for their first
 // session, and waits longer while other nodes are still arriving, or while a node shows in another way that it is
@@ -34,12 +31,7 @@ func (t *term) noteAttempt(id string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.cfg.Clock.Now()
-	lastHeard := cmp.Or(t.lastContact[id].at, t.began)
-	if now.Sub(lastHeard) >= arrivalTime {
-		return
-	}
-	later := now.Add(maxBusyTimeouts * t.cfg.Timeout)
-	if deadline, has := t.deadlines[id]; has && deadline.Before(later) {
-		t.deadlines[id] = later
+	if now.Sub(t.lastHeard(id)) < arrivalTime {
+		t.postpone(id, now.Add(maxBusyTimeouts*t.cfg.Timeout))
 	}
 }

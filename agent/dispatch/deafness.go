@@ -1,13 +1,18 @@
 package dispatch
 
-import "time"
+import (
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
+)
 
 // Time in which the leader cannot listen counts against no node. It cannot listen while it does not run, while its
 // machine lacks its address, and probably while too many nodes are silent or lose packets at once.
 //
 // The leader adds the time in which it did not run to all deadlines. While it lacks its address, or all of several
 // other nodes lose packets or are silent without having closed their connections, it marks no node as down. That lasts
-// for at most 30 s, or for two timeouts if a quarter of many nodes are silent.
+// for at most 30 s, or for two timeouts if a quarter of many nodes are silent. A leader that is short of processor
+// time waits about two minutes if it misses more than one node.
 
 const (
 	// tick is how often a leader checks whether it runs; a delay below usualDelay does not count.
@@ -17,6 +22,10 @@ const (
 	maxDeafness = 30 * time.Second
 	// manyNodes: with this many nodes, a silent quarter suggests that the leader is behind with their messages.
 	manyNodes = 16
+	// A leader is starved if it has lost more than starvedShare of its recent time. That excuses a node's silence for
+	// maxStarvation.
+	starvedShare  = 0.5
+	maxStarvation = 2 * time.Minute
 )
 
 // hearing is what a leader knows about its own ability to listen.
@@ -28,6 +37,7 @@ type hearing struct {
 	doubted time.Time
 	// losses is by node ID. It is kept only while there are few nodes.
 	losses map[string]loss
+	lag    *lag.Meter
 }
 
 // loss describes the retransmissions to a node.
@@ -118,4 +128,26 @@ func (t *term) doubt(now time.Time, addrLost bool) time.Duration {
 		return 2 * t.stretch.of(t.cfg.Timeout)
 	}
 	return 0
+}
+
+// excuseStarvation gives silent nodes more time while the leader is short of processor time, if it misses several of
+// them. Unlike in doubt, nodes without a session count: they give up a leader that answers too slowly. The caller holds
+// mu.
+func (t *term) excuseStarvation(now time.Time) {
+	if t.hearing.lag.Share(now.Add(-MaxSilence), now) <= starvedShare {
+		return
+	}
+	var missed []string
+	for id := range t.deadlines {
+		silence := now.Sub(t.lastHeard(id))
+		if silence >= 2*t.period() && silence < maxStarvation {
+			missed = append(missed, id)
+		}
+	}
+	if len(missed) < 2 {
+		return
+	}
+	for _, id := range missed {
+		t.postpone(id, now.Add(maxBusyTimeouts*t.cfg.Timeout))
+	}
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
@@ -124,4 +126,37 @@ func TestClosedSessionsAreNoDoubt(t *testing.T) {
 	clk.step(DefaultTimeout)
 	f.becomes("n1", swarm.NodeStateDown)
 	f.becomes("n2", swarm.NodeStateDown)
+}
+
+func TestStarvedLeaderWaits(t *testing.T) {
+	for name, c := range map[string]struct {
+		gone    int
+		starved bool
+		want    time.Duration
+	}{
+		"a healthy leader": {gone: 2},
+		"a single node":    {gone: 1, starved: true},
+		"several nodes":    {gone: 2, starved: true, want: maxStarvation + MaxSilence - DefaultTimeout - tick},
+	} {
+		bubbletest.Test(t, func(t *testing.T) {
+			m, _ := termWith(c.gone, c.gone)
+			m.cfg.Clock, m.hearing.lag = systemClock{}, new(lag.Meter)
+			for id, last := range m.lastContact {
+				m.lastContact[id] = contact{at: last.at, closed: true}
+			}
+			began := time.Now()
+			for ; time.Since(began) < time.Hour; <-time.After(tick) {
+				if c.starved {
+					m.hearing.lag.Lose(began.Add(-time.Minute))
+				}
+				m.hear("self", time.Now())
+				if len(m.removeSilent()) > 0 {
+					break
+				}
+			}
+			if after := time.Since(began); after != c.want {
+				t.Errorf("%s: down after %s, want %s", name, after, c.want)
+			}
+		})
+	}
 }

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,6 +73,17 @@ func (t *term) extendDeadline(s *session) {
 		t.lastContact[s.node] = contact{at: now, remote: s.remote}
 	}
 }
+
+// postpone moves a node's deadline, if it has an earlier one. The caller holds mu.
+func (t *term) postpone(node string, until time.Time) {
+	if deadline, has := t.deadlines[node]; has && deadline.Before(until) {
+		t.deadlines[node] = until
+	}
+}
+
+// lastHeard returns the time of the last message in a node's latest session, or else when the term began. The caller
+// holds mu.
+func (t *term) lastHeard(node string) time.Time { return cmp.Or(t.lastContact[node].at, t.began) }
 
 // noteStop gives a node whose process shuts down cleanly time to come back: it may restart for an upgrade, and its
 // tasks continue. A node that stops its tasks, too, gets no extra time. absence is the time that it asks for.
@@ -164,6 +176,7 @@ func (t *term) removeSilent() []string {
 	t.mu.Lock()
 	now := t.cfg.Clock.Now()
 	t.excuseSilence(now, lost)
+	t.excuseStarvation(now)
 	for id, at := range t.deadlines {
 		if now.Before(at) || t.extendBusy(id, now) || t.extendAwaited(id, now) {
 			continue

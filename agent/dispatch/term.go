@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/assign"
@@ -70,7 +71,7 @@ func newTerm(d *Dispatcher) *term {
 		sessions:     map[string]*session{},
 		deadlines:    map[string]time.Time{},
 		lastContact:  map[string]contact{},
-		hearing:      hearing{losses: map[string]loss{}},
+		hearing:      hearing{losses: map[string]loss{}, lag: lag.Process},
 		stopped:      map[string]struct{}{},
 		reverse:      map[string]*pendingReverse{},
 		reverseCount: map[string]int{},
