@@ -111,7 +111,7 @@ func (e *Engine) assemble() {
 	e.execs = &execs{table: table, launcher: launcher, all: map[string]*execution{}}
 	e.lifecycle = &lifecycle{
 		table: table, runtimes: rt, volumes: e.volumes, launcher: launcher, log: log,
-		health: healthChecker{table: table, execs: e.execs},
+		health: newHealthChecker(table, e.execs),
 	}
 	e.console = &console{table: table}
 	e.containerFiles = &containerFiles{table: table, runtimes: rt, images: store, launcher: launcher}

@@ -41,6 +41,11 @@ func (c *ctr) hasCheck() bool {
 type healthChecker struct {
 	table *containerTable
 	execs *execs
+	slots checkSlots
+}
+
+func newHealthChecker(table *containerTable, execs *execs) healthChecker {
+	return healthChecker{table: table, execs: execs, slots: newCheckSlots(lag.Process)}
 }
 
 // run runs a container's health checks until ctx ends.
@@ -71,7 +76,12 @@ func (hc *healthChecker) run(ctx context.Context, c *ctr) {
 		if ctxtime.Sleep(ctx, wait) != nil {
 			return
 		}
+		release, err := hc.slots.acquire(ctx)
+		if err != nil {
+			return
+		}
 		r := hc.check(ctx, c, command, cmp.Or(h.Timeout, healthTimeout))
+		release()
 		if ctx.Err() != nil {
 			return
 		}
