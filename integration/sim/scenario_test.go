@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"go.uber.org/goleak"
 
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -24,6 +25,7 @@ func TestControlLoop(t *testing.T) {
 		return
 	}
 	skiptest.Lab(t)
+	go lag.Process.Run(t.Context()) // as in a manager's agent
 	s := newSimulation(t, flags.derived())
 	defer s.stop()
 	sampled := make(chan struct{})
