@@ -28,6 +28,7 @@ fi
 cd "$(dirname "$0")/.."
 go mod download
 root=$(mktemp -d) cache=$(go env GOCACHE)
+mkdir -p "$cache"
 owner=$(stat -c %u "$cache/..")
 finish() {
   chown -R "$owner" "$cache"
