@@ -85,7 +85,9 @@ func (s *clientSession) apply(m downMessage) {
 		s.resync("assignments do not fit together", "err", err)
 		return
 	}
-	s.outbox.keepOnly(all.Tasks)
+	if update.delta.Full || len(update.delta.Remove.Tasks) > 0 {
+		s.outbox.keepOnly(all.Tasks)
+	}
 	if !s.assigned {
 		s.assigned = true
 		s.outbox.repeatLost(update.delta.Set.Tasks)

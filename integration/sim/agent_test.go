@@ -141,11 +141,14 @@ func (b *ownTasks) Apply(d state.Delta) (state.Assignments, error) {
 func (a *agent) Assign(as state.Assignments, inForce func()) {
 	inForce()
 	a.mu.Lock()
+	concernsTasks := assign.ConcernsTasks(a.last, as)
 	a.last = as
 	a.received++
 	w := a.worker
 	a.mu.Unlock()
-	w.Assign(as.Tasks)
+	if concernsTasks { // as in the product
+		w.Assign(as.Tasks)
+	}
 }
 
 // Volumes implements dispatch.Handler.

@@ -3,6 +3,7 @@ package assign
 import (
 	"encoding/json"
 	"maps"
+	"reflect"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -106,6 +107,18 @@ func Patch(a state.Assignments, d state.Delta) state.Assignments {
 
 		VolumeSets: patch(a.VolumeSets, d.Set.VolumeSets, d.Remove.VolumeSets),
 	}
+}
+
+// ConcernsTasks reports whether the step from one result of a Set or of Patch to a later one may matter to the node's
+// own tasks. Most updates are only about other nodes' tasks. It takes constant time, because such results share the
+// maps that have not changed.
+func ConcernsTasks(before, after state.Assignments) bool {
+	return !isSameMap(before.Tasks, after.Tasks) || !isSameMap(before.Networks, after.Networks) ||
+		!isSameMap(before.VolumeSets, after.VolumeSets)
+}
+
+func isSameMap[V any](a, b map[string]V) bool {
+	return reflect.ValueOf(a).UnsafePointer() == reflect.ValueOf(b).UnsafePointer()
 }
 
 func patch[V any](m, set map[string]V, rm []string) map[string]V {

@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched/assign"
 )
 
 // assignmentsConfig holds the functions that apply and store assignments.
@@ -47,7 +48,7 @@ type Assignments struct {
 
 	// applying serializes changes: the newest assignments must also be the last that are applied.
 	applying sync.Mutex
-	applied  bool // there were assignments; guarded by applying
+	applied  *state.Assignments // the last ones, if any; guarded by applying
 
 	// saving is held while the assignments are written, so that older ones never replace newer ones.
 	saving sync.Mutex
@@ -93,7 +94,7 @@ func (as *Assignments) Synced() <-chan struct{} { return as.synced }
 func (as *Assignments) Restore(a state.Assignments) {
 	as.applying.Lock()
 	defer as.applying.Unlock()
-	if !as.applied && len(a.Nodes) > 0 {
+	if as.applied == nil && len(a.Nodes) > 0 {
 		as.applyLocked(a, func() {})
 	}
 }
@@ -133,7 +134,8 @@ func (as *Assignments) apply(a state.Assignments, between func()) {
 }
 
 func (as *Assignments) applyLocked(a state.Assignments, between func()) {
-	as.applied = true
+	concernsTasks := as.applied == nil || assign.ConcernsTasks(*as.applied, a)
+	as.applied = &a
 	as.Hold(a)
 	if as.fence != nil {
 		as.fence(a)
@@ -150,7 +152,9 @@ func (as *Assignments) applyLocked(a state.Assignments, between func()) {
 		as.log.Error("set the mesh's peers", "err", err)
 	}
 	between()
-	as.tasks(a.Tasks)
+	if concernsTasks {
+		as.tasks(a.Tasks)
+	}
 }
 
 // Clear deletes all assignments, also those on disk: the node is not a member any more.

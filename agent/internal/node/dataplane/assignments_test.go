@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/mesh"
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched/assign"
 )
 
 // recorded are assignments that only record what they would apply.
@@ -61,6 +62,37 @@ func TestAssignmentsOrder(t *testing.T) {
 	case <-r.synced:
 	default:
 		t.Error("the first assignments of a session do not count as synced")
+	}
+}
+
+// In a large swarm, nearly all updates are about other nodes' tasks, and each would wake all of this node's.
+func TestWorkerGetsOnlyItsOwnChanges(t *testing.T) {
+	task := state.Assignments{Tasks: map[string]state.AssignedTask{"t": {}}}
+	r, set := newRecorded(), assign.NewSet()
+	for _, step := range []struct {
+		name  string
+		delta state.Delta
+		wakes bool
+	}{
+		{"nothing at first", state.Delta{Full: true}, true},
+		{"a task", state.Delta{Set: task}, true},
+		{"an endpoint", state.Delta{Set: state.Assignments{Endpoints: map[string]state.Endpoint{"e": {}}}}, false},
+		{"a service", state.Delta{Set: state.Assignments{Services: map[string]state.AssignedService{"s": {}}}}, false},
+		{"a resumed session", state.Delta{}, false},
+		{"a network", state.Delta{Set: state.Assignments{Networks: map[string]state.AssignedNetwork{"n": {}}}}, true},
+		{"a volume set", state.Delta{Set: state.Assignments{VolumeSets: map[string]state.VolumeSet{"v": {}}}}, true},
+		{"a changed task", state.Delta{Set: task}, true},
+		{"a removed task", state.Delta{Remove: state.Removals{Tasks: []string{"t"}}}, true},
+	} {
+		a, err := set.Apply(step.delta)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.order = nil
+		r.Assign(a, func() {})
+		if woken := slices.Contains(r.order, "tasks"); woken != step.wakes {
+			t.Errorf("%s: the worker was called: %v, want %v", step.name, woken, step.wakes)
+		}
 	}
 }
 
