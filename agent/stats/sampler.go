@@ -13,6 +13,9 @@ const (
 	// one report, and a node with many processes spends a bounded part of a core.
 	restFactor       = 50
 	minRest, maxRest = 2 * time.Second, 20 * time.Second
+	// Without control groups, most of a report's time goes into reading memory: over 30 s on a starved node, whose
+	// report is then needed most. So after memoryTime, the remaining containers keep their last reading.
+	memoryTime = time.Second
 )
 
 // Container is the container of a task.
@@ -85,9 +88,13 @@ func (s *Sampler) measure(now time.Time, last *Report) *Report {
 			before[t.ID] = t.Resources
 		}
 	}
-	for id, c := range s.cfg.Containers() {
+	for id, c := range s.cfg.Containers() { // in random order, so each gets its turn
+		old, memory := before[id], s.cfg.Memory
+		if old.Memory > 0 && time.Since(now) >= memoryTime {
+			memory = func(int) uint64 { return old.Memory }
+		}
+		use := s.resources(c, memory)
 		// A sum over processes misses one that ends while it is read, and must not fall because of that.
-		use, old := s.resources(c), before[id]
 		use.CPU = max(use.CPU, old.CPU)
 		use.Read = max(use.Read, old.Read)
 		use.Written = max(use.Written, old.Written)
@@ -99,7 +106,7 @@ func (s *Sampler) measure(now time.Time, last *Report) *Report {
 
 // resources measures a container. The engine's process IDs may be those of another machine or namespace, so a PID is
 // trusted only if the container's ID is in the name of its control group, or in its parent's arguments.
-func (s *Sampler) resources(c Container) Resources {
+func (s *Sampler) resources(c Container, memory func(pid int) uint64) Resources {
 	if c.PID <= 0 || c.ID == "" {
 		return Resources{}
 	}
@@ -112,6 +119,6 @@ func (s *Sampler) resources(c Container) Resources {
 		}
 	}
 	use := readProcesses(s.cfg.Root, c.PID)
-	use.Memory = s.cfg.Memory(c.PID)
+	use.Memory = memory(c.PID)
 	return use
 }

@@ -1,6 +1,7 @@
 package stats
 
 import (
+	"fmt"
 	"net"
 	"net/http/httptest"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"testing/fstest"
 	"time"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
@@ -65,7 +67,8 @@ func TestResources(t *testing.T) {
 		}, Resources{}},
 		"it has ended": {},
 	} {
-		equal(t, name, testSampler(mapFS(c.files), nil).resources(Container{ID: "abc", PID: 7}), c.want)
+		s := testSampler(mapFS(c.files), nil)
+		equal(t, name, s.resources(Container{ID: "abc", PID: 7}, s.cfg.Memory), c.want)
 	}
 }
 
@@ -102,6 +105,39 @@ func TestSampler(t *testing.T) {
 	if r := s.Report(); r.Clock == got.Clock || r.Tasks[0].CPU != second {
 		t.Errorf("after a process was missed: %+v", r)
 	}
+}
+
+// On a starved node, reading each container's memory would delay the report that says so for most of a minute.
+func TestSlowReadingsDoNotDelayTheReport(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		const tasks, reading = 10, 600 * time.Millisecond
+		containers := map[string]Container{}
+		for i := range tasks {
+			containers[fmt.Sprint("task", i)] = Container{ID: "abc", PID: 7}
+		}
+		s := testSampler(nil, containers)
+		s.cfg.Builtin = true
+		var memory uint64
+		s.cfg.Memory = func(int) uint64 {
+			<-time.After(reading)
+			return memory
+		}
+		measure := func(now uint64) (tasksByMemory map[uint64]int) {
+			memory, tasksByMemory = now, map[uint64]int{}
+			s.until = time.Time{}
+			for _, task := range s.Report().Tasks {
+				tasksByMemory[task.Memory]++
+			}
+			return tasksByMemory
+		}
+		equal(t, "the first readings", measure(1), map[uint64]int{1: tasks})
+		equal(t, "the next readings", measure(2), map[uint64]int{1: tasks - 2, 2: 2})
+		for i := 0; measure(2)[2] < tasks; i++ {
+			if i == 1000 {
+				t.Fatal("some containers are never read again")
+			}
+		}
+	})
 }
 
 // The limits of a node's own control group do not bound the containers of Docker.

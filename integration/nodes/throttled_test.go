@@ -24,7 +24,7 @@ const costlyCheck = `i=0; while [ $i -lt 30000 ]; do i=$((i+1)); done
 read -r _ _ state _ </proc/1/stat; [ $state != T ] || sleep 3600`
 
 // BenchmarkThrottledNodes limits nodes with 40 idle tasks each to a tenth of a core for 90 s, while one task hangs.
-// They are two workers of a manager without limits, or three managers. Run it with -benchtime 1x.
+// They are two workers of a manager without limits, or three managers. `make bench-overload` runs it.
 func BenchmarkThrottledNodes(b *testing.B) {
 	b.Run("workers", func(b *testing.B) { throttleNodes(b, 1) })
 	b.Run("managers", func(b *testing.B) { throttleNodes(b, 3) })
