@@ -20,11 +20,17 @@ type backoff struct {
 	mu       sync.Mutex
 	setbacks int // as of last
 	last     time.Time
+	term     uint64 // the latest one that has failed
 }
 
-func (b *backoff) addSetback() {
+// addSetback counts the failure of a term once, however often its late messages bring it up again.
+func (b *backoff) addSetback(term uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if term <= b.term {
+		return
+	}
+	b.term = term
 	b.setbacks = min(b.remainingLocked()+1, maxSetbacks)
 	b.last = time.Now()
 }

@@ -67,7 +67,7 @@ func (r *Raft) keepTimeouts(ctx context.Context) error {
 		leader, _ := r.Leader()
 		r.terms.observe(term)
 		if current.observe(term, leader) {
-			r.noteSetback("an election timed out")
+			r.noteSetback(term-1, "an election timed out")
 		}
 		timeout := r.heartbeatTimeout()
 		r.setTimeouts(timeout)
@@ -96,9 +96,9 @@ func (r *Raft) setTimeouts(heartbeat time.Duration) {
 	}
 }
 
-func (r *Raft) noteSetback(what string) {
+func (r *Raft) noteSetback(term uint64, what string) {
 	before := r.followerTimeout()
-	r.backoff.addSetback()
+	r.backoff.addSetback(term)
 	if now := r.followerTimeout(); now > before {
 		r.log.Info(what+": raising the election timeout for a while", "node", r.cfg.NodeID, "dur", now)
 	}
@@ -134,7 +134,7 @@ func (r *Raft) hasLostTerm(ctx context.Context, leader state.Member, term uint64
 			return true
 		}
 		if answer.Granted || answer.Term > term {
-			r.noteSetback("a slow leader lost its term")
+			r.noteSetback(term, "a slow leader lost its term")
 			return true
 		}
 		_ = ctxtime.Sleep(ctx, defaultTimeout/deadSilence)
