@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 )
 
 const (
@@ -19,7 +21,8 @@ const (
 // Timing describes how quickly a manager has worked lately.
 type Timing struct {
 	// Write is how long a synced write takes: the median of the last five within two minutes, or 0 if there were fewer
-	// than two. A write that has been in progress for longer, and for at least 3 s, counts instead.
+	// than two. A write that has been in progress for longer, and for at least 3 s, counts instead. It describes the
+	// disk, so writes do not count while the process is short of processor time.
 	Write time.Duration
 	// Elections is how many new terms this manager has seen in the last five minutes, with or without a winner.
 	Elections int
@@ -31,7 +34,7 @@ type Timing struct {
 func (r *Raft) Timing() Timing {
 	t := Timing{Elections: r.terms.count(), ElectionTimeout: r.followerTimeout()}
 	if r.isReady() {
-		t.Write = max(r.writes.typical(), r.writes.stalled())
+		t.Write = r.writes.ofDisk(lag.Process)
 	}
 	return t
 }
@@ -66,12 +69,35 @@ func (w *writeTimes) begin() (end func()) {
 	}
 }
 
-// typical returns the lower median of the recent writes, or 0 if there are too few to tell an outlier.
+// typical returns how long the recent writes took, for whatever reason.
 func (w *writeTimes) typical() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	return recentMedian(w.done)
+}
+
+// ofDisk returns Timing.Write.
+func (w *writeTimes) ofDisk(lost *lag.Meter) time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	undelayed := slices.DeleteFunc(slices.Clone(w.done), func(write timedWrite) bool {
+		return lost.Delayed(write.ended.Add(-write.took), write.ended)
+	})
+	took := recentMedian(undelayed)
+	if len(w.pending) == 0 {
+		return took
+	}
+	oldest := w.pending[0]
+	if time.Since(oldest) < stalledWrite || lost.Delayed(oldest, time.Now()) {
+		return took
+	}
+	return max(took, time.Since(oldest))
+}
+
+// recentMedian returns the lower median of the writes within writeWindow, or 0 if there are too few to tell an outlier.
+func recentMedian(writes []timedWrite) time.Duration {
 	recent := make([]time.Duration, 0, keptWrites)
-	for _, write := range w.done {
+	for _, write := range writes {
 		if time.Since(write.ended) < writeWindow {
 			recent = append(recent, write.took)
 		}
@@ -95,16 +121,6 @@ func (w *writeTimes) latest() time.Duration {
 		return 0
 	}
 	return last.took
-}
-
-// stalled returns how long the oldest write has been in progress, or 0 if that is less than stalledWrite.
-func (w *writeTimes) stalled() time.Duration {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if len(w.pending) == 0 || time.Since(w.pending[0]) < stalledWrite {
-		return 0
-	}
-	return time.Since(w.pending[0])
 }
 
 // recentTerms counts the terms that began within electionWindow.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 )
 
 func TestTiming(t *testing.T) {
@@ -34,5 +35,31 @@ func TestTiming(t *testing.T) {
 		r.writes.begin()
 		<-time.After(stalledWrite)
 		check("during a stall", Timing{Write: stalledWrite})
+	})
+}
+
+// A starved manager must wait longer for votes, but a faster disk would not help it.
+func TestStarvationIsNoSlowDisk(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		var writes writeTimes
+		var starved, idle lag.Meter
+		began := time.Now()
+		for range keptWrites {
+			end := writes.begin()
+			<-time.After(time.Second)
+			end()
+		}
+		writes.begin()
+		<-time.After(stalledWrite)
+		starved.Lose(began)
+		if got := writes.ofDisk(&starved); got != 0 {
+			t.Errorf("a starved manager's disk takes %v", got)
+		}
+		if got := writes.ofDisk(&idle); got != stalledWrite {
+			t.Errorf("an idle manager's disk takes %v, want %v", got, stalledWrite)
+		}
+		if got := writes.typical(); got != time.Second {
+			t.Errorf("elections allow %v for a write, want 1s", got)
+		}
 	})
 }

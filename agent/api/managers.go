@@ -12,6 +12,7 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/internal/lib/lag"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -50,7 +51,8 @@ func (s *Server) probeManagers(ctx context.Context, w http.ResponseWriter, _ *ht
 
 func probeManager(ctx context.Context, via http.RoundTripper, m state.Member) ownapi.ManagerProbe {
 	silent := ownapi.ManagerProbe{ID: m.ID}
-	ctx, cancel := context.WithTimeout(ctx, managerProbeTimeout)
+	// A starved manager must not take its own delay for the absence of the others.
+	ctx, cancel := lag.Process.WithTimeout(ctx, managerProbeTimeout)
 	defer cancel()
 	url := "https://" + m.Addr + ForwardPrefix + ownapi.PathManagers
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)

@@ -10,12 +10,8 @@ import (
 )
 
 const (
-	// A failed check says nothing about a task if the node lost starvedShare of its time, during the check or in the
-	// backlogTime before it.
-	starvedShare = 1.0 / 3
-	backlogTime  = 10 * time.Second
-	// maxReprieve is how long such checks keep an unhealthy task running. After that, the node gives up one such task
-	// every giveUpEvery, because each replacement adds to its load.
+	// maxReprieve is how long delayed checks keep an unhealthy task running. After that, the node gives up one such
+	// task every giveUpEvery, because each replacement adds to its load.
 	maxReprieve = 2 * time.Minute
 	giveUpEvery = 30 * time.Second
 )
@@ -55,9 +51,7 @@ func (r *reprieve) hadFairChecks(c *container.InspectResponse) bool {
 	failed := h.Log[max(0, len(h.Log)-h.FailingStreak):]
 	fair := 0
 	for _, check := range failed {
-		during := r.lag.Share(check.Start, check.End)
-		before := r.lag.Share(check.Start.Add(-backlogTime), check.Start)
-		if max(during, before) < starvedShare {
+		if !r.lag.Delayed(check.Start, check.End) {
 			fair++
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +23,8 @@ import (
 // Forty checks of a small static program would still be on time with a tenth of a core.
 const costlyCheck = `i=0; while [ $i -lt 30000 ]; do i=$((i+1)); done
 read -r _ _ state _ </proc/1/stat; [ $state != T ] || sleep 3600`
+
+var starvedNode = regexp.MustCompile(`\S+ is short of processor time`)
 
 // BenchmarkThrottledNodes limits nodes with 40 idle tasks each to a tenth of a core for 90 s, while one task hangs.
 // They are two workers of a manager without limits, or three managers. `make bench-overload` runs it.
@@ -61,12 +64,17 @@ func throttleNodes(b *testing.B, managers int) {
 	for _, th := range throttles {
 		th.LimitProcessor(percent)
 	}
-	named := 0
+	named := map[string]bool{}
 	var asking sync.WaitGroup
 	asking.Go(func() {
 		for time.Since(began) < lasts {
 			out, _ := lab.Command(s.Binary, nil, "-H", s.Nodes[0].Host, "status")
-			named = max(named, strings.Count(out, "is short of processor time"))
+			for _, warning := range starvedNode.FindAllString(out, -1) {
+				named[warning] = true
+			}
+			if strings.Contains(out, "slow disk") {
+				b.Errorf("status blames a disk:\n%s", out)
+			}
 			<-time.After(10 * time.Second)
 		}
 	})
@@ -77,7 +85,7 @@ func throttleNodes(b *testing.B, managers int) {
 	asking.Wait()
 	awaitRunning(b, node, replicas, hanging.ID)
 	lab.Eventually(b, time.Minute, "no node counts as starved", func() error {
-		if out := s.On(1, "status"); strings.Contains(out, "is short of processor time") {
+		if out := s.On(1, "status"); starvedNode.MatchString(out) {
 			return errors.New(out)
 		}
 		return nil
@@ -94,11 +102,11 @@ func throttleNodes(b *testing.B, managers int) {
 	ended := inspectTask(b, node, hanging.ID).Status.Timestamp.Sub(began)
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(float64(lost), "healthy-killed")
-	b.ReportMetric(float64(named), "nodes-named")
+	b.ReportMetric(float64(len(named)), "nodes-named")
 	b.ReportMetric(ended.Seconds(), "s-to-end-hanging")
-	if lost > 0 || named < len(throttles) {
-		b.Errorf("status named %d of %d nodes, and %d of %d healthy tasks were killed: %v", named, len(throttles),
-			lost, len(healthy), killed)
+	if lost > 0 || len(named) < len(throttles) {
+		b.Errorf("status named %d of %d nodes, and %d of %d healthy tasks were killed: %v", len(named),
+			len(throttles), lost, len(healthy), killed)
 	}
 }
 

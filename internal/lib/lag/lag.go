@@ -28,6 +28,9 @@ const (
 	alertTime  = 5 * time.Second
 	// history is how long lost time is remembered.
 	history = 30 * time.Minute
+	// Work is delayed if delayedShare of the time was lost, while it ran or in the backlogTime before.
+	delayedShare = 1.0 / 3
+	backlogTime  = 10 * time.Second
 )
 
 // Process is the meter of this process. The agent runs it.
@@ -133,6 +136,12 @@ func (m *Meter) Share(from, to time.Time) float64 {
 		return 0
 	}
 	return float64(m.lostIn(span{from, to})) / float64(to.Sub(from))
+}
+
+// Delayed reports whether lost time may explain why work in a period was slow. Its duration then says nothing about the
+// task or the disk that it has waited for.
+func (m *Meter) Delayed(from, to time.Time) bool {
+	return max(m.Share(from, to), m.Share(from.Add(-backlogTime), from)) >= delayedShare
 }
 
 // Starved reports whether the process has lost most of the last minute, and has not recovered since.
