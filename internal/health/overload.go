@@ -60,7 +60,8 @@ func paceProblems(id string, pace ownapi.Pace) (found []Problem) {
 	}
 	if pace.RaftWrite >= slowWrite {
 		add("slow disk", fmt.Sprintf("is a manager with a slow disk: a write takes %.1f s, which delays changes and "+
-			"elections; move tasks that write a lot to other nodes, or give it a faster disk", pace.RaftWrite))
+			"elections; move tasks that write a lot to other nodes, give it a faster disk, or make another node a "+
+			"manager instead", pace.RaftWrite))
 	}
 	return found
 }

@@ -38,6 +38,28 @@ var asking = ctxtime.Backoff{First: 10 * time.Millisecond, Max: 50 * time.Millis
 // progressFunc returns the state of a deploy, with its messages from an index on.
 type progressFunc func(ctx context.Context, from int, services bool) (ownapi.DeployProgress, error)
 
+// firstPollLimit is how long a poll may take before it is first repeated.
+const firstPollLimit = 10 * time.Second
+
+// askingAgain returns a progressFunc that repeats a poll without an answer, after calling late. A frozen manager's
+// kernel keeps the connection open, and a new connection can go to another manager. The limit doubles each time, so a
+// manager that is only slow gets the time that it needs. progress must only read.
+func askingAgain(progress progressFunc, late func(asked time.Time)) progressFunc {
+	limit := firstPollLimit
+	return func(ctx context.Context, from int, services bool) (ownapi.DeployProgress, error) {
+		for asked := time.Now(); ; limit *= 2 {
+			poll, cancel := context.WithTimeout(ctx, limit)
+			p, err := progress(poll, from, services)
+			timedOut := err != nil && poll.Err() != nil && ctx.Err() == nil
+			cancel()
+			if !timedOut {
+				return p, err
+			}
+			late(asked)
+		}
+	}
+}
+
 // follower prints what a deploy does.
 type follower struct {
 	*stackPlan
@@ -61,6 +83,9 @@ func (plan *stackPlan) follow(ctx context.Context, first ownapi.DeployProgress, 
 	}
 	f := &follower{stackPlan: plan}
 	f.show(first)
+	if plan.leaderRuns {
+		progress = askingAgain(progress, f.noteSilence)
+	}
 	var took time.Duration
 	heard := time.Now()
 	for quiet := 0; !f.hasSeenEnough(); quiet++ {
