@@ -84,7 +84,10 @@ func (plan *stackPlan) follow(ctx context.Context, first ownapi.DeployProgress, 
 	f := &follower{stackPlan: plan}
 	f.show(first)
 	if plan.leaderRuns {
-		progress = askingAgain(progress, f.noteSilence)
+		progress = askingAgain(progress, func(asked time.Time) {
+			f.noteSilence(asked)
+			_ = plan.node.Close() // only its idle connections, which go to the same manager
+		})
 	}
 	var took time.Duration
 	heard := time.Now()
