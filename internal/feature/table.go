@@ -214,4 +214,8 @@ var (
 	// Lists of ports are stored and sent as ranges. Without that, a service has room for about 5,000 ports.
 	PortRanges = since(6, Feature{name: "a large range of ports", instead: "publish fewer ports"})
 	SetAside   = since(6, Feature{name: "recording which objects are too large to be changed"})
+	// The history also records which notes a deploy has printed.
+	StackDefaults = since(6, Feature{name: "recording the defaults of a stack"})
+	// Older nodes would delete the untracked files that a checkout lacks.
+	FileOrigins = since(6, Feature{name: "recording which of a project's files git tracks"})
 )

@@ -31,6 +31,9 @@ type Report struct {
 	Notes []string
 	// Uploads have to be sent before the stack's secrets are created.
 	Uploads []Upload
+	// Lacks says what today's defaults would change, for a stack without them. Held says what they leave as it is, and
+	// why, because the change would hide or strand data. Each text begins with a path.
+	Lacks, Held []string
 }
 
 // adapter is the state of one call of Adapt.

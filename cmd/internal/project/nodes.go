@@ -34,6 +34,8 @@ type Swarm struct {
 	Old bool
 	// Guesses is set while the swarm lacks feature.Seeds; see guesses.go.
 	Guesses bool
+	// TodaysDefaults is set for a stack that has the defaults of 0.6 or later.
+	TodaysDefaults bool
 	// Deployed are the stack's services, by name.
 	Deployed map[string]swarm.ServiceSpec
 	// Volumes has the names of all volumes, each with its state.LabelProjectPath.

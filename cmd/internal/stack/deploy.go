@@ -31,7 +31,7 @@ Services are created in the order of depends_on, each when its dependencies meet
 Services with pre_start come first, and the others only when those hooks have succeeded.
 The leader carries out the deploy, so Ctrl-C only stops watching. On a terminal the command waits for the outcome.
 Elsewhere it returns when all services have their specs, unless --wait or --detach is given.`,
-		Flags: append(o.sourceFlags(),
+		Flags: append(slices.Concat(o.sourceFlags(), o.fileFlags()),
 			flags.Bool(&o.build, "build", "First build the images of services with a build section"),
 			flags.Bool(&detach, "detach,d", "If given, do not wait for hooks, dependencies or tasks"),
 			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
@@ -153,6 +153,7 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	for _, loss := range plan.losses() {
 		p.Warn([]string{"warning: this deploy removes " + loss.what + "; to keep it, " + loss.remedy})
 	}
+	plan.printFiles()
 	if o.DryRun {
 		plan.printSteps()
 		plan.printSummary()

@@ -194,6 +194,7 @@ func (f *follower) finish(ctx context.Context) error {
 		fmt.Fprintln(f.p.Err, "note: --prune removes the remaining services when the deploy has succeeded")
 	}
 	f.printSites(ctx)
+	f.warnOfFiles()
 	return nil
 }
 

@@ -66,7 +66,7 @@ func (o *Options) keepChosen(stack *compose.Stack) {
 	stack.Secrets = slices.DeleteFunc(stack.Secrets, func(s compose.Secret) bool {
 		return !used["secret "+s.Spec.Name]
 	})
-	o.uploads = slices.DeleteFunc(o.uploads, func(u project.Upload) bool {
+	o.paths.Uploads = slices.DeleteFunc(o.paths.Uploads, func(u project.Upload) bool {
 		return !slices.ContainsFunc(stack.Secrets, func(s compose.Secret) bool { return s.Key == u.Path })
 	})
 }

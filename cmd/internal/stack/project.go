@@ -13,7 +13,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -24,7 +23,6 @@ import (
 // valid, and the error lists what the nodes could not run.
 func loadProject(ctx context.Context, p *command.Program, node *client.Client, o *Options,
 	name string) (stack *compose.Stack, obstacles error) {
-	var report project.Report
 	var misnamed, unreached error
 	from := o.Source(p, name)
 	from.NameFromDir = p.Attended() && !o.Sealed
@@ -41,38 +39,24 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 		if misnamed != nil || !project.Depends(files) {
 			return
 		}
-		var found *project.Swarm
 		unreached = NeedsManager(ctx, node)
 		if unreached == nil {
 			unreached = o.askLevel(ctx, node, files.Name)
 		}
 		if unreached == nil {
-			found, unreached = project.Ask(ctx, node, files, o.level)
-		}
-		if unreached == nil {
-			report, obstacles = project.Adapt(files, found, choose)
+			obstacles, unreached = o.adaptPaths(ctx, node, choose)
 		}
 	}
 	stack, err := compose.Load(ctx, from)
 	if err == nil {
 		for _, note := range stack.Notes {
-			fmt.Fprintln(p.Err, "note:", note)
+			o.note(p, "%s", note)
 		}
-	}
-	for _, note := range report.Notes {
-		fmt.Fprintln(p.Err, output.OneLine(note))
 	}
 	if misnamed != nil {
 		return nil, misnamed
 	}
-	o.uploads = report.Uploads
-	for _, c := range report.Conversions {
-		if o.DryRun && err == nil && obstacles == nil {
-			fmt.Fprintf(p.Out, "%-6s  %-7s  %s\n", c.Do, "path", output.OneLine(c.Path+": "+c.Text))
-		} else if !c.Known && (err != nil || obstacles == nil) { // it may explain an error in the files
-			fmt.Fprintln(p.Err, "note:", output.OneLine(c.Path+": "+c.Text))
-		}
-	}
+	o.explainPaths(p, err, obstacles)
 	if err != nil || unreached != nil {
 		return nil, errors.Join(unreached, err, obstacles)
 	}
@@ -83,21 +67,6 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 		service.LimitDirectoryCreation(&stack.Services[i].Spec)
 	}
 	return stack, obstacles
-}
-
-// uploadFiles gives the swarm the project's files that are too large for secrets.
-func uploadFiles(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
-	for _, u := range o.uploads {
-		u.InStack = o.deployer
-		send := u.Send
-		if o.DryRun {
-			send = u.Preview
-		}
-		if err := send(ctx, p, node, stack); err != nil {
-			return fmt.Errorf("send %s: %w", u.Path, err)
-		}
-	}
-	return nil
 }
 
 // origin tells the checkouts of projects apart, without giving away their paths.

@@ -20,7 +20,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 )
 
@@ -205,8 +204,7 @@ type Options struct {
 	Resolve                  string
 	// origin is state.Deploy.Origin, once the files are read.
 	origin string
-	// uploads are the project's large files, once the files are read.
-	uploads []project.Upload
+	projectFiles
 	// files has the positions of what has been loaded.
 	files *compose.Project
 	// unbuilt has the keys of the services that are built without --build, once checkBuilds has run.

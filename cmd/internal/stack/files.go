@@ -1,0 +1,71 @@
+package stack
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/docker/docker/client"
+	"github.com/urfave/cli/v2"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/cmd/internal/project"
+)
+
+// projectFiles is what a command knows about the files that a project's services mount.
+type projectFiles struct {
+	// paths is what has become of the project's paths, once the Compose files are read.
+	paths project.Report
+}
+
+// fileFlags returns the flags of deploy that are about the project's files.
+func (f *projectFiles) fileFlags() []cli.Flag { return nil }
+
+// adaptPaths asks the swarm about the project's paths, and replaces their mounts. obstacles lists what the nodes could
+// not run, and unreached is why the swarm could not be asked.
+func (o *Options) adaptPaths(ctx context.Context, node *client.Client, choose project.Chooser) (obstacles,
+	unreached error) {
+	found, unreached := project.Ask(ctx, node, o.files, o.level)
+	if unreached != nil {
+		return nil, unreached
+	}
+	found.TodaysDefaults = o.hasTodaysPaths()
+	o.paths, obstacles = project.Adapt(o.files, found, choose)
+	return obstacles, nil
+}
+
+// explainPaths prints what becomes of the project's paths. invalid is the error in the Compose files, if they have one.
+func (o *Options) explainPaths(p *command.Program, invalid, obstacles error) {
+	for _, note := range o.paths.Notes {
+		fmt.Fprintln(p.Err, output.OneLine(note))
+	}
+	for _, c := range o.paths.Conversions {
+		if o.DryRun && invalid == nil && obstacles == nil {
+			fmt.Fprintf(p.Out, "%-6s  %-7s  %s\n", c.Do, "path", output.OneLine(c.Path+": "+c.Text))
+		} else if !c.Known && (invalid != nil || obstacles == nil) { // it may explain an error in the files
+			o.note(p, "%s: %s", c.Path, c.Text)
+		}
+	}
+}
+
+// printFiles lists the files that a deploy or rollback changes, before it changes anything.
+func (plan *stackPlan) printFiles() {}
+
+// warnOfFiles ends the output of a deploy with the edits that have not arrived.
+func (plan *stackPlan) warnOfFiles() {}
+
+// uploadFiles gives the swarm the project's files that are too large for secrets.
+func uploadFiles(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
+	for _, u := range o.paths.Uploads {
+		u.InStack = o.deployer
+		send := u.Send
+		if o.DryRun {
+			send = u.Preview
+		}
+		if err := send(ctx, p, node, stack); err != nil {
+			return fmt.Errorf("send %s: %w", u.Path, err)
+		}
+	}
+	return nil
+}
