@@ -78,7 +78,7 @@ func (s *Server) checkOwnData(
 	}
 	return httputils.WriteJSON(w, http.StatusOK, state.NodeFindings{
 		Paths: found.Paths, Tasks: found.Tasks, RangeAccount: found.RangeAccount, ImageUsers: found.ImageUsers,
-		ChangedFiles: found.ChangedFiles,
-		Directories:  keep(found.Directories, func(p state.DataPath) bool { return own.Services[p.Service] }),
+		ChangedFiles: found.ChangedFiles, Contents: found.Contents,
+		Directories: keep(found.Directories, func(p state.DataPath) bool { return own.Services[p.Service] }),
 	})
 }

@@ -81,6 +81,8 @@ func deployerRules() map[string]deployerRule {
 		"POST /secrets/{id}/update":        update,
 		"DELETE /secrets/{id}":             {},
 		"POST " + ownapi.PathCompareSecret: {},
+		"GET " + ownapi.PathSecretFiles:    {serve: (*Server).listProjectFiles},
+		"POST " + ownapi.PathSecretFiles:   {serve: (*Server).readProjectFiles},
 		"GET /configs":                     list,
 		"GET /configs/{id}":                {},
 		"POST /configs/create":             {},

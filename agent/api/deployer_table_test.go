@@ -70,6 +70,8 @@ var deployerTable = []deployerRow{
 	{"GET /networks/<network>?verbose=1", "", 200, "shop_net"},
 	{"GET /volumes/<volume>", "", 200, "shop_data"},
 	{"POST /meshswarm/secrets/<secret>/compare", "shop", 200, `"Same":true`},
+	{"GET /meshswarm/secrets/<secret>/files", "", 400, "does not have the files of a project"},
+	{"POST /meshswarm/secrets/<secret>/files", `""`, 400, "does not have the files of a project"},
 	{"GET /meshswarm/stacks/<stack>/history", "", 200, `"Number":1`},
 	{"GET /meshswarm/stacks/<stack>/progress?number=0", "", 200, ""},
 	{"GET /meshswarm/stacks/<stack>/logs?grep=a", "", 200, "line of shop"},

@@ -104,6 +104,8 @@ func TestOwnClientRequests(t *testing.T) {
 		"POST /services/web/run":            func() { c.Run(ctx, "web") },
 		"POST /services/web/rebalance":      func() { c.Rebalance(ctx, "web") },
 		"POST /ingress/move?subnet=x":       func() { c.MoveIngress(ctx, "x") },
+		"GET /secrets/s/files":              func() { c.ProjectFiles(ctx, "s") },
+		`POST /secrets/s/files ""`:          func() { c.ReadProjectFiles(ctx, "s", nil) },
 		"POST /secrets/s/compare content":   func() { c.CompareSecret(ctx, "s", data) },
 		"POST /secrets/s/rotate content":    func() { c.Rotate(ctx, state.KindSecret, "s", data) },
 		"POST /configs/s/rotate content":    func() { c.Rotate(ctx, state.KindConfig, "s", data) },

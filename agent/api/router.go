@@ -126,6 +126,8 @@ func (s *Server) allRoutes() []route {
 	add(http.MethodPost, ownapi.PathBackup, byNode, s.leader.caughtUp(s.backup))
 	add(http.MethodGet, ownapi.PathSnapshots, byNode, s.leader.caughtUp(snapshotRoutes{s}.list))
 	add(http.MethodPost, ownapi.PathSnapshot, byNode, snapshotRoutes{s}.read)
+	add(http.MethodGet, ownapi.PathSecretFiles, byNode, s.leader.caughtUp(s.listProjectFiles))
+	add(http.MethodPost, ownapi.PathSecretFiles, byNode, s.readProjectFiles)
 	add(http.MethodGet, ownapi.PathIndex, byLeader, s.leader.index)
 	add(http.MethodPost, ownapi.PathDryRun, byEither, s.dryRun)
 	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut} {

@@ -128,6 +128,8 @@ type Member struct {
 	VolumeArchive func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
 	// Check answers ownapi.PathNodeCheck.
 	Check func(context.Context, state.NodeCheck) (state.NodeFindings, error)
+	// ProjectFiles writes the archive that a project's secret stands for (docker.Executor.ProjectFiles).
+	ProjectFiles func(ctx context.Context, secret []byte, wanted func(string) bool, w io.Writer) error
 	// Logs searches the logs on this node.
 	Logs func(context.Context, logs.Query, *logs.Writer) error
 	// Snapshots returns the repository of a volume set on this node or another.

@@ -122,6 +122,7 @@ GET /meshswarm/snapshots  POST /meshswarm/volumes/data/snapshot  POST /meshswarm
 GET /meshswarm/volumes/data/set  POST /meshswarm/volumes/data/move  DELETE /meshswarm/volumes/data/move
 POST /meshswarm/volumes/data/failover  POST /meshswarm/volumes/data/restore  POST /meshswarm/volumes/data/snapshots
 DELETE /meshswarm/volumes/data/snapshots  POST /meshswarm/backups  DELETE /meshswarm/backups
+GET /meshswarm/secrets/pw/files  POST /meshswarm/secrets/pw/files
 POST /meshswarm/secrets/pw/compare  POST /meshswarm/secrets/pw/rotate  POST /meshswarm/configs/conf/rotate
 GET /meshswarm/webhooks  POST /meshswarm/webhooks/create  POST /meshswarm/webhooks/ops/test
 DELETE /meshswarm/webhooks/ops

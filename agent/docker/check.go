@@ -48,7 +48,9 @@ func (ch *checker) check(ctx context.Context, check state.NodeCheck) (found stat
 	if found.Directories, err = ch.directories.withData(); err != nil {
 		return found, err
 	}
-	found.ChangedFiles = ch.copies.findChangedFiles(ctx, check.Volumes)
+	if err := ch.copies.describeVolumes(ctx, check.Volumes, &found); err != nil {
+		return found, err
+	}
 	plugins := append(ch.engine.plugins(ctx, info.Info), ch.engine.builtinPlugins(info)...)
 	for _, t := range check.Tasks {
 		found.Tasks = append(found.Tasks, obstacles(&t, info, plugins))

@@ -5,19 +5,49 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/moby/sys/user"
 
+	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // How the node reads the files of a project, which package checkout describes.
+
+// ProjectFiles writes the files of a project's secret as a tar archive. Unless wanted is nil, it writes only the
+// entries whose names that accepts. The error wraps fs.ErrNotExist if no node has the image with the files.
+func (e *Executor) ProjectFiles(ctx context.Context, secret []byte, wanted func(string) bool, w io.Writer) error {
+	large, err := checkout.ParseLarge(secret)
+	if err != nil {
+		return err
+	}
+	if large != nil {
+		if _, err := e.images.fetchFilesImage(ctx, large.Image); errors.Is(err, image.ErrNowhere) {
+			return fmt.Errorf("the image with the files: %w", fs.ErrNotExist)
+		} else if err != nil {
+			return err
+		}
+	}
+	archive := tar.NewWriter(w)
+	err = e.content.walkFiles(ctx, secret, func(h *tar.Header, content io.Reader) error {
+		if wanted != nil && !wanted(h.Name) {
+			return nil
+		}
+		return writeEntry(archive, h, content)
+	})
+	if err != nil {
+		return err
+	}
+	return archive.Close()
+}
 
 // fetchProjectFiles fetches the images of the task's large archives. That may take longer than creating a container.
 func (c *controller) fetchProjectFiles(ctx context.Context, spec *swarm.ContainerSpec) error {

@@ -73,6 +73,11 @@ func (tv *taskVolumes) chooseSeeded(
 		}
 		c := inv.of(key).Shared(version, "")
 		if c == nil {
+			if c, err = tv.keepLeftovers(inv.of(key).Current(), list); err != nil {
+				return err
+			}
+		}
+		if c == nil {
 			if c, err = tv.createSeeded(ctx, inv, m); err != nil {
 				return err
 			}
@@ -93,6 +98,28 @@ func (tv *taskVolumes) chooseSeeded(
 		return tv.copies.take(c, tv.task.Task.ID)
 	})
 	return name, err
+}
+
+// keepLeftovers returns an unchanged copy, which may be nil, if it has untracked files that a new seed could not carry.
+// Only the copy has those, so from now on it counts as changed.
+func (tv *taskVolumes) keepLeftovers(c *seed.Copy, list func() (seed.Files, error)) (*seed.Copy, error) {
+	if c == nil {
+		return nil, nil
+	}
+	record, err := tv.copies.records.Record(c)
+	if err != nil {
+		return nil, err
+	}
+	isUntracked := func(name string) bool { return !record.Files[name].IsTracked() }
+	if !slices.ContainsFunc(record.Files.Names(), isUntracked) {
+		return nil, nil
+	}
+	files, err := list()
+	if err != nil || !checkout.NewMerge(record.Contents(nil), files).KeepsFiles() {
+		return nil, err
+	}
+	c.Changed = true
+	return c, nil
 }
 
 func (tv *taskVolumes) createSeeded(ctx context.Context, inv *inventory, m mount.Mount) (*seed.Copy, error) {
@@ -117,7 +144,7 @@ func (tv *taskVolumes) listSeed(ctx context.Context, files *swarm.SecretReferenc
 		return nil, err
 	}
 	defer archive.Close()
-	list, err := seed.Read(archive, checkout.NeverAdded)
+	list, err := checkout.Read(archive)
 	for name, entry := range list {
 		entry.Modified = 0 // unknown until the file is written
 		list[name] = entry
@@ -145,7 +172,7 @@ func (tv *taskVolumes) update(
 	if err != nil {
 		return err
 	}
-	u := seed.Update{Owner: claim.Owner, Unused: !c.Used, Changed: c.Changed}
+	u := seed.Update{Owner: claim.Owner, Unused: !c.Used, Changed: c.Changed, MountPoints: c.MountPoints}
 	if claim.Overrides(c.Claim) {
 		u.Former = new(c.Claim.Owner)
 	} else if c.Claim.Service != "" {

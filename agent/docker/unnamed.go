@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -188,7 +189,7 @@ func (tv *taskVolumes) listImage(ctx context.Context, at string) (files seed.Fil
 	}
 	archive, _, err := tv.engine.api.CopyFromContainer(ctx, made.ID, at+"/.")
 	if err == nil {
-		files, err = seed.Read(archive, nil)
+		files, err = checkout.Read(archive)
 		archive.Close()
 	} else if cerrdefs.IsNotFound(err) {
 		err = nil

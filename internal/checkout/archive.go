@@ -5,6 +5,9 @@
 // secret. A small archive is the secret's content. A large one is the only file of an image, which nodes copy from each
 // other like any other image. The secret then names that image, and holds the files that must not be in an image
 // (Large).
+//
+// The archive of a writable path is the seed of a volume. It records which of its files git tracks (origin.go), and
+// from that the node and the command decide in the same way what a deploy does to the volume (merge.go, groups.go).
 package checkout
 
 import (
@@ -24,17 +27,9 @@ const (
 	MaxEntries = 200_000
 )
 
-// recordNeverAdded is the PAX record behind NeverAdded.
-const recordNeverAdded = "MESHSWARM.never-added"
-
-// MarkNeverAdded marks an entry for NeverAdded.
-func MarkNeverAdded(h *tar.Header) {
-	h.PAXRecords = map[string]string{recordNeverAdded: "true"}
-}
-
-// NeverAdded reports whether an entry must not be added to a volume that a task has changed. It may be something that
-// the application has written on the developer's machine.
-func NeverAdded(h *tar.Header) bool { return h.PAXRecords[recordNeverAdded] != "" }
+// LabelBoundFiles is on a container that binds small, read-only project paths of a node. It has a digest of each, as
+// TARGET=DIGEST with commas, so that a deploy replaces the tasks after an edit.
+const LabelBoundFiles = "meshswarm-stack.bound-files"
 
 // Large is the content of the secret of a large archive, as JSON.
 type Large struct {
@@ -104,9 +99,7 @@ func plainHeader(read *tar.Header) *tar.Header {
 	case tar.TypeSymlink:
 		h.Linkname = read.Linkname
 	}
-	if NeverAdded(read) {
-		MarkNeverAdded(h)
-	}
+	Mark(h, MarksOf(read))
 	return h
 }
 

@@ -44,6 +44,7 @@ const (
 	PathRuns          = "/meshswarm/runs"
 	PathMoveIngress   = "/meshswarm/ingress/move"
 	PathCompareSecret = "/meshswarm/secrets/{id}/compare"
+	PathSecretFiles   = "/meshswarm/secrets/{id}/files"
 	PathRotateSecret  = "/meshswarm/secrets/{id}/rotate"
 	PathRotateConfig  = "/meshswarm/configs/{id}/rotate"
 

@@ -8,7 +8,7 @@ type NodeCheck struct {
 	Tasks []swarm.TaskSpec `json:"Tasks,omitempty"`
 	// Images are the images whose default users are wanted. None is pulled.
 	Images []string `json:"Images,omitempty"`
-	// Volumes are the seeded volumes whose changed files matter.
+	// Volumes are the volumes of project paths whose changed files matter.
 	Volumes []string `json:"Volumes,omitempty"`
 }
 
@@ -29,6 +29,9 @@ type NodeFindings struct {
 	// ChangedFiles has, for each volume, the files and links that tasks have written, added or deleted. Each has the
 	// SHA-256, in hex, of the content or target that the volume's last seed had there, or "" if that had none.
 	ChangedFiles map[string]map[string]string `json:"ChangedFiles,omitempty"`
+	// Contents has, for each of those volumes that the node has, all that decides what a deploy does to its files. The
+	// format is that of checkout.Contents. Nodes before 0.6 send none.
+	Contents map[string][]byte `json:"Contents,omitempty"`
 	// Socket is the path of the node's socket.
 	Socket string `json:"Socket"`
 }

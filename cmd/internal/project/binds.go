@@ -62,7 +62,7 @@ func (a *adapter) reportRestrictionsOf(s *compose.Service) {
 		})
 	}
 	if len(paths) > 0 && len(left) == 0 {
-		a.Notes = append(a.Notes, fmt.Sprintf("warning: %sservice %s: its tasks wait until one node has all of %s",
+		a.Warnings = append(a.Warnings, fmt.Sprintf("%sservice %s: its tasks wait until one node has all of %s",
 			a.At(s.Key, "volumes"), s.Key, strings.Join(paths, ", ")))
 	}
 }

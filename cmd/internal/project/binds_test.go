@@ -72,7 +72,7 @@ func TestPlanNamesRestrictions(t *testing.T) {
 			if _, err := compose.Load(t.Context(), from); err != nil || refused != nil {
 				t.Fatal(err, refused)
 			}
-			got := strings.Join(report.Notes, "\n")
+			got := strings.Join(report.Warnings, "\n")
 			for _, line := range report.Conversions {
 				got += line.Path + ": " + line.Text + "\n"
 			}

@@ -41,7 +41,7 @@ func (a *adapter) noteCapabilities() {
 		}
 	}
 	if len(parts) > 0 {
-		a.Notes = append(a.Notes, "note: CAP_DAC_OVERRIDE and CAP_FOWNER let a user other than root use a bind mount "+
+		a.Notes = append(a.Notes, "CAP_DAC_OVERRIDE and CAP_FOWNER let a user other than root use a bind mount "+
 			"of the node's account, but also change every file in its container: "+strings.Join(parts, "; ")+
 			". To avoid that, use a named volume, or mount files that everyone can read with :ro")
 	}

@@ -27,8 +27,12 @@ type Conversion struct {
 // Report is the result of Adapt, apart from its changes to the project.
 type Report struct {
 	Conversions []Conversion
-	// Notes begin with "note: " or "warning: ".
-	Notes []string
+	// Notes need to be read only once, and Warnings at every deploy. Neither has a prefix.
+	Notes, Warnings []string
+	// Files says what becomes of the files in existing volumes, and which edits do not arrive. Sent has the read-only
+	// paths, whose changes only the stack's plan knows.
+	Files []FileChanges
+	Sent  []Sent
 	// Uploads have to be sent before the stack's secrets are created.
 	Uploads []Upload
 	// Lacks says what today's defaults would change, for a stack without them. Held says what they leave as it is, and
@@ -46,24 +50,29 @@ type adapter struct {
 	volumes map[string]string
 	// seeded is Swarm.Seeded, extended in the same way.
 	seeded map[string]string
-	// adopted has the plain volumes that become seeded ones in this deploy.
-	adopted []string
-	places  []*place
-	leftOut []compose.Bind
-	errs    []error
+	// adopted has the plain volumes that become seeded ones in this deploy, and may have data. startedEmpty has those
+	// that receive only tracked files.
+	adopted, startedEmpty []string
+	// repositories caches repositoryOf.
+	repositories map[string]*repository
+	places       []*place
+	leftOut      []compose.Bind
+	errs         []error
 }
 
 // Adapt replaces the bind mounts of a project's own paths. Its error lists everything that the swarm could not run.
 // choose is nil if nobody can be asked.
 func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 	a := &adapter{Project: p, swarm: s, choose: choose, volumes: map[string]string{}, seeded: map[string]string{}}
+	a.repositories = map[string]*repository{}
 	maps.Copy(a.volumes, s.Volumes)
 	maps.Copy(a.seeded, s.Seeded)
 	for _, spec := range s.Deployed {
 		for _, m := range command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts {
 			if stands := state.ProjectPath(m); stands != "" {
 				a.volumes[m.Source] = stands
-				a.seeded[m.Source] = m.VolumeOptions.Labels[state.LabelSeeded]
+				// The volume's own label counts, too: the command of 0.4 mounts it without.
+				a.seeded[m.Source] = cmp.Or(m.VolumeOptions.Labels[state.LabelSeeded], a.seeded[m.Source])
 			}
 		}
 	}
@@ -99,12 +108,12 @@ func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 }
 
 func (a *adapter) note(b compose.Bind, format string, args ...any) {
-	a.Notes = append(a.Notes, fmt.Sprintf("note: %sservice %s: ", b.At, b.Service)+fmt.Sprintf(format, args...))
+	a.Notes = append(a.Notes, fmt.Sprintf("%sservice %s: ", b.At, b.Service)+fmt.Sprintf(format, args...))
 }
 
 func (a *adapter) warn(p *place, format string, args ...any) {
-	where := fmt.Sprintf("warning: %sservice %s: %s: ", p.At, p.Service, p.Path)
-	a.Notes = append(a.Notes, where+fmt.Sprintf(format, args...))
+	where := fmt.Sprintf("%sservice %s: %s: ", p.At, p.Service, p.Path)
+	a.Warnings = append(a.Warnings, where+fmt.Sprintf(format, args...))
 }
 
 func (a *adapter) container(b compose.Bind) *swarm.ContainerSpec {
@@ -163,9 +172,10 @@ func (a *adapter) noteUnused() {
 		}
 		isMounted := slices.ContainsFunc(a.places, func(p *place) bool { return p.root == stands })
 		if !isMounted && !a.isPristine(name) {
-			a.Notes = append(a.Notes, fmt.Sprintf("warning: %s%s gets a new%s volume, and no service mounts %s, "+
-				"which has the files of %s; to use those, write that path", a.places[i].At, a.places[i].Path,
-				map[string]string{compose.MountVolume: ", empty"}[a.places[i].kind], name, stands))
+			a.Warnings = append(a.Warnings, fmt.Sprintf("%s%s gets a new%s volume, and no service mounts %s, "+
+				"which has the files of %s. If you have renamed the path, %s", a.places[i].At, a.places[i].Path,
+				map[string]string{compose.MountVolume: ", empty"}[a.places[i].kind], name, stands,
+				a.renameRemedy(a.places[i], name)))
 		}
 	}
 }
@@ -186,11 +196,28 @@ func (a *adapter) checkDeployed(p *place) error {
 	for _, b := range p.binds {
 		if m := a.swarm.deployedMount(a.Service(b.Service), b.Target); state.ProjectPath(m) != "" &&
 			!a.isPristine(m.Source) {
-			return fmt.Errorf("service %s has its data at %s in volume %s, from %s: write that path again; to start "+
-				"without the data, %s", b.Service, b.Target, m.Source, mountedPath(m), remedy)
+			keep := "write that path again"
+			if p.isVolume() && p.root == p.Path && m.VolumeOptions.Subpath == "" {
+				keep = a.renameRemedy(p, m.Source)
+			}
+			return fmt.Errorf("service %s has its data at %s in volume %s, from %s: %s; to start without the data, %s",
+				b.Service, b.Target, m.Source, mountedPath(m), keep, remedy)
 		}
 	}
 	return nil
+}
+
+// renameRemedy says how the data in a volume gets into the new volume of a place.
+func (a *adapter) renameRemedy(p *place, volume string) string {
+	if isFile(p.Source) || a.seeded[volume] == state.SeededFile {
+		return "write the old path again"
+	}
+	remedy := fmt.Sprintf("to take the data along, run `meshswarm stack stop %s` and `meshswarm volume export %s | "+
+		"meshswarm volume import %s` before you deploy", a.Name, volume, a.volumeName(p.root))
+	if a.seeded[volume] != "" && p.kind == compose.MountCopy && p.As == "" {
+		remedy += ", and write " + line(p.Bind, compose.MountCopy)
+	}
+	return remedy
 }
 
 // mountedPath returns the project path that a mount of a project's volume stands for.
@@ -207,6 +234,7 @@ func (a *adapter) convert(p *place) error {
 	if p.kind == compose.MountNode {
 		a.keep(p)
 		a.labelReplaced(p)
+		a.followEdits(p)
 		return nil
 	}
 	a.mountNested(p)
@@ -275,7 +303,10 @@ func (a *adapter) keep(p *place) {
 	}
 	if !a.Machine.Remote {
 		text := "it stays a bind mount, because this command runs on a node"
-		if !a.swarm.Old && (namesFile(p) || !p.writes) {
+		if a.swarm.TodaysDefaults && !p.writes {
+			text += "; to send it to the swarm, so that tasks can run on any node, write " +
+				line(p.Bind, compose.MountSend)
+		} else if !a.swarm.Old && (namesFile(p) || !p.writes) {
 			as := compose.MountSend
 			if p.writes && !a.swarm.Guesses {
 				as = compose.MountCopy
@@ -300,8 +331,9 @@ func (a *adapter) keep(p *place) {
 	if n := a.swarm.nodeWithPath(p.Source); n != nil {
 		why = "node " + n.name() + " has it"
 	}
-	a.Conversions = append(a.Conversions, Conversion{Do: "bind", Path: p.Path, Text: fmt.Sprintf("it stays the path "+
-		"%s of the nodes, because %s; x-mount changes that", source, why)})
+	text := fmt.Sprintf("it stays the path %s of the nodes, because %s; x-mount changes that", source, why)
+	warned := a.warnOfUnused(p, source, why)
+	a.Conversions = append(a.Conversions, Conversion{Do: "bind", Path: p.Path, Text: text, Known: warned})
 }
 
 func (a *adapter) replaceMount(b compose.Bind, change func(*mount.Mount)) {
@@ -340,6 +372,10 @@ func (a *adapter) mountVolume(p *place) {
 		text = "its files are in " + sub + " of volume " + name
 	}
 	a.Conversions = append(a.Conversions, Conversion{Do: "mount", Path: p.Path, Text: text, Known: p.known})
+	if p.missed != "" {
+		a.Files = append(a.Files, FileChanges{Path: p.Path, Warnings: []string{p.missed}})
+		return
+	}
 	if p.root != p.Path || !a.Machine.Remote || !isDirWithFiles(p.Source) {
 		return
 	}

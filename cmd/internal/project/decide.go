@@ -38,6 +38,8 @@ type place struct {
 	root string
 	// former replaces the source and options of a path of the node: it was deployed from another checkout.
 	former *mount.Mount
+	// missed is a warning of files that its plain volume does not receive.
+	missed string
 	// err is why it cannot be deployed.
 	err error
 }
@@ -211,7 +213,7 @@ func (a *adapter) byHistory(p *place) (kind string, _ error) {
 		return p.As, nil
 	case a.swarm.Old, !a.isOwn(p):
 		return compose.MountNode, nil
-	case sent && (a.wasSentPlain(p.Path) || !a.isWritten(p)):
+	case sent && (a.staysPlain(p) || !a.isWritten(p)):
 		p.known = true
 		return compose.MountSend, nil
 	}

@@ -7,8 +7,14 @@
 //	decide.go, contested.go        what x-mount, earlier deploys and the nodes' disks demand for each path
 //	rules.go                       what becomes of a path otherwise
 //	convert.go, names.go           changing the specs; the names of volumes and secrets
-//	send.go, seed.go               the files of read-only paths, and those of volumes, with their conflicts
-//	tree.go, gitignore.go          reading a path's files
+//	defaults.go                    what today's defaults change about a path's earlier form
+//	send.go, seed.go               the files of read-only paths, and those of volumes
+//	tree.go                        reading a path's files
+//	origins.go                     which of them git tracks (git.go) or ignores (gitignore.go)
+//	seed_version.go, versions.go   whether a volume needs a new seed; the versions that the swarm has
+//	leftovers.go                   the untracked files that a new seed takes over from the one before
+//	changes.go                     what a deploy or rollback does to the files, for its plan
+//	bound.go                       edits to paths that stay bind mounts
 //	upload.go                      packing them, into a secret or an image (package checkout)
 //	binds.go                       the nodes to which bind mounts restrict a service
 //	obstacles.go, capabilities.go  what no node could start; what a node grants for a bind mount

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// The .gitignore files are read here, and not by git, so that a project gives the same archive on every machine: with
-// or without git, a repository or the user's own excludes. The syntax follows gitignore(5).
+// The .gitignore files are read here, and not by git, so that they mean the same on every machine: with or without git,
+// a repository or the user's own excludes. The syntax follows gitignore(5).
 
 // ignoreRule is a line of a .gitignore file.
 type ignoreRule struct {
@@ -52,16 +52,25 @@ func parseIgnoreRules(dir, text string) (rules ignoreRules) {
 
 // ignores reports whether git ignores a file in a directory that it does not ignore.
 func (rules ignoreRules) ignores(file string, kind os.FileMode) bool {
+	return rules.pattern(file, kind) != ""
+}
+
+// pattern returns the last part of the pattern by which git ignores such a file, or "" if it does not.
+func (rules ignoreRules) pattern(file string, kind os.FileMode) string {
 	for _, r := range slices.Backward(rules) {
 		rel, err := filepath.Rel(r.dir, file)
 		if err != nil || (r.onlyDirectories && !kind.IsDir()) {
 			continue
 		}
-		if matchParts(r.parts, strings.Split(filepath.ToSlash(rel), "/")) {
-			return !r.negated
+		if !matchParts(r.parts, strings.Split(filepath.ToSlash(rel), "/")) {
+			continue
 		}
+		if r.negated {
+			return ""
+		}
+		return r.parts[len(r.parts)-1]
 	}
-	return false
+	return ""
 }
 
 // matchParts matches the parts of a path. In the pattern, ** stands for any number of them.

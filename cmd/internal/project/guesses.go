@@ -15,7 +15,8 @@ import (
 )
 
 // The nodes of 0.4 cannot start a volume with a checkout's files, so the command has to guess what a mount is for. This
-// file serves only such swarms (Swarm.Guesses), and the services that they have created, which keep their mounts.
+// file serves only such swarms (Swarm.Guesses), and the services that they have created, which keep their mounts
+// until their stack has today's defaults.
 
 // isCode reports whether a mount only serves development: it hides the image's code behind the laptop's.
 func (a *adapter) isCode(b compose.Bind) bool {
@@ -40,10 +41,11 @@ func (a *adapter) isCode(b compose.Bind) bool {
 	if c != nil && state.HasArchiveAt(c, b.Target) {
 		return false // an earlier deploy has sent the files
 	}
-	return slices.ContainsFunc(a.Services, func(o compose.Service) bool {
+	hidesCode := slices.ContainsFunc(a.Services, func(o compose.Service) bool {
 		return o.Build != nil && o.Spec.Labels[compose.LabelImage] == s.Spec.Labels[compose.LabelImage] &&
 			holdsCode(b, o.Build)
 	})
+	return hidesCode && !a.adopts(b.Path, "would be mounted, and keep what tasks write")
 }
 
 // omitCode drops a mount for which isCode is true.

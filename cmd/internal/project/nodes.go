@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/filters"
@@ -36,6 +37,13 @@ type Swarm struct {
 	Guesses bool
 	// TodaysDefaults is set for a stack that has the defaults of 0.6 or later.
 	TodaysDefaults bool
+	// RecordsOrigins is set if the swarm has feature.FileOrigins. Only then are Secrets and Archives set.
+	RecordsOrigins bool
+	// RemovesLeftovers is set if the user wants the untracked files removed that the checkout lacks.
+	RemovesLeftovers bool
+	// Secrets are the stack's, and Archives reads the files in them.
+	Secrets  []swarm.Secret
+	Archives Archives
 	// Deployed are the stack's services, by name.
 	Deployed map[string]swarm.ServiceSpec
 	// Volumes has the names of all volumes, each with its state.LabelProjectPath.
@@ -90,11 +98,12 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project, level 
 	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}, Seeded: map[string]string{}}
 	s.Old = !feature.ProjectFiles.At(level)
 	s.Guesses = !feature.Seeds.At(level)
+	s.RecordsOrigins = feature.FileOrigins.At(level)
 	if s.Old {
 		return s, nil
 	}
-	services, err := manager.ServiceList(ctx,
-		swarm.ServiceListOptions{Filters: filters.NewArgs(filters.Arg("label", compose.LabelStack+"="+p.Name))})
+	ofStack := filters.NewArgs(filters.Arg("label", compose.LabelStack+"="+p.Name))
+	services, err := manager.ServiceList(ctx, swarm.ServiceListOptions{Filters: ofStack})
 	if err != nil {
 		return nil, err
 	}
@@ -113,11 +122,25 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project, level 
 			}
 		}
 	}
-	nodes, err := manager.NodeList(ctx, swarm.NodeListOptions{})
-	if err != nil {
+	if len(p.Binds) > 0 && s.RecordsOrigins {
+		s.Archives = swarmArchives{ctx, api}
+		if s.Secrets, err = manager.SecretList(ctx, swarm.SecretListOptions{Filters: ofStack}); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.askNodes(ctx, manager, s.question(p)); err != nil {
 		return nil, err
 	}
-	check := s.question(p)
+	return s, nil
+}
+
+// askNodes fills in Nodes.
+func (s *Swarm) askNodes(ctx context.Context, manager *client.Client, check state.NodeCheck) error {
+	nodes, err := manager.NodeList(ctx, swarm.NodeListOptions{})
+	if err != nil {
+		return err
+	}
+	api := ownapi.New(manager)
 	s.Nodes = make([]Node, len(nodes))
 	var all errgroup.Group
 	all.SetLimit(askedAtOnce)
@@ -134,9 +157,9 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project, level 
 		})
 	}
 	if err := all.Wait(); err != nil {
-		return nil, err
+		return err
 	}
-	return s, ctx.Err()
+	return ctx.Err()
 }
 
 // question returns what all nodes are asked about a project.
@@ -153,12 +176,32 @@ func (s *Swarm) question(p *compose.Project) (check state.NodeCheck) {
 			check.Paths = append(check.Paths, m.Source)
 		}
 	}
-	check.Volumes = slices.Sorted(maps.Keys(s.Seeded))
+	check.Volumes = slices.AppendSeq(s.seededMounts(), maps.Keys(s.Seeded))
+	for name, stands := range s.Volumes { // a plain volume matters only if the checkout has files for it
+		hasFiles := func(b compose.Bind) bool { return b.Path == stands && isDirWithFiles(b.Source) }
+		if s.RecordsOrigins && strings.HasPrefix(name, p.Name+"_") && slices.ContainsFunc(p.Binds, hasFiles) {
+			check.Volumes = append(check.Volumes, name)
+		}
+	}
+	slices.Sort(check.Volumes)
+	check.Volumes = slices.Compact(check.Volumes)
 	slices.Sort(check.Paths)
 	check.Paths = slices.Compact(check.Paths)
 	slices.Sort(check.Images)
 	check.Images = slices.Compact(check.Images)
 	return check
+}
+
+// seededMounts returns the volumes to which deployed services give a seed. One that started empty lacks the label.
+func (s *Swarm) seededMounts() (volumes []string) {
+	for _, spec := range s.Deployed {
+		for _, m := range command.ValueOf(spec.TaskTemplate.ContainerSpec).Mounts {
+			if state.IsSeeded(m) && !slices.Contains(volumes, m.Source) {
+				volumes = append(volumes, m.Source)
+			}
+		}
+	}
+	return volumes
 }
 
 // deployedMount returns what the deployed service mounts at a target; it is zero if there is nothing.

@@ -41,7 +41,7 @@ func (a *adapter) reportObstacles() {
 			found[j] = slices.DeleteFunc(found[j], func(o state.Obstacle) bool {
 				if o.Kind == state.LacksUlimit && !has(told, o) {
 					told = append(told, o)
-					a.Notes = append(a.Notes, fmt.Sprintf("warning: %sservice %s: node %s lowers this ulimit to its "+
+					a.Warnings = append(a.Warnings, fmt.Sprintf("%sservice %s: node %s lowers this ulimit to its "+
 						"own: write `%s: %d`, or raise the limit on the node",
 						a.At(s.Key, "ulimits."+o.Name, "ulimits"), s.Key, n.name(), o.Name, o.Most))
 				}
@@ -69,7 +69,7 @@ func (a *adapter) reportObstacles() {
 				if hopeless && a.wantsTasks(s) && !has(n.Tasks[2*i+1], o) {
 					a.errs = append(a.errs, errors.New(text))
 				} else {
-					a.Notes = append(a.Notes, "warning: "+text)
+					a.Warnings = append(a.Warnings, text)
 				}
 			}
 		}

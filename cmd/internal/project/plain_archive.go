@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -40,7 +41,9 @@ func (a *adapter) sendPlain(p *place) error {
 	name := a.secretName(p.Path)
 	a.addSecret(name, p.Path, packed.data.Bytes())
 	a.mountArchive(p, name, plainOwner)
-	text := "it is sent as secret " + name + ", and is read-only"
+	files, _ := checkout.Read(bytes.NewReader(packed.data.Bytes())) // it has just been written
+	a.Sent = append(a.Sent, Sent{Path: p.Path, Secret: name, files: files})
+	text := "it is sent to the swarm, and is read-only"
 	if p.writes && p.As == "" && !a.swarm.Guesses {
 		text += "; if a service writes there, write " + line(p.Bind, compose.MountCopy)
 	} else if p.writes && p.As == "" && isDir(p.Source) {

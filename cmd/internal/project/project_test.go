@@ -37,6 +37,8 @@ type deploy struct {
 	choose       Chooser
 	onNode, down bool
 	old, guesses bool
+	// origins is a swarm of level 6, and today a stack with its defaults.
+	origins, today bool
 	// changed are the files that tasks have changed, as VOLUME/NAME=CONTENT, with the content of the last seed, if any.
 	changed string
 	system  string
@@ -72,7 +74,8 @@ func writeCheckout(t *testing.T, files string) string {
 }
 
 func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
-	s := &Swarm{Old: d.old, Guesses: d.old || d.guesses,
+	s := &Swarm{Old: d.old, Guesses: d.old || d.guesses, RecordsOrigins: d.origins, TodaysDefaults: d.today,
+		Archives: &site{},
 		Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}}
 	for _, one := range cmp.Or(deployed, &compose.Stack{}).Services {
 		s.Deployed[one.Spec.Name] = one.Spec
@@ -136,6 +139,15 @@ func (d deploy) run(t *testing.T, deployed *compose.Stack) (*compose.Stack, stri
 		Adapt:   func(p *compose.Project) { report, refused = Adapt(p, d.swarm(p, deployed), d.choose) },
 	})
 	lines := report.Notes
+	for _, f := range report.Files {
+		report.Warnings = append(report.Warnings, f.Warnings...)
+	}
+	for _, warning := range report.Warnings {
+		lines = append(lines, "warning: "+warning)
+	}
+	for _, text := range report.Lacks {
+		lines = append(lines, "lacks: "+text)
+	}
 	for _, c := range report.Conversions {
 		if (d.onNode && c.Do == "bind") || !d.guesses {
 			lines = append(lines, c.Path+": "+c.Text)
@@ -217,7 +229,7 @@ func entries(t *testing.T, data []byte) string {
 		} else if h.Typeflag == tar.TypeSymlink {
 			h.Name += "->" + h.Linkname
 		}
-		if checkout.NeverAdded(h) {
+		if checkout.MarksOf(h).NeverAdded {
 			h.Name += "?"
 		}
 		names = append(names, h.Name)

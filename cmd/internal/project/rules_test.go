@@ -78,7 +78,7 @@ var rules = map[string]adaptation{
 	"conflicts": {before: uploads,
 		now: deploy{files: "up/edited=2 up/same=1 up/both=x up/.gitignore=log up/log=x", services: uploads.services,
 			changed: "s_up/edited=1 s_up/same=1 s_up/removed=1 s_up/both s_up/upload s_up/log"},
-		want: []string{"have changed both, edited, removed; volume s_up keeps"}},
+		want: []string{"have changed ./up/both, ./up/edited, ./up/removed, so", "cp ./up/both s_a:/up/both"}},
 
 	"adding :ro": {before: uploads, now: deploy{files: "up/a=x", services: a("'./up:/up:ro'")},
 		want: []string{"a: [./ a]@/up;"}},
@@ -90,8 +90,9 @@ var rules = map[string]adaptation{
 	"renaming a path": {before: uploads, now: deploy{files: "new/a=x", services: a("'./new:/up'")},
 		want: []string{"a: s_new[./ a]@/up;", "!warning"}},
 	"renaming it after a write": {before: uploads,
-		now:  deploy{files: "new/a=x", changed: "s_up/new", services: a("'./new:/up'")},
-		want: []string{"error:", "has its data at /up in volume s_up, from ./up"}},
+		now: deploy{files: "new/a=x", changed: "s_up/new", services: a("'./new:/up'")},
+		want: []string{"error:", "has its data at /up in volume s_up, from ./up",
+			"volume export s_up | meshswarm volume import s_new"}},
 	"what 0.4 has sent stays read-only": {before: deploy{guesses: true, files: "up/a!=x", services: uploads.services},
 		now:  deploy{files: "up/a!=y", services: uploads.services},
 		want: []string{"a: [./ a]@/up;", "x-mount: copy"}},
@@ -146,8 +147,11 @@ func TestRules(t *testing.T) {
 	}
 }
 
+func emptyProject() *compose.Project { return &compose.Project{Stack: &compose.Stack{}} }
+
 func readTree(dir string) (*tree, error) {
-	t := &tree{isHidden: func(string) bool { return false }}
+	t := (&adapter{Project: emptyProject()}).newTree()
+	t.isHidden = func(string) bool { return false }
 	return t, t.read(dir, dir, ".")
 }
 
@@ -167,7 +171,7 @@ func TestImageOfFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a := &adapter{Project: &compose.Project{Stack: &compose.Stack{}}}
+		a := &adapter{Project: emptyProject()}
 		if err := a.pack("s", ".", files); err != nil {
 			t.Fatal(err)
 		}

@@ -4,7 +4,6 @@ import (
 	"archive/tar"
 	"errors"
 	"fmt"
-	"maps"
 	"path"
 	"path/filepath"
 	"slices"
@@ -17,9 +16,6 @@ import (
 	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
-
-// maxListed is how many files a note names.
-const maxListed = 20
 
 // mountCopy replaces the bind mounts of a place by its seeded volume, and adds the line for the plan.
 func (a *adapter) mountCopy(p *place) {
@@ -54,6 +50,7 @@ func (a *adapter) isSourceTree(dir string) bool {
 // volumeUse is a mount of a volume.
 type volumeUse struct {
 	mount.Mount
+	service   string
 	container *swarm.ContainerSpec
 	// inner has the names in the volume that the container's other mounts cover.
 	inner []string
@@ -73,7 +70,7 @@ func (a *adapter) usesOf(volume string) (uses []volumeUse) {
 			if m.Source != volume || !state.IsSeeded(m) {
 				continue
 			}
-			use := volumeUse{Mount: m, container: c}
+			use := volumeUse{Mount: m, service: s.Spec.Name, container: c}
 			for _, target := range mountTargets(c) {
 				if name, isBelow := below(path.Clean(m.Target), target); isBelow {
 					use.inner = append(use.inner, path.Join(m.VolumeOptions.Subpath, name))
@@ -122,7 +119,12 @@ func (a *adapter) addSeed(p *place, uses []volumeUse) (secret string, _ error) {
 	if wasFile := a.seeded[volume] == state.SeededFile; exists && p.root == p.Path && wasFile != isFile(source) {
 		return "", fmt.Errorf("%w: choose another name, or remove the stack and volume %s", errOtherType, volume)
 	}
-	t, err := a.readSeed(p, source, uses)
+	s := &succession{source: source}
+	o, err := a.originsFor(p, s)
+	if err != nil {
+		return "", err
+	}
+	t, err := a.readSeed(p, source, uses, o)
 	if err != nil {
 		return "", err
 	}
@@ -135,18 +137,52 @@ func (a *adapter) addSeed(p *place, uses []volumeUse) (secret string, _ error) {
 		}
 	}
 	if len(t.data) > 0 {
-		a.note(p.Bind, "%s: this machine's databases are not sent: %s", p.root, list(t.data))
+		a.note(p.Bind, "%s: this machine's databases are not sent: %s", p.root, List(t.data))
 	}
 	if len(t.unreadable) > 0 {
-		a.warn(p, "what cannot be read is not sent: %s", list(t.unreadable))
+		a.warn(p, "what cannot be read is not sent: %s", List(t.unreadable))
 	}
 	a.noteScript(p, t.script)
-	a.noteConflicts(p, t)
+	if o != nil {
+		s.tree = t
+		return a.succeed(p, s, uses)
+	}
+	t.requireMounts(uses)
+	a.addChanges(p, t, checkout.Changes{Conflicts: a.olderConflicts(p, t)}, uses)
 	secret = a.seedName(p.root)
 	if err := a.pack(secret, p.root, t); err != nil {
 		return "", err
 	}
 	return secret, nil
+}
+
+// originsFor reads the past of a place's volume into s, and returns what finds the origins of its files. That is nil
+// for a swarm that records none.
+func (a *adapter) originsFor(p *place, s *succession) (_ *origins, err error) {
+	if !a.swarm.RecordsOrigins {
+		return nil, nil
+	}
+	volume := a.volumeName(p.root)
+	if _, exists := a.volumes[volume]; exists {
+		if s.last, err = a.lastVersion(a.seedName(p.root)); err != nil {
+			return nil, err
+		}
+		s.have, s.holder = a.swarm.contentsOf(volume, s.last.files)
+	}
+	o := &origins{before: s.last.files}
+	if o.before == nil {
+		o.before = s.have.Sent
+	}
+	if isDir(s.source) {
+		o.repository = a.repositoryOf(s.source)
+	}
+	wantsAll := slices.ContainsFunc(a.places, func(q *place) bool {
+		return q.Path == p.root && q.As == compose.MountCopy
+	})
+	startedEmpty := o.before[checkout.Top].Terms.TrackedOnly || slices.Contains(a.startedEmpty, volume)
+	o.trackedOnly = startedEmpty && !wantsAll
+	o.doubtsNew = o.trackedOnly && !a.isEmpty(volume)
+	return o, nil
 }
 
 var errOtherType = errors.New("it has changed between a file and a directory")
@@ -162,18 +198,17 @@ func (a *adapter) keepSeed(p *place) (secret string, _ error) {
 	if deployed == nil {
 		return "", nil
 	}
-	spec := swarm.SecretSpec{Annotations: swarm.Annotations{Name: deployed.SecretName}}
-	a.Secrets = append(a.Secrets, compose.Secret{Key: p.root, External: true, Spec: spec})
+	a.keepSecret(p, deployed.SecretName)
 	return deployed.SecretName, nil
 }
 
 // readSeed reads the files of a volume. It leaves out what no mount shows, such as node_modules.
-func (a *adapter) readSeed(p *place, source string, uses []volumeUse) (*tree, error) {
+func (a *adapter) readSeed(p *place, source string, uses []volumeUse, o *origins) (*tree, error) {
 	if err := a.checkSource(p, source); err != nil {
 		return nil, err
 	}
 	t := a.newTree()
-	t.isSeed = true
+	t.isSeed, t.origins = true, o
 	t.isHidden = func(name string) bool {
 		covers := func(u volumeUse) bool { return slices.Contains(u.inner, name) }
 		shows := func(u volumeUse) bool { return u.sees(name) && !covers(u) }
@@ -183,10 +218,15 @@ func (a *adapter) readSeed(p *place, source string, uses []volumeUse) (*tree, er
 	if isFile(source) {
 		name = path.Base(p.root)
 		t.require(".")
+		if o != nil {
+			t.setTerms(checkout.Terms{})
+		}
 	}
-	if err := t.read(a.Dir, source, name); err != nil {
-		return nil, err
-	}
+	return t, t.read(a.Dir, source, name)
+}
+
+// requireMounts makes sure that a volume gets what is mounted from it or on it.
+func (t *tree) requireMounts(uses []volumeUse) {
 	for _, use := range uses {
 		subpath := path.Clean(use.VolumeOptions.Subpath)
 		if state.IsSeededFile(use.Mount) {
@@ -205,47 +245,14 @@ func (a *adapter) readSeed(p *place, source string, uses []volumeUse) (*tree, er
 			}
 		}
 	}
-	return t, nil
 }
 
 // requireFile makes sure that a volume gets a file, because it is mounted. A file that the tree lacks is added empty.
 func (t *tree) requireFile(name string) {
 	t.require(path.Dir(name))
 	if i := slices.IndexFunc(t.entries, func(e entry) bool { return e.Name == name }); i >= 0 {
-		t.entries[i].PAXRecords = nil
+		t.markMounted(&t.entries[i])
 	} else {
 		t.addEmptyFile(entry{Header: tar.Header{Name: name, Mode: 0o644}})
 	}
-}
-
-// noteConflicts names the files that both a task and the checkout have changed since the volume's last seed.
-func (a *adapter) noteConflicts(p *place, t *tree) {
-	local := make(map[string]entry, len(t.entries))
-	for _, e := range t.entries {
-		local[e.Name] = e
-	}
-	volume := a.volumeName(p.root)
-	conflicts := map[string]bool{}
-	for _, n := range a.swarm.Nodes {
-		for name, seeded := range n.ChangedFiles[volume] {
-			e := local[name]
-			neverSent := seeded == "" && checkout.NeverAdded(&e.Header)
-			isLocalData := t.isLeftOut(name) || neverSent
-			if e.hash != seeded && !isLocalData {
-				conflicts[name] = true
-			}
-		}
-	}
-	if len(conflicts) > 0 {
-		a.warn(p, "both a task and your checkout have changed %s; volume %s keeps the task's version, and "+
-			"`meshswarm cp` replaces it with yours", list(slices.Sorted(maps.Keys(conflicts))), volume)
-	}
-}
-
-// list names some files in a note.
-func list(names []string) string {
-	if len(names) > maxListed {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListed], ", "), len(names)-maxListed)
-	}
-	return strings.Join(names, ", ")
 }

@@ -13,12 +13,13 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // send packs the files of a place, and replaces its bind mounts by a read-only mount of those files.
 func (a *adapter) send(p *place) error {
-	if a.swarm.Guesses || a.wasSentPlain(p.Path) {
+	if a.swarm.Guesses || a.staysPlain(p) {
 		err := a.sendPlain(p)
 		isOutgrown := errors.Is(err, errTooLarge) || errors.Is(err, errLink)
 		if a.swarm.Guesses || !isOutgrown {
@@ -47,14 +48,15 @@ func (a *adapter) send(p *place) error {
 		return a.withRemedy(p, err)
 	}
 	a.mountArchive(p, name, "")
-	text := "it is sent as secret " + name + ", and is read-only"
+	a.Sent = append(a.Sent, Sent{Path: p.Path, Secret: name, files: t.files()})
+	text := "it is sent to the swarm, and is read-only"
 	a.Conversions = append(a.Conversions, Conversion{Do: "send", Path: p.Path, Text: text, Known: p.known})
 	a.noteScript(p, t.script)
 	return nil
 }
 
 func (a *adapter) newTree() *tree {
-	t := &tree{machine: a.Machine}
+	t := &tree{machine: a.Machine, maxSize: checkout.MaxSize, maxEntries: checkout.MaxEntries}
 	for _, file := range a.SecretFiles {
 		if absolute, err := filepath.Abs(file); err == nil {
 			t.secretFiles = append(t.secretFiles, absolute)
@@ -91,6 +93,8 @@ var errGit = errors.New("would send the project's .git")
 // withRemedy adds the remedy to an error of reading or packing a place.
 func (a *adapter) withRemedy(p *place, err error) error {
 	switch {
+	case errors.Is(err, errDeployedFiles):
+		return err
 	case errors.Is(err, errLink):
 		return fmt.Errorf("%w: mount its target instead", err)
 	case isMissing(p.Source) && p.known:

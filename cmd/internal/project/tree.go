@@ -46,6 +46,9 @@ type entry struct {
 	hash string
 	// isSecret is set for an env file or a private key.
 	isSecret bool
+	// isCarried is set for a leftover. It has no local file, and gets its content from the swarm.
+	isCarried bool
+	content   []byte
 }
 
 // tree is what is sent of a path. The same files give the same entries on all machines.
@@ -57,6 +60,11 @@ type tree struct {
 	isHidden func(name string) bool
 	// isSeed is set for the files of a volume. Those never include a program's data.
 	isSeed bool
+	// origins is nil unless it is a seed for a swarm that records them.
+	origins *origins
+	// maxSize and maxEntries limit what is read.
+	maxSize    int64
+	maxEntries int
 
 	entries []entry
 	size    int64
@@ -106,7 +114,10 @@ func (t *tree) read(project, source, name string) error {
 	}
 	var at position
 	if t.isSeed && info.IsDir() {
-		at.rules, at.ignored = ignoreRulesAbove(project, source)
+		var ignored bool
+		if at.rules, ignored = ignoreRulesAbove(project, source); ignored {
+			at.group = "./*"
+		}
 	}
 	at.file, at.name = source, name
 	return t.add(at, info)
@@ -116,16 +127,22 @@ func (t *tree) read(project, source, name string) error {
 type position struct {
 	file, name string
 	rules      ignoreRules
-	ignored    bool
+	// group is the checkout.Marks.Group of an entry that git ignores.
+	group string
 }
 
 func (t *tree) add(at position, info fs.FileInfo) (err error) {
 	e := entry{Header: tar.Header{Name: at.name, Mode: t.mode(info.Mode())}}
-	isInSeed := t.isSeed && at.name != "."
-	if isInSeed && (at.ignored || looksLikeDatabase(at.file)) {
-		checkout.MarkNeverAdded(&e.Header)
+	if t.origins != nil {
+		marks := t.origins.of(at, info.Mode())
+		if t.origins.leavesOut(at, info.Mode(), marks.Origin) {
+			return nil
+		}
+		checkout.Mark(&e.Header, marks)
+	} else if t.isSeed && at.name != "." {
+		checkout.Mark(&e.Header, checkout.Marks{NeverAdded: at.group != "" || looksLikeDatabase(at.file)})
 	}
-	if len(t.entries) >= checkout.MaxEntries {
+	if len(t.entries) >= t.maxEntries {
 		return errHuge
 	}
 	hidden := at.name != "." && t.isHidden(at.name)
@@ -195,12 +212,26 @@ func (t *tree) addDirectory(at position) error {
 		}
 		next := position{file: filepath.Join(at.file, child.Name()), name: path.Join(at.name, child.Name())}
 		next.rules = at.rules
-		next.ignored = at.ignored || at.rules.ignores(next.file, info.Mode())
+		next.group = t.groupOf(at, next, info.Mode())
 		if err := t.add(next, info); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// groupOf returns the group of an entry in a directory.
+func (t *tree) groupOf(dir, at position, kind fs.FileMode) string {
+	if dir.group != "" {
+		return dir.group
+	}
+	if pattern := at.rules.pattern(at.file, kind); pattern != "" {
+		return dir.name + "/" + pattern
+	}
+	if t.origins != nil {
+		return t.origins.groupBefore(at)
+	}
+	return ""
 }
 
 func (t *tree) addLink(e entry, file string) error {
@@ -221,7 +252,7 @@ func (t *tree) addEmptyFile(e entry) {
 }
 
 func (t *tree) addFile(e entry, file string, info fs.FileInfo) error {
-	if t.size+info.Size() > checkout.MaxSize {
+	if t.size+info.Size() > t.maxSize {
 		return errHuge
 	}
 	f, err := os.Open(file)
@@ -243,10 +274,7 @@ func (t *tree) addFile(e entry, file string, info fs.FileInfo) error {
 	e.Size = int64(len(head)) + rest
 	e.file = file
 	e.hash = fmt.Sprintf("%x", hash.Sum(nil))
-	hasPrivateKey := bytes.Contains(head, []byte("PRIVATE KEY")) && privateKey.Match(head)
-	looksSecret := hasPrivateKey || secretFile.MatchString(filepath.Base(file))
-	isSmall := rest == 0
-	e.isSecret = (looksSecret && isSmall) || slices.Contains(t.secretFiles, file)
+	e.isSecret = t.isSecret(file, head, e.Size)
 	if t.machine.System == "windows" && t.machine.Executable(info.Mode(), head) {
 		e.Mode = 0o755
 	}
@@ -256,6 +284,33 @@ func (t *tree) addFile(e entry, file string, info fs.FileInfo) error {
 	t.size += e.Size
 	t.entries = append(t.entries, e)
 	return nil
+}
+
+// isSecret reports whether a file of a size, which begins with head, is an env file or a private key.
+func (t *tree) isSecret(file string, head []byte, size int64) bool {
+	if size > headSize {
+		return slices.Contains(t.secretFiles, file)
+	}
+	hasPrivateKey := bytes.Contains(head, []byte("PRIVATE KEY")) && privateKey.Match(head)
+	return hasPrivateKey || secretFile.MatchString(filepath.Base(file)) || slices.Contains(t.secretFiles, file)
+}
+
+// files lists the tree as a node would.
+func (t *tree) files() checkout.Files {
+	files := make(checkout.Files, len(t.entries))
+	for _, e := range t.entries {
+		listed := checkout.EntryOf(&e.Header)
+		listed.Hash, listed.Modified = e.hash, 0
+		files.Add(e.Name, listed)
+	}
+	return files
+}
+
+// markMounted has a volume get an entry even if git ignores it.
+func (t *tree) markMounted(e *entry) {
+	marks := checkout.MarksOf(&e.Header)
+	marks.NeverAdded, marks.Mounted = false, marks.Origin == checkout.Ignored || e.isCarried
+	checkout.Mark(&e.Header, marks)
 }
 
 // require makes sure that a volume gets an entry, because something is mounted from it or on it. A missing entry
@@ -269,7 +324,7 @@ func (t *tree) require(name string) {
 	parentIsDir := parent >= 0 && t.entries[parent].Typeflag == tar.TypeDir
 	switch {
 	case i >= 0 && t.entries[i].Typeflag == tar.TypeDir:
-		t.entries[i].PAXRecords = nil
+		t.markMounted(&t.entries[i])
 	case i < 0 && (name == "." || parentIsDir):
 		t.entries = append(t.entries, entry{Header: tar.Header{Typeflag: tar.TypeDir, Name: name, Mode: 0o755}})
 	}

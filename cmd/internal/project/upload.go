@@ -97,6 +97,10 @@ func writeArchive(w io.Writer, entries []entry, content func(entry, io.Writer) e
 
 // copyTo writes the content that a file had when its tree was read.
 func (e entry) copyTo(w io.Writer) error {
+	if e.isCarried {
+		_, err := w.Write(e.content)
+		return err
+	}
 	f, err := os.Open(e.file)
 	if err != nil {
 		return err
@@ -213,8 +217,11 @@ func (u Upload) image(swarmID string) (checkout.Image, error) {
 	fmt.Fprintln(hashed, swarmID)
 	var size byteCounter
 	for _, e := range u.entries {
-		fmt.Fprintf(hashed, "%q %c %o %q %s %t\n", e.Name, e.Typeflag, e.Mode, e.Linkname, e.hash,
-			checkout.NeverAdded(&e.Header))
+		marks := checkout.MarksOf(&e.Header)
+		fmt.Fprintf(hashed, "%q %c %o %q %s %t\n", e.Name, e.Typeflag, e.Mode, e.Linkname, e.hash, marks.NeverAdded)
+		if !marks.NeverAdded && len(e.PAXRecords) > 0 { // the images of 0.5 keep their names
+			fmt.Fprintf(hashed, "%q\n", e.PAXRecords)
+		}
 	}
 	err := writeArchive(&size, u.entries, func(e entry, w io.Writer) error {
 		_, err := io.CopyN(w, anyBytes{}, e.Size)

@@ -153,7 +153,7 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	for _, loss := range plan.losses() {
 		p.Warn([]string{"warning: this deploy removes " + loss.what + "; to keep it, " + loss.remedy})
 	}
-	plan.printFiles()
+	plan.printFiles(ctx)
 	if o.DryRun {
 		plan.printSteps()
 		plan.printSummary()

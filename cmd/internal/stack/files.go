@@ -9,18 +9,27 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
+	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
 // projectFiles is what a command knows about the files that a project's services mount.
 type projectFiles struct {
 	// paths is what has become of the project's paths, once the Compose files are read.
 	paths project.Report
+	// removeLeftovers is --remove-leftovers.
+	removeLeftovers bool
+	// missedEdits are the warnings that are repeated at the end.
+	missedEdits []string
 }
 
 // fileFlags returns the flags of deploy that are about the project's files.
-func (f *projectFiles) fileFlags() []cli.Flag { return nil }
+func (f *projectFiles) fileFlags() []cli.Flag {
+	return []cli.Flag{flags.Bool(&f.removeLeftovers, "remove-leftovers",
+		"Remove the untracked files that earlier deploys have sent, and this checkout lacks")}
+}
 
 // adaptPaths asks the swarm about the project's paths, and replaces their mounts. obstacles lists what the nodes could
 // not run, and unreached is why the swarm could not be asked.
@@ -30,6 +39,10 @@ func (o *Options) adaptPaths(ctx context.Context, node *client.Client, choose pr
 	if unreached != nil {
 		return nil, unreached
 	}
+	if o.removeLeftovers && !found.RecordsOrigins {
+		return nil, feature.FileOrigins.RefusalOf("--remove-leftovers")
+	}
+	found.RemovesLeftovers = o.removeLeftovers
 	found.TodaysDefaults = o.hasTodaysPaths()
 	o.paths, obstacles = project.Adapt(o.files, found, choose)
 	return obstacles, nil
@@ -38,7 +51,10 @@ func (o *Options) adaptPaths(ctx context.Context, node *client.Client, choose pr
 // explainPaths prints what becomes of the project's paths. invalid is the error in the Compose files, if they have one.
 func (o *Options) explainPaths(p *command.Program, invalid, obstacles error) {
 	for _, note := range o.paths.Notes {
-		fmt.Fprintln(p.Err, output.OneLine(note))
+		o.note(p, "%s", note)
+	}
+	for _, warning := range o.paths.Warnings {
+		fmt.Fprintln(p.Err, "warning:", output.OneLine(warning))
 	}
 	for _, c := range o.paths.Conversions {
 		if o.DryRun && invalid == nil && obstacles == nil {
@@ -48,12 +64,6 @@ func (o *Options) explainPaths(p *command.Program, invalid, obstacles error) {
 		}
 	}
 }
-
-// printFiles lists the files that a deploy or rollback changes, before it changes anything.
-func (plan *stackPlan) printFiles() {}
-
-// warnOfFiles ends the output of a deploy with the edits that have not arrived.
-func (plan *stackPlan) warnOfFiles() {}
 
 // uploadFiles gives the swarm the project's files that are too large for secrets.
 func uploadFiles(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {

@@ -138,7 +138,7 @@ func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 	if err := plan.checkByManagers(ctx); err != nil {
 		return err
 	}
-	plan.printFiles()
+	plan.printFiles(ctx)
 	plan.printSteps()
 	plan.noteSnapshots(ctx)
 	var risks []string

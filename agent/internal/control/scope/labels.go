@@ -16,7 +16,7 @@ import (
 var (
 	containerLabels = []string{
 		state.LabelRuntime, state.LabelOwner, state.LabelPreStart, state.LabelPostStart, state.LabelPreStop,
-		state.LabelSecretEnv, state.LabelSwap, state.LabelSwappiness,
+		state.LabelSecretEnv, state.LabelSwap, state.LabelSwappiness, checkout.LabelBoundFiles,
 	}
 	serviceLabels = slices.Concat(containerLabels, []string{
 		state.LabelUpdateOrder, state.LabelProbe, state.LabelUpdateTimeout, state.LabelRebalance,

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/meshswarm/meshswarm/internal/checkout"
 )
 
 // Comparison finds what tasks have changed in a volume. A change of owner, mode or time does not count.
@@ -23,6 +25,13 @@ type Comparison struct {
 	Thorough bool
 	// Limit ends the search after that many changes. It must be positive.
 	Limit int
+	// PerDirectory, if positive, skips what tasks have added to a directory after that many entries, so that one
+	// directory with uploads does not use up Limit. It has no effect on an archive.
+	PerDirectory int
+	// Offered has files that are not subject to PerDirectory, and are hashed if they have the size that it gives.
+	Offered Files
+	// Found, unless it is nil, receives the entry of each change, as in checkout.Contents.Changed.
+	Found Files
 }
 
 // errEnough ends a search at its limit.
@@ -43,7 +52,7 @@ func (c Comparison) InDirectory(dir string) ([]string, error) {
 	}
 	defer root.Close()
 	s := &search{Comparison: c, seen: map[string]bool{}}
-	return s.finish(s.walk(root, top))
+	return s.finish(s.walk(root, top, new(int)))
 }
 
 // InArchive is InDirectory for a tar archive of the directory.
@@ -52,13 +61,26 @@ func (c Comparison) InArchive(archive io.Reader) ([]string, error) {
 	return s.finish(s.read(tar.NewReader(archive)))
 }
 
-func (s *search) walk(root *os.Root, dir string) error {
+// walk searches a directory. added counts for PerDirectory. All levels below a task's directory share it.
+func (s *search) walk(root *os.Root, dir string, added *int) error {
 	entries, err := readDirectory(root, dir)
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) && dir != top { // a running task has removed it
+		return nil
+	} else if err != nil {
 		return err
 	}
 	for _, child := range entries {
 		name := path.Join(dir, child.Name())
+		below := new(int)
+		if s.Seeded[name].Kind == "" && s.Offered[name].Kind == "" {
+			*added++
+			if s.PerDirectory > 0 && *added > s.PerDirectory {
+				continue
+			}
+			if s.Seeded[dir].Kind == "" && dir != top {
+				below = added
+			}
+		}
 		found, err := stat(root, name)
 		if err != nil {
 			return err
@@ -67,7 +89,7 @@ func (s *search) walk(root *os.Root, dir string) error {
 			return err
 		}
 		if found.Kind == Directory {
-			if err := s.walk(root, name); err != nil {
+			if err := s.walk(root, name, below); err != nil {
 				return err
 			}
 		}
@@ -83,12 +105,12 @@ func (s *search) read(r *tar.Reader) error {
 		} else if err != nil {
 			return err
 		}
-		found, hashOf := entryOfHeader(h), func() (string, error) { return hash(r) }
+		found, hashOf := checkout.EntryOf(h), func() (string, error) { return checkout.Hash(r) }
 		if h.Typeflag == tar.TypeLink { // if its first name has other content, that is a change already
-			first := s.Seeded[cleanName(h.Linkname)]
+			first := s.Seeded[checkout.CleanName(h.Linkname)]
 			found, hashOf = Entry{Kind: File, Size: first.Size}, func() (string, error) { return first.Hash, nil }
 		}
-		if err := s.visit(cleanName(h.Name), found, hashOf); err != nil {
+		if err := s.visit(checkout.CleanName(h.Name), found, hashOf); err != nil {
 			return err
 		}
 	}
@@ -104,18 +126,19 @@ func (s *search) visit(name string, found Entry, hashOf func() (string, error)) 
 	if !wasSeeded && s.isMountPoint(name, found) {
 		return nil
 	}
-	if found.Kind == File && seeded.Kind == File && found.Size == seeded.Size {
-		if !s.Thorough && found.Modified == seeded.Modified {
-			return nil
-		}
+	mayBe := func(e Entry) bool { return found.Kind == File && e.Kind == File && found.Size == e.Size }
+	if mayBe(seeded) && !s.Thorough && found.Modified == seeded.Modified {
+		return nil
+	}
+	if mayBe(seeded) || mayBe(s.Offered[name]) {
 		if found.Hash, err = hashOf(); err != nil {
 			return err
 		}
 	}
-	if found.sameContent(seeded) {
+	if found.SameContent(seeded) {
 		return nil
 	}
-	return s.add(name)
+	return s.add(name, found)
 }
 
 func (s *search) isMountPoint(name string, found Entry) bool {
@@ -127,7 +150,10 @@ func (s *search) isMountPoint(name string, found Entry) bool {
 	})
 }
 
-func (s *search) add(name string) error {
+func (s *search) add(name string, found Entry) error {
+	if s.Found != nil {
+		s.Found[name] = found
+	}
 	s.changed = append(s.changed, name)
 	if len(s.changed) >= s.Limit {
 		return errEnough
@@ -137,9 +163,9 @@ func (s *search) add(name string) error {
 
 // finish adds the removed paths to a search that has ended with err.
 func (s *search) finish(err error) ([]string, error) {
-	for _, name := range s.Seeded.names() {
+	for _, name := range s.Seeded.Names() {
 		if err == nil && !s.seen[name] {
-			err = s.add(name)
+			err = s.add(name, Entry{})
 		}
 	}
 	if err != nil && !errors.Is(err, errEnough) {
@@ -173,7 +199,7 @@ func stat(root *os.Root, name string) (Entry, error) {
 		return Entry{Kind: File, Size: info.Size(), Modified: info.ModTime().Unix(), Mode: info.Mode().Perm()}, nil
 	case info.Mode()&fs.ModeSymlink != 0:
 		target, err := root.Readlink(name)
-		return linkTo(target), err
+		return checkout.LinkTo(target), err
 	}
 	return Entry{}, nil
 }
@@ -191,5 +217,5 @@ func hashFile(root *os.Root, name string) (string, error) {
 	if !info.Mode().IsRegular() {
 		return "", fmt.Errorf("%s is no longer a file", name)
 	}
-	return hash(f)
+	return checkout.Hash(f)
 }

@@ -8,9 +8,10 @@
 //
 // This package calls no engine; agent/docker does that, and locks a volume while it works on its copies.
 //
-//	files.go     the list of a seed's files
+//	files.go     the list of a seed's files, which package checkout defines
 //	changes.go   what tasks have changed
 //	update.go    merging a seed into a volume; write.go: replacing one entry atomically
+//	contents.go  what a merge has to know of a volume
 //	stamp.go     how a seed's files are recognized in a volume that comes without a record
 //	helper.go    the process that does so, with the rights of the containers' root
 //	copies.go    which copy a task gets, and what becomes of the others

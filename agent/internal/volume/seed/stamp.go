@@ -8,6 +8,8 @@ import (
 	"path"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/checkout"
 )
 
 // The Record stays on its node, but extended attributes travel with a volume's files: in moves, snapshots and exports.
@@ -17,6 +19,9 @@ import (
 // renamed does not count as the seed's. Both are binary, so that they fit into an inode.
 const stampAttribute = "user.meshswarm.seed"
 
+// untrackedAttribute takes its place for a file that git does not track, which must not be removed if a seed lacks it.
+const untrackedAttribute = "user.meshswarm.sent"
+
 const pathHashSize = 8
 
 func pathHash(name string) string {
@@ -25,9 +30,9 @@ func pathHash(name string) string {
 }
 
 // stamp marks the file at the path at as the seed's file name. Errors are ignored: without the attribute, which some
-// file systems lack, the file merely counts as a task's if the record is lost. Files that git ignores are not stamped.
+// file systems lack, the file merely counts as a task's if the record is lost.
 func stamp(root *os.Root, at, name string, e Entry) {
-	if e.Kind != File || e.NeverAdded {
+	if e.Kind != File {
 		return
 	}
 	f, err := openRegular(root, at)
@@ -36,7 +41,12 @@ func stamp(root *os.Root, at, name string, e Entry) {
 	}
 	defer f.Close()
 	sum, _ := hex.DecodeString(e.Hash) // Read has encoded it
-	_ = unix.Fsetxattr(int(f.Fd()), stampAttribute, append(sum, pathHash(name)...), 0)
+	attribute, other := stampAttribute, untrackedAttribute
+	if !e.IsTracked() {
+		attribute, other = other, attribute
+	}
+	_ = unix.Fremovexattr(int(f.Fd()), other)
+	_ = unix.Fsetxattr(int(f.Fd()), attribute, append(sum, pathHash(name)...), 0)
 }
 
 // openRegular opens a file that was regular when it was listed. It does not wait if that has become a pipe.
@@ -45,14 +55,14 @@ func openRegular(root *os.Root, name string) (*os.File, error) {
 }
 
 // stampedHash returns the hash that a file had when a seed was written, or "".
-func stampedHash(root *os.Root, name string) string {
+func stampedHash(root *os.Root, name, attribute string) string {
 	f, err := openRegular(root, name)
 	if err != nil {
 		return ""
 	}
 	defer f.Close()
 	value := make([]byte, sha256.Size+pathHashSize)
-	n, err := unix.Fgetxattr(int(f.Fd()), stampAttribute, value)
+	n, err := unix.Fgetxattr(int(f.Fd()), attribute, value)
 	if err != nil || n != len(value) || string(value[sha256.Size:]) != pathHash(name) {
 		return ""
 	}
@@ -60,7 +70,7 @@ func stampedHash(root *os.Root, name string) string {
 }
 
 // addStamped adds the stamped files below a directory. A task may have changed them since, so they have no time.
-func (f Files) addStamped(root *os.Root, dir string) error {
+func addStamped(f Files, root *os.Root, dir string) error {
 	entries, err := readDirectory(root, dir)
 	if err != nil {
 		return err
@@ -68,7 +78,7 @@ func (f Files) addStamped(root *os.Root, dir string) error {
 	for _, child := range entries {
 		name := path.Join(dir, child.Name())
 		if child.Type() == fs.ModeDir {
-			if err := f.addStamped(root, name); err != nil {
+			if err := addStamped(f, root, name); err != nil {
 				return err
 			}
 			continue
@@ -80,8 +90,13 @@ func (f Files) addStamped(root *os.Root, dir string) error {
 		if found.Kind != File {
 			continue
 		}
-		if sum := stampedHash(root, name); sum != "" {
-			f[name] = Entry{Kind: File, Hash: sum, Size: found.Size, Mode: found.Mode}
+		e := Entry{Kind: File, Hash: stampedHash(root, name, stampAttribute), Size: found.Size, Mode: found.Mode}
+		if e.Hash == "" {
+			e.Hash = stampedHash(root, name, untrackedAttribute)
+			e.Origin, e.Stray = checkout.Untracked, true
+		}
+		if e.Hash != "" {
+			f[name] = e
 		}
 	}
 	return nil

@@ -12,14 +12,16 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/checkout"
 )
 
 // Record is what a node has put into a volume.
 type Record struct {
 	// Files has each entry as it was last written. A task may have changed or removed it since.
 	Files Files `json:"files,omitempty"`
-	// Offered has the entries of the last seed that were not written, because of a conflict. A user may have copied one
-	// into the volume since.
+	// Offered has the entries of the last seed that were not written, because of a conflict or their group. A user may
+	// have copied one into the volume since.
 	Offered Files `json:"offered,omitempty"`
 	// Interrupted has the seeds of the updates that have begun since, and have not ended.
 	Interrupted []Files `json:"interrupted,omitempty"`
@@ -31,8 +33,8 @@ type Owner struct {
 	GID int `json:"gid"`
 }
 
-// Update merges a seed into a volume. It adds, replaces and removes only what no task has changed. Store.Begin must
-// come first, so that a partial update can be repeated or reversed.
+// Update merges a seed into a volume. It adds, replaces and removes only what no task has changed, and follows
+// checkout.Merge. Store.Begin must come first, so that a partial update can be repeated or reversed.
 type Update struct {
 	// Record does not list Seed as interrupted, unless an earlier attempt was.
 	Record Record `json:"record"`
@@ -44,6 +46,8 @@ type Update struct {
 	// Unused says that no task has ever had the volume, and Changed that a task has changed it.
 	Unused  bool `json:"unused,omitempty"`
 	Changed bool `json:"changed,omitempty"`
+	// MountPoints are those of the volume's Copy.
+	MountPoints []string `json:"mount_points,omitempty"`
 }
 
 // Result is the outcome of an Update.
@@ -51,7 +55,8 @@ type Result struct {
 	// Files and Offered replace the whole Record.
 	Files   Files `json:"files"`
 	Offered Files `json:"offered,omitempty"`
-	// Conflicts are the paths that differ in the seed, and were left alone because a task had changed them, too.
+	// Conflicts are the paths that differ in the seed, and were left alone because a task had changed them, too, or
+	// had written in their group.
 	Conflicts []string `json:"conflicts,omitempty"`
 }
 
@@ -62,6 +67,9 @@ type merge struct {
 	result Result
 	// removed has the paths that the update itself has removed.
 	removed map[string]bool
+	// have is the volume before the update, and rules says which entries are left alone.
+	have  checkout.Contents
+	rules *checkout.Merge
 }
 
 // Apply carries out the update in a directory. archive has the entries of Seed, each after its parent.
@@ -86,10 +94,14 @@ func (u Update) Apply(dir string, archive io.Reader) (Result, error) {
 	}
 	if len(m.Record.Files) == 0 && !m.Unused {
 		m.Record.Files = Files{}
-		if err := m.Record.Files.addStamped(root, top); err != nil {
+		if err := addStamped(m.Record.Files, root, top); err != nil {
 			return Result{}, fmt.Errorf("look for the files of earlier seeds: %w", err)
 		}
 	}
+	if m.have, err = m.contents(dir); err != nil {
+		return Result{}, fmt.Errorf("look for the files of tasks: %w", err)
+	}
+	m.rules = checkout.NewMerge(m.have, m.Seed)
 	if err := m.removeObsolete(); err != nil {
 		return Result{}, err
 	}
@@ -115,7 +127,7 @@ func (m *merge) removeObsolete() error {
 	for _, files := range m.Record.versions() {
 		maps.Copy(known, files)
 	}
-	for _, name := range slices.Backward(known.names()) {
+	for _, name := range slices.Backward(known.Names()) {
 		wanted := m.Seed[name]
 		if m.Record.hasOnly(name, wanted.Kind) {
 			continue
@@ -127,9 +139,10 @@ func (m *merge) removeObsolete() error {
 		if found.Kind == "" || found.Kind == wanted.Kind {
 			continue
 		}
-		// Another checkout may lack what git ignores, such as an env file or the first uploads.
-		if recorded := m.Record.Files[name]; m.Changed && recorded.NeverAdded && wanted.Kind == "" {
-			m.result.Files[name] = recorded
+		if m.rules.Keeps(name) {
+			kept := m.have.Sent[name]
+			kept.Stray = true
+			m.result.Files[name] = kept
 			continue
 		}
 		if !m.isOurs(name, found) {
@@ -152,7 +165,7 @@ func (m *merge) removeObsolete() error {
 func (r Record) versions() []Files { return append([]Files{r.Files, r.Offered}, r.Interrupted...) }
 
 // hasOnly reports whether no update has written another kind of entry at a path.
-func (r Record) hasOnly(name string, kind Kind) bool {
+func (r Record) hasOnly(name string, kind checkout.Kind) bool {
 	return !slices.ContainsFunc(r.versions(), func(files Files) bool {
 		return files[name].Kind != "" && files[name].Kind != kind
 	})
@@ -168,8 +181,8 @@ func (m *merge) writeAll(r *tar.Reader) error {
 		} else if err != nil {
 			return err
 		}
-		name := cleanName(h.Name)
-		if wanted, listed := left[name]; !listed || wanted.Kind != entryOfHeader(h).Kind {
+		name := checkout.CleanName(h.Name)
+		if wanted, listed := left[name]; !listed || wanted.Kind != checkout.EntryOf(h).Kind {
 			return fmt.Errorf("the archive differs from its list at %s", name)
 		}
 		delete(left, name)
@@ -183,16 +196,16 @@ func (m *merge) writeAll(r *tar.Reader) error {
 func (m *merge) mergeEntry(name string, h *tar.Header, content io.Reader) error {
 	wanted := m.Seed[name]
 	found, err := m.look(name)
-	staysOut := m.Changed && wanted.NeverAdded && m.Record.Files[name].Kind == ""
 	switch {
 	case err != nil:
 		return err
-	case found.sameContent(wanted):
+	case found.SameContent(wanted):
 		return m.keep(name, found)
+	case m.rules.Holds(name):
+		m.hold(name)
+		return nil
 	case found.Kind == "" && m.wasRemovedByTask(name):
 		m.leave(name)
-		return nil
-	case found.Kind == "" && staysOut:
 		return nil
 	case found.Kind == Directory, found.Kind != "" && !m.isOurs(name, found):
 		m.leave(name)
@@ -241,7 +254,7 @@ func parents(name string) iter.Seq[string] {
 // isOurs reports whether an entry of the volume is as an update has written it.
 func (m *merge) isOurs(name string, found Entry) bool {
 	return m.Unused || slices.ContainsFunc(m.Record.versions(), func(files Files) bool {
-		return found.sameContent(files[name])
+		return found.SameContent(files[name])
 	})
 }
 
@@ -262,11 +275,25 @@ func (m *merge) leave(name string) {
 	if recorded.Kind != "" {
 		m.result.Files[name] = recorded
 	}
-	if recorded.sameContent(wanted) {
+	if recorded.SameContent(wanted) {
 		return
 	}
 	m.conflict(name)
 	if wanted.Kind == File {
+		m.result.Offered[name] = wanted
+	}
+}
+
+// hold records that an entry is left alone because of its group.
+func (m *merge) hold(name string) {
+	sent, wanted := m.have.Sent[name], m.Seed[name]
+	if sent.Kind != "" {
+		m.result.Files[name] = sent
+	}
+	if m.rules.Misses(name) {
+		m.conflict(name)
+	}
+	if wanted.Kind == File && wanted.Origin != "" && !sent.SameContent(wanted) {
 		m.result.Offered[name] = wanted
 	}
 }
@@ -279,7 +306,7 @@ func (m *merge) keep(name string, found Entry) error {
 	wanted.Modified = found.Modified
 	m.result.Files[name] = wanted
 	recorded, isRecorded := m.Record.Files[name]
-	if !recorded.sameContent(wanted) {
+	if !recorded.SameContent(wanted) || recorded.Origin != wanted.Origin {
 		stamp(m.root, name, name, wanted)
 	}
 	if !isRecorded && !m.Changed { // the top, which the engine has created

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
+	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
@@ -69,10 +70,17 @@ func must(t fataler, errs ...error) {
 	}
 }
 
-func (files tree) archive(t fataler) []byte {
+func (files tree) archive(t fataler) []byte { return files.marked(t, marksOf05) }
+
+// marksOf05 marks an entry as the command of 0.5 does.
+func marksOf05(name string) checkout.Marks { return checkout.Marks{NeverAdded: isIgnored(name)} }
+
+func (files tree) marked(t fataler, marksOf func(name string) checkout.Marks) []byte {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
-	must(t, w.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: top, Mode: 0o755}))
+	first := &tar.Header{Typeflag: tar.TypeDir, Name: top, Mode: 0o755}
+	checkout.Mark(first, marksOf(top))
+	must(t, w.WriteHeader(first))
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		content := files[name]
 		h := &tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o644, Size: int64(len(content))}
@@ -84,6 +92,7 @@ func (files tree) archive(t fataler) []byte {
 		if strings.HasPrefix(name, "private") {
 			h.Mode &= 0o700
 		}
+		checkout.Mark(h, marksOf(name))
 		must(t, w.WriteHeader(h))
 		_, err := io.WriteString(w, content[:h.Size])
 		must(t, err)
@@ -99,10 +108,13 @@ type volume struct {
 	t     fataler
 	dir   string
 	store Store
+	// marksOf marks the entries of its seeds.
+	marksOf func(name string) checkout.Marks
 }
 
 func newVolume(t fataler, dir string) *volume {
-	v := &volume{t, filepath.Join(dir, "volume"), Store{filepath.Join(dir, "store"), slog.New(slog.DiscardHandler)}}
+	store := Store{filepath.Join(dir, "store"), slog.New(slog.DiscardHandler)}
+	v := &volume{t, filepath.Join(dir, "volume"), store, marksOf05}
 	must(t, os.Mkdir(v.dir, 0o755), v.store.SaveCopy(&Copy{Volume: "v"}))
 	return v
 }
@@ -119,8 +131,8 @@ var errKilled = errors.New("the node was killed")
 
 // deploy updates the volume. With a limit that is not negative, the node is killed after that many bytes at the latest.
 func (v *volume) deploy(files tree, limit int) (conflicts []string) {
-	archive := files.archive(v.t)
-	list, err := Read(bytes.NewReader(archive), func(h *tar.Header) bool { return isIgnored(h.Name) })
+	archive := files.marked(v.t, v.marksOf)
+	list, err := checkout.Read(bytes.NewReader(archive))
 	must(v.t, err)
 	c, record := v.records()
 	u := Update{Record: record, Seed: list, Owner: Owner{os.Getuid(), os.Getgid()}, Unused: !c.Used, Changed: c.Changed}
@@ -319,6 +331,8 @@ func TestUpdateProperty(t *testing.T) {
 					if before[name] == "" && after[name] != "" && !touched[name] {
 						rt.Fatalf("%s was added to a changed volume", name)
 					}
+				} else if name == "d" && c.Changed && after["d/ignored"] != "" {
+					continue // its ignored file stays
 				} else if !isNear(touched, name) && after[name] != want {
 					rt.Fatalf("%s has %q, and the checkout %q", name, after[name], want)
 				}
@@ -363,7 +377,7 @@ func memoryDir(t *testing.T) string {
 
 func TestHelper(t *testing.T) {
 	archive := parse("d/a=1").archive(t)
-	list, err := Read(bytes.NewReader(archive), nil)
+	list, err := checkout.Read(bytes.NewReader(archive))
 	must(t, err)
 	apply := func(archive []byte) (string, error) {
 		h := Helper{Shared: t.TempDir(), Volume: memoryDir(t)}
@@ -389,7 +403,7 @@ func FuzzUpdate(f *testing.F) {
 	f.Add(parse("d/a=1 l=>d").archive(f))
 	f.Add(tree{"l": ">..", "l/a": "1", "../b": "1"}.archive(f))
 	f.Fuzz(func(t *testing.T, archive []byte) {
-		list, err := Read(bytes.NewReader(archive), nil)
+		list, err := checkout.Read(bytes.NewReader(archive))
 		if err != nil {
 			return
 		}

@@ -8,6 +8,8 @@ import (
 	"os"
 	"syscall"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/checkout"
 )
 
 // staging is the name, in the volume's top, under which a file is written before it is put in its place.
@@ -83,7 +85,7 @@ func (m *merge) stageFile(e *Entry, content io.Reader) error {
 		return err
 	}
 	defer f.Close()
-	sum, err := hash(io.TeeReader(content, f))
+	sum, err := checkout.Hash(io.TeeReader(content, f))
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,201 @@
+package project
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// maxNamed is how many files a line of a plan or a warning names.
+const maxNamed = 4
+
+// rollbackPatience is how long the plan of a rollback waits for the nodes.
+const rollbackPatience = 5 * time.Second
+
+// FileChanges is what a deploy or rollback does to the files of a path. Its lists have the project's paths.
+type FileChanges struct {
+	checkout.Changes
+	// Secret is the name of the secret with a volume's seed, whichever version; "" for other paths.
+	Path, Secret string
+	// Unknown is set for a path that changes, if the swarm cannot say in which files.
+	Unknown bool
+	// Warnings name the edits that do not arrive, each with a remedy.
+	Warnings []string
+}
+
+// mountedAt is where a service sees a volume: the name subpath in it is at target.
+type mountedAt struct {
+	service, target, subpath string
+	// isFile is set if the volume stands for that single file.
+	isFile bool
+}
+
+func mountOf(service string, m mount.Mount) mountedAt {
+	return mountedAt{service, m.Target, m.VolumeOptions.Subpath, isFileVolume(m)}
+}
+
+// newFileChanges translates the names in a volume or an archive. at is zero for an archive.
+func newFileChanges(root string, c checkout.Changes, at mountedAt) FileChanges {
+	f := FileChanges{Path: root}
+	if at.isFile {
+		root = strings.TrimSuffix(root, "/"+path.Base(root))
+	}
+	f.Changes = checkout.Changes{
+		Added: inProject(root, c.Added), Replaced: inProject(root, c.Replaced), Removed: inProject(root, c.Removed),
+		Held: inProject(root, c.Held), Missed: inProject(root, c.Missed), Causes: inProject(root, c.Causes),
+		Conflicts: inProject(root, c.Conflicts), Leftovers: inProject(root, c.Leftovers),
+	}
+	if len(c.Conflicts) > 0 {
+		f.Warnings = append(f.Warnings, fmt.Sprintf("both a task and your checkout have changed %s, so the task's "+
+			"version stays; to replace it with yours, run `meshswarm cp %s %s`", List(f.Conflicts), f.Conflicts[0],
+			at.pathOf(c.Conflicts[0])))
+	}
+	if len(c.Missed) > 0 {
+		f.Warnings = append(f.Warnings, fmt.Sprintf("your edits to %s do not arrive: git ignores them, and tasks have "+
+			"written beside them (%s), so they may be data. If they are not, remove what tasks have added there and "+
+			"deploy again, or copy the whole directory with `meshswarm cp`", List(f.Missed), List(f.Causes)))
+	}
+	return f
+}
+
+// pathOf returns a name in the volume as an argument of `meshswarm cp`.
+func (at mountedAt) pathOf(name string) string {
+	subpath := path.Clean(at.subpath)
+	if rest, isBelow := below(subpath, name); isBelow {
+		name = rest
+	} else if name == subpath {
+		name = ""
+	}
+	return at.service + ":" + path.Join(at.target, name)
+}
+
+// List names the first few of some files, and counts the others.
+func List(names []string) string {
+	if len(names) > maxNamed+1 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamed], ", "), len(names)-maxNamed)
+	}
+	return strings.Join(names, ", ")
+}
+
+// Sent is a read-only path with the files that a deploy sends.
+type Sent struct {
+	// Secret is the name of its secret, whichever version.
+	Path, Secret string
+	// files is nil if they are not known.
+	files checkout.Files
+}
+
+// Compare returns how the files differ from the version in a secret. manager is nil for a swarm that cannot list them.
+func (s Sent) Compare(ctx context.Context, manager *client.Client, secretID string) FileChanges {
+	if manager == nil || s.files == nil {
+		return FileChanges{Path: s.Path, Unknown: true}
+	}
+	before, _ := ownapi.New(manager).ProjectFiles(ctx, secretID) // the plan then only names the path
+	return compareSent(s.Path, before, s.files)
+}
+
+func compareSent(root string, before, after checkout.Files) FileChanges {
+	if before == nil || after == nil {
+		return FileChanges{Path: root, Unknown: true}
+	}
+	return newFileChanges(root, checkout.Compare(before, after), mountedAt{})
+}
+
+// Rollback returns what becomes of the files of a stack if its services get other specs. secrets are the stack's.
+// manager is nil for a swarm that cannot list files. What cannot be read is Unknown, so that it stops no rollback.
+func Rollback(
+	ctx context.Context, manager *client.Client, deployed map[string]swarm.ServiceSpec, wanted []swarm.ServiceSpec,
+	secrets []swarm.Secret,
+) []FileChanges {
+	s := &Swarm{Deployed: deployed, Secrets: secrets}
+	if manager == nil {
+		return s.rollback(wanted)
+	}
+	s.Archives = swarmArchives{ctx, ownapi.New(manager)}
+	changesSeeds := slices.ContainsFunc(wanted, func(spec swarm.ServiceSpec) bool {
+		present := deployed[spec.Name].TaskTemplate
+		return !state.SameSeeds(&spec.TaskTemplate, &present)
+	})
+	if changesSeeds {
+		ctx, cancel := context.WithTimeout(ctx, rollbackPatience)
+		defer cancel()
+		_ = s.askNodes(ctx, manager, state.NodeCheck{Volumes: s.seededMounts()}) // the deployed seeds stand in
+	}
+	return s.rollback(wanted)
+}
+
+func (s *Swarm) rollback(wanted []swarm.ServiceSpec) []FileChanges {
+	byPath := map[string]FileChanges{}
+	for _, spec := range wanted {
+		c := command.ValueOf(spec.TaskTemplate.ContainerSpec)
+		present := command.ValueOf(s.Deployed[spec.Name].TaskTemplate.ContainerSpec).Secrets
+		for _, r := range c.Secrets {
+			root := s.secret(r.SecretName).Spec.Labels[state.LabelProjectPath]
+			i := slices.IndexFunc(present, func(o *swarm.SecretReference) bool {
+				isOfPath := s.secret(o.SecretName).Spec.Labels[state.LabelProjectPath] == root
+				return isOfPath && state.IsSeed(o) == state.IsSeed(r)
+			})
+			if _, done := byPath[root]; done || root == "" || i < 0 || present[i].SecretName == r.SecretName {
+				continue
+			}
+			before, after := s.list(present[i].SecretName), s.list(r.SecretName)
+			byPath[root] = compareSent(root, before, after)
+			for _, m := range c.Mounts {
+				if state.SeedOf(&c, m) != r || before == nil || after == nil {
+					continue
+				}
+				have, _ := s.contentsOf(m.Source, before)
+				changes := checkout.NewMerge(have, after).Changes()
+				changes.Leftovers = nil
+				f := newFileChanges(root, changes, mountOf(spec.Name, m))
+				f.Warnings = rollbackWarnings(f)
+				byPath[root] = f
+			}
+		}
+	}
+	var all []FileChanges
+	for _, root := range slices.Sorted(maps.Keys(byPath)) {
+		all = append(all, byPath[root])
+	}
+	return all
+}
+
+// rollbackWarnings replaces the warnings of a deploy, whose remedies need a checkout.
+func rollbackWarnings(f FileChanges) []string {
+	stay := slices.Concat(f.Conflicts, f.Missed)
+	if len(stay) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("this rollback does not restore %s, because tasks have written there; `meshswarm cp` "+
+		"replaces such files", List(stay))}
+}
+
+// secret returns the stack's secret with a name. It is zero if there is none.
+func (s *Swarm) secret(name string) swarm.Secret {
+	if i := slices.IndexFunc(s.Secrets, func(o swarm.Secret) bool { return o.Spec.Name == name }); i >= 0 {
+		return s.Secrets[i]
+	}
+	return swarm.Secret{}
+}
+
+// list returns the files in a secret, or nil if they cannot be read.
+func (s *Swarm) list(name string) checkout.Files {
+	if s.Archives == nil {
+		return nil
+	}
+	files, _ := s.Archives.List(s.secret(name).ID)
+	return files
+}

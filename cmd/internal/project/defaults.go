@@ -1,0 +1,98 @@
+package project
+
+import (
+	"fmt"
+	"path"
+	"slices"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/checkout"
+)
+
+// With today's defaults (Swarm.TodaysDefaults), a path gets the form that a first deploy would give it, unless that
+// would hide data. Without them it keeps its form, and Report.Lacks says what would change.
+
+// adopts reports whether a change is made that today's defaults bring. Otherwise it records what the stack lacks.
+func (a *adapter) adopts(path, change string) bool {
+	if a.swarm.TodaysDefaults {
+		return true
+	}
+	if text := path + " " + change; a.swarm.RecordsOrigins && !slices.Contains(a.Lacks, text) {
+		a.Lacks = append(a.Lacks, text)
+	}
+	return false
+}
+
+// hold records why today's defaults leave a path as it is.
+func (a *adapter) hold(p *place, format string, args ...any) {
+	if a.swarm.TodaysDefaults {
+		a.Held = append(a.Held, p.Path+" "+fmt.Sprintf(format, args...))
+	}
+}
+
+// staysPlain reports whether a path keeps the form in which 0.4 has sent it (plain_archive.go).
+func (a *adapter) staysPlain(p *place) bool {
+	if !a.wasSentPlain(p.Path) {
+		return false
+	}
+	if a.swarm.Guesses || isMissing(p.Source) {
+		return true
+	}
+	if a.isWritten(p) && p.As == "" {
+		return !a.adopts(p.Path, "would become writable, and keep what tasks write")
+	}
+	return !a.adopts(p.Path, "would be sent with its modes and links")
+}
+
+// startsReceiving reports whether the plain volume of a place gets the checkout's tracked files from now on. As long as
+// there are none, it stays plain.
+func (a *adapter) startsReceiving(p *place) bool {
+	volume := a.volumeName(p.Path)
+	if !a.swarm.RecordsOrigins || p.As != "" || !a.isOwn(p) || a.wasSent(p.Path) || a.isBound(p) {
+		return false
+	}
+	isImported := a.volumes[volume] == ""
+	if isImported && (!a.Machine.Remote || a.swarm.nodeWithFiles(p.Source) != nil) {
+		return false // it stays the node's directory
+	}
+	t := a.newTree()
+	t.isSeed = true
+	t.origins = &origins{repository: a.repositoryOf(p.Source), trackedOnly: true, doubtsNew: !a.isEmpty(volume)}
+	t.isHidden = func(name string) bool {
+		return slices.ContainsFunc(a.places, func(o *place) bool {
+			isApart := o.As != "" || a.existingRoot(o.Path) == o.Path
+			return o.Path == p.Path+"/"+name && isApart && isDir(o.Source)
+		})
+	}
+	if a.checkSource(p, p.Source) != nil || t.read(a.Dir, p.Source, checkout.Top) != nil {
+		return false
+	}
+	var tracked []string
+	for _, e := range t.entries {
+		if e.hash != "" && !slices.Contains(placeholders, path.Base(e.Name)) {
+			tracked = append(tracked, e.Name)
+		}
+	}
+	switch {
+	case len(tracked) > 0 && a.adopts(p.Path, "would receive the files that git tracks"):
+		return true
+	case len(tracked) > 0:
+		p.missed = fmt.Sprintf("%s is not sent, because %s started empty; deploy with --adopt-defaults, or write %s",
+			List(inProject(p.Path, tracked)), p.Path, line(p.Bind, compose.MountCopy))
+	case len(t.origins.withheld) > 0 && t.origins.repository != nil && !isImported:
+		p.missed = withheldWarning(p, p.Path, t.origins)
+	}
+	return false
+}
+
+// isEmpty reports whether a volume is known to have nothing that a task or a user has put there.
+func (a *adapter) isEmpty(volume string) bool {
+	isReported := false
+	for _, n := range a.swarm.Nodes {
+		if n.Silent != nil || len(n.ChangedFiles[volume]) > 0 {
+			return false
+		}
+		isReported = isReported || n.Contents[volume] != nil
+	}
+	return isReported
+}

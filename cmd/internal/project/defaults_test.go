@@ -1,0 +1,86 @@
+package project
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/checkout"
+)
+
+// Each case is deployed to a swarm of 0.4, and then to today's: first with its old defaults, and then with today's.
+func TestAdoptingDefaults(t *testing.T) {
+	for name, c := range map[string]struct{ files, services, lacks, want string }{
+		"read-only although writable": {"up/a=x", a("'./up:/up'"), "./up would become writable", "a: s_up[./ a]@/up;"},
+		"a plain archive":             {"c/key!=x", a("'./c:/c:ro'"), "./c would be sent with", "a: [./ key!]@/c;"},
+		"dropped source code":         {"Dockerfile=COPY_._.", builtIn, ". would be mounted", "a: s_project["},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := deploy{files: c.files, services: c.services, guesses: true}
+			deployed, _ := d.run(t, nil)
+			d.guesses, d.origins = false, true
+			stack, got := d.run(t, deployed)
+			isSame := strings.Join(describe(t, stack), "") == strings.Join(describe(t, deployed), "")
+			if !isSame || strings.Count(got, "lacks: ") != 1 || !strings.Contains(got, "lacks: "+c.lacks) {
+				t.Errorf("with its old defaults:\n%s", got)
+			}
+			d.today = true
+			if _, got := d.run(t, deployed); !strings.Contains(got, c.want) || strings.Contains(got, "lacks: ") {
+				t.Errorf("with today's defaults:\n%s", got)
+			}
+		})
+	}
+}
+
+func TestEditsOnNode(t *testing.T) {
+	long := strings.Repeat("x", guessableSize)
+	d := deploy{onNode: true, origins: true, today: true, has: "$DIR/c $DIR/up", services: a("'./c:/c:ro', './up:/u'")}
+	digest := func(files string) string {
+		d.files = files
+		stack, _ := d.run(t, nil)
+		return stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels[checkout.LabelBoundFiles]
+	}
+	first := digest("c=" + long + " up/a=1")
+	if first == "" || digest("c="+long+" up/a=2") != first || digest("c=y"+long+" up/a=1") == first {
+		t.Errorf("the digest %q does not follow the read-only path, and only that", first)
+	}
+	if large := digest("c=LARGE"); large != "" {
+		t.Errorf("a large path has the digest %s", large)
+	}
+
+	d.files = "c=" + long
+	deployed, _ := d.run(t, nil)
+	remote := deploy{origins: true, today: true, files: "c=other", services: d.services}
+	stack, got := remote.run(t, deployed)
+	kept := stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels[checkout.LabelBoundFiles]
+	if kept != first || !strings.Contains(got, "your files in ./c are not used") || strings.Contains(got, "in ./up") {
+		t.Errorf("from a laptop, the digest is %q:\n%s", kept, got)
+	}
+
+	d.today = false
+	if stack, got := d.run(t, nil); len(stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels) > 1 ||
+		!strings.Contains(got, "lacks: ./c would restart") {
+		t.Errorf("with older defaults:\n%s", got)
+	}
+}
+
+func TestDigestHidesPasswords(t *testing.T) {
+	file := filepath.Join(writeCheckout(t, "password=hunter2"), "password")
+	a, p := &adapter{Project: emptyProject()}, &place{}
+	p.Source = file
+	info, err := os.Stat(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := a.digestOf(p)
+	if err := os.WriteFile(file, []byte("hunter3"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Chtimes(file, info.ModTime(), info.ModTime()); err != nil {
+		t.Fatal(err)
+	}
+	if before == "" || a.digestOf(p) != before {
+		t.Error("the digest depends on the content")
+	}
+}

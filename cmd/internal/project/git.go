@@ -1,0 +1,82 @@
+package project
+
+import (
+	"fmt"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// repository is what git knows about the files below a directory. Names are relative to it, with slashes.
+type repository struct {
+	dir string
+	// tracked has the files in git's index, and the directories above them.
+	tracked map[string]bool
+}
+
+// git runs a git command that prints names. It starts no program that the repository's settings name.
+func git(dir string, args ...string) (names []string, _ error) {
+	cmd := exec.Command("git", append([]string{"-c", "core.fsmonitor=false", "-c", "log.showSignature=false"},
+		args...)...)
+	cmd.Dir = dir
+	out, err := cmd.Output()
+	return strings.FieldsFunc(string(out), func(c rune) bool { return c == 0 }), err
+}
+
+// openRepository returns nil if git tracks nothing in a directory, is not installed, or refuses the repository. The
+// project then counts as one without git.
+func openRepository(dir string) *repository {
+	names, err := git(dir, "ls-files", "-z", "--recurse-submodules")
+	if err != nil || len(names) == 0 {
+		return nil
+	}
+	r := &repository{dir: dir, tracked: map[string]bool{".": true}}
+	for _, name := range names {
+		for ; !r.tracked[name]; name = path.Dir(name) {
+			r.tracked[name] = true
+		}
+	}
+	return r
+}
+
+// repositoryOf returns the repository of a directory that is mounted, or nil.
+func (a *adapter) repositoryOf(source string) *repository {
+	dir := source
+	if isInside(a.Dir, source) {
+		dir = a.Dir
+	}
+	r, known := a.repositories[dir]
+	if !known {
+		r = openRepository(dir)
+		a.repositories[dir] = r
+	}
+	return r
+}
+
+// nameOf returns git's name for a local file.
+func (r *repository) nameOf(file string) string {
+	name, _ := filepath.Rel(r.dir, file) // both are absolute
+	return filepath.ToSlash(name)
+}
+
+func (r *repository) tracks(file string) bool { return r.tracked[r.nameOf(file)] }
+
+// deletedSince returns the files that git tracks no longer, or has tracked at some point after a time, which may be
+// zero. A shallow clone knows of fewer.
+func (r *repository) deletedSince(since time.Time) map[string]bool {
+	only := []string{"-z", "--name-only", "--no-renames", "--diff-filter=D", "--relative"}
+	log := append([]string{"log", "--format="}, only...)
+	if !since.IsZero() {
+		log = append(log, fmt.Sprintf("--since=@%d", since.Unix()))
+	}
+	deleted := map[string]bool{}
+	for _, args := range [][]string{log, append([]string{"diff", "HEAD"}, only...)} {
+		names, _ := git(r.dir, args...) // it fails before the first commit
+		for _, name := range names {
+			deleted[name] = true
+		}
+	}
+	return deleted
+}

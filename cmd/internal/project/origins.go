@@ -1,0 +1,97 @@
+package project
+
+import (
+	"io/fs"
+	"path"
+	"slices"
+
+	"github.com/meshswarm/meshswarm/internal/checkout"
+)
+
+// origins finds out what git makes of the entries of a seed.
+type origins struct {
+	// repository is nil for a project without git.
+	repository *repository
+	// before is the deployed seed, if any. It knows what a checkout without .git or .gitignore cannot tell.
+	before checkout.Files
+	// trackedOnly leaves out all that is not tracked. If doubtsNew is set, too, a project without git tracks only
+	// what is in before.
+	trackedOnly, doubtsNew bool
+	// withheld has the files that are left out although git does not ignore them.
+	withheld []string
+	// groups has those of before, once hasGroup was called.
+	groups map[string]bool
+}
+
+// of returns the marks of an entry.
+func (o *origins) of(at position, kind fs.FileMode) checkout.Marks {
+	if at.name == checkout.Top {
+		return checkout.Marks{Origin: checkout.Tracked}
+	}
+	marks := checkout.Marks{Origin: o.origin(at, kind), Group: at.group}
+	mayBeData := marks.Origin == checkout.Untracked || o.repository == nil
+	if mayBeData && at.group == "" && !kind.IsDir() && looksLikeDatabase(at.file) {
+		marks = checkout.Marks{Origin: checkout.Ignored, Group: path.Dir(at.name) + "/*"}
+	}
+	return marks
+}
+
+func (o *origins) origin(at position, kind fs.FileMode) checkout.Origin {
+	isIgnored := at.group != ""
+	sent := o.before[at.name]
+	switch {
+	case isIgnored && kind.IsDir():
+		return checkout.Ignored
+	case o.repository != nil && o.repository.tracks(at.file):
+		return checkout.Tracked
+	case o.repository == nil && sent.Origin == checkout.Tracked && sent.Group != "":
+		return checkout.Tracked // by `git add -f`
+	case isIgnored:
+		return checkout.Ignored
+	case o.repository != nil, sent.Origin == checkout.Untracked, o.doubtsNew && sent.Kind == "":
+		return checkout.Untracked
+	}
+	return checkout.Tracked
+}
+
+// groupBefore returns the group of an entry in the deployed seed, if the checkout has neither .git nor a .gitignore.
+func (o *origins) groupBefore(at position) string {
+	if o.repository != nil || len(at.rules) > 0 {
+		return ""
+	}
+	if group := o.before[at.name].Group; group != "" {
+		return group
+	}
+	// A new file has the group of its neighbors, if their pattern matches it.
+	dir := path.Dir(at.name)
+	for _, pattern := range []string{"*", "*" + path.Ext(at.name)} {
+		if o.before[at.name].Kind == "" && o.hasGroup(dir+"/"+pattern) {
+			return dir + "/" + pattern
+		}
+	}
+	return ""
+}
+
+func (o *origins) hasGroup(group string) bool {
+	if o.groups == nil {
+		o.groups = map[string]bool{}
+		for _, e := range o.before {
+			o.groups[e.Group] = true
+		}
+	}
+	return o.groups[group]
+}
+
+// leavesOut reports whether an entry is not sent, because the volume receives only tracked files.
+func (o *origins) leavesOut(at position, kind fs.FileMode, origin checkout.Origin) bool {
+	if !o.trackedOnly || origin == checkout.Tracked {
+		return false
+	}
+	if kind.IsDir() && o.repository != nil && o.repository.tracks(at.file) {
+		return false // it is ignored, but has a file that is not
+	}
+	if origin == checkout.Untracked && !slices.Contains(placeholders, path.Base(at.name)) {
+		o.withheld = append(o.withheld, at.name)
+	}
+	return true
+}

@@ -1,0 +1,38 @@
+package stack
+
+import (
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/cmd/internal/project"
+	"github.com/meshswarm/meshswarm/internal/checkout"
+)
+
+func TestFileLines(t *testing.T) {
+	changes := []project.FileChanges{
+		{Changes: checkout.Changes{
+			Added:     []string{"./a", "./b", "./c", "./d", "./e", "./f", "./g"},
+			Replaced:  []string{"./index.html"},
+			Held:      []string{"./uploads/mine"},
+			Conflicts: []string{"./settings"},
+			Leftovers: []string{"./old"},
+		}},
+		{Changes: checkout.Changes{Removed: []string{"./conf/old\nrule"}}},
+		{Path: "./certs", Unknown: true},
+	}
+	want := []string{
+		"add     files    ./a, ./b, ./c, ./d and 3 more",
+		"update  files    ./certs, ./index.html",
+		"remove  files    " + output.OneLine("./conf/old\nrule"),
+		"keep    files    ./settings, ./uploads/mine: tasks have written there",
+	}
+	const asSteps = true
+	if diff := cmp.Diff(want, fileLines(changes, asSteps)); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+	if lines := fileLines([]project.FileChanges{{Path: "./unchanged"}}, !asSteps); len(lines) > 0 {
+		t.Errorf("an unchanged path has the lines %q", lines)
+	}
+}
