@@ -26,10 +26,8 @@ const (
 	idleLook = time.Second
 
 	// The limits for the last lines of a failed task. All deploys wait while they are read.
-	lastLineCount = "10"
 	lastLinesWait = 3 * time.Second
 	lastLineBytes = 1 << 10
-	lastLogBytes  = 64 << 10
 )
 
 // RunDeploys carries out the swarm's deploys whenever this node leads, until ctx ends.
@@ -224,17 +222,17 @@ func lastLog(ctx context.Context, c Cluster, t *state.Task) (lines []string) {
 	ctx, cancel := context.WithTimeout(ctx, lastLinesWait)
 	defer cancel()
 	stream, tty, err := c.Logs(ctx, t.NodeID, t.ID,
-		container.LogsOptions{ShowStdout: true, ShowStderr: true, Timestamps: true, Tail: lastLineCount})
+		container.LogsOptions{ShowStdout: true, ShowStderr: true, Timestamps: true, Tail: deploy.LogTail})
 	if err != nil {
 		return nil
 	}
 	defer stream.Close()
 	defer context.AfterFunc(ctx, func() { stream.Close() })()
-	_ = readLog(io.LimitReader(stream, lastLogBytes), tty, func(_ string, _ time.Time, line []byte) error {
+	_ = readLog(io.LimitReader(stream, deploy.MaxLogBytes), tty, func(_ string, _ time.Time, line []byte) error {
 		lines = append(lines, state.Clip(string(bytes.TrimRight(line, "\r\n")), lastLineBytes))
 		return nil
 	})
-	return lines
+	return deploy.LastLines(lines)
 }
 
 // draftNode is this node with a draft of the swarm's state. Unlike a dry run, it has the content of all secrets.

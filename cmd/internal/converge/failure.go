@@ -124,9 +124,8 @@ func (w *Watch) failure(s *snapshot, last swarm.Task, times int) error {
 }
 
 const (
-	lastLines     = "10"
 	lastLinesWait = 5 * time.Second
-	maxLastLines  = 16 << 10 // bytes
+	lastLineBytes = 2 << 10
 )
 
 // WithLog adds the last log lines of the failed task to an error.
@@ -146,20 +145,21 @@ func (w *Watch) WithLog(ctx context.Context, err error) error {
 func LastLines(ctx context.Context, node *client.Client, t swarm.Task) (lines []string) {
 	ctx, cancel := context.WithTimeout(ctx, lastLinesWait)
 	defer cancel()
-	body, err := node.TaskLogs(ctx, t.ID, container.LogsOptions{ShowStdout: true, ShowStderr: true, Tail: lastLines})
+	options := container.LogsOptions{ShowStdout: true, ShowStderr: true, Tail: deploy.LogTail}
+	body, err := node.TaskLogs(ctx, t.ID, options)
 	if err != nil {
 		return nil
 	}
 	defer body.Close()
 	var text bytes.Buffer
-	from := io.LimitReader(body, maxLastLines)
+	from := io.LimitReader(body, deploy.MaxLogBytes)
 	if command.ValueOf(t.Spec.ContainerSpec).TTY {
 		io.Copy(&text, from)
 	} else {
 		stdcopy.StdCopy(&text, &text, from)
 	}
 	for line := range strings.Lines(strings.TrimRight(text.String(), "\n")) {
-		lines = append(lines, strings.TrimRight(line, "\r\n"))
+		lines = append(lines, state.Clip(strings.TrimRight(line, "\r\n"), lastLineBytes))
 	}
-	return lines
+	return deploy.LastLines(lines)
 }
