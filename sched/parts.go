@@ -71,7 +71,8 @@ func newParts(b *board, cfg Config) *parts {
 	p.seeder = &seeder{b: b, draft: p.draft, stacks: p.stacks, assessor: p.assessor, factory: p.factory}
 	p.updater = &updater{
 		b: b, draft: p.draft, order: p.order, assessor: p.assessor, ranker: p.ranker, allocator: p.allocator,
-		factory: p.factory, seeder: p.seeder, log: cfg.Logger, rollouts: map[*serviceInfo]*rollout{},
+		factory: p.factory, seeder: p.seeder, stacks: p.stacks, log: cfg.Logger,
+		rollouts: map[*serviceInfo]*rollout{},
 	}
 	p.hooks = &hooks{
 		b: b, draft: p.draft, order: p.order, stacks: p.stacks, factory: p.factory, seeder: p.seeder,

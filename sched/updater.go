@@ -23,6 +23,7 @@ type updater struct {
 	allocator *allocator
 	factory   *taskFactory
 	seeder    *seeder
+	stacks    *stackOrder
 	log       *slog.Logger
 
 	rollouts map[*serviceInfo]*rollout // the updates in progress
@@ -52,7 +53,13 @@ func (u *updater) watch(s *serviceInfo, places []state.Place) bool {
 				continue
 			case !liveOrUnreachable(t): // removed by scaling, or lost with its node
 			case state.Terminal(t.Status.State):
-				if s.failedEarly(t, c) && u.failure(s, r, c, taskFailure(t.ID)) {
+				if !u.failedEarly(s, t, c) {
+					break
+				}
+				if u.getsAnotherTry(s, t, c) {
+					r.work[p] = t.ID // no further place changes meanwhile
+					r.excused[t.ID] = struct{}{}
+				} else if u.failure(s, r, c, taskFailure(t.ID)) {
 					return !s.updating && inState(s.service, swarm.UpdateStateRollbackStarted)
 				}
 			default:
@@ -69,9 +76,9 @@ func (u *updater) watch(s *serviceInfo, places []state.Place) bool {
 
 // failedEarly reports whether a task of an update that has ended counts as a failure of the update: it never ran, or
 // not for long. A task that has succeeded does not count if the restart policy does not restart it, because then the
-// service does its work once. Neither does one that was stopped with its machine.
-func (s *serviceInfo) failedEarly(t *state.Task, c swarm.UpdateConfig) bool {
-	if t.Interrupted() {
+// service does its work once. Neither does one that has ended well in a deploy, or was stopped with its machine.
+func (u *updater) failedEarly(s *serviceInfo, t *state.Task, c swarm.UpdateConfig) bool {
+	if t.Interrupted() || u.endedWell(s, t) {
 		return false
 	}
 	r := s.revisions[t.SpecVersion]

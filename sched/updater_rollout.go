@@ -29,6 +29,10 @@ type rollout struct {
 	again map[state.Place]time.Time
 	// portsAwaited is when it began to wait for the tasks to answer on a site's new port.
 	portsAwaited time.Time
+	// excused has its tasks whose crash does not count, because their successors get another try.
+	excused set
+	// neighborsReady is the latest result of updater.neighborsReady, which no longer sees a job that has ended.
+	neighborsReady time.Time
 }
 
 // step continues the update of a service, or begins or ends one. changed lists the places that have changed.
@@ -109,6 +113,7 @@ func newRollout(s *serviceInfo) *rollout {
 		queue:   sortedPlaces(s.stale),
 		work:    map[state.Place]string{},
 		watched: set{},
+		excused: set{},
 		givenUp: map[state.Place]struct{}{},
 		again:   map[state.Place]time.Time{},
 	}
@@ -168,6 +173,9 @@ func (u *updater) resume(s *serviceInfo, r *rollout, c swarm.UpdateConfig) (fail
 		if _, counted := s.stale[p]; !counted {
 			r.total++
 		}
+		for i+1 < len(all) && u.getsAnotherTry(s, all[i], c) {
+			i++
+		}
 		t := all[i]
 		switch {
 		case underway(t):
@@ -175,7 +183,7 @@ func (u *updater) resume(s *serviceInfo, r *rollout, c swarm.UpdateConfig) (fail
 			if t.Status.State == swarm.TaskStateRunning {
 				r.ran = later(r.ran, u.b.past(runningSince(t)))
 			}
-		case endedItself(t) && s.failedEarly(t, c):
+		case endedItself(t) && u.failedEarly(s, t, c):
 			r.failed++
 			failed = t.ID
 		}
@@ -205,8 +213,10 @@ func (u *updater) advance(s *serviceInfo, r *rollout, p state.Place, c swarm.Upd
 		return
 	}
 	t := u.b.tasks[id]
-	if t == nil || (!live(t.Task) && !endedItself(t.Task)) {
-		// The task was lost with its node, removed by scaling, or refused by the store. Its replacement counts instead.
+	_, excused := r.excused[id]
+	if t == nil || excused || (!live(t.Task) && !endedItself(t.Task)) {
+		// The task is tried again, or was lost with its node, removed by scaling, or refused by the store. Its
+		// replacement counts instead.
 		if n := newestUpToDate(s.currentTasks(p), u.assessor.specCheck(s)); n != nil && live(n) {
 			r.follow(p, n)
 			u.b.wakePlace(s.id, p, u.deadline(s, n))
@@ -218,20 +228,27 @@ func (u *updater) advance(s *serviceInfo, r *rollout, p state.Place, c swarm.Upd
 	if state.Rank(t.Status.State) < state.Rank(swarm.TaskStateRunning) {
 		held := t.DesiredState == swarm.TaskStateReady &&
 			(t.Status.State == swarm.TaskStateReady || outgoing(s.tasksIn(p), t.Task) == nil)
-		if at := u.deadline(s, t.Task); at.After(u.b.now) || held {
+		switch at := u.deadline(s, t.Task); {
+		case !at.After(u.b.now) && !held:
+			u.giveUp(s, r, t.Task, c, timeoutFailure(s, t.Task))
+		case u.endsOutage(s, r, t.Task):
+			u.giveUp(s, r, t.Task, c, outageFailure(t.Task))
+		default:
 			u.b.wakePlace(s.id, p, later(at, u.b.now.Add(time.Second)))
 			u.makeRoom(s, r, t.Task)
 			u.dropProbes(s, u.b.tasks[id].Task)
-		} else {
-			u.giveUp(s, r, p, t.Task, c)
 		}
 		return
 	}
 	delete(r.work, p)
-	if t.Status.State == swarm.TaskStateRunning {
+	next := newestUpToDate(s.currentTasks(p), u.assessor.specCheck(s))
+	switch {
+	case t.Status.State == swarm.TaskStateRunning:
 		r.ran = later(r.ran, u.b.past(runningSince(t.Task)))
 		u.draft.stopOthers(s.currentTasks(p), t.ID)
-	} else {
+	case next != nil && u.endedWell(s, t.Task):
+		u.draft.stopOthers(s.currentTasks(p), next.ID)
+	default:
 		r.again[p] = u.deadline(s, t.Task)
 	}
 	u.delayNext(s, r, c)

@@ -63,12 +63,12 @@ func (u *updater) retryFailed(s *serviceInfo, r *rollout, c swarm.UpdateConfig) 
 }
 
 // giveUp ends the change of a place whose new task took too long. If the old one still runs there, it stays, and the
-// new one is removed.
-func (u *updater) giveUp(s *serviceInfo, r *rollout, p state.Place, t *state.Task, c swarm.UpdateConfig) {
+// new one is removed. what describes the task.
+func (u *updater) giveUp(s *serviceInfo, r *rollout, t *state.Task, c swarm.UpdateConfig, what reason.Message) {
+	p := t.Place()
 	delete(r.work, p)
 	delete(r.watched, t.ID)
 	u.leave(s, r, p, t)
-	what := reason.Sprintf("task %s, which was not running after %s", t.ID, updateTimeout(s.service))
 	if message := t.StatusMessage(); message.DelaysStart() {
 		what = reason.Sprintf("%s: it %s", what, message)
 	}
@@ -76,6 +76,11 @@ func (u *updater) giveUp(s *serviceInfo, r *rollout, p state.Place, t *state.Tas
 	if !u.failure(s, r, c, what) {
 		u.delayNext(s, r, c)
 	}
+}
+
+// timeoutFailure describes a task that has missed its deadline.
+func timeoutFailure(s *serviceInfo, t *state.Task) reason.Message {
+	return reason.Sprintf("task %s, which was not running after %s", t.ID, updateTimeout(s.service))
 }
 
 // leave ends the change of a place without success. The new task is removed if the old one still runs.

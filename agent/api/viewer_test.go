@@ -341,6 +341,7 @@ func TestViewerStats(t *testing.T) {
 	all.Nodes[0].Disks[0].Path, all.Rollbacks = "", map[string]string{"id": ""}
 	all.Webhooks[0].Failure, all.ClosedWebPorts[0].Error, all.TroubledSites[0].Problem = "", "", ""
 	all.TroubledSites[0].DNSProblem, all.TroubledSites[0].AuthProblem = "", ""
+	all.TroubledSites[0].TaskProblem = ""
 	for host, r := range all.TroubledRecords {
 		r.Problem, r.Command, r.Reasons = "", "", ""
 		all.TroubledRecords[host] = r

@@ -32,6 +32,9 @@ const (
 	maxNamed = 8
 )
 
+// started is Swarm's message for a running task.
+const started = "started"
+
 // errFinished is the end of a task with exit code 0 while it is watched.
 var errFinished = errors.New("the task has finished")
 
@@ -39,8 +42,12 @@ var errFinished = errors.New("the task has finished")
 func (r *runner) start(ctx context.Context) error {
 	err := r.ctl.Start(ctx)
 	r.noteOldTasks(errors.Is(err, ErrOldTasksRun))
-	if err != nil || r.task().Task.Readiness == nil || r.w.cfg.Listeners == nil {
+	if err != nil {
 		return err
+	}
+	r.setError(reason.Message{}) // why an earlier attempt has failed
+	if r.task().Task.Readiness == nil || r.w.cfg.Listeners == nil {
+		return nil
 	}
 	probes := newProber(r, maxReadyProbe)
 	defer probes.close()
@@ -55,11 +62,18 @@ func (r *runner) start(ctx context.Context) error {
 			r.status.PortStatus = o.PortStatus()
 			return 0, false
 		}
-		isNews := lacks.String() != r.status.Message
+		reported := state.ObservedOf(r.status)
+		isNews := lacks.String() != r.status.Message || !slices.Equal(o.Probes, reported.Probes)
 		mayReport := waited > quietWait && messages < maxMessages
 		if isNews && mayReport && ctx.Err() == nil {
 			messages++
-			r.setMessage(lacks)
+			reported.Probes = o.Probes
+			if messages == maxMessages {
+				reported.Probes = nil // the leader would take them for the present ones
+			}
+			r.status.PortStatus = reported.PortStatus()
+			r.setMessages(lacks, reason.Message{})
+			r.publish()
 		}
 		return min(max(waited/10, minLook), maxReadyLook), true
 	})
@@ -97,6 +111,7 @@ func (r *runner) wait(ctx context.Context) error {
 		warning.Store(&text)
 		wakeup.Send(r.wake)
 	})
+	messages := 0
 	probes := newProber(r, maxLook)
 	defer probes.close()
 	return r.watchWhile(ctx, func() (time.Duration, bool) {
@@ -110,17 +125,26 @@ func (r *runner) wait(ctx context.Context) error {
 			began, watched = time.Now(), ports
 		}
 		missing := func() bool { return len(without(ports, state.ObservedOf(r.status).Listens)) > 0 }
+		var all []netip.AddrPort
 		if r.w.cfg.Listeners != nil && missing() {
 			listens := ports // a sandbox of 0.3 cannot tell, and a needless wait is bounded
-			if all, err := r.w.cfg.Listeners(ctx, r.id); err == nil || ctx.Err() != nil {
-				listens = reachable(all)
+			if found, err := r.w.cfg.Listeners(ctx, r.id); err == nil || ctx.Err() != nil {
+				all, listens = found, reachable(found)
 			}
 			r.status.PortStatus = r.observed(t, listens).PortStatus()
 		}
 		o, probing := state.ObservedOf(r.status), false
 		o.Probes, probing = probes.follow(ctx, r.probedSites(t), o)
 		r.status.PortStatus = o.PortStatus()
-		if !slices.Equal(was.Ports, r.status.PortStatus.Ports) {
+		changed := !slices.Equal(was.Ports, r.status.PortStatus.Ports)
+		message := r.runningMessage(t, all)
+		mayReport := message.Port == 0 || (time.Since(began) > quietWait && messages < maxMessages)
+		if message.String() != r.status.Message && mayReport && ctx.Err() == nil {
+			messages++
+			changed = true
+			r.setMessages(message, r.reasons.Of(r.status.Err))
+		}
+		if changed {
 			r.publish()
 		}
 		if r.w.cfg.Listeners == nil || (!missing() && probing) {
@@ -128,6 +152,30 @@ func (r *runner) wait(ctx context.Context) error {
 		}
 		return min(max(time.Since(began)/10, 5*minLook), maxLook), true
 	})
+}
+
+// runningMessage returns the message for a running task, which says if the task has never listened on the port of a
+// site. all are the addresses that it listens on.
+func (r *runner) runningMessage(t state.AssignedTask, all []netip.AddrPort) reason.Message {
+	present := r.reasons.Of(r.status.Message)
+	missing := without(t.FormerPorts.Sites(t.ServiceLabels), state.ObservedOf(r.status).Listens)
+	if len(missing) == 0 || len(servedPorts(t)) == 0 || r.w.cfg.Listeners == nil {
+		if present.Port != 0 {
+			return reason.FromText(started)
+		}
+		return present
+	}
+	port := missing[0]
+	message := notListening(port, all, nil)
+	onLoopback := slices.ContainsFunc(all, func(at netip.AddrPort) bool { return at.Port() == port })
+	switch {
+	case onLoopback:
+	case len(reachable(all)) > 0:
+		message = reason.Sprintf("%s: check the site's port", message)
+	default:
+		return message
+	}
+	return message.With(reason.Reason{Code: reason.OtherPort, Port: port})
 }
 
 // watchWhile calls look repeatedly until it returns false, or until the task ends. In the latter case it returns the

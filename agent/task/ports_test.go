@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/portrange/portrangetest"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -96,6 +97,30 @@ func TestReadiness(t *testing.T) {
 			t.Error(all)
 		}
 	})
+	t.Run("a start that succeeds clears the error of an earlier attempt", func(t *testing.T) {
+		t.Parallel()
+		n, _ := listening(t)
+		at := withSite("a.test:80", &state.Readiness{})
+		at.Task.DesiredState = swarm.TaskStateReady
+		n.assign(at)
+		n.wait(at.Task.ID, "ready prepared")
+		n.engine.SetAway(true)
+		at.Task.DesiredState = swarm.TaskStateRunning
+		n.assign(at)
+		n.poll(func() string {
+			if n.w.Statuses()[at.Task.ID].Err == "" {
+				return "it has no error"
+			}
+			return ""
+		})
+		n.engine.SetAway(false)
+		n.poll(func() string {
+			if st := n.w.Statuses()[at.Task.ID]; st.Err != "" || !strings.HasPrefix(st.Message, state.NotListening) {
+				return st.Message + ": " + st.Err
+			}
+			return ""
+		})
+	})
 	t.Run("other tasks do not wait", func(t *testing.T) {
 		t.Parallel()
 		n, _ := listening(t)
@@ -103,6 +128,30 @@ func TestReadiness(t *testing.T) {
 		n.assign(at)
 		n.awaitListens(at.Task.ID)
 	})
+}
+
+func TestRunningTaskSaysWhereItListens(t *testing.T) {
+	t.Parallel()
+	n, listen := listening(t)
+	at := withSite("a.test:8080", nil)
+	n.assign(at)
+	await := func(text string, code reason.Code) {
+		t.Helper()
+		n.wait(at.Task.ID, "running "+text)
+		if _, reasons := state.UnpackReasons(n.w.Statuses()[at.Task.ID]); reasons.Of(text).Code != code {
+			t.Errorf("%q has the code %q, want %q", text, reasons.Of(text).Code, code)
+		}
+	}
+	await("does not listen on port 8080, nor on any other", reason.NotServing)
+	listen("0.0.0.0:80")
+	await("does not listen on port 8080, but on 80: check the site's port", reason.OtherPort)
+	listen("127.0.0.1:8080")
+	await("does not listen on port 8080, except on 127.0.0.1: make it listen on 0.0.0.0", reason.OtherPort)
+	listen("0.0.0.0:80", "0.0.0.0:8080")
+	n.awaitListens(at.Task.ID, 8080)
+	if message := n.w.Statuses()[at.Task.ID].Message; message != "started" {
+		t.Errorf("a task that serves its site says %q", message)
+	}
 }
 
 // A status has room for 64 ports, and those of sites must be among them.

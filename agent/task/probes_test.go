@@ -80,6 +80,11 @@ func TestProbes(t *testing.T) {
 		n.wait(at.Task.ID, silent)
 		answer("a.test:80", "500")
 		n.wait(at.Task.ID, "starting "+result("a.test", 80, "500").Message().String())
+		starting := state.Task{Readiness: at.Task.Readiness}
+		starting.Status, _ = state.UnpackReasons(n.w.Statuses()[at.Task.ID])
+		if !starting.AnswersOnly500() {
+			t.Errorf("the leader cannot see the status 500 in %+v", starting.Status)
+		}
 		answer("a.test:80", "")
 		n.awaitResults(at.Task.ID, result("a.test", 80, ""), result("b.test", 80, "503"))
 		answer("a.test:80", "500") // it is not asked again

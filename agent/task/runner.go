@@ -237,10 +237,15 @@ func (r *runner) publish() { r.w.publish(r.id, state.PackReasons(r.status, r.rea
 
 // setMessage reports the progress of the current step.
 func (r *runner) setMessage(message reason.Message) {
-	if r.status.Message != message.String() {
-		r.setMessages(message, r.reasons.Of(r.status.Err))
-		r.publish()
+	if r.status.Message == message.String() {
+		return
 	}
+	failure := r.reasons.Of(r.status.Err)
+	if message.DelaysStart() { // the container has started, whatever kept it from that before
+		failure = reason.Message{}
+	}
+	r.setMessages(message, failure)
+	r.publish()
 }
 
 // setError reports why the task stays in its state, or what is wrong while it runs. An empty failure clears the error.

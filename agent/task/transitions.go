@@ -58,7 +58,7 @@ func (r *runner) advance(ctx context.Context, o order) error {
 		r.set(ctx, swarm.TaskStateStarting, "starting")
 		return nil
 	case swarm.TaskStateStarting:
-		return r.try(ctx, r.start, swarm.TaskStateRunning, "started")
+		return r.try(ctx, r.start, swarm.TaskStateRunning, started)
 	case swarm.TaskStateRunning:
 		return r.watch(ctx, ctl)
 	}

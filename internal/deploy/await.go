@@ -52,7 +52,7 @@ func (r *run) await(step state.DeployStep) bool {
 			r.fail(f)
 			return false
 		case !met:
-			r.wait(describeWait(c, step.Name))
+			r.wait(describeWait(c, step.Name) + r.outageOf(c.Service))
 			return false
 		}
 	}
@@ -60,6 +60,18 @@ func (r *run) await(step state.DeployStep) bool {
 		r.fail(blocked)
 	}
 	return blocked == nil
+}
+
+// outageOf returns the end of a message about waiting for a service, if the service's site is down.
+func (r *run) outageOf(service string) string {
+	s := r.sw.Services[service]
+	if s == nil || s.downSite() == "" {
+		return ""
+	}
+	if text := r.outage(s, r.judge(s)); text != "" {
+		return "; " + text
+	}
+	return ""
 }
 
 func describeWait(c state.Condition, dependent string) string {

@@ -31,7 +31,7 @@ func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
 	if !c.Created && image == c.Before.TaskTemplate.ContainerSpec.Image {
 		return ""
 	}
-	started, exited, runs := false, false, false
+	started, exited, runs, only500 := false, false, false, false
 	for _, t := range s.Tasks {
 		hasNewImage := valueOf(t.Spec.ContainerSpec).Image == image && !t.CreatedAt.Before(c.First)
 		if state.IsHook(&t.Task) || !hasNewImage || !t.started() {
@@ -40,6 +40,7 @@ func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
 		started = true
 		exited = exited || t.failed()
 		runs = runs || t.runs()
+		only500 = only500 || t.Only500
 	}
 	if !started {
 		return ""
@@ -51,7 +52,12 @@ func (r *run) whyItStays(c state.ServiceChange, s *Service) string {
 	if isApplication && isDown {
 		return ""
 	}
-	return "its new image has started on a volume, and may have converted the data"
+	// A version that answers is not in the middle of a migration. The project's earlier code has to tolerate a finished
+	// one, as after a hook. Nobody promises that for another program.
+	if isOwnCode && only500 && !runs {
+		return ""
+	}
+	return "its new image has started on a volume, and may have converted the data" + r.wayUp(s)
 }
 
 func (s *Service) hasData() bool {

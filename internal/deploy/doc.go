@@ -7,7 +7,8 @@
 //	the plan      plan.go orders the steps; hooks.go finds what precedes the hooks; handover.go moves routes between
 //	              services; diff.go compares specs
 //	the run       queue.go decides which deploy of a stack runs; step.go makes its steps; await.go has the conditions
-//	the outcome   judge.go judges one service by its tasks (tasks.go); verify.go judges the deploy
+//	the outcome   judge.go judges one service by its tasks (tasks.go) and sites (sites.go); verify.go judges the
+//	              deploy; last_lines.go chooses what to show of a failed task's log
 //	undoing       undo.go, with guards.go and data.go for what it must not take back; files.go for shared files
 //	the history   history.go
 //	stack stop    stopped.go has what a stop means for a deploy, and a deploy for a stopped stack

@@ -9,13 +9,12 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// warmUp is how long a new service may take to serve after its task has started, such as a database that creates its
-// files. The stack's other new services may crash meanwhile.
+// warmUp is how long a service may take to serve after its task has started, such as a database that creates its
+// files. The stack's other services may crash meanwhile.
 const warmUp = 90 * time.Second
 
 // verdict is the state of one service in a deploy.
@@ -31,6 +30,8 @@ type verdict struct {
 	// detail says what the service waits for. warnings are problems of tasks that run anyway.
 	detail   string
 	warnings []string
+	// restarts is set if a task has exited with code 0, and is started again.
+	restarts bool
 }
 
 // hasCompleted reports whether all tasks that the service wants have completed.
@@ -85,7 +86,7 @@ func (r *run) judge(s *Service) verdict {
 			r.checkSitePorts(s, since, &v)
 		}
 	case v.failure != nil:
-		if c != nil && c.Created && r.mayNeedOthers(s, v.failure) {
+		if r.mayNeedOthers(s, v.failure) {
 			v.failure = nil
 		}
 	case v.running < v.wanted:
@@ -95,6 +96,7 @@ func (r *run) judge(s *Service) verdict {
 		v.warnings = []string{fmt.Sprintf("no node can run service %[1]s. It starts on suitable nodes that join "+
 			"later. See `meshswarm service explain %[1]s`", s.Spec.Name)}
 	case c != nil:
+		r.awaitListener(s, &v)
 		r.checkSitePorts(s, since, &v)
 	}
 	return v
@@ -156,16 +158,21 @@ func (r *run) count(s *Service, since time.Time) verdict {
 	monitored := valueOf(valueOf(s.UpdateStatus).CompletedAt)
 	stable := true
 	for _, p := range places {
-		switch t := p.current(); {
+		t, previous := p.current(), p.lastEnded()
+		betweenRounds := !isJob && previous != nil && r.endedWell(s, *previous)
+		v.restarts = v.restarts || (betweenRounds && !Finished(&s.Spec, &previous.Task))
+		switch {
 		case Finished(&s.Spec, &t.Task), isJob && t.Status.State == swarm.TaskStateComplete:
 			v.running++
 			v.completed++
+		case betweenRounds && !t.runs() && !t.unplaceable() && t.DesiredState != swarm.TaskStateRemove:
+			v.running++
 		case t.runs() && !isJob:
 			v.running++
-			passedMonitor := r.sw.Now.Sub(t.Since) >= monitor || t.CreatedAt.Before(monitored)
+			passedMonitor := r.sw.Now.Sub(t.Since) >= monitor || t.CreatedAt.Before(monitored) || betweenRounds
 			stable = stable && passedMonitor
-			if t.Status.Err != "" && !slices.Contains(v.warnings, t.Status.Err) {
-				v.warnings = append(v.warnings, t.Status.Err)
+			if warning := t.warning(s); warning != "" && !slices.Contains(v.warnings, warning) {
+				v.warnings = append(v.warnings, warning)
 			}
 		case t.DesiredState != swarm.TaskStateRemove:
 			if t.Status.State == swarm.TaskStateStarting {
@@ -174,7 +181,7 @@ func (r *run) count(s *Service, since time.Time) verdict {
 			if t.wanted() {
 				v.detail = cmp.Or(v.detail, t.doing())
 			}
-			if last, times := p.failure(s, since); last != nil && v.failure == nil && !t.runs() {
+			if last, times := r.placeFailure(s, p, since); last != nil && v.failure == nil && !t.runs() {
 				v.failure = taskFailure(s, last, times)
 			}
 		}
@@ -185,6 +192,27 @@ func (r *run) count(s *Service, since time.Time) verdict {
 		v.detail = "checking that they keep running"
 	}
 	return v
+}
+
+// endedWell reports whether a task has exited with code 0, and its service is one that may. If another service waits
+// for it to be healthy, the task must have been.
+func (r *run) endedWell(s *Service, t Task) bool {
+	if t.Status.State != swarm.TaskStateComplete || !state.MayExit(&s.Spec) {
+		return false
+	}
+	awaitsHealth := func(c state.Condition) bool { return c.Service == s.Spec.Name && c.Is == Healthy && !c.Optional }
+	return t.Ran || !slices.ContainsFunc(r.Listed, func(l state.ListedService) bool {
+		return slices.ContainsFunc(l.After, awaitsHealth)
+	})
+}
+
+// restartNote returns the note about a service whose task has exited with code 0, and is started again.
+func restartNote(s *Service) string {
+	text := "note: service " + s.Spec.Name + " has exited with code 0, and is restarted whenever it exits"
+	if s.Spec.TaskTemplate.RestartPolicy == nil {
+		text += "; to run it only once, write `restart: on-failure`"
+	}
+	return text
 }
 
 // wantedTasks returns how many tasks of a service should run, or complete.
@@ -225,8 +253,8 @@ func taskFailure(s *Service, last *Task, times int) *failure {
 		often, last.Status.State, why)
 }
 
-// mayNeedOthers reports whether a new service that keeps crashing gets more tries, because it may need another new
-// service that is still starting.
+// mayNeedOthers reports whether a service that keeps crashing gets more tries, because it may need another service of
+// the deploy that is still starting. During an update, the scheduler decides that.
 func (r *run) mayNeedOthers(s *Service, f *failure) bool {
 	crashed := slices.ContainsFunc(s.Tasks, func(t Task) bool {
 		return t.ID == f.Task && t.Status.State == swarm.TaskStateFailed &&
@@ -237,36 +265,46 @@ func (r *run) mayNeedOthers(s *Service, f *failure) bool {
 	}
 	for _, c := range r.Changes {
 		other := r.sw.Services[c.Name]
-		isAnotherNewService := c.Created && other != nil && other != s
-		if isAnotherNewService && other.isWarmingUp(r.sw.Now) {
+		if other != nil && other != s && other.isWarmingUp(c, r.sw.Now) {
 			return true
 		}
 	}
 	return false
 }
 
-// isWarmingUp reports whether a service has not failed, and has a task that is about to run or, if the service has
-// data, has only just started.
-func (s *Service) isWarmingUp(now time.Time) bool {
-	if slices.ContainsFunc(s.Tasks, Task.failed) {
+// isWarmingUp reports whether no task of a service has failed or exited since its change, and one is about to run or,
+// if the service has data, has only just started.
+func (s *Service) isWarmingUp(c state.ServiceChange, now time.Time) bool {
+	tasks := slices.DeleteFunc(slices.Clone(s.Tasks), func(t Task) bool {
+		return !c.Created && t.CreatedAt.Before(c.First)
+	})
+	isOver := func(t Task) bool {
+		return t.failed() || (t.Status.State == swarm.TaskStateComplete && !state.IsHook(&t.Task))
+	}
+	if slices.ContainsFunc(tasks, isOver) {
 		return false
 	}
-	return slices.ContainsFunc(s.Tasks, func(t Task) bool {
-		if !t.wanted() || t.ended() || t.unplaceable() {
+	return slices.ContainsFunc(tasks, func(t Task) bool {
+		switch {
+		case !t.wanted() || t.ended() || t.unplaceable():
 			return false
+		case t.runs():
+			return s.hasData() && now.Sub(t.Since) < warmUp
 		}
-		mayCreateFiles := s.hasData() && now.Sub(t.Since) < warmUp
-		return !t.runs() || mayCreateFiles
+		// The new task of an update may in turn be waiting for the service that crashes.
+		return c.Created || now.Sub(t.CreatedAt) < warmUp+s.startPeriod()
 	})
+}
+
+// startPeriod returns the start period of the service's health check, or 0.
+func (s *Service) startPeriod() time.Duration {
+	return valueOf(valueOf(s.Spec.TaskTemplate.ContainerSpec).Healthcheck).StartPeriod
 }
 
 // overdue returns the failure of a service whose tasks have not come to run within its update timeout, or nil. A job
 // may take as long as it needs.
 func (r *run) overdue(s *Service, since time.Time, detail string) *failure {
-	limit := state.UpdateTimeout(s.Spec.Labels)
-	if c := s.Spec.TaskTemplate.ContainerSpec; c != nil && c.Healthcheck != nil {
-		limit += c.Healthcheck.StartPeriod
-	}
+	limit := state.UpdateTimeout(s.Spec.Labels) + s.startPeriod()
 	var waiting *Task
 	for i, t := range s.Tasks {
 		if (t.isHook() || t.runs()) && t.Since.After(since) {
@@ -281,38 +319,4 @@ func (r *run) overdue(s *Service, since time.Time, detail string) *failure {
 	}
 	return failureOf(s, waiting, "service %s does not converge: not all its tasks run after %s: %s", s.Spec.Name, limit,
 		cmp.Or(detail, "see `meshswarm service explain "+s.Spec.Name+"`"))
-}
-
-// checkSitePorts marks the verdict as not ready while a running task does not serve a new or changed site, and as
-// failed after ownapi.ListenWait. A task that the update keeps started long ago, so it does not get the whole update
-// timeout.
-func (r *run) checkSitePorts(s *Service, since time.Time, v *verdict) {
-	i := slices.IndexFunc(s.Tasks, func(t Task) bool {
-		code := reason.TaskErr(&t.Task).Code
-		unserved := code == reason.SiteUnserved || code == reason.PortsStay
-		return t.UpToDate && t.runs() && unserved
-	})
-	if i < 0 {
-		return
-	}
-	t := &s.Tasks[i]
-	v.ready = false
-	v.detail = t.Status.Err
-	if min(r.sw.Now.Sub(since), r.sw.Now.Sub(t.Since)) > ownapi.ListenWait {
-		warning := reason.TaskErr(&t.Task)
-		v.failure = failureOf(s, t, "service %s: %s: %s", s.Spec.Name, warning, formerPort(s, warning.Port))
-	}
-}
-
-// formerPort returns the hint for a site whose port is not served. It names the site's previous port, if that differs.
-func formerPort(s *Service, port uint16) string {
-	for _, site := range state.SitesOf(s.Spec.Labels) {
-		for _, old := range state.SitesOf(valueOf(s.PreviousSpec).Labels) {
-			moved := old.Route() == site.Route() && old.Port != 0 && old.Port != site.Port
-			if moved && site.Port == port {
-				return fmt.Sprintf("until this deploy, %s used port %d; check the port in x-web", old.Route(), old.Port)
-			}
-		}
-	}
-	return "check the port in x-web"
 }

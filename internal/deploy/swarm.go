@@ -54,6 +54,8 @@ type Task struct {
 	Since time.Time
 	// Crashes is copied from state.Task. It is 0 if unknown.
 	Crashes int
+	// Ran is set if it is known to have reached the state running. Only500 is state.Task.AnswersOnly500.
+	Ran, Only500 bool
 }
 
 // sorted returns the services by name.

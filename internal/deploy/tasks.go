@@ -105,6 +105,14 @@ func (t Task) doing() string {
 	return string(t.Status.State)
 }
 
+// warning returns the problem of a task that runs anyway, or "".
+func (t Task) warning(s *Service) string {
+	if reason.TaskErr(&t.Task).Code == reason.OtherPort {
+		return "service " + s.Spec.Name + ": " + t.Status.Err
+	}
+	return t.Status.Err
+}
+
 // place has the tasks of one slot or node that follow their service's spec, the oldest first.
 type place []Task
 
@@ -135,18 +143,36 @@ func (p place) current() Task {
 	return p[len(p)-1]
 }
 
-// failure returns the last task of a place that keeps failing or has failed for good, and how many have failed.
-// While the place is still being tried, only the tasks that have ended since a time count.
-func (p place) failure(s *Service, since time.Time) (last *Task, times int) {
+// lastEnded returns the newest task of a place that has ended, or nil.
+func (p place) lastEnded() *Task {
+	for i, t := range slices.Backward(p) {
+		if t.ended() {
+			return &p[i]
+		}
+	}
+	return nil
+}
+
+// placeFailure returns the last task of a place that keeps failing or has failed for good, and how many have failed
+// since one ended well. While the place is still being tried, only the tasks that have ended since a time count.
+func (r *run) placeFailure(s *Service, p place, since time.Time) (last *Task, times int) {
 	isJob := state.ModeOf(s.Spec.Mode).Job()
 	newest := p[len(p)-1]
 	givenUp := newest.ended() && !newest.wanted()
+	hasWorked := false
 	for i, t := range p {
+		if !isJob && r.endedWell(s, t) {
+			last, times, hasWorked = nil, 0, true
+			continue
+		}
 		exitedUnasked := t.Status.State == swarm.TaskStateComplete && !isJob && !Finished(&s.Spec, &t.Task)
 		counts := givenUp || !t.Since.Before(since)
 		if counts && (t.failed() || exitedUnasked) {
 			last = &p[i]
-			times = max(times+1, t.Crashes+1)
+			times++
+			if !hasWorked { // Crashes reaches further back than the history, but includes quick exits with code 0
+				times = max(times, t.Crashes+1)
+			}
 		}
 	}
 	if last == nil {

@@ -25,7 +25,7 @@ func (r *run) verify() bool {
 		return false
 	}
 	var unchanged *failure
-	var warnings []string
+	var notes []string
 	changedReady, allReady := true, true
 	for _, l := range r.Listed {
 		s := r.sw.Services[l.Name]
@@ -38,7 +38,12 @@ func (r *run) verify() bool {
 			continue // a rollback does not repeat a migration, so it cannot repair a failed one
 		}
 		v := r.judge(s)
-		warnings = append(warnings, v.warnings...)
+		for _, text := range v.warnings {
+			notes = append(notes, "warning: "+text)
+		}
+		if v.restarts && r.change(l.Name) != nil {
+			notes = append(notes, restartNote(s))
+		}
 		unchanged = cmp.Or(unchanged, v.failure)
 		allReady = allReady && v.ready
 		changedReady = changedReady && (v.ready || r.change(l.Name) == nil)
@@ -53,8 +58,8 @@ func (r *run) verify() bool {
 		r.Waiting = allTasks
 		return false
 	}
-	for _, text := range warnings {
-		r.note("warning: %s", text)
+	for _, text := range notes {
+		r.note("%s", text)
 	}
 	return r.conclude()
 }
@@ -213,6 +218,7 @@ func Progress(d *state.Deploy, sw *Swarm, from int) ownapi.DeployProgress {
 		if s := sw.Services[l.Name]; s != nil {
 			v := r.judge(s)
 			v.ready = v.ready || d.Outcome == state.DeploySucceeded
+			v.detail = cmp.Or(r.outage(s, v), v.detail)
 			p.Services = append(p.Services, ownapi.ServiceProgress{Name: l.Name, Ready: v.ready, Text: v.text(s)})
 		}
 	}

@@ -36,13 +36,15 @@ type Site struct {
 	Retry   time.Time `json:"Retry,omitzero"`
 	// AuthProblem says why no site answers the option auth-url. The site then admits nobody.
 	AuthProblem string `json:"AuthProblem,omitempty"`
+	// TaskProblem says where a running task listens instead of on Port.
+	TaskProblem string `json:"TaskProblem,omitempty"`
 	// ClosedOn has the names of the nodes that cannot open the site's port.
 	ClosedOn []string `json:"ClosedOn,omitempty"`
 	// Addresses are the DNS records that the swarm maintains for a host with the option dns. DNSProblem says why it
 	// cannot.
 	Addresses  []string `json:"Addresses,omitempty"`
 	DNSProblem string   `json:"DNSProblem,omitempty"`
-	// Reasons has the private parts of Problem, AuthProblem and DNSProblem.
+	// Reasons has the private parts of Problem, AuthProblem, TaskProblem and DNSProblem.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 

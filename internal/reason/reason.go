@@ -19,6 +19,8 @@ const (
 	Unreachable Code = "unreachable"
 	// NotServing is for a task that has started, and does not listen or answer on the Port of a site yet.
 	NotServing Code = "not-serving"
+	// OtherPort is for a running task that listens, but not on the Port of a site. The API repeats it as an error.
+	OtherPort Code = "other-port"
 	// NotHealthyYet is for a task that has failed its health check, and gets more time.
 	NotHealthyYet Code = "not-healthy-yet"
 	// Step is for Swarm's words that say no more than the task's state.

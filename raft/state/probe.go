@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/docker/docker/api/types/swarm"
+
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
@@ -61,6 +63,21 @@ func (o Observed) Result(route string, port uint16) (ProbeResult, bool) {
 func (o Observed) Fails(route string, port uint16) bool {
 	r, _ := o.Result(route, port)
 	return r.Failure != ""
+}
+
+// AnswersOnly500 reports whether a task that is starting fails probes that it has to pass, and all of them with status
+// 500. Unlike 502 and 503, that status does not mean that the application is still starting.
+func (t *Task) AnswersOnly500() bool {
+	if t.Status.State != swarm.TaskStateStarting || t.Readiness == nil {
+		return false
+	}
+	failed := slices.DeleteFunc(ObservedOf(t.Status).Probes, func(r ProbeResult) bool {
+		return r.Failure == "" || !slices.Contains(t.Readiness.Probe, r.Route)
+	})
+	return len(failed) > 0 && !slices.ContainsFunc(failed, func(r ProbeResult) bool {
+		status, _, _ := strings.Cut(r.Failure, " ")
+		return status != "500"
+	})
 }
 
 // WhyPortsStay returns why a running task has to keep the former ports of its sites, or an empty message if it can

@@ -46,7 +46,7 @@ type Observed struct {
 	// AwaitsOldTasks is set if the task cannot start until older tasks on its node have stopped, because they
 	// use a volume that it must have alone or update first.
 	AwaitsOldTasks bool
-	// Probes has the results for the ProbedSites on whose ports a running task listens.
+	// Probes has the results for the ProbedSites on whose ports the task listens.
 	Probes []ProbeResult
 }
 
@@ -196,4 +196,10 @@ func portsOf(e *swarm.EndpointSpec) []swarm.PortConfig {
 		return nil
 	}
 	return e.Ports
+}
+
+// MayExit reports whether the tasks of a service may exit with code 0 without that being a failure of a deploy. No
+// client waits for a service without sites and published ports.
+func MayExit(spec *swarm.ServiceSpec) bool {
+	return spec.Labels[LabelWeb] == "" && len(portsOf(spec.EndpointSpec)) == 0
 }

@@ -39,6 +39,8 @@ var updateScenarios = flag.Bool("update", false, "write the results into the sce
 //	stop [force], start, states         stop or start the stack, or print the tasks and labels that clients see
 //	elect                               replace the leader
 //	show, messages, status              print the history and the services, the last output, or the failed deploys
+//	progress, took                      print what the last deploy waits for, or how long it has taken, to 10 s
+//	sites                               print the problems of the sites' tasks
 //	audit                               print the new entries of the audit log
 //	numbers                             print the deploy of each running task
 //	files                               print which tasks have started with which version of the project's files
@@ -141,6 +143,20 @@ func (w *world) command(line string) (results []string) {
 			if !m.Progress { // what it waits for depends on timing
 				results = append(results, m.Text)
 			}
+		}
+	case "progress":
+		last := w.history()[len(w.history())-1]
+		p := deploy.Progress(last, w.backend.stackView(w.store.View(), testStack), 0)
+		results = []string{"waits for " + p.Waiting}
+		for _, s := range p.Services {
+			results = append(results, s.Name+": "+s.Text)
+		}
+	case "took":
+		run := w.history()[len(w.history())-1].Run
+		results = []string{"less than " + (run.Moved.Sub(run.Began).Truncate(10*time.Second) + 10*time.Second).String()}
+	case "sites":
+		for _, site := range ListSites(w.store.View(), time.Now()) {
+			results = append(results, site.Route+": "+cmp.Or(site.TaskProblem, "no problem"))
 		}
 	case "numbers":
 		for _, t := range w.store.View().Tasks() {

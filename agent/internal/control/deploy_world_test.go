@@ -32,7 +32,14 @@ import (
 //	crash    exits with 1 after a second        late   does so after 8 s
 //	done     exits with 0 after a second        error  listens, but fails its probe
 //	missing  is rejected                        slow   needs a minute to start
+//	rounds   exits with 0 after 15 s, or -N s   busy   fails its probe with 503
+//	aborts   exits with 1 before it is ready
+//	quits    exits with 0 before it is healthy  deaf   never listens
+//	needs-N  exits with 1 after a second, unless all tasks of the service db have been running for N seconds
+//	mixed    exits with 0 after a second, but with 1 after three such exits
+//	warming  fails its probe with 500 until the job migrate has completed
 //
+// The option env=fail-500 makes any image behave as error.
 // A hook's command is the number of seconds that it takes, and its exit code. Sites are served on port 80.
 type world struct {
 	t        testing.TB
@@ -178,8 +185,10 @@ func (w *world) runNodes(ctx context.Context) {
 			next := t.Clone()
 			next.Status, next.AppliedAt = status, time.Now()
 			next.Status.Timestamp = next.AppliedAt
-			if status.Message == noAnswer.String() {
-				next.Reasons = reason.TableOf(noAnswer)
+			if strings.HasPrefix(status.Message, noAnswer) {
+				next.Reasons = reason.TableOf(reason.Public(status.Message).As(reason.NotServing))
+			} else if status.Message == otherPort.String() {
+				next.Reasons = reason.TableOf(otherPort)
 			}
 			if status.State == swarm.TaskStateRunning && t.RunningAt.IsZero() {
 				next.RunningAt = next.AppliedAt
@@ -193,50 +202,6 @@ func (w *world) runNodes(ctx context.Context) {
 			}
 		}
 	}
-}
-
-// nextStatus returns the status that a task has by now.
-func nextStatus(v state.View, t *state.Task) swarm.TaskStatus {
-	st, spec := t.Status, v.Revision(t.ServiceID, t.SpecVersion).Spec.ContainerSpec
-	_, tag, _ := strings.Cut(spec.Image, ":")
-	behaviour, _, _ := strings.Cut(tag, "-")
-	end := func(after time.Duration, code int) {
-		if time.Since(t.RunningAt) >= after {
-			st.State, st.ContainerStatus = swarm.TaskStateComplete, &swarm.ContainerStatus{ExitCode: code}
-			if code != 0 {
-				st.State, st.Err = swarm.TaskStateFailed, fmt.Sprintf("task: non-zero exit (%d)", code)
-			}
-		}
-	}
-	observed := state.Observed{NoVolumes: len(spec.Mounts) == 0}
-	switch {
-	case state.Rank(t.DesiredState) > state.Rank(swarm.TaskStateComplete):
-		st.State, st.Message = swarm.TaskStateShutdown, ""
-	case st.State == swarm.TaskStateAssigned && behaviour == "missing":
-		st.State, st.Err = swarm.TaskStateRejected, "no such image"
-	case st.State == swarm.TaskStateAssigned:
-		st.State, st.PortStatus = swarm.TaskStateReady, observed.PortStatus()
-	case t.DesiredState == swarm.TaskStateReady:
-	case st.State == swarm.TaskStateReady:
-		st.State, st.ContainerStatus = swarm.TaskStateStarting, &swarm.ContainerStatus{ContainerID: t.ID}
-	case st.State == swarm.TaskStateStarting && !t.Hook && behaviour == "slow" && time.Since(t.AppliedAt) < time.Minute:
-	case st.State == swarm.TaskStateStarting && behaviour == "error" && t.Readiness != nil && t.Readiness.Probe != nil:
-		st.Message = noAnswer.String()
-	case st.State == swarm.TaskStateStarting:
-		observed.Listens = []uint16{80}
-		st.State, st.Message, st.PortStatus = swarm.TaskStateRunning, "", observed.PortStatus()
-	case t.Hook:
-		seconds, _ := strconv.Atoi(spec.Args[0])
-		code, _ := strconv.Atoi(spec.Args[1])
-		end(time.Duration(seconds)*time.Second, code)
-	case behaviour == "crash":
-		end(time.Second, 1)
-	case behaviour == "late":
-		end(8*time.Second, 1)
-	case behaviour == "done":
-		end(time.Second, 0)
-	}
-	return st
 }
 
 // watchHook notes hooks of different versions that overlap, and those that are stopped halfway.
@@ -330,6 +295,16 @@ func setOption(entry *state.DeployedService, listed *state.ListedService, word s
 		return err
 	case "on":
 		s.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.hostname==" + value}}
+	case "timeout":
+		s.Labels[state.LabelUpdateTimeout] = value
+	case "start-period":
+		period, err := time.ParseDuration(value)
+		c.Healthcheck = &container.HealthConfig{StartPeriod: period}
+		return err
+	case "order":
+		s.UpdateConfig = &swarm.UpdateConfig{Parallelism: 1, Order: value}
+	case "started":
+		listed.After = append(listed.After, state.Condition{Service: value, Is: deploy.Started})
 	case "global":
 		s.Mode = swarm.ServiceMode{Global: &swarm.GlobalService{}}
 	case "job":
@@ -411,6 +386,3 @@ func runningImages(v state.View, s *state.Service) (images []string) {
 	slices.Sort(images)
 	return images
 }
-
-// noAnswer is the message of a task that fails its probe.
-var noAnswer = reason.Public("does not answer its site: 500").As(reason.NotServing)

@@ -153,8 +153,8 @@ func (v *taskView) setAside(t *state.Task) reason.Message {
 	return reason.Message{}
 }
 
-// notListening returns a warning if a running task does not listen on the port of a new or changed site, or on a
-// published port for which its update has waited in vain.
+// notListening returns a warning if a running task does not listen on the port of a new or changed site, on a
+// published port for which its update has waited in vain, or on a site's port although it listens on others.
 func (v *taskView) notListening(t *state.Task) reason.Message {
 	observed := state.ObservedOf(t.Status)
 	listens := observed.Listens
@@ -183,6 +183,17 @@ func (v *taskView) notListening(t *state.Task) reason.Message {
 					"clients", state.NotListening, port)
 			}
 		}
+	}
+	return listensElsewhere(t)
+}
+
+// listensElsewhere returns a warning if a running task listens on other ports than that of a site.
+func listensElsewhere(t *state.Task) reason.Message {
+	if t.Status.State != swarm.TaskStateRunning || t.DesiredState != swarm.TaskStateRunning {
+		return reason.Message{}
+	}
+	if message := t.StatusMessage(); message.Code == reason.OtherPort {
+		return reason.Sprintf("a task %s", message)
 	}
 	return reason.Message{}
 }

@@ -44,8 +44,9 @@ func ListSites(v state.View, now time.Time) []ownapi.Site {
 		if c := v.Cluster(); c != nil {
 			dnsProblem = describeRecords(&out, c.Records[site.Host])
 		}
-		out.Problem, out.DNSProblem = problem.String(), dnsProblem.String()
-		problems = append(problems, []reason.Message{problem, dnsProblem})
+		taskProblem := wrongPort(v, service, site)
+		out.Problem, out.DNSProblem, out.TaskProblem = problem.String(), dnsProblem.String(), taskProblem.String()
+		problems = append(problems, []reason.Message{problem, dnsProblem, taskProblem})
 		all = append(all, out)
 	})
 	for i, site := range served {
@@ -59,6 +60,16 @@ func ListSites(v state.View, now time.Time) []ownapi.Site {
 	}
 	slices.SortFunc(all, func(a, b ownapi.Site) int { return strings.Compare(a.Route, b.Route) })
 	return all
+}
+
+// wrongPort returns the warning about a task that listens elsewhere than on a site's port, if there is one.
+func wrongPort(v state.View, s *state.Service, site state.Site) reason.Message {
+	for _, t := range v.TasksByService(s.ID) {
+		if warning := listensElsewhere(t); !warning.Empty() && warning.Port == site.Port && !unreachable(v, t) {
+			return warning
+		}
+	}
+	return reason.Message{}
 }
 
 func closedOn(v state.View, port uint16) (names []string) {

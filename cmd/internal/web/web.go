@@ -171,6 +171,9 @@ func (r *siteRow) Problem() string {
 	if r.s.AuthProblem != "" {
 		all = append(all, r.s.AuthProblem)
 	}
+	if r.s.TaskProblem != "" {
+		all = append(all, r.s.TaskProblem)
+	}
 	if r.s.Problem != "" {
 		all = append(all, r.s.Problem)
 	}

@@ -119,7 +119,7 @@ const (
 	runFields  = `{Iteration Due Started Ended Error:t ExitCode =Reasons}`
 	runsFields = `*{Schedule Next Skipped Overlap Current` + runFields + ` Last` + runFields + `}`
 	siteFields = `Route Host URL ServiceID Service Port Redirect Source Issuer Expires State Problem:t Retry ClosedOn
-		Addresses DNSProblem:t AuthProblem:t Status MaxBody Wildcard =Reasons`
+		Addresses DNSProblem:t AuthProblem:t TaskProblem:t Status MaxBody Wildcard =Reasons`
 
 	deployFields = `Stack Number CreatedAt User Restores Found Applied Outcome Safe
 		Run{Phase Began Previous Undone Changes{Name} Stayed{Name}}
