@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -64,8 +65,12 @@ var siteHints = map[string]string{
 		"and not overloaded",
 }
 
-// failingSiteProblems finds the services whose sites fail. starting has the IDs of those that wait for new tasks.
-func failingSiteProblems(services []swarm.Service, sites []ownapi.SiteStats, starting map[string]bool) []Problem {
+// failingSiteProblems finds the services whose sites fail. tasks are by service, and broken has the IDs of the
+// services whose problem with their tasks is an Error.
+func failingSiteProblems(
+	services []swarm.Service, sites []ownapi.SiteStats, tasks map[string][]*swarm.Task, broken map[string]bool,
+	now time.Time,
+) []Problem {
 	byService := map[string][]ownapi.SiteStats{}
 	for _, site := range sites {
 		byService[site.ServiceID] = append(byService[site.ServiceID], site)
@@ -76,8 +81,8 @@ func failingSiteProblems(services []swarm.Service, sites []ownapi.SiteStats, sta
 		switch {
 		case s.ServiceStatus == nil || s.ServiceStatus.RunningTasks > 0:
 			p = runningSiteProblem(s, byService[s.ID])
-		case !starting[s.ID]:
-			p = tasklessProblem(s, byService[s.ID])
+		case broken[s.ID] || !isOrdinaryGap(tasks[s.ID], now):
+			p = tasklessProblem(s, byService[s.ID], nextTask(tasks[s.ID]))
 		}
 		if p.Severity != "" {
 			p.Kind, p.ID, p.Name, p.Topic = KindService, s.ID, s.Spec.Name, "sites"
@@ -110,6 +115,9 @@ func runningSiteProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
 	switch occasional := occasionalProblem(s, sites); {
 	case failing != nil:
 		text, command := explainErrors("fails every request for ", s, failing)
+		if slices.ContainsFunc(failing, func(site ownapi.SiteStats) bool { return !site.OneClient }) {
+			return Problem{Severity: Error, Text: text, Command: command}
+		}
 		return Problem{Severity: Warning, Text: text, Command: command}
 	case occasional.Severity != "":
 		return occasional

@@ -51,14 +51,14 @@ func TestSiteProblemsNameTheCause(t *testing.T) {
 			{Route: "a.test", ServiceID: "s", HungTask: "t", Cause: ownapi.CauseTimeout}, failing("b.test", ""),
 		},
 	} {
-		found := failingSiteProblems(services, sites, nil)
+		found := failingSiteProblems(services, sites, nil, nil, now)
 		if len(found) != 1 || !strings.Contains(found[0].Text, want) {
 			t.Errorf("got %q, want %q", lines(found), want)
 		}
 	}
 }
 
-// TestClientsRaiseNoAlarm: only what does not depend on one client's behaviour is a warning.
+// TestClientsRaiseNoAlarm: only what does not depend on one client's behaviour is a warning or an error.
 func TestClientsRaiseNoAlarm(t *testing.T) {
 	const timeout, task = ownapi.CauseTimeout, ownapi.CauseTask
 	for name, c := range map[string]struct {
@@ -71,12 +71,12 @@ func TestClientsRaiseNoAlarm(t *testing.T) {
 		"one client's errors":          {ownapi.SiteStats{Errors: 1, Cause: task, OneClient: true}, Info},
 		"one client's timeouts":        {ownapi.SiteStats{Errors: 1, Cause: timeout, OneClient: true}, Info},
 		"one client that is refused":   {ownapi.SiteStats{Errors: 1, OneClient: true}, Warning},
-		"the errors of several":        {ownapi.SiteStats{Errors: 1, Cause: task}, Warning},
+		"the errors of several":        {ownapi.SiteStats{Errors: 1, Cause: task}, Error},
 		"a task that keeps timing out": {ownapi.SiteStats{HungTask: "t", Cause: timeout}, Warning},
 	} {
 		c.site.Route, c.site.ServiceID, c.site.Requests = "a.test", "s", 1
 		got := ""
-		for _, p := range failingSiteProblems([]swarm.Service{{ID: "s"}}, []ownapi.SiteStats{c.site}, nil) {
+		for _, p := range failingSiteProblems([]swarm.Service{{ID: "s"}}, []ownapi.SiteStats{c.site}, nil, nil, now) {
 			got += p.Severity
 		}
 		if got != c.want {

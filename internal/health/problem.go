@@ -107,7 +107,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, deployProblems(stats)...)
 	found = append(found, overlapProblems(stats)...)
 	found = append(found, refusalProblems(services, stats.Traffic)...)
-	found = append(found, failingSiteProblems(services, stats.Sites, startingServices(found))...)
+	found = append(found, failingSiteProblems(services, stats.Sites, byService, brokenServices(found), now)...)
 	found = append(found, imageProblems(nodes, stats)...)
 	found = append(found, loginProblems(services, stats.RefusedLogins)...)
 	found = append(found, certificateProblems(stats.TroubledSites, now)...)

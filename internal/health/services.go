@@ -41,6 +41,8 @@ type tally struct {
 	ended, interrupted, troubled *swarm.Task
 	// repeats counts the short tasks that have succeeded lately, and were restarted for want of a restart policy.
 	repeats int
+	// resting has exited with code 0, and its successor does not run yet.
+	resting *swarm.Task
 	// unreachable should run on a node that is down.
 	unreachable *swarm.Task
 }
@@ -69,6 +71,9 @@ func count(tasks []*swarm.Task, missing bool, now time.Time) (c tally) {
 				c.troubled = t
 			}
 		case st.State == swarm.TaskStateComplete:
+			if !last && !worked[p] {
+				c.resting = t
+			}
 			worked[p] = true
 			if last && t.DesiredState == swarm.TaskStateShutdown && lasting(t) {
 				c.ended = t
@@ -175,6 +180,8 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 	status := cmp.Or(s.ServiceStatus, &swarm.ServiceStatus{})
 	runs := fmt.Sprintf("runs %d of %d tasks", status.RunningTasks, status.DesiredTasks)
 	missing := status.RunningTasks < status.DesiredTasks
+	isHeld := c.starting != nil && c.starting.DesiredState == swarm.TaskStateReady
+	isResting := isHeld && c.resting != nil && state.MayExit(&s.Spec)
 	const ps = "service ps --no-trunc"
 	switch {
 	case missing && c.waiting != nil:
@@ -189,6 +196,8 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 	case missing && c.repeats > 1:
 		return Problem{Severity: Warning, Command: ps,
 			Text: "keeps exiting with code 0 and being restarted; " + state.OneShotRemedy}
+	case missing && isResting && c.failures == 0:
+		return Problem{Severity: Info, Command: ps, Text: runs + ": one has exited with code 0, and is restarted"}
 	case missing && c.starting != nil && reason.TaskMessage(c.starting).Code == reason.NotHealthyYet:
 		return Problem{Severity: Warning, Command: ps, Text: runs + ": one " + c.starting.Status.Message}
 	case c.starting != nil && isSilent(c.starting, now):

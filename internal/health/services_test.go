@@ -27,6 +27,8 @@ func TestPresentReason(t *testing.T) {
 	early.Version.Index, late.Version.Index = 1, 2
 	again := ended("complete", 2, "", "")
 	again.Spec.RestartPolicy = nil
+	held := task(1, "ready", 0, "")
+	held.DesiredState = swarm.TaskStateReady
 	slow := task(1, "starting", 0, "")
 	slow.Status.Message = state.NotHealthyYet + ": no curl"
 	silent, warming := task(1, "starting", 2, ""), task(1, "starting", 0, "")
@@ -42,6 +44,8 @@ func TestPresentReason(t *testing.T) {
 		"a command has done its work": {0, 1, []swarm.Task{ended("complete", 2, "", "on-failure")}, ""},
 		"a command runs again and again": {0, 1, []swarm.Task{again, again, task(1, "ready", 0, "")},
 			"warning service web keeps exiting with code 0 and being restarted; to run it only once"},
+		"a worker is between two rounds": {0, 1, []swarm.Task{ended("complete", 2, "", "any"), held},
+			"info service web runs 0 of 1 tasks: one has exited with code 0, and is restarted"},
 		"a check that does not pass": {0, 1, []swarm.Task{slow},
 			"warning service web runs 0 of 1 tasks: one is not healthy yet: no curl"},
 		"a new version does not answer": {1, 1, []swarm.Task{task(1, running, 30, ""), silent},

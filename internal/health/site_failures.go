@@ -3,14 +3,21 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // occasionalFrom is the number of gateway errors within ownapi.FailureWindow that counts as a problem.
 const occasionalFrom = 3
+
+// updateGap is how long a site may be without a task in a stop-first update before it counts as down.
+const updateGap = 30 * time.Second
 
 // occasionalHints explain gateway errors of a site that otherwise works. siteHints has the other causes.
 var occasionalHints = map[string]string{
@@ -68,8 +75,8 @@ func startingProblem(s swarm.Service, site ownapi.SiteStats) Problem {
 }
 
 // tasklessProblem is about the sites of a service without a running task. The problem has no severity if the service
-// is stopped, or if it is scaled to 0 and nobody visits it.
-func tasklessProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
+// is stopped, or if it is scaled to 0 and nobody visits it. next is the task that is starting, or nil.
+func tasklessProblem(s swarm.Service, sites []ownapi.SiteStats, next *swarm.Task) Problem {
 	var worst *ownapi.SiteStats
 	for i, site := range sites {
 		if site.NeedsTask && (worst == nil || site.WithoutTask.Count > worst.WithoutTask.Count) {
@@ -86,8 +93,11 @@ func tasklessProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
 	mode := s.Spec.Mode.Replicated
 	scaledToZero := mode != nil && mode.Replicas != nil && *mode.Replicas == 0
 	switch {
+	case !scaledToZero && next != nil && reason.TaskMessage(next).DelaysStart():
+		return Problem{Severity: Error, Command: "meshswarm service logs --tail 50 " + s.Spec.Name,
+			Text: "has no running task, so its site " + worst.Route + " is down: a new one " + next.Status.Message}
 	case !scaledToZero:
-		return Problem{Severity: Warning, Command: failedRequests(s), Text: "has no running task, so " + effect +
+		return Problem{Severity: Error, Command: failedRequests(s), Text: "has no running task, so " + effect +
 			": `meshswarm service explain " + s.Spec.Name + "` says why"}
 	case isRecent(worst.WithoutTask):
 		return Problem{Severity: Info, Command: failedRequests(s), Text: "is scaled to 0, so " + effect +
@@ -96,14 +106,49 @@ func tasklessProblem(s swarm.Service, sites []ownapi.SiteStats) Problem {
 	return Problem{}
 }
 
-// startingServices returns the IDs of the services whose problem with their tasks is only an Info, as when the tasks
-// are starting.
-func startingServices(found []Problem) map[string]bool {
-	starting := map[string]bool{}
-	for _, p := range found {
-		if p.Kind == KindService && p.Topic == "" {
-			starting[p.ID] = p.Severity == Info
+// nextTask returns the oldest replica that is on its way to running, or nil.
+func nextTask(tasks []*swarm.Task) (next *swarm.Task) {
+	for _, t := range tasks {
+		isWanted := state.Rank(t.DesiredState) <= state.Rank(swarm.TaskStateRunning)
+		isStarting := state.Rank(t.Status.State) < state.Rank(swarm.TaskStateRunning)
+		if isWanted && isStarting && !state.IsHook(t) && (next == nil || t.CreatedAt.Before(next.CreatedAt)) {
+			next = t
 		}
 	}
-	return starting
+	return next
+}
+
+// isOrdinaryGap reports whether a service has no running task only because it is starting for the first time, or has
+// only just stopped the old task of an update.
+func isOrdinaryGap(tasks []*swarm.Task, now time.Time) bool {
+	next := nextTask(tasks)
+	if next == nil { // the first task follows the hooks
+		return slices.ContainsFunc(tasks, func(t *swarm.Task) bool {
+			return state.IsHook(t) && (!state.Terminal(t.Status.State) || now.Sub(t.Status.Timestamp) < updateGap)
+		})
+	}
+	var last *swarm.Task
+	for _, t := range tasks {
+		if !state.IsHook(t) && state.Terminal(t.Status.State) && t.Status.ContainerStatus != nil {
+			last = later(last, t)
+		}
+	}
+	switch {
+	case last != nil && last.Status.State == swarm.TaskStateComplete && next.DesiredState == swarm.TaskStateReady:
+		return false // it has exited, and waits for its restart
+	case last != nil && last.Status.Timestamp.After(next.CreatedAt):
+		return now.Sub(last.Status.Timestamp) < updateGap
+	}
+	return now.Sub(next.CreatedAt) < slowStart
+}
+
+// brokenServices returns the IDs of the services whose problem with their tasks is an Error.
+func brokenServices(found []Problem) map[string]bool {
+	broken := map[string]bool{}
+	for _, p := range found {
+		if p.Kind == KindService && p.Topic == "" && p.Severity == Error {
+			broken[p.ID] = true
+		}
+	}
+	return broken
 }
