@@ -80,6 +80,7 @@ func (s *Server) addServiceFacts(out *ownapi.Stats, v state.View) {
 	out.Reasons = reason.TableOf(causes...)
 	out.LeftBehind = control.LeftBehind(v, s.cfg.Now())
 	out.FailedDeploys = control.FailedDeploys(v)
+	out.OlderDefaults = control.OlderDefaults(v)
 	if c := v.Cluster(); c != nil && c.Backups != nil {
 		out.Backups = &c.Backups.BackupStatus
 	}

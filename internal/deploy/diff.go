@@ -248,13 +248,14 @@ func changedReferences(old, now any) (changed []map[string]any) {
 	return changed
 }
 
-// describeReferences names secrets or configs. A seed, the secret with the files that a volume starts with, is named by
-// the path of its mount, because users know only that path.
+// describeReferences names secrets or configs. A secret with a project's files is named by the path of its mount,
+// because users know only that path.
 func describeReferences(field string, references []map[string]any) string {
 	var names, parts []string
 	for _, ref := range references {
 		list, text := &names, fmt.Sprint(cmp.Or(ref["SecretName"], ref["ConfigName"]))
-		if file, _ := ref["File"].(map[string]any); file["Mode"] == float64(state.SeedMode) {
+		file, _ := ref["File"].(map[string]any)
+		if file["Mode"] == float64(state.SeedMode) || file["Mode"] == float64(state.ArchiveMode) {
 			list, text = &parts, fmt.Sprint("the files at ", file["Name"])
 		}
 		if !slices.Contains(*list, text) {

@@ -28,7 +28,7 @@ cmd/compose: internal/cron raft/state
 cmd/dashboard: internal/ownapi/allowlist internal/health internal/ownapi raft/state
 cmd/health: internal/health
 cmd/internal: agent/access agent/program agent/specs cmd/compose cmd/dashboard internal/ownapi/allowlist internal/backup
-    internal/cron internal/deploy internal/health internal/ownapi raft/state sched
+    internal/cron internal/defaults internal/deploy internal/health internal/ownapi raft/state sched
 cmd/internal/doctor: agent agent/access agent/config agent/engine agent/userns cmd/internal cmd/internal/local
     internal/ownapi/allowlist internal/health internal/ownapi raft/state
 cmd/internal/lab: agent agent/config cmd/internal cmd/internal/local
@@ -57,7 +57,7 @@ agent/dispatch: agent/rpc internal/oversize raft/state sched/assign secrets
 agent/internal/control: agent/access agent/internal/control/apierr agent/internal/control/validate
     agent/internal/control/scope
     agent/internal/web/cert agent/internal/web/dnszone internal/backup internal/cron internal/deploy internal/ownapi
-    internal/oversize raft/state sched sched/volumeset
+    internal/defaults internal/oversize raft/state sched sched/volumeset
 agent/internal/control/apierr:
 agent/internal/control/scope: internal/checkout internal/ownapi raft/state sched
 agent/internal/control/backups: agent/internal/control/apierr internal/backup raft/state secrets
@@ -128,6 +128,7 @@ internal/backup: secrets
 internal/checkout:
 internal/cron: raft/state
 internal/database:
+internal/defaults: raft/state
 internal/deploy: internal/database internal/ownapi raft/state sched
 internal/feature:
 internal/health: internal/ownapi/allowlist internal/cron internal/ownapi raft/state
@@ -156,7 +157,7 @@ sched: internal/ownapi/allowlist internal/cron internal/oversize raft/state sche
     sched/volumeset
 sched/assign: raft/state
 sched/internal/placement: raft/state
-sched/volumeset: raft/state
+sched/volumeset: internal/defaults raft/state
 secrets:
 secrets/durable:
 

@@ -23,6 +23,9 @@ const (
 	ParamServices = "services"
 )
 
+// MaxNoted limits state.StackRecord.Noted.
+const MaxNoted = 500
+
 // DeployRequest is a whole deploy. Its networks, secrets and configs exist already. The fields are those of
 // state.Deploy and state.DeployRun; Listed has an element for each of Services, in the same order.
 type DeployRequest struct {
@@ -34,6 +37,8 @@ type DeployRequest struct {
 	Prune    bool                    `json:"Prune,omitempty"`
 	Remove   []string                `json:"Remove,omitempty"`
 	Unused   []state.DeployStep      `json:"Unused,omitempty"`
+	// Record replaces the stack's record, unless it is nil or has older defaults.
+	Record *state.StackRecord `json:"Record,omitempty"`
 	// Partial is set if the user has named the services. The others of a stopped stack then stay stopped.
 	Partial bool `json:"Partial,omitempty"`
 }
@@ -41,7 +46,7 @@ type DeployRequest struct {
 // Deploy returns the request as a deploy in the queue of a stack.
 func (r DeployRequest) Deploy(stack string) *state.Deploy {
 	return &state.Deploy{
-		Stack: stack, Origin: r.Origin, Restores: r.Restores, Safe: r.Safe, Services: r.Services,
+		Stack: stack, Origin: r.Origin, Restores: r.Restores, Safe: r.Safe, Record: r.Record, Services: r.Services,
 		Run: &state.DeployRun{
 			Phase: state.PhaseQueued, Listed: r.Listed, Prune: r.Prune, Remove: r.Remove, Unused: r.Unused,
 		},

@@ -39,6 +39,7 @@ type DeploySpec struct {
 	Origin   string                  `json:"Origin,omitempty"`
 	Restores int                     `json:"Restores,omitempty"`
 	Found    bool                    `json:"Found,omitempty"`
+	Record   *state.StackRecord      `json:"Record,omitempty"`
 }
 
 // ListenWait is how long a running task may take to listen on the port of a newly added site. After that the deploy has

@@ -36,6 +36,8 @@ type Stats struct {
 	LeftBehind map[string][]string `json:"LeftBehind,omitempty"`
 	// FailedDeploys is absent unless the last deploy of a stack has failed.
 	FailedDeploys []FailedDeploy `json:"FailedDeploys,omitempty"`
+	// OlderDefaults has, by stack, the names of today's defaults that the stack lacks.
+	OlderDefaults map[string][]string `json:"OlderDefaults,omitempty"`
 	// FailingDisks has the errors of the nodes that cannot write beside their volumes, by the nodes' IDs.
 	FailingDisks map[string]string `json:"FailingDisks,omitempty"`
 	// Backups is absent unless the leader keeps backups of the swarm in an off-site store.

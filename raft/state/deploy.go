@@ -55,6 +55,8 @@ type Deploy struct {
 	Error   string  `json:"Error,omitempty"`
 	// Safe is set if the stack's failed deploys are undone, and its sites probed. It needs feature.LeaderDeploys.
 	Safe bool `json:"Safe,omitempty"`
+	// Record is nil until a command that knows it has deployed the stack.
+	Record *StackRecord `json:"Record,omitempty"`
 	// Run is the leader's progress. It is nil if the deploy command has carried out the deploy itself.
 	Run *DeployRun `json:"Run,omitempty"`
 }

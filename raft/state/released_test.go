@@ -16,6 +16,7 @@ import (
 // A release empties the table.
 var unreleased = map[string]string{
 	"cluster SetAside": "sched writes it only with feature.SetAside",
+	"deploy Record":    "agent/internal/control refuses it without feature.StackDefaults",
 }
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.

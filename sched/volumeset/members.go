@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/defaults"
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -232,6 +233,10 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 	level := s.PolicyLevel
 	isNew := !s.Policy.Active() && !hasSnapshots(s)
 	if isNew && feature.AdaptiveSnapshots.At(p.View.Level()) {
+		level = p.View.Level()
+	}
+	hasAdopted := func(at *place) bool { return defaults.StackHas(p.View, &at.service.Spec, defaults.AdaptiveCopies) }
+	if !feature.AdaptiveSnapshots.At(level) && slices.ContainsFunc(users, hasAdopted) {
 		level = p.View.Level()
 	}
 	s.Policy, s.OutsideSecret = state.CopyPolicy{}, ""

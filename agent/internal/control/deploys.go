@@ -54,7 +54,7 @@ func (r request) submitDeploy() (any, error) {
 // needless request adds no entry. A first deploy that changes existing services is preceded by an entry that records
 // them as they were found.
 func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (p ownapi.DeployProgress, err error) {
-	if err := checkRequest(stack, req); err != nil {
+	if err := cmp.Or(checkRequest(stack, req), checkRecord(req.Record, b.level())); err != nil {
 		return p, err
 	}
 	req.Origin = state.Clip(req.Origin, 64)
@@ -83,13 +83,13 @@ func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (
 			case len(starts) > 0:
 			case last.Unfinished() && last.Outcome == "" && repeats(last, d):
 				p = deploy.Progress(last, nil, 0)
-				return nil, nil
+				return amendRecord(history, req.Record), nil
 			case isNeedless(v, last, planned, sw):
 				planned.Outcome = state.DeploySucceeded
 				planned.Applied = sw.Now
 				planned.Run.Phase = state.PhaseEnded
 				p = deploy.Progress(planned, sw, 0)
-				return nil, nil
+				return amendRecord(history, req.Record), nil
 			}
 		} else if len(sw.Services) > 0 && !deploy.ChangesNothing(planned) {
 			found := &state.Deploy{Stack: stack, Number: 1, Found: true, Services: deploy.Found(d, sw),
@@ -187,6 +187,7 @@ func (b *Backend) appendDeploy(v state.View, history []*state.Deploy, d *state.D
 		sortPorts(&d.Services[i].Spec, v.Level())
 	}
 	ops := orphanedDeploys(v, d.Stack, b.Now())
+	d.Record = nextRecord(history, d.Record)
 	d.Number = 1
 	if len(history) > 0 {
 		last := history[len(history)-1]

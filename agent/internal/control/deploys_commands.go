@@ -176,14 +176,14 @@ func (r request) createDeploy() (any, error) {
 	if err := httputils.ReadJSON(r.Request, &spec); err != nil {
 		return nil, err
 	}
-	if err := checkEntry(r.object, spec.Services); err != nil {
+	if err := cmp.Or(checkEntry(r.object, spec.Services), checkRecord(spec.Record, r.level())); err != nil {
 		return nil, err
 	}
 	dropEntryReasons(spec.Services)
 	var made ownapi.DeployEnd
 	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		d := &state.Deploy{Stack: r.object, User: r.URL.Query().Get(ownapi.ParamUser),
-			Origin: state.Clip(spec.Origin, 64), Restores: spec.Restores, Services: spec.Services}
+			Origin: state.Clip(spec.Origin, 64), Restores: spec.Restores, Record: spec.Record, Services: spec.Services}
 		if spec.Found {
 			d.User = ""
 			d.Found = true

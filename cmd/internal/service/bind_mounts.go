@@ -67,10 +67,11 @@ func LimitDirectoryCreation(spec *swarm.ServiceSpec) {
 
 func createsSource(m mount.Mount) bool { return m.BindOptions != nil && m.BindOptions.CreateMountpoint }
 
-// NoteEngineSocket prints a note if a service mounts the engine's socket, as the stack files of Traefik, Portainer and
-// Swarmpit do. The engine behind it is in no swarm; the swarm's API is on the node's own socket. That socket has to be
-// mounted with its directory, because a socket that is mounted directly is lost when the node restarts.
-func NoteEngineSocket(ctx context.Context, p *command.Program, node *client.Client, spec *swarm.ServiceSpec) {
+// EngineSocketNote returns a note if a service mounts the engine's socket, as the stack files of Traefik, Portainer and
+// Swarmpit do, and otherwise "". The engine behind it is in no swarm; the swarm's API is on the node's own socket. That
+// socket has to be mounted with its directory, because a socket that is mounted directly is lost when the node
+// restarts.
+func EngineSocketNote(ctx context.Context, p *command.Program, node *client.Client, spec *swarm.ServiceSpec) string {
 	socket, unix := strings.CutPrefix(p.Address(), "unix://")
 	if !unix {
 		socket = "/run/meshswarm/meshswarm.sock" // root's socket; a node of 0.3 cannot be asked
@@ -93,9 +94,9 @@ func NoteEngineSocket(ctx context.Context, p *command.Program, node *client.Clie
 			if spec.Name != "" {
 				name = "service " + spec.Name
 			}
-			fmt.Fprintf(p.Err, "note: %s gets %s mount the directory %s instead, and have the program use unix://%s\n",
+			return fmt.Sprintf("%s gets %s mount the directory %s instead, and have the program use unix://%s",
 				name, why, path.Dir(socket), socket)
-			return
 		}
 	}
+	return ""
 }

@@ -49,7 +49,7 @@ func pinImage(ctx context.Context, p *command.Program, node *client.Client, spec
 	if other != nil {
 		TakeImage(t, other)
 	} else if tag.Err == nil {
-		NoteUnchecked(p, name, tag.Found)
+		printNote(p, UncheckedNote(name, tag.Found))
 		t.ContainerSpec.Image = name + "@" + tag.Found.Descriptor.Digest.String()
 		setPlatforms(t, tag.Found)
 	}
@@ -68,12 +68,15 @@ func setPlatforms(t *swarm.TaskSpec, found registry.DistributionInspect) {
 	}
 }
 
-// NoteUnchecked prints a note if a tag was resolved to a manager's own image, because no registry has confirmed it.
-func NoteUnchecked(p *command.Program, name string, found registry.DistributionInspect) {
-	if why := found.Descriptor.Annotations[ownapi.AnnotationUnchecked]; why != "" {
-		fmt.Fprintf(p.Err, "note: using a manager's image %s, as no registry has confirmed the tag: %s\n", name,
-			health.OneLine(shortCause(why)))
+// UncheckedNote returns a note if a tag was resolved to a manager's own image, because no registry has confirmed it.
+// Otherwise it returns "".
+func UncheckedNote(name string, found registry.DistributionInspect) string {
+	why := found.Descriptor.Annotations[ownapi.AnnotationUnchecked]
+	if why == "" {
+		return ""
 	}
+	return fmt.Sprintf("using a manager's image %s, as no registry has confirmed the tag: %s", name,
+		health.OneLine(shortCause(why)))
 }
 
 // shortCause reduces the error of a request that did not reach its server to the last part, such as "no such host".

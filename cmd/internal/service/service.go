@@ -12,6 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Command is `service`.
@@ -58,7 +59,7 @@ func createService(c *cli.Context, p *command.Program, o *serviceOptions) error 
 	if _, err := CheckSites(c.Context, node, nil, spec); err != nil {
 		return err
 	}
-	NoteEngineSocket(c.Context, p, node, &spec)
+	printNote(p, EngineSocketNote(c.Context, p, node, &spec))
 	addSiteDefaults(c.Context, node, &spec, c.IsSet)
 	var create swarm.ServiceCreateOptions
 	if o.registryAuth {
@@ -114,6 +115,7 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 	}
 	had := service.Spec.TaskTemplate
 	had.ContainerSpec = new(command.ValueOf(had.ContainerSpec)) // the change is made in place
+	hadSite := len(state.FormerPorts{}.Sites(service.Spec.Labels)) > 0
 	change := specChange{o: o, set: c.IsSet, node: node, spec: &service.Spec}
 	if err := change.apply(c.Context); err != nil {
 		return err
@@ -124,7 +126,7 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 		}
 	}
 	if c.IsSet("mount-add") {
-		NoteEngineSocket(c.Context, p, node, &service.Spec)
+		printNote(p, EngineSocketNote(c.Context, p, node, &service.Spec))
 	}
 	update := swarm.ServiceUpdateOptions{RegistryAuthFrom: swarm.RegistryAuthFromSpec}
 	if o.registryAuth {
@@ -143,6 +145,9 @@ func updateService(c *cli.Context, p *command.Program, o *serviceOptions, name s
 		return err
 	}
 	p.Warn(append(change.warnings, done.Warnings...))
+	if c.IsSet("web-add") && !hadSite {
+		noteFirstSite(p.Err, &service.Spec)
+	}
 	fmt.Fprintln(p.Out, name)
 	return o.finish(c.Context, p, node, service.ID, service.Spec)
 }
@@ -171,5 +176,12 @@ func removeCommand(p *command.Program) *cli.Command {
 				return suggestIfMissing(c.Context, node, name, node.ServiceRemove(c.Context, name))
 			})
 		}),
+	}
+}
+
+// printNote prints a note, unless it is empty.
+func printNote(p *command.Program, text string) {
+	if text != "" {
+		fmt.Fprintln(p.Err, "note:", text)
 	}
 }

@@ -1,16 +1,18 @@
 package service
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/defaults"
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -202,29 +204,30 @@ func addSiteDefaults(ctx context.Context, node *client.Client, spec *swarm.Servi
 		if spec.RollbackConfig != nil && !isSet("rollback-order") {
 			spec.RollbackConfig.Order = ""
 		}
-		DefaultOrder(spec)
 	}
-	if feature.Probes.At(level) {
-		defaultProbe(spec)
-	}
+	defaults.New(level).Apply(spec, defaults.OfSites)
 }
 
-// defaultProbe turns on probes for a new service with a site that leads to its tasks, unless state.LabelProbe is set.
-func defaultProbe(spec *swarm.ServiceSpec) {
-	serves := len(state.FormerPorts{}.Sites(spec.Labels)) > 0 && !state.ModeOf(spec.Mode).Job()
-	if _, chosen := spec.Labels[state.LabelProbe]; serves && !chosen {
-		spec.Labels[state.LabelProbe] = "true"
+// noteFirstSite names the settings that an existing service does not get with its first site.
+func noteFirstSite(w io.Writer, spec *swarm.ServiceSpec) {
+	asNew := *spec
+	asNew.Labels = maps.Clone(spec.Labels)
+	var lacks []string
+	for _, d := range defaults.New(defaults.Today()).Apply(&asNew, defaults.OfSites) {
+		if d.In(asNew.Labels) != "" {
+			lacks = append(lacks, "--label-add "+d.Label())
+		}
 	}
-}
-
-// DefaultOrder sets the automatic update order for a new service with a site that leads to its tasks, unless the user
-// has chosen an order.
-func DefaultOrder(spec *swarm.ServiceSpec) {
-	hasSite := len(state.FormerPorts{}.Sites(spec.Labels)) > 0
-	hasOrder := spec.UpdateConfig != nil && spec.UpdateConfig.Order != ""
-	if hasSite && !hasOrder && !state.ModeOf(spec.Mode).Job() {
-		spec.Labels[state.LabelUpdateOrder] = cmp.Or(spec.Labels[state.LabelUpdateOrder], state.OrderAuto)
+	order := command.ValueOf(spec.UpdateConfig).Order
+	stopsFirst := order != swarm.UpdateOrderStartFirst && !state.AutoOrder(spec, false)
+	if len(lacks) == 0 || !stopsFirst {
+		return
 	}
+	if order == swarm.UpdateOrderStopFirst {
+		lacks = append(lacks, "--update-order start-first")
+	}
+	fmt.Fprintf(w, "note: updates of service %s still stop the old task first, because it may rely on running only "+
+		"once. If it does not, avoid that downtime with %s\n", spec.Name, strings.Join(lacks, " "))
 }
 
 // PrintSites prints the addresses of the sites of services.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -49,7 +48,7 @@ func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 		return err
 	}
 	if len(body) > maxCheck {
-		fmt.Fprintln(plan.p.Err, "note: the stack is too large for the managers to check it before it is deployed")
+		plan.note("the stack is too large for the managers to check it before it is deployed")
 		return nil
 	}
 	answer, err := ownapi.New(plan.node).DryRun(ctx, request)
@@ -82,21 +81,10 @@ func (plan *stackPlan) refusalErrors(steps []planStep, refused []ownapi.Refusal)
 			r.Message += " in the node's engine; if Compose runs this project there, stop that with `docker compose " +
 				"down`, without --volumes"
 		}
-		object := step.kind + " " + step.name + ": "
-		errs = append(errs, errors.New(place+object+strings.TrimPrefix(r.Message, object)))
+		text := strings.TrimPrefix(r.Message, step.kind+" "+step.name+": ")
+		errs = append(errs, errors.New(place+step.object()+": "+text))
 	}
-	listsAll := plan.restores == nil && plan.o.chosen == nil
-	for _, old := range plan.have.sortedServices() {
-		name := old.Spec.Name
-		isInTheWay := func(r ownapi.Refusal) bool {
-			return r.Reason() == reason.Reason{Code: reason.TakenByService, ID: name}
-		}
-		isLeftOver := listsAll && plan.service(name) == nil && !plan.removes(name)
-		if isLeftOver && slices.ContainsFunc(refused, isInTheWay) {
-			errs = append(errs, fmt.Errorf("service %s is no longer in the files: with --prune, the deploy removes "+
-				"it, and moves its sites without downtime", name))
-		}
-	}
+	errs = append(errs, plan.renameHints(refused)...)
 	if len(errs) > 0 {
 		errs = append(errs, errors.New("nothing was changed"))
 	}

@@ -61,7 +61,7 @@ func (plan *stackPlan) planContent(ctx context.Context, k *stackContent, externa
 			return nil
 		}
 	}
-	step := planStep{do: doCreate, kind: k.Name, name: want.Name}
+	step := planStep{do: doCreate, kind: k.Name, name: want.Name, path: want.Labels[state.LabelProjectPath]}
 	if len(known) > 0 {
 		suffix := k.suffix(want)
 		if plan.o.DryRun && k == &stackSecrets {
@@ -109,14 +109,12 @@ func (plan *stackPlan) keepContent(k *stackContent, have swarm.Secret, want swar
 		want.Labels = withLabel(want.Labels, state.LabelVersionOf, base)
 	}
 	want.Name = have.Spec.Name
-	if maps.Equal(have.Spec.Labels, want.Labels) {
-		plan.add(planStep{do: doKeep, kind: k.Name, name: have.Spec.Name})
-		return
+	step := planStep{do: doKeep, kind: k.Name, name: have.Spec.Name, path: want.Labels[state.LabelProjectPath]}
+	if !maps.Equal(have.Spec.Labels, want.Labels) {
+		step.do, step.why = doUpdate, "Labels"
+		step.run = func(ctx context.Context) error { return k.update(ctx, plan.node, have, want) }
 	}
-	plan.add(planStep{do: doUpdate, kind: k.Name, name: have.Spec.Name, why: "Labels",
-		run: func(ctx context.Context) error {
-			return k.update(ctx, plan.node, have, want)
-		}})
+	plan.add(step)
 }
 
 // suffix distinguishes versions. For a config it is a hash of the content. For a secret it is random, because the hash
@@ -180,7 +178,8 @@ func (plan *stackPlan) removeLeftovers() {
 					"rollback of the stack could need it; `meshswarm %s rm %s` removes it now", k.Name, c.Spec.Name)})
 				continue
 			}
-			plan.add(planStep{do: doRemove, kind: k.Name, name: c.Spec.Name, why: why, unused: c.ID})
+			plan.add(planStep{do: doRemove, kind: k.Name, name: c.Spec.Name, why: why, unused: c.ID,
+				path: c.Spec.Labels[state.LabelProjectPath]})
 		}
 	}
 }

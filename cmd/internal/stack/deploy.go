@@ -32,6 +32,8 @@ Services with pre_start come first, and the others only when those hooks have su
 The leader carries out the deploy, so Ctrl-C only stops watching. On a terminal the command waits for the outcome.
 Elsewhere it returns when all services have their specs, unless --wait or --detach is given.`,
 		Flags: append(slices.Concat(o.sourceFlags(), o.fileFlags()),
+			flags.Bool(&o.adopt, "adopt-defaults",
+				"Give a stack from an earlier version today's defaults; with --dry-run, list them"),
 			flags.Bool(&o.build, "build", "First build the images of services with a build section"),
 			flags.Bool(&detach, "detach,d", "If given, do not wait for hooks, dependencies or tasks"),
 			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
@@ -58,6 +60,10 @@ Elsewhere it returns when all services have their specs, unless --wait or --deta
 			o.only = c.Args().Tail()
 			if o.Prune && len(o.only) > 0 {
 				return command.UsageError(c.Command.HelpName, "--prune needs the whole stack: leave out the services")
+			}
+			if o.adopt && len(o.only) > 0 {
+				return command.UsageError(c.Command.HelpName,
+					"--adopt-defaults needs the whole stack: leave out the services")
 			}
 			if !slices.Contains([]string{ResolveAlways, resolveChanged, resolveNever}, o.Resolve) {
 				return command.UsageError(c.Command.HelpName, "invalid option %s for flag --resolve-image: write "+
@@ -86,15 +92,9 @@ func isComposeFile(arg string) bool {
 
 // Deploy creates or updates a stack to match its Compose files. name may be empty: the files then name the stack.
 func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Options, name string) error {
-	stack, obstacles := loadProject(ctx, p, node, o, name)
+	stack, obstacles := loadForDeploy(ctx, p, node, o, name)
 	if stack == nil {
 		return obstacles
-	}
-	if o.OnLoaded != nil {
-		o.OnLoaded(stack.Name)
-	}
-	if err := NeedsManager(ctx, node); err != nil {
-		return err
 	}
 	if len(o.only) > 0 {
 		var err error
@@ -116,9 +116,6 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	if err := uploadFiles(ctx, p, node, stack, o); err != nil {
 		return err
 	}
-	if err := o.askLevel(ctx, node, stack.Name); err != nil {
-		return err
-	}
 	if err := omitPublishAddrs(ctx, p, node, stack, o.level); err != nil {
 		return err
 	}
@@ -126,40 +123,71 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	if err != nil {
 		return err
 	}
-	if err := plan.externalVolumes(ctx); err != nil {
+	if err := plan.review(ctx); err != nil {
 		return err
-	}
-	for i := range plan.stack.Services {
-		if err := plan.checkKept(ctx, &plan.stack.Services[i]); err != nil {
-			return err
-		}
-		plan.noteUnnamed(ctx, &plan.stack.Services[i])
-		if err := plan.warnDropped(ctx, &plan.stack.Services[i]); err != nil {
-			return err
-		}
-	}
-	if err := plan.sharedVolumes(ctx); err != nil {
-		return err
-	}
-	if err := plan.sharedWriters(ctx); err != nil {
-		return err
-	}
-	if err := plan.checkSites(ctx); err != nil {
-		return err
-	}
-	if err := plan.checkByManagers(ctx); err != nil {
-		return err
-	}
-	for _, loss := range plan.losses() {
-		p.Warn([]string{"warning: this deploy removes " + loss.what + "; to keep it, " + loss.remedy})
 	}
 	plan.printFiles(ctx)
+	plan.printInterruptions(ctx)
 	if o.DryRun {
 		plan.printSteps()
 		plan.printSummary()
 		return nil
 	}
 	return plan.carryOut(ctx)
+}
+
+// loadForDeploy is loadProject for a manager, with only the notes that are new for the stack.
+func loadForDeploy(ctx context.Context, p *command.Program, node *client.Client, o *Options,
+	name string) (stack *compose.Stack, obstacles error) {
+	var known []string
+	o.isHolding = true
+	defer func() { o.releaseNotes(p, known) }()
+	stack, obstacles = loadProject(ctx, p, node, o, name)
+	if stack == nil {
+		return nil, obstacles
+	}
+	if o.OnLoaded != nil {
+		o.OnLoaded(stack.Name)
+	}
+	if err := NeedsManager(ctx, node); err != nil {
+		return nil, err
+	}
+	if err := o.askDefaults(ctx, node, stack.Name); err != nil {
+		return nil, errors.Join(obstacles, err)
+	}
+	if o.found != nil {
+		known = o.found.Noted
+	}
+	return stack, obstacles
+}
+
+// review refuses a plan that would lose data or that the managers refuse, and prints its notes and warnings.
+func (plan *stackPlan) review(ctx context.Context) error {
+	if err := plan.externalVolumes(ctx); err != nil {
+		return err
+	}
+	ofService := []func(context.Context, *compose.Service) error{
+		plan.checkKept, plan.checkAdopted, plan.noteUnnamed, plan.warnDropped, plan.warnRenamed,
+	}
+	for i := range plan.stack.Services {
+		for _, check := range ofService {
+			if err := check(ctx, &plan.stack.Services[i]); err != nil {
+				return err
+			}
+		}
+	}
+	ofStack := []func(context.Context) error{
+		plan.sharedVolumes, plan.sharedWriters, plan.checkSites, plan.checkByManagers, plan.explainDefaults,
+	}
+	for _, check := range ofStack {
+		if err := check(ctx); err != nil {
+			return err
+		}
+	}
+	for _, loss := range plan.losses() {
+		plan.p.Warn([]string{"warning: this deploy removes " + loss.what + "; to keep it, " + loss.remedy})
+	}
+	return nil
 }
 
 // withRefusals adds to a stack's errors what the managers would refuse, so that one run reports all.
@@ -192,6 +220,9 @@ func NeedsManager(ctx context.Context, node *client.Client) error {
 func (plan *stackPlan) printSteps() {
 	changes := planStep.changes
 	for i, s := range plan.steps {
+		if s.path != "" {
+			continue
+		}
 		line := fmt.Sprintf("%-6s  %-7s  %s", s.do, s.kind, s.name)
 		if s.why != "" {
 			line += ": " + s.why
@@ -208,7 +239,9 @@ func (plan *stackPlan) printSteps() {
 func (plan *stackPlan) printSummary() {
 	count := map[string]int{}
 	for _, s := range plan.steps {
-		count[s.do]++
+		if s.path == "" {
+			count[s.do]++
+		}
 	}
 	var sum []string
 	for _, do := range []string{doCreate, doUpdate, doMove, doRemove, doKeep} {

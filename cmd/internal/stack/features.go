@@ -23,8 +23,5 @@ func (o *Options) askLevel(ctx context.Context, node *client.Client, stack strin
 	return nil
 }
 
-// hasTodaysPaths reports whether the stack's project paths follow today's defaults.
-func (o *Options) hasTodaysPaths() bool { return feature.StackDefaults.At(o.level) }
-
 // supports reports whether the swarm has a feature.
 func (plan *stackPlan) supports(f *feature.Feature) bool { return f.At(plan.o.level) }

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -70,6 +72,10 @@ type follower struct {
 	// display has a line for each service. It is nil until the deploy waits for them all.
 	display output.Display
 	last    ownapi.DeployProgress
+	// isBrief is set on a terminal, where the output leaves out what stays as it is. shown has the services that have a
+	// line there.
+	isBrief bool
+	shown   map[string]bool
 }
 
 // follow prints the progress of a deploy from its first state on, for as long as the options say, and returns its
@@ -81,7 +87,7 @@ func (plan *stackPlan) follow(ctx context.Context, first ownapi.DeployProgress, 
 		watch, cancel = context.WithTimeoutCause(ctx, limit, &waitTimeoutError{limit})
 		defer cancel()
 	}
-	f := &follower{stackPlan: plan}
+	f := &follower{stackPlan: plan, isBrief: output.IsTerminal(plan.p.Out), shown: map[string]bool{}}
 	f.show(first)
 	if plan.leaderRuns {
 		progress = askingAgain(progress, func(asked time.Time) {
@@ -153,7 +159,9 @@ func (f *follower) show(p ownapi.DeployProgress) {
 			f.display = output.NewDisplay(f.p.Out, f.o.Quiet)
 		}
 		for _, s := range p.Services {
-			f.display.Set(s.Name, output.OneLine(s.Text))
+			if f.isShown(s) {
+				f.display.Set(s.Name, output.OneLine(s.Text))
+			}
 		}
 		f.display.Flush()
 	}
@@ -163,15 +171,33 @@ func (f *follower) show(p ownapi.DeployProgress) {
 	}
 }
 
+// isShown reports whether a service gets a line of progress. On a terminal, one that stays as it is gets a line only
+// from the time when the deploy waits for it.
+func (f *follower) isShown(s ownapi.ServiceProgress) bool {
+	step := f.stepOf(s.Name)
+	if !s.Ready || step == nil || step.changes() {
+		f.shown[s.Name] = true
+	}
+	return f.shown[s.Name] || !f.isBrief
+}
+
 func (f *follower) print(messages []state.DeployMessage) {
 	for _, m := range messages {
 		switch {
+		case f.isHidden(m):
 		case m.Note:
 			fmt.Fprintln(f.p.Err, m.Text)
 		case !m.Progress || !f.o.Quiet:
 			fmt.Fprintln(f.p.Out, m.Text)
 		}
 	}
+}
+
+// isHidden reports whether a message announces a step that users are not shown.
+func (f *follower) isHidden(m state.DeployMessage) bool {
+	return slices.ContainsFunc(f.steps, func(s planStep) bool {
+		return s.path != "" && m.Text == deploy.Announce(s.do, s.kind, s.name)
+	})
 }
 
 // finish returns the error of a deploy that has gone wrong, or prints where its sites are.
@@ -186,16 +212,35 @@ func (f *follower) finish(ctx context.Context) error {
 	if p.Outcome == state.DeploySuperseded {
 		return f.report(p)
 	}
-	if !p.Applied {
+	switch {
+	case !p.Applied:
 		fmt.Fprintln(f.p.Out, f.goesOn())
+	case f.o.until == untilApplied && f.leaderRuns && p.Phase != state.PhaseEnded && f.changesServices():
+		fmt.Fprintf(f.p.Err, "note: deploy %d is not finished, and can still fail: with --wait, the exit code tells "+
+			"its outcome\n", p.Number)
 	}
 	prunesAfterSuccess := f.safe && f.restores == nil && len(f.removed) > 0
 	if prunesAfterSuccess && p.Phase != state.PhaseEnded {
 		fmt.Fprintln(f.p.Err, "note: --prune removes the remaining services when the deploy has succeeded")
 	}
-	f.printSites(ctx)
+	isUnchanged := p.Outcome == state.DeploySucceeded && !f.changesServices()
+	if isUnchanged && f.isBrief {
+		f.printUpToDate(ctx)
+	} else {
+		f.printSites(ctx, f.p.Out)
+	}
 	f.warnOfFiles()
 	return nil
+}
+
+// printUpToDate ends a deploy that has changed no service. It has room for the address of one site.
+func (f *follower) printUpToDate(ctx context.Context) {
+	fmt.Fprintf(f.p.Out, "Stack %s is up to date.\n", f.stack.Name)
+	var sites strings.Builder
+	f.printSites(ctx, &sites)
+	if strings.Count(sites.String(), "\n") == 1 {
+		fmt.Fprint(f.p.Out, sites.String())
+	}
 }
 
 // goesOn tells the user how to find the outcome of a deploy that the command no longer watches.

@@ -2,7 +2,6 @@ package stack
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/meshswarm/meshswarm/internal/feature"
@@ -35,24 +34,6 @@ func (plan *stackPlan) readHistory(ctx context.Context) (err error) {
 		plan.history, err = ownapi.New(plan.node).Deploys(ctx, plan.stack.Name)
 	}
 	return err
-}
-
-// decideSafe decides whether this deploy is safe. Unless the files set x-safe-deploys, a new stack has safe deploys,
-// and an existing stack keeps its setting.
-func (plan *stackPlan) decideSafe() {
-	switch asked := plan.stack.SafeDeploys; {
-	case !plan.supports(feature.LeaderDeploys):
-		if asked != nil && *asked {
-			fmt.Fprintf(plan.p.Err, "warning: x-safe-deploys takes effect once all nodes run %s: this deploy probes "+
-				"no site, and is not undone if it fails\n", feature.LeaderDeploys.Release())
-		}
-	case asked != nil:
-		plan.safe = *asked
-	case len(plan.history) > 0:
-		plan.safe = plan.history[len(plan.history)-1].Safe
-	default:
-		plan.safe = len(plan.have.services) == 0
-	}
 }
 
 // inHistory reports whether a rollback could need a secret or config.

@@ -154,9 +154,10 @@ func (plan *stackPlan) noteAnswer(tag *service.Tag) {
 		return
 	}
 	plan.noted = append(plan.noted, tag)
-	if tag.Err == nil {
-		service.NoteUnchecked(plan.p, tag.Name, tag.Found)
-	} else if !errdefs.IsConflict(tag.Err) {
+	switch unchecked := service.UncheckedNote(tag.Name, tag.Found); {
+	case tag.Err == nil && unchecked != "":
+		plan.note("%s", unchecked)
+	case tag.Err != nil && !errdefs.IsConflict(tag.Err):
 		plan.noteMissing(tag.Name, tag.Err)
 	}
 }

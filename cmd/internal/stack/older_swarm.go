@@ -3,7 +3,6 @@ package stack
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -145,11 +144,11 @@ func (dr *driver) send(ctx context.Context, a deploy.Action) (warnings []string,
 // record adds the deploy to the history, unless it repeats the last one and changes nothing. The deploy does not depend
 // on the history, so errors are only warnings.
 func (dr *driver) record(ctx context.Context) {
-	changes := slices.ContainsFunc(dr.steps, func(s planStep) bool { return s.changes() && s.kind == "service" })
+	changes := dr.changesServices()
 	last := len(dr.history) - 1
 	repeats := last >= 0 && !dr.history[last].Applied.IsZero() &&
 		deploy.SameServices(dr.history[last].Services, dr.wanted)
-	isRedundant := repeats && !changes
+	isRedundant := repeats && !changes && !dr.o.adopt
 	if !dr.supports(feature.StackHistory) || isRedundant {
 		return
 	}
@@ -160,7 +159,7 @@ func (dr *driver) record(ctx context.Context) {
 	}
 	if err == nil {
 		dr.entry, err = api.CreateDeploy(ctx, dr.d.Stack,
-			ownapi.DeploySpec{Services: dr.wanted, Origin: dr.d.Origin, Restores: dr.d.Restores})
+			ownapi.DeploySpec{Services: dr.wanted, Origin: dr.d.Origin, Restores: dr.d.Restores, Record: dr.d.Record})
 	}
 	if err != nil && ctx.Err() == nil {
 		fmt.Fprintln(dr.p.Err, "warning: this deploy will be missing from the stack's history:", err)

@@ -2,18 +2,22 @@ package stack
 
 import (
 	"context"
+	"fmt"
 	"maps"
+	"net/http"
 	"slices"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // The kinds of steps.
@@ -30,6 +34,9 @@ const (
 type planStep struct {
 	do, kind, name string
 	why            string // what changes, or the reason
+	// path is set for a secret with the files of that project path. Users know only the path, which printFiles names,
+	// so the step is not shown.
+	path string
 	// run is set for the steps that the command makes before it submits the deploy.
 	run func(context.Context) error
 	// unused is the ID of the secret or config that the step removes.
@@ -39,6 +46,14 @@ type planStep struct {
 }
 
 func (s planStep) changes() bool { return s.do != "" && s.do != doKeep }
+
+// object names what the step is about, in an error.
+func (s planStep) object() string {
+	if s.path != "" {
+		return "the files of " + s.path
+	}
+	return s.kind + " " + s.name
+}
 
 // stackPlan has the steps of a deploy, in order. Making a plan changes nothing.
 type stackPlan struct {
@@ -53,6 +68,9 @@ type stackPlan struct {
 	removed    []swarm.Service
 	whyRemoved string
 	stackHistory
+	stackDefaults
+	// interruptions are the services that stop before their new tasks start.
+	interruptions []interruption
 	// current has the version of each secret and config that services get: its key is "secret NAME" or "config NAME"
 	// with the name in the files, the value is the version's name. ids has the versions' IDs by "secret VERSION",
 	// including those of versions that a step has just created.
@@ -82,9 +100,7 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 	if plan.have, err = readStack(ctx, node, stack.Name); err != nil {
 		return nil, err
 	}
-	maps.DeleteFunc(plan.have.services, func(_ string, s swarm.Service) bool {
-		return s.Spec.Labels[state.LabelTemporary] != ""
-	})
+	maps.DeleteFunc(plan.have.services, func(_ string, s swarm.Service) bool { return isTemporary(s) })
 	for _, s := range plan.have.sortedServices() {
 		if o.Prune && plan.service(s.Spec.Name) == nil {
 			plan.removed = append(plan.removed, s)
@@ -94,7 +110,7 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 	if err := plan.readHistory(ctx); err != nil {
 		return nil, err
 	}
-	plan.decideSafe()
+	plan.decideDefaults()
 	for _, step := range []func(context.Context) error{plan.checkAdoptions, plan.planNetworks, plan.planContents,
 		plan.planVolumes, plan.planServices, plan.checkNetworkRoom} {
 		if err := step(ctx); err != nil {
@@ -104,6 +120,25 @@ func planStack(ctx context.Context, p *command.Program, node *client.Client, sta
 	plan.removeLeftovers()
 	plan.noteUnresolved()
 	return plan, nil
+}
+
+// statsWait is how long a manager that has just started may take to have statistics.
+const statsWait = 5 * time.Second
+
+// stats asks the managers once where tasks have data.
+func (plan *stackPlan) stats(ctx context.Context) (ownapi.Stats, error) {
+	for began := time.Now(); plan.knownStats == nil; {
+		stats, err := ownapi.New(plan.node).Stats(ctx)
+		mayBeStarting := ownapi.StatusOf(err) == http.StatusServiceUnavailable && time.Since(began) < statsWait
+		if mayBeStarting && ctxtime.Sleep(ctx, converge.Poll) == nil {
+			continue
+		}
+		if err != nil {
+			return stats, fmt.Errorf("ask where the tasks have data: %w", err)
+		}
+		plan.knownStats = &stats
+	}
+	return *plan.knownStats, nil
 }
 
 func (plan *stackPlan) add(s planStep) { plan.steps = append(plan.steps, s) }
@@ -124,6 +159,10 @@ func (plan *stackPlan) stepOf(service string) *planStep {
 		}
 	}
 	return nil
+}
+
+func (plan *stackPlan) changesServices() bool {
+	return slices.ContainsFunc(plan.steps, func(s planStep) bool { return s.changes() && s.kind == "service" })
 }
 
 func (plan *stackPlan) removes(service string) bool {

@@ -41,7 +41,7 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 		}
 		unreached = NeedsManager(ctx, node)
 		if unreached == nil {
-			unreached = o.askLevel(ctx, node, files.Name)
+			unreached = o.askDefaults(ctx, node, files.Name)
 		}
 		if unreached == nil {
 			obstacles, unreached = o.adaptPaths(ctx, node, choose)
@@ -62,7 +62,9 @@ func loadProject(ctx context.Context, p *command.Program, node *client.Client, o
 	}
 	for i := range stack.Services {
 		if obstacles == nil {
-			service.NoteEngineSocket(ctx, p, node, &stack.Services[i].Spec)
+			if text := service.EngineSocketNote(ctx, p, node, &stack.Services[i].Spec); text != "" {
+				o.note(p, "%s", text)
+			}
 		}
 		service.LimitDirectoryCreation(&stack.Services[i].Spec)
 	}
@@ -105,6 +107,6 @@ func checkGuessedName(ctx context.Context, p *command.Program, node *client.Clie
 		return fmt.Errorf("there is a stack %s, like this directory, and it was not deployed from here: to change it, "+
 			"add its name to the command (`meshswarm deploy %[1]s`), or else add another name", stack.Name)
 	}
-	fmt.Fprintf(p.Err, "note: the stack is called %s, like its directory\n", stack.Name)
+	o.note(p, "the stack is called %s, like its directory", stack.Name)
 	return nil
 }

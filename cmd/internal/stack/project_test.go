@@ -26,7 +26,9 @@ func TestHabitsReplaceNoTasks(t *testing.T) {
 			old = &have.Spec
 		}
 		s := &plan.stack.Services[0]
-		plan.addHabits(s, old)
+		plan.decideDefaults()
+		plan.applyDefaults()
+		plan.addComposeKeys(s, old)
 		if got := fmt.Sprintf("%q %q %q", s.Spec.Labels[state.LabelAliases], s.Spec.Labels[state.LabelHabits],
 			s.Spec.TaskTemplate.ContainerSpec.Command); got != c.want {
 			t.Errorf("%s: %s, want %s", c.what, got, c.want)
@@ -49,7 +51,9 @@ func TestLaterHabits(t *testing.T) {
 			old = &have.Spec
 		}
 		s := &plan.stack.Services[0]
-		plan.addHabits(s, old)
+		plan.decideDefaults()
+		plan.applyDefaults()
+		plan.addComposeKeys(s, old)
 		if got := s.Spec.Labels[state.LabelHabits]; got != c.want {
 			t.Errorf("%s: %s, want %s", c.what, got, c.want)
 		}
@@ -83,7 +87,9 @@ func TestSwapSettings(t *testing.T) {
 			old = &have.Spec
 		}
 		s := &plan.stack.Services[0]
-		plan.addHabits(s, old)
+		plan.decideDefaults()
+		plan.applyDefaults()
+		plan.addComposeKeys(s, old)
 		if got := s.Spec.Labels[state.LabelSwap] + "," + s.Spec.Labels[state.LabelSwappiness]; got != c.want {
 			t.Errorf("%s: %s, want %s", c.what, got, c.want)
 		}

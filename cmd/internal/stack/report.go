@@ -25,8 +25,8 @@ func (plan *stackPlan) report(p ownapi.DeployProgress) error {
 	if len(f.Log) > 0 {
 		lines = append(lines, "Its last lines:", "  | "+strings.Join(f.Log, "\n  | "))
 	}
-	if len(f.Left) > 0 {
-		lines = append(lines, "Not done: "+strings.Join(f.Left, ", "))
+	if left := slices.DeleteFunc(slices.Clone(f.Left), plan.isHiddenStep); len(left) > 0 {
+		lines = append(lines, "Not done: "+strings.Join(left, ", "))
 	}
 	if len(p.Undone) > 0 {
 		lines = append(lines, "Undone: "+strings.Join(p.Undone, ", "))
@@ -35,6 +35,13 @@ func (plan *stackPlan) report(p ownapi.DeployProgress) error {
 		lines = append(lines, "Not undone: "+s.Name+", because "+s.Why)
 	}
 	return errors.New(strings.Join(append(lines, plan.advice(p)...), "\n"))
+}
+
+// isHiddenStep reports whether an element of state.DeployFailure.Left is a step that users are not shown.
+func (plan *stackPlan) isHiddenStep(left string) bool {
+	return slices.ContainsFunc(plan.steps, func(s planStep) bool {
+		return s.path != "" && left == s.do+" "+s.kind+" "+s.name
+	})
 }
 
 // advice says what runs after a failed deploy, and what the user can do.

@@ -17,7 +17,7 @@ import (
 
 // request returns the deploy of the plan's stack as the leader gets it, without logins. Its specs are copies.
 func (plan *stackPlan) request() ownapi.DeployRequest {
-	r := ownapi.DeployRequest{Origin: plan.o.origin, Safe: plan.safe, Prune: plan.o.Prune}
+	r := ownapi.DeployRequest{Origin: plan.o.origin, Safe: plan.safe, Prune: plan.o.Prune, Record: plan.record()}
 	r.Partial = plan.o.chosen != nil
 	for _, s := range plan.stack.Services {
 		listed := state.ListedService{Name: s.Spec.Name, Built: s.Build != nil}

@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/internal/defaults"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
@@ -125,7 +126,8 @@ func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 	if err := plan.o.askLevel(ctx, plan.node, d.Stack); err != nil {
 		return err
 	}
-	plan.decideSafe()
+	plan.defaults = plan.restoredDefaults()
+	plan.safe = plan.defaults.Safe
 	plan.restoreServices(tasks)
 	if err := plan.orderServices(ctx); err != nil {
 		return err
@@ -140,6 +142,7 @@ func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 	}
 	plan.printFiles(ctx)
 	plan.printSteps()
+	plan.printInterruptions(ctx)
 	plan.noteSnapshots(ctx)
 	var risks []string
 	for _, loss := range plan.losses() {
@@ -191,7 +194,7 @@ func (plan *stackPlan) restoreServices(tasks []swarm.Task) {
 						"again, deploy a file that does", spec.Name, cmp.Or(m.Source, "a volume"), m.Target)
 				}
 			}
-			plan.chooseProbes(&spec, &now.Spec)
+			plan.defaults.Apply(&spec, defaults.OfSites)
 			for _, name := range plan.keepRotated(&spec) {
 				note("service %s keeps secret %s, which has been rotated", spec.Name, name)
 			}

@@ -3,16 +3,13 @@ package stack
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"sort"
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -26,7 +23,7 @@ const (
 // planServices completes the specs from the files with images, versions of secrets and labels that depend on the
 // swarm's state, and adds the steps for them.
 func (plan *stackPlan) planServices(ctx context.Context) error {
-	plan.shareVolumes()
+	plan.applyDefaults()
 	plan.linkVolumes()
 	for i := range plan.stack.Services {
 		s := &plan.stack.Services[i]
@@ -43,21 +40,17 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		if err := plan.chooseImage(ctx, s, old); err != nil {
 			return err
 		}
-		plan.keepUnnamed(&s.Spec, old)
 		if err := plan.renewUnnamed(ctx, &s.Spec, old); err != nil {
 			return err
 		}
-		if order := have.Spec.Labels[state.LabelUpdateOrder]; order != "" {
-			s.Spec.Labels[state.LabelUpdateOrder] = order
-		} else if !there && plan.supports(feature.AutoOrder) {
-			service.DefaultOrder(&s.Spec)
-		}
-		plan.addHabits(s, old)
+		plan.addComposeKeys(s, old)
 		plan.labelBesidePaths(&s.Spec, old)
-		plan.chooseProbes(&s.Spec, old)
 	}
 	for i := range plan.stack.Services {
 		if err := plan.pinHooks(ctx, &plan.stack.Services[i]); err != nil {
+			return err
+		}
+		if err := plan.holdDefaults(ctx, &plan.stack.Services[i]); err != nil {
 			return err
 		}
 	}
@@ -92,28 +85,11 @@ func (plan *stackPlan) serviceStep(ctx context.Context, s *compose.Service, step
 	out.why = cmp.Or(step.Why, strings.Join(compare(old, spec), "; "))
 	out.change = changeOf(have, &spec)
 	if deploy.ReplacesTasks(old, spec) && !state.Scheduled(&spec) {
-		order, stopsFirst := plan.describeOrder(ctx, &spec, &old)
+		order, why := plan.describeOrder(ctx, &spec, &old)
 		out.why += " (" + strings.TrimSuffix("its tasks are replaced "+order, " ") + ")"
-		if stopsFirst && !plan.o.DryRun && plan.restores == nil {
-			fmt.Fprintf(plan.p.Err, "note: the update of service %s is %s; while no task serves, requests to its "+
-				"sites wait for up to a minute\n", step.Name, order)
-		}
+		plan.addInterruption(ctx, &spec, &old, why)
 	}
 	return out
-}
-
-// chooseProbes gives a service with sites its state.LabelProbe, unless the files set it. old is its spec, or nil.
-func (plan *stackPlan) chooseProbes(spec, old *swarm.ServiceSpec) {
-	_, given := spec.Labels[state.LabelProbe]
-	optedOut := plan.stack.SafeDeploys != nil && !*plan.stack.SafeDeploys
-	hasSites := len(state.FormerPorts{}.Sites(spec.Labels)) > 0
-	canBeProbed := plan.supports(feature.Probes) && hasSites && !state.ModeOf(spec.Mode).Job()
-	if given || optedOut || !canBeProbed {
-		return
-	}
-	if plan.safe || old == nil || state.Probes(old.Labels) {
-		spec.Labels[state.LabelProbe] = "true"
-	}
 }
 
 // at returns a service's file and line as the prefix of a message, or "".
@@ -147,31 +123,4 @@ func (plan *stackPlan) fillIDs(c *swarm.ContainerSpec) {
 	for _, r := range c.Configs {
 		r.ConfigID = plan.ids[stackConfigs.Name+" "+r.ConfigName]
 	}
-}
-
-// describeOrder says how the automatic order will replace the tasks of a service. old is its present spec, or nil.
-func (plan *stackPlan) describeOrder(ctx context.Context, spec, old *swarm.ServiceSpec) (text string, stopsFirst bool) {
-	if !state.AutoOrder(spec, false) {
-		return "", false
-	}
-	unless := ""
-	for _, s := range []*swarm.ServiceSpec{spec, old} {
-		if s == nil {
-			continue
-		}
-		why := state.WhyNotBeside(&s.TaskTemplate, s.EndpointSpec)
-		paths, known := plan.unnamedPaths(ctx, s.TaskTemplate.ContainerSpec)
-		if why == "" && len(paths) > 0 && !keepsImageFiles(s) {
-			why = "it has a volume at " + paths[0]
-		}
-		if why != "" {
-			return "stop-first, because " + why, true
-		}
-		if at := possibleData(s, paths); at != "" {
-			unless = ", unless a task may have data in " + at
-		} else if !known && unless == "" {
-			unless = ", unless the image has a volume"
-		}
-	}
-	return "start-first" + unless, false
 }

@@ -48,7 +48,7 @@ func TestWhoIsProbed(t *testing.T) {
 		want                 string
 	}{
 		{what: "a safe stack", files: site, running: site, safe: true, want: "true"},
-		{what: "a new service of an older stack", files: site, want: "true"},
+		{what: "a new service of an older stack", files: site, running: "b: {image: b}", want: "true"},
 		{what: "an existing service", files: site, running: site},
 		{what: "one that was created with probes", files: site, running: probed, want: "true"},
 		{what: "opted out", files: site, running: probed, asked: new(false)},
@@ -60,13 +60,13 @@ func TestWhoIsProbed(t *testing.T) {
 		if !c.old {
 			plan.o.level = state.Level
 		}
-		plan.safe, plan.stack.SafeDeploys = c.safe, c.asked
-		var old *swarm.ServiceSpec
-		if have, there := plan.have.services["s_a"]; there {
-			old = &have.Spec
+		plan.stack.SafeDeploys = c.asked
+		if c.running != "" {
+			plan.history = []state.Deploy{{Safe: c.safe}}
 		}
+		plan.decideDefaults()
+		plan.applyDefaults()
 		spec := &plan.stack.Services[0].Spec
-		plan.chooseProbes(spec, old)
 		if got := spec.Labels[state.LabelProbe]; got != c.want {
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)
 		}

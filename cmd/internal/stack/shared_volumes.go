@@ -4,14 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
@@ -23,21 +24,6 @@ func (plan *stackPlan) specs() []swarm.ServiceSpec {
 		specs[i] = s.Spec
 	}
 	return specs
-}
-
-// shareVolumes labels the new services, whose replicas share their named volumes as they do with Compose. An existing
-// service keeps the rule that it has.
-func (plan *stackPlan) shareVolumes() {
-	for _, s := range plan.stack.Services {
-		have, there := plan.have.services[s.Spec.Name]
-		rule := have.Spec.Labels[state.LabelVolumePlacement]
-		if !there && plan.supports(feature.DataRecords) {
-			rule = state.VolumesShared
-		}
-		if _, given := s.Spec.Labels[state.LabelVolumePlacement]; !given && rule != "" {
-			s.Spec.Labels[state.LabelVolumePlacement] = rule
-		}
-	}
 }
 
 // linkVolumes labels the services that have to run on one node because they share volumes with a third service, which
@@ -60,8 +46,8 @@ func (plan *stackPlan) linkVolumes() {
 func (plan *stackPlan) sharedVolumes(ctx context.Context) error {
 	for _, v := range sched.SharedVolumes(plan.specs()) {
 		if len(v.Apart) > 0 {
-			fmt.Fprintf(plan.p.Err, "note: services %s mount volume %s, which is local to each node: on different "+
-				"nodes they do not see each other's files; give them a constraint that only one node meets\n",
+			plan.note("services %s mount volume %s, which is local to each node: on different "+
+				"nodes they do not see each other's files; give them a constraint that only one node meets",
 				enumerate(append(v.Together, v.Apart...)), v.Name)
 		}
 		apart, err := plan.runApart(ctx, v.Together)
@@ -69,10 +55,10 @@ func (plan *stackPlan) sharedVolumes(ctx context.Context) error {
 		case err != nil:
 			return err
 		case apart:
-			fmt.Fprintf(plan.p.Err, "note: services %s run on different nodes, and each has a volume %s with its own "+
-				"files: `meshswarm service explain` says where\n", enumerate(v.Together), v.Name)
+			plan.note("services %s run on different nodes, and each has a volume %s with its own "+
+				"files: `meshswarm service explain` says where", enumerate(v.Together), v.Name)
 		case len(v.Together) > 0 && plan.o.DryRun:
-			fmt.Fprintf(plan.p.Err, "note: services %s run on one node, because they share volume %s\n",
+			plan.note("services %s run on one node, because they share volume %s",
 				enumerate(v.Together), v.Name)
 		}
 	}
@@ -114,7 +100,7 @@ func (plan *stackPlan) sharedWriters(ctx context.Context) error {
 	others = slices.DeleteFunc(others, func(s swarm.Service) bool { return inStack[s.Spec.Name] })
 	for _, w := range health.SharedWriters(nodes, append(services, others...), tasks) {
 		if slices.ContainsFunc(w.Services, func(name string) bool { return inStack[name] }) {
-			fmt.Fprintln(plan.p.Err, "note:", health.OneLine(w.String()))
+			plan.note("%s", w)
 		}
 	}
 	return nil
@@ -145,28 +131,72 @@ func possibleTasks(s swarm.Service, nodes []swarm.Node) (tasks []swarm.Task) {
 	return tasks
 }
 
-// runApart reports whether tasks of the services run on more than one node now. Each then keeps the data that it has.
-func (plan *stackPlan) runApart(ctx context.Context, services []string) (bool, error) {
-	running := filters.NewArgs(filters.Arg("desired-state", string(swarm.TaskStateRunning)))
-	for _, name := range services {
-		if have, there := plan.have.services[name]; there {
-			running.Add("service", have.ID)
-		}
-	}
-	if len(running.Get("service")) < 2 {
+// hasDataApart reports whether a service's volumes have data on more than one node, or may get it from running tasks.
+func (plan *stackPlan) hasDataApart(ctx context.Context, spec *swarm.ServiceSpec) (bool, error) {
+	volumes := slices.DeleteFunc(state.LocalVolumes(spec.TaskTemplate.ContainerSpec), func(name string) bool {
+		return strings.Contains(name, "{{") // each replica has its own
+	})
+	if len(volumes) == 0 {
 		return false, nil
 	}
-	tasks, err := plan.node.TaskList(ctx, swarm.TaskListOptions{Filters: running})
+	stats, err := plan.stats(ctx)
 	if err != nil {
 		return false, err
 	}
 	nodes := map[string]bool{}
-	for _, t := range tasks {
-		if t.Status.State == swarm.TaskStateRunning {
-			nodes[t.NodeID] = true
+	for _, v := range stats.Volumes {
+		if slices.Contains(volumes, v.Name) {
+			for _, id := range v.Nodes {
+				nodes[id] = true
+			}
 		}
 	}
-	return len(nodes) > 1, nil
+	var writers []string
+	for name, s := range plan.have.services {
+		if slices.ContainsFunc(state.WritableMounts(&s.Spec.TaskTemplate), func(m mount.Mount) bool {
+			return slices.Contains(volumes, m.Source)
+		}) {
+			writers = append(writers, name)
+		}
+	}
+	running, err := plan.nodesRunning(ctx, writers)
+	maps.Copy(nodes, running)
+	return len(nodes) > 1, err
+}
+
+// runApart reports whether tasks of the services run on more than one node now. Each then keeps the data that it has.
+func (plan *stackPlan) runApart(ctx context.Context, services []string) (bool, error) {
+	existing := slices.DeleteFunc(slices.Clone(services), func(name string) bool {
+		return plan.have.services[name].ID == ""
+	})
+	if len(existing) < 2 {
+		return false, nil
+	}
+	nodes, err := plan.nodesRunning(ctx, existing)
+	return len(nodes) > 1, err
+}
+
+// nodesRunning returns the IDs of the nodes that run tasks of some existing services.
+func (plan *stackPlan) nodesRunning(ctx context.Context, services []string) (map[string]bool, error) {
+	tasks, err := plan.runningTasks(ctx, services)
+	nodes := map[string]bool{}
+	for _, t := range tasks {
+		nodes[t.NodeID] = true
+	}
+	return nodes, err
+}
+
+// runningTasks returns the tasks of some existing services that run, and are meant to.
+func (plan *stackPlan) runningTasks(ctx context.Context, services []string) ([]swarm.Task, error) {
+	if len(services) == 0 {
+		return nil, nil
+	}
+	running := filters.NewArgs(filters.Arg("desired-state", string(swarm.TaskStateRunning)))
+	for _, name := range services {
+		running.Add("service", plan.have.services[name].ID)
+	}
+	tasks, err := plan.node.TaskList(ctx, swarm.TaskListOptions{Filters: running})
+	return slices.DeleteFunc(tasks, func(t swarm.Task) bool { return t.Status.State != swarm.TaskStateRunning }), err
 }
 
 // enumerate formats a list as "a, b and c".

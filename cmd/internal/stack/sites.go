@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -112,10 +113,10 @@ func siteLosses(before, after []state.Site) (losses []loss) {
 }
 
 // printSites prints the addresses of the stack's sites.
-func (plan *stackPlan) printSites(ctx context.Context) {
+func (plan *stackPlan) printSites(ctx context.Context, w io.Writer) {
 	var specs []swarm.ServiceSpec
 	for _, s := range plan.wanted[:len(plan.stack.Services)] {
 		specs = append(specs, s.Spec)
 	}
-	service.PrintSites(ctx, plan.p.Out, plan.node, specs...)
+	service.PrintSites(ctx, w, plan.node, specs...)
 }

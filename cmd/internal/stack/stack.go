@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/defaults"
 )
 
 const stackTable = "table {{.Name}}\t{{.Services}}"
@@ -200,11 +201,14 @@ type Options struct {
 	until                    until
 	waitTimeout              time.Duration
 	build, DryRun            bool
-	renewUnnamed             bool
+	renewUnnamed, adopt      bool
 	Resolve                  string
 	// origin is state.Deploy.Origin, once the files are read.
 	origin string
 	projectFiles
+	notebook
+	// found has the stack's defaults and notes, once askDefaults has run in a swarm that records them.
+	found *defaults.Stack
 	// files has the positions of what has been loaded.
 	files *compose.Project
 	// unbuilt has the keys of the services that are built without --build, once checkBuilds has run.

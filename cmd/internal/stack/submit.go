@@ -47,15 +47,17 @@ func (plan *stackPlan) carryOut(ctx context.Context) error {
 func (plan *stackPlan) prepare(ctx context.Context) error {
 	for _, step := range plan.steps {
 		if step.do == doKeep && step.why != "" {
-			fmt.Fprintf(plan.p.Err, "note: %s %s: %s\n", step.kind, step.name, step.why)
+			plan.note("%s: %s", step.object(), step.why)
 		}
 		if step.run == nil {
 			continue
 		}
-		fmt.Fprintln(plan.p.Out, deploy.Announce(step.do, step.kind, step.name))
+		if step.path == "" {
+			fmt.Fprintln(plan.p.Out, deploy.Announce(step.do, step.kind, step.name))
+		}
 		if err := step.run(ctx); err != nil {
 			return &command.IncompleteError{
-				Err:       fmt.Errorf("%s %s %s: %w", step.do, step.kind, step.name, err),
+				Err:       fmt.Errorf("%s %s: %w", step.do, step.object(), err),
 				Remaining: "No service has been changed, and running the same command again continues from there.",
 			}
 		}

@@ -14,37 +14,22 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/feature"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// keepUnnamed labels a new service so that it keeps its unnamed volumes, as it does with Compose. old is the spec of an
-// existing service, or nil. An existing service keeps the labels that it has.
-func (plan *stackPlan) keepUnnamed(spec, old *swarm.ServiceSpec) {
-	if old != nil {
-		inherit(&spec.Labels, old.Labels, state.LabelKeepUnnamed)
-		inherit(&spec.Labels, old.Labels, state.LabelUnnamedGeneration)
-		if c := old.TaskTemplate.ContainerSpec; c != nil {
-			inherit(&spec.TaskTemplate.ContainerSpec.Labels, c.Labels, state.LabelUnnamedGeneration)
-		}
+// keepRenewal lets a service go on with the unnamed volumes that a renewal has given it. That is no default: it says
+// where the data is. old is the spec of an existing service, or nil.
+func keepRenewal(spec, old *swarm.ServiceSpec) {
+	if old == nil {
 		return
 	}
-	s := &state.Service{Spec: *spec}
-	defaults := map[string]string{}
-	if plan.supports(feature.DataRecords) && !s.Mode().Job() {
-		defaults[state.LabelKeepUnnamed] = "true"
-		defaults[state.LabelUnnamedGeneration] = state.FirstGeneration
+	if state.Renewal(old.Labels) != "" {
+		inherit(&spec.Labels, old.Labels, state.LabelUnnamedGeneration)
 	}
-	startsFirst := command.ValueOf(spec.UpdateConfig).Order == swarm.UpdateOrderStartFirst
-	if s.Mode() == state.ModeReplicated && state.RunsOnce(s) && !startsFirst {
-		defaults[state.LabelKeepUnnamed] = "true"
-	}
-	for key := range defaults {
-		inherit(&spec.Labels, defaults, key)
+	if c := old.TaskTemplate.ContainerSpec; c != nil {
+		inherit(&spec.TaskTemplate.ContainerSpec.Labels, c.Labels, state.LabelUnnamedGeneration)
 	}
 }
 
@@ -91,50 +76,47 @@ func (plan *stackPlan) renewUnnamed(ctx context.Context, spec, old *swarm.Servic
 	return nil
 }
 
-// stats asks the managers once where tasks have data.
-func (plan *stackPlan) stats(ctx context.Context) (ownapi.Stats, error) {
-	if plan.knownStats == nil {
-		stats, err := ownapi.New(plan.node).Stats(ctx)
-		if err != nil {
-			return stats, fmt.Errorf("ask which unnamed volumes the tasks have: %w", err)
-		}
-		plan.knownStats = &stats
-	}
-	return *plan.knownStats, nil
-}
-
 // warnDropped names the unnamed volumes that running tasks have, and that the tasks of this deploy will not get.
 func (plan *stackPlan) warnDropped(ctx context.Context, s *compose.Service) error {
+	paths, err := plan.lostPaths(ctx, s)
+	for _, dropped := range paths {
+		fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("warning: %sservice %s: its new tasks start without what "+
+			"the running ones have written to %s; if that matters, %s", at(s), s.Spec.Name, dropped,
+			saveDropped(s.Spec.Name, dropped))))
+	}
+	return err
+}
+
+// saveDropped is the remedy for a path whose files end with their task.
+func saveDropped(service, at string) string {
+	return fmt.Sprintf("first save it with `meshswarm cp %s:%s .`, and mount a named volume there", service, at)
+}
+
+// lostPaths returns the droppedPaths of a service whose tasks the deploy replaces, unless the user has given them up.
+func (plan *stackPlan) lostPaths(ctx context.Context, s *compose.Service) ([]string, error) {
 	have, exists := plan.have.services[s.Spec.Name]
-	if !exists || !plan.supports(feature.DataRecords) || plan.o.renewUnnamed {
-		return nil
+	isGivenUp := plan.o.renewUnnamed || s.Spec.Labels[state.LabelKeepUnnamed] == "false"
+	if !exists || isGivenUp || !plan.replacesTasks(s, &have.Spec) {
+		return nil, nil
 	}
-	if have.Spec.Labels[state.LabelUnnamedGeneration] != "" { // it keeps them
-		return nil
-	}
-	old := plan.have.withNames(have.Spec)
-	next := deploy.NextSpec(plan.have.withNames(s.Spec), &old, nil)
-	if s.Spec.Labels[state.LabelKeepUnnamed] == "false" || !deploy.ReplacesTasks(old, next) {
-		return nil
+	return plan.droppedPaths(ctx, &have.Spec)
+}
+
+// droppedPaths returns where the running tasks of a service have unnamed volumes that no later task gets.
+func (plan *stackPlan) droppedPaths(ctx context.Context, have *swarm.ServiceSpec) (paths []string, _ error) {
+	keepsThem := have.Labels[state.LabelUnnamedGeneration] != ""
+	if keepsThem || !plan.supports(feature.DataRecords) {
+		return nil, nil
 	}
 	stats, err := plan.stats(ctx)
-	if err != nil {
-		return err
-	}
-	var paths []string
 	for _, p := range stats.Paths {
-		isDropped := p.Kind == state.PathDropped && p.Service == s.Spec.Name
-		if isDropped && !state.IsBelowProject(old.TaskTemplate.ContainerSpec, p.Path) {
+		isDropped := p.Kind == state.PathDropped && p.Service == have.Name
+		if isDropped && !state.IsBelowProject(have.TaskTemplate.ContainerSpec, p.Path) {
 			paths = append(paths, p.Path)
 		}
 	}
 	slices.Sort(paths)
-	for _, dropped := range slices.Compact(paths) {
-		fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("warning: %sservice %s: its new tasks start without what "+
-			"the running ones have written to %s; if that matters, first save it with `meshswarm cp %[2]s:%[3]s .`, "+
-			"and mount a named volume there", at(s), s.Spec.Name, dropped)))
-	}
-	return nil
+	return slices.Compact(paths), err
 }
 
 // keptWithData returns the unnamed volumes in which an existing service has files, the first replica's first.
@@ -221,29 +203,38 @@ func possibleData(spec *swarm.ServiceSpec, unnamed []string) string {
 	return ""
 }
 
-// noteUnnamed says what becomes of a service's unnamed volumes.
-func (plan *stackPlan) noteUnnamed(ctx context.Context, s *compose.Service) {
-	paths, _ := plan.unnamedPaths(ctx, s.Spec.TaskTemplate.ContainerSpec)
+// noteUnnamed says what becomes of a service's unnamed volumes. If the service has another volume for its data, it
+// names only those with files, because an image may declare more volumes than it uses.
+func (plan *stackPlan) noteUnnamed(ctx context.Context, s *compose.Service) error {
+	c := s.Spec.TaskTemplate.ContainerSpec
+	paths, _ := plan.unnamedPaths(ctx, c)
 	if keepsImageFiles(&s.Spec) {
-		paths = withoutShields(s.Spec.TaskTemplate.ContainerSpec, paths)
+		paths = withoutShields(c, paths)
 	}
-	if len(paths) == 0 || (&state.Service{Spec: s.Spec}).Mode().Job() {
-		return
+	if len(paths) == 0 || state.ModeOf(s.Spec.Mode).Job() {
+		return nil
+	}
+	kept, err := plan.keptWithData(ctx, s)
+	kept = slices.DeleteFunc(kept, func(p state.NodePath) bool { return !p.KeptFor(&s.Spec) })
+	hasDataVolume := slices.ContainsFunc(state.WritableMounts(&s.Spec.TaskTemplate), func(m mount.Mount) bool {
+		return m.Source != "" && !state.IsSeeded(m)
+	})
+	if keepsImageFiles(&s.Spec) && hasDataVolume && len(kept) == 0 {
+		return err
 	}
 	what := "every update and restart drops the files there"
 	switch {
 	case keepsImageFiles(&s.Spec):
-		what = "each replica keeps the files there, but starts without them if its node is lost for a minute"
+		what = "a replica starts without its files if its node is lost for a minute"
 	case state.KeepsUnnamed(s.Spec.Labels):
 		what = "unless the image has files there, they are kept on one node, but are not replicated"
 	}
 	target, volume := paths[0], "NAME"
-	kept, _ := plan.keptWithData(ctx, s) // checkKept reports the error
-	if i := slices.IndexFunc(kept, func(p state.NodePath) bool { return p.KeptFor(&s.Spec) }); i >= 0 {
-		target = kept[i].Path
-		volume = "`NAME: {name: " + kept[i].Volume + "}`, which has the present files,"
+	if len(kept) > 0 {
+		target = kept[0].Path
+		volume = "`NAME: {name: " + kept[0].Volume + "}`, which has the present files,"
 	}
-	fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("note: %sservice %s has a volume without a name at %s: %s; "+
-		"for data that matters, write `NAME:%s`, and add %s to the top-level volumes", at(s), s.Spec.Name,
-		strings.Join(paths, " and "), what, target, volume)))
+	plan.note("%sservice %s has a volume without a name at %s: %s; for data that matters, write `NAME:%s`, and add %s "+
+		"to the top-level volumes", at(s), s.Spec.Name, strings.Join(paths, " and "), what, target, volume)
+	return err
 }

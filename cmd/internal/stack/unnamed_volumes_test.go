@@ -6,8 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/internal/defaults"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -34,13 +36,16 @@ func planWithPaths(t *testing.T, files, running string, paths ...state.DataPath)
 func TestRenewalReplacesTasksOnce(t *testing.T) {
 	const files = "a: {image: a, volumes: [/data]}"
 	plan := planWithPaths(t, files, "")
+	plan.decideDefaults()
+	plan.applyDefaults()
 	old := plan.stack.Services[0].Spec
-	plan.keepUnnamed(&old, nil)
 	for _, renews := range []bool{true, false, true, true} {
 		plan = planWithPaths(t, files, "")
 		plan.o.renewUnnamed = renews
+		plan.have.services[old.Name] = swarm.Service{Spec: old}
+		plan.decideDefaults()
+		plan.applyDefaults()
 		next := plan.stack.Services[0].Spec
-		plan.keepUnnamed(&next, &old)
 		if err := plan.renewUnnamed(t.Context(), &next, &old); err != nil {
 			t.Fatal(err)
 		}
@@ -85,6 +90,7 @@ func TestNewVolumeDoesNotHideFiles(t *testing.T) {
 	}{
 		{what: "a new volume", files: "a: {image: a, volumes: ['data:/html']}", want: "volume create s_data"},
 		{what: "no files yet", files: "a: {image: a, volumes: ['data:/html']}", unused: true},
+		{what: "an empty one beside the data", files: "a: {image: a, volumes: [/html, 'data:/data']}", unused: true},
 		{what: "another path", files: "a: {image: a, volumes: [/html, 'data:/data']}", want: "`NAME: {name: kept}`"},
 	} {
 		var said strings.Builder
@@ -92,12 +98,15 @@ func TestNewVolumeDoesNotHideFiles(t *testing.T) {
 		plan := planWithPaths(t, c.files, running, kept)
 		plan.p.Err = &said
 		s, old := &plan.stack.Services[0], plan.have.services["s_a"].Spec
-		plan.keepUnnamed(&old, nil)
-		plan.keepUnnamed(&s.Spec, &old)
+		defaults.New(state.Level).Apply(&old, defaults.OfServices)
+		plan.decideDefaults()
+		plan.applyDefaults()
 		if err := plan.checkKept(t.Context(), s); err != nil {
 			said.WriteString(err.Error())
 		}
-		plan.noteUnnamed(t.Context(), s)
+		if err := plan.noteUnnamed(t.Context(), s); err != nil {
+			t.Fatal(err)
+		}
 		if got := said.String(); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)
 		}
@@ -108,7 +117,8 @@ func TestNewVolumeDoesNotHideFiles(t *testing.T) {
 func TestReplicasShareReplicatedVolume(t *testing.T) {
 	const files = "a: {image: a, x-copies: 1, deploy: {replicas: 2}, volumes: ['data:/data']}"
 	plan := planWithPaths(t, files, "")
-	plan.shareVolumes()
+	plan.decideDefaults()
+	plan.applyDefaults()
 	if !state.SharesVolumes(&plan.stack.Services[0].Spec) {
 		t.Error("each replica gets its own volume")
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"sort"
 	"strings"
@@ -122,6 +123,10 @@ func printStatus(w io.Writer, s *swarmStatus) error {
 	fmt.Fprint(w, ownapi.WaitingText(s.Node.Waiting))
 	if len(s.Nodes)+len(s.Problems) > 0 {
 		printProblems(w, s.Problems)
+	}
+	for _, stack := range slices.Sorted(maps.Keys(s.OlderDefaults)) {
+		fmt.Fprintln(w, health.OneLine(fmt.Sprintf("Stack %s has older defaults, and lacks %s: see `meshswarm deploy "+
+			"--adopt-defaults --dry-run %[1]s`.", stack, strings.Join(s.OlderDefaults[stack], ", "))))
 	}
 	if len(s.Nodes) == 0 {
 		return nil

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -38,6 +39,8 @@ type swarmStatus struct {
 	Problems []health.Problem
 	Nodes    []statusNode
 	Services []statusService
+	// OlderDefaults has, by stack, the names of today's defaults that it lacks.
+	OlderDefaults map[string][]string
 
 	// note says why there are no lists.
 	note string
@@ -192,6 +195,7 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 	s := &swarmStatus{
 		Node:     statusSelf{ID: in.NodeID, Hostname: info.Name, Addr: in.NodeAddr, State: in.LocalNodeState},
 		Problems: []health.Problem{}, Nodes: []statusNode{}, Services: []statusService{},
+		OlderDefaults: map[string][]string{},
 	}
 	if in.LocalNodeState != swarm.LocalNodeStateActive {
 		s.Node.Error = cmp.Or(in.Error, string(in.LocalNodeState))
@@ -238,5 +242,6 @@ func (s *swarmStatus) readSwarm(ctx context.Context, node *client.Client) error 
 	s.Problems = append(s.Problems, all.Problems(time.Now())...)
 	s.Nodes = statusNodes(all.Nodes, all.Tasks, all.Stats)
 	s.Services = statusServices(all.Services, all.Tasks, all.Stats)
+	maps.Copy(s.OlderDefaults, all.Stats.OlderDefaults)
 	return nil
 }

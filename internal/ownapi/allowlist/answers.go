@@ -137,7 +137,7 @@ const (
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
 		Backups{Last Err:t =Reasons} BackupGaps{Cause Name Service} Rollbacks{*:t} =Reasons LeftBehind{*}
-		FailedDeploys{Stack Number Service Undone Stayed CanRollBack}
+		FailedDeploys{Stack Number Service Undone Stayed CanRollBack} OlderDefaults{*}
 		Webhooks{` + webhookFields + `} FailingDisks{*:t} MetricsError:t
 		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient NeedsTask
 			GatewayErrors{Count Age Cause OneClient} WithoutTask{Count Age Cause OneClient}}

@@ -1,0 +1,97 @@
+package control
+
+import (
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/defaults"
+	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// checkRecord refuses a stack's record that the swarm cannot store. record may be nil.
+func checkRecord(record *state.StackRecord, level int) error {
+	switch {
+	case record == nil:
+		return nil
+	case !feature.StackDefaults.At(level):
+		return feature.StackDefaults.Refusal()
+	case record.Defaults < 1 || record.Defaults > level:
+		return apierr.Invalid("the defaults of a stack must be a level from 1 to %d", level)
+	case len(record.Noted) > ownapi.MaxNoted:
+		return apierr.Invalid("a stack's record has at most %d notes", ownapi.MaxNoted)
+	}
+	return nil
+}
+
+// nextRecord returns a stack's record after a deploy. A deploy cannot undo the record: not if its command is too old to
+// send one, and not if it was planned before another deploy has adopted newer defaults.
+func nextRecord(history []*state.Deploy, sent *state.StackRecord) *state.StackRecord {
+	stored := defaults.RecordOf(history)
+	if sent == nil || (stored != nil && sent.Defaults < stored.Defaults) {
+		return stored
+	}
+	return sent
+}
+
+// amendRecord returns the ops that store the record of a deploy which gets no entry of its own.
+func amendRecord(history []*state.Deploy, sent *state.StackRecord) []state.Op {
+	next := nextRecord(history, sent)
+	if state.SameJSON(next, defaults.RecordOf(history)) {
+		return nil
+	}
+	last := history[len(history)-1].Clone()
+	last.Record = next
+	return []state.Op{updateOp(last)}
+}
+
+// OlderDefaults returns, by stack, the names of today's defaults that it lacks. It leaves out the stacks that only
+// Docker's command has deployed, and cannot know about the paths of a project.
+func OlderDefaults(v state.View) map[string][]string {
+	if !feature.StackDefaults.At(v.Level()) {
+		return nil
+	}
+	older := map[string][]string{}
+	for _, history := range histories(v) {
+		last := history[len(history)-1]
+		if last.Record != nil && last.Record.Defaults >= defaults.Today() {
+			continue
+		}
+		if lacks := lackedDefaults(v, last); len(lacks) > 0 {
+			older[last.Stack] = lacks
+		}
+	}
+	return older
+}
+
+// lackedDefaults is OlderDefaults for the stack of its last deploy.
+func lackedDefaults(v state.View, last *state.Deploy) (lacks []string) {
+	deployed := map[string]*swarm.ServiceSpec{}
+	for _, s := range servicesOf(v, last.Stack) {
+		deployed[s.Spec.Name] = &s.Spec
+	}
+	if len(deployed) == 0 {
+		return nil
+	}
+	stack := defaults.Existing(v.Level(), last.Record, deployed, nil)
+	stack.Safe = last.Safe
+	if !last.Safe {
+		lacks = append(lacks, defaults.SafeDeploys.Name)
+	}
+	for _, spec := range deployed {
+		for _, d := range stack.Lacks(spec) {
+			lacks = append(lacks, d.Name)
+		}
+	}
+	for _, set := range v.VolumeSets() {
+		isUsed := slices.ContainsFunc(set.Users, func(u state.VolumeUser) bool { return deployed[u.Service] != nil })
+		if isUsed && defaults.LacksAdaptiveCopies(set) {
+			lacks = append(lacks, defaults.AdaptiveCopies.Name)
+		}
+	}
+	slices.Sort(lacks)
+	return slices.Compact(lacks)
+}

@@ -1,0 +1,222 @@
+package stack
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/defaults"
+	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// This file gives a plan's services the defaults of their stack (internal/defaults).
+
+// stackDefaults is what a plan knows of its stack's defaults.
+type stackDefaults struct {
+	// defaults are those of this deploy, and before those that the stack had. They differ if it adopts today's.
+	defaults, before defaults.Stack
+	// decided has the defaults that the files leave open, by service.
+	decided map[string][]*defaults.Default
+	// held has a line for each default that a service does not get yet, with the reason.
+	held []string
+}
+
+// recordOf returns the record in a stack's history, or nil.
+func recordOf(history []state.Deploy) *state.StackRecord {
+	if len(history) == 0 {
+		return nil
+	}
+	return history[len(history)-1].Record
+}
+
+// askDefaults reads a stack's record, once for each command. The project's paths and notes depend on it before there is
+// a plan.
+func (o *Options) askDefaults(ctx context.Context, node *client.Client, stack string) error {
+	if err := o.askLevel(ctx, node, stack); err != nil {
+		return err
+	}
+	if !feature.StackDefaults.At(o.level) && o.adopt {
+		return feature.StackDefaults.RefusalOf("--adopt-defaults")
+	}
+	if !feature.StackDefaults.At(o.level) || o.found != nil {
+		return nil
+	}
+	services, err := node.ServiceList(ctx, swarm.ServiceListOptions{Filters: ofStack(stack)})
+	if err != nil {
+		return err
+	}
+	history, err := ownapi.New(node).Deploys(ctx, stack)
+	if err != nil {
+		return err
+	}
+	record := recordOf(history)
+	found := defaults.New(o.level)
+	if slices.ContainsFunc(services, func(s swarm.Service) bool { return !isTemporary(s) }) {
+		found = defaults.Existing(o.level, record, nil, nil)
+	}
+	if record != nil {
+		found.Noted = record.Noted
+	}
+	o.found = &found
+	return nil
+}
+
+func isTemporary(s swarm.Service) bool { return s.Spec.Labels[state.LabelTemporary] != "" }
+
+// hasTodaysPaths reports whether the stack's project paths follow today's defaults. askDefaults has to come first.
+func (o *Options) hasTodaysPaths() bool {
+	return o.found != nil && (o.adopt || o.found.Has(defaults.ProjectPaths))
+}
+
+// decideDefaults finds out which defaults the stack has.
+func (plan *stackPlan) decideDefaults() {
+	deployed, files := map[string]*swarm.ServiceSpec{}, map[string]*swarm.ServiceSpec{}
+	for name, s := range plan.have.services {
+		deployed[name] = &s.Spec
+	}
+	for i := range plan.stack.Services {
+		spec := &plan.stack.Services[i].Spec
+		keepRenewal(spec, deployed[spec.Name])
+		files[spec.Name] = spec
+	}
+	plan.before = defaults.New(plan.o.level)
+	if len(deployed) > 0 {
+		plan.before = defaults.Existing(plan.o.level, recordOf(plan.history), deployed, files)
+	}
+	asked := plan.stack.SafeDeploys
+	plan.before.OptedOut = asked != nil && !*asked
+	plan.before.Safe = plan.isSafe(plan.before)
+	plan.defaults = plan.before
+	if plan.o.adopt {
+		plan.defaults = plan.before.Adopted()
+		plan.defaults.Safe = plan.isSafe(plan.defaults)
+	}
+	plan.safe = plan.defaults.Safe
+	if asked != nil && *asked && !plan.safe {
+		fmt.Fprintf(plan.p.Err, "warning: x-safe-deploys takes effect once all nodes run %s: this deploy probes "+
+			"no site, and is not undone if it fails\n", feature.LeaderDeploys.Release())
+	}
+}
+
+// isSafe reports whether the deploy is safe with some defaults. With older ones, a stack keeps the setting of its last
+// deploy.
+func (plan *stackPlan) isSafe(with defaults.Stack) bool {
+	switch {
+	case !plan.supports(feature.LeaderDeploys):
+		return false
+	case plan.stack.SafeDeploys != nil:
+		return *plan.stack.SafeDeploys
+	case with.Has(defaults.SafeDeploys):
+		return true
+	case len(plan.history) > 0:
+		return plan.history[len(plan.history)-1].Safe
+	}
+	return len(plan.have.services) == 0
+}
+
+// applyDefaults gives the services the labels that their files leave out.
+func (plan *stackPlan) applyDefaults() {
+	plan.decided = map[string][]*defaults.Default{}
+	for i := range plan.stack.Services {
+		spec := &plan.stack.Services[i].Spec
+		plan.decided[spec.Name] = plan.defaults.Apply(spec, defaults.OfServices)
+	}
+}
+
+// holdDefaults lets an existing service keep its present value for each default that would harm its data. Its spec has
+// to be complete. A later deploy gives it the default when the reason is gone.
+func (plan *stackPlan) holdDefaults(ctx context.Context, s *compose.Service) error {
+	have, exists := plan.have.services[s.Spec.Name]
+	if !exists {
+		return nil
+	}
+	changed := slices.DeleteFunc(slices.Clone(plan.decided[s.Spec.Name]), func(d *defaults.Default) bool {
+		return d.In(s.Spec.Labels) == d.In(have.Spec.Labels)
+	})
+	wouldRunAgain := plan.wouldRunAgain(s.Spec, have.Spec, changed)
+	for _, d := range changed {
+		why, err := plan.whyHeld(ctx, d, s, &have.Spec)
+		if err != nil {
+			return err
+		}
+		if wouldRunAgain {
+			why = "the job would run again; it follows with the job's next change"
+		}
+		if why == "" {
+			continue
+		}
+		d.Set(s.Spec.Labels, d.In(have.Spec.Labels))
+		if d.Matters(&s.Spec) {
+			plan.held = append(plan.held,
+				fmt.Sprintf("service %s does not get the default %s yet, because %s", s.Spec.Name, d.Name, why))
+		}
+	}
+	return nil
+}
+
+// wouldRunAgain reports whether a job would be updated only for some changed defaults.
+func (plan *stackPlan) wouldRunAgain(next, have swarm.ServiceSpec, changed []*defaults.Default) bool {
+	if !state.ModeOf(next.Mode).Job() || state.Scheduled(&next) || len(changed) == 0 {
+		return false
+	}
+	next.Labels = maps.Clone(next.Labels)
+	for _, d := range changed {
+		d.Set(next.Labels, d.In(have.Labels))
+	}
+	have = plan.have.withNames(have)
+	return len(deploy.Diff(have, deploy.NextSpec(plan.have.withNames(next), &have, nil))) == 0
+}
+
+// whyHeld returns why a default would hide or strand the data of an existing service, with a remedy, or "".
+func (plan *stackPlan) whyHeld(ctx context.Context, d *defaults.Default, s *compose.Service,
+	have *swarm.ServiceSpec) (string, error) {
+	switch {
+	case d == defaults.SharedVolumes && state.SharesVolumes(&s.Spec):
+		apart, err := plan.hasDataApart(ctx, &s.Spec)
+		if apart {
+			return fmt.Sprintf("it has volumes on several nodes, so new tasks would wait: bring them together (see "+
+				"`meshswarm service explain %s`), or give it the label %s=%s", s.Spec.Name,
+				state.LabelVolumePlacement, state.VolumesPerNode), nil
+		}
+		return "", err
+	case d == defaults.ImageVolumes && !plan.replacesTasks(s, have):
+		paths, err := plan.droppedPaths(ctx, have)
+		if len(paths) > 0 { // the label would end the warnings about them
+			return fmt.Sprintf("its next tasks start without what the running ones have written to %s: %s", paths[0],
+				saveDropped(s.Spec.Name, paths[0])), nil
+		}
+		return "", err
+	}
+	return "", nil
+}
+
+// record returns the stack's record after the deploy, or nil if the deploy leaves it as it is.
+func (plan *stackPlan) record() *state.StackRecord {
+	if !plan.supports(feature.StackDefaults) || plan.restores != nil {
+		return nil
+	}
+	record := plan.defaults.StackRecord
+	record.Noted = plan.o.noted()
+	return &record
+}
+
+// restoredDefaults returns the defaults for the sites that a rollback restores. It has the setting of the last deploy
+// in place of x-safe-deploys.
+func (plan *stackPlan) restoredDefaults() defaults.Stack {
+	deployed := map[string]*swarm.ServiceSpec{}
+	for name, s := range plan.have.services {
+		deployed[name] = &s.Spec
+	}
+	stack := defaults.Existing(plan.o.level, recordOf(plan.history), deployed, nil)
+	stack.Safe = plan.supports(feature.LeaderDeploys) && plan.history[len(plan.history)-1].Safe
+	stack.OptedOut = !stack.Safe && stack.Has(defaults.SafeDeploys)
+	return stack
+}

@@ -1,0 +1,169 @@
+package stack
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/defaults"
+	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// This file tells the user what today's defaults would change for an older stack, or do change with --adopt-defaults.
+
+// newerDefault is a default that the stack did not have, with the services that it concerns.
+type newerDefault struct {
+	*defaults.Default
+	services []string
+}
+
+func (n newerDefault) String() string {
+	const mostNamed = 3
+	switch count := len(n.services); {
+	case count == 0:
+		return n.Name + ": " + n.Effect
+	case count > mostNamed:
+		return fmt.Sprintf("%s for %d services: %s", n.Name, count, n.Effect)
+	}
+	return n.Name + " for " + enumerate(n.services) + ": " + n.Effect
+}
+
+// newerDefaults returns the defaults that the deploy adopts, or without --adopt-defaults those that it could adopt.
+func (plan *stackPlan) newerDefaults(ctx context.Context) (all []newerDefault, err error) {
+	if !plan.supports(feature.StackDefaults) || plan.before.Defaults >= defaults.Today() {
+		return nil, nil
+	}
+	if !plan.before.Safe && !plan.before.OptedOut {
+		all = append(all, newerDefault{Default: defaults.SafeDeploys})
+	}
+	for _, d := range defaults.OfServices {
+		newer := newerDefault{Default: d}
+		for i := range plan.stack.Services {
+			if s := &plan.stack.Services[i]; plan.gainsDefault(d, s) {
+				newer.services = append(newer.services, s.Spec.Name)
+			}
+		}
+		if len(newer.services) > 0 {
+			all = append(all, newer)
+		}
+	}
+	replicated, err := plan.withOlderCopies(ctx)
+	if len(replicated) > 0 {
+		all = append(all, newerDefault{defaults.AdaptiveCopies, replicated})
+	}
+	return all, err
+}
+
+// gainsDefault reports whether a service gets a default by adopting it, or would.
+func (plan *stackPlan) gainsDefault(d *defaults.Default, s *compose.Service) bool {
+	if !plan.o.adopt {
+		return slices.Contains(plan.before.Lacks(&s.Spec), d)
+	}
+	have, exists := plan.have.services[s.Spec.Name]
+	isDecided := slices.Contains(plan.decided[s.Spec.Name], d)
+	value := d.In(s.Spec.Labels)
+	return exists && isDecided && d.Matters(&s.Spec) && value != "" && value != d.In(have.Spec.Labels)
+}
+
+// withOlderCopies returns the services whose volumes are replicated without defaults.AdaptiveCopies.
+func (plan *stackPlan) withOlderCopies(ctx context.Context) (services []string, _ error) {
+	for _, s := range plan.stack.Services {
+		if !deploy.HasCopies(&s.Spec) {
+			continue
+		}
+		stats, err := plan.stats(ctx)
+		if err != nil {
+			return nil, err
+		}
+		isUser := func(u state.VolumeUser) bool { return u.Service == s.Spec.Name }
+		if slices.ContainsFunc(stats.VolumeSets, func(set *state.VolumeSet) bool {
+			return defaults.LacksAdaptiveCopies(set) && slices.ContainsFunc(set.Users, isUser)
+		}) {
+			services = append(services, s.Spec.Name)
+		}
+	}
+	return services, nil
+}
+
+// explainDefaults prints the defaults that the stack adopts or lacks, and those that are held back.
+func (plan *stackPlan) explainDefaults(ctx context.Context) error {
+	newer, err := plan.newerDefaults(ctx)
+	if err != nil {
+		return err
+	}
+	for _, n := range newer {
+		if plan.o.adopt {
+			fmt.Fprintf(plan.p.Out, "%-6s  %-7s  %s\n", "adopt", "default", n)
+		}
+	}
+	for _, text := range slices.Concat(plan.held, plan.o.paths.Held) {
+		plan.note("%s", text)
+	}
+	if !plan.o.adopt {
+		plan.noteOlderSites()
+		plan.printLacks(newer)
+	}
+	return nil
+}
+
+// printLacks says in one line that today's defaults would change the stack. A dry run lists them.
+func (plan *stackPlan) printLacks(newer []newerDefault) {
+	var lacks []string
+	for _, n := range newer {
+		lacks = append(lacks, n.String())
+	}
+	if plan.supports(feature.StackDefaults) {
+		lacks = append(lacks, plan.o.paths.Lacks...)
+	}
+	if len(lacks) == 0 {
+		return
+	}
+	if !plan.o.DryRun {
+		fmt.Fprintf(plan.p.Err, "Stack %s has older defaults: --dry-run lists what it lacks, and --adopt-defaults "+
+			"adds that.\n", plan.stack.Name)
+		return
+	}
+	fmt.Fprintf(plan.p.Err, "Stack %s has older defaults. --adopt-defaults adds these:\n", plan.stack.Name)
+	for _, text := range lacks {
+		fmt.Fprintln(plan.p.Err, "  "+output.OneLine(text))
+	}
+}
+
+// noteOlderSites names the settings that a service of an older stack does not get with its first site.
+func (plan *stackPlan) noteOlderSites() {
+	for i := range plan.stack.Services {
+		s := &plan.stack.Services[i]
+		have := plan.have.services[s.Spec.Name]
+		isFirstSite := !hasSites(&have.Spec)
+		lacks := plan.before.Lacks(&s.Spec)
+		if !isFirstSite || !slices.Contains(lacks, defaults.Order) || !plan.supports(feature.AutoOrder) {
+			continue
+		}
+		labels := []string{defaults.Order.Label()}
+		if slices.Contains(lacks, defaults.Probes) && plan.supports(feature.Probes) {
+			labels = append(labels, defaults.Probes.Label())
+		}
+		plan.note("%sservice %s gets a site, but its updates still stop the old task first, because it may rely on "+
+			"running only once. If it does not, add %s under deploy.labels", at(s), s.Spec.Name,
+			strings.Join(labels, " and "))
+	}
+}
+
+// checkAdopted refuses to adopt defaults in a deploy that replaces tasks whose files no later task gets.
+func (plan *stackPlan) checkAdopted(ctx context.Context, s *compose.Service) error {
+	if !plan.o.adopt {
+		return nil
+	}
+	paths, err := plan.lostPaths(ctx, s)
+	if len(paths) == 0 {
+		return err
+	}
+	return fmt.Errorf("%sservice %s: this deploy would replace its tasks, and lose what they have written to %s: %s "+
+		"in a deploy without --adopt-defaults, or give it the label %s=false if the files do not matter; nothing was "+
+		"changed", at(s), s.Spec.Name, paths[0], saveDropped(s.Spec.Name, paths[0]), state.LabelKeepUnnamed)
+}

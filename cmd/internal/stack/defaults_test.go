@@ -1,0 +1,144 @@
+package stack
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/internal/defaults"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// deployCase is a deploy of files over the services in running, which have only the labels that are written there.
+type deployCase struct {
+	files, running string
+	// runsOn has a node for each running task of service a.
+	runsOn []string
+	stats  ownapi.Stats
+}
+
+// plan returns the deploy's plan before planServices, and what it prints.
+func (c deployCase) plan(t *testing.T) (*stackPlan, *strings.Builder) {
+	t.Helper()
+	routes := http.NewServeMux()
+	routes.HandleFunc("GET /{version}/tasks", func(w http.ResponseWriter, _ *http.Request) {
+		tasks := []swarm.Task{}
+		for _, node := range c.runsOn {
+			tasks = append(tasks,
+				swarm.Task{ServiceID: "a", NodeID: node, Status: swarm.TaskStatus{State: swarm.TaskStateRunning}})
+		}
+		_ = json.NewEncoder(w).Encode(tasks)
+	})
+	manager := httptest.NewServer(routes)
+	t.Cleanup(manager.Close)
+	node, err := client.NewClientWithOpts(client.WithHost("tcp://" + manager.Listener.Addr().String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = node.Close() })
+	said := &strings.Builder{}
+	plan := planOver(t, loadServices(t, c.files), c.running)
+	plan.node, plan.knownStats = node, &c.stats
+	plan.p.Out, plan.p.Err = said, said
+	plan.o.level, plan.o.Resolve = state.Level, resolveNever
+	return plan, said
+}
+
+func planAndExplain(t *testing.T, plan *stackPlan) {
+	t.Helper()
+	plan.decideDefaults()
+	if err := plan.planServices(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := plan.explainDefaults(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestAdoptingKeepsData(t *testing.T) {
+	const volume = "a: {image: 'a:1', volumes: ['data:/data'], deploy: {replicas: 2}}"
+	const plain, job = "a: {image: 'a:1'}", "a: {image: 'a:1', deploy: {mode: replicated-job}}"
+	on := func(nodes ...string) ownapi.Stats {
+		return ownapi.Stats{Volumes: []state.ServiceVolume{{Name: "s_data", Nodes: nodes}}}
+	}
+	dropped := ownapi.Stats{Paths: []state.NodePath{
+		{DataPath: state.DataPath{Kind: state.PathDropped, Path: "/html", Service: "s_a"}},
+	}}
+	changedJob := strings.Replace(job, "a:1", "a:2", 1)
+	for name, c := range map[string]struct {
+		deployCase
+		of *defaults.Default
+		// held is a part of the reason, or "" if the service gets the default.
+		held string
+	}{
+		"data on one node":  {deployCase{volume, volume, []string{"n1"}, on("n1")}, defaults.SharedVolumes, ""},
+		"data on two nodes": {deployCase{volume, volume, nil, on("n1", "n2")}, defaults.SharedVolumes, "several nodes"},
+		"a writer elsewhere": {
+			deployCase{volume, volume, []string{"n1", "n2"}, on("n1")}, defaults.SharedVolumes, "several nodes",
+		},
+		"no unnamed files":  {deployCase{files: plain, running: plain}, defaults.ImageVolumes, ""},
+		"files in one task": {deployCase{plain, plain, nil, dropped}, defaults.ImageVolumes, "meshswarm cp s_a:/html"},
+		"an unchanged job":  {deployCase{files: job, running: job}, defaults.SharedVolumes, "would run again"},
+		"a changed job":     {deployCase{files: changedJob, running: job}, defaults.SharedVolumes, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			plan, said := c.plan(t)
+			plan.o.adopt = true
+			planAndExplain(t, plan)
+			gets := c.of.In(plan.stack.Services[0].Spec.Labels) != ""
+			if gets != (c.held == "") || !strings.Contains(said.String(), c.held) {
+				t.Errorf("it gets the default: %t\n%s", gets, said)
+			}
+			if record := plan.record(); record.Defaults != defaults.Today() || len(record.Exceptions) > 0 {
+				t.Errorf("the record is %+v", record)
+			}
+		})
+	}
+	plan, _ := deployCase{"a: {image: 'a:2'}", plain, nil, dropped}.plan(t)
+	plan.o.adopt = true
+	planAndExplain(t, plan)
+	if err := plan.checkAdopted(t.Context(), &plan.stack.Services[0]); err == nil {
+		t.Error("adopting replaces a task with the only copy of its files")
+	}
+}
+
+func TestOlderStackNamesWhatItLacks(t *testing.T) {
+	const plain, site = "a: {image: 'a:1'}", "a: {image: 'a:1', x-web: 'a.test:80'}"
+	for name, c := range map[string]struct {
+		files, running string
+		record         *state.StackRecord
+		dryRun         bool
+		want           []string
+	}{
+		"a deploy":  {files: plain, running: plain, want: []string{"Stack s has older defaults: --dry-run"}},
+		"a dry run": {files: plain, running: plain, dryRun: true, want: []string{"safe-deploys: ", "peers for s_a: "}},
+		"a first site": {files: site, running: plain,
+			want: []string{"add meshswarm.update.order=auto and meshswarm.update.probe=true under deploy.labels"}},
+		"today's defaults": {files: site, running: plain, record: &state.StackRecord{Defaults: defaults.Today()}},
+		"a new stack":      {files: site},
+	} {
+		t.Run(name, func(t *testing.T) {
+			plan, said := deployCase{files: c.files, running: c.running}.plan(t)
+			plan.o.DryRun = c.dryRun
+			if c.record != nil {
+				plan.history = []state.Deploy{{Record: c.record}}
+			}
+			planAndExplain(t, plan)
+			for _, want := range c.want {
+				if !strings.Contains(said.String(), want) {
+					t.Errorf("%q is missing:\n%s", want, said)
+				}
+			}
+			hasOrder := state.AutoOrder(&plan.stack.Services[0].Spec, false)
+			if isToday := c.want == nil; hasOrder != isToday || (said.Len() == 0) != isToday {
+				t.Errorf("the automatic order: %t\n%s", hasOrder, said)
+			}
+		})
+	}
+}

@@ -1,0 +1,95 @@
+package stack
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// This file has the hints for a service or a project that may have been renamed.
+
+// renameHints returns what to do about the services whose sites or ports the managers have refused to give to others.
+func (plan *stackPlan) renameHints(refused []ownapi.Refusal) (hints []error) {
+	if plan.restores != nil || plan.o.chosen != nil {
+		return nil
+	}
+	var stacks []string
+	for _, old := range plan.have.all {
+		name, stack := old.Spec.Name, old.Spec.Labels[compose.LabelStack]
+		isInTheWay := slices.ContainsFunc(refused, func(r ownapi.Refusal) bool {
+			return r.Reason() == reason.Reason{Code: reason.TakenByService, ID: name}
+		})
+		switch {
+		case !isInTheWay:
+		case stack == plan.stack.Name && plan.service(name) == nil && !plan.removes(name):
+			hints = append(hints, fmt.Errorf("service %s is no longer in the files: with --prune, the deploy removes "+
+				"it, %s", name, plan.describeTakeover(&old.Spec)))
+		case len(plan.have.services) == 0 && plan.isOwnElsewhere(name, stack) && !slices.Contains(stacks, stack):
+			stacks = append(stacks, stack)
+			hints = append(hints, fmt.Errorf("if this project is already deployed as stack %s, and only its name or "+
+				"directory has changed, run `meshswarm deploy %[1]s`, which keeps its data", stack))
+		}
+	}
+	return hints
+}
+
+// isOwnElsewhere reports whether a service of another stack has the key of one in the files.
+func (plan *stackPlan) isOwnElsewhere(service, stack string) bool {
+	key, inStack := strings.CutPrefix(service, stack+"_")
+	return stack != "" && inStack && plan.stack.Service(key) != nil
+}
+
+// describeTakeover says whether a service can keep serving until those in the files have taken over.
+func (plan *stackPlan) describeTakeover(old *swarm.ServiceSpec) string {
+	for _, s := range plan.stack.Services {
+		s.Spec.Labels = nil // without its sites, which can be handed over
+		if plan.have.services[s.Spec.Name].ID == "" && deploy.InTheWay(old, &s.Spec) {
+			return "before " + s.Spec.Name + " starts with its port or volume: requests fail meanwhile"
+		}
+	}
+	return "and moves its sites without downtime"
+}
+
+// warnRenamed warns if a new service starts without the unnamed volumes of one with the same image that is no longer in
+// the files.
+func (plan *stackPlan) warnRenamed(ctx context.Context, s *compose.Service) error {
+	if _, exists := plan.have.services[s.Spec.Name]; exists || plan.o.chosen != nil {
+		return nil
+	}
+	for _, old := range plan.have.sortedServices() {
+		if plan.service(old.Spec.Name) != nil || repositoryOf(&old.Spec) != repositoryOf(&s.Spec) {
+			continue
+		}
+		kept, err := plan.keptWithData(ctx, &compose.Service{Spec: old.Spec})
+		if err != nil {
+			return err
+		}
+		for _, p := range kept {
+			if p.Slot > 1 || slices.Contains(state.LocalVolumes(s.Spec.TaskTemplate.ContainerSpec), p.Volume) {
+				continue
+			}
+			fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("warning: %sservice %s starts without the files that "+
+				"%s has in %s: %s", at(s), s.Spec.Name, old.Spec.Name, p.Path, p.KeptRemedy())))
+		}
+	}
+	return nil
+}
+
+// repositoryOf returns the name of a service's image, without its tag and digest.
+func repositoryOf(spec *swarm.ServiceSpec) string {
+	name, _, _ := strings.Cut(spec.Labels[compose.LabelImage], "@")
+	if colon := strings.LastIndexByte(name, ':'); colon > strings.LastIndexByte(name, '/') {
+		return name[:colon]
+	}
+	return name
+}
