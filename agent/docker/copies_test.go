@@ -21,7 +21,9 @@ import (
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/agent/task/tasktest"
+	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -51,6 +53,13 @@ func newStage(t *testing.T, labels map[string]string) *stage {
 			for _, file := range strings.Fields(id) {
 				name, content, _ := strings.Cut(file, "=")
 				entries = append(entries, fileEntry(name, content))
+				if name == "untracked" {
+					checkout.Mark(&entries[0], checkout.Marks{Origin: checkout.Tracked})
+					checkout.Mark(&entries[len(entries)-1], checkout.Marks{Origin: checkout.Untracked})
+				} else if name == "incomplete" {
+					terms := checkout.Terms{Incomplete: true}
+					checkout.Mark(&entries[0], checkout.Marks{Origin: checkout.Tracked, Terms: terms})
+				}
 			}
 			var archive bytes.Buffer
 			w := tar.NewWriter(&archive)
@@ -226,6 +235,17 @@ func TestSeededVolume(t *testing.T) {
 	if left := s.engineVolumes(t.Context()); len(left) != 0 {
 		t.Errorf("after its removal: %v", left)
 	}
+}
+
+// An unchanged volume is not made again from a seed that could not carry its leftovers.
+func TestLeftoverStaysInUnchangedVolume(t *testing.T) {
+	skiptest.NotInCI(t)
+	s := newStage(t, nil)
+	s.start(s.seeded("code=1 untracked=1", ""), "run").stop()
+	second := s.start(s.seeded("code=2 incomplete=", ""), "run")
+	second.do("expect", "/app/code", "2")
+	second.do("expect", "/app/untracked", "1")
+	s.expectVolume(false)
 }
 
 func TestFilesWaitForOtherServices(t *testing.T) {

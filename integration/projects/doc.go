@@ -37,4 +37,9 @@
 // its seed.
 //
 //	MESHSWARM_TEST_SEEDS="7 8 9" go test ./integration/projects -run TestProjects/generated
+//
+// For each seed, another project is deployed from laptops that build and run it, and from fresh clones, amid uploads
+// and rollbacks (checkouts_test.go). CI runs only the quicker model of that in cmd/internal/project.
+//
+//	go test ./integration/projects -run TestProjects/checkouts
 package projects

@@ -24,7 +24,8 @@ var (
 		unnamedVolume, imageVolume}
 	// firstFiles are in each checkout at first. The one in ./large is too large for a secret.
 	firstFiles = []string{"top", "file", "dir/a", "dir/sub/b", "large/c"}
-	// laterFiles may be added. A directory that was missing or empty gets none, because it stays a plain volume.
+	// laterFiles may be added. A directory that was missing or empty gets none, because it receives only what git
+	// tracks.
 	laterFiles = []string{"new", "dir/new", "dir/sub/new", "dir/more/new"}
 )
 

@@ -111,6 +111,10 @@ func (r *trial) run(t *testing.T) {
 			name := fmt.Sprint(prefix, "-", seed)
 			start(name, func(t *testing.T, awaitRestart func()) { r.runGenerated(t, *from, name, seed, awaitRestart) })
 		}
+		if on, isSwarm := r.platform.(swarm); isSwarm {
+			name := fmt.Sprint("checkouts-", seed)
+			start(name, func(t *testing.T, awaitRestart func()) { r.runCheckouts(t, on, name, seed, awaitRestart) })
+		}
 	}
 	updated.Wait()
 	r.platform.restart(t)

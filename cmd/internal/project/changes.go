@@ -3,7 +3,6 @@ package project
 import (
 	"context"
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -66,7 +65,8 @@ func newFileChanges(root string, c checkout.Changes, at mountedAt) FileChanges {
 	if len(c.Missed) > 0 {
 		f.Warnings = append(f.Warnings, fmt.Sprintf("your edits to %s do not arrive: git ignores them, and tasks have "+
 			"written beside them (%s), so they may be data. If they are not, remove what tasks have added there and "+
-			"deploy again, or copy the whole directory with `meshswarm cp`", List(f.Missed), List(f.Causes)))
+			"deploy again, track yours with `git add -f`, or copy the whole directory with `meshswarm cp`",
+			List(f.Missed), List(f.Causes)))
 	}
 	return f
 }
@@ -137,40 +137,50 @@ func Rollback(
 	return s.rollback(wanted)
 }
 
-func (s *Swarm) rollback(wanted []swarm.ServiceSpec) []FileChanges {
-	byPath := map[string]FileChanges{}
+func (s *Swarm) rollback(wanted []swarm.ServiceSpec) (all []FileChanges) {
+	isDone := func(root string) bool {
+		return slices.ContainsFunc(all, func(f FileChanges) bool { return f.Path == root })
+	}
 	for _, spec := range wanted {
 		c := command.ValueOf(spec.TaskTemplate.ContainerSpec)
-		present := command.ValueOf(s.Deployed[spec.Name].TaskTemplate.ContainerSpec).Secrets
-		for _, r := range c.Secrets {
-			root := s.secret(r.SecretName).Spec.Labels[state.LabelProjectPath]
-			i := slices.IndexFunc(present, func(o *swarm.SecretReference) bool {
-				isOfPath := s.secret(o.SecretName).Spec.Labels[state.LabelProjectPath] == root
-				return isOfPath && state.IsSeed(o) == state.IsSeed(r)
-			})
-			if _, done := byPath[root]; done || root == "" || i < 0 || present[i].SecretName == r.SecretName {
-				continue
+		present := command.ValueOf(s.Deployed[spec.Name].TaskTemplate.ContainerSpec)
+		for _, m := range c.Mounts {
+			from, to := state.SeedOf(&present, m), state.SeedOf(&c, m)
+			isSame := from != nil && to != nil && from.SecretName == to.SecretName
+			if from != nil && !isSame && !isDone(state.ProjectPath(m)) {
+				all = append(all, s.restoreSeed(spec.Name, m, from, to))
 			}
-			before, after := s.list(present[i].SecretName), s.list(r.SecretName)
-			byPath[root] = compareSent(root, before, after)
-			for _, m := range c.Mounts {
-				if state.SeedOf(&c, m) != r || before == nil || after == nil {
-					continue
-				}
-				have, _ := s.contentsOf(m.Source, before)
-				changes := checkout.NewMerge(have, after).Changes()
-				changes.Leftovers = nil
-				f := newFileChanges(root, changes, mountOf(spec.Name, m))
-				f.Warnings = rollbackWarnings(f)
-				byPath[root] = f
+		}
+		for _, to := range c.Secrets {
+			root := s.secret(to.SecretName).Spec.Labels[state.LabelProjectPath]
+			i := slices.IndexFunc(present.Secrets, func(from *swarm.SecretReference) bool {
+				return state.IsArchive(from) && from.File.Name == command.ValueOf(to.File).Name
+			})
+			if state.IsArchive(to) && i >= 0 && present.Secrets[i].SecretName != to.SecretName && !isDone(root) {
+				all = append(all, compareSent(root, s.list(present.Secrets[i].SecretName), s.list(to.SecretName)))
 			}
 		}
 	}
-	var all []FileChanges
-	for _, root := range slices.Sorted(maps.Keys(byPath)) {
-		all = append(all, byPath[root])
-	}
 	return all
+}
+
+// restoreSeed returns what becomes of the volume of a mount that gets an earlier seed, or none.
+func (s *Swarm) restoreSeed(service string, m mount.Mount, from, to *swarm.SecretReference) FileChanges {
+	root := state.ProjectPath(m)
+	if to == nil {
+		return FileChanges{Path: root, Warnings: []string{fmt.Sprintf("this rollback leaves the files of %s as they "+
+			"are, because that deploy sent none; to remove one, deploy without it", root)}}
+	}
+	before, after := s.list(from.SecretName), s.list(to.SecretName)
+	if before == nil || after == nil {
+		return FileChanges{Path: root, Unknown: true}
+	}
+	have, _ := s.contentsOf(m.Source, before)
+	changes := checkout.NewMerge(have, after).Changes()
+	changes.Leftovers = nil
+	f := newFileChanges(root, changes, mountOf(service, m))
+	f.Warnings = rollbackWarnings(f)
+	return f
 }
 
 // rollbackWarnings replaces the warnings of a deploy, whose remedies need a checkout.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
@@ -200,6 +201,9 @@ func (a *adapter) checkDeployed(p *place) error {
 			if p.isVolume() && p.root == p.Path && m.VolumeOptions.Subpath == "" {
 				keep = a.renameRemedy(p, m.Source)
 			}
+			if strings.HasSuffix(keep, remedy) {
+				remedy = "only write that"
+			}
 			return fmt.Errorf("service %s has its data at %s in volume %s, from %s: %s; to start without the data, %s",
 				b.Service, b.Target, m.Source, mountedPath(m), keep, remedy)
 		}
@@ -215,7 +219,7 @@ func (a *adapter) renameRemedy(p *place, volume string) string {
 	remedy := fmt.Sprintf("to take the data along, run `meshswarm stack stop %s` and `meshswarm volume export %s | "+
 		"meshswarm volume import %s` before you deploy", a.Name, volume, a.volumeName(p.root))
 	if a.seeded[volume] != "" && p.kind == compose.MountCopy && p.As == "" {
-		remedy += ", and write " + line(p.Bind, compose.MountCopy)
+		remedy += ", and also write " + line(p.Bind, compose.MountCopy)
 	}
 	return remedy
 }

@@ -28,6 +28,9 @@ func git(dir string, args ...string) (names []string, _ error) {
 // openRepository returns nil if git tracks nothing in a directory, is not installed, or refuses the repository. The
 // project then counts as one without git.
 func openRepository(dir string) *repository {
+	if repositoryAbove(dir) == "" { // macOS would offer to install git
+		return nil
+	}
 	names, err := git(dir, "ls-files", "-z", "--recurse-submodules")
 	if err != nil || len(names) == 0 {
 		return nil

@@ -1,6 +1,7 @@
 package project
 
 import (
+	"cmp"
 	"os"
 	"path"
 	"path/filepath"
@@ -91,16 +92,28 @@ func matchParts(pattern, name []string) bool {
 	return matched[len(name)]
 }
 
-// ignoreRulesAbove returns the rules of the directories above a path, and whether they ignore it. They begin at the top
-// of the project's repository, or without one at the project.
-func ignoreRulesAbove(project, source string) (rules ignoreRules, ignored bool) {
-	top := project
-	for dir := project; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+// repositoryAbove returns the nearest directory at or above dir that has a .git, or "".
+func repositoryAbove(dir string) string {
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if !isMissing(filepath.Join(dir, ".git")) {
-			top = dir
-			break
+			return dir
 		}
 	}
+	return ""
+}
+
+// topOf returns the directory at which the rules for a project begin: the top of its repository, or else the project.
+// A repository that ignores the whole project, as one for a home directory may, is not the project's.
+func topOf(project string) string {
+	top := cmp.Or(repositoryAbove(project), project)
+	if _, ignored := ignoreRulesAbove(top, project); ignored {
+		return project
+	}
+	return top
+}
+
+// ignoreRulesAbove returns the rules of the directories from top to the one above a path, and whether they ignore it.
+func ignoreRulesAbove(top, source string) (rules ignoreRules, ignored bool) {
 	rel, err := filepath.Rel(top, source)
 	if err != nil || rel == "." || !filepath.IsLocal(rel) {
 		return nil, false

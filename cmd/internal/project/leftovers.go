@@ -33,13 +33,18 @@ type succession struct {
 	holder *Node
 	// carried has the entries of last that the seed takes over, each after its directory.
 	carried checkout.Files
+	// hadEntries has the directories that are not empty in last.
+	hadEntries map[string]bool
 	// deleted has the untracked files that git has tracked since, and then deleted.
 	deleted map[string]bool
 }
 
 // findLeftovers fills in carried.
 func (s *succession) findLeftovers() {
-	s.carried = checkout.Files{}
+	s.carried, s.hadEntries = checkout.Files{}, map[string]bool{}
+	for name := range s.last.files {
+		s.hadEntries[path.Dir(name)] = true
+	}
 	local := s.files()
 	var needsDir func(dir string) bool
 	needsDir = func(dir string) bool {
@@ -72,7 +77,8 @@ func (s *succession) leftover(name string) (_ checkout.Entry, stays bool) {
 	case !e.IsTracked() && e.Origin != checkout.Untracked, s.isLeftOut(name):
 		return asLeftover(name, e), true
 	case e.Kind == checkout.Directory:
-		return asLeftover(name, e), e.Origin == checkout.Untracked && !s.origins.trackedOnly
+		// git tracks no empty directory. Any other stays if one of its entries does.
+		return asLeftover(name, e), e.Origin != checkout.Tracked && !s.hadEntries[name]
 	case e.Group == "" && s.origins.repository != nil && s.isIgnoredNow(file):
 		e.Origin = checkout.Untracked // as after `git rm --cached`
 		return asLeftover(name, e), true
@@ -84,7 +90,7 @@ func (s *succession) leftover(name string) (_ checkout.Entry, stays bool) {
 }
 
 func (s *succession) isIgnoredNow(file string) bool {
-	rules, ignored := ignoreRulesAbove(s.origins.repository.dir, filepath.Dir(file))
+	rules, ignored := ignoreRulesAbove(topOf(s.origins.repository.dir), filepath.Dir(file))
 	return ignored || rules.with(filepath.Dir(file)).ignores(file, 0)
 }
 

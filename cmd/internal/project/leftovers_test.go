@@ -119,20 +119,38 @@ var stories = map[string]func(s *site){
 		s.expect("dist/assets/1=1 dist/assets/2=2 dist/index=2")
 		s.deployUnchanged(second)
 	},
+	"git add -f is another": func(s *site) {
+		s.deploy(ignoresDist + "dist/settings=1")
+		s.write("dist/state=t")
+		s.deploy(ignoresDist + "dist/settings=2")
+		s.deploy(ignoresDist + "+dist/settings=2")
+		s.expect("dist/settings=2 dist/state=t")
+	},
 	"so has an ignored file that a task has edited": func(s *site) {
 		s.deploy("+.gitignore=.env .env=1")
 		s.write(".env=t")
 		s.deploy("+.gitignore=.env .env=2")
 		s.expectPlan("`meshswarm cp ./p/.env s_a:/p/.env`", "Missed:[]")
 	},
+	"a repository that ignores the whole project is not its own": func(s *site) {
+		for _, content := range []string{"1", "2"} {
+			dir := s.newCheckout("app=" + content)
+			s.git(filepath.Dir(dir), "init", "-q")
+			s.must(os.WriteFile(filepath.Join(dir, "../.gitignore"), []byte("*"), 0o644))
+			s.deployFrom(dir)
+			s.write("upload=t")
+		}
+		s.expect("app=2 upload=t")
+	},
 	"an upgrade restarts nothing, and then loses nothing": func(s *site) {
 		s.level5 = true
-		dir := s.newCheckout(ignoresMedia + "+app=1 +old=1 media/a=1 notes=1")
+		dir := s.newCheckout(ignoresMedia + "+app=1 +old=1 media/a=1 notes=1 empty/")
 		s.git(dir, "commit", "-qm", "Add")
 		s.deployFrom(dir)
 		s.level5 = false
 		s.must(os.Remove(filepath.Join(dir, "p/media/a")))
 		s.must(os.Remove(filepath.Join(dir, "p/notes")))
+		s.must(os.Remove(filepath.Join(dir, "p/empty")))
 		if s.deployFrom(dir) {
 			s.Error("the task is replaced")
 		}

@@ -3,6 +3,7 @@ package project
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -114,8 +115,12 @@ func (t *tree) read(project, source, name string) error {
 	}
 	var at position
 	if t.isSeed && info.IsDir() {
+		top := topOf(project)
+		if t.origins == nil { // the archive has to be that of 0.5
+			top = cmp.Or(repositoryAbove(project), project)
+		}
 		var ignored bool
-		if at.rules, ignored = ignoreRulesAbove(project, source); ignored {
+		if at.rules, ignored = ignoreRulesAbove(top, source); ignored {
 			at.group = "./*"
 		}
 	}
