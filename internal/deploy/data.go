@@ -156,7 +156,7 @@ func KeepData(spec, now *swarm.ServiceSpec) (lost []mount.Mount) {
 		covered := state.IsArchive(r) &&
 			slices.ContainsFunc(kept, func(m mount.Mount) bool { return path.Clean(m.Target) == r.File.Name })
 		if covered {
-			lost = append(lost, mount.Mount{Source: "the files of secret " + r.SecretName, Target: r.File.Name})
+			lost = append(lost, mount.Mount{Source: "the project's files", Target: r.File.Name})
 		}
 		return covered
 	})

@@ -31,16 +31,13 @@ func (a *adapter) followEdits(p *place) {
 	if !a.Machine.Remote && !a.isWritten(p) {
 		digest = a.digestOf(p)
 	}
-	if digest != "" && !a.adopts(p.Path, "would restart its services when you deploy an edit") {
-		return
-	}
 	for _, b := range p.binds {
 		target, c := path.Clean(b.Target), a.container(b)
 		deployed := command.ValueOf(a.swarm.Deployed[a.Service(b.Service).Spec.Name].TaskTemplate.ContainerSpec)
 		before := boundFiles(deployed.Labels)[target]
 		digests := boundFiles(c.Labels)
 		switch {
-		case digest != "":
+		case digest != "" && (before != "" || a.adopts(p.Path, "would restart its services when you deploy an edit")):
 			digests[target] = digest
 		case before != "":
 			digests[target] = before

@@ -39,6 +39,8 @@ type Report struct {
 	// Lacks says what today's defaults would change, for a stack without them. Held says what they leave as it is, and
 	// why, because the change would hide or strand data. Each text begins with a path.
 	Lacks, Held []string
+	// Adopts has those changes for a stack that has today's defaults, or is getting them.
+	Adopts []string
 }
 
 // adapter is the state of one call of Adapt.

@@ -12,15 +12,16 @@ import (
 // With today's defaults (Swarm.TodaysDefaults), a path gets the form that a first deploy would give it, unless that
 // would hide data. Without them it keeps its form, and Report.Lacks says what would change.
 
-// adopts reports whether a change is made that today's defaults bring. Otherwise it records what the stack lacks.
+// adopts reports whether a change is made that today's defaults bring, and records it in Adopts or Lacks.
 func (a *adapter) adopts(path, change string) bool {
+	list := &a.Lacks
 	if a.swarm.TodaysDefaults {
-		return true
+		list = &a.Adopts
 	}
-	if text := path + " " + change; a.swarm.RecordsOrigins && !slices.Contains(a.Lacks, text) {
-		a.Lacks = append(a.Lacks, text)
+	if text := path + " " + change; a.swarm.RecordsOrigins && !slices.Contains(*list, text) {
+		*list = append(*list, text)
 	}
-	return false
+	return a.swarm.TodaysDefaults
 }
 
 // hold records why today's defaults leave a path as it is.
