@@ -28,7 +28,7 @@ cmd/compose: internal/cron raft/state
 cmd/dashboard: internal/ownapi/allowlist internal/health internal/ownapi raft/state
 cmd/health: internal/health
 cmd/internal: agent/access agent/program agent/specs cmd/compose cmd/dashboard internal/ownapi/allowlist internal/backup
-    internal/cron internal/defaults internal/deploy internal/health internal/ownapi raft/state sched
+    internal/cron internal/database internal/defaults internal/deploy internal/health internal/ownapi raft/state sched
 cmd/internal/doctor: agent agent/access agent/config agent/engine agent/userns cmd/internal cmd/internal/local
     internal/ownapi/allowlist internal/health internal/ownapi raft/state
 cmd/internal/lab: agent agent/config cmd/internal cmd/internal/local

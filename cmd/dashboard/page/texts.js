@@ -135,7 +135,10 @@ export const t = {
     reachability: 'As a manager', state: { drain: 'drained', pause: 'paused' },
   },
   stacks: { none: 'No stacks yet.', deploy: 'Deploy a stack', again: 'Deploy again', tabs: 'Views of the stack' },
-  deploys: { title: 'Deploys', number: 'Deploy', user: 'User', outcome: 'Outcome', images: 'Images', notes: 'Notes' },
+  deploys: {
+    title: 'Deploys', number: 'Deploy', user: 'User', outcome: 'Outcome', changes: 'Changes', images: 'Images',
+    notes: 'Notes',
+  },
   deploy: {
     name: 'Name of the stack', nameHint: 'Optional if the file has a name.',
     file: 'Compose file', choose: 'Or choose a file',

@@ -25,11 +25,11 @@ import (
 )
 
 const (
-	historyTable = "table {{.Number}}\t{{.Time}}\t{{.User}}\t{{.Outcome}}\t{{.Images}}\t{{.Notes}}"
+	historyTable = "table {{.Number}}\t{{.Time}}\t{{.User}}\t{{.Outcome}}\t{{.Images}}\t{{.Notes}}\t{{.Changes}}"
 	// imageTimeout limits the search for all images of a history. It is longer than a manager waits for a registry
 	// before it answers with its own image.
 	imageTimeout = 15 * time.Second
-	imagesWidth  = 60
+	listWidth    = 60
 )
 
 func historyCommand(p *command.Program) *cli.Command {
@@ -39,7 +39,7 @@ func historyCommand(p *command.Program) *cli.Command {
 		Name: "history", Usage: "Show a stack's last ten deploys", ArgsUsage: "STACK",
 		Flags: []cli.Flag{
 			flags.String(&list.Format, "format", command.FormatUsage),
-			flags.Bool(&whole, "no-trunc", "Show all images"),
+			flags.Bool(&whole, "no-trunc", "Show all images and changes"),
 		},
 		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
 			name, err := stackName(c)
@@ -54,18 +54,15 @@ func historyCommand(p *command.Program) *cli.Command {
 			var rows []deployRow
 			current := currentDeploy(history)
 			for i, d := range slices.Backward(history) {
-				row := deployRow{d: d, current: d.Number == current, images: imagesOf(d)}
+				row := deployRow{d: d, current: d.Number == current}
 				row.whole = whole || list.Format != ""
-				if i > 0 { // the images that this deploy has changed come first
-					changed := without(row.images, imagesOf(history[i-1]))
-					row.images = append(changed, without(row.images, changed)...)
-				}
+				row.changes, row.images = have.changesOf(history[:i], d)
 				row.gone = append(have.goneContents(d), gone(d)...)
 				rows = append(rows, row)
 			}
 			return output.Table(list.Formatter(p, historyTable, ""), &deployRow{HeaderContext: formatter.HeaderContext{
 				Header: formatter.SubHeaderContext{"Number": "DEPLOY", "Time": "TIME", "User": "USER",
-					"Outcome": "OUTCOME", "Images": "IMAGES", "Notes": "NOTES"},
+					"Outcome": "OUTCOME", "Images": "IMAGES", "Notes": "NOTES", "Changes": "CHANGES"},
 			}}, rows, func(r deployRow) formatter.SubContext { return &r })
 		}),
 	}
@@ -106,10 +103,6 @@ func imagesOf(d state.Deploy) (images []string) {
 		}
 	}
 	return images
-}
-
-func without(all, others []string) []string {
-	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(others, s) })
 }
 
 // shortImage shortens the digest in an image's name.
@@ -187,9 +180,9 @@ func (s *stackState) goneContents(d state.Deploy) (gone []string) {
 // deployRow has the columns of stack history; its methods are the fields of --format.
 type deployRow struct {
 	formatter.HeaderContext
-	d              state.Deploy
-	images, gone   []string
-	whole, current bool
+	d                     state.Deploy
+	images, changes, gone []string
+	whole, current        bool
 }
 
 // MarshalJSON implements json.Marshaler: an object of all columns.
@@ -207,16 +200,26 @@ func (r *deployRow) User() string { return output.OneLine(r.d.User) }
 // Outcome is a state.Outcome.
 func (r *deployRow) Outcome() string { return string(r.d.Outcome) }
 
-// Images are those of all services.
+// Images are those of all services. The ones that the deploy has changed come first.
 func (r *deployRow) Images() string {
 	var names []string
-	for i, image := range r.images {
-		if !r.whole && i > 0 && len(strings.Join(names, ", ")+shortImage(image)) > imagesWidth {
-			return fmt.Sprintf("%s and %d more", output.OneLine(strings.Join(names, ", ")), len(r.images)-i)
-		}
+	for _, image := range r.images {
 		names = append(names, shortImage(image))
 	}
-	return output.OneLine(strings.Join(names, ", "))
+	return r.list(names)
+}
+
+// Changes name the services that the deploy has changed, each with what has changed in it.
+func (r *deployRow) Changes() string { return r.list(r.changes) }
+
+// list joins the items of a column, and counts those that do not fit.
+func (r *deployRow) list(items []string) string {
+	for i := 1; i < len(items) && !r.whole; i++ {
+		if shown := strings.Join(items[:i], ", "); len(shown+items[i]) > listWidth {
+			return fmt.Sprintf("%s and %d more", output.OneLine(shown), len(items)-i)
+		}
+	}
+	return output.OneLine(strings.Join(items, ", "))
 }
 
 // Notes say what kind of entry it is, what it lacks for a rollback, and why it has failed.

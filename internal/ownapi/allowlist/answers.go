@@ -32,7 +32,7 @@ const (
 // The lists for what commands print as JSON.
 const (
 	// DeployRow is a row of `stack history`.
-	DeployRow List = `Number Time User Outcome Images Notes:t`
+	DeployRow List = `Number Time User Outcome Images Notes:t Changes`
 	// Finding is one of `doctor`, which looks at machines, and never at services.
 	Finding List = `Node Check State Found Fix`
 )

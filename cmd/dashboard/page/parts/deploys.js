@@ -6,7 +6,7 @@ import { Card, Dot } from './basics.js';
 import { Action } from './confirm.js';
 import { Table } from './table.js';
 
-/** @typedef {{Number: string, Time: string, User: string, Outcome: string, Images: string, Notes: string}} Deploy */
+/** @typedef {Record<'Number' | 'Time' | 'User' | 'Outcome' | 'Images' | 'Notes' | 'Changes', string>} Deploy */
 /** @typedef {{Name: string, Services: {ID: string, Updated: number, Update?: {State: string}}[]}} Stack */
 
 const minute = 60e3;
@@ -27,7 +27,11 @@ const columns = (stack, newest) => [
     show: (/** @type {Deploy} */ d) => html`<${Dot} tone=${tones[d.Outcome] ?? 'idle'} /> ${d.Outcome}`,
   },
   {
-    title: t.deploys.images, value: (/** @type {Deploy} */ d) => d.Images,
+    title: t.deploys.changes, value: (/** @type {Deploy} */ d) => d.Changes,
+    show: (/** @type {Deploy} */ d) => cut(d.Changes),
+  },
+  {
+    title: t.deploys.images, value: (/** @type {Deploy} */ d) => d.Images, minor: true,
     show: (/** @type {Deploy} */ d) => cut(d.Images),
   },
   {
