@@ -38,6 +38,7 @@ func pathProblems(
 			}
 			switch on := runsElsewhere(&s, tasks[s.ID], p); {
 			case p.Kind == state.PathKept && hasMoved(paths, on, p):
+			case p.Kind == state.PathDropped && isShield(&s.Spec, p.Path):
 			case p.Kind == state.PathDropped:
 				add(Info, "path "+p.Path, "loses the files in %s whenever a task is replaced: if they matter, mount "+
 					"a named volume there", p.Path)
@@ -73,6 +74,13 @@ func pathProblems(
 		}
 	}
 	return out
+}
+
+// isShield reports whether a volume that ends with its task only shields the image's files from a project's mount, as
+// in /app/node_modules. A service that keeps its unnamed volumes drops one below such a mount for no other reason.
+func isShield(spec *swarm.ServiceSpec, at string) bool {
+	c := spec.TaskTemplate.ContainerSpec
+	return c != nil && state.KeepsUnnamed(spec.Labels) && state.IsBelowProject(c, at)
 }
 
 // runsElsewhere returns the node on which the task that owns a path now runs, if that is not the path's node; else "".

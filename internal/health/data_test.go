@@ -107,3 +107,31 @@ func TestBackupProblems(t *testing.T) {
 		}
 	}
 }
+
+func TestShieldIsNoProblem(t *testing.T) {
+	for _, keeps := range []string{"true", "false"} {
+		s := swarm.Service{ID: "s"}
+		s.Spec.Name, s.Spec.Labels = "web", map[string]string{state.LabelKeepUnnamed: keeps}
+		s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{
+			Mounts: []mount.Mount{{Type: mount.TypeBind, Source: "/srv/shop", Target: "/app"}},
+		}
+		path := state.DataPath{Kind: state.PathDropped, Path: "/app/node_modules", Service: "web"}
+		got := pathProblems(nil, []swarm.Service{s}, nil, []state.NodePath{{DataPath: path, NodeID: "n"}})
+		if (len(got) == 0) != (keeps == "true") { // otherwise the volume may be meant for data
+			t.Errorf("with keep-unnamed=%s: %v", keeps, lines(got))
+		}
+	}
+}
+
+func TestPublicConflictNamesItsFile(t *testing.T) {
+	s := swarm.Service{ID: "s"}
+	s.Spec.Name, s.Spec.TaskTemplate.ContainerSpec = "mqtt", &swarm.ContainerSpec{}
+	conflict := state.DataPath{Kind: state.PathConflict, Path: "/config/passwd", Service: "mqtt"}
+	listed, problems := Public(Swarm{
+		Services: []swarm.Service{s}, Stats: ownapi.Stats{Paths: []state.NodePath{{DataPath: conflict}}},
+	}, time.Now())
+	got := strings.Join(lines(problems), "\n")
+	if !strings.Contains(got, "keeps /config/passwd as a task has left it") || len(listed.Stats.Paths) > 0 {
+		t.Errorf("%s\nwith the paths %v", got, listed.Stats.Paths)
+	}
+}

@@ -1,9 +1,11 @@
 package health
 
 import (
+	"slices"
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Public returns the swarm's objects and problems without private details, for use outside the swarm. The problems are
@@ -27,7 +29,12 @@ func Public(s Swarm, now time.Time) (Swarm, []Problem) {
 	}
 	type identity struct{ key, severity string }
 	worded := map[identity][]Problem{}
-	for _, p := range listed.Problems(now) {
+	named := listed
+	// These paths are in containers, and name a mount or a file of the project. Those of directories are on the nodes.
+	named.Stats.Paths = slices.DeleteFunc(slices.Clone(s.Stats.Paths), func(p state.NodePath) bool {
+		return p.Kind != state.PathConflict && p.Kind != state.PathFork
+	})
+	for _, p := range named.Problems(now) {
 		id := identity{p.Key(), p.Severity}
 		worded[id] = append(worded[id], p)
 	}
