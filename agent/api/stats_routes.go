@@ -69,6 +69,7 @@ func (s *Server) addServiceFacts(out *ownapi.Stats, v state.View) {
 	out.Volumes = state.ServiceVolumes(v)
 	out.VolumeSets = v.VolumeSets()
 	out.Paths = state.ServicePaths(v)
+	out.StopFirst = control.StopFirst(v)
 	out.Rollbacks = map[string]string{}
 	var causes []reason.Message
 	for _, service := range v.Services() {

@@ -3,6 +3,7 @@ package docker
 import (
 	"context"
 	"io"
+	"slices"
 	"strconv"
 
 	"github.com/docker/docker/api/types/container"
@@ -31,6 +32,14 @@ func (vc *volumeCopies) rescueAdopted(ctx context.Context, c container.Summary) 
 		return vc.settleMounts(ctx, c.Mounts, nil)
 	}
 	return nil
+}
+
+// hasAdopted reports whether a container may mount an adopted volume whose files have not been saved yet.
+func (vc *volumeCopies) hasAdopted(c container.Summary) bool {
+	return slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool {
+		recorded, err := vc.recorded(m)
+		return err != nil || (recorded != nil && recorded.Adopted)
+	})
 }
 
 // endAdoption saves the files of an adopted volume whose task has ended, if the task has changed them.

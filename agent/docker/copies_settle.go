@@ -190,3 +190,40 @@ func (vc *volumeCopies) forgetRemoved(ctx context.Context, inv *inventory) error
 	}
 	return err
 }
+
+// isUnused reports whether a copy is an unnamed volume that holds no data, and that nothing needs any more.
+func (vc *volumeCopies) isUnused(inv *inventory, c *seed.Copy) bool {
+	isKept := c.Of.Name == "" && c.Fork == "" && !c.Adopted && !c.Named
+	return isKept && !c.Foreign && c.IsDisposable() && vc.isFree(inv, c)
+}
+
+// dropUnused settles the copies that a removed container has mounted, and removes the unused ones. So an unnamed volume
+// without data ends with its last container. Failures are only logged, because `volume prune` removes it, too.
+func (vc *volumeCopies) dropUnused(ctx context.Context, mounts []container.MountPoint) {
+	err := vc.settleMounts(ctx, mounts, func(inv *inventory) (err error) {
+		for _, m := range mounts {
+			if c := inv.copies[m.Name]; c != nil && vc.isUnused(inv, c) {
+				err = errors.Join(err, vc.dispose(ctx, inv, c))
+			}
+		}
+		return err
+	})
+	if err != nil && ctx.Err() == nil {
+		vc.log.Warn("remove the unused volumes of a task", "err", err)
+	}
+}
+
+// removeUnused removes a copy if it is unused, and reports whether it has. c may be nil.
+func (vc *volumeCopies) removeUnused(ctx context.Context, c *seed.Copy) (removed bool, err error) {
+	if c == nil || c.Of.Name != "" || c.Changed {
+		return false, nil
+	}
+	err = vc.withLocked(ctx, []seed.Key{c.Of}, func(inv *inventory) (err error) {
+		if now := inv.copies[c.Volume]; now != nil && vc.isUnused(inv, now) {
+			err = vc.dispose(ctx, inv, now)
+		}
+		removed = inv.copies[c.Volume] == nil
+		return err
+	})
+	return removed, err
+}

@@ -310,6 +310,7 @@ func (s *stage) image(version, target string) func(*state.AssignedTask) {
 	volumeImages[version].Do(func() {
 		s.must(importImage(context.Background(), s.n.api, name, []tar.Header{
 			dirEntry("www"), fileEntry("www/index", version), dirEntry("data"), dirEntry("data/uploads"),
+			dirEntry("srv"), dirEntry("srv/www"), fileEntry("srv/www/module", version),
 			{Typeflag: tar.TypeSymlink, Name: "www/link", Linkname: "index"},
 			{Typeflag: tar.TypeLink, Name: "www/same", Linkname: "www/index"},
 		}))

@@ -264,7 +264,9 @@ func (nv *nodeVolumes) free(ctx context.Context, name string, force bool) error 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for _, u := range used[name] {
-		err := nv.engine.api.ContainerRemove(ctx, u.container, container.RemoveOptions{})
+		// Nothing would remove the task's own unnamed volumes later.
+		options := container.RemoveOptions{RemoveVolumes: !anonymous(all[i]) && !nv.copies.hasAdopted(u.summary)}
+		err := nv.engine.api.ContainerRemove(ctx, u.container, options)
 		if err != nil && !cerrdefs.IsNotFound(err) {
 			return wrap("remove container "+u.container, err)
 		}
@@ -289,12 +291,19 @@ func (nv *nodeVolumes) prune(
 			continue
 		}
 		isProtected := slices.Contains(keep, v.Name) || v.Labels[LabelForkOf] != ""
-		isInScope := all || anonymous(v)
-		if isProtected || !isInScope || !matches(v) {
+		if isProtected || !matches(v) {
 			continue
 		}
-		if err := nv.copies.removeNamed(ctx, v.Name, false); err != nil {
+		gone := true
+		if all || anonymous(v) {
+			err = nv.copies.removeNamed(ctx, v.Name, false)
+		} else {
+			gone, err = nv.copies.removeUnused(ctx, inv.named(v.Name))
+		}
+		if err != nil {
 			nv.log.Warn("prune a volume", "volume", v.Name, "err", err)
+		}
+		if err != nil || !gone {
 			continue
 		}
 		removed = append(removed, state.EngineVolume{Volume: *v})

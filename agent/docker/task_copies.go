@@ -174,6 +174,7 @@ func (s starter) refresh(ctx context.Context, inv *inventory, c *seed.Copy) erro
 // noteStart records that the task may write to a copy from now on.
 func (s starter) noteStart(_ context.Context, inv *inventory, c *seed.Copy) error {
 	c.Used, c.Examined = true, false
+	c.Named = c.Named || (c.Of.Name == "" && len(s.namedMounts(c)) > 0)
 	c.Started = inv.of(c.Of).NextStart(time.Now().UnixNano())
 	c.AddMountPoints(mountPointsIn(s.found, c.Volume))
 	return s.copies.records.SaveCopy(c)
@@ -232,7 +233,9 @@ func (c *controller) examineCopies(ctx context.Context) {
 	found, err := c.inspect(ctx)
 	if found != nil {
 		err = c.copies.settleMounts(ctx, found.Mounts, func(inv *inventory) error {
-			if !c.stopped || found.State.ExitCode == killedCode {
+			// Many web servers ignore the stop signal. They must not pay for that with an outage in every update.
+			mayHaveBeenCutShort := found.State.ExitCode == killedCode && !servesClients(&c.task)
+			if !c.stopped || mayHaveBeenCutShort {
 				return nil
 			}
 			return c.noteQuiet(inv, found)
@@ -262,14 +265,17 @@ func (c *controller) noteQuiet(inv *inventory, found *container.InspectResponse)
 // redisPort is where Redis and its relatives listen. They write nothing until they stop, or for up to an hour.
 const redisPort = 6379
 
-// expectData marks a copy as mounted at a path that is meant for data. The first task with it stops before its
-// successor starts, which shows whether the service saves data while it stops. A service with clients outside the swarm
-// is spared that outage, unless it is a database without a site.
-func (tv *taskVolumes) expectData(inv *inventory, c *seed.Copy) {
-	ports := state.PublishedTCP(tv.task.EndpointSpec)
+// servesClients reports whether a task has a site, or a published port that is not that of a database.
+func servesClients(t *state.AssignedTask) bool {
+	ports := state.PublishedTCP(t.EndpointSpec)
 	isRedis := slices.ContainsFunc(ports, func(p swarm.PortConfig) bool { return p.TargetPort == redisPort })
-	isDatabase := isRedis || database.IsServer(tv.task.Spec.ContainerSpec.Image)
-	hasClients := tv.task.ServiceLabels[state.LabelWeb] != "" || (len(ports) > 0 && !isDatabase)
+	isDatabase := isRedis || database.IsServer(t.Spec.ContainerSpec.Image)
+	return t.ServiceLabels[state.LabelWeb] != "" || (len(ports) > 0 && !isDatabase)
+}
+
+// expectData marks a copy as mounted at a path that is meant for data. The first task with it stops before its
+// successor starts, which shows whether the service saves data while it stops.
+func (tv *taskVolumes) expectData(inv *inventory, c *seed.Copy) {
 	c.ForData = true
-	c.Quiet = hasClients || slices.ContainsFunc(inv.of(c.Of), func(other *seed.Copy) bool { return other.Quiet })
+	c.Quiet = slices.ContainsFunc(inv.of(c.Of), func(other *seed.Copy) bool { return other.Quiet })
 }

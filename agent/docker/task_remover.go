@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 
+	"github.com/docker/docker/api/types/container"
+
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -63,6 +65,11 @@ func (r *taskRemover) remove(ctx context.Context, taskID string) error {
 		}
 	}
 	r.copies.release(taskID)
+	for _, c := range list {
+		r.copies.dropUnused(ctx, slices.DeleteFunc(c.Mounts, func(m container.MountPoint) bool {
+			return !state.IsKept(m.Name)
+		}))
+	}
 	if err := r.clusterVolumes.TaskStopped(taskID); err != nil {
 		return err
 	}

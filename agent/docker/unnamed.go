@@ -46,12 +46,14 @@ func (tv *taskVolumes) keepUnnamed(ctx context.Context, spec *swarm.ContainerSpe
 	if !keepsUnnamed(tv.task) {
 		return nil
 	}
-	paths, err := tv.unnamedPaths(ctx, spec)
+	declared, err := tv.declaredVolumes(ctx)
 	if err != nil {
 		return err
 	}
 	spec.Mounts = slices.Clone(spec.Mounts)
-	for _, at := range paths {
+	for _, at := range state.UnnamedPaths(spec, declared) {
+		_, isDeclared := declared[at]
+		isShield := !isDeclared && state.IsBelowProject(tv.task.Spec.ContainerSpec, at)
 		key := tv.unnamedKey(at)
 		err := tv.copies.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
 			c, err := tv.chooseKept(ctx, inv, key)
@@ -60,9 +62,12 @@ func (tv *taskVolumes) keepUnnamed(ctx context.Context, spec *swarm.ContainerSpe
 			}
 			others := slices.DeleteFunc(spec.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == at })
 			spec.Mounts = append(others, mount.Mount{Type: mount.TypeVolume, Source: c.Volume, Target: at})
-			c.ForData = true
-			c.Quiet = c.Quiet && keepsImageFiles(tv.task)
-			if keepsImageFiles(tv.task) {
+			switch {
+			case !keepsImageFiles(tv.task):
+				c.ForData, c.Quiet = true, false
+			case isShield && servesClients(tv.task):
+				c.ForData = false
+			default:
 				tv.expectData(inv, c)
 			}
 			return tv.copies.take(c, tv.task.Task.ID)

@@ -26,6 +26,9 @@ type Stats struct {
 	Volumes []state.ServiceVolume `json:"Volumes,omitempty"`
 	// VolumeSets are the volumes that have copies or are moving.
 	VolumeSets []*state.VolumeSet `json:"VolumeSets,omitempty"`
+	// StopFirst has the IDs of the services with the automatic update order whose next update stops a task first,
+	// because a volume of that task has data, or may get some when the task stops.
+	StopFirst []string `json:"StopFirst,omitempty"`
 	// Paths are where services have files on nodes, apart from named volumes.
 	Paths []state.NodePath `json:"Paths,omitempty"`
 	// Rollbacks has the causes of the automatic rollbacks after which a service has not been updated, by its ID.

@@ -43,10 +43,14 @@ type Copy struct {
 	// Changed is set once a task has changed it. Examined is set if it was found unchanged after its last task ended.
 	Changed  bool `json:"changed,omitempty"`
 	Examined bool `json:"examined,omitempty"`
-	// ForData is set if its path is meant for data, which a task may write only when it stops. Quiet is set if the
-	// service is not expected to do that.
+	// ForData is set if its path is meant for data, which a task may write only when it stops. Quiet is set once a
+	// task has stopped without doing that.
 	ForData bool `json:"for_data,omitempty"`
-	Quiet   bool `json:"quiet,omitempty"`
+	Quiet   bool `json:"stops_quietly,omitempty"`
+	// AssumedQuiet is what 0.5 stored for Quiet. It is ignored, because 0.5 set it for every service with a site.
+	AssumedQuiet bool `json:"quiet,omitempty"`
+	// Named is set for an unnamed volume that a task has mounted by its name.
+	Named bool `json:"named,omitempty"`
 	// Conflicts are the paths that the last update has left alone, because a task had changed them.
 	Conflicts []string `json:"conflicts,omitempty"`
 	// Fork is the name by which users know it, once it has become a fork.
