@@ -12,6 +12,9 @@ import (
 // oneOffResult is how long the task of a one-off command outlasts the history's limit, for its client to read.
 const oneOffResult = time.Minute
 
+// filesLease is how long a state.Task.Files outlives its last renewal.
+const filesLease = 30 * time.Second
+
 // oneOff takes one step with the task of a one-off command, which the API has created like a hook's task. The task is
 // started when its client has attached, and is never replaced.
 func (h *hooks) oneOff(s *serviceInfo, t *taskInfo) {
@@ -25,11 +28,19 @@ func (h *hooks) oneOff(s *serviceInfo, t *taskInfo) {
 		h.draft.setDesired(t.Task, swarm.TaskStateShutdown)
 		return
 	}
+	if t.Files && !b.informed(b.past(t.Renewed).Add(filesLease)).After(b.now) {
+		h.draft.setDesired(t.Task, swarm.TaskStateRemove) // its client is gone, and the service's tasks wait for it
+		return
+	}
 	b.wakeAt(s.id, b.now.Add(pollInterval))
 	if !t.Attached || t.DesiredState != swarm.TaskStateReady || t.Status.State != swarm.TaskStateReady {
 		return
 	}
-	alone, beside := h.neighbours(t)
+	var alone bool
+	var beside []*taskInfo
+	if !t.Files { // that takes no file locks
+		alone, beside = h.neighbours(t)
+	}
 	for _, o := range beside {
 		if !live(o.Task) {
 			continue // the node waits for its end

@@ -69,17 +69,21 @@ func (s *scenario) deployCommand(f []string) (printed string) {
 		}
 	case "hook": // hook SERVICE STATE MESSAGE: its node reports of the present hook
 		s.report(service.PreStart.Task, swarm.TaskState(f[2]), strings.Join(f[3:], " "))
-	case "oneoff": // oneoff SERVICE ID, as the API creates it
+	case "oneoff", "files": // oneoff SERVICE ID, as the API creates it; files is for `meshswarm cp`
 		r := service.OneOffRevision(v, state.Hook{Command: []string{"sh"}})
-		s.apply(state.Op{Action: state.Create, Object: r}, state.Op{Action: state.Create, Object: &state.Task{
+		t := &state.Task{
 			ID: f[2], ServiceID: service.ID, ServiceName: f[1], SpecVersion: r.SpecVersion, Slot: 1, Hook: true,
 			OneOff: true, Timeout: time.Hour, DesiredState: swarm.TaskStateReady,
 			Status: swarm.TaskStatus{State: swarm.TaskStateNew},
-		}})
+		}
+		if f[0] == "files" {
+			t.Files, t.Attached, t.Renewed = true, true, s.clock.Now()
+		}
+		s.apply(state.Op{Action: state.Create, Object: r}, state.Op{Action: state.Create, Object: t})
 	case "discard": // discard ID, as the client of a one-off command does at its end
 		change(v.Task(f[1]), func(t *state.Task) { t.DesiredState = swarm.TaskStateRemove })
 	case "attach": // attach ID
-		change(v.Task(f[1]), func(t *state.Task) { t.Attached = true })
+		change(v.Task(f[1]), func(t *state.Task) { t.Attached, t.Renewed = true, s.clock.Now() })
 	}
 	s.settle()
 	return printed

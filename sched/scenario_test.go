@@ -210,7 +210,7 @@ func (s *scenario) command(f []string) string {
 	case "spread":
 		return s.spread(f[1])
 	case "observe", "answers", "former", "readiness", "hook", "oneoff", "attach", "discard", "awaits", "changed",
-		"unchanged":
+		"files", "unchanged":
 		return s.deployCommand(f)
 	default:
 		return s.runCommand(f)

@@ -45,6 +45,7 @@ func TestRoutesWaitForTheirLevels(t *testing.T) {
 		{"GET", ownapi.PathDeploys, 4, http.StatusNotImplemented},
 		{"POST", ownapi.PathDeploy, 4, http.StatusNotImplemented},
 		{"POST", ownapi.PathCreateOneOff, 4, http.StatusNotImplemented},
+		{"POST", ownapi.PathCreateFiles, 6, http.StatusNotImplemented},
 		{"POST", ownapi.PathVolumeSnapshots, 4, http.StatusConflict},
 		{"DELETE", ownapi.PathVolumeSnapshots, 4, http.StatusConflict},
 		{"POST", ownapi.PathRestoreVolume, 4, http.StatusConflict},

@@ -138,6 +138,7 @@ func TestOwnClientRequests(t *testing.T) {
 		`POST /stacks/s/outcome {"Number":0}`:     func() { c.EndDeploy(ctx, "s", ownapi.DeployEnd{}) },
 		"POST /services/web/command {}":           func() { c.CreateOneOff(ctx, "web", ownapi.OneOffSpec{}) },
 		"POST /services/web/login?image=i":        func() { c.RenewLogin(ctx, "web", "i", "") },
+		"POST /services/web/files {}":             func() { c.CreateFiles(ctx, "web", ownapi.FilesSpec{}) },
 		"POST /commands/t/start":                  func() { c.StartOneOff(ctx, "t") },
 		"DELETE /commands/t":                      func() { c.RemoveOneOff(ctx, "t") },
 		"POST /commands/t/stop":                   func() { c.StopOneOff(ctx, "t") },

@@ -106,7 +106,7 @@ GET /meshswarm/managers
 POST /meshswarm/dry-run  GET /meshswarm/state  POST /meshswarm/services/web/rebalance
 POST /meshswarm/services/web/run  GET /meshswarm/networks/app/resolve
 POST /meshswarm/services/web/command  POST /meshswarm/commands/t/start  POST /meshswarm/commands/t/stop
-DELETE /meshswarm/commands/t
+DELETE /meshswarm/commands/t  POST /meshswarm/services/web/files
 DELETE /meshswarm/stacks/shop/history  POST /meshswarm/stacks/shop/deploy  POST /meshswarm/stacks/shop/outcome
 POST /meshswarm/stacks/shop/submit  GET /meshswarm/stacks/shop/progress  POST /meshswarm/stacks/shop/check
 POST /meshswarm/stacks/shop/stop  POST /meshswarm/stacks/shop/start

@@ -213,16 +213,19 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 }
 
 // Start implements task.Controller.
-func (c *controller) Start(ctx context.Context) error {
+func (c *controller) Start(ctx context.Context) error { return c.withRightCopies(ctx, c.start) }
+
+// withRightCopies calls start. If the container has the wrong copies of its volumes, it creates it again first.
+func (c *controller) withRightCopies(ctx context.Context, start func(context.Context) error) error {
 	if !c.outdated {
-		if err := c.start(ctx); !errors.Is(err, errOtherCopy) {
+		if err := start(ctx); !errors.Is(err, errOtherCopy) {
 			return err
 		}
 	}
 	if err := c.recreate(ctx); err != nil {
 		return err
 	}
-	return c.start(ctx)
+	return start(ctx)
 }
 
 // start starts the container if necessary, runs its post_start hooks, and waits until it is healthy or has ended.
@@ -251,7 +254,7 @@ func (c *controller) start(ctx context.Context) error {
 		if err := c.remountClusterVolumes(ctx); err != nil {
 			return err
 		}
-		if err := c.startWithCopies(ctx, found); err != nil {
+		if err := c.startWithCopies(ctx, found, func() error { return c.startAlone(ctx, found) }); err != nil {
 			return err
 		}
 		c.watched = true

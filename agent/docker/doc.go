@@ -46,6 +46,7 @@
 //
 //	controller.go, status.go                create, start, wait and stop; why the container has ended
 //	spec.go, ownnetwork.go, log_limit.go    from Swarm's spec to the engine's; the engine's own networks; log rotation
+//	files_task.go                           the container that `meshswarm cp` uses while no task runs
 //	hooks.go, unhealthy.go, paused.go       post_start and pre_stop; failed health checks
 //	reprieve.go                             checks that fail because the node is short of processor time
 //	content.go, content_archive.go          secrets and configs, which never reach a disk; directories of a project

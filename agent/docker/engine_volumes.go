@@ -49,7 +49,7 @@ type engineVolumes struct {
 type volumeUser struct {
 	container string // its name
 	running   bool
-	works     bool   // it runs or is paused, and is none of the node's helpers
+	works     bool   // it runs, is paused or is that of a files task, and is none of the node's helpers
 	service   string // "" if it is not a task of this node
 	slot      int
 	labels    map[string]string // nil if it is not a task of this node
@@ -90,6 +90,7 @@ func (ev *engineVolumes) list(ctx context.Context) ([]*volume.Volume, map[string
 			u.service = c.Labels["com.docker.swarm.service.name"]
 			u.slot = slotOf(c.Labels["com.docker.swarm.task.name"], u.service)
 			u.labels = c.Labels
+			u.works = u.works || isForFiles(c)
 		}
 		for _, m := range c.Mounts {
 			if m.Type == mount.TypeVolume && m.Name != "" {

@@ -134,6 +134,9 @@ func (e *Executor) Controller(t state.AssignedTask) (task.Controller, error) {
 	if err := checkSpec(t); err != nil {
 		return nil, err
 	}
+	if t.Task.Files {
+		return filesController{e.controller(t)}, nil
+	}
 	return e.controller(t), nil
 }
 

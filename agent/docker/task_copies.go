@@ -37,14 +37,16 @@ type starter struct {
 	found *container.InspectResponse
 }
 
-// startWithCopies starts a container as soon as its copies are ready for it.
-func (c *controller) startWithCopies(ctx context.Context, found *container.InspectResponse) error {
-	start := func() error {
-		if err := c.awaitKept(ctx, found.Mounts); err != nil {
-			return err
-		}
-		return c.containers.start(ctx, found.ID)
+// startAlone starts a container, unless another one runs with one of its kept volumes.
+func (c *controller) startAlone(ctx context.Context, found *container.InspectResponse) error {
+	if err := c.awaitKept(ctx, found.Mounts); err != nil {
+		return err
 	}
+	return c.containers.start(ctx, found.ID)
+}
+
+// startWithCopies calls start as soon as a container's copies are ready for it.
+func (c *controller) startWithCopies(ctx context.Context, found *container.InspectResponse, start func() error) error {
 	keys, err := c.copies.keysOf(found.Mounts)
 	if err != nil {
 		return err
@@ -57,6 +59,9 @@ func (c *controller) startWithCopies(ctx context.Context, found *container.Inspe
 		return err
 	}
 	return c.copies.withLocked(ctx, keys, func(inv *inventory) error {
+		if c.task.Task.Files {
+			inv.disregard(found.ID)
+		}
 		for _, step := range []func(context.Context, *inventory, *seed.Copy) error{s.check, s.refresh, s.noteStart} {
 			for _, mounted := range inv.mountedBy(found) {
 				if err := step(ctx, inv, mounted); err != nil {
@@ -102,7 +107,7 @@ func (s starter) check(ctx context.Context, inv *inventory, c *seed.Copy) error 
 	case len(named) > 0:
 		right = inv.named(named[0].Source)
 	case keepsImageFiles(s.task):
-		right = inv.of(c.Of).Exclusive(c.Version, c.Volume)
+		right = s.keptCopy(inv.of(c.Of), c.Version, c.Volume)
 	default:
 		right = inv.of(c.Of).Only()
 	}
@@ -112,7 +117,15 @@ func (s starter) check(ctx context.Context, inv *inventory, c *seed.Copy) error 
 	if right != c && (right != nil || c.Fork != "") {
 		return errOtherCopy
 	}
-	if files == nil || !c.NeedsUpdate(s.task.Task.ServiceName, s.release(files)) {
+	if files == nil || s.task.Task.Files {
+		return nil
+	}
+	return s.checkMerge(inv, c, files)
+}
+
+// checkMerge returns a temporary error while old tasks keep the task from merging its seed into a copy.
+func (s starter) checkMerge(inv *inventory, c *seed.Copy, files *swarm.SecretReference) error {
+	if !c.NeedsUpdate(s.task.Task.ServiceName, s.release(files)) {
 		return nil
 	}
 	for _, u := range inv.users[c.Volume] {
@@ -144,6 +157,9 @@ func (oldTasksError) Is(target error) bool { return target == task.ErrOldTasksRu
 func (s starter) refresh(ctx context.Context, inv *inventory, c *seed.Copy) error {
 	files, m := s.seedOf(c)
 	if files == nil {
+		return nil
+	}
+	if s.task.Task.Files && s.checkMerge(inv, c, files) != nil { // no task is stopped for `meshswarm cp`
 		return nil
 	}
 	needed := c.NeedsUpdate(s.task.Task.ServiceName, s.release(files))

@@ -63,6 +63,9 @@ func (tv *taskVolumes) prepare(ctx context.Context, spec *swarm.ContainerSpec) (
 	if err := tv.prepareProject(ctx, &with); err != nil {
 		return nil, err
 	}
+	if tv.task.Task.Files {
+		prepareForFiles(&with)
+	}
 	return &with, tv.bindSubpaths(ctx, &with)
 }
 

@@ -29,7 +29,7 @@ import (
 // one.
 
 func keepsUnnamed(t *state.AssignedTask) bool {
-	if !state.KeepsUnnamed(t.ServiceLabels) || t.Task.Hook {
+	if !state.KeepsUnnamed(t.ServiceLabels) || (t.Task.Hook && !t.Task.Files) {
 		return false
 	}
 	isGlobal := t.Task.Slot == 0
@@ -123,7 +123,7 @@ func (tv *taskVolumes) chooseKept(ctx context.Context, inv *inventory, key seed.
 	if err := tv.copies.recognize(ctx, inv, key, summary.version, at.list); err != nil {
 		return nil, err
 	}
-	c := mountable().Exclusive(summary.version, "")
+	c := tv.keptCopy(mountable(), summary.version, "")
 	followsImage := !keepsImageFiles(tv.task) || state.IsBelowProject(tv.task.Spec.ContainerSpec, key.Path)
 	switch {
 	case c != nil && c.Changed:
@@ -140,6 +140,14 @@ func (tv *taskVolumes) chooseKept(ctx context.Context, inv *inventory, key seed.
 	c = newKept(key, tv.task.ServiceLabels[state.LabelStack])
 	c.Version = summary.version
 	return c, tv.createCopy(ctx, inv, c, files)
+}
+
+// keptCopy chooses among the copies of a kept volume. A files task shares the copy of a task that is still starting.
+func (tv *taskVolumes) keptCopy(all seed.Copies, version, mounted string) *seed.Copy {
+	if current := all.Current(); tv.task.Task.Files && current != nil && current.Running {
+		return current
+	}
+	return all.Exclusive(version, mounted)
 }
 
 // imagePath reads the files that an image has below a path.

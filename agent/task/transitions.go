@@ -46,6 +46,10 @@ func (r *runner) advance(ctx context.Context, o order) error {
 		if state.Rank(o.task.Task.DesiredState) <= state.Rank(swarm.TaskStateReady) {
 			return errIdle
 		}
+		if why := r.w.whyCopyWaits(&o.task.Task); !why.Empty() {
+			r.setError(why)
+			return errConflict
+		}
 		if id := r.w.conflicting(o.task); id != "" {
 			r.setError(reason.Sprintf("waits until task %s has stopped, which uses the same files", id))
 			return errConflict

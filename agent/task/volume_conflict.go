@@ -3,10 +3,12 @@ package task
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -54,6 +56,34 @@ func waitsBecauseOfHook(t, other *state.Task, otherState swarm.TaskState) bool {
 		return true
 	}
 	return other.Alone && other.ID < t.ID // of two such hooks that have not started, the lower ID comes first
+}
+
+// crashWait is how long a files task waits for a task that has just started, in case that one crashes.
+const crashWait = 10 * time.Second
+
+// whyCopyWaits keeps a files task (state.Task.Files) apart from the replicas of its service, and returns why t may not
+// start yet, or nothing. No replica starts while files are copied. The copy waits for the tasks of its slot that are
+// stopping or have just started, because they may still overwrite the files.
+func (w *Worker) whyCopyWaits(t *state.Task) reason.Message {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for id, r := range w.runners {
+		other, stops := r.ordered()
+		status := w.statuses[id]
+		if other.Task.ServiceID != t.ServiceID || terminal(status.State) {
+			continue
+		}
+		if other.Task.Files && !t.Hook {
+			return reason.Public("waits until `meshswarm cp` has finished")
+		}
+		hasStarted := state.Rank(status.State) >= state.Rank(swarm.TaskStateStarting)
+		isOfSlot := !other.Task.Hook && other.Task.Slot == t.Slot
+		mayEndSoon := stops || time.Since(status.Timestamp) < crashWait
+		if t.Files && isOfSlot && hasStarted && mayEndSoon {
+			return reason.Sprintf("waits until task %s has stopped, which uses the same files", id)
+		}
+	}
+	return reason.Message{}
 }
 
 // ordered returns the runner's task, and whether it was ordered to stop.

@@ -218,4 +218,9 @@ var (
 	StackDefaults = since(6, Feature{name: "recording the defaults of a stack"})
 	// Older nodes would delete the untracked files that a checkout lacks.
 	FileOrigins = since(6, Feature{name: "recording which of a project's files git tracks"})
+	// An older node would start the service's program.
+	FileTasks = since(6, Feature{
+		name: "copying files while no task runs", instead: "use `meshswarm run`", class: errdefs.ErrNotImplemented,
+		Routes: []string{"POST /meshswarm/services/{id}/files"},
+	})
 )

@@ -20,6 +20,7 @@ const (
 	PathServiceLogin   = "/meshswarm/services/{id}/login"
 
 	PathCreateOneOff = "/meshswarm/services/{id}/command"
+	PathCreateFiles  = "/meshswarm/services/{id}/files"
 	PathStartOneOff  = "/meshswarm/commands/{id}/start"
 	PathStopOneOff   = "/meshswarm/commands/{id}/stop"
 	PathOneOff       = "/meshswarm/commands/{id}"

@@ -43,6 +43,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "denial", goldentest.JSON[Denial]())
 	goldentest.Check(t, "deploy-progress", goldentest.JSON[DeployProgress]())
 	goldentest.Check(t, "one-off-spec", goldentest.JSON[OneOffSpec]())
+	goldentest.Check(t, "files-spec", goldentest.JSON[FilesSpec]())
 	goldentest.Check(t, "one-off", goldentest.JSON[OneOff]())
 	goldentest.Check(t, "node-check", goldentest.JSON[state.NodeCheck]())
 	goldentest.Check(t, "node-findings", goldentest.JSON[state.NodeFindings]())

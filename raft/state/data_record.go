@@ -49,7 +49,7 @@ func (n *Node) usedBy(service, volume string) bool {
 
 // MovesWith reports whether a set has the kept unnamed volumes of a task's slot.
 func (s *VolumeSet) MovesWith(t *Task) bool {
-	if !s.Unnamed || len(s.Volumes) == 0 || t.Hook {
+	if !s.Unnamed || len(s.Volumes) == 0 || (t.Hook && !t.Files) {
 		return false
 	}
 	return slices.ContainsFunc(s.Users, func(u VolumeUser) bool {

@@ -27,6 +27,11 @@ const (
 // LabelHook is on the tasks of hooks in the API's answers, and on their containers. Its value is Task.HookName.
 const LabelHook = "meshswarm.hook"
 
+// LabelLasting is on the container of a Task.Files. Its value is a JSON object whose keys are the targets of the
+// writable mounts that outlive the task. A mount point cannot be replaced, so the value for a single file is another
+// path of that file. The other values are empty.
+const LabelLasting = "meshswarm.lasting"
+
 // Words in the names and messages of hooks.
 const (
 	// PreStartName stands for the slot in the name of a hook's task.

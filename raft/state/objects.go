@@ -354,6 +354,10 @@ type Task struct {
 	// need feature.OneOffCommands.
 	OneOff   bool `json:"OneOff,omitempty"`
 	Attached bool `json:"Attached,omitempty"`
+	// Files is set, with OneOff, for a task through which `meshswarm cp` reaches the volumes of a slot. It runs no
+	// program. Renewed is when its client last asked to keep it. Both need feature.FileTasks.
+	Files   bool      `json:"Files,omitempty"`
+	Renewed time.Time `json:"Renewed,omitzero"`
 	// Timeout is how long a hook may take, whatever its service says later. It needs feature.HookTimeouts.
 	Timeout time.Duration `json:"Timeout,omitempty"`
 	// Readiness is nil for a task that runs as soon as it has started, and is healthy. It needs feature.Readiness.

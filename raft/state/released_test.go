@@ -15,6 +15,8 @@ import (
 // level: "service Spec.Shield": "agent/internal/control/validate refuses it". An entry includes the fields below it.
 // A release empties the table.
 var unreleased = map[string]string{
+	"task Files":       "its route needs feature.FileTasks",
+	"task Renewed":     "only with task Files",
 	"cluster SetAside": "sched writes it only with feature.SetAside",
 	"deploy Record":    "agent/internal/control refuses it without feature.StackDefaults",
 }

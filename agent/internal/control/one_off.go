@@ -32,18 +32,8 @@ func (r request) createOneOff() (any, error) {
 		if len(spec.Command)+len(spec.Entrypoint) == 0 && s.Spec.Labels[state.LabelTemporary] == "" {
 			return nil, apierr.Invalid("a one-off command needs a command line")
 		}
-		slot, open := 0, 0
-		for _, t := range v.TasksByService(s.ID) {
-			isReplica := !t.Hook && t.Slot > 0 && hasSlot(t)
-			if t.OneOff && !state.Terminal(t.Status.State) {
-				open++
-			} else if isReplica && (slot == 0 || t.Slot < slot) {
-				slot = t.Slot
-			}
-		}
-		if open >= maxOneOffs {
-			return nil, apierr.Conflict("service %s has %d one-off commands in progress, which is the limit: see "+
-				"`meshswarm service ps %[1]s`", s.Spec.Name, open)
+		if err := checkOneOffLimit(v, s); err != nil {
+			return nil, err
 		}
 		rev := s.OneOffRevision(v, spec.Hook)
 		rev.Spec.ContainerSpec.TTY, rev.Spec.ContainerSpec.OpenStdin = spec.TTY, true
@@ -52,15 +42,48 @@ func (r request) createOneOff() (any, error) {
 		if _, err := validate.Service(whole); err != nil {
 			return nil, err
 		}
-		t := &state.Task{
-			ID: id, ServiceID: s.ID, ServiceName: s.Spec.Name, SpecVersion: rev.SpecVersion, Slot: cmp.Or(slot, 1),
-			Hook: true, OneOff: true, Timeout: cmp.Or(spec.Timeout, state.DefaultOneOffTimeout),
-			DesiredState: swarm.TaskStateReady,
-			Status:       swarm.TaskStatus{Timestamp: r.Now(), State: swarm.TaskStateNew, Message: "created"},
-		}
+		t := r.newOneOff(id, s, rev)
+		t.Slot = firstSlot(v, s)
+		t.Timeout = cmp.Or(spec.Timeout, t.Timeout)
 		return []state.Op{{Action: state.Create, Object: rev}, {Action: state.Create, Object: t}}, nil
 	})
 	return ownapi.OneOff{TaskID: id}, err
+}
+
+// newOneOff returns the task of a one-off command, without a slot.
+func (r request) newOneOff(id string, s *state.Service, rev *state.Revision) *state.Task {
+	return &state.Task{
+		ID: id, ServiceID: s.ID, ServiceName: s.Spec.Name, SpecVersion: rev.SpecVersion,
+		Hook: true, OneOff: true, Timeout: state.DefaultOneOffTimeout,
+		DesiredState: swarm.TaskStateReady,
+		Status:       swarm.TaskStatus{Timestamp: r.Now(), State: swarm.TaskStateNew, Message: "created"},
+	}
+}
+
+func checkOneOffLimit(v state.View, s *state.Service) error {
+	open := 0
+	for _, t := range v.TasksByService(s.ID) {
+		if t.OneOff && !state.Terminal(t.Status.State) {
+			open++
+		}
+	}
+	if open >= maxOneOffs {
+		return apierr.Conflict("service %s has %d one-off commands in progress, which is the limit: see "+
+			"`meshswarm service ps %[1]s`", s.Spec.Name, open)
+	}
+	return nil
+}
+
+// firstSlot returns the lowest slot of a service's replicas, or 1 if it has none.
+func firstSlot(v state.View, s *state.Service) int {
+	slot := 0
+	for _, t := range v.TasksByService(s.ID) {
+		isReplica := !t.Hook && t.Slot > 0 && hasSlot(t)
+		if isReplica && (slot == 0 || t.Slot < slot) {
+			slot = t.Slot
+		}
+	}
+	return cmp.Or(slot, 1)
 }
 
 // hasSlot reports whether a task should run, or keeps its slot while its stack is stopped.
@@ -69,7 +92,12 @@ func hasSlot(t *state.Task) bool {
 }
 
 func (r request) startOneOff() (any, error) {
-	return nil, r.changeOneOff(func(t *state.Task) { t.Attached = true })
+	return nil, r.changeOneOff(func(t *state.Task) {
+		t.Attached = true
+		if t.Files {
+			t.Renewed = r.Now()
+		}
+	})
 }
 
 func (r request) stopOneOff() (any, error) {

@@ -52,6 +52,7 @@ func (b *Backend) Routes() []router.Route {
 	add(http.MethodGet, ownapi.PathRuns, http.StatusOK, request.listRuns)
 	add(http.MethodPost, ownapi.PathRun, http.StatusOK, request.startRun)
 	add(http.MethodPost, ownapi.PathCreateOneOff, http.StatusCreated, request.createOneOff)
+	add(http.MethodPost, ownapi.PathCreateFiles, http.StatusCreated, request.createFiles)
 	add(http.MethodPost, ownapi.PathStartOneOff, http.StatusNoContent, request.startOneOff)
 	add(http.MethodPost, ownapi.PathStopOneOff, http.StatusNoContent, request.stopOneOff)
 	add(http.MethodDelete, ownapi.PathOneOff, http.StatusNoContent, request.removeOneOff)

@@ -31,7 +31,8 @@ func CopyCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "cp", Usage: "Copy files to or from a task, on any node", ArgsUsage: "SOURCE DESTINATION",
 		Description: "One of them is SERVICE[.SLOT]:PATH or TASK:PATH; without a slot it is the first task.\n" +
-			"The other is a path on this machine, or - for a tar archive. The rules are those of `docker cp`.",
+			"The other is a path on this machine, or - for a tar archive. The rules are those of `docker cp`.\n" +
+			"If no task runs, as in a crash loop or a stopped stack, it copies to or from the service's volumes.",
 		Flags: []cli.Flag{
 			flags.Bool(&c.owners, "archive,a", "Make the task's user the owner of files copied into a task"),
 			flags.Bool(&c.follow, "follow-link,L", "Follow SOURCE if it is a symbolic link"),
@@ -43,21 +44,14 @@ func CopyCommand(p *command.Program) *cli.Command {
 				return command.UsageError(cc.Command.HelpName,
 					"name one path in a task and one on this machine, as in `meshswarm cp web:/etc/hosts .`")
 			}
-			tasks, err := runningTasks(cc.Context, node, fromTask+toTask)
-			if err != nil {
-				return err
-			}
-			if len(tasks) > 1 {
-				fmt.Fprintf(p.Err, "note: of %d tasks, this is %s only\n", len(tasks), tasks[0].name)
-			}
-			if c.engine, err = TaskEngine(p, tasks[0].id); err != nil {
-				return err
-			}
-			c.p, c.task = p, tasks[0].name
+			c.p = p
+			transfer := func(ctx context.Context) error { return c.download(ctx, from, to) }
 			if toTask != "" {
-				return c.upload(cc.Context, from, to)
+				transfer = func(ctx context.Context) error { return c.upload(ctx, from, to) }
+				c.writes = []string{path.Clean("/" + to), path.Join("/", to, filepath.Base(from))}
 			}
-			return c.download(cc.Context, from, to)
+			c.streams = (toTask != "" && from == "-") || (fromTask != "" && to == "-")
+			return c.run(cc.Context, node, fromTask+toTask, transfer)
 		}),
 	}
 }
@@ -79,7 +73,46 @@ type copier struct {
 	engine         *client.Client
 	task           string
 	owners, follow bool
+	// streams is set if the archive is the command's input or output, so that the copy cannot be repeated.
+	streams bool
+	// writes has the paths in the task that a single file may be copied to. It is nil for a copy from the task.
+	writes []string
+	// mounts is nil for a task that runs the service's program.
+	mounts *idleMounts
 }
+
+// run calls transfer with the first running task of a name, or else with the volumes of its service.
+func (c *copier) run(
+	ctx context.Context, node *client.Client, name string, transfer func(context.Context) error,
+) error {
+	tasks, err := runningTasks(ctx, node, name)
+	if _, isIdle := errors.AsType[notRunningError](err); isIdle {
+		return c.inVolumes(ctx, node, name, err, transfer)
+	} else if err != nil {
+		return err
+	}
+	first := tasks[0]
+	if len(tasks) > 1 {
+		fmt.Fprintf(c.p.Err, "note: of %d tasks, this is %s only\n", len(tasks), first.name)
+	}
+	if c.engine, err = TaskEngine(c.p, first.id); err != nil {
+		return err
+	}
+	c.task = first.name
+	if first.name == first.id { // the user has named this very task
+		return transfer(ctx)
+	}
+	if crashesAgain(ctx, node, first.id) {
+		return c.inVolumes(ctx, node, first.name, fmt.Errorf("%s keeps crashing", first.name), transfer)
+	}
+	err = transfer(ctx)
+	if err != nil && !c.streams && (c.hasEnded(ctx) || c.replacesMount(ctx, node, first.id)) {
+		return c.inVolumes(ctx, node, first.name, err, transfer)
+	}
+	return err
+}
+
+var errCopyRole = errors.New("copying files needs the admin role")
 
 // What stat does with a symbolic link.
 const (
@@ -99,7 +132,7 @@ func (c *copier) stat(ctx context.Context, at string, follow bool) (archive.Copy
 	if errdefs.IsNotFound(err) {
 		err = fmt.Errorf("%s has no %s: %w", c.task, at, os.ErrNotExist)
 	} else if errdefs.IsPermissionDenied(err) { // the answer to HEAD has no message
-		err = errors.New("copying files needs the admin role")
+		err = errCopyRole
 	}
 	return archive.CopyInfo{Path: at, Exists: err == nil, IsDir: st.Mode.IsDir()}, err
 }
@@ -111,6 +144,11 @@ func (c *copier) download(ctx context.Context, from, to string) error {
 	}
 	if to == "-" && output.IsTerminal(c.p.Out) {
 		return errors.New("cannot write a tar archive to a terminal: redirect the output, or name a path")
+	}
+	if c.mounts != nil {
+		if err := c.noteImageFiles(ctx, source.Path); err != nil {
+			return err
+		}
 	}
 	files, _, err := c.engine.CopyFromContainer(ctx, taskContainer, source.Path)
 	if err != nil {
@@ -145,6 +183,13 @@ func (c *copier) upload(ctx context.Context, from, to string) error {
 	dir, content := target.Path, c.p.In
 	if from == "-" && !target.IsDir {
 		return fmt.Errorf("%s has no directory %s to unpack the archive in", c.task, to)
+	} else if from == "-" && c.mounts != nil {
+		checked, err := c.checkArchive(ctx, dir, content)
+		if err != nil {
+			return err
+		}
+		defer checked.Close()
+		content = checked
 	} else if from != "-" {
 		source, err := c.localSource(from, runtime.GOOS)
 		if err != nil {
@@ -152,6 +197,11 @@ func (c *copier) upload(ctx context.Context, from, to string) error {
 		}
 		if err := readable(source.Path); err != nil {
 			return err
+		}
+		if c.mounts != nil {
+			if target, err = c.lastingTarget(ctx, source, target); err != nil {
+				return err
+			}
 		}
 		logrus.SetOutput(io.Discard) // it would repeat the node's refusal for each file
 		files, err := archive.TarResource(source)
@@ -171,6 +221,9 @@ func (c *copier) upload(ctx context.Context, from, to string) error {
 	}
 	err = c.engine.CopyToContainer(ctx, taskContainer, dir, content,
 		container.CopyToContainerOptions{CopyUIDGID: c.owners})
+	if refused, is := errors.AsType[lostError](err); is {
+		return refused
+	}
 	if errdefs.IsNotFound(err) {
 		return fmt.Errorf("%s has no directory %s", c.task, dir)
 	}

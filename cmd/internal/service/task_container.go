@@ -30,15 +30,23 @@ type runningTask struct {
 // taskContainer is the name of the task's container in these requests.
 const taskContainer = "task"
 
-// runningTasks finds the running tasks of a name, sorted by slot: all tasks of a service ("web"), one of them ("web.2",
-// or "web.NODE" for a global service), or a task by its ID.
-func runningTasks(ctx context.Context, node *client.Client, name string) ([]runningTask, error) {
+// findReplicas returns the service of a name such as "web" or "web.2", and what follows the service's own name.
+func findReplicas(ctx context.Context, node *client.Client, name string) (_ swarm.Service, place string, _ error) {
 	service, _, err := node.ServiceInspectWithRaw(ctx, name, swarm.ServiceInspectOptions{})
-	place := ""
 	if at := strings.LastIndexByte(name, '.'); errdefs.IsNotFound(err) && at > 0 {
 		place = name[at+1:]
 		service, _, err = node.ServiceInspectWithRaw(ctx, name[:at], swarm.ServiceInspectOptions{})
 	}
+	return service, place, err
+}
+
+// notRunningError is the error of runningTasks for a service that has no running task of that name.
+type notRunningError struct{ error }
+
+// runningTasks finds the running tasks of a name, sorted by slot: all tasks of a service ("web"), one of them ("web.2",
+// or "web.NODE" for a global service), or a task by its ID.
+func runningTasks(ctx context.Context, node *client.Client, name string) ([]runningTask, error) {
+	service, place, err := findReplicas(ctx, node, name)
 	if errdefs.IsNotFound(err) {
 		task, _, err := node.TaskInspectWithRaw(ctx, name)
 		if errdefs.IsNotFound(err) {
@@ -80,11 +88,13 @@ func runningTasks(ctx context.Context, node *client.Client, name string) ([]runn
 		}
 	}
 	if len(found) == 0 && service.Spec.Labels[state.LabelStackState] == state.StackStopped {
-		return nil, fmt.Errorf("stack %s is stopped: start it with `meshswarm stack start %[1]s`, or run a command in "+
-			"a new task with `meshswarm run %s COMMAND`", service.Spec.Labels[state.LabelStack], service.Spec.Name)
+		return nil, notRunningError{fmt.Errorf("stack %s is stopped: start it with `meshswarm stack start %[1]s`, or "+
+			"run a command in a new task with `meshswarm run %s COMMAND`", service.Spec.Labels[state.LabelStack],
+			service.Spec.Name)}
 	}
 	if len(found) == 0 {
-		return nil, fmt.Errorf("no task of %s is running: see `meshswarm service ps %s`", name, service.Spec.Name)
+		return nil, notRunningError{fmt.Errorf("no task of %s is running: see `meshswarm service ps %s`", name,
+			service.Spec.Name)}
 	}
 	return found, nil
 }

@@ -45,11 +45,14 @@ func (m *Map) usesPath(n *state.Node, r *Spec, t *state.Task, p state.DataPath) 
 		return false
 	}
 	if p.Kind != state.PathDirectory {
-		return p.KeptFor(&s.Spec) && p.Slot == t.Slot && !t.Hook
+		return p.KeptFor(&s.Spec) && p.Slot == t.Slot && getsKept(t)
 	}
 	mounts := func(bind mount.Mount) bool { return m.VolumeName(bind.Source, n, t) == p.Path }
 	return state.TiedByDirectories(s) && slices.ContainsFunc(r.binds, mounts)
 }
+
+// getsKept reports whether a task mounts the kept volumes of its slot. Hooks and one-off commands get their own.
+func getsKept(t *state.Task) bool { return !t.Hook || t.Files }
 
 // tieOf infers where a task's paths are if they have no record; it is zero if the task is free.
 func (m *Map) tieOf(r *Spec, t *state.Task) (own pathTie) {

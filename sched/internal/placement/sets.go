@@ -188,7 +188,7 @@ func (m *Map) awaitsUnnamed(t *state.Task) Tie {
 // task's kept volumes. Some programs write their data only when they stop.
 func (m *Map) awaitsExamination(t *state.Task) Tie {
 	s, r := m.services[t.ServiceID], m.spec(t)
-	if s == nil || r == nil || t.Hook {
+	if s == nil || r == nil || !getsKept(t) {
 		return Tie{}
 	}
 	for _, id := range sorted(m.recorded[owner{t.ServiceName, t.Slot}]) {

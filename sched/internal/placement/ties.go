@@ -58,7 +58,11 @@ func (m *Map) dataTies(r *Spec, t *state.Task) []Tie {
 		return nil
 	}
 	named := m.NamedTie(r, t)
-	ties := []Tie{m.besideVolumes(r, m.pathTie(r, t), named).tie(s), named}
+	own := m.besideVolumes(r, m.pathTie(r, t), named).tie(s)
+	if t.Files { // the replica would not find what is copied to another node
+		own.Loose, own.Wait, own.Remedy = false, 0, ""
+	}
+	ties := []Tie{own, named}
 	return slices.DeleteFunc(ties, func(tie Tie) bool { return !tie.Exists() })
 }
 
@@ -76,7 +80,7 @@ func (m *Map) NamedTie(r *Spec, t *state.Task) Tie {
 		tie.Places, tie.Hold = m.dataNodes(r, t, m.Sharers(r))
 	}
 	tie.Named = true
-	if wait, limited := state.VolumeWait(m.services[t.ServiceID]); limited {
+	if wait, limited := state.VolumeWait(m.services[t.ServiceID]); limited && !t.Files {
 		tie.Wait = wait
 	}
 	if len(tie.Places) > 0 {
