@@ -141,22 +141,24 @@ func (c *copier) checkArchive(ctx context.Context, dir string, content io.Reader
 	if err := c.mounts.check(c.task, dir); err != nil {
 		return nil, err
 	}
-	if len(c.mounts.below(dir)) == 0 {
-		return io.NopCloser(content), nil
-	}
-	plain, err := compression.DecompressStream(content)
-	if err != nil {
-		return nil, fmt.Errorf("read the archive: %w", err)
-	}
 	checked, w := io.Pipe()
-	go func() {
-		defer plain.Close()
-		w.CloseWithError(c.copyEntries(dir, tar.NewReader(plain), tar.NewWriter(w)))
-	}()
+	// A request waits for its body even if it is cancelled, and the files task has to end then.
+	context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
+	go func() { w.CloseWithError(c.copyEntries(dir, content, w)) }()
 	return checked, nil
 }
 
-func (c *copier) copyEntries(dir string, r *tar.Reader, w *tar.Writer) error {
+func (c *copier) copyEntries(dir string, content io.Reader, to io.Writer) error {
+	if len(c.mounts.below(dir)) == 0 {
+		_, err := io.Copy(to, content)
+		return err
+	}
+	plain, err := compression.DecompressStream(content)
+	if err != nil {
+		return fmt.Errorf("read the archive: %w", err)
+	}
+	defer plain.Close()
+	r, w := tar.NewReader(plain), tar.NewWriter(to)
 	for {
 		h, err := r.Next()
 		if errors.Is(err, io.EOF) {

@@ -3,6 +3,7 @@ package service
 import (
 	"archive/tar"
 	"bytes"
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -107,5 +108,21 @@ func TestArchiveWithoutRunningTask(t *testing.T) {
 		if _, isLost := err.(lostError); isLost != c.isLost || (err != nil && !isLost) {
 			t.Errorf("%s in %s: %v", c.entry, c.dir, err)
 		}
+	}
+}
+
+func TestCopyEndsWhileItsInputIsSilent(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	in, w := io.Pipe()
+	defer w.Close()
+	go func() {
+		_, _ = w.Write([]byte{0}) // returns when the copy has begun
+		cancel()
+	}()
+	copier := idleCopier(t, new(string))
+	copier.p.In = in
+	if err := copier.upload(ctx, "-", "/data"); !errors.Is(err, context.Canceled) {
+		t.Error(err)
 	}
 }
