@@ -171,7 +171,7 @@ func (w *startWatch) progress(s *swarm.Service, tasks []swarm.Task, now time.Tim
 		isStable = w.isStable(s, t, now) && isStable
 	}
 	switch {
-	case wanted == 0 && newest.Status.State == swarm.TaskStateComplete:
+	case wanted == 0 && newest.Status.State == swarm.TaskStateComplete, w.hasExited(s, tasks):
 		return progress{text: "has completed", done: true}
 	case wanted == 0 && hasFailed(newest) && newest.DesiredState == swarm.TaskStateShutdown:
 		if !slices.Contains(w.givenUp, s.Spec.Name) {
@@ -185,6 +185,13 @@ func (w *startWatch) progress(s *swarm.Service, tasks []swarm.Task, now time.Tim
 	}
 	return progress{text: fmt.Sprintf("%d out of %d tasks, %s", running, wanted, why),
 		done: running == wanted && isStable}
+}
+
+// hasExited reports whether a new task has exited with code 0, in a service for which that is no failure.
+func (w *startWatch) hasExited(s *swarm.Service, tasks []swarm.Task) bool {
+	return state.MayExit(&s.Spec) && slices.ContainsFunc(tasks, func(t swarm.Task) bool {
+		return !w.earlier[t.ID] && !state.IsHook(&t) && t.Status.State == swarm.TaskStateComplete
+	})
 }
 
 // isStable reports whether a running task is from before the start, or has run for its service's monitoring period.

@@ -53,6 +53,8 @@ func TestStartWatch(t *testing.T) {
 		"shutdown/shutdown shutdown/failed/pre_start":           "task 1 has failed",
 		"shutdown/shutdown shutdown/failed/run running/running": "1 out of 1 tasks, running: done",
 		"shutdown/complete":                                     "has completed: done",
+		"shutdown/shutdown shutdown/complete ready/ready":       "has completed: done",
+		"shutdown/complete ready/ready":                         "0 out of 1 tasks, starting",
 		"shutdown/failed":                                       "had failed before: done",
 
 		"remove/shutdown shutdown/failed/pre_start complete/complete/pre_start": "0 out of 0 tasks, running: done",
