@@ -65,8 +65,9 @@ const MaxBytes = 900 << 10
 // Size estimates how much of a raft entry a deploy needs: for its specs, for the present ones that it may have to
 // restore, and for the update of its largest service.
 func Size(d *state.Deploy, sw *Swarm) int {
-	const perService = 600 // its steps, its change and its messages
-	total, largest := 0, 0
+	const perService = 600              // its steps, its change and its messages
+	record, _ := json.Marshal(d.Record) // plain data
+	total, largest := len(record), 0
 	add := func(spec swarm.ServiceSpec) {
 		if sw.PortRanges {
 			spec.EndpointSpec = portrange.Convert(portrange.Pack).Endpoint(portrange.Sort(spec.EndpointSpec))
