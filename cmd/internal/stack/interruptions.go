@@ -48,7 +48,7 @@ func (plan *stackPlan) describeOrder(ctx context.Context, spec, old *swarm.Servi
 	return "start-first" + unless, ""
 }
 
-// whyDataStopsFirst returns what a service's tasks are known to have written, which two tasks cannot share, or "". old
+// whyDataStopsFirst returns why the running tasks of a service cannot share a volume with their successors, or "". old
 // is its present spec, or nil.
 func (plan *stackPlan) whyDataStopsFirst(ctx context.Context, old *swarm.ServiceSpec) string {
 	if old == nil || !keepsImageFiles(old) {
@@ -65,7 +65,12 @@ func (plan *stackPlan) whyDataStopsFirst(ctx context.Context, old *swarm.Service
 			return "it has data in " + m.Target
 		}
 	}
-	return ""
+	if !slices.Contains(stats.StopFirst, plan.have.services[old.Name].ID) {
+		return ""
+	}
+	paths, _ := plan.unnamedPaths(ctx, old.TaskTemplate.ContainerSpec)
+	at := possibleData(old, withoutShields(old.TaskTemplate.ContainerSpec, paths))
+	return "it may save data in " + cmp.Or(at, "a volume of its image") + " when it stops"
 }
 
 // whyInterrupted returns why a service has no running task for a moment while the tasks of the spec old are replaced,

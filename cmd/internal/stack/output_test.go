@@ -54,14 +54,17 @@ func TestInterruptionsAreAnnounced(t *testing.T) {
 	const site = "x-web: 'a.test:80'"
 	kept := state.NodePath{DataPath: state.DataPath{Kind: state.PathKept, Path: "/db", Service: "s_a"}}
 	for name, c := range map[string]struct {
-		keys   string
-		paths  []state.NodePath
-		isDown bool
-		want   string
+		keys  string
+		paths []state.NodePath
+		// stopFirst is ownapi.Stats.StopFirst.
+		stopFirst []string
+		isDown    bool
+		want      string
 	}{
 		"a site":             {keys: site},
 		"with a volume":      {keys: site + ", volumes: ['data:/up']", want: "because it writes to /up; meanwhile"},
 		"with unnamed data":  {keys: site, paths: []state.NodePath{kept}, want: "because it has data in /db"},
+		"with a VOLUME":      {keys: site + ", volumes: [/db]", stopFirst: []string{"a"}, want: "may save data in /db"},
 		"with its own order": {keys: site + ", deploy: {update_config: {order: stop-first}}", want: "is stop-first"},
 		"a database":         {keys: "volumes: ['data:/db']", want: "s_a, because it writes to /db\n"},
 		"a worker":           {keys: "user: x", want: "a service without a site stops first"},
@@ -71,7 +74,8 @@ func TestInterruptionsAreAnnounced(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			version := func(n int) string { return fmt.Sprintf("a: {image: 'a:%d', %s}", n, c.keys) }
-			deploy := deployCase{files: version(2), running: version(1), stats: ownapi.Stats{Paths: c.paths}}
+			deploy := deployCase{files: version(2), running: version(1)}
+			deploy.stats = ownapi.Stats{Paths: c.paths, StopFirst: c.stopFirst}
 			if !c.isDown {
 				deploy.runsOn = []string{"n1"}
 			}
