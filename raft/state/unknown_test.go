@@ -23,7 +23,8 @@ func newer(tree any, path string, keys map[string]bool) {
 		for _, key := range slices.Sorted(maps.Keys(tree)) {
 			newer(tree[key], path+"."+key, keys)
 		}
-		if _, users := tree[strings.TrimPrefix(path, ".")+".key"]; !users {
+		isUsersKey := func(key string) bool { return strings.HasSuffix(key, ".key") }
+		if !slices.ContainsFunc(slices.Collect(maps.Keys(tree)), isUsersKey) {
 			key := fmt.Sprintf("New%d", len(keys))
 			tree[key] = map[string]any{"since": path, "large": json.Number("9007199254740993")}
 			keys[key] = true

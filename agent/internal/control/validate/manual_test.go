@@ -80,7 +80,8 @@ func documentedLabels(t *testing.T) map[string]labelRow {
 	}
 	rows := map[string]labelRow{}
 	row := regexp.MustCompile("(?m)^\\| `([^`A-Z]+)[A-Z/]*` \\|([^|]*)\\|[^|]*\\|([^|]*)\\|")
-	for _, m := range row.FindAllStringSubmatch(string(page), -1) {
+	_, table, _ := strings.Cut(string(page), "\n## Labels\n")
+	for _, m := range row.FindAllStringSubmatch(table, -1) {
 		if _, twice := rows[m[1]]; twice {
 			t.Errorf("the table has %s twice", m[1])
 		}
