@@ -193,7 +193,7 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 	case c.ended != nil && (missing || s.Spec.Mode.Global != nil):
 		return Problem{Severity: Error, Command: "service update --force", Text: runs + ": " +
 			cmp.Or(c.ended.Status.Err, "a task exited with code 0") + ", and the restart policy does not replace it"}
-	case missing && c.repeats > 1:
+	case missing && c.repeats > 1 && c.starting != nil:
 		return Problem{Severity: Warning, Command: ps,
 			Text: "keeps exiting with code 0 and being restarted; " + state.OneShotRemedy}
 	case missing && isResting && c.failures == 0:

@@ -42,6 +42,7 @@ func TestPresentReason(t *testing.T) {
 		want             string
 	}{
 		"a command has done its work": {0, 1, []swarm.Task{ended("complete", 2, "", "on-failure")}, ""},
+		"it has got a restart policy": {0, 1, []swarm.Task{again, again, ended("complete", 0, "", "on-failure")}, ""},
 		"a command runs again and again": {0, 1, []swarm.Task{again, again, task(1, "ready", 0, "")},
 			"warning service web keeps exiting with code 0 and being restarted; to run it only once"},
 		"a worker is between two rounds": {0, 1, []swarm.Task{ended("complete", 2, "", "any"), held},
