@@ -37,7 +37,7 @@ func (a *adapter) followEdits(p *place) {
 		before := boundFiles(deployed.Labels)[target]
 		digests := boundFiles(c.Labels)
 		switch {
-		case digest != "" && (before != "" || a.adopts(p.Path, "would restart its services when you deploy an edit")):
+		case digest != "" && (before != "" || a.adopts(p.Path, "restarts its services when you deploy an edit")):
 			digests[target] = digest
 		case before != "":
 			digests[target] = before

@@ -41,6 +41,8 @@ type Report struct {
 	Lacks, Held []string
 	// Adopts has those changes for a stack that has today's defaults, or is getting them.
 	Adopts []string
+	// Written has the seeded volumes in which tasks have written. The nodes know that sooner than the managers.
+	Written []string
 }
 
 // adapter is the state of one call of Adapt.
@@ -104,6 +106,13 @@ func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 		}
 	}
 	a.noteUnused()
+	for _, n := range s.Nodes {
+		for volume, changed := range n.ChangedFiles {
+			if len(changed) > 0 {
+				a.Written = append(a.Written, volume)
+			}
+		}
+	}
 	a.reportObstacles()
 	a.reportRestrictions()
 	a.noteCapabilities()

@@ -40,9 +40,9 @@ func (a *adapter) staysPlain(p *place) bool {
 		return true
 	}
 	if a.isWritten(p) && p.As == "" {
-		return !a.adopts(p.Path, "would become writable, and keep what tasks write")
+		return !a.adopts(p.Path, "becomes writable, and keeps what tasks write")
 	}
-	return !a.adopts(p.Path, "would be sent with its modes and links")
+	return !a.adopts(p.Path, "is sent with its modes and links")
 }
 
 // startsReceiving reports whether the plain volume of a place gets the checkout's tracked files from now on. As long as
@@ -75,7 +75,7 @@ func (a *adapter) startsReceiving(p *place) bool {
 		}
 	}
 	switch {
-	case len(tracked) > 0 && a.adopts(p.Path, "would receive the files that git tracks"):
+	case len(tracked) > 0 && a.adopts(p.Path, "receives the files that git tracks"):
 		return true
 	case len(tracked) > 0:
 		p.missed = fmt.Sprintf("%s is not sent, because %s started empty; deploy with --adopt-defaults, or write %s",

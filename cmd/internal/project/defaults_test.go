@@ -12,9 +12,9 @@ import (
 // Each case is deployed to a swarm of 0.4, and then to today's: first with its old defaults, and then with today's.
 func TestAdoptingDefaults(t *testing.T) {
 	for name, c := range map[string]struct{ files, services, lacks, want string }{
-		"read-only although writable": {"up/a=x", a("'./up:/up'"), "./up would become writable", "a: s_up[./ a]@/up;"},
-		"a plain archive":             {"c/key!=x", a("'./c:/c:ro'"), "./c would be sent with", "a: [./ key!]@/c;"},
-		"dropped source code":         {"Dockerfile=COPY_._.", builtIn, ". would be mounted", "a: s_project["},
+		"read-only although writable": {"up/a=x", a("'./up:/up'"), "./up becomes writable", "a: s_up[./ a]@/up;"},
+		"a plain archive":             {"c/key!=x", a("'./c:/c:ro'"), "./c is sent with", "a: [./ key!]@/c;"},
+		"dropped source code":         {"Dockerfile=COPY_._.", builtIn, ". is mounted", "a: s_project["},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := deploy{files: c.files, services: c.services, guesses: true}
@@ -60,7 +60,7 @@ func TestEditsOnNode(t *testing.T) {
 
 	d.today = false
 	if stack, got := d.run(t, nil); len(stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels) > 1 ||
-		!strings.Contains(got, "lacks: ./c would restart") {
+		!strings.Contains(got, "lacks: ./c restarts") {
 		t.Errorf("with older defaults:\n%s", got)
 	}
 }

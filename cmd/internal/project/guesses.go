@@ -45,7 +45,7 @@ func (a *adapter) isCode(b compose.Bind) bool {
 		return o.Build != nil && o.Spec.Labels[compose.LabelImage] == s.Spec.Labels[compose.LabelImage] &&
 			holdsCode(b, o.Build)
 	})
-	return hidesCode && !a.adopts(b.Path, "would be mounted, and keep what tasks write")
+	return hidesCode && !a.adopts(b.Path, "is mounted, and keeps what tasks write")
 }
 
 // omitCode drops a mount for which isCode is true.

@@ -191,7 +191,7 @@ var stories = map[string]func(s *site){
 		s.olderDefaults = true
 		s.deploy("+.gitkeep")
 		s.deployUnchanged("+.gitkeep +rule=1")
-		s.expectPlan("./p/rule is not sent", `lacks:["./p would receive`)
+		s.expectPlan("./p/rule is not sent", `lacks:["./p receives`)
 	},
 	"the command of 0.4 does not end the edits": func(s *site) {
 		s.olderDefaults = true

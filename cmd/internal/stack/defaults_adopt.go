@@ -96,9 +96,9 @@ func (plan *stackPlan) explainDefaults(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, n := range newer {
-		if plan.o.adopt {
-			fmt.Fprintf(plan.p.Out, "%-6s  %-7s  %s\n", "adopt", "default", n)
+	if plan.o.adopt {
+		for _, text := range describeDefaults(newer, plan.o.paths.Adopts) {
+			fmt.Fprintf(plan.p.Out, "%-6s  %-7s  %s\n", "adopt", "default", text)
 		}
 	}
 	for _, text := range slices.Concat(plan.held, plan.o.paths.Held) {
@@ -111,15 +111,20 @@ func (plan *stackPlan) explainDefaults(ctx context.Context) error {
 	return nil
 }
 
+// describeDefaults returns a line for each default, and for each change of a project path.
+func describeDefaults(newer []newerDefault, paths []string) (lines []string) {
+	for _, n := range newer {
+		lines = append(lines, n.String())
+	}
+	for _, change := range paths {
+		lines = append(lines, defaults.ProjectPaths.Name+": "+output.OneLine(change))
+	}
+	return lines
+}
+
 // printLacks says in one line that today's defaults would change the stack. A dry run lists them.
 func (plan *stackPlan) printLacks(newer []newerDefault) {
-	var lacks []string
-	for _, n := range newer {
-		lacks = append(lacks, n.String())
-	}
-	if plan.supports(feature.StackDefaults) {
-		lacks = append(lacks, plan.o.paths.Lacks...)
-	}
+	lacks := describeDefaults(newer, plan.o.paths.Lacks)
 	if len(lacks) == 0 {
 		return
 	}
@@ -130,7 +135,7 @@ func (plan *stackPlan) printLacks(newer []newerDefault) {
 	}
 	fmt.Fprintf(plan.p.Err, "Stack %s has older defaults. --adopt-defaults adds these:\n", plan.stack.Name)
 	for _, text := range lacks {
-		fmt.Fprintln(plan.p.Err, "  "+output.OneLine(text))
+		fmt.Fprintln(plan.p.Err, "  "+text)
 	}
 }
 

@@ -177,7 +177,8 @@ func (plan *stackPlan) review(ctx context.Context) error {
 		}
 	}
 	ofStack := []func(context.Context) error{
-		plan.sharedVolumes, plan.sharedWriters, plan.checkSites, plan.checkByManagers, plan.explainDefaults,
+		plan.sharedVolumes, plan.sharedWriters, plan.checkSites, plan.checkByManagers, plan.checkLeftOver,
+		plan.warnOfTwin, plan.explainDefaults,
 	}
 	for _, check := range ofStack {
 		if err := check(ctx); err != nil {

@@ -19,11 +19,6 @@ import (
 
 // printFiles lists the files that a deploy or rollback changes, before it changes anything.
 func (plan *stackPlan) printFiles(ctx context.Context) {
-	if plan.o.adopt && plan.o.DryRun {
-		for _, text := range plan.o.paths.Adopts {
-			fmt.Fprintf(plan.p.Out, "%-6s  %-7s  %s\n", "adopt", "default", output.OneLine(text))
-		}
-	}
 	changes := plan.fileChanges(ctx)
 	showsSteps := plan.o.DryRun || plan.restores != nil
 	// A deploy that changes nothing lists nothing, and the warnings at its end are enough.

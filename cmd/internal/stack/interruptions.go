@@ -110,6 +110,9 @@ func (plan *stackPlan) mergedTarget(ctx context.Context, spec, old *swarm.Servic
 
 // hasData reports whether a task is known to have written to a mount's volume.
 func (plan *stackPlan) hasData(ctx context.Context, m mount.Mount) bool {
+	if slices.Contains(plan.o.paths.Written, m.Source) {
+		return true
+	}
 	stats, _ := plan.stats(ctx) // the plan then names only the condition
 	return slices.ContainsFunc(stats.Volumes, func(v state.ServiceVolume) bool { return v.Name == m.Source })
 }

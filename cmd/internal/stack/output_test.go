@@ -130,3 +130,39 @@ func TestRenamedServiceLeavesItsFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestServiceThatIsNoLongerInTheFiles(t *testing.T) {
+	const volume = ", volumes: ['data:/data']}"
+	for name, c := range map[string]struct{ files, running, want string }{
+		"another service":     {"b: {image: web" + volume, "a: {image: postgres" + volume, "note: service s_a is not"},
+		"a renamed one":       {"b: {image: web" + volume, "a: {image: web" + volume, "warning: "},
+		"a renamed database":  {"b: {image: 'postgres:17'" + volume, "a: {image: postgres" + volume, "refused: "},
+		"a database's client": {"b: {image: redis, entrypoint: [sh]" + volume, "a: {image: redis" + volume, "warning"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			plan, said := deployCase{files: c.files, running: c.running}.plan(t)
+			if err := plan.checkLeftOver(t.Context()); err != nil {
+				said.WriteString("refused: " + err.Error())
+			}
+			if !strings.HasPrefix(said.String(), c.want) || !strings.Contains(said.String(), "--prune") {
+				t.Errorf("%q, want %q", said, c.want)
+			}
+		})
+	}
+}
+
+func TestRenamedDirectory(t *testing.T) {
+	for files, warns := range map[string]bool{"a: {image: 'db:2'}": true, "a: {image: db}, b: {image: db}": false} {
+		plan, said := deployCase{files: files}.plan(t)
+		old := loadServices(t, "a: {image: 'db:1'}").Services[0].Spec
+		old.Name, old.Labels[compose.LabelStack] = "old_a", "old"
+		plan.have.all = []swarm.Service{{Spec: old}}
+		plan.o.files = &compose.Project{NamedByDir: true}
+		if err := plan.warnOfTwin(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(said.String(), "`meshswarm deploy old`") != warns {
+			t.Errorf("%s: %q", files, said)
+		}
+	}
+}

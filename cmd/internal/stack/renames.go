@@ -2,6 +2,7 @@ package stack
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,7 +10,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/database"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
@@ -80,6 +83,66 @@ func (plan *stackPlan) warnRenamed(ctx context.Context, s *compose.Service) erro
 			}
 			fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("warning: %sservice %s starts without the files that "+
 				"%s has in %s: %s", at(s), s.Spec.Name, old.Spec.Name, p.Path, p.KeptRemedy())))
+		}
+	}
+	return nil
+}
+
+// checkLeftOver names the services that the files no longer have, and that stay. It refuses a new database server
+// beside such a service on the same volume, because two servers would corrupt its files.
+func (plan *stackPlan) checkLeftOver(context.Context) error {
+	if plan.o.chosen != nil {
+		return nil
+	}
+	for _, old := range plan.have.sortedServices() {
+		name := old.Spec.Name
+		if plan.service(name) != nil || plan.removes(name) {
+			continue
+		}
+		i := slices.IndexFunc(plan.stack.Services, func(s compose.Service) bool {
+			isNew := plan.have.services[s.Spec.Name].ID == ""
+			return isNew && repositoryOf(&s.Spec) == repositoryOf(&old.Spec) && deploy.SharesData(&s.Spec, &old.Spec)
+		})
+		if i < 0 {
+			plan.note("service %s is not in the files or their enabled profiles, and stays: --prune removes it", name)
+			continue
+		}
+		s := &plan.stack.Services[i]
+		text := fmt.Sprintf("%sservice %s would write to the same volume as %s, which is no longer in the files: if "+
+			"you have renamed it, deploy with --prune", at(s), s.Spec.Name, name)
+		if database.IsServer(repositoryOf(&s.Spec)) && mayRun(&s.Spec) && mayRun(&old.Spec) {
+			return errors.New(text + "\nnothing was changed")
+		}
+		fmt.Fprintln(plan.p.Err, "warning:", output.OneLine(text))
+	}
+	return nil
+}
+
+// mayRun reports whether a service keeps a task running with its image's own command, as a database server does.
+func mayRun(spec *swarm.ServiceSpec) bool {
+	replicas := command.ValueOf(spec.Mode.Replicated).Replicas
+	isScaledDown := replicas != nil && *replicas == 0
+	hasOwnCommand := len(spec.TaskTemplate.ContainerSpec.Command) > 0
+	return !isScaledDown && !hasOwnCommand && !state.ModeOf(spec.Mode).Job()
+}
+
+// warnOfTwin warns if a new stack, which is named after its directory, has the same services as another one.
+func (plan *stackPlan) warnOfTwin(context.Context) error {
+	if plan.o.files == nil || !plan.o.files.NamedByDir || len(plan.have.services) > 0 {
+		return nil
+	}
+	matches := map[string]int{}
+	for _, old := range plan.have.all {
+		stack := old.Spec.Labels[compose.LabelStack]
+		s := plan.stack.Service(strings.TrimPrefix(old.Spec.Name, stack+"_"))
+		if stack == "" || s == nil || repositoryOf(&s.Spec) != repositoryOf(&old.Spec) {
+			continue
+		}
+		matches[stack]++
+		if matches[stack] == len(plan.stack.Services) {
+			fmt.Fprintf(plan.p.Err, "warning: %s is a new stack, with empty volumes. Stack %s has the same services: "+
+				"if you have only renamed its directory, run `meshswarm deploy %[2]s` instead\n",
+				plan.stack.Name, stack)
 		}
 	}
 	return nil
