@@ -12,7 +12,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
-	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/docker"
@@ -72,13 +71,10 @@ func (u *imageUpkeep) runsImage(nodeID, name string) bool {
 }
 
 const (
-	// secondCopiesEvery and collectImagesEvery are the times between two rounds.
-	secondCopiesEvery  = 15 * time.Second
-	collectImagesEvery = time.Minute
+	// secondCopiesEvery is the time between two rounds.
+	secondCopiesEvery = 15 * time.Second
 	// loginsEvery is short, because a registry login may expire with the CI job that deployed the service.
 	loginsEvery = 2 * time.Second
-	// tightDisk is the fraction of free space below which a disk counts as nearly full.
-	tightDisk = 0.15
 )
 
 // keepSecondCopies keeps the images that no registry has on two nodes, while this node is a manager.
@@ -163,24 +159,6 @@ func filesImages(v state.View) (names []string) {
 		}
 	}
 	return names
-}
-
-// collectImages removes the images that this node has fetched, and those with a project's files, when
-// they are no longer needed.
-func (u *imageUpkeep) collectImages(ctx context.Context) error {
-	for ctxtime.Sleep(ctx, collectImagesEvery) == nil {
-		var s unix.Statfs_t
-		if unix.Statfs(u.executor.RootDir(), &s) != nil {
-			_ = unix.Statfs(u.dataDir, &s) // this account cannot see the engine's directory
-		}
-		round, cancel := context.WithTimeout(ctx, 10*time.Minute)
-		err := u.exchange.Collect(round, float64(s.Bavail) < tightDisk*float64(s.Blocks), time.Now())
-		cancel()
-		if err != nil && ctx.Err() == nil {
-			u.log.Warn("remove images that no service needs", "err", err)
-		}
-	}
-	return nil
 }
 
 // needsImage implements image.Config.Needs. known is false on workers, and on a manager without a leader, which may not
