@@ -86,9 +86,11 @@ func TestStack(t *testing.T) {
 		t.Errorf("docker stack services:\n%s", out)
 	}
 
-	// The docker command deploys the same file. No task restarts, and afterwards there is nothing to change.
+	// The docker command deploys the same file, without the labels of the stack's defaults. The next deploy brings them
+	// back. No task restarts, and afterwards there is nothing to change.
 	before := tasks()
 	l.Docker(t, 1, "stack", "deploy", "--compose-file", file, "--resolve-image", "never", "shop")
+	deploy("--wait")
 	if out := deploy("--dry-run"); !strings.Contains(out, "Stack shop: 5 to keep. Nothing was changed.") {
 		t.Errorf("after docker stack deploy of the same file:\n%s", out)
 	}
@@ -124,7 +126,7 @@ func TestStack(t *testing.T) {
 	if err == nil || !strings.Contains(out, "The deploy is not undone") {
 		t.Errorf("without x-safe-deploys: %v\n%s", err, out)
 	}
-	if out := deploy("--prune"); !strings.Contains(out, "Removing service shop_bad") {
+	if out := deploy("--prune", "--wait"); !strings.Contains(out, "Removing service shop_bad") {
 		t.Errorf("--prune:\n%s", out)
 	}
 
