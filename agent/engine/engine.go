@@ -123,7 +123,12 @@ func (e *Engine) assemble() {
 		Images: store.steps(), Runner: runner, PullOptions: e.registrySettings.pullOptions, Dir: e.cfg.Dir, Logger: log,
 		Outer: e.cfg.Outer,
 	})
+	store.steps().OnShortage(e.builder.Shrink)
 }
+
+// ShrinkCache frees so many bytes of the build cache if it can, and returns how many it has freed. It keeps the steps
+// of the engine's images, and does nothing while a build runs.
+func (e *Engine) ShrinkCache(bytes int64) int64 { return e.builder.Shrink(bytes) }
 
 // volumesDir has a directory for each volume.
 const volumesDir = "volumes"

@@ -19,11 +19,13 @@ import (
 	"github.com/docker/docker/pkg/jsonmessage"
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
+	"github.com/meshswarm/meshswarm/agent/engine/internal/build"
 )
 
 // imageRoutes are the routes of Docker's API for images. Docker's own router for them would bring its builder along.
 type imageRoutes struct {
 	images     *imageStore
+	builder    *build.Builder
 	registries *registrySettings
 	events     *eventLog
 	log        *slog.Logger
@@ -208,20 +210,38 @@ func (r imageRoutes) tag(_ context.Context, w http.ResponseWriter, req *http.Req
 }
 
 func (r imageRoutes) remove(_ context.Context, w http.ResponseWriter, req *http.Request, vars map[string]string) error {
+	had := r.images.List()
 	out, err := r.images.Remove(vars["name"], httputils.BoolValue(req, "force"))
 	if err != nil {
 		return err
 	}
+	if !httputils.BoolValue(req, "noprune") {
+		r.pruneSteps(had, out)
+	}
 	return httputils.WriteJSON(w, http.StatusOK, out)
+}
+
+// pruneSteps removes the cached steps of removed images, as Docker removes their untagged parents. Otherwise the steps
+// would keep the layers, and the removal would free nothing. had lists the images before the removal.
+func (r imageRoutes) pruneSteps(had []images.Image, removed []image.DeleteResponse) (freed int64) {
+	gone := slices.DeleteFunc(had, func(i images.Image) bool {
+		return !slices.Contains(removed, image.DeleteResponse{Deleted: i.ID.String()})
+	})
+	if len(gone) == 0 {
+		return 0
+	}
+	return r.builder.PruneStepsOf(gone)
 }
 
 func (r imageRoutes) prune(_ context.Context, w http.ResponseWriter, req *http.Request, _ map[string]string) error {
 	f := filtersOf(req)
 	keep := func(i images.Image) bool { return !selects(f, i.Config.Config.Labels, i.Created) }
+	had := r.images.List()
 	freed, removed, err := r.images.Prune(keep, is(f, "dangling", true))
 	if err != nil {
 		return err
 	}
+	freed += r.pruneSteps(had, removed)
 	report := image.PruneReport{ImagesDeleted: removed, SpaceReclaimed: uint64(freed)}
 	return httputils.WriteJSON(w, http.StatusOK, report)
 }

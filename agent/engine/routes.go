@@ -40,7 +40,7 @@ func (e *Engine) handler() http.Handler {
 	for _, r := range []router.Router{
 		containerrouter.NewRouter(e, decoder, true),
 		volumerouter.NewRouter(e.volumes, noCluster{}),
-		imageRoutes{e.images, e.registrySettings, e.eventLog, e.log},
+		imageRoutes{e.images, e.builder, e.registrySettings, e.eventLog, e.log},
 		buildRoutes{e.cfg.Dir, e.builder},
 		networkRoutes{},
 		systemrouter.NewRouter(e, nil, e.builder, features),

@@ -243,8 +243,9 @@ func (s *step) guard(ctx context.Context) error {
 		total, available := memory()
 		switch {
 		case free < stepReserve:
-			return fmt.Errorf("out of space: the disk of %s has only %s left: free some, or remove images",
-				s.r.runtimes.dir, units.BytesSize(float64(free)))
+			return fmt.Errorf("%w: the disk of %s has only %s left, and a step must leave %s free: see `meshswarm "+
+				"system df`", unix.ENOSPC, s.r.runtimes.dir, units.BytesSize(float64(free)),
+				units.BytesSize(stepReserve))
 		case available < 2*leastMemory(total):
 			return fmt.Errorf("out of memory: the machine has only %s left, and tasks come first",
 				units.BytesSize(float64(available)))

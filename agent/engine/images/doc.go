@@ -54,5 +54,5 @@
 //	check.go      finding damage; repair.go: replacing what is damaged
 //	files.go      reading an image's files; unpack.go: copying them to a directory
 //	steps.go      the steps of builds; stage.go: their files; append.go: their root file systems
-//	              steps_base.go: base images that are in the cache alone
+//	              steps_base.go: base images that are in the cache alone; steps_space.go: its size, and pruning
 package images

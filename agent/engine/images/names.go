@@ -1,11 +1,9 @@
 package images
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
@@ -207,10 +205,7 @@ func (s *Store) Remove(name string, force bool) ([]image.DeleteResponse, error) 
 // drop removes an image with all its names. The caller has s.mu, and releases it with unlock.
 func (s *Store) drop(e *entry) ([]image.DeleteResponse, error) {
 	delete(s.images, e.ID)
-	// On a full disk the files go first. The next start skips an entry of the index that lacks them.
-	err := s.writeIndex()
-	s.indexStale = errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
-	if err != nil && !s.indexStale {
+	if err := s.writeIndexWithout(); err != nil {
 		s.images[e.ID] = e
 		return nil, err
 	}

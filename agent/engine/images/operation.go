@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/docker/go-units"
@@ -199,20 +200,23 @@ const (
 	roomEvery = 32 << 20
 )
 
-// room returns an error if the disk has no space for size more bytes, even after the files of failed pulls are removed.
+// room returns an error if the disk has no space for size more bytes, even after the files of failed pulls and the
+// build cache are removed. The error is a syscall.ENOSPC.
 func (s *Store) room(size int64) error {
 	free, err := s.free()
 	if err != nil {
 		return err
 	}
-	if left := int64(free) - reserve; left < size {
-		if s.abandon("") {
-			return s.room(size)
-		}
-		return fmt.Errorf("the disk of %s has only %s left, and the image needs at least %s: make room, or remove "+
-			"images", s.dir, units.BytesSize(float64(max(0, left))), units.BytesSize(float64(size)))
+	missing := size + reserve - int64(free)
+	if missing <= 0 {
+		return nil
 	}
-	return nil
+	if s.abandon("") || (s.shrink != nil && s.shrink(missing+roomEvery) > 0) {
+		return s.room(size)
+	}
+	return fmt.Errorf("%w: the disk of %s has only %s left, of which %s stay free for the node, and the image needs "+
+		"at least %s more: see `meshswarm system df`", syscall.ENOSPC, s.dir, units.BytesSize(float64(free)),
+		units.BytesSize(reserve), units.BytesSize(float64(missing)))
 }
 
 // roomy is a writer that fails when the disk runs short of space.

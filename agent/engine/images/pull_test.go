@@ -218,10 +218,20 @@ func TestFullDisk(t *testing.T) {
 	ref := push(t, serve(t, nil), "shop:1", built(t, runtime.GOARCH, large))
 	s := open(t)
 	s.free = func() (uint64, error) { return reserve + 100, nil }
-	if _, err := s.Pull(t.Context(), ref, PullOptions{}, nil); !strings.Contains(errText(err), "has only 100B left") {
-		t.Error(err)
+	_, full := s.Pull(t.Context(), ref, PullOptions{}, nil)
+	if !errors.Is(full, syscall.ENOSPC) || !strings.Contains(errText(full), "only 64MiB left, of which 64MiB stay") {
+		t.Error(full)
 	}
 	checkFiles(t, s)
+
+	// The build cache makes way.
+	steps(s).OnShortage(func(bytes int64) int64 {
+		s.free = s.freeSpace
+		return bytes
+	})
+	if _, err := s.Pull(t.Context(), ref, PullOptions{}, nil); err != nil {
+		t.Error(err)
+	}
 
 	// A write that fails in the middle of the root file system, here because of its size.
 	s = open(t)

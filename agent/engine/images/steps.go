@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"time"
 
@@ -219,89 +218,4 @@ func (s Steps) Publish(ctx context.Context, id digest.Digest, names []reference.
 		tagged = append(tagged, reference.TagNameOnly(name))
 	}
 	return s.commit(e, tagged, publish)
-}
-
-// stepFiles is a step with the files that it needs and no listed image does.
-type stepFiles struct {
-	id    digest.Digest
-	used  time.Time
-	keyed bool
-	files []string
-}
-
-// steps returns the results of steps, the last used first.
-func (s Steps) steps() (list []stepFiles) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all, listed := s.contents(rootsDir, layersDir), map[string]bool{}
-	for id, e := range s.images {
-		if e.hidden() {
-			list = append(list, stepFiles{id, e.Used, len(e.Keys) > 0, s.needs(e, all)})
-			continue
-		}
-		for _, f := range s.needs(e, all) {
-			listed[f] = true
-		}
-	}
-	for i := range list {
-		list[i].files = slices.DeleteFunc(list[i].files, func(f string) bool { return listed[f] })
-	}
-	slices.SortFunc(list, func(a, b stepFiles) int { return b.used.Compare(a.used) })
-	return list
-}
-
-// beyond returns the sizes of a step's files that are not counted yet, and their sum.
-func (f stepFiles) beyond(counted map[string]int64) (sizes map[string]int64, sum int64) {
-	sizes = map[string]int64{}
-	for _, file := range f.files {
-		if _, ok := counted[file]; !ok {
-			sizes[file] = space(file)
-			sum += sizes[file]
-		}
-	}
-	return sizes, sum
-}
-
-// StepsSize returns how many bytes of the disk the results of steps take, besides what listed images need.
-func (s Steps) StepsSize() (total int64) {
-	counted := map[string]int64{}
-	for _, step := range s.steps() {
-		sizes, sum := step.beyond(counted)
-		maps.Copy(counted, sizes)
-		total += sum
-	}
-	return total
-}
-
-// PruneSteps removes the results of steps that have no key or were last used before a time, and the least recently used
-// ones until StepsSize is within limit. It returns the number of bytes freed. No build may be running.
-func (s Steps) PruneSteps(limit int64, before time.Time) (freed int64, err error) {
-	s.building.Store(nil)
-	counted, kept := map[string]int64{}, 0
-	var unwanted []digest.Digest
-	for _, step := range s.steps() {
-		sizes, sum := step.beyond(counted)
-		stale := !step.keyed || step.used.Before(before)
-		hasRoom := sum <= limit && kept < maxSteps
-		if stale || !hasRoom {
-			unwanted = append(unwanted, step.id)
-			continue
-		}
-		maps.Copy(counted, sizes)
-		limit -= sum
-		kept++
-	}
-	if len(unwanted) == 0 {
-		return 0, nil
-	}
-	s.mu.Lock()
-	had := maps.Clone(s.images)
-	maps.DeleteFunc(s.images, func(id digest.Digest, e *entry) bool {
-		return e.hidden() && len(s.using[id]) == 0 && slices.Contains(unwanted, id)
-	})
-	if err = s.writeIndex(); err != nil {
-		s.images = had
-	}
-	s.sweep()
-	return s.unlock(), err
 }

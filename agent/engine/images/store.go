@@ -48,6 +48,8 @@ type Store struct {
 	client *Client
 	// free returns how many bytes the disk has left; tests replace it.
 	free func() (uint64, error)
+	// shrink frees bytes of the build cache, and returns how many. It may be nil.
+	shrink func(bytes int64) int64
 	// sharing is nil if layers are kept as they came. stop ends the conversion of images.
 	sharing *Sharing
 	stop    func()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net/http"
 	"time"
 
@@ -23,8 +24,12 @@ const (
 	// used for maxUnused.
 	maxCache  = 10 << 30
 	maxUnused = 30 * 24 * time.Hour
+	// leastLimit leaves only the steps of listed images in the cache. A limit of 0 removes those, too.
+	leastLimit = 1
 	// pruneEvery is how often the cache is pruned without a build.
 	pruneEvery = time.Hour
+	// worthRetrying is how many bytes the cache must give back for a build to run again after it has filled the disk.
+	worthRetrying = 1 << 20
 )
 
 // Config is what a Builder needs.
@@ -108,6 +113,21 @@ func (b *Builder) build(ctx context.Context, req *request, out *output) (digest.
 		return "", err
 	}
 	defer func() { <-b.turn }()
+	had, _ := b.free() // bound reports the error
+	image, err := b.attempt(ctx, req, out)
+	if !errors.Is(err, unix.ENOSPC) {
+		return image, err
+	}
+	b.shrink(math.MaxInt64)
+	if has, _ := b.free(); has < had+worthRetrying {
+		return "", err
+	}
+	out.print("The disk is full: building again, after emptying the build cache")
+	return b.attempt(ctx, req, out)
+}
+
+// attempt runs a build. The caller has the turn.
+func (b *Builder) attempt(ctx context.Context, req *request, out *output) (digest.Digest, error) {
 	j := &job{Builder: b, request: req, out: out, bases: map[string]images.Image{}, made: map[string]bool{}}
 	defer func() {
 		for _, release := range j.held {
@@ -138,14 +158,58 @@ func (b *Builder) wait(ctx context.Context, waiting func()) error {
 
 // bound prunes what is beyond the cache's bounds. The caller has the turn.
 func (b *Builder) bound() {
+	free, err := b.free()
+	if err == nil {
+		_, err = b.prune(min(maxCache, max(leastLimit, free/4)), time.Now().Add(-maxUnused))
+	}
+	b.logPruning(err)
+}
+
+func (b *Builder) free() (int64, error) {
 	var disk unix.Statfs_t
 	err := b.statfs(b.cfg.Dir, &disk)
-	if err == nil {
-		_, err = b.prune(min(maxCache, int64(disk.Bavail)*int64(disk.Bsize)/4), time.Now().Add(-maxUnused))
-	}
+	return int64(disk.Bavail) * int64(disk.Bsize), err
+}
+
+func (b *Builder) logPruning(err error) {
 	if err != nil {
 		b.cfg.Logger.Error("prune the build cache", "err", err)
 	}
+}
+
+// ifIdle calls prune with the turn, and returns its result. While a build runs, it returns 0 at once.
+func (b *Builder) ifIdle(prune func() int64) int64 {
+	select {
+	case b.turn <- struct{}{}:
+		defer func() { <-b.turn }()
+		return prune()
+	default:
+		return 0
+	}
+}
+
+// Shrink frees so many bytes of the cache if it can, the least recently used first, and returns how many it has freed.
+// It does nothing while a build runs. That build empties the cache by itself if it needs the space.
+func (b *Builder) Shrink(bytes int64) int64 {
+	return b.ifIdle(func() int64 { return b.shrink(bytes) })
+}
+
+// shrink is Shrink for a caller that has the turn.
+func (b *Builder) shrink(bytes int64) int64 {
+	size := b.cfg.Images.StepsSize() + b.cfg.Runner.CachesSize()
+	freed, err := b.prune(max(leastLimit, size-bytes), time.Time{})
+	b.logPruning(err)
+	return freed
+}
+
+// PruneStepsOf removes the steps that only led to images which are gone, and returns the bytes that it has freed. While
+// a build runs, they stay in the cache.
+func (b *Builder) PruneStepsOf(gone []images.Image) int64 {
+	return b.ifIdle(func() int64 {
+		freed, err := b.cfg.Images.PruneStepsOf(gone)
+		b.logPruning(err)
+		return freed
+	})
 }
 
 // Prune removes from the cache what has not been used since a time, which may be zero, and the least recently used of
@@ -161,7 +225,8 @@ func (b *Builder) Prune(ctx context.Context, limit int64, unusedSince time.Time)
 // prune shrinks the cache to limit. Cache mounts may keep at most half of it, because cached steps save more time.
 func (b *Builder) prune(limit int64, unusedSince time.Time) (int64, error) {
 	mounts, mountsErr := b.cfg.Runner.PruneCaches(limit/2, unusedSince)
-	steps, err := b.cfg.Images.PruneSteps(max(0, limit-b.cfg.Runner.CachesSize()), unusedSince)
+	forSteps := max(min(limit, leastLimit), limit-b.cfg.Runner.CachesSize())
+	steps, err := b.cfg.Images.PruneSteps(forSteps, unusedSince)
 	return mounts + steps, errors.Join(mountsErr, err)
 }
 

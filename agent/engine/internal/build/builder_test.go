@@ -20,6 +20,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -36,7 +37,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // node is a Builder with a real store behind a server. It is its own Runner, whose commands are: write NAME, fail,
-// hang, and secrets, which prints them.
+// fill, hang, and secrets, which prints them.
 type node struct {
 	*testing.T
 	*Builder
@@ -102,6 +103,8 @@ func (f *fakeRunner) Run(ctx context.Context, r Run, layer io.Writer) error {
 	case "write":
 		_, err := io.Copy(layer, archive(file+"="+strings.Repeat("x", 100<<10)))
 		return err
+	case "fill":
+		return syscall.ENOSPC
 	case "hang":
 		fmt.Fprintln(r.Output, "hanging")
 		<-ctx.Done()

@@ -2,12 +2,15 @@ package build
 
 import (
 	"fmt"
+	"math"
 	"net/url"
 	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/agent/engine/images"
 )
 
 func TestCache(t *testing.T) {
@@ -146,4 +149,73 @@ func TestBounds(t *testing.T) {
 	build(1<<50, "large")
 	same(t, "the limit of mounts on a large disk", n.mountsLimit, 5<<30)
 	same(t, "days without use", int(time.Since(n.mountsSince).Hours()/24), 30)
+}
+
+// Under pressure the oldest steps go first, and those of an image stay, so that the same files build the same image.
+func TestShrink(t *testing.T) {
+	n := newNode(t)
+	const kept = "Dockerfile=FROM scratch\nRUN write kept"
+	failing := func(name string) string { return "Dockerfile=FROM scratch\nRUN write " + name + "\nRUN fail" }
+	image := n.must("t=kept", kept)
+	n.try("", failing("old"))
+	n.try("", failing("new"))
+	shrink := func(bytes int64) int64 {
+		n.turn <- struct{}{} // the last build has ended
+		if freed := n.Shrink(bytes); freed != 0 {
+			t.Errorf("%d bytes were freed during a build", freed)
+		}
+		<-n.turn
+		n.ran()
+		return n.Shrink(bytes)
+	}
+	if shrink(50<<10) < 100<<10 {
+		t.Error("no step was removed")
+	}
+	n.try("", failing("new"))
+	n.try("", failing("old"))
+	same(t, "commands", n.ran(), []string{"fail", "write old", "fail"})
+	if shrink(math.MaxInt64) < 200<<10 {
+		t.Error("not all steps were removed")
+	}
+	same(t, "the image", n.must("t=kept", kept).id, image.id)
+}
+
+// A build that fills the disk runs again if the cache has made room, and only then.
+func TestBuildOnFullDisk(t *testing.T) {
+	n := newNode(t)
+	n.statfs = func(_ string, disk *unix.Statfs_t) error {
+		disk.Bavail, disk.Bsize = uint64(1<<30-n.cfg.Images.StepsSize()), 1
+		return nil
+	}
+	n.try("", "Dockerfile=FROM scratch\nCOPY large /\nRUN fail", "large="+strings.Repeat("x", 2*worthRetrying))
+	for _, want := range [][]string{{"fill", "fill"}, {"fill"}} {
+		n.ran()
+		if r := n.try("", "Dockerfile=FROM scratch\nRUN fill"); !strings.Contains(r.err, "no space left") {
+			t.Errorf("got %+v", r)
+		}
+		same(t, "commands", n.ran(), want)
+	}
+}
+
+// The steps that only a removed image had go with it.
+func TestPruneStepsOf(t *testing.T) {
+	n := newNode(t)
+	file := func(last string) string { return "Dockerfile=FROM scratch\nRUN write shared\nRUN write " + last }
+	n.must("t=old", file("old"))
+	n.must("t=new", file("new"))
+	n.try("", "Dockerfile=FROM scratch\nRUN write other\nRUN fail")
+	n.turn <- struct{}{} // the last build has ended
+	<-n.turn
+	old, _ := n.cfg.Images.Get("old")
+	if _, err := n.cfg.Images.Remove("old", false); err != nil {
+		t.Fatal(err)
+	}
+	if freed := n.PruneStepsOf([]images.Image{old}); freed < 100<<10 {
+		t.Errorf("%d bytes were freed", freed)
+	}
+	n.ran()
+	n.must("", file("new"))
+	n.must("", file("old"))
+	n.try("", "Dockerfile=FROM scratch\nRUN write other\nRUN fail")
+	same(t, "commands", n.ran(), []string{"write old", "fail"})
 }

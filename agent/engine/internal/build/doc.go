@@ -10,7 +10,8 @@
 // request's hosts and limits. It has neither secrets nor proxies. Times in the result are those of its steps, so the
 // same steps give the same image.
 //
-// A build that fails keeps the steps that were complete, and nothing else. The cache is pruned between builds.
+// A build that fails keeps the steps that were complete, and nothing else. The cache is pruned between builds. A
+// build that fills the disk empties the cache, and runs once more if that has made room.
 //
 // Secrets stay in memory, and their values are masked in the output of commands.
 //

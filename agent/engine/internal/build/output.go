@@ -160,5 +160,16 @@ func (l *commandLog) end(err error) error {
 	for _, line := range l.tail {
 		text += fmt.Sprintf("\n%.*s", tailWidth, line)
 	}
-	return errors.New(text)
+	return maskedError{text, err}
 }
+
+// maskedError has the text of its cause without secrets.
+type maskedError struct {
+	text  string
+	cause error
+}
+
+func (e maskedError) Error() string { return e.text }
+
+// Is compares the cause. There is no Unwrap, which would give out its text.
+func (e maskedError) Is(target error) bool { return errors.Is(e.cause, target) }

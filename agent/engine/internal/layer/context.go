@@ -69,8 +69,8 @@ func (s *spool) Write(b []byte) (int, error) {
 			return 0, err
 		}
 		if free := int64(disk.Bavail) * int64(disk.Bsize); free < reserve {
-			return 0, fmt.Errorf("the disk of %s has only %s left: %w", s.dir, units.BytesSize(float64(free)),
-				syscall.ENOSPC)
+			return 0, fmt.Errorf("the disk of %s has only %s left, and a build must leave %s free: %w", s.dir,
+				units.BytesSize(float64(free)), units.BytesSize(reserve), syscall.ENOSPC)
 		}
 		s.checked = s.size + reserve/2
 	}
