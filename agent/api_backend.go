@@ -91,6 +91,7 @@ func (d *daemon) member() (api.Member, bool) {
 		Stats:         m.jobs.stats,
 		VolumeArchive: m.disk.ServeArchive,
 		Check:         m.executor.Check,
+		Space:         m.space,
 		ProjectFiles:  m.executor.ProjectFiles,
 		Logs:          m.taskLogs.Search,
 		Snapshots:     m.volumes.Source,

@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
 	"github.com/meshswarm/meshswarm/agent/internal/node/leave"
 	"github.com/meshswarm/meshswarm/agent/internal/node/orphans"
+	"github.com/meshswarm/meshswarm/agent/internal/node/space"
 	"github.com/meshswarm/meshswarm/agent/internal/tasklog"
 	"github.com/meshswarm/meshswarm/agent/internal/volume"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
@@ -75,6 +76,7 @@ type membership struct {
 	// Tasks and volumes: membership_worker.go, membership_volumes.go.
 	images         *image.Exchange
 	imageUpkeep    *imageUpkeep
+	space          *space.Keeper
 	clusterVolumes *csi.Node
 	executor       *docker.Executor
 	disk           *disk.Disk

@@ -35,7 +35,7 @@ func (m *membership) run(ctx context.Context) (released bool, err error) {
 	run(m.imageUpkeep.keepSecondCopies)
 	run(m.imageUpkeep.prefetchImages)
 	run(m.imageUpkeep.watchLogins)
-	run(m.imageUpkeep.collectImages)
+	run(m.space.Run)
 	run(func(ctx context.Context) error { return serveTaskProxy(ctx, m.plane, m.sampler, m.taskProxy) })
 	run(func(ctx context.Context) error { return runKeyring(ctx, m.siteKeys, m.plane) })
 	run(m.executor.Run)

@@ -68,6 +68,7 @@ func (m *membership) buildExecutor() (err error) {
 		return err
 	}
 	m.imageUpkeep = m.newImageUpkeep()
+	m.space = m.newSpaceKeeper()
 	m.buildVolumes()
 	return nil
 }

@@ -91,6 +91,21 @@ func (s *stackBuilder) startLocked() error {
 	return nil
 }
 
+// shrinkCache is engine.Engine.ShrinkCache for a cache that is separate from the engine's.
+func (s *stackBuilder) shrinkCache(bytes int64) int64 {
+	if !s.HasOwnCache() {
+		return 0
+	}
+	if _, err := s.Open(); err != nil {
+		s.log.Warn("start the builder for deployers, to prune its cache", "err", err)
+		return 0
+	}
+	s.mu.Lock()
+	running := s.running
+	s.mu.Unlock()
+	return running.engine.ShrinkCache(bytes)
+}
+
 // useProxy sets the HTTP proxy for builds, like engine.Engine.UseProxy. It also applies to an engine that starts later.
 func (s *stackBuilder) useProxy(url, without string) {
 	s.mu.Lock()

@@ -50,6 +50,7 @@ func (s *Server) buildForDeployer(
 		return apierr.Unavailable("start this node's builder for deployers: %w", err)
 	}
 	defer builder.close()
+	s.makeRoom(ctx)
 	query.Set("stack", stack)
 	out := r.Clone(ctx)
 	out.URL.RawQuery = query.Encode()

@@ -120,6 +120,7 @@ GET /meshswarm/state  GET /meshswarm/metrics  GET /meshswarm/stats/nodes/node1  
 GET /meshswarm/services/<service>/explain  POST /meshswarm/services/<service>/rebalance
 GET /meshswarm/networks/<network>/resolve  POST /meshswarm/ingress/move  POST /meshswarm/sites/shop.test/retry
 GET /meshswarm/nodes/self/log  GET /meshswarm/nodes/self/audit  POST /meshswarm/nodes/self/upgrade
+GET /meshswarm/nodes/self/df  POST /meshswarm/nodes/self/prune
 GET /meshswarm/nodes/self/doctor  POST /meshswarm/nodes/self/export  PUT /meshswarm/nodes/self/import
 GET /meshswarm/nodes/self/program  PUT /meshswarm/nodes/self/program  DELETE /meshswarm/nodes/self/program
 POST /meshswarm/volumes/create  POST /meshswarm/volumes/prune  DELETE /meshswarm/volumes/<volume>

@@ -54,6 +54,10 @@ func (s *Server) nodeHandler(path string) nodeHandler {
 		return s.serveCheck
 	case ownapi.PathNodeDoctor:
 		return s.serveDoctor
+	case ownapi.PathNodeDF:
+		return s.serveDiskUsage
+	case ownapi.PathNodePrune:
+		return s.servePrune
 	case ownapi.PathNodeExport, ownapi.PathNodeImport:
 		return func(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 			if m, _ := s.cfg.Member(); m.VolumeArchive != nil {

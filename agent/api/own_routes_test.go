@@ -96,6 +96,8 @@ func TestOwnClientRequests(t *testing.T) {
 		"GET /nodes/n/program?inspect=1":    func() { c.Program(ctx, "n", true) },
 		"PUT /nodes/n/program?sha256=s ELF": func() { c.SendProgram(ctx, "n", "s", strings.NewReader("ELF")) },
 		"DELETE /nodes/n/program":           func() { c.RemovePrograms(ctx, "n") },
+		"GET /nodes/n/df":                   func() { c.DiskUsage(ctx, "n") },
+		"POST /nodes/n/prune?all=1":         func() { c.PruneNode(ctx, "n", true) },
 		"GET /nodes/n/doctor":               func() { c.Doctor(ctx, "n") },
 		`POST /nodes/n/check {}`:            func() { _, _ = c.CheckNode(ctx, "n", state.NodeCheck{}) },
 		`POST /dry-run {"Changes":null}`:    func() { c.DryRun(ctx, ownapi.DryRunRequest{}) },

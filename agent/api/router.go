@@ -106,20 +106,7 @@ func (s *Server) allRoutes() []route {
 	add(http.MethodGet, ownapi.PathMetrics, byNode, s.swarmMetrics)
 	add(http.MethodGet, ownapi.PathLogs, byNode, s.leader.caughtUp(s.searchLogs))
 	add(http.MethodGet, ownapi.PathStackLogs, byNode, s.leader.caughtUp(s.searchLogs))
-	onNode := func(method, path, ifDown, ifOld string) { add(method, path, byNode, s.onNode(path, ifDown, ifOld)) }
-	const ifDown, ifOld = "upgrade it when it is back", "be upgraded while it runs"
-	onNode(http.MethodGet, ownapi.PathNodeLog, `its log is the file "log" in its data directory`, "send its log")
-	onNode(http.MethodGet, ownapi.PathNodeAudit,
-		"its entries are in the file "+access.AuditFile+" in its data directory",
-		"keep an audit log")
-	for _, method := range []string{http.MethodGet, http.MethodPut, http.MethodDelete} {
-		onNode(method, ownapi.PathNodeProgram, ifDown, ifOld)
-	}
-	onNode(http.MethodPost, ownapi.PathNodeUpgrade, ifDown, ifOld)
-	onNode(http.MethodPost, ownapi.PathNodeExport, "its volumes cannot be read", "export volumes")
-	onNode(http.MethodPut, ownapi.PathNodeImport, "choose another one with --node", "import volumes")
-	onNode(http.MethodPost, ownapi.PathNodeCheck, "it cannot say what it has", "check a stack")
-	onNode(http.MethodGet, ownapi.PathNodeDoctor, "it cannot check its machine", "check its machine for another node")
+	addNodeRoutes(func(method, path, ifDown, ifOld string) { add(method, path, byNode, s.onNode(path, ifDown, ifOld)) })
 	add(http.MethodGet, ownapi.PathSelf, byNode, s.describeCaller)
 	add(http.MethodGet, ownapi.PathAuthority, byNode, s.probeCA)
 	add(http.MethodGet, ownapi.PathEngine, byNode, s.engineAddr)
@@ -136,6 +123,26 @@ func (s *Server) allRoutes() []route {
 	add(http.MethodGet, ownapi.PathResolve, byEither, networkProxy{s}.resolve)
 	add(http.MethodGet, ownapi.PathState, byNode, s.digest)
 	return out
+}
+
+// addNodeRoutes passes the routes that a manager hands on to any node to onNode, with the texts for Server.onNode.
+func addNodeRoutes(onNode func(method, path, ifDown, ifOld string)) {
+	const ifDown, ifOld = "upgrade it when it is back", "be upgraded while it runs"
+	onNode(http.MethodGet, ownapi.PathNodeLog, `its log is the file "log" in its data directory`, "send its log")
+	onNode(http.MethodGet, ownapi.PathNodeAudit,
+		"its entries are in the file "+access.AuditFile+" in its data directory",
+		"keep an audit log")
+	for _, method := range []string{http.MethodGet, http.MethodPut, http.MethodDelete} {
+		onNode(method, ownapi.PathNodeProgram, ifDown, ifOld)
+	}
+	onNode(http.MethodPost, ownapi.PathNodeUpgrade, ifDown, ifOld)
+	onNode(http.MethodPost, ownapi.PathNodeExport, "its volumes cannot be read", "export volumes")
+	onNode(http.MethodPut, ownapi.PathNodeImport, "choose another one with --node", "import volumes")
+	onNode(http.MethodPost, ownapi.PathNodeCheck, "it cannot say what it has", "check a stack")
+	onNode(http.MethodGet, ownapi.PathNodeDoctor, "it cannot check its machine", "check its machine for another node")
+	onNode(http.MethodGet, ownapi.PathNodeDF, "it cannot measure its disk", "measure its disk: run `meshswarm upgrade`")
+	onNode(http.MethodPost, ownapi.PathNodePrune, "nothing can be removed there",
+		"free its disk: run `meshswarm upgrade`, or `docker builder prune` on its socket")
 }
 
 // segments keeps the empty segment after a trailing slash, because Docker's clients distinguish these paths.
@@ -220,8 +227,13 @@ func (s *Server) fallback(path string) *route {
 	if swarmRoots[segments(path)[0]] {
 		return &route{path: "unknown", handler: pageNotFound}
 	}
-	if path == "/build/prune" {
+	switch path {
+	case "/build":
+		return &route{path: "engine", handler: s.build}
+	case "/build/prune":
 		return &route{path: "engine", handler: s.pruneBuilds}
+	case "/images/prune":
+		return &route{path: "engine", handler: s.pruneImages}
 	}
 	return &route{path: "engine", handler: s.engine.proxy}
 }

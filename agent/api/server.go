@@ -28,6 +28,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
+	"github.com/meshswarm/meshswarm/agent/internal/node/space"
 	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
@@ -128,6 +129,8 @@ type Member struct {
 	VolumeArchive func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
 	// Check answers ownapi.PathNodeCheck.
 	Check func(context.Context, state.NodeCheck) (state.NodeFindings, error)
+	// Space measures and frees the node's disks.
+	Space *space.Keeper
 	// ProjectFiles writes the archive that a project's secret stands for (docker.Executor.ProjectFiles).
 	ProjectFiles func(ctx context.Context, secret []byte, wanted func(string) bool, w io.Writer) error
 	// Logs searches the logs on this node.

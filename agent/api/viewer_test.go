@@ -115,6 +115,8 @@ GET /meshswarm/tasks/t/engine/containers/task/archive  POST /meshswarm/tasks/t/e
 POST /meshswarm/services/web/login  POST /meshswarm/ingress/move  POST /meshswarm/sites/shop.test/retry
 GET /meshswarm/nodes/self/log  GET /meshswarm/nodes/self/audit  POST /meshswarm/nodes/self/upgrade
 GET /meshswarm/nodes/self/doctor
+GET /meshswarm/nodes/self/df
+POST /meshswarm/nodes/self/prune
 GET /meshswarm/nodes/self/program  PUT /meshswarm/nodes/self/program  DELETE /meshswarm/nodes/self/program
 POST /meshswarm/nodes/self/export  PUT /meshswarm/nodes/self/import  POST /meshswarm/nodes/self/check
 POST /meshswarm/volumes/create  POST /meshswarm/volumes/prune  DELETE /meshswarm/volumes/data

@@ -53,5 +53,6 @@
 //	second_copy.go   keeping images that no registry has on two nodes
 //	logins.go        images that need a login: a manager's copy, and noticing when the login has expired
 //	fetched.go       the record of what this node has fetched, and removing what no service needs
+//	unneeded.go      what an admin's pruning may remove
 //	messages.go      an engine's progress messages
 package image

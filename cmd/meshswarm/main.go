@@ -29,6 +29,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/stack"
 	"github.com/meshswarm/meshswarm/cmd/internal/status"
 	"github.com/meshswarm/meshswarm/cmd/internal/swarm"
+	"github.com/meshswarm/meshswarm/cmd/internal/system"
 	"github.com/meshswarm/meshswarm/cmd/internal/upgrade"
 	"github.com/meshswarm/meshswarm/cmd/internal/volume"
 	"github.com/meshswarm/meshswarm/cmd/internal/web"
@@ -81,8 +82,8 @@ func commands(runs nodeFunc) func(*command.Program) []*cli.Command {
 			network.Command(p), proxy.Command(p),
 			image.BuildCommand(p), image.Command(p), image.LoginCommand(p), image.LogoutCommand(p))
 		wholeSwarm := helpGroup("Swarm",
-			node.Command(p), swarm.JoinTokenCommand(p), swarm.Command(p), contexts.Command(p), access.Command(p),
-			notify.Command(p), swarm.BackupCommand(p), here("restore"), upgrade.Command(p))
+			node.Command(p), swarm.JoinTokenCommand(p), swarm.Command(p), system.Command(p), contexts.Command(p),
+			access.Command(p), notify.Command(p), swarm.BackupCommand(p), here("restore"), upgrade.Command(p))
 		machine := helpGroup("Machine",
 			here("up"), here("down"), here("boot"), here("leave"), here("doctor"), here("support-bundle"), here("lab"),
 			p.VersionCommand(handover), completion.Command(p), manual.Command(p), here("uninstall"))

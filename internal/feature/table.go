@@ -218,6 +218,10 @@ var (
 	StackDefaults = since(6, Feature{name: "recording the defaults of a stack"})
 	// Older nodes would delete the untracked files that a checkout lacks.
 	FileOrigins = since(6, Feature{name: "recording which of a project's files git tracks"})
+	DiskSpace   = since(6, Feature{
+		name:       "measuring and pruning a node's disk",
+		NodeRoutes: []string{"GET /meshswarm/nodes/{id}/df", "POST /meshswarm/nodes/{id}/prune"},
+	})
 	// An older node would start the service's program.
 	FileTasks = since(6, Feature{
 		name: "copying files while no task runs", instead: "use `meshswarm run`", class: errdefs.ErrNotImplemented,

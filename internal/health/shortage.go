@@ -51,14 +51,14 @@ func shortageProblems(nodes []swarm.Node, stats ownapi.Stats) (found []Problem) 
 			p.Command = "meshswarm " + command + nodeWord(nodes, p)
 			found = append(found, p)
 		}
-		const remedy = "delete what is not needed there, such as old images (`meshswarm image prune --all` on that " +
-			"node) and volumes, or enlarge the disk"
+		remedy := "`meshswarm system prune " + nodeWord(nodes, nodeWarning(nodes, n.ID, "")) + "` deletes its build " +
+			"cache and the images that nothing needs; if that is not enough, remove volumes or enlarge the disk"
 		for i, d := range n.Disks {
 			topic := fmt.Sprint("disk ", i)
-			add(shortage(spaceLimits, d.Free, d.Size), topic+" space", "volume ls --filter node=", fmt.Sprintf(
+			add(shortage(spaceLimits, d.Free, d.Size), topic+" space", "system df ", fmt.Sprintf(
 				"has %s of %s left on the disk with %s, and tasks cannot write or start when it is full: %s",
 				size(d.Free), size(d.Size), d.Path, remedy))
-			add(shortage(inodeLimits, d.FreeInodes, d.Inodes), topic+" inodes", "volume ls --filter node=", fmt.Sprintf(
+			add(shortage(inodeLimits, d.FreeInodes, d.Inodes), topic+" inodes", "system df ", fmt.Sprintf(
 				"has %d of %d inodes left on the disk with %s, and no files can be created when they run out: %s",
 				d.FreeInodes, d.Inodes, d.Path, remedy))
 			// The engine's directory may be read-only for the node alone. diskProblems knows better.

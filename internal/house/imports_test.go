@@ -43,14 +43,14 @@ agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery
     agent/internal/node/listen agent/internal/node/orphans agent/internal/tasklog agent/internal/volume
     agent/internal/volume/disk agent/internal/web/cert agent/internal/web/requestlog agent/manager agent/parent
     agent/program agent/rpc agent/sandbox agent/secretdriver agent/specs agent/stats agent/task internal/backup
-    internal/ownapi mesh mesh/relay netstack raft raft/state sched secrets
+    agent/internal/node/space internal/ownapi mesh mesh/relay netstack raft raft/state sched secrets
 
 # The control plane.
 agent/access: internal/ownapi/allowlist internal/ownapi raft/state
 agent/api: agent/access agent/handover agent/image agent/internal/control agent/internal/control/apierr
     agent/internal/control/scope
     agent/internal/control/validate agent/internal/node/listen agent/secretenv internal/health internal/ownapi
-    agent/internal/control/logsearch raft/state sched
+    agent/internal/control/logsearch agent/internal/node/space raft/state sched
 agent/cfssl: raft/state secrets
 agent/discovery: agent/rpc raft/state
 agent/dispatch: agent/rpc internal/oversize raft/state sched/assign secrets
@@ -97,6 +97,7 @@ agent/internal/node/listen: agent/handover
 agent/internal/node/meshport:
 agent/internal/node/orphans: agent/dispatch agent/docker agent/task raft/state
 agent/internal/node/owners:
+agent/internal/node/space: agent/internal/node/datadir internal/ownapi
 agent/internal/node/usage:
 agent/parent: agent/handover agent/sandbox
 agent/program:

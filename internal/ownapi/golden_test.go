@@ -16,6 +16,8 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "engine", goldentest.JSON[EngineAddr]())
 	goldentest.Check(t, "machine", goldentest.JSON[Machine]())
 	goldentest.Check(t, "doctor", goldentest.JSON[[]Finding]())
+	goldentest.Check(t, "disk-usage", goldentest.JSON[DiskUsage]())
+	goldentest.Check(t, "pruned", goldentest.JSON[Pruned]())
 	goldentest.Check(t, "program", goldentest.JSON[Program]())
 	goldentest.Check(t, "volumes", goldentest.JSON[VolumeList]())
 	goldentest.Check(t, "imported", goldentest.JSON[Imported]())

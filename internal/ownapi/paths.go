@@ -33,6 +33,8 @@ const (
 	PathNodeImport  = PathNode + "/import"
 	PathNodeCheck   = PathNode + "/check"
 	PathNodeDoctor  = PathNode + "/doctor"
+	PathNodeDF      = PathNode + "/df"
+	PathNodePrune   = PathNode + "/prune"
 	PathTask        = "/meshswarm/tasks/{id}/{path...}"
 
 	PathResolve = "/meshswarm/networks/{id}/resolve"

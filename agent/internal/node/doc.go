@@ -12,5 +12,6 @@
 //	meshport   lists the TCP ports at a node's mesh address, and serves HTTP on them
 //	orphans    handles containers that other nodes have left in the engine
 //	owners     records a file's owner and mode in an extended attribute, for accounts with a single user ID
+//	space      keeps room on the node's disks, and says what takes it
 //	usage      reads the resource usage of the machine, a control group or a process
 package node

@@ -74,6 +74,9 @@ var CommandHints = map[string]string{
 	"user":     "`meshswarm access ls` or `meshswarm access add`",
 	"webhook":  "`meshswarm notify ls` or `meshswarm notify add`",
 
+	"df":            "`meshswarm system df`",
+	"prune":         "`meshswarm system prune`",
+	"builder prune": "`meshswarm system prune`",
 	"builder build": "`meshswarm build`",
 	"buildx build":  "`meshswarm build`",
 
@@ -138,7 +141,7 @@ var synonyms = map[string][]string{
 
 // engineCommands are commands of docker for one machine's images and containers.
 var engineCommands = strings.Fields("builder buildx commit container diff export " +
-	"import manifest pause plugin rename search system trust unpause wait")
+	"import manifest pause plugin rename search trust unpause wait")
 
 // CommandHint returns the replacement of an unknown command, "" if there is none. rest are the arguments after it,
 // and siblings the commands that exist in its place.

@@ -326,7 +326,9 @@ func pruneCommand(p *command.Program) *cli.Command {
 	var all, force bool
 	filter := opts.NewFilterOpt()
 	return &cli.Command{
-		Name: "prune", Usage: "Delete images that no container uses",
+		Name: "prune", Usage: "Delete the node's images that nothing needs",
+		Description: "It keeps every image that a container, a service or a deploy in the history needs.\n" +
+			"`meshswarm system prune` also deletes the build cache, and reaches all nodes.",
 		Flags: []cli.Flag{
 			flags.Bool(&all, "all,a", "Also delete unused images that have a tag"),
 			flags.Var(&filter, "filter", `Delete only what matches ("until=<timestamp>")`),
@@ -335,7 +337,7 @@ func pruneCommand(p *command.Program) *cli.Command {
 		Action: p.OnNodeWithoutArgs(func(c *cli.Context, node *client.Client) error {
 			what := "all dangling images."
 			if all {
-				what = "all images without at least one container associated to them."
+				what = "all images that no container, service or rollback needs."
 			}
 			if !force {
 				if yes, err := p.Confirm("WARNING! This will remove " + what); !yes {

@@ -31,11 +31,11 @@ func (f *Facts) Disk() state.Disk {
 
 // Disks measures the file system with the node's data, and the one with its engine's if that is another.
 func (f *Facts) Disks() []ownapi.Disk {
-	return describeDisks(f.Settings.DataDir, f.Engine.VolumesDir())
+	return DescribeDisks(f.Settings.DataDir, f.Engine.VolumesDir())
 }
 
-// describeDisks describes the file systems that have these directories, each once, as far as they can be read.
-func describeDisks(dirs ...string) (disks []ownapi.Disk) {
+// DescribeDisks describes the file systems that have these directories, each once, as far as they can be read.
+func DescribeDisks(dirs ...string) (disks []ownapi.Disk) {
 	var seen []unix.Statfs_t
 	for _, dir := range dirs {
 		var s unix.Statfs_t

@@ -56,7 +56,7 @@ func TestLookAtTheDisk(t *testing.T) {
 
 func TestDisks(t *testing.T) {
 	dir := t.TempDir()
-	disks := describeDisks("", "/proc", dir, dir+"/.", dir+"/missing")
+	disks := DescribeDisks("", "/proc", dir, dir+"/.", dir+"/missing")
 	if len(disks) != 1 || disks[0].Path != dir || disks[0].Free == 0 || disks[0].Free > disks[0].Size ||
 		disks[0].ReadOnly {
 		t.Errorf("%+v", disks)

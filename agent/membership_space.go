@@ -1,0 +1,33 @@
+package agent
+
+import (
+	"path/filepath"
+
+	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
+	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
+	"github.com/meshswarm/meshswarm/agent/internal/node/space"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+// newSpaceKeeper constructs what keeps room on the node's disks.
+func (m *membership) newSpaceKeeper() *space.Keeper {
+	s := m.settings
+	cacheDir, shrink := s.Path(datadir.Build), m.stackBuilder.shrinkCache
+	if m.builtin != nil {
+		cacheDir, shrink = s.Path(datadir.Engine), m.builtin.engine.ShrinkCache
+	}
+	return space.New(space.Config{
+		DataDir:  s.DataDir,
+		LogFiles: []string{s.LogFile, filepath.Join(s.DataDir, access.AuditFile)},
+		Disks: func() []ownapi.Disk {
+			return facts.DescribeDisks(s.DataDir, m.executor.RootDir(), m.executor.VolumesDir())
+		},
+		Images:      m.images,
+		Engine:      m.engine,
+		Builtin:     m.builtin != nil,
+		ShrinkCache: shrink,
+		CacheDisks:  func() []ownapi.Disk { return facts.DescribeDisks(cacheDir) },
+		Logger:      s.Logger,
+	})
+}
