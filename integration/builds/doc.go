@@ -24,6 +24,10 @@
 // compiler tcc stands in for Go's, shell scripts for npm and Composer, and busybox for the usual commands. The packages
 // that apt installs are made by testdata/server.sh. Docker keeps its build cache, as after any build.
 //
+// TestSoak deploys with builds on three managers with small disks. Its long form writes more than a disk holds:
+//
+//	go test ./integration/builds -run Soak -timeout 0 -v -args -deploys 60
+//
 // TestNode has the scenarios: the cache, refusals, failures, secrets, limits and isolation. `make bench-builds` runs
 // BenchmarkBuilds, which compares with `docker build`, on a real Debian with real packages. It also runs
 // BenchmarkEdit, which compares the time from an edit to the new page with Compose; its flag -trace keeps the logs.
