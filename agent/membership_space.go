@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 
 	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
 	"github.com/meshswarm/meshswarm/agent/internal/node/space"
@@ -23,11 +24,12 @@ func (m *membership) newSpaceKeeper() *space.Keeper {
 		Disks: func() []ownapi.Disk {
 			return facts.DescribeDisks(s.DataDir, m.executor.RootDir(), m.executor.VolumesDir())
 		},
-		Images:      m.images,
-		Engine:      m.engine,
-		Builtin:     m.builtin != nil,
-		ShrinkCache: shrink,
-		CacheDisks:  func() []ownapi.Disk { return facts.DescribeDisks(cacheDir) },
-		Logger:      s.Logger,
+		Images:            m.images,
+		Engine:            m.engine,
+		Builtin:           m.builtin != nil,
+		SandboxRepository: docker.SandboxRepository,
+		ShrinkCache:       shrink,
+		CacheDisks:        func() []ownapi.Disk { return facts.DescribeDisks(cacheDir) },
+		Logger:            s.Logger,
 	})
 }

@@ -64,6 +64,8 @@ type Config struct {
 	Engine Engine
 	// Builtin is set if Engine is the built-in one.
 	Builtin bool
+	// SandboxRepository is the repository of the images that the node makes of its own binary (agent/docker).
+	SandboxRepository string
 	// ShrinkCache frees so many bytes of the built-in builder's cache if it can, and returns how many it has freed.
 	ShrinkCache func(bytes int64) int64
 	// CacheDisks returns the file system with that cache, or none if there is no cache.

@@ -46,7 +46,7 @@ func (m *machine) keeper(t *testing.T) *Keeper {
 	}
 	return New(Config{
 		DataDir: t.TempDir(), Disks: disks, CacheDisks: disks, Images: m, Engine: m, ShrinkCache: m.shrink,
-		Logger: slog.New(slog.DiscardHandler),
+		SandboxRepository: "meshswarm/sandbox", Logger: slog.New(slog.DiscardHandler),
 	})
 }
 
@@ -185,6 +185,7 @@ func filledMachine() *machine {
 		fetched: []image.Summary{{ID: "fetched", RepoTags: []string{"redis:7"}, Size: 10 * mib}},
 		others: []image.Summary{
 			{ID: "loaded", RepoTags: []string{"mine:1"}, Size: 20 * mib},
+			{ID: "sandbox", RepoTags: []string{"localhost/meshswarm/sandbox:1"}},
 			{ID: "parent", Size: 4 * mib}, {ID: "untagged", ParentID: "parent", Size: mib},
 		},
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -15,7 +16,13 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-func isTagged(i image.Summary) bool { return len(i.RepoTags) > 0 }
+// hasUsersTag reports whether an image has a tag other than those of sandbox images. Each version of the node leaves
+// one of those, and loads it again if it is missing.
+func (k *Keeper) hasUsersTag(i image.Summary) bool {
+	return slices.ContainsFunc(i.RepoTags, func(tag string) bool {
+		return !strings.HasPrefix(strings.TrimPrefix(tag, "localhost/"), k.cfg.SandboxRepository+":") // Podman's prefix
+	})
+}
 
 // Prune removes the build caches, and without waiting the unneeded images that are the node's own or have no tag. With
 // all, it removes every unneeded image. It does what it can, and lists the failures in its result.
@@ -36,9 +43,9 @@ func (k *Keeper) Prune(ctx context.Context, all bool) (out ownapi.Pruned, _ erro
 		if all {
 			return append(fetched, others...)
 		}
-		untagged := slices.DeleteFunc(slices.Clone(others), isTagged)
-		out.UsersImages = len(others) - len(untagged)
-		return append(fetched, untagged...)
+		unclaimed := slices.DeleteFunc(slices.Clone(others), k.hasUsersTag)
+		out.UsersImages = len(others) - len(unclaimed)
+		return append(fetched, unclaimed...)
 	})
 	note("remove images", err)
 	k.cfg.ShrinkCache(math.MaxInt64)

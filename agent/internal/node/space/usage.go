@@ -50,7 +50,8 @@ func (k *Keeper) Usage(ctx context.Context) ownapi.DiskUsage {
 	addEngine(&u, engine)
 	fetched, others, err := k.cfg.Images.Unneeded(ctx)
 	warn("images do not count as reclaimable", err)
-	u.Reclaimable = u.BuildCache + ownSize(engine.Images, append(fetched, slices.DeleteFunc(others, isTagged)...))
+	prunable := append(fetched, slices.DeleteFunc(others, k.hasUsersTag)...)
+	u.Reclaimable = u.BuildCache + ownSize(engine.Images, prunable)
 
 	var used uint64
 	for _, d := range u.Disks {
