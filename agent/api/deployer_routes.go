@@ -102,6 +102,7 @@ func deployerRules() map[string]deployerRule {
 		"GET " + ownapi.PathSites:         {},
 		"GET " + ownapi.PathSiteAuthority: {},
 		"GET " + ownapi.PathStats:         {serve: (*Server).getOwnStats},
+		"GET " + ownapi.PathServiceStats:  {serve: (*Server).getOwnServiceStats},
 	}
 	maps.Copy(rules, deployerStackRules())
 	return rules

@@ -73,6 +73,13 @@ func (s stacksStats) Stats() ownapi.Stats {
 	return out
 }
 
+func (s stacksStats) Service(id string) (out ownapi.ServiceHistory) {
+	for _, task := range s.store.View().TasksByService(id) {
+		out.Tasks = append(out.Tasks, ownapi.TaskStats{ID: task.ID})
+	}
+	return out
+}
+
 // echoCheck finds all that it is asked for, and a directory of shop_eu.
 func echoCheck(_ context.Context, check state.NodeCheck) (state.NodeFindings, error) {
 	found := state.NodeFindings{

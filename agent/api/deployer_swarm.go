@@ -169,6 +169,25 @@ func (s *Server) getOwnStats(_ context.Context, w http.ResponseWriter, r *http.R
 	return httputils.WriteJSON(w, http.StatusOK, out)
 }
 
+// getOwnServiceStats answers with the history of one of a deployer's services.
+func (s *Server) getOwnServiceStats(
+	_ context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
+) error {
+	source, _, err := s.stats()
+	if err != nil {
+		return err
+	}
+	_, v, err := s.backendFor(r).View()
+	if err != nil {
+		return err
+	}
+	service, err := control.FindService(v, vars["id"])
+	if err != nil {
+		return err
+	}
+	return httputils.WriteJSON(w, http.StatusOK, source.Service(service.ID))
+}
+
 // keep returns the wanted elements in a new slice, which is never nil.
 func keep[T any](all []T, wanted func(T) bool) []T {
 	return slices.DeleteFunc(append([]T{}, all...), func(x T) bool { return !wanted(x) })

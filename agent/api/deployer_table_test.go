@@ -55,6 +55,7 @@ var deployerTable = []deployerRow{
 	{"GET /meshswarm/stats", "", 200, `"Route":"shop.test"`},
 
 	{"GET /services/<service>", "", 200, "shop_web"},
+	{"GET /meshswarm/stats/services/<service>", "", 200, `"ID":"shop-task"`},
 	{"GET /services/<service>/logs?stdout=1", "", 200, "hello"},
 	{`GET /tasks?filters={"service":["<service>"]}`, "", 200, "shop-task"},
 	{"GET /tasks/<task>", "", 200, "shop-task"},
@@ -116,7 +117,7 @@ GET /containers/json  POST /containers/create  GET /containers/c0ffee/json  GET 
 POST /containers/c0ffee/start  POST /containers/c0ffee/restart  POST /containers/c0ffee/exec  POST /exec/e1/start
 POST /meshswarm/down  GET /meshswarm/peers  GET /meshswarm/authority  GET /meshswarm/engine  POST /meshswarm/backup
 GET /meshswarm/managers  POST /meshswarm/services/<service>/files
-GET /meshswarm/state  GET /meshswarm/metrics  GET /meshswarm/stats/nodes/node1  GET /meshswarm/stats/services/<service>
+GET /meshswarm/state  GET /meshswarm/metrics  GET /meshswarm/stats/nodes/node1
 GET /meshswarm/services/<service>/explain  POST /meshswarm/services/<service>/rebalance
 GET /meshswarm/networks/<network>/resolve  POST /meshswarm/ingress/move  POST /meshswarm/sites/shop.test/retry
 GET /meshswarm/nodes/self/log  GET /meshswarm/nodes/self/audit  POST /meshswarm/nodes/self/upgrade

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // actionTimeout limits a change. A deploy waits for the services that others depend on.
@@ -38,32 +40,54 @@ type action struct {
 	Prune     bool
 }
 
-// args returns the command line. What the page has sent is behind "=" or "--", so it never becomes a flag.
+// commandLines has the command line of each action except deploys. What the page has sent is behind "=" or "--", so it
+// never becomes a flag.
+var commandLines = map[string]string{
+	"service.scale":     "service scale --detach -- {target}={value}",
+	"service.update":    "service update --detach --image={value} -- {target}",
+	"service.rollback":  "service rollback --detach -- {target}",
+	"service.restart":   "service restart --detach -- {target}",
+	"service.rebalance": "service rebalance --detach -- {target}",
+	"service.run":       "service run --detach -- {target}",
+	"service.remove":    "service rm -- {target}",
+	"node.drain":        "node update --availability=drain -- {target}",
+	"node.pause":        "node update --availability=pause -- {target}",
+	"node.activate":     "node update --availability=active -- {target}",
+	"node.promote":      "node promote -- {target}",
+	"node.demote":       "node demote -- {target}",
+	"node.remove":       "node rm -- {target}",
+	"stack.rollback":    "stack rollback --detach --force -- {target} {value}",
+	"stack.undo-plan":   "stack rollback --dry-run -- {target} {value}",
+	"stack.stop":        "stack stop --detach -- {target}",
+	"stack.start":       "stack start --detach -- {target}",
+	"stack.remove":      "stack rm -- {target}",
+	"network.remove":    "network rm -- {target}",
+	"volume.remove":     "volume rm --node={value} -- {target}",
+	"secret.rotate":     "secret rotate --detach -- {target} -",
+	"secret.remove":     "secret rm -- {target}",
+	"config.rotate":     "config rotate --detach -- {target} -",
+	"config.remove":     "config rm -- {target}",
+}
+
+// allowedActions returns the actions whose commands a role may run, sorted.
+func allowedActions(role string) []string {
+	allowed := []string{}
+	if ownapi.MayRun(role, "stack deploy") {
+		allowed = append(allowed, "stack.deploy")
+	}
+	for name, line := range commandLines {
+		nounAndVerb := strings.Fields(line)[:2]
+		if ownapi.MayRun(role, strings.Join(nounAndVerb, " ")) {
+			allowed = append(allowed, name)
+		}
+	}
+	slices.Sort(allowed)
+	return allowed
+}
+
+// args returns the action's command line.
 func (a *action) args() ([]string, error) {
-	line, known := map[string]string{
-		"service.scale":     "service scale --detach -- {target}={value}",
-		"service.update":    "service update --detach --image={value} -- {target}",
-		"service.rollback":  "service rollback --detach -- {target}",
-		"service.restart":   "service restart --detach -- {target}",
-		"service.rebalance": "service rebalance --detach -- {target}",
-		"service.run":       "service run --detach -- {target}",
-		"service.remove":    "service rm -- {target}",
-		"node.drain":        "node update --availability=drain -- {target}",
-		"node.pause":        "node update --availability=pause -- {target}",
-		"node.activate":     "node update --availability=active -- {target}",
-		"node.promote":      "node promote -- {target}",
-		"node.demote":       "node demote -- {target}",
-		"node.remove":       "node rm -- {target}",
-		"stack.rollback":    "stack rollback --detach --force -- {target} {value}",
-		"stack.undo-plan":   "stack rollback --dry-run -- {target} {value}",
-		"stack.remove":      "stack rm -- {target}",
-		"network.remove":    "network rm -- {target}",
-		"volume.remove":     "volume rm --node={value} -- {target}",
-		"secret.rotate":     "secret rotate --detach -- {target} -",
-		"secret.remove":     "secret rm -- {target}",
-		"config.rotate":     "config rotate --detach -- {target} -",
-		"config.remove":     "config rm -- {target}",
-	}[a.Do]
+	line, known := commandLines[a.Do]
 	switch {
 	case !known:
 		return nil, fmt.Errorf("there is no action %q", a.Do)

@@ -38,8 +38,9 @@ const (
 
 // rights is the row that says what the user may do. The managers enforce it; the page only hides the rest.
 type rights struct {
-	Name, Role string
-	Logs, Exec bool
+	ownapi.Rights
+	// Actions are those for which the page shows a button.
+	Actions []string
 }
 
 // reader reads the swarm from one manager.
@@ -47,7 +48,7 @@ type reader struct {
 	own     ownapi.Client
 	manager *client.Client
 	name    string // the manager's
-	rights  rights
+	rights  ownapi.Rights
 	wasLive bool
 
 	index           string // of the store at the last reading
@@ -72,7 +73,7 @@ func (r *reader) greet(ctx context.Context) error {
 	}
 	switch self := ask(ctx, r.own, ownapi.PathSelf); {
 	case self.Missing: // a version without roles
-		r.rights = rights{Role: "admin", Logs: true, Exec: true}
+		r.rights = ownapi.Rights{Role: ownapi.RoleAdmin, Logs: true, Exec: true}
 	case self.Error != "":
 		return errors.New(self.Error)
 	default:
@@ -91,7 +92,8 @@ func (r *reader) read(ctx context.Context) (tables snapshot, state string, err e
 	if err != nil {
 		return nil, "", err
 	}
-	tables = snapshot{"rights": {"": encode(r.rights)}}
+	who := rights{allowlist.Copy(allowlist.Rights, r.rights), allowedActions(r.rights.Role)}
+	tables = snapshot{"rights": {"": encode(who)}}
 	if time.Since(r.counted) > statsAge {
 		stats := ask(ctx, r.own, ownapi.PathStats)
 		tables["stats"] = table{"": encode(stats.reduced(allowlist.Stats))}
@@ -136,13 +138,15 @@ type objects struct {
 	configs  []swarm.Config
 	runs     map[string]state.Runs
 	stats    ownapi.Stats
+	// scope is set for a deployer.
+	scope *state.Scope
 }
 
 // lists reads the swarm's objects, and returns their tables. The table "unread" holds the errors of optional lists.
 func (r *reader) lists(ctx context.Context) (snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	var o objects
+	o := objects{scope: r.rights.Scope}
 	var g errgroup.Group
 	m := r.manager
 	// The page is useful without these lists: networks need the manager's engine, and a role may be denied a list.

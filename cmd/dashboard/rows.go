@@ -73,12 +73,25 @@ type networkRow struct {
 	ID, Name, Stack, Driver       string
 	Subnets                       []string
 	Ingress, Internal, Attachable bool
+	// Foreign is set if a deployer may use it, but not change it.
+	Foreign bool `json:",omitempty"`
 }
 
 // contentRow is a secret or a config, without its value.
 type contentRow struct {
 	ID, Name, Stack string
 	Created         int64
+	// Foreign is as in networkRow.
+	Foreign bool `json:",omitempty"`
+}
+
+// isForeign reports whether the user is a deployer, and an object with these labels is outside its stacks.
+func (o *objects) isForeign(labels map[string]string) bool {
+	return o.scope != nil && !o.scope.HasStack(labels[stackLabel])
+}
+
+func (o *objects) newContentRow(id string, a swarm.Annotations, created time.Time) contentRow {
+	return contentRow{id, a.Name, a.Labels[stackLabel], millis(created), o.isForeign(a.Labels)}
 }
 
 // tables turns the objects into the page's tables. old holds the IDs of the tasks with an outdated spec.
@@ -110,17 +123,17 @@ func (o *objects) tables(old map[string]bool) snapshot {
 		}),
 		"networks": tableOf(o.networks, func(n *network.Summary) (string, any) {
 			row := networkRow{ID: n.ID, Name: n.Name, Stack: n.Labels[stackLabel], Driver: n.Driver,
-				Ingress: n.Ingress, Internal: n.Internal, Attachable: n.Attachable}
+				Ingress: n.Ingress, Internal: n.Internal, Attachable: n.Attachable, Foreign: o.isForeign(n.Labels)}
 			for _, c := range n.IPAM.Config {
 				row.Subnets = append(row.Subnets, c.Subnet)
 			}
 			return n.ID, row
 		}),
 		"secrets": tableOf(o.secrets, func(s *swarm.Secret) (string, any) {
-			return s.ID, contentRow{s.ID, s.Spec.Name, s.Spec.Labels[stackLabel], millis(s.CreatedAt)}
+			return s.ID, o.newContentRow(s.ID, s.Spec.Annotations, s.CreatedAt)
 		}),
 		"configs": tableOf(o.configs, func(c *swarm.Config) (string, any) {
-			return c.ID, contentRow{c.ID, c.Spec.Name, c.Spec.Labels[stackLabel], millis(c.CreatedAt)}
+			return c.ID, o.newContentRow(c.ID, c.Spec.Annotations, c.CreatedAt)
 		}),
 	}
 }

@@ -156,8 +156,9 @@ func (w *watcher) follow(ctx context.Context, r *reader, past *timeline) error {
 	defer events.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	mayReadEvents := r.rights.Scope == nil
 	events.Go(func() {
-		for ctx.Err() == nil {
+		for mayReadEvents && ctx.Err() == nil {
 			past.follow(ctx, r.manager, w.refresh)
 			sleep(ctx, 5*w.cfg.Interval, nil)
 		}

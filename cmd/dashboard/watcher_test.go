@@ -66,6 +66,42 @@ func TestStreamSendsChanges(t *testing.T) {
 	}
 }
 
+// The page learns which buttons a role gets, and which objects a deployer only borrows.
+func TestRights(t *testing.T) {
+	for role, tt := range map[string]struct {
+		scope   *state.Scope
+		actions string
+	}{
+		ownapi.RoleViewer: {},
+		ownapi.RoleDeployer: {&state.Scope{Stacks: []string{"shop-*"}}, "config.remove network.remove secret.remove " +
+			"service.remove service.restart service.rollback service.run service.scale service.update stack.deploy " +
+			"stack.remove stack.rollback stack.start stack.stop stack.undo-plan"},
+	} {
+		t.Run(role, func(t *testing.T) {
+			m := newManager(t, "one")
+			m.set("/meshswarm/access/self", ownapi.Rights{Name: "ci", Role: role, Scope: tt.scope})
+			own := swarm.Secret{ID: "own"}
+			own.Spec.Labels = map[string]string{stackLabel: "shop-1"}
+			m.set("/secrets", []swarm.Secret{own, {ID: "other"}})
+			first := until(t, start(t, m).stream(), `"live"`)
+			var got rights
+			if err := json.Unmarshal(first["rights"][""], &got); err != nil {
+				t.Fatal(err)
+			}
+			if actions := strings.Join(got.Actions, " "); actions != tt.actions {
+				t.Errorf("the actions are %s", actions)
+			}
+			isForeign := func(id string) bool { return strings.Contains(string(first["secrets"][id]), "Foreign") }
+			if isForeign("own") || isForeign("other") != (tt.scope != nil) {
+				t.Errorf("the secrets are %s", encode(first["secrets"]))
+			}
+		})
+	}
+	if got := allowedActions(ownapi.RoleAdmin); len(got) != len(commandLines)+1 {
+		t.Errorf("an admin gets only %v", got)
+	}
+}
+
 // TestUnchangedStoreIsNotListed counts requests while the reader's clock stands still.
 func TestUnchangedStoreIsNotListed(t *testing.T) {
 	m := newManager(t, "one")
@@ -91,7 +127,7 @@ func TestUnchangedStoreIsNotListed(t *testing.T) {
 func TestAnotherManager(t *testing.T) {
 	one, worker, two := newManager(t, "one"), newManager(t, "worker"), newManager(t, "two")
 	worker.set("/info", struct{}{})
-	two.set("/meshswarm/access/self", rights{Name: "ann", Role: "viewer"})
+	two.set("/meshswarm/access/self", ownapi.Rights{Name: "ann", Role: "viewer"})
 	v := start(t, one, worker, two)
 	stream := v.stream()
 	until(t, stream, `"live"`, `"one"`)

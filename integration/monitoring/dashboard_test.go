@@ -32,9 +32,14 @@ func TestDashboard(t *testing.T) {
 	admin, viewer := filepath.Join(l.Dir, "ann.access"), filepath.Join(l.Dir, "vic.access")
 	l.On(t, 1, "access", "add", "--role", "admin", "--output", admin, "ann")
 	l.On(t, 1, "access", "add", "--role", "viewer", "--output", viewer, "vic")
+	var deployer string // CI leaves its step out
+	if !skiptest.Once() {
+		deployer = filepath.Join(l.Dir, "dan.access")
+		l.On(t, 1, "access", "add", "--stack", "blog-*", "--output", deployer, "dan")
+	}
 	setup, err := json.Marshal(map[string]string{
 		"chromium": chromium, "program": l.Binary, "lab": l.Dir, "admin": admin, "viewer": viewer,
-		"entry": lab.Addr(2) + ":" + lab.HTTPPort,
+		"deployer": deployer, "entry": lab.Addr(2) + ":" + lab.HTTPPort,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -82,7 +82,7 @@ const Locked = () => html`
 
 const Navigation = ({ active }) => html`
   <nav aria-label=${t.frame.navigation}>
-    ${[...sections].filter(([, s]) => !s.under && (!s.admin || swarm.mayChange())).map(([name, { rows }]) => html`
+    ${[...sections].filter(([, s]) => !s.under && (!s.admin || swarm.isAdmin())).map(([name, { rows }]) => html`
       <a href=${to(name)} aria-current=${name === active ? 'page' : undefined}>
         <${Icon} name=${name || 'overview'} />${t.section[name || 'overview']}
         ${rows && html`<span class="count">${count(rows().length)}</span>`}

@@ -97,6 +97,8 @@ export const traffic = derived(['stats', 'services'], () =>
     .map((pair) => ({ ...pair, ID: `${pair.From}>${pair.To}`, Bytes: pair.Sent + pair.Received })));
 
 export const rights = () => store.one('rights') ?? {};
-export const mayChange = () => rights().Role === 'admin';
+export const isAdmin = () => rights().Role === 'admin';
+export const isDeployer = () => Boolean(rights().Scope);
+export const may = (action) => Boolean(rights().Actions?.includes(action));
 export const live = () => store.session === 'open' && store.one('link')?.State === 'live';
 export const manager = () => store.one('link')?.Manager;

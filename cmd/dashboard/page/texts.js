@@ -141,6 +141,7 @@ export const t = {
   },
   deploy: {
     name: 'Name of the stack', nameHint: 'Optional if the file has a name.',
+    ownNames: (names) => `Yours: ${list(names)}`,
     file: 'Compose file', choose: 'Or choose a file',
     variables: 'Variables', prune: 'Remove services, secrets and configs that the file no longer has',
     sealed: 'One NAME=VALUE per line. The file can use only these, not your environment or other local files.',
@@ -164,6 +165,7 @@ export const t = {
   },
   events: {
     note: 'What the managers remember, and the failures of tasks that the swarm still lists.',
+    onlyFailures: 'The failures of your tasks that the swarm still lists.',
     none: 'Nothing has happened yet.',
     action: { create: 'created', update: 'changed', remove: 'removed' }, task: 'task',
     change: { updatestate: 'update' }, more: 'Show older events',
@@ -215,6 +217,15 @@ export const t = {
     'stack.rollback': {
       button: 'Roll back', title: (d) => `Roll ${d.Name} back to deploy ${d.Number}`, plan: 'stack.undo-plan',
       says: () => 'No hooks run, and the data in volumes stays as it is.',
+    },
+    'stack.stop': {
+      button: 'Stop', title: (s) => `Stop the stack ${s.Name}`,
+      says: () => 'All its services and jobs stop, once a deploy in progress has ended. Its volumes, ports, sites ' +
+        'and history stay.',
+    },
+    'stack.start': {
+      button: 'Start', title: (s) => `Start the stack ${s.Name}`,
+      says: () => 'Its services start in the order of depends_on. Jobs that have finished do not run again.',
     },
     'stack.remove': {
       button: 'Remove', title: (s) => `Remove the stack ${s.Name}`,

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/docker/docker/client"
@@ -12,21 +11,11 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// The commands that viewers and deployers may run, among those that count as changing something. The managers decide
-// what a user may do. These lists only let a command fail early, before it has done any work.
-var (
-	viewersCommands   = []string{"exec", "service exec", "stack history"}
-	deployersCommands = append(strings.Split("deploy,run,scale,build,image build,image tag,"+
-		"stack deploy,stack rm,stack rollback,stack start,stack stop,"+
-		"service create,service restart,service rm,service rollback,service run,service scale,service update,"+
-		"network create,network rm,secret create,secret rm,config create,config rm", ","), viewersCommands...)
-)
-
 // checkRole refuses a command that changes something, if the user of an access file may not run it.
 func (p *Program) checkRole(node *client.Client) error {
 	command, address := p.current.command, p.Address()
 	isAccessFile := !strings.Contains(address, "://") || (p.ContextName() != "" && strings.HasPrefix(address, "tcp://"))
-	if !p.current.changes || !isAccessFile || slices.Contains(viewersCommands, command) {
+	if !p.current.changes || !isAccessFile || ownapi.MayRun(ownapi.RoleViewer, command) {
 		return nil
 	}
 	p.current.checkRole.Do(func() {
@@ -48,7 +37,7 @@ func refusalOf(who ownapi.Rights, command string) error {
 	switch {
 	case who.Role == ownapi.RoleViewer:
 		return fmt.Errorf("%s is a viewer, "+advice, who.Name, command)
-	case who.Scope != nil && !slices.Contains(deployersCommands, command):
+	case who.Scope != nil && !ownapi.MayRun(ownapi.RoleDeployer, command):
 		return fmt.Errorf("%s may only deploy and operate %s, "+advice, who.Name, strings.Join(who.Scope.Stacks, ", "),
 			command)
 	}

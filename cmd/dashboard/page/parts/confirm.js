@@ -2,19 +2,19 @@
 import { html, useEffect, useRef, useState } from '../ui.js';
 import { t } from '../texts.js';
 import { act } from '../session.js';
-import { live, mayChange } from '../model.js';
+import { live, may } from '../model.js';
 
 const maxFile = 4 << 20;
 const dangerous = (name) => name.endsWith('.remove');
 // These go on after the command has returned.
-const lasting = (name) => /\.(scale|update|rollback|restart|rebalance|run|rotate|drain)$/.test(name);
+const lasting = (name) => /\.(scale|update|rollback|restart|rebalance|run|rotate|drain|stop|start)$/.test(name);
 let ask = () => {};
 export let announce = () => {};
 
 // name is the action's, and of the object that its texts describe. target is what the server gets, by default the
 // object's ID. value is the first one of the action's field, or the only one if it has none.
 export function Action({ name, of, target = of.ID, value, then }) {
-  if (!mayChange()) return null;
+  if (!may(name) || of.Foreign) return null;
   const texts = t.action[name];
   return html`
     <button class=${dangerous(name) ? 'danger' : ''} disabled=${!live()} title=${texts.title(of)}

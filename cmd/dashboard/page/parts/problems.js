@@ -2,13 +2,13 @@
 import { html, useState } from '../ui.js';
 import { t } from '../texts.js';
 import { to } from '../route.js';
-import { mayChange, problemTone, rights } from '../model.js';
+import { isAdmin, problemTone, rights } from '../model.js';
 import { Badge, Card } from './basics.js';
 
 const few = 6;
 const readsLogs = (command) => /^meshswarm (service|web) logs /.test(command);
 const mayRun = (command) =>
-  (/^meshswarm node logs /.test(command) ? mayChange() : !readsLogs(command) || rights().Logs);
+  (/^meshswarm node logs /.test(command) ? isAdmin() : !readsLogs(command) || rights().Logs);
 
 // On an object's own page, its name is no link.
 export function Problems({ problems, linked }) {

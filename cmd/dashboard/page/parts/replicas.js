@@ -41,7 +41,7 @@ export function Replicas({ service }) {
               <i class=${tone(task)} title="${swarm.taskName(task)}: ${words(task)}" />`)}
             ${places.length > maxDrawn && html`<small>${t.service.morePlaces(places.length - maxDrawn)}</small>`}
           </div>`}
-      ${service.Running < service.Desired && html`<${Why} service=${service} />`}
+      ${service.Running < service.Desired && !swarm.isDeployer() && html`<${Why} service=${service} />`}
     <//>`;
 }
 

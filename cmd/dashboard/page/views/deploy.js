@@ -24,7 +24,7 @@ export function Deploy() {
   const result = useRef();
   useEffect(() => void drafts.set(draftOf, form), [form]);
   useEffect(() => void ((planned || error) && result.current.focus()), [planned, error]);
-  if (!swarm.mayChange()) return html`<${Page} title=${t.frame.nowhere} />`;
+  if (!swarm.may('stack.deploy')) return html`<${Page} title=${t.frame.nowhere} />`;
 
   // Returns what the command has printed and the name of the stack, or nothing if it has failed.
   async function run(Do) {
@@ -69,12 +69,13 @@ export function Deploy() {
     else if (file) change({ file: await file.text() });
   }
   const ready = planned === form;
+  const nameHint = swarm.isDeployer() ? t.deploy.ownNames(swarm.rights().Scope.Stacks) : t.deploy.nameHint;
   return html`
     <${Page} title=${t.stacks.deploy}>
       <div class="halves">
         <${Card}>
           <form onSubmit=${plan}>
-            <label class="field">${t.deploy.name}<input placeholder=${t.deploy.nameHint} ...${bound('name')} /></label>
+            <label class="field">${t.deploy.name}<input placeholder=${nameHint} ...${bound('name')} /></label>
             <label class="field">${t.deploy.file}<textarea rows="16" wrap="off" required ...${bound('file')} /></label>
             <label class="field">${t.deploy.choose}<input type="file" onChange=${choose} /></label>
             <label class="field">

@@ -43,7 +43,7 @@ export function Events() {
     return section ? html`<a href=${to(section, e.id)}>${e.name}</a>` : html`<b>${e.name}</b>`;
   };
   return html`
-    <${Page} title=${t.section.events} note=${t.events.note}>
+    <${Page} title=${t.section.events} note=${swarm.isDeployer() ? t.events.onlyFailures : t.events.note}>
       <${Card}>
         <div class="tools">
           <input type="search" placeholder=${label} aria-label=${label} value=${query}

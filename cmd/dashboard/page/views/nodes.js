@@ -43,7 +43,6 @@ export function Node({ id }) {
 }
 
 function Known({ node: n }) {
-  const numbers = useLookup('node', n.ID);
   const stats = swarm.nodeStats(n.ID);
   return html`
     <${Page} title=${n.Name} note="${nodeRole(n)} · ${n.Addr}" badge=${html`<${NodeBadge} node=${n} />`}
@@ -74,10 +73,18 @@ function Known({ node: n }) {
           ]} />
         <//>
       </div>
-      <${History} answer=${numbers} />
-      <${Card} title=${t.section.tasks}><${TaskTable} tasks=${swarm.tasksOn(n.ID)} usage=${numbers.Value?.Tasks} /><//>
+      <${swarm.isDeployer() ? Tasks : HistoryAndTasks} node=${n} />
       <${NodeVolumes} id=${n.ID} />
     <//>`;
+}
+
+const Tasks = ({ node, usage }) => html`
+  <${Card} title=${t.section.tasks}><${TaskTable} tasks=${swarm.tasksOn(node.ID)} usage=${usage} /><//>`;
+
+// A node's history includes the tasks of all stacks, so deployers do not get it.
+function HistoryAndTasks({ node }) {
+  const numbers = useLookup('node', node.ID);
+  return html`<${History} answer=${numbers} /><${Tasks} node=${node} usage=${numbers.Value?.Tasks} />`;
 }
 
 function Actions({ node: n }) {

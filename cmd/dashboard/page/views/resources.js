@@ -24,7 +24,8 @@ const usersColumn = {
 };
 
 function List({ section, rows, columns, buttons, note, errors, empty }) {
-  const all = swarm.mayChange() ? [...columns, { title: t.column.actions, show: buttons, width: 16 }] : columns;
+  const hasButtons = swarm.may(`${section.slice(0, -1)}.remove`);
+  const all = hasButtons ? [...columns, { title: t.column.actions, show: buttons, width: 16 }] : columns;
   return html`
     <${Page} title=${t.section[section]} note=${note}>
       <${Card}>

@@ -17,7 +17,8 @@ import { prepareDeploy } from './deploy.js';
 
 const tone = (stack) => swarm.worst(stack.Services.map(swarm.serviceTone));
 const total = (stack, value) => swarm.sum(stack.Services, value);
-const stopped = (stack) => stack.Services.every((s) => s.StackState === 'stopped');
+const isStopped = (s) => s.StackState === 'stopped';
+const stopped = (stack) => stack.Services.every(isStopped);
 const running = (stack) => (stopped(stack) ? t.service.stack.stopped
   : t.service.running(total(stack, (s) => s.Running), total(stack, (s) => s.Desired)));
 const usage = (stack) => swarm.statsAnswer().Value && {
@@ -25,7 +26,7 @@ const usage = (stack) => swarm.statsAnswer().Value && {
   Memory: total(stack, (s) => swarm.serviceStats(s.ID)?.Memory),
 };
 
-export const DeployLink = ({ stack = '' }) => swarm.mayChange() && html`
+export const DeployLink = ({ stack = '' }) => swarm.may('stack.deploy') && html`
   <a class="button" href=${to('deploy')} onClick=${() => prepareDeploy(stack)}>
     ${stack ? t.stacks.again : t.stacks.deploy}
   </a>`;
@@ -62,6 +63,8 @@ export function Stack({ id, tab }) {
     <${Page} title=${id} above=${html`<a href=${to('stacks')}>${t.section.stacks}</a>`}
       badge=${html`<${Badge} tone=${tone(stack)}>${running(stack)} ${!stopped(stack) && t.tone[tone(stack)]}<//>`}
       actions=${html`<${DeployLink} stack=${id} />
+        ${!stopped(stack) && html`<${Action} name="stack.stop" of=${stack} />`}
+        ${stack.Services.some(isStopped) && html`<${Action} name="stack.start" of=${stack} />`}
         <${Action} name="stack.remove" of=${stack} then=${() => go('stacks')} />`}>
       <${Problems} problems=${swarm.problems().filter((p) => own.has(p.ID))} linked />
       <${Tabs} label=${t.stacks.tabs} path=${['stacks', id]} names=${tabs.map(([name]) => name)} active=${active} />

@@ -1,9 +1,10 @@
-// The steps of TestDashboard. The argument is JSON with the paths of chromium, program, lab, admin and viewer,
-// and with entry, the address of a node's HTTP port.
+// The steps of TestDashboard. The argument is JSON with the paths of chromium, program, lab, admin, viewer and
+// deployer, and with entry, the address of a node's HTTP port.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
+import { useAsDeployer } from './deployer.js';
 import { inspect, open, startBrowser, startDashboard } from './harness.js';
 import { checkRenderer } from './renderer.js';
 import { useSearch } from './search.js';
@@ -282,6 +283,18 @@ const steps = {
     await page.close();
     page = own;
     assert.equal(await viewers.stop(), 0);
+  },
+
+  async 'a deployer operates its stack, and gets no other button'() {
+    if (!setup.deployer) return;
+    await run('image', 'share', image);
+    const deployers = startDashboard(setup.program, setup.deployer);
+    const own = page;
+    page = await open(browser, await deployers.link());
+    await useAsDeployer(page, image, (name) => inspect(page, name));
+    await page.close();
+    page = own;
+    assert.equal(await deployers.stop(), 0);
   },
 
   async 'lose the manager, and go on at another'() {
