@@ -24,6 +24,8 @@ type contents struct {
 	Sizes map[string]int64 `json:"Sizes,omitempty"`
 	// Refusal is why the source can only send the whole archive.
 	Refusal string `json:"Refusal,omitempty"`
+	// Incomplete is set, with Refusal, if the whole archive would lack layers, too.
+	Incomplete bool `json:"Incomplete,omitempty"`
 }
 
 // layer is a layer of an image, in the form in which the image's ID covers it.
@@ -74,6 +76,9 @@ func outlineOf(id string, c contents) (*outline, error) {
 	}
 	w.follow(id, "", 0)
 	if _, ok := w.own(); !ok {
+		if w.hasManifest && !w.hasUnread {
+			return nil, errIncomplete
+		}
 		return nil, fmt.Errorf("its list of layers does not describe the image %s", id)
 	}
 	var size int64
@@ -92,12 +97,18 @@ type outliner struct {
 	given map[string][]byte
 	sizes map[string]int64
 	count int // of the layers of all variants
+	// hasManifest is set if the ID is the hash of a manifest or an index, which names each file of the image exactly.
+	hasManifest bool
+	// hasUnread is set if the source has a document that it has not given, because all of them were too large.
+	hasUnread bool
 }
 
 // read parses the document with a digest, and adds it to the outline.
 func (w *outliner) read(digest string) (d document, ok bool) {
 	data := w.given[digest]
 	if json.Unmarshal(data, &d) != nil {
+		_, sourceHasIt := w.sizes[digest]
+		w.hasUnread = w.hasUnread || sourceHasIt
 		return d, false
 	}
 	w.documents[digest] = data
@@ -109,6 +120,9 @@ func (w *outliner) follow(digest, architecture string, depth int) {
 		return
 	}
 	d, ok := w.read(digest)
+	if depth == 0 {
+		w.hasManifest = ok && d.RootFS == nil
+	}
 	switch {
 	case !ok:
 	case d.RootFS != nil && depth == 0:

@@ -228,8 +228,9 @@ func (x *Exchange) holderAt(addr netip.Addr) holder {
 	return holder{addr: addr, name: cmp.Or(p.Hostname, addr.String())}
 }
 
-// sources returns the nodes that have an image: managers, or some workers if no manager has it.
-func (x *Exchange) sources(ctx context.Context, id string) []holder {
+// sources returns the nodes that have an image: managers, or some workers if no manager has it. If no node has all of
+// it, it returns those that have a part, so that the copy fails with that cause.
+func (x *Exchange) sources(ctx context.Context, id string) (incomplete []holder) {
 	var managers, others []netip.Addr
 	for _, p := range x.cfg.Peers() {
 		if p.Manager {
@@ -240,26 +241,34 @@ func (x *Exchange) sources(ctx context.Context, id string) []holder {
 	}
 	for _, group := range [][]netip.Addr{managers, others} {
 		rand.Shuffle(len(group), func(i, j int) { group[i], group[j] = group[j], group[i] })
-		if found := x.holders(ctx, group[:min(len(group), max(maxWorkers, len(managers)))], id); len(found) > 0 {
-			return found
+		whole, partial := x.askHolders(ctx, group[:min(len(group), max(maxWorkers, len(managers)))], id)
+		if len(whole) > 0 {
+			return whole
 		}
+		incomplete = append(incomplete, partial...)
 	}
-	return nil
+	return incomplete
 }
 
 // holders returns those of the nodes that have an image, beginning with the ones that serve single layers.
 func (x *Exchange) holders(ctx context.Context, nodes []netip.Addr, id string) []holder {
+	whole, _ := x.askHolders(ctx, nodes, id)
+	return whole
+}
+
+// askHolders is holders, and also returns the nodes that have only a part of the image.
+func (x *Exchange) askHolders(ctx context.Context, nodes []netip.Addr, id string) (whole, incomplete []holder) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	answers := make([]http.Header, len(nodes)) // nil if the node lacks the image
+	answers := make([]*http.Response, len(nodes)) // nil if the node lacks the image
 	each(len(nodes), func(i int) {
 		resp, err := x.request(ctx, http.MethodHead, nodes[i], pathImages+id)
 		if err != nil {
 			return
 		}
 		resp.Body.Close()
-		if resp.StatusCode == http.StatusOK {
-			answers[i] = resp.Header
+		if resp.StatusCode == http.StatusOK || resp.StatusCode == statusIncomplete {
+			answers[i] = resp
 		}
 	})
 	var newer, older []holder
@@ -268,15 +277,19 @@ func (x *Exchange) holders(ctx context.Context, nodes []netip.Addr, id string) [
 			continue
 		}
 		h := x.holderAt(a)
-		h.archivesOnly = answers[i].Get(headerLayers) == ""
-		h.diffIDs = strings.Fields(answers[i].Get(headerDiffIDs))
-		if h.archivesOnly {
+		h.archivesOnly = answers[i].Header.Get(headerLayers) == ""
+		h.diffIDs = strings.Fields(answers[i].Header.Get(headerDiffIDs))
+		h.incomplete = answers[i].StatusCode == statusIncomplete
+		switch {
+		case h.incomplete:
+			incomplete = append(incomplete, h)
+		case h.archivesOnly:
 			older = append(older, h)
-		} else {
+		default:
 			newer = append(newer, h)
 		}
 	}
-	return append(newer, older...)
+	return append(newer, older...), incomplete
 }
 
 // each calls do n times, several at a time, and waits for all calls.

@@ -47,6 +47,7 @@
 //	contents.go      the verified list of an image's layers; receive_layers.go: downloading the missing ones
 //	staging.go       layers on the disk; claims.go: who works on which; assemble.go: the archive for the engine
 //	own_layers.go    the layers that the engine has; opened.go: reading them
+//	incomplete.go    images that the engine can run, but cannot save whole
 //	push.go          reading only the upper layers from Docker; loopback_registry.go: what receives them
 //	serve.go         answering other nodes; serve_layers.go: with single layers
 //	prefetch.go      copying an update's image to all of its nodes at once

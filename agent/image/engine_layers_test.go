@@ -61,7 +61,17 @@ func layered(layers ...string) (id string, data []byte) {
 }
 
 // layeredOCI is like layered for containerd's store, which keeps layers compressed.
-func layeredOCI(layers ...string) (id string, data []byte) {
+func layeredOCI(layers ...string) (id string, data []byte) { return compressedOCI(gzipped, layers...) }
+
+func gzipped(layer string) string {
+	var b strings.Builder
+	w := gzip.NewWriter(&b)
+	_, _ = io.WriteString(w, layer)
+	_ = w.Close()
+	return b.String()
+}
+
+func compressedOCI(compress func(string) string, layers ...string) (id string, data []byte) {
 	files := map[string]string{}
 	blob := func(text string) descriptor {
 		d := descriptor{Digest: digestOf([]byte(text)), Size: int64(len(text))}
@@ -70,11 +80,7 @@ func layeredOCI(layers ...string) (id string, data []byte) {
 	}
 	var blobs []descriptor
 	for _, l := range layers {
-		var b strings.Builder
-		w := gzip.NewWriter(&b)
-		_, _ = io.WriteString(w, l)
-		_ = w.Close()
-		blobs = append(blobs, blob(b.String()))
+		blobs = append(blobs, blob(compress(l)))
 	}
 	m := blob(encoded(map[string]any{"config": blob(configOf(layers)), "layers": blobs}))
 	files[fileIndex] = encoded(map[string]any{"manifests": []descriptor{m}})

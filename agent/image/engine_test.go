@@ -149,6 +149,8 @@ type fakeEngine struct {
 	diffIDs map[string][]string
 	// digests are those in registries, by ID.
 	digests map[string][]string
+	// manifests are reported for each image, as by Docker 28 with containerd's store.
+	manifests []dockerimage.ManifestSummary
 	// size is the reported size of each image; zero: the length of its archive.
 	size  int64
 	saves int
@@ -214,7 +216,7 @@ func (e *fakeEngine) ImageInspect(
 		Architecture: "amd64",
 		Os:           "linux",
 	}
-	r.RootFS.Layers = e.diffIDs[id]
+	r.RootFS.Layers, r.Manifests = e.diffIDs[id], e.manifests
 	for t, of := range e.tags {
 		if of == id {
 			r.RepoTags = append(r.RepoTags, t)

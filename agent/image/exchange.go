@@ -74,11 +74,12 @@ type Exchange struct {
 	uploads   chan struct{} // slots for copies to other nodes
 	keeping   chan struct{} // the slot for a second copy
 
-	copying   claims // the images that are being copied to this node, by ID
-	staging   staging
-	saved     savedImages
-	inspected inspections
-	pusher    *pusher // nil unless the engine may be Docker
+	copying    claims // the images that are being copied to this node, by ID
+	staging    staging
+	saved      savedImages
+	inspected  inspections
+	incomplete incompleteImages
+	pusher     *pusher // nil unless the engine may be Docker
 
 	mu sync.Mutex
 	// recipients are the nodes that have recently got an image from here, by the image's ID.

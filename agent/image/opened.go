@@ -229,6 +229,9 @@ func (x *Exchange) saveToFile(ctx context.Context, found Image) (_ *savedImage, 
 		return nil, fmt.Errorf("save the image: %w", err)
 	}
 	s.outline, err = outlineOf(found.ID, c)
+	if errors.Is(err, errIncomplete) {
+		x.incomplete.add(found.ID)
+	}
 	return s, err
 }
 

@@ -1,7 +1,9 @@
 package image
 
 import (
+	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -10,10 +12,17 @@ import (
 	dockerimage "github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/api/types/system"
 	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zstd"
 )
 
-// saveCost is roughly how many times faster an engine saves an image than the network transfers it.
-const saveCost = 20
+const (
+	// saveCost is roughly how many times faster an engine saves an image than the network transfers it.
+	saveCost = 20
+	// maxDonors is how many of the engine's own images one copy reads.
+	maxDonors = 3
+	// maxLayerWindow bounds the memory for decompressing an own layer. A layer that needs more is downloaded.
+	maxLayerWindow = 32 << 20
+)
 
 // lister is an engine that can say which layers it has (client.Client). Any other gets all layers of an image.
 type lister interface {
@@ -111,49 +120,75 @@ func (have inventory) bestDonor(parts []part) (best ownImage, most int64) {
 }
 
 // stageOwn stages layers from the engine's own images, so that they need not be downloaded. The archive needs such a
-// layer although the engine has it if the layers below it differ, and always with containerd's store. It does nothing
-// if saving the donor image would be slower than the network.
+// layer although the engine has it if the layers below it differ, and always with containerd's store. It skips a donor
+// image if saving that would be slower than the network. A failure affects only its own donor or layer.
 func (x *Exchange) stageOwn(ctx context.Context, have inventory, layers []layer, report func(string)) error {
-	parts := x.missingParts(layers)
-	donor, size := have.bestDonor(parts)
-	slowerThanNetwork := x.cfg.Layers == nil && size*saveCost < donor.Size
-	if size == 0 || slowerThanNetwork {
-		return nil
+	var errs []error
+	for range maxDonors {
+		parts := x.missingParts(layers)
+		donor, size := have.bestDonor(parts)
+		slowerThanNetwork := x.cfg.Layers == nil && size*saveCost < donor.Size
+		if size == 0 || slowerThanNetwork || ctx.Err() != nil {
+			break
+		}
+		report("reading the layers that this node has")
+		errs = append(errs, x.stageFromDonor(ctx, donor, parts))
+		isDonor := func(own ownImage) bool { return own.ID == donor.ID }
+		have.images = slices.DeleteFunc(slices.Clone(have.images), isDonor)
 	}
-	report("reading the layers that this node has")
+	return errors.Join(errs...)
+}
+
+// stageFromDonor stages those parts that one image of this node has.
+func (x *Exchange) stageFromDonor(ctx context.Context, donor ownImage, parts []part) error {
 	image, err := x.open(ctx, donor.Image, 0)
 	if err != nil {
-		return err
+		return fmt.Errorf("image %s: %w", donor.ID, err)
 	}
 	defer image.close()
 	own := image.layers()
+	var errs []error
 	for _, p := range parts {
 		i := slices.IndexFunc(own, func(l layer) bool {
 			return l.digest == p.digest || l.diffID == p.digest // the second one has to be decompressed
 		})
-		if i < 0 {
+		if i < 0 || ctx.Err() != nil {
 			continue
 		}
 		if err := x.stageFrom(ctx, image, own[i], p.layer); err != nil {
 			x.staging.remove(p.layer)
-			return err
+			errs = append(errs, fmt.Errorf("layer %s: %w", p.digest, err))
 		}
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
-// stageFrom stages a layer from an image of this node, which has it in the same form or compressed with gzip.
-func (x *Exchange) stageFrom(ctx context.Context, image *opened, own, wanted layer) (err error) {
+// zstdMagic begins a stream of zstd.
+const zstdMagic = "\x28\xb5\x2f\xfd"
+
+// stageFrom stages a layer from an image of this node, which has it in the same form, or compressed with gzip or zstd.
+func (x *Exchange) stageFrom(ctx context.Context, image *opened, own, wanted layer) error {
 	r, w := io.Pipe()
 	var writing sync.WaitGroup
 	writing.Go(func() { w.CloseWithError(image.write(ctx, w, own, 0)) })
 	defer writing.Wait()
 	defer r.Close()
-	var content io.Reader = r
-	if own.digest != wanted.digest {
-		if content, err = gzip.NewReader(r); err != nil {
+	if own.digest == wanted.digest {
+		return x.staging.complete(wanted, 0, r)
+	}
+	compressed := bufio.NewReaderSize(r, copyBuffer)
+	if magic, _ := compressed.Peek(len(zstdMagic)); string(magic) == zstdMagic { // an error comes again below
+		content, err := zstd.NewReader(compressed, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
+			zstd.WithDecoderMaxWindow(maxLayerWindow))
+		if err != nil {
 			return err
 		}
+		defer content.Close()
+		return x.staging.complete(wanted, 0, content)
+	}
+	content, err := gzip.NewReader(compressed)
+	if err != nil {
+		return err
 	}
 	return x.staging.complete(wanted, 0, content)
 }

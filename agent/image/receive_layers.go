@@ -88,6 +88,9 @@ func (x *Exchange) askOutline(
 	if err != nil {
 		return nil, err
 	}
+	if c.Incomplete {
+		return nil, errIncomplete
+	}
 	if c.Refusal != "" {
 		return nil, &refusalError{c.Refusal}
 	}

@@ -46,7 +46,8 @@ type manifest struct {
 // repack copies an archive of "docker save", and lets only one image through: the one with this ID, without names.
 // Otherwise a node could load images of its choice, under names of its choice, into the engines of others. The engine
 // verifies the layers: their hashes are in the configuration, whose hash is the ID, or follows from it. repack returns
-// the hash of the configuration, or "" if the archive has no complete image for any platform.
+// the hash of the configuration, or "" if the archive has too many documents to find it. The error is errIncomplete if
+// the archive has no complete image for any platform.
 func repack(w io.Writer, r io.Reader, id string) (config string, err error) {
 	p := packer{
 		out:       tar.NewWriter(w),
@@ -87,6 +88,8 @@ type packer struct {
 	documents map[string][]byte // metadata files, which are written last, with changes
 	blobs     map[string][]byte // possible manifests, by hash
 	blobsSize int
+	// skippedBlobs is set if blobs had no room for one.
+	skippedBlobs bool
 }
 
 func (p *packer) entry(h *tar.Header, r io.Reader) error {
@@ -127,12 +130,21 @@ func (p *packer) entry(h *tar.Header, r io.Reader) error {
 	}
 	sum := sha256.Sum256(data)
 	p.sums[name] = "sha256:" + hex.EncodeToString(sum[:])
-	if bytes.HasPrefix(data, []byte("{")) && p.blobsSize+len(data) <= maxDocument {
-		p.blobsSize += len(data)
-		p.blobs[p.sums[name]] = data
+	if bytes.HasPrefix(data, []byte("{")) {
+		p.remember(p.sums[name], data)
 	}
 	_, err = p.out.Write(data)
 	return err
+}
+
+// remember keeps a possible manifest, if there is room.
+func (p *packer) remember(digest string, data []byte) {
+	if p.blobsSize+len(data) > maxDocument {
+		p.skippedBlobs = true
+		return
+	}
+	p.blobsSize += len(data)
+	p.blobs[digest] = data
 }
 
 // addName records a file. It returns false if the file would replace another, or is behind a link: then the engine
@@ -172,12 +184,13 @@ func (p *packer) writeManifest() (config string, err error) {
 		return p.id, p.writeDocument(fileManifest, images)
 	}
 	// The source's engine has containerd's store. For other engines, manifest.json is derived from the image's ID.
-	if err := p.writeIndex(); err != nil {
-		return "", err
-	}
 	one, ok := p.resolve(p.id, 0)
-	if !ok {
-		return "", nil
+	lacksFiles := !ok && p.blobs[p.id] != nil && !p.skippedBlobs
+	if lacksFiles { // before the index, with which containerd's store would keep what there is
+		return "", errIncomplete
+	}
+	if err := p.writeIndex(); err != nil || !ok {
+		return "", err
 	}
 	return p.sums[one.Config], p.writeDocument(fileManifest, []manifest{one})
 }

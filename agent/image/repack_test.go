@@ -44,12 +44,12 @@ func TestRepack(t *testing.T) {
 
 // An engine with containerd's store saves an index, whose names are dropped, too.
 func TestRepackIndex(t *testing.T) {
-	body := `{"config":{}}`
+	body := fmt.Sprintf(`{"config":{"digest":"sha256:%s"}}`, hashOf("{}"))
 	id := "sha256:" + hashOf(body)
 	in := archive(
 		t,
 		file{name: "blobs/sha256/" + hashOf(body), data: body},
-		file{name: "blobs/sha256/c", data: "{}"},
+		file{name: "blobs/sha256/" + hashOf("{}"), data: "{}"},
 		file{
 			name: fileLayout,
 			data: "{}",

@@ -21,6 +21,8 @@ const (
 	pathFind   = "/v1/find"
 	pathImages = "/v1/images/"
 	headerSize = "Image-Size"
+	// statusIncomplete answers for an image that the engine cannot save whole. No version counts that node as a holder.
+	statusIncomplete = http.StatusConflict
 
 	// writeTimeout is how long the other node may accept no data.
 	writeTimeout = time.Minute
@@ -117,6 +119,10 @@ func (x *Exchange) admit(w http.ResponseWriter, from Peer, id string) bool {
 func (x *Exchange) serveImage(w http.ResponseWriter, r *http.Request) {
 	from, found, ok := x.requested(w, r, http.StatusNotFound)
 	if !ok {
+		return
+	}
+	if x.isIncomplete(r.Context(), found.ID) {
+		http.Error(w, errIncomplete.Error(), statusIncomplete)
 		return
 	}
 	if r.Method == http.MethodHead {

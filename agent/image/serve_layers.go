@@ -3,6 +3,7 @@ package image
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -74,7 +75,7 @@ func (x *Exchange) serveContents(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	var answer contents
 	if image, err := x.open(ctx, found, omittedIn(r)); err != nil {
-		answer.Refusal = err.Error()
+		answer.Refusal, answer.Incomplete = err.Error(), errors.Is(err, errIncomplete)
 	} else {
 		answer = image.contents()
 		image.close()

@@ -55,10 +55,15 @@ type holder struct {
 	archivesOnly bool
 	// diffIDs are the image's layers, if the node has offered to omit the lowest. They are not verified.
 	diffIDs []string
+	// incomplete: the node can run the image, but cannot send it.
+	incomplete bool
 }
 
 // copyFrom copies an image from one node, and returns its ID in this node's engine.
 func (x *Exchange) copyFrom(ctx context.Context, from holder, id string, report func(string)) (own string, err error) {
+	if from.incomplete {
+		return "", fmt.Errorf("copy from %s: %w", from.name, errIncomplete)
+	}
 	whole := x.cfg.Dir == "" || from.archivesOnly
 	if !whole {
 		own, err = x.copyLayers(ctx, from, id, report)
@@ -115,6 +120,8 @@ func (x *Exchange) download(
 		return busy
 	case http.StatusNotFound:
 		return errNoRoute
+	case statusIncomplete:
+		return errIncomplete
 	default:
 		return fmt.Errorf("it answers %s", resp.Status)
 	}
