@@ -35,7 +35,7 @@ func Step(history []*state.Deploy, sw *Swarm) Result {
 	case history[i] != newest:
 		return giveWay(history, sw)
 	case r.Phase == state.PhaseQueued && sw.hookRuns():
-		r.wait(runningHook)
+		r.waitForHooks()
 	case r.Phase == state.PhaseQueued:
 		r.begin()
 	case r.Phase == state.PhaseRunning:
@@ -48,7 +48,21 @@ func Step(history []*state.Deploy, sw *Swarm) Result {
 	return r.result()
 }
 
-const runningHook = "the pre_start hook of an earlier deploy to end"
+// waitForHooks records that the deploy waits for the hooks of an earlier one, and says how to stop each, in case it
+// hangs.
+func (r *run) waitForHooks() {
+	r.wait("the pre_start hook of an earlier deploy to end")
+	for _, s := range r.sw.sorted() {
+		const ifItHangs = "note: if the hook of service %s hangs, "
+		switch {
+		case !s.HookRuns():
+		case s.PreviousSpec == nil: // removing a stack's last service also ends its deploys
+			r.note(ifItHangs+"stop it with `meshswarm service rm %[1]s`, and deploy again", s.Spec.Name)
+		default:
+			r.note(ifItHangs+"`meshswarm service rollback %[1]s` stops it, and this deploy goes on", s.Spec.Name)
+		}
+	}
+}
 
 // NeedsStep reports whether Step could have something to do for a stack, now or later.
 func NeedsStep(history []*state.Deploy, now time.Time) (unfinished, watched bool) {
@@ -66,7 +80,7 @@ func giveWay(history []*state.Deploy, sw *Swarm) (all Result) {
 		}
 		r := newRun(d, history, sw)
 		if r.Phase != state.PhaseQueued && sw.hookRuns() {
-			heir.wait(runningHook)
+			heir.waitForHooks()
 			continue
 		}
 		heir.inherit(r)
