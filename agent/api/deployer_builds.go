@@ -17,6 +17,7 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/internal/checkout"
@@ -52,6 +53,9 @@ func (s *Server) buildForDeployer(
 	defer builder.close()
 	s.makeRoom(ctx)
 	query.Set("stack", stack)
+	if cache := cacheOf(callerOf(r), stack); cache != stack {
+		query.Set("cache", cache)
+	}
 	out := r.Clone(ctx)
 	out.URL.RawQuery = query.Encode()
 	out.Form, out.PostForm = nil, nil
@@ -61,6 +65,22 @@ func (s *Server) buildForDeployer(
 		"X-Registry-Config": {r.Header.Get("X-Registry-Config")},
 	}
 	return builder.proxy(ctx, w, out, vars)
+}
+
+// cacheOf names the cache of a deployer's build. The stacks that a user has by the same pattern share one, so that a
+// new preview starts with a cache. A stack that the user has by name keeps its own, out of the previews' reach.
+func cacheOf(who access.Rights, stack string) string {
+	if slices.Contains(who.Scope.Stacks, stack) {
+		return stack
+	}
+	var closest string
+	for _, pattern := range who.Scope.Stacks {
+		prefix, isPattern := strings.CutSuffix(pattern, "*")
+		if isPattern && strings.HasPrefix(stack, prefix) && len(pattern) > len(closest) {
+			closest = pattern
+		}
+	}
+	return who.Name + " " + closest // no stack has such a name
 }
 
 func (s *Server) openEngine(addr string, err error) (*engine, error) {

@@ -28,3 +28,15 @@ func TestDeployerNeedsLevel(t *testing.T) {
 	ci.want(t, "GET /_ping?new=1", 403, "the parameter new is for admins")
 	ci.want(t, "GET /containers/json", 403, "ci may only deploy and operate shop, and this is for admins")
 }
+
+func TestCacheOfDeployer(t *testing.T) {
+	who := deployerOf("pre*", "preview-*", "preview-main", "shop")
+	for stack, want := range map[string]string{
+		"preview-1": "ci preview-*", "preview-2": "ci preview-*", "press": "ci pre*", "preview-main": "preview-main",
+		"shop": "shop",
+	} {
+		if got := cacheOf(who, stack); got != want {
+			t.Errorf("%s has the cache %q", stack, got)
+		}
+	}
+}

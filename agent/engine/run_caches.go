@@ -33,8 +33,8 @@ const (
 // cache returns the directory of a cache mount, and makes it if it is new.
 func (s *step) cache(ctx context.Context, m build.Mount) (string, error) {
 	key := digest.FromString(fmt.Sprintf("%q %d:%d %o %s", m.ID, m.UID, m.GID, m.Mode, s.r.runtimes.ids.Key()))
-	if s.Stack != "" { // no key without a stack can collide: its text begins with a quotation mark
-		key = digest.FromString(fmt.Sprintf("stack %q %s", s.Stack, key))
+	if s.Cache != "" { // no key without a stack can collide: its text begins with a quotation mark
+		key = digest.FromString(fmt.Sprintf("stack %q %s", s.Cache, key))
 	}
 	dir := s.r.runtimes.dir.path(cachesDir, key.Encoded()[:32])
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {

@@ -51,6 +51,8 @@ type request struct {
 	logins map[string]registry.AuthConfig
 	// stack is set for a deployer's build.
 	stack string
+	// cache names the cache of a deployer's build. By default that is its stack's own.
+	cache string
 	// classic: the client expects the last lines of Docker's first builder. quiet: only the image's ID.
 	classic, quiet bool
 	noCache, pull  bool
@@ -68,7 +70,7 @@ type request struct {
 // checkOptions refuses the options of a request that ask for something, and are not honoured.
 func checkOptions(form url.Values) error {
 	const honoured = "t dockerfile target buildargs labels nocache pull platform networkmode extrahosts shmsize " +
-		"ulimits memory cachefrom stack q version buildid rm forcerm" // no container is ever left
+		"ulimits memory cachefrom stack cache q version buildid rm forcerm" // no container is ever left
 	for _, key := range slices.Sorted(maps.Keys(form)) {
 		switch value := form.Get(key); {
 		case slices.Contains(strings.Fields(honoured), key), key == "memswap" && value == "-1":
@@ -104,6 +106,9 @@ func parseRequest(r *http.Request) (*request, error) {
 		classic: r.Form.Get("version") != "2", quiet: httputils.BoolValue(r, "q"),
 		noCache: httputils.BoolValue(r, "nocache"), pull: httputils.BoolValue(r, "pull"),
 		name: r.Form.Get("dockerfile"), secrets: map[string][]byte{}, stack: r.Form.Get("stack"),
+	}
+	if req.stack != "" {
+		req.cache = cmp.Or(r.Form.Get("cache"), req.stack)
 	}
 	var args map[string]*string // nil: the client has no value for it
 	var cacheFrom []string

@@ -31,8 +31,8 @@ type Run struct {
 	Args, Env []string
 	User, Dir string
 	Mounts    []Mount
-	// Stack is set for a deployer's build. Its cache mounts are those of that stack alone.
-	Stack string
+	// Cache is set for a deployer's build, which shares its cache mounts only with builds that have the same.
+	Cache string
 	Limits
 	// Output gets both streams of the command. It may be written to concurrently.
 	Output io.Writer

@@ -13,7 +13,7 @@ import (
 )
 
 // A build with the option "stack" is a deployer's. It differs from other builds in three ways: its tags are in the
-// stack (checkTags), its cache is the stack's own (stepKey, Run.Stack), and it finds only some images (stackBase).
+// stack (checkTags), its cache is separate (stepKey, Run.Cache), and it finds only some images (stackBase).
 // Every image that a Dockerfile can name, by FROM, --from, ONBUILD or a named context, comes through job.base.
 
 // checkTags refuses a stack's build that would give an image a name outside of the stack, or none.
@@ -32,12 +32,12 @@ func (r *request) checkTags() error {
 	return nil
 }
 
-// stepKey returns the key of a step. A stack shares no steps with other builds: a step may have read a secret.
+// stepKey returns the key of a step. A deployer's cache shares no steps with others: a step may have read a secret.
 func (j *job) stepKey(parent images.Image, what []any) string {
 	if j.stack == "" {
 		return keyOf(slices.Concat(parent.Layers), what)
 	}
-	return keyOf("stack", j.stack, slices.Concat(parent.Layers), what)
+	return keyOf("stack", j.cache, slices.Concat(parent.Layers), what)
 }
 
 // stackBase returns the image that a name means in a stack's build: the stack's own, one that an admin has shared, or
@@ -59,7 +59,7 @@ func (j *job) stackBase(ctx context.Context, name string, ref reference.Referenc
 	if stackimage.IsReserved(name) {
 		return images.Image{}, fmt.Errorf("stack %s has no image %s on this node", j.stack, name)
 	}
-	key := keyOf("base", j.stack, reference.TagNameOnly(named).String())
+	key := keyOf("base", j.cache, reference.TagNameOnly(named).String())
 	if image, found := j.cfg.Images.Cached(key); found && !j.pull {
 		return image, nil
 	}

@@ -118,11 +118,14 @@ func TestStackHasItsOwnCache(t *testing.T) {
 	n := newNode(t)
 	const file = "Dockerfile=FROM scratch\nRUN --mount=type=cache,target=/c write a"
 	for i, c := range []struct {
-		query, stack string
+		query, cache string
 		runs         int
-	}{{"q=0", "", 1}, {forShop, "shop", 1}, {forShopEU, "shop_eu", 1}, {forShop, "", 0}, {"q=0", "", 0}} {
+	}{
+		{"q=0", "", 1}, {forShop, "shop", 1}, {forShopEU, "shop_eu", 1}, {forShop, "", 0}, {"q=0", "", 0},
+		{forShop + "&cache=ci", "ci", 1}, {forShopEU + "&cache=ci", "", 0}, {forShopEU + "&cache=other", "other", 1},
+	} {
 		n.must(c.query, file)
-		if len(n.runs) != c.runs || (c.runs > 0 && n.runs[0].Stack != c.stack) {
+		if len(n.runs) != c.runs || (c.runs > 0 && n.runs[0].Cache != c.cache) {
 			t.Errorf("build %d has run %+v", i, n.runs)
 		}
 		n.ran()

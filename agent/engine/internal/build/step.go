@@ -228,7 +228,7 @@ func (in *inputs) run(ctx context.Context, parent digest.Digest, r *dockerfile.R
 	log := newCommandLog(in.secrets, in.out.print)
 	run := Run{
 		Image: parent, Args: r.Args, Env: slices.Concat(r.Env, r.Proxies), User: r.User, Dir: r.Dir, Limits: in.limits,
-		Stack: in.stack, Output: log,
+		Cache: in.cache, Output: log,
 	}
 	run.NoNetwork = run.NoNetwork || r.NoNetwork
 	if r.Script != "" {
