@@ -131,6 +131,7 @@ POST /meshswarm/volumes/<volume>/failover  POST /meshswarm/volumes/<volume>/rest
 POST /meshswarm/volumes/<volume>/snapshots  DELETE /meshswarm/volumes/<volume>/snapshots
 POST /meshswarm/backups  DELETE /meshswarm/backups
 POST /meshswarm/secrets/<secret>/rotate  POST /meshswarm/configs/<config>/rotate
+POST /meshswarm/networks/<network>/share  POST /meshswarm/secrets/<secret>/share  POST /meshswarm/configs/<config>/share
 GET /meshswarm/webhooks  POST /meshswarm/webhooks/create  POST /meshswarm/webhooks/ops/test
 DELETE /meshswarm/webhooks/ops  GET /meshswarm/access  POST /meshswarm/access/create  DELETE /meshswarm/access/ci
 PUT /meshswarm/tasks/<task>/engine/containers/task/archive  GET /meshswarm/tasks/<task>/engine/containers/task/archive

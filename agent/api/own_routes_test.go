@@ -121,6 +121,10 @@ func TestOwnClientRequests(t *testing.T) {
 		"GET /access":                       func() { c.Users(ctx) },
 		"DELETE /access/ada":                func() { c.RemoveUser(ctx, "ada") },
 
+		`POST /networks/n/share {"Stacks":["a"]}`: func() { c.Share(ctx, state.KindNetwork, "n", []string{"a"}) },
+		`POST /secrets/s/share {"Stacks":null}`:   func() { c.Share(ctx, state.KindSecret, "s", nil) },
+		`POST /configs/s/share {"Stacks":null}`:   func() { c.Share(ctx, state.KindConfig, "s", nil) },
+
 		"POST /nodes/n/export?pause=1s&volume=v": func() { c.ExportVolume(ctx, "n", "v", time.Second) },
 		"PUT /nodes/n/import?volume=v tar":       func() { c.ImportVolume(ctx, "n", "v", strings.NewReader("tar")) },
 

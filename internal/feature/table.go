@@ -222,6 +222,14 @@ var (
 		name:       "measuring and pruning a node's disk",
 		NodeRoutes: []string{"GET /meshswarm/nodes/{id}/df", "POST /meshswarm/nodes/{id}/prune"},
 	})
+	// An older leader would refuse the deploys that use the object.
+	Sharing = since(6, Feature{
+		name: "sharing with deployers", instead: "deploy the stack once as an admin", class: errdefs.ErrNotImplemented,
+		Routes: []string{
+			"POST /meshswarm/networks/{id}/share", "POST /meshswarm/secrets/{id}/share",
+			"POST /meshswarm/configs/{id}/share",
+		},
+	})
 	// An older node would start the service's program.
 	FileTasks = since(6, Feature{
 		name: "copying files while no task runs", instead: "use `meshswarm run`", class: errdefs.ErrNotImplemented,

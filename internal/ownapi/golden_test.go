@@ -27,6 +27,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "backup-outcome", goldentest.JSON[BackupOutcome]())
 	goldentest.Check(t, "rebalance", goldentest.JSON[RebalanceResponse]())
 	goldentest.Check(t, "ingress-move", goldentest.JSON[IngressMove]())
+	goldentest.Check(t, "share", goldentest.JSON[ShareRequest]())
 	goldentest.Check(t, "rotate", goldentest.JSON[RotateResponse]())
 	goldentest.Check(t, "compare", goldentest.JSON[SecretComparison]())
 	goldentest.Check(t, "dry-run-request", goldentest.JSON[DryRunRequest]())

@@ -1,6 +1,7 @@
 package ownapi
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -14,6 +15,14 @@ var (
 		"service create,service restart,service rm,service rollback,service run,service scale,service update,"+
 		"network create,network rm,secret create,secret rm,config create,config rm", ","), viewersCommands...)
 )
+
+// SaveCommand returns the command line with which a user saves a directory of a running task. cp is for admins.
+func SaveCommand(service, dir string, isDeployer bool) string {
+	if isDeployer {
+		return fmt.Sprintf("meshswarm exec %s tar -cC %s . > files.tar", service, dir)
+	}
+	return fmt.Sprintf("meshswarm cp %s:%s .", service, dir)
+}
 
 // MayRun reports whether a role allows a command that counts as changing something, such as "service scale".
 func MayRun(role, command string) bool {

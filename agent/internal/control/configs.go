@@ -6,6 +6,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control/scope"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -66,7 +67,7 @@ func (b *Backend) CreateConfig(spec swarm.ConfigSpec) (string, error) {
 	if err := validate.Config(spec); err != nil {
 		return "", err
 	}
-	spec.Labels = validate.Labels(spec.Labels)
+	spec.Labels = validate.Labels(scope.WithStack(b.scope, spec.Name, spec.Labels))
 	id := state.NewID()
 	return id, b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		if v.ConfigByName(spec.Name) != nil {

@@ -13,6 +13,7 @@ import (
 	timetypes "github.com/docker/docker/api/types/time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control/scope"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -28,6 +29,7 @@ func ignoreNotFound(err error) error {
 
 // CreateNetwork creates an overlay network. If the request has no subnet, the leader's allocator chooses one.
 func (b *Backend) CreateNetwork(req network.CreateRequest) (network.CreateResponse, error) {
+	req.Labels = scope.WithStack(b.scope, req.Name, req.Labels)
 	spec, err := validate.NetworkSpec(req)
 	if err != nil {
 		return network.CreateResponse{}, err

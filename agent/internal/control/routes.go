@@ -85,6 +85,9 @@ func (b *Backend) Routes() []router.Route {
 	add(http.MethodPost, ownapi.PathCompareSecret, http.StatusOK, request.compareSecret)
 	add(http.MethodPost, ownapi.PathRotateSecret, http.StatusOK, request.rotateSecret)
 	add(http.MethodPost, ownapi.PathRotateConfig, http.StatusOK, request.rotateConfig)
+	add(http.MethodPost, ownapi.PathShareNetwork, http.StatusNoContent, request.shareNetwork)
+	add(http.MethodPost, ownapi.PathShareSecret, http.StatusNoContent, request.shareSecret)
+	add(http.MethodPost, ownapi.PathShareConfig, http.StatusNoContent, request.shareConfig)
 	return all
 }
 

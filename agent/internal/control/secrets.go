@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control/scope"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
@@ -73,7 +74,7 @@ func (b *Backend) CreateSecret(spec swarm.SecretSpec) (string, error) {
 	if err := validate.Secret(spec); err != nil {
 		return "", err
 	}
-	spec.Labels = validate.Labels(spec.Labels)
+	spec.Labels = validate.Labels(scope.WithStack(b.scope, spec.Name, spec.Labels))
 	id := state.NewID()
 	return id, b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		if v.SecretByName(spec.Name) != nil {

@@ -43,7 +43,7 @@ func (b *Backend) stop(stack string, force bool) error {
 			if old.StackState() == state.StackStopped {
 				continue
 			}
-			if err := checkFilesStay(v, old); err != nil && !force {
+			if err := b.checkFilesStay(v, old); err != nil && !force {
 				return nil, err
 			}
 			s := old.Clone()
@@ -62,7 +62,7 @@ func (b *Backend) stop(stack string, force bool) error {
 }
 
 // checkFilesStay refuses to stop a service whose tasks have files in unnamed volumes that end with them.
-func checkFilesStay(v state.View, s *state.Service) error {
+func (b *Backend) checkFilesStay(v state.View, s *state.Service) error {
 	keepsAll := state.KeepsUnnamed(s.Spec.Labels) && s.Spec.Labels[state.LabelUnnamedGeneration] != ""
 	if keepsAll || s.Mode().Job() {
 		return nil
@@ -75,8 +75,8 @@ func checkFilesStay(v state.View, s *state.Service) error {
 		for _, p := range n.Paths {
 			if p.Kind == state.PathDropped && p.Service == s.Spec.Name {
 				return apierr.Invalid("service %s would lose its files in %s, because its next task gets a new "+
-					"unnamed volume: save them with `meshswarm cp %[1]s:%[2]s .` and mount a named volume there, or "+
-					"stop the stack with --force", s.Spec.Name, p.Path)
+					"unnamed volume: save them with `%s` and mount a named volume there, or stop the stack with "+
+					"--force", s.Spec.Name, p.Path, ownapi.SaveCommand(s.Spec.Name, p.Path, b.scope != nil))
 			}
 		}
 	}

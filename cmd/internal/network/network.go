@@ -23,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const networkTable = "table {{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.Scope}}"
@@ -34,6 +35,8 @@ func Command(p *command.Program) *cli.Command {
 		Subcommands: []*cli.Command{
 			connectCommand(p), createCommand(p), disconnectCommand(p), inspectCommand(p), listCommand(p),
 			moveIngressCommand(p), pruneCommand(p), removeCommand(p),
+			command.ShareCommand(p, state.KindNetwork,
+				"The services of those stacks can reach every port of every service in the network."),
 		},
 	}
 }

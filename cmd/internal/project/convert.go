@@ -113,6 +113,9 @@ func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 			}
 		}
 	}
+	if s.ForDeployer {
+		a.adaptTimeZone()
+	}
 	a.reportObstacles()
 	a.reportRestrictions()
 	a.noteCapabilities()

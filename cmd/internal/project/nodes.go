@@ -41,6 +41,8 @@ type Swarm struct {
 	RecordsOrigins bool
 	// RemovesLeftovers is set if the user wants the untracked files removed that the checkout lacks.
 	RemovesLeftovers bool
+	// ForDeployer is set if the user is limited to stacks.
+	ForDeployer bool
 	// Secrets are the stack's, and Archives reads the files in them.
 	Secrets  []swarm.Secret
 	Archives Archives

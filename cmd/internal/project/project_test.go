@@ -37,6 +37,7 @@ type deploy struct {
 	choose       Chooser
 	onNode, down bool
 	old, guesses bool
+	deployer     bool
 	// origins is a swarm of level 6, and today a stack with its defaults.
 	origins, today bool
 	// changed are the files that tasks have changed, as VOLUME/NAME=CONTENT, with the content of the last seed, if any.
@@ -75,7 +76,7 @@ func writeCheckout(t *testing.T, files string) string {
 
 func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 	s := &Swarm{Old: d.old, Guesses: d.old || d.guesses, RecordsOrigins: d.origins, TodaysDefaults: d.today,
-		Archives: &site{},
+		Archives: &site{}, ForDeployer: d.deployer,
 		Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}}
 	for _, one := range cmp.Or(deployed, &compose.Stack{}).Services {
 		s.Deployed[one.Spec.Name] = one.Spec

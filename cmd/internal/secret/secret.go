@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Kind is the difference between the commands for secrets and those for configs. Secrets never return their
@@ -44,7 +45,7 @@ func Command(p *command.Program, k *Kind) *cli.Command {
 	return &cli.Command{
 		Name: k.Name, Usage: "Create, show and delete " + k.Name + "s" + k.seeAlso,
 		Subcommands: []*cli.Command{createCommand(p, k), inspectCommand(p, k), listCommand(p, k), removeCommand(p, k),
-			rotateCommand(p, k)},
+			rotateCommand(p, k), command.ShareCommand(p, state.Kind(k.Name), "Those deployers can read its value.")},
 	}
 }
 

@@ -191,7 +191,7 @@ func (plan *stackPlan) whyHeld(ctx context.Context, d *defaults.Default, s *comp
 		paths, err := plan.droppedPaths(ctx, have)
 		if len(paths) > 0 { // the label would end the warnings about them
 			return fmt.Sprintf("its next tasks start without what the running ones have written to %s: %s", paths[0],
-				saveDropped(s.Spec.Name, paths[0])), nil
+				plan.saveDropped(s.Spec.Name, paths[0])), nil
 		}
 		return "", err
 	}

@@ -170,5 +170,5 @@ func (plan *stackPlan) checkAdopted(ctx context.Context, s *compose.Service) err
 	}
 	return fmt.Errorf("%sservice %s: this deploy would replace its tasks, and lose what they have written to %s: %s "+
 		"in a deploy without --adopt-defaults, or give it the label %s=false if the files do not matter; nothing was "+
-		"changed", at(s), s.Spec.Name, paths[0], saveDropped(s.Spec.Name, paths[0]), state.LabelKeepUnnamed)
+		"changed", at(s), s.Spec.Name, paths[0], plan.saveDropped(s.Spec.Name, paths[0]), state.LabelKeepUnnamed)
 }

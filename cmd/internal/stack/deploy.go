@@ -103,6 +103,9 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 		}
 	}
 	obstacles = errors.Join(obstacles, checkBuilds(ctx, node, stack, o))
+	if err := omitSharedAliases(ctx, p, node, o); err != nil {
+		return errors.Join(obstacles, err)
+	}
 	if err := checkRights(ctx, node, o); err != nil {
 		return errors.Join(obstacles, err)
 	}

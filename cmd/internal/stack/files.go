@@ -10,6 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/internal/feature"
@@ -42,6 +43,7 @@ func (o *Options) adaptPaths(ctx context.Context, node *client.Client, choose pr
 	if o.removeLeftovers && !found.RecordsOrigins {
 		return nil, feature.FileOrigins.RefusalOf("--remove-leftovers")
 	}
+	found.ForDeployer = mountsTimeZone(o.files) && image.DeployerScope(ctx, node) != nil
 	found.RemovesLeftovers = o.removeLeftovers
 	found.TodaysDefaults = o.hasTodaysPaths()
 	o.paths, obstacles = project.Adapt(o.files, found, choose)

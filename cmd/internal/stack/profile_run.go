@@ -150,6 +150,9 @@ func (f *Profiles) plan(ctx context.Context, node *client.Client, stack *compose
 	if err := checkBuilds(ctx, node, stack, &f.o); err != nil {
 		return nil, err
 	}
+	if err := omitSharedAliases(ctx, f.printingTo(io.Discard), node, &f.o); err != nil {
+		return nil, err
+	}
 	if err := buildImages(ctx, progress, node, stack, &f.o); err != nil {
 		return nil, err
 	}

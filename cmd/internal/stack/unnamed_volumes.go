@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -82,14 +83,15 @@ func (plan *stackPlan) warnDropped(ctx context.Context, s *compose.Service) erro
 	for _, dropped := range paths {
 		fmt.Fprintln(plan.p.Err, output.OneLine(fmt.Sprintf("warning: %sservice %s: its new tasks start without what "+
 			"the running ones have written to %s; if that matters, %s", at(s), s.Spec.Name, dropped,
-			saveDropped(s.Spec.Name, dropped))))
+			plan.saveDropped(s.Spec.Name, dropped))))
 	}
 	return err
 }
 
 // saveDropped is the remedy for a path whose files end with their task.
-func saveDropped(service, at string) string {
-	return fmt.Sprintf("first save it with `meshswarm cp %s:%s .`, and mount a named volume there", service, at)
+func (plan *stackPlan) saveDropped(service, at string) string {
+	return fmt.Sprintf("first save it with `%s`, and mount a named volume there",
+		ownapi.SaveCommand(service, at, plan.o.deployer))
 }
 
 // lostPaths returns the droppedPaths of a service whose tasks the deploy replaces, unless the user has given them up.

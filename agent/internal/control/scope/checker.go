@@ -199,7 +199,7 @@ func (c *Checker) Exits() (exits []string) {
 
 // MountsNodePath reports whether a service of the scope's stacks has a bind mount.
 func (c *Checker) MountsNodePath() bool {
-	isBind := func(m mount.Mount) bool { return m.Type == mount.TypeBind }
+	isBind := func(m mount.Mount) bool { return m.Type == mount.TypeBind && !ownapi.ReadsTimeZone(m) }
 	return slices.ContainsFunc(c.own, func(s *swarm.ServiceSpec) bool {
 		container := s.TaskTemplate.ContainerSpec
 		return container != nil && slices.ContainsFunc(container.Mounts, isBind)

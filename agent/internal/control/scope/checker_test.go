@@ -142,6 +142,14 @@ var specCases = []specCase{
 	{`"Mounts":[{"Source":"/","Target":"/d","ReadOnly":true,"BindOptions":{"Propagation":"shared",` +
 		`"NonRecursive":true,"CreateMountpoint":true,"ReadOnlyNonRecursive":true,` +
 		`"ReadOnlyForceRecursive":true}}]`, "path /", true},
+	{`"Mounts":[{"Type":"bind","Source":"/etc/localtime","Target":"/d","ReadOnly":true}]`, "", false},
+	{`"Mounts":[{"Type":"bind","Source":"/etc/timezone","Target":"/d"}]`, "needs an admin: add :ro", true},
+	{`"Mounts":[{"Type":"bind","Source":"/etc/localtime/..","Target":"/d","ReadOnly":true}]`, "needs an admin", true},
+	{`"Mounts":[{"Type":"bind","Source":"/etc/timezone","ReadOnly":true,"BindOptions":{"CreateMountpoint":true}}]`,
+		"if nodes may create it", false},
+	{`"Mounts":[{"Type":"bind","Source":"/etc/timezone","ReadOnly":true,"BindOptions":{"Propagation":"shared"}}]`,
+		"needs an admin", true},
+	{label(state.LabelBesidePaths, `["/etc/localtime"]`), "", false},
 	{`"Mounts":[{"Type":"cluster","Source":"group:all","ClusterOptions":{}}]`, "the cluster volume group:all", true},
 	{`"Mounts":[{"Type":"image","Source":"other"}]`, "the image volume", true},
 	{`"Mounts":[{"Type":"tmpfs","TmpfsOptions":{"Options":[["exec"],["uid","1"]]}}]`, "", false},

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
 )
@@ -61,6 +62,9 @@ func labelUses(s *swarm.ServiceSpec) (uses []use) {
 	}
 	paths, _ := state.BesidePaths(s.Labels)
 	for _, path := range paths { // all nodes would report whether they have it
+		if slices.Contains(ownapi.TimeZoneFiles, path) {
+			continue
+		}
 		uses = append(uses, use{key: "deploy.labels", item: state.LabelBesidePaths, what: "the node's path " + path,
 			why: needsAdmin, id: identity(state.LabelBesidePaths, path), shared: true})
 	}

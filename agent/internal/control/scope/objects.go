@@ -21,6 +21,29 @@ func (c *Checker) checkStack(labels map[string]string) string {
 		strings.Join(c.scope.Stacks, ", "))
 }
 
+// WithStack returns the labels of a deployer's new network, secret or config. If they name no stack, it adds the only
+// one in the scope that the name can belong to. s is nil for an admin.
+func WithStack(s *state.Scope, name string, labels map[string]string) map[string]string {
+	if _, given := labels[state.LabelStack]; given || s == nil {
+		return labels
+	}
+	var stacks []string
+	for i, r := range name {
+		if r == '_' && s.HasStack(name[:i]) {
+			stacks = append(stacks, name[:i])
+		}
+	}
+	if len(stacks) == 0 { // with a single stack, the refusal is then about the name
+		stacks = s.Stacks
+	}
+	if len(stacks) != 1 || !ownapi.IsStackName(stacks[0]) {
+		return labels
+	}
+	all := map[string]string{state.LabelStack: stacks[0]}
+	maps.Copy(all, labels)
+	return all
+}
+
 // hasPrefix reports whether a name begins with "STACK_", as the names of a stack's new objects must. Only 44 characters
 // are compared, because a deploy cuts the prefix to that length when it names the secrets that hold a project's files.
 func hasPrefix(name, stack string) bool {

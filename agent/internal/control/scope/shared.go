@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -15,6 +16,11 @@ import (
 // The name is checked again when a service gets it.
 func (c *Checker) mayBeCreated(kind state.Kind, name, stack string) bool {
 	return c.planned[refer(kind, name)] || (hasPrefix(name, stack) && !c.others.has(kind, name))
+}
+
+// notShared is why a deployer cannot use a network, secret or config of others.
+func notShared(kind state.Kind) string {
+	return notYours + ", who can share it with `meshswarm " + string(kind) + " share`"
 }
 
 func (c *Checker) networkUses(s *swarm.ServiceSpec) (uses []use) {
@@ -28,26 +34,32 @@ func (c *Checker) networkUses(s *swarm.ServiceSpec) (uses []use) {
 		case c.planned[refer(state.KindNetwork, a.Target)]:
 		case n == nil && c.mayBeCreated(state.KindNetwork, a.Target, stackOf(s)):
 		default:
-			uses = append(uses, c.foreignNetworkUses(a, n)...)
+			uses = append(uses, c.foreignNetworkUses(a, n, stackOf(s))...)
 		}
 	}
 	return uses
 }
 
 // foreignNetworkUses returns the uses of a network that is not the scope's. n is nil if it does not exist.
-func (c *Checker) foreignNetworkUses(a swarm.NetworkAttachmentConfig, n *state.Network) []use {
+func (c *Checker) foreignNetworkUses(a swarm.NetworkAttachmentConfig, n *state.Network, stack string) []use {
 	name, id := a.Target, a.Target
 	if n != nil {
 		id = n.ID
 	}
-	if n != nil && c.ours.has(state.KindNetwork, n.Spec.Name) { // otherwise its ID must not reveal its name
+	isShared := n != nil && ownapi.SharedWith(n.Spec.Labels).HasStack(stack)
+	if isShared || (n != nil && c.ours.has(state.KindNetwork, n.Spec.Name)) { // else its ID must not reveal its name
 		name = n.Spec.Name
 	}
-	uses := []use{{key: "networks", item: name, what: "the network " + name, why: notYours,
-		id: identity(state.KindNetwork, id), shared: true, leadsOut: true}}
+	uses := []use{{key: "networks", item: name, what: "the network " + name,
+		id: identity(state.KindNetwork, id), shared: true}}
+	whyNoAlias := needsAdmin + ": remove its aliases there, and let the stack's services meet in a network of their own"
+	if !isShared {
+		uses[0].why, uses[0].leadsOut = notShared(state.KindNetwork), true
+		whyNoAlias = needsAdmin
+	}
 	for _, alias := range a.Aliases { // it could take the traffic of another service
 		uses = append(uses, use{key: "networks", item: name, what: "the name " + alias + " in the network " + name,
-			why: needsAdmin, id: identity(state.KindNetwork, id, strings.ToLower(alias)), shared: true})
+			why: whyNoAlias, id: identity(state.KindNetwork, id, strings.ToLower(alias)), shared: true})
 	}
 	return uses
 }
@@ -62,7 +74,8 @@ func (c *Checker) contentUses(s *swarm.ServiceSpec) (uses []use) {
 // contentUse returns the use of a secret or config. key is the Compose key that refers to it, and is part of the use's
 // id: a secret that an admin has allowed for a site is not thereby allowed for tasks.
 func (c *Checker) contentUse(s *swarm.ServiceSpec, ref contentRef, key string) use {
-	u := use{key: key, item: ref.name, what: "the " + string(ref.kind) + " " + ref.name, why: notYours, shared: true}
+	u := use{key: key, item: ref.name, what: "the " + string(ref.kind) + " " + ref.name, why: notShared(ref.kind),
+		shared: true}
 	switch {
 	case ref.id == "" && c.planned[refer(ref.kind, ref.name)]:
 		u.why = ""
@@ -72,6 +85,8 @@ func (c *Checker) contentUse(s *swarm.ServiceSpec, ref contentRef, key string) u
 		}
 	case c.owns(ref.object.Annotations().Labels):
 		u.why = ""
+	case ownapi.SharedWith(ref.object.Annotations().Labels).HasStack(stackOf(s)):
+		u.why, u.id = "", identity(key, ref.object.Key())
 	default:
 		a := ref.object.Annotations()
 		u.id = identity(key, ref.object.Key())

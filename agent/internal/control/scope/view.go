@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -22,18 +23,18 @@ type selection struct {
 	hosts, paths, images    map[string]bool
 }
 
-// View returns the swarm as a deployer sees it: the objects of its stacks, what their services use, and the nodes
-// without the data of others. The swarm's own object has only what specs are checked against.
+// View returns the swarm as a deployer sees it: the objects of its stacks, what their services use or may use, and the
+// nodes without the data of others. The swarm's own object has only what specs are checked against.
 func View(v state.View, scope *state.Scope) state.View {
 	if v.Cluster() == nil {
 		return v.With(nil)
 	}
 	s := selectStacks(v, scope)
 	for _, n := range v.Networks() {
-		s.keep(n, n.Spec.Ingress || s.used[n.ID] || s.owns(n.Spec.Labels))
+		s.keep(n, n.Spec.Ingress || s.used[n.ID] || s.mayUse(n.Spec.Labels))
 	}
 	for _, o := range slices.Concat(v.Contents(state.KindSecret), v.Contents(state.KindConfig)) {
-		s.keep(o, s.used[o.Key()] || s.owns(o.Annotations().Labels))
+		s.keep(o, s.used[o.Key()] || s.mayUse(o.Annotations().Labels))
 	}
 	for _, volume := range v.ClusterVolumes() {
 		s.keep(volume, s.used[volume.ID])
@@ -122,6 +123,15 @@ func (s *selection) owns(labels map[string]string) bool {
 	return s.scope.HasStack(labels[state.LabelStack])
 }
 
+// mayUse reports whether a network, secret or config is the scope's own, or is shared with a stack that it covers.
+func (s *selection) mayUse(labels map[string]string) bool {
+	shared := ownapi.SharedWith(labels)
+	// Two patterns have a name in common if one covers the other, which HasStack can take for a name.
+	overlaps := slices.ContainsFunc(shared.Stacks, s.scope.HasStack) ||
+		slices.ContainsFunc(s.scope.Stacks, shared.HasStack)
+	return s.owns(labels) || overlaps
+}
+
 func (s *selection) keep(o state.Object, visible bool) {
 	if visible {
 		s.objects = append(s.objects, o)
@@ -202,6 +212,9 @@ type Data struct {
 // DataOf returns the data of a scope.
 func DataOf(v state.View, scope *state.Scope) Data {
 	s := selectStacks(v, scope)
+	for _, path := range ownapi.TimeZoneFiles {
+		s.paths[path] = true
+	}
 	return Data{Services: s.services, Volumes: s.volumes, Paths: s.paths, Images: s.images}
 }
 

@@ -29,7 +29,7 @@ func (c *Checker) mountUses(s *swarm.ServiceSpec) (uses []use) {
 				uses = append(uses, u)
 			}
 		case mount.TypeBind, "":
-			uses = append(uses, mountPrivilege(m, s, "the node's path "+m.Source))
+			uses = append(uses, bindUse(m, s))
 		default:
 			uses = append(uses, mountPrivilege(m, s, "the "+string(m.Type)+" volume "+m.Source))
 		}
@@ -44,6 +44,23 @@ func tmpfsUses(m mount.Mount) (uses []use) {
 		}
 	}
 	return uses
+}
+
+// bindUse returns the use of a node's path. Only reading the node's time zone is free, unless a node that lacks the
+// file would create a directory in its place.
+func bindUse(m mount.Mount, s *swarm.ServiceSpec) use {
+	u := mountPrivilege(m, s, "the node's path "+m.Source)
+	switch {
+	case !ownapi.ReadsTimeZone(m):
+		if slices.Contains(ownapi.TimeZoneFiles, m.Source) && !m.ReadOnly {
+			u.why += ": add :ro"
+		}
+	case valueOf(m.BindOptions).CreateMountpoint:
+		u.why, u.leadsOut = u.why+" if nodes may create it: set bind.create_host_path to false", false
+	default:
+		return use{}
+	}
+	return u
 }
 
 // mountPrivilege returns the use of a mount that needs an admin. A deployer may keep it only with the same source,
