@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	dockerimage "github.com/docker/docker/api/types/image"
 	"github.com/klauspost/compress/zstd"
@@ -64,6 +65,23 @@ func TestIncompleteIsNoHolder(t *testing.T) {
 				t.Errorf("the holders are %v", found)
 			}
 		})
+	}
+}
+
+// A manager's incomplete image is neither the first copy nor the second.
+func TestIncompleteIsNoCopy(t *testing.T) {
+	_, n := newWorld(t, 1, 2)
+	id, data := layeredOCI("base", "top")
+	n[0].engine.addWithout(t, id, data, gzipped("base"))
+	n[0].engine.manifests = []dockerimage.ManifestSummary{{Kind: dockerimage.ManifestKindImage}}
+	n[1].engine.add(id, data)
+	n[2].engine.containerd = true
+	s := &SecondCopies{Exchange: n[0].Exchange, Self: "n0", NeedsLogin: func(string) bool { return true }}
+	for range 2 { // a new name waits for the second round
+		s.Check(t.Context(), []string{"shop:1@" + id}, time.Now())
+	}
+	if n[2].engine.has(id) == "" {
+		t.Errorf("one node has the whole image; lone: %v", s.Lone(time.Now()))
 	}
 }
 

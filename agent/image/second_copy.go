@@ -134,6 +134,9 @@ func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, no
 			holders = append(holders, x.holderIDs(ctx, group, found.ID)...)
 		}
 	}
+	if len(holders) > 1 && holders[0] == s.Self && x.isIncomplete(ctx, found.ID) {
+		holders = holders[1:] // alone, it stays in the list, so that the failing copy is reported
+	}
 	if len(holders) == 0 && private {
 		s.setLone(name, nil)
 		return false // the leader is still pulling it
@@ -241,9 +244,12 @@ func (x *Exchange) keep(ctx context.Context, id, name string) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	_, use, err := Lookup(ctx, x.cfg.Engine, name)
+	found, use, err := Lookup(ctx, x.cfg.Engine, name)
 	if err != nil {
 		return err
+	}
+	if found.ID == id && x.isIncomplete(ctx, id) {
+		return errIncomplete
 	}
 	if use != "" && DigestOf(name) != "" { // an engine of another kind has it under an ID of its own
 		return nil
