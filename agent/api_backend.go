@@ -86,6 +86,7 @@ func (d *daemon) member() (api.Member, bool) {
 		Attacher:      m.containers,
 		Dialer:        m.nodes,
 		DescribeImage: m.images.Describe,
+		ProvideImage:  m.images.Provide,
 		AskRegistry:   ask,
 		Backup:        m.jobs.backup.Write,
 		Stats:         m.jobs.stats,

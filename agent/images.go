@@ -1,21 +1,19 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/api"
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/image"
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
@@ -29,7 +27,6 @@ import (
 // services.
 type imageUpkeep struct {
 	nodeID, dataDir string
-	engine          *client.Client
 	executor        *docker.Executor
 	exchange        *image.Exchange
 	secondCopies    *image.SecondCopies
@@ -77,41 +74,78 @@ const (
 	loginsEvery = 2 * time.Second
 )
 
-// keepSecondCopies keeps the images that no registry has on two nodes, while this node is a manager.
-func (u *imageUpkeep) keepSecondCopies(ctx context.Context) error {
-	pullable := map[string]bool{} // a registry that has an image is not asked again
-	var logins map[string]string  // by image
-	u.secondCopies.HidesOrigin = u.executor.HidesOrigin
-	u.secondCopies.Pullable = func(ctx context.Context, name string) bool {
-		inNoRegistry := strings.HasPrefix(name, checkout.Repository+":") || stackimage.IsReserved(name)
-		if !pullable[name] && !inNoRegistry {
-			ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-			defer cancel()
-			_, err := u.engine.DistributionInspect(ctx, name, logins[name])
-			pullable[name] = err == nil
-		}
-		return pullable[name]
+// view returns this manager's store, and false on a worker.
+func (u *imageUpkeep) view() (state.View, bool) {
+	if c := u.cluster(); c != nil {
+		return c.Store().View(), true
 	}
-	for ctxtime.Sleep(ctx, secondCopiesEvery) == nil {
-		logins = map[string]string{}
-		if c := u.cluster(); c != nil {
-			for _, name := range filesImages(c.Store().View()) {
-				logins[name] = ""
-			}
-			for _, s := range c.Store().View().Services() {
-				if name := imageOf(&s.Spec.TaskTemplate); name != "" && !s.PendingDelete {
-					logins[name] = max(logins[name], s.RegistryAuth)
-					if s.PreviousSpec != nil { // for a rollback
-						name = cmp.Or(imageOf(&s.PreviousSpec.TaskTemplate), name)
-						logins[name] = max(logins[name], s.RegistryAuth)
-					}
-				}
-			}
-		}
-		maps.DeleteFunc(pullable, func(name string, _ bool) bool { _, used := logins[name]; return !used })
-		u.secondCopies.Check(ctx, slices.Sorted(maps.Keys(logins)), time.Now())
+	return state.View{}, false
+}
+
+// recorded implements image.Config.Recorded.
+func (u *imageUpkeep) recorded(name string) *state.Image {
+	if v, isManager := u.view(); isManager {
+		return v.Image(name)
 	}
 	return nil
+}
+
+// isPullable reports whether a registry has a service's image, if the engine cannot tell. It asks no registry. Until
+// the image has its record, a digest in its name counts as a registry's.
+func isPullable(v state.View, name string) bool {
+	if record := v.ServiceImage(name); record != nil {
+		return record.InRegistry(name)
+	}
+	inNoRegistry := strings.HasPrefix(name, checkout.Repository+":") || stackimage.IsReserved(name)
+	return image.DigestOf(name) != "" && !inNoRegistry
+}
+
+// keepSecondCopies keeps the images that no registry has on two nodes, while this node is a manager.
+func (u *imageUpkeep) keepSecondCopies(ctx context.Context) error {
+	u.secondCopies.HidesOrigin = u.executor.HidesOrigin
+	for ctxtime.Sleep(ctx, secondCopiesEvery) == nil {
+		var names []string
+		if v, isManager := u.view(); isManager {
+			names = imagesToKeep(v)
+			u.secondCopies.Pullable = func(_ context.Context, name string) bool { return isPullable(v, name) }
+		}
+		u.secondCopies.Check(ctx, names, time.Now())
+	}
+	return nil
+}
+
+// imagesToKeep returns the images that may need a second copy: those of services, their previous specs and their
+// files, the shared ones, and the builds that a rollback needs.
+func imagesToKeep(v state.View) []string {
+	names := append(filesImages(v), sharedImages(v)...)
+	for _, s := range v.Services() {
+		if s.PendingDelete {
+			continue
+		}
+		names = append(names, imageOf(&s.Spec.TaskTemplate))
+		if s.PreviousSpec != nil {
+			names = append(names, imageOf(&s.PreviousSpec.TaskTemplate))
+		}
+	}
+	for _, name := range control.ImagesInUse(v) {
+		if v.Image(name).OnlyInSwarm(name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
+}
+
+// sharedImages returns the images that admins have shared with deployers, each with its ID.
+func sharedImages(v state.View) (names []string) {
+	for _, i := range v.Images() {
+		for tag := range i.Tags {
+			if stackimage.IsShared(tag) {
+				names = append(names, tag+"@"+i.ID)
+			}
+		}
+	}
+	return names
 }
 
 // watchLogins checks the registry logins of services while this node is a manager. The leader also pulls their images
@@ -128,8 +162,9 @@ func (u *imageUpkeep) watchLogins(ctx context.Context) error {
 		logins, leader := map[image.Login]bool{}, ""
 		if c := u.cluster(); c != nil {
 			leader, _ = c.Leader()
-			for _, s := range c.Store().View().Services() {
-				if l := loginOf(s); l.Name != "" && l.Auth != "" && !s.PendingDelete {
+			v := c.Store().View()
+			for _, s := range v.Services() {
+				if l := loginOf(s); l.Name != "" && l.Auth != "" && !s.PendingDelete && !isOwnBuild(v, l.Name) {
 					logins[l] = true
 				}
 			}
@@ -137,6 +172,11 @@ func (u *imageUpkeep) watchLogins(ctx context.Context) error {
 		u.logins.Check(ctx, logins, leader == u.nodeID, now, tries.Go)
 	}
 	return nil
+}
+
+// isOwnBuild reports whether an image is one that no registry is asked for.
+func isOwnBuild(v state.View, name string) bool {
+	return stackimage.IsReserved(name) || v.Image(name).Unpushed(name)
 }
 
 func loginOf(s *state.Service) image.Login {
@@ -175,7 +215,8 @@ func (u *imageUpkeep) needsImage(keys []string) (needed, known bool) {
 // needsImage reports whether a spec, a previous spec, a task that has not ended or a secret refers to an image with one
 // of the keys (image.Key).
 func needsImage(v state.View, keys []string) bool {
-	if slices.ContainsFunc(filesImages(v), func(name string) bool { return slices.Contains(keys, image.Key(name)) }) {
+	hasKey := func(name string) bool { return slices.Contains(keys, image.Key(name)) }
+	if slices.ContainsFunc(filesImages(v), hasKey) || slices.ContainsFunc(sharedImages(v), hasKey) {
 		return true
 	}
 	if stacksNeed(v, keys) {
@@ -201,8 +242,8 @@ func serviceNeedsImage(v state.View, s *state.Service, keys []string) bool {
 	return slices.ContainsFunc(v.Revisions(s.ID), func(r *state.Revision) bool { return hasImage(&r.Spec) && inUse(r) })
 }
 
-// stacksNeed reports whether a service, a hook or a deploy in the history uses a deployer's image with one of the keys.
-// No registry could bring such an image back for a rollback.
+// stacksNeed reports whether a service, a hook or a deploy in the history uses an image with one of the keys that no
+// registry is known to have, and so could not be brought back for a rollback.
 func stacksNeed(v state.View, keys []string) bool {
 	has := func(spec *swarm.ServiceSpec) bool {
 		names := []string{imageOf(&spec.TaskTemplate)}
@@ -210,7 +251,7 @@ func stacksNeed(v state.View, keys []string) bool {
 			names = append(names, h.Image)
 		}
 		return slices.ContainsFunc(names, func(name string) bool {
-			return slices.Contains(keys, image.Key(name)) && stackimage.StackOf(name) != ""
+			return slices.Contains(keys, image.Key(name)) && !isPullable(v, image.Name(name))
 		})
 	}
 	inHistory := slices.ContainsFunc(v.Deploys(""), func(d *state.Deploy) bool {

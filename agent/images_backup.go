@@ -23,7 +23,7 @@ func (u *imageUpkeep) backupGaps(v state.View) (gaps []state.BackupGap) {
 		if name == "" || s.PendingDelete {
 			continue
 		}
-		if users[name] == nil || s.RegistryAuth != "" {
+		if users[name] == nil {
 			users[name] = s
 		}
 		for _, r := range s.Spec.TaskTemplate.ContainerSpec.Secrets {
@@ -32,12 +32,19 @@ func (u *imageUpkeep) backupGaps(v state.View) (gaps []state.BackupGap) {
 			}
 		}
 	}
-	pullable := func(ctx context.Context, name string) bool {
-		_, err := u.engine.DistributionInspect(ctx, name, users[name].RegistryAuth)
-		return err == nil
+	var names, unsure []string
+	for _, name := range slices.Sorted(maps.Keys(users)) {
+		switch record := v.ServiceImage(name); {
+		case record.OnlyInSwarm(name):
+			names = append(names, name)
+		case !record.InRegistry(name):
+			unsure = append(unsure, name)
+		}
 	}
-	names := slices.Collect(maps.Keys(users))
-	for _, name := range u.unpublished.Among(context.Background(), names, pullable, time.Now()) {
+	pullable := func(_ context.Context, name string) bool { return isPullable(v, name) }
+	names = append(names, u.unpublished.Among(context.Background(), unsure, pullable, time.Now())...)
+	slices.Sort(names)
+	for _, name := range names {
 		gaps = append(gaps, state.BackupGap{Cause: state.GapImage, Name: name, Service: users[name].Spec.Name})
 	}
 	return gaps

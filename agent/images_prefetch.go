@@ -74,10 +74,8 @@ func (u *imageUpkeep) prefetch(ctx context.Context, v state.View, s *state.Servi
 	if len(nodes) == 0 {
 		return
 	}
-	u.unpublished.Prefetch(ctx, imageOf(&s.Spec.TaskTemplate), nodes, func(ctx context.Context, name string) bool {
-		_, err := u.engine.DistributionInspect(ctx, name, s.RegistryAuth)
-		return err == nil
-	})
+	pullable := func(_ context.Context, name string) bool { return isPullable(v, name) }
+	u.unpublished.Prefetch(ctx, imageOf(&s.Spec.TaskTemplate), nodes, pullable)
 }
 
 // outdatedNodes returns the nodes that still run an earlier image of a service, in the order of the service's update.

@@ -1,7 +1,9 @@
 package agent
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -17,6 +19,8 @@ func TestNeedsImage(t *testing.T) {
 			TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: image}},
 		}
 	}
+	digest := func(letter string) string { return "sha256:" + strings.Repeat(letter, 64) }
+	pulled, built, shared := digest("a"), digest("b"), digest("c")
 	previous := spec("web:3")
 	objects := []state.Object{&state.Service{ID: "s", Spec: spec("web"), PreviousSpec: &previous, SpecVersion: 4}}
 	for i, is := range []swarm.TaskState{swarm.TaskStateShutdown, swarm.TaskStateRunning} {
@@ -29,7 +33,12 @@ func TestNeedsImage(t *testing.T) {
 	objects = append(objects, &state.Secret{ID: "f", Spec: swarm.SecretSpec{Annotations: files}})
 	objects = append(objects, &state.Deploy{Stack: "shop", Number: 1, Services: []state.DeployedService{
 		{Spec: spec("meshswarm.alt/shop/web.alt:1")}, {Spec: spec("web:0")},
+		{Spec: spec("redis:7@" + pulled)}, {Spec: spec("app:1@" + built)},
 	}})
+	objects = append(objects,
+		&state.Image{ID: pulled, Origin: state.ImagePulled, Repositories: []string{"redis"}},
+		&state.Image{ID: built, Origin: state.ImageBuilt, Names: []string{"app:1"}},
+		&state.Image{ID: shared, Tags: map[string]time.Time{"shared.meshswarm.alt/base.alt:1": {}}})
 	store := state.New()
 	var batch state.Batch
 	for _, o := range objects {
@@ -40,10 +49,42 @@ func TestNeedsImage(t *testing.T) {
 	}
 	for key, want := range map[string]bool{
 		"web:latest": true, "web:3": true, "web:2": true, "web:1": false, "files:1": true, "files:2": false,
-		"meshswarm.alt/shop/web.alt:1": true, "meshswarm.alt/shop/web.alt:2": false, "web:0": false,
+		"meshswarm.alt/shop/web.alt:1": true, "meshswarm.alt/shop/web.alt:2": false, "web:0": true,
+		pulled: false, built: true, shared: true,
 	} {
 		if got := needsImage(store.View(), []string{"other:1", key}); got != want {
 			t.Errorf("%s: needed is %t", key, got)
+		}
+	}
+}
+
+// Nothing but the record decides where an image has come from, whatever the engine says and whether a registry answers.
+func TestIsPullable(t *testing.T) {
+	digest := func(letter string) string { return "sha256:" + strings.Repeat(letter, 64) }
+	store := state.New()
+	var batch state.Batch
+	for _, i := range []*state.Image{
+		{ID: digest("a"), Origin: state.ImagePulled, Names: []string{"redis:7"}, Repositories: []string{"redis"}},
+		{ID: digest("b"), Origin: state.ImageBuilt, Names: []string{"app:1"}, Digests: []string{"app@" + digest("c")}},
+		{ID: digest("d"), Origin: state.ImageBuilt, Repositories: []string{"r.example/a"}},
+	} {
+		batch.Ops = append(batch.Ops, state.Op{Action: state.Create, Object: i})
+	}
+	if _, err := rafttest.NewProposer(store).Propose(t.Context(), batch); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]bool{
+		"redis:7@" + digest("a"):       true,
+		"redis:7":                      true,
+		"other:7@" + digest("a"):       false,
+		"app:1@" + digest("b"):         false,
+		"app:1@" + digest("c"):         false, // Podman's digest
+		"r.example/a:1@" + digest("d"): true,
+		"new:1@" + digest("e"):         true,
+		"new:1":                        false,
+	} {
+		if got := isPullable(store.View(), name); got != want {
+			t.Errorf("%s: pullable is %t", name, got)
 		}
 	}
 }

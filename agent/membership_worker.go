@@ -148,6 +148,11 @@ func (m *membership) newImageExchange() (*image.Exchange, error) {
 		Dial:     m.plane.Stack.DialPeer,
 		Peers:    func() []image.Peer { return imagePeers(m.assignments.Get(), m.nodeID) },
 		Runs:     func(nodeID, name string) bool { return m.imageUpkeep.runsImage(nodeID, name) },
+		Recorded: func(name string) *state.Image { return m.imageUpkeep.recorded(name) },
+		DownNode: func(nodeID string) (name string, isDown bool) {
+			n := m.assignments.Get().Nodes[nodeID]
+			return n.Hostname, n.Down
+		},
 		Needs:    func(keys []string) (needed, known bool) { return m.imageUpkeep.needsImage(keys) },
 		Fetched:  fetched,
 		Logger:   m.settings.Logger,
@@ -160,7 +165,6 @@ func (m *membership) newImageUpkeep() *imageUpkeep {
 	return &imageUpkeep{
 		nodeID:       m.nodeID,
 		dataDir:      m.settings.DataDir,
-		engine:       m.engine,
 		executor:     m.executor,
 		exchange:     m.images,
 		secondCopies: &image.SecondCopies{Exchange: m.images, Self: m.nodeID, NeedsLogin: logins.Needed},

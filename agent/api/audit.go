@@ -100,6 +100,7 @@ func (s *Server) appendAudit(e access.Entry) {
 var changesNothing = []string{
 	"dry-run", "auth", "session", "secret compare", "container wait", "container resize", "exec resize", "exec start",
 	"task resize", "task start", "task attach", "command start", "stack outcome", "stack check", "node check",
+	"image plan", "image bases",
 }
 
 // verbs names the actions whose verb is not the path's last segment. The key is the method, the kind of object and that

@@ -26,7 +26,13 @@ import (
 // Sessions of BuildKit, and pulling, pushing, saving, importing and removing images are for admins.
 func deployerImageRules() map[string]deployerRule {
 	return map[string]deployerRule{
-		"POST /build": {params: deployerBuildParams, serve: (*Server).buildForDeployer, streams: true},
+		"POST /build": {
+			params: deployerBuildParams + " buildid", serve: (*Server).recordingBuildForDeployer, streams: true,
+		},
+
+		"POST " + ownapi.PathPlanBuild:  {serve: (*Server).planBuild},
+		"POST " + ownapi.PathBaseImages: {serve: (*Server).provideBases},
+		"POST " + ownapi.PathTagBuild:   {serve: (*Server).tagBuild},
 
 		"POST /images/load":                {params: "quiet", serve: (*Server).loadForDeployer, streams: true},
 		"GET /images/json":                 {params: "all filters", serve: (*Server).listForDeployer},
@@ -34,6 +40,15 @@ func deployerImageRules() map[string]deployerRule {
 		"POST /images/{name...}/tag":       {params: "repo tag", serve: (*Server).tagForDeployer},
 		"GET /distribution/{name...}/json": {serve: (*Server).resolveForDeployer},
 	}
+}
+
+func (s *Server) recordingBuildForDeployer(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
+) error {
+	if r.URL.Query().Has("buildid") && !slices.Equal(r.URL.Query()["buildid"], []string{ownapi.BuildOfDeploy}) {
+		return forAdmins(callerOf(r), "the parameter buildid")
+	}
+	return s.recordingBuild(s.buildForDeployer)(ctx, w, r, vars)
 }
 
 // visibleNames returns those of an image's names that a deployer may see.
@@ -165,6 +180,7 @@ func (s *Server) tagForDeployer(
 	if err := s.cfg.Engine.ImageTag(ctx, source.ID, target); err != nil {
 		return err
 	}
+	s.noteTagged(ctx, state.ImageLoaded, target)
 	w.WriteHeader(http.StatusCreated)
 	return nil
 }
@@ -218,10 +234,10 @@ func (s *Server) resolveInStacks(
 	case a.err == nil && wanted != "" && a.found.Descriptor.Digest.String() != wanted:
 		return none, noSuchImage(name)
 	case a.err == nil:
+		s.origins.remember(name, a)
 		return a.found, nil
 	case sharedErr == nil:
-		shared.Descriptor.Annotations = map[string]string{ownapi.AnnotationUnchecked: a.err.Error()}
-		return shared, nil
+		return unchecked(shared, a.err.Error()), nil
 	case a.withheld:
 		return none, apierr.Conflict("the registry has not said which image %s is: %v", name, a.err)
 	}

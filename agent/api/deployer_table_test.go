@@ -116,7 +116,7 @@ POST /volumes/create  POST /volumes/prune  PUT /volumes/<volume>  DELETE /volume
 GET /containers/json  POST /containers/create  GET /containers/c0ffee/json  GET /containers/c0ffee/stats
 POST /containers/c0ffee/start  POST /containers/c0ffee/restart  POST /containers/c0ffee/exec  POST /exec/e1/start
 POST /meshswarm/down  GET /meshswarm/peers  GET /meshswarm/authority  GET /meshswarm/engine  POST /meshswarm/backup
-GET /meshswarm/managers  POST /meshswarm/services/<service>/files
+GET /meshswarm/managers  POST /meshswarm/services/<service>/files  POST /meshswarm/images/record
 GET /meshswarm/state  GET /meshswarm/metrics  GET /meshswarm/stats/nodes/node1
 GET /meshswarm/services/<service>/explain  POST /meshswarm/services/<service>/rebalance
 GET /meshswarm/networks/<network>/resolve  POST /meshswarm/ingress/move  POST /meshswarm/sites/shop.test/retry

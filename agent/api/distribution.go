@@ -23,18 +23,21 @@ import (
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/stackimage"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // registryTimeout limits how long a registry may take. registryShortTimeout applies if the swarm has the image itself.
 const registryTimeout = time.Minute
 
+// directLead is how long the node's own request to a registry may take before the engine is asked, too.
+const directLead = 3 * time.Second
+
 var registryShortTimeout = 10 * time.Second // tests change it
 
 // inspectDistribution returns the digest by which all nodes get an image. Clients request it before they create or
-// update a service, and put it into the spec. The engine asks the registry. If the registry does not know the image, or
-// does not answer, a manager returns what the name means in the swarm: this is not a registry's digest, but all nodes
-// find the same image by it.
+// update a service, and put it into the spec. If the registry does not know the image, or does not answer, a manager
+// returns what the name means in the swarm: this is not a registry's digest, but all nodes find the same image by it.
 func (s *Server) inspectDistribution(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
@@ -67,6 +70,9 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 	ctx, cancel := context.WithTimeout(ctx, registryTimeout)
 	defer cancel()
 	m, _ := s.cfg.Member()
+	if found, isOwn, err := s.resolveOwnBuild(ctx, m, name); isOwn {
+		return found, err
+	}
 	theirs := make(chan registryAnswer, 1)
 	asking, stop := context.WithCancel(ctx)
 	defer stop()
@@ -75,11 +81,20 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 	if manager && auth == "" {
 		stored = storedLogins(cluster.Store().View(), name)
 	}
-	s.active.Go(func() { theirs <- s.askWithLogins(asking, m.AskRegistry, version, name, auth, stored) })
+	// The registry's answer makes the swarm's unnecessary, for which a stalled manager would keep the deploy waiting.
+	describing, stopDescribing := context.WithCancel(ctx)
+	defer stopDescribing()
+	s.active.Go(func() {
+		a := s.askWithLogins(asking, m.AskRegistry, version, name, auth, stored)
+		if a.err == nil {
+			stopDescribing()
+		}
+		theirs <- a
+	})
 	var ours registry.DistributionInspect
 	var impatient <-chan time.Time
 	if manager && m.DescribeImage != nil {
-		if found, err := m.DescribeImage(ctx, name); err == nil {
+		if found, err := m.DescribeImage(describing, name); err == nil {
 			ours, impatient = found, time.After(registryShortTimeout)
 		}
 	}
@@ -94,7 +109,10 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 		}
 	}
 	switch {
-	case a.err == nil, impatient == nil && !a.withheld:
+	case a.err == nil:
+		s.origins.remember(name, a)
+		return a.found, nil
+	case impatient == nil && !a.withheld:
 		return a.found, a.err
 	case impatient == nil:
 		return a.found, apierr.Conflict("the registry has not said which image %s is: %v", name, a.err)
@@ -106,11 +124,45 @@ func (s *Server) resolveImage(ctx context.Context, version, name, auth string) (
 		return a.found, apierr.Conflict("the registry has not said which image %s is, and the managers' image "+
 			"of that name may be an old one: %v", name, a.err)
 	}
+	if !a.withheld {
+		s.origins.remember(name, registryAnswer{found: ours, err: a.err})
+	}
+	return unchecked(ours, a.err.Error()), nil
+}
+
+// resolveOwnBuild answers for an image that the swarm has built and not pushed, without asking a registry. isOwn is
+// false for any other image, and for a tag with a slash: somebody may have pushed another image with that tag since.
+func (s *Server) resolveOwnBuild(
+	ctx context.Context, m Member, name string,
+) (found registry.DistributionInspect, isOwn bool, _ error) {
+	name = image.Name(name)
+	v, recording := s.imageRecords()
+	if !recording || m.DescribeImage == nil {
+		return found, false, nil
+	}
+	record := v.Image(name)
+	if !record.Unpushed(name) {
+		return found, false, nil
+	}
+	isExact := image.DigestOf(name) != "" || stackimage.IsUnique(name, record.ID) || stackimage.IsReserved(name)
+	if !isExact && strings.Contains(name, "/") {
+		return found, false, nil
+	}
+	found, err := m.DescribeImage(ctx, name)
+	if err != nil {
+		const lost = "the image %s was built in this swarm, and no node that is up has it"
+		return found, isExact, apierr.NotFound(lost, name)
+	}
+	return unchecked(found, ownapi.BuiltInSwarm), isExact || image.Described(found.Descriptor).Unpushed, nil
+}
+
+// unchecked adds to a manager's image why it stands in for a registry's.
+func unchecked(ours registry.DistributionInspect, why string) registry.DistributionInspect {
 	if ours.Descriptor.Annotations == nil {
 		ours.Descriptor.Annotations = map[string]string{}
 	}
-	ours.Descriptor.Annotations[ownapi.AnnotationUnchecked] = a.err.Error()
-	return ours, nil
+	ours.Descriptor.Annotations[ownapi.AnnotationUnchecked] = why
+	return ours
 }
 
 // standsIn reports whether d, a manager's image with this tag, may substitute for the registry's answer. Tasks pull by
@@ -188,33 +240,58 @@ func (s *Server) askWithLogins(
 	return a
 }
 
-// askRegistry asks through the engine, which may have a proxy or mirrors of its own, and then directly.
-func (s *Server) askRegistry(ctx context.Context, direct AskRegistry, version, name, auth string) (a registryAnswer) {
+// askRegistry asks directly, which needs only a HEAD request for a known image. Unless that succeeds soon, it also asks
+// through the engine, which may have a proxy or mirrors of its own.
+func (s *Server) askRegistry(ctx context.Context, direct AskRegistry, version, name, auth string) registryAnswer {
+	if direct == nil || strings.HasPrefix(name, "localhost/") { // Podman's name for what it builds
+		a, code := s.askEngine(ctx, version, name, auth)
+		isBusy := code == http.StatusServiceUnavailable || code == http.StatusUnauthorized
+		a.withheld = a.withheld || (isBusy && direct == nil)
+		return a
+	}
+	asking, cancel := context.WithTimeout(ctx, registryShortTimeout)
+	defer cancel()
+	var own registryAnswer
+	answered := make(chan struct{})
+	s.active.Go(func() {
+		defer close(answered)
+		own = askDirectly(asking, direct, name, auth)
+	})
+	select {
+	case <-answered:
+		if own.err == nil {
+			return own
+		}
+	case <-time.After(min(directLead, registryShortTimeout/2)):
+	}
+	a, code := s.askEngine(ctx, version, name, auth)
+	if a.err == nil {
+		return a
+	}
+	<-answered
+	if own.err == nil || own.withheld || code == http.StatusNotFound { // which is Podman's answer to everything
+		return own
+	}
+	return a
+}
+
+// askEngine asks a registry through the engine. code is the status of the engine's error, if it has answered one.
+func (s *Server) askEngine(ctx context.Context, version, name, auth string) (a registryAnswer, code int) {
 	a.found, a.err = s.engine.distribution(ctx, version, name, auth)
-	code := 0
 	if answered, ok := a.err.(*engineError); ok {
 		code = answered.code
 	}
-	switch code {
-	case http.StatusTooManyRequests:
-		a.withheld = true
-	case http.StatusServiceUnavailable, http.StatusUnauthorized:
-		a.withheld = direct == nil
-	}
-	if a.err == nil || direct == nil || strings.HasPrefix(name, "localhost/") { // Podman's name for what it builds
-		return a
-	}
-	ctx, cancel := context.WithTimeout(ctx, registryShortTimeout)
-	defer cancel()
+	a.withheld = code == http.StatusTooManyRequests
+	return a, code
+}
+
+func askDirectly(ctx context.Context, direct AskRegistry, name, auth string) registryAnswer {
 	found, err := direct(ctx, name, auth)
 	withheld := cerrdefs.IsResourceExhausted(err) || cerrdefs.IsUnavailable(err) || cerrdefs.IsUnauthorized(err)
 	if err != nil && !withheld && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		err = silentRegistry() // resolveImage gives up at the same time, and either may be first
 	}
-	if err == nil || withheld || code == http.StatusNotFound { // which is Podman's answer to everything
-		return registryAnswer{found, err, withheld}
-	}
-	return a
+	return registryAnswer{found, err, withheld}
 }
 
 func silentRegistry() error {

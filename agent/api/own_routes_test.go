@@ -128,6 +128,10 @@ func TestOwnClientRequests(t *testing.T) {
 		"POST /nodes/n/export?pause=1s&volume=v": func() { c.ExportVolume(ctx, "n", "v", time.Second) },
 		"PUT /nodes/n/import?volume=v tar":       func() { c.ImportVolume(ctx, "n", "v", strings.NewReader("tar")) },
 
+		"POST /images/plan {}":  func() { _, _ = c.PlanBuild(ctx, ownapi.Build{}) },
+		"POST /images/bases {}": func() { _ = c.ProvideBases(ctx, ownapi.Build{}) },
+		"POST /images/i/tag {}": func() { _, _ = c.TagBuild(ctx, "i", ownapi.Build{}) },
+
 		"GET /networks/n/resolve?name=db": func() { c.Resolve(ctx, "n", "db") },
 
 		"GET /stacks/s/progress?from=2&number=1": func() { c.DeployProgress(ctx, "s", 1, 2, false) },
@@ -188,6 +192,7 @@ func TestOwnClientRequests(t *testing.T) {
 	if !strings.HasPrefix(sent, `POST /access/create {"Name":"ada"`) {
 		t.Errorf("sent %s", sent)
 	}
+	delete(missing, "POST "+ownapi.PathRecordImage) // only managers call it
 	for route := range missing {
 		if !strings.HasSuffix(route, ownapi.PathTask) { // the client's own tests have it
 			t.Errorf("the client has no method for %s", route)

@@ -22,7 +22,7 @@ func TestReleasedRoutes(t *testing.T) {
 	for _, r := range s.routes {
 		routes[r.method+" "+r.path] = ""
 	}
-	if s.fallback("/images/json").path == "engine" {
+	if s.fallback("GET", "/images/json").path == "engine" {
 		routes["any other path"] = "the engine answers"
 	}
 	releasedtest.Check(t, "routes", routes, nil)

@@ -95,7 +95,7 @@ func (s *Server) allRoutes() []route {
 	add(http.MethodGet, "/volumes/{name}", byEither, s.inspectVolume)
 	add(http.MethodPut, "/volumes/{name}", byEither, s.updateVolume)
 	add(http.MethodDelete, "/volumes/{name}", byEither, s.deleteVolume)
-	add(http.MethodGet, "/distribution/{name...}/json", byNode, s.inspectDistribution)
+	s.addImageRoutes(add)
 	add(http.MethodPost, ownapi.PathDown, byNode, s.down)
 	add(http.MethodGet, ownapi.PathMachine, byNode, s.describeMachine)
 	add(http.MethodGet, ownapi.PathPeers, byNode, s.probePeers)
@@ -201,7 +201,7 @@ func (s *Server) serveSocket(w http.ResponseWriter, r *http.Request) {
 	r, path = s.containers.connections.resolveFirstIDs(s.containers.resolveHostname(r, path))
 	rt, vars := s.match(r.Method, path)
 	if rt == nil {
-		rt = s.fallback(path)
+		rt = s.fallback(r.Method, path)
 	}
 	w, record := s.audited(w, r, path)
 	defer record()
@@ -223,17 +223,20 @@ func (s *Server) serveForwarded(w http.ResponseWriter, r *http.Request) {
 }
 
 // fallback returns the route for a path that the router does not list: the engine's, unless it is below swarmRoots.
-func (s *Server) fallback(path string) *route {
+func (s *Server) fallback(method, path string) *route {
 	if swarmRoots[segments(path)[0]] {
 		return &route{path: "unknown", handler: pageNotFound}
 	}
 	switch path {
 	case "/build":
-		return &route{path: "engine", handler: s.build}
+		return &route{path: "engine", handler: s.recordingBuild(s.build)}
 	case "/build/prune":
 		return &route{path: "engine", handler: s.pruneBuilds}
 	case "/images/prune":
 		return &route{path: "engine", handler: s.pruneImages}
+	}
+	if h := s.imageHandler(method, path); h != nil {
+		return &route{path: "engine", handler: h}
 	}
 	return &route{path: "engine", handler: s.engine.proxy}
 }

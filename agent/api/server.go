@@ -118,8 +118,10 @@ type Member struct {
 	Dialer    Dialer
 	// DescribeImage returns which image a name means in the swarm, for images that no registry has (image.Exchange).
 	DescribeImage func(ctx context.Context, name string) (registry.DistributionInspect, error)
-	// AskRegistry is used when the engine fails to resolve an image: Podman asks no registry, and Docker's errors do
-	// not tell the cause. It is nil with the built-in engine, whose errors do.
+	// ProvideImage makes a tag in the node's engine mean what it means in the swarm (image.Exchange).
+	ProvideImage func(ctx context.Context, tag string) error
+	// AskRegistry resolves images in place of the engine: Podman asks no registry, and Docker downloads each manifest,
+	// which counts as a pull, and does not tell the cause of an error. It is nil with the built-in engine.
 	AskRegistry AskRegistry
 	// Backup writes the state in a view to w, sealed as the request's body says.
 	Backup func(v state.View, how []byte, w io.Writer) error
@@ -158,6 +160,7 @@ type Server struct {
 	metrics     *metrics
 	eventBuffer *control.EventBuffer
 	containers  *containerServer
+	origins     *imageOrigins
 	leader      *forwarder
 	servers     *listen.Servers
 	audit       access.AuditLog
@@ -237,6 +240,7 @@ func New(cfg Config) (*Server, error) {
 		connections:   &connections{dir: cfg.DataDir, log: log, changing: make(chan struct{}, 1)},
 		restartsUntil: time.Now().Add(restartsTimeout),
 	}
+	s.origins = &imageOrigins{Server: s, resolved: map[string]state.Image{}}
 	s.audit.Dir = cfg.DataDir
 	if s.audit.Dir != "" {
 		control.AuditDeploys(s.backend, s.appendAudit)
@@ -273,6 +277,10 @@ func (s *Server) Run(ctx context.Context) error {
 	})
 	g.Go(func() error {
 		s.backend.RunDeploys(gctx, s.log)
+		return nil
+	})
+	g.Go(func() error {
+		s.origins.run(gctx)
 		return nil
 	})
 	g.Go(func() error {

@@ -33,7 +33,7 @@ func (p *usersServer) admit(w http.ResponseWriter, r *http.Request) error {
 	_, path := splitVersion(r.URL.Path)
 	rt, vars := p.match(r.Method, path)
 	if rt == nil {
-		rt = p.fallback(path)
+		rt = p.fallback(r.Method, path)
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()

@@ -103,6 +103,7 @@ GET /containers/json  POST /containers/create  GET /containers/c0ffee/json  GET 
 POST /containers/c0ffee/start  POST /containers/c0ffee/restart  GET /distribution/nginx/json
 POST /meshswarm/down  GET /meshswarm/peers  GET /meshswarm/authority  GET /meshswarm/engine  POST /meshswarm/backup
 GET /meshswarm/managers
+POST /meshswarm/images/plan  POST /meshswarm/images/bases  POST /meshswarm/images/i/tag  POST /meshswarm/images/record
 POST /meshswarm/dry-run  GET /meshswarm/state  POST /meshswarm/services/web/rebalance
 POST /meshswarm/services/web/run  GET /meshswarm/networks/app/resolve
 POST /meshswarm/services/web/command  POST /meshswarm/commands/t/start  POST /meshswarm/commands/t/stop

@@ -159,6 +159,12 @@ func (im *imageFetcher) obtain(ctx context.Context, want wantedImage, report pro
 			return got, nil
 		}
 	}
+	if found.Unpushed && errors.Is(copyErr, image.ErrNowhere) {
+		return engineImage{}, reason.Errorf("image %s: it was built in this swarm, and no node that is up has it: "+
+			"build it again, as `meshswarm deploy` does for a service with a build section", want.name)
+	} else if found.Unpushed {
+		return engineImage{}, reason.Errorf("image %s: not on this node and cannot be copied: %w", want.name, copyErr)
+	}
 	others := !found.Local && found.ID != "" // other nodes may have it, too
 	patience := time.Duration(0)
 	if others {

@@ -3,14 +3,11 @@ package image
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"net/netip"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,79 +33,11 @@ const (
 	maxAnswer = 64 << 10
 )
 
-var (
-	// taskUnknownPause is how soon a node asks again while the managers do not know its new task.
-	taskUnknownPause = ctxtime.Backoff{First: 10 * time.Millisecond, Max: 250 * time.Millisecond}
-	// sourcesPause is how soon a node tries its sources again. The pause is random, up to twice as long.
-	sourcesPause = ctxtime.Backoff{First: 50 * time.Millisecond, Max: time.Second}
-)
+// sourcesPause is how soon a node tries its sources again. The pause is random, up to twice as long.
+var sourcesPause = ctxtime.Backoff{First: 50 * time.Millisecond, Max: time.Second}
 
 // ErrNowhere: none of the nodes that were asked has the image.
 var ErrNowhere = errors.New("no other node has it")
-
-// errTaskUnknown: the manager does not know yet that this node has a task of the image.
-var errTaskUnknown = errors.New("no task of this node is known to need it")
-
-// Find asks the other managers which image a name refers to.
-func (x *Exchange) Find(ctx context.Context, name string) (Image, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	for round := 0; ; round++ {
-		found, err := x.findOnce(ctx, name)
-		if !errors.Is(err, errTaskUnknown) {
-			return found, err
-		}
-		if ctxtime.Sleep(ctx, taskUnknownPause.Pause(round)) != nil {
-			return Image{}, ErrNowhere
-		}
-	}
-}
-
-func (x *Exchange) findOnce(ctx context.Context, name string) (Image, error) {
-	managers := slices.DeleteFunc(slices.Clone(x.cfg.Peers()), func(p Peer) bool { return !p.Manager })
-	// All nodes sort the managers in the same way, so that they use the same answer.
-	slices.SortFunc(managers, func(a, b Peer) int { return a.Addr.Compare(b.Addr) })
-	found, errs := make([]Image, len(managers)), make([]error, len(managers))
-	each(len(managers), func(i int) {
-		found[i], errs[i] = x.find(ctx, managers[i].Addr, name)
-		if errs[i] != nil {
-			x.log.Debug("ask a manager for an image", "image", name, "peer", managers[i].Hostname, "err", errs[i])
-		}
-	})
-	result := ErrNowhere
-	for i, err := range errs {
-		if err == nil {
-			return found[i], nil
-		}
-		if errors.Is(err, errTaskUnknown) {
-			result = err
-		}
-	}
-	return Image{}, result
-}
-
-func (x *Exchange) find(ctx context.Context, manager netip.Addr, name string) (Image, error) {
-	resp, err := x.request(ctx, http.MethodGet, manager, pathFind+"?"+url.Values{"name": {name}}.Encode())
-	if err != nil {
-		return Image{}, err
-	}
-	defer resp.Body.Close()
-	switch resp.StatusCode {
-	case http.StatusOK:
-	case http.StatusForbidden:
-		return Image{}, errTaskUnknown
-	default:
-		return Image{}, errors.New(resp.Status)
-	}
-	var found Image
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(&found); err != nil {
-		return Image{}, fmt.Errorf("read the answer: %w", err)
-	}
-	if !validID(found.ID) {
-		return Image{}, errors.New("the answer names no image")
-	}
-	return found, nil
-}
 
 func (x *Exchange) request(ctx context.Context, method string, node netip.Addr, path string) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+netip.AddrPortFrom(node, Port).String()+path, nil)

@@ -22,6 +22,9 @@
 // layer, and writes the engine's archive itself. Of a whole archive, repack passes on exactly that one image, without
 // names, and the engine verifies the layers.
 //
+// A tag means the image that got it last. Managers read that from the swarm's record (state.Image), unless their engine
+// shows that a user has moved the tag since. The asking node takes the newest of their answers.
+//
 // The ID is the hash of the image's configuration, or of its manifest if the engine has containerd's store. An engine
 // of the other kind gives the copy an ID of its own. In that case the requested ID becomes a tag (Tag), by which Lookup
 // finds the copy.
@@ -42,7 +45,8 @@
 // again.
 //
 //	exchange.go      the node's part in the exchange
-//	lookup.go        images of an engine, and Docker's distribution endpoint without a registry
+//	lookup.go        images of an engine
+//	find.go          which image a name means in the swarm; describe.go: that answer for deploys and builds
 //	copy.go          finding sources; source.go: one transfer from a source; repack.go: a whole archive
 //	contents.go      the verified list of an image's layers; receive_layers.go: downloading the missing ones
 //	staging.go       layers on the disk; claims.go: who works on which; assemble.go: the archive for the engine
@@ -53,7 +57,7 @@
 //	prefetch.go      copying an update's image to all of its nodes at once
 //	second_copy.go   keeping images that no registry has on two nodes
 //	logins.go        images that need a login: a manager's copy, and noticing when the login has expired
-//	fetched.go       the record of what this node has fetched, and removing what no service needs
+//	fetched.go       the record of what this node has fetched; collect.go: removing what no service needs
 //	unneeded.go      what an admin's pruning may remove
 //	messages.go      an engine's progress messages
 package image

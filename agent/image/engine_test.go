@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/events"
@@ -147,6 +148,8 @@ type fakeEngine struct {
 	// diffIDs are the layers of each image, by ID. They are computed once, because an inspection that reads the archive
 	// can exceed requestTimeout under the race detector.
 	diffIDs map[string][]string
+	// tagged is when each image last got a name, by ID, if a test has said so.
+	tagged map[string]time.Time
 	// digests are those in registries, by ID.
 	digests map[string][]string
 	// manifests are reported for each image, as by Docker 28 with containerd's store.
@@ -165,7 +168,7 @@ type fakeEngine struct {
 func newFakeEngine() *fakeEngine {
 	return &fakeEngine{
 		images: map[string][]byte{}, tags: map[string]string{}, digests: map[string][]string{},
-		diffIDs: map[string][]string{}, events: make(chan events.Message),
+		diffIDs: map[string][]string{}, events: make(chan events.Message), tagged: map[string]time.Time{},
 	}
 }
 
@@ -217,6 +220,7 @@ func (e *fakeEngine) ImageInspect(
 		Os:           "linux",
 	}
 	r.RootFS.Layers, r.Manifests = e.diffIDs[id], e.manifests
+	r.Metadata.LastTagTime = e.tagged[id]
 	for t, of := range e.tags {
 		if of == id {
 			r.RepoTags = append(r.RepoTags, t)

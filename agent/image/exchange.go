@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Port is the port at the mesh addresses on which nodes serve images.
@@ -53,6 +54,10 @@ type Config struct {
 	// Runs reports whether a node has a task whose service uses the image with this name. If nil, find requests are
 	// rejected.
 	Runs func(nodeID, name string) bool
+	// Recorded returns the swarm's record of the image that a name means (state.View.Image), and DownNode the name of
+	// a node if it is down. Both may be nil.
+	Recorded func(name string) *state.Image
+	DownNode func(nodeID string) (name string, isDown bool)
 	// Needs reports whether a service needs an image with one of the keys (Key), and whether this node can know that.
 	// Fetched is the record of what this node has fetched. Both are only required for Collect.
 	Needs    func(keys []string) (needed, known bool)

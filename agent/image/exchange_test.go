@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -28,6 +30,9 @@ type world struct {
 	ports map[netip.Addr]int
 	runs  map[string]bool // "node name": that node has a task of the image
 	specs []string        // the images of services
+	// records are those of the managers' store, and down has the IDs of the nodes that are down.
+	records []*state.Image
+	down    []string
 	// archivesOnly makes the nodes that start from now on behave like those of 0.4.
 	archivesOnly bool
 	// wrapEngine, if set, changes the engines of the nodes that start from now on.
@@ -85,7 +90,7 @@ func (w *world) start(i int) *node {
 		},
 		Peers: func() (out []Peer) {
 			for _, p := range w.peers {
-				if p.ID != self.ID {
+				if _, isDown := w.downNode(p.ID); p.ID != self.ID && !isDown {
 					out = append(out, p)
 				}
 			}
@@ -107,6 +112,7 @@ func (w *world) start(i int) *node {
 		}), self.Manager
 	}
 	if self.Manager {
+		c.Recorded, c.DownNode = w.recorded, w.downNode
 		c.Runs = func(node, name string) bool {
 			w.mu.Lock()
 			defer w.mu.Unlock()

@@ -4,25 +4,19 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
-	"maps"
-	"net/http"
-	"net/url"
 	"os"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/filters"
 	dockerimage "github.com/docker/docker/api/types/image"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/stackimage"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
@@ -34,8 +28,8 @@ const (
 	// full, it stays for keepIfTight, which still covers the time between the removal of a stack and its next deploy.
 	keepUnneeded = 24 * time.Hour
 	keepIfTight  = time.Minute
-	// keepBuilt is how long a deployer's image stays even on a full disk, because its deploy may still be building
-	// others.
+	// keepBuilt is how long a build that nothing has needed yet stays even on a full disk, because its deploy may still
+	// be building others.
 	keepBuilt = time.Hour
 )
 
@@ -49,7 +43,8 @@ type Remover interface {
 }
 
 // Fetched is the record of the images that this node has pulled or copied, and that its engine did not have before.
-// Only these, those with its Label and those of deployers are ever removed. Its methods are safe for concurrent use.
+// Only these, those with its Label, and those of deploys and deployers are ever removed. Its methods are safe for
+// concurrent use.
 type Fetched struct {
 	Engine Remover
 	// Path is the file that has the record.
@@ -68,6 +63,8 @@ type fetchedImage struct {
 	Tags   []string  `json:"Tags,omitempty"`
 	Tagged time.Time `json:"Tagged,omitzero"`
 	At     time.Time `json:"At"`
+	// Unused is set for a build of this node that nothing has needed yet.
+	Unused bool `json:"Unused,omitempty"`
 }
 
 // update changes the record, and returns it. A missing or damaged file is an empty record: no image is lost by that.
@@ -97,6 +94,17 @@ func (f *Fetched) has(id string) bool {
 	all, err := f.update(nil)
 	_, recorded := all[id]
 	return recorded || err != nil
+}
+
+// onlyFetched reports whether this node has pulled or copied an image, and nobody has tagged it since. f may be nil.
+func (f *Fetched) onlyFetched(i Image) bool {
+	if f == nil || i.ID == "" {
+		return false
+	}
+	all, _ := f.update(nil) // Collect reports errors of the record
+	was, recorded := all[i.ID]
+	isClaimed := was.Name == i.ID
+	return recorded && !isClaimed && !i.Tagged.After(was.Tagged)
 }
 
 // Fetching prepares to record an image as fetched by this node, so that Collect may remove it later. Call it before
@@ -157,57 +165,6 @@ func (x *Exchange) naming(ctx context.Context, id string) (named func(id string)
 	}
 }
 
-// claimLabelled adds the images with the Label to the record.
-func (f *Fetched) claimLabelled(ctx context.Context) error {
-	if f.Label == "" {
-		return nil
-	}
-	labelled := filters.NewArgs(filters.Arg("label", f.Label))
-	list, err := f.Engine.ImageList(ctx, dockerimage.ListOptions{Filters: labelled})
-	if err != nil {
-		return fmt.Errorf("list images: %w", err)
-	}
-	return f.claim(ctx, list)
-}
-
-// claimOfStacks adds the images whose tags all belong to stacks to the record. Deployers have built or loaded them, and
-// cannot remove images themselves.
-func (f *Fetched) claimOfStacks(ctx context.Context) error {
-	list, err := f.Engine.ImageList(ctx, dockerimage.ListOptions{})
-	if err != nil {
-		return fmt.Errorf("list images: %w", err)
-	}
-	return f.claim(ctx, slices.DeleteFunc(list, func(s dockerimage.Summary) bool { return !onlyInStacks(s.RepoTags) }))
-}
-
-// onlyInStacks reports whether an image has names, and all of them belong to stacks.
-func onlyInStacks(tags []string) bool {
-	return len(tags) > 0 && !slices.ContainsFunc(tags, func(tag string) bool { return stackimage.StackOf(tag) == "" })
-}
-
-// claim adds images to the record.
-func (f *Fetched) claim(ctx context.Context, list []dockerimage.Summary) error {
-	known, err := f.update(nil)
-	if err != nil {
-		return err
-	}
-	for _, listed := range list {
-		i, err := f.Engine.ImageInspect(ctx, listed.ID)
-		if _, recorded := known[i.ID]; recorded || cerrdefs.IsNotFound(err) {
-			continue
-		}
-		if err == nil {
-			_, err = f.update(func(all map[string]fetchedImage) {
-				all[i.ID] = fetchedImage{Name: i.ID, Tags: i.RepoTags, Tagged: i.Metadata.LastTagTime, At: time.Now()}
-			})
-		}
-		if err != nil {
-			return fmt.Errorf("image %s: %w", listed.ID, err)
-		}
-	}
-	return nil
-}
-
 // watch drops an image from the record when somebody loads or pulls it again, until ctx ends. The image itself shows no
 // trace of that. It begins with the events that the engine remembers from the time when the node was down.
 func (f *Fetched) watch(ctx context.Context) {
@@ -239,46 +196,6 @@ func (f *Fetched) release(ctx context.Context, name string, at time.Time) {
 	}
 }
 
-// Collect removes the fetched images that no service and no container has needed for a while, and the layers of copies
-// that were not resumed. If tight is set, the disk is nearly full, and they are removed sooner. Calls must not overlap.
-func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error {
-	f := x.cfg.Fetched
-	errs := []error{f.claimLabelled(ctx), f.claimOfStacks(ctx)}
-	all, err := f.update(nil)
-	if err != nil {
-		return err
-	}
-	patience, stagedPatience := keepUnneeded, keepStaged
-	if tight {
-		patience, stagedPatience = keepIfTight, keepIfTight
-	}
-	errs = append(errs, x.staging.prune(now.Add(-stagedPatience)))
-	unneeded := map[string]time.Time{}
-	for _, id := range slices.Sorted(maps.Keys(all)) {
-		was := all[id]
-		i, err := f.Engine.ImageInspect(ctx, id)
-		switch {
-		case cerrdefs.IsNotFound(err), err == nil && was.adopted(i):
-			_, err = f.update(func(all map[string]fetchedImage) { delete(all, id) })
-		case err == nil && !x.needed(ctx, was.keys(i)):
-			since, known := f.unneeded[id]
-			if !known {
-				since = now
-			}
-			unneeded[id] = since
-			awaitsDeploy := onlyInStacks(i.RepoTags) && now.Sub(since) < keepBuilt
-			if now.Sub(since) >= patience && !awaitsDeploy {
-				err = x.remove(ctx, i, was.Name)
-			}
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("image %s: %w", was.Name, err))
-		}
-	}
-	f.unneeded = unneeded
-	return errors.Join(errs...)
-}
-
 // adopted reports whether somebody else has built or tagged the image since it was fetched. It is then never removed.
 func (was fetchedImage) adopted(i dockerimage.InspectResponse) bool {
 	return i.Metadata.LastTagTime.After(was.Tagged) ||
@@ -303,60 +220,4 @@ func (was fetchedImage) keys(i dockerimage.InspectResponse) (keys []string) {
 		keys = append(keys, Key(name))
 	}
 	return keys
-}
-
-// needed asks all managers whether a service needs an image with one of the keys. In doubt, it returns true.
-func (x *Exchange) needed(ctx context.Context, keys []string) bool {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	needed, answered := x.cfg.Needs(keys)
-	for _, p := range x.cfg.Peers() {
-		if !p.Manager || needed {
-			continue
-		}
-		resp, err := x.request(ctx, http.MethodGet, p.Addr, pathNeeded+"?"+url.Values{"key": keys}.Encode())
-		if err != nil {
-			return true
-		}
-		resp.Body.Close()
-		needed = resp.StatusCode != http.StatusGone
-		answered = true
-	}
-	return needed || !answered
-}
-
-// serveNeeded answers 410 if no service needs the image. Nodes that do not know the request answer 404.
-func (x *Exchange) serveNeeded(w http.ResponseWriter, r *http.Request) {
-	if _, known := x.caller(r); !known || x.cfg.Needs == nil {
-		http.Error(w, "managers tell the nodes of the swarm, and nobody else does", http.StatusForbidden)
-		return
-	}
-	needed, known := x.cfg.Needs(r.URL.Query()["key"])
-	switch {
-	case !known:
-		http.Error(w, "this node does not know the services now", http.StatusServiceUnavailable)
-	case !needed:
-		w.WriteHeader(http.StatusGone)
-	}
-}
-
-// remove removes an image unless any container uses it, including those that are not this node's. It never uses force.
-func (x *Exchange) remove(ctx context.Context, i dockerimage.InspectResponse, name string) error {
-	engine := x.cfg.Fetched.Engine
-	list, err := engine.ContainerList(ctx, container.ListOptions{All: true})
-	usesImage := func(c container.Summary) bool { return c.ImageID != "" && strings.HasSuffix(i.ID, c.ImageID) }
-	if err != nil || slices.ContainsFunc(list, usesImage) {
-		return err
-	}
-	for _, ref := range append(slices.Clone(i.RepoTags), i.ID) {
-		_, err := engine.ImageRemove(ctx, ref, dockerimage.RemoveOptions{})
-		if cerrdefs.IsConflict(err) {
-			return nil // another image is built on it, or a container has just been made
-		}
-		if err != nil && !cerrdefs.IsNotFound(err) {
-			return err
-		}
-	}
-	x.log.Info("removed an image that no service needs", "image", name)
-	return nil
 }

@@ -9,6 +9,7 @@ import (
 // The requests for images of released versions are still understood.
 func TestGolden(t *testing.T) {
 	goldentest.Check(t, "image", goldentest.JSON[Image]())
+	goldentest.Check(t, "offer", goldentest.JSON[offer]())
 	goldentest.Check(t, "fetched image", goldentest.JSON[fetchedImage]())
 	goldentest.Check(t, "contents", goldentest.JSON[contents]())
 	goldentest.CheckWords(t, map[string]any{"/v1/find": pathFind, "/v1/images/": pathImages, "Image-Size": headerSize})

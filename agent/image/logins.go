@@ -9,11 +9,9 @@ import (
 	cerrdefs "github.com/containerd/errdefs"
 )
 
-// How often a login is tried. One that was refused is tried rarely, because registries lock accounts.
-const (
-	tryLoginEvery   = 15 * time.Minute
-	tryRefusedEvery = 6 * time.Hour
-)
+// A login is tried when a service gets it, and then after these pauses, which cover the lives of CI jobs' tokens. After
+// that its registry is left alone.
+var loginPauses = []time.Duration{15 * time.Minute, time.Hour, 4 * time.Hour, 16 * time.Hour}
 
 // Logins checks the registry logins of services, and secures the images that need them. The logins of CI jobs expire
 // within minutes or hours, and after that nodes can only copy an image that a manager knows. So the leader pulls such
@@ -33,8 +31,9 @@ type Logins struct {
 type Login struct{ Name, Auth string }
 
 type loginState struct {
-	due     time.Time // zero while it is tried
-	public  bool      // the registry has the image without a login, too
+	due     time.Time // zero while it is tried, and after the last try
+	tries   int
+	public  bool // the registry has the image without a login, too
 	refusal string
 }
 
@@ -67,10 +66,13 @@ func (l *Logins) Check(ctx context.Context, logins map[Login]bool, leader bool, 
 func (l *Logins) try(ctx context.Context, login Login, s loginState, leader bool, now time.Time) loginState {
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
-	s.due = now.Add(tryLoginEvery)
+	s.due = time.Time{}
+	if s.tries < len(loginPauses) {
+		s.due = now.Add(loginPauses[s.tries])
+	}
+	s.tries++
 	switch err := l.Ask(ctx, login.Name, login.Auth); {
 	case cerrdefs.IsUnauthorized(err):
-		s.due = now.Add(tryRefusedEvery)
 		s.refusal = err.Error()
 		return s
 	case err == nil:

@@ -10,10 +10,7 @@ import (
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	dockerimage "github.com/docker/docker/api/types/image"
-	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/client"
-	"github.com/opencontainers/go-digest"
-	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/internal/stackimage"
 )
@@ -27,6 +24,8 @@ type Image struct {
 	// Local is true if no registry is known to have the image by the requested name: it was built, loaded or tagged
 	// here.
 	Local bool `json:"Local"`
+	// Unpushed is true if the swarm has built it, and no registry should be asked for it (state.Image.Unpushed).
+	Unpushed bool `json:"Unpushed,omitempty"`
 	// Digests are those in registries, with the name there: shop@sha256:…. Podman, and Docker with containerd's store,
 	// have one for each name, even if no registry has the image.
 	Digests []string `json:"Digests,omitempty"`
@@ -193,48 +192,4 @@ func tagOf(name string) string {
 // validID reports whether id is a full image ID, which a node must know to get the image.
 func validID(id string) bool {
 	return strings.HasPrefix(id, "sha256:") && DigestOf(id) == id
-}
-
-// mediaTypeConfig is the media type in the descriptor of an image that is in no registry.
-const mediaTypeConfig = "application/vnd.docker.container.image.v1+json"
-
-// Describe answers Docker's distribution request when no registry does: it returns the digest by which all nodes get
-// the image that a name refers to, on this node or on another manager. That is the registry's digest if the image came
-// from a registry, and otherwise its ID.
-func (x *Exchange) Describe(ctx context.Context, name string) (registry.DistributionInspect, error) {
-	found, use, err := Lookup(ctx, x.cfg.Engine, name)
-	if err != nil || use == "" {
-		if found, err = x.Find(ctx, name); err != nil {
-			return registry.DistributionInspect{}, err
-		}
-	}
-	return registry.DistributionInspect{
-		Descriptor: found.descriptor(name),
-		Platforms:  []ocispec.Platform{{Architecture: found.Architecture, OS: found.OS, Variant: found.Variant}},
-	}, nil
-}
-
-func (i Image) descriptor(name string) ocispec.Descriptor {
-	d := ocispec.Descriptor{MediaType: mediaTypeConfig, Digest: digest.Digest(i.ID)}
-	if digests := digestsOf(i.Digests, name); len(digests) > 0 {
-		d = ocispec.Descriptor{Digest: digest.Digest(DigestOf(digests[0]))}
-	}
-	d.Annotations = map[string]string{
-		ocispec.AnnotationCreated: i.Created.Format(time.RFC3339Nano),
-		annotationTagged:          i.Tagged.Format(time.RFC3339Nano),
-	}
-	return d
-}
-
-const annotationTagged = "meshswarm.tagged"
-
-// Described decodes the descriptor in an answer of Describe. It sets Local, Created and Tagged, and for a local image
-// ID.
-func Described(d ocispec.Descriptor) (i Image) {
-	if d.MediaType == mediaTypeConfig {
-		i.ID, i.Local = d.Digest.String(), true
-	}
-	i.Created, _ = time.Parse(time.RFC3339Nano, d.Annotations[ocispec.AnnotationCreated])
-	i.Tagged, _ = time.Parse(time.RFC3339Nano, d.Annotations[annotationTagged])
-	return i
 }

@@ -117,8 +117,9 @@ func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, no
 	case use != "":
 		holders = []string{s.Self}
 	default:
-		if found, err = x.findOnce(ctx, name); err != nil {
-			found = Image{ID: DigestOf(name), Local: true} // workers may have it by this ID
+		found = Image{ID: DigestOf(name), Local: true} // workers may have it by this ID
+		if offered, err := x.findOnce(ctx, name); err == nil {
+			found = offered.Image
 		}
 	}
 	private := s.NeedsLogin != nil && s.NeedsLogin(name)

@@ -117,18 +117,24 @@ func TestLogins(t *testing.T) {
 			t.Errorf("leader %v: pulled %q; %+v, %+v", leader, pulled, l.tried[private], l.tried[public])
 		}
 		valid = ""
-		after(tryLoginEvery)
+		after(loginPauses[0])
 		if l.Refusal(private) != "it has expired" || !l.Needed(private.Name) {
 			t.Errorf("after its end: %+v", l.tried[private])
 		}
-		after(time.Hour)
+		after(loginPauses[0])
 		if asked > 0 {
 			t.Error("a refused login is repeated soon")
 		}
 		valid = "job"
-		after(tryRefusedEvery)
+		after(loginPauses[1])
 		if l.Refusal(private) != "" {
 			t.Error("a login that works again is reported")
+		}
+		for range loginPauses[1:] {
+			after(24 * time.Hour)
+		}
+		if asked > 0 {
+			t.Error("an idle swarm still asks the registry")
 		}
 	}
 }

@@ -56,33 +56,6 @@ func (x *Exchange) caller(r *http.Request) (Peer, bool) {
 	return x.peer(from)
 }
 
-// mayFind reports whether this node may tell another one which image a name refers to.
-func (x *Exchange) mayFind(from Peer, name string) bool {
-	if x.cfg.Runs == nil {
-		return false
-	}
-	return from.Manager || x.cfg.Runs(from.ID, name)
-}
-
-// serveFind returns the image that a name refers to.
-func (x *Exchange) serveFind(w http.ResponseWriter, r *http.Request) {
-	name := r.FormValue("name")
-	if from, known := x.caller(r); !known || !x.mayFind(from, name) {
-		http.Error(w, "managers tell a node about the images of its tasks, and nobody else does", http.StatusForbidden)
-		return
-	}
-	found, use, err := Lookup(r.Context(), x.cfg.Engine, name)
-	switch {
-	case err != nil:
-		http.Error(w, err.Error(), http.StatusBadGateway)
-	case use == "":
-		http.Error(w, "the engine does not have it", http.StatusNotFound)
-	default:
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(found)
-	}
-}
-
 // requested returns the caller and the image of a request, if the caller is a node that knows the image's full ID.
 // Otherwise it writes an error and returns false. missing is the HTTP status for an image that the engine does not
 // have.

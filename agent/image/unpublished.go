@@ -64,14 +64,11 @@ func (u *Unpublished) Among(
 func (u *Unpublished) look(
 	ctx context.Context, name string, pullable func(context.Context, string) bool, now time.Time,
 ) origin {
-	found, use, err := Lookup(ctx, u.Exchange.cfg.Engine, name)
-	if err == nil && use == "" {
-		found, err = u.Exchange.findOnce(ctx, name)
-	}
+	found, err := u.Exchange.findOnce(ctx, name)
 	if err != nil { // second copies go to managers first, so an image that only a worker has is on its way
 		return origin{expires: now.Add(originRetry)}
 	}
-	return origin{onlyHere: u.isOnlyHere(ctx, found, name, pullable), expires: now.Add(recheck)}
+	return origin{onlyHere: u.isOnlyHere(ctx, found.Image, name, pullable), expires: now.Add(recheck)}
 }
 
 func (u *Unpublished) isOnlyHere(

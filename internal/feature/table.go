@@ -230,6 +230,12 @@ var (
 			"POST /meshswarm/configs/{id}/share",
 		},
 	})
+	ImageRecords = since(6, Feature{
+		name: "recording the swarm's images", class: errdefs.ErrNotImplemented,
+		Routes: []string{
+			"POST /meshswarm/images/plan", "POST /meshswarm/images/{id}/tag", "POST /meshswarm/images/record",
+		},
+	})
 	// An older node would start the service's program.
 	FileTasks = since(6, Feature{
 		name: "copying files while no task runs", instead: "use `meshswarm run`", class: errdefs.ErrNotImplemented,

@@ -80,7 +80,7 @@ agent/ctxtime:
 agent/docker: agent/image agent/internal/volume/seed agent/sandbox agent/secretenv agent/task internal/database
     agent/internal/tasklog raft/state
 agent/handover:
-agent/image:
+agent/image: internal/ownapi raft/state
 agent/internal/binds:
 agent/internal/logstore:
 agent/internal/tasklog: raft/state

@@ -112,3 +112,29 @@ func IsReserved(name string) bool {
 	host, _, _ := strings.Cut(strings.ToLower(reference.Domain(named)), ":")
 	return host == stacksHost || strings.HasSuffix(host, "."+stacksHost)
 }
+
+// Unique adds the beginning of an image's ID to its tag: shop/web:1 → shop/web:1-3fa9c1d2e4b5. Services run the images
+// that a deploy has built under such names.
+func Unique(name, id string) (string, error) {
+	named, err := reference.ParseNormalizedNamed(name)
+	if err != nil {
+		return "", err
+	}
+	tagged, ok := reference.TagNameOnly(named).(reference.NamedTagged)
+	if !ok {
+		return "", fmt.Errorf("%s has a digest, and cannot be built", name)
+	}
+	unique, err := reference.WithTag(reference.TrimNamed(named), fmt.Sprintf("%.115s%s", tagged.Tag(), suffix(id)))
+	if err != nil {
+		return "", err
+	}
+	return reference.FamiliarString(unique), nil
+}
+
+// IsUnique reports whether a name is one that Unique makes of an ID.
+func IsUnique(name, id string) bool { return id != "" && strings.HasSuffix(name, suffix(id)) }
+
+func suffix(id string) string {
+	_, hash, _ := strings.Cut(id, ":")
+	return fmt.Sprintf("-%.12s", hash)
+}

@@ -30,8 +30,8 @@ const (
 	DeployFailed     Outcome = "failed"
 )
 
-// Deploy is an entry in the history of a stack: its services, as one deploy wanted them. It keeps no image, secret or
-// config from being removed. CreatedAt is when it began.
+// Deploy is an entry in the history of a stack: its services, as one deploy wanted them. It keeps no user from removing
+// an image, secret or config. CreatedAt is when it began.
 type Deploy struct {
 	Stack string `json:"Stack"`
 	// Number counts the stack's deploys from 1.

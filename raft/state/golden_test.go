@@ -22,6 +22,7 @@ func everything() []Object {
 		new(goldentest.Filled[VolumeSet]()),
 		new(goldentest.Filled[Certificate]()),
 		new(goldentest.Filled[Deploy]()),
+		new(goldentest.Filled[Image]()),
 	}
 }
 

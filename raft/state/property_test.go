@@ -53,6 +53,8 @@ func drawObject(t *rapid.T) Object {
 		return v
 	case KindDeploy:
 		return &Deploy{Stack: id, Number: 1, Secrets: map[string]string{name: addr}}
+	case KindImage:
+		return &Image{ID: id, Tags: map[string]time.Time{name: t0}}
 	case KindCertificate:
 		return &Certificate{Host: id, Order: &Order{Key: []byte(addr)}}
 	default:

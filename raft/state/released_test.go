@@ -16,6 +16,7 @@ import (
 // A release empties the table.
 var unreleased = map[string]string{
 	"task Files":       "its route needs feature.FileTasks",
+	"image":            "its route needs feature.ImageRecords",
 	"task Renewed":     "only with task Files",
 	"cluster SetAside": "sched writes it only with feature.SetAside",
 	"deploy Record":    "agent/internal/control refuses it without feature.StackDefaults",

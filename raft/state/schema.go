@@ -4,7 +4,7 @@ import "fmt"
 
 // kinds in the order of snapshots: objects come before those that refer to them.
 var kinds = []Kind{KindCluster, KindNode, KindNetwork, KindSecret, KindConfig, KindVolume, KindService, KindRevision,
-	KindTask, KindVolumeSet, KindCertificate, KindDeploy}
+	KindTask, KindVolumeSet, KindCertificate, KindDeploy, KindImage}
 
 // newObject returns an empty object of a kind, nil for an unknown one.
 func newObject(k Kind) Object {
@@ -33,6 +33,8 @@ func newObject(k Kind) Object {
 		return &Certificate{}
 	case KindDeploy:
 		return &Deploy{}
+	case KindImage:
+		return &Image{}
 	}
 	return nil
 }
@@ -67,6 +69,8 @@ func newObjectWithKey(k Kind, key string) (Object, error) {
 	case *VolumeSet:
 		o.ID = key
 	case *ClusterVolume:
+		o.ID = key
+	case *Image:
 		o.ID = key
 	case *Certificate:
 		o.Host = key

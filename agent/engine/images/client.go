@@ -136,12 +136,17 @@ func (c *Client) describe(
 	if m.Config.Size > maxDocument {
 		return out, errors.New("the image's configuration is too large")
 	}
-	var config bytes.Buffer
-	var p ocispec.Platform
-	if err := repo.blob(ctx, m.Config, &config, func(int) {}); err != nil {
-		return out, err
+	config := c.manifest(m.Config.Digest)
+	if config == nil {
+		var download bytes.Buffer
+		if err := repo.blob(ctx, m.Config, &download, func(int) {}); err != nil {
+			return out, err
+		}
+		config = download.Bytes()
+		c.keep(config)
 	}
-	if err := json.Unmarshal(config.Bytes(), &p); err != nil {
+	var p ocispec.Platform
+	if err := json.Unmarshal(config, &p); err != nil {
 		return out, fmt.Errorf("read the image's configuration: %w", err)
 	}
 	out.Platforms = []ocispec.Platform{p}

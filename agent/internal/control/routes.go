@@ -67,6 +67,7 @@ func (b *Backend) Routes() []router.Route {
 	add(http.MethodPost, ownapi.PathStartStack, http.StatusNoContent, request.startStack)
 	add(http.MethodPost, ownapi.PathRestoreService, http.StatusOK, request.restoreService)
 	add(http.MethodPost, ownapi.PathServiceLogin, http.StatusNoContent, request.renewLogin)
+	add(http.MethodPost, ownapi.PathRecordImage, http.StatusNoContent, request.recordImage)
 	add(http.MethodPost, ownapi.PathMoveIngress, http.StatusOK, request.moveIngress)
 	add(http.MethodGet, ownapi.PathVolumes, http.StatusOK, request.listSwarmVolumes)
 	add(http.MethodPost, ownapi.PathCreateVolume, http.StatusCreated, request.createSwarmVolume)

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	cerrdefs "github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/api/types/swarm"
@@ -135,7 +136,8 @@ func (g opGuard) confirm(uses []imageUse) (denials []ownapi.Denial) {
 	}
 	_ = asking.Wait() // they return no errors
 	for _, u := range uses {
-		if err, _ := g.registries.answers.Load(u.imageQuestion); err != nil {
+		answer, _ := g.registries.answers.Load(u.imageQuestion)
+		if err, _ := answer.(error); err != nil && !g.hasElsewhere(u.name, err) {
 			d := u.deny("is not one that stack %s has built or can pull (%v): if it is private, run `meshswarm login` "+
 				"and add --with-registry-auth", u.stack, err)
 			d.Kind, d.Name = u.kind, u.object
@@ -143,6 +145,12 @@ func (g opGuard) confirm(uses []imageUse) (denials []ownapi.Denial) {
 		}
 	}
 	return denials
+}
+
+// hasElsewhere reports whether another of the deployer's stacks vouches for an image, while its registry is too busy
+// to.
+func (g opGuard) hasElsewhere(name string, refusal error) bool {
+	return cerrdefs.IsConflict(refusal) && slices.Contains(ImagesOfStacks(g.v, g.scope.HasStack), name)
 }
 
 // loginDenials refuses a spec that would send the stored login of the service old to another registry. Nodes send the

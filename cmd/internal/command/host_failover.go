@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/docker/docker/api/types/system"
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -21,6 +22,8 @@ const (
 	headStart = 300 * time.Millisecond
 	// probeTimeout is longer than a manager waits for an election.
 	probeTimeout = 20 * time.Second
+	// builderPatience is how long a build waits for the manager that has its cache.
+	builderPatience = 10 * time.Second
 	// nextLoginAfter is the ssh option that limits the wait for one machine if there are others to try.
 	nextLoginAfter = "ConnectTimeout=8"
 )
@@ -76,6 +79,36 @@ func firstAnswering(ctx context.Context, all []endpoint) (*endpoint, error) {
 		}
 	}
 	return nil, noneAnswers(ctx, errs)
+}
+
+// ManagerWithID returns a client for one of an access file's managers, with its info. It returns nil if that manager
+// does not answer within builderPatience, or the command knows only one.
+func (p *Program) ManagerWithID(ctx context.Context, nodeID string) (*client.Client, system.Info) {
+	if nodeID == "" || p.Manager != nil || p.ContextName() != "" {
+		return nil, system.Info{}
+	}
+	all, err := p.Managers()
+	if err != nil || len(all) < 2 {
+		return nil, system.Info{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, builderPatience)
+	defer cancel()
+	infos := make([]system.Info, len(all))
+	var asking sync.WaitGroup
+	for i, node := range all {
+		asking.Go(func() {
+			infos[i], _ = node.Info(ctx) // one that fails has no ID
+			if infos[i].Swarm.NodeID == nodeID {
+				cancel()
+			}
+		})
+	}
+	asking.Wait()
+	found := slices.IndexFunc(infos, func(i system.Info) bool { return i.Swarm.NodeID == nodeID })
+	if found < 0 {
+		return nil, system.Info{}
+	}
+	return all[found], infos[found]
 }
 
 // managersEndpoint is the first of a context's ssh addresses at which a manager of its swarm answers.

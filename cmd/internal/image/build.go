@@ -31,15 +31,19 @@ const builtinID = "meshswarm"
 
 // Build is a build that has been checked, and whose local files are listed.
 type Build struct {
-	spec    *compose.Build
-	context *buildContext
-	clones  bool // Run has to clone a context first
+	// ID is the build ID in the request. It may be empty.
+	ID string
+
+	architecture string // of the engine
+	spec         *compose.Build
+	context      *buildContext
+	clones       bool // Run has to clone a context first
 }
 
 // NewBuild reads the Dockerfile and lists the files of a build. It refuses what the engine would not honour, with all
 // problems joined by errors.Join. It contacts no Git server.
 func NewBuild(b *compose.Build, engine system.Info) (*Build, error) {
-	made, problems := &Build{spec: b}, checkBuild(b, engine)
+	made, problems := &Build{spec: b, architecture: engine.Architecture}, checkBuild(b, engine)
 	if engine.ID == builtinID {
 		for _, from := range append(slices.Sorted(maps.Values(b.Contexts)), b.Context) {
 			if isRemote(from) && (from == b.Context || !strings.HasPrefix(from, compose.ImageContext)) {
@@ -119,6 +123,9 @@ func (b *Build) Run(ctx context.Context, p *command.Program, node *client.Client
 	if quiet {
 		out = io.Discard
 	}
+	if err := b.provideBases(ctx, node); err != nil {
+		return "", err
+	}
 	if b.clones {
 		dir, err := os.MkdirTemp("", "meshswarm-build-")
 		if err != nil {
@@ -133,7 +140,7 @@ func (b *Build) Run(ctx context.Context, p *command.Program, node *client.Client
 		Tags: buildTags(s), Dockerfile: s.Dockerfile, Target: s.Target, NetworkMode: s.Network, Platform: s.Platform,
 		CacheFrom: s.CacheFrom, ExtraHosts: s.ExtraHosts, BuildArgs: s.Args, Labels: s.Labels, NoCache: s.NoCache,
 		PullParent: s.Pull, ShmSize: s.ShmSize, Ulimits: s.Ulimits, AuthConfigs: allLogins(p),
-		Memory: s.Memory, Remove: true, ForceRemove: true, Version: build.BuilderBuildKit,
+		Memory: s.Memory, Remove: true, ForceRemove: true, Version: build.BuilderBuildKit, BuildID: b.ID,
 	}
 	if c == nil || !c.builtin {
 		id, end, err := openSession(ctx, node, s.Secrets, options.AuthConfigs)

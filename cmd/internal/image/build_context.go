@@ -44,6 +44,7 @@ const foreignDockerfile = ".dockerfile.meshswarm"
 type buildContext struct {
 	builtin    bool
 	dockerfile string // its name in the request
+	text       []byte // of the Dockerfile
 	entries    []contextEntry
 	size       int64
 	// crlf names the first few scripts whose first line ends with CRLF, in the Dockerfile and, after write, in files.
@@ -87,6 +88,7 @@ func newBuildContext(b *compose.Build, builtin bool) (*buildContext, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the Dockerfile: %w", err)
 	}
+	c.text = text
 	if hasCRLFHeredoc(text) {
 		c.crlf = []string{"the heredocs of the Dockerfile"}
 	}

@@ -75,6 +75,9 @@ func UncheckedNote(name string, found registry.DistributionInspect) string {
 	if why == "" {
 		return ""
 	}
+	if why == ownapi.BuiltInSwarm {
+		return fmt.Sprintf("using the swarm's newest build of %s (%.12s)", name, found.Descriptor.Digest.Encoded())
+	}
 	return fmt.Sprintf("using a manager's image %s, as no registry has confirmed the tag: %s", name,
 		health.OneLine(shortCause(why)))
 }

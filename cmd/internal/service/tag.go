@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/stackimage"
 )
 
 // Tag is a manager's answer to the question which image a tag refers to.
@@ -69,6 +70,26 @@ func (u TagUser) String() string {
 
 func (u TagUser) image() string { return imageOf(command.ValueOf(u.Has)) }
 
+// runs reports whether the service has an image already.
+func (u TagUser) runs(i registry.DistributionInspect) bool {
+	id := i.Descriptor.Digest.String()
+	return strings.HasSuffix(u.image(), "@"+id) || stackimage.IsUnique(u.image(), id)
+}
+
+// IsLost reports whether a manager's answer is about a build that no node has which is up.
+func IsLost(i registry.DistributionInspect) bool {
+	return i.Descriptor.Annotations[ownapi.AnnotationLost] != ""
+}
+
+// CheckNotLost refuses a tag whose newest build cannot be had, because an older one would look like a success.
+func CheckNotLost(tag string, i registry.DistributionInspect) error {
+	if !IsLost(i) {
+		return nil
+	}
+	return fmt.Errorf("the newest image %s is only on node %s, which is down: build or load it again, or start that "+
+		"node\nNothing was changed", tag, i.Descriptor.Annotations[ownapi.AnnotationLost])
+}
+
 func imageOf(t swarm.TaskSpec) string { return command.ValueOf(t.ContainerSpec).Image }
 
 // Substitute decides what a service runs if the tag could not be resolved, or resolves to an image that the nodes
@@ -77,8 +98,11 @@ func imageOf(t swarm.TaskSpec) string { return command.ValueOf(t.ContainerSpec).
 // an old image.
 func (t *Tag) Substitute(ctx context.Context, p *command.Program, node *client.Client,
 	u TagUser) (*swarm.TaskSpec, error) {
-	if t.Err == nil {
+	if t.Err == nil && u.runs(t.Found) {
 		return t.substituteForLogin(p, u), nil
+	}
+	if t.Err == nil {
+		return t.substituteForLogin(p, u), CheckNotLost(t.Name, t.Found)
 	}
 	why := output.OneLine(strings.TrimPrefix(t.Err.Error(), "Error response from daemon: "))
 	if u.Unchanged {
@@ -88,7 +112,7 @@ func (t *Tag) Substitute(ctx context.Context, p *command.Program, node *client.C
 			shortDigest(u.image()), t.Name, why, remedy)
 		return u.Has, nil
 	}
-	if u.Has != nil && !isOfficial(t.Name) {
+	if u.Has != nil && !IsOfficial(t.Name) {
 		return nil, fmt.Errorf("%w\nNothing was changed, as %s might get an old image. Try again later, or after "+
 			"`meshswarm login` if the login is refused; or name the image with its digest", t.Err, u)
 	}
@@ -170,9 +194,9 @@ func shortDigest(name string) string {
 	return name
 }
 
-// isOfficial reports whether an image is a Docker Official Image. The user cannot have just pushed a new version of
+// IsOfficial reports whether an image is a Docker Official Image. The user cannot have just pushed a new version of
 // such an image, so an unchecked tag is less of a risk.
-func isOfficial(name string) bool {
+func IsOfficial(name string) bool {
 	named, err := reference.ParseNormalizedNamed(name)
 	return err == nil && !strings.Contains(reference.FamiliarName(named), "/")
 }

@@ -5,19 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/types/system"
 	"github.com/docker/docker/client"
-	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
-	"github.com/meshswarm/meshswarm/cmd/internal/service"
 )
 
 // checkBuilds finds out which images the deploy builds, and notes that in o. It returns all problems of those builds,
@@ -124,47 +121,6 @@ func servicesHave(services []string) string {
 	return "services " + strings.Join(services, ", ") + " have"
 }
 
-// stackBuild is the build of one service.
-type stackBuild struct {
-	*compose.Service
-	id string
-}
-
-// buildAll runs the builds in turn.
-func buildAll(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
-	engine, err := node.Info(ctx)
-	if err != nil {
-		return err
-	}
-	services, err := buildOrder(stack, o)
-	if err != nil {
-		return err
-	}
-	builds := make([]stackBuild, len(services))
-	for i, s := range services {
-		b := &builds[i]
-		b.Service = s
-		if same := slices.IndexFunc(builds[:i], b.sameAs); same >= 0 {
-			b.id = builds[same].id
-		} else {
-			fmt.Fprintln(p.Out, "Building image", b.Build.Tag)
-			var build *image.Build
-			if build, err = newBuild(stack, s, o, engine); err == nil {
-				b.id, err = build.Run(ctx, p, node, o.Quiet)
-			}
-		}
-		if err == nil {
-			err = b.use(ctx, node, stack, o)
-		}
-		if err != nil {
-			return buildError(s, err)
-		}
-	}
-	shareBuilds(stack, o)
-	noteArchitecture(ctx, p, node, stack, o, engine.Architecture)
-	return nil
-}
-
 // shareBuilds gives the images that were built to the other services that name them.
 func shareBuilds(stack *compose.Stack, o *Options) {
 	for i := range stack.Services {
@@ -247,52 +203,4 @@ func resolveContexts(stack *compose.Stack, s *compose.Service) *compose.Build {
 		}
 	}
 	return &b
-}
-
-// sameAs reports whether two builds differ only in the image's names.
-func (b *stackBuild) sameAs(other stackBuild) bool {
-	o := *other.Build
-	o.Tag, o.Tags, o.Alone = b.Build.Tag, b.Build.Tags, b.Build.Alone
-	return reflect.DeepEqual(&o, b.Build)
-}
-
-// use gives the service its image under a unique name, so that it is updated if the image has changed, and only then.
-// Its tasks go to nodes of the image's architecture.
-func (b *stackBuild) use(ctx context.Context, node *client.Client, stack *compose.Stack, o *Options) error {
-	named, err := namedBuild(stack, b.Service, o)
-	if err != nil {
-		return err
-	}
-	name, err := uniqueTag(named.Tag, b.id)
-	if err != nil {
-		return err
-	}
-	for _, tag := range append([]string{name, named.Tag}, named.Tags...) {
-		if err := node.ImageTag(ctx, b.id, tag); err != nil {
-			return err
-		}
-	}
-	built, err := node.ImageInspect(ctx, b.id)
-	task := &b.Spec.TaskTemplate
-	task.ContainerSpec.Image = name
-	task.Placement.Platforms = service.Platforms([]ocispec.Platform{{OS: built.Os, Architecture: built.Architecture}})
-	return err
-}
-
-// uniqueTag adds the beginning of an image's ID to its tag: shop/web:1 → shop/web:1-3fa9c1d2e4b5.
-func uniqueTag(name, id string) (string, error) {
-	named, err := reference.ParseNormalizedNamed(name)
-	if err != nil {
-		return "", err
-	}
-	tagged, ok := reference.TagNameOnly(named).(reference.NamedTagged)
-	if !ok {
-		return "", fmt.Errorf("%s has a digest, and cannot be built", name)
-	}
-	_, hash, _ := strings.Cut(id, ":")
-	unique, err := reference.WithTag(reference.TrimNamed(named), fmt.Sprintf("%.115s-%.12s", tagged.Tag(), hash))
-	if err != nil {
-		return "", err
-	}
-	return reference.FamiliarString(unique), nil
 }

@@ -12,6 +12,9 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/stackimage"
 )
 
 // builds reports whether the deploy builds the image of a service, or would if it were not a dry run. s may be nil.
@@ -46,16 +49,16 @@ func findUnbuilt(ctx context.Context, node *client.Client, stack *compose.Stack,
 	for _, s := range candidates {
 		switch {
 		case hasImage(deployed[s.Spec.Name], s.Build.Tag):
+			if hasLostImage(ctx, node, deployed[s.Spec.Name], o) {
+				unbuilt[s.Key] = true
+			}
 		case s.Build.Alone: // whatever a registry has under the generated name is somebody else's
 			unbuilt[s.Key] = true
+		case o.deployer && hasBuildInStack(ctx, node, stack.Name, s.Build.Tag):
 		default:
 			missing, err := isNowhere(ctx, node, s.Build.Tag, o)
 			if err != nil {
 				return nil, fmt.Errorf("%sservice %s: %w", at(s), s.Key, err)
-			}
-			if missing && o.deployer {
-				_, _, isBuilt := findInStack(ctx, node, stack.Name, s.Build.Tag)
-				missing = !isBuilt
 			}
 			if missing {
 				unbuilt[s.Key] = true
@@ -75,6 +78,29 @@ func hasImage(s swarm.Service, tag string) bool {
 	return fullName(runs) != fullName(tag) || command.ValueOf(s.ServiceStatus).RunningTasks > 0
 }
 
+// hasLostImage reports whether a deployed service has no running task, and an image that was built for it and that no
+// node has any more, as after a recovery.
+func hasLostImage(ctx context.Context, node *client.Client, s swarm.Service, o *Options) bool {
+	runs := command.ValueOf(s.Spec.TaskTemplate.ContainerSpec).Image
+	mayBeAdmins := o.deployer && !stackimage.IsReserved(runs) // which a deployer cannot look for
+	status := command.ValueOf(s.ServiceStatus)
+	// Without records, managers do not know the images that only workers have, so a missing task has to confirm it.
+	isUnconfirmed := !feature.ImageRecords.At(o.level) && status.DesiredTasks == 0
+	if status.RunningTasks > 0 || mayBeAdmins || isUnconfirmed {
+		return false
+	}
+	_, err := node.DistributionInspect(ctx, runs, "")
+	if strings.Contains(runs, "@") { // it may be in a registry that does not answer
+		return errdefs.IsNotFound(err)
+	}
+	return err != nil && !client.IsErrConnectionFailed(err)
+}
+
+func hasBuildInStack(ctx context.Context, node *client.Client, stack, tag string) bool {
+	_, built, found := findInStack(ctx, node, stack, tag)
+	return found && !service.IsLost(built)
+}
+
 // isNowhere reports whether neither a registry nor a manager offers an image. As with Compose, any failure to pull
 // counts, because registries also deny access to names that they do not have. A conflict, which means that it is
 // unclear which image the tag names, does not count.
@@ -85,6 +111,6 @@ func isNowhere(ctx context.Context, node *client.Client, tag string, o *Options)
 			return false, err
 		}
 	}
-	_, err = node.DistributionInspect(ctx, tag, auth)
-	return err != nil && !errdefs.IsConflict(err), ctx.Err()
+	found, err := node.DistributionInspect(ctx, tag, auth)
+	return service.IsLost(found) || (err != nil && !errdefs.IsConflict(err)), ctx.Err()
 }

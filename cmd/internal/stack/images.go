@@ -8,6 +8,7 @@ import (
 
 	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
+	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
@@ -75,6 +76,11 @@ func (plan *stackPlan) keepSameBuild(ctx context.Context, task *swarm.TaskSpec, 
 		return nil
 	}
 	built, err := plan.node.ImageInspect(ctx, task.ContainerSpec.Image)
+	if errdefs.IsNotFound(err) { // another manager has built it
+		var found registry.DistributionInspect
+		found, err = plan.node.DistributionInspect(ctx, task.ContainerSpec.Image, "")
+		built.ID = found.Descriptor.Digest.String()
+	}
 	if err != nil {
 		return fmt.Errorf("service %s: inspect the built image: %w", user.Name, err)
 	}
@@ -96,8 +102,8 @@ func (plan *stackPlan) pinImage(ctx context.Context, task *swarm.TaskSpec, image
 	if user.Has != nil && service.IsPinnedTo(*user.Has, image) {
 		user.Unchanged = true
 	}
-	if plan.chooseWithoutRegistry(ctx, task, tag, user) {
-		return nil
+	if isChosen, err := plan.chooseWithoutRegistry(ctx, task, tag, user); isChosen || err != nil {
+		return err
 	}
 	plan.noteAnswer(tag)
 	if tag.Err != nil && !errdefs.IsConflict(tag.Err) {
@@ -118,7 +124,7 @@ func (plan *stackPlan) pinImage(ctx context.Context, task *swarm.TaskSpec, image
 	if err := found.Descriptor.Digest.Validate(); err != nil {
 		return fmt.Errorf("service %s: image %s: %w", user.Name, image, err)
 	}
-	asBuilt, err := uniqueTag(image, found.Descriptor.Digest.String())
+	asBuilt, err := stackimage.Unique(image, found.Descriptor.Digest.String())
 	if err == nil && user.Unchanged && asBuilt == user.Has.ContainerSpec.Image {
 		service.TakeImage(task, user.Has) // the same image under another name would replace the tasks
 		return nil
@@ -138,6 +144,10 @@ func (plan *stackPlan) pinImage(ctx context.Context, task *swarm.TaskSpec, image
 func (plan *stackPlan) askRegistry(ctx context.Context, image string) (*service.Tag, error) {
 	if tag := plan.registry[image]; tag != nil {
 		return tag, nil
+	}
+	if plan.o.deployer && isStacksBuild(ctx, plan.node, plan.stack.Name, image) {
+		plan.registry[image] = &service.Tag{Name: image, Err: errdefs.ErrNotFound.WithMessage(ownapi.BuiltInSwarm)}
+		return plan.registry[image], nil
 	}
 	auth, err := plan.auth(image)
 	if err != nil {

@@ -38,13 +38,22 @@ func findInStack(
 	return own, image, err == nil
 }
 
+// isStacksBuild reports whether a deployer has built a name that nobody can have pushed, so that no registry is asked.
+func isStacksBuild(ctx context.Context, node *client.Client, stack, name string) bool {
+	if !service.IsOfficial(name) {
+		return false
+	}
+	_, _, found := findInStack(ctx, node, stack, name)
+	return found
+}
+
 // chooseWithoutRegistry chooses the image for a tag that no registry has confirmed, if deployers are involved. It
 // reports whether it has chosen an image.
 func (plan *stackPlan) chooseWithoutRegistry(
 	ctx context.Context, task *swarm.TaskSpec, tag *service.Tag, user service.TagUser,
-) bool {
+) (isChosen bool, _ error) {
 	if tag.Err == nil && tag.Found.Descriptor.Annotations[ownapi.AnnotationUnchecked] == "" {
-		return false
+		return false, nil
 	}
 	runs := ""
 	if user.Unchanged {
@@ -62,13 +71,13 @@ func (plan *stackPlan) chooseWithoutRegistry(
 		mayRunAdminsBuild := plan.o.deployer && runs != "" && !strings.Contains(runs, "@")
 		runsOtherBuild := runsOwn || mayRunAdminsBuild
 		if !runsOtherBuild || (tag.Err == nil && plan.isNewer(ctx, tag.Found, runs)) {
-			return false
+			return false, nil
 		}
 		service.TakeImage(task, user.Has)
-		return true
+		return true, nil
 	}
 	id := built.Descriptor.Digest.String()
-	unique, _ := uniqueTag(own, id) // own is a valid tag
+	unique, _ := stackimage.Unique(own, id) // own is a valid tag
 	runsIt := runs == unique || runs == own+"@"+id
 	runsNewer := runs != "" && !runsOwn && !plan.isNewer(ctx, built, runs)
 	keepsImage := runsIt || runsNewer
@@ -77,13 +86,16 @@ func (plan *stackPlan) chooseWithoutRegistry(
 	}
 	if keepsImage {
 		service.TakeImage(task, user.Has)
-		return true
+		return true, nil
+	}
+	if err := service.CheckNotLost(tag.Name, built); err != nil {
+		return false, err
 	}
 	task.ContainerSpec.Image = own + "@" + id
 	if len(task.Placement.Platforms) == 0 {
 		task.Placement.Platforms = service.Platforms(built.Platforms)
 	}
-	return true
+	return true, nil
 }
 
 // isNewer reports whether a manager's image is known to have been built after the image named than.

@@ -1,0 +1,185 @@
+package image
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/distribution/reference"
+	"github.com/docker/docker/client"
+	"github.com/moby/buildkit/frontend/dockerfile/instructions"
+	"github.com/moby/buildkit/frontend/dockerfile/parser"
+	"github.com/moby/buildkit/frontend/dockerfile/shell"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/stackimage"
+)
+
+// sources is what a Dockerfile reads besides its context.
+type sources struct {
+	// images are the tags of the images that it starts from or copies from.
+	images []string
+	// open is set if there may be more: it downloads something, or could not be read.
+	open bool
+}
+
+// readSources finds the sources of a Dockerfile. The engine reports any errors in it.
+func readSources(dockerfile []byte, b *compose.Build) (found sources) {
+	tree, err := parser.Parse(bytes.NewReader(dockerfile))
+	if err != nil {
+		return sources{open: true}
+	}
+	stages, globals, err := instructions.Parse(tree.AST, nil)
+	if err != nil {
+		return sources{open: true}
+	}
+	lexer, variables := shell.NewLex(tree.EscapeToken), []string{}
+	expand := func(word string) string {
+		result, err := lexer.ProcessWordWithMatches(word, shell.EnvsFromSlice(variables))
+		found.open = found.open || err != nil || len(result.Unmatched) > 0
+		return result.Result
+	}
+	for _, global := range globals {
+		for _, arg := range global.Args {
+			if given := b.Args[arg.Key]; given != nil {
+				variables = append(variables, arg.Key+"="+*given)
+			} else if arg.Value != nil {
+				variables = append(variables, arg.Key+"="+expand(*arg.Value))
+			}
+		}
+	}
+	var earlier []string
+	add := func(name string) {
+		_, notAnIndex := strconv.Atoi(name)
+		_, isContext := b.Contexts[name]
+		if notAnIndex != nil && !isContext && name != "scratch" && !slices.Contains(earlier, strings.ToLower(name)) {
+			found.addImage(name)
+		}
+	}
+	for _, stage := range stages {
+		add(expand(stage.BaseName))
+		earlier = append(earlier, stage.Name)
+		for _, command := range stage.Commands {
+			switch c := command.(type) {
+			case *instructions.CopyCommand:
+				add(expand(c.From))
+			case *instructions.AddCommand:
+				found.open = found.open || slices.ContainsFunc(c.SourcePaths, mayBeRemote)
+			case *instructions.RunCommand:
+				for _, mount := range instructions.GetMounts(c) {
+					add(expand(mount.From))
+				}
+			}
+		}
+	}
+	for _, from := range slices.Sorted(maps.Values(b.Contexts)) {
+		if name, isImage := strings.CutPrefix(from, compose.ImageContext); isImage {
+			found.addImage(name)
+		} else if isRemote(from) {
+			found.open = true
+		}
+	}
+	return found
+}
+
+func mayBeRemote(source string) bool { return isRemote(source) || strings.Contains(source, "$") }
+
+// addImage adds a tag. A name with a digest means the same image everywhere.
+func (s *sources) addImage(name string) {
+	named, err := reference.ParseNormalizedNamed(name)
+	if _, pinned := named.(reference.Digested); err != nil || pinned {
+		return
+	}
+	switch tag := reference.FamiliarString(reference.TagNameOnly(named)); {
+	case slices.Contains(s.images, tag):
+	case len(s.images) == ownapi.MaxBuildNames:
+		s.open = true
+	default:
+		s.images = append(s.images, tag)
+	}
+}
+
+func (b *Build) sources() sources {
+	if b.context == nil {
+		return sources{open: true}
+	}
+	return readSources(b.context.text, b.spec)
+}
+
+// Describe returns the build as the build of a stack's deploy. It reads all files of the context.
+func (b *Build) Describe(stack string) (ownapi.Build, error) {
+	from := b.sources()
+	described := ownapi.Build{Stack: stack, Tags: buildTags(b.spec), Bases: from.images}
+	if from.open || b.spec.NoCache || b.spec.Pull {
+		return described, nil
+	}
+	var err error
+	described.Inputs, err = b.hashInputs()
+	return described, err
+}
+
+// hashInputs returns a hash of the build's options and files. Like a builder's cache, it leaves out the files' times,
+// the directory's path and the values of secrets.
+func (b *Build) hashInputs() (string, error) {
+	s, sum := b.spec, sha256.New()
+	out := json.NewEncoder(sum)
+	options := []any{b.context.text, b.architecture, s.Target, s.Network, s.Platform, s.Args, s.Labels, s.ExtraHosts}
+	if err := out.Encode(options); err != nil {
+		return "", err
+	}
+	for _, e := range b.context.entries {
+		if e.part == "secret" {
+			continue
+		}
+		header := e.header(runtime.GOOS)
+		header.ModTime = time.Time{}
+		if err := out.Encode([]any{header, e.data}); err != nil {
+			return "", err
+		}
+		if e.info != nil && header.Typeflag == tar.TypeReg {
+			if err := copyFile(sum, e.path); err != nil {
+				return "", unreadable(err)
+			}
+		}
+	}
+	return fmt.Sprintf("sha256:%x", sum.Sum(nil)), nil
+}
+
+func copyFile(w io.Writer, path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = io.Copy(w, f)
+	return err
+}
+
+// provideBases has the node get the base images that were built, loaded or shared on other managers.
+func (b *Build) provideBases(ctx context.Context, node *client.Client) error {
+	request := ownapi.Build{Bases: b.sources().images}
+	if len(request.Bases) == 0 {
+		return nil
+	}
+	if tags := buildTags(b.spec); len(tags) > 0 {
+		request.Stack = stackimage.StackOf(tags[0])
+	}
+	err := ownapi.New(node).ProvideBases(ctx, request)
+	if errdefs.IsNotFound(err) || errdefs.IsPermissionDenied(err) {
+		return nil // a plain engine, or an older node
+	}
+	return err
+}

@@ -1,0 +1,164 @@
+package stack
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+
+	"github.com/docker/docker/api/types/system"
+	"github.com/docker/docker/client"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/meshswarm/meshswarm/cmd/compose"
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/stackimage"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// stackBuilder runs the builds of a deploy.
+type stackBuilder struct {
+	p     *command.Program
+	stack *compose.Stack
+	o     *Options
+	// node is the manager that builds, and engine its info. hasChosen is set once that manager is final.
+	node      *client.Client
+	engine    system.Info
+	hasChosen bool
+}
+
+// stackBuild is the finished build of a service.
+type stackBuild struct {
+	spec *compose.Build
+	id   string
+	// described is the build as the managers record it.
+	described ownapi.Build
+}
+
+// buildAll runs the builds in turn.
+func buildAll(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
+	if err := o.askLevel(ctx, node, stack.Name); err != nil {
+		return err
+	}
+	engine, err := node.Info(ctx)
+	if err != nil {
+		return err
+	}
+	services, err := buildOrder(stack, o)
+	if err != nil {
+		return err
+	}
+	b := &stackBuilder{p: p, stack: stack, o: o, node: node, engine: engine}
+	var done []stackBuild
+	for _, s := range services {
+		var build stackBuild
+		if same := slices.IndexFunc(done, func(other stackBuild) bool { return other.isLike(s.Build) }); same >= 0 {
+			build = done[same]
+		} else {
+			build, err = b.build(ctx, s)
+		}
+		if err == nil {
+			err = b.use(ctx, s, build)
+		}
+		if err != nil {
+			return buildError(s, err)
+		}
+		done = append(done, build)
+	}
+	shareBuilds(stack, o)
+	noteArchitecture(ctx, p, node, stack, o, b.engine.Architecture)
+	return nil
+}
+
+// isLike reports whether another build differs only in the image's names.
+func (b stackBuild) isLike(other *compose.Build) bool {
+	o := *other
+	o.Tag, o.Tags, o.Alone = b.spec.Tag, b.spec.Tags, b.spec.Alone
+	return reflect.DeepEqual(&o, b.spec)
+}
+
+// build builds a service's image, unless another manager has built it from the same files. Without that manager's
+// cache, the result would be a new image, which replaces the tasks.
+func (b *stackBuilder) build(ctx context.Context, s *compose.Service) (stackBuild, error) {
+	done := stackBuild{spec: s.Build}
+	build, err := newBuild(b.stack, s, b.o, b.engine)
+	if err != nil {
+		return done, err
+	}
+	if feature.ImageRecords.At(b.o.level) {
+		if done.described, err = build.Describe(b.stack.Name); err != nil {
+			return done, err
+		}
+		plan, err := ownapi.New(b.node).PlanBuild(ctx, done.described)
+		if err != nil {
+			return done, err
+		}
+		if plan.Same != "" {
+			fmt.Fprintf(b.p.Out, "Image %s is up to date\n", s.Build.Tag)
+			done.id = plan.Same
+			return done, nil
+		}
+		if b.moveTo(ctx, plan.NodeID) {
+			return b.build(ctx, s)
+		}
+		build.ID = ownapi.BuildOfDeploy
+	}
+	fmt.Fprintln(b.p.Out, "Building image", s.Build.Tag)
+	done.id, err = build.Run(ctx, b.p, b.node, b.o.Quiet)
+	return done, err
+}
+
+// moveTo goes on with the manager that has the stack's cache, if the command can reach it. It reports whether it does.
+func (b *stackBuilder) moveTo(ctx context.Context, nodeID string) bool {
+	if b.hasChosen {
+		return false
+	}
+	b.hasChosen = true
+	other, info := b.p.ManagerWithID(ctx, nodeID)
+	if other == nil {
+		return false
+	}
+	b.node, b.engine = other, info
+	return true
+}
+
+// use gives the service its image under a unique name, so that it is updated if the image has changed, and only then.
+// Its tasks go to nodes of the image's architecture.
+func (b *stackBuilder) use(ctx context.Context, s *compose.Service, build stackBuild) error {
+	named, err := namedBuild(b.stack, s, b.o)
+	if err != nil {
+		return err
+	}
+	build.described.Tags = append([]string{named.Tag}, named.Tags...)
+	tag := ownapi.New(b.node).TagBuild
+	if !feature.ImageRecords.At(b.o.level) {
+		tag = b.tagInEngine
+	}
+	tagged, err := tag(ctx, build.id, build.described)
+	if err != nil {
+		return err
+	}
+	task, p := &s.Spec.TaskTemplate, tagged.Platform
+	task.ContainerSpec.Image = tagged.Name
+	task.Placement.Platforms = service.Platforms([]ocispec.Platform{{OS: p.OS, Architecture: p.Architecture}})
+	return nil
+}
+
+// tagInEngine is ownapi.Client.TagBuild for a swarm that keeps no records of images.
+func (b *stackBuilder) tagInEngine(ctx context.Context, id string, build ownapi.Build) (ownapi.TaggedBuild, error) {
+	name, err := stackimage.Unique(build.Tags[0], id)
+	if err != nil {
+		return ownapi.TaggedBuild{}, err
+	}
+	for _, tag := range append([]string{name}, build.Tags...) {
+		if err := b.node.ImageTag(ctx, id, tag); err != nil {
+			return ownapi.TaggedBuild{}, err
+		}
+	}
+	built, err := b.node.ImageInspect(ctx, id)
+	platform := state.ImagePlatform{OS: built.Os, Architecture: built.Architecture}
+	return ownapi.TaggedBuild{Name: name, Platform: platform}, err
+}
