@@ -452,7 +452,7 @@ func TestConvertInterrupted(t *testing.T) {
 		}
 		return 1 << 40, nil
 	}
-	if _, err := s.convert(context.Background(), i.id()); !strings.Contains(errText(err), "make room") {
+	if _, err := s.convert(context.Background(), i.id()); !strings.Contains(errText(err), "no space left") {
 		t.Errorf("with a full disk: %v", err)
 	}
 	checkFiles(t, s)
