@@ -28,11 +28,33 @@ func BackupGaps(services []swarm.Service, stats ownapi.Stats) (found []Problem) 
 	return found
 }
 
-// gapProblems is BackupGaps without the volumes of services that have opted out of backups.
+// gapProblems is BackupGaps without the volumes of services that have opted out of backups. A backup that includes no
+// volumes is one problem, or each new volume would send a notification about the same setting.
 func gapProblems(services []swarm.Service, stats ownapi.Stats) []Problem {
-	stats.BackupGaps = slices.DeleteFunc(slices.Clone(stats.BackupGaps),
-		func(g state.BackupGap) bool { return g.Cause == state.GapOptedOut })
-	return BackupGaps(services, stats)
+	var gaps []state.BackupGap
+	var omitted []string
+	for _, g := range stats.BackupGaps {
+		if g.Cause == state.GapStateOnly && stats.Backups != nil {
+			omitted = append(omitted, g.Name)
+		} else if g.Cause != state.GapOptedOut {
+			gaps = append(gaps, g)
+		}
+	}
+	stats.BackupGaps = gaps
+	found := BackupGaps(services, stats)
+	if len(omitted) == 0 {
+		return found
+	}
+	const maxNamed = 5
+	names := strings.Join(omitted[:min(len(omitted), maxNamed)], ", ")
+	if len(omitted) > maxNamed {
+		names += fmt.Sprintf(" and %d more", len(omitted)-maxNamed)
+	}
+	return append(found, Problem{
+		Severity: Warning, Kind: KindSwarm, Topic: "backup volumes", Command: "meshswarm backup --volumes",
+		Text: "has no volumes in its off-site backup, so a recovery would lack " + names +
+			": include the volumes of all stacks",
+	})
 }
 
 // systemPath matches the sources of bind mounts that belong to the machine, and hold no data of a service.

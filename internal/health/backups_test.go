@@ -13,11 +13,10 @@ import (
 
 func TestGapProblems(t *testing.T) {
 	for cause, want := range map[state.GapCause]string{
-		state.GapStateOnly: "warning meshswarm backup --volumes",
-		state.GapNoStack:   "warning meshswarm service update --label-add meshswarm.volumes.backup=true app",
-		state.GapPerNode:   "warning meshswarm volume inspect x",
-		state.GapImage:     "info meshswarm image save --output image.tar x",
-		state.GapOptedOut:  "",
+		state.GapNoStack:  "warning meshswarm service update --label-add meshswarm.volumes.backup=true app",
+		state.GapPerNode:  "warning meshswarm volume inspect x",
+		state.GapImage:    "info meshswarm image save --output image.tar x",
+		state.GapOptedOut: "",
 	} {
 		stats := ownapi.Stats{
 			Backups: &state.BackupStatus{}, BackupGaps: []state.BackupGap{{Cause: cause, Name: "x", Service: "app"}},
@@ -32,6 +31,24 @@ func TestGapProblems(t *testing.T) {
 		if len(BackupGaps(nil, stats)) != 1 {
 			t.Errorf("%s: the backup command does not name it", cause)
 		}
+	}
+}
+
+// New volumes must not each send a notification about the one setting that leaves all of them out.
+func TestBackupWithoutVolumesIsOneProblem(t *testing.T) {
+	stats, keys := ownapi.Stats{Backups: &state.BackupStatus{}}, map[string]bool{}
+	var last Problem
+	for _, name := range strings.Fields("a b c d e f g") {
+		stats.BackupGaps = append(stats.BackupGaps, state.BackupGap{Cause: state.GapStateOnly, Name: name})
+		for _, last = range Problems(nil, nil, nil, stats, now) {
+			keys[last.Key()] = true
+		}
+	}
+	if len(keys) != 1 || last.Severity != Warning || !strings.Contains(last.Text, "a, b, c, d, e and 2 more") {
+		t.Errorf("%d problems, the last is %+v", len(keys), last)
+	}
+	if named := BackupGaps(nil, stats); len(named) != len(stats.BackupGaps) {
+		t.Errorf("the backup command names %+v", named)
 	}
 }
 
