@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -60,6 +61,8 @@ func (h sessionHandler) Volumes(
 		labels := labelFilter(req.Filters)
 		out.Volumes, out.Reclaimed, err = h.volumes.PruneVolumes(ctx, req.All, req.Keep,
 			func(v *volume.Volume) bool { return matchLabels(labels, v.Labels) })
+	case stackvolume.List, stackvolume.Discard, stackvolume.DropUnchanged:
+		out, err = h.volumes.StackVolumes(ctx, req)
 	case state.VolumesRelease:
 		out.Users, err = h.clusterVolumes.Release(ctx, req.Name)
 	default:

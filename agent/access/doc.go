@@ -8,7 +8,8 @@
 //
 // A certificate only names its holder. The role is in the store (state.Person), beside the certificate's fingerprint,
 // and a manager checks with the leader before each request. That costs a round trip, but no revocation list can be out
-// of date, and a certificate that is missing from the store is worthless, whoever signed it.
+// of date, and a certificate that is missing from the store is worthless, whoever signed it. The store
+// also decides when the access ends, so it can be renewed beyond the end of the certificate.
 //
 // A viewer's responses are filtered as JSON, on the manager that the viewer called. So one list covers the responses of
 // the leader, the engine and other nodes, and a new field stays hidden until it is listed. routes.go lists the routes,

@@ -44,5 +44,8 @@ type (
 // RightsOf returns what a user may do.
 func RightsOf(p *state.Person) Rights {
 	operates := p.Role == Admin || p.Role == ownapi.RoleDeployer
-	return Rights{Name: p.Name, Role: p.Role, Logs: operates || p.Logs, Exec: operates || p.Exec, Scope: p.Scope}
+	return Rights{
+		Name: p.Name, Role: p.Role, Logs: operates || p.Logs, Exec: operates || p.Exec, Scope: p.Scope,
+		Expires: p.Expires,
+	}
 }

@@ -65,8 +65,8 @@ func Admit(who Rights, r *http.Request, route, rest string) (*Rule, error) {
 	case rule == nil, who.Role != Viewer, upgrades && !rule.upgrades:
 		return nil, fmt.Errorf("%s is a %s, and this is for admins", who.Name, who.Role)
 	case rule.needs == needsLogs && !who.Logs, rule.needs == needsExec && !who.Exec:
-		return nil, fmt.Errorf("%s is a viewer without %s: an admin allows that with `meshswarm access rm %[1]s`, "+
-			"and a new file from `meshswarm access add --%[2]s`", who.Name, rule.needs)
+		return nil, fmt.Errorf("%s is a viewer without %s: an admin allows that with "+
+			"`meshswarm access update --%[2]s %[1]s`", who.Name, rule.needs)
 	}
 	if err := rule.checkQuery(r.URL.RawQuery); err != nil {
 		return nil, err

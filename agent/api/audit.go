@@ -107,6 +107,7 @@ var changesNothing = []string{
 // segment.
 var verbs = map[string]string{
 	"POST stack submit":       "deploy",
+	"POST stack discard":      "remove volumes",
 	"POST volume snapshot":    "snapshot read",
 	"POST volume snapshots":   "snapshot",
 	"DELETE volume snapshots": "snapshot remove",

@@ -122,6 +122,10 @@ func deployerStackRules() map[string]deployerRule {
 		"POST " + ownapi.PathEndDeploy:     ofStack,
 		"POST " + ownapi.PathStopStack:     {ofStack: true, params: "force"},
 		"POST " + ownapi.PathStartStack:    ofStack,
-		"GET " + ownapi.PathStackLogs:      {ofStack: true, params: logs.Params},
+
+		"GET " + ownapi.PathStackVolumes:    ofStack,
+		"POST " + ownapi.PathDiscardVolumes: ofStack,
+
+		"GET " + ownapi.PathStackLogs: {ofStack: true, params: logs.Params},
 	}
 }

@@ -166,6 +166,7 @@ func (s *Server) getOwnStats(_ context.Context, w http.ResponseWriter, r *http.R
 		})
 	}
 	s.addServiceFacts(&out, v)
+	s.addOwnRisks(&out, all, v, r)
 	return httputils.WriteJSON(w, http.StatusOK, out)
 }
 

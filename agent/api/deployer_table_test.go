@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // deployerRow is a request that deployers may send. Words in angle brackets stand for the objects of a stack.
@@ -139,6 +141,7 @@ GET /meshswarm/tasks/<task>/engine/containers/task/json  POST /meshswarm/tasks/<
 GET /meshswarm/tasks/<task>/engine/containers/task/top?ps_args=ax
 GET /meshswarm/tasks/<task>/engine/v1.41/exec/e1/../../containers/task/json
 GET /networks/../containers/json  GET /volumes/..%2Fcontainers%2Fjson  GET /system/df  GET /plugins
+POST /meshswarm/access/ci/update  GET /meshswarm/stacks/<stack>/volumes  POST /meshswarm/stacks/<stack>/discard
 GET /meshswarm/logs  GET /meshswarm/stacks/shop/logs?stack=shop_eu
 GET /services/<service>?new=1  POST /meshswarm/stacks/shop/submit?user=ada
 `
@@ -151,6 +154,7 @@ var othersData = regexp.MustCompile(hidden + `|aGlkZGVu|shop_eu|eu\.test|SWMTKN`
 func TestDeployerTable(t *testing.T) {
 	t.Parallel()
 	sw := startStacks(t)
+	setLevel(t, sw.leader, state.Level)
 	decided := map[*route]bool{}
 	send := func(row deployerRow, words *strings.Replacer) (int, string) {
 		method, target, _ := strings.Cut(words.Replace(row.request), " ")

@@ -284,6 +284,10 @@ func (s *Server) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
+		s.backend.RunDiscards(gctx, s.log)
+		return nil
+	})
+	g.Go(func() error {
 		s.containers.keepJoined(gctx)
 		return nil
 	})

@@ -57,6 +57,7 @@ func (s *Server) getStats(_ context.Context, w http.ResponseWriter, _ *http.Requ
 	}
 	out.BackupGaps = append(control.BackupGaps(v, s.cfg.Now()), out.BackupGaps...)
 	out.Webhooks = ownapi.WebhooksOf(v.Webhooks()...)
+	out.ExpiringUsers = control.ExpiringUsers(v, s.cfg.Now())
 	out.Overlaps = control.SwarmOverlaps(v)
 	if c := v.Cluster(); c != nil {
 		out.LostChanges = ownapi.LostChangesOf(c.Spec.Labels)
@@ -69,6 +70,7 @@ func (s *Server) addServiceFacts(out *ownapi.Stats, v state.View) {
 	out.Volumes = state.ServiceVolumes(v)
 	out.VolumeSets = v.VolumeSets()
 	out.Paths = state.ServicePaths(v)
+	out.Discards = control.Discards(v)
 	out.StopFirst = control.StopFirst(v)
 	out.Rollbacks = map[string]string{}
 	var causes []reason.Message

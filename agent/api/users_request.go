@@ -58,8 +58,8 @@ func (p *usersServer) admit(w http.ResponseWriter, r *http.Request) error {
 		w.Header().Del("Connection")
 	}
 	if user == nil {
-		return apierr.Forbidden("the access of %s has been removed or has expired: ask an admin for a new file",
-			commonName(r.TLS))
+		return apierr.Forbidden("the access of %s has been removed or has expired: ask an admin for a new file, or "+
+			"to renew it", commonName(r.TLS))
 	}
 	rights := access.RightsOf(user)
 	r = r.WithContext(context.WithValue(ctx, userKey{}, rights))

@@ -35,6 +35,8 @@ type usersServer struct {
 	// addr is where it listens, until stop is called.
 	addr netip.AddrPort
 	stop func()
+	// reconciled is who had access when reconcile last ran.
+	reconciled *state.Access
 	// failure is the last error that was logged.
 	failure string
 	// leaderless is since when the manager knows no leader; zero while it knows one.
@@ -80,8 +82,9 @@ func (p *usersServer) reconcile(ctx context.Context, a *state.Access) {
 	p.conns.closeUnless(func(fingerprint string) bool {
 		// A manager without a leader would not hear of a removal.
 		cutOff := !p.leaderless.IsZero() && time.Since(p.leaderless) > p.leader.wait
-		return !cutOff && p.holder(fingerprint) != nil
+		return !cutOff && p.holder(fingerprint) != nil && !hasLostRights(p.reconciled, a, fingerprint)
 	})
+	p.reconciled = a
 	if a == nil {
 		p.close()
 		p.failure = ""
@@ -118,6 +121,7 @@ func (p *usersServer) renew(a *state.Access, st control.Status) error {
 	if err != nil {
 		return err
 	}
+	p.admitRenewed(secure)
 	p.secure.Store(secure)
 	p.secureFor = want
 	return nil

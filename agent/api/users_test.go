@@ -177,7 +177,7 @@ func TestPortForUsers(t *testing.T) {
 		t.Error("the port is open before anybody has access")
 	}
 	ada := addUser(t, socketOf(c), n, access.Rights{Name: "ada", Role: access.Admin})
-	ada.want(t, "GET "+access.PathSelf, 200, `{"Name":"ada","Role":"admin","Logs":true,"Exec":true}`)
+	ada.want(t, "GET "+access.PathSelf, 200, `{"Name":"ada","Role":"admin","Logs":true,"Exec":true,"Expires":"2`)
 	ada.want(t, "GET /v1.41/swarm", 200, "SWMTKN")
 	ada.want(t, "GET /v1.41/swarm", 403, "web pages", "Origin: https://example.org")
 	ada.want(t, "POST /v1.41/swarm/leave?force=1", 403, "only at its socket")

@@ -111,6 +111,7 @@ DELETE /meshswarm/commands/t  POST /meshswarm/services/web/files
 DELETE /meshswarm/stacks/shop/history  POST /meshswarm/stacks/shop/deploy  POST /meshswarm/stacks/shop/outcome
 POST /meshswarm/stacks/shop/submit  GET /meshswarm/stacks/shop/progress  POST /meshswarm/stacks/shop/check
 POST /meshswarm/stacks/shop/stop  POST /meshswarm/stacks/shop/start
+GET /meshswarm/stacks/shop/volumes  POST /meshswarm/stacks/shop/discard  POST /meshswarm/access/ada/update
 POST /meshswarm/services/web/restore  PUT /meshswarm/tasks/t/engine/containers/task/archive
 GET /meshswarm/tasks/t/engine/containers/task/archive  POST /meshswarm/tasks/t/engine/containers/task/attach
 POST /meshswarm/services/web/login  POST /meshswarm/ingress/move  POST /meshswarm/sites/shop.test/retry
@@ -345,7 +346,7 @@ func TestViewerStats(t *testing.T) {
 	all.Nodes[0].Disks[0].Path, all.Rollbacks = "", map[string]string{"id": ""}
 	all.Webhooks[0].Failure, all.ClosedWebPorts[0].Error, all.TroubledSites[0].Problem = "", "", ""
 	all.TroubledSites[0].DNSProblem, all.TroubledSites[0].AuthProblem = "", ""
-	all.TroubledSites[0].TaskProblem = ""
+	all.TroubledSites[0].TaskProblem, all.Discards[0].Err = "", ""
 	for host, r := range all.TroubledRecords {
 		r.Problem, r.Command, r.Reasons = "", "", ""
 		all.TroubledRecords[host] = r

@@ -18,6 +18,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
@@ -74,7 +75,7 @@ func (f *Facts) check() error {
 	}
 	texts = slices.Concat(texts, f.Trusts, f.PortsElsewhere, f.Unreached)
 	for _, v := range f.Volumes {
-		texts = append(texts, v.Name, v.Service, v.Seed)
+		texts = append(texts, v.Name, v.Service, v.Seed, v.Stack, v.ID)
 	}
 	for _, p := range f.Paths {
 		texts = append(texts, string(p.Kind), p.Path, p.Volume, p.Service, p.Renewal)
@@ -329,6 +330,9 @@ func (s *session) describe(old *state.Node, f Facts) *state.Node {
 	n.Disk = f.Disk
 	if f.Volumes != nil && !slices.Equal(n.Paths, f.Paths) {
 		n.Paths = f.Paths
+	}
+	if f.Volumes != nil {
+		stackvolume.Settle(n)
 	}
 	if s.peer.Expiry.After(n.CertExpiry) {
 		n.CertExpiry = s.peer.Expiry

@@ -18,6 +18,12 @@ func (f Facts) storableAt(level int) Facts {
 	if !feature.Seeds.At(level) {
 		f = f.withoutSeeds()
 	}
+	if !feature.StackVolumes.At(level) {
+		f.Volumes = slices.Clone(f.Volumes)
+		for i := range f.Volumes {
+			f.Volumes[i].Stack, f.Volumes[i].ID = "", ""
+		}
+	}
 	return f
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -158,6 +159,9 @@ func (vc *volumeCopies) create(
 	vc.guard.claim(c.Volume, claimant)
 	c.Labels[labelCopy] = randomSuffix()
 	vc.owner.labelVolume(c.Labels)
+	if sibling := inv.of(c.Of).Current(); sibling != nil && inv.volume(sibling.Volume) != nil {
+		c.Labels[stackvolume.LabelID] = inv.volume(sibling.Volume).Labels[stackvolume.LabelID] // they are one volume
+	}
 	if err := vc.records.SaveRecord(c, seed.Record{Files: files}); err != nil {
 		return err
 	}

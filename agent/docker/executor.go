@@ -155,7 +155,7 @@ func (e *Executor) controller(t state.AssignedTask) *controller {
 	c.volumes = taskVolumes{
 		owner: e.owner, engine: e.engine, containers: e.containers, content: e.content, dirs: e.dirs,
 		helpers: e.helpers, directories: e.directories, engineVolumes: e.engineVolumes, copies: e.copies,
-		directoryMaker: e.directoryMaker, imagePaths: e.imagePaths,
+		nodeVolumes: e.volumes, directoryMaker: e.directoryMaker, imagePaths: e.imagePaths,
 		task: &c.task, log: log,
 	}
 	return c

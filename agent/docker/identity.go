@@ -3,6 +3,7 @@ package docker
 import (
 	"github.com/docker/docker/api/types/filters"
 
+	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -39,8 +40,9 @@ func (o identity) owns(labels map[string]string, taskID string) bool {
 		labels[state.LabelTask] == taskID
 }
 
-// labelVolume adds the labels of this node's volumes.
+// labelVolume adds the labels of a new volume of this node.
 func (o identity) labelVolume(labels map[string]string) {
 	labels[state.LabelSwarm], labels[state.LabelNode] = o.swarmID, o.nodeID
 	labels[state.LabelHost] = o.hostname
+	labels[stackvolume.LabelID] = state.NewID()
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
@@ -18,12 +19,13 @@ import (
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
+	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // LabelForkOf marks a fork: a volume with data that was set aside, such as a former holder's files after a failover.
 // Its value is the name of the original. A fork is only removed when a user asks for it by name.
-const LabelForkOf = "meshswarm.fork-of"
+const LabelForkOf = stackvolume.LabelForkOf
 
 // RenameOption is a driver option for creating a volume in the built-in engine. Its value names an existing volume,
 // which the engine renames instead of creating an empty one.
@@ -42,6 +44,8 @@ type nodeVolumes struct {
 	directories   *directories
 	engineVolumes *engineVolumes
 	copies        *volumeCopies
+
+	discarding sync.Mutex
 }
 
 // withUsers lists the volumes by the names that the swarm knows, and which containers use each.
@@ -127,6 +131,9 @@ func (nv *nodeVolumes) withData(ctx context.Context) ([]state.Volume, error) {
 				d.Service, d.Slot = "", state.Unclaimed
 			}
 		}
+		if stack := stackvolume.Creator(v, nv.owner.swarmID); isReportable(stack) && !nv.engineVolumes.isForeign(v) {
+			d.Stack, d.ID = stack, v.Labels[stackvolume.LabelID]
+		}
 		if at, err := time.Parse(time.RFC3339, v.CreatedAt); err == nil {
 			d.Created = at.UTC()
 		}
@@ -146,6 +153,11 @@ func (nv *nodeVolumes) withData(ctx context.Context) ([]state.Volume, error) {
 	}
 	slices.SortFunc(out, func(a, b state.Volume) int { return cmp.Compare(a.Name, b.Name) })
 	return out, nil
+}
+
+// isReportable reports whether the leader accepts the name of a stack, which a label can make anything.
+func isReportable(stack string) bool {
+	return stack != "" && len(stack) <= maxPathText && !strings.ContainsFunc(stack, unicode.IsControl)
 }
 
 // isOnOwnDisk reports whether a volume is a plain directory of the engine, and not a mount of something else.

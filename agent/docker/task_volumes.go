@@ -26,6 +26,7 @@ type taskVolumes struct {
 	helpers        *helperContainers
 	directories    *directories
 	engineVolumes  *engineVolumes
+	nodeVolumes    *nodeVolumes
 	copies         *volumeCopies
 	directoryMaker *directoryMaker
 	imagePaths     *pathSummaries
@@ -48,6 +49,9 @@ func (tv *taskVolumes) prepare(ctx context.Context, spec *swarm.ContainerSpec) (
 	with := *spec // the sandbox is being attached meanwhile
 	if err := tv.directories.note(&tv.task.Task, spec); err != nil {
 		return nil, fmt.Errorf("record the directories of its bind mounts: %w", err)
+	}
+	if err := tv.clearDiscards(ctx); err != nil {
+		return nil, err
 	}
 	if err := tv.mountCopies(ctx, &with); err != nil {
 		return nil, err

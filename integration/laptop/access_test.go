@@ -31,6 +31,17 @@ networks:
   other: {}
 `
 
+const previewProject = `services:
+  web:
+    build: .
+    environment: {REDIS: ""}
+    x-web: ${DOMAIN:-shop.example.org}:8080,http
+    volumes: ["data:/data"]
+    stop_grace_period: 0s
+    deploy: {update_config: {monitor: 1ms}}
+volumes: {data: {}}
+`
+
 // watchDashboard prints the name of a node from the stream that the page would get.
 const watchDashboard = `coproc { exec meshswarm dashboard --no-browser --port 8700; }
 trap "kill $COPROC_PID; wait" EXIT
@@ -81,7 +92,7 @@ func TestRemoteAccess(t *testing.T) {
 func testRecipes(t *testing.T, laptop, runner *lab.Host) {
 	page, err := os.ReadFile("docs/guides/ci.md")
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
-	if len(blocks) != 5 {
+	if len(blocks) != 8 {
 		t.Fatalf("%d blocks, %v", len(blocks), err)
 	}
 	root, err := (&images.Builder{Dir: "bin/images"}).File(images.Web)
@@ -105,17 +116,39 @@ func testRecipes(t *testing.T, laptop, runner *lab.Host) {
 		}
 		return runner.Run(script)
 	}
-	laptop.Must(t, blocks[1][1]+blocks[3][1])
+	laptop.Must(t, blocks[1][1]+blocks[6][1])
 	if out, err := job(blocks[2][1], "SWARM_ACCESS"); err != nil {
 		t.Fatal(err, out)
 	}
 	wantText(t, laptop.Must(t, "meshswarm access log | grep ' ci '"), "stack deploy", "shop")
 	secrets := []string{"SWARM_KEY", "SWARM_KNOWN_HOSTS"}
-	out, err := job(blocks[4][1]+"ssh -n ada@node1 touch shell >/dev/null || true", secrets...)
+	out, err := job(blocks[7][1]+"ssh -n ada@node1 touch shell >/dev/null || true", secrets...)
 	if err != nil {
 		t.Fatal(err, out)
 	}
 	laptop.Must(t, "ssh node1 test ! -e shell")
+
+	runner.Must(t, "mkdir preview; cp Dockerfile web preview")
+	write(t, runner, "preview/compose.yaml", previewProject)
+	preview := func(block int) string {
+		out, err := job("cd preview; PR=7\n"+blocks[block][1], "PREVIEW_ACCESS")
+		if err != nil {
+			t.Fatal(err, out)
+		}
+		return out
+	}
+	laptop.Must(t, "meshswarm swarm update --web-http-port 8000")
+	if strings.Contains(laptop.Must(t, blocks[3][1]), "can limit memory") {
+		laptop.Must(t, "meshswarm access update --limit-memory 0 previews") // the account has no control groups here
+	}
+	preview(4)
+	wantText(t, laptop.Must(t, "meshswarm web ls; meshswarm stack ps --format '{{.Name}} {{.Node}}' preview-7"),
+		"pr-7.preview.example.org", "preview-7_web.1 node3")
+	wantText(t, preview(5), "Removing volume preview-7_data on node3")
+	if left := laptop.Must(t, "meshswarm volume ls -q; meshswarm stack ls"); strings.Contains(left, "preview") {
+		t.Errorf("left of the preview:\n%s", left)
+	}
+	wantText(t, preview(5), "Nothing found")
 }
 
 func testContexts(t *testing.T, laptop, server *lab.Host) {

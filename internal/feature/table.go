@@ -236,6 +236,18 @@ var (
 			"POST /meshswarm/images/plan", "POST /meshswarm/images/{id}/tag", "POST /meshswarm/images/record",
 		},
 	})
+	// Nodes report who has created each volume, and delete one by its identity.
+	StackVolumes = since(6, Feature{
+		name: "removing a stack with its volumes", instead: "use `meshswarm volume rm`",
+		class:  errdefs.ErrNotImplemented,
+		Routes: []string{"GET /meshswarm/stacks/{name}/volumes", "POST /meshswarm/stacks/{name}/discard"},
+	})
+	Confinement = since(6, Feature{name: "confining a deployer's stacks", class: errdefs.ErrUnavailable})
+	// An older manager would refuse a renewed user's certificate.
+	UserUpdates = since(6, Feature{
+		name: "changing a user", instead: "remove the user, and add them again", class: errdefs.ErrNotImplemented,
+		Routes: []string{"POST /meshswarm/access/{name}/update"},
+	})
 	// An older node would start the service's program.
 	FileTasks = since(6, Feature{
 		name: "copying files while no task runs", instead: "use `meshswarm run`", class: errdefs.ErrNotImplemented,

@@ -113,6 +113,8 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, certificateProblems(stats.TroubledSites, now)...)
 	found = append(found, recordProblems(stats.TroubledRecords)...)
 	found = append(found, webhookProblems(stats)...)
+	found = append(found, expiryProblems(stats.ExpiringUsers, now)...)
+	found = append(found, discardProblems(nodes, stats.Discards)...)
 	found = append(found, clockProblems(nodes, stats.Nodes)...)
 	found = append(found, bootProblems(nodes, stats.Nodes)...)
 	found = append(found, logProblems(nodes, stats.Nodes)...)

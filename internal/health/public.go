@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -19,13 +20,8 @@ func Public(s Swarm, now time.Time) (Swarm, []Problem) {
 		Runs:     allowlist.Copy(allowlist.Runs, s.Runs),
 		Stats:    allowlist.Copy(allowlist.Stats, s.Stats),
 	}
-	for _, n := range listed.Stats.Nodes {
-		for i := range n.Disks { // their paths are hidden
-			n.Disks[i].Path = "the node's data"
-			if i > 0 {
-				n.Disks[i].Path = "the engine's data"
-			}
-		}
+	for i, n := range listed.Stats.Nodes {
+		listed.Stats.Nodes[i].Disks = ownapi.DisksWithoutPaths(n.Disks)
 	}
 	type identity struct{ key, severity string }
 	worded := map[identity][]Problem{}

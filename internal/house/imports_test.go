@@ -29,6 +29,7 @@ cmd/dashboard: internal/ownapi/allowlist internal/health internal/ownapi raft/st
 cmd/health: internal/health
 cmd/internal: agent/access agent/program agent/specs cmd/compose cmd/dashboard internal/ownapi/allowlist internal/backup
     internal/cron internal/database internal/defaults internal/deploy internal/health internal/ownapi raft/state sched
+    internal/stackvolume
 cmd/internal/doctor: agent agent/access agent/config agent/engine agent/userns cmd/internal cmd/internal/local
     internal/ownapi/allowlist internal/health internal/ownapi raft/state
 cmd/internal/lab: agent agent/config cmd/internal cmd/internal/local
@@ -44,20 +45,21 @@ agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery
     agent/internal/volume/disk agent/internal/web/cert agent/internal/web/requestlog agent/manager agent/parent
     agent/program agent/rpc agent/sandbox agent/secretdriver agent/specs agent/stats agent/task internal/backup
     agent/internal/node/space internal/ownapi mesh mesh/relay netstack raft raft/state sched secrets
+    internal/stackvolume
 
 # The control plane.
 agent/access: internal/ownapi/allowlist internal/ownapi raft/state
 agent/api: agent/access agent/handover agent/image agent/internal/control agent/internal/control/apierr
-    agent/internal/control/scope
+    agent/internal/control/scope internal/stackvolume
     agent/internal/control/validate agent/internal/node/listen agent/secretenv internal/health internal/ownapi
     agent/internal/control/logsearch agent/internal/node/space raft/state sched
 agent/cfssl: raft/state secrets
 agent/discovery: agent/rpc raft/state
-agent/dispatch: agent/rpc internal/oversize raft/state sched/assign secrets
+agent/dispatch: agent/rpc internal/oversize raft/state sched/assign secrets internal/stackvolume
 agent/internal/control: agent/access agent/internal/control/apierr agent/internal/control/validate
     agent/internal/control/scope
     agent/internal/web/cert agent/internal/web/dnszone internal/backup internal/cron internal/deploy internal/ownapi
-    internal/defaults internal/oversize raft/state sched sched/volumeset
+    internal/defaults internal/oversize raft/state sched sched/volumeset internal/stackvolume
 agent/internal/control/apierr:
 agent/internal/control/scope: internal/checkout internal/ownapi raft/state sched
 agent/internal/control/backups: agent/internal/control/apierr internal/backup raft/state secrets
@@ -78,7 +80,7 @@ agent/config: agent/engine agent/internal/node/datadir agent/internal/node/host 
     agent/sandbox raft/state secrets
 agent/ctxtime:
 agent/docker: agent/image agent/internal/volume/seed agent/sandbox agent/secretenv agent/task internal/database
-    agent/internal/tasklog raft/state
+    agent/internal/tasklog raft/state internal/stackvolume
 agent/handover:
 agent/image: internal/ownapi raft/state
 agent/internal/binds:
@@ -109,7 +111,7 @@ agent/task: internal/ownapi/allowlist raft/state
 agent/csi: agent/task raft/state
 agent/internal/volume: agent/docker agent/internal/volume/disk agent/task raft/state
 agent/internal/volume/disk: agent/docker agent/engine agent/internal/control/apierr agent/internal/volume/seed
-    internal/ownapi raft/state
+    internal/ownapi raft/state internal/stackvolume
 agent/internal/volume/lease:
 agent/internal/volume/seed:
 
@@ -144,6 +146,7 @@ internal/reason:
 internal/runner:
 internal/snapshot:
 internal/stackimage:
+internal/stackvolume: raft/state
 internal/vnet: netstack/packet
 mesh: mesh/relay
 mesh/relay:
@@ -156,7 +159,7 @@ raft: raft/state
 raft/state:
 sched: internal/ownapi/allowlist internal/cron internal/oversize raft/state sched/assign sched/internal/placement
     sched/volumeset
-sched/assign: raft/state
+sched/assign: raft/state internal/stackvolume
 sched/internal/placement: raft/state
 sched/volumeset: internal/defaults raft/state
 secrets:

@@ -31,6 +31,8 @@ type Rights struct {
 	Exec bool `json:"Exec"`
 	// Scope is set for a deployer.
 	Scope *state.Scope `json:"Scope,omitempty"`
+	// Expires is when a user's access ends. It is zero for other callers, and is ignored in an AccessRequest.
+	Expires time.Time `json:"Expires,omitzero"`
 }
 
 // Defaults and limits of an AccessRequest.
@@ -52,7 +54,8 @@ type AccessRequest struct {
 	Port uint16 `json:"Port,omitempty"`
 	// Hosts are names and IP addresses that the managers' certificates need besides their own.
 	Hosts []string `json:"Hosts,omitempty"`
-	// Force adds a deployer even if its stacks already have access to a node or to another stack.
+	// Force adds a deployer even if its stacks already have access to a node or to another stack, or if its
+	// state.Confinement replaces their tasks.
 	Force bool `json:"Force,omitempty"`
 }
 
@@ -99,8 +102,8 @@ func (r *AccessRequest) Check() error {
 			r.Name, maxName)
 	case r.Role != RoleAdmin && r.Role != RoleViewer && r.Role != RoleDeployer:
 		return fmt.Errorf("invalid role %.80q: write %s, %s or %s", r.Role, RoleViewer, RoleDeployer, RoleAdmin)
-	case r.Validity < MinValidity || r.Validity > MaxValidity:
-		return errors.New("access lasts from a minute to ten years: write a time such as 8h or 720h")
+	case checkValidity(r.Validity) != nil:
+		return checkValidity(r.Validity)
 	case len(r.Hosts) > MaxHosts:
 		return fmt.Errorf("at most %d addresses are possible", MaxHosts)
 	}
@@ -110,6 +113,13 @@ func (r *AccessRequest) Check() error {
 		}
 	}
 	return r.checkScope()
+}
+
+func checkValidity(d time.Duration) error {
+	if d < MinValidity || d > MaxValidity {
+		return errors.New("access lasts from a minute to ten years: write a time such as 8h or 720h")
+	}
+	return nil
 }
 
 // Self returns what the caller may do.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/network"
@@ -36,6 +37,9 @@ func (r *Rights) checkScope() error {
 	case len(r.Scope.Stacks) > maxScope || len(r.Scope.Domains) > maxScope:
 		return fmt.Errorf("a deployer can have %d stacks and %[1]d domains: use patterns", maxScope)
 	}
+	if err := checkConfinement(r.Scope.Confinement); err != nil {
+		return err
+	}
 	for _, pattern := range r.Scope.Stacks {
 		if !IsStackName(strings.TrimSuffix(pattern, "*")) {
 			return fmt.Errorf("invalid stack %.80q: write its name, or the beginning of names followed by *", pattern)
@@ -46,6 +50,21 @@ func (r *Rights) checkScope() error {
 			return fmt.Errorf("invalid domain %.80q: write a host name in lower case, such as shop.example.org or "+
 				"*.example.org", domain)
 		}
+	}
+	return nil
+}
+
+// minMemory is the lowest memory limit that engines accept, and maxConstraint limits the length of a constraint.
+const minMemory, maxConstraint = 6 << 20, 256
+
+// checkConfinement leaves the syntax of constraints to the leader.
+func checkConfinement(c state.Confinement) error {
+	isLong := func(constraint string) bool { return len(constraint) > maxConstraint }
+	switch {
+	case c.Memory != 0 && c.Memory < minMemory:
+		return errors.New("a memory limit is at least 6MiB: write it with a unit, such as 512M")
+	case len(c.Constraints) > maxScope || slices.ContainsFunc(c.Constraints, isLong):
+		return fmt.Errorf("a deployer can have %d constraints of %d bytes: use a node label", maxScope, maxConstraint)
 	}
 	return nil
 }

@@ -55,6 +55,10 @@ type Stats struct {
 	// empty if it was not asked to.
 	MetricsAddr  string `json:"MetricsAddr,omitempty"`
 	MetricsError string `json:"MetricsError,omitempty"`
+	// ExpiringUsers is absent unless the access of users ends soon.
+	ExpiringUsers []ExpiringUser `json:"ExpiringUsers,omitempty"`
+	// Discards is absent unless nodes have yet to delete the volumes of removed stacks.
+	Discards []NodeDiscard `json:"Discards,omitempty"`
 	// Webhooks are the receivers of notifications.
 	Webhooks []Webhook `json:"Webhooks,omitempty"`
 	// LoneImages is absent unless images of services lack their second copy.

@@ -36,6 +36,8 @@ type AssignedTask struct {
 	// RegistryAuth is Service.RegistryAuth.
 	RegistryAuth string      `json:"RegistryAuth,omitempty"`
 	FormerPorts  FormerPorts `json:"FormerPorts,omitempty"`
+	// Discards have the names of the task's volumes, so the node deletes them before it prepares the task.
+	Discards []Discard `json:"Discards,omitempty"`
 }
 
 // AssignedNetwork is what a node needs to know about a network.

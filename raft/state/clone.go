@@ -80,6 +80,8 @@ func (n *Node) Clone() *Node {
 	c.PortsElsewhere = slices.Clone(n.PortsElsewhere)
 	c.Downs = slices.Clone(n.Downs)
 	c.Volumes = slices.Clone(n.Volumes)
+	c.External = slices.Clone(n.External)
+	c.Discards = slices.Clone(n.Discards)
 	c.Paths = slices.Clone(n.Paths)
 	c.BindSources = maps.Clone(n.BindSources)
 	c.Records = slices.Clone(n.Records)

@@ -8,6 +8,37 @@ import (
 	"github.com/docker/docker/api/types/volume"
 )
 
+// Volume is a named volume with data on one node.
+type Volume struct {
+	Name string `json:"Name"`
+	// Service and Slot identify the task that it was created for: the name of its service, and its slot (0: none).
+	// Service is empty for a volume that was created by hand, for any task that mounts it. See also Unclaimed.
+	Service string `json:"Service,omitempty"`
+	Slot    int    `json:"Slot,omitempty"`
+	// Created is when it was created, by the node's clock.
+	Created time.Time `json:"Created,omitzero"`
+	// Unchanged is set for a volume that started with files, from an image or a checkout, if no task has changed them.
+	// It holds no data, because any node can create it again. It needs feature.Seeds.
+	Unchanged bool `json:"Unchanged,omitempty"`
+	// Seed is the ID of the secret whose files were last put into a changed volume (see SeedOf). It needs
+	// feature.Seeds.
+	Seed string `json:"Seed,omitempty"`
+	// Stack is the stack that has created it, if any. ID then tells it from other volumes with its name, unless a node
+	// of 0.5 or older has created it. Both need feature.StackVolumes.
+	Stack string `json:"Stack,omitempty"`
+	ID    string `json:"ID,omitempty"`
+}
+
+// Equal reports whether a and b are equal.
+func (a Volume) Equal(b Volume) bool {
+	sameOwner := a.Service == b.Service && a.Slot == b.Slot && a.Stack == b.Stack && a.ID == b.ID
+	sameFiles := a.Unchanged == b.Unchanged && a.Seed == b.Seed
+	return a.Name == b.Name && sameOwner && a.Created.Equal(b.Created) && sameFiles
+}
+
+// MaxVolumes limits Node.Volumes.
+const MaxVolumes = 1024
+
 // EngineVolume is a volume of a node's engine, with the names of the containers that use it.
 type EngineVolume struct {
 	volume.Volume
@@ -31,6 +62,9 @@ type VolumeRequest struct {
 	Sizes bool `json:"Sizes,omitempty"`
 	// Name is the volume to create or remove.
 	Name string `json:"Name,omitempty"`
+	// Stack and ID are for the actions of internal/stackvolume.
+	Stack string `json:"Stack,omitempty"`
+	ID    string `json:"ID,omitempty"`
 	// Force removes a volume even if its driver fails.
 	Force bool `json:"Force,omitempty"`
 	// Driver, Options and Labels are for a volume to create.
@@ -50,7 +84,7 @@ type VolumeAnswer struct {
 	Volumes []EngineVolume `json:"Volumes,omitempty"`
 	// Reclaimed is the number of bytes that prune freed, if the engine reports it.
 	Reclaimed uint64 `json:"Reclaimed,omitempty"`
-	// Users are the tasks that still use a cluster volume, which was therefore not released.
+	// Users are the tasks that still use a volume, which was therefore not released or discarded.
 	Users []string `json:"Users,omitempty"`
 }
 
@@ -102,6 +136,7 @@ func (n *Node) SetVolumes(volumes []Volume) {
 	n.UsedCopies = slices.DeleteFunc(n.UsedCopies, func(u UsedCopy) bool {
 		return !slices.ContainsFunc(volumes, func(v Volume) bool { return v.Name == u.Volume })
 	})
+	n.External = slices.DeleteFunc(n.External, func(name string) bool { return n.Volume(name) == nil })
 }
 
 // Volume returns the node's volume with this name, or nil.

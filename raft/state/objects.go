@@ -186,6 +186,11 @@ type Node struct {
 	UsedCopies []UsedCopy `json:"UsedCopies,omitempty"`
 	// Records say which services have their data here, sorted. The leader writes them, with feature.DataRecords.
 	Records []DataRecord `json:"Records,omitempty"`
+	// External names the Volumes that the stack which created them has later mounted as external, and so has given up.
+	// It needs feature.StackVolumes.
+	External []string `json:"External,omitempty"`
+	// Discards are the volumes that the node has to delete.
+	Discards []Discard `json:"Discards,omitempty"`
 	// Paths are the other places where tasks have data on the node, at most MaxVolumes.
 	Paths []DataPath `json:"Paths,omitempty"`
 	Disk  Disk       `json:"Disk,omitzero"`
@@ -201,33 +206,6 @@ func (n *Node) Name() string { return cmp.Or(n.Description.Hostname, n.ID) }
 func (n *Node) Answers() bool {
 	return n != nil && (n.Status.State == swarm.NodeStateReady || n.Status.State == swarm.NodeStateDisconnected)
 }
-
-// Volume is a named volume with data on one node.
-type Volume struct {
-	Name string `json:"Name"`
-	// Service and Slot identify the task that it was created for: the name of its service, and its slot (0: none).
-	// Service is empty for a volume that was created by hand, for any task that mounts it. See also Unclaimed.
-	Service string `json:"Service,omitempty"`
-	Slot    int    `json:"Slot,omitempty"`
-	// Created is when it was created, by the node's clock.
-	Created time.Time `json:"Created,omitzero"`
-	// Unchanged is set for a volume that started with files, from an image or a checkout, if no task has changed them.
-	// It holds no data, because any node can create it again. It needs feature.Seeds.
-	Unchanged bool `json:"Unchanged,omitempty"`
-	// Seed is the ID of the secret whose files were last put into a changed volume (see SeedOf). It needs
-	// feature.Seeds.
-	Seed string `json:"Seed,omitempty"`
-}
-
-// Equal reports whether a and b are equal.
-func (a Volume) Equal(b Volume) bool {
-	sameOwner := a.Service == b.Service && a.Slot == b.Slot
-	sameFiles := a.Unchanged == b.Unchanged && a.Seed == b.Seed
-	return a.Name == b.Name && sameOwner && a.Created.Equal(b.Created) && sameFiles
-}
-
-// MaxVolumes limits Node.Volumes.
-const MaxVolumes = 1024
 
 // MeshIdentity is how a node is reached in the mesh.
 type MeshIdentity struct {
@@ -265,6 +243,8 @@ type Service struct {
 	// Starting is set beside Stopped once the stack has been started again. The leader clears both when the service's
 	// dependencies run. It needs feature.StoppedStacks.
 	Starting bool `json:"Starting,omitempty"`
+	// Confinement is that of the deployers of the service's stack, as of the last change of the service or of them.
+	Confinement Confinement `json:"Confinement,omitzero"`
 	// SpecVersion numbers the versions of what the tasks follow: it grows by one whenever TaskSpecOf(Spec) or
 	// Spec.EndpointSpec changes. The Revision with this number holds the task spec.
 	SpecVersion uint64         `json:"SpecVersion"`

@@ -20,6 +20,18 @@ var unreleased = map[string]string{
 	"task Renewed":     "only with task Files",
 	"cluster SetAside": "sched writes it only with feature.SetAside",
 	"deploy Record":    "agent/internal/control refuses it without feature.StackDefaults",
+
+	"node Discards":                             "its route needs feature.StackVolumes",
+	"node Volumes.Stack":                        "agent/dispatch drops it without feature.StackVolumes",
+	"node External":                             "only with node Volumes.Stack",
+	"node Volumes.ID":                           "as node Volumes.Stack",
+	"cluster LostVolumes.Stack":                 "a copy of node Volumes.Stack",
+	"cluster LostVolumes.ID":                    "a copy of node Volumes.ID",
+	"cluster Access.People.Scope.RemoveVolumes": "agent/internal/control refuses it without feature.StackVolumes",
+	"cluster Access.People.Scope.Confinement":   "agent/internal/control refuses it without feature.Confinement",
+	"deploy Run.Scope.RemoveVolumes":            "a copy of a user's",
+	"deploy Run.Scope.Confinement":              "a copy of a user's",
+	"service Confinement":                       "only with a user's",
 }
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.

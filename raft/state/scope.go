@@ -11,6 +11,10 @@ type Scope struct {
 	Stacks []string `json:"Stacks"`
 	// Domains are the hosts that the sites of these stacks may use.
 	Domains []string `json:"Domains,omitempty"`
+	// Confinement limits the tasks of these stacks, whoever deploys them.
+	Confinement Confinement `json:"Confinement,omitzero"`
+	// RemoveVolumes allows removing a stack's volumes with the stack. It needs feature.StackVolumes.
+	RemoveVolumes bool `json:"RemoveVolumes,omitempty"`
 }
 
 // Owner records the stack to which a name belongs, for what nodes keep under that name after the stack is removed.

@@ -33,11 +33,10 @@ func TaskSpecOf(s *swarm.ServiceSpec) swarm.TaskSpec {
 	return t
 }
 
-// Revision returns the revision of the service's present spec.
+// Revision returns the revision of the service's present spec, within its Confinement.
 func (s *Service) Revision() *Revision {
-	return &Revision{
-		ServiceID: s.ID, SpecVersion: s.SpecVersion, Spec: TaskSpecOf(&s.Spec), Endpoint: s.Spec.EndpointSpec,
-	}
+	spec := s.Confinement.confine(TaskSpecOf(&s.Spec))
+	return &Revision{ServiceID: s.ID, SpecVersion: s.SpecVersion, Spec: spec, Endpoint: s.Spec.EndpointSpec}
 }
 
 var ownerForm = regexp.MustCompile(`^\d+(:\d+)?$`)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -17,6 +18,7 @@ type taskBody struct {
 	labels   map[string]string
 	auth     string
 	former   state.FormerPorts
+	discards []state.Discard
 	level    int // the swarm's
 	// networks are those that the node needs for this task.
 	networks []string
@@ -28,6 +30,9 @@ func newTaskBody(v source, t *state.Task) *taskBody {
 		b.labels = s.Spec.Labels
 		b.auth = s.RegistryAuth
 		b.former = s.FormerPorts[t.SpecVersion]
+		if b.revision != nil && !s.PendingDelete {
+			b.discards = stackvolume.InTheWay(v.Node(t.NodeID), t, b.revision.Spec.ContainerSpec, b.labels)
+		}
 		if b.auth != "" && b.revision != nil && registryOf(&b.revision.Spec) != registryOf(&s.Spec.TaskTemplate) {
 			b.auth = "" // the registry of a hook, or of an earlier spec, must not get the credentials
 		}
@@ -55,6 +60,7 @@ func registryOf(spec *swarm.TaskSpec) string {
 
 func (b *taskBody) value(func(string) bool) any {
 	a := state.AssignedTask{Task: *b.task, ServiceLabels: b.labels, RegistryAuth: b.auth, FormerPorts: b.former}
+	a.Discards = b.discards
 	if b.revision != nil {
 		a.Spec = b.revision.Spec
 		a.EndpointSpec = sentPorts(b.level).Endpoint(b.task.Published(b.revision.Endpoint))
@@ -68,6 +74,9 @@ func (b *taskBody) same(other body) bool {
 	o := other.(*taskBody)
 	sameService := b.auth == o.auth && maps.Equal(b.labels, o.labels) && maps.Equal(b.former, o.former)
 	if !sameService || b.revision != o.revision || !slices.Equal(b.networks, o.networks) {
+		return false
+	}
+	if !slices.Equal(b.discards, o.discards) {
 		return false
 	}
 	return b.task.Modified == o.task.Modified || isEcho(b.task, o.task)

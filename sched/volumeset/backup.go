@@ -48,7 +48,7 @@ func (p *Planner) wanted(volume string) bool {
 }
 
 func (p *Planner) allows(n *state.Node, s *state.Service) bool {
-	placement := s.Spec.TaskTemplate.Placement
+	placement := s.Revision().Spec.Placement
 	return placement == nil || p.Filters.Satisfies(n, placement.Constraints)
 }
 

@@ -89,6 +89,9 @@ func occupied(s *state.VolumeSet, n *state.Node) string {
 		return "has not yet given up the volumes that it held before"
 	}
 	for _, name := range s.Volumes {
+		if slices.ContainsFunc(n.Discards, func(d state.Discard) bool { return d.Name == name }) {
+			return "has not yet removed an earlier volume " + name
+		}
 		if v := n.Volume(name); v != nil && !v.Unchanged {
 			return fmt.Sprintf("has a volume %s with its own files (save them with `meshswarm volume export --node "+
 				"%s -o FILE %[1]s` before you remove it)", name, n.Name())

@@ -10,15 +10,17 @@
 //	tasks             tasks.go, task_view.go; one_off.go: meshswarm run; runs.go: scheduled jobs; logs.go, log_*.go
 //	stacks            deploys.go: the history and the queue; deployer.go carries deploys out, on stack_view.go;
 //	                  deploys_hand.go: changes beside them; deploys_commands.go: those of older commands; dry_run.go;
-//	                  deploys_audit.go: their entries in the audit log
-//	nodes, the swarm  nodes.go, swarm.go, ca.go; users.go; backups.go; webhooks.go
+//	                  deploys_audit.go: their entries in the audit log; stack_volumes.go, discards.go: their
+//	                  volumes
+//	nodes, the swarm  nodes.go, swarm.go, ca.go; users.go, users_update.go; backups.go; webhooks.go
 //	networks          network_create.go, network_view.go, network_endpoints.go, ingress_move.go
 //	secrets, configs  secrets.go, configs.go; content.go: what they share, including rotation
 //	volumes           node_volumes.go, cluster_volumes.go; volume_sets.go: moves, failovers, snapshots;
 //	                  volume_notes.go: warnings; service_data.go refuses updates that would hide data
 //	sites             service_sites.go, site_front.go and dns.go check them; web_list.go lists them with their
 //	                  certificates
-//	deployers         scope.go limits what they see, and scope_guard.go what they change; scope_images.go
+//	deployers         scope.go limits what they see, and scope_guard.go what they change; scope_images.go;
+//	                  confinement.go: the nodes and memory of their stacks
 //	shared            lookup.go finds objects by ID or name; errors.go has Docker's texts; event_buffer.go turns
 //	                  commits into events
 //

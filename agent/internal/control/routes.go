@@ -39,6 +39,7 @@ func (b *Backend) Routes() []router.Route {
 	}
 	add(http.MethodGet, ownapi.PathUsers, http.StatusOK, request.listUsers)
 	add(http.MethodPost, ownapi.PathAddUser, http.StatusCreated, request.addUser)
+	add(http.MethodPost, ownapi.PathUpdateUser, http.StatusOK, request.updateUser)
 	add(http.MethodDelete, ownapi.PathUser, http.StatusNoContent, request.removeUser)
 	add(http.MethodGet, ownapi.PathSites, http.StatusOK, request.listSites)
 	add(http.MethodGet, ownapi.PathSiteAuthority, http.StatusOK, request.siteAuthority)
@@ -65,6 +66,8 @@ func (b *Backend) Routes() []router.Route {
 	add(http.MethodPost, ownapi.PathEndDeploy, http.StatusNoContent, request.endDeploy)
 	add(http.MethodPost, ownapi.PathStopStack, http.StatusNoContent, request.stopStack)
 	add(http.MethodPost, ownapi.PathStartStack, http.StatusNoContent, request.startStack)
+	add(http.MethodGet, ownapi.PathStackVolumes, http.StatusOK, request.listStackVolumes)
+	add(http.MethodPost, ownapi.PathDiscardVolumes, http.StatusOK, request.discardVolumes)
 	add(http.MethodPost, ownapi.PathRestoreService, http.StatusOK, request.restoreService)
 	add(http.MethodPost, ownapi.PathServiceLogin, http.StatusNoContent, request.renewLogin)
 	add(http.MethodPost, ownapi.PathRecordImage, http.StatusNoContent, request.recordImage)

@@ -194,12 +194,17 @@ const sendProjectPaths = "If a path belongs to the project, give its mount `x-mo
 	"writable one, and deploy again"
 
 // admitDeployer checks the stacks of a new deployer. It returns the new value of state.Cluster.Owners, and a warning
-// for each way in which these stacks reach a node or another stack. Without force, any such way is an error.
+// for each way in which these stacks reach a node or another stack. Without force, any such way is an error. For a
+// changed deployer, before is its earlier scope, whose ways have been accepted.
 func admitDeployer(
-	v state.View, s *state.Scope, force bool, engines func() []ownapi.SwarmVolume,
+	v state.View, before, s *state.Scope, force bool, engines func() []ownapi.SwarmVolume,
 ) (owners []state.Owner, warnings []string, _ error) {
 	checker := scope.NewChecker(v, s, engines)
 	exits := checker.Exits()
+	if before != nil {
+		accepted := scope.NewChecker(v, before, engines).Exits()
+		exits = slices.DeleteFunc(exits, func(exit string) bool { return slices.Contains(accepted, exit) })
+	}
 	if len(exits) > 0 && !force {
 		remedy := "Remove that, or accept it with --force"
 		if checker.MountsNodePath() {

@@ -62,7 +62,7 @@ func ingressNetwork(v state.View) *state.Network {
 // checkPrivileged rejects ports that ready nodes would have to open, and may not. The error names all these nodes.
 func checkPrivileged(v state.View, s *state.Service, ports []swarm.PortConfig) error {
 	fits := func(*state.Node) bool { return true }
-	if p := s.Spec.TaskTemplate.Placement; p != nil {
+	if p := s.Revision().Spec.Placement; p != nil {
 		fits = sched.Placeable(p)
 	}
 	everywhere := s.Spec.Mode.Global != nil || s.Spec.Mode.GlobalJob != nil

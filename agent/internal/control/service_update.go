@@ -103,6 +103,7 @@ func (b *Backend) updateWarnings(v state.View, s, old *state.Service, rollback b
 		siteWarnings(v, s, old),
 		keyWarnings(v, s),
 		optionWarnings(v, s),
+		confinementWarnings(s),
 		b.olderCommandWarning(s, old),
 		b.deployerWarnings(v, s),
 	)

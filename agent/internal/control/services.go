@@ -104,7 +104,7 @@ func (b *Backend) CreateService(
 		b.planHooks(s, nil, false)
 		s.Deploy = b.deployOf(s, nil)
 		notes = slices.Concat(volumeWarnings(v, s, nil), siteWarnings(v, s, nil), keyWarnings(v, s),
-			optionWarnings(v, s), b.deployerWarnings(v, s))
+			optionWarnings(v, s), confinementWarnings(s), b.deployerWarnings(v, s))
 		notes = append(notes, b.followStack(v, s, nil)...)
 		return []state.Op{
 			{Action: state.Create, Object: s},
@@ -126,11 +126,14 @@ func warnings(text string) []string {
 	return []string{text}
 }
 
-// checkService checks a new or changed service against the rest of the swarm, and resolves its networks to IDs. It does
-// not check ports again that the service already had (old, which may be nil).
+// checkService checks a new or changed service against the rest of the swarm, resolves its networks to IDs, and
+// confines it. It does not check ports again that the service already had (old, which may be nil).
 func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 	if other := v.ServiceByName(s.Spec.Name); other != nil && other.ID != s.ID {
 		return apierr.Conflict("%s: service %s already exists (%s)", textNameConflict, s.Spec.Name, other.ID)
+	}
+	if err := b.confine(s); err != nil {
+		return err
 	}
 	if err := cmp.Or(validate.ServiceInSwarm(v, s, old), checkOptions(v, s, old),
 		b.overrides.checkConstraints(s.Spec.TaskTemplate.Placement)); err != nil {
@@ -167,6 +170,9 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 // RemoveService implements swarm.Backend. The service disappears at once. Its tasks stop, and then the leader deletes
 // it.
 func (b *Backend) RemoveService(id string) error {
+	if err := b.noteExternal(id); err != nil {
+		return err
+	}
 	var removed *state.Service
 	err := change(b, FindService, id, func(v state.View, old *state.Service) ([]state.Op, error) {
 		removed = old.Clone()

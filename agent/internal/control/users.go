@@ -3,6 +3,7 @@ package control
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
 	"strconv"
@@ -40,7 +41,8 @@ func checkNewUser(v state.View, req *access.Request) error {
 	case a == nil:
 		return checkAccessPort(v, cmp.Or(req.Port, access.DefaultPort))
 	case slices.ContainsFunc(a.People, func(p state.Person) bool { return p.Name == req.Name }):
-		return apierr.Conflict("%s has access already: for a new file, first run `meshswarm access rm %[1]s`", req.Name)
+		return apierr.Conflict("%s has access already: renew or change it with `meshswarm access update %[1]s`; for a "+
+			"new file, first run `meshswarm access rm %[1]s`", req.Name)
 	case len(a.People) >= state.MaxPeople:
 		return apierr.Conflict("%d users have access, which is the limit: remove one", len(a.People))
 	case req.Port != 0 && req.Port != a.Port:
@@ -117,13 +119,13 @@ func (r request) addUser() (any, error) {
 	var grant access.Grant
 	engines := r.askEnginesOnce()
 	err := r.transaction(func(_ Cluster, v state.View) (ops []state.Op, err error) {
-		if err := checkNewUser(v, &req); err != nil {
+		if err := cmp.Or(checkNewUser(v, &req), checkScopeFeatures(v, req.Scope)); err != nil {
 			return nil, err
 		}
 		c := v.Cluster().Clone()
 		var warnings []string
 		if req.Scope != nil {
-			if c.Owners, warnings, err = admitDeployer(v, req.Scope, req.Force, engines); err != nil {
+			if c.Owners, warnings, err = admitDeployer(v, nil, req.Scope, req.Force, engines); err != nil {
 				return nil, err
 			}
 		}
@@ -135,9 +137,19 @@ func (r request) addUser() (any, error) {
 			return nil, err
 		}
 		grant.Managers, grant.Warnings = managersAt(v, grant.Port), warnings
-		return []state.Op{updateOp(c)}, nil
+		if req.Scope != nil {
+			warnings, err = reviewConfinement(v, c.Access.People, req.Force, req.Scope)
+			grant.Warnings = append(grant.Warnings, warnings...)
+		}
+		return []state.Op{updateOp(c)}, err
 	})
-	return grant, err
+	if err != nil {
+		return nil, err
+	}
+	if err := r.reconfine(req.Scope); err != nil { // an error would leave a user without a file
+		grant.Warnings = append(grant.Warnings, fmt.Sprintf("warning: %v; %s", err, reconfineAgain(req.Name)))
+	}
+	return grant, nil
 }
 
 // removeUser revokes a user's access. Removing the last user also deletes the authority, and the managers close their

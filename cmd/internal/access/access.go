@@ -18,12 +18,14 @@ import (
 	"github.com/docker/cli/cli/command/formatter"
 	"github.com/docker/cli/opts"
 	"github.com/docker/docker/client"
+	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets/durable"
@@ -32,11 +34,21 @@ import (
 const userTable = "table {{.Name}}\t{{.Role}}\t{{.Logs}}\t{{.Exec}}\t{{.Created}}\t{{.Expires}}\t" +
 	"{{.CreatedBy}}\t{{.Stacks}}\t{{.Domains}}"
 
+// The help texts of the flags that `access add` and `access update` share.
+const (
+	forceUsage = "Go on even if a deployer's stacks have something that leads out of them, such as a node's path, " +
+		"or if its limits replace their tasks"
+	memoryUsage        = "Memory limit of each task of a deployer's stacks"
+	removeVolumesUsage = "Allow a deployer to remove its stacks with their volumes (stack rm --volumes)"
+)
+
 // Command is `access`.
 func Command(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "access", Usage: "Let users see or manage the swarm from their own machines",
-		Subcommands: []*cli.Command{addCommand(p), importCommand(p), logCommand(p), listCommand(p), removeCommand(p)},
+		Subcommands: []*cli.Command{
+			addCommand(p), importCommand(p), logCommand(p), listCommand(p), removeCommand(p), updateCommand(p),
+		},
 	}
 }
 
@@ -48,12 +60,16 @@ type accessOptions struct {
 	addrs   opts.ListOpts
 	stacks  opts.ListOpts
 	domains opts.ListOpts
+
+	constraints   opts.ListOpts
+	memory        opts.MemBytes
+	removeVolumes bool
 }
 
 func addCommand(p *command.Program) *cli.Command {
 	o := accessOptions{
 		addrs: opts.NewListOpts(nil), stacks: opts.NewListOpts(nil), domains: opts.NewListOpts(nil),
-		request: access.Request{Validity: access.DefaultValidity},
+		constraints: opts.NewListOpts(nil), request: access.Request{Validity: access.DefaultValidity},
 	}
 	return &cli.Command{
 		Name: "add", Usage: "Give a user access, and write the file that they need", ArgsUsage: "NAME",
@@ -62,17 +78,20 @@ func addCommand(p *command.Program) *cli.Command {
 		Flags: []cli.Flag{
 			flags.List(&o.addrs, "addr", "Address at which the user reaches a manager, instead of the managers' "+
 				"own (host or host:port)"),
+			flags.List(&o.constraints, "constraint", "Placement constraint for all tasks of a deployer's stacks, such "+
+				"as node.labels.previews==true"),
 			flags.List(&o.domains, "domain", "Host that a deployer may give to sites, such as shop.example.org or "+
 				"'*.preview.example.org'"),
 			flags.Bool(&o.request.Exec, "exec",
 				"Allow a viewer to run commands in tasks, and so to read their environment variables and secrets"),
 			flags.Duration(&o.request.Validity, "expiry", "Time after which the access expires"),
-			flags.Bool(&o.request.Force, "force",
-				"Add a deployer even if its stacks have something that leads out of them, such as a node's path"),
+			flags.Bool(&o.request.Force, "force", forceUsage),
+			flags.Var(&o.memory, "limit-memory", memoryUsage),
 			flags.Bool(&o.request.Logs, "logs", "Allow a viewer to read the logs of tasks"),
 			flags.String(&o.output, "output,o", "File to write (default: NAME.access)"),
 			flags.WithDefault(strconv.Itoa(access.DefaultPort),
 				flags.Uint(&o.port, "port", "TCP port on which the managers serve users; the first user sets it")),
+			flags.Bool(&o.removeVolumes, "remove-volumes", removeVolumesUsage),
 			flags.String(&o.request.Role, "role", `What the user may do ("viewer", "deployer", "admin")`),
 			flags.List(&o.stacks, "stack", "Make the user a deployer of this stack, or of those that match a pattern "+
 				"such as 'preview-*'"),
@@ -80,6 +99,10 @@ func addCommand(p *command.Program) *cli.Command {
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
 			if err := o.complete(c.Args().First(), c.IsSet("port")); err != nil {
 				return command.UsageError(c.Command.HelpName, "%w", err)
+			}
+			// An older manager would ignore what it does not know.
+			if err := checkLevel(c.Context, node, o.features()...); err != nil {
+				return err
 			}
 			f, err := o.grant(c.Context, p, node)
 			if err != nil {
@@ -95,11 +118,11 @@ func addCommand(p *command.Program) *cli.Command {
 
 // complete checks the flags, and fills in what follows from them.
 func (o *accessOptions) complete(name string, hasPort bool) error {
-	if o.stacks.Len()+o.domains.Len() > 0 {
+	if o.stacks.Len()+o.domains.Len()+len(o.features()) > 0 {
 		o.request.Role = cmp.Or(o.request.Role, ownapi.RoleDeployer)
-		o.request.Scope = &state.Scope{Stacks: o.stacks.GetSlice()}
-		for _, domain := range o.domains.GetSlice() {
-			o.request.Scope.Domains = append(o.request.Scope.Domains, strings.ToLower(domain))
+		o.request.Scope = &state.Scope{
+			Stacks: o.stacks.GetSlice(), Domains: lowerCase(o.domains.GetSlice()), RemoveVolumes: o.removeVolumes,
+			Confinement: state.Confinement{Constraints: o.constraints.GetSlice(), Memory: o.memory.Value()},
 		}
 	}
 	switch {
@@ -120,6 +143,31 @@ func (o *accessOptions) complete(name string, hasPort bool) error {
 		o.output = name + ".access"
 	}
 	return o.request.Check()
+}
+
+// features returns what the flags need beyond the first version with deployers.
+func (o *accessOptions) features() (needed []*feature.Feature) {
+	if o.constraints.Len() > 0 || o.memory != 0 {
+		needed = append(needed, feature.Confinement)
+	}
+	if o.removeVolumes {
+		needed = append(needed, feature.StackVolumes)
+	}
+	return needed
+}
+
+// checkLevel refuses features that the swarm does not have yet.
+func checkLevel(ctx context.Context, node *client.Client, needed ...*feature.Feature) error {
+	for _, f := range needed {
+		level, err := ownapi.New(node).Level(ctx, "")
+		if err != nil {
+			return err
+		}
+		if err := f.Check(level); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // splitAddr splits host:port, where the port may be missing.
@@ -230,9 +278,14 @@ func listCommand(p *command.Program) *cli.Command {
 			header := &userRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
 				"ID": formatter.NameHeader, "Name": formatter.NameHeader, "Role": "ROLE", "Logs": "LOGS",
 				"Exec": "EXEC", "Created": "CREATED", "Expires": "EXPIRES", "CreatedBy": "CREATED BY",
-				"Stacks": "STACKS", "Domains": "DOMAINS",
+				"Stacks": "STACKS", "Domains": "DOMAINS", "Constraints": "CONSTRAINTS", "Memory": "MEMORY",
+				"RemoveVolumes": "REMOVE VOLUMES",
 			}}}
-			return output.Table(list.Formatter(p, userTable, ""), header, all.People,
+			table := userTable
+			if slices.ContainsFunc(all.People, hasLimitColumns) {
+				table += "\t{{.Constraints}}\t{{.Memory}}\t{{.RemoveVolumes}}"
+			}
+			return output.Table(list.Formatter(p, table, ""), header, all.People,
 				func(user state.Person) formatter.SubContext { return &userRow{user: user} })
 		}),
 	}
@@ -257,6 +310,27 @@ func (r *userRow) Created() string { return output.Ago(r.user.Created) }
 func (r *userRow) CreatedBy() string { return r.user.CreatedBy }
 func (r *userRow) Stacks() string    { return strings.Join(command.ValueOf(r.user.Scope).Stacks, ",") }
 func (r *userRow) Domains() string   { return strings.Join(command.ValueOf(r.user.Scope).Domains, ",") }
+
+func (r *userRow) RemoveVolumes() bool {
+	return r.user.Role == access.Admin || command.ValueOf(r.user.Scope).RemoveVolumes
+}
+
+func (r *userRow) Constraints() string {
+	return strings.Join(command.ValueOf(r.user.Scope).Confinement.Constraints, ",")
+}
+
+func (r *userRow) Memory() string {
+	if limit := command.ValueOf(r.user.Scope).Confinement.Memory; limit > 0 {
+		return units.BytesSize(float64(limit))
+	}
+	return ""
+}
+
+// hasLimitColumns reports whether a user has something that the table shows only if somebody has it.
+func hasLimitColumns(user state.Person) bool {
+	s := command.ValueOf(user.Scope)
+	return s.RemoveVolumes || s.Confinement.Memory > 0 || len(s.Confinement.Constraints) > 0
+}
 
 func (r *userRow) Expires() string {
 	if time.Now().After(r.user.Expires) {

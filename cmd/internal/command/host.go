@@ -173,15 +173,11 @@ func fileEndpoints(path string) ([]endpoint, error) {
 	return ManagerEndpoints(f)
 }
 
-// ManagerEndpoints returns the managers of an access file. It fails if the file's certificate has expired.
+// ManagerEndpoints returns the managers of an access file.
 func ManagerEndpoints(f *access.File) ([]endpoint, error) {
 	secure, err := access.ClientTLS(f.CA, f.Cert, f.Key)
 	if err != nil {
 		return nil, err
-	}
-	if end := secure.Certificates[0].Leaf.NotAfter; time.Now().After(end) {
-		return nil, fmt.Errorf("the access of %s expired on %s: ask an admin for a new file", f.Name,
-			end.Local().Format(time.DateTime))
 	}
 	var all []endpoint
 	for _, m := range f.Managers {
@@ -214,8 +210,10 @@ func tlsEndpoint(addr string, secure *tls.Config) endpoint {
 		conn, err := dialTLS(ctx, addr, secure)
 		var foreign *tls.CertificateVerificationError
 		switch {
-		case err == nil || ctx.Err() != nil:
-			return conn, err
+		case err == nil:
+			return explainExpiry(conn, secure), nil
+		case ctx.Err() != nil:
+			return nil, err
 		case errors.Is(err, syscall.ECONNREFUSED):
 			return nil, &unreachableError{"nothing listens at " + addr +
 				": the manager is down, or nobody has access any more"}

@@ -5,13 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
-// checkRole refuses a command that changes something, if the user of an access file may not run it.
+// checkRole refuses a command that changes something, if the user of an access file may not run it. It also warns if
+// that access ends soon.
 func (p *Program) checkRole(node *client.Client) error {
 	command, address := p.current.command, p.Address()
 	isAccessFile := !strings.Contains(address, "://") || (p.ContextName() != "" && strings.HasPrefix(address, "tcp://"))
@@ -26,6 +28,9 @@ func (p *Program) checkRole(node *client.Client) error {
 			p.current.refusal = unreachable
 		} else if err == nil { // the command's own requests report any other error
 			p.current.refusal = refusalOf(who, command)
+			if warning := expiryWarning(who, time.Now()); warning != "" {
+				p.Warn([]string{warning})
+			}
 		}
 	})
 	return p.current.refusal

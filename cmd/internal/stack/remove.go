@@ -26,13 +26,28 @@ import (
 // by default. After that the network remains, with an error.
 const networkWait = 2 * time.Minute
 
+// removeOptions are the flags of `stack rm`.
+type removeOptions struct {
+	detach, volumes, force bool
+	// awaitsVolumes is set unless the user has asked not to wait.
+	awaitsVolumes bool
+}
+
 func removeCommand(p *command.Program) *cli.Command {
-	detach := true
+	o := removeOptions{detach: true}
 	return &cli.Command{
-		Name: "rm", Aliases: []string{"remove", "down"}, Usage: "Delete stacks, but not their volumes",
+		Name: "rm", Aliases: []string{"remove", "down"}, Usage: "Delete stacks, and their volumes only if asked",
 		ArgsUsage: "STACK [STACK...]",
-		Flags:     []cli.Flag{flags.Bool(&detach, "detach,d", "Do not wait for the tasks to stop")},
+		Description: "--volumes deletes the volumes that the stack has created, on all nodes and with their " +
+			"replicas, even if the stack is already gone. External volumes, those that something else mounts, and " +
+			"off-site backups stay.",
+		Flags: []cli.Flag{
+			flags.Bool(&o.detach, "detach,d", "Do not wait for the tasks to stop"),
+			flags.Bool(&o.force, "force,f", "Do not ask before deleting volumes"),
+			flags.Bool(&o.volumes, "volumes,v", "Also delete the stack's volumes, with their data"),
+		},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
+			o.awaitsVolumes = !o.detach || !c.IsSet("detach")
 			for _, name := range c.Args().Slice() {
 				if _, err := checkStackName(name); err != nil {
 					return err
@@ -40,7 +55,7 @@ func removeCommand(p *command.Program) *cli.Command {
 			}
 			var failed []error
 			for _, name := range c.Args().Slice() {
-				if err := removeStack(c.Context, p, node, name, detach); err != nil {
+				if err := removeStack(c.Context, p, node, name, o); err != nil && !errors.Is(err, errDeclined) {
 					if client.IsErrConnectionFailed(err) {
 						return err
 					}
@@ -52,9 +67,16 @@ func removeCommand(p *command.Program) *cli.Command {
 	}
 }
 
-func removeStack(ctx context.Context, p *command.Program, node *client.Client, name string, detach bool) error {
+func removeStack(ctx context.Context, p *command.Program, node *client.Client, name string, o removeOptions) error {
+	volumes := &volumeRemoval{}
+	if o.volumes {
+		var err error
+		if volumes, err = planVolumeRemoval(ctx, p, node, name, o.force); err != nil {
+			return err
+		}
+	}
 	// The history goes first, because an unfinished deploy would go on creating services.
-	found := false
+	found := len(volumes.known) > 0
 	var failed []error
 	history, err := ownapi.New(node).Deploys(ctx, name)
 	if len(history) > 0 {
@@ -78,6 +100,10 @@ func removeStack(ctx context.Context, p *command.Program, node *client.Client, n
 	for _, s := range have.sortedServices() {
 		remove("service", s.Spec.Name, func() error { return node.ServiceRemove(ctx, s.ID) })
 	}
+	// At once, so that a new deploy of the stack finds none of them.
+	if err := volumes.discard(ctx); err != nil {
+		failed = append(failed, err)
+	}
 	for _, k := range stackContents {
 		for _, c := range *k.listIn(have) {
 			if c.Spec.Labels[compose.LabelStack] == name {
@@ -94,10 +120,17 @@ func removeStack(ctx context.Context, p *command.Program, node *client.Client, n
 	case !found && len(failed) == 0:
 		fmt.Fprintln(p.Err, "Nothing found in stack:", name)
 		return nil
-	case len(failed) > 0 || detach:
+	case len(failed) > 0:
 		return errors.Join(failed...)
+	case !o.detach:
+		if err := awaitEnd(ctx, node, name); err != nil {
+			return err
+		}
 	}
-	return awaitEnd(ctx, node, name)
+	if !o.volumes {
+		return nil
+	}
+	return volumes.finish(ctx, o.awaitsVolumes)
 }
 
 // removeFreeNetwork removes a network as soon as its last task has left it. Docker's stack rm does not wait for that,

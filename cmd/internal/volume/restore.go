@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -114,13 +116,18 @@ func (o *restoreOptions) fromCatalog(ctx context.Context, p *command.Program, no
 	}
 	as := cmp.Or(o.as, name)
 	old := from.Volumes[slices.IndexFunc(from.Volumes, func(v snapshot.Volume) bool { return v.Name == name })]
+	labels := map[string]string{}
+	maps.Copy(labels, old.Labels)
+	if as != name { // it is the user's, and outlives the stack
+		labels[stackvolume.LabelRestoredFrom] = name
+	}
 	return importVolume(ctx, p, node, as, o.on, func(on string) (ownapi.Imported, error) {
 		if ours {
 			if err := swarm.SpareSnapshot(ctx, name, from.ID); err != nil {
 				return ownapi.Imported{}, err
 			}
 		}
-		return swarm.ImportPass(ctx, on, snapshot.Volume{Name: as, Labels: old.Labels},
+		return swarm.ImportPass(ctx, on, snapshot.Volume{Name: as, Labels: labels},
 			func(sink snapshot.Sink) error { return from.send(ctx, p, o.quiet, as, sink) })
 	})
 }

@@ -24,7 +24,7 @@ const (
 	ContainerStats List = containerStats
 	Exec           List = `ID Running ExitCode`
 	Machine        List = `Hostname NoLeader`
-	Rights         List = `Name Role Logs Exec Scope{Stacks Domains}`
+	Rights         List = `Name Role Logs Exec Expires Scope{Stacks Domains}`
 	Webhook        List = webhookFields
 	Peer           List = `ID Hostname Addr Relay RTT Direct Avoided NAT OwnNAT Pings Lost MTU Down Took Err:t`
 )
@@ -142,6 +142,7 @@ const (
 		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient NeedsTask
 			GatewayErrors{Count Age Cause OneClient} WithoutTask{Count Age Cause OneClient}}
 		ClosedWebPorts{NodeID Port Error:t Privileged}
+		ExpiringUsers{Name Expires Brief} Discards{NodeID Name Err:t}
 		LostChanges{Count Uncertain Since Repaired}
 		Overlaps{Network Ingress Subnet Node Route Hidden}
 		Traffic{From To Sent Received` + tcpFields + `}

@@ -7,6 +7,7 @@
 //	objects.go  new networks, secrets and configs
 //	shared.go   the networks, secrets, configs and ports that a service uses; sites.go: its sites
 //	volumes.go  its volumes; owners.go: who owns the names under which nodes keep data
+//	mounters.go who mounts a volume that is to be removed; confinement.go: the nodes and memory of a stack's tasks
 //
 // A spec is broken down into uses, the things that it asks for, such as a capability, a port or a network. A use is
 // free, or needs an admin. A deployer may keep a use that needs an admin for as long as the stack has it: a privilege

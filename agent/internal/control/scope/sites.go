@@ -56,7 +56,7 @@ func (c *Checker) siteUses(s *swarm.ServiceSpec) (uses []use) {
 func (c *Checker) hostUse(site state.Site) use {
 	u := use{key: webKey, item: site.Host, what: "the domain " + site.Host, shared: true}
 	if !c.hasDomain(site.Host) {
-		u.why, u.id = "is not one of yours: an admin allows it with `meshswarm access add --domain`",
+		u.why, u.id = "is not one of yours: an admin allows it with `meshswarm access update --domain-add`",
 			identity(kindHost, site.Host)
 	}
 	if len(c.othersHosts(site.Host)) == 0 {

@@ -157,6 +157,7 @@ func (s *selection) node(n *state.Node) *state.Node {
 		UsedCopies:  only(n.UsedCopies, func(u state.UsedCopy) bool { return s.services[u.Service] }),
 		Records:     only(n.Records, func(r state.DataRecord) bool { return s.services[r.Service] }),
 		Paths:       only(n.Paths, func(p state.DataPath) bool { return s.services[p.Service] }),
+		Discards:    s.ownDiscards(n),
 		BindSources: onlyKeys(n.BindSources, s.paths),
 	}
 	if len(n.PortErrors)+len(n.PortsElsewhere) == 0 {

@@ -26,6 +26,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -43,7 +44,7 @@ const (
 	// labelCopier is on a copier's container, and names its directory. labelFilled is on a volume that this package has
 	// created, and holds the token of the file that marks it as incomplete.
 	labelCopier = "meshswarm.copier"
-	labelFilled = "meshswarm.filled"
+	labelFilled = stackvolume.LabelFilled
 )
 
 // anonymous reports whether a name is one that engines make up for volumes.
@@ -127,8 +128,9 @@ func (d *Disk) Describe(ctx context.Context, names []string) (out []Volume, err 
 		if err != nil {
 			return nil, err
 		}
-		for _, own := range []string{state.LabelSwarm, state.LabelNode, state.LabelHost, labelFilled} {
-			delete(v.Labels, own)
+		own := []string{state.LabelSwarm, state.LabelNode, state.LabelHost, labelFilled, stackvolume.LabelID}
+		for _, key := range own {
+			delete(v.Labels, key)
 		}
 		out = append(out, Volume{Name: name, Labels: v.Labels})
 	}

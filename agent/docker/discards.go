@@ -1,0 +1,132 @@
+package docker
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/volume"
+
+	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
+	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/internal/stackvolume"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// StackVolumes answers the leader's requests about the volumes that stacks have created.
+func (e *Executor) StackVolumes(ctx context.Context, req state.VolumeRequest) (out state.VolumeAnswer, err error) {
+	d := state.Discard{Name: req.Name, Stack: req.Stack, ID: req.ID}
+	switch req.Do {
+	case stackvolume.List:
+		out.Volumes, err = e.volumes.ofStack(ctx, req.Stack)
+	case stackvolume.Discard:
+		out.Users, err = e.volumes.discard(ctx, d)
+	case stackvolume.DropUnchanged:
+		err = e.volumes.dropUnchanged(ctx, d)
+	default:
+		err = fmt.Errorf("%q is no request about the volumes of a stack", req.Do)
+	}
+	return out, err
+}
+
+// isOutsider reports whether a container is neither a task of this node nor one of its helpers.
+func (u volumeUser) isOutsider() bool {
+	return u.labels[state.LabelTask] == "" && !strings.Contains(u.summary.Image, SandboxRepository)
+}
+
+func outsiders(users []volumeUser) []volumeUser {
+	return slices.DeleteFunc(slices.Clone(users), func(u volumeUser) bool { return !u.isOutsider() })
+}
+
+// ofStack implements stackvolume.List.
+func (nv *nodeVolumes) ofStack(ctx context.Context, stack string) (found []state.EngineVolume, _ error) {
+	all, used, err := nv.withUsers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range all {
+		if v.Labels[state.LabelStack] != stack || anonymous(v) || nv.engineVolumes.isForeign(v) {
+			continue
+		}
+		listed := state.EngineVolume{Volume: *v}
+		for _, u := range outsiders(used[v.Name]) {
+			listed.UsedBy = append(listed.UsedBy, u.String())
+		}
+		found = append(found, listed)
+	}
+	return found, nil
+}
+
+// matches reports whether a volume is the one that d identifies.
+func (nv *nodeVolumes) matches(d state.Discard, v *volume.Volume) bool {
+	have := state.Volume{Name: v.Name, Stack: stackvolume.Creator(v, nv.owner.swarmID)}
+	have.ID = v.Labels[stackvolume.LabelID]
+	return d.Stack != "" && stackvolume.Is(d, have) && !nv.engineVolumes.isForeign(v)
+}
+
+// discard implements stackvolume.Discard. It returns the containers that it has to wait for.
+func (nv *nodeVolumes) discard(ctx context.Context, d state.Discard) (awaited []string, _ error) {
+	// Between the comparison and the removal, no task may discard the volume, too, and create its successor.
+	nv.discarding.Lock()
+	defer nv.discarding.Unlock()
+	// A copy with changes of its own takes the name of the copy that was removed.
+	for ctx.Err() == nil {
+		all, used, err := nv.withUsers(ctx)
+		if err != nil || !slices.ContainsFunc(all, func(v *volume.Volume) bool { return nv.matches(d, v) }) {
+			return nil, err
+		}
+		if others := outsiders(used[d.Name]); len(others) > 0 {
+			return nil, fmt.Errorf("it is in use by %s", usersText(others))
+		}
+		for _, u := range used[d.Name] {
+			if u.running || u.works || u.service == "" {
+				awaited = append(awaited, u.container)
+			}
+		}
+		if len(awaited) > 0 {
+			return awaited, nil
+		}
+		const withEndedTasks = true
+		if err := nv.remove(ctx, d.Name, withEndedTasks); err != nil {
+			return nil, err
+		}
+		nv.log.Info("removed a volume of a removed stack", "volume", d.Name, "stack", d.Stack)
+	}
+	return nil, ctx.Err()
+}
+
+// dropUnchanged implements stackvolume.DropUnchanged.
+func (nv *nodeVolumes) dropUnchanged(ctx context.Context, d state.Discard) error {
+	key := seed.Key{Name: d.Name}
+	return nv.copies.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
+		volumes, _ := inv.public()
+		isNeeded := func(c *seed.Copy) bool { return c.Foreign || !c.IsDisposable() || !nv.copies.isFree(inv, c) }
+		exists := slices.ContainsFunc(volumes, func(v *volume.Volume) bool { return nv.matches(d, v) })
+		if !exists || slices.ContainsFunc(inv.of(key), isNeeded) {
+			return nil
+		}
+		for _, c := range inv.of(key) {
+			if err := nv.copies.dispose(ctx, inv, c); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// clearDiscards deletes the volumes of a removed stack that have the names of the task's, so that it gets new ones.
+func (tv *taskVolumes) clearDiscards(ctx context.Context) error {
+	for _, d := range tv.task.Discards {
+		awaited, err := tv.nodeVolumes.discard(ctx, d)
+		if err != nil {
+			return task.Temporary(reason.Errorf("waits until the old volume %s is removed: %s", d.Name,
+				reason.Private(err.Error())))
+		}
+		if len(awaited) > 0 {
+			return task.Temporary(reason.Errorf("waits until the old volume %s is removed", d.Name))
+		}
+	}
+	return nil
+}
