@@ -17,11 +17,13 @@ import (
 	"time"
 
 	"github.com/containerd/errdefs"
+	"github.com/containerd/platforms"
 	"github.com/distribution/reference"
 	"github.com/docker/docker/client"
 	"github.com/moby/buildkit/frontend/dockerfile/instructions"
 	"github.com/moby/buildkit/frontend/dockerfile/parser"
 	"github.com/moby/buildkit/frontend/dockerfile/shell"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -136,12 +138,14 @@ func (b *Build) Describe(stack string) (ownapi.Build, error) {
 func (b *Build) hashInputs() (string, error) {
 	s, sum := b.spec, sha256.New()
 	out := json.NewEncoder(sum)
-	options := []any{b.context.text, b.architecture, s.Target, s.Network, s.Platform, s.Args, s.Labels, s.ExtraHosts}
+	machine := platforms.Normalize(ocispec.Platform{OS: "linux", Architecture: b.architecture})
+	options := []any{b.context.text, machine, s.Target, s.Network, s.Platform, s.Args, s.Labels, s.ExtraHosts}
 	if err := out.Encode(options); err != nil {
 		return "", err
 	}
 	for _, e := range b.context.entries {
-		if e.part == "secret" {
+		isDockerfile := e.part == "dockerfile" || (e.info == nil && e.part == "") // each engine gets it in its own way
+		if e.part == "secret" || isDockerfile {
 			continue
 		}
 		header := e.header(runtime.GOOS)

@@ -57,12 +57,13 @@ func TestInputs(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	engine := system.Info{ID: builtinID, Architecture: "x86_64"}
 	inputs := func(change func(b *compose.Build, page string)) string {
 		b := &compose.Build{Tag: "app", Context: t.TempDir(), Inline: "FROM a:1\nCOPY . /"}
 		page := filepath.Join(b.Context, "page")
 		must(os.WriteFile(page, []byte("one"), 0o600))
 		change(b, page)
-		build, err := NewBuild(b, system.Info{ID: builtinID})
+		build, err := NewBuild(b, engine)
 		must(err)
 		described, err := build.Describe("shop")
 		must(err)
@@ -73,6 +74,10 @@ func TestInputs(t *testing.T) {
 		must(os.Chtimes(page, time.Time{}, time.Unix(1, 0)))
 	}); first == "" || again != first {
 		t.Errorf("another checkout has %q, not %q", again, first)
+	}
+	engine = system.Info{Architecture: "amd64"}
+	if again := inputs(func(*compose.Build, string) {}); again != first {
+		t.Error("another kind of engine has other inputs")
 	}
 	for name, change := range map[string]func(b *compose.Build, page string){
 		"contents":   func(_ *compose.Build, page string) { must(os.WriteFile(page, []byte("two"), 0o600)) },
