@@ -26,15 +26,15 @@ import (
 // managers it also keeps images that are in no registry on two nodes (second copies), and checks the registry logins of
 // services.
 type imageUpkeep struct {
-	nodeID, dataDir string
-	executor        *docker.Executor
-	exchange        *image.Exchange
-	secondCopies    *image.SecondCopies
-	logins          *image.Logins
-	unpublished     *image.Unpublished
-	askRegistry     api.AskRegistry
-	cluster         func() *manager.Cluster // nil while no manager runs
-	log             *slog.Logger
+	nodeID       string
+	executor     *docker.Executor
+	exchange     *image.Exchange
+	secondCopies *image.SecondCopies
+	logins       *image.Logins
+	unpublished  *image.Unpublished
+	askRegistry  api.AskRegistry
+	cluster      func() *manager.Cluster // nil while no manager runs
+	log          *slog.Logger
 }
 
 // imagePeers returns the other nodes that are up, and so can be asked for an image.
@@ -88,6 +88,15 @@ func (u *imageUpkeep) recorded(name string) *state.Image {
 		return v.Image(name)
 	}
 	return nil
+}
+
+// hasBuilt reports whether a deploy has built one of the recorded images in this node's engine.
+func (u *imageUpkeep) hasBuilt() bool {
+	v, isManager := u.view()
+	return isManager && slices.ContainsFunc(v.Images(), func(i *state.Image) bool {
+		isAdmins := !slices.ContainsFunc(i.Names, stackimage.IsReserved) // deployers have a builder of their own
+		return i.NodeID == u.nodeID && i.Origin == state.ImageDeployBuilt && isAdmins
+	})
 }
 
 // isPullable reports whether a registry has a service's image, if the engine cannot tell. It asks no registry. Until
@@ -202,14 +211,14 @@ func filesImages(v state.View) (names []string) {
 }
 
 // needsImage implements image.Config.Needs. known is false on workers, and on a manager without a leader, which may not
-// know the newest services.
+// know the newest services unless it is the only one.
 func (u *imageUpkeep) needsImage(keys []string) (needed, known bool) {
 	c := u.cluster()
 	if c == nil {
 		return false, false
 	}
 	leader, _ := c.Leader()
-	return needsImage(c.Store().View(), keys), leader != ""
+	return needsImage(c.Store().View(), keys), leader != "" || len(c.Members()) == 1
 }
 
 // needsImage reports whether a spec, a previous spec, a task that has not ended or a secret refers to an image with one

@@ -27,6 +27,7 @@ func (m *membership) newSpaceKeeper() *space.Keeper {
 		Images:            m.images,
 		Engine:            m.engine,
 		Builtin:           m.builtin != nil,
+		HasBuilt:          func() bool { return m.imageUpkeep.hasBuilt() },
 		SandboxRepository: docker.SandboxRepository,
 		ShrinkCache:       shrink,
 		CacheDisks:        func() []ownapi.Disk { return facts.DescribeDisks(cacheDir) },

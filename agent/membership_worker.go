@@ -164,7 +164,6 @@ func (m *membership) newImageUpkeep() *imageUpkeep {
 	logins := &image.Logins{Exchange: m.images}
 	return &imageUpkeep{
 		nodeID:       m.nodeID,
-		dataDir:      m.settings.DataDir,
 		executor:     m.executor,
 		exchange:     m.images,
 		secondCopies: &image.SecondCopies{Exchange: m.images, Self: m.nodeID, NeedsLogin: logins.Needed},

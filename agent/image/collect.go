@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,7 +63,7 @@ func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error
 			unneeded[id] = since
 			awaitsDeploy := was.Unused && now.Sub(since) < keepBuilt
 			if now.Sub(since) >= patience && !awaitsDeploy {
-				err = x.remove(ctx, i, was.Name)
+				err = x.remove(ctx, i, was)
 			}
 		}
 		if err != nil {
@@ -198,7 +199,7 @@ func (x *Exchange) serveNeeded(w http.ResponseWriter, r *http.Request) {
 }
 
 // remove removes an image unless any container uses it, including those that are not this node's. It never uses force.
-func (x *Exchange) remove(ctx context.Context, i dockerimage.InspectResponse, name string) error {
+func (x *Exchange) remove(ctx context.Context, i dockerimage.InspectResponse, was fetchedImage) error {
 	engine := x.cfg.Fetched.Engine
 	list, err := engine.ContainerList(ctx, container.ListOptions{All: true})
 	usesImage := func(c container.Summary) bool { return c.ImageID != "" && strings.HasSuffix(i.ID, c.ImageID) }
@@ -206,7 +207,8 @@ func (x *Exchange) remove(ctx context.Context, i dockerimage.InspectResponse, na
 		return err
 	}
 	for _, ref := range append(slices.Clone(i.RepoTags), i.ID) {
-		_, err := engine.ImageRemove(ctx, ref, dockerimage.RemoveOptions{})
+		// The untagged parents of a build are its cached steps.
+		_, err := engine.ImageRemove(ctx, ref, dockerimage.RemoveOptions{PruneChildren: was.Name == i.ID})
 		if cerrdefs.IsConflict(err) {
 			return nil // another image is built on it, or a container has just been made
 		}
@@ -214,6 +216,6 @@ func (x *Exchange) remove(ctx context.Context, i dockerimage.InspectResponse, na
 			return err
 		}
 	}
-	x.log.Info("removed an image that no service needs", "image", name)
+	x.log.Info("removed an image that no service needs", "image", cmp.Or(append(i.RepoTags, was.Name)...))
 	return nil
 }

@@ -2,7 +2,6 @@ package image
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,14 +11,15 @@ import (
 	dockerimage "github.com/docker/docker/api/types/image"
 )
 
-var errInDoubt = errors.New("no image is removed while a manager does not answer or has no leader, because a service " +
-	"or a rollback may need it: `meshswarm image rm` on the node removes single ones")
+var errInDoubt = cerrdefs.ErrUnavailable.WithMessage("the swarm's images stay while a manager does not answer or has " +
+	"no leader, because a service or a rollback may need them: `meshswarm image rm` on the node removes single ones")
 
 // Unneeded returns the engine's images that no container uses, and that no service and no deploy in the history needs.
-// fetched has those that Collect removes in time, and others the rest. It fails unless all managers answer.
-func (x *Exchange) Unneeded(ctx context.Context) (fetched, others []dockerimage.Summary, _ error) {
+// fetched has those that Collect removes in time, and others the rest. Unless all managers answer, the error is
+// ErrUnavailable, and others has only images that the swarm has neither fetched nor recorded.
+func (x *Exchange) Unneeded(ctx context.Context) (fetched, others []dockerimage.Summary, doubt error) {
 	if x.needed(ctx, nil) { // only doubt makes an image without keys needed
-		return nil, nil, errInDoubt
+		doubt = errInDoubt
 	}
 	f := x.cfg.Fetched
 	list, err := f.Engine.ImageList(ctx, dockerimage.ListOptions{})
@@ -49,12 +49,17 @@ func (x *Exchange) Unneeded(ctx context.Context) (fetched, others []dockerimage.
 		}
 		listed.RepoTags, listed.RepoDigests = i.RepoTags, i.RepoDigests // older engines list "<none>"
 		switch {
-		case slices.ContainsFunc(containers, usesImage), x.needed(ctx, was.keys(i)):
+		case slices.ContainsFunc(containers, usesImage):
+		case doubt != nil:
+			if needed, _ := x.cfg.Needs(was.keys(i)); !needed && !recorded && x.recorded(i.ID) == nil {
+				others = append(others, listed)
+			}
+		case x.needed(ctx, was.keys(i)):
 		case recorded && !was.adopted(i):
 			fetched = append(fetched, listed)
 		default:
 			others = append(others, listed)
 		}
 	}
-	return fetched, others, nil
+	return fetched, others, doubt
 }

@@ -26,6 +26,9 @@ func TestUnneeded(t *testing.T) {
 			w.specs = []string{"renamed:7@" + id}
 		}},
 		"the manager does not tell": {then: func(_ *world, n []*node) { n[0].stop() }, err: errInDoubt},
+		"nor about a user's": {
+			hadIt: true, then: func(_ *world, n []*node) { n[0].stop() }, others: 1, err: errInDoubt,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, n := newWorld(t, 1, 1)

@@ -1,8 +1,8 @@
 // Package space keeps room on a node's disks, says what takes it, and frees more when an admin asks.
 //
 // By itself a node gives up only what is its own: the images that agent/image collects, and the caches of the built-in
-// builders. The build cache of Docker or Podman also holds the user's builds, and nothing tells them apart, so only an
-// admin's request empties it. Logs and snapshots keep to their own budgets, and volumes are never touched.
+// builders. Docker's build cache also holds the user's builds, and nothing tells them apart, so it comes last, and only
+// on a node where deploys have built. Logs and snapshots keep to their own budgets, and volumes are never touched.
 //
 // Run is the only goroutine. Requests run beside it, and take turns with it to remove images.
 //
@@ -16,6 +16,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/build"
 	"github.com/docker/docker/api/types/image"
@@ -64,6 +65,8 @@ type Config struct {
 	Engine Engine
 	// Builtin is set if Engine is the built-in one.
 	Builtin bool
+	// HasBuilt reports whether deploys have lately built images in Engine.
+	HasBuilt func() bool
 	// SandboxRepository is the repository of the images that the node makes of its own binary (agent/docker).
 	SandboxRepository string
 	// ShrinkCache frees so many bytes of the built-in builder's cache if it can, and returns how many it has freed.
@@ -143,6 +146,23 @@ func (k *Keeper) round(ctx context.Context) {
 		k.cfg.Logger.Warn("remove images that no service needs", "err", err)
 	}
 	k.shrinkCache() // it still has the layers of the removed images
+	k.pruneEngineCache(bounded)
+}
+
+// pruneEngineCache removes the steps that no image has from Docker's build cache, if deploys have filled it and nothing
+// else has freed enough.
+func (k *Keeper) pruneEngineCache(ctx context.Context) {
+	if short, _ := k.shortage(); short == 0 || k.cfg.Builtin || !k.cfg.HasBuilt() {
+		return
+	}
+	switch report, err := k.cfg.Engine.BuildCachePrune(ctx, build.CachePruneOptions{}); {
+	case errdefs.IsNotFound(err): // Podman's cache consists of images, which go with the last image that has them
+	case err != nil:
+		k.cfg.Logger.Warn("prune the engine's build cache", "err", err)
+	case report.SpaceReclaimed > 0:
+		k.cfg.Logger.Info("pruned the engine's build cache, because the disk is nearly full", "bytes",
+			report.SpaceReclaimed)
+	}
 }
 
 func (k *Keeper) shrinkCache() {

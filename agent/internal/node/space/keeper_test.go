@@ -34,6 +34,7 @@ type machine struct {
 	engineCache              int64
 	fetched, others          []image.Summary
 	doubt                    error
+	hasBuilt                 bool
 	stuck                    bool // Collect does not return
 	rounds, roundsWhileTight int
 }
@@ -46,6 +47,7 @@ func (m *machine) keeper(t *testing.T) *Keeper {
 	}
 	return New(Config{
 		DataDir: t.TempDir(), Disks: disks, CacheDisks: disks, Images: m, Engine: m, ShrinkCache: m.shrink,
+		HasBuilt:          func() bool { return m.hasBuilt },
 		SandboxRepository: "meshswarm/sandbox", Logger: slog.New(slog.DiscardHandler),
 	})
 }
@@ -104,7 +106,7 @@ func (m *machine) BuildCachePrune(context.Context, build.CachePruneOptions) (*bu
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.engineCache, m.free = 0, m.free+m.engineCache
-	return nil, nil
+	return &build.CachePruneReport{}, nil
 }
 
 func (m *machine) DiskUsage(context.Context, types.DiskUsageOptions) (u types.DiskUsage, _ error) {
@@ -155,6 +157,21 @@ func TestCacheMakesWay(t *testing.T) {
 					}
 				})
 			})
+		})
+	}
+}
+
+// Docker's cache goes only if deploys have filled it, and the node's own caches are not enough.
+func TestEngineCacheGoesLast(t *testing.T) {
+	for ownCache, want := range map[int64]int64{4 * gib: gib, mib: 0} {
+		bubbletest.Test(t, func(t *testing.T) {
+			m := &machine{size: 20 * gib, cache: ownCache, engineCache: gib, hasBuilt: true}
+			k := m.keeper(t)
+			running(t, k)
+			k.MakeRoom(t.Context())
+			if m.engineCache != want {
+				t.Errorf("beside a cache of %d bytes, Docker's has %d", ownCache, m.engineCache)
+			}
 		})
 	}
 }

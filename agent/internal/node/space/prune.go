@@ -1,6 +1,7 @@
 package space
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,6 +76,9 @@ func (k *Keeper) PruneImages(ctx context.Context, selects func(image.Summary) bo
 	removed, err := k.removeImages(ctx, func(fetched, others []image.Summary) []image.Summary {
 		return slices.DeleteFunc(append(fetched, others...), func(i image.Summary) bool { return !selects(i) })
 	})
+	if errdefs.IsUnavailable(err) {
+		err = nil // like an image that a container uses, one in doubt just stays
+	}
 	report := image.PruneReport{ImagesDeleted: removed}
 	if len(removed) > 0 {
 		report.SpaceReclaimed = k.freedSince(before)
@@ -88,9 +92,9 @@ func (k *Keeper) removeImages(
 	ctx context.Context, choose func(fetched, others []image.Summary) []image.Summary,
 ) (done []image.DeleteResponse, _ error) {
 	for {
-		fetched, others, err := k.cfg.Images.Unneeded(ctx)
-		if err != nil {
-			return done, errdefs.ErrUnavailable.WithMessage(err.Error())
+		fetched, others, doubt := k.cfg.Images.Unneeded(ctx)
+		if doubt != nil && !errdefs.IsUnavailable(doubt) {
+			return done, doubt
 		}
 		var failures []error
 		had := len(done)
@@ -100,7 +104,7 @@ func (k *Keeper) removeImages(
 			done = append(done, responses...)
 		}
 		if !slices.ContainsFunc(done[had:], func(r image.DeleteResponse) bool { return r.Deleted != "" }) {
-			return done, errors.Join(failures...)
+			return done, cmp.Or(errors.Join(failures...), doubt)
 		}
 	}
 }
