@@ -17,6 +17,7 @@ needs=(
   gunicorn:gunicorn /usr/lib/python3/dist-packages/socketio:python3-socketio       # programs behind sites
   /usr/lib/python3/dist-packages/requests:python3-requests
   mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs                                            # disks that lose their power
+  docker-registry:docker-registry                                                  # counts the requests of deploys
   strace:strace                                                                    # makes a node's disk fail
   chromium:chromium node:nodejs npm:npm shellcheck:shellcheck                      # the dashboard, the linters
   promtool:prometheus ansible-playbook:ansible /usr/lib/python3/dist-packages/docker:python3-docker # clients

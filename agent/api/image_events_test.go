@@ -208,6 +208,21 @@ func TestOlderImageIsAskedForOnce(t *testing.T) {
 	}
 }
 
+// Nodes keep a build for its deploy until a service has got it.
+func TestDeployedBuildIsRecorded(t *testing.T) {
+	s := newRecordingSwarm(t)
+	s.build(t, "{}", ownapi.BuildOfDeploy, "app")
+	if s.record("app:latest").Deployed {
+		t.Error("a build counts as deployed")
+	}
+	service := spec("web")
+	service.TaskTemplate.ContainerSpec.Image = "app"
+	if _, err := s.ServiceCreate(t.Context(), service, swarm.ServiceCreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	polltest.Until(t, "the build is deployed", func() bool { return s.record("app:latest").Deployed })
+}
+
 // A deploy leaves out the build that another manager has run, unless anything has changed.
 func TestPlanBuild(t *testing.T) {
 	s := newRecordingSwarm(t)

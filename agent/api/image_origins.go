@@ -96,9 +96,11 @@ func (o *imageOrigins) run(ctx context.Context) {
 	}
 }
 
-// round records the images of services that have no record, or that a registry has confirmed since.
+// round records the images of services that have no record, or that a registry has confirmed since. It also
+// records which builds have been deployed.
 func (o *imageOrigins) round(ctx context.Context, v state.View, now time.Time) {
 	c, manager := o.cfg.Node.Cluster()
+	leads := manager && c.IsLeader()
 	unknown := map[string]time.Time{}
 	for _, name := range servicesImages(v) {
 		known := v.ServiceImage(name)
@@ -111,6 +113,9 @@ func (o *imageOrigins) round(ctx context.Context, v state.View, now time.Time) {
 			o.noteImage(ctx, ownapi.ImageEvent{Image: news})
 			continue
 		}
+		if leads && known.Unpushed(name) && !known.Deployed {
+			o.noteImage(ctx, ownapi.ImageEvent{Image: state.Image{ID: known.ID, Origin: known.Origin, Deployed: true}})
+		}
 		if known != nil || stackimage.IsReserved(name) {
 			continue
 		}
@@ -118,7 +123,7 @@ func (o *imageOrigins) round(ctx context.Context, v state.View, now time.Time) {
 		if !seen {
 			since = now
 		}
-		if !since.IsZero() && now.Sub(since) >= resolverLead && manager && c.IsLeader() {
+		if !since.IsZero() && now.Sub(since) >= resolverLead && leads {
 			o.findOut(ctx, v, name)
 			since = time.Time{}
 		}

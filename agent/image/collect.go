@@ -21,12 +21,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-const (
-	// noTag is what old engines list for an image without tags.
-	noTag = "<none>:<none>"
-	// areBuilds is an argument of claim.
-	areBuilds = true
-)
+// noTag is what old engines list for an image without tags.
+const noTag = "<none>:<none>"
 
 // Collect removes the fetched images, and the builds of deploys, that no service and no container has needed for a
 // while, and the layers of copies that were not resumed. If tight is set, the disk is nearly full, and they are removed
@@ -50,18 +46,10 @@ func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error
 		switch {
 		case cerrdefs.IsNotFound(err), err == nil && was.adopted(i):
 			_, err = f.update(func(all map[string]fetchedImage) { delete(all, id) })
-		case err != nil:
-		case x.needed(ctx, was.keys(i)):
-			if needed, known := x.cfg.Needs(was.keys(i)); needed && known { // not if it is only in doubt
-				err = f.markUsed(id, was)
-			}
-		default:
-			since, known := f.unneeded[id]
-			if !known {
-				since = now
-			}
+		case err == nil && !x.needed(ctx, was.keys(i)):
+			since := cmp.Or(f.unneeded[id], was.Unneeded, now)
 			unneeded[id] = since
-			awaitsDeploy := was.Unused && now.Sub(since) < keepBuilt
+			awaitsDeploy := x.isUndeployed(i, was) && now.Sub(since) < keepBuilt
 			if now.Sub(since) >= patience && !awaitsDeploy {
 				err = x.remove(ctx, i, was)
 			}
@@ -71,17 +59,33 @@ func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error
 		}
 	}
 	f.unneeded = unneeded
-	return errors.Join(errs...)
+	return errors.Join(append(errs, f.recordUnneeded(all))...)
 }
 
-// markUsed records that a build has found its deploy.
-func (f *Fetched) markUsed(id string, was fetchedImage) error {
-	if !was.Unused {
+// isUndeployed reports whether this node has built or loaded an image for a deploy that has not used it yet.
+func (x *Exchange) isUndeployed(i dockerimage.InspectResponse, was fetchedImage) bool {
+	if was.Name != i.ID {
+		return false // it was pulled or copied
+	}
+	if record := x.recorded(i.ID); record != nil {
+		return !record.Deployed
+	}
+	return onlyInStacks(i.RepoTags)
+}
+
+// recordUnneeded stores since when the images of the record, as it was before, have not been needed. So a node that
+// restarts every day still removes them.
+func (f *Fetched) recordUnneeded(before map[string]fetchedImage) error {
+	isCurrent := true
+	for id, was := range before {
+		isCurrent = isCurrent && was.Unneeded.Equal(f.unneeded[id])
+	}
+	if isCurrent {
 		return nil
 	}
 	_, err := f.update(func(all map[string]fetchedImage) {
-		if is, ours := all[id]; ours {
-			is.Unused = false
+		for id, is := range all {
+			is.Unneeded = f.unneeded[id]
 			all[id] = is
 		}
 	})
@@ -98,7 +102,7 @@ func (f *Fetched) claimLabelled(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list images: %w", err)
 	}
-	return f.claim(ctx, list, !areBuilds)
+	return f.claim(ctx, list)
 }
 
 // claimBuilt adds the images of deploys and of deployers to the record. It also removes shared tags that have ended.
@@ -116,7 +120,7 @@ func (x *Exchange) claimBuilt(ctx context.Context) error {
 	}
 	// Deployers cannot remove their images themselves.
 	isUsers := func(s dockerimage.Summary) bool { return !onlyInStacks(s.RepoTags) && !x.onlyOfDeploys(s) }
-	return errors.Join(append(errs, f.claim(ctx, slices.DeleteFunc(list, isUsers), areBuilds))...)
+	return errors.Join(append(errs, f.claim(ctx, slices.DeleteFunc(list, isUsers)))...)
 }
 
 // onlyOfDeploys reports whether deploys have built an image, and nobody else has given it a name.
@@ -136,9 +140,8 @@ func onlyInStacks(tags []string) bool {
 	return len(tags) > 0 && !slices.ContainsFunc(tags, func(tag string) bool { return stackimage.StackOf(tag) == "" })
 }
 
-// claim adds images to the record. Those that only belong to stacks may still be waiting for their deploy, and so may
-// all if they are builds.
-func (f *Fetched) claim(ctx context.Context, list []dockerimage.Summary, builds bool) error {
+// claim adds images to the record.
+func (f *Fetched) claim(ctx context.Context, list []dockerimage.Summary) error {
 	known, err := f.update(nil)
 	if err != nil {
 		return err
@@ -150,10 +153,7 @@ func (f *Fetched) claim(ctx context.Context, list []dockerimage.Summary, builds 
 		}
 		if err == nil {
 			_, err = f.update(func(all map[string]fetchedImage) {
-				all[i.ID] = fetchedImage{
-					Name: i.ID, Tags: i.RepoTags, Tagged: i.Metadata.LastTagTime, At: time.Now(),
-					Unused: builds || onlyInStacks(i.RepoTags),
-				}
+				all[i.ID] = fetchedImage{Name: i.ID, Tags: i.RepoTags, Tagged: i.Metadata.LastTagTime, At: time.Now()}
 			})
 		}
 		if err != nil {

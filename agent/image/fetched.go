@@ -28,7 +28,7 @@ const (
 	// full, it stays for keepIfTight, which still covers the time between the removal of a stack and its next deploy.
 	keepUnneeded = 24 * time.Hour
 	keepIfTight  = time.Minute
-	// keepBuilt is how long a build that nothing has needed yet stays even on a full disk, because its deploy may still
+	// keepBuilt is how long a build that no service has got yet stays even on a full disk, because its deploy may still
 	// be building others.
 	keepBuilt = time.Hour
 )
@@ -53,7 +53,7 @@ type Fetched struct {
 	Label string
 
 	mu       sync.Mutex
-	unneeded map[string]time.Time // since when, by ID
+	unneeded map[string]time.Time // like fetchedImage.Unneeded, by ID, for a disk that is too full to record it
 }
 
 // fetchedImage is an image as it was right after it arrived.
@@ -63,8 +63,8 @@ type fetchedImage struct {
 	Tags   []string  `json:"Tags,omitempty"`
 	Tagged time.Time `json:"Tagged,omitzero"`
 	At     time.Time `json:"At"`
-	// Unused is set for a build of this node that nothing has needed yet.
-	Unused bool `json:"Unused,omitempty"`
+	// Unneeded is since when nothing has needed it, or zero.
+	Unneeded time.Time `json:"Unneeded,omitzero"`
 }
 
 // update changes the record, and returns it. A missing or damaged file is an empty record: no image is lost by that.

@@ -198,14 +198,9 @@ func TestCollectBuildsOfDeploys(t *testing.T) {
 			id := n[0].make(t, "layer", minute(1), append(tt.moreTags, tag)...)
 			w.record("n0", tt.origin, id, minute(1), tag)
 			now := time.Now()
-			if tt.deployed {
-				w.specs = []string{tag}
-				if err := n[0].Collect(t.Context(), true, now); err != nil {
-					t.Fatal(err)
-				}
-				w.specs = nil
-			}
+			w.records[0].Deployed = tt.deployed
 			for _, after := range []time.Duration{0, keepIfTight, keepBuilt, keepUnneeded} {
+				n[0].cfg.Fetched.unneeded = nil // the node restarts
 				if err := n[0].Collect(t.Context(), true, now.Add(after)); err != nil {
 					t.Fatal(err)
 				}

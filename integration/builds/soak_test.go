@@ -36,12 +36,33 @@ CMD ["busybox", "httpd", "-f", "-p", "8080", "-h", "/www"]
 	soakCompose = `services:
   web:
     build: .
+    image: ` + registryAddr + `/shop/web
     ports: ["8080:8080"]
     stop_grace_period: 1s
     deploy:
       mode: global
       update_config: {parallelism: 0, monitor: 1s}
+  cache:
+    image: ` + soakPulled + `
+    command: [sleep, 1d]
+    stop_grace_period: 0s
 `
+	// soakPulled is the only image that the registry has.
+	soakPulled = registryAddr + "/lib/shell:1"
+
+	// A preview refuses to start on the data of an earlier one.
+	previewCompose = `services:
+  web:
+    build: .
+    command: [sh, -ec, "test ! -e /data/db; cp /payload /data/db; exec busybox httpd -f -p 8080 -h /www"]
+    ports: ["8081:8080"]
+    volumes: ["data:/data"]
+    stop_grace_period: 0s
+    deploy: {update_config: {monitor: 1s}}
+volumes: {data: }
+`
+	// previewEvery is after how many deploys a preview comes and goes.
+	previewEvery = 6
 )
 
 // soak is three managers with small disks, and a project.
@@ -52,8 +73,9 @@ type soak struct {
 }
 
 // TestSoak deploys a changed image again and again, through each manager in turn, while managers pause and restart.
-// Each deploy serves its own code, the disks keep room with no command by hand, and even after `system prune --all`
-// each deploy in the history can be rolled back to.
+// Previews come and go in between. Each deploy serves its own code, the disks keep room with no command by hand, and
+// even after `system prune --all` each deploy in the history can be rolled back to. Only the first manager has the
+// base.
 func TestSoak(t *testing.T) {
 	skiptest.NotInCI(t)
 	s := &soak{Machines: lab.NewMachinesWithEngines(t, 3), t: t, dir: t.TempDir()}
@@ -61,17 +83,38 @@ func TestSoak(t *testing.T) {
 		s.OwnDisk(n.Number, soakDisk)
 	}
 	s.Swarm(len(s.Nodes))
-	for _, n := range s.Nodes {
-		(&builder{engine: n.API}).load(t, images.Shell)
-	}
+	(&builder{engine: s.Nodes[0].API}).load(t, images.Shell)
+	s.On(1, "image", "share", images.Shell)
+	s.On(1, "access", "add", "previews", "--stack", "preview-*", "--remove-volumes", "--output", s.path("access"))
+	registry := startRegistry(t, s.Machines)
+	s.On(1, "image", "tag", images.Shell, soakPulled)
+	s.On(1, "image", "push", soakPulled)
+	registry.requests(t)
+	s.write(".dockerignore", []byte("access\n"))
+	s.write("preview.yaml", []byte(previewCompose))
 	s.write("Dockerfile", []byte(soakDockerfile))
 	s.write("compose.yaml", []byte(soakCompose))
 
 	for deploy := 1; deploy <= *deploys; deploy++ {
 		via := deploy%len(s.Nodes) + 1
 		s.deploy(deploy, via)
+		if deploy%previewEvery == 0 {
+			s.preview(deploy)
+		}
 		s.checkDisks(deploy, via)
 		s.disturb(deploy, via)
+	}
+	requests := registry.requests(t)
+	t.Logf("requests at the registry: %v", requests)
+	for request, count := range requests {
+		// A manager downloads the manifest once after each start.
+		isTooOften := strings.HasPrefix(request, "GET") && count > len(s.Nodes)+*deploys/4
+		if strings.Contains(request, "shop/web") || isTooOften {
+			t.Errorf("the registry got %d requests %s", count, request)
+		}
+	}
+	if heads := requests["HEAD lib/shell manifests"]; heads < *deploys {
+		t.Errorf("%d deploys have resolved the tag %d times", *deploys, heads)
 	}
 
 	t.Log(s.On(1, "system", "df"))
@@ -92,8 +135,30 @@ func TestSoak(t *testing.T) {
 	}
 }
 
-func (s *soak) write(name string, data []byte) {
-	check(s.t, os.WriteFile(filepath.Join(s.dir, name), data, 0o644))
+func (s *soak) path(name string) string { return filepath.Join(s.dir, name) }
+
+func (s *soak) write(name string, data []byte) { check(s.t, os.WriteFile(s.path(name), data, 0o644)) }
+
+// preview has a deployer deploy the project as a preview, and remove it with its volume. Two names take turns.
+func (s *soak) preview(deploy int) {
+	s.t.Helper()
+	name := fmt.Sprint("preview-", deploy/previewEvery%2)
+	asDeployer := fmt.Sprintf("ip netns exec %s-0 %s -H %s ", s.Tag, s.Binary, s.path("access"))
+	shell(s.t, s.dir, asDeployer+"deploy --build --wait --compose-file preview.yaml "+name)
+	lab.Eventually(s.t, patience, "the preview serves its code", func() error {
+		page, err := s.Fetch("http://" + lab.MachineAddr(1) + ":8081/")
+		if err == nil && page != pageOf(deploy) {
+			return fmt.Errorf("it serves %q", page)
+		}
+		return err
+	})
+	shell(s.t, s.dir, asDeployer+"stack rm --volumes --force "+name)
+	lab.Eventually(s.t, patience, "its volume is gone", func() error {
+		if left := s.On(1, "volume", "ls", "--quiet"); strings.Contains(left, name) {
+			return fmt.Errorf("the nodes have %s", left)
+		}
+		return nil
+	})
 }
 
 func pageOf(deploy int) string { return fmt.Sprint("deploy ", deploy) }
@@ -103,7 +168,7 @@ func (s *soak) deploy(deploy, via int) {
 	_, _ = rand.Read(payload)
 	s.write("payload", payload)
 	s.write("index.html", []byte(pageOf(deploy)))
-	s.On(via, "deploy", "--build", "--wait", "--compose-file", filepath.Join(s.dir, "compose.yaml"), "shop")
+	s.On(via, "deploy", "--build", "--wait", "--compose-file", s.path("compose.yaml"), "shop")
 	s.serves(deploy)
 }
 

@@ -39,6 +39,8 @@ type Image struct {
 	NodeID string `json:"NodeID,omitempty"`
 	// At is when that was, by that manager's clock.
 	At time.Time `json:"At"`
+	// Deployed is set once a service has got it since then.
+	Deployed bool `json:"Deployed,omitempty"`
 	// Digests are what its engine lists as its digests in registries, as NAME@DIGEST. Services are pinned to them. Some
 	// engines make them up for built images.
 	Digests []string `json:"Digests,omitempty"`

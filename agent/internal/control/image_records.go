@@ -97,6 +97,7 @@ func mergeImage(record *state.Image, news state.Image) {
 	if news.NodeID != "" || record.NodeID == "" {
 		record.NodeID, record.At = news.NodeID, news.At
 	}
+	record.Deployed = news.Deployed || (record.Deployed && len(news.Tags) == 0)
 	if news.Platform.OS != "" {
 		record.Platform = news.Platform
 	}
