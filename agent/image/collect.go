@@ -39,6 +39,9 @@ func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error
 		patience, stagedPatience = keepIfTight, keepIfTight
 	}
 	errs = append(errs, x.staging.prune(now.Add(-stagedPatience)))
+	if len(all) == 0 || x.isInDoubt(ctx) { // the grace periods go on, because no use is known
+		return errors.Join(errs...)
+	}
 	unneeded := map[string]time.Time{}
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		was := all[id]
@@ -182,6 +185,9 @@ func (x *Exchange) needed(ctx context.Context, keys []string) bool {
 	}
 	return needed || !answered
 }
+
+// isInDoubt reports whether a manager does not say what is needed. Only that makes an image without keys needed.
+func (x *Exchange) isInDoubt(ctx context.Context) bool { return x.needed(ctx, nil) }
 
 // serveNeeded answers 410 if no service needs the image. Nodes that do not know the request answer 404.
 func (x *Exchange) serveNeeded(w http.ResponseWriter, r *http.Request) {

@@ -18,7 +18,7 @@ var errInDoubt = cerrdefs.ErrUnavailable.WithMessage("the swarm's images stay wh
 // fetched has those that Collect removes in time, and others the rest. Unless all managers answer, the error is
 // ErrUnavailable, and others has only images that the swarm has neither fetched nor recorded.
 func (x *Exchange) Unneeded(ctx context.Context) (fetched, others []dockerimage.Summary, doubt error) {
-	if x.needed(ctx, nil) { // only doubt makes an image without keys needed
+	if x.isInDoubt(ctx) {
 		doubt = errInDoubt
 	}
 	f := x.cfg.Fetched

@@ -28,6 +28,8 @@ const (
 	// checkEvery is how often the free space is checked, and roundEvery how often a round runs in any case.
 	checkEvery = 5 * time.Second
 	roundEvery = time.Minute
+	// firstRound is how soon after its start a node runs one. The images' grace periods begin with a round.
+	firstRound = 15 * time.Second
 	// roundTimeout bounds a round, and buildPatience how long a build waits for one.
 	roundTimeout  = 10 * time.Minute
 	buildPatience = 15 * time.Second
@@ -37,7 +39,7 @@ const (
 	// Caches make way until that share is free, within these bounds. So they are gone before `status` warns, and before
 	// snapshots or logs are given up, but a large disk keeps them.
 	leastWanted, mostWanted = 512 << 20, 5 << 30
-	// notableDrop is by how much a disk that is short must have filled further, for a round before its time.
+	// notableDrop is by how much a disk that is nearly short must have filled further, for a round before its time.
 	notableDrop = 32 << 20
 )
 
@@ -91,10 +93,21 @@ func New(cfg Config) *Keeper {
 	return &Keeper{cfg: cfg, asked: make(chan chan struct{}), turn: make(chan struct{}, 1)}
 }
 
+// wanted returns how many bytes should be free on a disk.
+func wanted(d ownapi.Disk) uint64 {
+	return min(max(uint64(tightShare*float64(d.Size)), leastWanted), mostWanted, d.Size/3)
+}
+
 // missing returns how many more bytes should be free on a disk.
-func missing(d ownapi.Disk) int64 {
-	wanted := min(max(uint64(tightShare*float64(d.Size)), leastWanted), mostWanted, d.Size/3)
-	return int64(wanted - min(wanted, d.Free))
+func missing(d ownapi.Disk) int64 { return int64(wanted(d) - min(wanted(d), d.Free)) }
+
+// nearness returns by how many bytes the disks are below twice what should be free. From there on, rounds follow the
+// disks' filling, so that the images' grace periods have passed when the space is needed.
+func (k *Keeper) nearness() (bytes int64) {
+	for _, d := range k.cfg.Disks() {
+		bytes += int64(2*wanted(d) - min(2*wanted(d), d.Free))
+	}
+	return bytes
 }
 
 // shortage returns how many more bytes should be free on all disks, and whether one of them is nearly full.
@@ -110,8 +123,8 @@ func (k *Keeper) shortage() (bytes int64, tight bool) {
 func (k *Keeper) Run(ctx context.Context) error {
 	tick := time.NewTicker(checkEvery)
 	defer tick.Stop()
-	lastRound := time.Now()
-	var unmet int64 // the shortage that the last round has left
+	lastRound := time.Now().Add(firstRound - roundEvery)
+	var unmet, near int64 // the shortage and the nearness that the last round has left
 	for {
 		done := make(chan struct{})
 		select {
@@ -120,7 +133,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case done = <-k.asked:
 		case <-tick.C:
 			short, _ := k.shortage()
-			worse := short > 0 && (unmet == 0 || short > unmet+notableDrop)
+			worse := (short > 0 && unmet == 0) || k.nearness() > near+notableDrop
 			if !worse && time.Since(lastRound) < roundEvery {
 				continue
 			}
@@ -129,6 +142,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		close(done)
 		lastRound = time.Now()
 		unmet, _ = k.shortage()
+		near = k.nearness()
 	}
 }
 

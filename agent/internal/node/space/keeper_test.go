@@ -176,6 +176,23 @@ func TestEngineCacheGoesLast(t *testing.T) {
 	}
 }
 
+// A grace period of a minute must not begin only when the space is needed.
+func TestRoundsFollowAFillingDisk(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		m := &machine{size: 20 * gib, free: 5 * gib}
+		running(t, m.keeper(t))
+		for range 5 {
+			m.with(func() { m.free -= 2 * notableDrop })
+			<-time.After(checkEvery)
+		}
+		m.with(func() {
+			if m.rounds != 5 || m.roundsWhileTight > 0 {
+				t.Errorf("%d rounds, %d of them tight", m.rounds, m.roundsWhileTight)
+			}
+		})
+	})
+}
+
 func TestMakeRoom(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
 		m := &machine{size: 20 * gib, free: 4 * gib, cache: gib}
