@@ -6,10 +6,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -24,7 +26,7 @@ func (e *Executor) StackVolumes(ctx context.Context, req state.VolumeRequest) (o
 	case stackvolume.Discard:
 		out.Users, err = e.volumes.discard(ctx, d)
 	case stackvolume.DropUnchanged:
-		err = e.volumes.dropUnchanged(ctx, d)
+		out.Users, err = e.volumes.dropUnchanged(ctx, d)
 	default:
 		err = fmt.Errorf("%q is no request about the volumes of a stack", req.Do)
 	}
@@ -97,23 +99,82 @@ func (nv *nodeVolumes) discard(ctx context.Context, d state.Discard) (awaited []
 	return nil, ctx.Err()
 }
 
-// dropUnchanged implements stackvolume.DropUnchanged.
-func (nv *nodeVolumes) dropUnchanged(ctx context.Context, d state.Discard) error {
+// dropUnchanged implements stackvolume.DropUnchanged. It returns what still uses the volume.
+func (nv *nodeVolumes) dropUnchanged(ctx context.Context, d state.Discard) (awaited []string, _ error) {
 	key := seed.Key{Name: d.Name}
-	return nv.copies.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
+	err := nv.copies.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
 		volumes, _ := inv.public()
-		isNeeded := func(c *seed.Copy) bool { return c.Foreign || !c.IsDisposable() || !nv.copies.isFree(inv, c) }
-		exists := slices.ContainsFunc(volumes, func(v *volume.Volume) bool { return nv.matches(d, v) })
-		if !exists || slices.ContainsFunc(inv.of(key), isNeeded) {
+		i := slices.IndexFunc(volumes, func(v *volume.Volume) bool { return nv.matches(d, v) })
+		if i < 0 || volumes[i].Labels[state.LabelProjectPath] == "" {
 			return nil
 		}
-		for _, c := range inv.of(key) {
-			if err := nv.copies.dispose(ctx, inv, c); err != nil {
-				return err
+		copies, isSeeded := inv.of(key), len(inv.of(key)) > 0
+		if !isSeeded {
+			copies = seed.Copies{{Volume: d.Name}}
+		}
+		for _, c := range copies {
+			if !nv.copies.isFree(inv, c) {
+				awaited = append(awaited, c.Volume)
 			}
 		}
-		return nil
+		switch {
+		case len(awaited) > 0:
+			return nil
+		case isSeeded:
+			return nv.copies.dropSeeded(ctx, inv, copies)
+		}
+		files, err := nv.copies.changesIn(ctx, inv, copies[0], seed.Comparison{Limit: 1})
+		if err != nil || len(files) > 0 {
+			return err
+		}
+		return nv.copies.remove(ctx, inv, copies[0])
 	})
+	return awaited, err
+}
+
+// dropSeeded removes the free copies of a volume if a new deploy would bring all their files again.
+func (vc *volumeCopies) dropSeeded(ctx context.Context, inv *inventory, copies seed.Copies) error {
+	for _, c := range copies {
+		if c.Foreign || !c.IsDisposable() {
+			return nil
+		}
+		record, err := vc.records.Record(c)
+		if err != nil || hasUntracked(record.Files) {
+			return err
+		}
+	}
+	for _, c := range copies {
+		if err := vc.dispose(ctx, inv, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hasUntracked reports whether a seed has files that the next checkout may lack, such as uploads.
+func hasUntracked(files seed.Files) bool {
+	for _, e := range files {
+		isUntracked := e.Origin == checkout.Untracked || e.Origin == checkout.Ignored || e.NeverAdded
+		if isUntracked && e.Kind != seed.Directory {
+			return true
+		}
+	}
+	return false
+}
+
+// claimEmptyProject keeps dropUnchanged from removing a project's volume without a seed before the task's container
+// exists.
+func (tv *taskVolumes) claimEmptyProject(ctx context.Context, m mount.Mount) error {
+	if state.ProjectPath(m) == "" || state.IsSeeded(m) {
+		return nil
+	}
+	key := seed.Key{Name: m.Source}
+	if err := tv.copies.guard.lock(ctx, key); err != nil {
+		return err
+	}
+	defer tv.copies.guard.unlock(key)
+	tv.copies.guard.claim(m.Source, tv.task.Task.ID)
+	return nil
 }
 
 // clearDiscards deletes the volumes of a removed stack that have the names of the task's, so that it gets new ones.

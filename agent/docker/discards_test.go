@@ -75,20 +75,42 @@ func TestDiscardGoesByIdentity(t *testing.T) {
 }
 
 func TestDropOnlyUnchanged(t *testing.T) {
-	for name, left := range map[string]int{"unchanged": 0, "changed": 1} {
-		t.Run(name, func(t *testing.T) {
+	for _, tt := range []struct {
+		name, files      string
+		isPlain, written bool
+		left             int
+	}{
+		{name: "unchanged", files: "conf=1"},
+		{name: "changed", files: "conf=1", written: true, left: 1},
+		{name: "with a file that git lacks", files: "untracked=1", left: 1},
+		{name: "empty"},
+		{name: "no longer empty", written: true, left: 1},
+		{name: "empty, but no path of a project", isPlain: true, left: 1},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
 			s := newStage(t, nil)
-			a := s.start(s.ofShop("conf=1"), "dump")
+			a := s.start(func(at *state.AssignedTask) {
+				s.ofShop(tt.files)(at)
+				c := at.Spec.ContainerSpec
+				if tt.files == "" {
+					c.Secrets, c.Mounts = nil, c.Mounts[:1]
+					delete(c.Mounts[0].VolumeOptions.Labels, state.LabelSeeded)
+				}
+				if tt.isPlain {
+					delete(c.Mounts[0].VolumeOptions.Labels, state.LabelProjectPath)
+				}
+			}, "dump")
 			volume := s.identify()
-			s.ask(stackvolume.DropUnchanged, volume)
-			a.do("expect", "/app/conf", "1")
-			if name == "changed" {
+			if awaited := s.ask(stackvolume.DropUnchanged, volume); len(awaited) == 0 && !tt.isPlain {
+				t.Error("the node does not wait for the task")
+			}
+			if tt.written {
 				a.do("write", "/app/upload", "picture")
 			}
 			a.stop()
 			s.must(a.Remove(t.Context()))
 			s.ask(stackvolume.DropUnchanged, volume)
-			if got := s.engineVolumes(t.Context()); len(got) != left {
+			if got := s.engineVolumes(t.Context()); len(got) != tt.left {
 				t.Errorf("left: %v", got)
 			}
 		})

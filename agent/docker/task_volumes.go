@@ -80,6 +80,9 @@ func (tv *taskVolumes) createNamed(ctx context.Context, spec *swarm.ContainerSpe
 		if m.Type != mount.TypeVolume || m.Source == "" {
 			continue
 		}
+		if err := tv.claimEmptyProject(ctx, m); err != nil {
+			return err
+		}
 		o := volume.CreateOptions{Name: m.Source, Labels: map[string]string{}}
 		if v := m.VolumeOptions; v != nil {
 			maps.Copy(o.Labels, v.Labels)

@@ -27,7 +27,7 @@ services:
   init:
     image: ` + images.Tools + `
     command: [busybox, sleep, "1000"]
-    volumes: ["./init.sql:/init.sql"]
+    volumes: ["./init.sql:/init.sql", "./uploads:/uploads"]
     stop_grace_period: 0s
     deploy: {update_config: {monitor: 1ms}}
 volumes: {data: {}}`
@@ -78,7 +78,7 @@ func TestPreviewOutlivesItsNode(t *testing.T) {
 	run("fails ci stack rm --volumes --force preview-1; ci stack ls", "--remove-volumes", "preview-1")
 	run("admin access update ci --remove-volumes --expiry 2160h --constraint-rm node.hostname==node3 " +
 		"--constraint-add node.role==worker")
-	await(volumes, "node3 node3 node3")
+	await(volumes, "node3 node3 node3 node3")
 	await("admin volume ls --format '{{.Copies}}' | grep -c 'node2 (.* old)'", "1")
 	run("echo n | ci stack rm --volumes preview-1; ci stack ls", "with its replicas on node2", "\npreview-1 ")
 
@@ -90,10 +90,10 @@ func TestPreviewOutlivesItsNode(t *testing.T) {
 	run("ci deploy --wait preview-1")
 	await(starts, "start start")
 	l.Control(t, "start", "node3")
-	await(volumes, "node2 node2 node2")
+	await(volumes, "node2 node2 node2 node2")
 	await(starts, "start start")
 
-	// Without the flag, only the volume that no task has changed goes.
+	// Without the flag, only the volumes that no task has changed go.
 	run("ci stack rm --detach=false preview-1")
 	await(volumes, "node2 node2")
 	run("admin node update --availability drain node3; ci stack rm --volumes --force --detach preview-1")

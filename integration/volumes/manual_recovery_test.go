@@ -69,7 +69,7 @@ func (m *manual) backUpEverything(t *testing.T) {
 	task := m.On(t, 1, "service", "ps", "--quiet", "blog_app")
 	setup := m.block(t, offSite, 1)
 	m.RunCommands(t, 1, strings.TrimSpace(setup)+" --volumes=false")
-	shows("blog_uploads is not in the off-site backup", "status")
+	shows("blog_uploads: include the volumes of all stacks", "status")
 	out := m.RunCommands(t, 1, setup)
 	for _, want := range []string{"volume blog_uploads is not in", "runs image postgres:17", "versioning"} {
 		if !strings.Contains(out, want) {

@@ -36,7 +36,8 @@ const (
 	// Discard removes the volume with the request's Name, Stack and ID, if it still exists. The answer's Users are the
 	// tasks and helpers that have yet to let go of it.
 	Discard = "discard"
-	// DropUnchanged is Discard for a volume that started with files. It stays unless it still has exactly those.
+	// DropUnchanged is Discard for the volume of a project's path. It stays unless it is empty, or has only unchanged
+	// files that git tracks.
 	DropUnchanged = "drop-unchanged"
 )
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -21,6 +22,8 @@ const (
 	// looks for unchanged volumes.
 	discardLook = time.Second
 	slowPasses  = 15
+	// maxExamined limits the leftovers of one node in a pass, for each of which it lists all its volumes.
+	maxExamined = 50
 	// discardTimeout limits the deletion of one volume. The node may go on with it, and is asked again.
 	discardTimeout  = 2 * time.Minute
 	maxDiscardError = 300
@@ -29,44 +32,83 @@ const (
 // RunDiscards has the nodes delete the volumes of removed stacks whenever this node leads, until ctx ends: those that a
 // user has removed (state.Discard), and those that have only the files of a project.
 func (b *Backend) RunDiscards(ctx context.Context, log *slog.Logger) {
+	d := discarder{Backend: b, log: log}
 	for pass := 1; ctxtime.Sleep(ctx, discardLook) == nil; pass++ {
 		if c, ok := b.Node.Cluster(); ok && c.IsLeader() {
-			b.discardPass(ctx, c, log, pass%slowPasses == 0)
+			d.pass(ctx, c, pass%slowPasses == 0)
 		}
 	}
 }
 
-func (b *Backend) discardPass(ctx context.Context, c Cluster, log *slog.Logger, isSlow bool) {
+// discarder is the state of RunDiscards.
+type discarder struct {
+	*Backend
+	log *slog.Logger
+	// examined is the set of leftovers whose nodes have decided about them. A new leader asks again.
+	examined sync.Map
+}
+
+// leftover is a volume of a stack that has been removed without its volumes.
+type leftover struct{ nodeID, name, stack, id string }
+
+func (d *discarder) pass(ctx context.Context, c Cluster, isSlow bool) {
 	v := c.Store().View()
-	var unchanged map[string][]state.Volume
+	var due map[string][]leftover
 	if isSlow {
-		unchanged = unchangedLeftovers(v)
+		due = d.unexamined(leftovers(v))
 	}
 	var asking errgroup.Group
 	asking.SetLimit(maxQueries)
 	for _, n := range v.Nodes() {
-		if n.Status.State != swarm.NodeStateReady || len(n.Discards)+len(unchanged[n.ID]) == 0 {
+		if n.Status.State != swarm.NodeStateReady || len(n.Discards)+len(due[n.ID]) == 0 {
 			continue
 		}
 		asking.Go(func() error {
-			for _, d := range n.Discards {
-				if d.Done || (d.Err != "" && !isSlow) {
+			for _, x := range n.Discards {
+				if x.Done || (x.Err != "" && !isSlow) {
 					continue
 				}
-				if err := b.discard(ctx, c, n.ID, d); err != nil && ctx.Err() == nil {
-					log.Warn("record the removal of a volume", "node", n.ID, "volume", d.Name, "err", err)
+				if err := d.discard(ctx, c, n.ID, x); err != nil && ctx.Err() == nil {
+					d.log.Warn("record the removal of a volume", "node", n.ID, "volume", x.Name, "err", err)
 				}
 			}
-			for _, x := range unchanged[n.ID] {
-				req := state.VolumeRequest{Do: stackvolume.DropUnchanged, Name: x.Name, Stack: x.Stack, ID: x.ID}
-				if _, err := askToDelete(ctx, c, n.ID, req); err != nil && ctx.Err() == nil {
-					log.Warn("remove an unchanged volume", "node", n.ID, "volume", x.Name, "err", err)
-				}
+			for _, l := range due[n.ID][:min(len(due[n.ID]), maxExamined)] {
+				d.examine(ctx, c, l)
 			}
 			return nil
 		})
 	}
 	_ = asking.Wait() // the errors are logged
+}
+
+// unexamined returns the leftovers that their nodes have yet to look at, by node, and forgets those that have ended.
+func (d *discarder) unexamined(all []leftover) map[string][]leftover {
+	due, exists := map[string][]leftover{}, map[any]bool{}
+	for _, l := range all {
+		exists[l] = true
+		if _, done := d.examined.Load(l); !done {
+			due[l.nodeID] = append(due[l.nodeID], l)
+		}
+	}
+	for l := range d.examined.Range {
+		if !exists[l] {
+			d.examined.Delete(l)
+		}
+	}
+	return due
+}
+
+// examine asks a node to delete a leftover if it has only the files of a project.
+func (d *discarder) examine(ctx context.Context, c Cluster, l leftover) {
+	req := state.VolumeRequest{Do: stackvolume.DropUnchanged, Name: l.name, Stack: l.stack, ID: l.id}
+	answer, err := askToDelete(ctx, c, l.nodeID, req)
+	if err != nil && ctx.Err() == nil {
+		d.log.Warn("a removed stack's volume stays, although it may be unchanged", "node", l.nodeID, "volume", l.name,
+			"err", err)
+	}
+	if len(answer.Users) == 0 {
+		d.examined.Store(l, true)
+	}
 }
 
 func askToDelete(ctx context.Context, c Cluster, nodeID string, req state.VolumeRequest) (state.VolumeAnswer, error) {
@@ -98,25 +140,20 @@ func (b *Backend) discard(ctx context.Context, c Cluster, nodeID string, d state
 	})
 }
 
-// unchangedLeftovers returns, by node, the volumes of removed stacks that no task has changed since they got the files
-// of a project. A new deploy would create them again with the same files.
-func unchangedLeftovers(v state.View) map[string][]state.Volume {
+// leftovers returns the named volumes of removed stacks that no service mounts, and that have no snapshots.
+func leftovers(v state.View) (found []leftover) {
 	alive := map[string]bool{"": true}
 	for _, s := range v.Services() {
 		alive[s.Spec.Labels[state.LabelStack]] = true
 	}
-	found := map[string][]state.Volume{}
-	var mounters *scope.Mounters
+	mounters := sync.OnceValue(func() scope.Mounters { return scope.NewMounters(v) })
 	for _, n := range v.Nodes() {
 		for _, x := range n.Volumes {
-			if !x.Unchanged || alive[x.Stack] || state.IsKept(x.Name) || v.VolumeSetOf(x.Name) != nil {
+			if alive[x.Stack] || state.IsKept(x.Name) || slices.Contains(n.External, x.Name) {
 				continue
 			}
-			if mounters == nil {
-				mounters = new(scope.NewMounters(v))
-			}
-			if len(mounters.Of(x)) == 0 {
-				found[n.ID] = append(found[n.ID], x)
+			if v.VolumeSetOf(x.Name) == nil && len(mounters().Of(x)) == 0 {
+				found = append(found, leftover{n.ID, x.Name, x.Stack, x.ID})
 			}
 		}
 	}
