@@ -173,6 +173,12 @@ func TestOnlyCreatedVolumesGo(t *testing.T) {
 	if diff := cmp.Diff(want, discardsOf(fc)); diff != "" {
 		t.Error(diff)
 	}
+	all, _, _ := volumeCall(t, c, "GET", "", nil, "")
+	for _, v := range all.Volumes {
+		if v.Discarded != slices.Contains(want, v.Node+" "+v.Name) {
+			t.Errorf("the list of all volumes has %+v", v)
+		}
+	}
 }
 
 func TestDiscardWaitsForItsNode(t *testing.T) {

@@ -99,6 +99,8 @@ type SwarmVolume struct {
 	// Away is true if the node does not answer. Then only what it last reported is known: its volumes with data of
 	// services.
 	Away bool `json:"Away,omitempty"`
+	// Discarded is true if the volume was removed with its stack, and the node has yet to delete it.
+	Discarded bool `json:"Discarded,omitempty"`
 	// Set is present for a volume that has copies or is moving, if this node is its holder.
 	Set *state.VolumeSet `json:"Set,omitempty"`
 }

@@ -76,6 +76,7 @@ func sortVolumes(list []ownapi.SwarmVolume) {
 // swarmVolumes lists the volumes of nodes. For nodes that do not answer, it lists what they last reported.
 func swarmVolumes(ctx context.Context, c Cluster, nodes []*state.Node, list state.VolumeRequest) ownapi.VolumeList {
 	out, silent := queryNodes(ctx, c, nodes, func(*state.Node) state.VolumeRequest { return list })
+	markDiscarded(nodes, out.Volumes)
 	for _, n := range silent {
 		for _, v := range n.Volumes {
 			known := volume.Volume{Name: v.Name, Driver: "local", Scope: "local"}

@@ -111,6 +111,19 @@ func (s stackVolumes) created(v state.View) (all []ownapi.StackVolume) {
 	return all
 }
 
+// markDiscarded sets Discarded in what the nodes have listed.
+func markDiscarded(nodes []*state.Node, listed []ownapi.SwarmVolume) {
+	for _, n := range nodes {
+		for i := 0; len(n.Discards) > 0 && i < len(listed); i++ {
+			x := &listed[i]
+			found := state.Volume{Name: x.Name, Stack: x.Labels[state.LabelStack], ID: x.Labels[stackvolume.LabelID]}
+			if x.NodeID == n.ID && stackvolume.IsDiscarded(n, found) {
+				x.Discarded = true
+			}
+		}
+	}
+}
+
 // discarded returns the stack's volumes that nodes have yet to delete.
 func (s stackVolumes) discarded(v state.View) (all []ownapi.StackVolume) {
 	for _, n := range v.Nodes() {

@@ -252,7 +252,7 @@ func (a *adapter) bySilentNode(p *place) (kind string, _ error) {
 	switch {
 	case n == nil, cmp.Or(a.Machine.System, "linux") != "linux", a.hasArchive(a.emptySecretName(p.Path)):
 		return "", nil
-	case a.checkoutWins(p):
+	case a.swarm.ForDeployer, a.checkoutWins(p): // a deployer could not mount the node's path
 		return "", nil
 	case isMissing(p.Source): // any node can create it
 		p.silent = n

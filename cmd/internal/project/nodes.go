@@ -118,6 +118,9 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project, level 
 			return nil, err
 		}
 		for _, v := range list.Volumes {
+			if v.Discarded {
+				continue
+			}
 			s.Volumes[v.Name] = max(s.Volumes[v.Name], v.Labels[state.LabelProjectPath])
 			if seeded := v.Labels[state.LabelSeeded]; seeded != "" && v.Labels[compose.LabelStack] == p.Name {
 				s.Seeded[v.Name] = seeded

@@ -59,12 +59,6 @@ func checkRights(ctx context.Context, node *client.Client, o *Options) error {
 	return errors.Join(append(errs, errors.New("nothing was changed"))...)
 }
 
-func mountsTimeZone(files *compose.Project) bool {
-	return slices.ContainsFunc(files.Binds, func(b compose.Bind) bool {
-		return slices.Contains(ownapi.TimeZoneFiles, b.Source)
-	})
-}
-
 // describeDenial returns a denial in the words of the files.
 func describeDenial(files *compose.Project, d ownapi.Denial) error {
 	key := cmp.Or(keyInFiles(files.Stack, d.Kind, d.Name), d.Name)

@@ -43,7 +43,7 @@ func (o *Options) adaptPaths(ctx context.Context, node *client.Client, choose pr
 	if o.removeLeftovers && !found.RecordsOrigins {
 		return nil, feature.FileOrigins.RefusalOf("--remove-leftovers")
 	}
-	found.ForDeployer = mountsTimeZone(o.files) && image.DeployerScope(ctx, node) != nil
+	found.ForDeployer = len(o.files.Binds) > 0 && image.DeployerScope(ctx, node) != nil
 	found.RemovesLeftovers = o.removeLeftovers
 	found.TodaysDefaults = o.hasTodaysPaths()
 	o.paths, obstacles = project.Adapt(o.files, found, choose)

@@ -96,7 +96,9 @@ func checkGuessedName(ctx context.Context, p *command.Program, node *client.Clie
 	if err != nil {
 		return err
 	}
-	hasProjectFiles := func(v ownapi.SwarmVolume) bool { return v.Labels[state.LabelProjectPath] != "" }
+	hasProjectFiles := func(v ownapi.SwarmVolume) bool {
+		return v.Labels[state.LabelProjectPath] != "" && !v.Discarded
+	}
 	if i := slices.IndexFunc(left.Volumes, hasProjectFiles); i >= 0 {
 		return fmt.Errorf("a stack that was called %s, like this directory, left its data in volume %s: to keep "+
 			"using it, add the name to the command (`meshswarm deploy %[1]s`), or else add another name", stack.Name,

@@ -147,7 +147,9 @@ func (plan *stackPlan) externalVolumes(ctx context.Context) error {
 	}
 	var known []string
 	for _, v := range list.Volumes {
-		known = append(known, v.Name)
+		if !v.Discarded {
+			known = append(known, v.Name)
+		}
 	}
 	// A stack that was deployed a moment ago may not have created its volumes yet.
 	services, err := plan.node.ServiceList(ctx, swarm.ServiceListOptions{})

@@ -89,7 +89,7 @@ const (
 		Former{Node Volumes Fork Err:t} Forks{Node Volume Time} Faults{Node Err:t}
 		Contacts{Node Restart Orderly Heard} =Reasons`
 
-	volumeFields = `Name Driver Scope CreatedAt Labels:l UsedBy NodeID Node Away Set{` + setFields + `}
+	volumeFields = `Name Driver Scope CreatedAt Labels:l UsedBy NodeID Node Away Discarded Set{` + setFields + `}
 		UsageData{Size RefCount}
 		ClusterVolume{` + metaFields + `Spec{Group Availability AccessMode{Scope Sharing}} Info{CapacityBytes}
 			PublishStatus{NodeID State}}`
