@@ -41,6 +41,7 @@ CMD ["postgres"]
 var elsewhere = map[string]string{
 	"Share a volume between services":      "the scenarios of package sched have these cases",
 	"Volumes of Compose and Docker Swarm":  "a message",
+	"Remove a stack with its volumes":      "TestPreviewOutlivesItsNode in integration/trust",
 	"Cluster volumes (CSI)":                "TestClusterVolumes",
 	"Cluster volumes in Compose files":     "TestClusterVolumes",
 	"Dump a database before each snapshot": "TestCommandBeforeSnapshot",
