@@ -207,7 +207,7 @@ func (m *manual) otherPlaces(t *testing.T) {
 	shows, file := showing(t, m.Lab), m.block(t, "Keep data in a project directory", 0)+unnamed
 	m.only(t, 1)
 	if out := m.deploy(t, "old", fmt.Sprintf(file, "first")); !strings.Contains(out, "without a name at /usr/share/"+
-		"postgresql and "+pgdata+": each replica keeps the files there") {
+		"postgresql and "+pgdata+": a replica starts without its files") {
 		t.Errorf("deploy does not name the paths:\n%s", out)
 	}
 	m.note(t, "old_db", "directory")
