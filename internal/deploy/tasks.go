@@ -153,12 +153,22 @@ func (p place) lastEnded() *Task {
 	return nil
 }
 
+// runsOutdated reports whether the place of a task has one with an earlier spec, which an update will replace.
+func (s *Service) runsOutdated(of Task) bool {
+	return slices.ContainsFunc(s.Tasks, func(t Task) bool {
+		isOutdated := !t.UpToDate && t.wanted() && !state.IsHook(&t.Task)
+		return isOutdated && state.PlaceOf(t.Slot, t.NodeID) == state.PlaceOf(of.Slot, of.NodeID)
+	})
+}
+
 // placeFailure returns the last task of a place that keeps failing or has failed for good, and how many have failed
 // since one ended well. While the place is still being tried, only the tasks that have ended since a time count.
 func (r *run) placeFailure(s *Service, p place, since time.Time) (last *Task, times int) {
 	isJob := state.ModeOf(s.Spec.Mode).Job()
 	newest := p[len(p)-1]
-	givenUp := newest.ended() && !newest.wanted()
+	// An undone deploy of the same spec has left its failed task, and the scheduler has yet to begin the next update.
+	isEarlierTry := newest.Since.Before(since) && s.runsOutdated(newest)
+	givenUp := newest.ended() && !newest.wanted() && !isEarlierTry
 	hasWorked := false
 	for i, t := range p {
 		if !isJob && r.endedWell(s, t) {
