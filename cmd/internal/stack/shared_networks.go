@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/network"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
@@ -21,9 +20,7 @@ func omitSharedAliases(ctx context.Context, p *command.Program, node *client.Cli
 	if !o.deployer || !slices.ContainsFunc(o.files.Networks, isExternal) {
 		return nil
 	}
-	shared, err := node.NetworkList(ctx, network.ListOptions{
-		Filters: filters.NewArgs(filters.Arg("label", ownapi.LabelSharedWith)),
-	})
+	visible, err := node.NetworkList(ctx, network.ListOptions{})
 	if err != nil {
 		return err
 	}
@@ -31,7 +28,7 @@ func omitSharedAliases(ctx context.Context, p *command.Program, node *client.Cli
 	if err != nil {
 		return err
 	}
-	for _, n := range shared {
+	for _, n := range visible {
 		for _, s := range omitAliasesIn(n, o.files.Stack, deployed) {
 			o.note(p, "%sservice %s: its name in the shared network %s is %s", at(s), s.Key, n.Name, s.Spec.Name)
 		}
@@ -43,7 +40,12 @@ func omitSharedAliases(ctx context.Context, p *command.Program, node *client.Cli
 // leaves a name that an admin has given the stack, and one that the stack needs: without that, a service could reach
 // another stack's service of the same name.
 func omitAliasesIn(n network.Summary, stack *compose.Stack, deployed []swarm.Service) (changed []*compose.Service) {
-	if n.Labels[compose.LabelStack] == stack.Name || !ownapi.SharedWith(n.Labels).HasStack(stack.Name) {
+	// A stack keeps a network that is no longer shared for as long as it uses it.
+	isKept := slices.ContainsFunc(deployed, func(have swarm.Service) bool {
+		return attachmentTo(&have.Spec, n.ID) != nil
+	})
+	isShared := isKept || ownapi.SharedWith(n.Labels).HasStack(stack.Name)
+	if n.Labels[compose.LabelStack] == stack.Name || !isShared {
 		return nil
 	}
 	for i := range stack.Services {

@@ -46,3 +46,15 @@ func TestOmitAliases(t *testing.T) {
 		}
 	}
 }
+
+func TestOmitAliasesAfterSharingHasEnded(t *testing.T) {
+	attached := func(target string, aliases ...string) (s swarm.ServiceSpec) {
+		s.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: target, Aliases: aliases}}
+		return s
+	}
+	stack := &compose.Stack{Name: "shop", Services: []compose.Service{{Key: "web", Spec: attached("proxy", "web")}}}
+	deployed := []swarm.Service{{Spec: attached("proxy-id")}}
+	if changed := omitAliasesIn(network.Summary{ID: "proxy-id", Name: "proxy"}, stack, deployed); len(changed) != 1 {
+		t.Error("an unchanged deploy asks for an alias that needs an admin")
+	}
+}
