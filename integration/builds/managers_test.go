@@ -71,7 +71,7 @@ func TestAnyManager(t *testing.T) {
 	l := lab.NewOn(t, "", 3, 3) // each node has an engine of its own
 	l.TolerateRestarts(t)
 	(&builder{engine: lab.Connect(t, l.Socket(1))}).load(t, images.Shell)
-	l.On(t, 1, "image", "share", images.Shell)
+	l.On(t, 3, "image", "share", images.Shell)
 	deployer := filepath.Join(t.TempDir(), "ci.json")
 	l.On(t, 1, "access", "add", "--role", "deployer", "--stack", "preview-*", "--output", deployer, "ci")
 

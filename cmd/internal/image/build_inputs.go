@@ -181,6 +181,11 @@ func (b *Build) provideBases(ctx context.Context, node *client.Client) error {
 	if tags := buildTags(b.spec); len(tags) > 0 {
 		request.Stack = stackimage.StackOf(tags[0])
 	}
+	return provide(ctx, node, request)
+}
+
+// provide is ownapi.Client.ProvideBases for any node.
+func provide(ctx context.Context, node *client.Client, request ownapi.Build) error {
 	err := ownapi.New(node).ProvideBases(ctx, request)
 	if errdefs.IsNotFound(err) || errdefs.IsPermissionDenied(err) {
 		return nil // a plain engine, or an older node

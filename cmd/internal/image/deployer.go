@@ -73,6 +73,9 @@ func shareCommand(p *command.Program) *cli.Command {
 				if err != nil {
 					return err
 				}
+				if err := provide(c.Context, node, ownapi.Build{Bases: []string{name}}); err != nil {
+					return err
+				}
 				if err := node.ImageTag(c.Context, name, shared); err != nil {
 					return err
 				}
