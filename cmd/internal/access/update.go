@@ -54,7 +54,7 @@ func updateCommand(p *command.Program) *cli.Command {
 			flags.List(&domains.add, "domain-add", "Add a host that a deployer may give to sites"),
 			flags.List(&domains.remove, "domain-rm", "Remove a host; sites that have it keep it"),
 			flags.Bool(&exec, "exec", "Allow a viewer to run commands in tasks"),
-			flags.Duration(&validity, "expiry", "Time from now after which the access expires"),
+			flags.Var((*expiry)(&validity), "expiry", "Time from now after which the access expires, such as 90d"),
 			flags.Bool(&force, "force", forceUsage),
 			flags.Var(&memory, "limit-memory", memoryUsage+"; 0 for none"),
 			flags.Bool(&logs, "logs", "Allow a viewer to read the logs of tasks"),

@@ -84,6 +84,8 @@ func WithDefault(text string, f cli.Flag) cli.Flag {
 		f.DefaultText = text
 	case *cli.DurationFlag:
 		f.DefaultText = text
+	case *cli.GenericFlag:
+		f.DefaultText = text
 	}
 	return f
 }
