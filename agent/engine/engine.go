@@ -99,6 +99,7 @@ func New(cfg Config) (*Engine, error) {
 	}
 	e.damage = findDamage(dir, log)
 	e.assemble()
+	e.images.steps().OnShortage(e.builder.Shrink)
 	return e, rt.removeOld(e.table.all)
 }
 
@@ -123,7 +124,6 @@ func (e *Engine) assemble() {
 		Images: store.steps(), Runner: runner, PullOptions: e.registrySettings.pullOptions, Dir: e.cfg.Dir, Logger: log,
 		Outer: e.cfg.Outer,
 	})
-	store.steps().OnShortage(e.builder.Shrink)
 }
 
 // ShrinkCache frees so many bytes of the build cache if it can, and returns how many it has freed. It keeps the steps
