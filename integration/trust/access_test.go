@@ -169,7 +169,7 @@ func checkAuthoritiesApart(t *testing.T, l *lab.Lab, file string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	refused := func(addr, protocol string, cert *tls.Certificate) {
+	refused := func(addr, protocol string, cert *tls.Certificate, alert string) {
 		c, err := tls.Dial("tcp", addr, &tls.Config{
 			InsecureSkipVerify: true, NextProtos: []string{protocol},
 			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil },
@@ -179,14 +179,14 @@ func checkAuthoritiesApart(t *testing.T, l *lab.Lab, file string) {
 			_ = c.SetDeadline(time.Now().Add(time.Minute))
 			_, err = c.Read(make([]byte, 1))
 		}
-		if err == nil || !strings.Contains(err.Error(), "unknown certificate authority") {
+		if err == nil || !strings.Contains(err.Error(), "remote error: tls: "+alert) {
 			t.Errorf("%s at %s: %v", protocol, addr, err)
 		}
 	}
 	for _, protocol := range []string{rpc.ProtoHTTP, rpc.ProtoRaft, rpc.ProtoRelay, rpc.ProtoTunnel} {
-		refused(lab.Addr(1)+":2377", protocol, &admin)
+		refused(lab.Addr(1)+":2377", protocol, &admin, "unknown certificate authority")
 	}
-	refused(lab.Addr(1)+":2378", "http/1.1", &manager.ClientTLS().Certificates[0])
+	refused(lab.Addr(1)+":2378", "http/1.1", &manager.ClientTLS().Certificates[0], "bad certificate")
 
 	header := []byte("-----BEGIN PRIVATE KEY-----")
 	_ = fs.WalkDir(os.DirFS(l.Dir), ".", func(name string, d fs.DirEntry, err error) error {
