@@ -14,8 +14,9 @@
 //
 //	streams, tar     stream.go, tar_reader.go, tar_writer.go
 //	repositories     repository.go, writer.go, restore.go, part.go; manifest.go, block.go, pack.go, index.go
-//	retention        keep.go, prune.go; space.go: free disk space
+//	retention        keep.go, keep_spans.go, prune.go; space.go: free disk space
 //	PostgreSQL's WAL wal.go, wal_store.go, wal_remote.go; overlay.go: laying it over a snapshot
+//	spans of time    spans.go, wal_ends.go; wal_fill.go: closing their gaps
 //	transfers        copy.go, remote.go
 //	off-site stores  offsite.go, offsite_file.go, offsite_keys.go, s3.go; backups.go: backups of swarms
 //

@@ -10,6 +10,7 @@ import (
 func TestGolden(t *testing.T) {
 	goldentest.Check(t, "header.json", goldentest.JSON[Header]())
 	goldentest.Check(t, "grant.json", goldentest.JSON[grant]())
+	goldentest.Check(t, "span.json", goldentest.JSON[Span]())
 	same := func(b []byte) ([]byte, error) { return b, nil }
 	goldentest.CheckValue(t, "pass", goldentest.Codec[[]byte]{Encode: same, Decode: same, Text: goldentest.Exact},
 		smallPass(t))

@@ -15,7 +15,7 @@ const DefaultKeep = "last=5,hourly=6,daily=7"
 
 // Keep says which snapshots are retained: the Last ones, and the first of each of the latest hours, days, weeks and
 // months (in UTC) that have one. The newest is always retained, and so are the last one of each former holder and
-// unscheduled ones, which have a Reason.
+// unscheduled ones, which have a Reason. Snapshots that only repeat the files of another use up none of the numbers.
 type Keep struct{ Last, Hourly, Daily, Weekly, Monthly int }
 
 // ParseKeep reads a list such as DefaultKeep, for which the empty text stands. A plain number N means last=N.
@@ -52,6 +52,12 @@ func (k Keep) retained(headers []Header, now time.Time) map[string]bool {
 	for _, h := range headers[:min(len(headers), max(k.Last, 1))] {
 		ids[h.ID] = true
 	}
+	for i, states := 0, 0; i < len(headers) && states < k.Last; i++ {
+		if i == 0 || !headers[i].repeats(&headers[i-1]) {
+			ids[headers[i].ID] = true
+			states++
+		}
+	}
 	// A former holder's last snapshot may have writes that its successor never got.
 	for i, former := 1, 0; i < len(headers) && former < formerEpochs; i++ {
 		if headers[i].Epoch != headers[i-1].Epoch {
@@ -79,19 +85,20 @@ func (k Keep) retained(headers []Header, now time.Time) map[string]bool {
 		{k.Weekly, func(t time.Time) int64 { return t.Truncate(7 * day).Unix() }}, // the zero time is a Monday
 		{k.Monthly, func(t time.Time) int64 { return int64(t.Year())*12 + int64(t.Month()) }},
 	} {
-		first := map[int64]string{}
-		for _, h := range headers {
-			first[rule.period(h.Time.UTC())] = h.ID
+		first := map[int64]*Header{}
+		for i, h := range headers {
+			first[rule.period(h.Time.UTC())] = &headers[i]
 		}
+		periods := slices.CompactFunc(slices.Sorted(maps.Keys(first)),
+			func(a, b int64) bool { return first[a].repeats(first[b]) })
 		// Periods in the future do not use up the count. Up to as many of them are retained in addition, because it may
 		// be this node's clock that is wrong.
-		periods := slices.Sorted(maps.Keys(first))
 		future, _ := slices.BinarySearch(periods, rule.period(now.UTC())+1)
 		for _, period := range periods[max(0, future-rule.count):future] {
-			ids[first[period]] = true
+			ids[first[period].ID] = true
 		}
 		for _, period := range periods[max(future, len(periods)-rule.count):] {
-			ids[first[period]] = true
+			ids[first[period].ID] = true
 		}
 	}
 	return ids
@@ -112,6 +119,7 @@ func (r Retention) Wants(own, offered []Header) (wanted []Header) {
 		return r.Keep.retained(slices.SortedFunc(slices.Values(slices.Concat(own, more)), NewestFirst), r.Now)
 	}
 	before, withAll := retainedWith(), retainedWith(offered...)
+	maps.Copy(withAll, r.forSpans(slices.SortedFunc(slices.Values(slices.Concat(own, offered)), NewestFirst), walMap{}))
 	displaces := func(h Header) bool {
 		after := retainedWith(append(slices.Clone(wanted), h)...)
 		return slices.ContainsFunc(own[:len(own)-1], func(o Header) bool { return before[o.ID] && !after[o.ID] })

@@ -27,6 +27,8 @@ type Retention struct {
 	Keep Keep
 	// Spared has the IDs of snapshots that stay. Dropped has those that go in any case, unless one is the newest.
 	Spared, Dropped []string
+	// Unsent has the chunks from which other places still lack the WAL. It stays, within the space limit.
+	Unsent []WALStart
 	// Idle is set if the volumes' files have not changed since the last Prune. Prune then makes few requests, however
 	// large the volumes are.
 	Idle bool
@@ -81,13 +83,11 @@ func (r *Repository) Prune(ctx context.Context, keep Retention) error {
 	if len(unreadable) > 0 {
 		return r.removeUnreadable(ctx, unreadable)
 	}
-	kept, dropped, err := r.removeHeaders(ctx, headers, keep)
+	kept, err := r.removeExpired(ctx, headers, keep)
 	if err != nil {
 		return err
 	}
-	if err := r.pruneWAL(ctx, headers, kept, keep.Now); err != nil {
-		return err
-	}
+	dropped := slices.ContainsFunc(headers, func(h Header) bool { return keep.drops(headers, h) })
 	store, err := r.store(ctx, keep.Epoch)
 	if err != nil {
 		return err
@@ -118,21 +118,25 @@ func (r *Repository) Prune(ctx context.Context, keep Retention) error {
 	return state.damage
 }
 
-// removeHeaders returns the headers that stay, and whether one of the others was dropped.
-func (r *Repository) removeHeaders(
-	ctx context.Context, headers []Header, keep Retention,
-) (kept []Header, dropped bool, _ error) {
-	drops := func(h Header) bool { return h.ID != headers[0].ID && slices.Contains(keep.Dropped, h.ID) }
-	retained := keep.Keep.retained(slices.DeleteFunc(slices.Clone(headers), drops), keep.Now)
-	for _, h := range headers {
-		isSpared := slices.Contains(keep.Spared, h.ID) && !drops(h)
-		if retained[h.ID] || isSpared {
-			kept = append(kept, h)
-		} else if err := r.backend.remove(ctx, r.headerName(h.ID)); err != nil {
-			return nil, false, err
+// removeExpired removes the headers and the WAL that are not retained, and returns the headers that stay.
+func (r *Repository) removeExpired(ctx context.Context, headers []Header, keep Retention) (_ []Header, err error) {
+	var m walMap
+	open := r.openObject()
+	if !r.isOffSite() || hasRun(headers) { // listings cost money
+		if m, err = mapWAL(ctx, r); err != nil {
+			return nil, err
 		}
 	}
-	return kept, slices.ContainsFunc(headers, drops), nil
+	kept, needed := keep.plan(headers, m, !r.isOffSite() && r.Tight())
+	for _, h := range headers {
+		if stays, _ := findHeader(kept, h.ID); stays != nil {
+			continue
+		}
+		if err := r.backend.remove(ctx, r.headerName(h.ID)); err != nil {
+			return nil, err
+		}
+	}
+	return kept, r.pruneWAL(ctx, m, needed, open, headers, keep.Now)
 }
 
 func unread(packs []pack) (n int) {

@@ -153,6 +153,8 @@ func (r *Repository) Serve(rw http.ResponseWriter, req *http.Request, accept fun
 		w.finish(w.answer(r.anyReader(req.Context()), checkBlock))
 	case action == "wal-objects":
 		w.finish(r.serveWALList(req.Context(), w))
+	case action == "wal-ends":
+		w.finish(r.serveWALEnds(req.Context(), w))
 	case action == "wal":
 		w.finish(r.serveWAL(req.Context(), w))
 	case action == ActionPushWAL && req.Method == http.MethodPost && accept != nil:

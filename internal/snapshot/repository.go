@@ -123,6 +123,7 @@ type Repository struct {
 	headers map[string]Header // by the names of their objects
 	pinned  map[*Header]bool  // being read
 	asked   map[string]asked  // being read by other nodes, by ID
+	walEnds map[walObject]WALPoint
 }
 
 // OpenDir returns a node's repository for a set. The directory is created by the first write.
@@ -263,6 +264,7 @@ type Source interface {
 	// open returns a snapshot for reading, until done is called.
 	open(ctx context.Context, id string) (h *Header, read readFunc, done func(), err error)
 	listWAL(ctx context.Context) ([]walObject, error)
+	walPieces(ctx context.Context) ([]walPiece, error)
 	readWAL(ctx context.Context, o walObject) ([]chunk, error)
 }
 

@@ -166,7 +166,7 @@ type WAL struct {
 
 // OpenWAL lists the WAL of a Source. It makes no request unless one of the Source's headers has a run.
 func OpenWAL(ctx context.Context, src Source, headers []Header) (*WAL, error) {
-	if !slices.ContainsFunc(headers, func(h Header) bool { return h.WAL != nil }) {
+	if !hasRun(headers) {
 		return &WAL{src: src}, nil
 	}
 	return openWAL(ctx, src)

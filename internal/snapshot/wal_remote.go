@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 )
 
 // ActionPushWAL is the last element of the URL to which a Remote sends WAL.
@@ -16,6 +17,7 @@ const ActionPushWAL = "push-wal"
 const (
 	msgObject = 'O' // the size and the name of an object of the WAL
 	msgChunks = 'C'
+	msgEnd    = 'N' // the index and the time of the point after the last msgObject
 )
 
 // maxWALObjects limits a listing from another node.
@@ -43,6 +45,18 @@ func (r *Repository) serveWALList(ctx context.Context, w *wire) error {
 	for _, o := range objects {
 		if err == nil {
 			err = w.send(msgObject, o.message())
+		}
+	}
+	return err
+}
+
+func (r *Repository) serveWALEnds(ctx context.Context, w *wire) error {
+	pieces, err := r.walPieces(ctx)
+	for _, p := range pieces {
+		end := binary.BigEndian.AppendUint64(nil, uint64(p.end.Index))
+		end = binary.BigEndian.AppendUint64(end, uint64(p.end.Time.UnixNano()))
+		if err == nil {
+			err = errors.Join(w.send(msgObject, p.message()), w.send(msgEnd, end))
 		}
 	}
 	return err
@@ -123,4 +137,48 @@ func (m *Remote) readWAL(ctx context.Context, o walObject) (chunks []chunk, err 
 		return err
 	})
 	return chunks, err
+}
+
+func (m *Remote) walPieces(ctx context.Context) (pieces []walPiece, err error) {
+	answered := false
+	err = m.call(ctx, "wal-ends", msgDone, nil, func(w *wire) error {
+		for answered = true; len(pieces) < maxWALObjects; {
+			o, err := w.receiveObject()
+			if err != nil {
+				return err
+			}
+			raw, err := w.receive(msgEnd, 16)
+			if err != nil || len(raw) != 16 {
+				return fmt.Errorf("the other node sent no end for an object of the WAL: %v", err)
+			}
+			at := time.Unix(0, int64(binary.BigEndian.Uint64(raw[8:]))).UTC()
+			pieces = append(pieces, walPiece{o, WALPoint{int64(binary.BigEndian.Uint64(raw)), at}})
+		}
+		return errors.New("the list is too long")
+	})
+	if answered {
+		return pieces, err
+	}
+	return m.assumedPieces(ctx)
+}
+
+// assumedPieces is walPieces for a node of release 0.5, which cannot tell where its objects end. It takes each to
+// reach the next.
+func (m *Remote) assumedPieces(ctx context.Context) (pieces []walPiece, _ error) {
+	w, err := openWAL(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	for _, objects := range w.runs {
+		last := objects[len(objects)-1]
+		for i, next := range objects[1:] {
+			pieces = append(pieces, walPiece{objects[i], WALPoint{next.first, time.Unix(0, next.nanos).UTC()}})
+		}
+		end, err := validEnd(ctx, m, last)
+		if err != nil {
+			return nil, err
+		}
+		pieces = append(pieces, walPiece{last, end})
+	}
+	return pieces, nil
 }

@@ -211,25 +211,23 @@ func (r *Repository) PushWAL(ctx context.Context, b WALBatch) error {
 	return r.backend.put(ctx, name, r.sealer.appendChunks(nil, b.chunks, name))
 }
 
-// pruneWAL removes the WAL that none of the kept snapshots needs, and the WAL of older snapshots beyond walAge and the
-// space limit. all lists the snapshots from before the retention was applied.
-func (r *Repository) pruneWAL(ctx context.Context, all, kept []Header, now time.Time) error {
-	if r.isOffSite() && !slices.ContainsFunc(all, func(h Header) bool { return h.WAL != nil }) {
-		return nil // listings cost money
-	}
+// openObject returns the object to which a node appends. Ask before the WAL is listed, so that an object which begins
+// meanwhile is a later one.
+func (r *Repository) openObject() walObject {
 	r.tail.mu.Lock()
-	open := r.tail.object // before the listing, so that an object which begins meanwhile is a later one
-	r.tail.mu.Unlock()
-	w, err := openWAL(ctx, r)
-	if err != nil {
-		return err
-	}
-	needed := r.neededWAL(w, kept, now)
+	defer r.tail.mu.Unlock()
+	return r.tail.object
+}
+
+// pruneWAL removes the WAL before the needed chunks. all lists the snapshots from before the retention was applied.
+func (r *Repository) pruneWAL(
+	ctx context.Context, m walMap, needed map[string]int64, open walObject, all []Header, now time.Time,
+) error {
 	if from, ok := needed[open.run]; !ok || open.first < from {
 		needed[open.run] = open.first // the next snapshot begins there, or later
 	}
 	var stored int64
-	for run, objects := range w.runs {
+	for run, objects := range m.objects {
 		from, isNeeded := needed[run]
 		unknown := !slices.ContainsFunc(all, func(h Header) bool { return h.Run() == run })
 		if unknown && !isNeeded && now.Sub(time.Unix(0, objects[len(objects)-1].nanos)) < 2*walObjectAge {
@@ -253,32 +251,4 @@ func firstWith(objects []walObject, index int64) int {
 		return int(min(max(o.first-index, -1), 1))
 	})
 	return max(after-1, 0)
-}
-
-// neededWAL returns, by run, the index of the first chunk that must be kept.
-func (r *Repository) neededWAL(w *WAL, kept []Header, now time.Time) map[string]int64 {
-	needed, sizes := map[string]int64{}, map[string]int64{}
-	tight := !r.isOffSite() && r.Tight()
-	for i, h := range kept {
-		if i > 0 && (tight || now.Sub(kept[i-1].Time) > walAge) { // its WAL ends about where the next snapshot begins
-			break
-		}
-		objects := w.runs[h.Run()]
-		if len(objects) == 0 {
-			continue
-		}
-		sizes[h.Run()] = 0
-		for _, o := range objects[firstWith(objects, h.WAL.Index):] {
-			sizes[h.Run()] += o.size
-		}
-		var total int64
-		for _, size := range sizes {
-			total += size
-		}
-		if i > 0 && total > max(minWALSpace, 2*kept[0].Size) {
-			break
-		}
-		needed[h.Run()] = h.WAL.Index
-	}
-	return needed
 }
