@@ -53,12 +53,25 @@ func diffIDsOf(layers []layer) (diffIDs []string) {
 // write writes the archive, which has one image and no names. It removes each staged layer once the engine has read it,
 // so that the disk never holds an image three times.
 func (p loadPlan) write(w io.Writer, staged *staging) error {
-	out := tar.NewWriter(w)
-	for _, l := range p.needed {
-		if err := writeStaged(out, l, staged.path(l)); err != nil {
+	return p.writeWith(w, func(w io.Writer, l layer) error {
+		if err := writeStaged(w, l, staged.path(l)); err != nil {
 			return err
 		}
 		staged.remove(l)
+		return nil
+	})
+}
+
+// writeWith writes the archive with the layers that writeLayer gives.
+func (p loadPlan) writeWith(w io.Writer, writeLayer func(io.Writer, layer) error) error {
+	out := tar.NewWriter(w)
+	for _, l := range p.needed {
+		if err := out.WriteHeader(fileHeader(blobFile(l.digest), l.size)); err != nil {
+			return err
+		}
+		if err := writeLayer(out, l); err != nil {
+			return err
+		}
 	}
 	files, err := p.smallFiles()
 	if err != nil {
@@ -88,15 +101,12 @@ func fileHeader(name string, size int64) *tar.Header {
 
 func blobFile(digest string) string { return descriptor{Digest: digest}.file() }
 
-func writeStaged(out *tar.Writer, l layer, path string) error {
+func writeStaged(out io.Writer, l layer, path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return &diskError{err}
 	}
 	defer f.Close()
-	if err := out.WriteHeader(fileHeader(blobFile(l.digest), l.size)); err != nil {
-		return err
-	}
 	_, err = io.CopyBuffer(out, io.LimitReader(f, l.size), make([]byte, copyBuffer))
 	return err
 }

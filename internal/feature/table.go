@@ -236,6 +236,8 @@ var (
 			"POST /meshswarm/images/plan", "POST /meshswarm/images/{id}/tag", "POST /meshswarm/images/record",
 		},
 	})
+	// An older leader would make backups without lists of images, and let those with lists expire.
+	ImageBackups = since(6, Feature{name: "backing up images", class: errdefs.ErrConflict})
 	// Nodes report who has created each volume, and delete one by its identity.
 	StackVolumes = since(6, Feature{
 		name: "removing a stack with its volumes", instead: "use `meshswarm volume rm`",

@@ -59,12 +59,38 @@ func (o *OffSite) ReadBackup(ctx context.Context, b Backup) ([]byte, error) {
 	return data, nil
 }
 
+func (o *OffSite) swarmDir(swarmID string) string {
+	return hex.EncodeToString(o.derive("swarm "+swarmID, 16))
+}
+
 // PutBackup stores a backup of a swarm as its newest, and removes those that are no longer kept.
 func (o *OffSite) PutBackup(ctx context.Context, swarmID string, now time.Time, data []byte) error {
+	return o.putBackup(ctx, swarmID, now, data, nil)
+}
+
+// PutBackupWithImages is PutBackup for a backup that names images, of which only Names and ID are set. It shares those
+// that earlier backups have. ImageStore.Put adds the others.
+func (o *OffSite) PutBackupWithImages(
+	ctx context.Context, swarmID string, now time.Time, data []byte, images []Image,
+) error {
+	earlier, err := o.OpenImages(ctx, swarmID)
+	if err != nil {
+		return err
+	}
+	list := make([]Image, len(images))
+	for i, image := range images {
+		list[i], _ = earlier.Find(image.ID)
+		list[i].Names = image.Names
+	}
+	return o.putBackup(ctx, swarmID, now, data, list)
+}
+
+// putBackup writes a list of images unless it is nil.
+func (o *OffSite) putBackup(ctx context.Context, swarmID string, now time.Time, data []byte, images []Image) error {
 	if len(data) > maxBackup-1024 {
 		return fmt.Errorf("the backup is larger than %d MiB", maxBackup>>20)
 	}
-	b := Backup{Swarm: hex.EncodeToString(o.derive("swarm "+swarmID, 16)), Time: now}
+	b := Backup{Swarm: o.swarmDir(swarmID), Time: now}
 	older, err := o.backups(ctx, "backups/"+b.Swarm+"/")
 	if err != nil {
 		return err
@@ -73,6 +99,11 @@ func (o *OffSite) PutBackup(ctx context.Context, swarmID string, now time.Time, 
 		b.Time = older[0].Time.Add(time.Millisecond)
 	}
 	b.ID = strconv.FormatInt(b.Time.UnixMilli(), 10)
+	if images != nil {
+		if err := o.putImageList(ctx, b.imageList(), images); err != nil {
+			return err
+		}
+	}
 	if err := o.backend.put(ctx, b.name(), o.sealer.seal(nil, data, b.name())); err != nil {
 		return err
 	}

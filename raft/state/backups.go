@@ -13,7 +13,21 @@ type Backups struct {
 	Key   []byte `json:"Key"`
 	// Volumes is set if volumes go to the store, too: see WantsBackup. It needs feature.VolumeBackups.
 	Volumes bool `json:"Volumes,omitempty"`
+	// Images is set if the images that no registry has go to the store, too. It needs feature.ImageBackups.
+	Images bool `json:"Images,omitempty"`
+	// NamedImages are those images, by their names in services, hooks and secrets. The leader keeps it up to date.
+	NamedImages map[string]BackupImage `json:"NamedImages,omitempty"`
 	BackupStatus
+}
+
+// BackupImage is an image that the backups should have.
+type BackupImage struct {
+	ID string `json:"ID"`
+	// Stored is set if the store had all of the image when the leader last looked. Otherwise Err may say why not.
+	Stored bool   `json:"Stored,omitempty"`
+	Err    string `json:"Err,omitempty"`
+	// Reasons has the private parts of Err.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 
 // BackupStatus is the part of Backups that users may see.

@@ -21,6 +21,9 @@ var unreleased = map[string]string{
 	"cluster SetAside": "sched writes it only with feature.SetAside",
 	"deploy Record":    "agent/internal/control refuses it without feature.StackDefaults",
 
+	"cluster Backups.Images":      "agent/internal/control refuses it without feature.ImageBackups",
+	"cluster Backups.NamedImages": "only with cluster Backups.Images",
+
 	"node Discards":                             "its route needs feature.StackVolumes",
 	"node Volumes.Stack":                        "agent/dispatch drops it without feature.StackVolumes",
 	"node External":                             "only with node Volumes.Stack",
