@@ -65,11 +65,12 @@ func (o *OffSite) swarmDir(swarmID string) string {
 
 // PutBackup stores a backup of a swarm as its newest, and removes those that are no longer kept.
 func (o *OffSite) PutBackup(ctx context.Context, swarmID string, now time.Time, data []byte) error {
-	return o.putBackup(ctx, swarmID, now, data, nil)
+	return o.putBackup(ctx, swarmID, now, data, nil, "")
 }
 
 // PutBackupWithImages is PutBackup for a backup that names images, of which only Names and ID are set. It shares those
-// that earlier backups have. ImageStore.Put adds the others.
+// that earlier backups have. ImageStore.Put adds the others, and until then the last backup that has all of its images
+// stays.
 func (o *OffSite) PutBackupWithImages(
 	ctx context.Context, swarmID string, now time.Time, data []byte, images []Image,
 ) error {
@@ -82,11 +83,17 @@ func (o *OffSite) PutBackupWithImages(
 		list[i], _ = earlier.Find(image.ID)
 		list[i].Names = image.Names
 	}
-	return o.putBackup(ctx, swarmID, now, data, list)
+	spared := ""
+	if !earlier.hasAll(list) {
+		spared = earlier.lastComplete()
+	}
+	return o.putBackup(ctx, swarmID, now, data, list, spared)
 }
 
-// putBackup writes a list of images unless it is nil.
-func (o *OffSite) putBackup(ctx context.Context, swarmID string, now time.Time, data []byte, images []Image) error {
+// putBackup writes a list of images unless it is nil. The backup with the ID spared does not expire.
+func (o *OffSite) putBackup(
+	ctx context.Context, swarmID string, now time.Time, data []byte, images []Image, spared string,
+) error {
 	if len(data) > maxBackup-1024 {
 		return fmt.Errorf("the backup is larger than %d MiB", maxBackup>>20)
 	}
@@ -113,7 +120,7 @@ func (o *OffSite) putBackup(ctx context.Context, swarmID string, now time.Time, 
 	}
 	retained := keepBackups.retained(headers, now)
 	for _, x := range older {
-		if !retained[x.ID] {
+		if !retained[x.ID] && x.ID != spared {
 			if err := o.backend.remove(ctx, x.name()); err != nil {
 				return err
 			}

@@ -40,6 +40,9 @@ type ImageReader struct {
 // ErrNotUploaded means that a backup names an image whose upload had not ended.
 var ErrNotUploaded = errors.New("its upload to the off-site store has not ended")
 
+// ErrNoImage means that no backup names an image.
+var ErrNoImage = errors.New("no backup names the image")
+
 func (b Backup) imageList() string { return "images/" + b.Swarm + "/" + b.ID }
 
 // imageSealer has a key of its own, because holders of volumes may have the key of the backups' outer encryption.

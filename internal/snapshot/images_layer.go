@@ -62,13 +62,16 @@ func (l Layer) parts() int64 { return (l.Size + layerPart - 1) / layerPart }
 func (l Layer) part(i int64) string { return fmt.Sprintf("%s-%d", l.Object, i) }
 
 // isIn reports whether a listing has all parts of the layer.
-func (l Layer) isIn(parts map[string]int64) bool {
+func (l Layer) isIn(parts map[string]int64) bool { return l.missingPart(parts) == "" }
+
+// missingPart returns the name of the first part that a listing lacks, or "".
+func (l Layer) missingPart(parts map[string]int64) string {
 	for i := range l.parts() {
 		if parts[l.part(i)] == 0 {
-			return false
+			return l.part(i)
 		}
 	}
-	return true
+	return ""
 }
 
 // readLayer writes a layer from an offset on. Each part is authenticated, and a whole layer must match its digest.

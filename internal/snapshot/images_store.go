@@ -97,6 +97,21 @@ func (s *ImageStore) isWhole(image Image) bool {
 	return image.Root != "" && !slices.ContainsFunc(image.Layers, func(l Layer) bool { return !l.isIn(s.parts) })
 }
 
+func (s *ImageStore) hasAll(images []Image) bool {
+	return !slices.ContainsFunc(images, func(image Image) bool { return !s.isWhole(image) })
+}
+
+// lastComplete returns the ID of the newest backup that has all of its images, or "".
+func (s *ImageStore) lastComplete() string {
+	for _, list := range s.lists {
+		hasBackup := list.name <= s.newest
+		if hasBackup && s.hasAll(list.images) {
+			return path.Base(list.name)
+		}
+	}
+	return ""
+}
+
 // Find returns the image with an ID as the backups have it, and whether all its objects exist. If no backup has more
 // than its name, Root is empty.
 func (s *ImageStore) Find(id string) (found Image, whole bool) {
@@ -115,9 +130,15 @@ func (s *ImageStore) Find(id string) (found Image, whole bool) {
 	return found, false
 }
 
-// Open is OffSite.OpenImage for the image with an ID in any backup. The error is fs.ErrNotExist if none names it.
+// Open is OffSite.OpenImage for the image with an ID in any backup. The error is ErrNoImage if none names it, and
+// fs.ErrNotExist if one of its objects is missing.
 func (s *ImageStore) Open(id string) (*ImageReader, error) {
 	if image, _ := s.Find(id); image.Root != "" {
+		for _, l := range image.Layers {
+			if name := l.missingPart(s.parts); name != "" {
+				return nil, noObjectError(name)
+			}
+		}
 		return s.o.imageReader(image, s.parts), nil
 	}
 	if s.unreadable != nil {
@@ -128,7 +149,7 @@ func (s *ImageStore) Open(id string) (*ImageReader, error) {
 			return nil, ErrNotUploaded
 		}
 	}
-	return nil, fs.ErrNotExist
+	return nil, ErrNoImage
 }
 
 // Put uploads what the store lacks of an image, and enters it in the lists that name it. begun must not be nil.

@@ -140,6 +140,9 @@ func TestDamagedImagesAreNamed(t *testing.T) {
 	if _, whole := w.open().Find("v1"); whole {
 		t.Error("an image without a part counts as whole")
 	}
+	if _, err := w.open().Open("v1"); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("an image without a part is opened: %v", err)
+	}
 	check(t, w.put(imageOf("v1", twoParts, "one")))
 	check(t, w.verify(b))
 	if got := w.objects("layers"); len(got) != 3 {
@@ -168,6 +171,32 @@ func TestImagesStayWithTheirBackups(t *testing.T) {
 	before := w.objects("layers")
 	if err := w.prune(); !errors.Is(err, ErrDamaged) || !slices.Equal(w.objects("layers"), before) {
 		t.Errorf("pruning with a damaged list: %v", err)
+	}
+}
+
+// While a new image does not arrive, further backups must not push out the one that a recovery could run.
+func TestLastCompleteBackupStays(t *testing.T) {
+	w := newImageWorld(t)
+	w.backUp("v1")
+	check(t, w.put(imageOf("v1", "one")))
+	complete := w.backUp("v1")
+	isRetained := func() bool {
+		check(t, w.prune())
+		all, err := w.Backups(t.Context())
+		check(t, err)
+		return slices.Contains(all, complete) && w.verify(complete) == nil
+	}
+	for range 20 {
+		w.now = w.now.Add(13 * time.Hour)
+		w.backUp("v2")
+	}
+	if !isRetained() {
+		t.Fatal("no backup has all of its images")
+	}
+	check(t, w.put(imageOf("v2", "two")))
+	w.backUp("v2")
+	if isRetained() || len(w.objects("layers")) != 1 {
+		t.Errorf("after the upload, the old backup stays, or its layer: %v", w.objects("layers"))
 	}
 }
 
