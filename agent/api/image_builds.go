@@ -116,7 +116,9 @@ func (s *Server) describeAll(ctx context.Context, names []string) []registry.Dis
 		})
 	}
 	_ = asking.Wait() // they return no errors
-	return slices.DeleteFunc(found, func(d registry.DistributionInspect) bool { return d.Descriptor.Digest == "" })
+	return slices.DeleteFunc(found, func(d registry.DistributionInspect) bool {
+		return d.Descriptor.Digest == "" || d.Descriptor.Annotations[ownapi.AnnotationOffSite] != ""
+	})
 }
 
 // planBuild answers ownapi.PathPlanBuild.

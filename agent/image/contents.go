@@ -81,11 +81,7 @@ func outlineOf(id string, c contents) (*outline, error) {
 		}
 		return nil, fmt.Errorf("its list of layers does not describe the image %s", id)
 	}
-	var size int64
-	for _, l := range w.layers() {
-		size += l.size
-	}
-	if size > maxSize {
+	if size := w.size(); size > maxSize {
 		return nil, fmt.Errorf("the image would have %d bytes", size)
 	}
 	return &w.outline, nil
@@ -178,6 +174,14 @@ func (o *outline) layers() (all []layer) {
 		all = append(all, v.layers...)
 	}
 	return distinct(all)
+}
+
+// size returns the bytes of all layers.
+func (o *outline) size() (size int64) {
+	for _, l := range o.layers() {
+		size += l.size
+	}
+	return size
 }
 
 func distinct(layers []layer) []layer {

@@ -85,6 +85,7 @@ func (x *Exchange) Copy(ctx context.Context, id, name string, report func(string
 }
 
 // copy tries the sources in turn. It waits while all are busy, and for a while if they are gone after an interruption.
+// The swarm's backups are the last resort.
 func (x *Exchange) copy(ctx context.Context, id string, report func(string)) (own string, err error) {
 	select {
 	case x.downloads <- struct{}{}:
@@ -132,7 +133,7 @@ func (x *Exchange) copy(ctx context.Context, id string, report func(string)) (ow
 		case len(sources) == 0 && time.Since(interrupted) < returnTime:
 			report("waiting for a node that has the image, to resume the copy")
 		case !slices.ContainsFunc(sources, func(h holder) bool { return tries[h.addr] < maxTries }):
-			return "", cmp.Or(last, ErrNowhere)
+			return x.lastResort(ctx, id, cmp.Or(last, ErrNowhere), report)
 		}
 		pause := sourcesPause.Pause(round)
 		if err := ctxtime.Sleep(ctx, pause+rand.N(pause)); err != nil {

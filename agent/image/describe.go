@@ -36,14 +36,17 @@ func (x *Exchange) Describe(ctx context.Context, name string) (registry.Distribu
 	if lostOn != "" {
 		d.Annotations[ownapi.AnnotationLost] = lostOn
 	}
+	if found.isOffSite {
+		d.Annotations[ownapi.AnnotationOffSite] = "true"
+	}
 	return registry.DistributionInspect{
 		Descriptor: d,
 		Platforms:  []ocispec.Platform{{Architecture: found.Architecture, OS: found.OS, Variant: found.Variant}},
 	}, nil
 }
 
-// locate returns the image that a name means, if a node may have it. If only one that is down may, lostOn is its name.
-// A tag never falls back to an image that is older than the recorded one.
+// locate returns the image that a name means, if a node may have it or the backups do. If only a node that is down may,
+// lostOn is its name. A tag never falls back to an image that is older than the recorded one.
 func (x *Exchange) locate(ctx context.Context, name string) (found offer, lostOn string, _ error) {
 	offers, silent, _ := x.offers(ctx, name)
 	if len(offers) == 0 {
@@ -51,6 +54,11 @@ func (x *Exchange) locate(ctx context.Context, name string) (found offer, lostOn
 	}
 	found = best(offers)
 	if !found.Absent || slices.Contains(silent, found.MadeOn) || x.workerHas(ctx, found.ID) {
+		return found, "", nil
+	}
+	isTagOfBuild := found.Unpushed && !isExact(name, found.ID) // a deploy builds it again
+	if found.MadeOn != "" && !isTagOfBuild && x.isOffSite(ctx, found.ID) {
+		found.isOffSite = true
 		return found, "", nil
 	}
 	if !isExact(name, found.ID) && x.cfg.DownNode != nil {

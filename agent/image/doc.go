@@ -16,6 +16,8 @@
 //	POST /v1/keep?id=…&name=…      a manager asks the node to copy an image that only one node has.
 //	POST /v1/prefetch?id=…&name=…  the same for the image of an update that has not reached the node yet.
 //	GET /v1/needed?key=…           does a service need the image with one of these digests or names? Managers answer.
+//	GET /v1/off-site/sha256:…      is the image in the swarm's backups? Below this path, a manager serves contents,
+//	                               layers and images from the off-site store, whose key workers lack.
 //
 // So a node can get an image if it knows the full ID, and it learns the IDs of the images that its tasks run or that it
 // keeps. It does not matter which node sends the image. The receiver follows the hashes from the ID, verifies each
@@ -56,6 +58,7 @@
 //	serve.go         answering other nodes; serve_layers.go: with single layers
 //	prefetch.go      copying an update's image to all of its nodes at once
 //	second_copy.go   keeping images that no registry has on two nodes
+//	offsite.go       images for backups; offsite_copy.go: from backups, if no node has them
 //	logins.go        images that need a login: a manager's copy, and noticing when the login has expired
 //	fetched.go       the record of what this node has fetched; collect.go: removing what no service needs
 //	unneeded.go      what an admin's pruning may remove

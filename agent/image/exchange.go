@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -58,6 +59,10 @@ type Config struct {
 	// a node if it is down. Both may be nil.
 	Recorded func(name string) *state.Image
 	DownNode func(nodeID string) (name string, isDown bool)
+	// OffSite opens an image in the swarm's backups, or returns snapshot.ErrNoImage. BackupID returns the ID that they
+	// give a name, or "". Both may be nil.
+	OffSite  func(ctx context.Context, id string) (*snapshot.ImageReader, error)
+	BackupID func(name string) string
 	// Needs reports whether a service needs an image with one of the keys (Key), and whether this node can know that.
 	// Fetched is the record of what this node has fetched. Both are only required for Collect.
 	Needs    func(keys []string) (needed, known bool)

@@ -17,6 +17,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -33,6 +34,8 @@ type world struct {
 	// records are those of the managers' store, and down has the IDs of the nodes that are down.
 	records []*state.Image
 	down    []string
+	// stored has the images of the swarm's backups, which only managers read.
+	stored *snapshot.ImageStore
 	// archivesOnly makes the nodes that start from now on behave like those of 0.4.
 	archivesOnly bool
 	// wrapEngine, if set, changes the engines of the nodes that start from now on.
@@ -112,6 +115,7 @@ func (w *world) start(i int) *node {
 		}), self.Manager
 	}
 	if self.Manager {
+		c.OffSite = w.offSite
 		c.Recorded, c.DownNode = w.recorded, w.downNode
 		c.Runs = func(node, name string) bool {
 			w.mu.Lock()

@@ -35,6 +35,9 @@ type offer struct {
 	// Absent is set if the manager has only the image's record. MadeOn is the ID of the node that the record names.
 	Absent bool   `json:"Absent,omitempty"`
 	MadeOn string `json:"MadeOn,omitempty"`
+
+	// isOffSite is set by locate if only the swarm's backups have the image.
+	isOffSite bool
 }
 
 // named returns when the image got its name. Podman does not tell.
@@ -74,7 +77,7 @@ func (x *Exchange) ownOffer(ctx context.Context, name string) (offer, error) {
 	isPinned := DigestOf(name) != ""
 	switch {
 	case use == "" && (record == nil || (isPinned && !record.OnlyInSwarm(Name(name)))):
-		return offer{}, errNotThere
+		return x.backedUp(name)
 	case record == nil && x.isWithdrawn(own, name):
 		return offer{}, errNotThere
 	case record == nil, use != "" && !isPinned && x.isRenamed(own, record, name):

@@ -12,6 +12,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "offer", goldentest.JSON[offer]())
 	goldentest.Check(t, "fetched image", goldentest.JSON[fetchedImage]())
 	goldentest.Check(t, "contents", goldentest.JSON[contents]())
+	goldentest.Check(t, "off-site-answer", goldentest.JSON[offSiteAnswer]())
 	goldentest.CheckWords(t, map[string]any{"/v1/find": pathFind, "/v1/images/": pathImages, "Image-Size": headerSize})
 	goldentest.CheckWords(t, map[string]any{
 		"/v1/contents/": pathContents, "/v1/layers/": pathLayers, "/v1/prefetch": pathPrefetch,

@@ -67,16 +67,16 @@ func Load(ctx context.Context, engine Engine, r *snapshot.ImageReader) (id strin
 		return "", err
 	}
 	x := &Exchange{cfg: Config{Engine: engine}, log: slog.New(slog.DiscardHandler)}
-	return x.loadOpened(ctx, image, func(string) {})
-}
-
-// loadOpened streams a whole image into the engine.
-func (x *Exchange) loadOpened(ctx context.Context, image *opened, report func(string)) (own string, _ error) {
 	have, err := x.inventory(ctx)
 	if err != nil {
-		return "", &engineError{err}
+		return "", err
 	}
-	plan := planLoad(image.outline, inventory{hasManifests: have.hasManifests})
+	have.images = nil
+	return x.loadOpened(ctx, image, planLoad(image.outline, have), func(string) {})
+}
+
+// loadOpened streams an image into the engine.
+func (x *Exchange) loadOpened(ctx context.Context, image *opened, plan loadPlan, report func(string)) (string, error) {
 	count := 0
 	return x.load(ctx, plan.id, func(w io.Writer) (string, error) {
 		return plan.image.config, plan.writeWith(w, func(w io.Writer, l layer) error {

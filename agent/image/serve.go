@@ -44,6 +44,7 @@ func (x *Exchange) routes() http.Handler {
 	mux.HandleFunc("POST "+pathKeep, x.serveCopy(x.keep))
 	mux.HandleFunc("POST "+pathPrefetch, x.serveCopy(x.prefetch))
 	mux.HandleFunc("GET "+pathNeeded, x.serveNeeded)
+	x.offSiteRoutes(mux)
 	return mux
 }
 
@@ -56,14 +57,23 @@ func (x *Exchange) caller(r *http.Request) (Peer, bool) {
 	return x.peer(from)
 }
 
+// callerWithID returns the caller, if it is a node that names an image by its full ID. Otherwise it writes an error.
+func (x *Exchange) callerWithID(w http.ResponseWriter, r *http.Request) (from Peer, ok bool) {
+	from, known := x.caller(r)
+	if !known || !validID(r.PathValue("id")) {
+		http.Error(w, "only nodes of the swarm get images, and by their full ID", http.StatusForbidden)
+		return from, false
+	}
+	return from, true
+}
+
 // requested returns the caller and the image of a request, if the caller is a node that knows the image's full ID.
 // Otherwise it writes an error and returns false. missing is the HTTP status for an image that the engine does not
 // have.
 func (x *Exchange) requested(w http.ResponseWriter, r *http.Request, missing int) (from Peer, found Image, ok bool) {
 	id := r.PathValue("id")
-	from, known := x.caller(r)
-	if !known || !validID(id) {
-		http.Error(w, "only nodes of the swarm get images, and by their full ID", http.StatusForbidden)
+	from, ok = x.callerWithID(w, r)
+	if !ok {
 		return from, found, false
 	}
 	found, _, err := Lookup(r.Context(), x.cfg.Engine, id)

@@ -106,6 +106,11 @@ func (x *Exchange) writeLayers(ctx context.Context, w io.Writer, found Image, om
 		return err
 	}
 	defer image.close()
+	return image.writeParts(ctx, w, wanted)
+}
+
+// writeParts writes the parts that a request names, in one zstd stream.
+func (image *opened) writeParts(ctx context.Context, w io.Writer, wanted []string) error {
 	parts, err := parseParts(wanted, image.layers())
 	if err != nil {
 		return err

@@ -51,6 +51,8 @@ var errNoRoute = errors.New("it answers 404 Not Found")
 type holder struct {
 	addr netip.Addr
 	name string
+	// prefix precedes the paths of requests, if the node is a manager that reads the image from the off-site store.
+	prefix string
 	// archivesOnly: the node is known to serve no single layers.
 	archivesOnly bool
 	// diffIDs are the image's layers, if the node has offered to omit the lowest. They are not verified.
@@ -107,7 +109,7 @@ func (x *Exchange) download(
 ) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	resp, err := x.request(ctx, http.MethodGet, from.addr, path)
+	resp, err := x.request(ctx, http.MethodGet, from.addr, from.prefix+path)
 	if err != nil {
 		return err
 	}

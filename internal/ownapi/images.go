@@ -24,6 +24,10 @@ const BuildOfDeploy = "meshswarm-deploy"
 // node that had it.
 const AnnotationLost = "meshswarm.lost"
 
+// AnnotationOffSite is in the descriptor of an image that only the swarm's off-site backups have. Tasks get it from
+// there. A deploy that can build it does so, which also helps if the store's objects are damaged.
+const AnnotationOffSite = "meshswarm.off-site"
+
 // BuiltInSwarm is the value of AnnotationUnchecked if no registry was asked, because the swarm has built the image.
 const BuiltInSwarm = "it was built in this swarm"
 

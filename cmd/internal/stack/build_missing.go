@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/stackimage"
 )
 
@@ -89,7 +90,10 @@ func hasLostImage(ctx context.Context, node *client.Client, s swarm.Service, o *
 	if status.RunningTasks > 0 || mayBeAdmins || isUnconfirmed {
 		return false
 	}
-	_, err := node.DistributionInspect(ctx, runs, "")
+	found, err := node.DistributionInspect(ctx, runs, "")
+	if found.Descriptor.Annotations[ownapi.AnnotationOffSite] != "" {
+		return true
+	}
 	if strings.Contains(runs, "@") { // it may be in a registry that does not answer
 		return errdefs.IsNotFound(err)
 	}
