@@ -125,6 +125,9 @@ func fingerprint(v state.View) (sum [sha256.Size]byte) {
 	for _, s := range v.VolumeSets() {
 		add(s.ID, s.Volumes, s.Holder, s.Epoch, s.Keepers, s.OutsideSecret, s.Dropped)
 	}
+	for _, d := range v.Deploys("") { // a restored leader would go on with a deploy that has ended, and might undo it
+		add(d.Key(), d.Outcome)
+	}
 	modified(add, v.Networks())
 	modified(add, v.Secrets())
 	modified(add, v.Configs())

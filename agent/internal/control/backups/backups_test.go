@@ -57,6 +57,12 @@ func TestWhenBackupsAreMade(t *testing.T) {
 		{"a copy is made", set(func(s *state.VolumeSet) { s.Copies = []state.VolumeCopy{{Node: "n"}} }), false, nil},
 		{"a failover", set(func(s *state.VolumeSet) { s.Epoch++ }), true, nil},
 		{"a new secret", func() { put(&state.Secret{ID: "secret"}) }, true, nil},
+		{"a deploy begins", func() { put(&state.Deploy{Stack: "shop", Number: 1}) }, true, nil},
+		{"it ends", func() {
+			d := l.store.View().Deploys("shop")[0].Clone()
+			d.Outcome = state.DeploySucceeded
+			put(d)
+		}, true, nil},
 		{"a day passes", func() { now = now.Add(idleEvery) }, true, nil},
 		{"it is a drill", func() {
 			c := l.store.View().Cluster().Clone()
