@@ -23,6 +23,7 @@ func BackupGaps(services []swarm.Service, stats ownapi.Stats) (found []Problem) 
 	for i := range services {
 		if stats.Backups != nil {
 			found = append(found, bindGaps(&services[i], stats.Paths)...)
+			found = append(found, readOnlyBindGaps(&services[i])...)
 		}
 	}
 	return found
@@ -84,6 +85,35 @@ func bindGaps(s *swarm.Service, paths []state.NodePath) (found []Problem) {
 		found = append(found, p)
 	}
 	return found
+}
+
+// installedPath matches the sources of read-only bind mounts that a new machine has of its own.
+var installedPath = regexp.MustCompile(`^/(boot|etc|lib|lib64|usr|var/lib/(containers|docker)|var/log)(/.*)?$`)
+
+// readOnlyBindGaps returns one problem for the read-only bind mounts of a stack's service. A deploy on a node leaves
+// the project's paths as such mounts, so a recovery would need the checkout.
+func readOnlyBindGaps(s *swarm.Service) []Problem {
+	labels, container := s.Spec.Labels, s.Spec.TaskTemplate.ContainerSpec
+	if container == nil || !state.WantsBackup(labels) || labels[state.LabelSharedBinds] == "true" {
+		return nil
+	}
+	var sources []string
+	for _, m := range container.Mounts {
+		source := path.Clean(m.Source)
+		isMachines := systemPath.MatchString(source) || installedPath.MatchString(source) || path.Ext(source) == ".sock"
+		if m.Type == mount.TypeBind && m.ReadOnly && !isMachines {
+			sources = append(sources, source)
+		}
+	}
+	if len(sources) == 0 {
+		return nil
+	}
+	return []Problem{{
+		Severity: Info, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: "backup read-only binds",
+		Text: "reads files on its node that are not in the off-site backup (" + strings.Join(sources, ", ") +
+			"): to include a path, give its mount `x-mount: send` and deploy again",
+		Command: "meshswarm service inspect --pretty " + s.Spec.Name,
+	}}
 }
 
 // gapProblem describes a gap in the backups. hasBackups says that `backup --outside` is set up; otherwise only single

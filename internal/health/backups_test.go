@@ -72,3 +72,25 @@ func TestBindGaps(t *testing.T) {
 		}
 	}
 }
+
+// A deploy on a node binds the project's files, so a recovery would lack them.
+func TestReadOnlyBindGaps(t *testing.T) {
+	for source, isGap := range map[string]bool{
+		"/home/ada/shop/nginx.conf": true, "/srv/shop/assets": true, "/library": true,
+		"/etc/ssl/certs": false, "/var/log": false, "/proc": false, "/home/ada/.docker/run/docker.sock": false,
+	} {
+		services := make([]swarm.Service, 1)
+		services[0].Spec.Labels = map[string]string{state.LabelStack: "shop"}
+		services[0].Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{
+			Mounts: []mount.Mount{{Type: mount.TypeBind, Source: source, Target: "/data", ReadOnly: true}},
+		}
+		stats := ownapi.Stats{Backups: &state.BackupStatus{}}
+		if got := append(BackupGaps(services, stats), Problem{})[0]; strings.Contains(got.Text, source) != isGap {
+			t.Errorf("%s: %+v", source, got)
+		}
+		services[0].Spec.Labels[state.LabelVolumeBackup] = "false"
+		if found := BackupGaps(services, stats); len(found) > 0 {
+			t.Errorf("%s with x-backup: false: %+v", source, found)
+		}
+	}
+}
