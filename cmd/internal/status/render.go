@@ -158,6 +158,7 @@ func printStatus(w io.Writer, s *swarmStatus) error {
 		printCells(table, formatter.TruncateID(v.ID), v.Name, v.Mode, v.Replicas, cpu, memory,
 			cmp.Or(v.images, v.Image), v.Ports)
 	}
+	printBackups(table, s.Backups)
 	return table.Flush()
 }
 

@@ -41,6 +41,8 @@ type swarmStatus struct {
 	Services []statusService
 	// OlderDefaults has, by stack, the names of today's defaults that it lacks.
 	OlderDefaults map[string][]string
+	// Backups has the volume sets, if the swarm has any off-site backups.
+	Backups []statusBackup
 
 	// note says why there are no lists.
 	note string
@@ -195,7 +197,7 @@ func readStatus(ctx context.Context, node *client.Client) (*swarmStatus, error) 
 	s := &swarmStatus{
 		Node:     statusSelf{ID: in.NodeID, Hostname: info.Name, Addr: in.NodeAddr, State: in.LocalNodeState},
 		Problems: []health.Problem{}, Nodes: []statusNode{}, Services: []statusService{},
-		OlderDefaults: map[string][]string{},
+		OlderDefaults: map[string][]string{}, Backups: []statusBackup{},
 	}
 	if in.LocalNodeState != swarm.LocalNodeStateActive {
 		s.Node.Error = cmp.Or(in.Error, string(in.LocalNodeState))
@@ -242,6 +244,7 @@ func (s *swarmStatus) readSwarm(ctx context.Context, node *client.Client) error 
 	s.Problems = append(s.Problems, all.Problems(time.Now())...)
 	s.Nodes = statusNodes(all.Nodes, all.Tasks, all.Stats)
 	s.Services = statusServices(all.Services, all.Tasks, all.Stats)
+	s.Backups = statusBackups(all.Nodes, all.Stats.VolumeSets, time.Now())
 	maps.Copy(s.OlderDefaults, all.Stats.OlderDefaults)
 	return nil
 }

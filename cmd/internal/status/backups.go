@@ -1,0 +1,127 @@
+package status
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// walLag is how far the WAL in an off-site store may be behind while its uploads work.
+const walLag = time.Minute
+
+// statusBackup is what the loss of all machines would cost some volumes of a set. Durations are in seconds.
+type statusBackup struct {
+	Volumes []string
+	// Loss is the longest time whose writes the off-site store may lack. It is nil if the store has nothing.
+	Loss *int64
+	// Every is the time between two uploads, and 0 if there are none. WAL is set if they are of PostgreSQL's WAL.
+	Every int64
+	WAL   bool
+}
+
+// statusBackups lists the sets that services use, unless no set at all goes to an off-site store.
+func statusBackups(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) []statusBackup {
+	out := []statusBackup{}
+	if !slices.ContainsFunc(sets, func(s *state.VolumeSet) bool { return s.Policy.Outside != "" }) {
+		return out
+	}
+	for _, s := range sets {
+		if len(s.Volumes) == 0 || len(s.Users) == 0 || !s.Policy.Active() {
+			continue
+		}
+		// A holder that is lost or has stopped may not have been able to report that the store has fallen behind.
+		holderRuns := !s.Status.Stopping && slices.ContainsFunc(nodes, func(n swarm.Node) bool {
+			return n.ID == s.Holder && n.Status.State == swarm.NodeStateReady
+		})
+		c := s.Copy(state.Outside)
+		c.Following = c.Following && holderRuns
+		others := slices.DeleteFunc(slices.Clone(s.Volumes), func(name string) bool { return name == s.Status.WAL })
+		if len(others) == 0 || len(others) == len(s.Volumes) {
+			out = append(out, backupOf(s, s.Volumes, c, now))
+			continue
+		}
+		out = append(out, backupOf(s, []string{s.Status.WAL}, c, now))
+		c.Following, c.WAL = false, time.Time{} // the WAL does nothing for the set's other volumes
+		out = append(out, backupOf(s, others, c, now))
+	}
+	sortNaturally(out, func(b statusBackup) string { return b.Volumes[0] })
+	return out
+}
+
+// backupOf describes volumes of a set that have the copy c in the off-site store.
+func backupOf(s *state.VolumeSet, volumes []string, c state.VolumeCopy, now time.Time) statusBackup {
+	b := statusBackup{Volumes: volumes, WAL: c.Following}
+	if b.WAL {
+		b.Every = seconds(walLag)
+	} else if s.Policy.Outside != "" {
+		b.Every = seconds(max(s.Policy.Every, s.Status.Every, s.Policy.OutsideEvery))
+	}
+	switch {
+	case c.Snapshot == "":
+	case s.HasFinal(state.Outside):
+		b.Loss = new(int64(0))
+	case b.WAL:
+		b.Loss = new(seconds(walLag))
+	default:
+		b.Loss = new(max(seconds(now.Sub(c.UpTo(now))), 1))
+	}
+	return b
+}
+
+func seconds(d time.Duration) int64 { return int64(d / time.Second) }
+
+// minutes rounds seconds up, so that `status --watch` has no news each second: 5m, 1h, 1h30m.
+func minutes(seconds int64) string {
+	all := (seconds + 59) / 60
+	switch hours, rest := all/60, all%60; {
+	case hours == 0:
+		return fmt.Sprintf("%dm", rest)
+	case rest == 0:
+		return fmt.Sprintf("%dh", hours)
+	default:
+		return fmt.Sprintf("%dh%dm", hours, rest)
+	}
+}
+
+func (b statusBackup) lossText() string {
+	switch {
+	case b.Loss == nil:
+		return "everything"
+	case *b.Loss == 0:
+		return "nothing"
+	}
+	return "the last " + minutes(*b.Loss)
+}
+
+func (b statusBackup) uploadsText() string {
+	switch {
+	case b.Every == 0:
+		return "none"
+	case b.WAL:
+		return "WAL every " + minutes(b.Every)
+	}
+	return "every " + minutes(b.Every)
+}
+
+func printBackups(table io.Writer, backups []statusBackup) {
+	if len(backups) == 0 {
+		return
+	}
+	fmt.Fprintln(table, "\nVOLUMES\tOFF-SITE UPLOADS\tLOSING ALL MACHINES NOW COSTS")
+	hasWAL, hasSlower := false, false
+	for _, b := range backups {
+		printCells(table, strings.Join(b.Volumes, ", "), b.uploadsText(), b.lossText())
+		hasWAL = hasWAL || b.WAL
+		hasSlower = hasSlower || b.Every > seconds(walLag)
+	}
+	if hasWAL && hasSlower {
+		fmt.Fprintln(table, "A recovered database may refer to files that an older volume lacks: `outside-every` in "+
+			"x-copies uploads more often.")
+	}
+}
