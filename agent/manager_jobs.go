@@ -75,7 +75,8 @@ func (j *managerJobs) runFor(ctx context.Context, cluster control.Cluster) {
 	notifier.Cluster = cluster
 	running.Go(func() { notifier.Run(ctx) })
 	keeper := backups.Keeper{
-		Cluster: cluster, Write: j.backup.Write, Logger: j.settings.Logger.With("component", "backups"),
+		Cluster: cluster, Write: j.backup.Write, Images: j.images,
+		Logger: j.settings.Logger.With("component", "backups"),
 	}
 	running.Go(func() { keeper.Run(ctx) })
 	for ctxtime.Sleep(ctx, roleLook) == nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/orphans"
 	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -153,6 +154,10 @@ func (m *membership) newImageExchange() (*image.Exchange, error) {
 			n := m.assignments.Get().Nodes[nodeID]
 			return n.Hostname, n.Down
 		},
+		OffSite: func(ctx context.Context, id string) (*snapshot.ImageReader, error) {
+			return m.imageUpkeep.openOffSite(ctx, id)
+		},
+		BackupID: func(name string) string { return m.imageUpkeep.backupID(name) },
 		Needs:    func(keys []string) (needed, known bool) { return m.imageUpkeep.needsImage(keys) },
 		Fetched:  fetched,
 		Logger:   m.settings.Logger,

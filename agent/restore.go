@@ -39,8 +39,8 @@ func Restore(ctx context.Context, dataDir string, in io.Reader, passphrase func(
 }
 
 // RestoreFrom is like Restore for a backup from an off-site store, whose description is in storeFile. If the backups
-// include volumes, the restored swarm reads them with that description, because its address and credentials may be
-// newer than those in the backup.
+// include volumes or images, the restored swarm reads them with that description, because its address and credentials
+// may be newer than those in the backup.
 func RestoreFrom(
 	ctx context.Context, dataDir string, in io.Reader, storeFile []byte, passphrase func() ([]byte, error),
 ) (Backup, error) {
@@ -113,7 +113,8 @@ func writeRestored(ctx context.Context, dataDir string, store *state.Store, stor
 	const anywhere = "127.0.0.1:2377" // the first start replaces it by its own
 	_, batch := soleManager(store.View(), nodeID, anywhere)
 	mark := labelCluster(c, state.LabelRestored, batch.Time.UTC().Format(time.RFC3339Nano))
-	if backups := mark.Object.(*state.Cluster).Backups; storeFile != nil && backups.StoreID() != "" {
+	backups := mark.Object.(*state.Cluster).Backups
+	if storeFile != nil && backups != nil && (backups.Volumes || backups.Images) {
 		backups.Store = storeFile
 	}
 	batch.Ops = append(batch.Ops, mark, state.Op{Action: state.Create, Object: &state.Node{

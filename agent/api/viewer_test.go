@@ -353,6 +353,7 @@ func TestViewerStats(t *testing.T) {
 	}
 	// A viewer gets other tables.
 	all.Reasons, all.TroubledSites[0].Reasons, all.LoneImages[0].Reasons, all.Backups.Reasons = "", "", "", ""
+	all.BackupGaps[0].Err, all.BackupGaps[0].Reasons = "", ""
 	all.VolumeSets = nil // TestViewerVolumeSets
 	node := goldentest.Filled[ownapi.NodeHistory]()
 	node.Now.EngineError, node.Now.Disks[0].Path = "", ""

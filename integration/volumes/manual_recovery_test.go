@@ -87,6 +87,8 @@ func (m *manual) backUpEverything(t *testing.T) {
 	if now := m.On(t, 1, "service", "ps", "--quiet", "blog_app"); now != task {
 		t.Errorf("the backup has replaced task %s with %s", task, now)
 	}
+	m.On(t, 1, "backup", "--images")
+	m.RunCommands(t, 1, `! { meshswarm status || true; } | grep "runs image"`)
 	m.RunCommands(t, 1, setup) // its state backup has the new sets
 }
 
@@ -138,11 +140,11 @@ func (m *manual) swarmIsLost(t *testing.T) {
 	}
 }
 
-// lose removes the lab with all its data, and keeps only the user's three files.
+// lose removes the lab with all its data, and keeps only the user's two files.
 func (m *manual) lose(t *testing.T) {
 	t.Helper()
 	kept := t.TempDir()
-	m.RunCommands(t, 1, "mv outside.conf backup.key images.tar "+kept)
+	m.RunCommands(t, 1, "mv outside.conf backup.key "+kept)
 	m.Control(t, "down")
 	if err := errors.Join(os.RemoveAll(m.Dir), os.MkdirAll(filepath.Dir(m.Data(1)), 0o700)); err != nil {
 		t.Fatal(err)

@@ -81,7 +81,7 @@ func TestManual(t *testing.T) {
 		"outside.conf": conf, "image/Dockerfile": postgres17,
 	})
 	m.LoadArchive(t, lab.EngineHost(t), images.Postgres)
-	m.RunCommands(t, 1, "meshswarm build -t postgres:17 image\nmeshswarm image save -o images.tar postgres:17")
+	m.RunCommands(t, 1, "meshswarm build -t postgres:17 image")
 	t.Cleanup(func() { // those that the pages have started
 		for _, i := range []int{1, 3} {
 			_, _ = m.Run("-H", m.Socket(i), "down")

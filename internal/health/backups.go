@@ -142,22 +142,36 @@ func gapProblem(g state.BackupGap, hasBackups bool) Problem {
 	case state.GapMayBeLost:
 		p.Text = fmt.Sprintf("%s, because service %s may start elsewhere with an empty volume: remove its label %s%s",
 			lacks, g.Service, state.LabelVolumeWait, giveUp)
-	case state.GapImage:
-		name, _, _ := strings.Cut(g.Name, "@")
-		p = Problem{Severity: Info, Kind: KindService, ID: g.Name, Name: g.Service, Topic: "backup image"}
-		p.Text = fmt.Sprintf("runs image %s, which is neither in the off-site backup nor known to be in a registry: "+
-			"push or save it, or build it again after a recovery", name)
-		p.Command = "meshswarm image save --output image.tar " + name
-	case state.GapFiles:
-		p = Problem{Severity: Info, Kind: KindService, ID: g.Service, Name: g.Service, Topic: "backup " + g.Name}
-		p.Text = fmt.Sprintf("has project files at %s that are too large for the off-site backup: keep the project, "+
-			"and deploy it again after a recovery", g.Name)
-		p.Command = "meshswarm service ps " + g.Service
+	case state.GapImage, state.GapFiles:
+		return imageGapProblem(g, hasBackups)
 	default:
 		p.Severity, p.Text = Info, lacks+" yet: its backup begins when its node is ready and a task has used it"
 	}
 	if !hasBackups {
 		p.Severity = Info
+	}
+	return p
+}
+
+// imageGapProblem is gapProblem for an image, or for project files that are in one.
+func imageGapProblem(g state.BackupGap, hasBackups bool) Problem {
+	name, _, _ := strings.Cut(g.Name, "@")
+	p := Problem{Severity: Info, Kind: KindService, ID: g.Name, Name: g.Service, Topic: "backup image"}
+	p.Text = "runs image " + name + ", which is not known to be in a registry, and not in the off-site backup"
+	if g.Cause == state.GapFiles {
+		p.ID, p.Topic = g.Service, "backup "+g.Name
+		p.Text = "has large project files at " + g.Name + ", which are not in the off-site backup"
+	}
+	p.Command = "meshswarm backup --images"
+	switch {
+	case g.Err != "":
+		p.Severity, p.Text = Warning, p.Text+", because the upload fails: "+g.Err
+	case g.Pending:
+		p.Text, p.Command = p.Text+" yet: the upload has not ended", "meshswarm status"
+	case hasBackups:
+		p.Text += ": include images"
+	default:
+		p.Text, p.Command = p.Text+": back up the whole swarm", "meshswarm backup --outside FILE"
 	}
 	return p
 }

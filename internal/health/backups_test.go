@@ -15,7 +15,7 @@ func TestGapProblems(t *testing.T) {
 	for cause, want := range map[state.GapCause]string{
 		state.GapNoStack:  "warning meshswarm service update --label-add meshswarm.volumes.backup=true app",
 		state.GapPerNode:  "warning meshswarm volume inspect x",
-		state.GapImage:    "info meshswarm image save --output image.tar x",
+		state.GapImage:    "info meshswarm backup --images",
 		state.GapOptedOut: "",
 	} {
 		stats := ownapi.Stats{
@@ -91,6 +91,22 @@ func TestReadOnlyBindGaps(t *testing.T) {
 		services[0].Spec.Labels[state.LabelVolumeBackup] = "false"
 		if found := BackupGaps(services, stats); len(found) > 0 {
 			t.Errorf("%s with x-backup: false: %+v", source, found)
+		}
+	}
+}
+
+func TestImageGaps(t *testing.T) {
+	for want, gap := range map[string]state.BackupGap{
+		"info: include images":                 {},
+		"info: the upload has not ended":       {Pending: true},
+		"warning: the upload fails: 403 Quota": {Pending: true, Err: "403 Quota"},
+	} {
+		severity, end, _ := strings.Cut(want, ": ")
+		for _, gap.Cause = range []state.GapCause{state.GapImage, state.GapFiles} {
+			p := gapProblem(gap, true)
+			if p.Severity != severity || !strings.HasSuffix(p.Text, end) {
+				t.Errorf("want %s: %+v", want, p)
+			}
 		}
 	}
 }

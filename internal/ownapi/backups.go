@@ -17,13 +17,16 @@ type BackupSetting struct {
 	// Volumes says whether the backups include volumes. If it is nil, a new setup includes them, and an existing one
 	// stays as it is. If it is set, Store and Key may be absent.
 	Volumes *bool `json:"Volumes,omitempty"`
+	// Images is the same for the images that no registry has. By default, a new setup has them if it has volumes.
+	Images *bool `json:"Images,omitempty"`
 }
 
 // BackupOutcome is the response of POST /meshswarm/backups.
 type BackupOutcome struct {
 	state.BackupStatus
-	// Volumes is set if the backups include volumes.
+	// Volumes and Images say what the backups include.
 	Volumes bool `json:"Volumes,omitempty"`
+	Images  bool `json:"Images,omitempty"`
 	// ReadOnly is set if the swarm was restored, and writes no backups yet.
 	ReadOnly bool `json:"ReadOnly,omitempty"`
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // LabelVolumeBackup is true or false: whether the swarm's backup includes a service's volumes. Without the label, it
@@ -89,6 +90,11 @@ type BackupGap struct {
 	// Name is the name of a volume or an image, and Service names a service that uses it.
 	Name    string `json:"Name"`
 	Service string `json:"Service,omitempty"`
+	// Pending is set for an image or files that the backups include, but do not have yet. Err is why the upload fails,
+	// and Reasons has its private parts.
+	Pending bool         `json:"Pending,omitempty"`
+	Err     string       `json:"Err,omitempty"`
+	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 
 // GapCause says why a backup lacks something.

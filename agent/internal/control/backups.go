@@ -35,23 +35,26 @@ func (r request) keepBackups() (any, error) {
 	if s.Volumes != nil && *s.Volumes && !feature.VolumeBackups.At(r.view.Level()) {
 		return nil, feature.VolumeBackups.Refusal()
 	}
+	if s.Images != nil && *s.Images && !feature.ImageBackups.At(r.view.Level()) {
+		return nil, feature.ImageBackups.Refusal()
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), firstBackupTime)
 	defer cancel()
-	onlyVolumes := s.Store == "" && s.Volumes != nil
-	if !onlyVolumes {
+	keepsStore := s.Store == "" && (s.Volumes != nil || s.Images != nil)
+	if !keepsStore {
 		if err := r.checkBackupStore(ctx, s); err != nil {
 			return nil, err
 		}
 	}
 	var outcome ownapi.BackupOutcome
 	err := r.changeBackups(func(c *state.Cluster) error {
-		if c.Backups == nil && onlyVolumes {
+		if c.Backups == nil && keepsStore {
 			return apierr.Conflict("the swarm has no off-site backups: set them up with `meshswarm backup " +
 				"--outside FILE`")
 		}
 		c.Backups = withSetting(c, s)
 		_, outcome.ReadOnly = c.Restored()
-		outcome.Volumes = c.Backups.Volumes
+		outcome.Volumes, outcome.Images = c.Backups.Volumes, c.Backups.Images
 		return nil
 	})
 	if err != nil || outcome.ReadOnly {
@@ -75,16 +78,30 @@ func (r request) checkBackupStore(ctx context.Context, s ownapi.BackupSetting) e
 	return nil
 }
 
-// withSetting returns the swarm's backup configuration with s applied. Only a first setup includes volumes by default.
+// withSetting returns the swarm's backup configuration with s applied. Only a first setup includes volumes by default,
+// and images unless it is without volumes.
 func withSetting(c *state.Cluster, s ownapi.BackupSetting) *state.Backups {
 	b := state.Backups{Volumes: feature.VolumeBackups.At(c.Level)}
+	b.Images = feature.ImageBackups.At(c.Level) && (s.Volumes == nil || *s.Volumes)
 	if c.Backups != nil {
 		b = *c.Backups
 	}
 	if s.Store != "" {
 		b.Store = []byte(s.Store)
 		b.Key = s.Key
-		b.BackupStatus = state.BackupStatus{}
+	}
+	if s.Images != nil {
+		b.Images = *s.Images
+	}
+	if s.Store != "" || s.Images != nil { // the leader makes a backup now, and looks for each image in the store
+		named := b.NamedImages
+		b.BackupStatus, b.NamedImages = state.BackupStatus{}, nil
+		if b.Images {
+			b.NamedImages = map[string]state.BackupImage{}
+			for name, image := range named {
+				b.NamedImages[name] = state.BackupImage{ID: image.ID}
+			}
+		}
 	}
 	if s.Volumes != nil {
 		b.Volumes = *s.Volumes

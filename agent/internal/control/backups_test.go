@@ -3,6 +3,7 @@ package control
 import (
 	"testing"
 
+	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -28,6 +29,32 @@ func TestBackupSetting(t *testing.T) {
 		got := withSetting(&state.Cluster{Level: c.level, Backups: c.before}, c.request)
 		if string(got.Store) != c.store || got.Volumes != c.volumes {
 			t.Errorf("%s: store %s, volumes %t", name, got.Store, got.Volumes)
+		}
+	}
+}
+
+func TestBackupSettingOfImages(t *testing.T) {
+	type setting = ownapi.BackupSetting
+	level, older := feature.ImageBackups.Level(), &state.Backups{Store: []byte("old"), Volumes: true}
+	whole := &state.Backups{Images: true, NamedImages: map[string]state.BackupImage{"a": {ID: "1", Stored: true}}}
+	for name, c := range map[string]struct {
+		level          int
+		before         *state.Backups
+		request        setting
+		images, stored bool
+	}{
+		"a new setup":               {level, nil, setting{Store: "new"}, true, false},
+		"a new setup beside 0.5":    {level - 1, nil, setting{Store: "new"}, false, false},
+		"a setup for the state":     {level, nil, setting{Store: "new", Volumes: new(false)}, false, false},
+		"new credentials for 0.5's": {level, older, setting{Store: "new"}, false, false},
+		"images are added":          {level, older, setting{Images: new(true)}, true, false},
+		"another bucket":            {level, whole, setting{Store: "new"}, true, false},
+		"volumes are left out":      {level, whole, setting{Volumes: new(false)}, true, true},
+		"images are left out":       {level, whole, setting{Images: new(false)}, false, false},
+	} {
+		got := withSetting(&state.Cluster{Level: c.level, Backups: c.before}, c.request)
+		if got.Images != c.images || got.NamedImages["a"].Stored != c.stored {
+			t.Errorf("%s: %+v", name, got)
 		}
 	}
 }

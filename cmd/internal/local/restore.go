@@ -3,11 +3,14 @@ package local
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -104,7 +107,23 @@ func openBackup(
 	if err != nil {
 		return nil, "", nil, err
 	}
+	warnOfImages(c.Context, p, store, all[i])
 	return io.NopCloser(bytes.NewReader(data)), "backup " + all[i].ID, storeFile, nil
+}
+
+// warnOfImages names the images that a backup needs and lacks. The state is worth restoring without them.
+func warnOfImages(ctx context.Context, p *command.Program, store *snapshot.OffSite, b snapshot.Backup) {
+	images, err := store.Images(ctx, b)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // a backup without images has no list
+		fmt.Fprintf(p.Err, "warning: backup %s may lack images: %v\n", b.ID, err)
+	}
+	for _, image := range images {
+		if image.Root == "" {
+			fmt.Fprintf(p.Err, "warning: backup %s lacks the image %s, whose upload had not ended: after the "+
+				"recovery, deploy its stack again, or run `meshswarm stack rollback`\n", b.ID,
+				strings.Join(image.Names, ", "))
+		}
+	}
 }
 
 func printRestored(p *command.Program, about agent.Backup, dataDir string) {

@@ -28,13 +28,13 @@ const PassphraseUsage = "File with the passphrase or key, - for standard input (
 // BackupCommand is `backup`.
 func BackupCommand(p *command.Program) *cli.Command {
 	var from, offSite string
-	var stop, volumes bool
+	var stop, volumes, images bool
 	return &cli.Command{
 		Name: "backup", Usage: "Back up the swarm and its volumes off-site, or write its state to an encrypted file",
 		ArgsUsage: "FILE",
 		Description: "With --outside instead of FILE, the swarm keeps backups in a bucket or directory: of its state " +
-			"after each change, and\nof the volumes of all stacks every hour. Run it again to change the " +
-			"credentials. Images are not backed up.\n" +
+			"after each change, and\nof the volumes of all stacks every hour. They include the images that no " +
+			"registry has, and large project paths.\nRun it again to change the credentials.\n" +
 			"FILE gets a consistent snapshot of the services, networks, secrets, configs, nodes, join tokens and " +
 			"the certificate\nauthority, but no volumes. Any manager can write it, even one that has lost the " +
 			"others.\n`meshswarm restore` restores the swarm from either.",
@@ -44,18 +44,27 @@ func BackupCommand(p *command.Program) *cli.Command {
 			flags.Bool(&stop, "stop", "Stop making off-site backups"),
 			flags.Bool(&volumes, "volumes", "Include the volumes of stacks in off-site backups, as new setups do; "+
 				"=false leaves them out"),
+			flags.Bool(&images, "images", "Include built and loaded images and large project paths in off-site "+
+				"backups, as new setups do; =false leaves them out"),
 		},
 		Action: func(c *cli.Context) error {
 			files := 1
-			var withVolumes *bool
+			var include ownapi.BackupSetting
 			if c.IsSet("volumes") {
-				withVolumes = &volumes
+				include.Volumes = &volumes
 			}
-			if withVolumes != nil && c.NArg() > 0 {
+			if c.IsSet("images") {
+				include.Images = &images
+			}
+			if include.Images != nil && c.NArg() > 0 {
+				return errors.New("--images takes no argument, and a backup in a file has no images: use " +
+					"--outside, or `meshswarm image save`")
+			}
+			if include.Volumes != nil && c.NArg() > 0 {
 				return errors.New("--volumes takes no argument, and a backup in a file has no volumes: use " +
 					"--outside, or `meshswarm volume export`")
 			}
-			if stop || c.IsSet("outside") || withVolumes != nil {
+			if stop || c.IsSet("outside") || include.Volumes != nil || include.Images != nil {
 				files = 0
 			}
 			if err := command.ExactArgs(c, files); err != nil {
@@ -74,31 +83,35 @@ func BackupCommand(p *command.Program) *cli.Command {
 				}
 				return err
 			case c.IsSet("outside"):
-				return keepBackups(c.Context, p, node, offSite, from, withVolumes)
+				return keepBackups(c.Context, p, node, offSite, from, include)
 			case files == 0:
-				return switchVolumes(c.Context, p, node, withVolumes)
+				return switchCoverage(c.Context, p, node, include)
 			}
-			path := c.Args().First()
-			if err := checkReplaceable(path); err != nil {
-				return err
-			}
-			if err := checkNotStack(c.Context, p, node, path); err != nil {
-				return err
-			}
-			key, err := newKey(c.Context, p, node, from, nil)
-			if err != nil {
-				return err
-			}
-			about, err := fetchBackup(c.Context, node, key, path)
-			if err != nil {
-				return err
-			}
-			fmt.Fprintf(p.Out, "The backup of swarm %s at index %d is in %s.\nIt can only be opened with the "+
-				"passphrase or key: keep both, in different places.\n", about.SwarmID, about.Index, path)
-			fmt.Fprintln(p.Out, "It has no volumes or images: `meshswarm backup --outside` also backs up volumes.")
-			return nil
+			return backUpToFile(c.Context, p, node, c.Args().First(), from)
 		},
 	}
+}
+
+// backUpToFile writes the swarm's state to path. from is the file with the passphrase.
+func backUpToFile(ctx context.Context, p *command.Program, node *client.Client, path, from string) error {
+	if err := checkReplaceable(path); err != nil {
+		return err
+	}
+	if err := checkNotStack(ctx, p, node, path); err != nil {
+		return err
+	}
+	key, err := newKey(ctx, p, node, from, nil)
+	if err != nil {
+		return err
+	}
+	about, err := fetchBackup(ctx, node, key, path)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(p.Out, "The backup of swarm %s at index %d is in %s.\nIt can only be opened with the "+
+		"passphrase or key: keep both, in different places.\n", about.SwarmID, about.Index, path)
+	fmt.Fprintln(p.Out, "It has no volumes or images: `meshswarm backup --outside` also backs up those.")
+	return nil
 }
 
 // newKey asks for the passphrase, once the node has answered, and derives the backup's key. store is the content of an

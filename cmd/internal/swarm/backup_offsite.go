@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 
@@ -25,8 +26,10 @@ const planTime = 3 * time.Second
 const deletionWarning = "A node that uploads a volume gets the store's credentials, so it can delete all backups: " +
 	"turn on versioning for the\nbucket, or take snapshots of the directory.\n"
 
-// keepBackups sets up off-site backups. volumes is nil if the user has not chosen.
-func keepBackups(ctx context.Context, p *command.Program, node *client.Client, path, from string, volumes *bool) error {
+// keepBackups sets up off-site backups. s has what the user has chosen to include.
+func keepBackups(
+	ctx context.Context, p *command.Program, node *client.Client, path, from string, s ownapi.BackupSetting,
+) error {
 	store, file, err := snapshot.ReadOffSite(path)
 	if errors.Is(err, snapshot.ErrKey) {
 		return fmt.Errorf("%w\nOnly for a store without backups, make a key with `openssl rand -base64 32`", err)
@@ -41,7 +44,8 @@ func keepBackups(ctx context.Context, p *command.Program, node *client.Client, p
 	if err != nil {
 		return err
 	}
-	outcome, err := setBackups(ctx, node, ownapi.BackupSetting{Store: string(file), Key: how, Volumes: volumes})
+	s.Store, s.Key = string(file), how
+	outcome, err := setBackups(ctx, node, s)
 	switch {
 	case err != nil:
 		return err
@@ -54,17 +58,17 @@ func keepBackups(ctx context.Context, p *command.Program, node *client.Client, p
 	}
 	fmt.Fprintf(p.Out, "The first backup of the swarm's state is in %s, and the leader adds one after each change.\n",
 		store)
-	printCoverage(ctx, p, node, outcome.Volumes)
+	printCoverage(ctx, p, node, outcome)
 	fmt.Fprintf(p.Out, "A recovery needs %s and the passphrase or key: keep both, but not on the swarm's machines.\n",
 		path)
 	return nil
 }
 
-// switchVolumes includes volumes in the backups that are set up, or leaves them out.
-func switchVolumes(ctx context.Context, p *command.Program, node *client.Client, include *bool) error {
-	outcome, err := setBackups(ctx, node, ownapi.BackupSetting{Volumes: include})
+// switchCoverage includes volumes or images in the backups that are set up, or leaves them out.
+func switchCoverage(ctx context.Context, p *command.Program, node *client.Client, s ownapi.BackupSetting) error {
+	outcome, err := setBackups(ctx, node, s)
 	if err == nil {
-		printCoverage(ctx, p, node, outcome.Volumes)
+		printCoverage(ctx, p, node, outcome)
 	}
 	return err
 }
@@ -76,11 +80,19 @@ func setBackups(ctx context.Context, node *client.Client, s ownapi.BackupSetting
 		err = errors.New("the leader runs an older meshswarm, and backs up only the swarm's state: upgrade all " +
 			"nodes, and run `meshswarm backup --volumes`")
 	}
+	// An older leader ignores Images. If that is all that the request has, it misses the store.
+	isOnlyImages := s.Store == "" && s.Volumes == nil
+	ignoresImages := (err == nil && s.Images != nil && *s.Images && !outcome.Images) ||
+		(isOnlyImages && errdefs.IsInvalidArgument(err))
+	if ignoresImages {
+		err = errors.New("the leader runs an older meshswarm, and backs up no images: upgrade all nodes, and run " +
+			"`meshswarm backup --images`")
+	}
 	return outcome, err
 }
 
-// printCoverage says which volumes are backed up, and what a recovery would lack.
-func printCoverage(ctx context.Context, p *command.Program, node *client.Client, includesVolumes bool) {
+// printCoverage says what is backed up, and what a recovery would lack.
+func printCoverage(ctx context.Context, p *command.Program, node *client.Client, included ownapi.BackupOutcome) {
 	stats, err := settledStats(ctx, node)
 	var uploaded []string
 	for _, s := range stats.VolumeSets {
@@ -88,12 +100,16 @@ func printCoverage(ctx context.Context, p *command.Program, node *client.Client,
 			uploaded = append(uploaded, s.Volumes...)
 		}
 	}
-	if includesVolumes {
+	if included.Volumes {
 		fmt.Fprintln(p.Out, "The volumes of all present and future stacks are backed up, by default every hour. Their "+
 			"nodes also keep the\nsnapshots, which takes disk space. `x-backup: false` leaves a service out.")
 	} else {
 		fmt.Fprintln(p.Out, "Volumes are backed up only if their service has x-copies.outside. `meshswarm backup "+
 			"--volumes` includes all stacks.")
+	}
+	if included.Images {
+		fmt.Fprintln(p.Out, "Built and loaded images and large project paths are uploaded after each deploy, each "+
+			"layer once.")
 	}
 	if len(uploaded) > 0 {
 		fmt.Fprintf(p.Out, "Volumes with off-site backups (`meshswarm volume ls` shows their ages): %s\n",
@@ -110,18 +126,19 @@ func printCoverage(ctx context.Context, p *command.Program, node *client.Client,
 	for _, g := range gaps {
 		fmt.Fprintf(p.Out, "  %s\n      %s\n", health.OneLine(g.Kind+" "+g.Name+" "+g.Text), health.OneLine(g.Command))
 	}
-	if includesVolumes || len(uploaded) > 0 {
+	if included.Volumes || len(uploaded) > 0 {
 		fmt.Fprint(p.Out, deletionWarning)
 	}
 }
 
-// settledStats returns the statistics once the volume sets follow the new setting, or after planTime.
+// settledStats returns the statistics once volume sets and images follow the new setting, or after planTime.
 func settledStats(ctx context.Context, node *client.Client) (ownapi.Stats, error) {
 	for began := time.Now(); ; {
 		stats, err := ownapi.New(node).Stats(ctx)
 		settled := err == nil
 		for _, g := range stats.BackupGaps {
-			settled = settled && g.Cause != state.GapNotYet
+			isUploading := g.Pending && g.Err == ""
+			settled = settled && g.Cause != state.GapNotYet && !isUploading
 		}
 		if settled || time.Since(began) > planTime || ctxtime.Sleep(ctx, planTime/20) != nil {
 			return stats, err

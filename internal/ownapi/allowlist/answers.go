@@ -136,7 +136,8 @@ const (
 		Pace{Starved RaftWrite Elections}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
-		Backups{Last Err:t =Reasons} BackupGaps{Cause Name Service} Rollbacks{*:t} =Reasons LeftBehind{*} StopFirst
+		Backups{Last Err:t =Reasons} BackupGaps{Cause Name Service Pending Err:t =Reasons}
+		Rollbacks{*:t} =Reasons LeftBehind{*} StopFirst
 		FailedDeploys{Stack Number Service Undone Stayed CanRollBack} OlderDefaults{*}
 		Webhooks{` + webhookFields + `} FailingDisks{*:t} MetricsError:t
 		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient NeedsTask

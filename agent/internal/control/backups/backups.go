@@ -1,6 +1,6 @@
 // Package backups keeps backups of the swarm in an off-site store, while state.Cluster.Backups asks for that. The
 // leader makes one after each change that a recovery would miss, and otherwise once a day. Tasks, job runs and the ages
-// of copies are not such changes.
+// of copies are not such changes. A second goroutine uploads and prunes the images that the backups name.
 package backups
 
 import (
@@ -10,6 +10,9 @@ import (
 	"encoding/json"
 	"io"
 	"log/slog"
+	"maps"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
@@ -37,7 +40,12 @@ type Keeper struct {
 	Cluster Cluster
 	// Write writes a backup of a view, with the key in state.Backups.
 	Write  func(v state.View, key []byte, w io.Writer) error
+	Images Images
 	Logger *slog.Logger
+
+	// roundDue tells the uploader of a new backup, and backupDue the other way that the newest lacks its list.
+	roundDue, backupDue atomic.Bool
+	changing            sync.Mutex // held by change
 
 	next     time.Time // when to check for changes again
 	restored bool      // whether the swarm was marked as restored at the last check
@@ -46,6 +54,9 @@ type Keeper struct {
 
 // Run returns when ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
+	var uploading sync.WaitGroup
+	defer uploading.Wait()
+	uploading.Go(func() { (&uploader{Keeper: k}).run(ctx) })
 	for ctxtime.Sleep(ctx, tick) == nil {
 		k.step(ctx, time.Now())
 	}
@@ -54,7 +65,7 @@ func (k *Keeper) Run(ctx context.Context) {
 // step makes a backup if one is due, and records the outcome in the store.
 func (k *Keeper) step(ctx context.Context, now time.Time) {
 	v := k.Cluster.Store().View()
-	if v.Cluster() == nil || v.Cluster().Backups == nil || !k.Cluster.IsLeader() {
+	if !k.leads(v) {
 		return
 	}
 	b := v.Cluster().Backups
@@ -63,8 +74,16 @@ func (k *Keeper) step(ctx context.Context, now time.Time) {
 		return
 	}
 	k.next, k.restored = now.Add(lookEvery), restored
+	k.nameImages(ctx, v, now)
+	v = k.Cluster.Store().View()
+	if !k.leads(v) {
+		return
+	}
+	b = v.Cluster().Backups
 	sum := fingerprint(v)
-	if sum == k.saved && b.Err == "" && now.Sub(b.Last).Abs() < idleEvery {
+	lacksList := k.backupDue.Swap(false)
+	isCurrent := sum == k.saved && b.Err == "" && now.Sub(b.Last).Abs() < idleEvery
+	if isCurrent && !lacksList {
 		return
 	}
 	status := state.BackupStatus{Last: now.UTC().Truncate(time.Second)}
@@ -80,15 +99,39 @@ func (k *Keeper) step(ctx context.Context, now time.Time) {
 			k.Logger.Warn("write an off-site backup", "err", err)
 		}
 	}
-	c := k.Cluster.Store().View().Cluster().Clone()
-	if c.Backups == nil || !bytes.Equal(c.Backups.Key, b.Key) || c.Backups.BackupStatus == status {
-		return
-	}
-	c.Backups.BackupStatus = status
-	op := state.Op{Action: state.Update, Object: c, Expected: c.Modified}
-	if _, err := k.Cluster.Propose(ctx, state.Batch{Ops: []state.Op{op}, Time: now}); err != nil {
+	if err := k.change(ctx, b, now, func(b *state.Backups) { b.BackupStatus = status }); err != nil {
 		k.saved = [sha256.Size]byte{} // the next backup records its own outcome
 	}
+	k.roundDue.Store(true)
+}
+
+// leads reports whether the swarm has off-site backups, and this manager is the one to make them.
+func (k *Keeper) leads(v state.View) bool {
+	return v.Cluster() != nil && v.Cluster().Backups != nil && k.Cluster.IsLeader()
+}
+
+// isSameSetup reports whether what was found out about b also holds for a, which may be nil.
+func isSameSetup(a, b *state.Backups) bool {
+	return a != nil && bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Store, b.Store) && a.Images == b.Images
+}
+
+// change stores an outcome, unless a user has changed the setup since before.
+func (k *Keeper) change(ctx context.Context, before *state.Backups, now time.Time, set func(*state.Backups)) error {
+	k.changing.Lock()
+	defer k.changing.Unlock()
+	old := k.Cluster.Store().View().Cluster()
+	if !isSameSetup(old.Backups, before) {
+		return nil
+	}
+	c := old.Clone()
+	set(c.Backups)
+	is, was := c.Backups, old.Backups
+	if is.BackupStatus == was.BackupStatus && maps.Equal(is.NamedImages, was.NamedImages) {
+		return nil
+	}
+	op := state.Op{Action: state.Update, Object: c, Expected: c.Modified}
+	_, err := k.Cluster.Propose(ctx, state.Batch{Ops: []state.Op{op}, Time: now})
+	return err
 }
 
 func (k *Keeper) save(ctx context.Context, v state.View, now time.Time) error {
@@ -104,6 +147,9 @@ func (k *Keeper) save(ctx context.Context, v state.View, now time.Time) error {
 	if err := k.Write(v, c.Backups.Key, &archive); err != nil {
 		return err
 	}
+	if c.Backups.Images {
+		return store.PutBackupWithImages(ctx, c.ID, now, archive.Bytes(), imageList(c.Backups))
+	}
 	return store.PutBackup(ctx, c.ID, now, archive.Bytes())
 }
 
@@ -114,8 +160,9 @@ func fingerprint(v state.View) (sum [sha256.Size]byte) {
 	c := v.Cluster().Clone()
 	c.Header = state.Header{}
 	c.Backups.BackupStatus = state.BackupStatus{}
-	c.Records = nil
-	add(c)
+	images := imageList(c.Backups)
+	c.Records, c.Backups.NamedImages = nil, nil
+	add(c, images)
 	for _, n := range v.Nodes() {
 		add(n.ID, n.Spec, n.Role, n.Description.Hostname, n.ControlAddr, n.Volumes)
 	}
