@@ -61,6 +61,11 @@ func dropNewerFields(s *state.VolumeSet, level int) {
 		s.Status.Run = ""
 		s.Status.Served = time.Time{}
 	}
+	if !feature.RestoreGaps.At(level) {
+		for i := range s.Copies {
+			s.Copies[i].Gaps, s.Copies[i].GapFrom, s.Copies[i].GapTo = 0, time.Time{}, time.Time{}
+		}
+	}
 	if !feature.Reasons.At(level) {
 		s.Reasons = ""
 	}

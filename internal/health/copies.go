@@ -15,6 +15,9 @@ import (
 // changeNamed is for how long a failover or a failed move is reported.
 const changeNamed = 24 * time.Hour
 
+// gapNamed is for how long a time that cannot be restored is reported: as long as the WAL is kept.
+const gapNamed = 48 * time.Hour
+
 // KindVolume is for the problems of a volume set. Their Name is the set's.
 const KindVolume = "volume"
 
@@ -130,6 +133,7 @@ func (c *setCheck) holder() {
 		c.add(Warning, "snapshots", log, "has a problem with its snapshots: %s", c.Status.Err)
 	default:
 		c.copies()
+		c.gaps()
 		c.pauses(inspect)
 	}
 }
@@ -168,6 +172,27 @@ func (c *setCheck) copies() {
 			c.add(Warning, id, command, "has a copy on %s that is late: it is %s old, and a new copy is due every %s",
 				c.name(id), age, every)
 		}
+	}
+}
+
+// gaps names the last time that the nodes, or the off-site store, should be able to restore with the WAL, and cannot.
+// It is no warning, because nobody can close such a gap, and the present data is safe.
+func (c *setCheck) gaps() {
+	for _, id := range []string{c.Holder, state.Outside} {
+		x, place, flag := c.Copy(id), "the nodes", ""
+		if x.Gaps == 0 || c.age(x.GapTo) > gapNamed {
+			continue
+		}
+		if id == state.Outside {
+			place, flag = c.name(id), " --outside FILE"
+		}
+		earlier := ""
+		if x.Gaps > 1 {
+			earlier = fmt.Sprintf(", the last of %d such gaps", x.Gaps)
+		}
+		c.add(Info, "gap "+id, "meshswarm volume snapshots "+c.Volumes[0]+flag,
+			"cannot be restored from %s to a time between %s and %s UTC%s", place,
+			x.GapFrom.UTC().Format(time.DateTime), x.GapTo.UTC().Format(time.DateTime), earlier)
 	}
 }
 

@@ -83,6 +83,11 @@ func TestCopyProblems(t *testing.T) {
 		"warning: data-fork holds the data that node-b wrote": func(s *set) {
 			s.Volumes, s.Forks = nil, []state.Fork{{Node: "b", Volume: "data-fork"}}
 		},
+		"info: data cannot be restored from the nodes to a time between 2000-01-01 00:00:00 and": func(s *set) {
+			from := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+			s.Copies = append(s.Copies, state.VolumeCopy{Node: "a", Gaps: 1, GapFrom: from, GapTo: now},
+				state.VolumeCopy{Node: state.Outside, Gaps: 1, GapTo: now.Add(-gapNamed - time.Second)})
+		},
 		"→ meshswarm volume export f -o f.tar": func(s *set) { s.Forks = []state.Fork{{Node: "b", Volume: "f"}} },
 		"warning: data has a problem on node-b: damaged": func(s *set) {
 			s.Faults = []state.NodeFault{{Node: "b", Err: "damaged"}, {Node: "c", Err: "it has left the set"}}

@@ -24,6 +24,10 @@ var unreleased = map[string]string{
 	"cluster Backups.Images":      "agent/internal/control refuses it without feature.ImageBackups",
 	"cluster Backups.NamedImages": "only with cluster Backups.Images",
 
+	"volumeset Copies.Gaps":    "agent/dispatch drops it without feature.RestoreGaps",
+	"volumeset Copies.GapFrom": "as volumeset Copies.Gaps",
+	"volumeset Copies.GapTo":   "as volumeset Copies.Gaps",
+
 	"node Discards":                             "its route needs feature.StackVolumes",
 	"node Volumes.Stack":                        "agent/dispatch drops it without feature.StackVolumes",
 	"node External":                             "only with node Volumes.Stack",

@@ -270,6 +270,11 @@ type VolumeCopy struct {
 	// that last changed, because a report for each batch would be a write to the store each second.
 	Following bool      `json:"Following,omitempty"`
 	WAL       time.Time `json:"WAL,omitzero"`
+	// Gaps counts the times that should be restorable with the WAL, and are not. The last is from GapFrom until GapTo.
+	// The holder's entry stands for all nodes. They need feature.RestoreGaps.
+	Gaps    int       `json:"Gaps,omitempty"`
+	GapFrom time.Time `json:"GapFrom,omitzero"`
+	GapTo   time.Time `json:"GapTo,omitzero"`
 }
 
 // UpTo returns the instant that a restore from this copy would show. heard is when the holder was last heard from,

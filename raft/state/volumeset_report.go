@@ -169,6 +169,7 @@ func (s *VolumeSet) noteCopy(c VolumeCopy, byHolder bool, now time.Time) {
 	}
 	if byHolder {
 		next.Following, next.WAL = c.Following, c.WAL.UTC()
+		next.Gaps, next.GapFrom, next.GapTo = c.Gaps, c.GapFrom.UTC(), c.GapTo.UTC()
 		next.Err = Clip(c.Err, maxReportText)
 		if next.Err == "" {
 			next.Failing = time.Time{}

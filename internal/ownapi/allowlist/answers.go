@@ -85,7 +85,7 @@ const (
 		Status{Size Stored Pause Err:t OverBudget Fenced Final Stopping Every WAL NoWAL:t}
 		Requests{Service Since Snapshot Err:t} BackupOnly
 		Change{` + changeFields + `} Last{` + changeFields + `}
-		Copies{Node Snapshot SameAs Taken Sent Err:t Following WAL}
+		Copies{Node Snapshot SameAs Taken Sent Err:t Following WAL Gaps GapFrom GapTo}
 		Former{Node Volumes Fork Err:t} Forks{Node Volume Time} Faults{Node Err:t}
 		Contacts{Node Restart Orderly Heard} =Reasons`
 
