@@ -27,7 +27,7 @@ func (k Keep) promise() time.Duration {
 
 // Bounds reports whether a span begins or ends with the snapshot at a position of a list, which has the newest first:
 // the first snapshot of a run, or the first or last one of a stopped database. The end of a rest counts only once
-// another snapshot has followed it.
+// another snapshot has followed it, and no rest counts for a database whose WAL is not followed.
 func Bounds(headers []Header, i int) bool {
 	h, isOldest := &headers[i], i == len(headers)-1
 	if h.WAL != nil {
@@ -37,14 +37,14 @@ func Bounds(headers []Header, i int) bool {
 		return false
 	}
 	rested := !isOldest && headers[i+1].RestsUntil(h)
-	return rested != h.RestsUntil(&headers[i-1])
+	return rested != h.RestsUntil(&headers[i-1]) && hasRun(headers)
 }
 
 // forSpans returns the IDs of the snapshots that the promised spans need. With the zero walMap it knows of no holes in
 // the WAL, and of no sizes.
 func (r Retention) forSpans(headers []Header, m walMap) map[string]bool {
 	ids := map[string]bool{}
-	if r.Keep.promise() == 0 {
+	if r.Keep.promise() == 0 || !hasRun(headers) {
 		return ids
 	}
 	since := r.Now.Add(-r.Keep.promise())

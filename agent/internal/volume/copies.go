@@ -92,6 +92,7 @@ func (s *set) tellCopyError(v *state.VolumeSet, place string, err error) {
 // noteCopyLocked writes a copy into the report. If c names no snapshot, it only updates the place's error.
 func (s *set) noteCopyLocked(r *state.VolumeSetReport, c state.VolumeCopy) {
 	c.Following, c.WAL = s.walCopies[c.Node].following, s.walCopies[c.Node].upTo
+	noteGaps(&c, s.gaps[c.Node])
 	switch i := slices.IndexFunc(r.Copies, func(o state.VolumeCopy) bool { return o.Node == c.Node }); {
 	case i < 0:
 		r.Copies = append(r.Copies, c)

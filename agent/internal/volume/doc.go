@@ -15,10 +15,10 @@
 //	                off-site (send.go). This needs no leader. When the writers have ended, it takes a final snapshot
 //	                (final.go). Without a lease it pauses the tasks instead (holder.go). It also restores in place
 //	                (restore.go). The interval follows the length of the pauses (pace.go). Between snapshots, it reads
-//	                and sends PostgreSQL's WAL (wal.go).
+//	                and sends PostgreSQL's WAL (wal.go), and reports the times that cannot be restored (spans.go).
 //	keeper          stores what the holder sends, applies the retention (copies.go), and grants promises
 //	                (server.go). It records when it has last heard from the holder (contacts.go).
-//	holder, keeper  fetch the older snapshots that they lack from the set's other nodes (history.go).
+//	holder, keeper  fetch the older snapshots and WAL that they lack from the set's other nodes (history.go).
 //	retired node    deletes its snapshots when the others have fetched them (history.go).
 //	source, target  send and receive the volumes of a move (change.go). The target of a failover restores the newest
 //	                snapshot from any node, and waits until the old holder is fenced (failover.go). New volumes stay

@@ -38,6 +38,7 @@ func (s *set) retention() (snapshot.Retention, error) {
 	if !v.Policy.Active() {
 		keep.Keep.Last = math.MaxInt
 	}
+	keep.Unsent = s.wal.unsent()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	keep.Dropped = slices.Concat(keep.Dropped, s.givenUp)
@@ -50,6 +51,7 @@ func (s *set) prune(ctx context.Context) {
 	if err == nil {
 		err = s.repository().Prune(ctx, keep)
 	}
+	err = cmp.Or(err, s.tellOwnGaps(ctx))
 	if ctx.Err() != nil {
 		return
 	}
@@ -128,8 +130,8 @@ func (s *set) fetchHistory(ctx context.Context, peer string) {
 	}
 }
 
-// fetchOlder copies the older snapshots that this node lacks and would retain from a peer. It does nothing while this
-// node is behind or short of space, because the newest snapshot needs the network and the disk first.
+// fetchOlder copies the older snapshots that this node lacks and would retain from a peer, and their WAL. It does
+// nothing while this node is behind or short of space, because the newest snapshot needs network and disk first.
 func (s *set) fetchOlder(ctx context.Context, peer string) error {
 	src, offered, err := s.n.list(ctx, peer, s.id)
 	own, unread := s.repository().Snapshots(ctx)
@@ -149,7 +151,10 @@ func (s *set) fetchOlder(ctx context.Context, peer string) error {
 			return err
 		}
 	}
-	return failed
+	if len(own) == 0 {
+		return failed
+	}
+	return cmp.Or(failed, s.fetchWAL(ctx, src, own[0]))
 }
 
 // retire deletes the node's snapshots of the set, once the other nodes have fetched them or the set is dissolved.

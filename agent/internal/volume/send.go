@@ -1,7 +1,6 @@
 package volume
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -25,6 +24,8 @@ type sender struct {
 	// last is the newest snapshot that this sender has sent, at the time at.
 	last snapshot.Header
 	at   time.Time
+	// asked is when it last asked for a review of the place's WAL.
+	asked time.Time
 }
 
 // copyTo sends each newest snapshot of the holder to a keeper, or off-site. A slow place skips some.
@@ -33,6 +34,7 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 	defer s.tell(v, func(r *state.VolumeSetReport) {
 		r.Copies = slices.DeleteFunc(r.Copies, func(c state.VolumeCopy) bool { return c.Node == place })
 		delete(s.sent, place)
+		delete(s.gaps, place)
 	})
 	defer s.wal.noteSnapshot(place, snapshot.Header{})
 	to := &sender{set: s, v: v, place: place}
@@ -72,6 +74,7 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 		case <-ctx.Done():
 		case <-next:
 		case <-again:
+		case <-s.wal.place(place).stalls:
 		}
 	}
 }
@@ -83,7 +86,8 @@ func (to *sender) deliver(ctx context.Context, h snapshot.Header) (wait time.Dur
 	unchanged := to.store != nil && h.SameFiles(&to.last)
 	list, err := to.marked(ctx, h)
 	final, _ := to.final(to.v)
-	if err == nil && len(list) == 0 && to.store != nil {
+	stalled := to.wal.place(to.place).stalled
+	if err == nil && len(list) == 0 && to.store != nil && !stalled {
 		if unchanged && time.Since(to.at) < idleEvery {
 			report.Snapshot, report.SameAs = to.last.ID, h.ID
 			to.settled(report, h.ID, nil)
@@ -113,9 +117,14 @@ func (to *sender) deliver(ctx context.Context, h snapshot.Header) (wait time.Dur
 	}
 	to.settled(report, h.ID, err)
 	if err == nil {
+		mayHaveMissed := len(list) > 0 || stalled || h.Run() != to.last.Run() || time.Since(to.asked) >= reviewEvery
 		to.last, to.at = h, began
 		to.wal.noteSnapshot(to.place, h)
 		to.pruneStore(ctx, unchanged)
+		if to.store != nil && h.Postgres != nil && mayHaveMissed {
+			to.asked = time.Now()
+			to.wal.askReview(to.place)
+		}
 	}
 	return 0, err
 }
@@ -130,17 +139,18 @@ func (to *sender) settled(report state.VolumeCopy, id string, err error) {
 	to.sent[to.place] = outcome{id, err}
 }
 
-// marked returns the unscheduled snapshots (those with a Reason) that are newer than the place's newest, up to h, the
-// oldest first. A slow place never skips these. Keepers are sent only this epoch's, and fetch the others themselves.
-func (to *sender) marked(ctx context.Context, h snapshot.Header) ([]snapshot.Header, error) {
+// marked returns the snapshots that a slow place never skips: those with a Reason, and those that begin or end a span.
+// They are newer than the place's newest, up to h, the oldest first. Keepers are sent only this epoch's, and fetch the
+// others themselves.
+func (to *sender) marked(ctx context.Context, h snapshot.Header) (marked []snapshot.Header, _ error) {
 	list, err := to.repository().Snapshots(ctx)
 	list = slices.DeleteFunc(list, func(m snapshot.Header) bool {
-		isMarked := m.Reason != "" && !slices.Contains(to.v.Dropped, m.ID)
 		isNewer := snapshot.NewestFirst(m, h) < 0
 		keeperFetches := to.place != state.Outside && m.Epoch != h.Epoch
-		return !isMarked || isNewer || keeperFetches
+		return slices.Contains(to.v.Dropped, m.ID) || isNewer || keeperFetches
 	})
-	if err != nil || len(list) == 0 {
+	mayBeMarked := func(m snapshot.Header) bool { return m.Reason != "" || m.WAL != nil }
+	if err != nil || (!slices.ContainsFunc(list, mayBeMarked) && to.last.WAL == nil) {
 		return nil, err
 	}
 	has := []snapshot.Header{to.last}
@@ -149,13 +159,19 @@ func (to *sender) marked(ctx context.Context, h snapshot.Header) ([]snapshot.Hea
 			return nil, err
 		}
 	}
-	slices.Reverse(list)
-	return slices.DeleteFunc(list, func(m snapshot.Header) bool {
+	list = slices.DeleteFunc(list, func(m snapshot.Header) bool {
 		if len(has) == 0 {
 			return m.Epoch != h.Epoch
 		}
 		return snapshot.NewestFirst(m, has[0]) >= 0
-	}), nil
+	})
+	withLast := slices.Concat(list, has[:min(1, len(has))])
+	for i, m := range slices.Backward(list) {
+		if m.Reason != "" || snapshot.Bounds(withLast, i) {
+			marked = append(marked, m)
+		}
+	}
+	return marked, nil
 }
 
 // open opens the off-site store. For a read-only store it returns snapshot.ErrReadOnly, and the next call tries again.
@@ -202,7 +218,7 @@ func (to *sender) pruneStore(ctx context.Context, idle bool) {
 	if to.store == nil || !v.Policy.Active() {
 		return
 	}
-	keep, err := retention(v, cmp.Or(v.Policy.OutsideKeep, v.Policy.Keep))
+	keep, err := offSiteRetention(v)
 	keep.Idle = idle
 	if err == nil {
 		err = to.store.Prune(ctx, keep)

@@ -55,6 +55,8 @@ type set struct {
 	sent   map[string]outcome // by place
 	// walCopies holds what was last reported about each place's WAL.
 	walCopies map[string]walCopy
+	// gaps holds the times that a place was last reported not to restore.
+	gaps map[string][]snapshot.Span
 	// givenUp has the snapshots that this node has shed to free space.
 	givenUp []string
 	// unreported is set from a change of the report until the leader has it.
@@ -75,6 +77,7 @@ func newSet(n *Node, id string) *set {
 
 		wal:       newWALState(),
 		walCopies: map[string]walCopy{},
+		gaps:      map[string][]snapshot.Span{},
 	}
 }
 

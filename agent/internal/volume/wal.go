@@ -64,15 +64,14 @@ type walState struct {
 	attempted time.Time
 	// rested is when the rest that the writers are owed for all their pauses ends.
 	rested time.Time
-	// starts has, by place, where the WAL begins for the last snapshot that the place has got.
-	starts map[string]*snapshot.WALStart
+	places map[string]walPlace
 	// refusing has the places that are up, but do not take the WAL.
 	refusing map[string]bool
 }
 
 func newWALState() *walState {
 	return &walState{
-		asks: make(chan chan struct{}), changed: make(chan struct{}), starts: map[string]*snapshot.WALStart{},
+		asks: make(chan chan struct{}), changed: make(chan struct{}), places: map[string]walPlace{},
 		refusing: map[string]bool{},
 	}
 }

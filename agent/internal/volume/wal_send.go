@@ -1,12 +1,14 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -38,16 +40,34 @@ type walSender struct {
 	// run is being sent, and next is the index of the chunk that the place lacks. The last one was read at upTo.
 	run  string
 	next int64
-	upTo time.Time
+	// joined is the index at which this sender has begun with the run.
+	joined int64
+	upTo   time.Time
 	// caughtUp is when the place last had everything, and sent when it last got something.
 	caughtUp, sent time.Time
+	// behind is since when the place has lacked more than the latest WAL, or zero. warned is set while it has a fault.
+	behind time.Time
+	warned bool
+	// reviewed is the value of walPlace.reviews at the last complete review.
+	reviewed int
+}
+
+var (
+	errStalled = reason.Errorf("it waits for a newer snapshot, because it cannot continue the WAL that it has")
+	errUnbegun = reason.Errorf("it waits for the first snapshot since the database has started")
+	errBehind  = reason.Errorf("it has fallen behind, and is catching up")
+)
+
+func (s *set) newWALSender(v *state.VolumeSet, place string) *walSender {
+	return &walSender{sender: sender{set: s, v: v, place: place}, name: s.n.name(place)}
 }
 
 // sendWAL sends the chunks of each run to a place, once that has a snapshot of the run.
 func (s *set) sendWAL(ctx context.Context, v *state.VolumeSet, place string) {
-	to := &walSender{sender: sender{set: s, v: v, place: place}, name: s.n.name(place)}
+	to := s.newWALSender(v, place)
 	to.upTo = s.earlierWAL(ctx, v.Copy(place))
-	defer to.noteError(nil)
+	defer to.setFault(nil, nil)
+	defer s.wal.changePlace(place, func(p *walPlace) { p.unsent, p.stalled = snapshot.WALStart{}, false })
 	defer func() { s.tellWAL(v, place, walCopy{upTo: to.upTo}) }()
 	for failures := 0; ctx.Err() == nil; {
 		changed := s.wal.changes()
@@ -57,7 +77,7 @@ func (s *set) sendWAL(ctx context.Context, v *state.VolumeSet, place string) {
 		}
 		s.tellWAL(v, place, walCopy{to.follows(), to.upTo})
 		to.noteError(err)
-		if err != nil {
+		if err != nil && !errors.Is(err, errStalled) { // the end of a stall is a change
 			_ = ctxtime.Sleep(ctx, max(walRetry.Pause(failures), to.interval()))
 			failures++
 			continue
@@ -72,17 +92,44 @@ func (s *set) sendWAL(ctx context.Context, v *state.VolumeSet, place string) {
 	}
 }
 
-// noteError turns a step's error into a fault, or clears the fault. It ignores errors until the place has lagged for
-// walLate, and those of a keeper that is down, which copyTo reports.
+// noteError turns a step's error into a fault, which stays until the place has caught up. A place that lags without an
+// error gets one, too. noteError allows each walLate, and ignores a keeper that is down, which copyTo reports.
 func (to *walSender) noteError(err error) {
-	if to.n.isKeeperDown(to.place) || time.Since(to.caughtUp) < walLate {
-		err = nil
+	run, p := to.wal.current(), to.wal.place(to.place)
+	v, _ := to.view()
+	copied := v.Copy(to.place)
+	isLate := time.Since(to.caughtUp) >= to.interval()+walLate
+	missesRun := run.live() && run.Run != to.run && copied.Snapshot != "" // a first copy may take hours
+	if !isLate && !missesRun && p.reviews == to.reviewed {
+		to.behind, to.warned = time.Time{}, false
+	} else if to.behind.IsZero() {
+		to.behind = time.Now()
 	}
-	to.fault("send the WAL to "+to.name, err)
+	var refusal, lag error
+	if time.Since(to.caughtUp) >= walLate {
+		refusal = err
+	}
+	if !to.behind.IsZero() && (to.warned || isLate || time.Since(to.behind) >= to.interval()+walLate) {
+		lag, to.warned = err, true
+		if err == nil && copied.Err == "" { // else copyTo names the cause
+			lag = errBehind
+			if missesRun && !isLate {
+				lag = errUnbegun
+			}
+		}
+	}
+	if to.n.isKeeperDown(to.place) {
+		refusal, lag = nil, nil
+	}
+	to.setFault(refusal, lag)
+}
+
+func (to *walSender) setFault(refusal, lag error) {
+	to.fault("send the WAL to "+to.name, cmp.Or(refusal, lag))
 	to.wal.mu.Lock()
 	defer to.wal.mu.Unlock()
 	delete(to.wal.refusing, to.place)
-	if err != nil {
+	if refusal != nil {
 		to.wal.refusing[to.place] = true
 	}
 }
@@ -115,27 +162,28 @@ func (to *walSender) state() (run walRun, start *snapshot.WALStart) {
 			run = known
 		}
 	}
-	return run, to.wal.starts[to.place]
+	return run, to.wal.places[to.place].start
 }
 
 // step sends a batch if one is due, and reports whether another step should follow at once.
 func (to *walSender) step(ctx context.Context) (again bool, err error) {
 	run, start := to.state()
 	wanted := run.Index
-	if to.place == state.Outside { // an idle database makes no requests
+	if to.place == state.Outside && run.live() { // an idle database makes no requests
 		wanted = run.written
 	}
 	if to.next >= wanted {
 		to.caughtUp = time.Now()
 		if start == nil || start.Run == to.run {
-			return false, nil
+			return to.review(ctx)
 		}
-		to.run, to.next = start.Run, start.Index
+		to.joined = start.Index
+		to.advance(start.Run, start.Index)
 		return true, nil
 	}
 	wasComplete := !to.caughtUp.Before(to.sent)
 	if run.live() && wasComplete && time.Since(to.sent) < to.interval() {
-		return false, nil
+		return to.review(ctx)
 	}
 	b, err := to.repository().WALFrom(ctx, to.run, to.next)
 	if err == nil {
@@ -144,19 +192,28 @@ func (to *walSender) step(ctx context.Context) (again bool, err error) {
 	if errors.Is(err, snapshot.ErrNotFound) { // one side has pruned it: resume at a later snapshot
 		hasLaterSnapshot := start != nil && (start.Run != to.run || start.Index > to.next)
 		if !hasLaterSnapshot {
-			return false, nil
+			to.wal.noteStall(to.place)
+			return false, errStalled
 		}
-		to.run, to.next = start.Run, start.Index
+		to.joined = start.Index
+		to.advance(start.Run, start.Index)
 		return true, nil
 	} else if err != nil {
 		return false, err
 	}
-	to.next, to.upTo = b.End().Index, b.End().Time
+	to.advance(to.run, b.End().Index)
+	to.upTo = b.End().Time
 	to.sent = time.Now()
 	if to.next >= wanted {
 		to.caughtUp = to.sent
 	}
 	return true, nil
+}
+
+// advance records the next chunk to send, which retention then leaves.
+func (to *walSender) advance(run string, next int64) {
+	to.run, to.next = run, next
+	to.wal.changePlace(to.place, func(p *walPlace) { p.unsent = snapshot.WALStart{Run: run, Index: next} })
 }
 
 func (to *walSender) push(ctx context.Context, b snapshot.WALBatch) error {
@@ -177,11 +234,6 @@ func (to *walSender) push(ctx context.Context, b snapshot.WALBatch) error {
 func (to *walSender) follows() bool {
 	run, _ := to.state()
 	return run.live() && time.Since(to.caughtUp) < to.interval()+walLate
-}
-
-// noteSnapshot records the last snapshot that a place has got. With a zero header, it has none.
-func (w *walState) noteSnapshot(place string, h snapshot.Header) {
-	w.update(func() { w.starts[place] = h.WAL })
 }
 
 // tellWAL reports whether a place follows the WAL, and how far it has got. Small changes are held back, because each
