@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -69,8 +70,9 @@ func (s snapshotRoutes) find(
 		asking.Go(func() { lists[i] = s.ofSet(ctx, v, set, reach) })
 	}
 	asking.Wait()
-	all := ownapi.SnapshotList{Snapshots: []ownapi.Snapshot{}}
+	all := ownapi.SnapshotList{Snapshots: []ownapi.Snapshot{}, Spans: map[string][]snapshot.Span{}}
 	for _, list := range lists {
+		maps.Copy(all.Spans, list.Spans)
 		all.Warnings = append(all.Warnings, list.Warnings...)
 		all.Snapshots = append(all.Snapshots, slices.DeleteFunc(list.Snapshots,
 			func(x ownapi.Snapshot) bool { return volume != "" && !x.Has(volume) })...)
@@ -93,6 +95,7 @@ func (s snapshotRoutes) ofSet(
 	headers := make([][]snapshot.Header, len(nodes))
 	errs := make([]error, len(nodes))
 	points := make([]map[string]snapshot.WALPoint, len(nodes))
+	spans := make([][]snapshot.Span, len(nodes))
 	var asking sync.WaitGroup
 	for i, id := range nodes {
 		asking.Go(func() {
@@ -104,9 +107,15 @@ func (s snapshotRoutes) ofSet(
 			if errs[i] == nil && reach.asked {
 				points[i], errs[i] = snapshot.Reaches(ctx, src, headers[i], reach.until)
 			}
+			if errs[i] == nil && reach.asked && reach.until.IsZero() {
+				spans[i], errs[i] = snapshot.Spans(ctx, src, headers[i])
+			}
 		})
 	}
 	asking.Wait()
+	if joined := snapshot.JoinSpans(slices.Concat(spans...)); len(joined) > 0 {
+		list.Spans = map[string][]snapshot.Span{set.ID: joined}
+	}
 	positions := map[string]int{}
 	for i, id := range nodes {
 		if errs[i] != nil {

@@ -30,6 +30,8 @@ type Snapshot struct {
 type SnapshotList struct {
 	Snapshots []Snapshot `json:"Snapshots"`
 	Warnings  []string   `json:"Warnings,omitempty"`
+	// Spans has, by set, the times that its nodes can restore. Only SnapshotsWithWAL without a limit sets it.
+	Spans map[string][]snapshot.Span `json:"Spans,omitempty"`
 }
 
 // Snapshots asks the nodes for the snapshots that have a volume, or with "" for all.

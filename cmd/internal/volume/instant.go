@@ -9,13 +9,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
+	"github.com/meshswarm/meshswarm/cmd/internal/logview"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
-
-// timeTolerance is how much earlier than --time the restored state may be. The WAL is much finer than that, so a larger
-// gap means that there is no WAL for that time.
-const timeTolerance = time.Minute
 
 // idleTolerance is how much earlier the state may be without a warning. An idle database records its state every 10 s.
 const idleTolerance = 12 * time.Second
@@ -27,7 +24,7 @@ func (c *snapshotChoice) timeFlag() cli.Flag {
 
 // parseTime reads the value of --time. A time without a zone is local, like those that the commands print.
 func parseTime(text string, now time.Time) (time.Time, error) {
-	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
+	if ago, err := logview.ParseAge(text); err == nil && ago >= 0 {
 		return now.Add(-ago), nil
 	}
 	for _, layout := range []string{
@@ -40,7 +37,7 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 			zone = time.UTC
 		}
 		if at, err := time.ParseInLocation(layout, text, zone); err == nil {
-			if at.After(now.Add(timeTolerance)) {
+			if at.After(now.Add(snapshot.TimeTolerance)) {
 				return at, fmt.Errorf("--time %s is in the future: it is %s here", text, now.Format(zonedTime))
 			}
 			return at, nil
@@ -84,7 +81,7 @@ func instantOf(s ownapi.Snapshot) time.Time {
 // latest returns the snapshot that restores the latest state. list holds a volume set's snapshots, newest first. If
 // until is set, it returns the latest state up to that time, and an error if that state is much earlier.
 func latest(list []ownapi.Snapshot, until time.Time) (ownapi.Snapshot, error) {
-	oldest := list[len(list)-1]
+	all, oldest := list, list[len(list)-1]
 	if !until.IsZero() {
 		list = slices.DeleteFunc(slices.Clone(list), func(s ownapi.Snapshot) bool { return s.Time.After(until) })
 	}
@@ -98,11 +95,20 @@ func latest(list []ownapi.Snapshot, until time.Time) (ownapi.Snapshot, error) {
 			best = s
 		}
 	}
-	if at := instantOf(best); !until.IsZero() && until.Sub(at) > timeTolerance {
-		rounded := at.Add(time.Second).Truncate(time.Second)
+	if at := instantOf(best); !until.IsZero() && until.Sub(at) > snapshot.TimeTolerance && !rests(all, best) {
 		return best, fmt.Errorf("there is no WAL for %s. The last state before that is from %s: to restore it, use "+
-			"--time %s", until.Local().Format(zonedTime), at.Local().Format(zonedTime),
-			rounded.Local().Format(time.RFC3339))
+			"--time %s", until.Local().Format(zonedTime), at.Local().Format(zonedTime), timeAfter(at))
 	}
 	return best, nil
 }
+
+// rests reports whether one of a set's snapshots shows a stopped database, which the next snapshot has found unchanged.
+func rests(list []ownapi.Snapshot, s ownapi.Snapshot) bool {
+	i := slices.IndexFunc(list, func(o ownapi.Snapshot) bool { return o.ID == s.ID })
+	return i > 0 && s.RestsUntil(&list[i-1].Header)
+}
+
+// timeAfter returns a value for --time that includes an instant.
+func timeAfter(at time.Time) string { return secondAfter(at).Local().Format(time.RFC3339) }
+
+func secondAfter(at time.Time) time.Time { return at.Add(time.Second).Truncate(time.Second) }

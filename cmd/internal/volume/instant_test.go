@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 var berlinNoon = time.Date(2026, 5, 1, 12, 0, 0, 0, time.FixedZone("CEST", 2*3600))
@@ -15,6 +16,7 @@ var berlinNoon = time.Date(2026, 5, 1, 12, 0, 0, 0, time.FixedZone("CEST", 2*360
 func TestParseTime(t *testing.T) {
 	for text, want := range map[string]string{
 		"10m":                           "09:50:00",
+		"1d2h":                          "08:00:00",
 		"2026-05-01 11:30":              "09:30:00",
 		"2026-05-01 11:30:05":           "09:30:05",
 		"2026-05-01T11:30:05":           "09:30:05",
@@ -48,6 +50,11 @@ func TestLatest(t *testing.T) {
 		}
 		return s
 	}
+	stopped := func(id string, at int, files byte) ownapi.Snapshot {
+		s := taken(id, 1, at, nil)
+		s.Postgres, s.Root = &snapshot.Postgres{}, []snapshot.Hash{{files}}
+		return s
+	}
 	for name, c := range map[string]struct {
 		list  []ownapi.Snapshot
 		until time.Time
@@ -67,6 +74,8 @@ func TestLatest(t *testing.T) {
 			taken("new", 2, 5, nil), taken("old", 1, 1, map[string]int{"a": 4}),
 		}, minute(4), "old [a]"},
 		"in a gap":  {[]ownapi.Snapshot{taken("old", 1, 1, map[string]int{"a": 2})}, minute(4), "no WAL for"},
+		"unchanged": {[]ownapi.Snapshot{stopped("new", 9, 1), stopped("old", 1, 1)}, minute(4), "old [a b]"},
+		"changed":   {[]ownapi.Snapshot{stopped("new", 9, 2), stopped("old", 1, 1)}, minute(4), "no WAL for"},
 		"too early": {[]ownapi.Snapshot{taken("old", 1, 1, nil)}, minute(0), "the oldest is"},
 	} {
 		s, err := latest(c.list, c.until)
@@ -75,5 +84,48 @@ func TestLatest(t *testing.T) {
 		if (err == nil && got != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: %s (%v), want %s", name, got, err, c.want)
 		}
+	}
+}
+
+func TestOffSiteMayHaveTime(t *testing.T) {
+	hour := func(n int) time.Time { return berlinNoon.Add(time.Duration(n) * time.Hour) }
+	c := state.VolumeCopy{Snapshot: "s", Taken: hour(4), WAL: hour(6), GapFrom: hour(1), GapTo: hour(3)}
+	for n, want := range map[int]bool{0: true, 2: false, 5: true, 7: false} {
+		if got := mayHave(c, hour(n)); got != want {
+			t.Errorf("hour %d: %t", n, got)
+		}
+	}
+}
+
+func TestPrintSpans(t *testing.T) {
+	at := func(ms int) time.Time { return time.Date(2026, 5, 1, 12, 0, 0, ms*1e6, time.Local) }
+	h := snapshot.Header{Set: "s", Volumes: []snapshot.Volume{{Name: "pg"}}}
+	c := catalog{snapshots: []ownapi.Snapshot{{Header: h}, {Header: h}}, spans: map[string][]snapshot.Span{"s": {
+		{From: at(500), To: at(5500), Run: "a", Broken: true}, {From: at(6100), To: at(6900), Run: "b"},
+		{From: at(7000), To: at(9000)},
+	}}}
+	var got strings.Builder
+	c.printSpans(&got)
+	if want := `
+--time can restore pg to any second of:
+  2026-05-01 12:00:01 to 2026-05-01 12:00:05 (the WAL after that is missing or damaged)
+  2026-05-01 12:00:07 to 2026-05-01 12:00:09 (unchanged)
+`; got.String() != want {
+		t.Errorf("got %s", &got)
+	}
+}
+
+// After `volume rm` and a new volume of that name, the refusal offers each one together with its WAL.
+func TestChoicesIncludeWAL(t *testing.T) {
+	at := func(minute int) time.Time { return time.Date(2026, 5, 1, 12, minute, 0, 0, time.Local) }
+	taken := func(id, set string, minute int) ownapi.Snapshot {
+		return ownapi.Snapshot{Header: snapshot.Header{ID: id, Set: set, Time: at(minute)}, Nodes: []string{"a"}}
+	}
+	c := catalog{snapshots: []ownapi.Snapshot{taken("new", "2", 30), taken("old", "1", 5), taken("older", "1", 1)}}
+	c.snapshots[1].Reach = map[string]snapshot.WALPoint{"a": {Index: 9, Time: at(20)}}
+	lines := strings.Split(c.choices(), "\n  ")
+	if len(lines) != 3 || !strings.HasPrefix(lines[1], "--snapshot new  (") ||
+		!strings.HasPrefix(lines[2], "--snapshot old --time "+timeAfter(at(20))) {
+		t.Errorf("the choices are %q", lines)
 	}
 }

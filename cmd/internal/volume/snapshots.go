@@ -76,6 +76,8 @@ type catalog struct {
 	store     store
 	// until limits how far each snapshot's WAL is followed (its Reach); zero for no limit.
 	until time.Time
+	// spans has the times that can be restored, by set. It may lack them.
+	spans map[string][]snapshot.Span
 }
 
 // list returns the snapshots that contain a volume, or all snapshots if volume is "". With --outside or --data-dir it
@@ -112,7 +114,8 @@ func listNodes(
 	for _, w := range list.Warnings {
 		fmt.Fprintln(p.Err, "WARNING: "+w)
 	}
-	return &catalog{snapshots: list.Snapshots, swarm: ownapi.New(node), until: until}, suggestDataDir(ctx, node, err)
+	all := &catalog{snapshots: list.Snapshots, swarm: ownapi.New(node), until: until, spans: list.Spans}
+	return all, suggestDataDir(ctx, node, err)
 }
 
 // findWAL sets the Reach of a store's snapshots: the point to which PostgreSQL's WAL can advance each of them.
@@ -211,19 +214,26 @@ func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume 
 		return nil, fmt.Errorf("found no snapshot of volume %s", volume)
 	}
 	candidates, set := all.snapshots, all.snapshots[0].Set
+	hasSeveralSets := slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.Set != set })
 	if c.explicitID() != "" {
 		i := slices.IndexFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.ID == c.id })
 		if i < 0 {
 			return nil, noSnapshot(volume, c.id)
 		}
 		candidates = all.snapshots[i : i+1]
-	} else if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.Set != set }) {
+		// The user had to name a snapshot, and may want the latest state.
+		if hasSeveralSets && all.store != nil && c.time == "" && !c.asTaken {
+			if err := all.warnOfWAL(ctx, p.Err, candidates[0]); err != nil {
+				return nil, err
+			}
+		}
+	} else if hasSeveralSets {
 		return nil, fmt.Errorf("there are snapshots of several volumes with the name %s, from other swarms or from "+
-			"before a removal: choose one with --snapshot ID", volume)
+			"before a removal: choose one with --snapshot ID%s", volume, all.choices())
 	}
 	best, err := latest(candidates, all.until)
 	if err != nil {
-		return nil, err
+		return nil, all.suggestOffSite(ctx, volume, err)
 	}
 	best, upTo := furthest(best)
 	return &chosen{Snapshot: best, catalog: all, volume: volume, upTo: upTo}, nil
@@ -232,7 +242,7 @@ func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume 
 // warnIfEarly prints a warning if the chosen state is well before --time.
 func (s *chosen) warnIfEarly(p *command.Program) {
 	at := instantOf(s.Snapshot)
-	if early := s.catalog.until.Sub(at); early > idleTolerance {
+	if early := s.catalog.until.Sub(at); early > idleTolerance && !rests(s.catalog.snapshots, s.Snapshot) {
 		fmt.Fprintf(p.Err, "WARNING: the last state before that time is from %s, so any writes of the next %s are "+
 			"missing. An off-site store gets the WAL up to a minute after the nodes.\n", at.Local().Format(zonedTime),
 			early.Round(time.Second))
@@ -285,6 +295,11 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
+			if all.store != nil && !list.Quiet {
+				if err := all.findSpans(c.Context); err != nil {
+					return err
+				}
+			}
 			names := func(id string) string { return id }
 			if all.store == nil {
 				names = nodeNames(c.Context, all.swarm.Node)
@@ -292,7 +307,7 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 			header := &snapshotRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
 				"ID": "ID", "Taken": "TAKEN", "Age": "AGE", "Volumes": "VOLUMES", "Services": "SERVICES",
 				"Size": "SIZE", "Files": "FILES", "Holder": "HOLDER", "Where": "WHERE", "Reason": "REASON",
-				"WAL": "WAL UNTIL",
+				"WAL": "WAL UNTIL", "Span": "SPAN",
 			}}}
 			table := snapshotTable
 			if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return len(s.Reach) > 0 }) {
@@ -301,8 +316,14 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 			if slices.ContainsFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.Reason != "" }) {
 				table += "\t{{.Reason}}"
 			}
-			return output.Table(list.Formatter(p, table, ""), header, all.snapshots,
-				func(s ownapi.Snapshot) formatter.SubContext { return &snapshotRow{s: s, names: names} })
+			err = output.Table(list.Formatter(p, table, ""), header, all.snapshots,
+				func(s ownapi.Snapshot) formatter.SubContext {
+					return &snapshotRow{s: s, span: all.spanOf(s), names: names}
+				})
+			if err == nil && !list.Quiet && list.Format == "" { // scripts read the rows of the standard output
+				all.printSpans(p.Err)
+			}
+			return err
 		},
 	}
 }
@@ -311,6 +332,7 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 type snapshotRow struct {
 	formatter.HeaderContext
 	s     ownapi.Snapshot
+	span  snapshot.Span
 	names func(id string) string
 }
 
@@ -334,10 +356,22 @@ func (r *snapshotRow) Reason() string {
 
 // WAL is the time up to which the snapshot can be restored with PostgreSQL's WAL.
 func (r *snapshotRow) WAL() string {
-	if _, point := furthest(r.s); point.Index > 0 {
-		return point.Time.Local().Format(time.DateTime)
+	_, point := furthest(r.s)
+	if point.Index == 0 {
+		return ""
 	}
-	return ""
+	if r.span.Broken {
+		point.Time = r.span.To
+	}
+	return point.Time.Local().Format(time.DateTime)
+}
+
+// Span is the time around the snapshot of which every second can be restored.
+func (r *snapshotRow) Span() string {
+	if r.span.To.IsZero() {
+		return ""
+	}
+	return spanText(r.span)
 }
 
 func (r *snapshotRow) Volumes() string {
