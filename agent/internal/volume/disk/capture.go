@@ -91,7 +91,8 @@ func KeepBase(dir, id string) error {
 }
 
 // Capture sends sink several passes that add up to a crash-consistent copy of the volumes. Only the last pass pauses
-// the writers. After an error, what sink has received is useless, and only Captured.Pause is valid.
+// the writers, and it is left out if nothing has changed since the parent. After an error, what sink has received is
+// useless, and only Captured.Pause is valid.
 func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink) (c Captured, err error) {
 	if _, err := d.toPause(ctx, o.Volumes); err != nil {
 		return c, err
@@ -112,8 +113,10 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 	}
 	defer s.close()
 	inDoubt := false // whether the pause fits
+	began, isAsParent := time.Now().UTC(), o.Parent != ""
 	beside := func() (copier.Result, error) {
 		r, err := s.scanBeside(ctx, copier.Request{Trial: inDoubt})
+		isAsParent = isAsParent && r.Unchanged
 		if o.Stretch == nil && r.Work > o.Budget/2 {
 			inDoubt = true
 		}
@@ -126,6 +129,11 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 		}
 		if o.BeforePause != nil {
 			o.BeforePause(last.Postgres)
+		}
+		// PostgreSQL needs the last pass, because its WAL continues from the position that BeforePause has just read.
+		if isAsParent && try == 1 && len(last.Postgres.Dirs) == 0 {
+			c = Captured{Time: began, Size: last.Size, Files: last.Files}
+			break
 		}
 		inVain := c.Pause
 		c, err = d.lastPass(ctx, s, o, last)

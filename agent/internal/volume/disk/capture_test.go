@@ -3,7 +3,9 @@ package disk
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/pause"
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
 
 // counter counts in the files a and z, between which a scan reads "file".
@@ -60,6 +63,30 @@ func TestCaptureIsOfOneInstant(t *testing.T) {
 		t.Errorf("without time for a pause: %v", err)
 	}
 	n.awaitCounting()
+}
+
+func TestUnchangedVolumeIsNotPaused(t *testing.T) {
+	t.Parallel()
+	n, dir := newTestNode(t).with([]byte("content")), t.TempDir()
+	n.run("while :; do sleep 1; done", false)
+	change := func(err error) bool {
+		check(t, err)
+		o := CaptureOptions{Volumes: data, Dir: dir, Parent: Base(dir), Budget: time.Minute}
+		c, err := n.Capture(t.Context(), o, snapshot.NewEncoder(io.Discard))
+		check(t, err, KeepBase(dir, "parent"))
+		if c.Files == 0 || c.Time.IsZero() {
+			t.Errorf("the capture is %+v", c)
+		}
+		return c.Pause > 0
+	}
+	file := n.path("data/file")
+	paused := []bool{
+		change(nil), change(nil), change(os.WriteFile(file, []byte("CONTENT"), 0o600)), change(os.Chmod(file, 0o400)),
+		change(os.Remove(file)), change(nil),
+	}
+	if want := []bool{true, false, true, true, true, false}; !slices.Equal(paused, want) {
+		t.Errorf("the captures have paused: %v, want %v", paused, want)
+	}
 }
 
 // Neither a capture nor the clean-up of an earlier pause lets a fenced writer go on.

@@ -79,6 +79,8 @@ type Result struct {
 	Files int64 `json:"files"`
 	Size  int64 `json:"size"`
 	Sent  int64 `json:"sent"`
+	// Unchanged is set if the pass is empty: the volumes are as the base describes them.
+	Unchanged bool `json:"unchanged,omitempty"`
 	// Work is the processor time that the scan has taken, and the time for which it has waited to read from the disk.
 	Work time.Duration `json:"work"`
 	// Lost describes the metadata that all passes so far could not write. Grave is set if more was lost than the owners
@@ -195,12 +197,25 @@ func (r Request) run(files []*os.File, target *applier, may rights) (Result, err
 	if r.Spool {
 		out = s2.NewWriter(out, s2.WriterConcurrency(1), s2.WriterBlockSize(bufferSize))
 	}
-	result, err := scan(r, may, base, files[1], snapshot.NewEncoder(out))
+	pass := &watchedPass{Encoder: snapshot.NewEncoder(out)}
+	result, err := scan(r, may, base, files[1], pass)
+	result.Unchanged = err == nil && !pass.hasEntry
 	if r.Spool && err == nil {
 		err = out.Close()
 	}
 	result.Work = r.meter.work()
 	return result, err
+}
+
+// watchedPass notes whether a pass has any change. Each change begins with an entry.
+type watchedPass struct {
+	*snapshot.Encoder
+	hasEntry bool
+}
+
+func (p *watchedPass) Entry(e *snapshot.Entry) error {
+	p.hasEntry = true
+	return p.Encoder.Entry(e)
 }
 
 // clock returns a clock's nanoseconds.
