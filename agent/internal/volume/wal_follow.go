@@ -147,6 +147,9 @@ func (f *walFollower) read(ctx context.Context, dirs []string) (more bool, err e
 	if b.Start == nil || b.Begins {
 		f.end()
 	}
+	if b.Ended != "" {
+		f.log.Info("the WAL of PostgreSQL resumes with the next snapshot", "volumes", f.v.Volumes, "err", b.Ended)
+	}
 	if b.Start == nil {
 		return false, nil
 	}

@@ -18,6 +18,12 @@ const (
 	stateProduction = 6
 )
 
+// The major versions of PostgreSQL whose formats are known.
+const OldestVersion, NewestVersion = 12, 18
+
+// ErrVersion is the error for any other version.
+var ErrVersion = fmt.Errorf("meshswarm can read the WAL only of PostgreSQL %d to %d", OldestVersion, NewestVersion)
+
 // floatFormat is a constant that each pg_control has at a known place.
 const floatFormat = 1234567.0
 
@@ -33,6 +39,7 @@ type control struct {
 	system     uint64
 	state      uint32
 	checkpoint uint64 // the position of the last checkpoint's record
+	redo       uint64 // the position at which a replay would begin
 	timeline   uint32
 	// promoted is set until the first checkpoint of a former standby. Until then, timeline is the previous timeline.
 	promoted              bool
@@ -50,18 +57,18 @@ func parseControl(b []byte) (control, error) {
 		checksumAt = 292
 	}
 	if version < 1201 || version > 1800 || math.Float64frombits(le.Uint64(b[208:])) != floatFormat {
-		return control{}, errors.New("meshswarm can read the WAL only of PostgreSQL 12 to 18")
+		return control{}, ErrVersion
 	}
 	if crc32.Checksum(b[:checksumAt], castagnoli) != le.Uint32(b[checksumAt:]) {
 		return control{}, errChecksum
 	}
 	c := control{
-		system: le.Uint64(b), state: le.Uint32(b[16:]), checkpoint: le.Uint64(b[32:]), timeline: le.Uint32(b[48:]),
-		promoted: le.Uint64(b[136:]) != 0, minimal: le.Uint32(b[172:]) == 0,
+		system: le.Uint64(b), state: le.Uint32(b[16:]), checkpoint: le.Uint64(b[32:]), redo: le.Uint64(b[40:]),
+		timeline: le.Uint32(b[48:]), promoted: le.Uint64(b[136:]) != 0, minimal: le.Uint32(b[172:]) == 0,
 		pageSize: uint64(le.Uint32(b[224:])), segmentSize: uint64(le.Uint32(b[228:])),
 	}
 	validPage := bits.OnesCount64(c.pageSize) == 1 && c.pageSize >= 1<<10 && c.pageSize <= 64<<10
-	if !validPage || !ValidSegmentSize(c.segmentSize) || c.checkpoint%alignment != 0 {
+	if !validPage || !ValidSegmentSize(c.segmentSize) || (c.checkpoint|c.redo)%alignment != 0 {
 		return control{}, errors.New("global/pg_control has impossible values")
 	}
 	return c, nil
@@ -70,9 +77,14 @@ func parseControl(b []byte) (control, error) {
 // readControl reads global/pg_control. It retries after a wrong checksum, because the server overwrites the file in
 // place.
 func readControl(dir *os.Root) (c control, err error) {
+	f, err := openFile(dir, "global/pg_control")
+	if err != nil {
+		return c, err
+	}
+	defer f.Close()
 	for range 3 {
 		var b []byte
-		if b, err = readAt(dir, "global/pg_control", make([]byte, 512), 0); err != nil {
+		if b, err = readAt(f, make([]byte, 512), 0); err != nil {
 			return c, err
 		}
 		if c, err = parseControl(b); !errors.Is(err, errChecksum) {
@@ -82,14 +94,14 @@ func readControl(dir *os.Root) (c control, err error) {
 	return c, err
 }
 
-// readAt reads up to len(b) bytes of a file at offset. A task controls the directory and could replace the file with a
-// pipe, so opening it must not block.
-func readAt(dir *os.Root, name string, b []byte, offset int64) ([]byte, error) {
-	f, err := dir.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
+// openFile opens a file for reading. A task controls the directory and could replace the file with a pipe, so that must
+// not block.
+func openFile(dir *os.Root, name string) (*os.File, error) {
+	return dir.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+}
+
+// readAt reads up to len(b) bytes of a file at offset.
+func readAt(f *os.File, b []byte, offset int64) ([]byte, error) {
 	n, err := f.ReadAt(b, offset)
 	if n > 0 {
 		err = nil

@@ -5,5 +5,5 @@
 // checksums match, and without a gap. It ends at the next start or stop of the server, and at anything that a replay
 // could not repeat. It knows versions 12 to 18, on little-endian machines.
 //
-// The formats are those of pg_control.h, xlog_internal.h and xlogrecord.h in PostgreSQL's source.
+// The formats are those of pg_control.h, xlog_internal.h, xlogrecord.h and dbcommands_xlog.h in PostgreSQL's source.
 package pgwal

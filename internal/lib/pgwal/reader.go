@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 )
 
@@ -11,17 +12,22 @@ import (
 const batchSize = 4 << 20
 
 var (
-	// ErrNotRunning means that no server accepts writes in the directory at the moment.
+	// ErrNotRunning means that no server accepts writes in the directory at the moment, or that it is just copying a
+	// template.
 	ErrNotRunning = errors.New("PostgreSQL is not running")
 	// ErrEnded is wrapped by the error of a Reader that cannot go on. Later WAL needs a new copy of the directory.
 	ErrEnded = errors.New("the WAL does not continue")
 
+	// PostgreSQL replays the copy of a template by copying the template's present files. If later WAL has changed
+	// those, and the replay is interrupted, the second replay damages the new database.
+	errTemplate  = fmt.Errorf("%w: a database was copied from a template", ErrEnded)
 	errElsewhere = errors.New("pg_wal is not inside the data directory")
 )
 
 // Reader follows the WAL of one data directory. It is for one goroutine.
 type Reader struct {
-	dir *os.Root
+	dir   *os.Root
+	files *segments
 	// control holds the values that Open has read, except that checkpoint is kept up to date.
 	control control
 	// next is the WAL position after the last record that was read, and last is the position of that record.
@@ -41,7 +47,7 @@ type Batch struct {
 }
 
 // Open returns a Reader for the WAL that is written from now on. Errors other than ErrNotRunning say why the WAL cannot
-// be followed, for users. The caller keeps dir open while it uses the Reader.
+// be followed, for users. The caller keeps dir open until it has closed the Reader.
 func Open(dir *os.Root) (*Reader, error) {
 	if _, err := dir.Lstat("postmaster.pid"); errors.Is(err, fs.ErrNotExist) {
 		return nil, ErrNotRunning
@@ -60,20 +66,36 @@ func Open(dir *os.Root) (*Reader, error) {
 	if err := checkLayout(dir); err != nil {
 		return nil, err
 	}
-	r := &Reader{dir: dir, control: c, next: c.checkpoint}
+	files := &segments{dir: dir, timeline: c.timeline, size: c.segmentSize, open: map[uint64]*os.File{}}
+	r := &Reader{dir: dir, files: files, control: c, next: c.redo}
+	if err := r.skipToEnd(); err != nil {
+		r.Close()
+		return nil, err
+	}
+	return r, nil
+}
+
+// skipToEnd reads the WAL that a replay of the present files would begin with.
+func (r *Reader) skipToEnd() error {
 	for more := true; more; {
 		b, err := r.records()
 		if err != nil {
-			return nil, err
+			return err
+		}
+		if errors.Is(r.ended, errTemplate) { // the server makes a checkpoint before it commits the new database
+			return ErrNotRunning
 		}
 		more = b.More
 		r.ended = nil // a shutdown or tablespace record from before Open does not end the Reader
 	}
 	if r.last == 0 {
-		return nil, errElsewhere
+		return errElsewhere
 	}
-	return r, nil
+	return nil
 }
+
+// Close closes the files of the WAL.
+func (r *Reader) Close() { r.files.closeBefore(math.MaxUint64) }
 
 // Timeline returns the timeline of the WAL, for use with Segment.
 func (r *Reader) Timeline() uint32 { return r.control.timeline }
@@ -116,7 +138,7 @@ func (r *Reader) records() (Batch, error) {
 	if cap(r.buffer) > 4*batchSize {
 		r.buffer = nil
 	}
-	w := &window{dir: r.dir, control: &r.control, start: r.next, data: r.buffer[:0]}
+	w := &window{files: r.files, control: &r.control, start: r.next, data: r.buffer[:0]}
 	b, end := Batch{LSN: r.next}, r.next
 	for !b.More {
 		rec, ok := w.record(r.next)
@@ -127,6 +149,10 @@ func (r *Reader) records() (Batch, error) {
 		r.last, r.next = rec.start, rec.end
 		if rec.manager == managerTablespace { // a replay would look for its directory
 			r.ended = fmt.Errorf("%w: a tablespace was created or dropped", ErrEnded)
+		} else if rec.is(managerDatabase, infoFileCopy) {
+			r.ended = errTemplate
+		}
+		if r.ended != nil {
 			b.More = true
 			break
 		}
@@ -134,14 +160,15 @@ func (r *Reader) records() (Batch, error) {
 		b.Records++
 		b.More = end-b.LSN >= batchSize
 		switch {
-		case rec.is(infoShutdown): // such a record precedes each start, even after a crash
+		case rec.is(managerXLog, infoShutdown): // such a record precedes each start, even after a crash
 			r.ended = fmt.Errorf("%w: PostgreSQL has stopped or restarted", ErrEnded)
 			b.More = true
-		case rec.is(infoSwitch):
+		case rec.is(managerXLog, infoSwitch):
 			r.next = roundUp(rec.end, r.control.segmentSize)
 			b.More = true
 		}
 	}
+	r.files.closeBefore(r.next)
 	r.buffer = w.data
 	b.Data = w.data[:end-b.LSN]
 	return b, w.err

@@ -79,6 +79,40 @@ func TestSwitchAndRecycling(t *testing.T) {
 	}
 }
 
+func TestCheckpointAfterSwitch(t *testing.T) {
+	s := newServer(t)
+	r, err := s.open()
+	check(t, err)
+	first := s.end
+	want := append(s.commit(100), s.add(managerXLog, infoSwitch, nil)...)
+	s.end = roundUp(s.end, testSegment)
+	want = append(want, s.add(managerXLog, infoOnlineCheckpoint, nil)...)
+	s.checkpoint = s.last
+	s.save()
+	check(t, os.Rename(s.segment(first), s.segment(s.end+testSegment)))
+	wantRead(t, r, want)
+	if len(r.files.open) != 1 {
+		t.Errorf("%d files are open", len(r.files.open))
+	}
+}
+
+// No Reader begins while a replay would meet the copy of a template.
+func TestOpenAfterTemplate(t *testing.T) {
+	s := newServer(t)
+	s.commit(10)
+	began := s.last
+	s.add(managerDatabase, infoFileCopy, nil)
+	s.checkpointAs(infoOnlineCheckpoint)
+	s.redo = began // that checkpoint was under way
+	s.save()
+	if _, err := s.open(); !errors.Is(err, ErrNotRunning) {
+		t.Errorf("got %v, want to wait", err)
+	}
+	s.checkpointAs(infoOnlineCheckpoint)
+	_, err := s.open()
+	check(t, err)
+}
+
 func TestEnds(t *testing.T) {
 	for name, c := range map[string]struct {
 		event func(s *server) (lastWAL []byte)
@@ -97,9 +131,13 @@ func TestEnds(t *testing.T) {
 			defer s.add(managerTablespace, 0, nil)
 			return s.commit(10)
 		}, "tablespace"},
+		"a copy of a template": {func(s *server) []byte {
+			defer s.add(managerDatabase, infoFileCopy, nil)
+			return s.add(managerDatabase, 0x10, nil) // the strategy wal_log, or a drop up to version 14
+		}, "template"},
 		"a segment is recycled too early": {func(s *server) []byte {
-			unread := s.end
-			s.commit(testSegment)
+			unread := s.end + testSegment
+			s.commit(2 * testSegment)
 			s.checkpointAs(infoOnlineCheckpoint)
 			check(s.t, os.Remove(s.segment(unread)))
 			return nil

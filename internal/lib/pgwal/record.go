@@ -6,7 +6,6 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
-	"os"
 	"slices"
 )
 
@@ -18,9 +17,12 @@ const (
 	// flagContinues is set in a page that begins with the rest of a record.
 	flagContinues = 1
 
-	// The IDs of two resource managers, and two record types of managerXLog.
-	managerXLog, managerTablespace = 0, 5
-	infoShutdown, infoSwitch       = 0x00, 0x40
+	// The IDs of three resource managers, and two record types of managerXLog.
+	managerXLog, managerDatabase, managerTablespace = 0, 4, 5
+	infoShutdown, infoSwitch                        = 0x00, 0x40
+	// infoFileCopy is XLOG_DBASE_CREATE_FILE_COPY of managerDatabase, which is XLOG_DBASE_CREATE up to version 14.
+	// ALTER DATABASE SET TABLESPACE writes it, too.
+	infoFileCopy = 0x00
 
 	// maxWindow limits the memory for a batch, and so the size of a record.
 	maxWindow = 128 << 20
@@ -32,14 +34,14 @@ type record struct {
 	manager, info        byte
 }
 
-func (r record) is(info byte) bool { return r.manager == managerXLog && r.info&0xf0 == info }
+func (r record) is(manager, info byte) bool { return r.manager == manager && r.info&0xf0 == info }
 
 func roundUp(n, unit uint64) uint64 { return (n + unit - 1) / unit * unit }
 
 // window buffers the WAL from position start on, and reads more on demand. Each byte is read only once, so a Batch
 // contains exactly the bytes that were checked, even if the server changes the files meanwhile.
 type window struct {
-	dir     *os.Root
+	files   *segments
 	control *control
 	start   uint64
 	data    []byte
@@ -57,7 +59,7 @@ func (w *window) at(lsn, n uint64) []byte {
 		from := w.start + have
 		step := min(max(have, 2*w.control.pageSize), 1<<20, size-from%size)
 		w.data = slices.Grow(w.data, int(step))
-		got, err := readAt(w.dir, Segment(w.control.timeline, size, from), w.data[have:have+step], int64(from%size))
+		got, err := w.files.read(w.data[have:have+step], from)
 		if err != nil {
 			if !errors.Is(err, fs.ErrNotExist) && err != io.EOF {
 				w.err = err

@@ -47,7 +47,11 @@ func (s *server) open() (*Reader, error) {
 	root, err := os.OpenRoot(s.dir)
 	check(s.t, err)
 	s.t.Cleanup(func() { root.Close() })
-	return Open(root)
+	r, err := Open(root)
+	if err == nil {
+		s.t.Cleanup(r.Close)
+	}
+	return r, err
 }
 
 func (s *server) controlFile() []byte {
@@ -56,6 +60,7 @@ func (s *server) controlFile() []byte {
 	le.PutUint32(b[8:], s.version)
 	le.PutUint32(b[16:], s.state)
 	le.PutUint64(b[32:], s.checkpoint)
+	le.PutUint64(b[40:], s.redo)
 	le.PutUint32(b[48:], s.timeline)
 	if s.promoted {
 		le.PutUint64(b[136:], s.end)
@@ -80,7 +85,7 @@ func (s *server) save() {
 
 func (s *server) checkpointAs(info byte) {
 	s.add(managerXLog, info, make([]byte, 90))
-	s.checkpoint = s.last
+	s.checkpoint, s.redo = s.last, s.last
 	s.save()
 }
 

@@ -50,6 +50,8 @@ type WAL struct {
 	Length  int    `json:"length,omitempty"`
 	Records int    `json:"records,omitempty"`
 	More    bool   `json:"more,omitempty"`
+	// Ended says why the WAL of the last answer does not continue, in an answer without Start.
+	Ended string `json:"ended,omitempty"`
 }
 
 // follower is what the process remembers between requests for WAL.
@@ -76,7 +78,7 @@ func (f *follower) read(r Request, out io.WriterAt) (WAL, error) {
 	}
 	f.close()
 	if errors.Is(err, pgwal.ErrEnded) {
-		return WAL{}, nil
+		return WAL{Ended: err.Error()}, nil
 	}
 	return WAL{}, err
 }
@@ -94,6 +96,9 @@ func (f *follower) open(r Request) error {
 			f.start = snapshot.WALStart{Dir: dir, Timeline: reader.Timeline(), SegmentSize: reader.SegmentSize()}
 			continue
 		}
+		if err == nil {
+			reader.Close()
+		}
 		_ = root.Close()
 		if errors.Is(err, pgwal.ErrNotRunning) {
 			continue
@@ -109,6 +114,7 @@ func (f *follower) open(r Request) error {
 
 func (f *follower) close() {
 	if f.root != nil {
+		f.reader.Close()
 		_ = f.root.Close()
 	}
 	*f = follower{}
