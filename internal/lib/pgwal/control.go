@@ -19,10 +19,13 @@ const (
 )
 
 // The major versions of PostgreSQL whose formats are known.
-const OldestVersion, NewestVersion = 12, 18
+const OldestVersion, NewestVersion = 12, 19
 
 // ErrVersion is the error for any other version.
 var ErrVersion = fmt.Errorf("meshswarm can read the WAL only of PostgreSQL %d to %d", OldestVersion, NewestVersion)
+
+// minControlSize is the size of the oldest pg_control, with its checksum.
+const minControlSize = 292
 
 // floatFormat is a constant that each pg_control has at a known place.
 const floatFormat = 1234567.0
@@ -47,25 +50,44 @@ type control struct {
 	pageSize, segmentSize uint64
 }
 
+// layout has the offsets in pg_control that depend on its version.
+type layout struct{ minRecoveryPoint, walLevel, floatFormat, pageSize, segmentSize int }
+
+// layoutOf returns the layout for a PG_CONTROL_VERSION. Version 19 has a longer checkpoint, and one more size.
+func layoutOf(version uint32) (_ layout, known bool) {
+	if version <= 1800 {
+		return layout{136, 172, 208, 224, 228}, version >= 1201
+	}
+	return layout{144, 180, 216, 236, 240}, version/100 == NewestVersion
+}
+
+// hasChecksum reports whether b begins with a whole pg_control. The checksum follows the last field, and versions keep
+// adding fields that do not matter here.
+func hasChecksum(b []byte) bool {
+	for at := minControlSize - 4; at+4 <= len(b); at += 4 {
+		if crc32.Checksum(b[:at], castagnoli) == le.Uint32(b[at:]) {
+			return true
+		}
+	}
+	return false
+}
+
 func parseControl(b []byte) (control, error) {
-	const size = 296
-	if len(b) < size {
+	if len(b) < minControlSize {
 		return control{}, errChecksum
 	}
-	version, checksumAt := le.Uint32(b[8:]), 288
-	if version >= 1800 {
-		checksumAt = 292
-	}
-	if version < 1201 || version > 1800 || math.Float64frombits(le.Uint64(b[208:])) != floatFormat {
+	at, known := layoutOf(le.Uint32(b[8:]))
+	if !known || math.Float64frombits(le.Uint64(b[at.floatFormat:])) != floatFormat {
 		return control{}, ErrVersion
 	}
-	if crc32.Checksum(b[:checksumAt], castagnoli) != le.Uint32(b[checksumAt:]) {
+	if !hasChecksum(b) {
 		return control{}, errChecksum
 	}
 	c := control{
 		system: le.Uint64(b), state: le.Uint32(b[16:]), checkpoint: le.Uint64(b[32:]), redo: le.Uint64(b[40:]),
-		timeline: le.Uint32(b[48:]), promoted: le.Uint64(b[136:]) != 0, minimal: le.Uint32(b[172:]) == 0,
-		pageSize: uint64(le.Uint32(b[224:])), segmentSize: uint64(le.Uint32(b[228:])),
+		timeline: le.Uint32(b[48:]),
+		promoted: le.Uint64(b[at.minRecoveryPoint:]) != 0, minimal: le.Uint32(b[at.walLevel:]) == 0,
+		pageSize: uint64(le.Uint32(b[at.pageSize:])), segmentSize: uint64(le.Uint32(b[at.segmentSize:])),
 	}
 	validPage := bits.OnesCount64(c.pageSize) == 1 && c.pageSize >= 1<<10 && c.pageSize <= 64<<10
 	if !validPage || !ValidSegmentSize(c.segmentSize) || (c.checkpoint|c.redo)%alignment != 0 {

@@ -169,14 +169,18 @@ func TestOpen(t *testing.T) {
 		change func(s *server) error
 		why    string
 	}{
-		"version 18":    {func(s *server) error { s.version = 1800; return nil }, ""},
-		"version 11":    {func(s *server) error { s.version = 1100; return nil }, "12 to 18"},
-		"stopped":       {func(s *server) error { s.state = 1; return nil }, "not running"},
-		"a base backup": {func(s *server) error { return os.Remove(s.path("postmaster.pid")) }, "not running"},
-		"just promoted": {func(s *server) error { s.promoted = true; return nil }, "not running"},
-		"standby":       {func(s *server) error { s.state = stateStandby; return nil }, "standby"},
-		"minimal":       {func(s *server) error { s.minimal = true; return nil }, "wal_level"},
-		"tablespace":    {func(s *server) error { return os.Symlink("/fast", s.path("pg_tblspc/1")) }, "tablespace"},
+		"version 18":     {func(s *server) error { s.version = 1800; return nil }, ""},
+		"version 11":     {func(s *server) error { s.version = 1100; return nil }, "12 to 19"},
+		"version 19":     {func(s *server) error { s.version = 1902; return nil }, ""},
+		"version 20":     {func(s *server) error { s.version = 2000; return nil }, "12 to 19"},
+		"minimal in 19":  {func(s *server) error { s.version, s.minimal = 1902, true; return nil }, "wal_level"},
+		"promoted in 19": {func(s *server) error { s.version, s.promoted = 1902, true; return nil }, "not running"},
+		"stopped":        {func(s *server) error { s.state = 1; return nil }, "not running"},
+		"a base backup":  {func(s *server) error { return os.Remove(s.path("postmaster.pid")) }, "not running"},
+		"just promoted":  {func(s *server) error { s.promoted = true; return nil }, "not running"},
+		"standby":        {func(s *server) error { s.state = stateStandby; return nil }, "standby"},
+		"minimal":        {func(s *server) error { s.minimal = true; return nil }, "wal_level"},
+		"tablespace":     {func(s *server) error { return os.Symlink("/fast", s.path("pg_tblspc/1")) }, "tablespace"},
 		"pg_wal is a link": {func(s *server) error {
 			return errors.Join(os.Rename(s.path("pg_wal"), s.path("wal")), os.Symlink("wal", s.path("pg_wal")))
 		}, "not inside"},
@@ -194,6 +198,14 @@ func TestOpen(t *testing.T) {
 				t.Errorf("got %v, want %q", err, c.why)
 			}
 		})
+	}
+}
+
+func TestTornControl(t *testing.T) {
+	b := newServer(t).controlFile()[:512]
+	b[100]++
+	if _, err := parseControl(b); !errors.Is(err, errChecksum) {
+		t.Errorf("got %v", err)
 	}
 }
 

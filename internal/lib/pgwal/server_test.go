@@ -5,6 +5,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 )
 
@@ -74,6 +75,11 @@ func (s *server) controlFile() []byte {
 	at := 288
 	if s.version >= 1800 {
 		at = 292
+	}
+	if s.version >= 1900 {
+		b = slices.Insert(b, 224, 32, 0, 0, 0)       // slru_pages_per_segment
+		b = slices.Insert(b, 64, make([]byte, 8)...) // logicalDecodingEnabled
+		at = 304
 	}
 	le.PutUint32(b[at:], crc32.Checksum(b[:at], castagnoli))
 	return b
