@@ -46,6 +46,7 @@ type controller struct {
 	clusterVolumes ClusterVolumes
 	nodeName       func() string // Config.Renamed
 	publishAddr    netip.Addr
+	healthy        *healthyServices
 
 	id      string
 	name    string
@@ -317,6 +318,7 @@ func (c *controller) started(ctx context.Context) (bool, error) {
 // Wait implements task.Controller.
 func (c *controller) Wait(ctx context.Context) error {
 	c.status.take()
+	c.healthy.note(c.task.Task.ServiceID)
 	kicked, stop := c.events.watch(c.id)
 	defer stop()
 	defer c.runHealthChecks(ctx)()

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"path/filepath"
+	"time"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
@@ -47,6 +48,7 @@ type Executor struct {
 	remover        *taskRemover
 	checker        *checker
 	giveUps        *rate.Limiter
+	healthy        *healthyServices
 }
 
 var _ task.Executor = (*Executor)(nil)
@@ -77,6 +79,7 @@ func assemble(cfg Config) *Executor {
 	cfg = cfg.withDefaults()
 	api, log := cfg.Client, cfg.Logger.With("component", "docker")
 	e := &Executor{cfg: cfg, log: log, giveUps: newGiveUps()}
+	e.healthy = &healthyServices{seen: map[string]time.Time{}}
 
 	e.owner = identity{swarmID: cfg.SwarmID, nodeID: cfg.NodeID, hostname: cfg.Hostname}
 	e.engine = &engineClient{api: api, log: log, runtimeWhy: cfg.RuntimeWhy}
@@ -147,7 +150,7 @@ func (e *Executor) controller(t state.AssignedTask) *controller {
 		owner: e.owner, engine: e.engine, containers: e.containers, events: e.events, images: e.images,
 		content: e.content, secretEnv: e.secretEnv, engineVolumes: e.engineVolumes, copies: e.copies,
 		remover: e.remover, clusterVolumes: e.cfg.ClusterVolumes,
-		nodeName: e.cfg.Renamed, publishAddr: e.cfg.PublishAddr,
+		nodeName: e.cfg.Renamed, publishAddr: e.cfg.PublishAddr, healthy: e.healthy,
 		id: t.Task.ID, task: t, name: t.Task.Name(), log: log,
 		reprieve: reprieve{lag: lag.Process, giveUps: e.giveUps},
 	}

@@ -12,17 +12,24 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/internal/lib/lag"
+	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // starvedEngine answers like Docker on a node that is starved at first. The checks of its containers fail at first,
 // after 5 s each.
 type starvedEngine struct {
+	labels map[string]string // of the service
+	// volume is mounted by the containers. wasHealthy says that an earlier task has just been healthy.
+	volume           volume.Volume
+	wasHealthy       bool
 	starved, failing time.Duration
 	check            container.HealthConfig
 	began            time.Time
@@ -54,11 +61,16 @@ func (e starvedEngine) RoundTrip(r *http.Request) (*http.Response, error) {
 			Running: true, Health: h, StartedAt: e.began.Format(time.RFC3339),
 		}},
 		Config: &container.Config{Labels: labels, Healthcheck: &e.check},
+		Mounts: []container.MountPoint{{Type: mount.TypeVolume, Name: "data", RW: true}},
 	}
 	if !strings.HasSuffix(r.URL.Path, "/json") {
 		found = container.InspectResponse{}
 	}
-	err := json.NewEncoder(w).Encode(found)
+	var answer any = found
+	if strings.HasSuffix(r.URL.Path, "/volumes/data") {
+		answer = e.volume
+	}
+	err := json.NewEncoder(w).Encode(answer)
 	return w.Result(), err
 }
 
@@ -77,7 +89,13 @@ func (e starvedEngine) stops(t *testing.T, step func(*controller, context.Contex
 	for range 2 {
 		var assigned state.AssignedTask
 		assigned.Task.ID, assigned.Spec.ContainerSpec = "t", &swarm.ContainerSpec{}
+		assigned.ServiceLabels = e.labels
 		c := executor.controller(assigned)
+		if e.wasHealthy {
+			ended, end := context.WithCancel(ctx)
+			end()
+			_ = executor.controller(assigned).Wait(ended)
+		}
 		c.reprieve.lag, c.sandbox.attached = e.meter, true
 		tasks.Go(func() {
 			if err := step(c, ctx); err != nil && ctx.Err() == nil {
@@ -120,6 +138,33 @@ func TestStarvedNodeSparesItsTasks(t *testing.T) {
 		bubbletest.Test(t, func(t *testing.T) {
 			engine := starvedEngine{starved: c.starved, failing: c.failing, check: c.check}
 			if got := engine.stops(t, c.step); !slices.Equal(got, c.want) {
+				t.Errorf("%s: stopped after %v seconds, want %v", name, got, c.want)
+			}
+		})
+	}
+}
+
+func TestSlowReplayIsNotStopped(t *testing.T) {
+	check := container.HealthConfig{Interval: 100 * time.Second, StartPeriod: time.Minute}
+	slowStart := map[string]string{state.LabelHabits: string(state.HabitSlowStart)}
+	const almostDay = maxReplay - 890*time.Second
+	restored := volume.Volume{Labels: map[string]string{stackvolume.LabelFilled: "token"}}
+	for name, c := range map[string]struct {
+		engine starvedEngine
+		age    time.Duration // of the volume
+		want   []int
+	}{
+		"as in Swarm":                    {starvedEngine{}, 0, []int{300, 300}},
+		"a start period in a slow start": {starvedEngine{labels: slowStart}, 0, []int{600, 600}},
+		"restored":                       {starvedEngine{volume: restored}, 0, nil},
+		"restored, with a slow start":    {starvedEngine{volume: restored, labels: slowStart}, 0, nil},
+		"healthy since":                  {starvedEngine{volume: restored, wasHealthy: true}, 0, []int{300, 300}},
+		"restored a day ago":             {starvedEngine{volume: restored}, almostDay, []int{900, 900}},
+	} {
+		bubbletest.Test(t, func(t *testing.T) {
+			c.engine.failing, c.engine.check = time.Hour, check
+			c.engine.volume.CreatedAt = time.Now().Add(-c.age).Format(time.RFC3339)
+			if got := c.engine.stops(t, (*controller).Start); !slices.Equal(got, c.want) {
 				t.Errorf("%s: stopped after %v seconds, want %v", name, got, c.want)
 			}
 		})

@@ -28,16 +28,22 @@ func (c *controller) unhealthy(ctx context.Context, cause error) error {
 }
 
 // unhealthyAtStart handles a container that is unhealthy before it has ever passed a check. It stops the container,
-// unless the service has state.HabitSlowStart, no start period, and time left of its update timeout.
+// unless that may be replaying a log, or the service has state.HabitSlowStart and time left of its update
+// timeout.
 func (c *controller) unhealthyAtStart(ctx context.Context, found *container.InspectResponse) error {
 	cause := unhealthyError(found.State)
 	check := found.Config.Healthcheck
-	hasStartPeriod := check != nil && check.StartPeriod > 0
 	started := timeOf(found.State.StartedAt)
-	if hasStartPeriod && c.reprieve.lag.Left(started, check.StartPeriod) > 0 {
+	if check != nil && check.StartPeriod > 0 && c.reprieve.lag.Left(started, check.StartPeriod) > 0 {
 		return nil // the engine has counted time that the node lost
 	}
-	if hasStartPeriod || !state.HabitSlowStart.In(c.task.ServiceLabels) {
+	if mayReplay, err := c.mayReplay(ctx, found); err != nil {
+		return err
+	} else if mayReplay {
+		c.spare(ctx, found, replayLook, "it is not stopped, because it may still be recovering its restored data")
+		return nil
+	}
+	if !state.HabitSlowStart.In(c.task.ServiceLabels) {
 		return c.unhealthy(ctx, reason.Errorf("%w; correct the check, or for a slow start raise its start_period",
 			cause))
 	}
@@ -47,12 +53,16 @@ func (c *controller) unhealthyAtStart(ctx context.Context, found *container.Insp
 		never := reason.Sprintf("%s%s", state.NeverHealthy, limit).As(reason.NeverHealthy)
 		return c.unhealthy(ctx, reason.Errorf("%w; %s", cause, never))
 	}
-	c.patience = time.After(left)
+	c.spare(ctx, found, left, "it has "+limit.String()+" to pass")
+	return nil
+}
+
+// spare lets a starting container that fails its checks run for some more time, and reports that once.
+func (c *controller) spare(ctx context.Context, found *container.InspectResponse, more time.Duration, why string) {
+	c.patience = time.After(more)
 	if !c.slow {
 		c.slow = true
-		message := reason.Sprintf("%s%s; it has %s to pass, or the check's start_period", state.NotHealthyYet,
-			failedCheck(found.State), limit)
+		message := reason.Sprintf("%s%s; %s", state.NotHealthyYet, failedCheck(found.State), why)
 		task.ProgressMessage(ctx, message.As(reason.NotHealthyYet))
 	}
-	return nil
 }

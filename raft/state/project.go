@@ -32,7 +32,7 @@ type Habit string
 const (
 	// HabitNames: a task reaches itself by its service's names, and published ports reach it at its host name.
 	HabitNames Habit = "names"
-	// HabitSlowStart: unless its health check has a start period, a task has the UpdateTimeout to become healthy.
+	// HabitSlowStart: a task has at least the UpdateTimeout to become healthy.
 	HabitSlowStart Habit = "slow-start"
 	// HabitPeers: while no task of the service is healthy, its names lead to the tasks that are starting. If it has one
 	// replica, that task's TCP connections come from the service's virtual IP. It needs feature.PeersAndBinds.

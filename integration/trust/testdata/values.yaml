@@ -71,7 +71,8 @@ services:
   # Health checks and hooks print their secrets.
   sick:
     <<: &sleeps {image: *image, init: true, command: [busybox, sleep, "999"], deploy: {restart_policy: *once}}
-    healthcheck: {test: "echo hush; exit 4", interval: 200ms, retries: 1, start_period: 1ms}
+    healthcheck: {test: "echo hush; exit 4", interval: 200ms, retries: 1}
+    deploy: {restart_policy: *once, labels: {meshswarm-stack.habits: names}} # without the slow start
   slow:
     <<: *sleeps
     healthcheck: {test: "echo hush; exit 5", interval: 200ms, retries: 1}
