@@ -59,6 +59,9 @@ func (vc *volumeCopies) contents(ctx context.Context, inv *inventory, name strin
 		if record, err = vc.records.Record(c); err != nil {
 			return checkout.Contents{}, err
 		}
+		if v := inv.volume(c.Volume); c.Foreign && v != nil {
+			record.Files = seed.Stamped(v.Mountpoint)
+		}
 		comparison.Seeded, comparison.Offered, comparison.MountPoints = record.Files, record.Offered, c.MountPoints
 		comparison.Limit, comparison.PerDirectory = len(record.Files)+maxAdded, maxAddedPerDirectory
 	}

@@ -222,6 +222,13 @@ func (vc *volumeCopies) recognize(
 	return nil
 }
 
+// hasExactly reports whether a copy is known to have some files, and no others.
+func (vc *volumeCopies) hasExactly(ctx context.Context, inv *inventory, c *seed.Copy, files seed.Files) bool {
+	comparison := seed.Comparison{Seeded: files, MountPoints: c.MountPoints, Thorough: true, Limit: 1}
+	changes, err := vc.changesIn(ctx, inv, c, comparison)
+	return err == nil && len(changes) == 0
+}
+
 // hasData implements Executor.HasVolumes.
 func (vc *volumeCopies) hasData(ctx context.Context, taskID string) (bool, error) {
 	found, err := vc.containers.ofTask(ctx, taskID)

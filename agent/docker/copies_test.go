@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -235,6 +237,34 @@ func TestSeededVolume(t *testing.T) {
 	if left := s.engineVolumes(t.Context()); len(left) != 0 {
 		t.Errorf("after its removal: %v", left)
 	}
+}
+
+// A volume from a snapshot has no record. Its seed's files are still not taken for a task's.
+func TestRestoredSeedIsNoChange(t *testing.T) {
+	skiptest.NotInCI(t)
+	s := newStage(t, nil)
+	first := s.start(s.seeded("logo=1", ""), "run")
+	first.do("write", "/app/upload", "picture")
+	first.stop()
+	s.must(os.RemoveAll(filepath.Join(s.n.cfg.Dir, "seeds")))
+	found, err := s.e.Check(t.Context(), state.NodeCheck{Volumes: []string{s.service}})
+	changed := found.ChangedFiles[s.service]
+	_, hasLogo := changed["logo"]
+	if _, hasUpload := changed["upload"]; err != nil || hasLogo || !hasUpload {
+		t.Errorf("changed files: %v (%v)", changed, err)
+	}
+}
+
+// A restored volume with an older seed, such as a database's configuration file, holds no data once it is updated.
+func TestRestoredOlderSeed(t *testing.T) {
+	skiptest.NotInCI(t)
+	s := newStage(t, nil)
+	first := s.start(s.seeded("conf=1", "conf"), "run")
+	first.stop()
+	s.must(first.Remove(t.Context()))
+	s.must(os.RemoveAll(filepath.Join(s.n.cfg.Dir, "seeds")))
+	s.start(s.seeded("conf=2", "conf"), "run").do("expect", "/app.conf", "2")
+	s.expectVolume(true)
 }
 
 // An unchanged volume is not made again from a seed that could not carry its leftovers.

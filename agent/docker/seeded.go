@@ -184,6 +184,7 @@ func (tv *taskVolumes) update(
 	if u.Record, err = tv.copies.records.Record(c); err != nil {
 		return err
 	}
+	wasForeign := c.Foreign
 	if c.Version != files.SecretID {
 		if err := tv.copies.records.Begin(c, u); err != nil {
 			return err
@@ -204,6 +205,9 @@ func (tv *taskVolumes) update(
 	}
 	c.Claim, c.Service = claim, tv.task.Task.ServiceName
 	c.Target, c.Subpath = path.Clean(m.Target), m.VolumeOptions.Subpath
+	if wasForeign && tv.copies.hasExactly(ctx, inv, c, u.Seed) { // it only had another version of the seed
+		c.Changed = false
+	}
 	return tv.copies.records.End(c, files.SecretID, result)
 }
 

@@ -69,6 +69,16 @@ func stampedHash(root *os.Root, name, attribute string) string {
 	return hex.EncodeToString(value[:sha256.Size])
 }
 
+// Stamped returns the files that seeds have put into a volume without a record, as far as the caller may read them.
+func Stamped(dir string) Files {
+	files := Files{}
+	if root, err := os.OpenRoot(dir); err == nil {
+		_ = addStamped(files, root, top) // the others count as a task's
+		_ = root.Close()
+	}
+	return files
+}
+
 // addStamped adds the stamped files below a directory. A task may have changed them since, so they have no time.
 func addStamped(f Files, root *os.Root, dir string) error {
 	entries, err := readDirectory(root, dir)
