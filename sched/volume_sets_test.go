@@ -25,6 +25,9 @@ func (s *scenario) setCommand(f []string) (printed string) {
 	var op state.Op
 	var err error
 	switch f[0] {
+	case "use":
+		set := s.store.View().VolumeSets()[0]
+		return fmt.Sprintf("passive %v, migrating %v, migrated %q\n", set.Passive, set.Migrating, set.Migration.Service)
 	case "show":
 		return s.sets()
 	case "copy": // the holders take snapshots, and send them

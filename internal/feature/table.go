@@ -251,6 +251,8 @@ var (
 		name: "changing a user", instead: "remove the user, and add them again", class: errdefs.ErrNotImplemented,
 		Routes: []string{"POST /meshswarm/access/{name}/update"},
 	})
+	// A set's passive volumes, and its last migration.
+	VolumeUse = since(6, Feature{name: "recording how services use a set of volumes"})
 	// An older node would start the service's program.
 	FileTasks = since(6, Feature{
 		name: "copying files while no task runs", instead: "use `meshswarm run`", class: errdefs.ErrNotImplemented,

@@ -39,6 +39,7 @@ func copyProblems(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) (o
 			c.changes()
 			c.requests()
 			c.wal()
+			c.migration()
 		}
 		c.faults()
 		c.leftovers()

@@ -71,9 +71,14 @@ const (
 const (
 	// BeforeChange is for a snapshot before a service's new image or its pre_start hooks.
 	BeforeChange Code = "before-change"
+	// AfterHooks is for a snapshot after pre_start hooks, of a set whose WAL is not sent.
+	AfterHooks Code = "after-hooks"
 	// BeforeRestore is for a snapshot of the files that the restore of the snapshot with the ID has replaced.
 	BeforeRestore Code = "before-restore"
 )
+
+// OtherData is for a database whose WAL is not sent, because its set has other data.
+const OtherData Code = "other-data"
 
 // The codes of the API's errors.
 const (

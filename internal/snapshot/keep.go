@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // DefaultKeep is the retention of a service that states none.
@@ -65,12 +67,13 @@ func (k Keep) retained(headers []Header, now time.Time) map[string]bool {
 			former++
 		}
 	}
-	automatic := 0
+	automatic := map[bool]int{} // those after hooks must not displace those to which a user would go back
 	for _, h := range headers {
+		isAfter := h.Why().Code == reason.AfterHooks
 		if h.Reason != "" && !h.Kept {
-			automatic++
+			automatic[isAfter]++
 		}
-		isRecentWithReason := h.Reason != "" && automatic <= withReason
+		isRecentWithReason := h.Reason != "" && automatic[isAfter] <= withReason
 		if h.Kept || isRecentWithReason {
 			ids[h.ID] = true
 		}

@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 func TestWants(t *testing.T) {
@@ -82,5 +85,17 @@ func TestSnapshotsOutOfTurn(t *testing.T) {
 	}
 	if wanted := dropped.Wants(all[:len(all)-1], all); len(wanted) > 0 {
 		t.Errorf("a removed snapshot is fetched again: %v", wanted)
+	}
+}
+
+func TestSnapshotsAfterChangesDisplaceNoneBefore(t *testing.T) {
+	var headers []Header
+	for i := range 2 * withReason {
+		why := reason.Public("after the hooks").As(reason.AfterHooks)
+		headers = append(headers, Header{ID: strconv.Itoa(i), Reason: why.String(), Reasons: reason.TableOf(why)})
+	}
+	headers = append(headers, Header{ID: "before", Reason: "before the hooks"})
+	if got := (Keep{Last: 1}).retained(headers, noon); !got["before"] || len(got) != withReason+1 {
+		t.Errorf("retained %v", got)
 	}
 }

@@ -24,8 +24,10 @@ import (
 type Postgres struct {
 	// Dirs has the paths of the data directories.
 	Dirs []string `json:"Dirs"`
-	// Other is the path of a file that belongs to none of them and is not hidden, if there is one.
+	// Other is the path of a file beside them in their volumes that is neither hidden nor empty, if there is one.
 	Other string `json:"Other,omitempty"`
+	// Empty names some or all of the other volumes that have no such file. It is not stored.
+	Empty []string `json:"-"`
 }
 
 // WALStart is where the WAL of a snapshot begins.

@@ -39,7 +39,7 @@ type WALMode string
 // The values of CopyPolicy.WAL.
 const (
 	WALOff WALMode = ""
-	// WALAlone sends the WAL if the database's volume is the only one of its set. Other volumes would be older than the
+	// WALAlone sends the WAL if tasks write no other files in the database's set. Those would be older than the
 	// database after a failover.
 	WALAlone WALMode = "alone"
 	WALOn    WALMode = "on"

@@ -28,6 +28,11 @@ var unreleased = map[string]string{
 	"volumeset Copies.GapFrom": "as volumeset Copies.Gaps",
 	"volumeset Copies.GapTo":   "as volumeset Copies.Gaps",
 
+	"volumeset Passive":             "sched/volumeset writes it only with feature.VolumeUse",
+	"volumeset Migrating":           "as volumeset Passive",
+	"volumeset Migration":           "as volumeset Passive",
+	"volumeset Requests.AfterHooks": "as volumeset Passive",
+
 	"node Discards":                             "its route needs feature.StackVolumes",
 	"node Volumes.Stack":                        "agent/dispatch drops it without feature.StackVolumes",
 	"node External":                             "only with node Volumes.Stack",

@@ -21,6 +21,12 @@ type VolumeSet struct {
 	Volumes []string `json:"Volumes,omitempty"`
 	// Users are the services that mount the volumes, by name.
 	Users []VolumeUser `json:"Users,omitempty"`
+	// Passive are the Volumes that no task has changed, or that no service mounts for writing. They do not keep a
+	// database's WAL from being sent. Passive, Migrating and Migration need feature.VolumeUse.
+	Passive []string `json:"Passive,omitempty"`
+	// Migrating are the services whose pre_start hooks may be changing the volumes. Migration is the last to end.
+	Migrating []string  `json:"Migrating,omitempty"`
+	Migration Migration `json:"Migration,omitzero"`
 	// Unnamed is set if the volumes are kept volumes that move with the slot of the only user. Such a set has no
 	// policy unless it is BackupOnly, and no named volume joins it. It needs feature.DataRecords.
 	Unnamed bool `json:"Unnamed,omitempty"`
@@ -100,11 +106,19 @@ type VolumeUser struct {
 	Before string `json:"Before,omitempty"`
 }
 
+// Migration says whose pre_start hooks have succeeded, and when the leader saw that.
+type Migration struct {
+	Service string    `json:"Service"` // its name
+	Ended   time.Time `json:"Ended"`
+}
+
 // SnapshotRequest asks the holder for a snapshot that retention keeps for longer.
 type SnapshotRequest struct {
 	SnapshotAnswer
 	// Service is the name of the service whose change waits for the snapshot. Without one, a user has asked for it.
 	Service string `json:"Service,omitempty"`
+	// AfterHooks is set, without a Service, if the snapshot follows a Migration. It needs feature.VolumeUse.
+	AfterHooks bool `json:"AfterHooks,omitempty"`
 	// Reason is stored in the snapshot, for users.
 	Reason string    `json:"Reason"`
 	Since  time.Time `json:"Since"`

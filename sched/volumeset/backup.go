@@ -107,6 +107,7 @@ func (p *Planner) planBackups(taken map[string]bool) {
 		taken[name] = true
 		p.step(s, taken)
 		p.guard(s)
+		p.recordUse(s)
 		p.plan.Batches = append(p.plan.Batches, []state.Op{{Action: state.Create, Object: s}})
 	}
 }

@@ -70,6 +70,7 @@ func (p *Planner) Plan() Plan {
 		s := old.Clone()
 		ops := p.step(s, taken)
 		p.guard(s)
+		p.recordUse(s)
 		s.SetReasons(p.View.Level()) // drops the entries of texts that are gone, whoever has removed them
 		switch {
 		case p.over(s):
@@ -95,6 +96,7 @@ func (p *Planner) Plan() Plan {
 			s := p.newSet(holder, name, taken)
 			p.step(s, taken)
 			p.guard(s)
+			p.recordUse(s)
 			p.plan.Batches = append(p.plan.Batches, []state.Op{{Action: state.Create, Object: s}})
 		}
 	}

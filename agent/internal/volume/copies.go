@@ -193,9 +193,11 @@ func (s *set) takeNext(ctx context.Context, v *state.VolumeSet) error {
 			why := reason.Public(request.Reason)
 			if request.Service != "" {
 				why = why.As(reason.BeforeChange)
+			} else if request.AfterHooks {
+				why = why.As(reason.AfterHooks)
 			}
 			setReason(h, v, why)
-			h.Kept = request.Service == ""
+			h.Kept = request.Service == "" && !request.AfterHooks
 		}
 	})
 	if ctx.Err() != nil {

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -203,11 +204,23 @@ func (w *walState) needsSnapshot(v *state.VolumeSet) bool {
 	return time.Since(w.attempted) >= walSnapshotGap && time.Until(w.rested) <= ahead
 }
 
+// otherVolumes returns the volumes that tasks write to, besides that of the database.
+func otherVolumes(v *state.VolumeSet, found *snapshot.Postgres) []string {
+	others := slices.DeleteFunc(slices.Clone(v.Volumes),
+		func(name string) bool { return slices.Contains(v.Passive, name) })
+	for _, dir := range found.Dirs {
+		if i := slices.Index(others, (&snapshot.Entry{Path: dir}).Volume()); i >= 0 {
+			return slices.Delete(others, i, i+1)
+		}
+	}
+	return others
+}
+
 // replacesSnapshot reports whether a scheduled snapshot can wait, because the WAL has all changes.
 func (w *walState) replacesSnapshot(v *state.VolumeSet) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	alone := len(v.Volumes) == 1 && w.postgres != nil && w.postgres.Other == ""
+	alone := w.postgres != nil && w.postgres.Other == "" && len(otherVolumes(v, w.postgres)) == 0
 	covered := w.run.live() && !w.run.outgrows(w.base) && len(w.refusing) == 0
 	walHasAll := alone && covered
 	return v.Policy.AutoEvery && walHasAll && time.Since(w.taken) < walSnapshotEvery

@@ -3,6 +3,7 @@ package volume
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
@@ -47,9 +48,11 @@ func (s *set) followWAL(ctx context.Context, v *state.VolumeSet) {
 	defer f.tellStatus(nil)
 	defer f.close()
 	if h, _, _ := s.newest(ctx); h.Postgres != nil {
+		found := *h.Postgres
+		found.Empty = v.Volumes // no WAL is sent before a new snapshot, which looks at them
 		s.wal.update(func() {
 			if !s.wal.looked {
-				s.wal.postgres, s.wal.looked = h.Postgres, true
+				s.wal.postgres, s.wal.looked = &found, true
 			}
 		})
 	}
@@ -124,11 +127,21 @@ func (f *walFollower) directories() ([]string, error) {
 		return nil, reason.Errorf("the last snapshot has found no data directory of PostgreSQL")
 	case found == nil:
 		return nil, nil
-	case !asked && len(f.v.Volumes) > 1:
-		return nil, reason.Errorf("the set has other volumes, " + optIn)
-	case !asked && found.Other != "":
+	case asked:
+		return found.Dirs, nil
+	}
+	// An empty volume still gets its scheduled snapshots, which find its first file.
+	current, _ := f.view()
+	others := slices.DeleteFunc(otherVolumes(current, found),
+		func(name string) bool { return slices.Contains(found.Empty, name) })
+	switch {
+	case len(others) > 0:
+		why := reason.Sprintf("the set has other volumes, such as %s, %s", others[0], optIn)
+		return nil, why.As(reason.OtherData).Err()
+	case found.Other != "":
 		file := reason.Private(fmt.Sprintf("%.100q", found.Other))
-		return nil, reason.Errorf("the volume has other files, such as %s, %s", file, optIn)
+		why := reason.Sprintf("the volume has other files, such as %s, %s", file, optIn)
+		return nil, why.As(reason.OtherData).Err()
 	}
 	return found.Dirs, nil
 }

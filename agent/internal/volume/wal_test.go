@@ -218,3 +218,26 @@ func TestSnapshotForNewRun(t *testing.T) {
 		}
 	}
 }
+
+func TestVolumesBesideTheDatabase(t *testing.T) {
+	for name, c := range map[string]struct {
+		passive, empty    []string
+		follows, replaces bool
+	}{
+		"uploads":                       {nil, nil, false, false},
+		"an init script":                {[]string{"other"}, nil, true, true},
+		"a socket":                      {nil, []string{"other"}, true, false},
+		"an unused database and a file": {[]string{"data"}, nil, false, false},
+	} {
+		v := &state.VolumeSet{ID: "s", Volumes: []string{"data", "other"}, Passive: c.passive}
+		v.Policy = state.CopyPolicy{AutoEvery: true, WAL: state.WALAlone}
+		n := &Node{assigned: state.Assignments{VolumeSets: map[string]state.VolumeSet{"s": *v}}}
+		f := &walFollower{set: &set{n: n, id: "s", wal: newWALState()}, v: v}
+		f.wal.postgres = &snapshot.Postgres{Dirs: []string{"data/18"}, Empty: c.empty}
+		f.wal.run.Run, f.wal.base.Run, f.wal.taken = "run", "run", time.Now()
+		dirs, why := f.directories()
+		if (len(dirs) > 0) != c.follows || (why == nil) != c.follows || f.wal.replacesSnapshot(v) != c.replaces {
+			t.Errorf("%s: follows %v (%v), replaces snapshots: %t", name, dirs, why, f.wal.replacesSnapshot(v))
+		}
+	}
+}

@@ -128,6 +128,7 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 			return c, err
 		}
 		if o.BeforePause != nil {
+			last.Postgres.Empty = last.Empty
 			o.BeforePause(last.Postgres)
 		}
 		// PostgreSQL needs the last pass, because its WAL continues from the position that BeforePause has just read.

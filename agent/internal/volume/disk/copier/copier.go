@@ -87,8 +87,9 @@ type Result struct {
 	// of symbolic links, pipes and sockets.
 	Lost  string `json:"lost,omitempty"`
 	Grave bool   `json:"grave,omitempty"`
-	// Postgres is what a scan has found of PostgreSQL.
+	// Postgres is what a scan has found of PostgreSQL. Empty is for its field of that name, which has no JSON.
 	Postgres snapshot.Postgres `json:"postgres,omitzero"`
+	Empty    []string          `json:"empty,omitempty"`
 	WAL      WAL               `json:"wal,omitzero"`
 }
 

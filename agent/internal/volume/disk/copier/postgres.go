@@ -1,6 +1,7 @@
 package copier
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"os"
@@ -18,8 +19,9 @@ const maxDataDirs, maxDataPath = 8, 512
 
 // noteFile remembers the first regular file outside PostgreSQL's data directories. noteDir undoes that if the file
 // turns out to be inside a data directory. Hidden files do not count: the volume may be the home of PostgreSQL's user.
-func (s *scanner) noteFile(path string) {
-	if s.Postgres.Other == "" && !strings.Contains(path, "/.") {
+// Neither do empty ones, which an engine creates as the mount points of configuration files.
+func (s *scanner) noteFile(path string, size int64) {
+	if s.Postgres.Other == "" && size > 0 && !strings.Contains(path, "/.") {
 		s.Postgres.Other = strings.ToValidUTF8(path[:min(len(path), maxDataPath)], "?")
 	}
 }
@@ -36,6 +38,19 @@ func (s *scanner) noteDir(path string, names []string, other string) {
 		p.Dirs = append(p.Dirs, path)
 		p.Other = other
 	}
+}
+
+// noteVolume ends the scan of a volume, which has begun without Postgres.Other. before has the earlier volumes' result.
+func (s *scanner) noteVolume(name string, before snapshot.Postgres) {
+	p := &s.Postgres
+	if len(p.Dirs) > len(before.Dirs) {
+		p.Other = cmp.Or(before.Other, p.Other)
+		return
+	}
+	if p.Other == "" && len(s.Empty) < maxDataDirs && len(name) <= maxDataPath {
+		s.Empty = append(s.Empty, name)
+	}
+	p.Other = before.Other
 }
 
 // WAL is the answer to a Request for WAL. The bytes are in the request's file.

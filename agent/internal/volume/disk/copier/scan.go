@@ -89,9 +89,12 @@ func scan(r Request, may rights, base io.Reader, next io.Writer, out snapshot.Si
 		s.trusted = slices.Contains([]uint32{
 			unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC,
 		}, uint32(fs.Type))
+		before := s.Postgres
+		s.Postgres.Other = ""
 		if err := s.visit(unix.AT_FDCWD, v.Dir+"/.", v.Name, Owner{}); err != nil {
 			return s.Result, err
 		}
+		s.noteVolume(v.Name, before)
 	}
 	if err := s.removeBefore(""); err != nil {
 		return s.Result, err
@@ -170,7 +173,7 @@ func (s *scanner) visit(dir int, name, path string, parent Owner) error {
 	defer f.close()
 	err := unix.Fstatat(dir, name, &f.stat, unix.AT_SYMLINK_NOFOLLOW)
 	if err == nil && f.is(unix.S_IFREG) {
-		s.noteFile(path)
+		s.noteFile(path, f.stat.Size)
 		if f.stat.Nlink == 1 && s.base.path == path && s.base.signature == s.signature(&f.stat) {
 			s.keep()
 			return nil
