@@ -25,6 +25,17 @@ func IsServer(image string) bool {
 	return err == nil && slices.Contains(servers, path.Base(reference.Path(named)))
 }
 
+// postgresServers are the servers that are PostgreSQL.
+var postgresServers = []string{
+	"pgautoupgrade", "pgvector", "postgis", "postgres", "postgresql", "timescaledb", "timescaledb-ha",
+}
+
+// IsPostgres is IsServer for PostgreSQL and its distributions.
+func IsPostgres(image string) bool {
+	named, err := reference.ParseNormalizedNamed(image)
+	return err == nil && slices.Contains(postgresServers, path.Base(reference.Path(named)))
+}
+
 // dataDirs are directories in which only a database server keeps its files.
 var dataDirs = []string{"/data/db", "/var/lib/mysql", "/var/lib/postgresql"}
 

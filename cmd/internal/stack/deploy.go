@@ -181,7 +181,7 @@ func (plan *stackPlan) review(ctx context.Context) error {
 	}
 	ofStack := []func(context.Context) error{
 		plan.sharedVolumes, plan.sharedWriters, plan.checkSites, plan.checkByManagers, plan.checkLeftOver,
-		plan.warnOfTwin, plan.explainDefaults,
+		plan.warnOfTwin, plan.warnOfNoWAL, plan.explainDefaults,
 	}
 	for _, check := range ofStack {
 		if err := check(ctx); err != nil {
