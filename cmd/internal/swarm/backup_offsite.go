@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -111,6 +112,10 @@ func printCoverage(ctx context.Context, p *command.Program, node *client.Client,
 		fmt.Fprintln(p.Out, "Built and loaded images and large project paths are uploaded after each deploy, each "+
 			"layer once.")
 	}
+	if slices.ContainsFunc(stats.BackupGaps, isUploading) {
+		fmt.Fprintln(p.Out, "Some are still being uploaded, and `meshswarm status` names them until they have arrived.")
+		stats.BackupGaps = slices.DeleteFunc(stats.BackupGaps, isUploading)
+	}
 	if len(uploaded) > 0 {
 		fmt.Fprintf(p.Out, "Volumes with off-site backups (`meshswarm volume ls` shows their ages): %s\n",
 			health.OneLine(strings.Join(uploaded, ", ")))
@@ -131,14 +136,16 @@ func printCoverage(ctx context.Context, p *command.Program, node *client.Client,
 	}
 }
 
+// isUploading reports whether a gap will close without the user's help.
+func isUploading(g state.BackupGap) bool { return g.Pending && g.Err == "" }
+
 // settledStats returns the statistics once volume sets and images follow the new setting, or after planTime.
 func settledStats(ctx context.Context, node *client.Client) (ownapi.Stats, error) {
 	for began := time.Now(); ; {
 		stats, err := ownapi.New(node).Stats(ctx)
 		settled := err == nil
 		for _, g := range stats.BackupGaps {
-			isUploading := g.Pending && g.Err == ""
-			settled = settled && g.Cause != state.GapNotYet && !isUploading
+			settled = settled && g.Cause != state.GapNotYet && !isUploading(g)
 		}
 		if settled || time.Since(began) > planTime || ctxtime.Sleep(ctx, planTime/20) != nil {
 			return stats, err
