@@ -153,6 +153,9 @@ func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 	}
 	due := time.Now().Add(wait)
 	for s.awaitTurn(ctx, v, time.Until(due)) == nil {
+		if err := s.closeRest(ctx, v); err != nil && ctx.Err() == nil { // `status` names the gap
+			s.log.Warn("record until when the database was stopped", "volumes", v.Volumes, "err", err)
+		}
 		a := attempt{began: time.Now()}
 		s.paused = 0
 		err := s.takeNext(ctx, v)

@@ -44,18 +44,29 @@ const (
 type lulls struct {
 	bySet map[string]lull
 	count lull
+	// past has the last lull of each set that a writer has ended.
+	past map[string]pastLull
 	// stopping and stopped are set by Node.Stopping and Node.Flush.
 	stopping, stopped bool
 }
 
+// pastLull is a lull, and when the next writer was assigned.
+type pastLull struct {
+	lull  lull
+	ended time.Time
+}
+
 // assign updates the lulls from new assignments. A set whose last writer has ended begins a new lull.
 func (l *lulls) assign(a state.Assignments, self string) {
-	next := map[string]lull{}
+	next, past := map[string]lull{}, map[string]pastLull{}
 	for id, s := range a.VolumeSets {
 		switch was, held := l.bySet[id]; {
 		case s.Holder != self:
 		case hasWriter(&s, a, self):
-			next[id] = writing
+			next[id], past[id] = writing, l.past[id]
+			if was != writing {
+				past[id] = pastLull{was, time.Now()}
+			}
 		case !held:
 			next[id] = noWriterYet
 		case was == writing:
@@ -65,7 +76,7 @@ func (l *lulls) assign(a state.Assignments, self string) {
 			next[id] = was
 		}
 	}
-	l.bySet = next
+	l.bySet, l.past = next, past
 }
 
 // hasWriter reports whether a task that has not ended can write to a volume of a set.

@@ -17,6 +17,40 @@ import (
 // reviewEvery is the least time between two searches for gaps off-site while one run goes on. Listings cost money.
 const reviewEvery = 30 * time.Minute
 
+// minRest is the shortest rest after a snapshot that closeRest records. Tests shorten it.
+var minRest = 10 * time.Second
+
+// closeRest repeats the last snapshot of a stopped database, with the time at which it was started again. Otherwise the
+// time since that snapshot, which may be an hour, would be a gap. It reads no volume.
+func (s *set) closeRest(ctx context.Context, v *state.VolumeSet) error {
+	s.n.mu.Lock()
+	past := s.n.lulls.past[s.id]
+	s.n.mu.Unlock()
+	s.mu.Lock()
+	last := s.taken
+	s.mu.Unlock()
+	if last.lull == writing || last.lull != past.lull || last.epoch != v.Epoch {
+		return nil
+	}
+	h, _, err := s.newest(ctx)
+	isStoppedDatabase := h.ID == last.snapshot && h.Postgres != nil && h.WAL == nil
+	if err != nil || !isStoppedDatabase || past.ended.Sub(h.Time) < minRest {
+		return err
+	}
+	w, err := s.repository().NewWriter(ctx, h.ID)
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	if err := w.End(); err != nil {
+		return err
+	}
+	_, err = w.Commit(snapshot.Header{
+		Epoch: h.Epoch, Time: past.ended, Node: h.Node, Services: h.Services, Volumes: h.Volumes, Postgres: h.Postgres,
+	})
+	return err
+}
+
 // fetchWAL copies the WAL that this node's snapshots lack from a peer.
 func (s *set) fetchWAL(ctx context.Context, src snapshot.Source, newest snapshot.Header) error {
 	live := newest.WAL // the holder sends the rest

@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
@@ -52,6 +55,33 @@ func TestStoreCatchesUp(t *testing.T) {
 			if ids := list(); !losesWAL && len(ids) != 1 {
 				t.Errorf("the store needed further snapshots: %v", ids)
 			}
+		})
+	}
+}
+
+// No snapshot is due while the database is stopped, and still each place can restore that time.
+func TestStopLeavesNoGap(t *testing.T) {
+	usual := minRest
+	minRest = 0
+	t.Cleanup(func() { minRest = usual })
+	w := withPostgres(t, state.WALAlone, func(*fakePostgres) {})
+	first := w.following("keeper", "")
+	w.withStore(func(p *state.CopyPolicy) { p.Every, p.OutsideEvery = time.Hour, time.Hour })
+	w.following(state.Outside, "")
+	w.endWriter()
+	w.await("the final snapshot", func(s *state.VolumeSet) bool { return s.HasFinal(state.Outside) })
+	stopped := time.Now()
+	w.changeWriter(func(t *state.AssignedTask) { t.Task.Status.State = swarm.TaskStateRunning })
+	w.following("keeper", first)
+	store, _ := snapshot.ParseOffSite([]byte(w.offSite))
+	for place, src := range map[string]snapshot.Source{
+		"the holder": w.repository("self"), "the keeper": w.repository("keeper"), "the store": store.Open("s"),
+	} {
+		polltest.Until(t, "a span on "+place, func() bool {
+			headers, _ := src.Snapshots(t.Context())
+			spans, _ := snapshot.Spans(t.Context(), src, headers)
+			return slices.ContainsFunc(spans,
+				func(s snapshot.Span) bool { return s.Run == "" && s.From.Before(stopped) && s.To.After(stopped) })
 		})
 	}
 }
