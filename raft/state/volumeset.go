@@ -282,6 +282,7 @@ type VolumeCopy struct {
 	Failing time.Time `json:"Failing,omitzero"`
 	// Following is set while the place gets WAL as it is written. WAL is the instant that the copy had reached when
 	// that last changed, because a report for each batch would be a write to the store each second.
+	// For Outside, it also follows the uploads.
 	Following bool      `json:"Following,omitempty"`
 	WAL       time.Time `json:"WAL,omitzero"`
 	// Gaps counts the times that should be restorable with the WAL, and are not. The last is from GapFrom until GapTo.

@@ -125,3 +125,14 @@ func TestWarningStaysUntilCaughtUp(t *testing.T) {
 		}
 	}
 }
+
+// `backup --verify` compares the end of the WAL in the store with this report.
+func TestEndOfUploadedWALIsReported(t *testing.T) {
+	w := withPostgres(t, state.WALAlone, func(*fakePostgres) {})
+	w.following("keeper", "")
+	w.withStore(func(p *state.CopyPolicy) { p.OutsideEvery = time.Hour })
+	w.following(state.Outside, "")
+	offSite, _ := snapshot.ParseOffSite([]byte(w.offSite))
+	reach := w.commit("a commit", offSite.Open("s"))
+	w.await("the report", func(s *state.VolumeSet) bool { return !s.Copy(state.Outside).WAL.Before(reach.Time) })
+}

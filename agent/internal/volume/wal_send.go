@@ -84,6 +84,7 @@ func (s *set) sendWAL(ctx context.Context, v *state.VolumeSet, place string) {
 		}
 		failures = 0
 		if !again {
+			to.tellUploaded()
 			select {
 			case <-ctx.Done():
 			case <-changed:
@@ -236,6 +237,17 @@ func (to *walSender) follows() bool {
 	return run.live() && time.Since(to.caughtUp) < to.interval()+walLate
 }
 
+// tellUploaded reports where the WAL ends off-site after a round of uploads, so about once a minute. Only by that can
+// `backup --verify` tell that the last object is gone.
+func (to *walSender) tellUploaded() {
+	to.mu.Lock()
+	told := to.walCopies[to.place]
+	to.mu.Unlock()
+	if to.place == state.Outside && told.following && to.upTo.After(told.upTo) {
+		to.recordWAL(to.v, to.place, walCopy{following: true, upTo: to.upTo})
+	}
+}
+
 // tellWAL reports whether a place follows the WAL, and how far it has got. Small changes are held back, because each
 // report is a write to the store.
 func (s *set) tellWAL(v *state.VolumeSet, place string, now walCopy) {
@@ -245,6 +257,10 @@ func (s *set) tellWAL(v *state.VolumeSet, place string, now walCopy) {
 	if now.following == was.following && (now.following || now.upTo.Sub(was.upTo) < walReportEvery) {
 		return
 	}
+	s.recordWAL(v, place, now)
+}
+
+func (s *set) recordWAL(v *state.VolumeSet, place string, now walCopy) {
 	s.tell(v, func(r *state.VolumeSetReport) {
 		s.walCopies[place] = now
 		if i := slices.IndexFunc(r.Copies, func(c state.VolumeCopy) bool { return c.Node == place }); i >= 0 {
