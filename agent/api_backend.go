@@ -91,6 +91,8 @@ func (d *daemon) member() (api.Member, bool) {
 		Backup:        m.jobs.backup.Write,
 		Stats:         m.jobs.stats,
 		VolumeArchive: m.disk.ServeArchive,
+		Verifier:      m.jobs.verifier,
+		Rehearse:      m.scratch.Serve,
 		Check:         m.executor.Check,
 		Space:         m.space,
 		ProjectFiles:  m.executor.ProjectFiles,

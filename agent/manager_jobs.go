@@ -34,6 +34,7 @@ type managerJobs struct {
 	images   *imageUpkeep
 	notifier notify.Notifier // without its Cluster
 	backup   backups.Writer
+	verifier *backups.Verifier
 
 	// collector is nil while no manager runs.
 	collector atomic.Pointer[stats.Collector]
@@ -79,6 +80,7 @@ func (j *managerJobs) runFor(ctx context.Context, cluster control.Cluster) {
 		Logger: j.settings.Logger.With("component", "backups"),
 	}
 	running.Go(func() { keeper.Run(ctx) })
+	running.Go(func() { j.verifier.Run(ctx, cluster) })
 	for ctxtime.Sleep(ctx, roleLook) == nil {
 		if now := j.cluster(); now == nil || now.Store() != cluster.Store() {
 			return

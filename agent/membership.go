@@ -26,6 +26,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/tasklog"
 	"github.com/meshswarm/meshswarm/agent/internal/volume"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
+	"github.com/meshswarm/meshswarm/agent/internal/volume/scratch"
 	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
 	"github.com/meshswarm/meshswarm/agent/internal/web/requestlog"
 	"github.com/meshswarm/meshswarm/agent/manager"
@@ -81,6 +82,7 @@ type membership struct {
 	executor       *docker.Executor
 	disk           *disk.Disk
 	volumes        *volume.Node
+	scratch        *scratch.Starter
 	orphans        *orphans.Orphans
 	worker         *task.Worker
 	taskLogs       *tasklog.Collector

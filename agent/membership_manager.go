@@ -94,7 +94,8 @@ func (m *membership) buildManagerJobs() {
 			File:   s.Path(datadir.Reported),
 			Logger: s.Logger.With("component", "notify"),
 		},
-		backup: backups.Writer{NodeID: m.nodeID, Version: s.Version, Logger: s.Logger},
+		verifier: m.newVerifier(),
+		backup:   backups.Writer{NodeID: m.nodeID, Version: s.Version, Logger: s.Logger},
 	}
 }
 

@@ -71,6 +71,7 @@ func (m *membership) buildExecutor() (err error) {
 	m.imageUpkeep = m.newImageUpkeep()
 	m.space = m.newSpaceKeeper()
 	m.buildVolumes()
+	m.scratch = m.newScratch()
 	return nil
 }
 

@@ -56,6 +56,8 @@ func (s *Server) nodeHandler(path string) nodeHandler {
 		return s.serveDoctor
 	case ownapi.PathNodeDF:
 		return s.serveDiskUsage
+	case ownapi.PathNodeRehearse:
+		return s.serveRehearse
 	case ownapi.PathNodePrune:
 		return s.servePrune
 	case ownapi.PathNodeExport, ownapi.PathNodeImport:

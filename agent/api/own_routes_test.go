@@ -169,6 +169,8 @@ func TestOwnClientRequests(t *testing.T) {
 		"DELETE /volumes/v/snapshots?id=i":          func() { c.RemoveSnapshot(ctx, "v", "i") },
 		`POST /backups {"Store":"","Key":null}`:     func() { c.KeepBackups(ctx, ownapi.BackupSetting{}) },
 		"DELETE /backups":                           func() { c.StopBackups(ctx) },
+		"POST /backups/verify":                      func() { c.VerifyBackups(ctx, func(string) {}) },
+		`POST /backups/schedule {"Every":0}`:        func() { c.ScheduleVerification(ctx, 0) },
 		"POST /volumes/v/spare?id=i":                func() { c.SpareSnapshot(ctx, "v", "i") },
 
 		`POST /webhooks/create {"Name":"ops","URL":"u","Type":""}`: func() {

@@ -111,6 +111,7 @@ func (s *Server) allRoutes() []route {
 	add(http.MethodGet, ownapi.PathAuthority, byNode, s.probeCA)
 	add(http.MethodGet, ownapi.PathEngine, byNode, s.engineAddr)
 	add(http.MethodPost, ownapi.PathBackup, byNode, s.leader.caughtUp(s.backup))
+	add(http.MethodPost, ownapi.PathVerifyBackups, byLeader, s.verifyBackups)
 	add(http.MethodGet, ownapi.PathSnapshots, byNode, s.leader.caughtUp(snapshotRoutes{s}.list))
 	add(http.MethodPost, ownapi.PathSnapshot, byNode, snapshotRoutes{s}.read)
 	add(http.MethodGet, ownapi.PathSecretFiles, byNode, s.leader.caughtUp(s.listProjectFiles))

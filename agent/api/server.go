@@ -27,6 +27,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/agent/internal/control/backups"
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
 	"github.com/meshswarm/meshswarm/agent/internal/node/space"
 	"github.com/meshswarm/meshswarm/internal/logs"
@@ -129,6 +130,9 @@ type Member struct {
 	Stats func() StatsSource
 	// VolumeArchive answers ownapi.PathNodeExport and PathNodeImport.
 	VolumeArchive func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
+	// Verifier answers ownapi.PathVerifyBackups, and Rehearse ownapi.PathNodeRehearse.
+	Verifier *backups.Verifier
+	Rehearse func(ctx context.Context, w http.ResponseWriter, r *http.Request) error
 	// Check answers ownapi.PathNodeCheck.
 	Check func(context.Context, state.NodeCheck) (state.NodeFindings, error)
 	// Space measures and frees the node's disks.

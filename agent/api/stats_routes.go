@@ -86,6 +86,7 @@ func (s *Server) addServiceFacts(out *ownapi.Stats, v state.View) {
 	out.OlderDefaults = control.OlderDefaults(v)
 	if c := v.Cluster(); c != nil && c.Backups != nil {
 		out.Backups = &c.Backups.BackupStatus
+		out.Verification = c.Backups.Verification
 	}
 }
 

@@ -126,6 +126,7 @@ GET /meshswarm/snapshots  POST /meshswarm/volumes/data/snapshot  POST /meshswarm
 GET /meshswarm/volumes/data/set  POST /meshswarm/volumes/data/move  DELETE /meshswarm/volumes/data/move
 POST /meshswarm/volumes/data/failover  POST /meshswarm/volumes/data/restore  POST /meshswarm/volumes/data/snapshots
 DELETE /meshswarm/volumes/data/snapshots  POST /meshswarm/backups  DELETE /meshswarm/backups
+POST /meshswarm/backups/verify  POST /meshswarm/backups/schedule
 POST /meshswarm/networks/net/share  POST /meshswarm/secrets/pw/share  POST /meshswarm/configs/conf/share
 GET /meshswarm/secrets/pw/files  POST /meshswarm/secrets/pw/files
 POST /meshswarm/secrets/pw/compare  POST /meshswarm/secrets/pw/rotate  POST /meshswarm/configs/conf/rotate
@@ -354,6 +355,7 @@ func TestViewerStats(t *testing.T) {
 	// A viewer gets other tables.
 	all.Reasons, all.TroubledSites[0].Reasons, all.LoneImages[0].Reasons, all.Backups.Reasons = "", "", "", ""
 	all.BackupGaps[0].Err, all.BackupGaps[0].Reasons = "", ""
+	all.Verification.Err, all.Verification.Remedy, all.Verification.Unstarted, all.Verification.Reasons = "", "", "", ""
 	all.VolumeSets = nil // TestViewerVolumeSets
 	node := goldentest.Filled[ownapi.NodeHistory]()
 	node.Now.EngineError, node.Now.Disks[0].Path = "", ""

@@ -48,6 +48,7 @@ var elsewhere = map[string]string{
 	"Protect backups against deletion":     "a command of AWS",
 	"PostgreSQL loses seconds":             "TestFaults in integration/copies",
 	"Return to a point in time":            "TestOperations in integration/copies",
+	"Verify that the backups restore":      "TestVerify",
 	"Stop all machines":                    "a message",
 	"Back up the state to a file":          "integration/recovery",
 	"Repair the only manager":              "integration/recovery",

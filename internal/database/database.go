@@ -43,3 +43,16 @@ var dataDirs = []string{"/data/db", "/var/lib/mysql", "/var/lib/postgresql"}
 func IsDataDir(target string) bool {
 	return slices.ContainsFunc(dataDirs, func(dir string) bool { return strings.HasPrefix(target+"/", dir+"/") })
 }
+
+// LoadedLine returns what a server prints when it has loaded its files, if it starts without changing any. It returns
+// "" for other images.
+func LoadedLine(image string) string {
+	named, err := reference.ParseNormalizedNamed(image)
+	if err != nil {
+		return ""
+	}
+	if name := path.Base(reference.Path(named)); name == "valkey" || strings.HasPrefix(name, "redis") {
+		return "DB loaded from"
+	}
+	return ""
+}

@@ -253,6 +253,12 @@ var (
 	})
 	// A set's passive volumes, and its last migration.
 	VolumeUse = since(6, Feature{name: "recording how services use a set of volumes"})
+	// The leader stores the schedule and the outcome, and nodes start databases for it.
+	Rehearsals = since(6, Feature{
+		name: "a rehearsal in the swarm", instead: "add --outside and --passphrase-file to --verify",
+		class:  errdefs.ErrNotImplemented,
+		Routes: []string{"POST /meshswarm/backups/verify", "POST /meshswarm/backups/schedule"},
+	})
 	// An older node would start the service's program.
 	FileTasks = since(6, Feature{
 		name: "copying files while no task runs", instead: "use `meshswarm run`", class: errdefs.ErrNotImplemented,

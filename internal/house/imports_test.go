@@ -29,7 +29,7 @@ cmd/dashboard: internal/ownapi/allowlist internal/health internal/ownapi raft/st
 cmd/health: internal/health
 cmd/internal: agent/access agent/program agent/specs cmd/compose cmd/dashboard internal/ownapi/allowlist internal/backup
     internal/cron internal/database internal/defaults internal/deploy internal/health internal/ownapi raft/state sched
-    internal/stackvolume
+    internal/stackvolume internal/rehearsal secrets
 cmd/internal/doctor: agent agent/access agent/config agent/engine agent/userns cmd/internal cmd/internal/local
     internal/ownapi/allowlist internal/health internal/ownapi raft/state
 cmd/internal/lab: agent agent/config cmd/internal cmd/internal/local
@@ -46,6 +46,7 @@ agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery
     agent/program agent/rpc agent/sandbox agent/secretdriver agent/specs agent/stats agent/task internal/backup
     agent/internal/node/space internal/ownapi mesh mesh/relay netstack raft raft/state sched secrets
     internal/stackvolume
+    agent/internal/volume/scratch internal/rehearsal
 
 # The control plane.
 agent/access: internal/ownapi/allowlist internal/ownapi raft/state
@@ -53,6 +54,7 @@ agent/api: agent/access agent/handover agent/image agent/internal/control agent/
     agent/internal/control/scope internal/stackvolume
     agent/internal/control/validate agent/internal/node/listen agent/secretenv internal/health internal/ownapi
     agent/internal/control/logsearch agent/internal/node/space raft/state sched
+    agent/internal/control/backups
 agent/cfssl: raft/state secrets
 agent/discovery: agent/rpc raft/state
 agent/dispatch: agent/rpc internal/oversize raft/state sched/assign secrets internal/stackvolume
@@ -60,9 +62,11 @@ agent/internal/control: agent/access agent/internal/control/apierr agent/interna
     agent/internal/control/scope
     agent/internal/web/cert agent/internal/web/dnszone internal/backup internal/cron internal/deploy internal/ownapi
     internal/defaults internal/oversize raft/state sched sched/volumeset internal/stackvolume
+    agent/internal/control/backups
 agent/internal/control/apierr:
 agent/internal/control/scope: internal/checkout internal/ownapi raft/state sched
 agent/internal/control/backups: agent/internal/control/apierr internal/backup raft/state secrets
+    internal/ownapi internal/rehearsal
 agent/internal/control/logsearch: agent/internal/control agent/internal/control/apierr raft/state
 agent/internal/control/notify: internal/ownapi/allowlist internal/health internal/ownapi raft/state
 agent/internal/control/validate: agent/internal/control/apierr agent/secretenv internal/cron internal/database
@@ -81,6 +85,7 @@ agent/config: agent/engine agent/internal/node/datadir agent/internal/node/host 
 agent/ctxtime:
 agent/docker: agent/image agent/internal/volume/seed agent/sandbox agent/secretenv agent/task internal/database
     agent/internal/tasklog raft/state internal/stackvolume
+    agent/internal/volume/scratch internal/rehearsal
 agent/handover:
 agent/image: internal/ownapi raft/state
 agent/internal/binds:
@@ -113,6 +118,7 @@ agent/internal/volume: agent/docker agent/internal/volume/disk agent/task raft/s
 agent/internal/volume/disk: agent/docker agent/engine agent/internal/control/apierr agent/internal/volume/seed
     internal/ownapi raft/state internal/stackvolume
 agent/internal/volume/lease:
+agent/internal/volume/scratch: internal/database internal/ownapi internal/rehearsal
 agent/internal/volume/seed:
 
 # Sites.
@@ -143,6 +149,7 @@ internal/ownapi: raft/state
 internal/ownapi/allowlist: internal/ownapi raft/state
 internal/portrange:
 internal/reason:
+internal/rehearsal: internal/backup internal/checkout internal/database internal/ownapi raft/state sched secrets
 internal/runner:
 internal/snapshot:
 internal/stackimage:

@@ -45,6 +45,8 @@ type Stats struct {
 	FailingDisks map[string]string `json:"FailingDisks,omitempty"`
 	// Backups is absent unless the leader keeps backups of the swarm in an off-site store.
 	Backups *state.BackupStatus `json:"Backups,omitempty"`
+	// Verification is absent until a recovery from those backups is rehearsed, or scheduled to be.
+	Verification state.Verification `json:"Verification,omitzero"`
 	// LostChanges is absent unless a repair has dropped changes, and no user has dismissed that.
 	LostChanges *LostChanges `json:"LostChanges,omitempty"`
 	// BackupGaps is what a recovery would lack. It is absent if the swarm has no off-site backups at all.

@@ -19,6 +19,7 @@
 //	spans of time    spans.go, wal_ends.go; wal_fill.go: closing their gaps
 //	transfers        copy.go, remote.go
 //	off-site stores  offsite.go, offsite_file.go, offsite_keys.go, s3.go; backups.go: backups of swarms
+//	rehearsals       inspection.go: finding what an off-site store has lost of a set
 //
 // Memory does not depend on the number of files, except for an index of about 30 bytes for each stored block. While the
 // indexes are large, the package lowers the garbage collector's percentage for the whole process.

@@ -17,6 +17,8 @@ type Backups struct {
 	Images bool `json:"Images,omitempty"`
 	// NamedImages are those images, by their names in services, hooks and secrets. The leader keeps it up to date.
 	NamedImages map[string]BackupImage `json:"NamedImages,omitempty"`
+	// Verification is zero until a recovery is rehearsed, or scheduled to be.
+	Verification Verification `json:"Verification,omitzero"`
 	BackupStatus
 }
 

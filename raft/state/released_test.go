@@ -43,6 +43,7 @@ var unreleased = map[string]string{
 	"cluster Access.People.Scope.Confinement":   "agent/internal/control refuses it without feature.Confinement",
 	"deploy Run.Scope.RemoveVolumes":            "a copy of a user's",
 	"deploy Run.Scope.Confinement":              "a copy of a user's",
+	"cluster Backups.Verification":              "its routes need feature.Rehearsals",
 	"service Confinement":                       "only with a user's",
 }
 

@@ -25,19 +25,25 @@ import (
 // PassphraseUsage is the help of --passphrase-file.
 const PassphraseUsage = "File with the passphrase or key, - for standard input (default: ask on the terminal)"
 
+const backupDescription = "With --outside instead of FILE, the swarm keeps backups in a bucket or directory: of " +
+	"its state after each change, and\nof the volumes of all stacks every hour. They include the images that no " +
+	"registry has, and large project paths.\nRun it again to change the credentials.\n" +
+	"FILE gets a consistent snapshot of the services, networks, secrets, configs, nodes, join tokens and " +
+	"the certificate\nauthority, but no volumes. Any manager can write it, even one that has lost the " +
+	"others.\n`meshswarm restore` restores the swarm from either.\n" +
+	"--verify reads the off-site backup, and starts its databases in scratch space, without a network. " +
+	"With --outside and\n--passphrase-file, it reads the backup with your own keys instead, and needs no " +
+	"swarm. It exits with 1 if it fails."
+
 // BackupCommand is `backup`.
 func BackupCommand(p *command.Program) *cli.Command {
 	var from, offSite string
 	var stop, volumes, images bool
+	var verify verifyOptions
 	return &cli.Command{
 		Name: "backup", Usage: "Back up the swarm and its volumes off-site, or write its state to an encrypted file",
-		ArgsUsage: "FILE",
-		Description: "With --outside instead of FILE, the swarm keeps backups in a bucket or directory: of its state " +
-			"after each change, and\nof the volumes of all stacks every hour. They include the images that no " +
-			"registry has, and large project paths.\nRun it again to change the credentials.\n" +
-			"FILE gets a consistent snapshot of the services, networks, secrets, configs, nodes, join tokens and " +
-			"the certificate\nauthority, but no volumes. Any manager can write it, even one that has lost the " +
-			"others.\n`meshswarm restore` restores the swarm from either.",
+		ArgsUsage:   "FILE",
+		Description: backupDescription,
 		Flags: []cli.Flag{
 			flags.String(&offSite, "outside", "Keep backups in the directory or bucket that this file describes"),
 			flags.String(&from, "passphrase-file", PassphraseUsage),
@@ -46,8 +52,15 @@ func BackupCommand(p *command.Program) *cli.Command {
 				"=false leaves them out"),
 			flags.Bool(&images, "images", "Include built and loaded images and large project paths in off-site "+
 				"backups, as new setups do; =false leaves them out"),
+			flags.Bool(&verify.now, "verify", "Rehearse a recovery from the off-site backup"),
+			flags.String(&verify.every, "verify-every", "Rehearse at this interval, such as 7d; 0 ends the schedule"),
+			flags.String(&verify.format, "format", `Format the report of --verify: "table" or "json"`),
 		},
 		Action: func(c *cli.Context) error {
+			if verify.now || c.IsSet("verify-every") || c.IsSet("format") {
+				verify.offSite, verify.passphrase = offSite, from
+				return verifyBackups(c, p, verify)
+			}
 			files := 1
 			var include ownapi.BackupSetting
 			if c.IsSet("volumes") {

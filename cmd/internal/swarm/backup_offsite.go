@@ -62,6 +62,7 @@ func keepBackups(
 	printCoverage(ctx, p, node, outcome)
 	fmt.Fprintf(p.Out, "A recovery needs %s and the passphrase or key: keep both, but not on the swarm's machines.\n",
 		path)
+	fmt.Fprintln(p.Out, "`meshswarm backup --verify` rehearses a recovery, and `--verify-every 7d` does so each week.")
 	return nil
 }
 

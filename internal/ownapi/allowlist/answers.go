@@ -138,6 +138,7 @@ const (
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
 		Backups{Last Err:t =Reasons} BackupGaps{Cause Name Service Pending Err:t =Reasons}
 		Rollbacks{*:t} =Reasons LeftBehind{*} StopFirst
+		Verification{Every Due Last Passed Took Age Err:t Remedy:t Unstarted:t =Reasons}
 		FailedDeploys{Stack Number Service Undone Stayed CanRollBack} OlderDefaults{*}
 		Webhooks{` + webhookFields + `} FailingDisks{*:t} MetricsError:t
 		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient NeedsTask

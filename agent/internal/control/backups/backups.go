@@ -1,6 +1,7 @@
 // Package backups keeps backups of the swarm in an off-site store, while state.Cluster.Backups asks for that. The
 // leader makes one after each change that a recovery would miss, and otherwise once a day. Tasks, job runs and the ages
 // of copies are not such changes. A second goroutine uploads and prunes the images that the backups name.
+// A Verifier rehearses recoveries from these backups.
 package backups
 
 import (
@@ -160,6 +161,7 @@ func fingerprint(v state.View) (sum [sha256.Size]byte) {
 	c := v.Cluster().Clone()
 	c.Header = state.Header{}
 	c.Backups.BackupStatus = state.BackupStatus{}
+	c.Backups.Verification = state.Verification{Every: c.Backups.Verification.Every}
 	images := imageList(c.Backups)
 	c.Records, c.Backups.NamedImages = nil, nil
 	add(c, images)

@@ -1,0 +1,51 @@
+package agent
+
+import (
+	"context"
+	"net"
+	"os"
+
+	"github.com/meshswarm/meshswarm/agent/docker"
+	"github.com/meshswarm/meshswarm/agent/internal/control/backups"
+	"github.com/meshswarm/meshswarm/agent/internal/node/facts"
+	"github.com/meshswarm/meshswarm/agent/internal/node/usage"
+	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
+	"github.com/meshswarm/meshswarm/agent/internal/volume/scratch"
+	"github.com/meshswarm/meshswarm/internal/rehearsal"
+)
+
+// newScratch constructs what starts databases on this node for `backup --verify`.
+func (m *membership) newScratch() *scratch.Starter {
+	return scratch.New(scratch.Config{
+		Prepare: docker.Helpers{Executor: m.executor}.PrepareTrial,
+		Create: func(ctx context.Context, tag string, names map[string]string) (scratch.Volumes, error) {
+			var volumes []disk.Volume
+			for from, name := range names {
+				volumes = append(volumes, disk.Volume{Name: name, From: from})
+			}
+			return m.disk.Create(ctx, tag, volumes)
+		},
+		Room: func() scratch.Room {
+			room := scratch.Room{Memory: int64(usage.OwnMemory(os.DirFS("/")).Available)}
+			for _, d := range facts.DescribeDisks(m.executor.VolumesDir()) {
+				room.Disk, room.DiskSize = int64(d.Free), int64(d.Size)
+			}
+			return room
+		},
+		Logger: m.settings.Logger,
+	})
+}
+
+// newVerifier constructs what rehearses recoveries while this node leads.
+func (m *membership) newVerifier() *backups.Verifier {
+	return &backups.Verifier{
+		Start: func(ctx context.Context, node string, d rehearsal.Database, fill rehearsal.Fill) rehearsal.Outcome {
+			if node == m.nodeID {
+				return m.scratch.Start(ctx, d, fill)
+			}
+			dial := func(ctx context.Context) (net.Conn, error) { return m.nodes.DialNode(ctx, node) }
+			return scratch.Send(ctx, dial, d, fill)
+		},
+		Logger: m.settings.Logger.With("component", "backups"),
+	}
+}

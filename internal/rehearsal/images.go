@@ -1,0 +1,71 @@
+package rehearsal
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// checkImages reads all layers of the images that the backup names.
+func (r *run) checkImages(ctx context.Context, p *ownapi.Part) {
+	images, err := r.store.Images(ctx, r.backup)
+	if err != nil {
+		fail(p, remedyState, "%v", err)
+		return
+	}
+	p.ID, p.Time = r.backup.ID, r.backup.Time
+	counted := map[string]bool{}
+	for i, err := range r.store.CheckImages(ctx, r.backup, images) {
+		for _, l := range images[i].Layers {
+			if !counted[l.Digest] {
+				counted[l.Digest] = true
+				p.Bytes += l.Size
+			}
+		}
+		remedy := remedyStore
+		switch {
+		case err == nil:
+			continue
+		case errors.Is(err, snapshot.ErrNotUploaded):
+			remedy = "wait for the upload, about which `meshswarm status` warns if it fails"
+		case errors.Is(err, snapshot.ErrDamaged), errors.Is(err, fs.ErrNotExist):
+			remedy = remedyImage
+		}
+		fail(p, remedy, "image %s: %v", strings.Join(images[i].Names, ", "), err)
+	}
+}
+
+// unsavedImages returns the built images and the large project paths of services that the backup leaves out.
+func (r *run) unsavedImages() (names []string) {
+	var saved map[string]state.BackupImage
+	if b := r.saved.Cluster().Backups; b != nil {
+		saved = b.NamedImages
+	}
+	for _, s := range r.saved.Services() {
+		c := s.Spec.TaskTemplate.ContainerSpec
+		if c == nil || s.PendingDelete {
+			continue
+		}
+		if saved[c.Image].ID == "" && r.saved.ServiceImage(c.Image).OnlyInSwarm(c.Image) {
+			names = append(names, "image "+c.Image)
+		}
+		for _, ref := range c.Secrets {
+			secret := r.saved.Secret(ref.SecretID)
+			if secret == nil {
+				continue
+			}
+			if image := secret.Spec.Labels[checkout.LabelImage]; image != "" && saved[image].ID == "" {
+				names = append(names, "the files of "+s.Spec.Name+" at "+ref.File.Name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
