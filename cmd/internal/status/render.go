@@ -10,6 +10,7 @@ import (
 	"sort"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/docker/cli/cli/command/formatter"
 	"github.com/docker/cli/templates"
@@ -159,6 +160,10 @@ func printStatus(w io.Writer, s *swarmStatus) error {
 			cmp.Or(v.images, v.Image), v.Ports)
 	}
 	printBackups(table, s.Backups)
+	if v := s.Verification; !v.Last.IsZero() && v.Err == "" { // a failure is among the problems
+		fmt.Fprintf(table, "\nThe last rehearsal of a recovery passed on %s. It took %s, and no volume was older "+
+			"than %s.\n", v.Last.Local().Format("2006-01-02 15:04"), v.Took.Round(time.Second), v.Age)
+	}
 	return table.Flush()
 }
 

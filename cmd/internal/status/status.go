@@ -23,6 +23,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -43,6 +44,8 @@ type swarmStatus struct {
 	OlderDefaults map[string][]string
 	// Backups has the volume sets, if the swarm has any off-site backups.
 	Backups []statusBackup
+	// Verification has the schedule of `backup --verify`, and its last outcome.
+	Verification state.Verification
 
 	// note says why there are no lists.
 	note string
@@ -246,5 +249,6 @@ func (s *swarmStatus) readSwarm(ctx context.Context, node *client.Client) error 
 	s.Services = statusServices(all.Services, all.Tasks, all.Stats)
 	s.Backups = statusBackups(all.Nodes, all.Stats.VolumeSets, time.Now())
 	maps.Copy(s.OlderDefaults, all.Stats.OlderDefaults)
+	s.Verification = all.Stats.Verification
 	return nil
 }
