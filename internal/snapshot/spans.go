@@ -2,7 +2,6 @@ package snapshot
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 )
@@ -30,24 +29,6 @@ func Spans(ctx context.Context, src Source, headers []Header) (_ []Span, err err
 		m, err = mapWAL(ctx, src)
 	}
 	return m.spans(headers), err
-}
-
-// VerifiedSpans is Spans that reads and checks all of the WAL.
-func VerifiedSpans(ctx context.Context, src Source, headers []Header) ([]Span, error) {
-	if !hasRun(headers) {
-		return Spans(ctx, src, headers)
-	}
-	objects, err := src.listWAL(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("list the WAL: %w", err)
-	}
-	pieces, err := readEnds(ctx, objects, parallel, func(ctx context.Context, o walObject) (WALPoint, error) {
-		return validEnd(ctx, src, o)
-	})
-	if err != nil {
-		return nil, err
-	}
-	return newWALMap(pieces).spans(headers), nil
 }
 
 func hasRun(headers []Header) bool {

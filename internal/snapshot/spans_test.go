@@ -73,14 +73,6 @@ func TestMissingWALEndsSpan(t *testing.T) {
 	check(t, err)
 	wantSpans(t, store, "0-60")
 	wantReplayed(t, store, headers[1], time.Time{}, p.files)
-
-	data, err := os.ReadFile(object(0))
-	check(t, err)
-	data[100] ^= 1
-	check(t, os.WriteFile(object(0), data, 0o600))
-	if spans, err := VerifiedSpans(t.Context(), store, headers); err != nil || spansText(spans) != "40-60" {
-		t.Errorf("with a flipped bit, the spans are %q (%v)", spansText(spans), err)
-	}
 }
 
 func TestSpansOfAnotherNode(t *testing.T) {
