@@ -108,7 +108,12 @@ func NewLauncher(cmd *exec.Cmd, program *os.File) (*Launcher, error) {
 // Launch tells a launcher that has been started what to do, and returns when it has become the process.
 func (l *Launcher) Launch(c Config) error {
 	_ = l.theirs.Close()
-	sent := json.NewEncoder(l.ours).Encode(c)
+	config, err := json.Marshal(c)
+	if err != nil {
+		return err
+	}
+	// No newline follows: the launcher might leave it unread, and its exec would then reset the connection.
+	_, sent := l.ours.Write(config)
 	text, err := io.ReadAll(l.ours)
 	if len(text) > 0 {
 		return parseFailure(string(text))
