@@ -159,9 +159,12 @@ func (s *VolumeSet) noteFault(f NodeFault) {
 }
 
 // noteCopy records a copy. A keeper's report may have been overtaken by the holder's, so it only adds newer snapshots.
+// The holder's may have been overtaken by the keeper's. That matters for the final snapshot, with which the holder's
+// work can end before it reports again.
 func (s *VolumeSet) noteCopy(c VolumeCopy, byHolder bool, now time.Time) {
 	next := s.Copy(c.Node)
-	if c.Snapshot != "" && (byHolder || c.Taken.After(next.Taken)) {
+	isOvertaken := s.HasFinal(c.Node) && c.Taken.Before(next.Taken)
+	if c.Snapshot != "" && ((byHolder && !isOvertaken) || c.Taken.After(next.Taken)) {
 		next.Snapshot = Clip(c.Snapshot, maxReportText)
 		next.SameAs = Clip(c.SameAs, maxReportText)
 		next.Taken = c.Taken.UTC()

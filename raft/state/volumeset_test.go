@@ -129,6 +129,22 @@ func TestVolumeSetReports(t *testing.T) {
 	}
 }
 
+// A keeper can report the final snapshot before the holder has reported that it took it.
+func TestKeeperOvertakesHolder(t *testing.T) {
+	older := VolumeCopy{Node: "keeper", Snapshot: "older", Taken: t0}
+	final := VolumeCopy{Node: "keeper", Snapshot: "final", Taken: t0.Add(time.Second)}
+	s := &VolumeSet{Holder: "holder", Keepers: []string{"keeper"}, Epoch: 1, Copies: []VolumeCopy{older}}
+	s = s.WithReport("keeper", VolumeSetReport{Epoch: 1, Copies: []VolumeCopy{final}}, t0)
+	late := VolumeSetReport{Epoch: 1, Status: &HolderStatus{Final: "final"}, Copies: []VolumeCopy{older}}
+	if got := s.WithReport("holder", late, t0); !got.HasFinal("keeper") {
+		t.Errorf("the keeper has lost the final snapshot: %+v", got.Copies)
+	}
+	late.Status.Final = "older" // the holder's clock was set back
+	if got := s.WithReport("holder", late, t0); !got.HasFinal("keeper") {
+		t.Errorf("the holder's report of the final snapshot is ignored: %+v", got.Copies)
+	}
+}
+
 func TestVolumeIsInOneSet(t *testing.T) {
 	s := New()
 	create := func(id string, volumes ...string) error {
