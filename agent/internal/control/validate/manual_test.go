@@ -25,7 +25,7 @@ var notLabels = []string{
 	"meshswarm.alt",                                                    // the host in the names of stacks' images
 	"meshswarm.rename-from",                                            // an option of the volume driver
 	"meshswarm.tagged", "meshswarm.unchecked", "meshswarm.gofer.owner", // annotations
-	"meshswarm.lost", "meshswarm.unpushed",
+	"meshswarm.lost", "meshswarm.unpushed", "meshswarm.off-site",
 }
 
 // labelRow is a row of the table in docs/reference/labels.md.
