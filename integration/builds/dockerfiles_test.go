@@ -27,6 +27,14 @@ var shortCases = []string{"copy-from", "database", "deletions", "heredoc-run", "
 // hasAllCases is false for gVisor, which takes four times as long, and gets the other cases in `make test-long`.
 func (b *builder) hasAllCases() bool { return b.kind != gvisor || skiptest.Thorough() }
 
+// hasCase reports whether the builder gets a case. In CI, gVisor gets only those about its mounts and layers.
+func (b *builder) hasCase(name string) bool {
+	if b.kind == gvisor && skiptest.Once() {
+		return name == "mount-secret" || name == "deletions"
+	}
+	return b.hasAllCases() || slices.Contains(shortCases, name)
+}
+
 // dockerfile is a case; doc.go has its format.
 type dockerfile struct {
 	path    string
@@ -122,9 +130,8 @@ func TestDockerfiles(t *testing.T) {
 			t.Parallel()
 			turns <- struct{}{}
 			defer func() { <-turns }()
-			d.compare(t, slices.DeleteFunc(slices.Clone(builders), func(b *builder) bool {
-				return !b.hasAllCases() && !slices.Contains(shortCases, name)
-			}), bases)
+			lacksCase := func(b *builder) bool { return !b.hasCase(name) }
+			d.compare(t, slices.DeleteFunc(slices.Clone(builders), lacksCase), bases)
 		})
 	}
 }
