@@ -92,7 +92,8 @@ func adoptFrom(t *testing.T, from release) {
 	if !strings.Contains(unchanged, "has older defaults") || strings.Contains(unchanged, "Updating") {
 		t.Errorf("an unchanged deploy:\n%s", unchanged)
 	}
-	if out := u.On(t, 1, "status"); !strings.Contains(out, "Stack old has older defaults") {
+	lacksOnlyOrder := feature.AutoOrder.At(from.Level) // which only the files can show
+	if out := u.On(t, 1, "status"); !lacksOnlyOrder && !strings.Contains(out, "Stack old has older defaults") {
 		t.Errorf("status:\n%s", out)
 	}
 	adopting := deploy(u.Binary, site, "--adopt-defaults")

@@ -49,7 +49,8 @@ func amendRecord(history []*state.Deploy, sent *state.StackRecord) []state.Op {
 }
 
 // OlderDefaults returns, by stack, the names of today's defaults that it lacks. It leaves out the stacks that only
-// Docker's command has deployed, and cannot know about the paths of a project.
+// Docker's command has deployed, and cannot know what only the files say: the paths of a project, and whether they
+// have chosen a site's stop-first order.
 func OlderDefaults(v state.View) map[string][]string {
 	if !feature.StackDefaults.At(v.Level()) {
 		return nil
