@@ -39,6 +39,8 @@ type Database struct {
 
 	// verdict is set if there is no point in starting it.
 	verdict Outcome
+	// subpaths has, by target, the part of a seed that is mounted there.
+	subpaths map[string]string
 }
 
 // Service returns the name of the database's service.
@@ -149,7 +151,7 @@ func (d *Database) likelihood() (n int) {
 func (r *run) describe(s *state.VolumeSet, service *state.Service, slot int, h *snapshot.Header) Database {
 	spec := service.Clone().Spec.TaskTemplate
 	spec.Networks = nil
-	d := Database{Set: s.ID, Contents: map[string]Content{}, Task: state.AssignedTask{
+	d := Database{Set: s.ID, Contents: map[string]Content{}, subpaths: map[string]string{}, Task: state.AssignedTask{
 		Task: state.Task{ServiceID: service.ID, ServiceName: service.Spec.Name, Slot: slot},
 		Spec: spec, ServiceLabels: service.Spec.Labels, RegistryAuth: service.RegistryAuth,
 	}}
@@ -166,6 +168,7 @@ func (r *run) describe(s *state.VolumeSet, service *state.Service, slot int, h *
 	}
 	d.sortMounts(placeholders, h)
 	r.addContents(&d)
+	d.cutSeeds()
 	return d
 }
 
@@ -186,7 +189,7 @@ func (d *Database) sortMounts(placeholders state.Placeholders, h *snapshot.Heade
 			inMemory = append(inMemory, m)
 		case m.Type == mount.TypeVolume && m.Source == "": // a kept volume, or one that starts empty
 		case seed != nil && (!isRestored || state.IsSeededFile(m)):
-			seed.File.Mode = state.ArchiveMode // the project's files, as they were deployed
+			d.mountSeed(seed, m)
 		case isRestored:
 			restored := mount.Mount{Type: mount.TypeVolume, Source: source, Target: target, ReadOnly: m.ReadOnly}
 			if m.VolumeOptions != nil && m.VolumeOptions.Subpath != "" {
