@@ -74,8 +74,9 @@ func bindGaps(s *swarm.Service, paths []state.NodePath) (found []Problem) {
 		}
 		p := Problem{
 			Severity: Info, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: "backup " + m.Target,
-			Text: "can write to the bind mount " + source + ", which is not in the off-site backup: keep its data " +
-				"in a named volume, or mount it read-only",
+			Text: "can write to the bind mount " + source + ", which is not in the off-site backup, so a " +
+				"recovery would wait for that path: keep its data in a named volume, or give the mount of a " +
+				"project's path `x-mount: copy`",
 			Command: "meshswarm service ps " + s.Spec.Name,
 		}
 		isCreated := func(at state.NodePath) bool { return at.Kind == state.PathDirectory && at.Path == source }
@@ -111,7 +112,7 @@ func readOnlyBindGaps(s *swarm.Service) []Problem {
 	return []Problem{{
 		Severity: Info, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: "backup read-only binds",
 		Text: "reads files on its node that are not in the off-site backup (" + strings.Join(sources, ", ") +
-			"): to include a path, give its mount `x-mount: send` and deploy again",
+			"), so a recovery would wait for them: to include a path, give its mount `x-mount: send` and deploy again",
 		Command: "meshswarm service inspect --pretty " + s.Spec.Name,
 	}}
 }

@@ -184,8 +184,25 @@ func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, 
 			why = append(why, m)
 		}
 	}
-	return state.Op{}, fmt.Errorf("no node can take volume %s: %s", s.Name(),
-		reasons(why, "the swarm has no other node"))
+	advice := ""
+	if slices.ContainsFunc(targets, func(n *state.Node) bool { return p.lacksBind(s, n) }) {
+		advice = ". Bind mounts are in no snapshot or backup: put their files on a node, or deploy the stack again " +
+			"from its project, and then repeat this command"
+	}
+	return state.Op{}, fmt.Errorf("no node can take volume %s: %s%s", s.Name(),
+		reasons(why, "the swarm has no other node"), advice)
+}
+
+// lacksBind reports whether a node lacks the source of a bind mount of a set's services.
+func (p *Planner) lacksBind(s *state.VolumeSet, n *state.Node) bool {
+	for _, service := range p.services(s) {
+		for _, m := range state.Binds(service.Spec.TaskTemplate.ContainerSpec) {
+			if n.BindSources[m.Source] == state.SourceMissing {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // Adopt returns the changes for a volume that a user has created on a node, or named again there. If its set has lost
