@@ -34,6 +34,7 @@ services:
       - data:/data
       - %s:/archive
       - {type: bind, source: ./settings.conf, target: /settings.conf, read_only: true, x-mount: send}
+      - {type: bind, source: ./writable.conf, target: /writable.conf, x-mount: copy}
       - {type: bind, source: ./large, target: /large, read_only: true, x-mount: send}
     secrets: [password]
     stop_grace_period: 0s
@@ -51,6 +52,7 @@ services:
         fi
         [ -d /data/db ] || initdb -D /data/db --pwfile=/run/secrets/password --no-locale --no-sync
         busybox grep -q shared_buffers /settings.conf
+        busybox grep -q work_mem /writable.conf
         [ -s /large/file ]
         exec postgres -D /data/db -c unix_socket_directories=/tmp -c shared_buffers=8MB
 secrets:
@@ -112,9 +114,10 @@ func TestVerify(t *testing.T) {
 	for name, text := range map[string]string{
 		s.Dir + "/outside.conf": store, s.Dir + "/backup.key": "correct horse battery", archive + "/production": "",
 		s.Dir + "/wrong.key": "wrong horse battery", s.Dir + "/settings.conf": "shared_buffers = 8MB",
-		s.Dir + "/large/file":   string(large),
-		s.Dir + "/wrong.conf":   strings.Replace(store, "MDEy", "AAAA", 1),
-		s.Dir + "/compose.yaml": fmt.Sprintf(verifiedStack, images.Postgres, archive),
+		s.Dir + "/writable.conf": "work_mem = 1MB",
+		s.Dir + "/large/file":    string(large),
+		s.Dir + "/wrong.conf":    strings.Replace(store, "MDEy", "AAAA", 1),
+		s.Dir + "/compose.yaml":  fmt.Sprintf(verifiedStack, images.Postgres, archive),
 	} {
 		if err := errors.Join(os.WriteFile(name, []byte(text), 0o644), os.Chmod(archive, 0o755)); err != nil {
 			t.Fatal(err)
