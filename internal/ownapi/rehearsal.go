@@ -85,6 +85,15 @@ func (r Rehearsal) FirstFailed() *Part {
 	return nil
 }
 
+// OtherFailures returns a remark on the failed parts after the first, which begins with a space, or "".
+func (r Rehearsal) OtherFailures() string {
+	failed := slices.DeleteFunc(slices.Clone(r.Parts), func(p Part) bool { return p.Result != PartFailed })
+	if len(failed) < 2 {
+		return ""
+	}
+	return fmt.Sprintf(" (the first of %d failed parts)", len(failed))
+}
+
 // RehearsalEvent is a line in the response of PathVerifyBackups. An empty one keeps the connection in use. The last has
 // Report or Err.
 type RehearsalEvent struct {

@@ -85,7 +85,7 @@ func verifyBackups(c *cli.Context, p *command.Program, o verifyOptions) error {
 		printRehearsal(p.Out, report)
 	}
 	if !report.Passed {
-		return fmt.Errorf("the rehearsal has failed for %s", report.FirstFailed().Title())
+		return fmt.Errorf("the rehearsal has failed for %s%s", report.FirstFailed().Title(), report.OtherFailures())
 	}
 	return err
 }

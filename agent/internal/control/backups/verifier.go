@@ -161,7 +161,8 @@ func afterRehearsal(old state.Verification, report ownapi.Rehearsal, now time.Ti
 		return reason.Private(strings.ToValidUTF8(text[:min(len(text), maxStoredText)], ""))
 	}
 	if p := report.FirstFailed(); p != nil {
-		cause, remedy = reason.Sprintf("%s: %s", p.Title(), private(p.Failures[0])), reason.Public(p.Remedy)
+		cause = reason.Sprintf("%s%s: %s", p.Title(), reason.Public(report.OtherFailures()), private(p.Failures[0]))
+		remedy = reason.Public(p.Remedy)
 		v.Passed, wait = old.Passed, min(wait, repeatFailed)
 		if old.Err == "" {
 			wait = repeatFirst
