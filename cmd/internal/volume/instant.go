@@ -2,6 +2,7 @@ package volume
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -96,10 +97,21 @@ func latest(list []ownapi.Snapshot, until time.Time) (ownapi.Snapshot, error) {
 		}
 	}
 	if at := instantOf(best); !until.IsZero() && until.Sub(at) > snapshot.TimeTolerance && !rests(all, best) {
+		if !slices.ContainsFunc(all, hasPostgres) {
+			return best, fmt.Errorf("%w. The last snapshot before that time is from %s: to restore it, use "+
+				"--snapshot %s instead", errOnlySnapshots, at.Local().Format(zonedTime), best.ID)
+		}
 		return best, fmt.Errorf("there is no WAL for %s. The last state before that is from %s: to restore it, use "+
 			"--time %s", until.Local().Format(zonedTime), at.Local().Format(zonedTime), timeAfter(at))
 	}
 	return best, nil
+}
+
+var errOnlySnapshots = errors.New("--time needs a PostgreSQL whose WAL is kept, and this volume has only snapshots")
+
+// hasPostgres reports whether a snapshot is of a PostgreSQL whose set asks for WAL.
+func hasPostgres(s ownapi.Snapshot) bool {
+	return s.Postgres != nil || s.WAL != nil || len(s.Reach) > 0
 }
 
 // rests reports whether one of a set's snapshots shows a stopped database, which the next snapshot has found unchanged.

@@ -76,6 +76,7 @@ func TestLatest(t *testing.T) {
 		"in a gap":  {[]ownapi.Snapshot{taken("old", 1, 1, map[string]int{"a": 2})}, minute(4), "no WAL for"},
 		"unchanged": {[]ownapi.Snapshot{stopped("new", 9, 1), stopped("old", 1, 1)}, minute(4), "old [a b]"},
 		"changed":   {[]ownapi.Snapshot{stopped("new", 9, 2), stopped("old", 1, 1)}, minute(4), "no WAL for"},
+		"no WAL":    {[]ownapi.Snapshot{taken("old", 1, 1, nil)}, minute(4), "use --snapshot old"},
 		"too early": {[]ownapi.Snapshot{taken("old", 1, 1, nil)}, minute(0), "the oldest is"},
 	} {
 		s, err := latest(c.list, c.until)

@@ -55,9 +55,34 @@ func restoreCommand(p *command.Program) *cli.Command {
 			if err := notEmpty(c); err != nil {
 				return err
 			}
-			return o.restore(c.Context, p, node, c.Args().First())
+			name := c.Args().First()
+			err := o.restore(c.Context, p, node, name)
+			if o.choice.file == "" && o.choice.dataDir == "" {
+				return explainUnknown(c.Context, node, name, err)
+			}
+			return err
 		}),
 	}
+}
+
+// explainUnknown replaces a manager's "not found" if the swarm has no volume with that name. The manager looks only at
+// volume sets, so it advises turning on copies.
+func explainUnknown(ctx context.Context, node *client.Client, name string, refusal error) error {
+	if ownapi.StatusOf(refusal) != http.StatusNotFound {
+		return refusal
+	}
+	if _, err := ownapi.New(node).VolumeSet(ctx, name); ownapi.StatusOf(err) != http.StatusNotFound {
+		return refusal
+	}
+	found, warnings, err := named(ctx, node, name)
+	if err != nil || len(found) > 0 {
+		return refusal
+	}
+	if len(warnings) > 0 {
+		name += " (" + strings.Join(warnings, "; ") + ")"
+	}
+	return fmt.Errorf("no such volume: %s: `meshswarm volume ls` shows the names, and --outside FILE restores a "+
+		"volume that only an off-site store has", name)
 }
 
 func (o *restoreOptions) restore(ctx context.Context, p *command.Program, node *client.Client, name string) error {

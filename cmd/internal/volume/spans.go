@@ -3,6 +3,7 @@ package volume
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -87,7 +88,7 @@ func (c *catalog) printSpans(w io.Writer) {
 // suggestOffSite adds advice on --outside to the nodes' refusal of a time, unless the swarm knows that the off-site
 // store lacks it, too. Only the store's file could tell for sure.
 func (c *catalog) suggestOffSite(ctx context.Context, volume string, refusal error) error {
-	if c.store != nil {
+	if c.store != nil || errors.Is(refusal, errOnlySnapshots) {
 		return refusal
 	}
 	set, err := c.swarm.VolumeSet(ctx, volume)
