@@ -3,7 +3,9 @@ package snapshot
 import (
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"slices"
 	"strconv"
@@ -23,7 +25,7 @@ type Backup struct {
 	// ID is the millisecond of Time, as a decimal number.
 	ID   string
 	Time time.Time
-	// Swarm is equal for the backups of one swarm.
+	// Swarm is equal for the backups of one swarm that have the same key.
 	Swarm string
 	size  int64
 }
@@ -46,6 +48,32 @@ func (o *OffSite) backups(ctx context.Context, prefix string) (all []Backup, _ e
 	return all, err
 }
 
+// SplitByKey divides backups into those that were made with the store's key, and the others. A swarm gets another
+// Swarm with each key, so one backup that opens speaks for all with its Swarm, including damaged ones.
+func (o *OffSite) SplitByKey(ctx context.Context, all []Backup) (own, others []Backup, _ error) {
+	opens := map[string]bool{}
+	for _, b := range all {
+		if opens[b.Swarm] {
+			continue
+		}
+		_, err := o.ReadBackup(ctx, b)
+		if err != nil && !errors.Is(err, errUnreadableBackup) && !errors.Is(err, fs.ErrNotExist) {
+			return nil, nil, err
+		}
+		opens[b.Swarm] = err == nil
+	}
+	for _, b := range all {
+		if opens[b.Swarm] {
+			own = append(own, b)
+		} else {
+			others = append(others, b)
+		}
+	}
+	return own, others, nil
+}
+
+var errUnreadableBackup = errors.New("is damaged, or belongs to a store file with another key")
+
 // ReadBackup returns the content of a backup.
 func (o *OffSite) ReadBackup(ctx context.Context, b Backup) ([]byte, error) {
 	stored, err := o.backend.get(ctx, b.name(), 0, b.size)
@@ -54,7 +82,7 @@ func (o *OffSite) ReadBackup(ctx context.Context, b Backup) ([]byte, error) {
 	}
 	data := o.sealer.open(stored, b.name())
 	if len(data) == 0 {
-		return nil, fmt.Errorf("backup %s is damaged, or belongs to a store file with another key", b.ID)
+		return nil, fmt.Errorf("backup %s %w", b.ID, errUnreadableBackup)
 	}
 	return data, nil
 }

@@ -91,6 +91,11 @@ func openBackup(
 	if len(all) == 0 {
 		return nil, "", nil, fmt.Errorf("%s has no backups: `meshswarm backup --outside` makes them", store)
 	}
+	if (id == "" || id == "list") && hasSeveralSwarms(all) {
+		if all, err = skipOtherKeys(c.Context, p, store, all); err != nil {
+			return nil, "", nil, err
+		}
+	}
 	i := slices.IndexFunc(all, func(b snapshot.Backup) bool { return b.ID == id || id == "" })
 	switch {
 	case id == "list":
@@ -98,9 +103,11 @@ func openBackup(
 			fmt.Fprintf(p.Out, "%s  %s  swarm %.8s\n", b.ID, b.Time.Local().Format(time.DateTime), b.Swarm)
 		}
 		return nil, "", nil, nil
+	case len(all) == 0:
+		return nil, "", nil, fmt.Errorf("the key in %s opens none of the backups in %s", offSite, store)
 	case i < 0:
 		return nil, "", nil, fmt.Errorf("%s has no backup %s: --backup list shows them", store, id)
-	case id == "" && slices.ContainsFunc(all, func(b snapshot.Backup) bool { return b.Swarm != all[0].Swarm }):
+	case id == "" && hasSeveralSwarms(all):
 		return nil, "", nil, fmt.Errorf("%s has backups of several swarms: choose one from --backup list", store)
 	}
 	data, err := store.ReadBackup(c.Context, all[i])
@@ -109,6 +116,28 @@ func openBackup(
 	}
 	warnOfImages(c.Context, p, store, all[i])
 	return io.NopCloser(bytes.NewReader(data)), "backup " + all[i].ID, storeFile, nil
+}
+
+func hasSeveralSwarms(all []snapshot.Backup) bool {
+	return slices.ContainsFunc(all, func(b snapshot.Backup) bool { return b.Swarm != all[0].Swarm })
+}
+
+// skipOtherKeys returns the backups that have the store's key, and tells the user about the rest.
+func skipOtherKeys(
+	ctx context.Context, p *command.Program, store *snapshot.OffSite, all []snapshot.Backup,
+) ([]snapshot.Backup, error) {
+	own, others, err := store.SplitByKey(ctx, all)
+	if len(others) == 0 {
+		return own, err
+	}
+	fmt.Fprintf(p.Err, "note: skipping %d of %d backups, which have another key or are damaged\n",
+		len(others), len(all))
+	if len(own) > 0 && others[0].Time.After(own[0].Time) {
+		fmt.Fprintf(p.Err, "warning: the newest backup with this key is from %s, but a skipped one is from %s: if the "+
+			"swarm's key has changed, use the file with the newer key= line\n",
+			own[0].Time.Local().Format(time.DateTime), others[0].Time.Local().Format(time.DateTime))
+	}
+	return own, nil
 }
 
 // warnOfImages names the images that a backup needs and lacks. The state is worth restoring without them.
