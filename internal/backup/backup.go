@@ -3,7 +3,9 @@
 package backup
 
 import (
+	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -56,6 +58,29 @@ func (k Key) Request() ([]byte, error) { return json.Marshal(k.key) }
 func ValidRequest(text []byte) bool {
 	var key secrets.ArchiveKey
 	return json.Unmarshal(text, &key) == nil && len(key.Key) == secrets.SealKeySize
+}
+
+// Sample returns an empty archive that is sealed with a result of Key.Request, or nil for any other text. Keys are
+// salted, so only whoever has a passphrase can tell whether it is that key's: see Rejects.
+func Sample(request []byte) []byte {
+	var key secrets.ArchiveKey
+	var out bytes.Buffer
+	if json.Unmarshal(request, &key) != nil {
+		return nil
+	}
+	if w, err := secrets.NewArchive(&out, key, nil); err != nil || w.Close() != nil {
+		return nil
+	}
+	return out.Bytes()
+}
+
+// Rejects reports whether sample is a result of Sample for another passphrase.
+func Rejects(sample, passphrase []byte) bool {
+	archive, err := secrets.OpenArchive(bytes.NewReader(sample))
+	if err == nil {
+		_, err = archive.Open(passphrase)
+	}
+	return errors.Is(err, secrets.ErrPassphrase)
 }
 
 // Check reads a backup to its end and returns its header. Without an error the backup is complete.

@@ -29,6 +29,10 @@ type BackupOutcome struct {
 	Images  bool `json:"Images,omitempty"`
 	// ReadOnly is set if the swarm was restored, and writes no backups yet.
 	ReadOnly bool `json:"ReadOnly,omitempty"`
+	// KeyChanged is set if the request has replaced the store's file by one with another key.
+	KeyChanged bool `json:"KeyChanged,omitempty"`
+	// Former is a backup.Sample of the Key that the request has replaced.
+	Former []byte `json:"Former,omitempty"`
 }
 
 // KeepBackups has the leader keep backups of the swarm in an off-site store. It returns the outcome of the first one.

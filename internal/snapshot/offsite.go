@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/hkdf"
 	"crypto/sha256"
+	"crypto/subtle"
 	"encoding/hex"
 	"fmt"
 	"io"
@@ -89,6 +90,11 @@ func (o *OffSite) Fingerprint() string {
 		settings[0] = path.Clean(o.place)
 	}
 	return hex.EncodeToString(o.derive("fingerprint "+strings.Join(settings, "\n"), sha256.Size))
+}
+
+// SameKey reports whether the files of two stores have the same key.
+func (o *OffSite) SameKey(other *OffSite) bool {
+	return subtle.ConstantTimeCompare(o.key, other.key) == 1
 }
 
 // Snapshots returns the snapshots of all sets. The sets are in the order of their latest times, and each has its newest

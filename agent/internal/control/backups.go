@@ -52,6 +52,7 @@ func (r request) keepBackups() (any, error) {
 			return apierr.Conflict("the swarm has no off-site backups: set them up with `meshswarm backup " +
 				"--outside FILE`")
 		}
+		outcome = replacedKeys(c.Backups, s)
 		c.Backups = withSetting(c, s)
 		_, outcome.ReadOnly = c.Restored()
 		outcome.Volumes, outcome.Images = c.Backups.Volumes, c.Backups.Images
@@ -76,6 +77,18 @@ func (r request) checkBackupStore(ctx context.Context, s ownapi.BackupSetting) e
 		return apierr.Conflict("the leader cannot use the off-site store: %w", err)
 	}
 	return nil
+}
+
+// replacedKeys returns the part of the outcome that tells the user whether s replaces the keys of earlier backups.
+func replacedKeys(before *state.Backups, s ownapi.BackupSetting) (outcome ownapi.BackupOutcome) {
+	if before == nil || s.Store == "" {
+		return outcome
+	}
+	former, formerErr := snapshot.ParseOffSite(before.Store)
+	next, err := snapshot.ParseOffSite([]byte(s.Store))
+	outcome.KeyChanged = formerErr == nil && err == nil && !former.SameKey(next)
+	outcome.Former = backup.Sample(before.Key)
+	return outcome
 }
 
 // withSetting returns the swarm's backup configuration with s applied. Only a first setup includes volumes by default,

@@ -1,8 +1,10 @@
 package control
 
 import (
+	"strings"
 	"testing"
 
+	"github.com/meshswarm/meshswarm/internal/backup"
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -55,6 +57,33 @@ func TestBackupSettingOfImages(t *testing.T) {
 		got := withSetting(&state.Cluster{Level: c.level, Backups: c.before}, c.request)
 		if got.Images != c.images || got.NamedImages["a"].Stored != c.stored {
 			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+func TestReplacedKeys(t *testing.T) {
+	file := func(key, dir string) string { return "key=" + key + strings.Repeat("A", 42) + "=\ndirectory=" + dir }
+	key, err := backup.NewKey([]byte("old passphrase"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	request, _ := key.Request()
+	before := &state.Backups{Store: []byte(file("A", "/a")), Key: request}
+	for name, c := range map[string]struct {
+		before            *state.Backups
+		store, passphrase string
+		newKey, newPhrase bool
+	}{
+		"a new setup":        {nil, file("B", "/a"), "new passphrase", false, false},
+		"only --volumes":     {before, "", "", false, false},
+		"other settings":     {before, file("A", "/b"), "old passphrase", false, false},
+		"another key":        {before, file("B", "/a"), "old passphrase", true, false},
+		"another passphrase": {before, file("A", "/a"), "new passphrase", false, true},
+	} {
+		got := replacedKeys(c.before, ownapi.BackupSetting{Store: c.store})
+		if rejects := backup.Rejects(got.Former, []byte(c.passphrase)); got.KeyChanged != c.newKey ||
+			rejects != c.newPhrase {
+			t.Errorf("%s: new key %t, new passphrase %t", name, got.KeyChanged, rejects)
 		}
 	}
 }

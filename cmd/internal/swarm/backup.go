@@ -27,7 +27,8 @@ const PassphraseUsage = "File with the passphrase or key, - for standard input (
 
 const backupDescription = "With --outside instead of FILE, the swarm keeps backups in a bucket or directory: of " +
 	"its state after each change, and\nof the volumes of all stacks every hour. They include the images that no " +
-	"registry has, and large project paths.\nRun it again to change the credentials.\n" +
+	"registry has, and large project paths.\nRun it again to change the credentials, with the same key= line " +
+	"and passphrase.\n" +
 	"FILE gets a consistent snapshot of the services, networks, secrets, configs, nodes, join tokens and " +
 	"the certificate\nauthority, but no volumes. Any manager can write it, even one that has lost the " +
 	"others.\n`meshswarm restore` restores the swarm from either.\n" +
@@ -113,7 +114,7 @@ func backUpToFile(ctx context.Context, p *command.Program, node *client.Client, 
 	if err := checkNotStack(ctx, p, node, path); err != nil {
 		return err
 	}
-	key, err := newKey(ctx, p, node, from, nil)
+	key, _, err := newKey(ctx, p, node, from, nil)
 	if err != nil {
 		return err
 	}
@@ -131,20 +132,20 @@ func backUpToFile(ctx context.Context, p *command.Program, node *client.Client, 
 // off-site store's file, or nil.
 func newKey(
 	ctx context.Context, p *command.Program, node *client.Client, from string, store []byte,
-) (backup.Key, error) {
+) (_ backup.Key, passphrase []byte, _ error) {
 	if _, err := node.Ping(ctx); err != nil {
-		return backup.Key{}, err
+		return backup.Key{}, nil, err
 	}
 	secret, err := Passphrase(ctx, p, from, true)
 	if err != nil {
-		return backup.Key{}, err
+		return backup.Key{}, nil, err
 	}
 	key, err := backup.NewKey(secret)
 	if err == nil && bytes.Contains(store, secret) {
 		err = errors.New("the store's file contains the same key, and workers receive parts of that file: use " +
 			"another key for backups")
 	}
-	return key, err
+	return key, secret, err
 }
 
 func takeOverCommand(p *command.Program) *cli.Command {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/backup"
 	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -37,7 +39,7 @@ func keepBackups(
 	} else if err != nil {
 		return err
 	}
-	key, err := newKey(ctx, p, node, from, file)
+	key, passphrase, err := newKey(ctx, p, node, from, file)
 	if err != nil {
 		return err
 	}
@@ -47,6 +49,7 @@ func keepBackups(
 	}
 	s.Store, s.Key = string(file), how
 	outcome, err := setBackups(ctx, node, s)
+	defer warnOfNewKeys(p.Err, path, outcome, passphrase) // last, where it does not scroll away
 	switch {
 	case err != nil:
 		return err
@@ -64,6 +67,26 @@ func keepBackups(
 		path)
 	fmt.Fprintln(p.Out, "`meshswarm backup --verify` rehearses a recovery, and `--verify-every 7d` does so each week.")
 	return nil
+}
+
+// warnOfNewKeys says so if the files that the user has put away no longer open new backups. path is the store's file.
+func warnOfNewKeys(w io.Writer, path string, outcome ownapi.BackupOutcome, passphrase []byte) {
+	var what, back string
+	switch key, phrase := outcome.KeyChanged, backup.Rejects(outcome.Former, passphrase); {
+	case key && phrase:
+		what, back = "the key in "+path+" and the passphrase have", "key= line and passphrase"
+	case key:
+		what, back = "the key in "+path+" has", "key= line"
+	case phrase:
+		what, back = "the passphrase has", "passphrase"
+	default:
+		return
+	}
+	fmt.Fprintf(w, `
+WARNING: %s changed. The files that you have put away do not open new backups.
+  Put the new files away now, and keep the old ones: only they open the earlier backups.
+  To go back, run this command again with the old %s.
+`, what, back)
 }
 
 // switchCoverage includes volumes or images in the backups that are set up, or leaves them out.

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/backup"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // A backup replaces an existing file, but never a link (/dev/stdout is one), a directory or a device.
@@ -44,6 +46,30 @@ func TestLongKey(t *testing.T) {
 				!strings.Contains(said.String(), tt.note) {
 				t.Errorf("%d bytes from %s: %d count, %q, %v", len(tt.text), from, len(key), &said, err)
 			}
+		}
+	}
+}
+
+func TestWarnOfNewPassphrase(t *testing.T) {
+	key, err := backup.NewKey([]byte("old secret"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	request, _ := key.Request()
+	for _, c := range []struct {
+		newKey           bool
+		passphrase, want string
+	}{
+		{false, "old secret", ""},
+		{false, "new secret", "WARNING: the passphrase has changed"},
+		{true, "new secret", "WARNING: the key in o.conf and the passphrase have changed"},
+	} {
+		var said strings.Builder
+		outcome := ownapi.BackupOutcome{KeyChanged: c.newKey, Former: backup.Sample(request)}
+		warnOfNewKeys(&said, "o.conf", outcome, []byte(c.passphrase))
+		got := said.String()
+		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") || strings.Contains(got, "secret") {
+			t.Errorf("%+v: %q", c, got)
 		}
 	}
 }
