@@ -75,8 +75,9 @@ func (x *Exchange) ownOffer(ctx context.Context, name string) (offer, error) {
 	}
 	own, record := offer{Image: found, Fetched: x.cfg.Fetched.onlyFetched(found)}, x.recorded(name)
 	isPinned := DigestOf(name) != ""
+	isLeftToRegistry := record == nil || (isPinned && !record.OnlyInSwarm(Name(name)))
 	switch {
-	case use == "" && (record == nil || (isPinned && !record.OnlyInSwarm(Name(name)))):
+	case use == "" && isLeftToRegistry:
 		return x.backedUp(name)
 	case record == nil && x.isWithdrawn(own, name):
 		return offer{}, errNotThere
@@ -111,7 +112,7 @@ func (x *Exchange) isRenamed(own offer, record *state.Image, tag string) bool {
 		return false
 	}
 	if known := x.recorded(own.ID); known != nil && !own.named().After(known.At) {
-		return false // the time is that of another name
+		return false // an engine has one time for all of an image's tags, and this one is already recorded
 	}
 	return own.named().After(record.Tags[Name(tag)])
 }
@@ -123,7 +124,11 @@ func (x *Exchange) isWithdrawn(own offer, tag string) bool {
 		return false
 	}
 	record := x.recorded(own.ID)
-	return record != nil && slices.Contains(record.Names, Name(tag)) && (own.Fetched || !own.named().After(record.At))
+	if record == nil || !slices.Contains(record.Names, Name(tag)) {
+		return false
+	}
+	isTaggedAgain := !own.Fetched && own.named().After(record.At)
+	return !isTaggedAgain
 }
 
 // Find asks the managers which image a name refers to.

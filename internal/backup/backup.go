@@ -61,7 +61,7 @@ func ValidRequest(text []byte) bool {
 }
 
 // Sample returns an empty archive that is sealed with a result of Key.Request, or nil for any other text. Keys are
-// salted, so only whoever has a passphrase can tell whether it is that key's: see Rejects.
+// salted, so it takes the passphrase itself to check whether it matches: see Rejects.
 func Sample(request []byte) []byte {
 	var key secrets.ArchiveKey
 	var out bytes.Buffer

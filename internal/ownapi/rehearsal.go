@@ -50,7 +50,7 @@ type Part struct {
 	Kind   string `json:"Kind"`
 	Name   string `json:"Name,omitempty"`
 	Result string `json:"Result"`
-	// ID is that of the backup or snapshot. Time is the instant that its data shows, with the WAL.
+	// ID names the backup or snapshot. Time is the moment that it restores to, including the WAL.
 	ID         string    `json:"ID,omitempty"`
 	Time       time.Time `json:"Time,omitzero"`
 	AgeSeconds float64   `json:"AgeSeconds"`

@@ -96,7 +96,7 @@ func walSpace(headers []Header) int64 {
 }
 
 // neededWAL returns, by run, the index of the first chunk that must be kept, and the snapshots whose WAL is too old or
-// does not fit. The WAL that another place still lacks comes before that of older snapshots.
+// does not fit. WAL that another place still lacks has priority over older snapshots' WAL.
 func (r Retention) neededWAL(m walMap, kept []Header, tight bool) (needed map[string]int64, without []Header) {
 	needed = map[string]int64{}
 	sizes := map[string]int64{}

@@ -15,7 +15,7 @@ type Verification struct {
 	Last   time.Time     `json:"Last,omitzero"`
 	Passed time.Time     `json:"Passed,omitzero"`
 	Took   time.Duration `json:"Took,omitempty"`
-	// Age is that of the oldest volume that the last run would have recovered.
+	// Age is how old the oldest volume's data was in the last run.
 	Age time.Duration `json:"Age,omitempty"`
 	// Err is the first failure of the last run, and Remedy is what to do about it. Unstarted names a database that it
 	// has only read, and says why.

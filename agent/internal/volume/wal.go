@@ -204,7 +204,7 @@ func (w *walState) needsSnapshot(v *state.VolumeSet) bool {
 	return time.Since(w.attempted) >= walSnapshotGap && time.Until(w.rested) <= ahead
 }
 
-// otherVolumes returns the volumes that tasks write to, besides that of the database.
+// otherVolumes returns the volumes that tasks write to, except the database's.
 func otherVolumes(v *state.VolumeSet, found *snapshot.Postgres) []string {
 	others := slices.DeleteFunc(slices.Clone(v.Volumes),
 		func(name string) bool { return slices.Contains(v.Passive, name) })

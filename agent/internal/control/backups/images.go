@@ -142,7 +142,8 @@ func (u *uploader) round(ctx context.Context, v state.View, now time.Time) error
 	if restored {
 		return errors.Join(errs...)
 	}
-	if c.Backups.Images && !hasList && c.Backups.Err == "" && !c.Backups.Last.IsZero() {
+	backupsWork := c.Backups.Err == "" && !c.Backups.Last.IsZero()
+	if c.Backups.Images && !hasList && backupsWork {
 		u.backupDue.Store(true)
 	}
 	if errors.Join(errs...) == nil {
