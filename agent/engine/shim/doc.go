@@ -15,7 +15,7 @@
 //	process.go    starting processes, under the supervisor if there is one; finding those of a container
 //	stop.go       pausing them with signals
 //	server.go     requests; exec.go: other processes in the container
-//	limits.go     what a container may use; memory.go: how much memory it uses
+//	limits.go     what a container may use; memory.go: how much memory it uses; idle.go: whether it runs
 //	streams.go    the container's input and output; copies.go: copying a process's output
 //	output.go     the log, its rotation, and who else reads the output
 package shim

@@ -74,6 +74,7 @@ type shim struct {
 	pid       int
 	first     int          // a pidfd of the container's first process, if that is the machine's
 	used      atomic.Int64 // bytes of memory, as guardMemory has last read them
+	spawned   atomic.Int64 // how many processes the shim has started; each wakes guardMemory
 	group     *os.File     // the directory of the container's control group; nil: none
 	// ranOut is set when guardMemory has killed a process. ooms holds a value for each such kill that has not been
 	// reported to the engine yet.

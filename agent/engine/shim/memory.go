@@ -236,11 +236,13 @@ func (s *shim) guardMemory(done <-chan struct{}) {
 	u := Usage{Pid: s.pid}
 	var shown int64 // the rough usage when the container was last shown its exact one
 	var ending []int
+	idle := idleWatch{first: s.pid, spawned: &s.spawned}
 	for wait := minGuard; ; {
+		idle.wait(wait)
 		select {
 		case <-done:
 			return
-		case <-time.After(wait):
+		default:
 		}
 		wait = minGuard
 		rough, err := u.Read(math.MaxInt64)
@@ -257,12 +259,14 @@ func (s *shim) guardMemory(done <-chan struct{}) {
 		}
 		switch {
 		case err != nil:
+			idle.forget()
 		case used <= limit:
 			wait = UntilGrown(limit - used)
 		case !u.native:
 			s.kill(outOfMemory(""))
 			return
 		default:
+			idle.forget()
 			next := victims(certain(Processes(s.pid), proportional), u.files(), limit)
 			if slices.Contains(next, s.pid) {
 				s.kill(outOfMemory(""))

@@ -101,6 +101,7 @@ func (s *shim) parent(p *process, cmd *exec.Cmd, launch *native.Config, started 
 		started <- err
 		return
 	}
+	s.spawned.Add(1)
 	p.pid, p.signal = cmd.Process.Pid, cmd.Process.Signal
 	var tracer *supervisor.Tracer
 	if launch != nil && s.supervisor != nil {
