@@ -3,8 +3,6 @@ package engines
 import (
 	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,7 +11,6 @@ import (
 
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
@@ -58,15 +55,16 @@ var engineFigures = []engineFigure{
 	{what: "`stat` of files in the task, by `find`", unit: "thousand calls/s", format: "%.0f", of: statRate},
 }
 
-// engineNode is a node whose tasks are measured, its column in the table, and its engine.
+// engineNode is a node whose tasks are measured, and its column in the table.
 type engineNode struct {
 	name, column string
-	engine       *client.Client
+	meter        *lab.ProcessorMeter // nil for Docker
+	idle         []int               // the processes of its idle task
 }
 
 // engineNodes adds a node for each runtime of the built-in engine to a lab of two. Docker's node comes first.
 func engineNodes(b *testing.B, l *lab.Lab) []engineNode {
-	nodes := []engineNode{{"node2", "Docker", lab.Connect(b, l.Engine)}}
+	nodes := []engineNode{{name: "node2", column: "Docker"}}
 	token := strings.TrimSpace(l.On(b, 1, "join-token", "-q", "worker"))
 	for i, kind := range []struct {
 		column, runtime string
@@ -78,11 +76,12 @@ func engineNodes(b *testing.B, l *lab.Lab) []engineNode {
 		{"gVisor, recorded owners", "builtin", lab.NewAccountNode},
 		{"gVisor without namespaces", "gvisor-landlock", lab.NewAccountNode},
 	} {
+		meter := lab.NewProcessorMeter(b)
 		own, name, addr := kind.create(b, l), fmt.Sprint("node", i+3), lab.Addr(i+3)
+		own.Under = meter.Wrapper()
 		own.Up(b, "--join", lab.Addr(1)+":2377", "--token", token, "--listen-addr", addr, "--publish-addr", addr,
 			"--hostname", name, "--runtime", "builtin", "--oci-runtime", kind.runtime)
-		engine := lab.Connect(b, "unix://"+filepath.Join(own.Dir, "d", "engine", "engine.sock"))
-		nodes = append(nodes, engineNode{name, kind.column, engine})
+		nodes = append(nodes, engineNode{name: name, column: kind.column, meter: &meter})
 	}
 	return nodes
 }
@@ -97,9 +96,9 @@ func BenchmarkEngines(b *testing.B) {
 			"--name", name, "--constraint", "node.hostname==" + node}, args...)...)
 	}
 	serve("clients", "node1", images.Load, "sleep", "1000000")
-	for _, n := range nodes {
-		serve("idle-"+n.name, n.name, images.Probe)
+	for i, n := range nodes {
 		serve("iperf-"+n.name, n.name, images.Load)
+		nodes[i].idle = startIdleTask(b, l, n)
 		serve("nginx-"+n.name, n.name, images.Nginx)
 		serve("redis-"+n.name, n.name, images.Redis)
 		serve("postgres-"+n.name, n.name, "--user", "postgres", "--mount", "type=volume,target=/data", images.Postgres,
@@ -186,68 +185,33 @@ func statRate(b *testing.B, l *lab.Lab, n engineNode) float64 {
 	return times / lab.Number(b, `real ([0-9.]+)`, l.On(b, 1, "service", "exec", "iperf-"+n.name, "sh", "-c", script))
 }
 
-// idleTask returns the memory of a task's processes in MiB: all that only they use, without pages of files, which the
-// kernel can drop. Memory that several processes share is divided by their number.
-func idleTask(b *testing.B, l *lab.Lab, n engineNode) float64 {
+// startIdleTask starts a task on a node on which nothing else starts meanwhile, and returns all processes that it has
+// added.
+func startIdleTask(b *testing.B, l *lab.Lab, n engineNode) []int {
+	var before []int
+	if n.meter != nil {
+		before = n.meter.Processes(b)
+	}
+	name := "idle-" + n.name
+	l.On(b, 1, "service", "create", "--network", "app", "--name", name, "--constraint", "node.hostname=="+n.name,
+		images.Probe)
 	tasks, err := lab.Connect(b, l.Socket(1)).TaskList(b.Context(), swarm.TaskListOptions{Filters: filters.NewArgs(
-		filters.Arg("service", "idle-"+n.name), filters.Arg("desired-state", "running"))})
+		filters.Arg("service", name), filters.Arg("desired-state", "running"))})
 	if err != nil || len(tasks) != 1 {
 		b.Fatalf("%d idle tasks on %s: %v", len(tasks), n.name, err)
 	}
-	id := tasks[0].Status.ContainerStatus.ContainerID
-	c, err := n.engine.ContainerInspect(b.Context(), id)
-	if err != nil {
-		b.Fatal(err)
+	if n.meter == nil {
+		return lab.DockerProcesses(b, lab.Connect(b, l.Engine), tasks)
 	}
-	sum := 0
-	for _, pid := range processesBeside(b, id, c.HostConfig.NetworkMode.ConnectedContainer()) {
-		sum += lab.ProcKiB(b, fmt.Sprintf("/proc/%d/smaps_rollup", pid), "Pss_Anon:", "Pss_Shmem:")
-	}
-	return float64(sum) / 1024
+	return n.meter.AddedProcesses(b, before, tasks)
 }
 
-// processesBeside returns the processes whose command lines have the ID of a container, and their descendants.
-func processesBeside(b *testing.B, containers ...string) (found []int) {
-	b.Helper()
-	files, err := filepath.Glob("/proc/[0-9]*/stat")
-	if err != nil {
-		b.Fatal(err)
-	}
-	children, own := map[int][]int{}, map[int]bool{}
-	for _, f := range files {
-		stat, err1 := os.ReadFile(f)
-		line, err2 := os.ReadFile(filepath.Join(filepath.Dir(f), "cmdline"))
-		if err1 != nil || err2 != nil { // it has ended
-			continue
-		}
-		var pid, parent int
-		var state string
-		_, rest, _ := strings.Cut(string(stat), ") ")
-		if _, err := fmt.Sscan(string(stat), &pid); err != nil {
-			b.Fatal(err)
-		}
-		if _, err := fmt.Sscan(rest, &state, &parent); err != nil {
-			b.Fatal(err)
-		}
-		children[parent] = append(children[parent], pid)
-		own[pid] = slices.ContainsFunc(containers, func(id string) bool {
-			return strings.Contains(string(line), id[:12])
-		})
-	}
-	var add func(pid int)
-	add = func(pid int) {
-		if slices.Contains(found, pid) {
-			return
-		}
-		found = append(found, pid)
-		for _, c := range children[pid] {
-			add(c)
+// idleTask returns the memory of the idle task's processes in MiB.
+func idleTask(b *testing.B, _ *lab.Lab, n engineNode) float64 {
+	for _, pid := range n.idle {
+		if lab.Executable(pid) == "" {
+			b.Fatalf("process %d of the idle task on %s has ended", pid, n.name)
 		}
 	}
-	for pid, is := range own {
-		if is {
-			add(pid)
-		}
-	}
-	return found
+	return lab.PrivateMiB(n.idle)
 }

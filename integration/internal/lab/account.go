@@ -51,7 +51,8 @@ func newAccountNode(t testing.TB, l *Lab, account int) *SoleNode {
 	return n
 }
 
-// WithoutPrivileges makes the nodes that start from now on run under an account without privileges.
+// WithoutPrivileges makes the nodes that start from now on run under an account without privileges, inside the
+// wrappers that they have so far.
 func (s *Machines) WithoutPrivileges() {
 	s.T.Helper()
 	id := fmt.Sprint(plainAccount)
@@ -60,13 +61,9 @@ func (s *Machines) WithoutPrivileges() {
 	must(s.T, "install", nil, s.Binary, binary)
 	s.Binary = binary
 	for _, n := range s.Nodes {
-		if err := os.Chown(n.Dir, plainAccount, plainAccount); err != nil {
-			s.T.Fatal(err)
-		}
-		n.Wrapper = []string{
-			"setpriv", "--reuid", id, "--regid", id, "--clear-groups",
-			"env", "-C", n.Dir, "HOME=" + n.Dir, "XDG_RUNTIME_DIR=" + n.Dir,
-		}
+		must(s.T, "chown", nil, "-R", id+":"+id, n.Dir)
+		n.Wrapper = append(n.Wrapper, "setpriv", "--reuid", id, "--regid", id, "--clear-groups",
+			"env", "-C", n.Dir, "HOME="+n.Dir, "XDG_RUNTIME_DIR="+n.Dir)
 	}
 }
 
@@ -89,7 +86,8 @@ func (n *SoleNode) MountDir(t testing.TB) string {
 // RunAsAccount runs the command line as in a login shell of the node's account, with the usual limit of open files.
 func (n *SoleNode) RunAsAccount(args ...string) (string, error) {
 	if n.Account == 0 {
-		return n.Run(args...)
+		args = slices.Concat(n.Under, []string{n.Binary}, args)
+		return Command(args[0], nil, args[1:]...)
 	}
 	id, groups := fmt.Sprint(n.Account), "--clear-groups"
 	if n.Group != 0 {

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -30,6 +31,7 @@ type machine struct {
 	Env       []string // of its `meshswarm up`
 	Flags     []string // of its `meshswarm up`
 	Wrapper   []string // the command that executes it, if any
+	Binary    string   // its own copy of the program, if any
 	Builtin   bool     // it has the built-in engine, whatever the others have
 }
 
@@ -145,7 +147,7 @@ func (s *Machines) Up(i int, args ...string) (string, error) {
 		engine = "--runtime=builtin"
 	}
 	all := append([]string{fmt.Sprintf("--net=/run/netns/%s-%d", s.Tag, i)}, n.Wrapper...)
-	all = append(all, s.Binary, "up", "--detach", engine,
+	all = append(all, cmp.Or(n.Binary, s.Binary), "up", "--detach", engine,
 		"--data-dir", filepath.Join(n.Dir, "d"), "--socket", filepath.Join(n.Dir, "s"),
 		"--hostname", fmt.Sprint("node", i))
 	return Command("nsenter", n.Env, slices.Concat(all, n.Flags, args)...)

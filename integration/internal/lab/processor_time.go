@@ -49,14 +49,9 @@ func (m ProcessorMeter) Total(t testing.TB) time.Duration {
 // Task returns the part of Total that the running task with a program has used.
 func (m ProcessorMeter) Task(t testing.TB, program string) time.Duration {
 	t.Helper()
-	members, err := os.ReadFile(filepath.Join(m.group, "cgroup.procs"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for member := range strings.FieldsSeq(string(members)) {
-		command, _ := os.ReadFile("/proc/" + member + "/cmdline") // it may have ended
+	for _, pid := range m.Processes(t) {
+		command, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // it may have ended
 		if bytes.HasPrefix(command, []byte(program+"\x00")) {
-			pid, _ := strconv.Atoi(member) // they are digits
 			return treeTime(pid)
 		}
 	}
@@ -64,20 +59,41 @@ func (m ProcessorMeter) Task(t testing.TB, program string) time.Duration {
 	return 0
 }
 
+// Processes returns the IDs of all processes of the node and its tasks.
+func (m ProcessorMeter) Processes(t testing.TB) (pids []int) {
+	t.Helper()
+	members, err := os.ReadFile(filepath.Join(m.group, "cgroup.procs"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for member := range strings.FieldsSeq(string(members)) {
+		pid, _ := strconv.Atoi(member) // they are digits
+		pids = append(pids, pid)
+	}
+	return pids
+}
+
 // treeTime returns the processor time of a process and its descendants, including those that have been waited for.
-func treeTime(pid int) (sum time.Duration) {
+func treeTime(pid int) time.Duration { return ProcessorTime(Tree(pid)) }
+
+// ProcessorTime returns the processor time of processes, and of the children that they have waited for.
+func ProcessorTime(pids []int) (sum time.Duration) {
 	const tick = 10 * time.Millisecond
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
-	if err != nil || len(fields) < 15 {
-		return 0 // it has ended
-	}
-	for _, field := range fields[11:15] { // utime, stime, cutime and cstime
-		ticks, _ := strconv.Atoi(field)
-		sum += time.Duration(ticks) * tick
-	}
-	for _, child := range Children(pid) {
-		sum += treeTime(child)
+	for _, pid := range pids {
+		fields := statFields(pid)
+		if len(fields) < 15 {
+			continue // it has ended
+		}
+		for _, field := range fields[11:15] { // utime, stime, cutime and cstime
+			ticks, _ := strconv.Atoi(field)
+			sum += time.Duration(ticks) * tick
+		}
 	}
 	return sum
+}
+
+// statFields returns the fields of /proc/PID/stat after the name, or none if the process has ended.
+func statFields(pid int) []string {
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	return strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 }

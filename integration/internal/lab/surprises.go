@@ -113,5 +113,8 @@ func (w *watch) report(t testing.TB) {
 // it has returned are not reported again when the test ends.
 func (l *Lab) Surprises() []string { return l.watch.surprises() }
 
+// Surprises is like Lab.Surprises.
+func (s *Machines) Surprises() []string { return s.watch.surprises() }
+
 // warn adds a line to the summary of the run (internal/runner), even if the test passes.
 func warn(t testing.TB, text string) { fmt.Fprintln(t.Output(), "lab warning:", text) }

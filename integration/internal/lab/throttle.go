@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
@@ -17,8 +15,7 @@ import (
 type Throttle struct {
 	t          testing.TB
 	cpu, blkio string // the control groups
-	device     string // major:minor of the disk
-	disk       string // where it is mounted
+	disk       Disk
 }
 
 // NewThrottledMachines is like NewMachinesWithEngines, and also returns a Throttle for each of Nodes, without limits
@@ -26,7 +23,6 @@ type Throttle struct {
 func NewThrottledMachines(t testing.TB, n int) (*Machines, []*Throttle) {
 	t.Helper()
 	AsRoot(t, "create control groups")
-	skiptest.Program(t, "mkfs.ext4", "e2fsprogs")
 	throttles := make([]*Throttle, n)
 	for i := range throttles { // first, so that the groups are removed after the nodes
 		throttles[i] = &Throttle{t: t, cpu: newGroup(t, "cpu"), blkio: newGroup(t, "blkio")}
@@ -35,7 +31,7 @@ func NewThrottledMachines(t testing.TB, n int) (*Machines, []*Throttle) {
 	for i, th := range throttles {
 		const enter = `echo $$ >"$0/cgroup.procs" && echo $$ >"$1/cgroup.procs" && shift && exec "$@"`
 		s.Nodes[i].Wrapper = []string{"sh", "-c", enter, th.cpu, th.blkio}
-		th.mountDisk(s.Nodes[i].Dir)
+		th.disk = s.MountDisk(i + 1)
 		t.Cleanup(th.Lift)
 	}
 	return s, throttles
@@ -52,22 +48,6 @@ func newGroup(t testing.TB, controller string) string {
 	return group
 }
 
-// mountDisk mounts a loop device as the data directory of the node in dir. removeNode unmounts it, which frees it.
-func (th *Throttle) mountDisk(dir string) {
-	th.t.Helper()
-	image := filepath.Join(dir, "disk")
-	th.disk = filepath.Join(dir, "d")
-	must(th.t, "mkfs.ext4", nil, "-q", "-E", "lazy_journal_init=1", image, "16G")
-	must(th.t, "mount", nil, "-o", "loop,noinit_itable,X-mount.mkdir", image, th.disk)
-	must(th.t, "rmdir", nil, filepath.Join(th.disk, "lost+found"))
-	must(th.t, "chmod", nil, "700", th.disk)
-	var stat unix.Stat_t
-	if err := unix.Stat(th.disk, &stat); err != nil {
-		th.t.Fatal(err)
-	}
-	th.device = fmt.Sprintf("%d:%d", unix.Major(stat.Dev), unix.Minor(stat.Dev))
-}
-
 // LimitProcessor limits the machine to a percentage of one core.
 func (th *Throttle) LimitProcessor(percent int) {
 	const period = 100_000 // the kernel's default, in microseconds
@@ -76,7 +56,7 @@ func (th *Throttle) LimitProcessor(percent int) {
 
 // LimitWrites limits the requests that write to the machine's disk. One synced transaction needs several.
 func (th *Throttle) LimitWrites(perSecond int) {
-	th.set(th.blkio, "blkio.throttle.write_iops_device", th.device, perSecond)
+	th.set(th.blkio, "blkio.throttle.write_iops_device", th.disk.device, perSecond)
 }
 
 // StallDisk makes writes hang until the returned function or Lift is called.
@@ -87,7 +67,7 @@ func (th *Throttle) StallDisk() (end func()) {
 }
 
 func (th *Throttle) limitBytes(perSecond int) {
-	th.set(th.blkio, "blkio.throttle.write_bps_device", th.device, perSecond)
+	th.set(th.blkio, "blkio.throttle.write_bps_device", th.disk.device, perSecond)
 }
 
 // Lift ends all limits.
@@ -98,7 +78,7 @@ func (th *Throttle) Lift() {
 }
 
 func (th *Throttle) set(group, file string, words ...any) {
-	noteFault(th.disk, time.Now(), aftermath)
+	noteFault(th.disk.dir, time.Now(), aftermath)
 	if err := os.WriteFile(filepath.Join(group, file), fmt.Appendln(nil, words...), 0); err != nil {
 		th.t.Error(err)
 	}
