@@ -10,7 +10,7 @@
 // one manager's state or from a backup, and make room for a new copy from the other managers.
 //
 //	proposals, reads         propose.go, read_index.go, fsm.go
-//	leadership, members      lead.go, failover.go, members.go, catchup.go, voters.go
+//	leadership, members      lead.go, failover.go, members.go, catchup.go, voters.go, replicator.go
 //	connections              stream.go, dial.go, message_limit.go
 //	files                    storage.go, logstore.go, stable_store.go, snapshots.go, reserve.go
 //	when to take a snapshot  snapshot_policy.go: by size; settings.go: by entries, and how many to keep, from the

@@ -106,6 +106,8 @@ type Raft struct {
 	backoff backoff
 	// leaderGone is the last contact with a leader that is known to lead no more.
 	leaderGone atomic.Pointer[time.Time]
+	// leaderSilent wakes watchSilence.
+	leaderSilent chan struct{}
 
 	// placing is a lock (capacity 1) that allows one change of addresses at a time.
 	placing chan struct{}
@@ -147,6 +149,8 @@ func New(cfg Config) (*Raft, error) {
 		stopped: make(chan struct{}),
 		placing: make(chan struct{}, 1),
 		lead:    newLeadership(false),
+
+		leaderSilent: make(chan struct{}, 1),
 	}
 	r.metrics = newMetrics(r)
 	return r, nil
@@ -195,7 +199,8 @@ func (r *Raft) Run(ctx context.Context) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return r.watchLeadership(gctx, s.notify) })
 	g.Go(func() error { return r.watchLeader(gctx) })
-	g.Go(func() error { return r.keepTimeouts(gctx) })
+	g.Go(func() error { return r.keepTimeouts(gctx, s.store.written) })
+	g.Go(func() error { return s.replicator.run(gctx) })
 	if r.adapts {
 		g.Go(func() error { return r.watchSilence(gctx) })
 	}

@@ -12,6 +12,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 )
 
 // disk is what this package needs from its storage. Tests inject faults by the name of the operation.
@@ -38,6 +39,7 @@ type safeStore struct {
 	stable      hraft.StableStore
 	beforeWrite func() // Config.BeforeWrite
 	writes      writeTimes
+	written     chan struct{} // receives a value after each synced write (capacity 1)
 
 	mu sync.Mutex
 	// calls in progress, with the ticks that each has lasted; no ticks are counted while the process is stopped
@@ -45,7 +47,7 @@ type safeStore struct {
 }
 
 func newSafeStore(d disk) *safeStore {
-	return &safeStore{LogStore: d.logs, stable: d.stable, calls: map[*int]struct{}{}}
+	return &safeStore{LogStore: d.logs, stable: d.stable, written: make(chan struct{}, 1), calls: map[*int]struct{}{}}
 }
 
 func (s *safeStore) call(op func() error) (err error) {
@@ -67,6 +69,7 @@ func (s *safeStore) call(op func() error) (err error) {
 
 // write is call for a synced write, and measures it.
 func (s *safeStore) write(op func() error) error {
+	defer wakeup.Send(s.written)
 	end := s.writes.begin()
 	defer end()
 	return s.call(func() error {
@@ -91,7 +94,7 @@ func (s *safeStore) tick() bool {
 
 // watch stops this manager when the disk hangs.
 func (s *safeStore) watch(ctx context.Context, file string, f *failStop) error {
-	for range ctxtime.Ticks(ctx, time.Second) {
+	for range ctxtime.AlignedTicks(ctx, time.Second) {
 		if s.tick() {
 			return f.fail(file, "use the log", errStalled)
 		}

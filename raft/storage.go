@@ -34,6 +34,7 @@ type openStorage struct {
 	snapshotPolicy *snapshotPolicy
 	stream         *stream
 	trans          *transport
+	replicator     *replicator
 	logs           hraft.LogStore
 	fsm            *fsm
 	node           *hraft.Raft
@@ -216,6 +217,7 @@ func (r *Raft) start(s *openStorage, logger *logger) error {
 		// follower then gets no more entries from this leader.
 		MaxRPCsInFlight: 1,
 	}), s.stable, s.stream.closed)
+	s.replicator = newReplicator(s.trans, logger, s.stream.closed)
 	s.logs, s.fsm = cache, &fsm{
 		store:          r.cfg.Store,
 		failStop:       s.failStop,
@@ -228,7 +230,7 @@ func (r *Raft) start(s *openStorage, logger *logger) error {
 		logs:      cache,
 		stable:    s.stable,
 		snapshots: s.snapshots,
-		trans:     s.trans,
+		trans:     s.replicator,
 	}
 	if r.cfg.Bootstrap {
 		parts.first = &hraft.Server{ID: hraft.ServerID(r.cfg.NodeID), Address: hraft.ServerAddress(r.cfg.Addr)}
@@ -247,6 +249,7 @@ func (r *Raft) hraftConfig(logger *logger, notify chan<- bool) *hraft.Config {
 	c.HeartbeatTimeout = r.cfg.HeartbeatTimeout
 	c.ElectionTimeout = r.cfg.ElectionTimeout
 	c.LeaderLeaseTimeout = time.Duration(float64(r.cfg.HeartbeatTimeout) * leaseShare)
+	c.CommitTimeout = commitTimeouts * r.cfg.HeartbeatTimeout
 	c.MaxAppendEntries = maxAppend
 	c.SnapshotThreshold = r.cfg.SnapshotThreshold
 	c.TrailingLogs = r.cfg.SnapshotThreshold
@@ -317,6 +320,7 @@ func (s *openStorage) close() error {
 	}
 	if s.trans != nil {
 		<-s.trans.ended
+		s.replicator.sending.Wait()
 	}
 	s.stream.wait()
 	if dbErr := s.sealedDisk.close(); dbErr != nil {

@@ -10,17 +10,21 @@ import (
 	hraft "github.com/hashicorp/raft"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Unless Config sets them, the timeouts of followers and candidates adapt to slow machines (DESIGN.md, Slow machines).
 
 const (
-	// looks is how often in a configured timeout a manager looks at the state of hashicorp/raft.
-	looks = 20
+	// looks is how often in a configured timeout a manager looks at the state of hashicorp/raft while it misses a
+	// leader, and calmLooks how often otherwise.
+	looks, calmLooks = 20, 2
 	// electionWrites is how many synced writes a candidate waits for: its own term and vote, those of a voter, and one
 	// to spare.
 	electionWrites = 5
+	// suspectAfter is the silence after which a follower asks what has become of its leader.
+	suspectAfter = defaultTimeout / 2
 )
 
 // followerTimeout returns how long another manager may be silent.
@@ -58,11 +62,17 @@ func (r *Raft) heartbeatTimeout() time.Duration {
 }
 
 // keepTimeouts keeps hashicorp/raft's timeouts up to date, and makes it notice a silent leader on time, until ctx ends.
-// It waits for neither the disk nor the network.
-func (r *Raft) keepTimeouts(ctx context.Context) error {
+// It waits for neither the disk nor the network. written signals a synced write, which may change the timeouts.
+func (r *Raft) keepTimeouts(ctx context.Context, written <-chan struct{}) error {
+	changed := make(chan hraft.Observation, 1)
+	const blocking = false
+	observer := hraft.NewObserver(changed, blocking, isRoleChange)
+	r.node.RegisterObserver(observer)
+	defer r.node.DeregisterObserver(observer)
+
 	var current election
 	var rechecked time.Time // the last contact with the leader that was already given up
-	for range ctxtime.Ticks(ctx, r.cfg.HeartbeatTimeout/looks) {
+	for {
 		term := r.node.CurrentTerm()
 		leader, _ := r.Leader()
 		r.terms.observe(term)
@@ -73,16 +83,42 @@ func (r *Raft) keepTimeouts(ctx context.Context) error {
 		r.setTimeouts(timeout)
 
 		last := r.node.LastContact()
-		if r.node.State() != hraft.Follower || last.IsZero() || last.Equal(rechecked) {
-			continue
+		follows := r.node.State() == hraft.Follower && !last.IsZero()
+		if follows && time.Since(last) >= suspectAfter {
+			wakeup.Send(r.leaderSilent)
 		}
-		if time.Since(last) >= timeout+r.electionDelay() {
+		if follows && !last.Equal(rechecked) && time.Since(last) >= timeout+r.electionDelay() {
 			rechecked = last
 			// hashicorp/raft has no call to check the leader now, but does so whenever its timeout gets shorter.
 			r.setTimeouts(time.Duration(float64(timeout) * recheckShare))
 		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-written:
+		case <-time.After(r.nextLook()):
+		}
 	}
-	return nil
+}
+
+// isRoleChange reports whether an observation is about this manager's role or its leader.
+func isRoleChange(o *hraft.Observation) bool {
+	switch o.Data.(type) {
+	case hraft.RaftState, hraft.LeaderObservation:
+		return true
+	}
+	return false
+}
+
+// nextLook returns how long keepTimeouts may sleep.
+func (r *Raft) nextLook() time.Duration {
+	leader, _ := r.Leader()
+	heardRecently := leader != "" && time.Since(r.node.LastContact()) < r.cfg.HeartbeatTimeout/deadSilence
+	if leader == r.cfg.NodeID || heardRecently {
+		return ctxtime.UntilAligned(r.cfg.HeartbeatTimeout / calmLooks)
+	}
+	return r.cfg.HeartbeatTimeout / looks
 }
 
 func (r *Raft) setTimeouts(heartbeat time.Duration) {
@@ -107,11 +143,16 @@ func (r *Raft) noteSetback(term uint64, what string) {
 // watchSilence finds out what has become of each leader that falls silent, until ctx ends.
 func (r *Raft) watchSilence(ctx context.Context) error {
 	var examined time.Time
-	for range ctxtime.Ticks(ctx, defaultTimeout/deadSilence) {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-r.leaderSilent:
+		}
 		term, last := r.node.CurrentTerm(), r.node.LastContact()
 		id, addr := r.Leader()
 		follows := id != "" && id != r.cfg.NodeID
-		if !follows || last.Equal(examined) || time.Since(last) < defaultTimeout/2 {
+		if !follows || last.Equal(examined) || time.Since(last) < suspectAfter {
 			continue
 		}
 		examined = last
@@ -120,7 +161,6 @@ func (r *Raft) watchSilence(ctx context.Context) error {
 			r.leaderGone.Store(&last)
 		}
 	}
-	return nil
 }
 
 // hasLostTerm reports whether the leader of a term, silent since last, surely leads no more. If it says so itself, it
