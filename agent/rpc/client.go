@@ -70,6 +70,9 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 // dial opens a verified connection.
 func (c *Client) dial(ctx context.Context, addr, proto string) (net.Conn, error) {
 	cfg := c.cfg.Identity().ClientTLS(proto)
+	if proto == ProtoRaft {
+		cfg.NextProtos = []string{protoRaftRepeats, ProtoRaft}
+	}
 	cfg.DynamicRecordSizingDisabled = proto == ProtoRelay
 	tc, err := dialTLS(ctx, c.dialTCP, addr, cfg)
 	if err != nil {

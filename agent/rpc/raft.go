@@ -24,18 +24,19 @@ func (s *RaftStream) Dial(id, addr string, timeout time.Duration) (net.Conn, err
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	c, err := s.client.dial(ctx, addr, ProtoRaft)
-	if err != nil || id == "" {
-		return c, err
+	if err != nil {
+		return nil, err
 	}
-	peer, err := secrets.ServerOf(c.(*tls.Conn).ConnectionState())
-	if err == nil && peer.NodeID != id {
+	tc := c.(*tls.Conn)
+	peer, err := secrets.ServerOf(tc.ConnectionState())
+	if err == nil && id != "" && peer.NodeID != id {
 		err = fmt.Errorf("dial %s: manager %s answers there, not %s", addr, peer.NodeID, id)
 	}
 	if err != nil {
 		_ = c.Close()
 		return nil, err
 	}
-	return c, nil
+	return withRepeats(tc, tc), nil
 }
 
 // trustedConn is a connection from another node that does not carry HTTP: a raft stream, or a connection to the relay.

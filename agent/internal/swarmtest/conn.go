@@ -121,6 +121,9 @@ func (c *conn) sendLocked(data []byte) {
 	if !path.cut {
 		c.lastAck = time.Now()
 	}
+	if c.sockets.host != c.peer.sockets.host {
+		c.sockets.net.carried += len(data)
+	}
 	if !c.peer.closed {
 		c.peer.inbox = append(c.peer.inbox, segment{data, time.Now().Add(path.delay)})
 		wakeup.Send(c.peer.wake)

@@ -25,6 +25,7 @@ type network struct {
 	hosts    map[netip.Addr]*host // by the machine's address, and by its mesh address
 	parted   map[[2]*host]bool
 	lastPort uint16
+	carried  int // bytes between different machines
 }
 
 // host is a machine in the network.
