@@ -146,6 +146,8 @@ func New(cfg Config) (*Mesh, error) {
 		own:    &ownAddrs{only: cmp.Or(cfg.DataPath, cfg.Listen.Addr()), port: m.port},
 		began:  time.Now(),
 		size:   m.packetSize,
+
+		stirred: make(chan struct{}, 1),
 	}
 	registerMetrics(m, cfg.Registry)
 	return m, nil

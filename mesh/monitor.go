@@ -4,45 +4,62 @@ import (
 	"context"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/mesh/device"
 )
 
-const (
-	// monitorInterval is how often peers are checked while a session is being established.
-	monitorInterval = 200 * time.Millisecond
-	// ticksPerSecond is the number of such intervals in a second. All peers are checked once a second.
-	ticksPerSecond = 5
-)
+// monitorInterval is how often peers are checked while a session is being established. Otherwise they are checked once
+// a second.
+const monitorInterval = 200 * time.Millisecond
 
-// monitor checks which peers are up, and starts handshakes with those that do not respond.
+// monitor checks which peers are up, and starts handshakes with those that do not respond. Its short timers run only
+// while there are datagrams or a session is due.
 func (m *Mesh) monitor(ctx context.Context) error {
-	t := time.NewTicker(monitorInterval)
-	defer t.Stop()
-	ways := time.NewTicker(pathInterval)
-	defer ways.Stop()
-	for n := 0; ; {
+	began := time.Now()
+	nextTick := func(period time.Duration) <-chan time.Time { return time.After(period - time.Since(began)%period) }
+	second := time.NewTicker(time.Second)
+	defer second.Stop()
+	var ways, sessions <-chan time.Time
+	for {
+		// While a timer runs, further signals for it do not wake this goroutine.
+		stirred, wanted := m.pathNet.stirred, m.filter.wanted
+		if ways != nil {
+			stirred = nil
+		}
+		if sessions != nil {
+			wanted = nil
+		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case next := <-m.nextKeyUsed:
 			m.switchToNextKey(next)
-		case <-ways.C:
+		case <-stirred:
+			ways = nextTick(pathInterval)
+		case <-ways:
+			ways = nil
 			m.tickPaths()
-		case now := <-t.C:
-			second := n%ticksPerSecond == 0
-			n++
-			if !second && !m.filter.needsSession(now) {
-				continue
-			}
-			status := m.Peers()
-			m.filter.update(status, time.Now())
-			if second {
-				m.startHandshakes(m.filter.unresponsive(status))
-				m.dropStaged(m.filter.expiredStaged())
-				m.logReachability()
-			}
+		case <-wanted:
+			sessions = nextTick(monitorInterval)
+		case <-sessions:
+			sessions = nil
+			m.updatePeers()
+		case <-second.C:
+			m.startHandshakes(m.filter.unresponsive(m.updatePeers()))
+			m.dropStaged(m.filter.expiredStaged())
+			m.logReachability()
 		}
 	}
+}
+
+// updatePeers decides which peers are up, and returns their status.
+func (m *Mesh) updatePeers() []PeerStatus {
+	status := m.Peers()
+	m.filter.update(status, time.Now())
+	if m.filter.needsSession(time.Now()) {
+		wakeup.Send(m.filter.wanted)
+	}
+	return status
 }
 
 // tickPaths checks the ways to all peers. If a search has needed this node's addresses and they are stale, it asks up

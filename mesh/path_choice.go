@@ -128,7 +128,7 @@ func (p *paths) use(w *way, now time.Time) {
 	if old == nil || old.relayed() != w.relayed() {
 		p.next, p.pause = time.Time{}, 0
 	}
-	p.restless.Store(true)
+	p.net.raise(&p.restless)
 }
 
 // keepAlive turns keepalives on or off. A direct way needs them if this node is behind a NAT, or if the way has ended
@@ -178,7 +178,7 @@ func (p *paths) judge(w *way, m pong, now time.Time) {
 	w.penalize(lossPenalty, now)
 	p.sample = sample{}
 	p.next, p.pause = now, 0
-	p.restless.Store(true)
+	p.net.raise(&p.restless)
 	p.net.log.Info("the direct way to a node loses too much: it is avoided for some time",
 		"peer", p.node, "addr", w.to.DstToString(), "sent", departed, "arrived", arrived, "dur", w.penalty)
 }

@@ -49,8 +49,8 @@ type search struct {
 	nextRound time.Time
 }
 
-// tick checks the active way and looks for a better one. It runs every pathInterval, and costs nothing for an idle
-// peer.
+// tick checks the active way and looks for a better one. It runs every pathInterval while any peer is busy, and costs
+// nothing for an idle peer.
 func (p *paths) tick() {
 	sent, heard := p.sent.Swap(false), p.heard.Swap(false)
 	if !sent && !heard && !p.restless.Load() {
@@ -73,7 +73,10 @@ func (p *paths) tick() {
 		p.checkPause = min(max(2*p.checkPause, pathInterval), idleCheck)
 	}
 	p.sentBefore = sent
-	p.restless.Store(sent || p.rounds > 0 || !p.doubt.IsZero())
+	p.restless.Store(false)
+	if sent || p.rounds > 0 || !p.doubt.IsZero() {
+		p.net.raise(&p.restless)
+	}
 }
 
 // watch checks that the active way works. While that is in doubt, it asks the other ways, too. The caller holds mu, as
@@ -148,7 +151,7 @@ func (p *paths) check(now time.Time) {
 	if p.ask(p.active.Load(), now) && p.doubt.IsZero() {
 		p.doubt, p.otherAt = now, time.Time{}
 	}
-	p.restless.Store(true)
+	p.net.raise(&p.restless)
 }
 
 // ask sends a ping on a way. It returns false if there is no session.
@@ -192,7 +195,7 @@ func (p *paths) control(message []byte, to conn.Endpoint) bool {
 
 // tell sends this node's addresses to the peer.
 func (p *paths) tell(now time.Time) {
-	p.net.searched.Store(true)
+	p.net.raise(&p.net.searched)
 	if own := p.net.own.list(); len(own) > 0 {
 		p.told = now
 		p.control(own.encode(), p.active.Load().to)
@@ -229,7 +232,7 @@ func (p *paths) Control(message []byte, from conn.Endpoint) {
 	}
 	if !p.answersPings {
 		p.answersPings, p.checked = true, time.Time{}
-		p.restless.Store(true)
+		p.net.raise(&p.restless)
 	}
 	w := p.wayOf(from)
 	p.aliveAt = now

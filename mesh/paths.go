@@ -13,12 +13,13 @@ import (
 	"golang.zx2c4.com/wireguard/conn"
 	wg "golang.zx2c4.com/wireguard/device"
 
+	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/mesh/device"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 )
 
 const (
-	// pathInterval is how often the ways to peers are checked.
+	// pathInterval is how often the ways to peers are checked while they are in use.
 	pathInterval = 100 * time.Millisecond
 	// maxRTT is the longest round trip that is believed.
 	maxRTT = 10 * time.Second
@@ -38,12 +39,22 @@ type pathNet struct {
 	relayed, changes atomic.Uint64
 	// searched is set when a search has needed this node's addresses, so that Mesh.tickPaths refreshes them.
 	searched atomic.Bool
+	// stirred receives a value when the next tick has something to do (capacity 1).
+	stirred chan struct{}
 	// size returns how large a packet to an address may be.
 	size func(netip.AddrPort) int
 }
 
 // clock returns the time for a ping. It does not jump when the machine's clock is set.
 func (n *pathNet) clock(now time.Time) int64 { return int64(now.Sub(n.began)) }
+
+// raise sets a flag that the next tick reads, and makes sure that there is such a tick.
+func (n *pathNet) raise(flag *atomic.Bool) {
+	if !flag.Load() {
+		flag.Store(true)
+		wakeup.Send(n.stirred)
+	}
+}
 
 // links returns the connections to relays.
 func (n *pathNet) links() []*relay.Link {
@@ -131,8 +142,8 @@ func (p *paths) Send(datagrams [][]byte) error {
 	if w == nil {
 		return errNoWay
 	}
-	if !keepalive && !p.sent.Load() {
-		p.sent.Store(true)
+	if !keepalive {
+		p.net.raise(&p.sent)
 	}
 	p.departed.Add(count)
 	err := p.net.bind.Send(datagrams, w.to)
@@ -221,9 +232,7 @@ func (p *paths) Heard(from conn.Endpoint, datagrams int) {
 		p.last.Store(&latest)
 	}
 	if w := p.active.Load(); w != nil && leadsTo(w.to, from) {
-		if !p.heard.Load() {
-			p.heard.Store(true)
-		}
+		p.net.raise(&p.heard)
 		return
 	}
 	p.heardElsewhere(from)
@@ -242,7 +251,7 @@ func (p *paths) heardElsewhere(from conn.Endpoint) {
 	}
 	switch {
 	case w == active:
-		p.heard.Store(true)
+		p.net.raise(&p.heard)
 	case p.shouldFollow(active, w, now):
 		p.use(w, now)
 	default:

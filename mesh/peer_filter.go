@@ -8,6 +8,7 @@ import (
 
 	"golang.zx2c4.com/wireguard/tun"
 
+	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/mesh/device"
 )
 
@@ -19,6 +20,8 @@ type peerFilter struct {
 	tun.Device
 	routes atomic.Pointer[routes]
 	down   atomic.Int64 // how many peers are not alive
+	// wanted receives a value when a session may be due (capacity 1).
+	wanted chan struct{}
 
 	sent    atomic.Uint64 // datagrams
 	dropped atomic.Uint64
@@ -44,7 +47,7 @@ type route struct {
 }
 
 func newPeerFilter(dev tun.Device) *peerFilter {
-	f := &peerFilter{Device: dev, peers: make(map[PublicKey]*peerState)}
+	f := &peerFilter{Device: dev, wanted: make(chan struct{}, 1), peers: make(map[PublicKey]*peerState)}
 	f.routes.Store(&routes{})
 	return f
 }
@@ -60,6 +63,7 @@ func (f *peerFilter) setPeers(peers map[PublicKey]Peer) {
 		if p == nil {
 			p = &peerState{key: k, added: time.Now()}
 			p.stageable.Store(f.maxStaged())
+			wakeup.Send(f.wanted)
 		}
 		if !p.endpoint.IsValid() {
 			p.endpoint = config.Endpoint
@@ -138,6 +142,7 @@ func (f *peerFilter) filter(bufs [][]byte, sizes []int, offset int) {
 		default:
 			if peer != nil {
 				peer.lastWanted.Store(time.Now().UnixNano())
+				wakeup.Send(f.wanted)
 				if peer.stageable.Add(-1) >= 0 {
 					continue
 				}

@@ -118,8 +118,6 @@ func (c *Client) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	kept := map[string]context.CancelFunc{}
-	tick := time.NewTicker(refreshInterval)
-	defer tick.Stop()
 	for {
 		relays := c.cfg.Relays()
 		for _, addr := range relays {
@@ -141,7 +139,7 @@ func (c *Client) Run(ctx context.Context) error {
 				cancel()
 			}
 			return nil
-		case <-tick.C:
+		case <-time.After(ctxtime.UntilAligned(refreshInterval)):
 		case <-c.refresh:
 		}
 	}
