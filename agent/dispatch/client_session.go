@@ -121,7 +121,8 @@ func cause(ctx context.Context, err error) error {
 // watch ends the session when the manager is silent.
 func (s *clientSession) watch() error {
 	every := s.cfg.Timeout / 10
-	check := time.NewTicker(every)
+	pause := every
+	check := time.NewTimer(pause)
 	defer check.Stop()
 	lastRead, lastCheck := s.stream.LastRead(), time.Now()
 	var late time.Duration // this process's own delays since lastRead, during which messages may have gone unread
@@ -133,7 +134,7 @@ func (s *clientSession) watch() error {
 			return errReconnect
 		case <-check.C:
 			now := time.Now()
-			late += max(0, now.Sub(lastCheck)-every-usualDelay)
+			late += max(0, now.Sub(lastCheck)-pause-usualDelay)
 			lastCheck = now
 			if last := s.stream.LastRead(); last != lastRead {
 				lastRead, late = last, 0
@@ -141,9 +142,15 @@ func (s *clientSession) watch() error {
 			if s.handling.Load() {
 				late = now.Sub(lastRead)
 			}
-			if now.Sub(lastRead) > s.stretch.of(s.cfg.Timeout)-every+late {
+			silence := now.Sub(lastRead)
+			if silence > s.stretch.of(s.cfg.Timeout)-every+late {
 				return errManagerSilent
 			}
+			pause = every
+			if silence <= s.stretch.of(s.cfg.Period) {
+				pause = calmPause(s.cfg.Period, every)
+			}
+			check.Reset(pause)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package dispatch
 import (
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/lag"
 )
 
@@ -15,8 +16,10 @@ import (
 // time waits about two minutes if it misses more than one node.
 
 const (
-	// tick is how often a leader checks whether it runs; a delay below usualDelay does not count.
+	// tick is how often a leader checks whether it runs; a delay below usualDelay does not count. While all heartbeats
+	// arrive on time, leaders and nodes check only every calmTick.
 	tick       = 100 * time.Millisecond
+	calmTick   = 500 * time.Millisecond
 	usualDelay = 10 * time.Millisecond
 	// maxDeafness limits how long a leader that runs takes silence for its own fault: the nodes may really be lost.
 	maxDeafness = 30 * time.Second
@@ -33,6 +36,8 @@ type hearing struct {
 	// checked is when excuseSilence last ran. It stays zero, which turns the check for pauses off, unless the clock is
 	// the machine's: the clocks of tests jump.
 	checked time.Time
+	// pause is the time from then to the next check.
+	pause time.Duration
 	// doubted is when the leader began to suspect that the silence is its own fault; zero while it does not.
 	doubted time.Time
 	// losses is by node ID. It is kept only while there are few nodes.
@@ -73,11 +78,12 @@ func (t *term) excuseSilence(now time.Time, addrLost bool) {
 	var late time.Duration
 	var least time.Time
 	if !h.checked.IsZero() {
-		late, h.checked = now.Sub(h.checked)-tick, now
+		late, h.checked = now.Sub(h.checked)-h.pause, now
 	}
+	unobserved := max(0, h.pause-tick) // the process may have stopped that much earlier
 	if late <= usualDelay {
 		late = 0
-	} else if late > t.cfg.Timeout-t.cfg.Period { // the nodes may have given up their sessions
+	} else if late+unobserved > t.cfg.Timeout-t.cfg.Period { // the nodes may have given up their sessions
 		least = now.Add(gracePeriods * t.period())
 	}
 	patience := t.doubt(now, addrLost)
@@ -99,6 +105,29 @@ func (t *term) excuseSilence(now time.Time, addrLost bool) {
 		}
 		t.deadlines[id] = at
 	}
+	h.pause = tick
+	if late == 0 && patience == 0 && t.hearsAll(now) {
+		h.pause = calmPause(t.cfg.Period, tick)
+	}
+}
+
+// hearsAll reports whether no node's heartbeat is overdue. The caller holds mu.
+func (t *term) hearsAll(now time.Time) bool {
+	for id := range t.deadlines {
+		if now.Sub(t.lastHeard(id)) > t.period()+tick {
+			return false
+		}
+	}
+	return true
+}
+
+// calmPause returns the time until the next check while heartbeats of that period arrive on time. usual is the time
+// otherwise.
+func calmPause(period, usual time.Duration) time.Duration {
+	if period < calmTick {
+		return usual
+	}
+	return ctxtime.UntilAligned(calmTick)
 }
 
 // doubt returns how long the leader may blame itself for the present silence, or 0. Nodes that closed their connections

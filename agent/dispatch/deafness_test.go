@@ -112,6 +112,39 @@ func TestPauseOfLeader(t *testing.T) {
 	}
 }
 
+// A leader checks seldom while heartbeats arrive, and often as soon as one is overdue. That hides no long pause.
+func TestCalmLeader(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		m, _ := termWith(0, 0)
+		m.cfg.Clock, m.hearing.checked = systemClock{}, time.Now()
+		check := func() {
+			<-time.After(time.Until(m.nextDeadline()))
+			m.removeSilent()
+		}
+		began := time.Now()
+		for range 10 {
+			m.hear("self", time.Now())
+			check()
+		}
+		if took := time.Since(began); took < 9*calmTick {
+			t.Errorf("ten checks took %s while all nodes were heard", took)
+		}
+		check()
+		if m.hearing.pause != tick {
+			t.Errorf("the next check is %s after a missing heartbeat", m.hearing.pause)
+		}
+		for range 2 {
+			m.hear("self", time.Now())
+			check()
+		}
+		<-time.After(DefaultTimeout - DefaultPeriod + 2*tick)
+		m.removeSilent()
+		if left := time.Until(m.deadlines["self"]); left != gracePeriods*DefaultPeriod {
+			t.Errorf("after a pause in which nodes give up their sessions, they have %s", left)
+		}
+	})
+}
+
 // Nodes that are killed close their connections, which shows that the leader's network works.
 func TestClosedSessionsAreNoDoubt(t *testing.T) {
 	t.Parallel()

@@ -145,7 +145,7 @@ func (t *term) nextDeadline() time.Time {
 	defer t.mu.Unlock()
 	next := t.cfg.Clock.Now().Add(t.timeout())
 	if checked := t.hearing.checked; !checked.IsZero() {
-		next = checked.Add(tick)
+		next = checked.Add(t.hearing.pause)
 	}
 	for _, at := range t.deadlines {
 		if at.Before(next) {

@@ -71,7 +71,7 @@ func newTerm(d *Dispatcher) *term {
 		sessions:     map[string]*session{},
 		deadlines:    map[string]time.Time{},
 		lastContact:  map[string]contact{},
-		hearing:      hearing{losses: map[string]loss{}, lag: lag.Process},
+		hearing:      hearing{pause: tick, losses: map[string]loss{}, lag: lag.Process},
 		stopped:      map[string]struct{}{},
 		reverse:      map[string]*pendingReverse{},
 		reverseCount: map[string]int{},
