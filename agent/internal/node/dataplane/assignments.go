@@ -49,6 +49,7 @@ type Assignments struct {
 	// applying serializes changes: the newest assignments must also be the last that are applied.
 	applying sync.Mutex
 	applied  *state.Assignments // the last ones, if any; guarded by applying
+	networks builtNetworks      // guarded by applying
 
 	// saving is held while the assignments are written, so that older ones never replace newer ones.
 	saving sync.Mutex
@@ -60,7 +61,12 @@ type Assignments struct {
 }
 
 func newAssignments(c assignmentsConfig) *Assignments {
-	return &Assignments{assignmentsConfig: c, dirty: make(chan struct{}, 1), synced: make(chan struct{})}
+	return &Assignments{
+		assignmentsConfig: c,
+		dirty:             make(chan struct{}, 1),
+		networks:          builtNetworks{},
+		synced:            make(chan struct{}),
+	}
 }
 
 // AssignmentsWithoutPlane returns Assignments that route no packets, for a swarm in one process.
@@ -140,7 +146,7 @@ func (as *Assignments) applyLocked(a state.Assignments, between func()) {
 	if as.fence != nil {
 		as.fence(a)
 	}
-	v := view{Assignments: a, self: as.nodeID}
+	v := view{Assignments: a, self: as.nodeID, built: as.networks}
 	t := v.tables()
 	if as.sites != nil {
 		as.sites.Assign(a) // before its ports open

@@ -4,8 +4,9 @@
 // restarted agent forwards packets before it has found a manager.
 //
 //	assignments.go  applies and stores the assignments
-//	tables.go       turns them into netstack.Tables and mesh peers, including the names that service DNS knows;
-//	                sites.go adds the web ports, and habits.go the names that Compose projects expect
+//	tables.go       turns them into netstack.Tables and mesh peers; tables_network.go builds the networks that have
+//	                changed, with the names that service DNS knows; sites.go adds the web ports, and habits.go the
+//	                names that Compose projects expect
 //	task_attach.go  attaches sandboxes; hostports.go checks their host-mode ports
 //	drain.go        decides how long a stopping task waits for its clients
 //	resolve.go      resolves names for meshswarm proxy

@@ -16,18 +16,16 @@ import (
 func Resolve(store state.View, networkID, host string) (targets []ownapi.Target, known bool) {
 	v := view{Assignments: assign.Members(store, networkID)}
 	var endpoints []state.Endpoint
-	tasks, owners := map[string][]state.Endpoint{}, map[netip.Addr]string{}
+	owners := map[netip.Addr]string{}
 	for _, id := range slices.Sorted(maps.Keys(v.Endpoints)) {
 		e := v.Endpoints[id]
 		endpoints = append(endpoints, e)
-		if e.State == state.EndpointServing {
-			tasks[e.ServiceID] = append(tasks[e.ServiceID], e)
-		}
 		for _, a := range e.Addrs[networkID] {
 			owners[a] = id
 		}
 	}
-	n := v.network(state.AssignedNetwork{ID: networkID}, endpoints, tasks)
+	v.Networks = map[string]state.AssignedNetwork{networkID: {ID: networkID}}
+	n := v.networks(endpoints)[networkID].table()
 	var addrs []netip.Addr
 	if a, err := netip.ParseAddr(host); err == nil {
 		addrs = append(addrs, a.Unmap())
@@ -45,7 +43,9 @@ func Resolve(store state.View, networkID, host string) (targets []ownapi.Target,
 		if slices.Contains(addrs, vip.Addr) {
 			known = true
 			for _, b := range vip.Backends {
-				addrs = append(addrs, b.Addr)
+				if !b.Draining {
+					addrs = append(addrs, b.Addr)
+				}
 			}
 		}
 	}

@@ -6,8 +6,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -21,6 +19,8 @@ import (
 type view struct {
 	state.Assignments
 	self string // this node's ID
+	// built has the networks of the last tables, and is updated by the next. It may be nil.
+	built builtNetworks
 }
 
 // meshAddr is a node's own address in the mesh; zero while it has none.
@@ -51,22 +51,26 @@ func (v view) endpoints() []state.Endpoint {
 func (v view) tables() *netstack.Tables {
 	t := &netstack.Tables{Self: v.meshAddr(v.self), MeshSubnet: MeshSubnet(v.meshAddr(v.self))}
 	endpoints := v.endpoints()
-	tasks := map[string][]state.Endpoint{} // of each service, those that may have flows
-	for _, e := range endpoints {
-		if e.State != state.EndpointUp {
-			tasks[e.ServiceID] = append(tasks[e.ServiceID], e)
-		}
-	}
+	tasks := tasksWithFlows(endpoints)
 	t.Services = v.services(endpoints)
-	for _, id := range slices.Sorted(maps.Keys(v.Networks)) {
-		t.Networks = append(t.Networks, v.network(v.Networks[id], endpoints, tasks))
-	}
+	t.Networks = v.built.update(v.networks(endpoints))
 	for _, id := range slices.Sorted(maps.Keys(v.Services)) {
 		t.Ports = append(t.Ports, v.ingressPorts(v.Services[id], tasks[id])...)
 	}
 	t.Ports = append(t.Ports, v.hostPorts()...)
 	v.addHabits(t, tasks)
 	return t
+}
+
+// tasksWithFlows returns the serving and draining tasks, by service ID.
+func tasksWithFlows(endpoints []state.Endpoint) map[string][]state.Endpoint {
+	tasks := map[string][]state.Endpoint{}
+	for _, e := range endpoints {
+		if e.State != state.EndpointUp {
+			tasks[e.ServiceID] = append(tasks[e.ServiceID], e)
+		}
+	}
+	return tasks
 }
 
 // services returns the ID of the service of each address. Containers of `docker run --network` have none.
@@ -88,211 +92,6 @@ func (v view) services(endpoints []state.Endpoint) map[netip.Addr]string {
 		add(s.ID, s.VIPs)
 	}
 	return out
-}
-
-// network is one network's routes, VIPs and names.
-func (v view) network(
-	n state.AssignedNetwork, endpoints []state.Endpoint, tasks map[string][]state.Endpoint,
-) netstack.Network {
-	out := netstack.Network{
-		ID: n.ID, Name: n.Name, Subnets: n.Subnets, Gateways: n.Gateways, Internal: n.Internal, Ingress: n.Ingress,
-		Names: map[string][]netstack.Name{}, PTR: map[netip.Addr]string{},
-	}
-	for _, e := range endpoints {
-		for _, a := range e.Addrs[n.ID] {
-			out.Endpoints = append(out.Endpoints, netstack.Endpoint{Addr: a, Node: v.meshAddr(e.NodeID)})
-		}
-	}
-	peers := peersByService(endpoints)
-	for _, id := range slices.Sorted(maps.Keys(v.Services)) {
-		s := v.Services[id]
-		for _, addr := range s.VIPs[n.ID] {
-			vip := netstack.VIP{Addr: addr, Service: s.Name, Backends: backends(n.ID, addr, tasks[s.ID])}
-			addPeers(&vip, n.ID, peers[s.ID])
-			out.VIPs = append(out.VIPs, vip)
-		}
-	}
-	// The ingress network has no names: its tasks reach only the agent.
-	if !n.Ingress {
-		v.names(&out, endpoints)
-	}
-	return out
-}
-
-// backends are a service's tasks that may get flows for one VIP: serving, or draining with old flows. Address families
-// do not mix.
-func backends(network string, vip netip.Addr, tasks []state.Endpoint) []netstack.Backend {
-	var out []netstack.Backend
-	for _, e := range tasks {
-		for _, a := range e.Addrs[network] {
-			if a.Is4() == vip.Is4() {
-				out = append(out, netstack.Backend{Addr: a, Draining: e.State == state.EndpointDraining})
-			}
-		}
-	}
-	return out
-}
-
-// byState has addresses by the state of their tasks.
-type byState map[state.EndpointState][]netip.Addr
-
-// first returns the addresses of the first of the states that has some.
-func (b byState) first(states ...state.EndpointState) []netip.Addr {
-	for _, s := range states {
-		if len(b[s]) > 0 {
-			return b[s]
-		}
-	}
-	return nil
-}
-
-// best returns the addresses of the serving tasks. Without any, it returns those of the draining tasks, or else those
-// of the starting tasks.
-func (b byState) best() []netip.Addr {
-	return b.first(state.EndpointServing, state.EndpointDraining, state.EndpointUp)
-}
-
-// names fills in a network's DNS names and PTR records. Services come first: neither tasks nor containers can take
-// their names.
-func (v view) names(n *netstack.Network, endpoints []state.Endpoint) {
-	tasks := map[string]byState{}         // by service ID
-	starting := map[string][]netip.Addr{} // by service ID
-	var members, singles []state.Endpoint
-	for _, e := range endpoints {
-		addrs := e.Addrs[n.ID]
-		if len(addrs) == 0 {
-			continue
-		}
-		for _, a := range addrs {
-			n.PTR[a] = e.Name
-		}
-		if e.ServiceID == e.TaskID {
-			singles = append(singles, e)
-			continue
-		}
-		members = append(members, e)
-		if tasks[e.ServiceID] == nil {
-			tasks[e.ServiceID] = byState{}
-		}
-		tasks[e.ServiceID][e.State] = append(tasks[e.ServiceID][e.State], addrs...)
-		if e.Starting {
-			starting[e.ServiceID] = append(starting[e.ServiceID], addrs...)
-		}
-	}
-	for _, removed := range []bool{false, true} { // those that stay first
-		for _, id := range slices.Sorted(maps.Keys(v.Services)) {
-			if s := v.Services[id]; s.Removed == removed {
-				v.serviceNames(n, s, tasks[id], starting[id])
-			}
-		}
-	}
-	v.taskNames(n, members)
-	v.singleNames(n, singles)
-}
-
-// serviceNames adds a service's name and aliases (its VIP, or its tasks for dnsrr), each also as tasks.NAME and
-// peers.NAME. The last tasks of a removed service keep their names until they have ended, except names that another
-// service of the stack has taken. starting has the addresses of the tasks with Endpoint.Starting.
-func (v view) serviceNames(n *netstack.Network, s state.AssignedService, tasks byState, starting []netip.Addr) {
-	vips := s.VIPs[n.ID]
-	running := tasks.first(state.EndpointServing, state.EndpointDraining)
-	inNetwork := len(vips)+len(tasks)+len(s.Aliases[n.ID]) > 0
-	gone := s.Removed && len(running) == 0
-	if !inNetwork || gone {
-		return
-	}
-	addrs := vips
-	if len(addrs) == 0 {
-		addrs = running
-	}
-	if len(addrs) == 0 {
-		addrs = starting
-	}
-	peers := slices.Concat(tasks[state.EndpointServing], tasks[state.EndpointUp])
-	for _, name := range append([]string{s.Name}, s.Aliases[n.ID]...) {
-		taken := slices.ContainsFunc(n.Names[strings.ToLower(name)], func(o netstack.Name) bool {
-			other := v.Services[o.Owner]
-			return o.Owner != s.ID && other.Stack == s.Stack && !other.Removed
-		})
-		if !s.Removed || !taken {
-			addName(n.Names, name, netstack.Name{Owner: s.ID, Stack: s.Stack, Addrs: addrs})
-			addName(n.Names, "tasks."+name, netstack.Name{Owner: s.ID, Stack: s.Stack, Addrs: tasks.best()})
-			addName(n.Names, "peers."+name, netstack.Name{Owner: s.ID, Stack: s.Stack, Addrs: peers})
-		}
-	}
-	for _, a := range vips {
-		n.PTR[a] = s.Name
-	}
-}
-
-// taskNames adds each task's container name, ID, short ID, host name and SLOT.SERVICE. A task has these names from its
-// start, because peers may need to reach it before it is healthy. A name that several tasks share resolves to the tasks
-// that serve.
-func (v view) taskNames(n *netstack.Network, tasks []state.Endpoint) {
-	type key struct{ service, name string }
-	var order []key
-	addrs := map[key]byState{}
-	for _, e := range tasks {
-		s := v.Services[e.ServiceID]
-		own := []string{e.Name, e.TaskID, short(e.TaskID), e.Hostname}
-		if s.Name != "" && e.Slot > 0 {
-			own = append(own, strconv.Itoa(e.Slot)+"."+s.Name)
-		}
-		for i, name := range own {
-			k := key{e.ServiceID, strings.TrimSuffix(strings.ToLower(name), ".")}
-			ofService := slices.ContainsFunc(n.Names[k.name], func(o netstack.Name) bool {
-				return o.Stack == s.Stack || strings.EqualFold(v.Services[o.Owner].Name, k.name)
-			})
-			if ofService || slices.Contains(own[:i], name) {
-				continue
-			}
-			if addrs[k] == nil {
-				order = append(order, k)
-				addrs[k] = byState{}
-			}
-			addrs[k][e.State] = append(addrs[k][e.State], e.Addrs[n.ID]...)
-		}
-	}
-	for _, k := range order {
-		to := netstack.Name{Owner: k.service, Stack: v.Services[k.service].Stack, Addrs: addrs[k].best()}
-		addName(n.Names, k.name, to)
-	}
-}
-
-// singleNames adds the names of containers of `docker run --network`. They cannot take the names of services.
-func (v view) singleNames(n *netstack.Network, singles []state.Endpoint) {
-	services := maps.Clone(n.Names)
-	for _, e := range singles {
-		for _, name := range append([]string{e.Name, e.Hostname}, e.Aliases[n.ID]...) {
-			if _, taken := services[strings.ToLower(name)]; !taken {
-				addName(n.Names, name, netstack.Name{Owner: e.TaskID, Addrs: e.Addrs[n.ID]})
-			}
-		}
-	}
-}
-
-// short is the form of an ID that Docker's tools print.
-func short(id string) string { return id[:min(12, len(id))] }
-
-// addName adds the addresses of a name; several owners of one name share it, as with Docker's aliases. A name without
-// addresses exists: the answer is empty, not NXDOMAIN.
-func addName(names map[string][]netstack.Name, name string, to netstack.Name) {
-	name = strings.TrimSuffix(strings.ToLower(name), ".")
-	if name == "" {
-		return
-	}
-	list := names[name]
-	i := slices.IndexFunc(list, func(n netstack.Name) bool { return n.Owner == to.Owner })
-	if i < 0 {
-		to.Addrs = slices.Clone(to.Addrs)
-		names[name] = append(list, to)
-		return
-	}
-	for _, a := range to.Addrs {
-		if !slices.Contains(list[i].Addrs, a) {
-			list[i].Addrs = append(list[i].Addrs, a)
-		}
-	}
 }
 
 // ingressPorts are a service's published ports that every node serves, with its tasks that may have flows.
