@@ -61,7 +61,7 @@ func (d *managerDialer) proxyError() string {
 // run closes the connections whose local address the machine has lost, until ctx ends. The kernel leaves them open and
 // silent, so the leader would consider the node down before the node tried to reconnect.
 func (d *managerDialer) run(ctx context.Context) error {
-	for ctxtime.Sleep(ctx, addressLook) == nil {
+	for range ctxtime.AlignedTicks(ctx, addressLook) {
 		d.mu.Lock()
 		d.open = slices.DeleteFunc(d.open, func(c *net.TCPConn) bool {
 			raw, err := c.SyscallConn()

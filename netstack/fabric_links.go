@@ -141,7 +141,7 @@ func (f *fabric) run(ctx context.Context) error {
 
 // tick expires flows and checks orphans once a second.
 func (f *fabric) tick(ctx context.Context) error {
-	for range ctxtime.Ticks(ctx, time.Second) {
+	for range ctxtime.AlignedTicks(ctx, time.Second) {
 		f.flows.age(f.flows.clock.Load() + 1)
 		f.checkOrphans()
 	}

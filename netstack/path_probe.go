@@ -29,7 +29,7 @@ const (
 
 // watch checks the paths that are in use until ctx ends.
 func (s *paths) watch(ctx context.Context) error {
-	for range ctxtime.Ticks(ctx, pathInterval) {
+	for range ctxtime.AlignedTicks(ctx, pathInterval) {
 		s.check()
 	}
 	return nil

@@ -160,7 +160,7 @@ func (c *Cluster) askToJoin(ctx context.Context, client Caller, managers []strin
 // keepInRaft keeps this manager a voter at addr until ctx ends. It can lose its address in raft: if another manager
 // moves to this manager's old address, the leader replaces the old address with a placeholder.
 func (c *Cluster) keepInRaft(ctx context.Context, client Caller, managers func() []string, addr string) error {
-	for ctxtime.Sleep(ctx, memberCheckEvery) == nil {
+	for range ctxtime.AlignedTicks(ctx, memberCheckEvery) {
 		if o, in := c.raftMember(c.nodeID); !in || votesAt(o, addr) {
 			continue
 		}
