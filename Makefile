@@ -19,7 +19,7 @@ USER_GOFLAGS := $(filter-out -trimpath -gcflags=%,$(subst $(LAZY_GC),,$(shell go
 # detector. Nothing here needs a debugger's tables.
 export GOFLAGS := $(strip $(TOOLEXEC) $(USER_GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
 
-.PHONY: help setup build laptop dist images engine demo check test stress test-ci test-all test-long lint audit sim chaos upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-memory bench-overload bench-idle bench-builds bench-logs clean
+.PHONY: help setup build laptop dist images engine demo check test stress test-ci test-all test-long lint audit sim chaos upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-memory bench-overload bench-idle bench-small bench-builds bench-logs clean
 
 help:
 	@echo "make demo    start three nodes, deploy the example, show failures and recovery; needs no container engine"
@@ -54,6 +54,7 @@ help:
 	@echo "make bench-memory   what slow downloads and idle clients cost, and a manager in 512 MiB under ten times its budget; as root"
 	@echo "make bench-overload a stalled leader, slow disks and starved nodes, throttled by control groups (v1); as root"
 	@echo "make bench-idle     what idle swarms, tasks and health checks cost, beside 0.5 and Docker; as root; ONLY=empty WINDOW=1m"
+	@echo "make bench-small    100 services on three nodes with 1 GiB and a quarter of a core, under deploys; as root; LASTS=30m"
 	@echo "make clean   remove bin"
 
 setup:
@@ -202,6 +203,10 @@ bench-idle: build
 	scripts/setup.sh && scripts/released.sh >/dev/null
 	CGO_ENABLED=0 go test ./integration/nodes -run - -bench 'Idle/$(ONLY)' -benchtime 1x -timeout 0 -v -args \
 		$(if $(WINDOW),-window $(WINDOW)) $(if $(ONLY)$(WINDOW)$(BENCH),$(BENCH),-results docs/reference/measurements.md)
+
+bench-small: build
+	CGO_ENABLED=0 go test ./integration/nodes -run - -bench SmallMachines -benchtime 1x -timeout 0 -v -args \
+		$(if $(LASTS),-lasts $(LASTS),-results docs/reference/measurements.md)
 
 clean:
 	rm -rf bin

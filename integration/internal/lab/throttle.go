@@ -10,6 +10,9 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
+// cpuPeriod is the kernel's default period for a quota of processor time, in microseconds.
+const cpuPeriod = 100_000
+
 // Throttle makes the processor and the disk of one machine slow, with control groups of version 1. A node with the
 // built-in engine shares the limits with its tasks.
 type Throttle struct {
@@ -50,8 +53,7 @@ func newGroup(t testing.TB, controller string) string {
 
 // LimitProcessor limits the machine to a percentage of one core.
 func (th *Throttle) LimitProcessor(percent int) {
-	const period = 100_000 // the kernel's default, in microseconds
-	th.set(th.cpu, "cpu.cfs_quota_us", period*percent/100)
+	th.set(th.cpu, "cpu.cfs_quota_us", cpuPeriod*percent/100)
 }
 
 // LimitWrites limits the requests that write to the machine's disk. One synced transaction needs several.
