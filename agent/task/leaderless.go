@@ -9,7 +9,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
-	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -101,8 +100,7 @@ func (r *runner) restart(ctx context.Context, o order) error {
 		return errIdle
 	}
 	if endedItself(r.status.State) {
-		why := r.reasons.Of(cmp.Or(r.status.Err, r.status.Message))
-		r.setWaiting("it starts again after a delay: " + allowlist.Shown(why))
+		r.setWaiting("it starts again after a delay: " + cmp.Or(r.status.Err, r.status.Message))
 	} else {
 		r.setWaiting(whyRestarting)
 	}

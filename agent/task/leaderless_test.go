@@ -154,3 +154,15 @@ func TestRestartDelayWithoutLeader(t *testing.T) {
 	n.w.ReportAll()
 	n.wantReports(global, "failed started: task: non-zero exit (1)")
 }
+
+// Only admins get the reasons, so they have all details.
+func TestWaitingHasDetails(t *testing.T) {
+	n, global := newNode(t), globalTask()
+	global.Spec.RestartPolicy = &swarm.RestartPolicy{Delay: new(time.Hour)}
+	n.shutDown(global)
+	n.boot(global)
+	n.w.ContinueAlone()
+	n.awaitState(global, swarm.TaskStateRunning)
+	n.engine.KillSandbox(global.Task.ID)
+	n.awaitWaiting("global: it starts again after a delay: sandbox died: exit code 137")
+}

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -21,7 +21,7 @@ const (
 )
 
 // Waiting returns a line for each task that should run and does not, with its name and the reason. The reasons assume
-// that the node has no leader. They contain no commands or output of tasks.
+// that the node has no leader. They are for admins, because they may quote a task's command or output.
 func (w *Worker) Waiting() (lines []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -37,7 +37,7 @@ func (w *Worker) Waiting() (lines []string) {
 		}
 		wanted++
 		if why := r.whyNotRunningLocked(t); why != "" {
-			lines = append(lines, shortName(&t.Task)+": "+why)
+			lines = append(lines, shortName(&t.Task)+": "+strings.Join(strings.Fields(why), " "))
 		}
 	}
 	if wanted == 0 && stopped > 0 && !w.stopping {
@@ -49,7 +49,7 @@ func (w *Worker) Waiting() (lines []string) {
 
 // whyNotRunningLocked returns "" for a task that runs, has done its work, or is on its way to its first start.
 func (r *runner) whyNotRunningLocked(t state.AssignedTask) string {
-	st, reasons := state.UnpackReasons(r.w.statuses[r.id])
+	st, _ := state.UnpackReasons(r.w.statuses[r.id])
 	switch {
 	case st.State == swarm.TaskStateRunning:
 		return ""
@@ -62,7 +62,7 @@ func (r *runner) whyNotRunningLocked(t state.AssignedTask) string {
 	case t.Task.DesiredState == swarm.TaskStateReady:
 		return whyHeld
 	}
-	return cmp.Or(allowlist.Shown(reasons.Of(st.Err)), r.waiting)
+	return cmp.Or(st.Err, r.waiting)
 }
 
 // shortName names a task among those of its node.

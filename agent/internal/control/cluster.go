@@ -96,7 +96,7 @@ type Status struct {
 	NoLeader bool
 	// ProxyError is why the HTTP proxy makes no connection to a manager, while there is no leader.
 	ProxyError string
-	// Waiting describes the node's tasks that should run and do not, while there is no leader.
+	// Waiting describes the node's tasks that should run and do not, while there is no leader. It is for admins.
 	Waiting []string
 	// PortErrors has the published ports that the node cannot serve ("8080/tcp"), with the reasons.
 	PortErrors map[string]string

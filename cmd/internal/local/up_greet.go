@@ -3,12 +3,14 @@ package local
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 )
 
 // interactive reports whether the output is a terminal. The output of a node that a service manager starts goes into a
@@ -52,6 +54,15 @@ func startWarning(info NodeInfo) string {
 	}
 	return fmt.Sprintf("WARNING: no container can start here, so the node gets no tasks: %s.\n`meshswarm doctor` "+
 		"says what to do. To use it as a manager or entry node without tasks, %s.\n\n", info.StartError, drain)
+}
+
+// unquotedLines removes the commands and output of tasks from each line of a text.
+func unquotedLines(text string) string {
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		lines[i] = allowlist.Unquoted(line)
+	}
+	return strings.Join(lines, "\n")
 }
 
 // greet prints what the user needs next, with or without the join tokens.

@@ -61,6 +61,9 @@ func runUp(ctx context.Context, p *command.Program, o *UpOptions, node NodeFunc,
 		case info := <-ready:
 			report.ready(info)
 			if !report.isAwaited() && !o.Parent.Next {
+				if !interactive(p) { // the output is the node's log
+					info.Waiting = unquotedLines(info.Waiting)
+				}
 				greet(ctx, p, info, o.DataDir, interactive(p))
 			}
 		case <-ended:

@@ -114,3 +114,10 @@ func TestCheckStatic(t *testing.T) {
 		t.Errorf("%s: %v", dynamic, err)
 	}
 }
+
+func TestLogHasNoCommandOfWaitingTask(t *testing.T) {
+	got := unquotedLines("    a.1: start container: exec login --password hunter2\n    b.1: no /srv/b here\n")
+	if want := "    a.1: start container (details are for admins)\n    b.1: no /srv/b here\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
