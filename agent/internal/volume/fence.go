@@ -150,10 +150,13 @@ func (f *Fence) endLocked(id string) lease.Time {
 }
 
 // serves reports whether this node's tasks may serve from the volumes of a set.
-func (f *Fence) serves(id string) bool {
+func (f *Fence) serves(id string) bool { return f.left(id) > 0 }
+
+// left returns for how much longer they may, unless the lease is renewed.
+func (f *Fence) left(id string) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.cfg.Now() < f.endLocked(id)
+	return time.Duration(f.endLocked(id) - f.cfg.Now())
 }
 
 // obeys returns the number of the terms (the keepers and the wait) that the holder may report as obeyed. It is zero

@@ -42,6 +42,7 @@ type fakeDisk struct {
 	removed  bool  // the engine has lost the sealed volumes
 	hidden   []disk.Hidden
 	sealed   []string
+	looks    int // the calls of Sealed
 	settled  []string
 	postgres fakePostgres
 	restored string // all blocks of new volumes
@@ -100,7 +101,10 @@ func (d *fakeDisk) Pause(context.Context, []string) (func(), error) {
 }
 
 func (d *fakeDisk) Sealed() (tags []string) {
-	d.with(func() { tags = slices.Clone(d.sealed) })
+	d.with(func() {
+		tags = slices.Clone(d.sealed)
+		d.looks++
+	})
 	return tags
 }
 

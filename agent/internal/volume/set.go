@@ -22,8 +22,9 @@ import (
 )
 
 const (
-	// lookEvery is how often a holder polls its lease. The Fence cuts the tasks' links without waiting for a poll.
-	lookEvery = 250 * time.Millisecond
+	// lookEvery is how often a holder polls a lease that is in doubt. The Fence cuts the tasks' links without waiting
+	// for a poll. steadyLook is the interval for a lease that will outlast it.
+	lookEvery, steadyLook = 250 * time.Millisecond, 5 * time.Second
 	// pauseAfter is how long a holder is without a lease before it pauses its tasks. A holder that has just restarted
 	// needs that time to get a lease.
 	pauseAfter = 2 * time.Second
@@ -187,13 +188,14 @@ func (s *set) run(ctx context.Context) {
 		stopReports()
 		s.n.forget(s.id)
 	}()
-	served := time.Now()
+	served := time.Now() // until when the tasks have served, or are expected to before the next look
 	for ctx.Err() == nil {
 		v, changed := s.view()
-		if s.n.Fence.serves(s.id) {
-			served = time.Now()
+		now, left := time.Now(), s.n.Fence.left(s.id)
+		if left > 0 || served.After(now) {
+			served = now
 		}
-		fenced := time.Since(served) > pauseAfter
+		fenced := now.Sub(served) > pauseAfter
 		wanted := s.jobs(v, fenced)
 		for name, stop := range running {
 			if wanted[name] == nil {
@@ -226,7 +228,12 @@ func (s *set) run(ctx context.Context) {
 		}
 		mayBeFenced := isHolder && (v.Policy.Failover > 0 || v.Change != nil)
 		if again == nil && mayBeFenced {
-			again = time.After(lookEvery)
+			pause := lookEvery
+			if v.Change == nil && left > 2*steadyLook && s.obeysTerms(v) {
+				pause = ctxtime.UntilAligned(steadyLook)
+				served = now.Add(pause)
+			}
+			again = time.After(pause)
 		}
 		select {
 		case <-ctx.Done():
@@ -234,6 +241,13 @@ func (s *set) run(ctx context.Context) {
 		case <-again:
 		}
 	}
+}
+
+// obeysTerms reports whether the holder's report already confirms the set's terms.
+func (s *set) obeysTerms(v *state.VolumeSet) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.report.Terms == v.Terms
 }
 
 // start runs f in a goroutine. stop ends it, and waits for that.
