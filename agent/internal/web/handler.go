@@ -21,7 +21,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	e.conn = r.Context().Value(connKey{}).(*conn)
 	e.trusted = e.routes.trusts(e.conn.addr)
 	defer e.finish()
-	s.requests.Add(1)
+	s.countRequest(e.routes)
 	e.limitBody()
 	name, port := splitHost(r.Host)
 	host := e.routes.orDefault(name)

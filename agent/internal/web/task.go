@@ -275,12 +275,17 @@ func (t *task) dial(ctx context.Context, p protocol) (net.Conn, *taskConn, error
 // tend notes how far away the task is, and closes connections that are old, or not needed any more.
 func (t *task) tend(now time.Time, retired bool) {
 	t.retired.Store(retired)
+	t.notePath(retired)
+	t.closeIdle(now, t.leaving())
+}
+
+// notePath asks the mesh about the task's node.
+func (t *task) notePath(retired bool) {
 	if t.node.IsValid() && !retired { // a retired agent has no mesh
 		t.setPath(t.cfg.Reachable(t.node), t.cfg.Distance(t.node))
 	} else {
 		t.setPath(true, 0)
 	}
-	t.closeIdle(now, t.leaving())
 }
 
 // closePool closes the idle connections, and those of HTTP/2 when their requests have ended.

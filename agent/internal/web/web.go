@@ -20,8 +20,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
-	"github.com/meshswarm/meshswarm/internal/lib/gcpolicy"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/internal/logs"
 )
@@ -81,8 +79,6 @@ var defaultLimits = limits{
 }
 
 const (
-	// tendEvery is how often the Server looks after its connections.
-	tendEvery = 250 * time.Millisecond
 	// retiredIdle is how long a client of a retired Server may be idle.
 	retiredIdle = 3 * time.Second
 	// acmeProtocol is the ALPN protocol of TLS-ALPN-01 (RFC 8737).
@@ -99,7 +95,8 @@ type Server struct {
 	logins   *logins
 	retired  atomic.Bool
 	requests atomic.Uint64 // since tend has last looked
-	changed  chan struct{} // capacity 1: there are new routes
+	resting  atomic.Bool   // tend has stopped looking
+	changed  chan struct{} // capacity 1: tend has to end its rest
 	routes   atomic.Pointer[routes]
 	handlers atomic.Int64 // the calls of serve that have not returned
 	writing  atomic.Int64 // the writes to clients that have not returned
@@ -186,29 +183,6 @@ func (s *Server) awaitHandlers() {
 	deadline := time.Now().Add(handlerPatience)
 	for s.handlers.Load() > 0 && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
-	}
-}
-
-// tend looks after the connections to tasks, and those of a retired Server's clients, until ctx ends.
-func (s *Server) tend(ctx context.Context) {
-	ballast := new(gcpolicy.Ballast)
-	for ctxtime.Sleep(ctx, tendEvery) == nil {
-		now := time.Now()
-		tasks := s.routes.Load().tasks
-		retired := s.retired.Load()
-		busy := ballast.Tend(now, s.requests.Swap(0))
-		if retired {
-			s.clients.closeIdle(now.Add(-retiredIdle))
-		}
-		for _, t := range tasks {
-			t.tend(now, retired)
-		}
-		if len(tasks) == 0 && !retired && !busy {
-			select {
-			case <-s.changed:
-			case <-ctx.Done():
-			}
-		}
 	}
 }
 
