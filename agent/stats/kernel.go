@@ -69,7 +69,8 @@ func parentNames(root fs.FS, c Container) bool {
 }
 
 // readProcesses adds up the processor time and the IO of a process and its descendants, also of those that have ended.
-func readProcesses(root fs.FS, first int) (use Resources) {
+// pages is the sum of their resident pages, which counts shared ones repeatedly.
+func readProcesses(root fs.FS, first int) (use Resources, pages uint64) {
 	pids := []string{strconv.Itoa(first)}
 	for i := 0; i < min(len(pids), maxProcesses); i++ {
 		p, ok := usage.ReadProcess(root, pids[i])
@@ -77,6 +78,7 @@ func readProcesses(root fs.FS, first int) (use Resources) {
 			continue
 		}
 		use.CPU += uint64(p.User + p.System)
+		pages += p.Pages
 		io := usage.Table(root, "proc", pids[i], "io")
 		use.Read += io["read_bytes"]
 		use.Written += io["write_bytes"]
@@ -85,5 +87,5 @@ func readProcesses(root fs.FS, first int) (use Resources) {
 			pids = append(pids, strings.Fields(usage.Text(root, "proc", pids[i], "task", t.Name(), "children"))...)
 		}
 	}
-	return use
+	return use, pages
 }

@@ -16,6 +16,9 @@ const (
 	// Without control groups, most of a report's time goes into reading memory: over 30 s on a starved node, whose
 	// report is then needed most. So after memoryTime, the remaining containers keep their last reading.
 	memoryTime = time.Second
+	// memoryAge is how long a container keeps its reading while its processes neither compute nor grow. They do not
+	// include those of `docker exec`.
+	memoryAge = 30 * time.Second
 )
 
 // Container is the container of a task.
@@ -50,6 +53,15 @@ type Sampler struct {
 	mu    sync.Mutex // held while it measures: other callers wait for the result
 	last  *Report
 	until time.Time // when last is too old
+	// readings has the last reading of memory for the containers without a control group, by their tasks.
+	readings map[string]reading
+}
+
+// reading is the memory of a container, and what its processes had used by then.
+type reading struct {
+	memory     uint64
+	at         time.Time
+	cpu, pages uint64
 }
 
 // NewSampler returns a Sampler, which measures nothing until a report is requested.
@@ -88,25 +100,33 @@ func (s *Sampler) measure(now time.Time, last *Report) *Report {
 			before[t.ID] = t.Resources
 		}
 	}
+	readings := map[string]reading{}
 	for id, c := range s.cfg.Containers() { // in random order, so each gets its turn
-		old, memory := before[id], s.cfg.Memory
-		if old.Memory > 0 && time.Since(now) >= memoryTime {
-			memory = func(int) uint64 { return old.Memory }
-		}
-		use := s.resources(c, memory)
+		old := before[id]
+		use := s.resources(c, func(cpu, pages uint64) uint64 {
+			m := s.readings[id]
+			isCurrent := pages > 0 && pages == m.pages && cpu == m.cpu && now.Sub(m.at) < memoryAge
+			isLate := time.Since(now) >= memoryTime
+			if m.memory == 0 || !(isCurrent || isLate) {
+				m = reading{memory: s.cfg.Memory(c.PID), at: now, cpu: cpu, pages: pages}
+			}
+			readings[id] = m
+			return m.memory
+		})
 		// A sum over processes misses one that ends while it is read, and must not fall because of that.
 		use.CPU = max(use.CPU, old.CPU)
 		use.Read = max(use.Read, old.Read)
 		use.Written = max(use.Written, old.Written)
 		r.Tasks = append(r.Tasks, TaskReport{ID: id, Resources: use, Counts: counts[id]})
 	}
+	s.readings = readings
 	r.clip()
 	return r
 }
 
 // resources measures a container. The engine's process IDs may be those of another machine or namespace, so a PID is
 // trusted only if the container's ID is in the name of its control group, or in its parent's arguments.
-func (s *Sampler) resources(c Container, memory func(pid int) uint64) Resources {
+func (s *Sampler) resources(c Container, memory func(cpu, pages uint64) uint64) Resources {
 	if c.PID <= 0 || c.ID == "" {
 		return Resources{}
 	}
@@ -118,7 +138,7 @@ func (s *Sampler) resources(c Container, memory func(pid int) uint64) Resources 
 			return Resources{}
 		}
 	}
-	use := readProcesses(s.cfg.Root, c.PID)
-	use.Memory = memory(c.PID)
+	use, pages := readProcesses(s.cfg.Root, c.PID)
+	use.Memory = memory(use.CPU, pages)
 	return use
 }

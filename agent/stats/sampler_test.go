@@ -68,7 +68,7 @@ func TestResources(t *testing.T) {
 		"it has ended": {},
 	} {
 		s := testSampler(mapFS(c.files), nil)
-		equal(t, name, s.resources(Container{ID: "abc", PID: 7}, s.cfg.Memory), c.want)
+		equal(t, name, s.resources(Container{ID: "abc", PID: 7}, func(_, _ uint64) uint64 { return 77 }), c.want)
 	}
 }
 
@@ -140,6 +140,37 @@ func TestSlowReadingsDoNotDelayTheReport(t *testing.T) {
 	})
 }
 
+func TestMemoryOfIdleContainerIsReadRarely(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		files := fstest.MapFS{}
+		s := testSampler(files, map[string]Container{"task": {ID: "abc", PID: 7}})
+		s.cfg.Builtin = true
+		var readings uint64
+		s.cfg.Memory = func(int) uint64 {
+			readings++
+			return readings
+		}
+		for _, tt := range []struct {
+			name         string
+			after        time.Duration
+			ticks, pages int
+			want         uint64
+		}{
+			{"the first report", 0, 1, 50, 1},
+			{"idle", minInterval, 1, 50, 1},
+			{"it has grown within a tick", minInterval, 1, 51, 2},
+			{"it has computed", minInterval, 2, 51, 3},
+			{"idle for long", memoryAge - minInterval, 2, 51, 3},
+			{"idle for too long", minInterval, 2, 51, 4},
+		} {
+			<-time.After(tt.after)
+			stat := fmt.Sprintf("7 (a) S 6 0 0 0 0 0 0 0 0 0 %d 0 0 0 20 0 1 0 9 9 %d 9", tt.ticks, tt.pages)
+			files["proc/7/stat"] = &fstest.MapFile{Data: []byte(stat)}
+			equal(t, tt.name, s.Report().Tasks[0].Memory, tt.want)
+		}
+	})
+}
+
 // The limits of a node's own control group do not bound the containers of Docker.
 func TestNodeInContainer(t *testing.T) {
 	files := mapFS(map[string]string{
@@ -168,5 +199,8 @@ func TestThisMachine(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	polltest.Within(t, 2*time.Minute, "this process has worked",
-		func() bool { return readProcesses(os.DirFS("/"), os.Getpid()).CPU > 0 })
+		func() bool {
+			use, pages := readProcesses(os.DirFS("/"), os.Getpid())
+			return use.CPU > 0 && pages > 0
+		})
 }

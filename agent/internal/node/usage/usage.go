@@ -81,6 +81,8 @@ type Process struct {
 	Terminal bool
 	// User and System include the time of children that have ended.
 	User, System time.Duration
+	// Pages is its resident memory.
+	Pages uint64
 }
 
 // ReadProcess returns false if the process has ended.
@@ -91,8 +93,12 @@ func ReadProcess(root fs.FS, pid string) (Process, bool) {
 	if end < 0 || len(f) < 15 {
 		return Process{}, false
 	}
-	return Process{
+	p := Process{
 		Name: text[:end], Parent: int(number(f[1])), Terminal: f[4] != "0",
 		User: ticks(f, 11, 13), System: ticks(f, 12, 14),
-	}, true
+	}
+	if len(f) > 21 {
+		p.Pages = number(f[21])
+	}
+	return p, true
 }
