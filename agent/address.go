@@ -37,9 +37,9 @@ type addrWatcher struct {
 func (w *addrWatcher) run(ctx context.Context) error {
 	s := w.settings
 	w.lost() // records the address that the machine has at the start
-	for last := time.Now(); ctxtime.Sleep(ctx, lookupLost) == nil; {
+	for last := time.Now(); ctxtime.Sleep(ctx, ctxtime.UntilAligned(lookupLost)) == nil; {
 		networkWorks := !w.lost() && w.connected() && len(w.unreached()) == 0
-		if networkWorks && time.Since(last) < lookupEvery {
+		if networkWorks && time.Since(last) < lookupEvery-lookupLost/2 {
 			continue
 		}
 		last = time.Now()

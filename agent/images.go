@@ -112,7 +112,7 @@ func isPullable(v state.View, name string) bool {
 // keepSecondCopies keeps the images that no registry has on two nodes, while this node is a manager.
 func (u *imageUpkeep) keepSecondCopies(ctx context.Context) error {
 	u.secondCopies.HidesOrigin = u.executor.HidesOrigin
-	for ctxtime.Sleep(ctx, secondCopiesEvery) == nil {
+	for range ctxtime.AlignedTicks(ctx, secondCopiesEvery) {
 		var names []string
 		if v, isManager := u.view(); isManager {
 			names = imagesToKeep(v)
@@ -167,13 +167,16 @@ func (u *imageUpkeep) watchLogins(ctx context.Context) error {
 		_, err := u.askRegistry(ctx, name, auth)
 		return err
 	}
-	for now := range ctxtime.Ticks(ctx, loginsEvery) {
+	for now := range ctxtime.AlignedTicks(ctx, loginsEvery) {
 		logins, leader := map[image.Login]bool{}, ""
 		if c := u.cluster(); c != nil {
 			leader, _ = c.Leader()
 			v := c.Store().View()
 			for _, s := range v.Services() {
-				if l := loginOf(s); l.Name != "" && l.Auth != "" && !s.PendingDelete && !isOwnBuild(v, l.Name) {
+				if s.RegistryAuth == "" || s.PendingDelete {
+					continue
+				}
+				if l := loginOf(s); l.Name != "" && !isOwnBuild(v, l.Name) {
 					logins[l] = true
 				}
 			}

@@ -23,19 +23,14 @@ type serviceUpdate struct {
 	version   uint64
 }
 
-// prefetchImages tells the nodes of a service to copy its new image as soon as an update begins, while this node is a
-// manager. Otherwise each node would begin only when the update reaches it.
-func (u *imageUpkeep) prefetchImages(ctx context.Context) error {
+// prefetchImages tells the nodes of a service to copy its new image as soon as an update begins, until ctx ends.
+// Otherwise each node would begin only when the update reaches it.
+func (u *imageUpkeep) prefetchImages(ctx context.Context, store *state.Store) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	begun := map[serviceUpdate]context.CancelFunc{}
 	for ctx.Err() == nil {
-		c := u.cluster()
-		if c == nil {
-			_ = ctxtime.Sleep(ctx, roleLook)
-			continue
-		}
-		v := c.Store().View()
+		v := store.View()
 		start := time.Now()
 		current := map[serviceUpdate]context.CancelFunc{}
 		for _, s := range v.Services() {
@@ -56,11 +51,8 @@ func (u *imageUpkeep) prefetchImages(ctx context.Context) error {
 		}
 		begun = current
 		_ = ctxtime.Sleep(ctx, max(minPrefetchPause, 20*time.Since(start))) // a large swarm changes all the time
-		next, cancel := context.WithTimeout(ctx, roleLook)
-		_ = c.Store().WaitIndex(next, v.Index()+1)
-		cancel()
+		_ = store.WaitIndex(ctx, v.Index()+1)
 	}
-	return nil
 }
 
 // isUpdating reports whether a service's tasks are being replaced, or will be after its pre_start hooks.

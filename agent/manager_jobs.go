@@ -46,7 +46,7 @@ func (j *managerJobs) run(ctx context.Context) error {
 		if cluster := j.cluster(); cluster != nil {
 			j.runFor(ctx, cluster)
 		}
-		if ctxtime.Sleep(ctx, roleLook) != nil {
+		if ctxtime.Sleep(ctx, ctxtime.UntilAligned(roleLook)) != nil {
 			return nil
 		}
 	}
@@ -72,6 +72,7 @@ func (j *managerJobs) runFor(ctx context.Context, cluster control.Cluster) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	running.Go(func() { c.Run(ctx) })
+	running.Go(func() { j.images.prefetchImages(ctx, cluster.Store()) })
 	notifier := j.notifier
 	notifier.Cluster = cluster
 	running.Go(func() { notifier.Run(ctx) })
@@ -81,7 +82,7 @@ func (j *managerJobs) runFor(ctx context.Context, cluster control.Cluster) {
 	}
 	running.Go(func() { keeper.Run(ctx) })
 	running.Go(func() { j.verifier.Run(ctx, cluster) })
-	for ctxtime.Sleep(ctx, roleLook) == nil {
+	for range ctxtime.AlignedTicks(ctx, roleLook) {
 		if now := j.cluster(); now == nil || now.Store() != cluster.Store() {
 			return
 		}

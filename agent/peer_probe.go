@@ -99,7 +99,7 @@ const unreachedEvery = 2 * time.Second
 // reportUnreached tells the leader which nodes are up but unreachable from here, until ctx ends. A node has to be
 // unreachable in two checks in a row. Otherwise all nodes would report one that has just come back.
 func (d meshDialer) reportUnreached(ctx context.Context, connected func() bool, report func(ids []string)) error {
-	for before := []string(nil); ctxtime.Sleep(ctx, unreachedEvery) == nil; {
+	for before := []string(nil); ctxtime.Sleep(ctx, ctxtime.UntilAligned(unreachedEvery)) == nil; {
 		nodes := d.plane.Assignments.Get().Nodes
 		now := slices.DeleteFunc(d.plane.Mesh.Unreached(), func(id string) bool {
 			return nodes[id].Down || !connected()

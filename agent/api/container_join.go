@@ -80,7 +80,7 @@ func (s *containerServer) rejoin(ctx context.Context, id string) (err error) {
 // keepJoined calls rejoin for the containers that lack a network, until ctx ends.
 func (s *containerServer) keepJoined(ctx context.Context) {
 	failed, gone := map[string]time.Time{}, map[string]bool{}
-	for ctxtime.Sleep(ctx, rejoinPoll) == nil {
+	for range ctxtime.AlignedTicks(ctx, rejoinPoll) {
 		for id, c := range s.connections.connected() {
 			lacks := false
 			for _, n := range c.Attached.Networks {

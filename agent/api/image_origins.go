@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// originsEvery is the time between two looks for images without a record.
+	// originsEvery is the time between two looks for images without a record. While nothing changes, the time is
+	// resolverLead.
 	originsEvery = 2 * time.Second
 	// resolverLead is how long the leader leaves the record of an image to the manager that has resolved its tag.
 	resolverLead = 10 * time.Second
@@ -85,12 +86,17 @@ func (o *imageOrigins) take(name string) (state.Image, bool) {
 }
 
 func (o *imageOrigins) run(ctx context.Context) {
-	for ctxtime.Sleep(ctx, originsEvery) == nil {
+	var index uint64
+	var lastRound time.Time
+	for tick := range ctxtime.AlignedTicks(ctx, originsEvery) {
 		now := o.cfg.Now()
 		o.mu.Lock()
 		maps.DeleteFunc(o.resolved, func(_ string, i state.Image) bool { return now.Sub(i.At) > keepResolved })
+		waits := len(o.resolved)+len(o.unknown) > 0
 		o.mu.Unlock()
-		if v, recording := o.imageRecords(); recording {
+		v, recording := o.imageRecords()
+		if recording && (waits || v.Index() != index || tick.Sub(lastRound) >= resolverLead) {
+			index, lastRound = v.Index(), tick
 			o.round(ctx, v, now)
 		}
 	}

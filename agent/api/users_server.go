@@ -50,7 +50,7 @@ func (p *usersServer) run(ctx context.Context) {
 		c, manager := p.cfg.Node.Cluster()
 		if !manager {
 			p.reconcile(ctx, nil)
-			_ = ctxtime.Sleep(ctx, usersPoll)
+			_ = ctxtime.Sleep(ctx, ctxtime.UntilAligned(usersPoll))
 			continue
 		}
 		view, watch := c.Store().ViewAndWatch()
@@ -60,7 +60,7 @@ func (p *usersServer) run(ctx context.Context) {
 			p.leaderless = time.Now()
 		}
 		p.reconcile(ctx, view.Access())
-		wait, cancel := context.WithTimeout(ctx, usersPoll)
+		wait, cancel := context.WithTimeout(ctx, ctxtime.UntilAligned(usersPoll))
 		awaitClusterChange(wait, watch, view.Cluster())
 		cancel()
 		watch.Close()

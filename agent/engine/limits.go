@@ -116,14 +116,24 @@ type memoryGuard struct {
 
 func (g *memoryGuard) run(ctx context.Context) error {
 	for wait := time.Second; ctxtime.Sleep(ctx, wait) == nil; {
+		wait = ctxtime.UntilAligned(time.Second)
+		if g.table.isEmpty() {
+			continue
+		}
 		total, available := memory()
 		least := leastMemory(total)
 		if available < least {
 			g.free(ctx, available, least)
 		}
-		wait = shim.UntilGrown(available - least)
+		wait = min(wait, shim.UntilGrown(available-least))
 	}
 	return nil
+}
+
+func (t *containerTable) isEmpty() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.all) == 0
 }
 
 // free kills the container that uses the most memory above its reservation, if that would raise the available memory to

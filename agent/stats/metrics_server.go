@@ -13,12 +13,13 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
+	"github.com/meshswarm/meshswarm/agent/internal/storewait"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// listenerLook is how often a manager looks where it should serve the metrics.
-const listenerLook = time.Second
+// listenRetry is the pause after the address of the metrics could not be opened.
+const listenRetry = time.Second
 
 // listenerStatus is where the metrics should be served, and why they are not.
 type listenerStatus struct{ addr, problem string }
@@ -46,7 +47,7 @@ func (c *Collector) ServeMetrics(w http.ResponseWriter, r *http.Request) {
 func (c *Collector) serveMetrics(ctx context.Context) {
 	for ctx.Err() == nil {
 		status := listenerStatus{}
-		if addr := c.metricsAddr(); addr.IsValid() {
+		if addr := c.metricsAddr(c.cfg.Store.View()); addr.IsValid() {
 			if err := c.serveAt(ctx, addr); err != nil {
 				status = listenerStatus{addr.String(), err.Error()}
 			} else {
@@ -56,13 +57,22 @@ func (c *Collector) serveMetrics(ctx context.Context) {
 		if last := c.listener.Swap(&status); status.problem != "" && status != *last {
 			c.cfg.Logger.Warn("the swarm's metrics are not served", "err", status.problem)
 		}
-		_ = ctxtime.Sleep(ctx, listenerLook)
+		if status.problem != "" {
+			_ = ctxtime.Sleep(ctx, listenRetry)
+		} else {
+			c.awaitOtherAddr(ctx, netip.AddrPort{})
+		}
 	}
 }
 
+// awaitOtherAddr returns when the metrics should not be served at addr, or when ctx ends.
+func (c *Collector) awaitOtherAddr(ctx context.Context, addr netip.AddrPort) {
+	_ = storewait.Until(ctx, c.cfg.Store, func(v state.View) bool { return c.metricsAddr(v) != addr })
+}
+
 // metricsAddr returns where the metrics should be served; the zero value means nowhere.
-func (c *Collector) metricsAddr() netip.AddrPort {
-	cluster := c.cfg.Store.View().Cluster()
+func (c *Collector) metricsAddr(v state.View) netip.AddrPort {
+	cluster := v.Cluster()
 	if cluster == nil {
 		return netip.AddrPort{}
 	}
@@ -85,8 +95,7 @@ func (c *Collector) serveAt(ctx context.Context, addr netip.AddrPort) error {
 	go func() {
 		defer close(watched)
 		defer stop()
-		for c.metricsAddr() == addr && ctxtime.Sleep(ctx, listenerLook) == nil {
-		}
+		c.awaitOtherAddr(ctx, addr)
 	}()
 	err = listen.ServeScrapes(ctx, ln, http.HandlerFunc(c.ServeMetrics), c.cfg.Logger)
 	stop()

@@ -66,9 +66,11 @@ agent/internal/control: agent/access agent/internal/control/apierr agent/interna
 agent/internal/control/apierr:
 agent/internal/control/scope: internal/checkout internal/ownapi raft/state sched
 agent/internal/control/backups: agent/internal/control/apierr internal/backup raft/state secrets
+    agent/internal/storewait
     internal/ownapi internal/rehearsal
 agent/internal/control/logsearch: agent/internal/control agent/internal/control/apierr raft/state
 agent/internal/control/notify: internal/ownapi/allowlist internal/health internal/ownapi raft/state
+    agent/internal/storewait
 agent/internal/control/validate: agent/internal/control/apierr agent/secretenv internal/cron internal/database
     raft/state sched sched/volumeset
 agent/manager: agent/discovery agent/dispatch agent/internal/control agent/internal/web/cert agent/internal/web/dnszone
@@ -78,6 +80,8 @@ agent/rpc: mesh/relay raft/state secrets
 agent/secretdriver: raft/state
 agent/specs: agent/internal/control/validate sched
 agent/stats: agent/handover agent/internal/control agent/internal/node/listen internal/ownapi raft/state
+    agent/internal/storewait
+agent/internal/storewait: raft/state
 
 # The node and its tasks.
 agent/config: agent/engine agent/internal/node/datadir agent/internal/node/host agent/manager agent/parent agent/rpc
@@ -124,7 +128,7 @@ agent/internal/volume/seed:
 # Sites.
 agent/internal/web: internal/ownapi raft/state
 agent/internal/web/cert: agent/internal/node/datadir agent/internal/web/dnszone agent/rpc raft/state secrets
-agent/internal/web/dnszone: raft/state
+agent/internal/web/dnszone: agent/internal/storewait raft/state
 agent/internal/web/requestlog:
 
 # The built-in engine.

@@ -16,6 +16,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -24,6 +25,8 @@ const (
 	// busyLook is the polling interval while a deploy is unfinished, and idleLook the interval otherwise.
 	busyLook = 50 * time.Millisecond
 	idleLook = time.Second
+	// watchLook is the interval for deploys that have succeeded lately, while the store does not change.
+	watchLook = 10 * time.Second
 
 	// The limits for the last lines of a failed task. All deploys wait while they are read.
 	lastLinesWait = 3 * time.Second
@@ -39,11 +42,14 @@ func (b *Backend) RunDeploys(ctx context.Context, log *slog.Logger) {
 		if pause > 0 {
 			pause = max(pause, 4*time.Since(began)) // a large stack must leave the leader time for other work
 		}
+		if pause >= idleLook {
+			pause = ctxtime.UntilAligned(idleLook)
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-b.Submitted:
-		case <-time.After(min(pause, idleLook)):
+		case <-time.After(pause):
 		}
 	}
 }
@@ -56,6 +62,9 @@ type deployer struct {
 	// index is the store's index at the last pass, and looked the time of the last pass over all stacks.
 	index  uint64
 	looked time.Time
+	// watchedIndex and watchedAt are from the last pass over the deploys that have succeeded lately.
+	watchedIndex uint64
+	watchedAt    time.Time
 }
 
 // pass advances each stack whose deploys need a step, and returns the time until the next pass.
@@ -75,13 +84,17 @@ func (d *deployer) pass(ctx context.Context) (pause time.Duration) {
 	if due {
 		d.looked = now
 	}
+	watchDue := due && (v.Index() != d.watchedIndex || now.Sub(d.watchedAt).Abs() >= watchLook)
+	if watchDue {
+		d.watchedIndex, d.watchedAt = v.Index(), now
+	}
 	for _, history := range stacks {
 		unfinished, watched := deploy.NeedsStep(history, now)
 		if unfinished {
 			pause = min(pause, busyLook)
 		}
 		hasNews := unfinished && changed
-		isDue := due && (unfinished || watched)
+		isDue := (due && unfinished) || (watchDue && watched)
 		if !hasNews && !isDue {
 			continue
 		}

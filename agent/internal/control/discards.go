@@ -33,7 +33,7 @@ const (
 // user has removed (state.Discard), and those that have only the files of a project.
 func (b *Backend) RunDiscards(ctx context.Context, log *slog.Logger) {
 	d := discarder{Backend: b, log: log}
-	for pass := 1; ctxtime.Sleep(ctx, discardLook) == nil; pass++ {
+	for pass := 1; ctxtime.Sleep(ctx, ctxtime.UntilAligned(discardLook)) == nil; pass++ {
 		if c, ok := b.Node.Cluster(); ok && c.IsLeader() {
 			d.pass(ctx, c, pass%slowPasses == 0)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -63,8 +64,6 @@ func NewEventBuffer(cluster func() (Cluster, bool), now time.Time) *EventBuffer 
 // Run follows one store after another, until ctx ends.
 func (b *EventBuffer) Run(ctx context.Context) {
 	defer close(b.ended)
-	tick := time.NewTicker(storePoll)
-	defer tick.Stop()
 	stop := func() {}
 	for {
 		now, following := b.stores()
@@ -87,7 +86,7 @@ func (b *EventBuffer) Run(ctx context.Context) {
 		case <-ctx.Done():
 			stop()
 			return
-		case <-tick.C:
+		case <-time.After(ctxtime.UntilAligned(storePoll)):
 		case <-b.refreshes:
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/agent/internal/storewait"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -58,8 +58,8 @@ func (k *Keeper) Run(ctx context.Context) {
 	var uploading sync.WaitGroup
 	defer uploading.Wait()
 	uploading.Go(func() { (&uploader{Keeper: k}).run(ctx) })
-	for ctxtime.Sleep(ctx, tick) == nil {
-		k.step(ctx, time.Now())
+	for now := range storewait.Ticks(ctx, k.Cluster.Store(), tick, hasBackups) {
+		k.step(ctx, now)
 	}
 }
 
@@ -108,8 +108,10 @@ func (k *Keeper) step(ctx context.Context, now time.Time) {
 
 // leads reports whether the swarm has off-site backups, and this manager is the one to make them.
 func (k *Keeper) leads(v state.View) bool {
-	return v.Cluster() != nil && v.Cluster().Backups != nil && k.Cluster.IsLeader()
+	return hasBackups(v) && k.Cluster.IsLeader()
 }
+
+func hasBackups(v state.View) bool { return v.Cluster() != nil && v.Cluster().Backups != nil }
 
 // isSameSetup reports whether what was found out about b also holds for a, which may be nil.
 func isSameSetup(a, b *state.Backups) bool {

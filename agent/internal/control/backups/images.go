@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/internal/storewait"
 	"github.com/meshswarm/meshswarm/internal/feature"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -69,8 +69,8 @@ type uploader struct {
 }
 
 func (u *uploader) run(ctx context.Context) {
-	for ctxtime.Sleep(ctx, tick) == nil {
-		u.step(ctx, time.Now())
+	for now := range storewait.Ticks(ctx, u.Cluster.Store(), tick, hasBackups) {
+		u.step(ctx, now)
 	}
 }
 

@@ -115,6 +115,12 @@ func (l *ledger) observe(now time.Time, problems []health.Problem, complete bool
 	l.absent = absent
 }
 
+// isSettled reports whether the receiver has been told all that the last look has found.
+func (l *ledger) isSettled() bool {
+	isNews := func(s sighting) bool { return l.told[s.key].Severity != s.Severity }
+	return !l.looked.IsZero() && len(l.absent) == 0 && !slices.ContainsFunc(l.present, isNews)
+}
+
 // due returns the unreported problems and resolutions that have lasted for the grace period, and whether to send them
 // now. While others are still within their grace period, it waits for up to half a period more: one failure often has
 // several effects, which belong in one message.

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/internal/storewait"
 	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
@@ -21,7 +22,8 @@ import (
 const (
 	tick = time.Second
 	// After a look (a check for problems), the leader pauses lookShare times as long as the look took, but no longer
-	// than maxLookPause.
+	// than maxLookPause. It waits that long while the store stays the same and no message is pending, because metrics
+	// come no faster.
 	lookShare    = 50
 	maxLookPause = 5 * time.Second
 	// callTimeout limits a look, and a change of the store.
@@ -90,17 +92,27 @@ type outcome struct {
 type loop struct {
 	Notifier
 	outboxes map[outboxKey]*outbox
+	// looked and index are from the last look.
+	looked   time.Time
+	index    uint64
 	nextLook time.Time
 	requests sync.WaitGroup
 	outcomes chan outcome
 }
 
-// Run sends notifications until ctx ends. Without webhooks it only checks the store for new ones, once a second.
+// Run sends notifications until ctx ends. Without webhooks it sleeps until the store has one.
 func (n Notifier) Run(ctx context.Context) {
 	l := &loop{Notifier: n, outcomes: make(chan outcome)}
 	defer l.requests.Wait()
-	ticker := time.NewTicker(tick)
-	defer ticker.Stop()
+	ticks := make(chan struct{})
+	l.requests.Go(func() {
+		for range storewait.Ticks(ctx, n.Cluster.Store(), tick, hasWebhooks) {
+			select {
+			case ticks <- struct{}{}:
+			case <-ctx.Done():
+			}
+		}
+	})
 	for {
 		select {
 		case <-ctx.Done():
@@ -108,7 +120,7 @@ func (n Notifier) Run(ctx context.Context) {
 		case o := <-l.outcomes:
 			l.finish(o)
 			l.save(ctx, o.outbox)
-		case <-ticker.C:
+		case <-ticks:
 			l.followWebhooks()
 			l.look(ctx)
 			for _, o := range l.outboxes {
@@ -118,6 +130,8 @@ func (n Notifier) Run(ctx context.Context) {
 		}
 	}
 }
+
+func hasWebhooks(v state.View) bool { return len(v.Webhooks()) > 0 }
 
 // followWebhooks opens and closes outboxes as webhooks and the leadership come and go.
 func (l *loop) followWebhooks() {
@@ -160,9 +174,13 @@ func (l *loop) look(ctx context.Context) {
 			leaders = append(leaders, o)
 		}
 	}
-	if len(leaders) == 0 || start.Before(l.nextLook) {
+	index := l.Cluster.Store().Index()
+	isPending := slices.ContainsFunc(leaders, func(o *outbox) bool { return !o.ledger.isSettled() })
+	isCurrent := !isPending && index == l.index && start.Sub(l.looked) < maxLookPause-tick/2
+	if len(leaders) == 0 || start.Before(l.nextLook) || isCurrent {
 		return
 	}
+	l.looked, l.index = start, index
 	problems, complete := l.problems(ctx)
 	for _, o := range leaders {
 		itself := health.FailingWebhook(o.name, "").Topic

@@ -18,6 +18,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
 	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
@@ -259,5 +260,36 @@ func TestFailedLookIsSent(t *testing.T) {
 	polltest.Until(t, "the message", func() bool {
 		sent := c.store.View().Webhooks()[0].Reported
 		return len(sent) == 1 && strings.HasSuffix(sent[0].Text, "cannot look for problems: EOF "+allowlist.Hidden)
+	})
+}
+
+func TestLooksRarelyWhileNothingChanges(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		n, c := newNotifier(t, state.Webhook{Name: "ops", Grace: time.Hour})
+		var looks atomic.Int32
+		var broken atomic.Bool
+		n.Read = func(context.Context) (health.Swarm, error) {
+			looks.Add(1)
+			if broken.Load() {
+				return health.Swarm{}, io.EOF
+			}
+			return health.Swarm{}, nil
+		}
+		defer run(t, n)()
+		want := func(when string, d time.Duration, want int32) {
+			looks.Store(0)
+			<-time.After(d)
+			if got := looks.Load(); got != want {
+				t.Errorf("%s: %d looks, want %d", when, got, want)
+			}
+		}
+		want("at the start", tick+tick/2, 1)
+		want("at rest", time.Minute, 12)
+		broken.Store(true)
+		if _, err := c.Propose(t.Context(), state.Batch{}); err != nil {
+			t.Fatal(err)
+		}
+		want("after a commit", tick, 1)
+		want("while a problem is in its grace period", time.Minute, 60)
 	})
 }

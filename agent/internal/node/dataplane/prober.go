@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -51,7 +52,7 @@ func (p *prober) answers(node netip.Addr) bool {
 
 func (p *prober) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		second, cancel := context.WithTimeout(ctx, time.Second)
+		second, cancel := context.WithTimeout(ctx, ctxtime.UntilAligned(time.Second))
 		var probes sync.WaitGroup
 		for node := range p.count() {
 			probes.Go(func() {

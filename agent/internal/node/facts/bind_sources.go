@@ -70,7 +70,7 @@ func (f *Facts) watchSource(ctx context.Context, path string) {
 			f.Settings.Logger.Warn("look for the source of a bind mount", "path", path, "err", err)
 		}
 		failing = err != nil
-		if ctxtime.Sleep(ctx, sourcesEvery) != nil {
+		if ctxtime.Sleep(ctx, ctxtime.UntilAligned(sourcesEvery)) != nil {
 			return
 		}
 	}

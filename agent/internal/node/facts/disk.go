@@ -76,7 +76,7 @@ func (f *Facts) watchDisk(ctx context.Context) {
 		if now != was {
 			f.update(func(c *dispatch.Facts) { c.Disk = now })
 		}
-		if ctxtime.Sleep(ctx, diskEvery) != nil {
+		if ctxtime.Sleep(ctx, ctxtime.UntilAligned(diskEvery)) != nil {
 			return
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/agent/internal/node/host"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/lag"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/internal/portrange"
@@ -197,8 +198,6 @@ func (f *Facts) Ports() map[string]string {
 func (f *Facts) Run(ctx context.Context) error {
 	tick := time.NewTicker(factsEvery)
 	defer tick.Stop()
-	glance := time.NewTicker(glanceEvery)
-	defer glance.Stop()
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
@@ -227,7 +226,7 @@ func (f *Facts) Run(ctx context.Context) error {
 				if f.lookForVolumes(ctx) {
 					f.Changed()
 				}
-			case <-glance.C:
+			case <-time.After(ctxtime.UntilAligned(glanceEvery)):
 				if f.glance(f.Settings.Name(), host.MinPort()) {
 					f.Changed()
 				}

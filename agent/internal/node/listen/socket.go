@@ -147,7 +147,7 @@ func (l *socketListener) replace(next net.Listener) {
 // watchFile checks the file until ctx ends.
 func (l *socketListener) watchFile(ctx context.Context) {
 	said := false
-	for range ctxtime.Ticks(ctx, socketPoll) {
+	for range ctxtime.AlignedTicks(ctx, socketPoll) {
 		if _, err := os.Lstat(l.path); !errors.Is(err, fs.ErrNotExist) || l.sockets.Shared("unix", l.path) {
 			continue
 		}

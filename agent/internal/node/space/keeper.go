@@ -21,6 +21,7 @@ import (
 	"github.com/docker/docker/api/types/build"
 	"github.com/docker/docker/api/types/image"
 
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -121,8 +122,6 @@ func (k *Keeper) shortage() (bytes int64, tight bool) {
 
 // Run frees space until ctx ends: every minute, and at once when a disk runs short.
 func (k *Keeper) Run(ctx context.Context) error {
-	tick := time.NewTicker(checkEvery)
-	defer tick.Stop()
 	lastRound := time.Now().Add(firstRound - roundEvery)
 	var unmet, near int64 // the shortage and the nearness that the last round has left
 	for {
@@ -131,7 +130,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case done = <-k.asked:
-		case <-tick.C:
+		case <-time.After(ctxtime.UntilAligned(checkEvery)):
 			short, _ := k.shortage()
 			worse := (short > 0 && unmet == 0) || k.nearness() > near+notableDrop
 			if !worse && time.Since(lastRound) < roundEvery {

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/internal/storewait"
 	"github.com/meshswarm/meshswarm/internal/feature"
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -43,10 +43,19 @@ type Keeper struct {
 
 // Run is one term of the leader. It returns nil when ctx ends; a provider that fails is no error.
 func (k Keeper) Run(ctx context.Context) error {
-	for t := (&term{Keeper: k}); ctxtime.Sleep(ctx, tick) == nil; {
-		t.look(ctx, time.Now())
+	t := &term{Keeper: k}
+	for now := range storewait.Ticks(ctx, k.Store, tick, isInUse) {
+		t.look(ctx, now)
 	}
 	return nil
+}
+
+// isInUse reports whether the swarm has a DNS provider, or still has records from one.
+func isInUse(v state.View) bool {
+	if v.Cluster() == nil || !feature.DNSProvider.At(v.Level()) {
+		return false
+	}
+	return v.DNSProvider().Secret != "" || v.Cluster().Records != nil
 }
 
 // host is a name with the option dns, or one that has lost it.
@@ -96,10 +105,7 @@ type term struct {
 // look updates the hosts that are due, and stores the outcome.
 func (t *term) look(ctx context.Context, now time.Time) {
 	v := t.Store.View()
-	if !feature.DNSProvider.At(v.Level()) {
-		return
-	}
-	if v.DNSProvider().Secret == "" && v.Cluster().Records == nil {
+	if !isInUse(v) {
 		return
 	}
 	if v.Index() != t.index {
