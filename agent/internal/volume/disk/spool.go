@@ -77,7 +77,10 @@ func (s *spool) flush() error {
 
 // decode gives sink the passes from an offset on.
 func (s *spool) decode(from int64, sink snapshot.Sink) error {
-	passes := bufio.NewReader(s2.NewReader(io.NewSectionReader(s.file, from, s.size-from)))
+	// The buffer grows as needed. By default it starts at 1 MiB, even for a volume that has not changed.
+	const firstBuffer = 1 << 10
+	compressed := io.NewSectionReader(s.file, from, s.size-from)
+	passes := bufio.NewReader(s2.NewReader(compressed, s2.ReaderAllocBlock(firstBuffer)))
 	for {
 		if _, err := passes.Peek(1); err == io.EOF {
 			return nil
