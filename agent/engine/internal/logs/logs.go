@@ -68,7 +68,9 @@ func (q Query) counts(line []byte) bool {
 // Read calls f for the wanted lines of the log in a container's directory, until f returns false. A query that follows
 // the log continues until ended reports that nothing more will be written.
 func Read(ctx context.Context, dir string, q Query, ended func() bool, f func(shim.Entry) bool) error {
-	r := reader{path: filepath.Join(dir, shim.LogFile), buffer: make([]byte, logChunk), follows: q.follow}
+	buffer := buffers.Get().(*[logChunk]byte)
+	defer buffers.Put(buffer)
+	r := reader{path: filepath.Join(dir, shim.LogFile), buffer: buffer[:], follows: q.follow}
 	defer func() { closeAll(r.files) }()
 	if err := r.openNewer(); err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"sync"
 	"syscall"
 
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
@@ -19,6 +20,9 @@ const (
 	// logMark is how many bytes at the end of an entry identify it: they contain its time.
 	logMark = 40
 )
+
+// buffers are reused, because a node regularly reads the log of each task, and usually finds nothing new.
+var buffers = sync.Pool{New: func() any { return new([logChunk]byte) }}
 
 // reader reads the files of a log, while the shim writes and rotates them.
 type reader struct {
