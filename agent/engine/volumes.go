@@ -69,7 +69,7 @@ type volumeRecord struct {
 	Ranged bool `json:"ranged,omitempty"`
 	// Owner is the owner of all files as the last writing container saw it, while the account has a single user.
 	Owner *owner `json:"owner,omitempty"`
-	// Users are the IDs of containers that mount it.
+	// Users are the IDs of containers that mount it. Those in the file may be out of date.
 	Users []string `json:"users,omitempty"`
 }
 
@@ -189,9 +189,12 @@ func (v *volumes) use(
 		return nil, err
 	}
 	if !slices.Contains(x.Users, container) {
-		x.Users = append(x.Users, container)
+		x.Users = append(x.Users, container) // load finds the users again, so this needs no write
 	}
-	return x, v.saveLocked(x)
+	if x.stored == nil { // the last write has failed
+		return x, v.saveLocked(x)
+	}
+	return x, nil
 }
 
 // filling says how a directory of an image gets into a volume.
@@ -321,13 +324,16 @@ func (v *volumes) noteOwner(mounts []container.MountPoint, who owner) (err error
 // endFillingLocked removes half a copy of an image's files. It keeps the files of a volume that has a container, which
 // may have written them: version 0.3 did not wait for the disk when it cleared Filling.
 func (v *volumes) endFillingLocked(x *vol) error {
-	if x.Filling && len(x.Users) == 0 {
+	if !x.Filling {
+		return nil
+	}
+	if len(x.Users) == 0 {
 		if err := v.emptyLocked(x); err != nil {
 			return fmt.Errorf("remove half a copy from volume %s: %w", x.Name, err)
 		}
 	}
 	x.Filling = false
-	return nil
+	return v.saveLocked(x)
 }
 
 // emptyLocked removes the files of a volume that was not filled completely.
@@ -357,7 +363,7 @@ func (v *volumes) release(_ context.Context, name, container string, remove bool
 	if remove && x.Anonymous && len(x.Users) == 0 {
 		return v.removeLocked(x)
 	}
-	return v.saveLocked(x)
+	return nil
 }
 
 func (v *volumes) removeLocked(x *vol) error {

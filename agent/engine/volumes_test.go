@@ -55,6 +55,30 @@ func TestInterruptedVolumes(t *testing.T) {
 	}
 }
 
+// A container that comes and goes, as for each snapshot, does not rewrite the volume's record.
+func TestUsersNeedNoWrite(t *testing.T) {
+	dir := t.TempDir()
+	v, err := openVolumes(dir, false, nil, slog.Default())
+	noErrors(t, err)
+	_, err = v.use(t.Context(), "data", "", nil, nil, "task", false)
+	noErrors(t, err)
+	path := filepath.Join(dir, "data", volumeFile)
+	noErrors(t, os.Link(path, path+".before"))
+	_, err = v.use(t.Context(), "data", "", nil, nil, "copier", false)
+	noErrors(t, err, v.release(t.Context(), "data", "copier", false))
+	before, errBefore := os.Stat(path + ".before")
+	after, errAfter := os.Stat(path)
+	noErrors(t, errBefore, errAfter)
+	if !os.SameFile(before, after) {
+		t.Error("the record was written")
+	}
+	again, err := openVolumes(dir, false, map[string][]string{"data": {"task"}}, slog.Default())
+	noErrors(t, err)
+	if users := again.all["data"].Users; len(users) != 1 {
+		t.Errorf("the users after a restart: %v", users)
+	}
+}
+
 // An image fills a volume whenever that is empty, and never touches other files.
 func TestFill(t *testing.T) {
 	for name, tt := range map[string]struct {
