@@ -1,8 +1,10 @@
 package disk
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"io"
 	"math"
@@ -148,13 +150,35 @@ func (d *Disk) Capture(ctx context.Context, o CaptureOptions, sink snapshot.Sink
 	if err := s.flush(); err != nil || o.Dir == "" {
 		return c, err
 	}
+	return c, o.storeBase(p.base)
+}
+
+// storeBase stores the base for KeepBase. If it equals the parent's, that file only gets a second name.
+func (o CaptureOptions) storeBase(base *os.File) error {
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
-		return c, err
+		return err
 	}
-	return c, durable.Write(filepath.Join(o.Dir, nextBase), func(w io.Writer) error {
-		_, err := io.Copy(w, io.NewSectionReader(p.base, 0, math.MaxInt64))
+	parent, next := filepath.Join(o.Dir, basePrefix+o.Parent), filepath.Join(o.Dir, nextBase)
+	if hasContentOf(parent, base) && os.Link(parent, next) == nil {
+		return nil
+	}
+	return durable.Write(next, func(w io.Writer) error {
+		_, err := io.Copy(w, io.NewSectionReader(base, 0, math.MaxInt64))
 		return err
 	})
+}
+
+// hasContentOf reports whether the file at path can be read, and equals f.
+func hasContentOf(path string, f *os.File) bool {
+	other, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer other.Close()
+	a, b := sha256.New(), sha256.New()
+	_, errA := io.Copy(a, other)
+	_, errB := io.Copy(b, io.NewSectionReader(f, 0, math.MaxInt64))
+	return errA == nil && errB == nil && bytes.Equal(a.Sum(nil), b.Sum(nil))
 }
 
 // converge makes passes while the writers run, until another one would not help. It returns the result of the

@@ -89,6 +89,30 @@ func TestUnchangedVolumeIsNotPaused(t *testing.T) {
 	}
 }
 
+// A base lists all files of a volume, so an unchanged one is not written again.
+func TestUnchangedBaseIsNotWritten(t *testing.T) {
+	o := CaptureOptions{Dir: t.TempDir()}
+	var last os.FileInfo
+	for i, c := range []struct {
+		content string
+		written bool
+	}{{"one", true}, {"one", false}, {"one", false}, {"two", true}} {
+		source, id := t.TempDir()+"/base", fmt.Sprint(i)
+		check(t, os.WriteFile(source, []byte(c.content), 0o600))
+		base, err := os.Open(source)
+		check(t, err)
+		check(t, o.storeBase(base), base.Close(), KeepBase(o.Dir, id))
+		path := o.Dir + "/" + basePrefix + id
+		now, errStat := os.Stat(path)
+		got, err := os.ReadFile(path)
+		check(t, err, errStat)
+		if written := !os.SameFile(last, now); written != c.written || string(got) != c.content {
+			t.Errorf("base %d is %q, and was written: %v", i, got, written)
+		}
+		last, o.Parent = now, id
+	}
+}
+
 // Neither a capture nor the clean-up of an earlier pause lets a fenced writer go on.
 func TestPauseOutlastsOthers(t *testing.T) {
 	t.Parallel()
