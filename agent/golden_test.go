@@ -29,7 +29,7 @@ func TestGolden(t *testing.T) {
 	// raft/state has all of them
 	assignments := state.Assignments{Nodes: map[string]state.AssignedNode{"n": {ID: "n", Hostname: "h"}}}
 	goldentest.CheckValue(t, "assignments", sealed(t, "assignments",
-		func(a state.Assignments, dir string) error { return datadir.SaveAssignments(dir, seal, a) },
+		func(a state.Assignments, dir string) error { return datadir.AssignmentsSaver(dir, seal)(a) },
 		func(dir string) (state.Assignments, error) { return datadir.LoadAssignments(dir, seal) },
 	), assignments)
 	type keys [2][32]byte

@@ -13,7 +13,7 @@ func TestReadLastMembership(t *testing.T) {
 	}
 	m := lostManager(t)
 	nodes := map[string]state.AssignedNode{"a": {ControlAddr: "a:2377"}, "b": {ControlAddr: "b:2377"}, "w": {}}
-	if err := datadir.SaveAssignments(m.settings.DataDir, m.seal, state.Assignments{Nodes: nodes}); err != nil {
+	if err := datadir.AssignmentsSaver(m.settings.DataDir, m.seal)(state.Assignments{Nodes: nodes}); err != nil {
 		t.Fatal(err)
 	}
 	id := m.identity.get()

@@ -2,16 +2,14 @@ package task
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/secrets/durable"
+	"github.com/meshswarm/meshswarm/agent/internal/journal"
+	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
 const recordFile = "tasks.sealed"
@@ -30,20 +28,32 @@ func (w *Worker) saveChanges(ctx context.Context) error {
 	}
 }
 
-// saveRecord replaces the record. If that fails, the next change tries again. A restart before that only repeats
+// record returns the record's file. Calls of loadRecord and saveRecord never overlap.
+func (w *Worker) record() *journal.Journal[map[string]swarm.TaskStatus] {
+	if w.journal == nil {
+		w.journal = &journal.Journal[map[string]swarm.TaskStatus]{
+			Path: filepath.Join(w.cfg.Dir, recordFile), AD: recordAD, Sealer: w.cfg.Sealer,
+		}
+	}
+	return w.journal
+}
+
+// saveRecord updates the record. If that fails, the next change tries again. A restart before that only repeats
 // reports.
 func (w *Worker) saveRecord() {
 	if w.cfg.Dir == "" {
 		return
 	}
-	w.mu.Lock()
-	data, err := json.Marshal(w.statuses)
-	w.mu.Unlock()
-	if err == nil {
-		err = os.MkdirAll(w.cfg.Dir, 0o700)
+	save := w.record().SaveWhole
+	if w.cfg.Level != nil && feature.Journals.At(w.cfg.Level()) {
+		save = w.record().Save
 	}
+	w.mu.Lock()
+	statuses := maps.Clone(w.statuses)
+	w.mu.Unlock()
+	err := os.MkdirAll(w.cfg.Dir, 0o700)
 	if err == nil {
-		err = durable.WriteFile(filepath.Join(w.cfg.Dir, recordFile), w.cfg.Sealer.Seal(recordAD, data))
+		err = save(statuses)
 	}
 	if err != nil {
 		w.log.Error("saving the task record", "err", err)
@@ -54,20 +64,5 @@ func (w *Worker) loadRecord() (map[string]swarm.TaskStatus, error) {
 	if w.cfg.Dir == "" {
 		return nil, nil
 	}
-	sealed, err := os.ReadFile(filepath.Join(w.cfg.Dir, recordFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read task record: %w", err)
-	}
-	data, err := w.cfg.Sealer.Open(recordAD, sealed)
-	if err != nil {
-		return nil, fmt.Errorf("open task record: %w", err)
-	}
-	out := map[string]swarm.TaskStatus{}
-	if err := json.Unmarshal(data, &out); err != nil {
-		return nil, fmt.Errorf("decode task record: %w", err)
-	}
-	return out, nil
+	return w.record().Load()
 }

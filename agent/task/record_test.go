@@ -1,10 +1,16 @@
 package task
 
 import (
+	"bytes"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strconv"
 	"testing"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
 // openSealer seals nothing, so that fuzzing reaches what is sealed.
@@ -39,4 +45,29 @@ func FuzzRecord(f *testing.F) {
 			t.Fatalf("%d statuses, written and read %d: %v", len(w.statuses), len(again), err)
 		}
 	})
+}
+
+// A change of one status is appended to the record, but only if no older program can get the directory.
+func TestRecordGrowsByChanges(t *testing.T) {
+	for _, level := range []int{feature.Journals.Level() - 1, feature.Journals.Level()} {
+		cfg := Config{Dir: t.TempDir(), Sealer: openSealer{}, Level: func() int { return level }}
+		w := &Worker{cfg: cfg, log: slog.New(slog.DiscardHandler), statuses: map[string]swarm.TaskStatus{}}
+		save := func() []byte {
+			w.saveRecord()
+			data, _ := os.ReadFile(filepath.Join(cfg.Dir, recordFile))
+			return bytes.TrimRight(data, "\x00")
+		}
+		for i := range 1000 {
+			w.statuses[strconv.Itoa(i)] = swarm.TaskStatus{State: swarm.TaskStateRunning}
+		}
+		before := save()
+		w.statuses["7"] = swarm.TaskStatus{State: swarm.TaskStateFailed}
+		added, appends := bytes.CutPrefix(save(), before)
+		if appends != feature.Journals.At(level) || (appends && len(added) > 500) {
+			t.Errorf("level %d: %d bytes were written", level, len(added))
+		}
+		if got, err := w.loadRecord(); err != nil || got["7"].State != swarm.TaskStateFailed {
+			t.Errorf("level %d: read %v, %v", level, got["7"], err)
+		}
+	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshswarm/meshswarm/agent/internal/journal"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -32,6 +33,9 @@ type Config struct {
 	Dir string
 	// Sealer encrypts the record. Required with Dir.
 	Sealer Sealer
+	// Level returns the oldest level of a program that may use Dir next. Optional: without it, every change replaces
+	// the whole record, in a form that all versions read.
+	Level func() int
 	// Retry is the pause after a temporary error, 1 s when zero.
 	Retry time.Duration
 	// Drain is called before the stop signal, for a running task with networks that was ordered to stop. It gets the
@@ -78,6 +82,7 @@ type Worker struct {
 	wake        chan struct{} // capacity 1: the assignment, or the set of runners, changed
 	save        chan struct{} // capacity 1: a status changed
 	ended       chan struct{} // closed when Run has returned
+	journal     *journal.Journal[map[string]swarm.TaskStatus]
 
 	mu       sync.Mutex
 	assigned map[string]state.AssignedTask // nil until the first Assign

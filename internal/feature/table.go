@@ -264,4 +264,6 @@ var (
 		name: "copying files while no task runs", instead: "use `meshswarm run`", class: errdefs.ErrNotImplemented,
 		Routes: []string{"POST /meshswarm/services/{id}/files"},
 	})
+	// A node's assignments, the statuses of its tasks and the newest entries of Raft's log.
+	Journals = since(6, Feature{name: "appending changes to a node's files"})
 )

@@ -93,10 +93,11 @@ agent/docker: agent/image agent/internal/volume/seed agent/sandbox agent/secrete
 agent/handover:
 agent/image: internal/ownapi raft/state
 agent/internal/binds:
+agent/internal/journal: secrets
 agent/internal/logstore:
 agent/internal/tasklog: raft/state
 agent/internal/node/ctxhttp:
-agent/internal/node/datadir: raft raft/state secrets
+agent/internal/node/datadir: agent/internal/journal raft raft/state secrets
 agent/internal/node/dataplane: agent/config agent/docker agent/handover agent/internal/node/datadir
     agent/internal/node/host agent/internal/web agent/manager agent/sandbox internal/ownapi mesh mesh/relay netstack
     raft/state sched/assign secrets
@@ -114,7 +115,7 @@ agent/parent: agent/handover agent/sandbox
 agent/program:
 agent/sandbox:
 agent/secretenv:
-agent/task: internal/ownapi/allowlist raft/state
+agent/task: agent/internal/journal internal/ownapi/allowlist raft/state
 
 # Volumes.
 agent/csi: agent/task raft/state

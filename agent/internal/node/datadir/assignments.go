@@ -6,29 +6,43 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/meshswarm/meshswarm/agent/internal/journal"
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+func assignmentsJournal(dir string, s Sealer) *journal.Journal[state.Assignments] {
+	return &journal.Journal[state.Assignments]{
+		Path: filepath.Join(dir, Assignments), AD: []byte(Assignments), Sealer: s,
+	}
+}
+
 // LoadAssignments reads the last assignments. A missing or damaged file means no assignments: the next session brings
 // them; the error says why.
 func LoadAssignments(dir string, s Sealer) (state.Assignments, error) {
-	a, err := LoadSealed[state.Assignments](dir, Assignments, s)
+	a, err := assignmentsJournal(dir, s).Load()
 	return withPorts(a, portrange.UnpackShared()), err
 }
 
-// SaveAssignments keeps the assignments for the next start. It packs their ports once programs that could not read that
-// form refuse the directory.
-func SaveAssignments(dir string, s Sealer, a state.Assignments) error {
-	if feature.PortRanges.At(storedLevel(dir)) {
-		a = withPorts(a, portrange.Pack)
+// AssignmentsSaver returns a function that keeps assignments for the next start. It packs their ports, and writes only
+// what has changed, once programs that could not read that form refuse the directory. Calls must not overlap.
+func AssignmentsSaver(dir string, s Sealer) func(state.Assignments) error {
+	file := assignmentsJournal(dir, s)
+	return func(a state.Assignments) error {
+		level := StoredLevel(dir)
+		if feature.PortRanges.At(level) {
+			a = withPorts(a, portrange.Pack)
+		}
+		if feature.Journals.At(level) {
+			return file.Save(a)
+		}
+		return file.SaveWhole(a)
 	}
-	return SaveSealed(dir, Assignments, s, a)
 }
 
-// storedLevel returns the swarm's level as the file Node has it (config.Stored), or 0 if that cannot be read.
-func storedLevel(dir string) int {
+// StoredLevel returns the swarm's level as the file Node has it (config.Stored), or 0 if that cannot be read.
+func StoredLevel(dir string) int {
 	var stored struct{ Level int }
 	if text, err := os.ReadFile(filepath.Join(dir, Node)); err == nil {
 		_ = json.Unmarshal(text, &stored)

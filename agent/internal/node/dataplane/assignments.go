@@ -80,7 +80,7 @@ func (c Config) assignments() assignmentsConfig {
 		tables: func(*netstack.Tables) {},
 		peers:  func([]mesh.Peer) error { return nil },
 		tasks:  c.Tasks,
-		save:   func(a state.Assignments) error { return datadir.SaveAssignments(c.Settings.DataDir, c.Seal, a) },
+		save:   datadir.AssignmentsSaver(c.Settings.DataDir, c.Seal),
 		log:    c.Settings.Logger,
 	}
 }
