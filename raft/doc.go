@@ -12,7 +12,7 @@
 //	proposals, reads         propose.go, read_index.go, fsm.go
 //	leadership, members      lead.go, failover.go, members.go, catchup.go, voters.go, replicator.go
 //	connections              stream.go, dial.go, message_limit.go
-//	files                    storage.go, logstore.go, stable_store.go, snapshots.go, reserve.go
+//	files                    storage.go, logstore.go, tail.go, stable_store.go, snapshots.go, reserve.go
 //	when to take a snapshot  snapshot_policy.go: by size; settings.go: by entries, and how many to keep, from the
 //	                         swarm's spec
 //	failing storage          safe_store.go and bbolt_check.go detect it; storage_error.go words it for users. The

@@ -53,7 +53,7 @@ func (f *fsm) Snapshot() (hraft.FSMSnapshot, error) {
 
 func (f *fsm) Restore(r io.ReadCloser) error {
 	size := &counter{Writer: io.Discard}
-	err := errors.Join(f.store.Restore(io.TeeReader(r, size)), r.Close())
+	err := errors.Join(restore(f.store, r, size), r.Close())
 	if err != nil {
 		return f.failStop.fail(filepath.Join(filepath.Dir(f.file), snapshotDir), "load a snapshot", err)
 	}
@@ -67,11 +67,11 @@ type fsmSnapshot struct {
 }
 
 func (s fsmSnapshot) Persist(sink hraft.SnapshotSink) error {
-	out := &counter{Writer: sink}
-	if err := s.view.Snapshot(out); err != nil {
+	size, err := persist(s.view, sink)
+	if err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
-	s.snapshotPolicy.holds(out.n)
+	s.snapshotPolicy.holds(size)
 	return sink.Close()
 }
 

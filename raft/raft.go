@@ -204,7 +204,7 @@ func (r *Raft) Run(ctx context.Context) error {
 	if r.adapts {
 		g.Go(func() error { return r.watchSilence(gctx) })
 	}
-	g.Go(func() error { return r.snapshotWhenDue(gctx, s.snapshotPolicy) })
+	g.Go(func() error { return r.snapshotWhenDue(gctx, s) })
 	g.Go(func() error { return r.followSettings(gctx, s.files) })
 	g.Go(func() error { return s.store.watch(gctx, s.log.file, s.failStop) })
 	g.Go(func() error {

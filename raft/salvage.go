@@ -3,6 +3,7 @@ package raft
 import (
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math"
 	"os"
@@ -62,7 +63,12 @@ func Salvage(dir string, sealer Sealer) (Salvaged, error) {
 		s.damaged(err)
 		s.Uncertain = true
 	} else {
-		disk := newSafeStore(disk{logs: db, stable: db})
+		tail := newTailLog(db, db, dir)
+		disk := newSafeStore(disk{logs: tail, stable: db})
+		if err := disk.call(tail.load); err != nil {
+			s.damaged(err)
+			s.Uncertain = s.Uncertain || errors.Is(err, errTailEnd)
+		}
 		end = s.replay(disk, sealer, from)
 		s.damaged(s.ballot(disk, sealer))
 		s.damaged(within(stallLimit*time.Second, "closing the log", db.Close))
@@ -98,7 +104,7 @@ func (s *Salvaged) snapshot(all *sealedSnapshots) (uint64, error) {
 	for _, m := range list {
 		_, r, err := all.Open(m.ID)
 		if err == nil {
-			err = errors.Join(s.Store.Restore(r), r.Close())
+			err = errors.Join(restore(s.Store, r, io.Discard), r.Close())
 		}
 		if err == nil {
 			s.Term = max(s.Term, m.Term)

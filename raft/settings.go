@@ -84,6 +84,46 @@ func (r *Raft) applySettings(files *snapshotFiles, c *state.Cluster) {
 	}
 }
 
+const (
+	// trailingBytes is how much of the log may remain after a snapshot, unless the snapshot is larger.
+	trailingBytes = 8 << 20
+	// usualTrailing is a new swarm's LogEntriesForSlowFollowers. A user who has raised it gets that many entries,
+	// whatever their size.
+	usualTrailing = 4096
+	// inFlight is a margin for the entries that arrive while a snapshot is written.
+	inFlight = 8
+)
+
+// limitTrailing sets how many entries the next snapshot leaves in the log. A follower that has missed more bytes than
+// a snapshot has is better served by the snapshot. Salvage needs the entries after the previous snapshot, in case the
+// next one is damaged.
+func (r *Raft) limitTrailing(s *openStorage) {
+	var most uint64
+	if c := r.cfg.Store.View().Cluster(); c != nil {
+		most = c.Spec.Raft.LogEntriesForSlowFollowers
+	}
+	if most == 0 || most > usualTrailing {
+		return
+	}
+	room := max(trailingBytes, s.snapshotPolicy.lastSize())
+	last, previous := r.node.LastIndex(), s.snapshots.covered.Load()
+	keep := most
+	for n := range min(most, last) {
+		var l hraft.Log
+		if s.store.GetLog(last-n, &l) != nil {
+			break // the log begins here, and those who need a damaged entry report it
+		}
+		room -= int64(len(l.Data))
+		if room < 0 && last-n <= previous {
+			keep = min(most, n+inFlight)
+			break
+		}
+	}
+	if err := r.reload(func(c *hraft.ReloadableConfig) { c.TrailingLogs = keep }); err != nil {
+		r.log.Warn("apply the settings of the log", "err", err)
+	}
+}
+
 // reload changes the settings that hashicorp/raft can change while it runs.
 func (r *Raft) reload(change func(*hraft.ReloadableConfig)) error {
 	r.reloading.Lock()

@@ -18,13 +18,17 @@ const (
 	// A burst has at least minBurst entries, and ends when there has been none for quietTime.
 	minBurst  = 8
 	quietTime = 15 * time.Second
-	// entryCost is about what bbolt writes for the smallest entry.
-	entryCost = 16 << 10
+	// entryCost is about what the log writes for the smallest entry.
+	entryCost = 4 << 10
 	// maxWait is how long an entry waits for a snapshot. The wait is longer if snapshots would otherwise write more
 	// than snapshotRate bytes a second.
 	maxWait      = 5 * time.Minute
 	snapshotRate = 64 << 10
 	checkEvery   = 5 * time.Second
+	// Entries that other managers have too wait for up to maxSharedWait, until they have cost the log about as much as
+	// a compressed snapshot would.
+	maxSharedWait = time.Hour
+	compression   = 8
 )
 
 // snapshotPolicy tracks the entries that no snapshot has yet. It has two aims.
@@ -62,19 +66,24 @@ func (w *snapshotPolicy) applied(bytes int) {
 	}
 }
 
-// isAtRisk reports whether entries have waited long enough for a snapshot. After a burst of entries, a snapshot is due
-// as soon as the log is quiet, provided that it writes no more than the burst did.
-func (w *snapshotPolicy) isAtRisk() bool {
+// isAtRisk reports whether entries have waited long enough for a snapshot. managers is how many have the log. The only
+// manager takes a snapshot as soon as the log is quiet after a burst, provided that it is no larger than the burst.
+func (w *snapshotPolicy) isAtRisk(managers int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.entries == 0 {
 		return false
 	}
-	isBurst := w.entries >= minBurst && w.log+w.entries*entryCost >= w.snapshot
-	if isBurst && time.Since(w.newest) >= quietTime {
+	cost := w.log + w.entries*entryCost
+	isBurst := w.entries >= minBurst && cost >= w.snapshot
+	if managers <= 1 && isBurst && time.Since(w.newest) >= quietTime {
 		return true
 	}
-	return time.Since(w.oldest) >= max(maxWait, time.Duration(w.snapshot/snapshotRate)*time.Second)
+	wait := max(maxWait, time.Duration(w.snapshot/snapshotRate)*time.Second)
+	if managers > 1 && cost < w.snapshot/compression {
+		wait = max(wait, maxSharedWait)
+	}
+	return time.Since(w.oldest) >= wait
 }
 
 // fits reports whether the file system of dir has ample room for the next snapshot. A write that fails would stop a
@@ -107,6 +116,13 @@ func (w *snapshotPolicy) holds(bytes int64) {
 	w.snapshot = bytes
 }
 
+// lastSize returns the size of the last snapshot.
+func (w *snapshotPolicy) lastSize() int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.snapshot
+}
+
 // counter counts the bytes written.
 type counter struct {
 	io.Writer
@@ -122,7 +138,8 @@ func (c *counter) Write(p []byte) (int, error) {
 
 // snapshotWhenDue takes the snapshots that the policy asks for. hashicorp/raft itself only counts entries, every two
 // minutes.
-func (r *Raft) snapshotWhenDue(ctx context.Context, w *snapshotPolicy) error {
+func (r *Raft) snapshotWhenDue(ctx context.Context, s *openStorage) error {
+	w := s.snapshotPolicy
 	check := time.NewTicker(checkEvery)
 	defer check.Stop()
 	for {
@@ -131,10 +148,11 @@ func (r *Raft) snapshotWhenDue(ctx context.Context, w *snapshotPolicy) error {
 			return nil
 		case <-w.due:
 		case <-check.C:
-			if !w.isAtRisk() || !w.fits(r.cfg.Dir) {
+			if !w.isAtRisk(len(r.node.GetConfiguration().Configuration().Servers)) || !w.fits(r.cfg.Dir) {
 				continue
 			}
 		}
+		r.limitTrailing(s)
 		if err := r.Snapshot(ctx); err != nil && ctx.Err() == nil {
 			r.log.Warn("take a snapshot", "err", err)
 			w.applied(0) // the entries still wait for one

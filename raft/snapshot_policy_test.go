@@ -39,19 +39,25 @@ func TestSnapshotsInAnHour(t *testing.T) {
 	const never, small, medium, huge = time.Hour, 50 << 10, 2 << 20, 75 << 20
 	for _, c := range []struct {
 		name      string
+		managers  int
 		state     int64
 		entries   int
 		every     time.Duration
 		snapshots int
 		wait      time.Duration
 	}{
-		{"idle", small, 0, never, 0, 0},
-		{"one change", small, 1, never, 1, maxWait},
-		{"a burst", small, 100, never, 1, quietTime},
-		{"a burst that is small beside the state", medium, 10, never, 1, maxWait},
-		{"a change each minute", small, 1, time.Minute, 10, maxWait},
-		{"never quiet", small, 10, checkEvery, 11, maxWait},
-		{"never quiet, with a huge state", huge, 10, checkEvery, 2, 20 * time.Minute},
+		{"idle", 1, small, 0, never, 0, 0},
+		{"one change", 1, small, 1, never, 1, maxWait},
+		{"a burst", 1, small, 100, never, 1, quietTime},
+		{"a burst that is small beside the state", 1, medium, 10, never, 1, maxWait},
+		{"a change each minute", 1, small, 1, time.Minute, 10, maxWait},
+		{"never quiet", 1, small, 10, checkEvery, 11, maxWait},
+		{"never quiet, with a huge state", 1, huge, 10, checkEvery, 2, 20 * time.Minute},
+		{"three managers, and a small state", 3, small, 1, time.Minute, 10, maxWait},
+		{"three managers, and a burst", 3, small, 100, never, 1, maxWait},
+		{"three managers, and rare changes", 3, medium, 1, 5 * time.Minute, 0, 0},
+		{"three managers, and a change each minute", 3, medium, 1, time.Minute, 1, 51 * time.Minute},
+		{"three managers, never quiet", 3, medium, 1, checkEvery, 11, maxWait},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			bubbletest.Test(t, func(t *testing.T) {
@@ -65,7 +71,7 @@ func TestSnapshotsInAnHour(t *testing.T) {
 							w.applied(1000)
 						}
 					}
-					if w.isAtRisk() {
+					if w.isAtRisk(c.managers) {
 						snapshots++
 						wait = max(wait, time.Since(w.oldest))
 						w.taken()

@@ -14,6 +14,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
 const (
@@ -27,6 +29,9 @@ const (
 	maxAppend        = 32
 	transportTimeout = 5 * time.Second
 )
+
+// spared is the warning about damage that does not stop a manager.
+const spared = "an old log entry is damaged, and the snapshot replaces it: check this machine's disk and memory"
 
 // openStorage holds everything that Run opens and closes.
 type openStorage struct {
@@ -66,6 +71,7 @@ func Exists(dir string) bool {
 // sealedDisk is the storage that hashicorp/raft uses: sealed, and stopped by its first failure.
 type sealedDisk struct {
 	db        *raftboltdb.BoltStore
+	tail      *tailLog
 	failStop  *failStop
 	store     *safeStore
 	log       *sealedLog
@@ -94,7 +100,8 @@ func openDisk(dir string, sealer Sealer, faults func(disk) disk, logger *logger)
 	if err := d.files.keep(keptSnapshots); err != nil {
 		return nil, errors.Join(d.failStop.fail(snapshots, "open the snapshots", err), d.close())
 	}
-	raw := disk{logs: &reservingLog{LogStore: d.db, path: path}, stable: d.db, snapshots: d.files}
+	d.tail = newTailLog(&reservingLog{LogStore: d.db, path: path}, d.db, dir)
+	raw := disk{logs: d.tail, stable: d.db, snapshots: d.files}
 	if faults != nil {
 		raw = faults(raw)
 	}
@@ -109,14 +116,14 @@ func openDisk(dir string, sealer Sealer, faults func(disk) disk, logger *logger)
 		covered:   &d.snapshots.covered,
 	}
 	d.stable = newStableStore(d.store, sealer, d.failStop, path)
-	if err := d.check(snapshots); err != nil {
+	if err := d.check(snapshots, logger); err != nil {
 		return nil, errors.Join(err, d.close())
 	}
 	return d, nil
 }
 
 // check reads term and vote, and checks that log, snapshots and ballot are consistent.
-func (d *sealedDisk) check(snapshots string) error {
+func (d *sealedDisk) check(snapshots string, logger *logger) error {
 	if err := d.stable.load(); err != nil {
 		return err
 	}
@@ -127,7 +134,30 @@ func (d *sealedDisk) check(snapshots string) error {
 	if err := checkSnapshots(snapshots, list, d.failStop); err != nil {
 		return err
 	}
+	if err := d.recoverTail(logger); err != nil {
+		return err
+	}
 	return d.checkTerms(list)
+}
+
+// recoverTail moves the entries that a crash has left in the tail to bbolt. It does without damaged ones that the
+// newest snapshot covers.
+func (d *sealedDisk) recoverTail(logger *logger) error {
+	err := d.store.call(func() error {
+		err := d.tail.load()
+		if errors.Is(err, errTailRecord) && d.tail.hasAllAfter(d.snapshots.covered.Load()) {
+			logger.Error(spared, "error", err)
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return d.failStop.fail(d.tail.path, "read the newest entries", err)
+	}
+	if err := d.store.call(d.tail.retire); err != nil {
+		return d.failStop.fail(d.log.file, "write the log", err)
+	}
+	return nil
 }
 
 func (d *sealedDisk) committed() uint64 {
@@ -138,7 +168,15 @@ func (d *sealedDisk) committed() uint64 {
 }
 
 func (d *sealedDisk) close() error {
-	return within(d.failStop.stopTimeout(), "closing the log", d.db.Close)
+	return within(d.failStop.stopTimeout(), "closing the log", func() (err error) {
+		if d.failStop.Err() == nil {
+			err = d.store.call(d.tail.retire)
+		}
+		if d.tail != nil {
+			err = errors.Join(err, d.tail.close())
+		}
+		return errors.Join(err, d.db.Close())
+	})
 }
 
 func openDB(path string) (*raftboltdb.BoltStore, error) {
@@ -184,14 +222,14 @@ func (r *Raft) open() (*openStorage, error) {
 		return nil, err
 	}
 	d.store.beforeWrite = r.cfg.BeforeWrite
+	d.tail.isAllowed = func() bool { return feature.Journals.At(r.cfg.Store.View().Level()) }
 	d.log.spare = func(index uint64, damage error) bool {
 		// A leader reads such entries only for followers, and sends the snapshot if one is missing.
 		node := d.agreed.Load()
 		if node == nil || node.State() != hraft.Leader {
 			return false
 		}
-		r.log.Warn("an old log entry is damaged, and the snapshot replaces it: check this machine's disk and memory",
-			"index", index, "err", damage)
+		r.log.Warn(spared, "index", index, "err", damage)
 		return true
 	}
 	s := &openStorage{sealedDisk: d, snapshotPolicy: newSnapshotPolicy(), notify: make(chan bool, 16)}

@@ -19,9 +19,32 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
+// flipInTail damages the record of node1's raft.tail that ends with an entry, and reports whether there is one.
+func flipInTail(t *testing.T, l *lab.Lab, index uint64) (found bool) {
+	t.Helper()
+	const page, sizeAt, indexAt, entriesAt = 4096, 8, 12, 20
+	path := filepath.Join(l.Data(1), "raft", "raft.tail")
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for at := 0; at < len(data) && !found; at += page {
+		size := binary.BigEndian.Uint32(data[at+sizeAt:])
+		found = size > 0 && binary.BigEndian.Uint64(data[at+indexAt:]) == index
+		if found {
+			data[at+entriesAt] ^= 1
+		}
+	}
+	if err := os.WriteFile(path, data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return found
+}
+
 // flipBit damages an entry in the Raft log of the stopped node1.
 func flipBit(t *testing.T, l *lab.Lab, index uint64) {
 	t.Helper()
+	inTail := flipInTail(t, l, index) // bbolt has the entry instead, if the tail has been emptied since
 	db, err := bbolt.Open(filepath.Join(l.Data(1), "raft", "raft.db"), 0o600, &bbolt.Options{Timeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
@@ -29,6 +52,9 @@ func flipBit(t *testing.T, l *lab.Lab, index uint64) {
 	err = db.Update(func(tx *bbolt.Tx) error {
 		log, key := tx.Bucket([]byte("logs")), binary.BigEndian.AppendUint64(nil, index)
 		entry := bytes.Clone(log.Get(key))
+		if inTail && entry == nil {
+			return nil
+		}
 		entry[len(entry)/2] ^= 1
 		return log.Put(key, entry)
 	})

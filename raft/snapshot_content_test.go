@@ -1,0 +1,86 @@
+package raft
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/integration/bubbletest"
+	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+func clusterAt(level int) state.Batch {
+	c := &state.Cluster{ID: "swarm", Level: level}
+	c.Spec.Raft.LogEntriesForSlowFollowers = usualTrailing
+	return state.Batch{Ops: []state.Op{{Action: state.Create, Object: c}}}
+}
+
+// Snapshots are compressed once all managers can read that. Their first line never is.
+func TestSnapshotContent(t *testing.T) {
+	for _, level := range []int{feature.Journals.Level() - 1, feature.Journals.Level()} {
+		store := state.New()
+		noError(t, store.Apply(1, clusterAt(level)))
+		for i := range uint64(500) {
+			noError(t, store.Apply(i+2, nodeBatch(fmt.Sprint("n", i))))
+		}
+		var plain, stored, read bytes.Buffer
+		noError(t, store.View().Snapshot(&plain))
+		size, err := persist(store.View(), &stored)
+		noError(t, err)
+		head, _, _ := bytes.Cut(plain.Bytes(), []byte("\n"))
+		isRight := bytes.Equal(stored.Bytes(), plain.Bytes())
+		if feature.Journals.At(level) {
+			isRight = bytes.HasPrefix(stored.Bytes(), head) && stored.Len() < plain.Len()/compression
+		}
+		if !isRight || size != int64(plain.Len()) {
+			t.Errorf("level %d: %d bytes are counted as %d, and stored in %d", level, plain.Len(), size, stored.Len())
+		}
+		noError(t, restore(state.New(), bytes.NewReader(stored.Bytes()), &read))
+		if !bytes.Equal(read.Bytes(), plain.Bytes()) {
+			t.Errorf("level %d: the content has changed", level)
+		}
+		for _, end := range []int{0, len(head), len(head) + 3, stored.Len() / 2, stored.Len() - 8} {
+			if restore(state.New(), bytes.NewReader(stored.Bytes()[:end]), io.Discard) == nil {
+				t.Errorf("level %d: the first %d bytes were accepted", level, end)
+			}
+		}
+	}
+}
+
+// Large entries do not fill the log up to its number of entries.
+func TestLogIsTrimmedBySize(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		r := newTestRaft(t)
+		r.cfg.Dir = filepath.Join(t.TempDir(), "raft")
+		ctx, stop := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() { ended <- r.Run(ctx) }()
+		defer func() {
+			stop()
+			noError(t, <-ended)
+		}()
+		<-time.After(time.Minute)
+		_, err := r.Propose(ctx, clusterAt(state.Level))
+		noError(t, err)
+		const size, bursts = trailingBytes / 16, 4
+		for range bursts {
+			for range minBurst + 2 {
+				b := nodeBatch("n") // all but the first are refused, and stay in the log
+				b.Ops[0].Object.(*state.Node).Spec.Name = strings.Repeat("x", size)
+				_, _ = r.Propose(ctx, b)
+			}
+			<-time.After(time.Minute)
+		}
+		first, err := r.logs.FirstIndex()
+		noError(t, err)
+		if kept := r.node.LastIndex() + 1 - first; kept < 15 || kept > 16+inFlight {
+			t.Errorf("the log has %d entries of %d bytes", kept, size)
+		}
+	})
+}
