@@ -30,6 +30,6 @@
 // In an upgrade the old agent's Server is retired: it gets no new clients, and asks existing ones to disconnect with
 // their next response. Streams continue until they end.
 //
-// What runs: Run has net/http's goroutines, one that looks after connections while there are sites, and one for each
-// closed connection whose client has not closed it yet.
+// What runs: Run has net/http's goroutines, one that looks after connections while requests come (tend.go), and one
+// for each closed connection whose client has not closed it yet.
 package web
