@@ -24,8 +24,9 @@ import (
 // The followers try one after another, so that they do not split the votes.
 
 const (
-	// stagger divides the timeout: the attempts of two followers are timeout/stagger apart.
-	stagger = 8
+	// stagger divides the timeout: the attempts of two followers are timeout/stagger apart. That is more than their
+	// last heartbeats usually are.
+	stagger = 6
 	// deadSilence divides the timeout, too: followers check whether a leader is dead once it has been silent for
 	// timeout/deadSilence. A leader sends at least ten heartbeats in a timeout.
 	deadSilence = 4

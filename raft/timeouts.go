@@ -87,17 +87,23 @@ func (r *Raft) keepTimeouts(ctx context.Context, written <-chan struct{}) error 
 		if follows && time.Since(last) >= suspectAfter {
 			wakeup.Send(r.leaderSilent)
 		}
-		if follows && !last.Equal(rechecked) && time.Since(last) >= timeout+r.electionDelay() {
-			rechecked = last
-			// hashicorp/raft has no call to check the leader now, but does so whenever its timeout gets shorter.
-			r.setTimeouts(time.Duration(float64(timeout) * recheckShare))
+		pause := r.nextLook()
+		if follows && !last.Equal(rechecked) {
+			// The turn must not wait for a look: all followers look at the same times, and would split the votes.
+			if untilTurn := timeout + r.electionDelay() - time.Since(last); untilTurn > 0 {
+				pause = min(pause, untilTurn)
+			} else {
+				rechecked = last
+				// hashicorp/raft has no call to check the leader now, but does so whenever its timeout gets shorter.
+				r.setTimeouts(time.Duration(float64(timeout) * recheckShare))
+			}
 		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
 		case <-written:
-		case <-time.After(r.nextLook()):
+		case <-time.After(pause):
 		}
 	}
 }

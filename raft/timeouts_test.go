@@ -263,3 +263,17 @@ func TestOtherFaultsKeepTheTimeout(t *testing.T) {
 		})
 	}
 }
+
+// The followers have heard the leader at different times, which must not make their turns coincide.
+func TestSilentLeaderCostsOneElection(t *testing.T) {
+	withSlowCluster(t, time.Second, func(_ *testing.T, c *slowCluster) {
+		for range 200 {
+			leader := c.Leader()
+			pass(time.Second) // Leader has sent both a heartbeat
+			c.Net.Isolate(leader.Addr)
+			c.electedWithin(1200*time.Millisecond, c.others(leader))
+			c.Net.Rejoin(leader.Addr)
+			pass(2 * time.Second)
+		}
+	})
+}
