@@ -9,6 +9,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"maps"
+	"math"
 	"runtime"
 	"slices"
 
@@ -76,7 +77,7 @@ func compileCalls(profile *specs.LinuxSeccomp, a architecture) ([]bpf.Instructio
 	if err != nil {
 		return nil, err
 	}
-	rules := map[int][]bpf.Instruction{0: nil}
+	rules, decided := map[int][]bpf.Instruction{0: nil}, map[int]bool{}
 	// A rule without conditions ends the decision, so those with conditions come first.
 	sorted := slices.SortedStableFunc(slices.Values(profile.Syscalls), func(a, b specs.LinuxSyscall) int {
 		return cmp.Compare(min(len(b.Args), 1), min(len(a.Args), 1))
@@ -87,30 +88,67 @@ func compileCalls(profile *specs.LinuxSeccomp, a architecture) ([]bpf.Instructio
 			return nil, fmt.Errorf("rule for %q: %w", s.Names, err)
 		}
 		for _, name := range s.Names {
-			if n, ok := a.SyscallNames[name]; ok {
+			if n, ok := a.SyscallNames[name]; ok && !decided[n] {
 				rules[n] = append(rules[n], rule...)
+				decided[n] = len(s.Args) == 0
 			}
 		}
 	}
-	out := []bpf.Instruction{bpf.LoadAbsolute{Off: offsetNumber, Size: 4}}
-	upTo := func(last int, block ...bpf.Instruction) {
-		out = append(out, bpf.JumpIf{Cond: bpf.JumpLessOrEqual, Val: uint32(last), SkipTrue: 1},
-			bpf.Jump{Skip: uint32(len(block))})
-		out = append(out, block...)
-	}
-	numbers := slices.Sorted(maps.Keys(rules))
-	for i, n := range numbers {
-		if i > 0 && numbers[i-1] < n-1 {
-			upTo(n-1, otherwise)
+	var all spans
+	for _, n := range slices.Sorted(maps.Keys(rules)) {
+		if n > 0 {
+			all.extend(uint32(n-1), otherwise)
 		}
-		if next, ok := rules[n+1]; !ok || !slices.Equal(next, rules[n]) { // else the next one's range has it
-			upTo(n, append(slices.Clip(rules[n]), otherwise)...)
+		if decided[n] {
+			all.extend(uint32(n), rules[n]...)
+		} else {
+			all.extend(uint32(n), append(rules[n], otherwise)...)
 		}
 	}
 	if profile.DefaultAction != specs.ActErrno {
-		upTo(x32-1, otherwise)
+		all.extend(x32-1, otherwise)
 	}
-	return append(out, noSuchCall), nil
+	all.extend(math.MaxUint32, noSuchCall)
+	return append([]bpf.Instruction{bpf.LoadAbsolute{Off: offsetNumber, Size: 4}}, all.search()...), nil
+}
+
+// span is a run of call numbers on which the same instructions decide. It begins after the one before it.
+type span struct {
+	last   uint32
+	decide []bpf.Instruction
+}
+
+type spans []span
+
+// extend adds the numbers up to last that have no span yet.
+func (all *spans) extend(last uint32, decide ...bpf.Instruction) {
+	if n := len(*all); n > 0 {
+		switch before := &(*all)[n-1]; {
+		case before.last == last:
+			return
+		case slices.Equal(before.decide, decide):
+			before.last = last
+			return
+		}
+	}
+	*all = append(*all, span{last, decide})
+}
+
+// search returns a binary search for the span of a call's number. The kernel compiles a filter for each health check,
+// and runs it once for every number, so it should be short in both respects.
+func (all spans) search() []bpf.Instruction {
+	if len(all) == 1 {
+		return all[0].decide
+	}
+	middle := len(all) / 2
+	border, lower, upper := all[middle-1].last, all[:middle].search(), all[middle:].search()
+	jump := []bpf.Instruction{bpf.JumpIf{Cond: bpf.JumpGreaterThan, Val: border, SkipTrue: uint8(len(lower))}}
+	if len(lower) > math.MaxUint8 {
+		jump = []bpf.Instruction{
+			bpf.JumpIf{Cond: bpf.JumpGreaterThan, Val: border, SkipFalse: 1}, bpf.Jump{Skip: uint32(len(lower))},
+		}
+	}
+	return slices.Concat(jump, lower, upper)
 }
 
 // auditArch64 is set in the IDs of architectures with 64 bits.

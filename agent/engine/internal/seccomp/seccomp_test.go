@@ -1,7 +1,9 @@
 package seccomp
 
 import (
+	"cmp"
 	"encoding/binary"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -141,13 +143,37 @@ func TestComparisons(t *testing.T) {
 	}
 }
 
+// Whatever the shape of the search, each call gets the result of the first rule that names it.
+func TestRandomProfiles(t *testing.T) {
+	own, random := architectures[0], rand.New(rand.NewPCG(1, 2))
+	names := slices.Sorted(maps.Keys(own.SyscallNames))
+	for range 50 {
+		profile, want := &specs.LinuxSeccomp{DefaultAction: specs.ActAllow}, map[int]uint32{}
+		for range random.IntN(2 * len(names)) { // enough for jumps beyond 255 instructions
+			name, errno := names[random.IntN(len(names))], random.UintN(3)
+			profile.Syscalls = append(profile.Syscalls,
+				specs.LinuxSyscall{Names: []string{name}, Action: specs.ActErrno, ErrnoRet: &errno})
+			want[own.SyscallNames[name]] = cmp.Or(want[own.SyscallNames[name]], unix.SECCOMP_RET_ERRNO|uint32(errno))
+		}
+		decide := filter(t, profile)
+		for number := range 600 {
+			if got := decide(own, number); got != cmp.Or(want[number], allowed) {
+				t.Fatalf("%d rules, call %d: %#x, want %#x", len(profile.Syscalls), number, got, want[number])
+			}
+		}
+	}
+}
+
 func TestBadProfiles(t *testing.T) {
 	for want, rule := range map[string]specs.LinuxSyscall{
 		`"SCMP_ACT_NOTIFY" is not supported`: {Action: specs.ActNotify},
 		"of argument 6": {
 			Action: specs.ActLog, Args: []specs.LinuxSeccompArg{{Index: 6, Op: specs.OpEqualTo}},
 		},
-		"Linux allows 4096": {Action: specs.ActLog, Names: slices.Repeat([]string{"read"}, 5000)},
+		"Linux allows 4096": {
+			Action: specs.ActLog, Names: slices.Repeat([]string{"read"}, 5000),
+			Args: []specs.LinuxSeccompArg{{Op: specs.OpEqualTo}},
+		},
 	} {
 		_, err := Compile(&specs.LinuxSeccomp{DefaultAction: specs.ActAllow, Syscalls: []specs.LinuxSyscall{rule}})
 		if err == nil || !strings.Contains(err.Error(), want) {
