@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -85,11 +86,25 @@ type ctr struct {
 	lostProcess time.Time
 	// changed is closed and replaced after each change.
 	changed chan struct{}
+	// launched is what lastSpec returns, once it is known.
+	launched atomic.Pointer[shim.Spec]
 	// imageInUse releases the image.
 	imageInUse func()
 }
 
 func (c *ctr) shim() shim.Client { return shim.Client{Dir: c.dir} }
+
+// lastSpec returns the shim's spec of the container's last start. Each health check needs it.
+func (c *ctr) lastSpec() (shim.Spec, error) {
+	if s := c.launched.Load(); s != nil {
+		return *s, nil
+	}
+	s, err := shim.ReadSpec(c.dir)
+	if err == nil {
+		c.launched.CompareAndSwap(nil, &s)
+	}
+	return s, err
+}
 
 func newID() string {
 	b := make([]byte, 32)

@@ -160,7 +160,7 @@ func (e *execs) run(ctx context.Context, x *execution, o backend.ExecStartConfig
 	if err := e.table.awaitProcess(ctx, x.c); err != nil {
 		return 0, err
 	}
-	spec, err := shim.ReadSpec(x.c.dir)
+	spec, err := x.c.lastSpec()
 	if err != nil {
 		return 0, err
 	}

@@ -43,6 +43,7 @@ func (l *launcher) launch(ctx context.Context, c *ctr) error {
 	if err := spec.Write(c.dir); err != nil {
 		return err
 	}
+	c.launched.Store(&spec)
 	release, err := shim.Hold(c.dir)
 	if err != nil {
 		return err

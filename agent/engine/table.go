@@ -172,7 +172,7 @@ func (t *containerTable) current(c *ctr) record {
 
 // nativePid returns the first process of a container that runs in the machine's kernel, else 0.
 func (t *containerTable) nativePid(c *ctr) int {
-	s, err := shim.ReadSpec(c.dir)
+	s, err := c.lastSpec()
 	if now := t.current(c); err == nil && s.Native != nil && now.Running {
 		return now.Pid
 	}
