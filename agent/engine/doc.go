@@ -9,9 +9,9 @@
 // own because runc's libcontainer needs cgo, and gVisor (agent/engine/runsc). crun or runc can replace the first.
 //
 // No privileges are needed. A container with its own network gets a user and a network namespace, which others join
-// through its shim. The sandbox of a task (agent/sandbox) is such a container, and runs without a runtime. An account
-// without a range of user IDs has a single user there, who owns all files. Other users are then emulated
-// (agent/engine/internal/supervisor), or in gVisor recorded with each file (agent/engine/internal/gofer).
+// through its shim. The sandbox of a task (agent/sandbox) is such a container. It runs within its shim, and then within
+// the task's. An account without a range of user IDs has a single user there, who owns all files. Other users are then
+// emulated (agent/engine/internal/supervisor), or in gVisor recorded with each file (agent/engine/internal/gofer).
 //
 // A build arrives as one archive with the context, the Dockerfile and the secrets. agent/engine/internal/dockerfile
 // plans all steps, and refuses what the engine lacks. agent/engine/internal/build takes each step from the cache or

@@ -110,6 +110,9 @@ func TestEngine(t *testing.T) {
 			testAttach(t, e)
 			testTerminated(t, e)
 			testFollow(t, e)
+			if !skiptest.Once() {
+				testOneShim(t, e)
+			}
 			if account != nil || os.Getuid() != 0 {
 				testBuild(t, e)
 			}

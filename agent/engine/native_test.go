@@ -52,6 +52,11 @@ func testNative(t *testing.T, program string) {
 					testSysctls(t, e)
 					testStoppedFiles(t, e)
 					testTerminated(t, e)
+					testOneShim(t, e)
+					if path == engine.NativeRuntime {
+						testConfinedChecks(t, e)
+						testExecPrograms(t, e)
+					}
 					if account == nil || path == engine.NativeRuntime { // with a single user, all build in gVisor
 						testBuild(t, e)
 					}
@@ -91,6 +96,10 @@ func testUsers(t *testing.T, e *testEngine) {
 	if err := e.ContainerRestart(t.Context(), id, container.StopOptions{}); err != nil {
 		t.Fatal(err)
 	}
+	polltest.Until(t, "its second output", func() bool {
+		out, _ := e.logs(t, id)
+		return strings.Count(out, "written") == 2
+	})
 	if _, code := e.exec(t, id, "/missing"); code == 0 { // crun leaves a process then, which has to be waited for
 		t.Error("exec of a program that is not there has succeeded")
 	}
@@ -121,12 +130,19 @@ func testKilledShim(t *testing.T, e *testEngine) {
 	e.remove(t, id)
 }
 
-func (e *testEngine) signalShims(s syscall.Signal) {
+func (e *testEngine) shims() (pids []int) {
 	for _, pid := range e.processes() {
 		line, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
 		if strings.HasPrefix(string(line), "meshswarm\x00shim\x00") {
-			_ = syscall.Kill(pid, s)
+			pids = append(pids, pid)
 		}
+	}
+	return pids
+}
+
+func (e *testEngine) signalShims(s syscall.Signal) {
+	for _, pid := range e.shims() {
+		_ = syscall.Kill(pid, s)
 	}
 }
 

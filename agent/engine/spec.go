@@ -26,6 +26,9 @@ import (
 
 const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
+// sandboxCommand is the argument by which this program becomes a sandbox.
+const sandboxCommand = "sandbox"
+
 // A container of the sandbox's image may run one of these commands instead of a sandbox. They read and write volumes
 // for the node (agent/internal/volume/disk/copier, agent/internal/volume/seed).
 const (
@@ -53,7 +56,7 @@ func (l *launcher) shimSpec(c *ctr) (s shim.Spec, err error) {
 	if c.Direct {
 		var dir string
 		dir, err = c.sandboxDir()
-		s.Args = []string{"sandbox", dir}
+		s.Args = []string{sandboxCommand, dir}
 		for _, command := range []string{copierCommand, seederCommand} {
 			if slices.Contains(c.Config.Entrypoint, command) {
 				s.Args[0] = command
@@ -61,6 +64,9 @@ func (l *launcher) shimSpec(c *ctr) (s shim.Spec, err error) {
 		}
 	} else {
 		err = l.writeBundle(c, &s)
+	}
+	if !l.runtimes.plain() { // there, a sandbox is a process of its own under Landlock
+		l.shareShim(c, &s)
 	}
 	if s.Network { // Docker's default
 		s.Sysctls["net.ipv4.ip_unprivileged_port_start"] = "0"
@@ -75,6 +81,18 @@ func (l *launcher) shimSpec(c *ctr) (s shim.Spec, err error) {
 		err = l.withoutNamespaces(c, &s)
 	}
 	return s, err
+}
+
+// shareShim lets one process serve a task: a sandbox runs in its shim, and the shim of its task takes it over.
+func (l *launcher) shareShim(c *ctr, s *shim.Spec) {
+	if c.Direct && s.Args[0] == sandboxCommand {
+		s.Sandbox = s.Args[1]
+	}
+	if n := c.HostConfig.NetworkMode; !c.Direct && c.isTask() && n.IsContainer() {
+		if box, err := l.table.find(n.ConnectedContainer()); err == nil && box.Direct {
+			s.TakesOver = box.dir
+		}
+	}
 }
 
 // writeBundle writes the runtime's configuration of a container, and completes the shim's.
@@ -214,16 +232,11 @@ func (l *launcher) process(c *ctr, files fs.FS, o container.ExecOptions) (*specs
 
 // execProcess returns the OCI configuration of another process in a container that runs with this spec.
 func (l *launcher) execProcess(c *ctr, o container.ExecOptions, s shim.Spec) (json.RawMessage, error) {
-	files, done, err := l.images.files(c.Image)
+	files, done, err := l.userFiles(c)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	if live := liveFiles(l.table.nativePid(c)); live != 0 { // it may have added users, unless it has changed its root
-		if _, err := fs.Stat(live, "etc/passwd"); err == nil {
-			files = live
-		}
-	}
 	p, err := l.process(c, files, o)
 	if err != nil {
 		return nil, err
@@ -231,6 +244,17 @@ func (l *launcher) execProcess(c *ctr, o container.ExecOptions, s shim.Spec) (js
 	adaptProcess(s, p)
 	l.fitProcess(s, p)
 	return json.Marshal(p)
+}
+
+// userFiles returns the files in which the users of a running container are looked up. It may have added users to those
+// of its image, unless it has changed its root.
+func (l *launcher) userFiles(c *ctr) (files fs.FS, done func(), err error) {
+	if live := liveFiles(l.table.nativePid(c)); live != 0 {
+		if _, err := fs.Stat(live, "etc/passwd"); err == nil {
+			return live, func() {}, nil
+		}
+	}
+	return l.images.files(c.Image)
 }
 
 // capabilities returns Docker's default capabilities with --cap-add and --cap-drop applied, or all if privileged is

@@ -146,7 +146,11 @@ func (in *inspector) processes(c *ctr) (all []process) {
 	if !now.Running || now.Pid == 0 {
 		return nil
 	}
-	for _, pid := range shim.Processes(now.Pid) {
+	pids := []int{now.Pid} // a sandbox's process may be the parent of its task
+	if !c.Direct {
+		pids = shim.Processes(now.Pid)
+	}
+	for _, pid := range pids {
 		if p, ok := usage.ReadProcess(machineRoot, strconv.Itoa(pid)); ok { // else it has just ended
 			all = append(all, process{p, strconv.Itoa(pid)})
 		}

@@ -17,14 +17,16 @@
 // task's own kernel, which also answers the requests about its sockets.
 //
 // Main has two stages of the same binary. The first sets up. The second ("keep") is a new image of the process,
-// executed without any privilege, so that neither memory nor threads of the setup remain.
+// executed without any privilege, so that neither memory nor threads of the setup remain. The built-in engine needs
+// neither stage where it has namespaces: the shim beside the task hosts a Server.
 //
 //	spec.go                                          what the node wants
 //	setup.go, tun.go, veth.go, offload.go, dns.go    the setup
 //	resolv.go                                        the name servers of a container that the sandbox joins
 //	pairs.go, pairs_dns.go, pairs_task.go            socket pairs in place of a namespace, and their other end
 //	task_sockets.go                                  the node's own sockets in the namespace
-//	capabilities.go                                  dropping privileges
+//	keep.go, capabilities.go                         the second stage, and dropping privileges
+//	hosted.go                                        a sandbox within another program's process
 //	server.go, sockets.go, traffic.go, connect.go    serving requests
 //	protocol.go, client.go, handover.go              the messages, and the node's side
 //

@@ -19,7 +19,7 @@ func Main(args []string) error {
 		if err != nil {
 			return fmt.Errorf("sandbox: %q is not a descriptor", args[1])
 		}
-		return serve(fd)
+		return keep(fd)
 	}
 	pairs := len(args) > 0 && args[0] == PairsArg
 	if pairs {
@@ -32,41 +32,45 @@ func Main(args []string) error {
 	if len(args) == 1 {
 		dir = args[0]
 	}
-	err := build(dir, pairs)
+	state, err := build(dir, pairs)
+	if err == nil {
+		// Capabilities belong to threads. The thread that drops them executes the second stage, and all other threads
+		// end then.
+		runtime.LockOSThread()
+		err = state.exec()
+	}
+	return noteFailure(dir, err)
+}
+
+// noteFailure tells the node why the setup has failed, and returns that as an error.
+func noteFailure(dir string, err error) error {
 	if werr := os.WriteFile(filepath.Join(dir, ErrorFile), []byte(err.Error()), 0o644); werr != nil {
 		fmt.Fprintln(os.Stderr, "sandbox:", werr)
 	}
 	return fmt.Errorf("sandbox: %w", err)
 }
 
-// build is the first stage: it sets everything up and executes the second stage. It returns only after an error.
-func build(dir string, pairs bool) error {
+// build sets everything up.
+func build(dir string, pairs bool) (state serverState, err error) {
 	for _, name := range []string{ErrorFile, SocketFile} {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !os.IsNotExist(err) {
-			return err
+			return state, err
 		}
 	}
 	spec, err := ReadSpec(dir)
 	if err != nil {
-		return err
+		return state, err
 	}
-	var state serverState
 	if pairs {
 		err = state.makePairs(spec)
 	} else {
 		err = state.makeDevices(spec)
 	}
 	if err != nil {
-		return err
+		return state, err
 	}
 	state.Listener, state.Owner, err = listen(dir)
-	if err != nil {
-		return err
-	}
-	// Capabilities belong to threads. The thread that drops them executes the second stage, and all other threads end
-	// then.
-	runtime.LockOSThread()
-	return state.exec()
+	return state, err
 }
 
 // makeDevices sets up the network namespace, and keeps its descriptors.

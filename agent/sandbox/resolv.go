@@ -17,7 +17,7 @@ const (
 
 // takeResolvConf replaces the name servers in a file. It returns the file's descriptor, and the former servers.
 func takeResolvConf(path string) (fd int, servers []netip.AddrPort, err error) {
-	fd, err = unix.Open(path, unix.O_RDWR, 0) // it stays open during exec
+	fd, err = unix.Open(path, unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return 0, nil, err
 	}

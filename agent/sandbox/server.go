@@ -1,16 +1,15 @@
 package sandbox
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
 	"os"
-	"os/signal"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
-	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -18,14 +17,9 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/fdpass"
 )
 
-const (
-	keepArg       = "keep"
-	maxStateSize  = 1 << 18
-	clientTimeout = 5    // seconds for a client's request
-	trimAfter     = 1000 // milliseconds without a client
-)
+const clientTimeout = 5 // seconds for a client's request
 
-// serverState is what the first stage passes to the second, in a memory file. The descriptors stay open during exec.
+// serverState is what a sandbox holds. It passes from the first stage to the second, and from one Server to the next.
 type serverState struct {
 	Listener int
 	// Owner is the user ID of the shared directory's owner, the node, in this user namespace.
@@ -47,7 +41,7 @@ func listen(dir string) (fd int, owner uint32, err error) {
 		return -1, 0, fmt.Errorf("look at the shared directory: %w", err)
 	}
 	path := filepath.Join(dir, SocketFile)
-	fd, err = unix.Socket(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
+	fd, err = unix.Socket(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return -1, 0, fmt.Errorf("open socket: %w", err)
 	}
@@ -79,89 +73,38 @@ func bindAt(fd int, dir string) error {
 	return unix.Bind(fd, &unix.SockaddrUnix{Name: fmt.Sprintf("/proc/self/fd/%d/%s", d, SocketFile)})
 }
 
-// exec drops all privileges and executes the second stage. The caller must have locked its thread. It returns only
-// after an error.
-func (k serverState) exec() error {
-	data, err := json.Marshal(k)
+// serve answers one client at a time, until ctx ends. It calls answered after each.
+func (k *serverState) serve(ctx context.Context, answered func()) error {
+	fd, err := unix.FcntlInt(uintptr(k.Listener), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
-		return fmt.Errorf("encode state: %w", err)
+		return fmt.Errorf("sandbox: accept: %w", err)
 	}
-	mem, err := unix.MemfdCreate("sandbox", 0)
+	listener := os.NewFile(uintptr(fd), SocketFile) // Go's poller waits for it, so no thread has to
+	defer listener.Close()
+	defer context.AfterFunc(ctx, func() { _ = listener.SetDeadline(time.Now()) })()
+	raw, err := listener.SyscallConn()
 	if err != nil {
-		return fmt.Errorf("create memory file: %w", err)
+		return fmt.Errorf("sandbox: accept: %w", err)
 	}
-	if _, err := unix.Pwrite(mem, data, 0); err != nil {
-		return fmt.Errorf("write memory file: %w", err)
-	}
-	for _, fd := range slices.Concat([]int{k.Listener}, k.Files, k.Ends) {
-		if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETFD, 0); err != nil {
-			return fmt.Errorf("keep descriptor %d: %w", fd, err)
-		}
-	}
-	// With huge pages, a heap of some hundred KiB would use megabytes.
-	_ = unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0)
-	privileged := k.Ends == nil // socket pairs are made without capabilities
-	if err := dropPrivileges(privileged); err != nil {
-		return err
-	}
-	argv := []string{"meshswarm", "sandbox", keepArg, strconv.Itoa(mem)}
-	env := append(os.Environ(), "GOMAXPROCS=1", "GOGC=off") // while its packages are initialized
-	if err := unix.Exec("/proc/self/exe", argv, env); err != nil {
-		return fmt.Errorf("execute second stage: %w", err)
-	}
-	return nil
-}
-
-// serve is the second stage: it holds the descriptors and serves one client at a time, until SIGTERM.
-func serve(mem int) error {
-	k, err := readState(mem)
-	if err != nil {
-		return fmt.Errorf("sandbox: %w", err)
-	}
-	if err := checkPrivileges(); err != nil {
-		return fmt.Errorf("sandbox: %w", err)
-	}
-	for _, fd := range slices.Concat([]int{k.Listener}, k.Files, k.Ends) {
-		unix.CloseOnExec(fd)
-	}
-	stop := make(chan os.Signal, 1)
-	signal.Notify(stop, unix.SIGTERM, unix.SIGINT)
-	go func() {
-		<-stop
-		restoreResolvConf(k.ResolvConf)
-		os.Exit(0)
-	}()
-	time.AfterFunc(time.Second/2, func() { debug.SetGCPercent(10) }) // after the task's start
-	for idle := false; ; {
-		if !idle && !await(k.Listener, unix.POLLIN, trimAfter) { // so that no client waits for the trimming
-			TrimMemory()
-			idle = true
-		}
-		fd, _, err := unix.Accept4(k.Listener, unix.SOCK_CLOEXEC)
+	for {
+		var client int
+		var failure error
+		err := raw.Read(func(fd uintptr) bool {
+			client, _, failure = unix.Accept4(int(fd), unix.SOCK_CLOEXEC)
+			return !errors.Is(failure, unix.EAGAIN)
+		})
+		err = cmp.Or(err, failure)
 		switch {
 		case err == nil:
-			k.answer(fd)
-			unix.Close(fd)
-			idle = false
-		case errors.Is(err, unix.EINTR), errors.Is(err, unix.ECONNABORTED):
-		default:
+			k.answer(client)
+			unix.Close(client)
+			answered()
+		case ctx.Err() != nil:
+			return nil
+		case !errors.Is(err, unix.EINTR) && !errors.Is(err, unix.ECONNABORTED):
 			return fmt.Errorf("sandbox: accept: %w", err)
 		}
 	}
-}
-
-func readState(mem int) (serverState, error) {
-	var k serverState
-	buf := make([]byte, maxStateSize)
-	n, err := unix.Pread(mem, buf, 0)
-	unix.Close(mem)
-	if err != nil {
-		return k, fmt.Errorf("read state: %w", err)
-	}
-	if err := json.Unmarshal(buf[:n], &k); err != nil {
-		return k, fmt.Errorf("read state: %w", err)
-	}
-	return k, nil
 }
 
 // answer answers one request. If a client fails, its connection is closed.

@@ -1,10 +1,8 @@
 package shim
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -29,45 +27,74 @@ func (s *shim) exec(c *net.UnixConn, r request, files []*os.File, started func(p
 	case <-s.ended:
 		return 0, errEnded
 	}
+	var oci specs.Process
+	if err := json.Unmarshal(r.Process, &oci); err != nil {
+		return 0, err
+	}
+	streams := r.streams(files)
+	if !s.spec.Launch || r.Program {
+		return s.execCommand(c, r, &oci, streams, started)
+	}
+	p, err := s.fork(&oci, streams, r.TTY)
+	if err != nil { // as other runtimes do
+		if streams.Stderr != nil {
+			fmt.Fprintln(streams.Stderr, err)
+		}
+		return native.ExitCode(err), nil
+	}
+	started(p.pid)
+	r.attend(c, p, func() { killGroup(p.pid) })
+	return native.Code(p.status), nil
+}
+
+// execCommand is exec through another program: a runtime, which gets its files in a directory, or this one.
+func (s *shim) execCommand(
+	c *net.UnixConn, r request, oci *specs.Process, streams Streams, started func(pid int),
+) (int, error) {
 	dir, err := os.MkdirTemp(s.dir, "exec-")
 	if err != nil {
 		return 0, err
 	}
 	defer os.RemoveAll(dir)
-	cmd, launch, err := s.execCommand(r, dir)
-	if err != nil {
-		return 0, err
+	cmd, launch := exec.Command("/proc/self/exe", r.Args...), (*native.Config)(nil)
+	entersItself := r.Program && s.spec.Native != nil
+	if !entersItself {
+		if cmd, err = s.runtimeExec(r, dir); err != nil {
+			return 0, err
+		}
+		launch = s.supervised(cmd, oci.User.AdditionalGids)
 	}
 	if r.Program && s.spec.State != "" {
 		defer passProgram(cmd)()
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: r.TTY}
-	r.connect(cmd, files)
+	streams.connect(cmd)
 	p, err := s.start(cmd, launch)
-	if err != nil && s.spec.Launch && !r.Program { // as other runtimes do
-		fmt.Fprintln(cmp.Or(cmd.Stderr, io.Discard), err)
-		return native.ExitCode(err), nil
-	} else if err != nil {
+	if err != nil {
 		return 0, err
 	}
 	started(p.pid)
-	inCrunOrRunc := s.spec.Native != nil && !s.spec.Launch
-	if s.spec.Build && inCrunOrRunc && !r.Program {
+	if s.spec.Build && s.spec.Native != nil && !r.Program { // crun or runc
 		s.awaitStep(p, dir)
 	}
-	if r.Attended {
-		select {
-		case <-p.done:
-		case <-hangup(c):
-			s.killExec(p, dir)
-		}
-	}
-	<-p.done
+	r.attend(c, p, func() { s.killExec(p, dir) })
 	code := native.Code(p.status)
 	if _, err := os.Stat(filepath.Join(dir, pidFile)); err != nil && s.spec.State != "" && code == gvisorFailed {
 		code = 127 // as in Docker; gVisor has written the reason to the process' standard error
 	}
 	return code, nil
+}
+
+// attend waits for the end of a request's process. It calls kill if the request is attended, and its caller has left.
+func (r request) attend(c *net.UnixConn, p *process, kill func()) {
+	if r.Attended {
+		select {
+		case <-p.done:
+		case <-hangup(c):
+			kill()
+		}
+	}
+	<-p.done
 }
 
 // awaitStep waits for a build step's command, and kills the processes that it has left behind: runc would wait for all
@@ -96,52 +123,51 @@ func readPid(dir string) int {
 	return pid
 }
 
-// execCommand returns what runs the process of a request. A runtime gets its files in dir.
-func (s *shim) execCommand(r request, dir string) (*exec.Cmd, *native.Config, error) {
-	launch := &native.Config{Process: &specs.Process{}}
-	switch err := json.Unmarshal(r.Process, launch.Process); {
-	case err != nil:
-		return nil, nil, err
-	case r.Program && s.spec.Native != nil: // it enters the container itself
-		return exec.Command("/proc/self/exe", r.Args...), nil, nil
-	case s.spec.Launch:
-		return &exec.Cmd{}, launch, nil
-	}
+// runtimeExec returns the runtime's command that runs the process of a request. The runtime gets its files in dir.
+func (s *shim) runtimeExec(r request, dir string) (*exec.Cmd, error) {
 	process, pidFlag := filepath.Join(dir, "process.json"), "--pid-file"
 	if s.spec.State != "" {
 		pidFlag = "--internal-pid-file"
 	}
 	cmd := exec.Command(s.spec.Runtime[0], slices.Concat(s.spec.Runtime[1:], []string{"exec"}, programFlag(r.Program),
 		[]string{pidFlag, filepath.Join(dir, pidFile), "--process", process, s.spec.ID})...)
-	return cmd, s.supervised(cmd, launch.Process.User.AdditionalGids), os.WriteFile(process, r.Process, 0o600)
+	return cmd, os.WriteFile(process, r.Process, 0o600)
 }
 
-// connect gives a command the descriptors that have come with the request.
-func (r request) connect(cmd *exec.Cmd, files []*os.File) {
+// streams names the descriptors that have come with the request.
+func (r request) streams(files []*os.File) (s Streams) {
 	if r.Stdin && len(files) > 0 {
-		cmd.Stdin = files[0]
 		if r.TTY {
-			cmd.Stdout, cmd.Stderr = files[0], files[0]
-			return
+			return Streams{Stdin: files[0], Stdout: files[0], Stderr: files[0]}
 		}
-		files = files[1:]
+		s.Stdin, files = files[0], files[1:]
 	}
 	if r.Stdout && len(files) > 0 {
-		cmd.Stdout, files = files[0], files[1:]
+		s.Stdout, files = files[0], files[1:]
 	}
 	if r.Stderr && len(files) > 0 {
-		cmd.Stderr = files[0]
+		s.Stderr = files[0]
+	}
+	return s
+}
+
+// connect gives a command the streams.
+func (s Streams) connect(cmd *exec.Cmd) {
+	if s.Stdin != nil {
+		cmd.Stdin = s.Stdin
+	}
+	if s.Stdout != nil {
+		cmd.Stdout = s.Stdout
+	}
+	if s.Stderr != nil {
+		cmd.Stderr = s.Stderr
 	}
 }
 
-// killExec kills a process of exec, with those that it has started and that have stayed in its group.
+// killExec kills the process of a runtime's exec, with those that it has started and that have stayed in its group.
 func (s *shim) killExec(p *process, dir string) {
-	pid := p.pid
-	for !s.spec.Launch { // the runtime writes the process's ID to dir
-		pid = readPid(dir)
-		if pid > 1 {
-			break
-		}
+	pid := readPid(dir)
+	for ; pid <= 1; pid = readPid(dir) {
 		select {
 		case <-p.done:
 			return
@@ -150,7 +176,14 @@ func (s *shim) killExec(p *process, dir string) {
 	}
 	if s.spec.State != "" {
 		_, _, _ = s.runtime([]string{"kill", "--pgid", strconv.Itoa(pid)}, []string{"KILL"})
-	} else if unix.Kill(-pid, unix.SIGKILL) != nil {
+		return
+	}
+	killGroup(pid)
+}
+
+// killGroup kills a process, and its group if it leads one.
+func killGroup(pid int) {
+	if unix.Kill(-pid, unix.SIGKILL) != nil {
 		_ = unix.Kill(pid, unix.SIGKILL)
 	}
 }

@@ -14,5 +14,6 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "log-entry", goldentest.JSON[Entry]())
 	goldentest.Check(t, "request", goldentest.JSON[request]())
 	goldentest.Check(t, "reply", goldentest.JSON[reply]())
+	goldentest.Check(t, "yielded", goldentest.JSON[yielded]())
 	goldentest.Check(t, "launch", goldentest.JSON[native.Config]())
 }

@@ -3,6 +3,7 @@ package shim
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -41,15 +42,53 @@ func Main() {
 		return
 	}
 	runtime.LockOSThread() // or a goroutine could take this thread, and /proc/self with it, into the container
-	s := &shim{
-		dir: os.Args[2], connected: make(chan struct{}), started: make(chan struct{}), ended: make(chan struct{}),
-		ooms: make(chan struct{}, 16),
-	}
-	if err := s.run(); err != nil {
+	if err := run(os.Args[2]); err != nil {
 		fmt.Fprintln(os.Stderr, "meshswarm shim:", err)
 		os.Exit(1)
 	}
 	os.Exit(0)
+}
+
+// run runs the container of a directory to its end, and then the sandbox that it has taken over. The error is for a
+// directory that cannot be used; whatever happens to the container is in its exit file.
+func run(dir string) error {
+	spec, err := ReadSpec(dir)
+	if err != nil {
+		return err
+	}
+	if err := restartReadOnly(spec); err != nil {
+		return errors.Join(err, writeExit(dir, Exit{Code: 126, Error: err.Error(), Finished: time.Now().UTC()}))
+	}
+	if err := settleIn(); err != nil {
+		return err
+	}
+	lock, err := takeLock(dir, startPatience/2)
+	if err != nil {
+		return err
+	}
+	defer lock.Close() // or the garbage collector would release it
+	path := filepath.Join(dir, socketFile)
+	_ = os.Remove(path)
+	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
+	if err != nil {
+		return err
+	}
+	s := &shim{
+		dir: dir, spec: spec, connected: make(chan struct{}), started: make(chan struct{}), ended: make(chan struct{}),
+		ooms: make(chan struct{}, 16),
+	}
+	if s.out, err = openOutput(filepath.Join(dir, LogFile), spec); err != nil {
+		return err
+	}
+	// Caught, not ignored: the container would inherit that.
+	signal.Notify(make(chan os.Signal, 1), unix.SIGHUP, unix.SIGINT, unix.SIGPIPE, unix.SIGTSTP, unix.SIGTTIN,
+		unix.SIGTTOU)
+	terminated, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
+	defer stop()
+	if spec.Sandbox != "" {
+		return s.runSandbox(terminated, lock, ln)
+	}
+	return s.runWithSandbox(terminated, lock, ln)
 }
 
 // shim is the process of one container.
@@ -64,6 +103,7 @@ type shim struct {
 	program    *os.File
 	supervisor *supervisor.Supervisor
 	ipc        *os.File // the IPC namespace, if the shim has made it
+	mounts     []string // what the shim has mounted for the container, in that order
 
 	terminal  *os.File // of a container with a TTY
 	input     io.WriteCloser
@@ -86,82 +126,29 @@ type shim struct {
 	exit   Exit
 }
 
-// run runs the container to its end. The error is for a directory that cannot be used; whatever happens to the
-// container is in its exit file.
-func (s *shim) run() (err error) {
-	lock, err := takeLock(s.dir, startPatience/2)
-	if err != nil {
-		return err
-	}
-	defer lock.Close() // or the garbage collector would release it
-	if s.spec, err = ReadSpec(s.dir); err != nil {
-		return err
-	}
-	path := filepath.Join(s.dir, socketFile)
-	_ = os.Remove(path)
-	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
-	if err != nil {
-		return err
-	}
-	if s.out, err = openOutput(filepath.Join(s.dir, LogFile), s.spec); err != nil {
-		return err
-	}
+// supervise runs the container, answers requests until it has ended, and records how.
+func (s *shim) supervise(terminated context.Context, ln *net.UnixListener) error {
 	// Processes whose parent has ended belong to the shim, which reaps them.
 	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-	// Caught, not ignored: the container would inherit that.
-	signal.Notify(make(chan os.Signal, 1), unix.SIGHUP, unix.SIGINT, unix.SIGPIPE, unix.SIGTSTP, unix.SIGTTIN,
-		unix.SIGTTOU)
-	terminated := make(chan os.Signal, 1)
-	signal.Notify(terminated, unix.SIGTERM)
-	go s.stopOn(terminated)
+	defer context.AfterFunc(terminated, s.stop)()
 	var serving sync.WaitGroup
 	serving.Go(func() { s.serve(ln, &serving) })
 	s.exit = s.runContainer()
 	s.exit.Finished = time.Now().UTC()
 	s.out.close()
-	err = writeExit(s.dir, s.exit)
+	err := writeExit(s.dir, s.exit)
 	close(s.ended)
 	_ = ln.Close()
 	wait(&serving, 2*time.Second) // the answers to those that wait for the end
 	return err
 }
 
-// stopOn stops the container as `docker stop` does, when the machine shuts down or the account's session ends.
-func (s *shim) stopOn(terminated <-chan os.Signal) {
-	<-terminated
+// stop stops the container as `docker stop` does, when the machine shuts down or the account's session ends.
+func (s *shim) stop() {
 	<-s.started
 	_ = s.signal(cmp.Or(syscall.Signal(s.spec.StopSignal), unix.SIGTERM))
 	if s.spec.StopTime >= 0 {
 		time.AfterFunc(s.spec.StopTime, func() { _ = s.signal(unix.SIGKILL) })
-	}
-}
-
-// Hold keeps the next shim of a directory from doing anything until release is called.
-func Hold(dir string) (release func(), err error) {
-	lock, err := takeLock(dir, startPatience/2)
-	return func() { _ = lock.Close() }, err
-}
-
-// takeLock locks a container's directory. It waits for the shim of the last run, which reports the end before it exits,
-// and for Alive, which has the lock for a moment.
-func takeLock(dir string, patience time.Duration) (*os.File, error) {
-	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	for until := time.Now().Add(patience); ; time.Sleep(startPoll) {
-		err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-		if err == nil {
-			return lock, nil
-		}
-		if !errors.Is(err, unix.EWOULDBLOCK) {
-			_ = lock.Close()
-			return nil, fmt.Errorf("lock the container's directory: %w", err)
-		}
-		if time.Now().After(until) {
-			_ = lock.Close()
-			return nil, fmt.Errorf("another shim runs here: %w", err)
-		}
 	}
 }
 

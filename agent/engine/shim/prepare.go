@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -47,6 +49,7 @@ func (s *shim) prepare() error {
 		if err := p.mount(); err != nil {
 			return fmt.Errorf("mount the subpath %s of a volume: %w", p.Path, err)
 		}
+		s.mounts = append(s.mounts, p.To)
 	}
 	if s.spec.Unit != "" {
 		dir, err := makeGroup(s.spec.Unit, s.spec.GroupLimits)
@@ -138,7 +141,9 @@ func (s *shim) prepareNative() (err error) {
 	if s.spec.Native.HideCgroups {
 		const cgroups = "/sys/fs/cgroup"
 		err := unix.Mount("none", cgroups, "tmpfs", unix.MS_RDONLY, "")
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err == nil {
+			s.mounts = append(s.mounts, cgroups)
+		} else if !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("hide %s: %w", cgroups, err)
 		}
 	}
@@ -146,6 +151,7 @@ func (s *shim) prepareNative() (err error) {
 	if err := s.spec.Native.mountRoot(cmp.Or(s.spec.Files, s.dir), root, s.spec.Build); err != nil {
 		return err
 	}
+	s.mounts = append(s.mounts, root)
 	if len(s.spec.IPC) > 0 {
 		if err := s.prepareIPC(); err != nil {
 			return err
@@ -157,6 +163,7 @@ func (s *shim) prepareNative() (err error) {
 		}
 	}
 	if s.spec.Supervisor != (supervisor.Config{}) {
+		runtime.GOMAXPROCS(2) // with one, Go would wake another thread whenever a tracer waits
 		if s.supervisor, err = supervisor.New(s.spec.Supervisor, s.used.Load); err != nil {
 			return err
 		}
@@ -186,7 +193,20 @@ func (s *shim) mount(name, kind string, flags uintptr, options string) error {
 	if err := unix.Mount(kind, dir, kind, flags, options); err != nil {
 		return fmt.Errorf("mount %s: %w", kind, err)
 	}
+	s.mounts = append(s.mounts, dir)
 	return nil
+}
+
+// unmount removes the container's mounts from the shim's namespace, so that no later shim inherits them. The kernel
+// frees them when the returned files are closed, which for an overlay waits for the disk.
+func (s *shim) unmount() (last []*os.File) {
+	for _, path := range slices.Backward(s.mounts) {
+		if f, err := os.OpenFile(path, unix.O_PATH, 0); err == nil {
+			last = append(last, f)
+		}
+		_ = unix.Unmount(path, unix.MNT_DETACH) // it is gone if the engine has removed the container already
+	}
+	return last
 }
 
 // Open opens the subpath with O_PATH. A link that leads out of the volume is an error.

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -52,75 +51,106 @@ func (s *shim) start(cmd *exec.Cmd, launch *native.Config) (*process, error) {
 	if s.group != nil {
 		cmd.SysProcAttr.UseCgroupFD, cmd.SysProcAttr.CgroupFD = true, int(s.group.Fd())
 	}
-	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0) // here: later the path may be the container's
+	create := func() (*os.Process, error) {
+		if s.ipc != nil {
+			if err := unix.Setns(int(s.ipc.Fd()), unix.CLONE_NEWIPC); err != nil {
+				return nil, err
+			}
+		}
+		err := cmd.Start()
+		return cmd.Process, err
+	}
+	if launch == nil {
+		return s.startChild(create, nil)
+	}
+	launcher, err := native.NewLauncher(cmd, s.program)
+	if err != nil {
+		return nil, err
+	}
+	defer launcher.Close()
+	p, err := s.startChild(create, &launch.Process.User)
+	if err != nil {
+		return nil, err
+	}
+	return p.launched(launcher.Launch(s.confined(*launch)))
+}
+
+// fork starts another process in a container of the native runtime.
+func (s *shim) fork(oci *specs.Process, streams Streams, terminal bool) (*process, error) {
+	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer null.Close()
-	cmd.Stdin = cmp.Or[io.Reader](cmd.Stdin, null)
-	cmd.Stdout = cmp.Or[io.Writer](cmd.Stdout, null)
-	cmd.Stderr = cmp.Or[io.Writer](cmd.Stderr, null)
-	var launcher *native.Launcher
-	if launch != nil {
-		if launcher, err = native.NewLauncher(cmd, s.program); err != nil {
-			return nil, err
-		}
-		defer launcher.Close()
-		launch.Emulated, launch.Filters = s.spec.Supervisor.Users, s.spec.Filters
-		if s.spec.Corrections != nil {
-			launch.Filters = append([][]byte{s.spec.Corrections}, launch.Filters...)
-		}
+	f := &native.Fork{
+		Config: s.confined(native.Config{Process: oci}), First: s.first, Group: s.group, Terminal: terminal,
+		Streams: [3]*os.File{cmp.Or(streams.Stdin, null), cmp.Or(streams.Stdout, null), cmp.Or(streams.Stderr, null)},
 	}
-	p, started := &process{done: make(chan struct{})}, make(chan error)
-	go s.parent(p, cmd, launch, started)
-	if err := <-started; err != nil || launch == nil {
-		return p, err
-	}
-	if err := launcher.Launch(*launch); err != nil {
-		_ = p.signal(unix.SIGKILL)
-		<-p.done
+	defer f.Close()
+	p, err := s.startChild(f.Start, &oci.User)
+	if err != nil {
 		return nil, err
 	}
-	return p, nil
+	return p.launched(f.Launch())
 }
 
-// parent starts a process, and waits for it on the same thread: the kernel ties a tracer, the signal of a parent's
-// death and the namespaces of children to a thread. The thread ends with the goroutine.
-func (s *shim) parent(p *process, cmd *exec.Cmd, launch *native.Config, started chan<- error) {
-	runtime.LockOSThread()
-	var err error
-	if launch != nil && s.spec.Launch && launch.Container == nil {
-		err = native.Join(s.first, cmd.SysProcAttr)
-	} else if s.ipc != nil {
-		err = unix.Setns(int(s.ipc.Fd()), unix.CLONE_NEWIPC)
+// confined adds to a Config what all processes of the container get.
+func (s *shim) confined(c native.Config) native.Config {
+	c.Emulated, c.Filters = s.spec.Supervisor.Users, s.spec.Filters
+	if s.spec.Corrections != nil {
+		c.Filters = append([][]byte{s.spec.Corrections}, c.Filters...)
 	}
-	if err == nil {
-		err = cmd.Start()
+	return c
+}
+
+// launched returns the process, or ends it if its launch has failed.
+func (p *process) launched(failure error) (*process, error) {
+	if failure == nil {
+		return p, nil
 	}
-	if err != nil {
-		started <- err
-		return
-	}
-	s.spawned.Add(1)
-	p.pid, p.signal = cmd.Process.Pid, cmd.Process.Signal
-	var tracer *supervisor.Tracer
-	if launch != nil && s.supervisor != nil {
-		if tracer, err = s.supervisor.Trace(p.pid, launch.Process.User); err != nil {
-			_ = cmd.Process.Kill()
+	_ = p.signal(unix.SIGKILL)
+	<-p.done
+	return nil, failure
+}
+
+// startChild creates a process, and waits for it in the background on the same thread: the kernel ties a tracer, the
+// signal of a parent's death and the namespaces of children to a thread. If user is not nil, the process runs under
+// the supervisor, if there is one.
+func (s *shim) startChild(create func() (*os.Process, error), user *specs.User) (*process, error) {
+	p, started := &process{done: make(chan struct{})}, make(chan error)
+	go func() {
+		runtime.LockOSThread() // the thread ends with the goroutine
+		child, err := create()
+		if err != nil {
+			started <- err
+			return
 		}
-	}
-	started <- err
+		s.spawned.Add(1)
+		p.pid, p.signal = child.Pid, child.Signal
+		var tracer *supervisor.Tracer
+		if user != nil && s.supervisor != nil {
+			if tracer, err = s.supervisor.Trace(p.pid, *user); err != nil {
+				_ = child.Kill()
+			}
+		}
+		started <- err
+		p.await(child, tracer)
+	}()
+	return p, <-started
+}
+
+// await waits for the end of a process, and with a tracer also for that of its descendants.
+func (p *process) await(child *os.Process, tracer *supervisor.Tracer) {
 	if tracer != nil {
 		tracer.Run(func(status unix.WaitStatus, seen supervisor.Seen) {
 			p.status, p.seen = status, seen
 			close(p.done)
 		})
-		_ = cmd.Wait() // only closes its pidfd
+		_, _ = child.Wait() // only closes its pidfd
 		return
 	}
-	_ = cmd.Wait()
-	if cmd.ProcessState != nil {
-		p.status = unix.WaitStatus(cmd.ProcessState.Sys().(syscall.WaitStatus))
+	if state, err := child.Wait(); err == nil {
+		p.status = unix.WaitStatus(state.Sys().(syscall.WaitStatus))
 	}
 	close(p.done)
 }

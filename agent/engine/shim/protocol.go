@@ -46,6 +46,12 @@ type Spec struct {
 	// is a program that runs directly in the shim's namespaces.
 	Runtime []string `json:"runtime,omitempty"`
 	Args    []string `json:"args,omitempty"`
+	// Sandbox is the shared directory of the sandbox that this container is. The shim then runs no program, but sets
+	// the network up itself. A shim of 0.5 or older runs Args instead.
+	Sandbox string `json:"sandbox,omitempty"`
+	// TakesOver is the directory of the sandbox's container, for the container of a task. Once that runs, its shim
+	// serves the sandbox, too, and the sandbox's own shim ends.
+	TakesOver string `json:"takes_over,omitempty"`
 	// Native is set for runtimes that need a root file system from the shim. Files is set if that file system uses the
 	// changes of another container, and is that container's directory.
 	Native *Native `json:"native,omitempty"`
@@ -217,6 +223,7 @@ const (
 	doAttach  = "attach"  // connects to the container's input and output
 	doResize  = "resize"  // sets the size of the container's terminal
 	doMemory  = "memory"  // kills the container because of its memory
+	doYield   = "yield"   // passes a sandbox to the caller, which is the shim of its task
 )
 
 // reply is an answer; some requests have several.

@@ -2,7 +2,6 @@ package shim
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"sync"
@@ -20,8 +18,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
-	"github.com/meshswarm/meshswarm/agent/userns"
-	"github.com/meshswarm/meshswarm/internal/lib/descriptors"
 )
 
 func bytesOf(b []byte) io.Reader { return bytes.NewReader(b) }
@@ -52,8 +48,7 @@ func (s *shim) answer(c *net.UnixConn) {
 		s.answerWait(c, enc)
 		return
 	case doSpawn:
-		pid, err := Start(r.Dir, nil, nil)
-		_ = enc.Encode(reply{Started: pid, Error: text(err)})
+		_ = enc.Encode(spawn(r))
 		return
 	case doSignal:
 		err = s.signal(syscall.Signal(r.Signal))
@@ -82,6 +77,12 @@ func (s *shim) answer(c *net.UnixConn) {
 		err = fmt.Errorf("unknown request %q", r.Do)
 	}
 	_ = enc.Encode(reply{Error: text(err)})
+}
+
+// spawn starts the shim of another container in the namespaces of this process.
+func spawn(r request) reply {
+	pid, err := Start(r.Dir, nil, nil)
+	return reply{Started: pid, Error: text(err)}
 }
 
 func text(err error) string {
@@ -245,68 +246,4 @@ func (s *shim) attach(r request, files []*os.File) error {
 		return errEnded
 	}
 	return nil
-}
-
-// Start starts the shim of a container's directory in new namespaces that belong to a user namespace with the given
-// IDs, or in those of this process if ids is nil. With emulated users, it gets a user namespace where the account is
-// the owner of the container's files. A Spec with Plain gets no namespace. It returns the shim's process ID.
-func Start(dir string, attr *syscall.SysProcAttr, ids *userns.IDs) (pid int, err error) {
-	log, err := os.OpenFile(filepath.Join(dir, RuntimeLog), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return 0, err
-	}
-	defer log.Close()
-	// A shim outlives the node, so it must not hold a lock or a pipe that the node has inherited.
-	if err := descriptors.CloseOnExec(); err != nil {
-		return 0, err
-	}
-	if attr == nil {
-		attr = &syscall.SysProcAttr{}
-	}
-	attr.Cloneflags |= syscall.CLONE_NEWNS
-	attr.Setsid = true
-	cmd := exec.Command("/proc/self/exe", Command, dir)
-	cmd.Args[0] = "meshswarm"
-	cmd.Stdout = log
-	cmd.Stderr = log
-	cmd.SysProcAttr = attr
-	cmd.Dir, cmd.Env = "/", []string{"PATH=" + os.Getenv("PATH")}
-	start := cmd.Start
-	spec, err := ReadSpec(dir)
-	if err != nil {
-		return 0, err
-	}
-	if r := spec.Range; r != nil && r.Ping != "" && ids == nil {
-		if err := setSysctls(map[string]string{PingGroups: r.Ping}); err != nil {
-			return 0, err
-		}
-	}
-	if r := spec.Range; r != nil && (r.UID != 0 || r.GID != 0) {
-		ids = new(cmp.Or(ids, new(userns.Current())).With(r.UID, r.GID))
-	}
-	hasOtherOwner := spec.UID != os.Getuid() || spec.GID != os.Getgid()
-	switch {
-	case spec.Plain != nil:
-		attr.Cloneflags = 0
-	case spec.Supervisor.Users && (ids != nil || hasOtherOwner):
-		userns.As(attr, spec.UID, spec.GID)
-	case ids != nil:
-		start = func() error { return ids.Start(cmd) }
-	}
-	if err := start(); err != nil {
-		return 0, fmt.Errorf("start the container's shim: %w", err)
-	}
-	go func() { _ = cmd.Wait() }() // only reaps it
-	return cmd.Process.Pid, nil
-}
-
-// Alive reports whether the shim of a container's directory runs. If the file system cannot tell, the shim counts as
-// running, because callers clean up after one that has ended.
-func Alive(dir string) bool {
-	f, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_RDWR, 0)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) != nil
 }

@@ -60,5 +60,5 @@ func check(try string) error {
 		return fmt.Errorf("containers cannot have a root of their own, as in an initramfs: %w", err)
 	}
 	allow := []byte{unix.BPF_RET, 0, 0, 0, 0, 0, 0xff, 0x7f}
-	return install([][]byte{allow})
+	return runAll(installFilters([][]byte{allow}))
 }

@@ -10,7 +10,6 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
@@ -71,10 +70,8 @@ func launch(socket *os.File) error {
 		return err
 	}
 	_ = unix.Close(4)
-	if score := c.Process.OOMScoreAdj; score != nil {
-		if err := os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(*score)), 0); err != nil {
-			return err
-		}
+	if err := setOOMScore(unix.AT_FDCWD, "/proc/self", c.Process.OOMScoreAdj); err != nil {
+		return err
 	}
 	// Until exec, the container's processes cannot look into this one.
 	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
@@ -86,6 +83,22 @@ func launch(socket *os.File) error {
 		}
 	}
 	return c.become()
+}
+
+// setOOMScore sets the score of a process, unless that is nil. process is its directory in /proc, relative to dir.
+func setOOMScore(dir int, process string, score *int) error {
+	if score == nil {
+		return nil
+	}
+	fd, err := unix.Openat(dir, process+"/oom_score_adj", unix.O_WRONLY|unix.O_CLOEXEC, 0)
+	if err == nil {
+		defer unix.Close(fd)
+		_, err = unix.Write(fd, []byte(strconv.Itoa(*score)))
+	}
+	if err != nil {
+		return fmt.Errorf("set oom_score_adj: %w", err)
+	}
+	return nil
 }
 
 // Launcher is the shim's side of a launcher.
@@ -145,21 +158,4 @@ func OpenProgram(path string) (*os.File, error) {
 		return nil, fmt.Errorf("mount %s: %w", path, err)
 	}
 	return os.NewFile(uintptr(fd), path), nil
-}
-
-// Join moves the calling thread, and the processes that it starts, into the namespaces of a container's first process,
-// given as a pidfd. The goroutine must stay locked to the thread until it ends.
-//
-// The process that is started with attr does not join the container's cgroup namespace, but gets a new one with the
-// same root. From within the container's, the kernel would not let a thread in the shim's control group start a process
-// in the container's group (nsdelegate).
-func Join(first int, attr *syscall.SysProcAttr) error {
-	attr.Cloneflags |= unix.CLONE_NEWCGROUP
-	if err := unix.Unshare(unix.CLONE_FS); err != nil {
-		return err
-	}
-	if err := unix.Setns(first, Namespaces&^unix.CLONE_NEWCGROUP); err != nil {
-		return fmt.Errorf("enter the container: %w", err)
-	}
-	return nil
 }

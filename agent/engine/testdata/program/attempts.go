@@ -77,6 +77,33 @@ func attempt(dir string, pid int) {
 	fmt.Println("tried")
 }
 
+// confinement prints what the kernel allows this process.
+func confinement() error {
+	var out strings.Builder
+	status, err := os.ReadFile("/proc/self/status")
+	for line := range strings.Lines(string(status)) {
+		for _, key := range []string{"Umask", "Uid", "Gid", "Groups", "Cap", "NoNewPrivs", "Seccomp", "SigIgn"} {
+			if strings.HasPrefix(line, key) {
+				out.WriteString(line)
+			}
+		}
+	}
+	for _, name := range []string{"limits", "oom_score_adj", "cgroup"} {
+		data, _ := os.ReadFile("/proc/self/" + name)
+		out.Write(data)
+	}
+	for _, name := range []string{"cwd", "fd/0", "ns/mnt", "ns/pid", "ns/net", "ns/ipc", "ns/uts", "ns/user"} {
+		target, _ := os.Readlink("/proc/self/" + name)
+		fmt.Fprintln(&out, name, target)
+	}
+	bits, _ := unix.PrctlRetInt(unix.PR_GET_SECUREBITS, 0, 0, 0, 0)
+	session, _ := unix.Getsid(0)
+	groups, _ := os.Getgroups()
+	fmt.Println(out.String(), "securebits", bits, "user", os.Getuid(), os.Getgid(), groups,
+		"leads its session", session == os.Getpid(), "inherited", inherited.Descriptors)
+	return err
+}
+
 // others runs the commands of this file, and reports whether args is one.
 func others(args []string) (bool, error) {
 	switch args[0] {
@@ -93,6 +120,14 @@ func others(args []string) (bool, error) {
 			return true, fmt.Errorf("inherited the descriptors %v", inherited.Descriptors)
 		}
 		return true, nil
+	case "confinement": // [wait]
+		err := confinement()
+		for len(args) > 1 && err == nil {
+			_ = unix.Pause()
+		}
+		return true, err
+	case "touch-self": // as the interpreter of a script
+		return others([]string{"touch", "/proc/self/exe"})
 	case "link": // TARGET NAME, in place of what is there
 		return true, errors.Join(os.RemoveAll(args[2]), os.Symlink(args[1], args[2]))
 	case "mkdir": // NAME

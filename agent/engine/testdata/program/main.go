@@ -45,7 +45,7 @@ func run(args []string) error {
 	defer stop()
 	switch args[0] {
 	case "engine": // DIR [RUNTIME]
-		cfg := engine.Config{Dir: args[1], Version: "test", Logger: slog.Default()}
+		cfg := engine.Config{Dir: args[1], Version: "test", Logger: slog.Default(), SandboxRepository: "sandbox"}
 		if len(args) > 2 {
 			cfg.Runtime = args[2]
 		}
