@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/meshswarm/meshswarm/internal/lib/datasync"
 	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
@@ -225,7 +226,7 @@ func (a *appender) commit() error {
 	if err := a.writeFrame(); err != nil {
 		return err
 	}
-	if err := a.file.Sync(); err != nil {
+	if err := datasync.File(a.file); err != nil {
 		return err
 	}
 	if err := writeExtent(a.file, a.extent, a.segment.start); err != nil {
@@ -248,7 +249,7 @@ func writeExtent(f *os.File, e extent, start int64) error {
 	if _, err := f.WriteAt(encodeFixed(e, start), 0); err != nil {
 		return err
 	}
-	return f.Sync()
+	return datasync.File(f)
 }
 
 func (a *appender) publish() {
