@@ -116,11 +116,9 @@ func (e *testEngine) startTask(t *testing.T) *testTask {
 	}
 	task.box = e.startSandbox(t, task.shared)
 	task.id = e.launch(t, &container.Config{
-		Image: testImage, Cmd: []string{"write", "/tmp/file", ""}, User: "1000",
+		Image: testImage, Cmd: []string{"write", "/dev/shm/file", ""}, User: "1000",
 		Labels: map[string]string{"com.docker.swarm.task.id": "task"},
-	}, &container.HostConfig{
-		NetworkMode: container.NetworkMode("container:" + task.box), Tmpfs: map[string]string{"/tmp": "mode=1777"},
-	})
+	}, &container.HostConfig{NetworkMode: container.NetworkMode("container:" + task.box)})
 	return task
 }
 
