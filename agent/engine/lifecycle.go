@@ -200,7 +200,8 @@ func (l *lifecycle) ended(c *ctr, exit shim.Exit) {
 			return nil
 		})
 	case remove:
-		if err := l.ContainerRm(c.ID, &backend.ContainerRmConfig{RemoveVolume: true}); err != nil {
+		err := l.ContainerRm(c.ID, &backend.ContainerRmConfig{RemoveVolume: true})
+		if err != nil && !cerrdefs.IsNotFound(err) { // its client may have been faster
 			l.log.Warn("remove a container that has ended", "container", c.Name, "err", err)
 		}
 	}
