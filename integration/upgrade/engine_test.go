@@ -18,7 +18,8 @@ import (
 
 // TestEngineGoesBack: while a node of a release holds the swarm at its level, this program writes nothing to a
 // built-in engine's directory that the release could not read. So the release finds the images, containers and volumes
-// of both versions. The test runs with the last release, and with 0.2, whose images are converted at level 3.
+// of both versions, and each version serves the other's running tasks. The test runs with the last release, and with
+// 0.2, whose images are converted at level 3.
 func TestEngineGoesBack(t *testing.T) {
 	lab.OnlyOnce(t)
 	if err := userns.Check(); err != nil {
@@ -53,11 +54,7 @@ func goBack(t *testing.T, from release, runtime string) {
 	}
 	docker := func(node *lab.SoleNode, args ...string) string {
 		t.Helper()
-		out, err := node.Docker("", args...)
-		if err != nil {
-			t.Fatalf("docker %s: %v\n%s", strings.Join(args, " "), err, out)
-		}
-		return out
+		return mustDocker(t, node, args...)
 	}
 	docker(manager, "swarm", "init")
 	token := docker(manager, "swarm", "join-token", "--quiet", "worker")
@@ -82,6 +79,7 @@ func goBack(t *testing.T, from release, runtime string) {
 	docker(&lab.SoleNode{Host: lab.EngineHost(t)}, "save", "--output", dir+"/image.tar", images.Tools)
 	docker(n, "load", "--input", dir+"/image.tar")
 	use("before", images.Tools)
+	ofRelease := startCheckedTask(t, manager, n, "of-release")
 
 	restart(&lab.Lab{Binary: lab.Binary(t)})
 	lab.Eventually(t, time.Minute, "the upgraded node", func() error {
@@ -101,6 +99,8 @@ func goBack(t *testing.T, from release, runtime string) {
 	docker(n, "rmi", "imported")
 	docker(n, "load", "--input", dir+"/image.tar")
 	use("after", "imported")
+	ofThisProgram := startCheckedTask(t, manager, n, "of-this-program")
+	ofRelease.isServedAndRemoved(t)
 	want := records()
 	_, err := os.Stat(filepath.Join(n.Dir, "d", "engine", "images", "layers"))
 	if err == nil && from.Level == unconvertedLevel {
@@ -117,5 +117,63 @@ func goBack(t *testing.T, from release, runtime string) {
 		}
 	}
 	docker(n, "exec", "running", "sh", "-c", ":")
+	ofThisProgram.isServedAndRemoved(t)
 	docker(n, "save", "--output", dir+"/image.tar", "imported", images.Tools)
+}
+
+func mustDocker(t *testing.T, node *lab.SoleNode, args ...string) string {
+	t.Helper()
+	out, err := node.Docker("", args...)
+	if err != nil {
+		t.Fatalf("docker %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return out
+}
+
+// checkedTask is the only task of a service, on the worker. Its health check creates a file.
+type checkedTask struct {
+	manager, worker *lab.SoleNode
+	service, id     string
+}
+
+func startCheckedTask(t *testing.T, manager, worker *lab.SoleNode, service string) checkedTask {
+	t.Helper()
+	manager.Do(t, "service", "create", "--detach", "--no-resolve-image", "--name", service, "--stop-signal", "KILL",
+		"--constraint", "node.role==worker", "--health-cmd", ": >/dev/shm/checked", "--health-interval", "500ms",
+		images.Tools, "sleep", "600")
+	c := checkedTask{manager: manager, worker: worker, service: service}
+	lab.Eventually(t, time.Minute, "the task of "+service, func() error {
+		var state string
+		listed := manager.Do(t, "service", "ps", "--no-trunc", "--format", "{{.ID}} {{.CurrentState}}", service)
+		c.id, state, _ = strings.Cut(listed, " ")
+		if !strings.HasPrefix(state, "Running") {
+			return fmt.Errorf("it is %q", listed)
+		}
+		return nil
+	})
+	return c
+}
+
+// isServedAndRemoved checks that the worker goes on checking the task, and then removes it with its sandbox.
+func (c checkedTask) isServedAndRemoved(t *testing.T) {
+	t.Helper()
+	container := c.service + ".1." + c.id
+	mustDocker(t, c.worker, "exec", container, "rm", "/dev/shm/checked")
+	lab.Eventually(t, time.Minute, "another health check of "+c.service, func() error {
+		_, err := c.worker.Docker("", "exec", container, "cat", "/dev/shm/checked")
+		return err
+	})
+	// The node's own API hides sandboxes.
+	engine := &lab.SoleNode{Host: "unix://" + filepath.Join(c.worker.Dir, "d", "engine", "engine.sock")}
+	list := []string{"ps", "--all", "--format", "{{.State}}", "--filter", "name=" + c.id}
+	if got := mustDocker(t, engine, list...); got != "running\nrunning" {
+		t.Errorf("the task of %s and its sandbox are %q", c.service, got)
+	}
+	c.manager.Do(t, "service", "rm", c.service)
+	lab.Eventually(t, time.Minute, "the removal of "+c.service, func() error {
+		if left := mustDocker(t, engine, list...); left != "" {
+			return fmt.Errorf("containers are left: %q", left)
+		}
+		return nil
+	})
 }
