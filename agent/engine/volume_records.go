@@ -71,11 +71,9 @@ func (v *volumes) load(name string, users []string, log *slog.Logger) (err error
 		}
 		err = jsonfile.SetAside(path)
 	}
-	// The containers decide: the record may name some that are lost, or lack some.
-	slices.Sort(users)
-	if !slices.Equal(slices.Sorted(slices.Values(x.Users)), users) {
-		x.Users = users
-	}
+	// The containers decide: the record may name some that are lost, or lack some. That alone needs no write.
+	before := x.volumeRecord
+	x.Users = users
 	x.dir, v.all[name] = v.dataDir(x.volumeRecord), x
 	if x.Ranged && !v.realOwners { // the last moment at which a closed directory means another user
 		x.RealOwners = x.RealOwners || hasOthersFiles(x.dir)
@@ -84,7 +82,10 @@ func (v *volumes) load(name string, users []string, log *slog.Logger) (err error
 	if err != nil {
 		return err
 	}
-	return errors.Join(v.endFillingLocked(x), v.saveLocked(x))
+	if x.stored == nil || x.RealOwners != before.RealOwners || x.Ranged != before.Ranged {
+		err = v.saveLocked(x)
+	}
+	return errors.Join(err, v.endFillingLocked(x))
 }
 
 // recover describes a volume without a record by its files; nil if it has none. The volume is not anonymous, so no
