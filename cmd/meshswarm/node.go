@@ -21,6 +21,7 @@ import (
 	_ "github.com/meshswarm/meshswarm/agent/parent/early"
 	_ "github.com/meshswarm/meshswarm/agent/sandbox/early"
 	_ "github.com/meshswarm/meshswarm/agent/secretenv/early"
+	_ "github.com/meshswarm/meshswarm/cmd/internal/slim"
 )
 
 const (

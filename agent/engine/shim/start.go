@@ -20,7 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/descriptors"
 )
 
-// frugalEnv keeps a shim small. Go's memory grows with each processor, and a huge page is half of what a shim needs.
+// frugalEnv keeps a shim small. Go's memory grows with each processor, and one huge page would nearly double it.
 var frugalEnv = []string{"GOMAXPROCS=1", "GODEBUG=disablethp=1"}
 
 // readOnlyEnv is set for a shim that was executed from a read-only mount, as native.Fork demands.
