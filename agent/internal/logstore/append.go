@@ -229,13 +229,13 @@ func (a *appender) commit() error {
 	if err := datasync.File(a.file); err != nil {
 		return err
 	}
-	if err := writeExtent(a.file, a.extent, a.segment.start); err != nil {
-		return err
-	}
-	if a.isNew {
+	if a.isNew { // before the next write, which would give the file system's journal something to commit again
 		if err := durable.SyncDir(a.store.cfg.Dir); err != nil {
 			return err
 		}
+	}
+	if err := writeExtent(a.file, a.extent, a.segment.start); err != nil {
+		return err
 	}
 	_ = a.file.Close() // it is synced
 	a.publish()
