@@ -59,14 +59,16 @@ func (f *Facts) watchDisk(ctx context.Context) {
 		return
 	case <-f.looked:
 	}
-	for probe := (diskProbe{}); ; {
+	var probe diskProbe
+	defer probe.close()
+	for {
 		was := f.Disk()
 		dir := f.Engine.VolumesDir()
 		now := freeSpace(dir, f.Settings.DataDir)
 		if near(now.Volumes, was.Volumes) && near(now.Snapshots, was.Snapshots) { // each change is a commit
 			now = was
 		}
-		now.Err = probe.note(dir, tryWrite(dir, f.HasSets()))
+		now.Err = probe.note(dir, probe.write(dir, f.Settings.DataDir, f.HasSets()))
 		if ctx.Err() != nil { // Run may have returned
 			return
 		}
@@ -113,7 +115,7 @@ func room(s *unix.Statfs_t) int64 {
 // tryWrite makes a file without a name in a directory, and with sync sends a byte to the disk. A file system that is
 // read-only says so even to an account that may not write there.
 func tryWrite(dir string, sync bool) error {
-	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
+	fd, err := openUnnamed(dir)
 	if err != nil {
 		return err
 	}
@@ -121,10 +123,23 @@ func tryWrite(dir string, sync bool) error {
 	if !sync {
 		return nil
 	}
-	if _, err := unix.Write(fd, []byte{0}); err != nil {
+	return writeByte(fd, true)
+}
+
+func openUnnamed(dir string) (fd int, err error) {
+	return unix.Open(dir, unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
+}
+
+func writeByte(fd int, sync bool) error {
+	if _, err := unix.Pwrite(fd, []byte{0}, 0); err != nil || !sync {
 		return err
 	}
 	return unix.Fdatasync(fd)
+}
+
+func onSameDevice(a, b string) bool {
+	var x, y unix.Stat_t
+	return unix.Stat(a, &x) == nil && unix.Stat(b, &y) == nil && x.Dev == y.Dev
 }
 
 // diskProbe decides from the results of tryWrite whether a disk fails. A full one does not.
@@ -133,6 +148,36 @@ type diskProbe struct {
 	// process's view of it, and is no failure.
 	worked   bool
 	failures int
+	// file, if isOpen, has no name, and is in the data directory.
+	file   int
+	isOpen bool
+}
+
+// write is like tryWrite, but overwrites the same file each time if dir shares a file system with the data directory. A
+// new file costs about ten blocks in the file system's journal. No file stays open elsewhere, because it would prevent
+// an unmount.
+func (p *diskProbe) write(dir, dataDir string, sync bool) (err error) {
+	if unix.Access(dir, unix.W_OK) != nil || !onSameDevice(dir, dataDir) {
+		p.close()
+		return tryWrite(dir, sync)
+	}
+	if !p.isOpen {
+		if p.file, err = openUnnamed(dataDir); err != nil {
+			return tryWrite(dir, sync)
+		}
+		p.isOpen = true
+	}
+	if err = writeByte(p.file, sync); err != nil {
+		p.close() // one bad sector is no failing disk
+	}
+	return err
+}
+
+func (p *diskProbe) close() {
+	if p.isOpen {
+		_ = unix.Close(p.file) // its content does not matter
+		p.isOpen = false
+	}
 }
 
 // note records a result of tryWrite, and returns the text for state.Disk.Err: "" unless the disk fails.

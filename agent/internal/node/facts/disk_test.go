@@ -113,3 +113,24 @@ func TestRunWaitsForTheDisk(t *testing.T) {
 		})
 	}
 }
+
+// The probe makes no new file for each write, and none is kept for a directory that it cannot write to.
+func TestProbeKeepsItsFile(t *testing.T) {
+	var probe diskProbe
+	defer probe.close()
+	dir, dataDir := t.TempDir(), t.TempDir()
+	if err := probe.write(dir, dataDir, true); err == unix.EOPNOTSUPP {
+		return
+	}
+	const mark = 100
+	if err := unix.Ftruncate(probe.file, mark); err != nil {
+		t.Fatal(err)
+	}
+	var file unix.Stat_t
+	if err := probe.write(dir, dataDir, true); err != nil || unix.Fstat(probe.file, &file) != nil || file.Size != mark {
+		t.Errorf("the second write went to a file of %d bytes: %v", file.Size, err)
+	}
+	if err := probe.write(dir+"/missing", dataDir, true); err != unix.ENOENT || probe.isOpen {
+		t.Errorf("a missing directory: %v, %+v", err, probe)
+	}
+}
