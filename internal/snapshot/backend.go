@@ -213,7 +213,28 @@ func (d directory) remove(ctx context.Context, name string) error {
 
 // ownDisk is a node's backend. What its disk cannot read comes back as zeros, and so counts as damaged and is stored
 // again: bad sectors, and the checksums of btrfs and ZFS, show as EIO.
-type ownDisk struct{ backend }
+type ownDisk struct {
+	backend
+	// headers is the directory of the snapshots' headers.
+	headers string
+}
+
+// expire removes the header of a snapshot without waiting for the disk. If a power failure brings it back, the
+// snapshot is still whole (see remove), and expires again.
+func (d ownDisk) expire(id string) error {
+	if err := os.Remove(filepath.Join(d.headers, id)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// remove first makes sure that no expired header can come back, because that header may need the object.
+func (d ownDisk) remove(ctx context.Context, name string) error {
+	if err := durable.SyncDir(d.headers); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return d.backend.remove(ctx, name)
+}
 
 func (d ownDisk) get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
 	data, err := d.backend.get(ctx, name, offset, length)

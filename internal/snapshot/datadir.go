@@ -22,7 +22,7 @@ func (d DataDir) sets() string { return filepath.Join(string(d), "snapshots") }
 // Open returns the repository of a set, which is only to be read.
 func (d DataDir) Open(set string) *Repository {
 	r := OpenDir(filepath.Join(d.sets(), set, "repository"), set)
-	r.backend = ownDisk{directory{root: r.dir, foreign: true}}
+	r.backend = ownDisk{directory{root: r.dir, foreign: true}, filepath.Join(r.dir, "snapshots")}
 	return r
 }
 

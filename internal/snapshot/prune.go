@@ -132,7 +132,12 @@ func (r *Repository) removeExpired(ctx context.Context, headers []Header, keep R
 		if stays, _ := findHeader(kept, h.ID); stays != nil {
 			continue
 		}
-		if err := r.backend.remove(ctx, r.headerName(h.ID)); err != nil {
+		if disk, isOwn := r.backend.(ownDisk); isOwn && !keep.drops(headers, h) {
+			err = disk.expire(h.ID)
+		} else {
+			err = r.backend.remove(ctx, r.headerName(h.ID))
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

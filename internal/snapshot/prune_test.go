@@ -103,7 +103,7 @@ func TestBadSectorIsSentAgain(t *testing.T) {
 	copyTo(t, keeper, holder, h.ID)
 	check(t, keeper.Prune(t.Context(), Retention{Now: noon}))
 	bad := noise(2, 32)
-	keeper.blocks.backend = ownDisk{misreading{directory{root: keeper.dir}, func(_ int64, data []byte) error {
+	keeper.blocks.backend = ownDisk{backend: misreading{directory{root: keeper.dir}, func(_ int64, data []byte) error {
 		if i := strings.Index(string(data), string(bad)); i >= 0 {
 			clear(data[i : i+512])
 			return syscall.EIO
@@ -127,4 +127,18 @@ func TestScrubRepairsHeader(t *testing.T) {
 	check(t, os.Truncate(filepath.Join(r.dir, r.headerName(h.ID)), 10))
 	check(t, r.Prune(t.Context(), Retention{Now: noon.Add(scrubPeriod)}))
 	wantRestored(t, OpenDir(r.dir, "set"), h.ID, database(1))
+}
+
+// An expired header may come back after a power failure, so nothing else goes until its removal is synced.
+func TestBlocksStayUntilExpiryIsSynced(t *testing.T) {
+	r := newDir(t)
+	old := commit(t, r, database(1, 2, 3), header(1, noon))
+	commit(t, r, database(4), header(1, noon))
+	before := packBytes(t, r)
+	disk := r.backend.(ownDisk)
+	disk.headers = filepath.Join(disk.headers, old.ID, "below a file") // so that it cannot be synced
+	packs, _ := r.blocks.index.list()
+	if err := disk.remove(t.Context(), packs[0].name); err == nil || packBytes(t, r) != before {
+		t.Errorf("a pack was removed without the sync: %v", err)
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"maps"
 	"path"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strconv"
@@ -128,7 +129,7 @@ type Repository struct {
 
 // OpenDir returns a node's repository for a set. The directory is created by the first write.
 func OpenDir(dir, set string) *Repository {
-	r := newRepository(ownDisk{directory{root: dir}}, sealer{}, set)
+	r := newRepository(ownDisk{directory{root: dir}, filepath.Join(dir, "snapshots")}, sealer{}, set)
 	r.dir, r.space = dir, space
 	return r
 }
