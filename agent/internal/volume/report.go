@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
@@ -67,6 +69,76 @@ func (s *set) faultLocked() reason.Message {
 	return reason.Join(slices.SortedFunc(maps.Values(s.faults), byText), "; ")
 }
 
+// encodeReport returns the newest report, and notes whether it differs from the one that was sent.
+func (s *set) encodeReport(sent string) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	fault := s.faultLocked()
+	s.report.Fault = fault.String()
+	s.report.SetReasons(fault)
+	encoded, _ := json.Marshal(s.report) // these types cannot fail
+	s.unreported = string(encoded) != sent
+	return string(encoded)
+}
+
+func decodeReport(encoded string) (r state.VolumeSetReport) {
+	_ = json.Unmarshal([]byte(encoded), &r) // it comes from encodeReport
+	return r
+}
+
+// gatherTime is how long the holder collects the steps of a scheduled snapshot, because each report is a write on every
+// manager. A keeper waits twice as long, so that the leader usually knows its copy from the holder by then.
+const gatherTime = time.Second
+
+// gatherReport returns the next report. While that only has the progress of scheduled snapshots, it waits for more.
+func (s *set) gatherReport(ctx context.Context, sent string) string {
+	encoded := s.encodeReport(sent)
+	v, _ := s.view()
+	if sent == "" || encoded == sent || v.Change != nil {
+		return encoded
+	}
+	wait := min(gatherTime, v.Policy.Every/20)
+	if v.Holder != s.n.cfg.NodeID {
+		wait *= 2
+	}
+	over := time.After(wait)
+	for isRoutine(decodeReport(sent), decodeReport(encoded)) {
+		select {
+		case <-ctx.Done():
+			return encoded
+		case <-over:
+			return s.encodeReport(sent)
+		case <-s.dirty:
+			encoded = s.encodeReport(sent)
+		}
+	}
+	return encoded
+}
+
+// isRoutine reports whether next differs from last only by newer snapshots that nothing waits for. It changes both.
+func isRoutine(last, next state.VolumeSetReport) bool {
+	if next.Status != nil && next.Status.Final != "" {
+		return false
+	}
+	for _, a := range next.Answers {
+		if slices.ContainsFunc(next.Copies, func(c state.VolumeCopy) bool { return c.Snapshot == a.Snapshot }) {
+			return false
+		}
+	}
+	for _, r := range []state.VolumeSetReport{last, next} {
+		if r.Status != nil {
+			r.Status.Size, r.Status.Pause, r.Status.Stored = 0, 0, 0
+		}
+		for i := range r.Copies {
+			if c := &r.Copies[i]; c.Snapshot != "" { // the first copy in a place is news
+				c.Snapshot, c.SameAs, c.Taken = "any", "", time.Time{}
+				c.Sent, c.Stored = 0, 0
+			}
+		}
+	}
+	return reflect.DeepEqual(last, next)
+}
+
 // sendReports gives the leader the newest report whenever that differs from the last, until ctx ends.
 func (s *set) sendReports(ctx context.Context) {
 	var sent string
@@ -77,18 +149,11 @@ func (s *set) sendReports(ctx context.Context) {
 			return
 		case <-s.dirty:
 		}
-		s.mu.Lock()
-		fault := s.faultLocked()
-		s.report.Fault = fault.String()
-		s.report.SetReasons(fault)
-		encoded, _ := json.Marshal(s.report) // these types cannot fail
-		s.unreported = string(encoded) != sent
-		s.mu.Unlock()
-		if string(encoded) == sent {
+		encoded := s.gatherReport(ctx, sent)
+		if encoded == sent || ctx.Err() != nil {
 			continue
 		}
-		var r state.VolumeSetReport
-		_ = json.Unmarshal(encoded, &r)
+		r := decodeReport(encoded)
 		var unsaved error
 		if r.Terms != saved && r.Terms != 0 {
 			unsaved = s.n.cfg.Save()
@@ -101,7 +166,7 @@ func (s *set) sendReports(ctx context.Context) {
 		s.fault("store the terms of its lease", unsaved)
 		err := errors.Join(unsaved, s.n.cfg.Report(ctx, r))
 		if err == nil {
-			sent = string(encoded)
+			sent = encoded
 			wakeup.Send(s.dirty) // to see whether it is still the newest
 			continue
 		}

@@ -47,3 +47,30 @@ func TestFileNameIsPrivate(t *testing.T) {
 		t.Errorf("%q is public of %q", got, s.Status.NoWAL)
 	}
 }
+
+func TestOnlyRoutineReportsWait(t *testing.T) {
+	type report = state.VolumeSetReport
+	last := func() report {
+		return report{
+			Status: &state.HolderStatus{}, Answers: []state.SnapshotAnswer{{ID: "q", Snapshot: "asked"}},
+			Copies: []state.VolumeCopy{{Node: "self", Snapshot: "a"}, {Node: "keeper"}},
+		}
+	}
+	for name, c := range map[string]struct {
+		change func(*report)
+		waits  bool
+	}{
+		"a newer snapshot":     {func(r *report) { r.Copies[0].Snapshot, r.Status.Stored = "b", 1 }, true},
+		"a requested snapshot": {func(r *report) { r.Copies[0].Snapshot = "asked" }, false},
+		"a final snapshot":     {func(r *report) { r.Status.Final = "a" }, false},
+		"a place's first copy": {func(r *report) { r.Copies[1].Snapshot = "a" }, false},
+		"a copy that fails":    {func(r *report) { r.Copies[0].Err = "full" }, false},
+		"a fence":              {func(r *report) { r.Status.Fenced = true }, false},
+	} {
+		next := last()
+		c.change(&next)
+		if got := isRoutine(last(), next); got != c.waits {
+			t.Errorf("%s waits: %v", name, got)
+		}
+	}
+}
