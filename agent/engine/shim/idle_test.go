@@ -2,12 +2,18 @@ package shim
 
 import (
 	"bufio"
+	"hash/maphash"
 	"io"
+	"os"
 	"os/exec"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
 // startSteps starts a script that prints a line whenever it has done a step. step lets it do the next.
@@ -29,6 +35,12 @@ func startSteps(t *testing.T, script string) (pid int, step func()) {
 		if !lines.Scan() {
 			t.Fatal("the script has ended")
 		}
+		// The kernel adds to the clock of another process only at a tick, or when that process sleeps.
+		polltest.Until(t, "the script's sleep", func() bool {
+			return !slices.ContainsFunc(descendants(cmd.Process.Pid, cmd.Process.Pid), func(pid int) bool {
+				return strings.HasPrefix(procValue(pid, "status", "State:"), "R")
+			})
+		})
 	}
 }
 
@@ -40,6 +52,7 @@ func settle(t *testing.T, w *idleWatch) {
 		calm++
 		if !w.isIdle() {
 			calm = 0
+			w.allow(0)
 		}
 		return calm == 20 || time.Now().After(deadline)
 	})
@@ -84,5 +97,58 @@ func TestIdlePollAllocatesNothing(t *testing.T) {
 	settle(t, w)
 	if n := testing.AllocsPerRun(100, func() { w.isIdle() }); n > 0 {
 		t.Errorf("%v allocations", n)
+	}
+}
+
+// A server that only wakes for its timers is not read, until it forks or has had the time to fill its room.
+func TestTimersCountAsIdle(t *testing.T) {
+	const steps = "while read x; do echo; done"
+	pid, step := startSteps(t, "for i in 1 2 3; do read x; echo; done; read x; (echo; "+steps+"); :")
+	// The machine's /proc would change with every other test.
+	dir := t.TempDir()
+	fd, err := syscall.Open(dir, syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := &idleWatch{first: pid, spawned: new(atomic.Int64), list: &processList{dir: fd, seed: maphash.MakeSeed()}}
+	defer w.list.close()
+	const ample = 3600 * growthPerCPUSecond
+	forks := func() {
+		if err := os.Mkdir(dir+"/2", 0o755); err != nil {
+			t.Fatal(err)
+		}
+		step()
+	}
+	for _, tt := range []struct {
+		name string
+		room int64
+		do   func()
+		idle bool
+	}{
+		{"it runs far from its limit", ample, step, true},
+		{"it runs near its limit", 1 << 10, step, false},
+		{"it runs again, with more room", ample, step, true},
+		{"it forks", ample, forks, false},
+		{"its child runs near the limit", 1 << 10, step, false},
+	} {
+		settle(t, w)
+		w.allow(tt.room)
+		tt.do()
+		if got := w.isIdle(); got != tt.idle {
+			t.Errorf("%s: idle: %v, want %v", tt.name, got, tt.idle)
+		}
+	}
+}
+
+func TestProcessListShowsAFork(t *testing.T) {
+	list := openProcessList(os.Getpid())
+	if list == nil {
+		t.Fatal("this process has no /proc")
+	}
+	defer list.close()
+	before := list.hash()
+	startSteps(t, "read x")
+	if after := list.hash(); before == 0 || after == 0 || after == before {
+		t.Errorf("the hash is %x, and %x after a fork", before, after)
 	}
 }

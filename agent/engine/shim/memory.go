@@ -237,14 +237,18 @@ func (s *shim) guardMemory(done <-chan struct{}) {
 	var shown int64 // the rough usage when the container was last shown its exact one
 	var ending []int
 	idle := idleWatch{first: s.pid, spawned: &s.spawned}
-	for wait := minGuard; ; {
-		idle.wait(wait)
+	if s.spec.Native != nil {
+		idle.list = openProcessList(s.pid)
+		defer idle.list.close()
+	}
+	for room := int64(0); ; {
+		idle.wait(UntilGrown(room), room)
 		select {
 		case <-done:
 			return
 		default:
 		}
-		wait = minGuard
+		room = 0
 		rough, err := u.Read(math.MaxInt64)
 		used := rough
 		// An exact reading walks the page tables, so it is made only when it can make a difference.
@@ -261,7 +265,7 @@ func (s *shim) guardMemory(done <-chan struct{}) {
 		case err != nil:
 			idle.forget()
 		case used <= limit:
-			wait = UntilGrown(limit - used)
+			room = limit - used
 		case !u.native:
 			s.kill(outOfMemory(""))
 			return
