@@ -89,6 +89,21 @@ func testExecPrograms(t *testing.T, e *testEngine) {
 	}
 }
 
+// testCheckLeavesProcess: the engine waits a second for the output of a process that a check has left behind. That does
+// not count against the check's timeout.
+func testCheckLeavesProcess(t *testing.T, e *testEngine) {
+	check := &container.HealthConfig{
+		Test: []string{"CMD", "/program", "leave"}, Interval: time.Millisecond, Timeout: 300 * time.Millisecond,
+	}
+	id := e.launch(t, &container.Config{Image: testImage, Cmd: []string{"confinement", "wait"}, Healthcheck: check},
+		&container.HostConfig{NetworkMode: "none"})
+	defer e.remove(t, id)
+	polltest.Until(t, "a check that passes", func() bool {
+		health := e.state(t, id).Health
+		return health != nil && health.Status == container.Healthy
+	})
+}
+
 // launch creates and starts a container, and returns its ID.
 func (e *testEngine) launch(t *testing.T, cfg *container.Config, host *container.HostConfig) string {
 	t.Helper()

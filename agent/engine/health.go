@@ -116,14 +116,14 @@ func (hc *healthChecker) check(
 	}
 	r.End, r.Output = time.Now(), out.String()
 	switch {
-	case ctx.Err() != nil:
-		r.Output = "Health check exceeded timeout (" + limit.String() + "): " + r.Output
-	case err != nil:
-		r.Output = err.Error()
-	default:
+	case err == nil: // it has exited in time, even if a process that it has left behind has delayed its output
 		if x, err := hc.execs.ContainerExecInspect(id); err == nil && x.ExitCode != nil {
 			r.ExitCode = *x.ExitCode
 		}
+	case ctx.Err() != nil:
+		r.Output = "Health check exceeded timeout (" + limit.String() + "): " + r.Output
+	default:
+		r.Output = err.Error()
 	}
 	return r
 }

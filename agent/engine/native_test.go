@@ -56,6 +56,7 @@ func testNative(t *testing.T, program string) {
 					if path == engine.NativeRuntime {
 						testConfinedChecks(t, e)
 						testExecPrograms(t, e)
+						testCheckLeavesProcess(t, e)
 					}
 					if account == nil || path == engine.NativeRuntime { // with a single user, all build in gVisor
 						testBuild(t, e)

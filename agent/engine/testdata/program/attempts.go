@@ -126,6 +126,10 @@ func others(args []string) (bool, error) {
 			_ = unix.Pause()
 		}
 		return true, err
+	case "leave": // a silent process behind, which has the same output
+		left := exec.Command("/program", "chroot", "/")
+		left.Stderr = os.Stderr
+		return true, left.Start()
 	case "touch-self": // as the interpreter of a script
 		return others([]string{"touch", "/proc/self/exe"})
 	case "link": // TARGET NAME, in place of what is there
