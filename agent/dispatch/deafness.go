@@ -127,7 +127,7 @@ func calmPause(period, usual time.Duration) time.Duration {
 	if period < calmTick {
 		return usual
 	}
-	return ctxtime.UntilAligned(calmTick)
+	return max(usual, ctxtime.UntilAligned(calmTick))
 }
 
 // doubt returns how long the leader may blame itself for the present silence, or 0. Nodes that closed their connections
