@@ -46,7 +46,10 @@ func TestServerWithoutRequestsRests(t *testing.T) {
 		}
 		lost.Store(true)
 		for k, task := range n.routes.Load().tasks {
-			if len(task.idle) > 0 {
+			task.mu.Lock()
+			idle := len(task.idle)
+			task.mu.Unlock()
+			if idle > 0 {
 				t.Errorf("task %s has idle connections", k.id)
 			}
 			n.countRequest(n.routes.Load())
