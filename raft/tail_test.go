@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -380,7 +379,10 @@ func TestGoldenTail(t *testing.T) {
 
 func FuzzTailRecord(f *testing.F) {
 	page, _ := position{}.encode(1, []*hraft.Log{entryOf(1, 1, 3)})
-	f.Add([]byte(strings.TrimRight(string(page[8:]), "\xff")))
+	for page[len(page)-1] == 0xff { // the padding
+		page = page[:len(page)-1]
+	}
+	f.Add(page[8:])
 	f.Fuzz(func(t *testing.T, record []byte) {
 		data := append(make([]byte, 8), record...)
 		if len(data) < recordHead {
