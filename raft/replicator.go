@@ -154,7 +154,7 @@ func (r *replicator) run(ctx context.Context) error {
 
 // sendNotices sends the commit index to the followers that wait for it.
 func (r *replicator) sendNotices() {
-	// The index is read before the term is checked: that of a later term may stand for other entries.
+	// The index is read before the term is checked, because a later term's index may stand for other entries.
 	committed := r.node.Load().CommitIndex()
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -34,7 +34,7 @@ After 70 s of rest, the empty swarm is measured for one minute, and the others f
 nodes, and the highest value in parentheses. The ratio compares the means or the highest values, whichever is worse.
 
 - **Memory** is the PSS of all processes in the node's control group, except those that run busybox.
-- **Processor time** is that of the whole control group, including the tasks and all processes that have exited.
+- **Processor time** covers the whole control group, including the tasks and all processes that have exited.
 - **Disk writes** and **bytes sent** are counted by the devices, so they include the journal and packet headers.
 - **Wake-ups** are the voluntary context switches of the threads that are alive at the end.
 

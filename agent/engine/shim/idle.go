@@ -33,7 +33,7 @@ const growthPerCPUSecond = 32 << 30
 type idleWatch struct {
 	first   int           // the container's first process
 	spawned *atomic.Int64 // counts the processes that the shim has started
-	// list tells whether a process that has run has forked. If it is nil, the watch has to assume that.
+	// list shows forks. If it is nil, the watch assumes a fork whenever a process has run.
 	list *processList
 
 	pids []int
@@ -92,7 +92,7 @@ func (w *idleWatch) read() census {
 	c := census{spawned: w.spawned.Load(), listed: w.last.listed}
 	var spent time.Duration
 	for _, pid := range w.pids {
-		const scheduled = 2 // CPUCLOCK_SCHED; the ID is that of clock_getcpuclockid(3)
+		const scheduled = 2 // CPUCLOCK_SCHED; clock_getcpuclockid(3) builds the same ID
 		var used unix.Timespec
 		_, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, uintptr(^pid<<3|scheduled),
 			uintptr(unsafe.Pointer(&used)), 0)

@@ -139,7 +139,7 @@ func (s *shim) startChild(create func() (*os.Process, error), user *specs.User) 
 	return p, <-started
 }
 
-// await waits for the end of a process, and with a tracer also for that of its descendants.
+// await waits until a process has ended. With a tracer, it also waits for the process' descendants.
 func (p *process) await(child *os.Process, tracer *supervisor.Tracer) {
 	if tracer != nil {
 		tracer.Run(func(status unix.WaitStatus, seen supervisor.Seen) {

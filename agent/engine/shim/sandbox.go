@@ -15,7 +15,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 )
 
-// heldSandbox is the container of a sandbox, in the process that serves it: first its own shim, and then that of its
+// heldSandbox is a sandbox's container in the process that serves it: first its own shim, and later the shim of its
 // task. The engine notices only that the container's process ID changes. One goroutine answers all its requests, so
 // none is half done when the sandbox moves.
 type heldSandbox struct {
