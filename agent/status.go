@@ -19,7 +19,9 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/leave"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 const (
@@ -28,6 +30,9 @@ const (
 	readyTimeout = 15 * time.Second
 	// startTimeout is how long the first start of a new member may take.
 	startTimeout = time.Minute
+	// subnetsTimeout is how long the first node of a swarm waits for the subnet of the ingress network, for which the
+	// address pools may have no room.
+	subnetsTimeout = 10 * time.Second
 )
 
 // statusReporter describes a member: to the API at any time, and to whoever has started it once it is ready.
@@ -137,6 +142,9 @@ func (r *statusReporter) awaitReady(ctx context.Context) error {
 		r.reportReady(r.get().Error, false)
 		return nil
 	}
+	if r.member.created {
+		awaitSubnets(ctx, r.assignments.Get)
+	}
 	if r.member.resumed {
 		// This start has succeeded, so the next one uses the same flags.
 		if err := r.member.keepFlags(func() {}); err != nil {
@@ -148,6 +156,23 @@ func (r *statusReporter) awaitReady(ctx context.Context) error {
 	r.reportReady(problem, alone)
 	sandbox.TrimMemory()
 	return nil
+}
+
+// awaitSubnets waits until the assignments have the ingress network. A new swarm's leader may send the first ones
+// before it has allocated that network's subnet, and the report would then miss an overlap.
+func awaitSubnets(ctx context.Context, assignments func() state.Assignments) {
+	ctx, cancel := context.WithTimeout(ctx, subnetsTimeout)
+	defer cancel()
+	for {
+		for _, n := range assignments().Networks {
+			if n.Ingress && len(n.Subnets) > 0 {
+				return
+			}
+		}
+		if ctxtime.Sleep(ctx, 10*time.Millisecond) != nil {
+			return
+		}
+	}
 }
 
 // reportReady passes the node's state to the caller that asked for the membership.
