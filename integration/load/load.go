@@ -85,6 +85,10 @@ func Run(ctx context.Context, c Config) Report {
 	}
 	start := time.Now()
 	begun := 0
+	if c.Rate > 0 { // even a slow load has a request under way during a short change
+		due <- begun
+		begun++
+	}
 	for t := time.NewTicker(tick); ctx.Err() == nil; {
 		select {
 		case <-ctx.Done():

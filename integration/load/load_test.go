@@ -49,3 +49,19 @@ func TestRun(t *testing.T) {
 		})
 	}
 }
+
+// TestRunStartsAtOnce: a load that ends before its second request is due has sent the first.
+func TestRunStartsAtOnce(t *testing.T) {
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte("x"))
+	}))
+	defer srv.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for rate, want := range map[int]int{0: 0, 1: 1} {
+		r := load.Run(ctx, load.Config{URLs: []string{srv.URL}, Rate: rate, Workers: 1})
+		if r.Sent != want || r.Failed > 0 {
+			t.Errorf("with the rate %d: %v", rate, r)
+		}
+	}
+}
