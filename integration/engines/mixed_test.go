@@ -84,7 +84,6 @@ func TestMixedSwarm(t *testing.T) {
 		t.Errorf("%d of %d requests failed:\n%s", r.Failed, r.Sent, strings.Join(r.Errors, "\n"))
 	}
 	checkVolumeMoves(t, l)
-	checkProjectPaths(t, l, "node1", "pod", "own")
 }
 
 // checkVolumeMoves moves a volume with its writer from engine to engine. Each pauses the writer for an export.

@@ -1,0 +1,201 @@
+package engines
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
+)
+
+// conformanceCase is a service, and what it finds on every engine.
+type conformanceCase struct {
+	name string
+	// service has the keys of the service, and rest the other top-level keys of its Compose file.
+	service, rest string
+	// image is a key of conformanceImages; the default is "plain".
+	image string
+	// onPeer runs the service on the second node, which has the built-in engine.
+	onPeer bool
+	// files are the other files of the project. A name that ends with a slash is an empty directory.
+	files map[string]string
+	// lacking is the entry in a node's plugins that excuses its engine. The deploy must then be refused, with the
+	// number of the line that contains refusedAt.
+	lacking   swarm.PluginDescription
+	refusedAt string
+	// fails is set if the service's task is not meant to keep running.
+	fails bool
+	check func(*testing.T, *project)
+}
+
+// TestConformance runs conformanceCases on the engine under test, which is that of the first node. It needs only the
+// docker command and bin/images/shell.tar.
+func TestConformance(t *testing.T) {
+	skiptest.NotInCI(t)
+	engine := lab.EngineHost(t)
+	t.Cleanup(func() { removeConformanceData(engine) }) // after the end of the nodes
+	l := lab.NewOn(t, engine, 1, 1)
+	peer := lab.NewSoleNode(t, l)
+	peer.Up(t, "--join", lab.Addr(1)+":2377", "--token", strings.TrimSpace(l.On(t, 1, "join-token", "-q", "manager")),
+		"--listen-addr", lab.Addr(2), "--publish-addr", lab.Addr(2), "--hostname", "peer", "--runtime", "builtin")
+	for key, image := range conformanceImages {
+		if archive := image.save(t, key); image.onPeer {
+			peer.Do(t, "image", "load", "--input", archive)
+		} else {
+			l.On(t, 1, "image", "load", "--input", archive)
+		}
+	}
+	node, _, err := lab.Connect(t, l.Socket(1)).NodeInspectWithRaw(t.Context(), "node1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Logf("engine %s reports %v", node.Description.Engine.EngineVersion, node.Description.Engine.Plugins)
+	turns := make(chan struct{}, 4) // with more at once, Podman falls behind on two processors
+	for i, c := range conformanceCases {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			turns <- struct{}{}
+			defer func() { <-turns }()
+			p := c.write(t, l, fmt.Sprintf("%s%02d", conformanceStacks(), i))
+			switch {
+			case slices.Contains(node.Description.Engine.Plugins, c.lacking):
+				p.checkRefused(t, c.refusedAt)
+				return
+			case c.fails:
+				p.deploy(t, "--detach")
+			default:
+				p.deploy(t, "--wait")
+			}
+			defer p.lab.On(t, 1, "stack", "rm", p.stack) // its health checks would slow the other cases down
+			c.check(t, p)
+		})
+	}
+}
+
+// conformanceStacks returns the prefix of the cases' stacks. Other tests may use the same engine.
+func conformanceStacks() string { return fmt.Sprintf("conformance%d-", os.Getpid()) }
+
+// removeConformanceData removes the images and volumes that the cases have left in the engine.
+func removeConformanceData(engine string) {
+	docker := func(args ...string) string {
+		out, _ := lab.Command("docker", []string{"DOCKER_HOST=" + engine}, args...) // a case may not have run
+		return out
+	}
+	for volume := range strings.FieldsSeq(docker("volume", "ls", "--quiet")) {
+		if strings.HasPrefix(volume, conformanceStacks()) {
+			docker("volume", "rm", volume)
+		}
+	}
+	for key := range conformanceImages {
+		docker("rmi", conformanceImageName(key))
+	}
+}
+
+// project is a case's directory and its stack, whose service is called app.
+type project struct {
+	lab                  *lab.Lab
+	dir, stack, app, yml string
+}
+
+func (c conformanceCase) write(t *testing.T, l *lab.Lab, stack string) *project {
+	node := "node1"
+	if c.onPeer {
+		node = "peer"
+	}
+	p := &project{lab: l, dir: t.TempDir(), stack: stack, app: stack + "_app"}
+	p.yml = fmt.Sprintf(`services:
+  app:
+    image: %s
+    stop_signal: SIGKILL
+    deploy:
+      placement: {constraints: [node.hostname==%s]}
+      update_config: {monitor: 1ms}
+      restart_policy: {condition: none}%s
+%s
+`, conformanceImageName(cmp.Or(c.image, "plain")), node, strings.ReplaceAll(c.service, "\t\t\t", "    "), c.rest)
+	p.writeFile(t, "compose.yaml", p.yml)
+	for name, content := range c.files {
+		p.writeFile(t, name, content)
+	}
+	return p
+}
+
+func (p *project) writeFile(t *testing.T, name, content string) {
+	dir, file := filepath.Split(name)
+	err := os.MkdirAll(filepath.Join(p.dir, dir), 0o755)
+	if err == nil && file != "" {
+		err = os.WriteFile(filepath.Join(p.dir, name), []byte(content), 0o755)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (p *project) tryDeploy(flag string) (string, error) {
+	return p.lab.Run("-H", p.lab.Socket(1), "deploy", flag, "--compose-file", filepath.Join(p.dir, "compose.yaml"),
+		p.stack)
+}
+
+func (p *project) deploy(t *testing.T, flag string) {
+	t.Helper()
+	if out, err := p.tryDeploy(flag); err != nil {
+		t.Fatalf("deploy: %v\n%s\n%s", err, out, p.yml)
+	}
+}
+
+// checkRefused checks that the deploy fails with the line that has a text, and creates nothing.
+func (p *project) checkRefused(t *testing.T, text string) {
+	before, _, _ := strings.Cut(p.yml, text)
+	at := fmt.Sprintf("compose.yaml:%d:", strings.Count(before, "\n")+1)
+	out, err := p.tryDeploy("--detach")
+	if err == nil || !strings.Contains(out, at) {
+		t.Fatalf("the deploy was not refused at %s %v\n%s", at, err, out)
+	}
+	t.Logf("the engine cannot do this: %s", out)
+	if made := p.lab.On(t, 1, "service", "ls", "--quiet", "--filter", "name="+p.app); made != "" {
+		t.Errorf("the refused deploy has created the service %s", made)
+	}
+}
+
+// run runs a script in the task, and returns the words that it prints.
+func (p *project) run(t *testing.T, script string) string {
+	t.Helper()
+	return strings.Join(strings.Fields(p.lab.On(t, 1, "service", "exec", p.app, "sh", "-c", script)), " ")
+}
+
+func (p *project) expect(t *testing.T, script, want string) {
+	t.Helper()
+	if got := p.run(t, script); got != want {
+		t.Errorf("%s\nprints %q, want %q", script, got, want)
+	}
+}
+
+// prints returns a check of what a script prints in the task.
+func prints(script, want string) func(*testing.T, *project) {
+	return func(t *testing.T, p *project) { p.expect(t, script, want) }
+}
+
+// endsWith returns a check that the task fails with a message.
+func endsWith(message string) func(*testing.T, *project) {
+	return func(t *testing.T, p *project) { p.await(t, message, "service", "ps", "--no-trunc", p.app) }
+}
+
+// await waits until the output of a command contains a text.
+func (p *project) await(t *testing.T, want string, args ...string) {
+	t.Helper()
+	lab.Eventually(t, 2*time.Minute, fmt.Sprintf("%.80q from %s", want, args), func() error {
+		out, err := p.lab.Run(append([]string{"-H", p.lab.Socket(1)}, args...)...)
+		if err != nil || !strings.Contains(out, want) {
+			return fmt.Errorf("%w: %.2000s", lab.ErrOr(err), out)
+		}
+		return nil
+	})
+}
