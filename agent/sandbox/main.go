@@ -52,7 +52,7 @@ func noteFailure(dir string, err error) error {
 
 // build sets everything up.
 func build(dir string, pairs bool) (state serverState, err error) {
-	for _, name := range []string{ErrorFile, SocketFile} {
+	for _, name := range []string{ErrorFile, SocketFile, newSocketFile} {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !os.IsNotExist(err) {
 			return state, err
 		}

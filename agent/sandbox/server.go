@@ -34,13 +34,17 @@ type serverState struct {
 	task int
 }
 
+// newSocketFile is the name of SocketFile until it is ready.
+const newSocketFile = SocketFile + ".new"
+
 // listen opens the unix socket. Access is limited by the directory's mode, the socket's owner, and the peer's user ID.
 func listen(dir string) (fd int, owner uint32, err error) {
 	var st unix.Stat_t
 	if err := unix.Stat(dir, &st); err != nil {
 		return -1, 0, fmt.Errorf("look at the shared directory: %w", err)
 	}
-	path := filepath.Join(dir, SocketFile)
+	// The socket gets its name last, because the node takes "permission denied" for a failure.
+	path := filepath.Join(dir, newSocketFile)
 	fd, err = unix.Socket(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return -1, 0, fmt.Errorf("open socket: %w", err)
@@ -60,7 +64,7 @@ func listen(dir string) (fd int, owner uint32, err error) {
 	if err := unix.Listen(fd, 8); err != nil {
 		return -1, 0, fmt.Errorf("listen at %s: %w", path, err)
 	}
-	return fd, st.Uid, nil
+	return fd, st.Uid, os.Rename(path, filepath.Join(dir, SocketFile))
 }
 
 // bindAt binds through the directory's descriptor, because a path may be too long for a unix socket.
@@ -70,7 +74,7 @@ func bindAt(fd int, dir string) error {
 		return err
 	}
 	defer unix.Close(d)
-	return unix.Bind(fd, &unix.SockaddrUnix{Name: fmt.Sprintf("/proc/self/fd/%d/%s", d, SocketFile)})
+	return unix.Bind(fd, &unix.SockaddrUnix{Name: fmt.Sprintf("/proc/self/fd/%d/%s", d, newSocketFile)})
 }
 
 // serve answers one client at a time, until ctx ends. It calls answered after each.
