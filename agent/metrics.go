@@ -18,6 +18,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/filesystem"
 	"github.com/meshswarm/meshswarm/internal/portrange"
 )
 
@@ -91,7 +92,7 @@ func number(b bool) float64 {
 
 func freeBytes(dir string) float64 {
 	var s unix.Statfs_t
-	if err := unix.Statfs(dir, &s); err != nil {
+	if err := filesystem.Stat(dir, &s); err != nil {
 		return 0
 	}
 	return float64(s.Bavail) * float64(s.Bsize)

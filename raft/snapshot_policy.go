@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/internal/lib/filesystem"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 )
 
@@ -90,7 +91,7 @@ func (w *snapshotPolicy) isAtRisk(managers int) bool {
 // manager that can still work with the log's reserve.
 func (w *snapshotPolicy) fits(dir string) bool {
 	var fs unix.Statfs_t
-	if unix.Statfs(dir, &fs) != nil {
+	if filesystem.Stat(dir, &fs) != nil {
 		return true // the write will tell
 	}
 	w.mu.Lock()

@@ -13,8 +13,7 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
-	"golang.org/x/sys/unix"
-
+	"github.com/meshswarm/meshswarm/internal/lib/filesystem"
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets/durable"
@@ -64,7 +63,7 @@ func (d *directories) note(t *state.Task, spec *swarm.ContainerSpec) error {
 		return slices.IndexFunc(all, func(p state.DataPath) bool { return p.Path == dir })
 	}
 	for _, m := range binds {
-		creates := m.BindOptions != nil && m.BindOptions.CreateMountpoint && !onNetwork(m.Source)
+		creates := m.BindOptions != nil && m.BindOptions.CreateMountpoint && !filesystem.OnNetwork(m.Source)
 		for dir := m.Source; creates && dir != filepath.Dir(dir) && !visible(dir); dir = filepath.Dir(dir) {
 			if find(dir) < 0 {
 				all = append(all,
@@ -115,17 +114,6 @@ func (d *directories) isPlaceholder(path string) (bool, error) {
 func visible(path string) bool {
 	_, err := os.Lstat(path)
 	return err == nil
-}
-
-// onNetwork reports whether a path, which need not exist, is on a file system that several machines usually share.
-func onNetwork(path string) bool {
-	var s unix.Statfs_t
-	for unix.Statfs(path, &s) != nil && path != filepath.Dir(path) {
-		path = filepath.Dir(path)
-	}
-	return slices.Contains([]uint32{
-		unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.CEPH_SUPER_MAGIC,
-	}, uint32(s.Type))
 }
 
 func hasEntries(dir string) (bool, error) {

@@ -32,6 +32,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/secretenv"
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/filesystem"
 	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
 )
 
@@ -236,7 +237,7 @@ func (s *step) execute(ctx context.Context) (err error) {
 func (s *step) guard(ctx context.Context) error {
 	for {
 		var disk unix.Statfs_t
-		if err := unix.Statfs(s.c.dir, &disk); err != nil {
+		if err := filesystem.Stat(s.c.dir, &disk); err != nil {
 			return err
 		}
 		free := int64(disk.Bavail) * disk.Bsize

@@ -13,6 +13,8 @@ import (
 
 	"github.com/docker/go-units"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshswarm/meshswarm/internal/lib/filesystem"
 )
 
 const (
@@ -42,7 +44,7 @@ type staging struct {
 
 func freeSpace(dir string) (int64, error) {
 	var s unix.Statfs_t
-	err := unix.Statfs(dir, &s)
+	err := filesystem.Stat(dir, &s)
 	return int64(s.Bavail) * int64(s.Bsize), err
 }
 

@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/internal/lib/filesystem"
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
@@ -323,7 +324,7 @@ func valid(d digest.Digest) error {
 // freeSpace returns how many bytes this account can still write.
 func (s directory) freeSpace() (uint64, error) {
 	var st unix.Statfs_t
-	if err := unix.Statfs(s.dir, &st); err != nil {
+	if err := filesystem.Stat(s.dir, &st); err != nil {
 		return 0, err
 	}
 	return st.Bavail * uint64(st.Bsize), nil

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/internal/lib/filesystem"
 	"github.com/meshswarm/meshswarm/internal/logs"
 )
 
@@ -46,9 +47,9 @@ type disk struct{ size, free int64 }
 
 func diskOf(dir string) (disk, error) {
 	var st unix.Statfs_t
-	err := unix.Statfs(dir, &st)
+	err := filesystem.Stat(dir, &st)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = unix.Statfs(filepath.Dir(dir), &st)
+		err = filesystem.Stat(filepath.Dir(dir), &st)
 	}
 	return disk{size: int64(st.Blocks) * int64(st.Bsize), free: int64(st.Bavail) * int64(st.Bsize)}, err
 }

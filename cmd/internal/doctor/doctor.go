@@ -106,8 +106,8 @@ func (d *doctor) runChecks(ctx context.Context) []finding {
 		checks = append(checks, d.checkEngine, d.checkRuntime, d.checkDevice, d.checkRootless, checkNamespaces,
 			d.checkCgroups)
 	}
-	checks = append(checks, d.checkPorts, checkBuffers, d.checkFiles, checkClock, d.checkDisk, checkMTU, d.checkUnit,
-		d.checkShutdown, d.checkNode, d.checkSubnets, d.checkNeighbours, checkIPv6Only)
+	checks = append(checks, d.checkPorts, checkBuffers, d.checkFiles, checkClock, d.checkDisk, d.checkNetworkDisk,
+		checkMTU, d.checkUnit, d.checkShutdown, d.checkNode, d.checkSubnets, d.checkNeighbours, checkIPv6Only)
 	found := make([][]finding, len(checks))
 	var all sync.WaitGroup
 	for i, check := range checks {

@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
+	"github.com/meshswarm/meshswarm/internal/lib/filesystem"
 	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -220,7 +221,7 @@ func (d *doctor) checkDisk(context.Context) []finding {
 		dir = filepath.Dir(dir)
 	}
 	var s unix.Statfs_t
-	if err := unix.Statfs(dir, &s); err != nil {
+	if err := filesystem.Stat(dir, &s); err != nil {
 		return oneFinding(check, stateBroken, "choose another directory with --data-dir", "%s: %v", d.dataDir, err)
 	}
 	if err := unix.Access(dir, unix.W_OK); err != nil {
@@ -233,6 +234,16 @@ func (d *doctor) checkDisk(context.Context) []finding {
 			"disk is full", units.BytesSize(float64(free)), dir)
 	}
 	return oneFinding(check, stateOK, "", "%s free at %s", units.BytesSize(float64(free)), dir)
+}
+
+// checkNetworkDisk reports a finding if the data directory is on a file server.
+func (d *doctor) checkNetworkDisk(context.Context) []finding {
+	if !filesystem.OnNetwork(d.dataDir) {
+		return nil
+	}
+	return oneFinding("file server", stateLimited, "give a new node a directory on a local disk with --data-dir",
+		"%s is on the network: the node stalls when the server does, a quota there may leave less space than is "+
+			"shown, and copies of a volume on the same server do not survive its loss", d.dataDir)
 }
 
 // wholeMTU is the MTU that the network needs to carry a task's full-sized packet with the mesh's headers.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/dispatch"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/lib/filesystem"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -39,7 +40,7 @@ func DescribeDisks(dirs ...string) (disks []ownapi.Disk) {
 	var seen []unix.Statfs_t
 	for _, dir := range dirs {
 		var s unix.Statfs_t
-		if unix.Statfs(dir, &s) != nil || s.Blocks == 0 ||
+		if filesystem.Stat(dir, &s) != nil || s.Blocks == 0 ||
 			slices.ContainsFunc(seen, func(o unix.Statfs_t) bool { return o.Fsid == s.Fsid && o.Blocks == s.Blocks }) {
 			continue
 		}
@@ -88,10 +89,10 @@ func near(a, b int64) bool { return max(a, b)-min(a, b) <= min(a, b)/10 }
 
 func freeSpace(volumes, snapshots string) (d state.Disk) {
 	var v, s unix.Statfs_t
-	if unix.Statfs(volumes, &v) == nil {
+	if filesystem.Stat(volumes, &v) == nil {
 		d.Volumes = room(&v)
 	}
-	if unix.Statfs(snapshots, &s) == nil {
+	if filesystem.Stat(snapshots, &s) == nil {
 		d.Snapshots = room(&s)
 		if d.Volumes > 0 && s.Fsid == v.Fsid && s.Blocks == v.Blocks {
 			d.Snapshots = d.Volumes

@@ -20,6 +20,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk/copier"
+	"github.com/meshswarm/meshswarm/internal/lib/filesystem"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
@@ -166,7 +167,7 @@ func (p *process) result(ctx context.Context) (r copier.Result, err error) {
 // freeSpace returns how many bytes a directory's file system has left. If that is unknown, a write will tell.
 func freeSpace(dir string) int64 {
 	var fs unix.Statfs_t
-	if unix.Statfs(dir, &fs) != nil {
+	if filesystem.Stat(dir, &fs) != nil {
 		return math.MaxInt64
 	}
 	return int64(fs.Bavail) * int64(fs.Bsize)
