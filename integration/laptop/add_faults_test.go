@@ -66,7 +66,7 @@ func TestRefusalsOfNodeAdd(t *testing.T) {
 		{name: "a full home", before: fmt.Sprintf(home, "size=5m"), after: "umount -l /home/ada",
 			want: "cannot write the binary to /home/ada/.local/bin: No space left on device"},
 		{name: "a home without programs", before: fmt.Sprintf(home, "noexec"), after: "umount -l /home/ada",
-			want: "noexec"},
+			want: "(no noexec): fix that, or copy the binary to another file system"},
 		{name: "another architecture", before: shim("uname", `[ $1 = -s ] && echo Linux || echo `+other),
 			want: "there is no binary for it"},
 		{name: "another system", before: shim("uname", `[ $1 = -s ] && echo FreeBSD || echo riscv`),

@@ -30,7 +30,7 @@ func DefaultDataDir() string {
 	if IsRoot() {
 		return "/var/lib/meshswarm"
 	}
-	return filepath.Join(xdg.DataHome, "meshswarm")
+	return datadir.FindHome().DataDir
 }
 
 // DefaultSocket is where a node listens and where a client looks for it. For an account without a runtime directory (no
@@ -43,20 +43,34 @@ func DefaultSocket() string {
 	info, err := os.Stat(dir)
 	exists := err == nil && info.IsDir()
 	if !exists && os.Getenv("XDG_RUNTIME_DIR") == "" {
-		dir = filepath.Join(xdg.StateHome, "meshswarm", "run")
+		return HomeSocket()
 	}
-	return filepath.Join(dir, "meshswarm", "meshswarm.sock")
+	return socketIn(dir)
+}
+
+// HomeSocket is the default socket of an account without a runtime directory.
+func HomeSocket() string { return socketIn(datadir.FindHome().RunDir) }
+
+func socketIn(runtimeDir string) string {
+	return filepath.Join(runtimeDir, "meshswarm", "meshswarm.sock")
 }
 
 // AccountSocket is where the account's node listens. It can differ from DefaultSocket, because a node that cron has
 // started had no runtime directory.
 func AccountSocket() string {
-	if _, err := os.Stat(DefaultSocket()); err != nil {
-		if last, _ := datadir.LastOwner(DefaultDataDir()); last.Locked && last.Socket != "" {
-			return last.Socket
-		}
+	socket := DefaultSocket()
+	if _, err := os.Stat(socket); err == nil {
+		return socket
 	}
-	return DefaultSocket()
+	if last, _ := datadir.LastOwner(DefaultDataDir()); last.Locked && !last.Elsewhere && last.Socket != "" {
+		return last.Socket
+	}
+	// In a shared home, a node from before 0.6 with another data directory has a socket without the machine's label.
+	plain := socketIn(filepath.Join(xdg.StateHome, "meshswarm", "run"))
+	if socket == HomeSocket() && socket != plain && firstListening([]string{plain}) != "" {
+		return plain
+	}
+	return socket
 }
 
 // otherSockets are the default sockets of other accounts' nodes.

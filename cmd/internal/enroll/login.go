@@ -36,7 +36,7 @@ trap 'exit 1' HUP INT PIPE TERM
 if [ "$size" != 0 ]; then
 	for d in "$dir" "${dir%/*}"; do [ -e "$d" ] || made=$d; done
 	why=$({ mkdir -p "$dir" && rm -f "$dir"/.meshswarm.add* && head -c "$size" >"$new" && chmod 755 "$new"; } 2>&1) ||
-		fail "cannot write the binary to $dir: ${why##*: }"
+		fail "cannot write the binary to $dir: ${why##*: }: fix that, $instead"
 	why=$(sha256sum <"$new") || fail "cannot check the binary without sha256sum: install it there"
 	[ "${why%% *}" = "$sum" ] || fail
 	program=$new
@@ -45,7 +45,7 @@ fi
 case $? in
 0) tidy ;;
 125) fail "its meshswarm is too old for this command: upgrade it$newer" ;;
-126) fail "cannot run $program: the file system has to allow that (no noexec)" ;;
+126) fail "cannot run $program: the file system has to allow that (no noexec): fix that, $instead" ;;
 *) exit 1 ;;
 esac
 say done
@@ -57,9 +57,13 @@ exit
 // addScript and removeScript are the script for `node add` and `node rm`. A binary that cannot remove a node refuses
 // the flag.
 var (
-	addScript    = "how= newer=', or name a newer one with --release'; " + script
-	removeScript = "how=--remove newer=; " + script
+	addScript    = "how= newer=', or name a newer one with --release' instead='" + joinByHand + "'; " + script
+	removeScript = "how=--remove newer= instead='or run `meshswarm uninstall` there'; " + script
 )
+
+// joinByHand is the way out for a home directory that cannot hold the binary.
+const joinByHand = "or copy the binary to another file system there, such as /var/tmp, and run the command that " +
+	"`meshswarm join-token worker` prints, with --data-dir on that file system"
 
 // maxNoise limits the bytes that a machine may print, including the output of its login scripts.
 const maxNoise = 1 << 20

@@ -115,6 +115,9 @@ func bootOn(ctx context.Context, all []starter, dataDir string) error {
 		return fmt.Errorf("no node has run with %s: start it once with `meshswarm up --detach`, or name its data "+
 			"directory with --data-dir", dataDir)
 	}
+	if err := checkOwnDir(dataDir, leaveAlone); err != nil {
+		return err
+	}
 	reasons := errors.New("nothing here can start the node at boot")
 	for i, s := range all {
 		switch err := s.on(ctx, []string{self, "up", "--no-swarm", "--data-dir", dataDir}); {

@@ -46,7 +46,7 @@ func moveToUnit(ctx context.Context, s systemd, program, dataDir string) (moved 
 	if err == nil {
 		return true, nil
 	}
-	_, _ = s.control(ctx, "stop", unitName) // or systemd would keep trying
+	_, _ = s.control(ctx, "stop", s.name()) // or systemd would keep trying
 	if _, again := runTool(ctx, "", program, "up", "--detach", "--no-swarm", "--data-dir", dataDir); again != nil {
 		return false, fmt.Errorf("start the node in its unit: %w; it does not start outside either: %w", err, again)
 	}
@@ -56,14 +56,14 @@ func moveToUnit(ctx context.Context, s systemd, program, dataDir string) (moved 
 // checkMovable returns an error if restarting the node in the unit would do harm.
 func checkMovable(ctx context.Context, s systemd, dataDir string, node datadir.Owner) error {
 	if own := findUnit(ctx, node.PID); own.isMain {
-		return fmt.Errorf("it is the service %s: disable either that or %s", own.name, unitName)
+		return fmt.Errorf("it is the service %s: disable either that or %s", own.name, s.name())
 	}
-	if s.show(ctx, unitName, "ActiveState")["ActiveState"] == "active" {
-		return fmt.Errorf("%s runs another node", unitName)
+	if s.show(ctx, s.name(), "ActiveState")["ActiveState"] == "active" {
+		return fmt.Errorf("%s runs another node", s.name())
 	}
 	if agent.ReadLastMembership(dataDir).Locked && localState(ctx, node.Socket) != swarm.LocalNodeStateLocked {
 		return fmt.Errorf("a restart would lock this manager: to move it now, run `kill %d`, `%s` and `meshswarm "+
-			"swarm unlock`", node.PID, s.commandLine("start", unitName))
+			"swarm unlock`", node.PID, s.commandLine("start", s.name()))
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func terminate(ctx context.Context, running datadir.Owner) error {
 
 // startUnit returns when the unit's node answers, and has had time to return to its swarm.
 func startUnit(ctx context.Context, s systemd, dataDir string) error {
-	if _, err := s.control(ctx, "start", unitName); err != nil {
+	if _, err := s.control(ctx, "start", s.name()); err != nil {
 		return err
 	}
 	node, err := awaitUnitsNode(ctx, s, dataDir)
@@ -109,7 +109,7 @@ func awaitUnitsNode(ctx context.Context, s systemd, dataDir string) (datadir.Own
 		if node, _ := datadir.LastOwner(dataDir); node.Runs(ctx) { // the node may be writing the file
 			return node, nil
 		}
-		_, inactive := s.control(ctx, "is-active", "--quiet", unitName)
+		_, inactive := s.control(ctx, "is-active", "--quiet", s.name())
 		if inactive != nil || ctxtime.Sleep(ctx, 200*time.Millisecond) != nil {
 			return datadir.Owner{}, fmt.Errorf("the node has not started again: its log in %s says why", dataDir)
 		}

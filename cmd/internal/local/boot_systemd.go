@@ -15,6 +15,7 @@ import (
 	"github.com/adrg/xdg"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/internal/lib/glob"
 )
 
@@ -23,22 +24,73 @@ import (
 //go:embed meshswarm.service
 var unitText string
 
-const unitName = "meshswarm.service"
+// plainUnit is the name of the unit, unless machines share the home directory.
+const plainUnit = "meshswarm.service"
 
 // systemd starts the node by a unit: of the system for root, otherwise of the account.
 type systemd struct {
 	booted bool // the machine runs it (sd_booted(3))
 	user   bool
 	path   string // of the unit
+	label  string // of this machine, if others share the home directory
 }
 
 func newSystemd() systemd {
 	_, err := os.Stat("/run/systemd/system")
-	s := systemd{booted: err == nil, user: !command.IsRoot(), path: "/etc/systemd/system/" + unitName}
+	s := systemd{booted: err == nil, user: !command.IsRoot(), path: "/etc/systemd/system/" + plainUnit}
 	if s.user {
-		s.path = filepath.Join(xdg.ConfigHome, "systemd", "user", unitName)
+		s.path = filepath.Join(xdg.ConfigHome, "systemd", "user", plainUnit)
+		s.label = datadir.FindHome().Label
 	}
+	return s.withOwnUnit()
+}
+
+// withOwnUnit chooses this machine's unit in a shared home. The plain unit stays with the node that it already starts.
+func (s systemd) withOwnUnit() systemd {
+	if s.label == "" {
+		return s
+	}
+	labelled := s.withUnit("meshswarm-" + s.label + ".service")
+	if _, err := os.Stat(labelled.path); err == nil {
+		return labelled
+	}
+	text, _ := os.ReadFile(s.path)
+	found := bootDataDir.FindStringSubmatch(unescapePercent.Replace(string(text)))
+	if found == nil && s.isEnabled() { // it starts each machine's default node
+		return s
+	}
+	if found != nil {
+		if last, err := datadir.LastOwner(found[1]); err == nil && !last.Elsewhere {
+			return s
+		}
+	}
+	return labelled
+}
+
+// withUnit returns s for another unit in the same directory.
+func (s systemd) withUnit(name string) systemd {
+	s.path = filepath.Join(filepath.Dir(s.path), name)
 	return s
+}
+
+// name returns the name of the unit.
+func (s systemd) name() string { return filepath.Base(s.path) }
+
+func (s systemd) isEnabled() bool {
+	links, _ := glob.In(filepath.Dir(s.path), "*.wants/"+s.name())
+	return len(links) > 0
+}
+
+// text returns the unit for a command. In a shared home, its conditions keep most other machines from starting it, and
+// one of them still holds after this machine's name or ID has changed. startedForOtherMachine stops the rest.
+func (s systemd) text(command []string) string {
+	text := regexp.MustCompile(`ExecStart=.*`).ReplaceAllLiteralString(unitText, "ExecStart="+quoteWords(command, "%%"))
+	name, err := os.Hostname()
+	id := datadir.SystemID()
+	if s.name() != plainUnit && err == nil && id != "" {
+		text = strings.Replace(text, "[Unit]\n", "[Unit]\nConditionHost=|"+name+"\nConditionHost=|"+id+"\n", 1)
+	}
+	return bootMark + "\n" + text
 }
 
 func (s systemd) control(ctx context.Context, args ...string) (string, error) {
@@ -72,7 +124,7 @@ func (s systemd) show(ctx context.Context, unit string, properties ...string) ma
 
 // runs reports whether a process is the node of the unit.
 func (s systemd) runs(ctx context.Context, pid int) bool {
-	return s.show(ctx, unitName, "MainPID")["MainPID"] == strconv.Itoa(pid)
+	return s.show(ctx, s.name(), "MainPID")["MainPID"] == strconv.Itoa(pid)
 }
 
 // startsAtBoot reports whether the unit is enabled, and runs without a login.
@@ -126,14 +178,17 @@ func (s systemd) on(ctx context.Context, command []string) error {
 	if old, err := os.ReadFile(s.path); !errors.Is(err, fs.ErrNotExist) && !strings.HasPrefix(string(old), bootMark) {
 		return fmt.Errorf("%s was not written by this command: enable it with systemctl, or remove it first", s.path)
 	}
-	text := regexp.MustCompile(`ExecStart=.*`).ReplaceAllLiteralString(unitText, "ExecStart="+quoteWords(command, "%%"))
+	if _, err := os.Stat(s.path); err != nil && s.label != "" && s.name() == plainUnit {
+		return fmt.Errorf("the package's unit already starts the default node of each machine with this home "+
+			"directory: to choose for each machine, run `%s` first", s.commandLine("disable", plainUnit))
+	}
 	if err := os.MkdirAll(filepath.Dir(s.path), 0o755); err != nil {
 		return err
 	}
-	if err := writePublicFile(s.path, bootMark+"\n"+text); err != nil {
+	if err := writePublicFile(s.path, s.text(command)); err != nil {
 		return err
 	}
-	_, err := s.control(ctx, "reenable", unitName)
+	_, err := s.control(ctx, "reenable", s.name())
 	return err
 }
 
@@ -142,7 +197,7 @@ func (s systemd) off(ctx context.Context) error {
 	own := strings.HasPrefix(string(text), bootMark)
 	// Without a reload, a node that runs keeps the unit's settings.
 	if s.status(ctx) != "" || (own && s.booted) {
-		if _, err := s.control(ctx, "--no-reload", "disable", unitName); err != nil {
+		if _, err := s.control(ctx, "--no-reload", "disable", s.name()); err != nil {
 			return err
 		}
 	}
@@ -153,7 +208,7 @@ func (s systemd) off(ctx context.Context) error {
 }
 
 func (s systemd) status(ctx context.Context) string {
-	if links, _ := glob.In(filepath.Dir(s.path), "*.wants/"+unitName); len(links) == 0 {
+	if !s.isEnabled() {
 		return ""
 	}
 	how := "the node starts at boot, by systemd"

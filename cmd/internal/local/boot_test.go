@@ -20,13 +20,14 @@ func TestBootRefusals(t *testing.T) {
 			t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 			const sh = "#!/bin/sh\n"
 			for file, text := range map[string]string{
-				"systemctl": sh, "loginctl": sh + c.loginctl, "crontab": sh + c.crontab, unitName: c.unit, "lock": "{}",
+				"systemctl": sh, "loginctl": sh + c.loginctl, "crontab": sh + c.crontab,
+				plainUnit: c.unit, "lock": "{}",
 			} {
 				if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o700); err != nil {
 					t.Fatal(err)
 				}
 			}
-			s := systemd{booted: true, user: true, path: filepath.Join(dir, unitName)}
+			s := systemd{booted: true, user: true, path: filepath.Join(dir, plainUnit)}
 			err := bootOn(t.Context(), []starter{s, cron{}}, dir)
 			if (err == nil) != (c.wantErr == "") || (err != nil && !strings.Contains(err.Error(), c.wantErr)) {
 				t.Errorf("error: %v, want %q", err, c.wantErr)
@@ -39,6 +40,32 @@ func TestBootRefusals(t *testing.T) {
 				t.Errorf("the unit: %q, %v", unit, err)
 			}
 		})
+	}
+}
+
+func TestUnitInSharedHome(t *testing.T) {
+	const labelled = "meshswarm-node1.service"
+	node := t.TempDir()
+	writeFile(t, filepath.Join(node, "lock"), "{}")
+	unitFor := func(dir string) string { return systemd{path: plainUnit}.text([]string{"up", "--data-dir", dir}) }
+	for name, c := range map[string]struct {
+		files map[string]string
+		want  string
+	}{
+		"a new node":                  {nil, labelled},
+		"an older node":               {map[string]string{plainUnit: unitFor(node)}, plainUnit},
+		"a node on another's disk":    {map[string]string{plainUnit: unitFor(t.TempDir())}, labelled},
+		"the package's unit":          {map[string]string{"default.target.wants/" + plainUnit: ""}, plainUnit},
+		"its own beside an older one": {map[string]string{plainUnit: unitFor(node), labelled: ""}, labelled},
+	} {
+		dir := t.TempDir()
+		for file, text := range c.files {
+			writeFile(t, filepath.Join(dir, file), text)
+		}
+		s := systemd{user: true, path: filepath.Join(dir, plainUnit), label: "node1"}
+		if got := s.withOwnUnit().name(); got != c.want {
+			t.Errorf("%s: %s, want %s", name, got, c.want)
+		}
 	}
 }
 

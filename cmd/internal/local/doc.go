@@ -11,6 +11,7 @@
 //	uninstall       uninstall.go, uninstall_needed.go; the node's part is agent/uninstall.go
 //	node add        enroll*.go: the hidden command that cmd/internal/enroll runs on the new machine
 //	steps for root  root_steps.go finds them, for `node add --sudo` and doctor; enroll_root.go runs them
+//	shared homes    shared_home.go keeps the nodes of several machines apart, with cmd/internal/datadir
 //	the node's log  logfile.go
 //	the machine     neighbours.go recognizes Docker Swarm and Compose; namespaces.go explains why user namespaces
 //	                are closed

@@ -143,6 +143,9 @@ func (e *enrolment) run(ctx context.Context) (err error) {
 		first, _, _ := strings.Cut(err.Error(), "\n") // without the advice to ask for help there
 		return errors.New(first)
 	}
+	if err := checkOwnDir(e.o.DataDir, leaveAlone); err != nil {
+		return err
+	}
 	member := agent.ReadLastMembership(e.o.DataDir)
 	last, _ := datadir.LastOwner(e.o.DataDir) // there may be none
 	runs := last.Runs(ctx)
@@ -169,13 +172,8 @@ func (e *enrolment) run(ctx context.Context) (err error) {
 		}
 	}
 	e.useDefaults()
-	// An existing node keeps its binary: replacing that is the job of `upgrade`.
-	hasNode := e.Known || runs
-	e.program, err = exec.LookPath("meshswarm")
-	if err != nil || !hasNode {
-		if e.program, err = os.Executable(); err != nil {
-			return err
-		}
+	if err := e.chooseProgram(e.Known || runs); err != nil {
+		return err
 	}
 	if runs {
 		e.o.Socket = last.Socket
@@ -199,6 +197,19 @@ func (e *enrolment) run(ctx context.Context) (err error) {
 		}
 	}
 	return err
+}
+
+// chooseProgram sets the binary that runs the node. An existing node keeps its own: replacing that is the job of
+// `upgrade`.
+func (e *enrolment) chooseProgram(hasNode bool) (err error) {
+	e.program, err = exec.LookPath("meshswarm")
+	if err == nil && hasNode {
+		return nil
+	}
+	if e.program, err = os.Executable(); err != nil {
+		return err
+	}
+	return checkSharedProgram(filepath.Join(e.binDir, "meshswarm"), e.program)
 }
 
 // findManager returns an address at which a manager answers. It prefers those that the managers advertise.

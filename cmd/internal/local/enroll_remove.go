@@ -39,6 +39,9 @@ func answerRemoval(ctx context.Context, r enroll.Removal) (result enroll.Result,
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return result, fmt.Errorf("%s is not the data directory of a node of this account: %w", dir, err)
 	}
+	if err := checkOwnDir(dir, leaveAlone); err != nil {
+		return result, err
+	}
 	if !r.Uninstall {
 		member := agent.ReadLastMembership(dir)
 		if member.NodeID == "" {

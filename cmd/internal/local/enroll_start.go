@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"os"
 	"os/user"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
 
-	"github.com/adrg/xdg"
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
@@ -35,7 +33,10 @@ func (e *enrolment) startNode(ctx context.Context, runs bool) (err error) {
 		err = e.applyFlags(ctx, s)
 	} else {
 		if e.o.Socket == command.DefaultSocket() && logoutWarning(e.o.Socket) != "" {
-			e.o.Socket = filepath.Join(xdg.StateHome, "meshswarm", "run", "meshswarm", "meshswarm.sock")
+			e.o.Socket = command.HomeSocket()
+		}
+		if !datadir.FindHome().IsRegistered() {
+			e.undo = append(e.undo, func() error { return leaveHome(e.program) })
 		}
 		_, isNew := os.Stat(e.o.DataDir)
 		e.undo = append(e.undo, func() error { return e.stopNode(context.WithoutCancel(ctx), isNew != nil) })

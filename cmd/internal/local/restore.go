@@ -46,6 +46,9 @@ func RestoreCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			defer in.Close()
+			if err := checkOwnDir(dataDir, c.IsSet("data-dir")); err != nil {
+				return err
+			}
 			lock, err := datadir.Lock(c.Context, dataDir, "")
 			if err != nil {
 				return err

@@ -94,11 +94,11 @@ func Spawn(ctx context.Context, o *UpOptions, logPath string) (spawned, error) {
 		return spawned{}, fmt.Errorf("find this binary: %w", err)
 	}
 	if err := os.MkdirAll(filepath.Dir(logPath), 0o700); err != nil {
-		return spawned{}, fmt.Errorf("create the log directory: %w", err)
+		return spawned{}, fmt.Errorf("create data directory: %w: choose another with --data-dir", err)
 	}
 	log, err := os.OpenFile(logPath, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
-		return spawned{}, fmt.Errorf("open log: %w", err)
+		return spawned{}, fmt.Errorf("open log: %w: make it writable or choose another --data-dir", err)
 	}
 	defer log.Close()
 	start, err := log.Seek(0, io.SeekEnd)

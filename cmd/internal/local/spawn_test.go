@@ -3,6 +3,7 @@ package local
 import (
 	"os"
 	"slices"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -32,5 +33,12 @@ func TestSpawnPassesNoDescriptor(t *testing.T) {
 	defer unix.Close(strayFD)
 	if _, err := Spawn(t.Context(), NewUpOptions(), t.TempDir()+"/log"); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestSpawnWithoutDirectory(t *testing.T) {
+	_, err := Spawn(t.Context(), NewUpOptions(), "/dev/null/meshswarm/log")
+	if err == nil || !strings.Contains(err.Error(), "--data-dir") {
+		t.Errorf("the error names no way out: %v", err)
 	}
 }

@@ -71,6 +71,9 @@ func UninstallCommand(p *command.Program) *cli.Command {
 				return fmt.Errorf("the node at %s does not use %s: name its data directory with --data-dir",
 					p.Address(), dir)
 			}
+			if err := checkOwnDir(dir, c.IsSet("data-dir")); err != nil {
+				return err
+			}
 			return uninstall(c.Context, p, dir, last, how)
 		},
 	}
@@ -88,7 +91,8 @@ func uninstall(ctx context.Context, p *command.Program, dir string, last datadir
 		files, boot = nil, "" // both are another node's
 	}
 	other := otherNode(self, dir, last)
-	if other != "" {
+	machines := sharers(self)
+	if other != "" || machines != "" {
 		files = nil
 	}
 	if last.Socket != "" && !how.delisted {
@@ -123,7 +127,15 @@ func uninstall(ctx context.Context, p *command.Program, dir string, last datadir
 		fmt.Fprintf(p.Out, "The binary stays for %s.\n", other)
 		return nil
 	}
+	if err := leaveHome(self); err != nil {
+		return fmt.Errorf("remove this machine's files from the shared home directory: %w", err)
+	}
 	printRootLeftovers(p)
+	if machines != "" {
+		fmt.Fprintf(p.Out, "The binary stays for %s. If one of them is gone, delete its file in %s.\n", machines,
+			datadir.FindHome().MachinesDir())
+		return nil
+	}
 	return removeProgram(ctx, p, self, files)
 }
 
@@ -199,6 +211,7 @@ func removeNode(ctx context.Context, p *command.Program, dir string, last datadi
 	if left, _ := os.ReadDir(dir); len(left) == 1 { // otherwise the lock marks the directory for another run
 		_ = os.Remove(filepath.Join(dir, "lock"))
 	}
+	lock.Close() // NFS keeps a removed file in its directory while it is open
 	if !last.Answers(ctx) {
 		_ = os.Remove(last.Socket)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -100,16 +101,7 @@ func otherNode(program, dir string, last datadir.Owner) string {
 		dir != command.DefaultDataDir() {
 		return "the node of " + command.DefaultDataDir()
 	}
-	own, err := os.Stat(program)
-	if err != nil {
-		return ""
-	}
-	all, _ := filepath.Glob("/proc/[0-9]*")
-	for _, process := range all {
-		exe, err := os.Stat(process + "/exe")
-		if err != nil || !os.SameFile(exe, own) {
-			continue
-		}
+	for _, process := range processesOf(program) {
 		args, _ := os.ReadFile(process + "/cmdline")
 		status, _ := os.ReadFile(process + "/status")
 		// The node of dir consists of its parent process and that process's agents.
@@ -119,4 +111,17 @@ func otherNode(program, dir string, last datadir.Owner) string {
 		}
 	}
 	return ""
+}
+
+// processesOf returns the directories in /proc of the account's processes that run a binary.
+func processesOf(program string) []string {
+	own, err := os.Stat(program)
+	if err != nil {
+		return nil
+	}
+	all, _ := filepath.Glob("/proc/[0-9]*")
+	return slices.DeleteFunc(all, func(process string) bool {
+		exe, err := os.Stat(process + "/exe")
+		return err != nil || !os.SameFile(exe, own)
+	})
 }

@@ -76,19 +76,25 @@ func UpCommand(p *command.Program, node NodeFunc) *cli.Command {
 			if err := checkUpIsMeant(c, p, o); err != nil {
 				return err
 			}
-			if o.detach {
-				noteAvailability(p, o)
-				return upDetached(c.Context, p, o)
-			}
 			var err error
 			if o.Parent, err = parent.Connect(); err != nil {
 				return err
 			}
-			if o.Parent == nil {
-				noteAvailability(p, o)
-				return becomeParent(c.Context, p, o)
+			if o.Parent != nil {
+				return runAgent(c.Context, p, o, node)
 			}
-			return runAgent(c.Context, p, o, node)
+			if startedForOtherMachine(o.DataDir) {
+				fmt.Fprintln(p.Err, "This unit is for the node of another machine with the same home directory.")
+				return nil
+			}
+			if err := checkMachine(p, o, c.IsSet("data-dir")); err != nil {
+				return err
+			}
+			noteAvailability(p, o)
+			if o.detach {
+				return upDetached(c.Context, p, o)
+			}
+			return becomeParent(c.Context, p, o)
 		},
 	}
 }

@@ -74,7 +74,7 @@ func (o *UpOptions) explainLockError(lockErr error) error {
 		return lockErr
 	}
 	by, err := datadir.LastOwner(o.DataDir)
-	if err != nil || !by.Locked {
+	if err != nil || !by.Locked || by.Elsewhere {
 		return lockErr
 	}
 	return fmt.Errorf("a node already runs with data directory %s: process %d. If it is in another swarm than "+

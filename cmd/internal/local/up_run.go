@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 )
@@ -48,6 +49,9 @@ func runUp(ctx context.Context, p *command.Program, o *UpOptions, node NodeFunc,
 	defer closeLog()
 	o.LogFile = logPath
 	log := slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: allowlist.LogAttr}))
+	if err := errors.Join(datadir.RecordMachine(o.DataDir), datadir.FindHome().Register(), pinProgram()); err != nil {
+		log.Warn("other machines with this home directory may not notice this node", "err", err)
+	}
 
 	ready := make(chan NodeInfo, 1)
 	run, ctx := errgroup.WithContext(ctx)

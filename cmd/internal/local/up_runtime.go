@@ -50,7 +50,7 @@ func stopForRuntime(ctx context.Context, p *command.Program, o *UpOptions) (star
 	if err != nil {
 		return false, err
 	}
-	if _, err := manager.control(ctx, "restart", unitName); err != nil {
+	if _, err := manager.control(ctx, "restart", manager.name()); err != nil {
 		return false, err
 	}
 	return true, awaitUnit(ctx, p, manager, o)

@@ -34,6 +34,7 @@ type Host struct {
 	Home string
 
 	disk  string    // the directory with what survives a reboot
+	homes string    // the directory that is mounted as /home, if it is another host's
 	drive *drive    // nil without UseDrive
 	init  *exec.Cmd // nil while it is off
 	power io.Closer // init ends when this is closed, and with it all processes of the machine
@@ -72,10 +73,10 @@ mkdir $1 && cp dist/install.sh $1 && cp "$2" $1/$3
 cd $1 && sha256sum $3 >SHA256SUMS
 `
 
-// bootHost is the script of a host's first process. Its arguments are the host's disk, its name, and the device of its
-// drive or "". The process ignores SIGCHLD, so it leaves no zombies. The kernel is shared, so `sysctl --system` must
-// find none of this machine's settings. The process is named cron, to look like the daemon whose @reboot jobs SwitchOn
-// runs.
+// bootHost is the script of a host's first process. Its arguments are the host's disk, its name, the device of its
+// drive or "", and a shared /home or "". The process ignores SIGCHLD, so it leaves no zombies. The kernel is shared, so
+// `sysctl --system` must find none of this machine's settings. The process is named cron, to look like the daemon whose
+// @reboot jobs SwitchOn runs.
 const bootHost = `
 mount -t proc proc /proc
 mount -t tmpfs -o mode=755 run /run
@@ -89,7 +90,7 @@ done
 [ -z "$3" ] || mount $3 $1 # the device of UseDrive
 mount --bind $1/crontabs /var/spool/cron/crontabs
 mount --bind $1/log /var/log
-mount --bind $1/home /home
+mount --bind ${4:-$1/home} /home
 mount -t tmpfs tmp /tmp
 install -d -m 700 -o ada /run/user/` + hostAccount + `
 echo $2 >/proc/sys/kernel/hostname
@@ -152,6 +153,14 @@ func (h *Host) AppendToEtc(t testing.TB, name, text string) {
 	must(t, "sh", nil, "-ec", script, "sh", live, filepath.Join(h.disk, "etc"), text, name)
 }
 
+// ShareHome reboots the host with the home directory of another one.
+func (h *Host) ShareHome(t testing.TB, owner *Host) {
+	t.Helper()
+	h.SwitchOff()
+	h.Home, h.homes = owner.Home, filepath.Dir(owner.Home)
+	h.SwitchOn(t)
+}
+
 // Logins returns how many logins the host's sshd has accepted.
 func (h *Host) Logins() int {
 	log, _ := os.ReadFile(filepath.Join(h.disk, "log/sshd")) // none: no logins
@@ -166,7 +175,8 @@ func (h *Host) SwitchOn(t testing.TB) {
 	}
 	device, release := h.drive.attach(t)
 	defer release()
-	init := exec.Command("nsenter", "--net=/run/netns/"+h.Netns, "sh", "-ec", bootHost, "sh", h.disk, h.Name, device)
+	init := exec.Command("nsenter", "--net=/run/netns/"+h.Netns, "sh", "-ec", bootHost, "sh", h.disk, h.Name, device,
+		h.homes)
 	init.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:   syscall.CLONE_NEWPID | syscall.CLONE_NEWUTS,
 		Unshareflags: syscall.CLONE_NEWNS, // Go also makes all mounts private

@@ -32,7 +32,7 @@ func openUnix(ctx context.Context, path string) (net.Listener, error) {
 			"--socket", path, len(path), maxSocketPath)
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return nil, fmt.Errorf("create the socket's directory: %w", err)
+		return nil, fmt.Errorf("create the socket's directory: %w: choose another path with --socket", err)
 	}
 	if err := clearStale(ctx, path); err != nil {
 		return nil, err

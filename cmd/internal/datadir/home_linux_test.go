@@ -1,0 +1,174 @@
+package datadir
+
+import (
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
+)
+
+var (
+	node1 = Machine{Name: "node1.example.org", ID: "1", Card: "a"}
+	node2 = Machine{Name: "node2", ID: "2", Card: "b"}
+)
+
+// testHome is a home directory that is on the network for some machines.
+type testHome struct {
+	*testing.T
+	homeDirs
+}
+
+func newTestHome(t *testing.T) testHome {
+	dir := t.TempDir()
+	return testHome{t, homeDirs{home: dir, data: dir + "/data", config: dir + "/config", state: dir + "/state"}}
+}
+
+// client is a machine that mounts the home.
+func (h testHome) client(m Machine) host {
+	return host{
+		homeDirs:  h.homeDirs,
+		identify:  func() identity { return identity{m, []string{m.Card}} },
+		onNetwork: func(path string) bool { return path == h.home || isBelow(path, h.home) },
+	}
+}
+
+// server is a machine with the home on its own disk.
+func (h testHome) server(m Machine) host {
+	server := h.client(m)
+	server.onNetwork = func(string) bool { return false }
+	return server
+}
+
+// start does what a node's start does, and returns the function that stops the node.
+func (h testHome) start(on host) (stop func()) {
+	h.Helper()
+	home := on.findHome()
+	stop = h.lock(home.DataDir, Owner{Machine: on.identify().Machine})
+	if err := home.Register(); err != nil {
+		h.Fatal(err)
+	}
+	return stop
+}
+
+// lock locks a directory for an owner whose process is not on this machine.
+func (h testHome) lock(dir string, by Owner) (unlock func()) {
+	h.Helper()
+	f, err := Lock(h.Context(), dir, "")
+	if err != nil {
+		h.Fatal(err)
+	}
+	by.PID = math.MaxInt32
+	if err := writeOwner(f, by); err != nil {
+		h.Fatal(err)
+	}
+	h.Cleanup(func() { f.Close() })
+	return func() { f.Close() }
+}
+
+func (h testHome) want(on host, dataDir, runDir string) {
+	h.Helper()
+	home := on.findHome()
+	if filepath.Base(home.DataDir) != dataDir || filepath.Base(home.RunDir) != runDir {
+		h.Errorf("%+v has %s and %s, want %s and %s", on.identify(), home.DataDir, home.RunDir, dataDir, runDir)
+	}
+}
+
+func TestWhichMachineHasTheNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		machine          Machine
+		stopped, running string // the machine's label while the node of node1 is so
+	}{
+		"the same":             {node1, "node1", "node1"},
+		"renamed":              {Machine{"new", "1", "a"}, "node1", "node1"},
+		"reinstalled":          {Machine{node1.Name, "9", "a"}, "node1", "node1"},
+		"a new card or a twin": {Machine{node1.Name, "1", "z"}, "node1", "node1-2"},
+		"another":              {node2, "node2", "node2"},
+		"a clone":              {Machine{"Clone_1", "1", "z"}, "clone-1", "clone-1"},
+		"a namesake":           {Machine{node1.Name, "9", "z"}, "node1-2", "node1-2"},
+		"only the card":        {Machine{"far", "9", "a"}, "far", "far"},
+		"without a name":       {Machine{"", "9", "z"}, "machine", "machine"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newTestHome(t)
+			stop := h.start(h.client(node1))
+			h.want(h.client(c.machine), "meshswarm@"+c.running, "run@"+c.running)
+			stop()
+			h.want(h.client(c.machine), "meshswarm@"+c.stopped, "run@"+c.stopped)
+		})
+	}
+}
+
+func TestRecordFollowsTheMachine(t *testing.T) {
+	h := newTestHome(t)
+	for _, m := range []Machine{node1, {"new", "1", "a"}, {"new", "9", "a"}, {"new", "9", "z"}} {
+		h.want(h.client(m), "meshswarm@node1", "run@node1")
+		h.start(h.client(m))()
+	}
+	h.want(h.client(node1), "meshswarm@node1-2", "run@node1-2")
+}
+
+func TestTwinsKeepTheirNodes(t *testing.T) {
+	h := newTestHome(t)
+	twin := h.client(Machine{node1.Name, node1.ID, "z"})
+	stop := h.start(h.client(node1))
+	h.start(twin)()
+	stop()
+	h.want(twin, "meshswarm@node1-2", "run@node1-2")
+	h.want(h.client(node1), "meshswarm@node1", "run@node1")
+}
+
+func TestOlderNodeKeepsItsPaths(t *testing.T) {
+	h := newTestHome(t)
+	plain := h.client(node1).dataDir("")
+	stop := h.lock(plain, Owner{})
+	h.want(h.client(node2), "meshswarm@node2", "run@node2")
+	stop()
+	h.want(h.client(node1), "meshswarm", "run")
+	h.start(h.client(node1))()
+	h.want(h.client(node1), "meshswarm", "run")
+	h.want(h.client(node2), "meshswarm@node2", "run@node2")
+	if got := h.client(node2).findHome().StoppedElsewhere(); !slices.Equal(got, []string{plain}) {
+		t.Errorf("stopped elsewhere: %q", got)
+	}
+}
+
+func TestUpgradeRecordsTheMachine(t *testing.T) {
+	h := newTestHome(t)
+	h.lock(h.data, Owner{Socket: "/s"})
+	if err := RecordMachine(h.data); err != nil {
+		t.Fatal(err)
+	}
+	var got Owner
+	err := jsonfile.Read(filepath.Join(h.data, lockName), &got)
+	if want := (Owner{PID: math.MaxInt32, Socket: "/s", Machine: identify().Machine}); err != nil || got != want {
+		t.Errorf("%+v, %v, want %+v", got, err, want)
+	}
+}
+
+func TestLocalHome(t *testing.T) {
+	h := newTestHome(t)
+	h.start(h.server(node1))()
+	h.want(h.server(node2), "meshswarm", "run") // the disk has moved
+	if _, err := os.Stat(h.state); err == nil {
+		t.Error("a machine was recorded")
+	}
+
+	h.start(h.client(node2))() // the home is exported
+	h.want(h.server(node1), "meshswarm", "run")
+	h.want(h.client(node2), "meshswarm@node2", "run@node2")
+	for on, want := range map[*host]string{new(h.server(node1)): node2.Name, new(h.client(node2)): node1.Name} {
+		if got := on.findHome().OtherMachines(); !slices.Equal(got, []string{want}) {
+			t.Errorf("other machines: %q, want %s", got, want)
+		}
+	}
+}
+
+func TestLocalDataBesideSharedHome(t *testing.T) {
+	h := newTestHome(t)
+	h.data = t.TempDir()
+	h.start(h.client(node1))()
+	h.want(h.client(node1), "meshswarm", "run@node1")
+}
