@@ -32,7 +32,7 @@ type filter struct {
 }
 
 // filters is the number of filters.
-const filters = 15
+const filters = 16
 
 // pipeline has the filters in the order in which they are applied. A node counts as refused by the first one that it
 // fails.
@@ -79,6 +79,7 @@ var pipeline = [filters]filter{
 		fits: func(_ *filterRun, n *nodeInfo) bool { return state.RuntimeOf(&n.node.Description).CanGVisor },
 		text: on("gVisor (" + state.LabelRuntime + ") not available"), why: whyNoGVisor,
 	},
+	engineFilter(),
 	{
 		name: "constraints", asks: func(r *revisionInfo) bool { return r.constraints.any() },
 		fits: func(j *filterRun, n *nodeInfo) bool { return j.r.constraints.match(n.node) },
@@ -211,8 +212,8 @@ func (r *revisionInfo) selectFilters() {
 		}
 	}
 	slices.Sort(ports)
-	r.class = fmt.Sprintf("%q %q %q %q %q %t %d", r.constraints.texts(), r.platforms, r.volumeDrivers, r.logDriver,
-		r.limits, r.gVisor, ports[:min(1, len(ports))])
+	r.class = fmt.Sprintf("%q %q %q %q %q %q %t %d", r.constraints.texts(), r.platforms, r.volumeDrivers, r.logDriver,
+		r.limits, r.gaps, r.gVisor, ports[:min(1, len(ports))])
 	r.class += r.bindRule.class()
 	r.ask = fmt.Sprintf("%s %d %d %v %v", r.class, r.cpu, r.memory, r.generic, r.hostRanges)
 	for _, m := range r.mounts {

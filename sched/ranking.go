@@ -33,7 +33,7 @@ func (n *nodeInfo) rank(k revisionKey, at time.Time) nodeRank {
 // gVisorNode has the runtime that supports the fewest options.
 var gVisorNode = swarm.NodeDescription{
 	Engine: swarm.EngineDescription{Plugins: append(state.Runtime{Name: state.GVisor}.Plugins(),
-		state.NoLimit(state.LimitSwap), state.NoLimit(state.LimitSwappiness))},
+		state.NoLimit(state.LimitSwap), state.NoLimit(state.LimitSwappiness), state.NoLimit(state.LimitUlimits))},
 }
 
 // ignores reports whether a node's engine would ignore some options of a spec.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
@@ -235,6 +236,14 @@ func serviceSpec(name string, o map[string][]string) swarm.ServiceSpec {
 				&mount.VolumeOptions{DriverConfig: &mount.Driver{Options: map[string]string{k: value}}}
 		}
 		spec.TaskTemplate.ContainerSpec.Mounts = append(spec.TaskTemplate.ContainerSpec.Mounts, m)
+	}
+	for _, v := range o["subpath"] { // a part of a volume
+		c := spec.TaskTemplate.ContainerSpec
+		c.Mounts = append(c.Mounts, mount.Mount{Type: mount.TypeVolume, Source: "shared", Target: "/" + v,
+			VolumeOptions: &mount.VolumeOptions{Subpath: v}})
+	}
+	for range o["start-interval"] {
+		spec.TaskTemplate.ContainerSpec.Healthcheck = &container.HealthConfig{StartInterval: time.Second}
 	}
 	for _, v := range o["dir"] { // the volume of a project's directory
 		labels := map[string]string{state.LabelStack: spec.Labels[state.LabelStack], state.LabelProjectPath: "./" + v}

@@ -5,7 +5,7 @@
 #   scripts/test-rootless.sh gvisor [ARG…]    the same with gVisor, for the main job and volumes
 #   scripts/test-rootless.sh closed [ARG…]    the main job, networks and volumes under a filter that refuses namespaces
 #   scripts/test-rootless.sh docker [ARG…]    the main job with a rootless Docker; swarms that also have other engines
-#   scripts/test-rootless.sh podman [ARG…]    the main job with a rootless Podman
+#   scripts/test-rootless.sh podman [ARG…]    the main job and the conformance suite with a rootless Podman
 #
 # Arguments are for go test, for example -run NAME. MESHSWARM_TEST_BINARY replaces bin/meshswarm.
 # LONG=1 runs the long forms, too, and AREAS='A B' only these packages of integration.
@@ -35,7 +35,7 @@ builtin) tests=(-run . -skip "^Test($elsewhere)\$") ;;
 gvisor) areas=(traffic volumes) tests=(-run '^Test(MainJob|Volumes)$') runtime=builtin ;;
 closed) areas=(traffic network volumes) tests=(-p 1 -run '^Test(MainJob|Network|Volumes)$') refuse=namespaces ;;
 docker) areas=(engines traffic) tests=(-run 'TestMainJob|TestPodman|TestMixedSwarm') ;;
-podman) areas=(traffic) tests=(-run '^TestMainJob$') ;;
+podman) areas=(traffic engines) tests=(-p 1 -run '^Test(MainJob|Conformance)$') ;;
 *) sed -n '2,11s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
 esac
 [ -z "${AREAS:-}" ] || areas=($AREAS)

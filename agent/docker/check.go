@@ -121,7 +121,7 @@ func obstacles(t *swarm.TaskSpec, info Engine, plugins []swarm.PluginDescription
 		}
 	}
 	lacksPlugin := func(kind, name string) bool {
-		if name == "" || name == "none" || name == "local" {
+		if name == "" || name == "none" || (kind == "Volume" && name == "local") {
 			return false
 		}
 		return !slices.ContainsFunc(plugins, func(p swarm.PluginDescription) bool {

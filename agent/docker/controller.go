@@ -45,6 +45,7 @@ type controller struct {
 	remover        *taskRemover
 	clusterVolumes ClusterVolumes
 	nodeName       func() string // Config.Renamed
+	level          func() int    // Config.Level
 	publishAddr    netip.Addr
 	healthy        *healthyServices
 
@@ -73,6 +74,7 @@ type controller struct {
 	slow     bool
 	patience <-chan time.Time
 	reprieve reprieve
+	checks   podmanChecks
 }
 
 // Prepare implements task.Controller.
@@ -193,7 +195,19 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	if info.Podman && own == "" {
 		cfg.Hostname = c.sandbox.hostname(spec) // Docker uses the sandbox's, and accepts no other
 	}
-	made, err := c.createWithLogLimit(ctx, cfg, host, info)
+	if err := c.raiseOpenFiles(ctx, host, info); err != nil {
+		return err
+	}
+	return c.createContainer(ctx, cfg, host, info)
+}
+
+// createContainer creates the task's container from its finished configuration.
+func (c *controller) createContainer(
+	ctx context.Context, cfg *container.Config, host *container.HostConfig, info Engine,
+) error {
+	made, err := c.createAdapted(ctx, cfg, host, info, func() (container.CreateResponse, error) {
+		return c.createWithLogLimit(ctx, cfg, host, info)
+	})
 	if cerrdefs.IsConflict(err) {
 		found, inspectErr := c.inspect(ctx)
 		if inspectErr != nil {
@@ -464,5 +478,9 @@ func (c *controller) Remove(ctx context.Context) error {
 
 // inspect inspects the task's container; nil if there is none.
 func (c *controller) inspect(ctx context.Context) (*container.InspectResponse, error) {
-	return c.containers.inspectOwn(ctx, c.name, c.id)
+	found, err := c.containers.inspectOwn(ctx, c.name, c.id)
+	if found != nil {
+		c.checks.addHung(found)
+	}
+	return found, err
 }

@@ -14,7 +14,7 @@
 //
 // How sandboxes are connected is not decided here: Config.Network gets their descriptors.
 //
-// Podman has the same API. The differences are in podman.go, and where Engine.Podman is checked.
+// Podman has the same API. The differences are in podman*.go, and where Engine.Podman is checked.
 //
 // Only this package runs the containers of tasks. The Executor (executor.go, config.go) connects the parts that all
 // tasks share, and passes its calls on to them. Each part owns its state and its lock, and uses only parts above it:

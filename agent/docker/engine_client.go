@@ -20,6 +20,8 @@ import (
 	"github.com/docker/docker/api/types/versions"
 	"github.com/docker/docker/client"
 	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
+
+	"github.com/meshswarm/meshswarm/internal/enginegap"
 )
 
 const callTimeout = 30 * time.Second
@@ -34,6 +36,10 @@ type engineClient struct {
 	renegotiated atomic.Pointer[client.Client]
 	// noLogLimit is set if the engine's own configuration does not limit logs.
 	noLogLimit atomic.Bool
+	// splitsChecks is set if Podman splits the arguments of health checks at spaces.
+	splitsChecks atomic.Bool
+	// openFiles is the result of inheritedFileLimit, once it is known.
+	openFiles atomic.Pointer[int64]
 
 	mu        sync.Mutex
 	known     *Engine  // nil before the first request, and after the engine was away
@@ -70,8 +76,10 @@ func (ec *engineClient) setInfo(info *Engine) {
 	ec.mu.Lock()
 	defer ec.mu.Unlock()
 	ec.known = info
-	if info == nil {
-		ec.noLogLimit.Store(false) // it may return with another configuration
+	if info == nil { // it may return with another version or configuration
+		ec.noLogLimit.Store(false)
+		ec.splitsChecks.Store(false)
+		ec.openFiles.Store(nil)
 	}
 }
 
@@ -110,7 +118,29 @@ func withoutKeepAlives(api *client.Client) *http.Client {
 
 // hasSubpaths reports whether the engine can mount a part of a volume.
 func (ec *engineClient) hasSubpaths() bool {
-	return !versions.LessThan(ec.versioned().ClientVersion(), "1.45")
+	info := ec.cachedInfo()
+	isPodman := info != nil && info.Podman
+	return !isPodman && !versions.LessThan(ec.versioned().ClientVersion(), "1.45")
+}
+
+// gaps returns the options that the engine lacks. On Podman, the node applies the start interval itself.
+func (ec *engineClient) gaps(info Engine) (gaps []enginegap.Gap) {
+	if !ec.hasSubpaths() {
+		gaps = append(gaps, enginegap.Subpath)
+	}
+	if !info.Podman && versions.LessThan(ec.versioned().ClientVersion(), "1.44") {
+		gaps = append(gaps, enginegap.StartInterval)
+	}
+	return gaps
+}
+
+// missingOptions returns the entries for the node's description that say which options its engine lacks.
+func (ec *engineClient) missingOptions(info Engine) []swarm.PluginDescription {
+	out := missingUlimits(info)
+	for _, gap := range ec.gaps(info) {
+		out = append(out, gap.Entry())
+	}
+	return out
 }
 
 // hidesOrigin implements Executor.HidesOrigin.
@@ -186,6 +216,6 @@ func (ec *engineClient) describeNode(ctx context.Context) (swarm.NodeDescription
 		d.Engine.Labels[k] = v
 	}
 	d.Resources.GenericResources = info.GenericResources
-	d.Engine.Plugins = append(ec.plugins(ctx, info.Info), ec.builtinPlugins(info)...)
+	d.Engine.Plugins = slices.Concat(ec.plugins(ctx, info.Info), ec.builtinPlugins(info), ec.missingOptions(info))
 	return d, nil
 }

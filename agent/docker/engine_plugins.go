@@ -83,6 +83,14 @@ func missingSwapLimits(info Engine) (out []swarm.PluginDescription) {
 	return out
 }
 
+// missingUlimits returns the entry for an engine that would discard ulimits.
+func missingUlimits(info Engine) []swarm.PluginDescription {
+	if !info.dropsUlimits() {
+		return nil
+	}
+	return []swarm.PluginDescription{state.NoLimit(state.LimitUlimits)}
+}
+
 // builtinPlugins returns the entries that describe the built-in engine, and none for other engines.
 func (ec *engineClient) builtinPlugins(info Engine) []swarm.PluginDescription {
 	if !info.Builtin() {
@@ -106,7 +114,7 @@ func (ec *engineClient) builtinPlugins(info Engine) []swarm.PluginDescription {
 // effectiveSpec returns a task's spec, with the swarm's default log driver, as the engine can run it.
 func (ec *engineClient) effectiveSpec(t *state.AssignedTask, info Engine) (_ swarm.TaskSpec, ignored []string) {
 	spec, d := t.Spec, swarm.NodeDescription{}
-	d.Engine.Plugins = append(ec.builtinPlugins(info), missingSwapLimits(info)...)
+	d.Engine.Plugins = slices.Concat(ec.builtinPlugins(info), missingSwapLimits(info), missingUlimits(info))
 	spec.LogDriver = cmp.Or(spec.LogDriver, t.Task.LogDriver)
 	return state.EffectiveSpec(spec, &d)
 }

@@ -19,11 +19,14 @@ const (
 	logFiles = "3"
 )
 
+// podmanLogFile is the driver with which Podman logs to a file.
+const podmanLogFile = "k8s-file"
+
 // unlimitedLog reports whether a log may grow for ever. The other drivers have limits of their own, or store nothing
 // here. Podman does not report its default driver.
 func unlimitedLog(c container.LogConfig, info Engine) bool {
 	driver := cmp.Or(c.Type, info.LoggingDriver)
-	isPodmanFile := info.Podman && (driver == "" || driver == "k8s-file")
+	isPodmanFile := info.Podman && (driver == "" || driver == podmanLogFile)
 	inFile := driver == "json-file" || isPodmanFile
 	return inFile && c.Config["max-size"] == ""
 }
@@ -56,6 +59,9 @@ func (c *controller) createWithLogLimit(
 ) (container.CreateResponse, error) {
 	create := func() (container.CreateResponse, error) {
 		return c.engine.versioned().ContainerCreate(ctx, cfg, host, nil, nil, c.name)
+	}
+	if info.Podman && host.LogConfig.Type == "" {
+		host.LogConfig.Type = podmanLogFile // its default may be the journal, which not all accounts can read
 	}
 	if !unlimitedLog(host.LogConfig, info) || (info.Podman && podmanLimitsLogs()) {
 		return create()

@@ -17,6 +17,7 @@ import (
 // TestLogLimit creates two containers on each kind of engine, and compares the log options of all requests.
 func TestLogLimit(t *testing.T) {
 	const none, limit = "{ map[]}", "{json-file map[max-file:3 max-size:10m]}"
+	const file = "{k8s-file map[]}"
 	docker := Engine{Info: system.Info{LoggingDriver: "json-file"}}
 	journald := Engine{Info: system.Info{LoggingDriver: "journald"}}
 	podman := Engine{Podman: true}
@@ -29,10 +30,12 @@ func TestLogLimit(t *testing.T) {
 		"Docker":                  {info: docker, want: []string{none, limit, limit}},
 		"Docker has a limit":      {info: docker, hasLimit: true, want: []string{none, none}},
 		"Docker has another log":  {info: journald, want: []string{none, none}},
-		"Podman has a limit":      {info: podman, hasLimit: true, want: []string{none, none}},
+		"Podman has a limit":      {info: podman, hasLimit: true, want: []string{file, file}},
 		"the service wants files": {info: journald, asked: logOf("json-file"), want: []string{limit, limit}},
 		"Podman": {info: podman,
-			want: []string{"{ map[max-size:10m]}", "{ map[max-size:10m]}"}},
+			want: []string{"{k8s-file map[max-size:10m]}", "{k8s-file map[max-size:10m]}"}},
+		"the service wants Podman's journal": {info: podman, asked: logOf("journald"),
+			want: []string{"{journald map[]}", "{journald map[]}"}},
 		"built-in": {info: Engine{Info: system.Info{ID: BuiltinID, LoggingDriver: "json-file"}},
 			want: []string{limit, limit}},
 		"the service has a limit": {info: docker, asked: logOf("", "max-size", "1g"),

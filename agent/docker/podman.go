@@ -7,27 +7,20 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/system"
+	"github.com/docker/docker/api/types/versions"
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
-
-	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
-// Podman has Docker's API. The differences are in this file, and where Engine.Podman is checked.
+// Podman has Docker's API. The differences are in the files podman*.go, and where Engine.Podman is checked.
 
-const (
-	podmanHeader = "Libpod-Api-Version"
-	// defaultHealthInterval is Docker's.
-	defaultHealthInterval = 30 * time.Second
-)
+const podmanHeader = "Libpod-Api-Version"
 
 // Engine is an engine's description of itself, in Docker's form.
 type Engine struct {
@@ -61,6 +54,7 @@ func InspectEngine(ctx context.Context, api *client.Client) (Engine, error) {
 		return Engine{}, fmt.Errorf("podman: %w", err)
 	}
 	e := Engine{Info: answer.Info, Podman: true}
+	e.Plugins.Log = append(e.Plugins.Log, "json-file") // it accepts that as a name of k8s-file
 	if answer.Rootless {
 		e.SecurityOptions = append(e.SecurityOptions, "name=rootless")
 		if e.CgroupVersion == "1" { // Podman reports limits that it does not enforce
@@ -68,7 +62,28 @@ func InspectEngine(ctx context.Context, api *client.Client) (Engine, error) {
 			e.MemoryLimit, e.CPUCfsQuota, e.PidsLimit = false, false, false
 		}
 	}
+	if e.CgroupVersion == "2" && !e.MemoryLimit { // only then is the second request likely to change anything
+		e.PidsLimit = e.PidsLimit && !lacksPidsController(ctx, api)
+	}
 	return e, nil
+}
+
+// lacksPidsController reports whether Podman is known to have no controller for processes. With cgroup v2, its
+// description in Docker's form always claims one.
+func lacksPidsController(ctx context.Context, api *client.Client) bool {
+	var own struct {
+		Host *struct{ CgroupControllers []string }
+	}
+	_, text, err := getRaw(ctx, api, "v4.0.0/libpod/info")
+	if err != nil || json.Unmarshal(text, &own) != nil || own.Host == nil {
+		return false // a task with the limit then fails with Podman's own error
+	}
+	return !slices.Contains(own.Host.CgroupControllers, "pids")
+}
+
+// dropsUlimits reports whether the engine silently ignores a container's ulimits, as rootless Podman did before 5.5.
+func (e Engine) dropsUlimits() bool {
+	return e.Podman && hasSecurityOption(e.Info, "rootless") && versions.LessThan(e.ServerVersion, "5.5")
 }
 
 // getRaw makes a request that Docker's client does not have.
@@ -95,42 +110,6 @@ func healthOf(s *container.State) *container.Health {
 		return nil
 	}
 	return s.Health
-}
-
-// runHealthChecks runs the health checks of a running container when they are due, until stop is called or ctx ends.
-// That is necessary for Podman only: it leaves them to systemd's timers, where those exist, and sends no events about
-// the results.
-func (c *controller) runHealthChecks(ctx context.Context) (stop func()) {
-	if engine, err := c.engine.info(ctx); err != nil || !engine.Podman {
-		return func() {} // the caller also notices an engine that is away, and starts again
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		found, err := c.inspect(ctx)
-		if err != nil || found == nil {
-			return
-		}
-		if healthOf(found.State) == nil || found.Config.Healthcheck == nil {
-			return
-		}
-		interval := found.Config.Healthcheck.Interval
-		if interval <= 0 {
-			interval = defaultHealthInterval
-		}
-		for range ctxtime.Ticks(ctx, interval) {
-			path := "v4.0.0/libpod/containers/" + url.PathEscape(found.ID) + "/healthcheck"
-			if _, _, err := getRaw(ctx, c.engine.api, path); err != nil {
-				c.log.Debug("health check", "err", err)
-			}
-			c.events.kick(c.id)
-		}
-	}()
-	return func() {
-		cancel()
-		<-done
-	}
 }
 
 // createContentVolume creates the volume for secrets and configs, so that the mount only has to name it. Podman ignores

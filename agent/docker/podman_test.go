@@ -2,6 +2,7 @@ package docker
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -9,9 +10,13 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/docker/docker/api/types"
+	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/api/types/system"
 	"github.com/docker/docker/api/types/volume"
 	"github.com/docker/docker/client"
 
+	"github.com/meshswarm/meshswarm/internal/enginegap"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -65,6 +70,22 @@ func TestInspectPodman(t *testing.T) {
 	}
 }
 
+func TestPodmanWithoutControllers(t *testing.T) {
+	for controllers, want := range map[string]bool{`[]`: false, `["pids"]`: true} {
+		e, err := InspectEngine(t.Context(), podmanAPI(t, map[string]http.HandlerFunc{
+			"GET info": func(w http.ResponseWriter, _ *http.Request) {
+				fmt.Fprint(w, `{"CgroupVersion":"2","PidsLimit":true,"Rootless":true}`)
+			},
+			"GET libpod/info": func(w http.ResponseWriter, _ *http.Request) {
+				fmt.Fprintf(w, `{"host":{"cgroupControllers":%s}}`, controllers)
+			},
+		}))
+		if err != nil || e.PidsLimit != want {
+			t.Errorf("with the controllers %s, it can limit processes: %t, %v", controllers, e.PidsLimit, err)
+		}
+	}
+}
+
 // TestPodmanVolumes: Podman lists volumes that have any of the requested labels. Only the task's own are removed with
 // it.
 func TestPodmanVolumes(t *testing.T) {
@@ -105,5 +126,34 @@ func TestPodmanGetsOnlyVariablesWithValues(t *testing.T) {
 	got := withValues([]string{"A=1", "HTTPS_PROXY", "*", "AWS_*", "EMPTY="})
 	if want := []string{"A=1", "EMPTY="}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// TestReportedGaps: a node reports what its engine lacks, and nothing else.
+func TestReportedGaps(t *testing.T) {
+	podman := func(version string, options ...string) Engine {
+		return Engine{Podman: true, Info: system.Info{ServerVersion: version, SecurityOptions: options}}
+	}
+	subpath, interval := enginegap.Subpath.Entry(), enginegap.StartInterval.Entry()
+	ulimits := state.NoLimit(state.LimitUlimits)
+	for name, tt := range map[string]struct {
+		api  string
+		info Engine
+		want []swarm.PluginDescription
+	}{
+		"Docker 20.10":        {api: "1.41", want: []swarm.PluginDescription{subpath, interval}},
+		"Docker 25":           {api: "1.44", want: []swarm.PluginDescription{subpath}},
+		"Docker 26":           {api: "1.45"},
+		"root's Podman":       {"1.41", podman("4.3.1"), []swarm.PluginDescription{subpath}},
+		"rootless Podman 5.4": {"1.41", podman("5.4.2", "name=rootless"), []swarm.PluginDescription{ulimits, subpath}},
+		"rootless Podman 5.8": {"1.44", podman("5.8.0", "name=rootless"), []swarm.PluginDescription{subpath}},
+	} {
+		api := podmanAPI(t, nil)
+		api.NegotiateAPIVersionPing(types.Ping{APIVersion: tt.api})
+		engine := &engineClient{api: api}
+		engine.setInfo(&tt.info)
+		if got := engine.missingOptions(tt.info); !slices.Equal(got, tt.want) {
+			t.Errorf("%s: %v, want %v", name, got, tt.want)
+		}
 	}
 }

@@ -39,6 +39,9 @@ func isDirectoryIn(m mount.Mount) bool {
 // prepareProject creates the missing directories in the task's project volumes, through a container that is never
 // started.
 func (tv *taskVolumes) prepareProject(ctx context.Context, spec *swarm.ContainerSpec) error {
+	if info, err := tv.engine.info(ctx); err != nil || info.Podman { // see prepareMountPoints
+		return err
+	}
 	var mounts []mount.Mount
 	var dirs []string
 	for _, m := range spec.Mounts {

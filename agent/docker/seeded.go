@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/internal/enginegap"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -245,11 +246,6 @@ func (tv *taskVolumes) runUpdate(
 	return result, err
 }
 
-// canBind reports whether a bind mount can stand in for the subpath of a mount.
-func canBind(m mount.Mount) bool {
-	return state.IsSeededFile(m) && path.Dir(m.VolumeOptions.Subpath) == "."
-}
-
 // bindSubpaths mounts single files from their volumes' directories, for an engine without subpaths. The container also
 // gets each volume, read-only, so that the engine knows it to be in use.
 func (tv *taskVolumes) bindSubpaths(ctx context.Context, spec *swarm.ContainerSpec) error {
@@ -257,7 +253,7 @@ func (tv *taskVolumes) bindSubpaths(ctx context.Context, spec *swarm.ContainerSp
 		return nil
 	}
 	for i, m := range slices.Clone(spec.Mounts) {
-		if !canBind(m) {
+		if !enginegap.CanBind(m) {
 			continue
 		}
 		v, err := tv.engine.api.VolumeInspect(ctx, m.Source)
@@ -275,7 +271,7 @@ func (tv *taskVolumes) bindSubpaths(ctx context.Context, spec *swarm.ContainerSp
 
 // checkBindable refuses to bind a file that is a link, because the engine would follow that on the node.
 func (tv *taskVolumes) checkBindable(ctx context.Context, c *seed.Copy, m mount.Mount) error {
-	if tv.engine.hasSubpaths() || !canBind(m) {
+	if tv.engine.hasSubpaths() || !enginegap.CanBind(m) {
 		return nil
 	}
 	return tv.helpers.withVolume(ctx, c.Volume, func(id string) error {

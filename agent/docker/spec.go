@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/binds"
 	"github.com/meshswarm/meshswarm/agent/internal/tasklog"
+	"github.com/meshswarm/meshswarm/internal/enginegap"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -110,23 +111,18 @@ func (c *controller) checkEngine(spec *swarm.ContainerSpec, info Engine) error {
 	if err := checkRuntime(&c.task.Spec, info); err != nil {
 		return err
 	}
-	if err := c.checkVersion(spec); err != nil {
+	if err := c.checkGaps(spec, info); err != nil {
 		return err
 	}
 	return checkOwnNetwork(state.OwnNetworkOf(&c.task.Spec), c.task.EndpointSpec, info.Info)
 }
 
-// checkVersion rejects what an older engine would silently ignore.
-func (c *controller) checkVersion(s *swarm.ContainerSpec) error {
-	api := c.engine.versioned().ClientVersion()
-	for _, m := range s.Mounts {
-		hasSubpath := m.VolumeOptions != nil && m.VolumeOptions.Subpath != ""
-		if hasSubpath && !c.engine.hasSubpaths() && !canBind(m) {
-			return fmt.Errorf("this node's engine (API %s) has no volume subpaths: they need API 1.45", api)
+// checkGaps rejects what the engine would silently ignore. The scheduler avoids such nodes, if it knows.
+func (c *controller) checkGaps(s *swarm.ContainerSpec, info Engine) error {
+	for _, gap := range enginegap.Excluding(s) {
+		if slices.Contains(c.engine.gaps(info), gap) {
+			return reason.Errorf("this node's engine does not support %s: use %s", gap.Option(), gap.Engines())
 		}
-	}
-	if h := s.Healthcheck; h != nil && h.StartInterval != 0 && versions.LessThan(api, "1.44") {
-		return fmt.Errorf("this node's engine (API %s) has no start interval of health checks: it needs API 1.44", api)
 	}
 	return nil
 }

@@ -133,9 +133,9 @@ func TestEngineUpgradedUnderTheNode(t *testing.T) {
 	spec := &swarm.ContainerSpec{Healthcheck: &container.HealthConfig{StartInterval: time.Second}}
 	c := e.controller(state.AssignedTask{})
 	deadline := time.Now().Add(time.Minute)
-	for c.checkVersion(spec) != nil {
+	for c.checkGaps(spec, Engine{}) != nil {
 		if time.Now().After(deadline) {
-			t.Fatal(c.checkVersion(spec))
+			t.Fatal(c.checkGaps(spec, Engine{}))
 		}
 		time.Sleep(10 * time.Millisecond)
 	}

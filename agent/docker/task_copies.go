@@ -42,6 +42,9 @@ func (c *controller) startAlone(ctx context.Context, found *container.InspectRes
 	if err := c.awaitKept(ctx, found.Mounts); err != nil {
 		return err
 	}
+	if err := c.prepareMountPoints(ctx, found); err != nil {
+		return err
+	}
 	return c.containers.start(ctx, found.ID)
 }
 

@@ -112,7 +112,9 @@ func (t *trial) Create(ctx context.Context, volumes []mount.Mount, memory int64)
 	}
 	mountEtcFiles(host, append(content, program...), info.Info)
 	confineTrial(host, info, memory)
-	made, err := c.engine.api.ContainerCreate(context.WithoutCancel(ctx), cfg, host, nil, nil, c.name)
+	made, err := c.createAdapted(ctx, cfg, host, info, func() (container.CreateResponse, error) {
+		return c.engine.api.ContainerCreate(context.WithoutCancel(ctx), cfg, host, nil, nil, c.name)
+	})
 	t.id = made.ID
 	return wrap("create container", err)
 }

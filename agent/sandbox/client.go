@@ -214,7 +214,7 @@ func newHandover(data []byte, fds []int) (*Handover, error) {
 			return nil, fmt.Errorf("%w: descriptor %d is of the wrong type", errProtocol, i)
 		}
 	}
-	h := &Handover{Devices: devices, Warnings: r.Warnings, Servers: r.Servers}
+	h := &Handover{Devices: devices, Warnings: r.Warnings, Servers: r.Servers, MaxFiles: r.MaxFiles}
 	h.TaskSockets.Support = r.TaskSockets
 	h.DNSUDP = os.NewFile(uintptr(fds[0]), "dns-udp")
 	h.DNSTCP = os.NewFile(uintptr(fds[1]), "dns-tcp")

@@ -26,6 +26,8 @@ type Handover struct {
 	Servers []netip.AddrPort
 	// TaskSockets provides sockets in the namespace. It also works after Close.
 	TaskSockets tasksocket.Source
+	// MaxFiles is the hard limit of open files that the sandbox has got from its engine. It is 0 before version 0.6.
+	MaxFiles int64
 
 	dir string
 }

@@ -62,6 +62,8 @@ type reply struct {
 	Servers []netip.AddrPort `json:"servers,omitempty"`
 	// TaskSockets says whether the namespace is prepared for the node's sockets, or why not.
 	TaskSockets tasksocket.Support `json:"taskSockets,omitempty"`
+	// MaxFiles is Handover.MaxFiles.
+	MaxFiles int64 `json:"maxFiles,omitempty"`
 	// More: another reply packet follows.
 	More bool `json:"more,omitempty"`
 }

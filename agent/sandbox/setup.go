@@ -236,6 +236,9 @@ func (s *setup) files() []int {
 
 func (s *setup) reply() reply {
 	r := reply{Version: protocolVersion, Warnings: s.warnings, Servers: s.servers, TaskSockets: s.taskSockets}
+	if open := (unix.Rlimit{}); unix.Getrlimit(unix.RLIMIT_NOFILE, &open) == nil {
+		r.MaxFiles = int64(open.Max)
+	}
 	for _, d := range s.devices {
 		dr := deviceReply{DeviceSpec: d.DeviceSpec, Kind: d.kind}
 		if d.mac != nil {

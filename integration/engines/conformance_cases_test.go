@@ -7,9 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/docker/docker/api/types/swarm"
-
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/enginegap"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -53,13 +52,19 @@ var conformanceCases = []conformanceCase{
 		files: map[string]string{"uploads/": ""},
 		check: prints("ls -A /owned; "+owners+"/owned; touch /owned/new", "70:70:777"),
 	}, {
+		name: "mounts/project directory at a link",
+		service: `
+			user: "1000:1001"
+			volumes: [{type: bind, source: ./uploads, target: /link, x-mount: volume}]`,
+		check: prints("ls -A /www; stat -c %a /www; touch /link/new; ls /www", "777 new"),
+	}, {
 		name: "mounts/project directory inside another",
 		service: `
 			user: "1000:1001"
 			volumes:
 			  - {type: bind, source: ./data, target: /d, x-mount: volume}
 			  - {type: bind, source: ./data/uploads, target: /u, x-mount: volume}`,
-		lacking: swarm.PluginDescription{Type: "MeshswarmLacks", Name: "subpath"}, refusedAt: "./data/uploads",
+		lacking: enginegap.Subpath.Entry(), refusedAt: "./data/uploads",
 		check: prints("echo shared >/u/file; cat /d/uploads/file; "+owners+"/u", "shared 1000:1001:777"),
 	}, {
 		name: "mounts/project files through a deploy and a rollback",
@@ -119,7 +124,7 @@ var conformanceCases = []conformanceCase{
 			  interval: 1h
 			  start_period: 1h
 			  start_interval: 1s`,
-		lacking: swarm.PluginDescription{Type: "MeshswarmLacks", Name: "start_interval"}, refusedAt: "start_interval",
+		lacking: enginegap.StartInterval.Entry(), refusedAt: "start_interval",
 		check: prints("sleep 3; wc -l </tmp/checks", "4"),
 	}, {
 		name: "health/one check for each interval",
@@ -200,6 +205,7 @@ var conformanceCases = []conformanceCase{
 		name: "limits/ulimits",
 		service: `
 			ulimits: {nofile: {soft: 300, hard: 400}}`,
+		lacking: state.NoLimit(state.LimitUlimits), warning: "runs without its ulimits",
 		check: prints(openFiles, "300 400"),
 	}, {
 		name:  "limits/open files by default",
@@ -255,10 +261,10 @@ func checkIntervals(t *testing.T, p *project) {
 	}
 }
 
-// checkOpenFiles checks that a task may open as many files as its hard limit allows.
+// checkOpenFiles checks that a task may open as many files as its hard limit allows, up to about a million.
 func checkOpenFiles(t *testing.T, p *project) {
-	soft, hard, _ := strings.Cut(p.run(t, openFiles), " ")
-	if soft != hard || soft == "" {
-		t.Errorf("the task may open %s files, with a hard limit of %s", soft, hard)
+	var soft, hard int
+	if _, err := fmt.Sscan(p.run(t, openFiles), &soft, &hard); err != nil || soft < min(hard, 1<<20) {
+		t.Errorf("the task may open %d files, with a hard limit of %d (%v)", soft, hard, err)
 	}
 }

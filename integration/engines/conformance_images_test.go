@@ -19,6 +19,7 @@ import (
 )
 
 // conformanceImage is images.Shell with the directories /www, of root, and /owned, of www-data. Each has a file.
+// /link leads to /www.
 type conformanceImage struct {
 	onPeer bool // only the second node has it at first
 	check  *container.HealthConfig
@@ -53,6 +54,7 @@ func (c conformanceImage) save(t *testing.T, key string) string {
 	top := pack(t,
 		entry{Header: tar.Header{Name: "www/", Mode: 0o755}},
 		entry{Header: tar.Header{Name: "www/index", Mode: 0o644}},
+		entry{Header: tar.Header{Name: "link", Typeflag: tar.TypeSymlink, Linkname: "www"}},
 		entry{Header: tar.Header{Name: "owned/", Mode: 0o750, Uid: 33, Gid: 33}},
 		entry{Header: tar.Header{Name: "owned/" + key, Mode: 0o640, Uid: 33, Gid: 33}})
 	config, configErr := json.Marshal(map[string]any{

@@ -28,9 +28,9 @@ type conformanceCase struct {
 	// files are the other files of the project. A name that ends with a slash is an empty directory.
 	files map[string]string
 	// lacking is the entry in a node's plugins that excuses its engine. The deploy must then be refused, with the
-	// number of the line that contains refusedAt.
-	lacking   swarm.PluginDescription
-	refusedAt string
+	// number of the line that contains refusedAt, or else print warning.
+	lacking            swarm.PluginDescription
+	refusedAt, warning string
 	// fails is set if the service's task is not meant to keep running.
 	fails bool
 	check func(*testing.T, *project)
@@ -65,17 +65,25 @@ func TestConformance(t *testing.T) {
 			turns <- struct{}{}
 			defer func() { <-turns }()
 			p := c.write(t, l, fmt.Sprintf("%s%02d", conformanceStacks(), i))
-			switch {
-			case slices.Contains(node.Description.Engine.Plugins, c.lacking):
+			isExcused := slices.Contains(node.Description.Engine.Plugins, c.lacking)
+			if isExcused && c.refusedAt != "" {
 				p.checkRefused(t, c.refusedAt)
 				return
-			case c.fails:
-				p.deploy(t, "--detach")
-			default:
-				p.deploy(t, "--wait")
 			}
+			flag := "--wait"
+			if c.fails {
+				flag = "--detach"
+			}
+			out := p.deploy(t, flag)
 			defer p.lab.On(t, 1, "stack", "rm", p.stack) // its health checks would slow the other cases down
-			c.check(t, p)
+			if !isExcused {
+				c.check(t, p)
+				return
+			}
+			t.Logf("the engine cannot do this: %s", out)
+			if !strings.Contains(out, c.warning) {
+				t.Errorf("the deploy does not print %q", c.warning)
+			}
 		})
 	}
 }
@@ -144,11 +152,13 @@ func (p *project) tryDeploy(flag string) (string, error) {
 		p.stack)
 }
 
-func (p *project) deploy(t *testing.T, flag string) {
+func (p *project) deploy(t *testing.T, flag string) string {
 	t.Helper()
-	if out, err := p.tryDeploy(flag); err != nil {
+	out, err := p.tryDeploy(flag)
+	if err != nil {
 		t.Fatalf("deploy: %v\n%s\n%s", err, out, p.yml)
 	}
+	return out
 }
 
 // checkRefused checks that the deploy fails with the line that has a text, and creates nothing.
@@ -188,10 +198,11 @@ func endsWith(message string) func(*testing.T, *project) {
 	return func(t *testing.T, p *project) { p.await(t, message, "service", "ps", "--no-trunc", p.app) }
 }
 
-// await waits until the output of a command contains a text.
+// await waits until the output of a command contains a text. A starved node spares an unhealthy task for over two
+// minutes.
 func (p *project) await(t *testing.T, want string, args ...string) {
 	t.Helper()
-	lab.Eventually(t, 2*time.Minute, fmt.Sprintf("%.80q from %s", want, args), func() error {
+	lab.Eventually(t, 4*time.Minute, fmt.Sprintf("%.80q from %s", want, args), func() error {
 		out, err := p.lab.Run(append([]string{"-H", p.lab.Socket(1)}, args...)...)
 		if err != nil || !strings.Contains(out, want) {
 			return fmt.Errorf("%w: %.2000s", lab.ErrOr(err), out)

@@ -259,6 +259,8 @@ var (
 		class:  errdefs.ErrNotImplemented,
 		Routes: []string{"POST /meshswarm/backups/verify", "POST /meshswarm/backups/schedule"},
 	})
+	// An older node would run the checks at the interval that Podman has, which is then a year.
+	PodmanChecks = since(6, Feature{name: "stopping Podman's timers for health checks"})
 	// An older node would start the service's program.
 	FileTasks = since(6, Feature{
 		name: "copying files while no task runs", instead: "use `meshswarm run`", class: errdefs.ErrNotImplemented,

@@ -29,7 +29,7 @@ cmd/dashboard: internal/ownapi/allowlist internal/health internal/ownapi raft/st
 cmd/health: internal/health
 cmd/internal: agent/access agent/program agent/specs cmd/compose cmd/dashboard internal/ownapi/allowlist internal/backup
     internal/cron internal/database internal/defaults internal/deploy internal/health internal/ownapi raft/state sched
-    internal/stackvolume internal/rehearsal secrets
+    internal/stackvolume internal/rehearsal internal/enginegap secrets
 cmd/internal/doctor: agent agent/access agent/config agent/engine agent/userns cmd/internal cmd/internal/local
     internal/ownapi/allowlist internal/health internal/ownapi raft/state
 cmd/internal/lab: agent agent/config cmd/internal cmd/internal/local
@@ -89,7 +89,7 @@ agent/config: agent/engine agent/internal/node/datadir agent/internal/node/host 
 agent/ctxtime:
 agent/docker: agent/image agent/internal/volume/seed agent/sandbox agent/secretenv agent/task internal/database
     agent/internal/tasklog raft/state internal/stackvolume
-    agent/internal/volume/scratch internal/rehearsal
+    agent/internal/volume/scratch internal/rehearsal internal/enginegap
 agent/handover:
 agent/image: internal/ownapi raft/state
 agent/internal/binds:
@@ -152,6 +152,7 @@ internal/logs:
 internal/oversize: raft/state
 internal/ownapi: raft/state
 internal/ownapi/allowlist: internal/ownapi raft/state
+internal/enginegap: raft/state
 internal/portrange:
 internal/reason:
 internal/rehearsal: internal/backup internal/checkout internal/database internal/ownapi raft/state sched secrets
@@ -170,7 +171,7 @@ netstack/packet:
 raft: raft/state
 raft/state:
 sched: internal/ownapi/allowlist internal/cron internal/oversize raft/state sched/assign sched/internal/placement
-    sched/volumeset
+    sched/volumeset internal/enginegap
 sched/assign: raft/state internal/stackvolume
 sched/internal/placement: raft/state
 sched/volumeset: internal/defaults raft/state

@@ -18,12 +18,27 @@ func NoSysctl(name string) swarm.PluginDescription {
 var builtinLogOptions = strings.Fields(
 	"max-size max-file compress env env-regex labels labels-regex max-buffer-size mode tag")
 
+// LimitUlimits stands for all ulimits. LimitsOf does not return it: a task runs without them where it must.
+const LimitUlimits Limit = "ulimits"
+
+// optionUlimits is their name among the ignored options of EffectiveSpec.
+const optionUlimits = "its ulimits"
+
+// IsDispensable reports whether a service is accepted, with a warning, even if all its nodes ignore this option of
+// EffectiveSpec.
+func IsDispensable(option string) bool { return IsSwapOption(option) || option == optionUlimits }
+
 // EffectiveSpec returns a revision's spec without the options that a node's built-in engine refuses, but accepted in
 // 0.2, and their sorted names. Nodes run this spec, so that stored services keep starting. Managers refuse to add such
-// options to a service. Swap settings that the node's engine cannot apply are left out, too, whichever engine it is.
-// The argument is not modified.
+// options to a service. Swap settings and ulimits that the node's engine cannot apply are left out, too, whichever
+// engine it is. The argument is not modified.
 func EffectiveSpec(spec swarm.TaskSpec, d *swarm.NodeDescription) (_ swarm.TaskSpec, ignored []string) {
 	spec, ignored = withoutSwap(spec, d)
+	if c := spec.ContainerSpec; c != nil && len(c.Ulimits) > 0 && !CanLimit(d, LimitUlimits) {
+		spec.ContainerSpec = new(*c)
+		spec.ContainerSpec.Ulimits = nil
+		ignored = append(ignored, optionUlimits)
+	}
 	if spec.ContainerSpec == nil || RuntimeOf(d).Name == "" {
 		return spec, ignored
 	}

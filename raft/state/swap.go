@@ -79,6 +79,10 @@ func IsSwapOption(name string) bool { return name == optionSwap || name == optio
 
 // ExplainIgnored returns, for users, which engine ignores these options of EffectiveSpec, and what they can do.
 func ExplainIgnored(options []string) (engine, remedy string) {
+	if slices.Contains(options, optionUlimits) {
+		return "the engine", "rootless Podman applies ulimits from version 5.5 on; until then, remove them from the " +
+			"service, and its tasks get the account's limits"
+	}
 	if slices.ContainsFunc(options, IsSwapOption) {
 		return "the engine", "remove that from the service (memswap_limit, mem_swappiness, or the labels " +
 			"meshswarm.memory.*), or place the service on nodes without swap space"

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
 )
 
@@ -20,6 +21,19 @@ func TestEffectiveSwap(t *testing.T) {
 			t.Errorf("%s: ignores %q, leaves %v of %v", value, ignored, got.ContainerSpec.Labels,
 				spec.ContainerSpec.Labels)
 		}
+	}
+}
+
+func TestEffectiveUlimits(t *testing.T) {
+	var d swarm.NodeDescription
+	d.Engine.Plugins = []swarm.PluginDescription{NoLimit(LimitUlimits)}
+	spec := swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Ulimits: []*container.Ulimit{{Name: "nofile"}}}}
+	got, ignored := EffectiveSpec(spec, &d)
+	if len(got.ContainerSpec.Ulimits) != 0 || len(spec.ContainerSpec.Ulimits) != 1 {
+		t.Errorf("leaves %v of %v", got.ContainerSpec.Ulimits, spec.ContainerSpec.Ulimits)
+	}
+	if len(ignored) != 1 || !IsDispensable(ignored[0]) {
+		t.Errorf("ignores %q, want one option that refuses no service", ignored)
 	}
 }
 

@@ -111,7 +111,7 @@ func checkOptions(v state.View, s, old *state.Service) error {
 		return nil
 	}
 	_, added := ignoredOptions(v, &s.Spec)
-	added = slices.DeleteFunc(added, state.IsSwapOption)
+	added = slices.DeleteFunc(added, state.IsDispensable)
 	if old != nil && len(added) > 0 {
 		had, _ := ignoredOptions(v, &old.Spec)
 		before, _ := ignoredOptions(v, old.PreviousSpec)
@@ -133,7 +133,7 @@ func optionWarnings(v state.View, s *state.Service) []string {
 		return nil
 	}
 	where := "on the built-in engine"
-	if slices.ContainsFunc(ignored, state.IsSwapOption) {
+	if slices.ContainsFunc(ignored, state.IsDispensable) {
 		where = "on some or all of its nodes"
 	}
 	_, remedy := state.ExplainIgnored(ignored)

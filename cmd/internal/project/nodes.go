@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/enginegap"
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -90,7 +91,7 @@ func checked(t swarm.TaskSpec) (_ swarm.TaskSpec, some bool) {
 func Depends(p *compose.Project) bool {
 	return len(p.Binds) > 0 || slices.ContainsFunc(p.Services, func(s compose.Service) bool {
 		_, some := checked(s.Spec.TaskTemplate)
-		return some
+		return some || len(enginegap.Excluding(s.Spec.TaskTemplate.ContainerSpec)) > 0
 	})
 }
 

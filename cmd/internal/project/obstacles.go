@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/enginegap"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -29,12 +30,17 @@ func (a *adapter) reportObstacles() {
 		var found [][]state.Obstacle
 		sure := true
 		for _, n := range a.swarm.Nodes {
-			if n.admits(&s.Spec) && len(n.Tasks) == 2*len(a.Services) {
-				nodes = append(nodes, n)
-				found = append(found, slices.Concat(n.Tasks[2*i], missingPaths(s, &n)))
-			} else if n.admits(&s.Spec) {
-				sure = false
+			if !n.admits(&s.Spec) {
+				continue
 			}
+			obstacles := n.describedObstacles(s.Spec.TaskTemplate)
+			if a.hasAnswered(&n) {
+				obstacles = slices.Concat(n.Tasks[2*i], obstacles, missingPaths(s, &n))
+			} else if len(obstacles) == 0 {
+				sure = false
+				continue
+			}
+			nodes, found = append(nodes, n), append(found, obstacles)
 		}
 		var told []state.Obstacle
 		for j, n := range nodes { // a ulimit keeps no task from starting
@@ -66,7 +72,7 @@ func (a *adapter) reportObstacles() {
 				}
 				text, lasting := a.describe(s, o, who, &n)
 				hopeless := lasting && everywhere && sure
-				if hopeless && a.wantsTasks(s) && !has(n.Tasks[2*i+1], o) {
+				if hopeless && a.wantsTasks(s) && !has(a.deployedObstacles(i, &n), o) {
 					a.errs = append(a.errs, errors.New(text))
 				} else {
 					a.Warnings = append(a.Warnings, text)
@@ -74,6 +80,17 @@ func (a *adapter) reportObstacles() {
 			}
 		}
 	}
+}
+
+func (a *adapter) hasAnswered(n *Node) bool { return len(n.Tasks) == 2*len(a.Services) }
+
+// deployedObstacles returns the obstacles that the deployed version of service i has on a node.
+func (a *adapter) deployedObstacles(i int, n *Node) []state.Obstacle {
+	all := n.describedObstacles(a.swarm.Deployed[a.Services[i].Spec.Name].TaskTemplate)
+	if a.hasAnswered(n) {
+		all = append(all, n.Tasks[2*i+1]...)
+	}
+	return all
 }
 
 // wantsTasks reports whether a service will have replicas. If the files set no number, it keeps the deployed one.
@@ -117,6 +134,8 @@ func (a *adapter) describe(s *compose.Service, o state.Obstacle, who string, n *
 	switch o.Kind {
 	case noPath:
 		return a.describePath(s, o.Name, who, n)
+	case noOption:
+		return a.describeGap(s, enginegap.Gap(o.Name), who), true
 	case state.LacksLimit:
 		keys = limitKeys[state.Limit(o.Name)]
 		text = fmt.Sprintf("can enforce the %s limit: remove it (`meshswarm doctor` on node %s says what is missing "+

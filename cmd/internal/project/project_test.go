@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/specs"
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/internal/enginegap"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -43,8 +44,9 @@ type deploy struct {
 	// changed are the files that tasks have changed, as VOLUME/NAME=CONTENT, with the content of the last seed, if any.
 	changed string
 	system  string
-	lacks   []state.Obstacle // on all nodes, for all new tasks
-	lacked  bool             // and for the deployed ones
+	lacks   []state.Obstacle          // on all nodes, for all new tasks
+	lacked  bool                      // and for the deployed ones
+	reports []swarm.PluginDescription // all nodes, in their descriptions
 }
 
 func writeCheckout(t *testing.T, files string) string {
@@ -91,6 +93,7 @@ func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 		var n Node
 		n.Paths, n.Socket = map[string]state.PathInfo{}, "/run/user/7/m/m.sock"
 		n.Description.Hostname = fmt.Sprint("node", i)
+		n.Description.Engine.Plugins = d.reports
 		for _, path := range s.question(p).Paths {
 			n.Paths[path] = state.PathInfo{Creatable: strings.HasPrefix(path, p.Dir)}
 		}
@@ -369,6 +372,15 @@ var guesses = map[string]adaptation{
 	"options": {now: deploy{services: "a:;   image: i;   cpus: 1", lacks: []state.Obstacle{
 		{Kind: state.LacksLimit, Name: string(state.LimitCPU)}}},
 		want: []string{"error: c.yml:4: service a: no node can enforce"}},
+	"a limit that a silent node lacks, too": {now: deploy{services: "a:;   image: i;   cpus: 1", down: true,
+		reports: []swarm.PluginDescription{state.NoLimit(state.LimitCPU)}},
+		want: []string{"error: c.yml:4: service a: no node can enforce"}},
+	"a start interval": {now: deploy{services: "a:;   image: i;   healthcheck:;     start_interval: 1s",
+		reports: []swarm.PluginDescription{enginegap.StartInterval.Entry()}},
+		want: []string{"error: c.yml:5: service a: no node supports the start interval", "remove start_interval"}},
+	"a directory in another one's volume": {now: deploy{services: a("'./data:/d', './data/up:/u'"),
+		reports: []swarm.PluginDescription{enginegap.Subpath.Entry()}},
+		want: []string{"error: c.yml:2: service a: no node supports subpaths", "./data/up is a part of the volume"}},
 	"a high ulimit": {now: deploy{services: "a:;   image: i;   ulimits: {memlock: -1}", lacks: []state.Obstacle{
 		{Kind: state.LacksUlimit, Name: "memlock", Most: 64}}},
 		want: []string{"warning: c.yml:4: service a: node", "`memlock: 64`", "a:;"}},
