@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -24,17 +23,10 @@ type directoryMaker struct {
 	mu sync.Mutex // held during create, because tasks share these volumes
 }
 
-// create creates the directories that a container lacks in its volumes.
-func (dm *directoryMaker) create(ctx context.Context, id string, dirs []string) error {
+// create creates the directories that a container lacks in its volumes, for a user.
+func (dm *directoryMaker) create(ctx context.Context, id string, dirs []string, uid, gid int) error {
 	dm.mu.Lock()
 	defer dm.mu.Unlock()
-	found, err := dm.containers.inspect(ctx, id)
-	if err != nil {
-		return wrap("inspect container", err)
-	}
-	user, group, _ := strings.Cut(found.Config.User, ":")
-	uid, gid, err := owner(user, group)
-	hasName := err != nil // only the engine can look up such a user
 	var missing []string
 	for _, dir := range dirs {
 		for ; dir != "/"; dir = path.Dir(dir) {
@@ -63,11 +55,7 @@ func (dm *directoryMaker) create(ctx context.Context, id string, dirs []string) 
 	if err := w.Close(); err != nil {
 		return err
 	}
-	err = dm.api.CopyToContainer(ctx, id, "/", bytes.NewReader(archive.Bytes()),
-		container.CopyToContainerOptions{CopyUIDGID: hasName})
-	if err != nil && hasName { // Docker cannot look up every user that it can run
-		err = dm.api.CopyToContainer(ctx, id, "/", &archive, container.CopyToContainerOptions{})
-	}
+	err := dm.api.CopyToContainer(ctx, id, "/", &archive, container.CopyToContainerOptions{})
 	return wrap("create the directories of its volumes", err)
 }
 

@@ -67,9 +67,13 @@ func (tv *taskVolumes) prepareProject(ctx context.Context, spec *swarm.Container
 	if len(dirs) == 0 {
 		return nil
 	}
+	who, err := tv.serviceUser(ctx) // Docker may look a name up in the machine's /etc/passwd
+	if err != nil {
+		return err
+	}
 	made, err := tv.createIdle(ctx, spec.User, mounts)
 	if err != nil {
 		return wrap("create a container to prepare its volumes", err)
 	}
-	return cmp.Or(tv.directoryMaker.create(ctx, made.ID, dirs), tv.containers.remove(ctx, made.ID))
+	return cmp.Or(tv.directoryMaker.create(ctx, made.ID, dirs, who.Uid, who.Gid), tv.containers.remove(ctx, made.ID))
 }
