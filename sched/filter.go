@@ -32,7 +32,7 @@ type filter struct {
 }
 
 // filters is the number of filters.
-const filters = 16
+const filters = 17
 
 // pipeline has the filters in the order in which they are applied. A node counts as refused by the first one that it
 // fails.
@@ -93,7 +93,8 @@ var pipeline = [filters]filter{
 		fits: func(j *filterRun, n *nodeInfo) bool { return j.r.platformFits(n.node) },
 		text: on("unsupported platform"), reasons: platformReasons, why: whyNoPlatform,
 	},
-	sourcesFilter("bind mounts", func(r *revisionInfo) []bindNeed { return r.bindRule.needed }),
+	sourcesFilter("bind mounts", func(r *revisionInfo) []bindNeed { return r.bindRule.paths() }),
+	devicesFilter(),
 	{
 		name: "privileged ports", asks: func(r *revisionInfo) bool { return len(r.hostPorts) > 0 && !r.own },
 		fits:    func(j *filterRun, n *nodeInfo) bool { return portsAllowed(n, j.r) },

@@ -20,7 +20,7 @@ const answerPatience = 5 * time.Second
 
 // bindRule has the paths that decide where a revision's tasks run.
 type bindRule struct {
-	needed    []bindNeed
+	needed    []bindNeed // first the paths, and then the devices (filter_devices.go)
 	preferred []bindNeed // see state.LabelBesidePaths
 	// leavesCreated is set if the service limits how long it waits for its data. This filter then ignores directories
 	// that the swarm has created, because they bind a task only until that wait is over.
@@ -33,6 +33,8 @@ type bindNeed struct {
 	path string
 	// optional is set if any node will do as long as none has the path.
 	optional bool
+	// device describes the device that path stands for, if it does.
+	device string
 }
 
 // followBinds sets the revision's bindRule by the labels of its service, which may be nil. It reports whether that
@@ -47,6 +49,7 @@ func (i *revisionInfo) followBinds(s *state.Service, nodes iter.Seq[*state.Node]
 			rule.preferred = append(rule.preferred, bindNeed{path: path, optional: true})
 		}
 	}
+	rule.needed = append(rule.needed, neededDevices(i)...)
 	changed := rule.class() != i.bindRule.class()
 	i.bindRule = rule
 	if changed {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -69,11 +70,16 @@ func (s *scenario) node(id string, args []string) {
 }
 
 // bindSources returns a node's answers from its options in a scenario: present=PATH, missing=PATH and doubtful=PATH.
+// The path of a device begins with "device:".
 func bindSources(options map[string][]string) (answers map[string]state.BindSource) {
 	for _, answer := range []state.BindSource{state.SourceMissing, state.SourceDoubtful, state.SourcePresent} {
 		for _, path := range options[string(answer)] {
 			if answers == nil {
 				answers = map[string]state.BindSource{}
+			}
+			if entry, isDevice := strings.CutPrefix(path, "device:"); isDevice {
+				d, _ := devices.Parse(entry)
+				path = d.Question()
 			}
 			answers[path] = answer
 		}

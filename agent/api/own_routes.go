@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"os"
 
 	"github.com/docker/docker/api/server/httputils"
 	"golang.org/x/sys/unix"
@@ -34,6 +35,8 @@ func (s *Server) describeMachine(_ context.Context, w http.ResponseWriter, _ *ht
 		Drained:    st.Drained,
 		PortErrors: st.PortErrors,
 	}
+	groups, _ := os.Getgroups()
+	m.Groups = append(groups, os.Getgid())
 	if member, _ := s.cfg.Member(); member.Overlaps != nil {
 		m.Overlaps = member.Overlaps()
 	}

@@ -174,6 +174,9 @@ func (c *controller) create(ctx context.Context, spec *swarm.ContainerSpec) erro
 	}
 	cfg, host := c.containerConfig(spec), c.hostConfig(spec)
 	host.Devices = devices
+	if err := c.addDevices(host, info); err != nil {
+		return err
+	}
 	if effective, ignored := c.engine.effectiveSpec(&c.task, info); len(ignored) > 0 {
 		c.log.Warn("the task runs without options that the engine does not support", "options", ignored)
 		host.LogConfig.Config = cmp.Or(effective.LogDriver, &swarm.Driver{}).Options

@@ -32,6 +32,7 @@
 //	helperContainers  helper_containers.go   containers that work on files for the node; helpers.go exports them
 //	directories       directories.go         directories that were created for bind mounts
 //	bindSources       bind_sources.go        what is at the source of a bind mount
+//	deviceReports     devices.go             which devices tasks can have, and how each engine gets them
 //	engineVolumes     engine_volumes.go      volumes by the engine's names, and their sizes
 //	volumeCopies      copies*.go             the copies of volumes that start with files: changes, forks and names;
 //	                                         copy_guard.go has their locks, and inventory.go one look at all of them

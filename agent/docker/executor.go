@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 	"github.com/meshswarm/meshswarm/agent/task"
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/lib/lag"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -40,6 +41,7 @@ type Executor struct {
 	helpers        *helperContainers
 	directories    *directories
 	bindSources    *bindSources
+	devices        *deviceReports
 	engineVolumes  *engineVolumes
 	copies         *volumeCopies
 	volumes        *nodeVolumes
@@ -103,6 +105,7 @@ func assemble(cfg Config) *Executor {
 
 	e.directories = &directories{file: filepath.Join(cfg.Dir, directoriesFile), log: cfg.Logger}
 	e.bindSources = &bindSources{engine: e.engine, helpers: e.helpers, directories: e.directories}
+	e.devices = &deviceReports{engine: e.engine, log: log}
 	e.engineVolumes = &engineVolumes{
 		api: api, owner: e.owner, log: log, beingFilled: cfg.Incomplete, onChange: cfg.VolumesChanged,
 	}
@@ -310,9 +313,12 @@ func (e *Executor) Check(ctx context.Context, check state.NodeCheck) (found stat
 	return e.checker.check(ctx, check)
 }
 
-// BindSource reports what a task would find at the source of a bind mount. It is cheap enough to be called every few
-// seconds, but blocks as long as the path's file system does.
+// BindSource reports what a task would find at the source of a bind mount, or of a device. It is cheap enough to be
+// called every few seconds, but blocks as long as the path's file system does.
 func (e *Executor) BindSource(ctx context.Context, path string) (state.BindSource, error) {
+	if d, isDevice := devices.OfQuestion(path); isDevice {
+		return e.devices.look(ctx, d)
+	}
 	return e.bindSources.look(ctx, path)
 }
 

@@ -30,6 +30,7 @@
 //	launcher          launch.go: starting the shim; spec.go: the OCI configuration; etc_files.go: hosts, resolv.conf
 //	                  native.go, gvisor.go, plain.go: what the kernel, gVisor, and gVisor without namespaces add
 //	                  users.go; guess.go: who owns the files with a single user; range.go: with a range of IDs
+//	                  devices.go: devices by path and through CDI
 //	                  limits.go: limits, and the memory guard; control groups are in agent/engine/internal/systemd
 //	runtimes          runtime.go: which one runs a container; check.go: why a machine allows none
 //	                  format.go: whether version 0.2 must still be able to read the directory

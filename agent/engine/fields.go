@@ -30,7 +30,7 @@ const (
 // other fields.
 var refusals = []struct{ fields, except, what, instead string }{
 	{"Privileged", "", "privileged containers", useDocker},
-	{"Devices DeviceCgroupRules DeviceRequests", "", "devices", useDocker},
+	{"DeviceCgroupRules", "", "rules for devices", "name each device with --device"},
 	{"PidMode", "", "namespaces shared with others", "leave out --pid"},
 	{"IpcMode", "private shareable", "namespaces shared with others", "leave out --ipc"},
 	{"UTSMode", "", "namespaces shared with others", "use --hostname in place of --uts"},
@@ -99,11 +99,10 @@ func (cr *creator) checkRequest(cfg *container.Config, host *container.HostConfi
 	if needsBridge && !cfg.NetworkDisabled {
 		return refuse("bridge networks", "use --network host, or an attachable network of the swarm")
 	}
-	own := *host
-	if cr.images.isSandbox(cfg.Image) {
-		own.Devices = nil // a sandbox runs without a runtime, and sees the machine's devices
+	if err := checkDevices(host); err != nil {
+		return err
 	}
-	all := []any{cfg, own}
+	all := []any{cfg, host}
 	for _, m := range host.Mounts {
 		all = append(all, m, m.BindOptions)
 	}

@@ -15,7 +15,8 @@ import (
 var honoured = map[string]string{
 	"Config": "Hostname Domainname User Tty OpenStdin Env Cmd Healthcheck Image Volumes WorkingDir Entrypoint " +
 		"NetworkDisabled Labels StopSignal StopTimeout Shell StdinOnce",
-	"HostConfig": "Binds LogConfig NetworkMode RestartPolicy AutoRemove ConsoleSize CapAdd CapDrop DNS DNSOptions " +
+	"HostConfig": "Devices DeviceRequests " +
+		"Binds LogConfig NetworkMode RestartPolicy AutoRemove ConsoleSize CapAdd CapDrop DNS DNSOptions " +
 		"DNSSearch ExtraHosts GroupAdd OomScoreAdj ReadonlyRootfs SecurityOpt Tmpfs ShmSize Sysctls Runtime Mounts " +
 		"MaskedPaths ReadonlyPaths Init Memory MemoryReservation NanoCPUs CPUPeriod CPUQuota PidsLimit Ulimits",
 	"Mount":         "Type Source Target ReadOnly BindOptions VolumeOptions TmpfsOptions",
@@ -130,6 +131,8 @@ func TestRequests(t *testing.T) {
 		`"MemorySwappiness": 0`: 501, `"IpcMode": "host"`: 501, `"SecurityOpt": ["apparmor=mine"]`: 501,
 		`"SecurityOpt": ["label=type:t"]`: 501, `"RestartPolicy": {"Name": "sometimes"}`: 400,
 		`"AutoRemove": true, "RestartPolicy": {"Name": "always"}`: 400,
+
+		`"DeviceRequests": [{"Driver": "cdi"}]`: 201, `"DeviceRequests": [{"Count": -1}]`: 501,
 
 		`"Binds": ["` + dir + `:/a:ro,z,rslave"]`: 201, `"Binds": ["` + dir + `:/a:rshared"]`: 501,
 

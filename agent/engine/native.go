@@ -108,6 +108,9 @@ func (l *launcher) compileFilters(s *shim.Spec, o *specs.Spec) (err error) {
 	if s.Launch && s.Range != nil && !s.Build { // an image must not get wrong owners silently
 		all = append(all, l.chownProfile(*s.Range))
 	}
+	if s.Launch && s.Range != nil && s.Range.GroupsForAll {
+		all = append(all, keepGroupsProfile())
+	}
 	if s.Launch && o.Linux.Seccomp != nil {
 		all = append(all, o.Linux.Seccomp)
 		o.Linux.Seccomp = nil

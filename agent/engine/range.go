@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/internal/binds"
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/internal/hostdevices"
 )
 
 // With a single user, a container can have any ID, and can do with a bind mount whatever the account can. This file
@@ -61,6 +62,14 @@ func (l *launcher) planRange(c *ctr, image fs.FS, s *shim.Spec, first specs.User
 		if !s.Range.Files && c.needsOverride(image, m, st, first) {
 			s.Range.Files = true
 		}
+	}
+}
+
+// planDeviceGroups lets all users of a container keep the account's supplementary groups, if one of its devices needs
+// such a group.
+func (l *launcher) planDeviceGroups(c *ctr, r *shim.Range, devices []hostdevices.File) {
+	if !c.build && slices.ContainsFunc(append(c.boundDevices(), devices...), hostdevices.File.NeedsGroup) {
+		r.Groups, r.GroupsForAll = true, true
 	}
 }
 
@@ -135,7 +144,7 @@ func (l *launcher) fitProcess(s shim.Spec, p *specs.Process) {
 			u.AdditionalGids[i] = userns.Map(ids.GIDs).Fit(g)
 		}
 		firstUserOrRoot := u.UID == s.Range.User || u.UID == 0
-		if s.Range.Groups && s.Launch && firstUserOrRoot {
+		if s.Range.Groups && s.Launch && (firstUserOrRoot || s.Range.GroupsForAll) {
 			u.AdditionalGids = nil
 		}
 	}

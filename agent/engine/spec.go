@@ -118,8 +118,13 @@ func (l *launcher) writeBundle(c *ctr, s *shim.Spec) error {
 	} else if err := l.adoptVolumes(c, who); err != nil {
 		return err
 	}
+	devices, err := l.addDevices(c, s, o)
+	if err != nil {
+		return err
+	}
 	if limitedToRange(l.ids) {
 		l.planRange(c, files, s, o.Process.User, who)
+		l.planDeviceGroups(c, s.Range, devices)
 	}
 	runtime := l.runtimes.of(c)
 	s.Launch, s.MemoryLimit = runtime != nil && runtime.Name == NativeRuntime, c.HostConfig.Memory
@@ -241,6 +246,7 @@ func (l *launcher) execProcess(c *ctr, o container.ExecOptions, s shim.Spec) (js
 	if err != nil {
 		return nil, err
 	}
+	addDeviceSettings(s, p)
 	adaptProcess(s, p)
 	l.fitProcess(s, p)
 	return json.Marshal(p)

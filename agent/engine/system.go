@@ -26,6 +26,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/binds"
 	"github.com/meshswarm/meshswarm/agent/internal/node/usage"
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/internal/hostdevices"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -52,6 +53,7 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 			Volume: []string{"local"}, Network: []string{"host", "null"}, Log: []string{"json-file", "local", "none"},
 		},
 		RegistryConfig: e.registrySettings.serviceConfig(),
+		CDISpecDirs:    hostdevices.SpecDirs(),
 		MemoryLimit:    true,
 		CPUCfsQuota:    manager.Has("cpu"),
 		PidsLimit:      true,

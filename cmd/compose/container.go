@@ -240,6 +240,8 @@ func selinux(p *swarm.Privileges, value string) error {
 	return nil
 }
 
+const shm = "/dev/shm"
+
 // mounts are the service's volumes, and the mounts for tmpfs and shm_size.
 func (l *load) mounts(name string, s *types.ServiceConfig) []mount.Mount {
 	out := make([]mount.Mount, 0, len(s.Volumes))
@@ -270,7 +272,6 @@ func (l *load) mounts(name string, s *types.ServiceConfig) []mount.Mount {
 		taken[m.Target] = true
 		out = append(out, m)
 	}
-	const shm = "/dev/shm"
 	if s.ShmSize > 0 && !taken[shm] {
 		out = append(out, mount.Mount{
 			Type:         mount.TypeTmpfs,

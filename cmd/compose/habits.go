@@ -3,11 +3,13 @@ package compose
 import (
 	"bytes"
 	"os"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -20,6 +22,8 @@ type Corrections struct {
 	NoEntrypoint bool
 	// Executable has the targets of secrets and configs whose files are executable, and that have no mode.
 	Executable []string
+	// LargeShm is set for `ipc: host`, which projects write to get more than 64 MB in /dev/shm.
+	LargeShm bool
 	// Labels are the service's labels for memswap_limit and mem_swappiness. Apply does not set them.
 	Labels map[string]string
 }
@@ -28,6 +32,11 @@ type Corrections struct {
 func (c Corrections) Apply(to *swarm.ContainerSpec) {
 	if c.NoEntrypoint {
 		to.Command = []string{""} // an empty list would mean the image's
+	}
+	hasShm := slices.ContainsFunc(to.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == shm })
+	if c.LargeShm && !hasShm { // without a size it may take half of the memory, as the node's own may
+		to.Mounts = append(to.Mounts,
+			mount.Mount{Type: mount.TypeTmpfs, Target: shm, TmpfsOptions: &mount.TmpfsOptions{Mode: 0o1777}})
 	}
 	for _, r := range to.Secrets {
 		if slices.Contains(c.Executable, r.File.Name) {
@@ -43,6 +52,7 @@ func (c Corrections) Apply(to *swarm.ContainerSpec) {
 
 func (l *load) corrections(s *types.ServiceConfig) Corrections {
 	c := Corrections{NoEntrypoint: s.Entrypoint != nil && len(s.Entrypoint) == 0}
+	c.LargeShm = s.Ipc == "host" && s.ShmSize == 0
 	add := func(r types.FileReferenceConfig, file string) {
 		// A pipe can be read only once.
 		if info, err := os.Stat(file); err == nil && r.Mode == nil && info.Mode().IsRegular() {

@@ -42,12 +42,12 @@ var serviceKeys = map[string]keySupport{
 	"mem_reservation": {}, "cpus": {}, "pids_limit": {}, "security_opt": {}, "shm_size": {}, "profiles": {},
 	"extends": {}, "platform": {}, "expose": {}, "develop": {}, "attach": {}, "isolation": {}, "pull_policy": {},
 	"pre_start": {}, "post_start": {}, "pre_stop": {}, "container_name": {}, "memswap_limit": {}, "mem_swappiness": {},
+	"devices": {}, "gpus": {},
 	"links": {}, "network_mode": {}, // except for the modes that refusedNetworkMode refuses
 
 	// docker stack deploy accepts and ignores these, too.
 	"cgroup":         {note: asDocker},
 	"cgroup_parent":  {note: asDocker},
-	"devices":        {warn: asDocker + ": the containers run without them"},
 	"domainname":     {note: asDocker + ": write the whole name in hostname"},
 	"external_links": {warn: asDocker + ": attach the service to the other's network"},
 	"ipc":            {warn: asDocker + ": the containers share no memory with others"},
@@ -55,6 +55,8 @@ var serviceKeys = map[string]keySupport{
 	"pid":            {warn: asDocker + ": the containers only see their own processes"},
 	"privileged":     {warn: asDocker + ": the containers run without privileges; cap_add grants single capabilities"},
 	"userns_mode":    {note: asDocker},
+
+	"device_cgroup_rules": {warn: asDocker + ": the containers can use only what is listed under devices"},
 
 	// Performance settings.
 	"annotations":        {note: asDocker},
@@ -68,12 +70,9 @@ var serviceKeys = map[string]keySupport{
 	"pull_refresh_after": {note: asDocker},
 	"uts":                {note: asDocker},
 
-	"cpu_period":          {refuse: "is not supported in a swarm: write deploy.resources.limits.cpus"},
-	"cpu_quota":           {refuse: "is not supported in a swarm: write deploy.resources.limits.cpus"},
-	"credential_spec":     {refuse: "is for Windows containers, which are not supported"},
-	"device_cgroup_rules": {refuse: oneHost},
-	"gpus": {refuse: oneHost + ": declare the nodes' GPUs with --generic-resource, and write " +
-		"deploy.resources.reservations.generic_resources"},
+	"cpu_period":       {refuse: "is not supported in a swarm: write deploy.resources.limits.cpus"},
+	"cpu_quota":        {refuse: "is not supported in a swarm: write deploy.resources.limits.cpus"},
+	"credential_spec":  {refuse: "is for Windows containers, which are not supported"},
 	"models":           {refuse: "is not supported in a swarm: run the model as a service"},
 	"oom_kill_disable": {refuse: "is not supported in a swarm"},
 	"provider":         {refuse: "is not supported in a swarm"},
@@ -255,6 +254,11 @@ func (l *load) checkServiceKeys(model map[string]any) {
 				continue
 			case key == "network_mode":
 				v.refuse = refusedNetworkMode(config.NetworkMode)
+			case key == "runtime" && config.Runtime == nvidiaRuntime:
+				continue
+			case key == "ipc" && config.Ipc == "host" && config.ShmSize == 0:
+				v = keySupport{note: "is not shared with the node: with `ipc: host`, each task has a large /dev/shm " +
+					"of its own"}
 			case !known:
 				v = keySupport{refuse: "is not known to this version"}
 			}

@@ -168,7 +168,8 @@ func observedHandling(t *testing.T, file, key string) string {
 		t.Fatal(err)
 	}
 	handling := keySupported
-	for _, value := range []string{"true", "false", "1", "always", "[a=b]", `["a:b"]`, `{a: "1"}`, "{watch: []}"} {
+	values := []string{"true", "false", "1", "always", "[/a]", "[a=b]", `["a:b"]`, `{a: "1"}`, "{watch: []}"}
+	for _, value := range values {
 		with, err := loadWith(key + ": " + value)
 		switch {
 		case err != nil:

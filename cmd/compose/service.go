@@ -110,6 +110,7 @@ func (l *load) service(name string, s *types.ServiceConfig) Service {
 	out.SitesAt = addSites(l, name, s, out.Spec.Labels)
 	addCopies(l, name, s, out.Spec.Labels)
 	addBackup(l, name, s, out.Spec.Labels)
+	l.addDevices(&out, s)
 	if nodeNetwork(s) != "" { // other nodes have no route to it
 		for i := range out.Spec.EndpointSpec.Ports {
 			out.Spec.EndpointSpec.Ports[i].PublishMode = swarm.PortConfigPublishModeHost
@@ -233,10 +234,6 @@ func resources(s *types.ServiceConfig, d *types.DeployConfig) (*swarm.ResourceRe
 	}
 	if reserved == nil {
 		return out, nil
-	}
-	if len(reserved.Devices) > 0 {
-		return nil, errors.New("deploy.resources.reservations.devices applies only to containers on a single " +
-			"machine: declare the nodes' devices with --generic-resource, and write generic_resources")
 	}
 	cpus, err := nanoCPUs(reserved.NanoCPUs)
 	if err != nil {

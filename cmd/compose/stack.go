@@ -49,6 +49,9 @@ type Service struct {
 	// Aliases are its container_name, and the names that links give it.
 	Aliases     []string
 	Corrections Corrections
+	// OptionalDevices are the entries of its label meshswarm.devices that come from the key devices. A deploy leaves
+	// them out, with a warning, if the service cannot have them.
+	OptionalDevices []string
 	// SitesAt has the positions of the sites, as "compose.yaml:12: ", by "ROUTE OPTION" of a state.SiteError.
 	SitesAt map[string]string
 }

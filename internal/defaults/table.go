@@ -40,6 +40,10 @@ var (
 		Name: "adaptive-copies", Effect: "snapshots adapt to their cost, and PostgreSQL's WAL is replicated",
 		since: feature.StackDefaults,
 	}
+	Devices = &Default{
+		Name: "devices", Effect: "tasks get what their files list under devices, and run only on nodes that have it",
+		since: feature.Devices,
+	}
 
 	Order = &Default{
 		Name: "update-order", Effect: "a site's new task starts before the old one stops, if that is safe",

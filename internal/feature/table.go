@@ -266,6 +266,8 @@ var (
 		name: "copying files while no task runs", instead: "use `meshswarm run`", class: errdefs.ErrNotImplemented,
 		Routes: []string{"POST /meshswarm/services/{id}/files"},
 	})
+	// An older node would start the task without them. Nodes report devices among the sources of bind mounts.
+	Devices = since(6, Feature{name: "a device or a GPU", Labels: []string{"meshswarm.devices"}})
 	// A node's assignments, the statuses of its tasks and the newest entries of Raft's log.
 	Journals = since(6, Feature{name: "appending changes to a node's files"})
 )

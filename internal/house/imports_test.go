@@ -31,6 +31,7 @@ cmd/internal: agent/access agent/program agent/specs cmd/compose cmd/dashboard i
     internal/cron internal/database internal/defaults internal/deploy internal/health internal/ownapi raft/state sched
     internal/stackvolume internal/rehearsal internal/enginegap secrets
 cmd/internal/doctor: agent agent/access agent/config agent/engine agent/userns cmd/internal cmd/internal/local
+    internal/hostdevices
     internal/ownapi/allowlist internal/health internal/ownapi raft/state
 cmd/internal/lab: agent agent/config cmd/internal cmd/internal/local
 cmd/internal/local: agent agent/config agent/engine agent/parent agent/program agent/userns cmd/internal
@@ -88,6 +89,7 @@ agent/config: agent/engine agent/internal/node/datadir agent/internal/node/host 
     agent/sandbox raft/state secrets
 agent/ctxtime:
 agent/docker: agent/image agent/internal/volume/seed agent/sandbox agent/secretenv agent/task internal/database
+    internal/hostdevices
     agent/internal/tasklog raft/state internal/stackvolume
     agent/internal/volume/scratch internal/rehearsal internal/enginegap
 agent/handover:
@@ -134,6 +136,7 @@ agent/internal/web/requestlog:
 
 # The built-in engine.
 agent/engine: agent/engine/images agent/sandbox agent/secretenv internal/vnet netstack/packet raft/state
+    internal/hostdevices
 agent/engine/images:
 agent/userns:
 
@@ -144,8 +147,10 @@ internal/cron: raft/state
 internal/database:
 internal/defaults: raft/state
 internal/deploy: internal/database internal/ownapi raft/state sched
+internal/devices:
 internal/feature:
 internal/health: internal/ownapi/allowlist internal/cron internal/ownapi raft/state
+internal/hostdevices:
 internal/house:
 internal/lib:
 internal/logs:
@@ -202,6 +207,7 @@ var leaves = map[string]string{
 	"agent/internal/volume/lease":  "agent",
 	"agent/userns":                 "agent",
 	"internal/checkout":            "",
+	"internal/devices":             "",
 	"internal/feature":             "",
 	"internal/lib":                 "",
 	"internal/logs":                "",

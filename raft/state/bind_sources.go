@@ -8,14 +8,16 @@ import (
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/devices"
 )
 
 // LabelBesidePaths is a JSON list of paths that a service does not mount, but that the services which share its data
 // do. With HabitBinds, the service prefers the nodes that have them: it may start first, and its node then becomes the
-// node of all those services.
+// node of all those services. Their devices are listed, too, as devices.Device.Question writes them.
 const LabelBesidePaths = "meshswarm-stack.beside-paths"
 
-// BindSource is what a node has found at the source of a bind mount.
+// BindSource is what a node has found at the source of a bind mount, or of a device.
 type BindSource string
 
 // The answers of a node.
@@ -23,7 +25,7 @@ const (
 	SourcePresent BindSource = "present"
 	SourceMissing BindSource = "missing"
 	// SourceDoubtful is an empty directory that the node has created for a task, or a path that the node may not look
-	// at. A task can try it, but it is no reason to choose the node.
+	// at. A task can try it, but it is no reason to choose the node. A doubtful device is one that tasks cannot use.
 	SourceDoubtful BindSource = "doubtful"
 )
 
@@ -55,6 +57,9 @@ func BesidePaths(labels map[string]string) (paths []string, ok bool) {
 		return nil, false
 	}
 	for i, p := range paths {
+		if _, isDevice := devices.OfQuestion(p); isDevice {
+			continue
+		}
 		if !isPlainPath(p) {
 			return nil, false
 		}
@@ -63,15 +68,24 @@ func BesidePaths(labels map[string]string) (paths []string, ok bool) {
 	return paths, true
 }
 
-// WatchedSources returns the paths that all nodes look for on behalf of a service, sorted. They include those of its
-// earlier revisions, which a rollback or a restart may need.
-func WatchedSources(v View, serviceID string) []string {
+// WatchedSources returns the paths and devices that all nodes look for on behalf of a service, sorted. They include
+// those of its earlier revisions, which a rollback or a restart may need.
+func WatchedSources(v View, serviceID string) (paths []string) {
 	s := v.Service(serviceID)
-	if s == nil || !HabitBinds.In(s.Spec.Labels) {
+	if s == nil {
 		return nil
 	}
-	paths, _ := BesidePaths(s.Spec.Labels)
+	followsBinds := HabitBinds.In(s.Spec.Labels)
+	if followsBinds {
+		paths, _ = BesidePaths(s.Spec.Labels)
+	}
 	for _, r := range v.Revisions(serviceID) {
+		for _, d := range devices.Of(&r.Spec) {
+			paths = append(paths, d.Question())
+		}
+		if !followsBinds {
+			continue
+		}
 		for _, m := range PlainBinds(r.Spec.ContainerSpec) {
 			paths = append(paths, m.Source)
 		}

@@ -10,6 +10,8 @@ type NodeCheck struct {
 	Images []string `json:"Images,omitempty"`
 	// Volumes are the volumes of project paths whose changed files matter.
 	Volumes []string `json:"Volumes,omitempty"`
+	// Devices are entries of the label meshswarm.devices.
+	Devices []string `json:"Devices,omitempty"`
 }
 
 // MaxChangedFiles limits NodeFindings.ChangedFiles for each volume. Files that came from the seed are listed first.
@@ -32,6 +34,8 @@ type NodeFindings struct {
 	// Contents has, for each of those volumes that the node has, all that decides what a deploy does to its files. The
 	// format is that of checkout.Contents. Nodes before 0.6 send none.
 	Contents map[string][]byte `json:"Contents,omitempty"`
+	// Devices has, for each device of the check, why tasks cannot use it, or "" if they can.
+	Devices map[string]string `json:"Devices,omitempty"`
 	// Socket is the path of the node's socket.
 	Socket string `json:"Socket"`
 }

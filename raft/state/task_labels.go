@@ -9,12 +9,15 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/devices"
 )
 
 // TaskLabels are the labels of a service that become labels of its containers, where they may also be written. They
 // wait for level 3, at least: version 0.2 would ignore them.
 var TaskLabels = []string{
 	LabelRuntime, LabelOwner, LabelPreStart, LabelPostStart, LabelPreStop, LabelSecretEnv, LabelSwap, LabelSwappiness,
+	devices.Label,
 }
 
 // TaskSpecOf returns the spec that a service's tasks follow: its template, with its TaskLabels on the container. So a
@@ -59,6 +62,13 @@ func CheckTaskLabels(labels map[string]string) error {
 	value, ok := labels[LabelOwner]
 	if ok && (!ownerForm.MatchString(value) || slices.ContainsFunc(strings.Split(value, ":"), tooLarge)) {
 		return fmt.Errorf("%s=%q: must be UID or UID:GID in numbers, such as 999:999", LabelOwner, value)
+	}
+	if _, err := devices.ParseLabel(labels); err != nil {
+		return err
+	}
+	if labels[devices.Label] != "" && labels[LabelRuntime] == GVisor {
+		return fmt.Errorf("%s: a task in gVisor (%s) cannot have devices: remove one of the two", devices.Label,
+			LabelRuntime)
 	}
 	_, err := ParseSwap(labels)
 	return err

@@ -5,6 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
@@ -51,6 +52,9 @@ func WhyNotBeside(spec *swarm.TaskSpec, e *swarm.EndpointSpec) string {
 	}
 	if slices.ContainsFunc(portsOf(e), func(p swarm.PortConfig) bool { return !Ingress(p) && p.PublishedPort != 0 }) {
 		return "it has a host-mode port"
+	}
+	if len(devices.Of(spec)) > 0 { // a serial port has one user, and two versions of a model may not fit into one GPU
+		return "it has a device"
 	}
 	return ""
 }

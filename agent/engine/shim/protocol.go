@@ -85,6 +85,9 @@ type Spec struct {
 	GID int `json:"gid,omitempty"`
 	// Range is set if the container has the range of IDs of an account other than root.
 	Range *Range `json:"range,omitempty"`
+	// DeviceEnv and DeviceGroups are the variables and groups that CDI devices give to each process of the container.
+	DeviceEnv    []string `json:"device_env,omitempty"`
+	DeviceGroups []uint32 `json:"device_groups,omitempty"`
 	// Program is not used any more: a container that runs this program has it mounted.
 	Program bool `json:"program,omitempty"`
 	// MemoryLimit is how many bytes the container may use, and PidsLimit how many processes and threads it may have,
@@ -125,6 +128,8 @@ type Range struct {
 	Group  uint32 `json:"group,omitempty"`
 	Files  bool   `json:"files,omitempty"`
 	Groups bool   `json:"groups,omitempty"`
+	// GroupsForAll extends Groups to every user, and no process can change its groups. A device needs one of them.
+	GroupsForAll bool `json:"groups_for_all,omitempty"`
 	// Ping is a value for PingGroups in the network that the container joins. That network's shim sets it.
 	Ping string `json:"ping,omitempty"`
 }

@@ -9,12 +9,15 @@ import (
 
 	"github.com/docker/cli/opts"
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/devices"
 )
 
 // checkGenericResource validates flags whose values are KIND=NUMBER or KIND=NAME.
 func checkGenericResource(term string) (string, error) {
 	kind, v, ok := strings.Cut(term, "=")
-	if !ok || !plainWord(kind) || !plainWord(v) {
+	device, _ := devices.Parse(v) // the name of a CDI device has an equals sign
+	if !ok || !plainWord(kind) || (!plainWord(v) && device.Name == "") {
 		return "", fmt.Errorf("invalid generic-resource format %q: write KIND=NUMBER, or KIND=NAME for each one that "+
 			"has a name, such as GPU=2 or GPU=UUID1", term)
 	}

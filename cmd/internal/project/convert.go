@@ -41,6 +41,8 @@ type Report struct {
 	Lacks, Held []string
 	// Adopts has those changes for a stack that has today's defaults, or is getting them.
 	Adopts []string
+	// NewDevices has the services that get devices by defaults.Devices, or would if their stack had that default.
+	NewDevices []string
 	// Written has the seeded volumes in which tasks have written. The nodes know that sooner than the managers.
 	Written []string
 }
@@ -116,6 +118,7 @@ func Adapt(p *compose.Project, s *Swarm, choose Chooser) (Report, error) {
 	if s.ForDeployer {
 		a.adaptTimeZone()
 	}
+	a.adaptDevices()
 	a.reportObstacles()
 	a.reportRestrictions()
 	a.noteCapabilities()

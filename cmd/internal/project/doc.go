@@ -18,6 +18,7 @@
 //	upload.go                      packing them, into a secret or an image (package checkout)
 //	binds.go                       the nodes to which bind mounts restrict a service
 //	obstacles.go, capabilities.go  what no node could start; what a node grants for a bind mount
+//	devices.go                     which of its devices a service gets
 //	guesses.go, plain_archive.go   swarms of 0.4, and the services that they have created
 //
 // The node's side is in agent/docker: check.go answers the questions, project_files.go reads the files, and

@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/enginegap"
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -38,6 +39,8 @@ type Swarm struct {
 	Guesses bool
 	// TodaysDefaults is set for a stack that has the defaults of 0.6 or later.
 	TodaysDefaults bool
+	// SupportsDevices is set if the swarm has feature.Devices, and GetsDevices if the stack has defaults.Devices.
+	SupportsDevices, GetsDevices bool
 	// RecordsOrigins is set if the swarm has feature.FileOrigins. Only then are Secrets and Archives set.
 	RecordsOrigins bool
 	// RemovesLeftovers is set if the user wants the untracked files removed that the checkout lacks.
@@ -89,7 +92,7 @@ func checked(t swarm.TaskSpec) (_ swarm.TaskSpec, some bool) {
 
 // Depends reports whether anything in a project depends on what the nodes have.
 func Depends(p *compose.Project) bool {
-	return len(p.Binds) > 0 || slices.ContainsFunc(p.Services, func(s compose.Service) bool {
+	return len(p.Binds) > 0 || HasDevices(p) || slices.ContainsFunc(p.Services, func(s compose.Service) bool {
 		_, some := checked(s.Spec.TaskTemplate)
 		return some || len(enginegap.Excluding(s.Spec.TaskTemplate.ContainerSpec)) > 0
 	})
@@ -102,6 +105,7 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project, level 
 	s.Old = !feature.ProjectFiles.At(level)
 	s.Guesses = !feature.Seeds.At(level)
 	s.RecordsOrigins = feature.FileOrigins.At(level)
+	s.SupportsDevices = feature.Devices.At(level)
 	if s.Old {
 		return s, nil
 	}
@@ -174,6 +178,9 @@ func (s *Swarm) question(p *compose.Project) (check state.NodeCheck) {
 		wanted, _ := checked(one.Spec.TaskTemplate)
 		deployed, _ := checked(s.Deployed[one.Spec.Name].TaskTemplate)
 		check.Tasks = append(check.Tasks, wanted, deployed)
+		for _, d := range devices.In(one.Spec.Labels) {
+			check.Devices = append(check.Devices, d.String())
+		}
 	}
 	for _, b := range p.Binds {
 		check.Paths = append(check.Paths, b.Source)

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -78,7 +79,7 @@ func writeCheckout(t *testing.T, files string) string {
 
 func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 	s := &Swarm{Old: d.old, Guesses: d.old || d.guesses, RecordsOrigins: d.origins, TodaysDefaults: d.today,
-		Archives: &site{}, ForDeployer: d.deployer,
+		Archives: &site{}, ForDeployer: d.deployer, SupportsDevices: d.origins, GetsDevices: d.today,
 		Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}}
 	for _, one := range cmp.Or(deployed, &compose.Stack{}).Services {
 		s.Deployed[one.Spec.Name] = one.Spec
@@ -100,6 +101,13 @@ func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 		for path := range strings.FieldsSeq(strings.ReplaceAll(d.has, "$DIR", p.Dir)) {
 			if path, empty := strings.CutSuffix(path, "/"); i == 1 {
 				n.Paths[path] = state.PathInfo{Exists: true, Empty: empty}
+			}
+		}
+		n.Devices = map[string]string{}
+		for _, entry := range s.question(p).Devices {
+			n.Devices[entry] = "it lacks that"
+			if i == 1 && slices.Contains(strings.Fields(d.has), entry) {
+				n.Devices[entry] = ""
 			}
 		}
 		n.ChangedFiles = map[string]map[string]string{}

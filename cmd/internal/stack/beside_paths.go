@@ -7,6 +7,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -51,6 +52,9 @@ func besidePaths(s swarm.ServiceSpec, stack []swarm.ServiceSpec) (paths []string
 func sourcesOf(s swarm.ServiceSpec) (paths []string) {
 	for _, m := range state.PlainBinds(s.TaskTemplate.ContainerSpec) {
 		paths = append(paths, m.Source)
+	}
+	for _, d := range devices.In(s.Labels) {
+		paths = append(paths, d.Question())
 	}
 	return paths
 }

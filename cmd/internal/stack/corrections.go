@@ -51,12 +51,16 @@ func (plan *stackPlan) replacesTasks(s *compose.Service, old *swarm.ServiceSpec)
 
 // correct applies a service's corrections, unless they alone would replace its tasks.
 func (plan *stackPlan) correct(s *compose.Service, old *swarm.ServiceSpec) {
-	if !s.Corrections.NoEntrypoint && len(s.Corrections.Executable) == 0 {
+	changesCommand := s.Corrections.NoEntrypoint || len(s.Corrections.Executable) > 0
+	if !changesCommand && !s.Corrections.LargeShm {
 		return
 	}
 	if old != nil && !plan.replacesTasks(s, old) {
-		plan.note("%sservice %s gets its empty entrypoint or executable files when a deploy next replaces its tasks",
-			at(s), s.Key)
+		what := "large /dev/shm"
+		if changesCommand {
+			what = "empty entrypoint or executable files"
+		}
+		plan.note("%sservice %s gets its %s when a deploy next replaces its tasks", at(s), s.Key, what)
 		return
 	}
 	s.Corrections.Apply(s.Spec.TaskTemplate.ContainerSpec)

@@ -71,9 +71,9 @@ func (o *Options) askDefaults(ctx context.Context, node *client.Client, stack st
 
 func isTemporary(s swarm.Service) bool { return s.Spec.Labels[state.LabelTemporary] != "" }
 
-// hasTodaysPaths reports whether the stack's project paths follow today's defaults. askDefaults has to come first.
-func (o *Options) hasTodaysPaths() bool {
-	return o.found != nil && (o.adopt || o.found.Has(defaults.ProjectPaths))
+// hasDefault reports whether the stack has a default, or is adopting it. askDefaults has to come first.
+func (o *Options) hasDefault(d *defaults.Default) bool {
+	return o.found != nil && (o.adopt || o.found.Has(d))
 }
 
 // decideDefaults finds out which defaults the stack has.

@@ -52,6 +52,9 @@ func (plan *stackPlan) newerDefaults(ctx context.Context) (all []newerDefault, e
 			all = append(all, newer)
 		}
 	}
+	if services := plan.o.paths.NewDevices; len(services) > 0 {
+		all = append(all, newerDefault{defaults.Devices, services})
+	}
 	replicated, err := plan.withOlderCopies(ctx)
 	if len(replicated) > 0 {
 		all = append(all, newerDefault{defaults.AdaptiveCopies, replicated})

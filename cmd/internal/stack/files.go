@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
+	"github.com/meshswarm/meshswarm/internal/defaults"
 	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
@@ -43,9 +44,11 @@ func (o *Options) adaptPaths(ctx context.Context, node *client.Client, choose pr
 	if o.removeLeftovers && !found.RecordsOrigins {
 		return nil, feature.FileOrigins.RefusalOf("--remove-leftovers")
 	}
-	found.ForDeployer = len(o.files.Binds) > 0 && image.DeployerScope(ctx, node) != nil
+	usesMachine := len(o.files.Binds) > 0 || project.HasDevices(o.files)
+	found.ForDeployer = usesMachine && image.DeployerScope(ctx, node) != nil
 	found.RemovesLeftovers = o.removeLeftovers
-	found.TodaysDefaults = o.hasTodaysPaths()
+	found.TodaysDefaults = o.hasDefault(defaults.ProjectPaths)
+	found.GetsDevices = o.hasDefault(defaults.Devices)
 	o.paths, obstacles = project.Adapt(o.files, found, choose)
 	return obstacles, nil
 }

@@ -28,7 +28,7 @@ func (plan *stackPlan) describeOrder(ctx context.Context, spec, old *swarm.Servi
 		if s == nil {
 			continue
 		}
-		why = state.WhyNotBeside(&s.TaskTemplate, s.EndpointSpec)
+		why = whyNotBeside(s)
 		paths, known := plan.unnamedPaths(ctx, s.TaskTemplate.ContainerSpec)
 		if why == "" && len(paths) > 0 && !keepsImageFiles(s) {
 			why = "it has a volume at " + paths[0]
@@ -46,6 +46,10 @@ func (plan *stackPlan) describeOrder(ctx context.Context, spec, old *swarm.Servi
 		return "stop-first, because " + why, why
 	}
 	return "start-first" + unless, ""
+}
+
+func whyNotBeside(s *swarm.ServiceSpec) string {
+	return state.WhyNotBeside(new(state.TaskSpecOf(s)), s.EndpointSpec)
 }
 
 // whyDataStopsFirst returns why the running tasks of a service cannot share a volume with their successors, or "". old
@@ -93,7 +97,7 @@ func (plan *stackPlan) whyInterrupted(ctx context.Context, spec, old *swarm.Serv
 	case hasSites(spec):
 		return "the label " + defaults.Order.Label() + " is missing"
 	}
-	return cmp.Or(state.WhyNotBeside(&spec.TaskTemplate, spec.EndpointSpec), "a service without a site stops first")
+	return cmp.Or(whyNotBeside(spec), "a service without a site stops first")
 }
 
 // mergedTarget returns where a service gets other project files in a volume that tasks have changed, or "". All its

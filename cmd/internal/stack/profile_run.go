@@ -22,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -36,7 +37,7 @@ const cleanUpTimeout = time.Minute
 var commandLabels = []string{
 	state.LabelRuntime, state.LabelOwner, state.LabelSecretEnv, state.LabelSwap, state.LabelSwappiness,
 	state.LabelUpdateTimeout, state.LabelVolumeWait, state.LabelVolumePlacement, state.LabelSharedBinds,
-	state.LabelVolumeBackup,
+	state.LabelVolumeBackup, devices.Label,
 }
 
 // Profiles implements service.Profiles with the Compose files.

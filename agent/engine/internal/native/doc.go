@@ -13,6 +13,7 @@
 //
 //	launcher.go   Config, and both sides of the launcher's start
 //	rootfs.go     the file system; mount.go: a mount, and its place
+//	hooks.go      the programs with which CDI devices prepare that file system
 //	fork.go       further processes in a container
 //	process.go    a process' directory, streams, limits and program; steps.go: its user, capabilities and filters
 //	init.go       the first process of `docker run --init`

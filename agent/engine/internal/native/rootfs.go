@@ -24,6 +24,9 @@ func enter(s *specs.Spec) error {
 	if err := Root(fd).populate(s); err != nil {
 		return err
 	}
+	if err := runHooks(s); err != nil {
+		return err
+	}
 	if err := errors.Join(Root(fd).protect(s), setNames(s)); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/portrange/portrangetest"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -150,6 +151,9 @@ var specCases = []specCase{
 	{`"Mounts":[{"Type":"bind","Source":"/etc/timezone","ReadOnly":true,"BindOptions":{"Propagation":"shared"}}]`,
 		"needs an admin", true},
 	{label(state.LabelBesidePaths, `["/etc/localtime"]`), "", false},
+	{label(devices.Label, "/dev/dri"), "devices: the device /dev/dri needs an admin", true},
+	{label(devices.Label, "nvidia.com/gpu*1"), "the device 1 of nvidia.com/gpu needs an admin", true},
+	{`"TaskTemplate":{"ContainerSpec":{` + label(devices.Label, "/dev/sda") + `}}`, "the device /dev/sda", true},
 	{`"Mounts":[{"Type":"cluster","Source":"group:all","ClusterOptions":{}}]`, "the cluster volume group:all", true},
 	{`"Mounts":[{"Type":"image","Source":"other"}]`, "the image volume", true},
 	{`"Mounts":[{"Type":"tmpfs","TmpfsOptions":{"Options":[["exec"],["uid","1"]]}}]`, "", false},

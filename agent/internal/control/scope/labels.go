@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
@@ -18,6 +19,7 @@ var (
 	containerLabels = []string{
 		state.LabelRuntime, state.LabelOwner, state.LabelPreStart, state.LabelPostStart, state.LabelPreStop,
 		state.LabelSecretEnv, state.LabelSwap, state.LabelSwappiness, checkout.LabelBoundFiles,
+		devices.Label, // its value has a check of its own
 	}
 	serviceLabels = slices.Concat(containerLabels, []string{
 		state.LabelUpdateOrder, state.LabelProbe, state.LabelUpdateTimeout, state.LabelRebalance,
@@ -59,6 +61,9 @@ func labelUses(s *swarm.ServiceSpec) (uses []use) {
 		if !strings.HasPrefix(key, state.LabelPublish) { // it only narrows a published port
 			uses = append(uses, privilege("deploy.labels", key, "the label "+key, s.Labels[key]))
 		}
+	}
+	for _, d := range slices.Concat(devices.In(s.Labels), devices.Of(&s.TaskTemplate)) {
+		uses = append(uses, privilege("devices", d.Source(), "the device "+d.Describe(), d.String()))
 	}
 	paths, _ := state.BesidePaths(s.Labels)
 	for _, path := range paths { // all nodes would report whether they have it

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -98,6 +99,9 @@ func (s *selection) noteUses(spec *swarm.ServiceSpec) {
 		if ref.object != nil {
 			s.used[ref.object.Key()] = true
 		}
+	}
+	for _, d := range slices.Concat(devices.In(spec.Labels), devices.Of(&spec.TaskTemplate)) {
+		s.paths[d.Question()] = true
 	}
 	for _, m := range valueOf(spec.TaskTemplate.ContainerSpec).Mounts {
 		switch m.Type {

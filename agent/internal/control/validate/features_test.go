@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -62,6 +63,7 @@ func TestLabelsWaitForTheirLevels(t *testing.T) {
 		{state.LabelHabits, "names,peers", 5},
 		{state.LabelVolumeBackup, "false", 5},
 		{state.LabelVolumePlacement, "shared", 5},
+		{devices.Label, "/dev/dri", 6},
 	} {
 		s, older := labelled(c.key, c.value), viewAt(t, c.level-1)
 		if ServiceFeatures(older, s, nil) == nil || ServiceFeatures(older, s, labelled("team", "shop")) == nil {

@@ -5,7 +5,7 @@ services:
     privileged: true
     devices: ["/dev/fuse:/dev/fuse"]
     pid: host
-    ipc: host
+    ipc: shareable
     cgroup_parent: x
     userns_mode: host
     mac_address: 02:42:ac:11:65:43

@@ -2,9 +2,9 @@ services:
   a: {image: a, volumes_from: [b]}
   b:
     image: b
-    gpus: all
-    runtime: nvidia
+    gpus: [{driver: cdi}, {device_ids: ["a b"]}]
+    runtime: kata
     deploy:
       resources:
         reservations:
-          devices: [{driver: nvidia, count: 1, capabilities: [gpu]}]
+          devices: [{driver: other, count: 1, capabilities: [gpu]}, {capabilities: [tpu]}]

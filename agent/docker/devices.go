@@ -1,0 +1,192 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/versions"
+
+	"github.com/meshswarm/meshswarm/internal/devices"
+	"github.com/meshswarm/meshswarm/internal/hostdevices"
+	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// This file gives tasks the devices of devices.Label. The node finds them, and the engine passes them to the container.
+
+// deviceAccess returns how the engine's containers reach devices.
+func (e Engine) deviceAccess() hostdevices.Access {
+	switch {
+	case e.Builtin() && (e.DefaultRuntime == "native" || e.rangeAccount() == 0), e.keepsGroupsOnRequest():
+		return hostdevices.AsAccount
+	case hasSecurityOption(e.Info, "rootless"):
+		return hostdevices.WithoutGroups
+	}
+	return hostdevices.AsRoot
+}
+
+// keepGroups is the annotation with which crun leaves a container the supplementary groups of the account.
+const keepGroups = "run.oci.keep_original_groups"
+
+// keepsGroupsOnRequest reports whether the engine is a rootless Podman that honours keepGroups.
+func (e Engine) keepsGroupsOnRequest() bool {
+	passesAnnotations := e.Podman && !versions.LessThan(e.ServerVersion, "5")
+	return passesAnnotations && hasSecurityOption(e.Info, "rootless") && filepath.Base(e.DefaultRuntime) == "crun"
+}
+
+// cdiSpecDirs returns where the engine reads CDI specs.
+func (e Engine) cdiSpecDirs() ([]string, error) {
+	switch {
+	case e.Podman && versions.LessThan(e.ServerVersion, "5.4"):
+		return nil, fmt.Errorf("its Podman %s ignores requests for CDI devices: they need 5.4", e.ServerVersion)
+	case e.Podman:
+		return hostdevices.SystemSpecDirs(), nil
+	case len(e.CDISpecDirs) == 0:
+		return nil, errors.New(`its Docker has no CDI: that needs version 28.2, or version 25 with ` +
+			`"features": {"cdi": true} in daemon.json`)
+	}
+	return e.CDISpecDirs, nil
+}
+
+// addDevice adds a device to a container's configuration, or returns why a task cannot have it on this node.
+func (e Engine) addDevice(h *container.HostConfig, d devices.Device) error {
+	find := e.findPath
+	if d.IsCDI() {
+		find = e.findCDI
+	}
+	files, err := find(h, d)
+	if err != nil {
+		return err
+	}
+	inGVisor := e.DefaultRuntime == gVisorRuntime || strings.HasPrefix(e.DefaultRuntime, state.GVisor)
+	if e.Builtin() && inGVisor {
+		return errors.New("it runs tasks in gVisor, which has no devices: `meshswarm doctor` there says how to get " +
+			"the native runtime")
+	}
+	if e.keepsGroupsOnRequest() && slices.ContainsFunc(files, hostdevices.File.NeedsGroup) {
+		h.Annotations = map[string]string{keepGroups: "1"}
+	}
+	return nil
+}
+
+func (e Engine) findPath(h *container.HostConfig, d devices.Device) ([]hostdevices.File, error) {
+	access := e.deviceAccess()
+	files, err := hostdevices.Find(d.Path, d.Target)
+	if err != nil {
+		return nil, err
+	}
+	if err := access.Check(files, d.Permissions); err != nil {
+		return nil, err
+	}
+	add := func(source, target string) {
+		h.Devices = append(h.Devices,
+			container.DeviceMapping{PathOnHost: source, PathInContainer: target, CgroupPermissions: d.Permissions})
+	}
+	switch {
+	case e.Builtin(): // it finds the files again when the container starts
+		add(d.Path, d.Target)
+	case hostdevices.IsUSBDir(d.Path):
+		h.Mounts = append(h.Mounts, mount.Mount{Type: mount.TypeBind, Source: d.Path, Target: d.Target, ReadOnly: true})
+		if access == hostdevices.AsRoot {
+			h.DeviceCgroupRules = append(h.DeviceCgroupRules, hostdevices.USBDevices+" "+d.Permissions)
+		}
+	default: // engines differ in how they treat links and directories
+		for _, f := range files {
+			add(f.Path, f.Target)
+		}
+	}
+	return files, nil
+}
+
+func (e Engine) findCDI(h *container.HostConfig, d devices.Device) ([]hostdevices.File, error) {
+	dirs, err := e.cdiSpecDirs()
+	if err != nil {
+		return nil, err
+	}
+	specs := hostdevices.ReadSpecs(dirs)
+	names, err := specs.Choose(d, e.deviceAccess())
+	if err != nil {
+		return nil, err
+	}
+	if len(h.DeviceRequests) == 0 {
+		h.DeviceRequests = []container.DeviceRequest{{Driver: "cdi"}}
+	}
+	request := &h.DeviceRequests[0]
+	request.DeviceIDs = slices.Compact(slices.Sorted(slices.Values(append(request.DeviceIDs, names...))))
+	edits, err := specs.Edits(names)
+	return edits.Files, err
+}
+
+// addDevices gives a container the devices of its label, and its generic resources whose names are CDI devices.
+func (c *controller) addDevices(h *container.HostConfig, info Engine) error {
+	if c.task.Task.Files { // its container never starts
+		return nil
+	}
+	all := devices.Of(&c.task.Spec)
+	for _, r := range c.task.Task.GenericResources {
+		if r.NamedResourceSpec == nil {
+			continue
+		}
+		if d, err := devices.Parse(r.NamedResourceSpec.Value); err == nil && d.Name != "" {
+			all = append(all, d)
+		}
+	}
+	for _, d := range all {
+		if err := info.addDevice(h, d); err != nil {
+			return reason.Errorf("this node cannot give the task %s: %s", reason.Private(d.Describe()),
+				reason.Private(err.Error()))
+		}
+	}
+	return nil
+}
+
+// checkDevices returns state.NodeFindings.Devices.
+func (e Engine) checkDevices(entries []string) map[string]string {
+	found := map[string]string{}
+	for _, entry := range entries {
+		d, err := devices.Parse(entry)
+		if err == nil {
+			err = e.addDevice(&container.HostConfig{}, d)
+		}
+		found[entry] = ""
+		if err != nil {
+			found[entry] = err.Error()
+		}
+	}
+	return found
+}
+
+// deviceReports answers the leader's questions about devices.
+type deviceReports struct {
+	engine *engineClient
+	log    *slog.Logger
+
+	logged sync.Map // the last reason why tasks cannot use each device that this node has
+}
+
+func (r *deviceReports) look(ctx context.Context, d devices.Device) (state.BindSource, error) {
+	info, err := r.engine.info(ctx)
+	if err != nil {
+		return "", err
+	}
+	err = info.addDevice(&container.HostConfig{}, d)
+	if err == nil {
+		r.logged.Delete(d)
+		return state.SourcePresent, nil
+	}
+	if errors.Is(err, hostdevices.ErrMissing) {
+		return state.SourceMissing, nil
+	}
+	if last, _ := r.logged.Swap(d, err.Error()); last != err.Error() {
+		r.log.Warn("tasks cannot use a device of this node", "device", d.Source(), "err", err)
+	}
+	return state.SourceDoubtful, nil
+}

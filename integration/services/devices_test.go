@@ -1,0 +1,47 @@
+package services
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/images"
+	"github.com/meshswarm/meshswarm/integration/internal/lab"
+)
+
+// TestDevice: a task gets a device through a link, and a GPU that no node has stops the deploy. integration/runtimes
+// has the labs with several nodes, accounts and engines.
+func TestDevice(t *testing.T) {
+	l := lab.Shared(t)
+	dir := t.TempDir()
+	stick, file := filepath.Join(dir, "usb-stick-if00"), filepath.Join(dir, "compose.yaml")
+	if err := os.Symlink("/dev/zero", stick); err != nil {
+		t.Fatal(err)
+	}
+	deploy := func(keys string) (string, error) {
+		text := "services:\n  app:\n    image: " + images.Tools + "\n    command: [sleep, '600']\n" +
+			"    stop_grace_period: 0s\n    deploy: {update_config: {monitor: 1ms}}\n    " + keys + "\n"
+		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		return l.Run("-H", l.Socket(1), "deploy", "--wait", "--resolve-image", "never", "-c", file, "radio")
+	}
+	out, err := deploy("gpus: [{driver: cdi, device_ids: [example.com/absent=0]}]")
+	if want := "compose.yaml:7: service app: no node can give a task"; err == nil || !strings.Contains(out, want) {
+		t.Errorf("with a GPU that no node has: %v\n%s", err, out)
+	}
+	out, err = deploy("devices: ['" + stick + ":/dev/ttyACM0']")
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	if lab.UsesGVisor(t, l.Engine) {
+		if !strings.Contains(out, "gVisor, which has no devices") {
+			t.Errorf("no warning of gVisor:\n%s", out)
+		}
+		return
+	}
+	if out := l.On(t, 1, "exec", "radio_app", "head", "-c", "3", "/dev/ttyACM0"); out != "\x00\x00\x00" {
+		t.Errorf("the task reads %q", out)
+	}
+}
