@@ -29,6 +29,27 @@ func swarmWithPaths(p *compose.Project, level int, lists ...string) *Swarm {
 	return s
 }
 
+// The refusal of a laptop's path must not come with the advice to create that path on a node.
+func TestLaptopPathHasOneRemedy(t *testing.T) {
+	for as, wantAdvice := range map[string]bool{"": false, ", x-mount: node": true} {
+		file := t.TempDir() + "/c.yml"
+		volume := "{type: bind, source: /Users/ada/conf, target: /d, bind: {create_host_path: false}" + as + "}"
+		if err := os.WriteFile(file, []byte("services: {a: {image: i, volumes: ["+volume+"]}}"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		var report Report
+		_, err := compose.Load(t.Context(), compose.Source{
+			Files: []string{file}, Stack: "s", Rules: specs.Rules{},
+			Machine: compose.Machine{System: "darwin", Remote: true},
+			Adapt:   func(p *compose.Project) { report, _ = Adapt(p, swarmWithPaths(p, state.Level, ""), nil) },
+		})
+		advised := strings.Contains(strings.Join(report.Warnings, "\n"), "create it on a node")
+		if advised != wantAdvice || (err == nil) != wantAdvice {
+			t.Errorf("%s: error %v, warnings %q", volume, err, report.Warnings)
+		}
+	}
+}
+
 func TestPlanNamesRestrictions(t *testing.T) {
 	const one, only = "volumes: [/srv/one:/d]", "/srv/one: service a runs only on the nodes that have this path: n1"
 	for name, c := range map[string]struct {

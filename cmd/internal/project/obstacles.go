@@ -35,7 +35,7 @@ func (a *adapter) reportObstacles() {
 			}
 			obstacles := n.describedObstacles(s.Spec.TaskTemplate)
 			if a.hasAnswered(&n) {
-				obstacles = slices.Concat(n.Tasks[2*i], obstacles, missingPaths(s, &n))
+				obstacles = slices.Concat(n.Tasks[2*i], obstacles, a.missingPaths(s, &n))
 			} else if len(obstacles) == 0 {
 				sure = false
 				continue
@@ -108,8 +108,11 @@ func has(all []state.Obstacle, o state.Obstacle) bool {
 }
 
 // missingPaths returns the bind mounts of a service whose sources a node neither has nor would create.
-func missingPaths(s *compose.Service, n *Node) (all []state.Obstacle) {
+func (a *adapter) missingPaths(s *compose.Service, n *Node) (all []state.Obstacle) {
 	for _, m := range s.Spec.TaskTemplate.ContainerSpec.Mounts {
+		if a.isLaptopPath(m) {
+			continue // package compose refuses it, with other advice
+		}
 		found, asked := n.Paths[m.Source]
 		creates := m.BindOptions != nil && m.BindOptions.CreateMountpoint && found.Creatable
 		lacksSource := asked && !found.Exists && !creates
@@ -118,6 +121,14 @@ func missingPaths(s *compose.Service, n *Node) (all []state.Obstacle) {
 		}
 	}
 	return all
+}
+
+// isLaptopPath reports whether a mount has a path of macOS or Windows, which the files do not declare to be a node's.
+func (a *adapter) isLaptopPath(m mount.Mount) bool {
+	_, err := a.Machine.CheckMount(m)
+	return err != nil && !slices.ContainsFunc(a.Binds, func(b compose.Bind) bool {
+		return b.Source == m.Source && b.As == compose.MountNode
+	})
 }
 
 // limitKeys are the keys that set each kind of limit.
