@@ -129,6 +129,11 @@ func bootOn(ctx context.Context, all []starter, dataDir string) error {
 		default:
 			reasons = errors.Join(reasons, err)
 		}
+		if s, isSystemd := s.(systemd); isSystemd {
+			if err := s.checkEngineAtBoot(ctx, config.EngineOf(dataDir)); err != nil {
+				return err
+			}
+		}
 	}
 	return reasons
 }

@@ -153,6 +153,17 @@ func Lingers(ctx context.Context) bool {
 	return s.booted && s.lingers(ctx)
 }
 
+// checkEngineAtBoot fails if an engine's socket is in the account's runtime directory, which a boot does not create
+// without lingering. Cron would then start the node in vain.
+func (s systemd) checkEngineAtBoot(ctx context.Context, engine string) error {
+	inRuntimeDir := strings.HasPrefix(engine, fmt.Sprintf("unix:///run/user/%d/", os.Getuid()))
+	if !s.booted || !inRuntimeDir || s.lingers(ctx) {
+		return nil
+	}
+	return fmt.Errorf("the engine at %s runs only while you are logged in: run `sudo loginctl enable-linger %d`, "+
+		"and then this command again", engine, os.Getuid())
+}
+
 // lingers reports whether the units run while nobody is logged in.
 func (s systemd) lingers(ctx context.Context) bool {
 	if !s.user {

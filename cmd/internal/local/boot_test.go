@@ -1,6 +1,7 @@
 package local
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,10 +11,17 @@ import (
 // TestBootRefusals has what the real cron and systemd of scripts/test-dist.sh and scripts/vm.sh do not refuse.
 func TestBootRefusals(t *testing.T) {
 	const table = `[ "$1" = -l ] && printf mine || cat >"$0.new"`
-	for name, c := range map[string]struct{ loginctl, crontab, unit, wantErr, wantTable string }{
+	podman := fmt.Sprintf("unix:///run/user/%d/podman/podman.sock", os.Getuid())
+	for name, c := range map[string]struct{ loginctl, crontab, unit, engine, wantErr, wantTable string }{
 		"no lingering":        {loginctl: "exit 1", crontab: table, wantTable: "mine\n@reboot '"},
 		"an unreadable table": {loginctl: "exit 1", crontab: `[ "$1" != -l ] && cat >"$0.new"`, wantErr: "linger"},
-		"a unit of the user":  {crontab: table, unit: "[Unit]", wantErr: "not written by this command"},
+		"an engine that needs a login": {
+			loginctl: "exit 1", crontab: table, engine: podman, wantErr: "only while you are logged in",
+		},
+		"root's engine": {
+			loginctl: "exit 1", crontab: table, engine: "unix:///run/docker.sock", wantTable: "mine\n@reboot '",
+		},
+		"a unit of the user": {crontab: table, unit: "[Unit]", wantErr: "not written by this command"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -22,6 +30,7 @@ func TestBootRefusals(t *testing.T) {
 			for file, text := range map[string]string{
 				"systemctl": sh, "loginctl": sh + c.loginctl, "crontab": sh + c.crontab,
 				plainUnit: c.unit, "lock": "{}",
+				"node.json": fmt.Sprintf(`{"LastEngine": %q}`, c.engine),
 			} {
 				if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o700); err != nil {
 					t.Fatal(err)
