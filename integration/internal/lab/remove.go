@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
+	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 )
 
@@ -48,7 +49,7 @@ func removeNode(dir string) error {
 	}
 	err := agent.Purge(context.Background(), filepath.Join(dir, "d"), "")
 	_ = unix.Unmount(filepath.Join(dir, "d"), unix.MNT_DETACH) // if it had OwnDisk
-	return errors.Join(err, os.RemoveAll(dir))
+	return errors.Join(err, userns.RemoveAll(dir))
 }
 
 func killNode(dir string) error {

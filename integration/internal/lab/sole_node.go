@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 )
 
@@ -47,7 +48,7 @@ func NewSoleNode(t testing.TB, l *Lab) *SoleNode {
 		if out, err := l.Run("-H", n.Host, "leave", "--force"); err != nil {
 			t.Errorf("leave: %v\n%s", err, out)
 		}
-		if err := os.RemoveAll(dir); err != nil {
+		if err := userns.RemoveAll(dir); err != nil {
 			t.Error(err)
 		}
 	})
