@@ -19,7 +19,7 @@ USER_GOFLAGS := $(filter-out -trimpath -gcflags=%,$(subst $(LAZY_GC),,$(shell go
 # detector. Nothing here needs a debugger's tables.
 export GOFLAGS := $(strip $(TOOLEXEC) $(USER_GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
 
-.PHONY: help setup build laptop dist images engine demo check test stress test-ci test-all test-long lint audit sim chaos upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-memory bench-overload bench-idle bench-small bench-builds bench-logs clean
+.PHONY: help setup build laptop windows dist images engine demo check test stress test-ci test-all test-long lint audit sim chaos upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-memory bench-overload bench-idle bench-small bench-builds bench-logs clean
 
 help:
 	@echo "make demo    start three nodes, deploy the example, show failures and recovery; needs no container engine"
@@ -67,6 +67,11 @@ build:
 laptop:
 	CGO_ENABLED=0 go build -tags laptop -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o bin/meshswarm-laptop \
 		./cmd/meshswarm
+
+# integration/systemd runs this binary under Wine.
+windows:
+	CGO_ENABLED=0 GOOS=windows GOARCH=amd64 go build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' \
+		-o bin/meshswarm.exe ./cmd/meshswarm
 
 ARCHS ?= amd64 arm64
 LAPTOPS ?= darwin/arm64 darwin/amd64 windows/amd64

@@ -45,8 +45,8 @@
 // and vets darwin/arm64 and windows/amd64. In a script, prefix a line that needs a node's command with [!laptop], or
 // skip the rest with "[laptop] stop".
 //
-// No test runs on those systems. The Windows binary was tried once under Wine 8 with an access file: deploy, build,
-// exec, backup and the dashboard's server. That did not cover ssh, consoles, browsers or access lists.
+// No test runs on those systems. TestTrixieWindows in integration/systemd runs the Windows binary under Wine 10 with an
+// access file. It does not cover ssh, consoles, browsers or access lists.
 //
 // The binary also serves as the node's helper processes, such as "meshswarm sandbox". They start before the rest of the
 // binary is initialized; agent/DESIGN.md lists them.

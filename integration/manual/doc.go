@@ -13,6 +13,9 @@
 //   - "<!-- test: point DOMAIN at the nodes -->" stands for the reader's DNS records.
 //   - Indented blocks do not run.
 //
+// TestTrixieQuickStart follows the README again, on servers with Debian 13, systemd, and Docker or Podman. It needs
+// scripts/trixie.sh.
+//
 // The machines have no internet, so this differs from what a reader does:
 //
 //   - The release is already in ~/dist, on the laptop and on the machine that joins without ssh.

@@ -9,14 +9,19 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
+// machine is a host on which the reader types commands.
+type machine interface {
+	Run(script string) (string, error)
+}
+
 // prepareMachines gives the hosts what the pages expect, and returns them by their names: the laptop, node1 and so on.
-func prepareMachines(t *testing.T, hosts *lab.Hosts) map[string]*lab.Host {
+func prepareMachines(t *testing.T, hosts *lab.Hosts) map[string]machine {
 	t.Helper()
 	skiptest.Program(t, "curl", "curl")
 	skiptest.Program(t, "sudo", "sudo")
 	mirror := serveImages(t, hosts)
 	daemon := fmt.Sprintf(`{"registry-mirrors": ["http://%s"], "insecure-registries": ["%[1]s"]}`, mirror)
-	all := map[string]*lab.Host{"laptop": hosts.Laptop}
+	all := map[string]machine{"laptop": hosts.Laptop}
 	for _, h := range hosts.Servers {
 		h.Must(t, "mkdir -p .config/docker; echo '"+daemon+"' >.config/docker/daemon.json")
 		h.Root(t, "echo 'ada ALL=NOPASSWD: ALL' >/etc/sudoers")

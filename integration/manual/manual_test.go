@@ -36,7 +36,7 @@ var copied = map[string]*regexp.Regexp{
 
 // reader follows a page.
 type reader struct {
-	machines map[string]*lab.Host
+	machines map[string]machine
 	internet *internet
 	off      *lab.Host // the machine that was switched off last
 	// replace has pairs of an example on the page and the reader's own value. The first that matches counts.
@@ -65,10 +65,10 @@ func (r *reader) follow(t *testing.T, where string, s step) {
 	case s.Power == "on":
 		r.off.SwitchOn(t)
 	case s.Power == "off":
-		node := m.Must(t, "meshswarm service ps --filter desired-state=running --format '{{.Node}}' "+s.Service)
-		r.off = r.machines[strings.TrimSpace(node)]
-		if r.off == nil {
-			t.Fatalf("%s: the service runs on %q", where, node)
+		node, err := m.Run("meshswarm service ps --filter desired-state=running --format '{{.Node}}' " + s.Service)
+		r.off, _ = r.machines[strings.TrimSpace(node)].(*lab.Host)
+		if err != nil || r.off == nil {
+			t.Fatalf("%s: the service runs on %q: %v", where, node, err)
 		}
 		t.Log("switching off", r.off.Name)
 		r.off.SwitchOff()
@@ -86,7 +86,7 @@ const inTerminal = `[ ! -s $XDG_RUNTIME_DIR/dir ] || cd "$(cat $XDG_RUNTIME_DIR/
 %s
 pwd >$XDG_RUNTIME_DIR/dir`
 
-func (r *reader) run(t *testing.T, m *lab.Host, s step) error {
+func (r *reader) run(t *testing.T, m machine, s step) error {
 	begin := time.Now()
 	out, err := m.Run(fmt.Sprintf(inTerminal, strings.NewReplacer(r.replace...).Replace(s.Script)))
 	if err != nil {

@@ -26,23 +26,35 @@ func newSwarm(t *testing.T) swarm {
 	t.Helper()
 	hosts := lab.NewHosts(t, 1)
 	s := swarm{T: t, laptop: hosts.Laptop, server: hosts.AddSystemdHost(t)}
-	image, err := (&images.Builder{Dir: "bin/images"}).File(images.Shell)
+	s.server.SwitchOn(t)
+	s.create(hosts.Servers[0])
+	return s
+}
+
+// create starts the swarm on its manager, and gives it the image shell:1.
+func (s swarm) create(manager *lab.Host) {
+	s.Helper()
+	files, err := os.ReadFile(shellImage(s.T))
+	if err != nil {
+		s.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(s.laptop.Home, "shell.tar"), files, 0o644); err != nil {
+		s.Fatal(err)
+	}
+	s.run(`mkdir bin; cp dist/meshswarm-linux-* bin/meshswarm; export PATH=$HOME/bin:$PATH`)
+	s.run("meshswarm node add " + manager.URL())
+	s.run("meshswarm swarm update --dispatcher-heartbeat 10s") // as in other labs, a starved node is not down
+	s.run("meshswarm image import shell.tar shell:1")
+}
+
+// shellImage returns the archive with the files of images.Shell.
+func shellImage(t *testing.T) string {
+	t.Helper()
+	path, err := (&images.Builder{Dir: "bin/images"}).File(images.Shell)
 	if err != nil {
 		skiptest.Lacks(t, "%v", err)
 	}
-	files, err := os.ReadFile(image)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(s.laptop.Home, "shell.tar"), files, 0o644); err != nil {
-		t.Fatal(err)
-	}
-	s.server.SwitchOn(t)
-	s.run(`mkdir bin; cp dist/meshswarm-linux-* bin/meshswarm; export PATH=$HOME/bin:$PATH`)
-	s.run("meshswarm node add " + hosts.Servers[0].URL())
-	s.run("meshswarm swarm update --dispatcher-heartbeat 10s") // as in other labs, a starved node is not down
-	s.run("meshswarm image import shell.tar shell:1")
-	return s
+	return path
 }
 
 // run runs a script on the laptop.

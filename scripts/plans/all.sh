@@ -35,6 +35,14 @@ seeds() {
   gotest -run '^TestSeeds$' ./agent/internal/swarmtest -args -seeds $count
 }
 
+# These run on Debian 13: the quick start and the conformance suite with its engines, and the command for Windows.
+trixie='^TestTrixie'
+
+on_trixie() {
+  scripts/trixie.sh && make --no-print-directory windows &&
+    gotest -p 1 -run "$trixie" ./integration/{manual,systemd}
+}
+
 prepare_machine
 export MESHSWARM_TEST_ENGINE=$docker
 prepare images images &
@@ -62,6 +70,7 @@ stage podman scripts/test-rootless.sh podman -json
 stage closed scripts/test-rootless.sh closed -json
 stage demo env CI=true scripts/demo.sh
 stage dist scripts/test-dist.sh
+stage trixie on_trixie
 
 mapfile -t raced < <(without ./netstack "${areas[@]}" "${commands[@]}" ./integration/sim)
 stage race racing -skip "$computing" -p 3 -parallel 8 ./netstack "${raced[@]}"
@@ -76,11 +85,11 @@ MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 \
 linters &
 stage builds gotest ./integration/builds
 stage projects gotest ./integration/projects
-stage systemd gotest ./integration/systemd
+stage systemd gotest -skip "$trixie" ./integration/systemd
 if command -v micromamba >/dev/null; then
   prepare newest-image go run ./integration/images/load meshswarm-example/postgres-newest:1 # labs have no network
   stage newest-postgres gotest ./integration/copies -run Faults/WAL -args -postgres newest -seed 2
   stage newest-recipes gotest ./integration/volumes -run Recipes -args -newest-postgres
 fi
-MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage integration gotest -p 4 -skip "$alone" "${together[@]}"
+MESHSWARM_TEST_ROOTLESS_FOLLOWS=1 stage integration gotest -p 4 -skip "$alone|$trixie" "${together[@]}"
 wait

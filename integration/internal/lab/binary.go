@@ -51,17 +51,32 @@ func Binary(t testing.TB) string {
 	return abs
 }
 
-var buildLaptop = sync.OnceValue(func() error { return build(".", "laptop") })
+var (
+	buildLaptop  = sync.OnceValue(func() error { return build(".", "laptop") })
+	buildWindows = sync.OnceValue(func() error { return build(".", "windows") })
+)
 
 // LaptopBinary returns the path of the meshswarm under test without a node, as macOS and Windows have it.
 func LaptopBinary(t testing.TB) string {
 	t.Helper()
-	if err := buildLaptop(); err != nil {
+	return otherBinary(t, buildLaptop, "laptop", "-laptop")
+}
+
+// WindowsBinary returns the path of the meshswarm under test for Windows.
+func WindowsBinary(t testing.TB) string {
+	t.Helper()
+	return otherBinary(t, buildWindows, "windows", ".exe")
+}
+
+// otherBinary builds a target of make, and returns the path of the binary under test with a suffix.
+func otherBinary(t testing.TB, build func() error, target, suffix string) string {
+	t.Helper()
+	if err := build(); err != nil {
 		t.Fatal(err)
 	}
-	path := Binary(t) + "-laptop"
+	path := Binary(t) + suffix
 	if _, err := os.Stat(path); err != nil {
-		skiptest.Lacks(t, "no result of `make laptop` beside %s: %v", envBinary, err)
+		skiptest.Lacks(t, "no result of `make %s` beside %s: %v", target, envBinary, err)
 	}
 	return path
 }

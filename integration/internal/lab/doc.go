@@ -3,7 +3,8 @@
 // A Lab has its nodes on 127.0.0.1, 127.0.0.2, …, with the usual ports. So only one runs at a time in a network, and
 // Main gives the tests of each package a network namespace: packages run beside each other, the tests of one package in
 // turn. Tests that need no swarm of their own use Shared. Machines are nodes with a network namespace each, for tests
-// that cut cables and change addresses. Hosts are machines with sshd, and a SystemdHost also has real systemd.
+// that cut cables and change addresses. Hosts are machines with sshd, and a SystemdHost also has real systemd:
+// this machine's, or that of Debian 13 with its container engines (AddTrixieHost).
 //
 // All packages use the same engine (EngineHost), by default the built-in one that `make engine` starts. Tests that are
 // about Docker ask for it (DockerHost). A test finds its containers by the ID of its swarm (Lab.Containers), and gives

@@ -1,7 +1,7 @@
 package lab
 
 // prepareSystemdDisk turns the result of prepareDisk into the root directory of a SystemdHost. The arguments are that
-// directory and firstID. It takes only the settings of a few packages from this machine, and none of its services.
+// directory, and the host's name and address.
 //
 // network.service takes the link down at a shutdown, as ifupdown does. The file /run/hold-network delays that.
 const prepareSystemdDisk = `
@@ -12,12 +12,10 @@ mkdir -m 1777 tmp var/tmp
 mv crontabs var/spool/cron
 for name in bin sbin lib lib64; do ln -s usr/$name $name; done
 ln -s /run var/run
-for name in alternatives group ld.so.cache login.defs os-release pam.d security; do cp -a /etc/$name etc; done
 touch etc/environment etc/machine-id
-grep -E '^(messagebus|nobody):' /etc/passwd >>etc/passwd
 echo root:*:20000:::::: >>etc/shadow
-echo ada:x:` + hostAccount + `: >>etc/group
-echo ` + systemdHostName + ` >etc/hostname
+echo ada:x:` + hostAccount + `: >etc/group
+echo $2 >etc/hostname
 printf '%s\n' 'Defaults secure_path=/usr/sbin:/usr/bin' 'ada ALL=NOPASSWD: ALL' >etc/sudoers
 chmod 440 etc/sudoers
 sed -i 's/UsePAM no/UsePAM yes/' etc/ssh/sshd_config
@@ -33,20 +31,23 @@ Conflicts=shutdown.target
 Type=oneshot
 RemainAfterExit=yes
 ExecStart=sh -c 'until ip link set eth0 up; do sleep 0.1; done'
-ExecStart=ip addr add ` + systemdHostAddr + `/24 dev eth0
+ExecStart=ip addr add $3/24 dev eth0
 ExecStart=ip route add default via ` + LaptopAddr + `
 ExecStop=sh -c 'while test -e /run/hold-network; do sleep 0.1; done'
 ExecStop=ip link set eth0 down
 END
-cat >default.target <<END
+ln -s /dev/null polkit.service
+`
+
+// borrowSettings takes the settings of a few packages from this machine, and none of its services.
+const borrowSettings = `
+for name in alternatives ld.so.cache login.defs os-release pam.d security; do cp -a /etc/$name etc; done
+cat /etc/group >>etc/group
+grep -E '^(messagebus|nobody):' /etc/passwd >>etc/passwd
+cat >etc/systemd/system/default.target <<END
 [Unit]
 Wants=network.service dbus.service systemd-logind.service systemd-user-sessions.service cron.service ssh.service
 END
-ln -s /dev/null polkit.service
-cd $1
-find . -printf '%U %G %p\n' | while read -r user group path; do
-	chown -h $(($2 + user)):$(($2 + group)) "$path"
-done
 `
 
 // bootSystemdHost is the first process of a SystemdHost, whose disk is at /mnt.

@@ -1,9 +1,11 @@
 package lab
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,20 +21,20 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-const (
-	systemdHostName = "server"
-	systemdHostAddr = "192.0.2.100"
-	// firstID is the user ID on this machine to which a SystemdHost's root is mapped. Its other users follow.
-	firstID = 1_900_000_000
-)
+// firstID is the user ID on this machine to which a SystemdHost's root is mapped. Its other users follow.
+const firstID = 1_900_000_000
 
-// SystemdHost is a server that runs this machine's systemd, logind, cron and sshd in a container. It has no polkit, and
-// ada may use sudo. Tests log in from the laptop.
+// SystemdHost is a server that runs systemd, logind, cron and sshd in a container: this machine's, or those of Debian
+// 13. It has no polkit, and ada may use sudo. Tests log in from the laptop.
 //
 // The container has its own user namespace, in which root is an ordinary user of this machine. It therefore cannot
-// change this machine's kernel or files, or power it off. It sees nothing of this machine but /usr, read-only.
+// change this machine's kernel or files, or power it off. It sees nothing of this machine but a /usr, read-only.
 type SystemdHost struct {
+	// Name is also in the laptop's /etc/hosts, with the address Addr.
+	Name, Addr string
+
 	hosts *Hosts
+	usr   string // the directory with its programs
 	root  string // its root directory
 	group string // its control group
 
@@ -40,7 +42,7 @@ type SystemdHost struct {
 	off  chan struct{} // closed when init has ended
 }
 
-// AddSystemdHost adds the host "server", which is switched off.
+// AddSystemdHost adds the host "server" with this machine's programs. It is switched off.
 func (s *Hosts) AddSystemdHost(t testing.TB) *SystemdHost {
 	t.Helper()
 	skiptest.Program(t, "/usr/lib/systemd/systemd", "systemd")
@@ -49,6 +51,14 @@ func (s *Hosts) AddSystemdHost(t testing.TB) *SystemdHost {
 	if _, err := os.Stat("/usr/share/pam-configs/systemd"); err != nil {
 		skiptest.Lacks(t, "logins get no session without the package libpam-systemd: %v", err)
 	}
+	h := s.newSystemdHost(t, "server", 100, "/usr")
+	h.install(t, borrowSettings)
+	return h
+}
+
+// newSystemdHost returns a host with the address 192.0.2.number, whose disk has only the result of prepareDisk.
+func (s *Hosts) newSystemdHost(t testing.TB, name string, number int, usr string) *SystemdHost {
+	t.Helper()
 	group, err := os.MkdirTemp(cgroup2(t), tempPrefix())
 	if err != nil {
 		skiptest.Lacks(t, "no control group can be made here: %v", err)
@@ -58,14 +68,30 @@ func (s *Hosts) AddSystemdHost(t testing.TB) *SystemdHost {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := &SystemdHost{hosts: s, root: root, group: group}
+	h := &SystemdHost{Name: name, Addr: fmt.Sprint("192.0.2.", number), hosts: s, usr: usr, root: root, group: group}
 	t.Cleanup(func() { h.remove(t) })
 
-	names := "127.0.0.1 localhost " + systemdHostName
-	must(t, "sh", nil, "-ec", prepareDisk, "sh", s.Laptop.disk, root, systemdHostName, systemdHostAddr, names)
-	must(t, "sh", nil, "-ec", prepareSystemdDisk, "sh", root, fmt.Sprint(firstID))
-	s.Laptop.AppendToEtc(t, "hosts", systemdHostAddr+" "+systemdHostName+"\n")
+	must(t, "sh", nil, "-ec", prepareDisk, "sh", s.Laptop.disk, root, name, h.Addr, "127.0.0.1 localhost "+name)
+	s.Laptop.AppendToEtc(t, "hosts", h.Addr+" "+name+"\n")
 	return h
+}
+
+// install completes the host's disk with prepareSystemdDisk and a script that adds a distribution's settings. The
+// script runs in the host's root directory.
+func (h *SystemdHost) install(t testing.TB, script string, args ...string) {
+	t.Helper()
+	must(t, "sh", nil, "-ec", prepareSystemdDisk, "sh", h.root, h.Name, h.Addr)
+	must(t, "env", nil, append([]string{"-C", h.root, "sh", "-ec", script, "sh"}, args...)...)
+	err := filepath.Walk(h.root, func(path string, info fs.FileInfo, err error) error {
+		if err != nil {
+			return err
+		}
+		owner := info.Sys().(*syscall.Stat_t)
+		return os.Lchown(path, firstID+int(owner.Uid), firstID+int(owner.Gid))
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 // cgroup2 returns where the control groups of version 2 are mounted.
@@ -105,7 +131,7 @@ func (h *SystemdHost) remove(t testing.TB) {
 	if t.Failed() {
 		for _, name := range []string{"var/log/console", "home/ada/.local/share/meshswarm/log"} {
 			log := h.ReadFile(name)
-			t.Logf("%s of %s:\n%s", name, systemdHostName, log[max(0, len(log)-4<<10):])
+			t.Logf("%s of %s:\n%s", name, h.Name, log[max(0, len(log)-4<<10):])
 		}
 	}
 	if err := os.RemoveAll(h.root); err != nil {
@@ -114,7 +140,7 @@ func (h *SystemdHost) remove(t testing.TB) {
 }
 
 // URL returns the ssh URL of ada's account on the host.
-func (h *SystemdHost) URL() string { return "ssh://ada@" + systemdHostName }
+func (h *SystemdHost) URL() string { return "ssh://ada@" + h.Name }
 
 // ReadFile returns a file on the host's disk, or "" if there is none.
 func (h *SystemdHost) ReadFile(name string) string {
@@ -145,11 +171,12 @@ func (h *SystemdHost) SwitchOn(t testing.TB) {
 	// Each boot gets a new veth pair, because the kernel removes the previous pair asynchronously.
 	pid := fmt.Sprint(h.init.Process.Pid)
 	netns, port := h.hosts.Laptop.Netns, "port"+pid
+	hardwareAddr := append(net.HardwareAddr{2, 0}, net.ParseIP(h.Addr).To4()...)
 	h.hosts.IP("-n", netns, "link", "add", port, "type", "veth", "peer", "name", "eth0",
-		"address", "02:00:00:00:00:64", "netns", pid)
+		"address", hardwareAddr.String(), "netns", pid)
 	h.hosts.IP("-n", netns, "link", "set", port, "master", "switch", "up")
 	login := "ssh -o ConnectTimeout=10 " + h.URL() + " printenv XDG_SESSION_ID"
-	Eventually(t, time.Minute, "a login on "+systemdHostName, func() error {
+	Eventually(t, time.Minute, "a login on "+h.Name, func() error {
 		if out, err := h.hosts.Laptop.Run(login); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
@@ -215,7 +242,7 @@ func inUserNamespace() *syscall.SysProcAttr {
 	}
 }
 
-// mountRoot gives the calling thread its own mounts, with the host's disk at /mnt and this machine's /usr in it. That
+// mountRoot gives the calling thread its own mounts, with the host's disk at /mnt and its /usr in it. That
 // mount maps the owners of files to the container's users, so that sudo and crontab work.
 func (h *SystemdHost) mountRoot() error {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
@@ -232,7 +259,7 @@ func (h *SystemdHost) mountRoot() error {
 		return fmt.Errorf("make a user namespace: %w", err)
 	}
 	defer users.Close()
-	usr, err := unix.OpenTree(unix.AT_FDCWD, "/usr", unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
+	usr, err := unix.OpenTree(unix.AT_FDCWD, h.usr, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 	if err != nil {
 		return fmt.Errorf("open /usr: %w", err)
 	}
@@ -258,11 +285,41 @@ func openUserNamespace() (*os.File, error) {
 	return os.Open(fmt.Sprintf("/proc/%d/ns/user", holder.Process.Pid))
 }
 
-// Login runs a script as ada, over ssh from the laptop. It has to succeed.
+// Run runs a script as ada, over ssh from the laptop, and returns all its output.
+func (h *SystemdHost) Run(script string) (string, error) {
+	return h.hosts.Laptop.Run(h.overSSH(script))
+}
+
+// Login is Run for a script that has to succeed.
 func (h *SystemdHost) Login(t testing.TB, script string) string {
 	t.Helper()
+	return h.hosts.Laptop.Must(t, h.overSSH(script))
+}
+
+// Command is like Run, but returns the command, and has no time limit.
+func (h *SystemdHost) Command(ctx context.Context, script string) *exec.Cmd {
+	return h.hosts.Laptop.Command(ctx, h.overSSH(script))
+}
+
+// Upload copies a file of this machine to a path below ada's home directory, and makes it executable.
+func (h *SystemdHost) Upload(t testing.TB, source, target string) {
+	t.Helper()
+	file, err := os.Open(source)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	cmd := h.Command(t.Context(), "install -D /dev/stdin "+target)
+	cmd.Stdin = file
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("copy %s to %s: %v\n%s", source, h.Name, err, out)
+	}
+}
+
+// overSSH returns the laptop's command that runs a script on the host.
+func (h *SystemdHost) overSSH(script string) string {
 	script = "PATH=$HOME/.local/bin:$PATH; set -e; " + script
-	return h.hosts.Laptop.Must(t, "ssh "+h.URL()+" '"+strings.ReplaceAll(script, "'", `'\''`)+"'")
+	return "ssh " + h.URL() + " '" + strings.ReplaceAll(script, "'", `'\''`) + "'"
 }
 
 // Root runs a script as the host's root, outside of any login. It has to succeed.
@@ -286,6 +343,6 @@ func (h *SystemdHost) AwaitOff(t testing.TB) {
 	case <-h.off:
 		h.hosts.Disturb()
 	case <-time.After(3 * time.Minute):
-		t.Fatalf("%s has not powered off", systemdHostName)
+		t.Fatalf("%s has not powered off", h.Name)
 	}
 }
