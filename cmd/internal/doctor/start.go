@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/local"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/lib/account"
 )
 
 // What a first start needs: an engine that the account can run itself, and free ports.
@@ -29,10 +30,7 @@ func (d *doctor) checkRootless(ctx context.Context) []finding {
 	if _, _, err := d.findEngine(ctx); err == nil || command.IsRoot() || d.canUseBuiltin(ctx) {
 		return nil
 	}
-	me, err := user.Current()
-	if err != nil {
-		return nil
-	}
+	me := account.Current()
 	users, freeUser := subIDs("/etc/subuid", me)
 	groups, freeGroup := subIDs("/etc/subgid", me)
 	hasRanges := users && groups

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/user"
 	"reflect"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
+	"github.com/meshswarm/meshswarm/internal/lib/account"
 )
 
 // errLogout refuses a node that would end with the login that has started it.
@@ -147,12 +147,11 @@ func whyNoBoot(ctx context.Context, s systemd, err error) string {
 
 // killsAtLogout reports whether systemd kills the processes of this account's logins when those end.
 func (s systemd) killsAtLogout(ctx context.Context) bool {
-	me, err := user.Current()
-	if !s.booted || err != nil {
+	if !s.booted {
 		return false
 	}
 	settings, err := runTool(ctx, "", "loginctl", "show-session") // without a session, those of logind itself
-	return err == nil && kills(settings, me.Username)
+	return err == nil && kills(settings, account.Current().Username)
 }
 
 // kills reports whether these settings of logind kill an account's processes at logout, as logind.conf(5) describes.

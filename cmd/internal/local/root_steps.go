@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/enroll"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/lib/account"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -67,10 +68,10 @@ func findingSteps(found []ownapi.Finding, noTasks bool) (steps []enroll.RootStep
 // control groups.
 func systemdSteps(ctx context.Context) []enroll.RootStep {
 	s := newSystemd()
-	me, err := user.Current()
-	if !s.booted || !s.user || err != nil {
+	if !s.booted || !s.user {
 		return nil
 	}
+	me := account.Current()
 	properties := systemd{}.show(ctx, managerUnit(me), "ActiveState", "TimeoutStopUSec", "DelegateControllers")
 	if _, err := os.Stat("/sys/fs/cgroup/cgroup.controllers"); err != nil { // version 1 cannot be delegated
 		delete(properties, "DelegateControllers")
@@ -176,11 +177,7 @@ func rootLeftovers(root fs.FS, account *user.User) (left []string) {
 
 // printRootLeftovers names the machine's settings that `uninstall` does not undo.
 func printRootLeftovers(p *command.Program) {
-	me, err := user.Current()
-	if err != nil {
-		return
-	}
-	if left := rootLeftovers(os.DirFS("/"), me); len(left) > 0 {
+	if left := rootLeftovers(os.DirFS("/"), account.Current()); len(left) > 0 {
 		fmt.Fprintf(p.Out, "These settings of the machine stay. To undo them, run these commands and reboot:\n  %s\n",
 			strings.Join(left, "\n  "))
 		fmt.Fprintln(p.Out, "The package uidmap and firewall rules also stay, if `node add --sudo` has added them.")

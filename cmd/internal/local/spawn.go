@@ -9,13 +9,13 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
-	"os/user"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/internal/lib/account"
 	"github.com/meshswarm/meshswarm/internal/lib/descriptors"
 )
 
@@ -150,8 +150,8 @@ func Spawn(ctx context.Context, o *UpOptions, logPath string) (spawned, error) {
 // logoutWarning says what happens to a node in the background when the account's last session ends: systemd removes the
 // directory with its socket, and often kills its processes. It is empty if that does not apply.
 func logoutWarning(socket string) string {
-	me, err := user.Current()
-	if err != nil || !removedAtLogout(socket, fmt.Sprintf("/run/user/%s/", me.Uid),
+	me := account.Current()
+	if !removedAtLogout(socket, fmt.Sprintf("/run/user/%s/", me.Uid),
 		filepath.Join("/var/lib/systemd/linger", me.Username)) {
 		return ""
 	}

@@ -11,7 +11,6 @@ import (
 	"io/fs"
 	"math"
 	"os"
-	"os/user"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -23,6 +22,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
 	"github.com/meshswarm/meshswarm/agent/internal/node/usage"
+	"github.com/meshswarm/meshswarm/internal/lib/account"
 )
 
 // Manager is the service manager of this account, or the machine's for root.
@@ -61,14 +61,7 @@ func outlivesLogins(root fs.FS, uid int, account string) bool {
 	return strings.Contains(ownGroup, fmt.Sprintf("/user@%d.service/", uid))
 }
 
-// accountName returns "" if the account has no name.
-func accountName() string {
-	me, err := user.Current()
-	if err != nil {
-		return ""
-	}
-	return me.Username
-}
+func accountName() string { return account.Current().Username }
 
 // Has reports whether containers can be limited by a controller.
 func (s Manager) Has(controller string) bool { return slices.Contains(s.controllers, controller) }
