@@ -67,6 +67,8 @@ func TestErrorsHavePlaces(t *testing.T) {
 			`6: services.a.stop_grace_period must be a string: write "5s"`, "8: services.b.image must be a string"}},
 		"lost service": {service + "    extends: {service: b}",
 			[]string{"2: service a extends b, which is not in"}},
+		"a job that extends": {service + "jobs:\n  j:\n    extends: a\n    triggers: {manual: true}",
+			[]string{"6: jobs.j.extends is not supported: …<<: *NAME"}},
 		"two merges":       {"x-a: &a {}\n" + service + "    <<: *a\n    <<: *a", []string{"6: …write <<: [*a, *b]"}},
 		"no duration":      {service + "    stop_grace_period: 5x", []string{"4: services.a.stop_grace_period: …5x"}},
 		"no boolean":       {service + "    init: maybe", []string{"4: services.a.init: invalid boolean: maybe"}},

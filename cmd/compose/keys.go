@@ -96,6 +96,11 @@ func (l *load) checkKeys() error {
 	for _, f := range l.sources.files {
 		for _, doc := range f.docs {
 			known.check(root(doc), nil, map[*yaml.Node]bool{}, func(k *yaml.Node, path []string) {
+				if len(path) == 2 && path[0] == "jobs" && k.Value == "extends" { // compose-go has it from 2.18 on
+					wrong = append(wrong, f.errorf(k.Line, "jobs.%s.extends is not supported: give the shared keys "+
+						"a YAML anchor (&NAME), and merge them into the job with <<: *NAME", path[1]))
+					return
+				}
 				// Below a wildcard any name is allowed, so only names in the specification's own mappings are
 				// suggested.
 				hint := known.near(path, k.Value)
