@@ -32,7 +32,7 @@ func (d *managerDialer) dial(ctx context.Context, network, addr string) (net.Con
 	if addr == d.settings.Advertised().String() && d.manages() {
 		return rpc.HTTPProxy{}.DialContext(ctx, network, localAddr(d.settings.Listen).String())
 	}
-	c, err := d.proxy.DialContext(ctx, network, addr)
+	c, err := d.proxy.DialNode(ctx, network, addr)
 	byProxy := errors.Is(err, rpc.ErrProxy) && !errors.Is(err, context.Canceled)
 	if byProxy {
 		d.log.Warn(addr, "a manager is not reached through HTTPS_PROXY", "err", err)

@@ -24,7 +24,10 @@ func TestProxyRefusalIsReported(t *testing.T) {
 		proxy: rpc.HTTPProxy{URL: strings.Replace(proxy.URL, "//", "//node:canary@", 1)},
 		log:   rpc.NewLogLimiter(slog.New(slog.NewTextHandler(&log, nil))),
 	}
-	if _, err := d.dial(t.Context(), "tcp", "192.0.2.1:443"); err == nil {
+	closed := httptest.NewServer(nil)
+	closed.Close()
+	manager := strings.Replace(closed.URL, "http://127.0.0.1", "0.0.0.0", 1) // loopback addresses need no proxy
+	if _, err := d.dial(t.Context(), "tcp", manager); err == nil {
 		t.Fatal("there is a connection")
 	}
 	for _, text := range []string{log.String(), d.proxyError()} {

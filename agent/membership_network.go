@@ -4,15 +4,18 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"os"
 
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/discovery"
 	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
 	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
 	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
 	"github.com/meshswarm/meshswarm/agent/internal/web/requestlog"
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -23,6 +26,10 @@ func (m *membership) buildClient() (err error) {
 	if err != nil {
 		return err
 	}
+	if err := os.RemoveAll(m.settings.Path(datadir.EarlyProxy)); err != nil {
+		return err
+	}
+	snapshot.UseProxy(proxy.URL, proxy.Without)
 	if b := m.builtin; b != nil {
 		b.engine.UseProxy(proxy.URL, proxy.Without)
 	}

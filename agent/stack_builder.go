@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
+	"github.com/meshswarm/meshswarm/internal/lib/buildproxy"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
 
@@ -114,6 +115,20 @@ func (s *stackBuilder) useProxy(url, without string) {
 	if s.running != nil {
 		s.running.engine.UseProxy(url, without)
 	}
+}
+
+// ProxyForEngine returns the node's proxy for the builds of Docker or Podman; the API asks for it.
+func (s *stackBuilder) ProxyForEngine() buildproxy.Proxy {
+	if s.outerIsBuiltin {
+		return buildproxy.Proxy{}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	config := httpproxy.FromEnvironment()
+	if s.proxy.HTTPSProxy != "" {
+		config.HTTPSProxy, config.NoProxy = s.proxy.HTTPSProxy, s.proxy.NoProxy
+	}
+	return buildproxy.New(config)
 }
 
 // run ends the engine when ctx ends. If there is a cache, it starts the engine after an hour, so that old entries

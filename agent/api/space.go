@@ -45,6 +45,9 @@ func (s *Server) makeRoom(ctx context.Context) {
 // build passes an admin's build to the engine.
 func (s *Server) build(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 	s.makeRoom(ctx)
+	if b, ok := s.cfg.StackBuilder.(proxiedBuilder); ok {
+		addProxyArgs(r, b.ProxyForEngine())
+	}
 	return s.engine.proxy(ctx, w, r, vars)
 }
 

@@ -25,6 +25,7 @@ func EngineClient(dockerHost string) (*client.Client, error) {
 		client.WithHost(dockerHost), func(c *client.Client) error {
 			own = c.HTTPClient()
 			base, _ = own.Transport.(*http.Transport) // WithHost refuses any other
+			base.Proxy = nil                          // the engine is on this machine, even at a tcp:// address
 			return client.WithHTTPClient(own)(c)
 		})
 	if err != nil {

@@ -69,8 +69,8 @@ type registrySettings struct {
 	proxy atomic.Pointer[httpproxy.Config]
 }
 
-// UseProxy sets the proxy for registries with TLS, and the addresses that need none, in place of HTTPS_PROXY and
-// NO_PROXY. It may be called at any time.
+// UseProxy sets the proxy for builds and for registries with TLS, and the addresses that need none, in place of
+// HTTPS_PROXY and NO_PROXY. It may be called at any time.
 func (s *registrySettings) UseProxy(url, without string) { s.proxy.Store(proxyConfig(url, without)) }
 
 func proxyConfig(url, without string) *httpproxy.Config {

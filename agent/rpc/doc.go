@@ -32,7 +32,7 @@
 // have returned. Client has a goroutine for each streamed body, which ends with that body (batched_body.go).
 //
 //	the server          server.go; auth.go: who is calling; limits.go, rate_limit.go
-//	reaching a manager  client.go: directly; http_proxy.go: through an HTTP proxy; tunnel.go: through another
+//	reaching a manager  client.go: directly; http_proxy*.go: through an HTTP proxy; tunnel.go: through another
 //	                    manager
 //	joining             join.go; the leader's side is agent/dispatch/joiner.go
 //	relays of the mesh  relay.go decides who may use one

@@ -44,16 +44,21 @@ func (p HTTPProxy) String() string {
 	return "(not a URL)"
 }
 
-// DialTCP connects to an address, through the HTTP proxy of the environment if there is one for it.
+// DialTCP connects to a node, as DialNode does with the HTTP proxy of the environment.
 func DialTCP(ctx context.Context, network, addr string) (net.Conn, error) {
 	p, _ := ProxyFromEnvironment()
-	return p.DialContext(ctx, network, addr)
+	return p.DialNode(ctx, network, addr)
+}
+
+// proxyFor returns nil if an address needs no proxy.
+func (p HTTPProxy) proxyFor(addr string) (*url.URL, error) {
+	choose := (&httpproxy.Config{HTTPSProxy: p.URL, NoProxy: p.Without}).ProxyFunc()
+	return choose(&url.URL{Scheme: "https", Host: addr})
 }
 
 // DialContext connects to an address, through the proxy unless the address needs none.
 func (p HTTPProxy) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
-	choose := (&httpproxy.Config{HTTPSProxy: p.URL, NoProxy: p.Without}).ProxyFunc()
-	proxy, err := choose(&url.URL{Scheme: "https", Host: addr})
+	proxy, err := p.proxyFor(addr)
 	if err != nil {
 		return nil, fmt.Errorf("HTTPS_PROXY: %w", withoutPassword(err))
 	}

@@ -183,7 +183,7 @@ func TestHTTPProxy(t *testing.T) {
 	leader, _ := managerPair(t, func(s *Server) { s.handle(post("/who", AccessMember), whoami) })
 	proxy, connections := httpProxy(t)
 	_, port, _ := net.SplitHostPort(leader.addr)
-	manager := net.JoinHostPort("manager.example", port) // the proxy knows the name; 127.0.0.1 never goes through one
+	manager := net.JoinHostPort("0.0.0.0", port) // 127.0.0.1 never goes through one
 	t.Setenv("HTTPS_PROXY", fmt.Sprintf("http://me:p%%40ss@%s", proxy))
 	t.Setenv("NO_PROXY", "")
 	c := leader.client(leader.identity("node1", secrets.RoleWorker))
@@ -194,6 +194,8 @@ func TestHTTPProxy(t *testing.T) {
 	if _, ok := connections.Load(manager); !ok {
 		t.Error("the call did not go through the proxy")
 	}
+	closed, manager := unspecified(t)
+	_ = closed.Close()
 	for _, url := range []string{"http://me:wrong@" + proxy, "http://me:wrong@127.0.0.1:1", "http://me:wrong@[::"} {
 		t.Setenv("HTTPS_PROXY", url)
 		c := leader.client(leader.identity("node1", secrets.RoleWorker))

@@ -39,7 +39,7 @@ type bucket struct {
 // s3Client follows no redirect: the signature would not fit, and the data would go where the user did not say. Its
 // TLSNextProto rules out HTTP/2, which would use a connection again after it has stalled.
 var s3Client = &http.Client{
-	Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: parallel,
+	Transport: &http.Transport{Proxy: proxyFor, MaxIdleConnsPerHost: parallel,
 		IdleConnTimeout: 15 * time.Second, DisableCompression: true,
 		TLSNextProto: map[string]func(string, *tls.Conn) http.RoundTripper{}},
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

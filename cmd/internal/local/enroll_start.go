@@ -32,6 +32,9 @@ func (e *enrolment) startNode(ctx context.Context, runs bool) (err error) {
 	if runs {
 		err = e.applyFlags(ctx, s)
 	} else {
+		if _, err := os.Stat(e.o.DataDir); err != nil { // an existing node keeps its setting
+			adoptLoginProxy(ctx)
+		}
 		if e.o.Socket == command.DefaultSocket() && logoutWarning(e.o.Socket) != "" {
 			e.o.Socket = command.HomeSocket()
 		}

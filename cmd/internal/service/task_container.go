@@ -5,9 +5,11 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/filters"
@@ -106,9 +108,13 @@ func TaskEngine(p *command.Program, taskID string) (*client.Client, error) {
 		return nil, err
 	}
 	dial := node.Dialer()
+	transport := &http.Transport{ // the client's own would take the node for the proxy of HTTP_PROXY
+		DialContext:     func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
+		IdleConnTimeout: 30 * time.Second,
+	}
 	return client.NewClientWithOpts(
 		client.WithHost(ownapi.New(node).TaskEngine(taskID)),
-		client.WithDialContext(func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }),
+		client.WithHTTPClient(&http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}),
 		client.WithAPIVersionNegotiation(), client.WithUserAgent("meshswarm/"+command.Version),
 	)
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/images"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/dockerfile"
+	"github.com/meshswarm/meshswarm/internal/lib/buildproxy"
 )
 
 // job is the one build that is running.
@@ -28,7 +29,8 @@ type job struct {
 	held  []func()
 	built map[*dockerfile.Stage]state
 	// made has the keys of the steps that this build has begun.
-	made map[string]bool
+	made  map[string]bool
+	proxy buildproxy.Proxy
 }
 
 // state is a stage after some of its steps.
@@ -40,7 +42,17 @@ type state struct {
 
 // run builds the target, and returns its image.
 func (j *job) run(ctx context.Context) (digest.Digest, error) {
-	for _, note := range append(j.notes, dockerfile.Notes(j.text)...) {
+	settings, _ := j.cfg.PullOptions() // an error is about registries, and a pull reports it
+	j.proxy = buildproxy.New(settings.Proxy)
+	variables, proxyNote := j.proxy.Variables(buildproxy.Build{
+		Args: j.plan.Args, ExtraHosts: j.limits.ExtraHosts, IsDeployers: j.stack != "",
+	})
+	j.plan.Proxies = variables
+	notes := slices.Concat(j.notes, dockerfile.Notes(j.text))
+	if proxyNote != "" && !j.limits.NoNetwork {
+		notes = append(notes, proxyNote)
+	}
+	for _, note := range notes {
 		j.out.print("Note: " + note)
 	}
 	j.plan.Image = func(name string) (dockerspec.DockerOCIImage, error) {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -193,7 +192,7 @@ func (in *inputs) open(ctx context.Context, c *dockerfile.Copy) (layer.Copy, err
 		source := layer.Source{FS: files, Path: name, Literal: c.Literal, Extract: c.Add}
 		if isURL, _ := layer.CheckURL(name, c.Checksum); isURL && c.Add {
 			var done func()
-			if source, done, err = layer.Download(ctx, name, c.Checksum, in.cfg.Dir); err != nil {
+			if source, done, err = layer.Download(ctx, name, c.Checksum, in.cfg.Dir, in.proxy); err != nil {
 				return opened, err
 			}
 			in.done = append(in.done, done)
@@ -227,7 +226,7 @@ func (in *inputs) copy(ctx context.Context, parent digest.Digest, c *dockerfile.
 func (in *inputs) run(ctx context.Context, parent digest.Digest, r *dockerfile.Run, w io.Writer) (err error) {
 	log := newCommandLog(in.secrets, in.out.print)
 	run := Run{
-		Image: parent, Args: r.Args, Env: slices.Concat(r.Env, r.Proxies), User: r.User, Dir: r.Dir, Limits: in.limits,
+		Image: parent, Args: r.Args, Env: r.Environment(), User: r.User, Dir: r.Dir, Limits: in.limits,
 		Cache: in.cache, Output: log,
 	}
 	run.NoNetwork = run.NoNetwork || r.NoNetwork

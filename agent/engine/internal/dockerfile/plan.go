@@ -21,6 +21,8 @@ type Options struct {
 	// Target is the name of the stage to build. Empty: the last one.
 	Target       string
 	Args, Labels map[string]string
+	// Proxies are the node's proxy variables, by their upper-case names. Unlike Args, no ARG can read them.
+	Proxies map[string]string
 	// Platform is the machine's. Stages for another one are refused.
 	Platform platforms.Platform
 	// Contexts are the named contexts, which replace the stages and images with their names. The value is an image, or

@@ -188,10 +188,27 @@ func (w *stagePlanner) proxies() []string {
 			if !set {
 				value, set = w.Args[names[1]]
 			}
-			if set && w.s.env.index(names[0]) < 0 {
+			i := w.s.env.index(names[0])
+			isFree := i < 0
+			if !set {
+				value, set = w.Proxies[upper]
+				// ARG http_proxy with ENV http_proxy=$http_proxy asks for the proxy, and gives an empty variable.
+				isDeclared := slices.Contains(w.s.args, upper) || slices.Contains(w.s.args, lower)
+				isFree = isFree || (isDeclared && w.s.env[i] == names[0]+"=")
+			}
+			if set && isFree {
 				list = append(list, names[0]+"="+value)
 			}
 		}
 	}
 	return list
+}
+
+// Environment returns Env with Proxies, which replace the variables of the same names.
+func (r *Run) Environment() []string {
+	isReplaced := func(entry string) bool {
+		name, _, _ := strings.Cut(entry, "=")
+		return slices.ContainsFunc(r.Proxies, func(p string) bool { return strings.HasPrefix(p, name+"=") })
+	}
+	return append(slices.DeleteFunc(slices.Clone(r.Env), isReplaced), r.Proxies...)
 }

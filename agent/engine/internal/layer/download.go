@@ -17,6 +17,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/meshswarm/meshswarm/internal/lib/buildproxy"
 	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
@@ -52,13 +53,15 @@ func CheckURL(source, checksum string) (isURL bool, err error) {
 
 // Download gets the file at a URL, and keeps it in the directory dir until done is called. It reaches what tasks reach
 // outside of the swarm: neither the node's loopback nor link-local addresses. The checksum may be empty.
-func Download(ctx context.Context, source, checksum, dir string) (s Source, done func(), err error) {
+func Download(
+	ctx context.Context, source, checksum, dir string, proxy buildproxy.Proxy,
+) (s Source, done func(), err error) {
 	var nat64 ipv6only.NAT64
 	lacksIPv4 := ipv6only.Machine()
 	if lacksIPv4 {
 		nat64, _ = ipv6only.FindNAT64(ctx) // the rules below still know the usual prefix, and the metadata address
 	}
-	return download(ctx, source, checksum, dir, func(a netip.Addr) bool {
+	return download(ctx, source, checksum, dir, proxy, func(a netip.Addr) bool {
 		if lacksIPv4 && ipv6only.IsMetadata(a) {
 			return false
 		}
@@ -70,7 +73,7 @@ func Download(ctx context.Context, source, checksum, dir string) (s Source, done
 }
 
 func download(
-	ctx context.Context, source, checksum, dir string, allowed func(netip.Addr) bool,
+	ctx context.Context, source, checksum, dir string, proxy buildproxy.Proxy, allowed func(netip.Addr) bool,
 ) (s Source, done func(), err error) {
 	if _, err := CheckURL(source, checksum); err != nil {
 		return Source{}, nil, err
@@ -91,7 +94,7 @@ func download(
 		return nil
 	}}
 	client := http.Client{Transport: &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DialContext: dialer.DialContext, DisableKeepAlives: true,
+		Proxy: proxy.ForRequest, DialContext: dialer.DialContext, DisableKeepAlives: true,
 	}}
 	resp, err := client.Do(req)
 	if err != nil {

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/meshswarm/meshswarm/internal/lib/buildproxy"
 )
 
 func TestDownload(t *testing.T) {
@@ -29,7 +31,9 @@ func TestDownload(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	if _, _, err := Download(t.Context(), server.URL+"/?token", "", t.TempDir()); err == nil || requests.Load() > 0 ||
+	var direct buildproxy.Proxy
+	_, _, err := Download(t.Context(), server.URL+"/?token", "", t.TempDir(), direct)
+	if err == nil || requests.Load() > 0 ||
 		!strings.Contains(err.Error(), "cannot reach the node's loopback") || strings.Contains(err.Error(), "token") {
 		t.Errorf("the node's loopback: %v", err)
 	}
@@ -49,7 +53,7 @@ func TestDownload(t *testing.T) {
 	} {
 		var dials atomic.Int32
 		allowed := func(netip.Addr) bool { return int(dials.Add(1)) <= c.dials }
-		source, done, err := download(t.Context(), server.URL+c.path, c.checksum, t.TempDir(), allowed)
+		source, done, err := download(t.Context(), server.URL+c.path, c.checksum, t.TempDir(), direct, allowed)
 		var got string
 		if err != nil {
 			got = err.Error()

@@ -34,6 +34,7 @@ const (
 	Node        = "node.json"
 	Assignments = "assignments"
 	HTTPProxy   = "proxy"
+	EarlyProxy  = "proxy.early"
 	MeshKey     = "mesh.key"
 	MeshTime    = "mesh.time"
 	SiteKeys    = "site-keys"

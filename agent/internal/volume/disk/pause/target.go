@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"strings"
 	"sync"
@@ -54,7 +55,12 @@ func (p Plan) pause(budget context.Context) (stopped []int, err error) {
 
 // each does something with all containers at once.
 func (p Plan) each(do func(*target, context.Context) error) error {
-	api, err := client.NewClientWithOpts(client.FromEnv, client.WithAPIVersionNegotiation(), client.WithHost(p.Engine))
+	withoutProxy := func(c *client.Client) error {
+		c.HTTPClient().Transport.(*http.Transport).Proxy = nil // WithHost refuses any other transport
+		return nil
+	}
+	api, err := client.NewClientWithOpts(client.FromEnv, client.WithAPIVersionNegotiation(), client.WithHost(p.Engine),
+		withoutProxy)
 	if err != nil {
 		return err
 	}
