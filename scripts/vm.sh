@@ -20,7 +20,7 @@ for command in qemu-system-x86_64 mmdebstrap mke2fs; do
 done
 
 suite=bookworm packages=linux-image-cloud-amd64,systemd-sysv,dbus-user-session,libpam-systemd,iproute2,busybox-static,curl
-options=systemd.show_status=1 size='-m 1536'
+options="systemd.show_status=1 no_timer_check" size='-m 1536'
 if [ -n "${LSM:-}" ]; then
 	suite=trixie packages=$packages,sudo,apparmor,firewalld,podman,uidmap,passt,selinux-basics,selinux-policy-default
 	options="$options security=$LSM enforcing=1" size='-m 3072 -smp 2'
