@@ -1,7 +1,7 @@
 #!/bin/bash
 # Runs in the virtual machine of scripts/vm.sh with AppArmor: the commands of docs/guides/rootless.md for Ubuntu, and of
 # docs/guides/firewalls.md for firewalld. A node serves under Ubuntu's restriction, and switches to the native runtime
-# with the profile.
+# with the profile. The machine's profiles stay away from the programs in an image, under root and under an account.
 . /srv/vm-lib.sh
 other() { nsenter --net=/run/netns/other "$@"; }
 first() { user meshswarm up -d --runtime builtin --hostname first --advertise-addr 10.99.0.1 >/tmp/greeting; }
@@ -10,14 +10,48 @@ second() { # the account's second node, beyond the firewall
 	user meshswarm up --detach --runtime builtin --data-dir /home/user/second --socket /home/user/second/socket \
 		--hostname second --advertise-addr 10.99.0.2 --join 10.99.0.1 --token "$token"
 }
-profiles() { # of the program's processes, gVisor's among them
+profiles() { # PATTERN: of the processes whose name or file matches. The file of a task's shim is called "/".
 	local process
 	for process in /proc/[0-9]*; do
-		[[ $(readlink "$process/exe") != *meshswarm* ]] || cat "$process/attr/current"
-	done | sort -u | tr '\n' ,
+		[[ "$(<"$process/comm") $(readlink "$process/exe")" != *$1* ]] || cat "$process/attr/current"
+	done 2>/dev/null | sort -u | tr '\n' ,
 }
 
+# The machine has a profile for a path at which the image has a program, as AppArmor 5 has for /usr/sbin/mosquitto.
+mkdir -p /tmp/box/{bin,usr/sbin} && echo setting >/tmp/box/conf
+cp /bin/busybox /tmp/box/usr/sbin/cat && ln -s busybox /tmp/box/bin/sh
+apparmor_parser -r <<<'profile picky /usr/sbin/cat flags=(attach_disconnected) { /usr/sbin/cat mr, /dev/null rw, }'
+try='{ /usr/sbin/cat /conf >/dev/null 2>&1 && echo read || echo denied; }'
+probe() { # NAME, COMMAND…: a service whose task and health check run that program
+	"${@:2}" service create --detach --name "$1" --constraint node.hostname==first --stop-grace-period 0s \
+		--health-cmd "$try >/new && /bin/busybox mv /new /check" --health-interval 10s --health-timeout 1m \
+		box /bin/sh -c "$try >/task; exec /bin/busybox sleep 1d"
+}
+results() { # NAME, COMMAND…: what the program could do in the task, in its health check, and with exec
+	"${@:2}" exec "$1" /bin/sh -c "echo \$(/bin/busybox cat /task /check; $try)"
+}
+no_shims() { [ -z "$(profiles meshswarm-shim)" ]; }
+no_denials() { ! dmesg | grep 'DENIED.*profile="meshswarm-task"'; }
+root() { meshswarm -H unix:///root/node/socket "$@"; }
+unconfined() { setpriv --reuid 1000 --regid 1000 --init-groups env -i PATH="$PATH" HOME=/home/user "$@"; }
+
 cd /home/user && box
+check "an account without any profile is told" output '^limited +AppArmor .*not loaded' unconfined meshswarm doctor
+check "a node of root" meshswarm up --detach --runtime builtin --hostname first --listen-addr 127.0.0.1 \
+	--data-dir /root/node --socket /root/node/socket
+check "with patience for an emulated processor" root swarm update --dispatcher-heartbeat 1m
+check "an image" root image import /tmp/box.tar box
+probe own root
+check "is not confined by the machine's profile" output '^read read read$' results own root
+check "because its shims have the one for tasks" output '^meshswarm-task \(enforce\),$' profiles meshswarm-shim
+check "the doctor agrees" output '^ok +AppArmor' meshswarm doctor --data-dir /root/node
+check "also for the account" output '^ok +AppArmor' unconfined meshswarm doctor
+echo 1 >/proc/sys/kernel/apparmor_restrict_unprivileged_unconfined # as on newer versions of Ubuntu
+check "unless it may not enter that profile" output '^limited +AppArmor .*restrict' unconfined meshswarm doctor
+check "the node stops" root down
+check "no shim is left" no_shims
+echo -n meshswarm-task >/sys/kernel/security/apparmor/.remove
+
 ip netns add other
 ip link add here type veth peer name there netns other
 ip address add 10.99.0.1/24 dev here && ip link set here up
@@ -64,13 +98,24 @@ check "a service answers under the restriction" output hello page index.html
 check "and its file has an owner" output '^7:8$' page owner
 written=$(page index.html)
 
-check "the profile is loaded" documented apparmor_parser
+check "the profile is loaded" documented 'profile meshswarm "'
 check "and then the program has user namespaces" output '^ok +user namespaces' user meshswarm doctor
 check "the doctor suggests the switch" output 'up --detach --oci-runtime native' user meshswarm doctor
 check "the node switches" output 'with the native runtime' user meshswarm up --detach --oci-runtime native
 check "another task answers" replaced
 check "with the same volume" output "^$written\$" page index.html
 check "and the same owner" output '^7:8$' page owner
+
+probe earlier user meshswarm
+check "with only that profile, the machine's confines an image" output '^denied denied denied$' \
+	results earlier user meshswarm
+check "and the shims have the program's" output '^meshswarm \(unconfined\),$' profiles meshswarm-shim
+check "the doctor notices" output '^limited +AppArmor .*0\.5 or earlier' user meshswarm doctor
+check "the profile for tasks is loaded" documented 'profile meshswarm-task'
+check "the doctor is content" output '^ok +AppArmor' user meshswarm doctor
+probe later user meshswarm
+check "and a new task is not confined" output '^read read read$' results later user meshswarm
+check "the probes end" user meshswarm service rm earlier later
 check "a service that asks for gVisor" user meshswarm service create --detach --name boxed --publish 8082:80 \
 	--label meshswarm.runtime=gvisor --constraint node.hostname==first box \
 	/bin/busybox sh -c 'echo hello >/index.html; exec /bin/busybox httpd -f'
@@ -90,5 +135,6 @@ new_package
 check "an upgrade" output 'is healthy|runs the installed' user meshswarm upgrade --timeout 4m first
 web after 8081
 check "a task starts after it" output hello curl -sS -m 10 http://127.0.0.1:8081/
-check "all processes have the profile" output '^meshswarm \(unconfined\),$' profiles
+check "all processes have a profile" output '^meshswarm \(unconfined\),meshswarm-task \(enforce\),$' profiles meshswarm
+check "and the one for tasks has denied nothing" no_denials
 exit $failed

@@ -24,6 +24,7 @@ type launcher struct {
 	images   *imageStore
 	volumes  *volumes
 	log      *slog.Logger
+	appArmor appArmor
 }
 
 // launch starts the container's shim, in namespaces of its own or in another container's.
@@ -44,6 +45,9 @@ func (l *launcher) launch(ctx context.Context, c *ctr) error {
 		return err
 	}
 	c.launched.Store(&spec)
+	if spec.Plain == nil {
+		l.appArmor.load(ctx, l.log)
+	}
 	release, err := shim.Hold(c.dir)
 	if err != nil {
 		return err

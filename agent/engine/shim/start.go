@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/internal/native"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
 	"github.com/meshswarm/meshswarm/agent/userns"
+	"github.com/meshswarm/meshswarm/internal/lib/apparmor"
 	"github.com/meshswarm/meshswarm/internal/lib/descriptors"
 )
 
@@ -34,7 +35,8 @@ const (
 
 // Start starts the shim of a container's directory in new namespaces that belong to a user namespace with the given
 // IDs, or in those of this process if ids is nil. With emulated users, it gets a user namespace where the account is
-// the owner of the container's files. A Spec with Plain gets no namespace. It returns the shim's process ID.
+// the owner of the container's files. A Spec with Plain gets no namespace, and no AppArmor profile. It returns the
+// shim's process ID.
 func Start(dir string, attr *syscall.SysProcAttr, ids *userns.IDs) (pid int, err error) {
 	log, err := os.OpenFile(filepath.Join(dir, RuntimeLog), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -86,7 +88,12 @@ func Start(dir string, attr *syscall.SysProcAttr, ids *userns.IDs) (pid int, err
 	case ids != nil:
 		start = func() error { return ids.Start(cmd) }
 	}
-	if err := start(); err != nil {
+	if spec.Plain == nil {
+		err = apparmor.Start(start)
+	} else {
+		err = start()
+	}
+	if err != nil {
 		return 0, fmt.Errorf("start the container's shim: %w", err)
 	}
 	go func() { _ = cmd.Wait() }() // only reaps it

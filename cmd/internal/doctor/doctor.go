@@ -104,7 +104,7 @@ func (d *doctor) runChecks(ctx context.Context) []finding {
 	checks := []func(context.Context) []finding{checkProgram, d.checkTasks}
 	if d.node.StartError == "" || !d.node.Drained || d.engine != "" { // what only containers need
 		checks = append(checks, d.checkEngine, d.checkRuntime, d.checkDevice, d.checkRootless, checkNamespaces,
-			d.checkCgroups, d.checkDeviceGroups, d.checkCDI)
+			d.checkAppArmor, d.checkCgroups, d.checkDeviceGroups, d.checkCDI)
 	}
 	checks = append(checks, d.checkPorts, checkBuffers, d.checkFiles, checkClock, d.checkDisk, d.checkNetworkDisk,
 		checkMTU, d.checkUnit, d.checkShutdown, d.checkNode, d.checkSubnets, d.checkNeighbours, checkIPv6Only)

@@ -55,6 +55,20 @@ func (d *doctor) checkRuntime(ctx context.Context) []finding {
 	return found
 }
 
+// checkAppArmor concerns only the runtimes whose programs the machine's kernel executes.
+func (d *doctor) checkAppArmor(ctx context.Context) []finding {
+	found, isOn := local.CheckAppArmor()
+	if !isOn || !d.usesBuiltin(ctx) {
+		return nil
+	}
+	c, err := config.ChoiceOf(d.dataDir)
+	isGVisor := cmp.Or(c.Runtime, config.RuntimeBuiltin) == config.RuntimeBuiltin || engine.IsPlain(c.Runtime)
+	if err != nil || isGVisor {
+		return nil
+	}
+	return []finding{finding(found)}
+}
+
 // slowFinding describes a slower runtime that a node uses in place of the native one. native is the reason why the
 // native runtime cannot run, or nil if it can now. closed is set if user namespaces are blocked.
 func slowFinding(words, limits string, native error, closed *local.Closure) []finding {

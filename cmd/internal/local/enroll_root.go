@@ -124,6 +124,9 @@ func (e *enrolment) runRootSteps(ctx context.Context, steps []enroll.RootStep) e
 		case err == nil && e.WantSteps:
 		case err == nil:
 			e.Notes = append(e.Notes, "has run: "+step.Command)
+		case step.For == forImages: // most images do not need it
+			e.Notes = append(e.Notes, fmt.Sprintf("its AppArmor profiles also apply to programs in images, because "+
+				"`%s` has failed: %s", step.Command, said))
 		case step.For == forRealUsers: // the machine may have no way to its packages
 			e.Notes = append(e.Notes, fmt.Sprintf("its containers get emulated users, because `%s` has failed: %s",
 				step.Command, said))

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 
@@ -24,11 +23,7 @@ type Closure struct {
 
 // FindClosure returns why this process cannot use user namespaces, or nil if it can.
 func FindClosure() *Closure {
-	program, err := os.Executable()
-	if err != nil {
-		program = "/usr/local/bin/meshswarm"
-	}
-	return explainClosure(userns.Check(), os.DirFS("/"), program)
+	return explainClosure(userns.Check(), os.DirFS("/"), ownPath())
 }
 
 // explainClosure explains the error of userns.Check. root is the machine's "/", and program needs the namespaces.
@@ -69,8 +64,7 @@ func explainClosure(err error, root fs.FS, program string) *Closure {
 	if restricted || deniedByAppArmor {
 		return &Closure{
 			"AppArmor denies accounts all privileges in them, unless " + program + " has a profile",
-			"echo '" + appArmorProfile(program) + "' | sudo tee /etc/apparmor.d/meshswarm && " +
-				"sudo apparmor_parser -r /etc/apparmor.d/meshswarm",
+			installProfiles(program),
 		}
 	}
 	return &Closure{Cause: err.Error()}
@@ -86,16 +80,4 @@ func settingFiles(root fs.FS, names []string) (found []string) {
 		}
 	}
 	return found
-}
-
-// appArmorProfile is a profile that lets a program use user namespaces, and restricts nothing. What the program
-// executes keeps the profile, unless it has one of its own: so it also holds for the copies in the built-in engine's
-// directory. The second name is the one that a new program has during an upgrade.
-func appArmorProfile(program string) string {
-	dir, name := filepath.Split(program)
-	if strings.HasPrefix(name, ".meshswarm.") { // `node add` has not installed it yet
-		name = "meshswarm"
-	}
-	return fmt.Sprintf(`abi <abi/4.0>, profile meshswarm "%s{%s,.meshswarm.*}" flags=(unconfined) { userns, }`,
-		dir, name)
 }

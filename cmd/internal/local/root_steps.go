@@ -23,6 +23,7 @@ import (
 // What the steps for root are for.
 const (
 	forNative    = "containers at native speed"
+	forImages    = "images that the machine's AppArmor profiles leave alone"
 	forPorts     = "ports 80 and 443"
 	forLinger    = "a node that systemd starts, and keeps after a logout"
 	forStopTime  = "time to stop at a shutdown"
@@ -48,16 +49,16 @@ func usesBuiltin(found []ownapi.Finding) bool {
 }
 
 // findingSteps picks the fixes among doctor's findings that a node needs: low ports for its sites, and user namespaces
-// if it runs tasks on the built-in engine.
+// and their AppArmor profile if it runs tasks on the built-in engine.
 func findingSteps(found []ownapi.Finding, noTasks bool) (steps []enroll.RootStep) {
+	purposes := map[string]string{"published ports": forPorts}
+	if usesBuiltin(found) && !noTasks {
+		purposes["user namespaces"] = forNative
+		purposes[appArmorCheck] = forImages
+	}
 	for _, f := range found {
-		step := enroll.RootStep{For: forPorts, Command: f.Fix}
-		if f.Check == "user namespaces" && usesBuiltin(found) && !noTasks {
-			step.For = forNative
-		} else if f.Check != "published ports" {
-			continue
-		}
-		if f.ForRoot && !slices.Contains(steps, step) {
+		step := enroll.RootStep{For: purposes[f.Check], Command: f.Fix}
+		if step.For != "" && f.ForRoot && !slices.Contains(steps, step) {
 			steps = append(steps, step)
 		}
 	}
@@ -163,7 +164,8 @@ func rootLeftovers(root fs.FS, account *user.User) (left []string) {
 		{dropInPath(account), "the account's time to stop, and its limits"},
 		{"/etc/sysctl.d/60-meshswarm-ports.conf", "low ports for all accounts"},
 		{usernsSettings, "user namespaces for all accounts"},
-		{"/etc/apparmor.d/meshswarm", "the AppArmor profile"},
+		{programProfileFile, "the AppArmor profile"},
+		{taskProfileFile, "the AppArmor profile of tasks"},
 	} {
 		if exists(file.path) {
 			left = append(left, file.purpose+": sudo rm "+file.path)

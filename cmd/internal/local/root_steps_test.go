@@ -18,11 +18,15 @@ var ada = &user.User{Uid: "1000", Username: "ada"}
 func TestFindingSteps(t *testing.T) {
 	profile := ownapi.Finding{Check: "user namespaces", Fix: "echo … | sudo tee", ForRoot: true}
 	port := ownapi.Finding{Check: "published ports", Fix: "sudo sysctl", ForRoot: true}
+	tasks := ownapi.Finding{Check: appArmorCheck, Fix: "sudo apparmor_parser", ForRoot: true}
 	others := []ownapi.Finding{
-		profile, port, port, {Check: "UDP buffers", Fix: "sudo more"},
+		profile, tasks, port, port, {Check: "UDP buffers", Fix: "sudo more"},
 		{Check: "published ports", Fix: "free it: sudo ss -ltp shows its program"},
 	}
-	want := []enroll.RootStep{{For: forNative, Command: profile.Fix}, {For: forPorts, Command: port.Fix}}
+	want := []enroll.RootStep{
+		{For: forNative, Command: profile.Fix}, {For: forImages, Command: tasks.Fix},
+		{For: forPorts, Command: port.Fix},
+	}
 	for _, c := range []struct {
 		check, state string
 		noTasks      bool
@@ -30,8 +34,8 @@ func TestFindingSteps(t *testing.T) {
 	}{
 		{"engine", "broken", false, want},
 		{"runtime", "limited", false, want},
-		{"runtime", "limited", true, want[1:]},
-		{"engine", "ok", false, want[1:]},
+		{"runtime", "limited", true, want[2:]},
+		{"engine", "ok", false, want[2:]},
 	} {
 		found := append(others, ownapi.Finding{Check: c.check, State: c.state})
 		if diff := cmp.Diff(c.want, findingSteps(found, c.noTasks)); diff != "" {

@@ -1,0 +1,51 @@
+package local
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/lib/apparmor"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+func TestExplainAppArmor(t *testing.T) {
+	const ok, limited, program = ownapi.FindingOK, ownapi.FindingLimited, "/there/meshswarm"
+	tasks, both := installProfile(apparmor.Profile, taskProfileFile), installProfiles(program)
+	for name, c := range map[string]struct {
+		err               error
+		label             string
+		uid               int
+		state, found, fix string
+	}{
+		"loaded":              {nil, "meshswarm (unconfined)", 1000, ok, "new tasks run in", ""},
+		"Debian":              {apparmor.ErrNotLoaded, "unconfined", 1000, limited, "is not loaded", tasks},
+		"the earlier profile": {apparmor.ErrNotLoaded, "meshswarm (unconfined)", 1000, limited, "version 0.5", tasks},
+		"root":                {apparmor.ErrNotLoaded, "unconfined", 0, ok, "loads", ""},
+		"stacked":             {apparmor.ErrStacked, "unconfined", 1000, limited, "restarted", both},
+		"the owner's profile": {nil, "strict (enforce)", 1000, ok, "strict (enforce) also apply", ""},
+		"unknown":             {errors.New("odd"), "unconfined", 0, limited, "odd, so", ""},
+	} {
+		got := explainAppArmor(c.err, c.label, program, c.uid)
+		fixIsRight := got.Fix == c.fix && got.ForRoot == (c.fix != "")
+		if got.State != c.state || !strings.Contains(got.Found, c.found) || !fixIsRight {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+func TestGuideHasTheProfiles(t *testing.T) {
+	text, err := os.ReadFile("../../../docs/guides/rootless.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	guide := strings.Join(strings.Fields(string(text)), " ")
+	for file, profile := range map[string]string{
+		programProfileFile: programProfile("/usr/bin/meshswarm"), taskProfileFile: apparmor.Profile,
+	} {
+		if want := strings.Replace(installProfile(profile, file), " &&", "", 1); !strings.Contains(guide, want) {
+			t.Errorf("the guide lacks: %s", want)
+		}
+	}
+}
