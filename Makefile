@@ -19,7 +19,7 @@ USER_GOFLAGS := $(filter-out -trimpath -gcflags=%,$(subst $(LAZY_GC),,$(shell go
 # detector. Nothing here needs a debugger's tables.
 export GOFLAGS := $(strip $(TOOLEXEC) $(USER_GOFLAGS)) -trimpath -gcflags=all=-dwarf=false
 
-.PHONY: help setup build laptop windows dist images engine demo check test stress test-ci test-all test-long lint audit sim chaos upgrade vm vm-lsm vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-memory bench-overload bench-idle bench-small bench-builds bench-logs clean
+.PHONY: help setup build laptop windows dist images engine demo check test stress test-ci test-all test-long lint audit sim chaos upgrade vm vm-lsm vm-nfs vm-arm64 bench bench-sched bench-managers bench-engines bench-relay bench-sites bench-memory bench-overload bench-idle bench-small bench-builds bench-logs clean
 
 help:
 	@echo "make demo    start three nodes, deploy the example, show failures and recovery; needs no container engine"
@@ -34,6 +34,7 @@ help:
 	@echo "make upgrade a swarm goes from each release to this one, node by node, under changes"
 	@echo "make vm      a node without a container engine under systemd, in a virtual machine"
 	@echo "make vm-lsm  the set-up for AppArmor, firewalld and SELinux, in virtual machines"
+	@echo "make vm-nfs  two nodes that share a home on NFS, through a loss of power, in a virtual machine"
 	@echo "make vm-arm64  the arm64 binary with two nodes and a service, on an emulated processor"
 	@echo "make go-install  tasks and volumes with a binary from a plain go install, on both engines; as root"
 	@echo "make build   bin/meshswarm, one static binary"
@@ -144,6 +145,10 @@ vm-lsm:
 	$(MAKE) dist ARCHS=amd64 LAPTOPS=
 	LSM=apparmor scripts/vm.sh scripts/vm-apparmor-test.sh
 	LSM=selinux scripts/vm.sh scripts/vm-selinux-test.sh
+
+vm-nfs:
+	$(MAKE) dist ARCHS=amd64 LAPTOPS=
+	NFS=1 scripts/vm.sh scripts/vm-nfs-test.sh
 
 vm-arm64:
 	$(MAKE) dist ARCHS=arm64 LAPTOPS=

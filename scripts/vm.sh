@@ -6,6 +6,7 @@
 #   scripts/vm.sh            runs scripts/vm-test.sh in the machine
 #   scripts/vm.sh FILE       runs another script there
 #   LSM=apparmor|selinux …   makes it a Debian 13 with that security module, firewalld and Podman
+#   NFS=1 …                  adds an NFS server, and the tools for quotas
 #   ACCEL=tcg scripts/vm.sh  emulates the processor, where KVM inside another virtual machine fails
 set -eu
 cd "$(dirname "$0")/.."
@@ -25,18 +26,20 @@ if [ -n "${LSM:-}" ]; then
 	suite=trixie packages=$packages,sudo,apparmor,firewalld,podman,uidmap,passt,selinux-basics,selinux-policy-default
 	options="$options security=$LSM enforcing=1" size='-m 3072 -smp 2'
 fi
+system=$suite
+[ -z "${NFS:-}" ] || system=$suite-nfs packages=$packages,nfs-kernel-server,quota
 
-if [ ! -f $dir/$suite.tar ]; then
+if [ ! -f $dir/$system.tar ]; then
 	echo "installing Debian in $dir"
 	mmdebstrap --quiet --variant=minbase --aptopt='Acquire::Languages "none"' \
 		--dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/man/*' \
 		--include=$packages $suite $dir/new.tar
-	mv $dir/new.tar $dir/$suite.tar
+	mv $dir/new.tar $dir/$system.tar
 fi
 
 root=$(mktemp -d $dir/root.XXXXXX)
 trap 'rm -rf "$root" $dir/disk' EXIT
-tar -xf $dir/$suite.tar -C "$root" --xattrs --xattrs-include '*' --exclude './dev/*'
+tar -xf $dir/$system.tar -C "$root" --xattrs --xattrs-include '*' --exclude './dev/*'
 mv "$root"/boot/vmlinuz-* $dir/vmlinuz
 mv "$root"/boot/initrd.img-* $dir/initrd
 chroot "$root" useradd --create-home --uid 1000 --shell /bin/bash user
