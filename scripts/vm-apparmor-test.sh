@@ -33,19 +33,26 @@ results() { # NAME, COMMAND…: what the program could do in the task, in its he
 no_shims() { [ -z "$(profiles meshswarm-shim)" ]; }
 no_denials() { ! dmesg | grep 'DENIED.*profile="meshswarm-task"'; }
 root() { meshswarm -H unix:///root/node/socket "$@"; }
+root_up() { # [COMMAND…] that starts it
+	"$@" meshswarm up --detach --runtime builtin --hostname first --listen-addr 127.0.0.1 \
+		--data-dir /root/node --socket /root/node/socket
+}
 unconfined() { setpriv --reuid 1000 --regid 1000 --init-groups env -i PATH="$PATH" HOME=/home/user "$@"; }
 
 cd /home/user && box
 check "an account without any profile is told" output '^limited +AppArmor .*not loaded' unconfined meshswarm doctor
-check "a node of root" meshswarm up --detach --runtime builtin --hostname first --listen-addr 127.0.0.1 \
-	--data-dir /root/node --socket /root/node/socket
+check "a node of root that may not load profiles" root_up setpriv --bounding-set -mac_admin
+check "is reported by the doctor" output '^limited +AppArmor .*its log says why' meshswarm doctor --data-dir /root/node
+check "and in its log" output 'load the AppArmor profile' cat /root/node/log
+check "it stops" root down
+check "a node of root" root_up
+check "loads the profile for tasks" output '^ok +AppArmor +new tasks' meshswarm doctor --data-dir /root/node
 check "with patience for an emulated processor" root swarm update --dispatcher-heartbeat 1m
 check "an image" root image import /tmp/box.tar box
 probe own root
 check "is not confined by the machine's profile" output '^read read read$' results own root
 check "because its shims have the one for tasks" output '^meshswarm-task \(enforce\),$' profiles meshswarm-shim
-check "the doctor agrees" output '^ok +AppArmor' meshswarm doctor --data-dir /root/node
-check "also for the account" output '^ok +AppArmor' unconfined meshswarm doctor
+check "the account can use it, too" output '^ok +AppArmor' unconfined meshswarm doctor
 echo 1 >/proc/sys/kernel/apparmor_restrict_unprivileged_unconfined # as on newer versions of Ubuntu
 check "unless it may not enter that profile" output '^limited +AppArmor .*restrict' unconfined meshswarm doctor
 check "the node stops" root down

@@ -18,7 +18,8 @@ type appArmor struct {
 	failed bool
 }
 
-// load is called before each start, because aa-remove-unknown unloads a profile that has no file.
+// load is called when the engine starts, so that doctor can tell whether it works. It is called again before each
+// container starts, because aa-remove-unknown unloads a profile that has no file.
 func (a *appArmor) load(ctx context.Context, log *slog.Logger) {
 	if os.Geteuid() != 0 {
 		return

@@ -145,6 +145,7 @@ func (e *Engine) Listening() <-chan struct{} { return e.listening }
 
 // Run serves the socket and follows the containers until ctx ends. They keep running after that.
 func (e *Engine) Run(ctx context.Context) error {
+	e.lifecycle.launcher.appArmor.load(ctx, e.log)
 	path := SocketPath(e.cfg.Dir)
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -57,7 +57,7 @@ func (d *doctor) checkRuntime(ctx context.Context) []finding {
 
 // checkAppArmor concerns only the runtimes whose programs the machine's kernel executes.
 func (d *doctor) checkAppArmor(ctx context.Context) []finding {
-	found, isOn := local.CheckAppArmor()
+	found, isOn := local.CheckAppArmor(d.node.DataDir != "")
 	if !isOn || !d.usesBuiltin(ctx) {
 		return nil
 	}

@@ -54,16 +54,16 @@ func ownPath() string {
 
 // CheckAppArmor says whether the machine's profiles apply to the programs in images on the built-in engine. isOn is
 // false where AppArmor is off, or lacks the program that loads profiles, as in a container.
-func CheckAppArmor() (f ownapi.Finding, isOn bool) {
+func CheckAppArmor(nodeRuns bool) (f ownapi.Finding, isOn bool) {
 	label := apparmor.Label()
 	if _, err := apparmor.Parser(); err != nil || label == "" {
 		return f, false
 	}
-	return explainAppArmor(apparmor.Check(), label, ownPath(), os.Geteuid()), true
+	return explainAppArmor(apparmor.Check(), label, ownPath(), os.Geteuid(), nodeRuns), true
 }
 
 // explainAppArmor explains the result of apparmor.Check for a program that runs with a label and a user ID.
-func explainAppArmor(err error, label, program string, uid int) ownapi.Finding {
+func explainAppArmor(err error, label, program string, uid int, nodeRuns bool) ownapi.Finding {
 	const effect = ", so the machine's profiles also confine the programs in images that have the same path, such " +
 		"as /usr/sbin/mosquitto"
 	const afterwards = ". The fix applies to the tasks that start afterwards"
@@ -78,8 +78,11 @@ func explainAppArmor(err error, label, program string, uid int) ownapi.Finding {
 		f.Fix = installProfiles(program)
 	case !errors.Is(err, apparmor.ErrNotLoaded):
 		f.Found = err.Error() + effect
+	case uid == 0 && !nodeRuns:
+		f.State, f.Found = ownapi.FindingOK, "the node loads the profile "+apparmor.Name+" when it starts"
 	case uid == 0:
-		f.State, f.Found = ownapi.FindingOK, "the node loads the profile "+apparmor.Name+" with its first task"
+		f.Found = err.Error() + effect + ". If the node could not load it, its log says why" + afterwards
+		f.Fix = installProfile(apparmor.Profile, taskProfileFile)
 	case label == "meshswarm (unconfined)":
 		f.Found = "the profile of version 0.5 or earlier is loaded without " + apparmor.Name + effect + afterwards
 		f.Fix = installProfile(apparmor.Profile, taskProfileFile)

@@ -12,6 +12,7 @@ import (
 
 func TestExplainAppArmor(t *testing.T) {
 	const ok, limited, program = ownapi.FindingOK, ownapi.FindingLimited, "/there/meshswarm"
+	const nodeRuns, noNode = true, false
 	tasks, both := installProfile(apparmor.Profile, taskProfileFile), installProfiles(program)
 	for name, c := range map[string]struct {
 		err               error
@@ -22,16 +23,19 @@ func TestExplainAppArmor(t *testing.T) {
 		"loaded":              {nil, "meshswarm (unconfined)", 1000, ok, "new tasks run in", ""},
 		"Debian":              {apparmor.ErrNotLoaded, "unconfined", 1000, limited, "is not loaded", tasks},
 		"the earlier profile": {apparmor.ErrNotLoaded, "meshswarm (unconfined)", 1000, limited, "version 0.5", tasks},
-		"root":                {apparmor.ErrNotLoaded, "unconfined", 0, ok, "loads", ""},
+		"root":                {apparmor.ErrNotLoaded, "unconfined", 0, limited, "its log says why", tasks},
 		"stacked":             {apparmor.ErrStacked, "unconfined", 1000, limited, "restarted", both},
 		"the owner's profile": {nil, "strict (enforce)", 1000, ok, "strict (enforce) also apply", ""},
 		"unknown":             {errors.New("odd"), "unconfined", 0, limited, "odd, so", ""},
 	} {
-		got := explainAppArmor(c.err, c.label, program, c.uid)
+		got := explainAppArmor(c.err, c.label, program, c.uid, nodeRuns)
 		fixIsRight := got.Fix == c.fix && got.ForRoot == (c.fix != "")
 		if got.State != c.state || !strings.Contains(got.Found, c.found) || !fixIsRight {
 			t.Errorf("%s: %+v", name, got)
 		}
+	}
+	if got := explainAppArmor(apparmor.ErrNotLoaded, "unconfined", program, 0, noNode); got.State != ok {
+		t.Errorf("root before the first start: %+v", got)
 	}
 }
 
