@@ -93,6 +93,8 @@ func (noNetwork) Detach(string) {}
 type LastMembership struct {
 	// NodeID and SwarmID are empty if the node was in no swarm.
 	NodeID, SwarmID string
+	// Hostname is the name that the machine had. It is empty if --hostname has given the node another.
+	Hostname string
 	// Manager is set if the node was a manager, and Locked if nothing more can be read without the unlock key.
 	Manager, Locked bool
 	// Managers and Nodes are the size of the swarm, including this node. They are only set for a manager.
@@ -117,15 +119,18 @@ func ReadLastMembership(dataDir string) (m LastMembership) {
 	}
 	m.SwarmID = self.SwarmID
 	m.NodeID, m.Manager = self.NodeID, self.Role == secrets.RoleManager
-	if !m.Manager {
-		return m
-	}
 	identity, err := secrets.LoadIdentity(dir, nil)
-	m.Locked = errors.Is(err, secrets.ErrLocked)
+	m.Locked = m.Manager && errors.Is(err, secrets.ErrLocked)
 	if err != nil {
 		return m
 	}
 	last := datadir.LastAssignments(dataDir, identity)
+	if stored, _ := config.Load(dataDir); stored.Hostname == "" {
+		m.Hostname = last.Nodes[m.NodeID].Hostname
+	}
+	if !m.Manager {
+		return m
+	}
 	m.Nodes = len(last.Nodes)
 	for _, n := range last.Nodes {
 		if n.ControlAddr != "" {

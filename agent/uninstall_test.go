@@ -12,12 +12,16 @@ func TestReadLastMembership(t *testing.T) {
 		t.Errorf("an empty directory: %+v", got)
 	}
 	m := lostManager(t)
-	nodes := map[string]state.AssignedNode{"a": {ControlAddr: "a:2377"}, "b": {ControlAddr: "b:2377"}, "w": {}}
+	id := m.identity.get()
+	nodes := map[string]state.AssignedNode{
+		id.NodeID(): {Hostname: "a", ControlAddr: "a:2377"}, "b": {ControlAddr: "b:2377"}, "w": {},
+	}
 	if err := datadir.AssignmentsSaver(m.settings.DataDir, m.seal)(state.Assignments{Nodes: nodes}); err != nil {
 		t.Fatal(err)
 	}
-	id := m.identity.get()
-	want := LastMembership{NodeID: id.NodeID(), SwarmID: id.SwarmID(), Manager: true, Managers: 2, Nodes: 3}
+	want := LastMembership{
+		NodeID: id.NodeID(), SwarmID: id.SwarmID(), Hostname: "a", Manager: true, Managers: 2, Nodes: 3,
+	}
 	if got := ReadLastMembership(m.settings.DataDir); got != want {
 		t.Errorf("one of two managers: %+v", got)
 	}

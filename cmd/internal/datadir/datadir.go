@@ -41,6 +41,9 @@ type Owner struct {
 	// Elsewhere reports whether the owner is a node of another machine that shares the directory. PID and Socket then
 	// mean nothing here.
 	Elsewhere bool `json:"-"`
+	// Unclaimed reports whether the owner is a stopped node from before 0.6 in a directory that other machines see. The
+	// lock file then does not say whose node it is.
+	Unclaimed bool `json:"-"`
 }
 
 // Lock creates the directory if needed and locks it until the file is closed. The kernel releases the lock when
@@ -143,6 +146,7 @@ func (h host) lastOwner(dir string) (Owner, error) {
 		by.Locked = by.exists()
 	}
 	by.Elsewhere = err == nil && h.isElsewhere(by, f)
+	by.Unclaimed = err == nil && !by.Locked && by.Machine == Machine{} && h.isShared(dir)
 	return by, err
 }
 
@@ -164,7 +168,8 @@ func (h host) isElsewhere(by Owner, lock *os.File) bool {
 	return isTwin || self.likeness(by.Machine) == 0
 }
 
-// hasOpen reports whether the process with the owner's ID on this machine has a file open.
+// hasOpen reports whether the process with the owner's ID on this machine has a file open for writing. Reading does not
+// count: on another machine, that ID may belong to a command that looks at the file, or to a thread of this process.
 func (o Owner) hasOpen(f *os.File) bool {
 	dir := fmt.Sprintf("/proc/%d/fd", o.PID)
 	fds, err := os.ReadDir(dir)
@@ -173,9 +178,12 @@ func (o Owner) hasOpen(f *os.File) bool {
 	}
 	file, _ := f.Stat()
 	return slices.ContainsFunc(fds, func(fd fs.DirEntry) bool {
-		isOwn := o.PID == os.Getpid() && fd.Name() == fmt.Sprint(f.Fd())
+		link, err := fd.Info() // its mode is that of the descriptor
+		if err != nil || link.Mode()&0o200 == 0 {
+			return false
+		}
 		open, err := os.Stat(filepath.Join(dir, fd.Name()))
-		return err == nil && !isOwn && os.SameFile(open, file)
+		return err == nil && os.SameFile(open, file)
 	})
 }
 

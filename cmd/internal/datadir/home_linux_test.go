@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
@@ -126,12 +127,39 @@ func TestOlderNodeKeepsItsPaths(t *testing.T) {
 	stop := h.lock(plain, Owner{})
 	h.want(h.client(node2), "meshswarm@node2", "run@node2")
 	stop()
+	if last, _ := h.client(node2).lastOwner(plain); !last.Unclaimed {
+		t.Errorf("the stopped node is claimed: %+v", last)
+	}
 	h.want(h.client(node1), "meshswarm", "run")
 	h.start(h.client(node1))()
 	h.want(h.client(node1), "meshswarm", "run")
 	h.want(h.client(node2), "meshswarm@node2", "run@node2")
 	if got := h.client(node2).findHome().StoppedElsewhere(); !slices.Equal(got, []string{plain}) {
 		t.Errorf("stopped elsewhere: %q", got)
+	}
+}
+
+// The process ID in another machine's lock file may be that of any thread here.
+func TestOwnersIDOnAnotherMachine(t *testing.T) {
+	h := newTestHome(t)
+	h.lock(h.data, Owner{})()
+	path := filepath.Join(h.data, lockName)
+	threads, err := os.ReadDir("/proc/self/task")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for mode, want := range map[int]bool{os.O_RDONLY: false, os.O_RDWR: true} {
+		f, err := os.OpenFile(path, mode, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, thread := range threads {
+			id, _ := strconv.Atoi(thread.Name())
+			if got := (Owner{PID: id}).hasOpen(f); got != want {
+				t.Errorf("thread %d with the mode %d: %v", id, mode, got)
+			}
+		}
+		f.Close()
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/agent"
 	nodeprogram "github.com/meshswarm/meshswarm/agent/program"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
@@ -19,9 +20,20 @@ import (
 // What a command may do with the data directory of another machine's stopped node.
 const takeOver, leaveAlone = true, false
 
+// lastOwner is datadir.LastOwner, and finds the machine of an unclaimed node by the name that it had in its swarm.
+func lastOwner(dir string) (datadir.Owner, error) {
+	last, err := datadir.LastOwner(dir)
+	if last.Unclaimed {
+		here, _ := os.Hostname()
+		last.Machine.Name = agent.ReadLastMembership(dir).Hostname
+		last.Elsewhere = last.Machine.Name != "" && last.Machine.Name != here
+	}
+	return last, err
+}
+
 // checkOwnDir refuses the data directory of another machine's node, unless that has stopped and mayTakeOver is set.
 func checkOwnDir(dir string, mayTakeOver bool) error {
-	last, _ := datadir.LastOwner(dir) // there may be none
+	last, _ := lastOwner(dir) // there may be none
 	switch {
 	case !last.Elsewhere:
 		return nil
@@ -31,7 +43,8 @@ func checkOwnDir(dir string, mayTakeOver bool) error {
 		return nil
 	}
 	return fmt.Errorf("the node of %s has last run on %s: run this command there, or take the node over with "+
-		"`meshswarm up --detach --data-dir %s`", dir, last.Where(), output.ShellWord(dir))
+		"`meshswarm up --detach --data-dir %s`, or start a new node with another --data-dir",
+		dir, last.Where(), output.ShellWord(dir))
 }
 
 // checkMachine is what `up` checks and says about other machines, before it starts a node. namesDir is set if
@@ -43,7 +56,7 @@ func checkMachine(p *command.Program, o *UpOptions, namesDir bool) error {
 	if o.readyFD != 0 { // the command that has spawned this process has printed the notes
 		return nil
 	}
-	last, err := datadir.LastOwner(o.DataDir)
+	last, err := lastOwner(o.DataDir)
 	if last.Elsewhere {
 		fmt.Fprintf(p.Err, "note: this machine takes over the node that has last run on %s\n", last.Where())
 	}
