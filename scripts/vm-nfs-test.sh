@@ -25,12 +25,27 @@ boot() { # NAME of the first machine
 		umount -l /home; mount -t nfs4 192.0.2.1:/srv/home /home; mount -t tmpfs run /run
 		exec env --ignore-signal=CHLD sleep infinity' &
 	check "node2 mounts the home" second_machine $!
+	loginctl enable-linger user # logind has forgotten the account since its systemd stopped
 	check "the account's systemd" systemctl start user@1000
 }
 second_machine() { # PID of unshare
 	local init
 	read -r init <"/proc/$1/task/$1/children"
 	grep -q sleep "/proc/$init/comm" && echo "$init" >/run/node2
+}
+project() { # has a task on each machine, which writes outside of any volume
+	user mkdir /home/user/site
+	printf '%s\n' 'FROM box' 'RUN ["/bin/busybox", "sh", "-c", "echo built >/page"]' |
+		user tee /home/user/site/Dockerfile >/dev/null
+	user tee /home/user/site/compose.yaml >/dev/null <<-'END'
+		services:
+		  web:
+		    build: .
+		    command: [/bin/busybox, sh, -c, /bin/busybox mv /page /index.html && exec /bin/busybox httpd -f]
+		    ports: [{published: 8080, target: 80, mode: host}]
+		    stop_grace_period: 1s
+		    deploy: {mode: global}
+	END
 }
 finish() {
 	[ $failed = 0 ] || tail -n 20 /srv/home/user/.local/share/meshswarm*/log
@@ -60,6 +75,10 @@ if [ ! -e /var/stage ]; then
 	user meshswarm service create --detach --name counter --constraint node.role==manager \
 		--mount src=data,dst=/data box /bin/busybox sh -c 'echo start >>/data/starts; sync; wc -l /data/starts; sleep 9999'
 	check "a task with a volume" output '1 /data/starts' user meshswarm logs counter
+	project
+	check "a deploy that builds" user meshswarm deploy --build --compose-file /home/user/site/compose.yaml site
+	check "answers on node1" output built curl -sS -m 10 http://192.0.2.1:8080/
+	check "and on node2" output built curl -sS -m 10 http://192.0.2.2:8080/
 
 	{ cat /usr/bin/meshswarm && echo new; } >/tmp/new
 	chmod 755 /tmp/new
@@ -79,6 +98,7 @@ check "in its unit" user systemctl --user is-active meshswarm-node1
 check "node2 resumes its own node" two meshswarm up --detach
 check "both are back" output '^node2 Ready renamed Ready$' nodes
 check "the task has its data" output '[2-9] /data/starts' user meshswarm logs counter
+check "and the one on node2 answers" output built curl -sS -m 10 http://192.0.2.2:8080/
 user sed 's/@node1/@node2/' $units/meshswarm-node1.service | user tee $units/meshswarm-node2.service >/dev/null
 check "the unit of a clone passes its conditions" user systemctl --user start meshswarm-node2
 check "and starts no node" output 'for the node of another machine' journalctl _UID=1000
