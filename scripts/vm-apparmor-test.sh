@@ -31,7 +31,7 @@ results() { # NAME, COMMAND…: what the program could do in the task, in its he
 	"${@:2}" exec "$1" /bin/sh -c "echo \$(/bin/busybox cat /task /check; $try)"
 }
 no_shims() { [ -z "$(profiles meshswarm-shim)" ]; }
-no_denials() { ! dmesg | grep 'DENIED.*profile="meshswarm-task"'; }
+no_denials() { ! dmesg | grep 'DENIED.*"meshswarm-task"'; }
 root() { meshswarm -H unix:///root/node/socket "$@"; }
 root_up() { # [COMMAND…] that starts it
 	"$@" meshswarm up --detach --runtime builtin --hostname first --listen-addr 127.0.0.1 \
@@ -143,5 +143,5 @@ check "an upgrade" output 'is healthy|runs the installed' user meshswarm upgrade
 web after 8081
 check "a task starts after it" output hello curl -sS -m 10 http://127.0.0.1:8081/
 check "all processes have a profile" output '^meshswarm \(unconfined\),meshswarm-task \(enforce\),$' profiles meshswarm
-check "and the one for tasks has denied nothing" no_denials
+check "and no denial names the one for tasks" no_denials
 exit $failed

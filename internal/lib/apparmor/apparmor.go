@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -29,6 +30,9 @@ const Profile = "abi <abi/3.0>, profile " + Name + " flags=(attach_disconnected,
 
 // attributes is the directory with the AppArmor state of the calling thread.
 const attributes = "/proc/thread-self/attr/apparmor/"
+
+// profilesDir has a directory NAME.NUMBER for each loaded profile. Unlike the file "profiles", any account may read it.
+const profilesDir = "/sys/kernel/security/apparmor/policy/profiles"
 
 // Errors of Check.
 var (
@@ -51,10 +55,19 @@ func isUnconfined(label string) bool {
 	return label == "unconfined" || strings.HasSuffix(label, " (unconfined)")
 }
 
+// isMissing reports whether the kernel's list lacks Profile. A request for a missing profile would put a denial into
+// the machine's audit log. If the list cannot be read, only such a request can tell.
+func isMissing() bool {
+	loaded, err := os.ReadDir(profilesDir)
+	return err == nil && !slices.ContainsFunc(loaded, func(profile os.DirEntry) bool {
+		return strings.HasPrefix(profile.Name(), Name+".")
+	})
+}
+
 // Start calls start, whose processes then run in Profile if Check allows that, and otherwise as they would without it.
 // They must not have a parent-death signal, because the thread that starts them ends.
 func Start(start func() error) error {
-	if !isUnconfined(Label()) {
+	if !isUnconfined(Label()) || isMissing() {
 		return start()
 	}
 	return onOwnThread(func() error {
@@ -67,6 +80,9 @@ func Start(start func() error) error {
 func Check() error {
 	if !isUnconfined(Label()) {
 		return nil
+	}
+	if isMissing() {
+		return ErrNotLoaded
 	}
 	return onOwnThread(func() error {
 		err := os.WriteFile(attributes+"current", []byte("changeprofile "+Name), 0)
