@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine/archive"
 	"github.com/meshswarm/meshswarm/agent/engine/runsc"
 	"github.com/meshswarm/meshswarm/agent/engine/shim"
+	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
 // containerFiles serves `docker cp`, export and diff. agent/engine/archive reads and writes the files, inside the
@@ -250,7 +251,7 @@ func (cf *containerFiles) whileStopped(ctx context.Context, c *ctr, do func(hold
 	if err := os.Mkdir(h.dir, 0o700); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(h.dir)) }()
+	defer func() { err = errors.Join(err, userns.RemoveAll(h.dir)) }()
 	if _, err := os.Stat(c.written()); err == nil {
 		if err := os.Link(c.written(), h.written()); err != nil {
 			return err

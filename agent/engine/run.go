@@ -263,7 +263,7 @@ func (s *step) connect(ctx context.Context, g *errgroup.Group) (err error) {
 	stop := func() (shim.Exit, error) { return shim.Exit{}, nil }
 	remove := func() error {
 		_, err := stop()
-		return errors.Join(err, os.RemoveAll(box.dir))
+		return errors.Join(err, userns.RemoveAll(box.dir))
 	}
 	defer func() {
 		if err != nil {

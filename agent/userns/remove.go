@@ -8,20 +8,25 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
+	"time"
 )
 
 // removeName is argv[0] of the process that removes a directory.
 const removeName = "meshswarm-remove"
 
+// closeTime is how long a removal waits for processes that are ending to close their files.
+const closeTime = 20 * time.Second
+
 // RemoveAll removes a directory with files of containers, even if they belong to other users of the account's range, or
 // are in directories without write permission.
 func RemoveAll(dir string) error {
-	err := os.RemoveAll(dir)
+	err := whenClosed(os.RemoveAll, dir)
 	if !errors.Is(err, fs.ErrPermission) || os.Getuid() == 0 {
 		return err
 	}
 	openDirs(dir)
-	if os.RemoveAll(dir) == nil { // that needs no namespace
+	if whenClosed(os.RemoveAll, dir) == nil { // that needs no namespace
 		return nil
 	}
 	cmd := exec.Command("/proc/self/exe")
@@ -35,6 +40,22 @@ func RemoveAll(dir string) error {
 		return fmt.Errorf("remove %s: %s", dir, strings.TrimSpace(text.String()))
 	}
 	return nil
+}
+
+// whenClosed repeats a removal while open files prevent it. NFS does not remove such a file, but renames it to .nfs…
+// until it is closed, and a container's shim still has its files open when it reports the exit.
+func whenClosed(removeAll func(dir string) error, dir string) error {
+	for end := time.Now().Add(closeTime); ; time.Sleep(100 * time.Millisecond) {
+		err := removeAll(dir)
+		failed, ok := errors.AsType[*fs.PathError](err)
+		if !ok || time.Now().After(end) {
+			return err
+		}
+		isRenamed := errors.Is(err, syscall.EBUSY) && strings.HasPrefix(filepath.Base(failed.Path), ".nfs")
+		if !isRenamed && !errors.Is(err, syscall.ENOTEMPTY) {
+			return err
+		}
+	}
 }
 
 // openDirs gives the account all rights to its own directories below dir. It follows no link out of it.
@@ -65,7 +86,7 @@ func openDirs(dir string) {
 // remove is the helper that RemoveAll starts as root of a user namespace, where it has all rights on the files of the
 // mapped users. It does not return.
 func remove(dir string) {
-	if err := os.RemoveAll(dir); err != nil {
+	if err := whenClosed(os.RemoveAll, dir); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
