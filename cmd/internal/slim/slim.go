@@ -27,6 +27,7 @@ var needs = []string{
 	module + "agent/secretenv",
 	module + "agent/secretenv/early",
 	module + "agent/userns",
+	module + "internal/lib/apparmor",
 	module + "internal/lib/ctxtime",
 	module + "internal/lib/descriptors",
 	module + "internal/lib/jsonfile",
