@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"net/netip"
-	"os"
 
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/agent/discovery"
@@ -26,7 +25,7 @@ func (m *membership) buildClient() (err error) {
 	if err != nil {
 		return err
 	}
-	if err := os.RemoveAll(m.settings.Path(datadir.EarlyProxy)); err != nil {
+	if err := datadir.DropEarlyProxy(m.settings.DataDir); err != nil {
 		return err
 	}
 	snapshot.UseProxy(proxy.URL, proxy.Without)

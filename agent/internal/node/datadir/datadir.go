@@ -34,7 +34,6 @@ const (
 	Node        = "node.json"
 	Assignments = "assignments"
 	HTTPProxy   = "proxy"
-	EarlyProxy  = "proxy.early"
 	MeshKey     = "mesh.key"
 	MeshTime    = "mesh.time"
 	SiteKeys    = "site-keys"
@@ -43,6 +42,9 @@ const (
 	FetchedImages = "fetched-images.json" // agent/image's
 	Reported      = "reported.json"       // agent/internal/control/notify's
 	SecretEnv     = "secret-env"          // agent/docker's
+
+	earlyProxy    = "proxy.early" // see CarryProxy
+	earlyProxyKey = "proxy.early.key"
 )
 
 // Sealer encrypts file contents, against readers of the disk (secrets.Sealer).

@@ -2,8 +2,26 @@ package datadir
 
 import (
 	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 )
+
+// startWith returns the proxy and the exceptions that a start with some variables ends up with.
+func startWith(t *testing.T, dir string, env map[string]string) (string, error) {
+	for _, name := range proxyVariables {
+		t.Setenv(name, env[name])
+		if _, given := env[name]; !given {
+			_ = os.Unsetenv(name)
+		}
+	}
+	err := CarryProxy(dir)
+	return os.Getenv("https_proxy") + " " + os.Getenv("NO_PROXY"), err
+}
+
+const lockedProxy = "http://me:canary@p.test"
+
+var login = map[string]string{"https_proxy": lockedProxy, "NO_PROXY": "a,b"}
 
 func TestCarryProxy(t *testing.T) {
 	dir := t.TempDir()
@@ -13,20 +31,44 @@ func TestCarryProxy(t *testing.T) {
 		want string
 	}{
 		{"without any", nil, " "},
-		{"from a login", map[string]string{"https_proxy": "http://p.test", "NO_PROXY": "a,b"}, "http://p.test a,b"},
-		{"in the unit", nil, "http://p.test a,b"},
+		{"from a login", login, lockedProxy + " a,b"},
+		{"in the unit", nil, lockedProxy + " a,b"},
 		{"switched off", map[string]string{"https_proxy": ""}, " "},
 		{"in the unit again", nil, " "},
 	} {
-		for _, name := range proxyVariables {
-			t.Setenv(name, start.env[name])
-			if _, given := start.env[name]; !given {
-				_ = os.Unsetenv(name)
+		if got, err := startWith(t, dir, start.env); err != nil || got != start.want {
+			t.Errorf("%s: %q, %v", start.name, got, err)
+		}
+		files, _ := filepath.Glob(filepath.Join(dir, "*"))
+		for _, file := range files {
+			if text, err := os.ReadFile(file); err != nil || strings.Contains(string(text), "canary") {
+				t.Errorf("%s: %s has the password, or is unreadable: %v", start.name, file, err)
 			}
 		}
-		err := CarryProxy(dir)
-		if got := os.Getenv("https_proxy") + " " + os.Getenv("NO_PROXY"); err != nil || got != start.want {
-			t.Errorf("%s: %q, %v", start.name, got, err)
+	}
+	err := DropEarlyProxy(dir)
+	if left, _ := os.ReadDir(dir); err != nil || len(left) > 0 {
+		t.Errorf("a member is left with %v: %v", left, err)
+	}
+}
+
+func TestDamagedEarlyProxy(t *testing.T) {
+	for _, file := range []string{earlyProxy, earlyProxyKey} {
+		dir := t.TempDir()
+		if _, err := startWith(t, dir, login); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Truncate(filepath.Join(dir, file), 5); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := startWith(t, dir, nil); err == nil || !strings.Contains(err.Error(), "start with HTTPS_PROXY") {
+			t.Errorf("with a damaged %s: %v", file, err)
+		}
+		if _, err := startWith(t, dir, login); err != nil {
+			t.Errorf("the remedy for %s: %v", file, err)
+		}
+		if got, err := startWith(t, dir, nil); err != nil || got != lockedProxy+" a,b" {
+			t.Errorf("after the remedy for %s: %q, %v", file, got, err)
 		}
 	}
 }
