@@ -50,6 +50,7 @@ type ClientConfig struct {
 type Client struct {
 	cfg         ClientConfig
 	shortFrames *rate.Limiter
+	wrongPeers  wrongPeers
 
 	mu        sync.Mutex
 	identity  *secrets.Identity // of transport
@@ -74,7 +75,7 @@ func (c *Client) dial(ctx context.Context, addr, proto string) (net.Conn, error)
 		cfg.NextProtos = []string{protoRaftRepeats, ProtoRaft}
 	}
 	cfg.DynamicRecordSizingDisabled = proto == ProtoRelay
-	tc, err := dialTLS(ctx, c.dialTCP, addr, cfg)
+	tc, err := c.wrongPeers.dialTLS(ctx, c.dialTCP, addr, cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -1,10 +1,18 @@
 package rpc
 
 import (
+	"bufio"
 	"errors"
+	"io"
 	"net"
+	"net/http"
 	"strings"
+	"sync"
 	"testing"
+	"time"
+
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/secrets"
 )
 
 // unspecified listens, and returns an address of the listener that is not exempt from proxies, as loopback ones are.
@@ -41,4 +49,49 @@ func TestDialNode(t *testing.T) {
 	if !errors.Is(err, ErrProxy) || !strings.Contains(err.Error(), "407 Proxy Authentication Required; without") {
 		t.Errorf("without any way: %v", err)
 	}
+}
+
+// A node that reaches its manager only through a slow proxy still does so if something else accepts direct connections.
+func TestOtherMachineAtManagersAddress(t *testing.T) {
+	leader, _ := managerPair(t, func(s *Server) { s.handle(post("/who", AccessMember), whoami) })
+	other, addr := unspecified(t)
+	ln, _ := unspecified(t)
+	t.Setenv("HTTPS_PROXY", "http://"+ln.Addr().String())
+	t.Setenv("NO_PROXY", "")
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	defer other.Close()
+	defer ln.Close()
+	serving.Go(func() {
+		for c, err := other.Accept(); err == nil; c, err = other.Accept() {
+			_ = c.Close()
+		}
+	})
+	serving.Go(func() {
+		for c, err := ln.Accept(); err == nil; c, err = ln.Accept() {
+			serving.Go(func() { connectSlowly(c, leader.addr) })
+		}
+	})
+	c := leader.client(leader.identity("node1", secrets.RoleWorker))
+	defer c.Close()
+	polltest.Eventually(t, time.Minute, "a call through the proxy", func() error {
+		return c.Call(t.Context(), addr, "/who", nil, new(string))
+	})
+}
+
+// connectSlowly is a proxy that takes longer than headStart, and knows only one address.
+func connectSlowly(c net.Conn, addr string) {
+	defer c.Close()
+	if _, err := http.ReadRequest(bufio.NewReader(c)); err != nil {
+		return
+	}
+	<-time.After(headStart + headStart/4)
+	to, err := net.Dial("tcp", addr)
+	if err != nil {
+		return
+	}
+	defer to.Close()
+	_, _ = io.WriteString(c, "HTTP/1.1 200 Connection established\r\n\r\n")
+	go func() { _, _ = io.Copy(to, c); _ = to.Close() }()
+	_, _ = io.Copy(c, to)
 }
