@@ -46,7 +46,9 @@ func (s *Server) makeRoom(ctx context.Context) {
 func (s *Server) build(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 	s.makeRoom(ctx)
 	if b, ok := s.cfg.StackBuilder.(proxiedBuilder); ok {
-		addProxyArgs(r, b.ProxyForEngine())
+		if note := addProxyArgs(r, b.ProxyForEngine()); note != "" {
+			w = notedBuild{w, note}
+		}
 	}
 	return s.engine.proxy(ctx, w, r, vars)
 }
