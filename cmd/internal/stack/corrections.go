@@ -2,8 +2,11 @@ package stack
 
 import (
 	"maps"
+	"path"
+	"slices"
 	"strings"
 
+	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
@@ -49,19 +52,37 @@ func (plan *stackPlan) replacesTasks(s *compose.Service, old *swarm.ServiceSpec)
 	return deploy.ReplacesTasks(plan.have.withNames(*old), deploy.NextSpec(plan.have.withNames(s.Spec), old, nil))
 }
 
-// correct applies a service's corrections, unless they alone would replace its tasks.
+// correct applies a service's corrections, unless they alone would replace its tasks. A large /dev/shm that the service
+// does not have yet is left to enlargeShm.
 func (plan *stackPlan) correct(s *compose.Service, old *swarm.ServiceSpec) {
-	changesCommand := s.Corrections.NoEntrypoint || len(s.Corrections.Executable) > 0
-	if !changesCommand && !s.Corrections.LargeShm {
+	c := s.Corrections
+	c.LargeShm = false
+	changesCommand := c.NoEntrypoint || len(c.Executable) > 0
+	if old != nil && hasShm(old) {
+		compose.Corrections{LargeShm: s.Corrections.LargeShm}.Apply(s.Spec.TaskTemplate.ContainerSpec)
+	}
+	if changesCommand && old != nil && !plan.replacesTasks(s, old) {
+		plan.note("%sservice %s gets its empty entrypoint or executable files when a deploy next replaces its tasks",
+			at(s), s.Key)
 		return
 	}
-	if old != nil && !plan.replacesTasks(s, old) {
-		what := "large /dev/shm"
-		if changesCommand {
-			what = "empty entrypoint or executable files"
-		}
-		plan.note("%sservice %s gets its %s when a deploy next replaces its tasks", at(s), s.Key, what)
+	c.Apply(s.Spec.TaskTemplate.ContainerSpec)
+}
+
+// enlargeShm gives a service with `ipc: host` its /dev/shm, unless that alone would replace its tasks. The rest of its
+// spec has to be complete, or what is missing would look like a change.
+func (plan *stackPlan) enlargeShm(s *compose.Service) {
+	if !s.Corrections.LargeShm || hasShm(&s.Spec) {
 		return
 	}
-	s.Corrections.Apply(s.Spec.TaskTemplate.ContainerSpec)
+	if have, exists := plan.have.services[s.Spec.Name]; exists && !plan.replacesTasks(s, &have.Spec) {
+		plan.note("%sservice %s gets its large /dev/shm when a deploy next replaces its tasks", at(s), s.Key)
+		return
+	}
+	compose.Corrections{LargeShm: true}.Apply(s.Spec.TaskTemplate.ContainerSpec)
+}
+
+func hasShm(s *swarm.ServiceSpec) bool {
+	isShm := func(m mount.Mount) bool { return path.Clean(m.Target) == "/dev/shm" }
+	return s.TaskTemplate.ContainerSpec != nil && slices.ContainsFunc(s.TaskTemplate.ContainerSpec.Mounts, isShm)
 }

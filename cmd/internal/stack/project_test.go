@@ -95,3 +95,33 @@ func TestSwapSettings(t *testing.T) {
 		}
 	}
 }
+
+// 0.5 has ignored `ipc: host`. The same files must not restart its services, whichever other corrections they have.
+func TestLargeShmReplacesNoTasks(t *testing.T) {
+	const plain, host = "a: {image: i, mem_limit: 8m", ", ipc: host"
+	const swap = ", deploy: {labels: {" + state.LabelSwap + ": '0'}}"
+	for _, c := range []struct {
+		what, running, files string
+		want                 bool
+	}{
+		{"a new service", "", plain + host + "}", true},
+		{"one of 0.5", plain + "}", plain + host + "}", false},
+		{"with an empty entrypoint", plain + ", entrypoint: ['']}", plain + host + ", entrypoint: []}", false},
+		{"with a limit on swap", plain + swap + "}", plain + host + ", memswap_limit: 8m}", false},
+		{"whose tasks are replaced anyway", plain + "}", plain + host + ", user: x}", true},
+		{"one that has it", plain + ", tmpfs: /dev/shm}", plain + host + "}", true},
+		{"no longer in the files", plain + ", tmpfs: /dev/shm}", plain + "}", false},
+	} {
+		plan := planOver(t, loadServices(t, c.files), c.running)
+		var old *swarm.ServiceSpec
+		if have, there := plan.have.services["s_a"]; there {
+			old = &have.Spec
+		}
+		s := &plan.stack.Services[0]
+		plan.addComposeKeys(s, old)
+		plan.enlargeShm(s)
+		if got := hasShm(&s.Spec); got != c.want {
+			t.Errorf("%s: has a large /dev/shm: %t", c.what, got)
+		}
+	}
+}

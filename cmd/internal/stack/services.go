@@ -53,6 +53,7 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		if err := plan.holdDefaults(ctx, &plan.stack.Services[i]); err != nil {
 			return err
 		}
+		plan.enlargeShm(&plan.stack.Services[i])
 	}
 	return plan.orderServices(ctx)
 }
