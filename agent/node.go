@@ -126,10 +126,8 @@ func newDaemon(cfg config.Config) (*daemon, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.NoSwarm && !datadir.IsMember(cfg.DataDir) {
-		if err := datadir.CarryProxy(cfg.DataDir); err != nil {
-			return nil, fmt.Errorf("keep the HTTP proxy: %w", err)
-		}
+	if err := datadir.CarryProxy(cfg.DataDir, cfg.NoSwarm && !datadir.IsMember(cfg.DataDir)); err != nil {
+		return nil, fmt.Errorf("keep the HTTP proxy: %w", err)
 	}
 	d := &daemon{
 		cfg:          whole,

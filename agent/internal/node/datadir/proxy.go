@@ -16,12 +16,12 @@ import (
 var proxyVariables = []string{"HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"}
 
 // CarryProxy takes the HTTP proxy of a node that waits for a swarm from one start to the next, because such a node
-// moves into its systemd unit before it joins. If the environment sets a proxy, that is recorded. Otherwise the
-// recorded one is put into the environment.
+// moves into its systemd unit before it joins. If the environment sets a proxy, and this start only waits, that
+// proxy is recorded. Otherwise the recorded one is put into the environment, until a member has stored its own.
 //
 // The node has no storage key yet, so the record is sealed with a key of its own. Like the storage key of a node that
 // is not locked, that key is in the data directory.
-func CarryProxy(dir string) error {
+func CarryProxy(dir string, onlyWaits bool) error {
 	variables, isSet := map[string]string{}, false
 	for _, name := range proxyVariables {
 		if value, ok := os.LookupEnv(name); ok {
@@ -29,8 +29,11 @@ func CarryProxy(dir string) error {
 			isSet = isSet || strings.EqualFold(name, "HTTPS_PROXY")
 		}
 	}
-	if isSet {
+	if isSet && onlyWaits {
 		return saveEarlyProxy(dir, variables)
+	}
+	if _, err := os.Stat(filepath.Join(dir, HTTPProxy)); isSet || err == nil {
+		return nil
 	}
 	variables, err := loadEarlyProxy(dir)
 	if err != nil {

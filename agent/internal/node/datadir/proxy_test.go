@@ -15,7 +15,8 @@ func startWith(t *testing.T, dir string, env map[string]string) (string, error) 
 			_ = os.Unsetenv(name)
 		}
 	}
-	err := CarryProxy(dir)
+	_, isNoMember := os.Stat(filepath.Join(dir, Certs))
+	err := CarryProxy(dir, isNoMember != nil)
 	return os.Getenv("https_proxy") + " " + os.Getenv("NO_PROXY"), err
 }
 
@@ -69,6 +70,22 @@ func TestDamagedEarlyProxy(t *testing.T) {
 		}
 		if got, err := startWith(t, dir, nil); err != nil || got != lockedProxy+" a,b" {
 			t.Errorf("after the remedy for %s: %q, %v", file, got, err)
+		}
+	}
+}
+
+// A node may be stopped between its join and the moment when it stores the proxy as a member.
+func TestProxyOfNewMember(t *testing.T) {
+	dir := t.TempDir()
+	if _, err := startWith(t, dir, login); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct{ written, want string }{{Certs, lockedProxy + " a,b"}, {HTTPProxy, " "}} {
+		if err := os.WriteFile(filepath.Join(dir, step.written), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := startWith(t, dir, nil); err != nil || got != step.want {
+			t.Errorf("with %s: %q, %v", step.written, got, err)
 		}
 	}
 }
