@@ -27,6 +27,14 @@ services:
     command: [busybox, sleep, 1d]
     stop_grace_period: 0s
     deploy: {mode: global}
+  client: # with the lines of docs/guides/firewalls.md
+    image: ` + images.Tools + `
+    command: [busybox, sleep, 1d]
+    stop_grace_period: 0s
+    environment:
+      http_proxy: ${HTTPS_PROXY}
+      https_proxy: ${HTTPS_PROXY}
+      no_proxy: localhost,127.0.0.1,web
 `,
 }
 
@@ -49,6 +57,7 @@ func TestOfficeNetwork(t *testing.T) {
 	s.On(1, "swarm", "update", "--dispatcher-heartbeat", "20s")
 	s.Start(2, "--no-swarm", "--advertise-addr", lab.MachineAddr(2), "--election-timeout", "5s")
 	s.On(2, "down")
+	checkNoFileHas(t, filepath.Join(s.Nodes[1].Dir, "d"), password)
 	s.Nodes[1].Env = nil
 	s.Start(2, "--no-swarm")
 	s.On(2, "swarm", "join", "--token", s.On(1, "join-token", "-q", "manager"), lab.MachineAddr(1)+":2377")
@@ -70,7 +79,7 @@ func TestOfficeNetwork(t *testing.T) {
 	}
 	run := func(args ...string) string { // the command's own proxy is of no use for reaching a node
 		t.Helper()
-		env := []string{"HTTP_PROXY=socks5://127.0.0.1:1"}
+		env := []string{"HTTP_PROXY=socks5://127.0.0.1:1", "HTTPS_PROXY=" + proxy}
 		out, err := lab.Command(s.Binary, env, append([]string{"-H", s.Nodes[1].Host}, args...)...)
 		if err != nil || strings.Contains(out, password) {
 			t.Fatalf("%s: %v\n%s", args, err, out)
@@ -84,6 +93,20 @@ func TestOfficeNetwork(t *testing.T) {
 	out = run("exec", "shop_web", "busybox", "sh", "-c", "busybox cat /run.txt /add.txt; busybox env")
 	if !strings.Contains(out, "/run\n/add\n") || strings.Contains(strings.ToLower(out), "_proxy") {
 		t.Errorf("the task's downloads and variables:\n%s", out)
+	}
+	if out := run("exec", "shop_client", "busybox", "wget", "-qO-", "http://10.88.0.254:8099/task"); out != "/task\n" {
+		t.Errorf("a task with the documented variables gets %q", out)
+	}
+}
+
+// checkNoFileHas checks the files directly in a directory.
+func checkNoFileHas(t *testing.T, dir, secret string) {
+	t.Helper()
+	files, _ := filepath.Glob(filepath.Join(dir, "*"))
+	for _, file := range files {
+		if text, _ := os.ReadFile(file); strings.Contains(string(text), secret) { // some are directories
+			t.Errorf("%s has the proxy's password", file)
+		}
 	}
 }
 
