@@ -284,6 +284,8 @@ func TestWhatIsGiven(t *testing.T) {
 	const seeded = `"Mounts":[{"Type":"volume","Source":"shop_eu_data","ReadOnly":true,"VolumeOptions":{"Labels":{"` +
 		state.LabelProjectPath + `":"./d","` + state.LabelSeeded + `":"true"}}}]`
 	const secret = `"Secrets":[{"SecretID":"s-common","SecretName":"common"}]`
+	gpu := label(devices.Label, "nvidia.com/gpu=0")
+	beside := func(entry string) string { return label(state.LabelBesidePaths, `["device `+entry+`"]`) }
 	for name, c := range map[string]struct{ has, service, stack, wants, denial string }{
 		"a path, for another service": {fmt.Sprintf(socket, true), "shop_b", "shop", fmt.Sprintf(socket, true), "path"},
 		"a path, for writing": {
@@ -295,6 +297,10 @@ func TestWhatIsGiven(t *testing.T) {
 		"a volume, for writing":         {readOnly, "shop_web", "shop", mounts("shop_eu_data"), "does not belong"},
 		"a volume, with a seed":         {readOnly, "shop_web", "shop", seeded, "does not belong"},
 		"a device, by its name":         {device, "shop_b", "shop", mounts("shop_data"), "has a driver"},
+		"a GPU, for another service":    {gpu, "shop_b", "shop", gpu, "the device nvidia.com/gpu=0"},
+		"a second GPU":                  {gpu, "shop_web", "shop", label(devices.Label, "nvidia.com/gpu=1"), "gpu=1"},
+		"a place beside a GPU":          {gpu, "shop_b", "shop", beside("nvidia.com/gpu=0"), ""},
+		"a place beside another device": {gpu, "shop_b", "shop", beside("/dev/sda"), "needs an admin"},
 		"a secret, for another service": {secret, "shop_b", "shop", secret, ""},
 		"a secret, for another stack":   {secret, "preview-1_b", "preview-1", secret, "does not belong"},
 		"a site's key, for tasks":       {site("shop.test:80,cert=common"), "shop_web", "shop", secret, "belong"},

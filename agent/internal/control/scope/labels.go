@@ -64,6 +64,8 @@ func labelUses(s *swarm.ServiceSpec) (uses []use) {
 	}
 	for _, d := range slices.Concat(devices.In(s.Labels), devices.Of(&s.TaskTemplate)) {
 		uses = append(uses, privilege("devices", d.Source(), "the device "+d.Describe(), d.String()))
+		// Other services of the stack may ask to run beside it, which gives them no access.
+		uses = append(uses, use{id: identity(state.LabelBesidePaths, d.Question()), shared: true})
 	}
 	paths, _ := state.BesidePaths(s.Labels)
 	for _, path := range paths { // all nodes would report whether they have it
