@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"os"
+	"os/exec"
 	"os/user"
 	"slices"
 	"strconv"
@@ -10,17 +11,18 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/hostdevices"
+	"github.com/meshswarm/meshswarm/internal/lib/account"
 )
 
 // checkDeviceGroups finds the groups of devices that the account has joined since its node was started.
-func (d *doctor) checkDeviceGroups(context.Context) []finding {
-	account, err := user.Current()
-	if err != nil || account.Uid == "0" || len(d.node.Groups) == 0 {
+func (d *doctor) checkDeviceGroups(ctx context.Context) []finding {
+	if os.Getuid() == 0 || len(d.node.Groups) == 0 {
 		return nil
 	}
-	joined, _ := account.GroupIds() // without them there is nothing to compare
+	// Unlike a static program, id also knows LDAP. Without its answer there is nothing to compare.
+	joined, _ := exec.CommandContext(ctx, "id", "-G", account.Current().Username).Output()
 	files, _ := hostdevices.Find("/dev", "/dev")
-	return lateGroups(files, joined, d.node.Groups)
+	return lateGroups(files, strings.Fields(string(joined)), d.node.Groups)
 }
 
 // lateGroups reports each group of a device that the account has, and the node's process lacks.
