@@ -4,7 +4,7 @@
 #   scripts/test-rootless.sh builtin [ARG…]   without a container engine: the nodes run the containers
 #   scripts/test-rootless.sh gvisor [ARG…]    the same with gVisor, for the main job and volumes
 #   scripts/test-rootless.sh closed [ARG…]    the main job, networks and volumes under a filter that refuses namespaces
-#   scripts/test-rootless.sh docker [ARG…]    the main job with a rootless Docker; swarms that also have other engines
+#   scripts/test-rootless.sh docker [ARG…]    the main job and a device with a rootless Docker; swarms with other engines
 #   scripts/test-rootless.sh podman [ARG…]    the main job and the conformance suite with a rootless Podman
 #
 # Arguments are for go test, for example -run NAME. MESHSWARM_TEST_BINARY replaces bin/meshswarm.
@@ -34,7 +34,7 @@ case $kind in
 builtin) tests=(-run . -skip "^Test($elsewhere)\$") ;;
 gvisor) areas=(traffic volumes) tests=(-run '^Test(MainJob|Volumes)$') runtime=builtin ;;
 closed) areas=(traffic network volumes) tests=(-p 1 -run '^Test(MainJob|Network|Volumes)$') refuse=namespaces ;;
-docker) areas=(engines traffic) tests=(-run 'TestMainJob|TestPodman|TestMixedSwarm') ;;
+docker) areas=(engines traffic services) tests=(-run 'TestMainJob|TestPodman|TestMixedSwarm|TestDevice$') ;;
 podman) areas=(traffic engines) tests=(-p 1 -run '^Test(MainJob|Conformance)$') ;;
 *) sed -n '2,11s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
 esac

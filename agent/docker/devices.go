@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -94,16 +96,40 @@ func (e Engine) findPath(h *container.HostConfig, d devices.Device) ([]hostdevic
 	case e.Builtin(): // it finds the files again when the container starts
 		add(d.Path, d.Target)
 	case hostdevices.IsUSBDir(d.Path):
-		h.Mounts = append(h.Mounts, mount.Mount{Type: mount.TypeBind, Source: d.Path, Target: d.Target, ReadOnly: true})
+		bindDevice(h, d.Path, d.Target)
 		if access == hostdevices.AsRoot {
 			h.DeviceCgroupRules = append(h.DeviceCgroupRules, hostdevices.USBDevices+" "+d.Permissions)
 		}
 	default: // engines differ in how they treat links and directories
 		for _, f := range files {
+			if f.Path != f.Target && !e.renamesDevices() {
+				bindDevice(h, f.Path, f.Target)
+				continue
+			}
 			add(f.Path, f.Target)
 		}
 	}
 	return files, nil
+}
+
+// renamesDevices reports whether the engine can give a device another path in the container. In a user namespace,
+// Docker's runtime cannot make devices, and binds the machine's file at the container's path, which does not exist.
+func (e Engine) renamesDevices() bool {
+	return e.Podman || (!hasSecurityOption(e.Info, "rootless") && !inUserNamespace())
+}
+
+// inUserNamespace reports whether the machine itself is in a user namespace, as an unprivileged container of LXC is.
+var inUserNamespace = sync.OnceValue(func() bool {
+	ids, err := os.ReadFile("/proc/self/uid_map")
+	return err == nil && !strings.Contains(string(ids), "4294967295")
+})
+
+// bindDevice mounts a device or a directory of them, unless its place is taken. Read-only applies to the file's mode
+// and owner; writing to the device still works.
+func bindDevice(h *container.HostConfig, source, target string) {
+	if !slices.ContainsFunc(h.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == target }) {
+		h.Mounts = append(h.Mounts, mount.Mount{Type: mount.TypeBind, Source: source, Target: target, ReadOnly: true})
+	}
 }
 
 func (e Engine) findCDI(h *container.HostConfig, d devices.Device) ([]hostdevices.File, error) {
