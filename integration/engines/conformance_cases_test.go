@@ -212,6 +212,21 @@ var conformanceCases = []conformanceCase{
 		check: checkOpenFiles,
 	},
 
+	{
+		name: "devices/under another name",
+		service: `
+			user: "1000"
+			read_only: true
+			devices: ["/dev/zero:/dev/ttyACM0", "/dev/full:/dev/dri/renderD128"]`,
+		check: prints("echo >/dev/ttyACM0 && stat -c %t:%T /dev/ttyACM0 /dev/dri/*", "1:5 1:7"),
+	}, {
+		name: "devices/shared memory for ipc host",
+		service: `
+			user: "1000"
+			ipc: host`,
+		check: prints("head -c 70000000 /dev/zero >/dev/shm/batch && stat -c %s /dev/shm/batch", "70000000"),
+	},
+
 	{name: "images/copied to the engine", image: "theirs", check: checkCopy},
 	{name: "images/copied from the engine", image: "ours", onPeer: true, check: checkCopy},
 }

@@ -1,28 +1,31 @@
 package runtimes
 
 import (
+	"bufio"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
+	"github.com/creack/pty"
 	"github.com/docker/docker/api/types/container"
 
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-// standInDev gives a command a /dev of its own, with copies of /dev/null in place of a GPU, a serial stick and a USB
-// device. Only root and the group $1 may use them. $0 is an empty directory.
+// standInDev gives a command a /dev of its own, with copies of /dev/null in place of a GPU and a USB device. The
+// terminal $2 is its serial stick. Only root and the group $1 may use them. $0 is an empty directory.
 const standInDev = `set -e; cd "$0"; mount -t tmpfs -o mode=755 tmpfs "$0"; cd "$0"
 	cp -a /dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty /dev/ptmx /dev/fd .
 	mkdir -p pts shm dri serial/by-id bus/usb/001; mount --bind /dev/pts pts
-	for name in dri/card0 dri/renderD128 ttyACM3 bus/usb/001/002 nvidia0 nvidiactl; do
+	for name in dri/card0 dri/renderD128 bus/usb/001/002 nvidia0 nvidiactl; do
 		mknod -m 660 $name c 1 3; chgrp $1 $name
 	done
-	ln -s ../../ttyACM3 serial/by-id/usb-Texas_Instruments_CC2531-if00
-	cd /; mount --rbind "$0" /dev; shift; exec "$@"`
+	chgrp $1 $2; chmod 660 $2; ln -s ../../pts/${2##*/} serial/by-id/usb-Texas_Instruments_CC2531-if00
+	cd /; mount --rbind "$0" /dev; shift 2; exec "$@"`
 
 // standInSpec is a CDI spec in the form of NVIDIA's. DIR has its library and its hook.
 const standInSpec = `cdiVersion: 0.5.0
@@ -61,12 +64,12 @@ services:
     <<: *app
     command: [write:/dev/dri/renderD128, say:end, wait:600]
     user: "1000:1000"
-    group_add: ["4321"]
+    group_add: [GROUPS]
     devices: ["/dev/dri:/dev/dri"]
     healthcheck: {test: [CMD, /probe, write:/dev/dri/card0], interval: 1s}
   zigbee2mqtt:
     <<: *app
-    command: [SWITCH, write:/dev/ttyACM0, say:end, wait:600]
+    command: [SWITCH, talk:/dev/ttyACM0, say:end, wait:600]
     devices: ["/dev/serial/by-id/usb-Texas_Instruments_CC2531-if00:/dev/ttyACM0"]
   frigate:
     <<: *app
@@ -82,7 +85,7 @@ services:
     <<: *app
     command: [write:/dev/dri/renderD128, say:end, wait:600]
     user: "1000"
-    group_add: ["4321"]
+    group_add: [GROUPS]
     volumes: ["/dev/dri:/dev/dri"]
     deploy: {placement: {constraints: [node.hostname==gpu]}}
 `
@@ -95,12 +98,36 @@ func deviceImage(t *testing.T) string {
 	}})
 }
 
+// serialStick returns the path of a pseudo-terminal whose other end answers each "ping" with "pong".
+func serialStick(t *testing.T) string {
+	t.Helper()
+	stick, port, err := pty.Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var answering sync.WaitGroup
+	answering.Go(func() {
+		for lines := bufio.NewScanner(stick); lines.Scan(); {
+			if lines.Text() == "ping" {
+				_, _ = stick.WriteString("pong\n")
+			}
+		}
+	})
+	t.Cleanup(func() {
+		_ = port.Close() // the tasks have ended, so this ends the scanner
+		answering.Wait()
+		_ = stick.Close()
+	})
+	return port.Name()
+}
+
 // joinWithDevices adds the node "gpu", which alone has the stand-in devices. It returns the directory of its driver.
 func joinWithDevices(t *testing.T, manager node, k kind) (driver string) {
 	t.Helper()
 	create := map[kind]func(testing.TB, *lab.Lab) *lab.SoleNode{
 		native: lab.NewSoleNode, emulated: lab.NewAccountNode, ranged: lab.NewRangeNode,
 	}[k]
+	stick := serialStick(t) // it outlasts the node
 	n := create(t, &lab.Lab{Binary: lab.Binary(t)})
 	driver, specs := n.MountDir(t), filepath.Join(n.Dir, ".config", "cdi")
 	if err := os.MkdirAll(specs, 0o755); err != nil {
@@ -110,7 +137,7 @@ func joinWithDevices(t *testing.T, manager node, k kind) (driver string) {
 	put(t, driver, "hook", standInHook)
 	put(t, specs, "nvidia.yaml", strings.ReplaceAll(standInSpec, "DIR", driver))
 	n.Group = team
-	n.Under = []string{"unshare", "--mount", "sh", "-c", standInDev, n.MountDir(t), fmt.Sprint(team),
+	n.Under = []string{"unshare", "--mount", "sh", "-c", standInDev, n.MountDir(t), fmt.Sprint(team), stick,
 		"env", "XDG_CONFIG_HOME=" + filepath.Dir(specs)}
 	n.Up(t, "--runtime", "builtin", "--oci-runtime", "native", "--hostname", "gpu", "--listen-addr", lab.Addr(2),
 		"--publish-addr", lab.Addr(2), "--generic-resource", "GPU=nvidia.com/gpu=0",
@@ -153,11 +180,11 @@ func TestDevices(t *testing.T) {
 		t.Run(string(k), func(t *testing.T) {
 			manager := startNode(t, native, 1, archive)
 			driver := joinWithDevices(t, manager, k)
-			user := "become:1000"
-			if k == native { // as in Docker, a process that drops its groups loses the device
-				user = "become:" + fmt.Sprint(team)
+			users := strings.NewReplacer("SWITCH", "become:1000", "GROUPS", "")
+			if k == native { // as in Docker, users other than root need the device's group
+				users = strings.NewReplacer("SWITCH", fmt.Sprint("become:", team), "GROUPS", fmt.Sprintf(`"%d"`, team))
 			}
-			stack := strings.ReplaceAll(deviceStack, "SWITCH", user)
+			stack := users.Replace(deviceStack)
 			out, err := manager.deploy(t, stack, "--wait", "--wait-timeout", patience.String())
 			if err != nil || strings.Contains(out, "warning") {
 				t.Fatalf("deploy: %v\n%s", err, out)
@@ -179,7 +206,7 @@ func TestDevices(t *testing.T) {
 func checkDeviceTasks(t *testing.T, manager node) {
 	t.Helper()
 	for service, want := range map[string]string{
-		"s_ollama": "written; written; driver", "s_jellyfin": "written", "s_zigbee2mqtt": "written",
+		"s_ollama": "written; written; driver", "s_jellyfin": "written", "s_zigbee2mqtt": "pong",
 		"s_frigate": "written", "s_mounted": "written", "s_vllm": "written; half of the memory",
 	} {
 		if got := manager.output(t, service); got != want {
@@ -203,7 +230,8 @@ func checkDeviceTasks(t *testing.T, manager node) {
 	}
 }
 
-// TestDevicesOnDocker: Docker gets a directory of devices, and a device through a link.
+// TestDevicesOnDocker: Docker gets a directory of devices, and a device through a link. A pseudo-terminal cannot be the
+// stick here: Docker under root makes a new file for each device, and a terminal opens only in its own file system.
 func TestDevicesOnDocker(t *testing.T) {
 	skiptest.NotInCI(t)
 	lab.AsRoot(t, "make devices")

@@ -5,7 +5,8 @@
 //	make engine && go test ./integration/systemd -run .
 //
 // The tests named TestTrixie… boot Debian 13 instead. They run the conformance suite of integration/engines with its
-// Docker and Podman, reboot a node on Podman, and run the command for Windows with its Wine:
+// Docker and Podman, give a task a stand-in GPU, reboot a node on Podman, and run the command for Windows with its
+// Wine:
 //
 //	make engine && scripts/trixie.sh && go test ./integration/systemd -run Trixie -timeout 0 -v
 //

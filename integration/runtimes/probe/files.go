@@ -20,6 +20,24 @@ func read(args ...string) (string, error) {
 // write:PATH makes a file.
 func write(args ...string) (string, error) { return "written", os.WriteFile(args[0], nil, 0o644) }
 
+// talk:PATH sends "ping" to a serial port, after a call that only a terminal knows, and prints the answer.
+func talk(args ...string) (string, error) {
+	port, err := os.OpenFile(args[0], os.O_RDWR|unix.O_NOCTTY, 0)
+	if err != nil {
+		return "", err
+	}
+	defer port.Close()
+	if _, err := unix.IoctlGetTermios(int(port.Fd()), unix.TCGETS); err != nil {
+		return "", err
+	}
+	if _, err := port.WriteString("ping\n"); err != nil {
+		return "", err
+	}
+	var answer string
+	_, err = fmt.Fscanln(port, &answer)
+	return answer, err
+}
+
 // mkdir:PATH makes a directory that only its owner may use.
 func mkdir(args ...string) (string, error) { return "", os.Mkdir(args[0], 0o700) }
 

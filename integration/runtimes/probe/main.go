@@ -20,7 +20,7 @@ var steps = map[string]step{
 	// files.go
 	"read": read, "write": write, "mkdir": mkdir, "owner": owner, "chown": chown, "cwd": cwd, "size": size,
 	"fill": fill, "map": mapFile, "peek": peek, "poke": poke, "watch": watch, "tty": tty, "stdout": stdout,
-	"access": access,
+	"access": access, "talk": talk,
 	// locks.go
 	"flock": flock, "fcntl": fcntl, "ofd": ofd, "holder": holder, "close": closeLocked, "child": child,
 	"append": appendLines, "count": count,
