@@ -21,6 +21,13 @@ func TestTrixiePodmanAtBoot(t *testing.T) {
 	s.server.Login(t, "sudo loginctl disable-linger ada")
 	s.wantText(s.run("meshswarm node add "+s.server.URL()), "podman.sock runs only while you are logged in")
 	s.await("meshswarm status", "boot")
+	s.wantText(s.server.Login(t, "meshswarm boot on 2>&1"), "warning: after a reboot the node runs no tasks", "on: ")
+
+	// Cron starts the node without its engine, so a manager would still count for the quorum.
+	s.powerOff()
+	s.server.SwitchOn(t)
+	s.await("meshswarm doctor server", "the node runs in cron.service")
+
 	s.wantText(s.run("meshswarm node add --sudo "+s.server.URL()), "enable-linger")
 	s.powerOff()
 	s.server.SwitchOn(t)

@@ -77,6 +77,10 @@ func BootCommand(p *command.Program) *cli.Command {
 					if err := bootOn(ctx, starters(), dataDir); err != nil {
 						return err
 					}
+					if why := newSystemd().whyNoEngineAtBoot(ctx, dataDir); why != "" {
+						fmt.Fprintf(p.Err, "warning: after a reboot the node runs no tasks, because %s: run `sudo "+
+							"loginctl enable-linger %d`, and then this command again\n", why, os.Getuid())
+					}
 					return moveAndTell(ctx, p, dataDir)
 				}),
 			},
@@ -128,11 +132,6 @@ func bootOn(ctx context.Context, all []starter, dataDir string) error {
 			return err
 		default:
 			reasons = errors.Join(reasons, err)
-		}
-		if s, isSystemd := s.(systemd); isSystemd {
-			if err := s.checkEngineAtBoot(ctx, config.EngineOf(dataDir)); err != nil {
-				return err
-			}
 		}
 	}
 	return reasons

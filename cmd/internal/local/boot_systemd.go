@@ -14,6 +14,7 @@ import (
 
 	"github.com/adrg/xdg"
 
+	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/internal/lib/glob"
@@ -153,15 +154,15 @@ func Lingers(ctx context.Context) bool {
 	return s.booted && s.lingers(ctx)
 }
 
-// checkEngineAtBoot fails if an engine's socket is in the account's runtime directory, which a boot does not create
-// without lingering. Cron would then start the node in vain.
-func (s systemd) checkEngineAtBoot(ctx context.Context, engine string) error {
+// whyNoEngineAtBoot says why the node of a data directory would start without its engine, or returns "". Without
+// lingering, a boot does not create the account's runtime directory.
+func (s systemd) whyNoEngineAtBoot(ctx context.Context, dataDir string) string {
+	engine := config.EngineOf(dataDir)
 	inRuntimeDir := strings.HasPrefix(engine, fmt.Sprintf("unix:///run/user/%d/", os.Getuid()))
 	if !s.booted || !inRuntimeDir || s.lingers(ctx) {
-		return nil
+		return ""
 	}
-	return fmt.Errorf("the engine at %s runs only while you are logged in: run `sudo loginctl enable-linger %d`, "+
-		"and then this command again", engine, os.Getuid())
+	return "the engine at " + engine + " runs only while you are logged in"
 }
 
 // lingers reports whether the units run while nobody is logged in.

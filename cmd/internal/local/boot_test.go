@@ -12,11 +12,12 @@ import (
 func TestBootRefusals(t *testing.T) {
 	const table = `[ "$1" = -l ] && printf mine || cat >"$0.new"`
 	podman := fmt.Sprintf("unix:///run/user/%d/podman/podman.sock", os.Getuid())
-	for name, c := range map[string]struct{ loginctl, crontab, unit, engine, wantErr, wantTable string }{
+	for name, c := range map[string]struct{ loginctl, crontab, unit, engine, wantErr, wantWhy, wantTable string }{
 		"no lingering":        {loginctl: "exit 1", crontab: table, wantTable: "mine\n@reboot '"},
 		"an unreadable table": {loginctl: "exit 1", crontab: `[ "$1" != -l ] && cat >"$0.new"`, wantErr: "linger"},
 		"an engine that needs a login": {
-			loginctl: "exit 1", crontab: table, engine: podman, wantErr: "only while you are logged in",
+			loginctl: "exit 1", crontab: table, engine: podman, wantTable: "mine\n@reboot '",
+			wantWhy: "the engine at " + podman + " runs only while you are logged in",
 		},
 		"root's engine": {
 			loginctl: "exit 1", crontab: table, engine: "unix:///run/docker.sock", wantTable: "mine\n@reboot '",
@@ -40,6 +41,9 @@ func TestBootRefusals(t *testing.T) {
 			err := bootOn(t.Context(), []starter{s, cron{}}, dir)
 			if (err == nil) != (c.wantErr == "") || (err != nil && !strings.Contains(err.Error(), c.wantErr)) {
 				t.Errorf("error: %v, want %q", err, c.wantErr)
+			}
+			if why := s.whyNoEngineAtBoot(t.Context(), dir); why != c.wantWhy {
+				t.Errorf("no engine at boot: %q, want %q", why, c.wantWhy)
 			}
 			got, _ := os.ReadFile(filepath.Join(dir, "crontab.new"))
 			if !strings.HasPrefix(string(got), c.wantTable) || (c.wantTable == "" && got != nil) {

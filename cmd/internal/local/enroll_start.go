@@ -55,6 +55,9 @@ func (e *enrolment) startNode(ctx context.Context, runs bool) (err error) {
 		e.NoBoot = whyNoBoot(ctx, s, err)
 	} else if !cronMayRun(ctx, s, "/proc") && (cron{}).status(ctx) != "" {
 		e.NoBoot = "only cron would start it, and no cron daemon runs: enable that, and run this command again"
+	} else if why := s.whyNoEngineAtBoot(ctx, e.o.DataDir); why != "" {
+		e.NoBoot = fmt.Sprintf("only cron would start it, and %s: run this command again with --sudo, or after root "+
+			"has run `loginctl enable-linger %d`", why, os.Getuid())
 	}
 	if err := e.moveToUnit(ctx, s); err != nil {
 		return err
