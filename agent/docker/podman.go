@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -54,7 +55,9 @@ func InspectEngine(ctx context.Context, api *client.Client) (Engine, error) {
 		return Engine{}, fmt.Errorf("podman: %w", err)
 	}
 	e := Engine{Info: answer.Info, Podman: true}
-	e.Plugins.Log = append(e.Plugins.Log, "json-file") // it accepts that as a name of k8s-file
+	if slices.Contains(e.Plugins.Log, podmanLogFile) { // an empty list stands for all drivers
+		e.Plugins.Log = append(e.Plugins.Log, "json-file") // it accepts that name, too
+	}
 	if answer.Rootless {
 		e.SecurityOptions = append(e.SecurityOptions, "name=rootless")
 		if e.CgroupVersion == "1" { // Podman reports limits that it does not enforce
@@ -62,7 +65,9 @@ func InspectEngine(ctx context.Context, api *client.Client) (Engine, error) {
 			e.MemoryLimit, e.CPUCfsQuota, e.PidsLimit = false, false, false
 		}
 	}
-	if e.CgroupVersion == "2" && !e.MemoryLimit { // only then is the second request likely to change anything
+	// Without systemd, rootless crun starts a task without the limit. Such services have to keep starting.
+	startsAnyway := answer.Rootless && e.CgroupDriver != "systemd" && filepath.Base(e.DefaultRuntime) == "crun"
+	if e.CgroupVersion == "2" && !e.MemoryLimit && !startsAnyway { // otherwise the request is not worth its time
 		e.PidsLimit = e.PidsLimit && !lacksPidsController(ctx, api)
 	}
 	return e, nil

@@ -71,17 +71,40 @@ func TestInspectPodman(t *testing.T) {
 }
 
 func TestPodmanWithoutControllers(t *testing.T) {
-	for controllers, want := range map[string]bool{`[]`: false, `["pids"]`: true} {
+	for _, c := range []struct {
+		controllers, driver, runtime string
+		acceptsLimit                 bool
+	}{
+		{`[]`, "systemd", "crun", false},
+		{`["pids"]`, "systemd", "crun", true},
+		{`[]`, "cgroupfs", "runc", false},
+		{`[]`, "cgroupfs", "crun", true},
+	} {
 		e, err := InspectEngine(t.Context(), podmanAPI(t, map[string]http.HandlerFunc{
 			"GET info": func(w http.ResponseWriter, _ *http.Request) {
-				fmt.Fprint(w, `{"CgroupVersion":"2","PidsLimit":true,"Rootless":true}`)
+				fmt.Fprintf(w, `{"CgroupVersion":"2","PidsLimit":true,"Rootless":true,"CgroupDriver":%q,`+
+					`"DefaultRuntime":%q}`, c.driver, c.runtime)
 			},
 			"GET libpod/info": func(w http.ResponseWriter, _ *http.Request) {
-				fmt.Fprintf(w, `{"host":{"cgroupControllers":%s}}`, controllers)
+				fmt.Fprintf(w, `{"host":{"cgroupControllers":%s}}`, c.controllers)
 			},
 		}))
-		if err != nil || e.PidsLimit != want {
-			t.Errorf("with the controllers %s, it can limit processes: %t, %v", controllers, e.PidsLimit, err)
+		if err != nil || e.PidsLimit != c.acceptsLimit {
+			t.Errorf("%+v: it accepts a limit of processes: %t, %v", c, e.PidsLimit, err)
+		}
+	}
+}
+
+// TestPodmanLogDrivers: tasks stay away from a node that lists some log drivers, but not theirs.
+func TestPodmanLogDrivers(t *testing.T) {
+	for listed, want := range map[string][]string{`[]`: nil, `["k8s-file"]`: {"k8s-file", "json-file"}} {
+		e, err := InspectEngine(t.Context(), podmanAPI(t, map[string]http.HandlerFunc{
+			"GET info": func(w http.ResponseWriter, _ *http.Request) {
+				fmt.Fprintf(w, `{"Plugins":{"Log":%s}}`, listed)
+			},
+		}))
+		if err != nil || !slices.Equal(e.Plugins.Log, want) {
+			t.Errorf("with %s: %q, %v", listed, e.Plugins.Log, err)
 		}
 	}
 }
