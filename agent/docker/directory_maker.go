@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,7 +25,7 @@ type directoryMaker struct {
 }
 
 // create creates the directories that a container lacks in its volumes, for a user.
-func (dm *directoryMaker) create(ctx context.Context, id string, dirs []string, uid, gid int) error {
+func (dm *directoryMaker) create(ctx context.Context, id string, dirs []string, uid, gid int, info Engine) error {
 	dm.mu.Lock()
 	defer dm.mu.Unlock()
 	var missing []string
@@ -41,13 +42,32 @@ func (dm *directoryMaker) create(ctx context.Context, id string, dirs []string, 
 		}
 	}
 	slices.Sort(missing)
-	if len(missing) == 0 {
+	missing = slices.Compact(missing)
+	if !info.Podman {
+		return dm.extract(ctx, id, "/", missing, uid, gid)
+	}
+	for _, dir := range missing { // Podman only writes to a volume if the archive is extracted in it
+		at := path.Dir(dir)
+		if at == "/" {
+			at = dir
+		}
+		if err := dm.extract(ctx, id, at, []string{dir}, uid, gid); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// extract creates directories that every user can write to, with an archive that is extracted at or above them.
+func (dm *directoryMaker) extract(ctx context.Context, id, at string, dirs []string, uid, gid int) error {
+	if len(dirs) == 0 {
 		return nil
 	}
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
-	for _, dir := range slices.Compact(missing) {
-		h := &tar.Header{Typeflag: tar.TypeDir, Name: dir[1:], Mode: 0o777, Uid: uid, Gid: gid, ModTime: time.Now()}
+	for _, dir := range dirs {
+		name := path.Join(".", strings.TrimPrefix(dir, at))
+		h := &tar.Header{Typeflag: tar.TypeDir, Name: name, Mode: 0o777, Uid: uid, Gid: gid, ModTime: time.Now()}
 		if err := w.WriteHeader(h); err != nil {
 			return fmt.Errorf("pack %s: %w", dir, err)
 		}
@@ -55,7 +75,7 @@ func (dm *directoryMaker) create(ctx context.Context, id string, dirs []string, 
 	if err := w.Close(); err != nil {
 		return err
 	}
-	err := dm.api.CopyToContainer(ctx, id, "/", &archive, container.CopyToContainerOptions{})
+	err := dm.api.CopyToContainer(ctx, id, at, &archive, container.CopyToContainerOptions{})
 	return wrap("create the directories of its volumes", err)
 }
 

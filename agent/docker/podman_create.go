@@ -102,7 +102,7 @@ func (c *controller) prepareMountPoints(ctx context.Context, found *container.In
 			filled, _ := hasEntries(p.Source)
 			return filled
 		}
-		if slices.ContainsFunc(found.Mounts, isFilled) {
+		if slices.ContainsFunc(found.Mounts, isFilled) && !needsMountPoints(m, spec.Mounts) {
 			continue
 		}
 		if err := c.openMountPoint(ctx, found, target); err != nil {

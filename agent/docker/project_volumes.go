@@ -31,6 +31,11 @@ func projectDirectories(m mount.Mount, all []mount.Mount) []string {
 	return dirs
 }
 
+// needsMountPoints reports whether a mount has others inside it, for which the runtime cannot create directories.
+func needsMountPoints(m mount.Mount, all []mount.Mount) bool {
+	return m.ReadOnly && len(projectDirectories(m, all)) > 1
+}
+
 // isDirectoryIn reports whether a mount is a directory inside a seeded volume, which the seed may lack.
 func isDirectoryIn(m mount.Mount) bool {
 	return m.VolumeOptions.Subpath != "" && !state.IsSeededFile(m)
@@ -39,7 +44,8 @@ func isDirectoryIn(m mount.Mount) bool {
 // prepareProject creates the missing directories in the task's project volumes, through a container that is never
 // started.
 func (tv *taskVolumes) prepareProject(ctx context.Context, spec *swarm.ContainerSpec) error {
-	if info, err := tv.engine.info(ctx); err != nil || info.Podman { // see prepareMountPoints
+	info, err := tv.engine.info(ctx)
+	if err != nil {
 		return err
 	}
 	var mounts []mount.Mount
@@ -49,6 +55,9 @@ func (tv *taskVolumes) prepareProject(ctx context.Context, spec *swarm.Container
 			continue
 		}
 		if state.IsSeeded(m) && !isDirectoryIn(m) { // the seed provides it
+			continue
+		}
+		if info.Podman && !needsMountPoints(m, spec.Mounts) { // see prepareMountPoints
 			continue
 		}
 		v, err := tv.engine.api.VolumeInspect(ctx, m.Source)
@@ -75,5 +84,6 @@ func (tv *taskVolumes) prepareProject(ctx context.Context, spec *swarm.Container
 	if err != nil {
 		return wrap("create a container to prepare its volumes", err)
 	}
-	return cmp.Or(tv.directoryMaker.create(ctx, made.ID, dirs, who.Uid, who.Gid), tv.containers.remove(ctx, made.ID))
+	err = tv.directoryMaker.create(ctx, made.ID, dirs, who.Uid, who.Gid, info)
+	return cmp.Or(err, tv.containers.remove(ctx, made.ID))
 }
