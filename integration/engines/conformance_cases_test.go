@@ -2,6 +2,7 @@ package engines
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -42,7 +43,9 @@ var conformanceCases = []conformanceCase{
 			const script, want = "ls -A /www; " + owners + "/www /not/in/image", "1000:1001:777 1000:1001:777"
 			p.expect(t, script, want)
 			p.lab.On(t, 1, "service", "update", "--force", p.app)
-			p.expect(t, script+"; touch /www/new /not/in/image/new", want)
+			p.expect(t, script+"; touch /www/new /not/in/image/new; chmod 700 /www", want)
+			p.lab.On(t, 1, "service", "update", "--force", p.app) // a database refuses a directory that is open
+			p.expect(t, script, "new 1000:1001:700 1000:1001:777")
 		},
 	}, {
 		name: "mounts/project directory of a named user",
@@ -64,8 +67,25 @@ var conformanceCases = []conformanceCase{
 			volumes:
 			  - {type: bind, source: ./data, target: /d, x-mount: volume}
 			  - {type: bind, source: ./data/uploads, target: /u, x-mount: volume}`,
-		lacking: enginegap.Subpath.Entry(), refusedAt: "./data/uploads",
-		check: prints("echo shared >/u/file; cat /d/uploads/file; "+owners+"/u", "shared 1000:1001:777"),
+		check: prints("echo shared >/u/file; cat /d/uploads/file; touch /d/new; "+owners+"/u /d",
+			"shared 1000:1001:777 1000:1001:777"),
+	}, {
+		name: "mounts/project directory inside a read-only one",
+		service: `
+			user: "1000:1001"
+			read_only: true
+			volumes:
+			  - {type: bind, source: ./data, target: /d, read_only: true, x-mount: volume}
+			  - {type: bind, source: ./data/uploads, target: /u, x-mount: volume}`,
+		check: prints("echo shared >/u/file; cat /d/uploads/file; "+owners+"/u /d",
+			"shared 1000:1001:777 1000:1001:777"),
+	}, {
+		name: "mounts/project directory added inside another",
+		service: `
+			user: "1000:1001"
+			volumes:
+			  - {type: bind, source: ./data, target: /d, x-mount: volume}`,
+		check: checkAddedDirectory,
 	}, {
 		name: "mounts/project files through a deploy and a rollback",
 		service: `
@@ -205,7 +225,7 @@ var conformanceCases = []conformanceCase{
 		name: "limits/ulimits",
 		service: `
 			ulimits: {nofile: {soft: 300, hard: 400}}`,
-		lacking: state.NoLimit(state.LimitUlimits), warning: "runs without its ulimits",
+		lacking: state.NoLimit(state.LimitUlimits), warnedAt: "ulimits",
 		check: prints(openFiles, "300 400"),
 	}, {
 		name:  "limits/open files by default",
@@ -254,6 +274,20 @@ func checkProjectFiles(t *testing.T, p *project) {
 	check("0 1")
 	p.lab.On(t, 1, "stack", "rollback", p.stack)
 	check("0 1 0")
+}
+
+// checkAddedDirectory mounts a directory that an existing volume may have. An engine without subpaths has to refuse
+// that, with a remedy that works.
+func checkAddedDirectory(t *testing.T, p *project) {
+	p.yml = strings.TrimSpace(p.yml) + "\n      - {type: bind, source: ./data/uploads, target: /u, x-mount: volume}\n"
+	p.writeFile(t, "compose.yaml", p.yml)
+	if slices.Contains(p.reported, enginegap.Subpath.Entry()) {
+		_, remedy, _ := strings.Cut(p.checkRefused(t, "./data/uploads"), "`meshswarm ")
+		remedy, _, _ = strings.Cut(remedy, "`")
+		p.lab.On(t, 1, strings.Fields(remedy)...)
+	}
+	p.deploy(t, "--wait")
+	p.expect(t, "echo shared >/u/file; cat /d/uploads/file", "shared")
 }
 
 // checkIntervals checks that the checks are at least their interval apart. A busy machine only adds to that.

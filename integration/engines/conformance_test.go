@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -28,9 +29,9 @@ type conformanceCase struct {
 	// files are the other files of the project. A name that ends with a slash is an empty directory.
 	files map[string]string
 	// lacking is the entry in a node's plugins that excuses its engine. The deploy must then be refused, with the
-	// number of the line that contains refusedAt, or else print warning.
-	lacking            swarm.PluginDescription
-	refusedAt, warning string
+	// number of the line that contains refusedAt, or else warn once, with that of warnedAt.
+	lacking             swarm.PluginDescription
+	refusedAt, warnedAt string
 	// fails is set if the service's task is not meant to keep running.
 	fails bool
 	check func(*testing.T, *project)
@@ -58,6 +59,9 @@ func TestConformance(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("engine %s reports %v", node.Description.Engine.EngineVersion, node.Description.Engine.Plugins)
+	emulates := map[bool]bool{ // by onPeer
+		false: emulatesUsers(t, engine), true: emulatesUsers(t, "unix://"+peer.Dir+"/d/engine/engine.sock"),
+	}
 	turns := make(chan struct{}, 4) // with more at once, Podman falls behind on two processors
 	for i, c := range conformanceCases {
 		t.Run(c.name, func(t *testing.T) {
@@ -65,9 +69,14 @@ func TestConformance(t *testing.T) {
 			turns <- struct{}{}
 			defer func() { <-turns }()
 			p := c.write(t, l, fmt.Sprintf("%s%02d", conformanceStacks(), i))
-			isExcused := slices.Contains(node.Description.Engine.Plugins, c.lacking)
+			p.reported = node.Description.Engine.Plugins
+			p.hasOneOwner = emulates[c.onPeer]
+			isExcused := slices.Contains(p.reported, c.lacking)
 			if isExcused && c.refusedAt != "" {
 				p.checkRefused(t, c.refusedAt)
+				if made := l.On(t, 1, "service", "ls", "--quiet", "--filter", "name="+p.app); made != "" {
+					t.Errorf("the refused deploy has created the service %s", made)
+				}
 				return
 			}
 			flag := "--wait"
@@ -81,11 +90,21 @@ func TestConformance(t *testing.T) {
 				return
 			}
 			t.Logf("the engine cannot do this: %s", out)
-			if !strings.Contains(out, c.warning) {
-				t.Errorf("the deploy does not print %q", c.warning)
+			if at := p.lineOf(c.warnedAt); !strings.Contains(out, at) || strings.Count(out, "runs without") != 1 {
+				t.Errorf("the deploy does not warn once, at %s", at)
 			}
 		})
 	}
+}
+
+// emulatesUsers reports whether an engine is the native runtime under an account without a range of user IDs.
+func emulatesUsers(t *testing.T, engine string) bool {
+	info, err := lab.Connect(t, engine).Info(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	hasRange := len(info.DriverStatus) > 0
+	return info.DefaultRuntime == "native" && os.Getuid() != 0 && !hasRange
 }
 
 // conformanceStacks returns the prefix of the cases' stacks. Other tests may use the same engine.
@@ -111,6 +130,10 @@ func removeConformanceData(engine string) {
 type project struct {
 	lab                  *lab.Lab
 	dir, stack, app, yml string
+	// reported are the plugins of the node with the engine under test.
+	reported []swarm.PluginDescription
+	// hasOneOwner is set if the task has emulated users. All its files then have one owner, which is not compared.
+	hasOneOwner bool
 }
 
 func (c conformanceCase) write(t *testing.T, l *lab.Lab, stack string) *project {
@@ -161,18 +184,20 @@ func (p *project) deploy(t *testing.T, flag string) string {
 	return out
 }
 
-// checkRefused checks that the deploy fails with the line that has a text, and creates nothing.
-func (p *project) checkRefused(t *testing.T, text string) {
+// lineOf returns the position of a text in the Compose file, as messages have it.
+func (p *project) lineOf(text string) string {
 	before, _, _ := strings.Cut(p.yml, text)
-	at := fmt.Sprintf("compose.yaml:%d:", strings.Count(before, "\n")+1)
+	return fmt.Sprintf("compose.yaml:%d:", strings.Count(before, "\n")+1)
+}
+
+// checkRefused checks that the deploy fails with the line that has a text, and returns its output.
+func (p *project) checkRefused(t *testing.T, text string) string {
 	out, err := p.tryDeploy("--detach")
-	if err == nil || !strings.Contains(out, at) {
+	if at := p.lineOf(text); err == nil || !strings.Contains(out, at) {
 		t.Fatalf("the deploy was not refused at %s %v\n%s", at, err, out)
 	}
 	t.Logf("the engine cannot do this: %s", out)
-	if made := p.lab.On(t, 1, "service", "ls", "--quiet", "--filter", "name="+p.app); made != "" {
-		t.Errorf("the refused deploy has created the service %s", made)
-	}
+	return out
 }
 
 // run runs a script in the task, and returns the words that it prints.
@@ -181,9 +206,16 @@ func (p *project) run(t *testing.T, script string) string {
 	return strings.Join(strings.Fields(p.lab.On(t, 1, "service", "exec", p.app, "sh", "-c", script)), " ")
 }
 
+// ownerAndGroup matches the beginning of what the command owners prints for a file.
+var ownerAndGroup = regexp.MustCompile(`\d+:\d+:`)
+
 func (p *project) expect(t *testing.T, script, want string) {
 	t.Helper()
-	if got := p.run(t, script); got != want {
+	got := p.run(t, script)
+	if p.hasOneOwner {
+		got, want = ownerAndGroup.ReplaceAllString(got, ""), ownerAndGroup.ReplaceAllString(want, "")
+	}
+	if got != want {
 		t.Errorf("%s\nprints %q, want %q", script, got, want)
 	}
 }

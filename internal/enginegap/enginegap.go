@@ -5,8 +5,10 @@
 package enginegap
 
 import (
+	"fmt"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
@@ -60,6 +62,16 @@ func Excluding(s *swarm.ContainerSpec) (gaps []Gap) {
 		gaps = append(gaps, StartInterval)
 	}
 	return gaps
+}
+
+// Ignored returns the warning for a service that runs without some options of state.EffectiveSpec.
+func Ignored(service string, options []string) string {
+	where := "on the built-in engine"
+	if slices.ContainsFunc(options, state.IsDispensable) {
+		where = "on some or all of its nodes"
+	}
+	_, remedy := state.ExplainIgnored(options)
+	return fmt.Sprintf("%s, service %s runs without %s: %s", where, service, strings.Join(options, ", "), remedy)
 }
 
 // NeedsSubpath reports whether only an engine with subpaths can make a mount.

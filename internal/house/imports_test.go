@@ -63,7 +63,7 @@ agent/internal/control: agent/access agent/internal/control/apierr agent/interna
     agent/internal/control/scope
     agent/internal/web/cert agent/internal/web/dnszone internal/backup internal/cron internal/deploy internal/ownapi
     internal/defaults internal/oversize raft/state sched sched/volumeset internal/stackvolume
-    agent/internal/control/backups
+    agent/internal/control/backups internal/enginegap
 agent/internal/control/apierr:
 agent/internal/control/scope: internal/checkout internal/ownapi raft/state sched
 agent/internal/control/backups: agent/internal/control/apierr internal/backup raft/state secrets

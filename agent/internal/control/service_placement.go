@@ -2,7 +2,6 @@ package control
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -10,6 +9,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/enginegap"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
@@ -132,11 +132,5 @@ func optionWarnings(v state.View, s *state.Service) []string {
 	if len(ignored) == 0 {
 		return nil
 	}
-	where := "on the built-in engine"
-	if slices.ContainsFunc(ignored, state.IsDispensable) {
-		where = "on some or all of its nodes"
-	}
-	_, remedy := state.ExplainIgnored(ignored)
-	return warnings(fmt.Sprintf("%s, service %s runs without %s: %s", where, s.Spec.Name, strings.Join(ignored, ", "),
-		remedy))
+	return warnings(enginegap.Ignored(s.Spec.Name, ignored))
 }

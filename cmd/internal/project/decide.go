@@ -115,12 +115,15 @@ func (a *adapter) decide() {
 }
 
 // chooseRoot chooses the path whose volume holds a place. An existing volume keeps its kind. A new volume that starts
-// with files is never part of another, so that an edit there restarts only the services that see it.
+// with files is never part of another, so that an edit there restarts only the services that see it. Nor is any new
+// volume while some engine cannot mount a part of one.
 func (a *adapter) chooseRoot(p, above *place) {
 	root := a.existingRoot(p.Path)
 	switch {
 	case root != "" && a.seeded[a.volumeName(root)] != "":
 		p.root, p.kind = root, compose.MountCopy
+	case p.kind == compose.MountVolume && a.swarm.lacksSubpaths():
+		p.root = cmp.Or(root, p.Path)
 	case p.kind == compose.MountVolume:
 		p.root = cmp.Or(root, command.ValueOf(above).root, p.Path)
 	case root != "" && !isFile(p.Source):

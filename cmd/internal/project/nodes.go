@@ -57,6 +57,8 @@ type Swarm struct {
 	// Seeded has the state.LabelSeeded of the stack's volumes that have one.
 	Seeded map[string]string
 	Nodes  []Node
+	// volumeNodes has the name of a node with each volume.
+	volumeNodes map[string]string
 }
 
 // Node is a node with its answer to Ask. The answer's Tasks has two entries for each service of the project: first for
@@ -102,6 +104,7 @@ func Depends(p *compose.Project) bool {
 func Ask(ctx context.Context, manager *client.Client, p *compose.Project, level int) (*Swarm, error) {
 	api := ownapi.New(manager)
 	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}, Seeded: map[string]string{}}
+	s.volumeNodes = map[string]string{}
 	s.Old = !feature.ProjectFiles.At(level)
 	s.Guesses = !feature.Seeds.At(level)
 	s.RecordsOrigins = feature.FileOrigins.At(level)
@@ -126,6 +129,7 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project, level 
 			if v.Discarded {
 				continue
 			}
+			s.volumeNodes[v.Name] = v.Node
 			s.Volumes[v.Name] = max(s.Volumes[v.Name], v.Labels[state.LabelProjectPath])
 			if seeded := v.Labels[state.LabelSeeded]; seeded != "" && v.Labels[compose.LabelStack] == p.Name {
 				s.Seeded[v.Name] = seeded

@@ -26,6 +26,7 @@ func (a *adapter) reportObstacles() {
 	for i := range a.Services {
 		s := &a.Services[i]
 		service.LimitDirectoryCreation(&s.Spec)
+		a.warnOfIgnored(s)
 		var nodes []Node
 		var found [][]state.Obstacle
 		sure := true

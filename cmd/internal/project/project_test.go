@@ -251,6 +251,11 @@ func entries(t *testing.T, data []byte) string {
 func a(volumes string) string { return "a: {image: i, volumes: [" + volumes + "]}" }
 func b(volumes string) string { return "; b: {image: i, volumes: [" + volumes + "]}" }
 
+var (
+	nested     = a("'./data:/d', './data/up:/u'")
+	noSubpaths = []swarm.PluginDescription{enginegap.Subpath.Entry()}
+)
+
 func long(source, as string) string {
 	return "{type: bind, source: " + source + ", target: /d, x-mount: " + as + "}"
 }
@@ -386,9 +391,21 @@ var guesses = map[string]adaptation{
 	"a start interval": {now: deploy{services: "a:;   image: i;   healthcheck:;     start_interval: 1s",
 		reports: []swarm.PluginDescription{enginegap.StartInterval.Entry()}},
 		want: []string{"error: c.yml:5: service a: no node supports the start interval", "remove start_interval"}},
-	"a directory in another one's volume": {now: deploy{services: a("'./data:/d', './data/up:/u'"),
-		reports: []swarm.PluginDescription{enginegap.Subpath.Entry()}},
-		want: []string{"error: c.yml:2: service a: no node supports subpaths", "./data/up is a part of the volume"}},
+	"nested directories without subpaths": {now: deploy{services: nested, reports: noSubpaths},
+		want: []string{"a: s_data@/d s_data-up@/u s_data-up@/d/up;"}},
+	"stay apart on another engine": {before: deploy{services: nested, reports: noSubpaths},
+		now: deploy{services: nested}, want: []string{"a: s_data@/d s_data-up@/u s_data-up@/d/up;"}},
+	"stay together when such a node joins": {before: deploy{services: nested},
+		now: deploy{services: nested, reports: noSubpaths}, want: []string{"a: s_data@/d s_data/up@/u;"}},
+	"a new directory in a volume": {before: deploy{services: a("'./data:/d'")},
+		now:  deploy{services: nested, reports: noSubpaths},
+		want: []string{"error: c.yml:2: service a: no node supports subpaths", "`meshswarm volume create s_data-up`"}},
+	"after that remedy": {before: deploy{services: a("'./data:/d'")},
+		now:  deploy{services: nested, reports: noSubpaths, volumes: "s_data-up"},
+		want: []string{"a: s_data@/d s_data-up@/u s_data-up@/d/up;"}},
+	"ulimits that an engine ignores": {now: deploy{services: "a:;   image: i;   ulimits: {nofile: 9}",
+		reports: []swarm.PluginDescription{state.NoLimit(state.LimitUlimits), state.NoLimit(state.LimitSwap)}},
+		want: []string{"warning: c.yml:4: on some or all of its nodes, service s_a runs without its ulimits", "a:;"}},
 	"a high ulimit": {now: deploy{services: "a:;   image: i;   ulimits: {memlock: -1}", lacks: []state.Obstacle{
 		{Kind: state.LacksUlimit, Name: "memlock", Most: 64}}},
 		want: []string{"warning: c.yml:4: service a: node", "`memlock: 64`", "a:;"}},

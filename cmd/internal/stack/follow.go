@@ -193,9 +193,11 @@ func (f *follower) print(messages []state.DeployMessage) {
 	}
 }
 
-// isHidden reports whether a message announces a step that users are not shown.
+// isHidden reports whether a message announces a step that users are not shown, or repeats a warning that this command
+// has printed with its place in the files.
 func (f *follower) isHidden(m state.DeployMessage) bool {
-	return slices.ContainsFunc(f.steps, func(s planStep) bool {
+	repeats := func(warning string) bool { return m.Note && strings.HasSuffix(warning, ": "+m.Text) }
+	return slices.ContainsFunc(f.o.paths.Warnings, repeats) || slices.ContainsFunc(f.steps, func(s planStep) bool {
 		return s.path != "" && m.Text == deploy.Announce(s.do, s.kind, s.name)
 	})
 }
