@@ -1,6 +1,8 @@
 #!/bin/bash
 # Runs in the virtual machine of scripts/vm.sh, as root, before and after a loss of power. The machine serves /home by
 # NFS 4 to itself, node1, and to node2: a set of namespaces with its own NFS client and the same machine ID.
+# shellcheck disable=SC2317 # check calls functions by their names
+# shellcheck source=scripts/vm-lib.sh
 . /srv/vm-lib.sh
 PATH=/home/user/.local/bin:$PATH
 share=/home/user/.local/share
@@ -48,8 +50,8 @@ project() { # has a task on each machine, which writes outside of any volume
 	END
 }
 finish() {
-	[ $failed = 0 ] || tail -n 20 /srv/home/user/.local/share/meshswarm*/log
-	exit $failed
+	[ "$failed" = 0 ] || tail -n 20 /srv/home/user/.local/share/meshswarm*/log
+	exit "$failed"
 }
 
 if [ ! -e /var/stage ]; then
@@ -88,7 +90,7 @@ if [ ! -e /var/stage ]; then
 	check "and is upgraded, too" user meshswarm upgrade --timeout 4m node2
 	user meshswarm node inspect --format '{{.ID}}' self >/var/stage
 	sync
-	[ $failed = 0 ] && echo b >/proc/sysrq-trigger # like a loss of power
+	[ "$failed" = 0 ] && echo b >/proc/sysrq-trigger # like a loss of power
 	finish
 fi
 
