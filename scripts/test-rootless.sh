@@ -2,7 +2,7 @@
 # Runs the integration tests without privileges. Run it as root, to prepare the accounts and the tests' networks.
 #
 #   scripts/test-rootless.sh builtin [ARG…]   without a container engine: the nodes run the containers
-#   scripts/test-rootless.sh gvisor [ARG…]    the same with gVisor, for the main job and volumes
+#   scripts/test-rootless.sh gvisor [ARG…]    the same with gVisor, for the main job, volumes and the conformance suite
 #   scripts/test-rootless.sh closed [ARG…]    the main job, networks and volumes under a filter that refuses namespaces
 #   scripts/test-rootless.sh docker [ARG…]    the main job and a device with a rootless Docker; swarms with other engines
 #   scripts/test-rootless.sh podman [ARG…]    the main job and the conformance suite with a rootless Podman
@@ -32,7 +32,7 @@ kind=${1:-} runtime= refuse=
 shift || true
 case $kind in
 builtin) tests=(-run . -skip "^Test($elsewhere)\$") ;;
-gvisor) areas=(traffic volumes) tests=(-run '^Test(MainJob|Volumes)$') runtime=builtin ;;
+gvisor) areas=(traffic volumes engines) tests=(-run '^Test(MainJob|Volumes|Conformance)$') runtime=builtin ;;
 closed) areas=(traffic network volumes) tests=(-p 1 -run '^Test(MainJob|Network|Volumes)$') refuse=namespaces ;;
 docker) areas=(engines traffic services) tests=(-run 'TestMainJob|TestPodman|TestMixedSwarm|TestDevice$') ;;
 podman) areas=(traffic engines) tests=(-p 1 -run '^Test(MainJob|Conformance)$') ;;

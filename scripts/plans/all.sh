@@ -68,6 +68,7 @@ wait
 # Alone: the demo's nodes detect failures in seconds, and the load of the main job needs both processors.
 stage podman scripts/test-rootless.sh podman -json
 stage closed scripts/test-rootless.sh closed -json
+AREAS=engines stage gvisor scripts/test-rootless.sh gvisor -json
 stage demo env CI=true scripts/demo.sh
 stage dist scripts/test-dist.sh
 stage trixie on_trixie
