@@ -77,8 +77,8 @@ var conformanceCases = []conformanceCase{
 			volumes:
 			  - {type: bind, source: ./data, target: /d, read_only: true, x-mount: volume}
 			  - {type: bind, source: ./data/uploads, target: /u, x-mount: volume}`,
-		check: prints("echo shared >/u/file; cat /d/uploads/file; "+owners+"/u /d",
-			"shared 1000:1001:777 1000:1001:777"),
+		check: prints("echo shared >/u/file; cat /d/uploads/file; "+owners+"/u; stat -c %a /d",
+			"shared 1000:1001:777 777"), // Podman 5.4 gives /d to root
 	}, {
 		name: "mounts/project directory added inside another",
 		service: `
