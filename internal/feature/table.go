@@ -268,6 +268,8 @@ var (
 	})
 	// An older node would start the task without them. Nodes report devices among the sources of bind mounts.
 	Devices = since(6, Feature{name: "a device or a GPU", Labels: []string{"meshswarm.devices"}})
+	// An older node would allow every destination.
+	Egress = since(6, Feature{name: "a list of allowed destinations", Labels: []string{"meshswarm.egress"}})
 	// A node's assignments, the statuses of its tasks and the newest entries of Raft's log.
 	Journals = since(6, Feature{name: "appending changes to a node's files"})
 )

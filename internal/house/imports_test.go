@@ -148,6 +148,7 @@ internal/database:
 internal/defaults: raft/state
 internal/deploy: internal/database internal/ownapi raft/state sched
 internal/devices:
+internal/egresslist:
 internal/feature:
 internal/health: internal/ownapi/allowlist internal/cron internal/ownapi raft/state
 internal/hostdevices:
@@ -208,6 +209,7 @@ var leaves = map[string]string{
 	"agent/userns":                 "agent",
 	"internal/checkout":            "",
 	"internal/devices":             "",
+	"internal/egresslist":          "",
 	"internal/feature":             "",
 	"internal/lib":                 "",
 	"internal/logs":                "",

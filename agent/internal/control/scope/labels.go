@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/checkout"
 	"github.com/meshswarm/meshswarm/internal/devices"
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
@@ -30,6 +31,7 @@ var (
 		state.LabelVolumeWait, state.LabelVolumePlacement, state.LabelSharedBinds,
 		state.LabelKeepUnnamed, state.LabelUnnamedGeneration, state.LabelReplaceVolume, state.LabelHabits,
 		state.LabelTemporary,
+		egresslist.Label,   // it only narrows what a task reaches
 		state.LabelAliases, // they apply only in the stack's own networks
 		// The values of these have checks of their own.
 		state.LabelWeb, state.LabelVolumeOutside, sched.LabelLinkedVolumes, state.LabelBesidePaths,

@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -69,6 +70,10 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 			if err := validateSites(s); err != nil {
 				return err
 			}
+		case k == egresslist.Label:
+			if _, err := egresslist.Parse(value); err != nil {
+				return apierr.Invalid("invalid label %s: %w", k, err)
+			}
 		case k == state.LabelRebalance:
 			if value != state.RebalanceAuto && value != "off" {
 				return apierr.Invalid(`invalid label %s=%q: must be "auto" or "off"`, k, value)
@@ -88,7 +93,7 @@ func validateOwnLabels(s *swarm.ServiceSpec) error {
 		default:
 			known := slices.Concat(state.TaskLabels, scheduleLabels,
 				[]string{state.LabelRebalance, state.LabelUpdateOrder, state.LabelProbe, state.LabelUpdateTimeout,
-					state.LabelWeb, volumeLabels + "*"})
+					state.LabelWeb, egresslist.Label, volumeLabels + "*"})
 			return apierr.Invalid("unknown label %s: of those that start with %q there are %s and %sPORT/PROTOCOL",
 				k, state.LabelPrefix, strings.Join(known, ", "), state.LabelPublish)
 		}
