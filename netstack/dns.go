@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
 	"github.com/meshswarm/meshswarm/internal/lib/publicip"
 	"github.com/meshswarm/meshswarm/netstack/dns"
@@ -40,6 +41,9 @@ type DNSConfig struct {
 	// Shared returns the present networks of a namespace that several tasks share, and whether all are internal. It
 	// takes the place of NetworkIDs and Internal. Optional.
 	Shared func() (networkIDs []string, internal bool)
+	// Egress is that of the task's links (LinkConfig.Egress). It limits the names that are forwarded, and learns their
+	// addresses.
+	Egress *firewall.Filter
 }
 
 // ServeDNS answers the DNS queries of a task until the returned Closer is closed, or Run ends. Close waits for the
@@ -62,6 +66,7 @@ func (p *proxy) serveDNS(cfg DNSConfig) (io.Closer, error) {
 		internal:   cfg.Internal,
 		via:        cfg.Via,
 		shared:     cfg.Shared,
+		egress:     cfg.Egress,
 	}
 	// All queries come from one task, whatever loopback address it uses. The total is doubled because connLimit
 	// reserves a share for other clients, which must not reduce this task's limit.
@@ -117,6 +122,8 @@ type dnsView struct {
 	internal   bool             // all of the networks are internal
 	via        dns.Dialer
 	shared     func() ([]string, bool)
+	egress     *firewall.Filter
+	atGateway  bool // each client is another task, with its own filter
 }
 
 // networks returns the clients' networks, and whether all are internal.
@@ -272,7 +279,7 @@ func (g *gatewayDNS) serve(a netip.Addr, n *network) (gatewayServer, error) {
 		return gatewayServer{}, err
 	}
 	p := g.run.proxy
-	view := &dnsView{proxy: p, networkIDs: []string{n.ID}, internal: n.Internal}
+	view := &dnsView{proxy: p, networkIDs: []string{n.ID}, internal: n.Internal, atGateway: true}
 	s := p.startDNS(view, newConnLimit(maxTaskForwards, maxGatewayForwards), udp, tcp, p.log.With("network", n.ID))
 	return gatewayServer{network: n.ID, internal: n.Internal, Server: s}, nil
 }

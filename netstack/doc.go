@@ -25,7 +25,7 @@
 //	published ports        publish_listen.go opens them; publish_pick.go balances; publish_tcp.go, publish_udp.go;
 //	                       publish_peer*.go: between nodes; udp_flows.go: when a UDP client is forgotten
 //	kernel sockets         kernel_dial.go, kernel_*.go: sites and host-mode ports bypass the stack
-//	egress                 egress*.go; uplink.go: machines with only IPv6
+//	egress                 egress*.go; egress_list.go: a service's list; uplink.go: machines with only IPv6
 //	the gVisor stack       stack*.go; proxy.go; splice.go copies between connections; keepalive.go: dead peers
 //	DNS, ICMP, MTU         dns.go, icmp.go, path_mtu.go, path_probe.go
 //	metrics                fabric_metrics.go: packets and drops; proxy_metrics.go: connections; link_meter.go: each

@@ -13,6 +13,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/udp"
 
+	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
@@ -61,7 +62,14 @@ type egress struct {
 	udp      *egressUDP
 	attempts *attempts
 	pings    *pinger
-	flows    flowSet[netip.Addr] // by task
+	flows    flowSet[egressFlow]
+}
+
+// egressFlow has what a task's TCP connection depends on.
+type egressFlow struct {
+	task netip.Addr
+	to   netip.AddrPort
+	pass firewall.Pass
 }
 
 func newEgress(run *proxyRun) *egress {
@@ -96,7 +104,7 @@ func (e *egress) apply(t *tables) {
 		_, known := t.endpoints[task]
 		return known
 	}
-	e.flows.retain(stays)
+	e.flows.retain(func(f egressFlow) bool { return stays(f.task) })
 	e.udp.endIf(func(m *udpMapping) bool { return !stays(m.task.Addr()) })
 }
 
@@ -104,15 +112,6 @@ func (e *egress) close() {
 	e.flows.close()
 	e.udp.close()
 	e.pings.close()
-}
-
-// permitted reports whether a packet from src to dst may leave, and counts it if not.
-func (e *egress) permitted(src, dst netip.Addr, protocol string) bool {
-	if mayLeave(e.tables(), src, dst) && e.mayLeaveIPv6Only(src, dst) {
-		return true
-	}
-	e.run.proxy.metrics.egress.WithLabelValues(protocol, "denied").Inc()
-	return false
 }
 
 // mayLeaveIPv6Only applies the extra rules for a machine without IPv4: tasks must not reach its cloud's metadata

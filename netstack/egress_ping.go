@@ -16,6 +16,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
+	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -66,10 +67,16 @@ func (e *egress) handleICMP(id stack.TransportEndpointID, pkt *stack.PacketBuffe
 	view := stack.PayloadSince(pkt.TransportHeader())
 	defer view.Release()
 	msg := view.AsSlice()
-	if len(msg) < header.ICMPv4MinimumSize || msg[0] != echoRequest(dst) || !e.permitted(src, dst, "icmp") {
+	if len(msg) < header.ICMPv4MinimumSize || msg[0] != echoRequest(dst) {
 		return true
 	}
-	e.pings.send(pingKey{src, dst, binary.BigEndian.Uint16(msg[4:])}, msg)
+	key := pingKey{src, dst, binary.BigEndian.Uint16(msg[4:])}
+	switch v := e.admit(src, netip.AddrPortFrom(dst, 0), "icmp", firewall.Pass{}); {
+	case v.unlisted:
+		e.run.sendProhibited(key, msg)
+	case v.allows():
+		e.pings.send(key, msg)
+	}
 	return true
 }
 

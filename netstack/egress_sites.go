@@ -13,7 +13,7 @@ import (
 // Site implements dns.Sites: tasks reach sites at the gateway of their first network that is not internal.
 func (v *dnsView) Site(name string) netip.Addr {
 	t := v.proxy.tables()
-	if _, rest, _ := strings.Cut(name, "."); !t.SiteHosts[name] && !t.SiteHosts["*."+rest] {
+	if !t.isSite(name) {
 		return netip.Addr{}
 	}
 	ids, _ := v.networks()
@@ -25,6 +25,12 @@ func (v *dnsView) Site(name string) netip.Addr {
 	return netip.Addr{}
 }
 
+// isSite reports whether a name is the host of a site.
+func (t *tables) isSite(name string) bool {
+	_, rest, _ := strings.Cut(name, ".")
+	return t.SiteHosts[name] || t.SiteHosts["*."+rest]
+}
+
 // siteServer returns the handler for a task's connection to a site port of its gateway, or nil. Sites lead out of a
 // network, so tasks in internal networks cannot use them.
 func (t *tables) siteServer(src netip.Addr, dst netip.AddrPort) func(net.Conn) {
@@ -34,23 +40,25 @@ func (t *tables) siteServer(src netip.Addr, dst netip.AddrPort) func(net.Conn) {
 	return t.SitePorts[dst.Port()]
 }
 
-// acceptSite hands a task's connection to the node's sites, which have their own limits. serve is nil if the tables
-// have changed since the task's SYN.
-func (e *egress) acceptSite(r *tcp.ForwarderRequest, serve func(net.Conn)) {
+// acceptSite hands a task's connection to the node's sites, which have their own limits.
+func (e *egress) acceptSite(r *tcp.ForwarderRequest, flow egressFlow, serve func(net.Conn)) {
 	id, wq := r.ID(), new(waiter.Queue)
-	if serve == nil {
-		r.Complete(withReset)
-		e.attempts.release(id)
-		return
-	}
 	ep, refused := r.CreateEndpoint(wq)
 	r.Complete(refused != nil)
 	e.attempts.release(id)
-	if refused == nil {
-		setKeepalive(ep)
-		src, _ := idAddrs(id)
-		serve(siteConn{newStackConn(e.ip.buffers, wq, ep), net.TCPAddrFromAddrPort(src)})
+	if refused != nil {
+		return
 	}
+	setKeepalive(ep)
+	c := newStackConn(e.ip.buffers, wq, ep)
+	remove, ok := e.track(flow, ep.Abort, func() {})
+	if !ok {
+		c.abort()
+		return
+	}
+	c.closed = remove
+	src, _ := idAddrs(id)
+	serve(siteConn{c, net.TCPAddrFromAddrPort(src)})
 }
 
 // siteConn is a task's connection to the node's sites.

@@ -12,6 +12,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/waiter"
 
+	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/internal/lib/ipv6only"
 )
@@ -24,7 +25,7 @@ func (e *egress) handleTCP(id stack.TransportEndpointID, pkt *stack.PacketBuffer
 		return false
 	}
 	src, dst := idAddrs(id)
-	if e.tables().siteServer(src.Addr(), dst) == nil && !e.permitted(src.Addr(), dst.Addr(), "tcp") {
+	if !e.admit(src.Addr(), dst, "tcp", firewall.Pass{}).allows() {
 		return false
 	}
 	switch e.attempts.admit(id) {
@@ -57,8 +58,15 @@ func (e *egress) forwardTCP(r *tcp.ForwarderRequest) {
 	}
 	defer e.run.done()
 	src, dst := idAddrs(id)
-	if t := e.tables(); !mayLeave(t, src.Addr(), dst.Addr()) {
-		e.acceptSite(r, t.siteServer(src.Addr(), dst))
+	v := e.admit(src.Addr(), dst, "tcp", firewall.Pass{}) // the rules may have changed since the SYN
+	if !v.allows() {
+		r.Complete(withReset)
+		e.attempts.release(id)
+		return
+	}
+	flow := egressFlow{src.Addr(), dst, v.pass}
+	if v.site != nil {
+		e.acceptSite(r, flow, v.site)
 		return
 	}
 	claim := e.claimOf(src.Addr(), hostSpliceCost)
@@ -76,7 +84,7 @@ func (e *egress) forwardTCP(r *tcp.ForwarderRequest) {
 		return
 	}
 	e.run.proxy.metrics.egress.WithLabelValues("tcp", "ok").Inc()
-	e.splice(src.Addr(), &taskConn{client: out, task: in, claim: claim})
+	e.splice(flow, &taskConn{client: out, task: in, claim: claim})
 }
 
 // claimOf returns the claim for a socket of the host that stands for one of a task.
@@ -125,9 +133,19 @@ func (e *egress) dial(id stack.TransportEndpointID, dst netip.AddrPort) (duplex,
 	return duplexOf(c), nil
 }
 
+// track is flows.add for a connection whose list may have changed while it was being opened.
+func (e *egress) track(f egressFlow, cut, drain func()) (remove func(), ok bool) {
+	remove, ok = e.flows.add(f, cut, drain)
+	if ok && !e.judge(f.task, f.to, "tcp", f.pass).allows() {
+		remove()
+		return nil, false
+	}
+	return remove, ok
+}
+
 // splice joins a task's connection with that to the outside until both have ended.
-func (e *egress) splice(task netip.Addr, c *taskConn) {
-	remove, ok := e.flows.add(task, c.cut, c.drain)
+func (e *egress) splice(flow egressFlow, c *taskConn) {
+	remove, ok := e.track(flow, c.cut, c.drain)
 	if !ok {
 		c.discard(e.run)
 		return

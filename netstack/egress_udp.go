@@ -1,6 +1,7 @@
 package netstack
 
 import (
+	"maps"
 	"net/netip"
 	"sync"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
+	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/netstack/dns"
 )
@@ -33,10 +35,16 @@ type udpMapping struct {
 	held  *heldPorts[uint16]
 
 	mu            sync.Mutex
-	peers, before map[netip.Addr]struct{} // before has the previous maxUDPPeers
+	peers, before map[netip.Addr]udpPeer // before has the previous maxUDPPeers
 	// A socket that only queries name servers ends when it has all answers, because resolvers open one for each query.
 	queries     int
 	other, done bool
+}
+
+// udpPeer is the last port of an address to which a task's socket has sent, and why it was allowed to.
+type udpPeer struct {
+	port uint16
+	pass firewall.Pass
 }
 
 func (m *udpMapping) entry() (netip.AddrPort, budget.Claim, *udpTimer) {
@@ -64,7 +72,12 @@ func newEgressUDP(run *proxyRun) *egressUDP {
 // handled by the same goroutine.
 func (e *egress) handleUDP(id stack.TransportEndpointID, pkt *stack.PacketBuffer) bool {
 	src, dst := idAddrs(id)
-	if dst.Port() == 0 || !e.permitted(src.Addr(), dst.Addr(), "udp") {
+	if dst.Port() == 0 {
+		return false
+	}
+	m := e.udp.find(src)
+	v := e.admit(src.Addr(), dst, "udp", m.passFor(dst))
+	if !v.allows() {
 		return false
 	}
 	size := int(header.UDP(pkt.TransportHeader().Slice()).Length()) - header.UDPMinimumSize
@@ -75,12 +88,14 @@ func (e *egress) handleUDP(id stack.TransportEndpointID, pkt *stack.PacketBuffer
 	if !ok || e.run.publish.sendFromPort(src, dst, payload) {
 		return true
 	}
-	m := e.udp.of(src)
-	if m != nil && !m.allow(dst) { // it has just ended
+	if m == nil {
+		m = e.udp.of(src)
+	}
+	if m != nil && !m.allow(dst, v.pass) { // it has just ended
 		e.udp.end(m)
 		m = e.udp.of(src)
 		if m != nil {
-			m.allow(dst)
+			m.allow(dst, v.pass)
 		}
 	}
 	if m == nil {
@@ -111,7 +126,7 @@ func (u *egressUDP) of(task netip.AddrPort) *udpMapping {
 		result.WithLabelValues("udp", "failed").Inc()
 		return nil
 	}
-	m = &udpMapping{task: task, claim: claim, out: out, held: &u.held, peers: make(map[netip.Addr]struct{})}
+	m = &udpMapping{task: task, claim: claim, out: out, held: &u.held, peers: make(map[netip.Addr]udpPeer)}
 	m.timer.original() // or it would seem to have timed out
 	if !u.put(m) || !u.run.spawn(func() { u.answer(m) }) {
 		u.end(m)
@@ -175,8 +190,42 @@ func (u *egressUDP) answer(m *udpMapping) {
 	}
 }
 
+// passFor returns the pass of the last datagram to a destination, or the zero Pass. m may be nil.
+func (m *udpMapping) passFor(to netip.AddrPort) firewall.Pass {
+	if m == nil {
+		return firewall.Pass{}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	peer, ok := m.peers[to.Addr()]
+	if !ok {
+		peer = m.before[to.Addr()]
+	}
+	if peer.port != to.Port() {
+		return firewall.Pass{}
+	}
+	return peer.pass
+}
+
+// retain stops the answers of the peers that the task's list no longer allows.
+func (m *udpMapping) retain(judge func(netip.AddrPort, firewall.Pass) verdict) {
+	m.mu.Lock()
+	all := map[netip.Addr]udpPeer{}
+	maps.Copy(all, m.before)
+	maps.Copy(all, m.peers)
+	m.mu.Unlock()
+	for a, peer := range all {
+		if judge(netip.AddrPortFrom(a, peer.port), peer.pass).unlisted {
+			m.mu.Lock()
+			delete(m.peers, a)
+			delete(m.before, a)
+			m.mu.Unlock()
+		}
+	}
+}
+
 // allow lets the destination answer. It returns false if the mapping has ended.
-func (m *udpMapping) allow(to netip.AddrPort) bool {
+func (m *udpMapping) allow(to netip.AddrPort, pass firewall.Pass) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.done {
@@ -187,13 +236,14 @@ func (m *udpMapping) allow(to netip.AddrPort) bool {
 	} else {
 		m.other = true
 	}
-	if _, ok := m.peers[to.Addr()]; ok {
-		return true
+	peer := udpPeer{to.Port(), pass}
+	last, known := m.peers[to.Addr()]
+	if !known && len(m.peers) == maxUDPPeers {
+		m.before, m.peers = m.peers, make(map[netip.Addr]udpPeer)
 	}
-	if len(m.peers) == maxUDPPeers {
-		m.before, m.peers = m.peers, make(map[netip.Addr]struct{})
+	if last != peer {
+		m.peers[to.Addr()] = peer
 	}
-	m.peers[to.Addr()] = struct{}{}
 	return true
 }
 

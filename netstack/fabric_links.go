@@ -24,7 +24,7 @@ var ErrClosed = errors.New("netstack is closed")
 // network.
 func (f *fabric) attach(cfg LinkConfig) (*Link, error) {
 	cfg.Addrs = slices.Clone(cfg.Addrs)
-	l := &Link{f: f, queue: &sendQueue{port: f.mesh}, done: make(chan struct{})}
+	l := &Link{f: f, queue: &sendQueue{port: f.mesh}, done: make(chan struct{}), appliedList: cfg.Egress.List()}
 	l.pressure.init()
 	l.kernel = kernelLink{asking: make(chan struct{}, 1), spare: map[int][]int{}}
 	dev, err := openDevice(&cfg, l.rest)

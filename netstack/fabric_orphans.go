@@ -27,6 +27,12 @@ func mayBeOrphan(t *tables, l *Link, k FlowKey) bool {
 	return !inOwnNetwork || t.gateways[peer] != nil
 }
 
+func (f *fabric) addOrphans(more []orphan) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.orphans = append(f.orphans, more...)
+}
+
 // checkOrphans sends the next orphans a segment with a wrong sequence number, which their task answers with an
 // acknowledgement. A stack that still has the connection ignores that. Otherwise this node's stack sends a reset.
 func (f *fabric) checkOrphans() {

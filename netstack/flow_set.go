@@ -1,6 +1,10 @@
 package netstack
 
-import "sync"
+import (
+	"maps"
+	"slices"
+	"sync"
+)
 
 // flowSet tracks the open connections and flows of one kind by a key that they depend on, such as a backend or a task,
 // so that they can be ended when the key goes away. Safe for concurrent use.
@@ -63,6 +67,24 @@ func (s *flowSet[K]) retain(keep func(K) bool) {
 	s.mu.Unlock()
 	for _, e := range gone {
 		e.drain()
+	}
+}
+
+// cutIf cuts the flows for whose key unwanted returns true. unwanted may block.
+func (s *flowSet[K]) cutIf(unwanted func(K) bool) {
+	s.mu.Lock()
+	keys := slices.Collect(maps.Keys(s.byKey))
+	s.mu.Unlock()
+	for _, key := range keys {
+		if !unwanted(key) {
+			continue
+		}
+		s.mu.Lock()
+		entries := slices.Collect(maps.Keys(s.byKey[key]))
+		s.mu.Unlock()
+		for _, e := range entries {
+			e.cut()
+		}
 	}
 }
 

@@ -106,7 +106,7 @@ func (s *successor) run(r *proxyRun) {
 		s.probes.taskGone(task)
 		r.publish.flows.retain(func(k backendKey) bool { return k.task != task })
 		r.publish.peer.flows.retain(func(k taskPort) bool { return k.addr.Addr() != task })
-		r.egress.flows.retain(func(a netip.Addr) bool { return a != task })
+		r.egress.flows.retain(func(f egressFlow) bool { return f.task != task })
 		r.egress.udp.endIf(func(m *udpMapping) bool { return m.task.Addr() == task })
 	})
 }

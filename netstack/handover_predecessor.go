@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
@@ -85,7 +86,7 @@ func tupleOf(ip []byte, h *packet.Info) Tuple {
 }
 
 // owns reports whether a packet belongs to the old stack. A SYN begins a connection of the new one.
-func (p *predecessor) owns(t *tables, ip []byte, h *packet.Info) bool {
+func (p *predecessor) owns(own *proxy, ip []byte, h *packet.Info) bool {
 	c := tupleOf(ip, h)
 	switch {
 	case c.UDP:
@@ -93,7 +94,7 @@ func (p *predecessor) owns(t *tables, ip []byte, h *packet.Info) bool {
 			return true
 		}
 		mapping := Tuple{UDP: true, Remote: c.Remote} // egress has one for all destinations of a task's socket
-		return p.has(mapping) && mayLeave(t, c.Remote.Addr(), c.Local.Addr())
+		return p.has(mapping) && own.maySend(c.Remote.Addr(), c.Local)
 	case h.Proto != unix.IPPROTO_TCP:
 		return false
 	case h.Flags&(packet.SYN|packet.ACK) == packet.SYN:
@@ -103,6 +104,13 @@ func (p *predecessor) owns(t *tables, ip []byte, h *packet.Info) bool {
 		return false
 	}
 	return p.has(c)
+}
+
+// maySend reports whether a task may send a datagram to the outside.
+func (p *proxy) maySend(task netip.Addr, to netip.AddrPort) bool {
+	p.awaitTakeover()
+	r := p.live.Load()
+	return r != nil && r.egress.judge(task, to, "udp", firewall.Pass{}).allows()
 }
 
 func (p *predecessor) has(t Tuple) bool {
@@ -186,7 +194,7 @@ func (s sharedStack) toPredecessor(pkt *packet.Packet) bool {
 		case !ok:
 		case h.Later: // only the first fragment identifies the connection, so all stacks get the later ones
 			p.write(pkt)
-		case p.owns(s.n.tabs.Load(), ip, &h):
+		case p.owns(s.n.proxy, ip, &h):
 			p.write(pkt)
 			return true
 		}

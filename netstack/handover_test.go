@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/netstack/netstacktest"
 )
@@ -26,6 +27,7 @@ type machine struct {
 	devices  map[string]*os.File
 	tasks    map[string]*netstacktest.Stack
 	tcp, udp uint16
+	egress   *firewall.Filter // of the next agent's links
 
 	mu      sync.Mutex
 	sockets map[string]*os.File
@@ -133,7 +135,9 @@ func (m *machine) start(t *testing.T, from *testAgent) *testAgent {
 		fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 3)
 		if err == nil {
 			file := os.NewFile(uintptr(fd), "")
-			_, err = n.Attach(LinkConfig{TaskID: task, NetworkID: "a", Addrs: addrs(task), Kind: TUN, File: file})
+			_, err = n.Attach(LinkConfig{
+				TaskID: task, NetworkID: "a", Addrs: addrs(task), Kind: TUN, File: file, Egress: m.egress,
+			})
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -16,6 +16,8 @@ type UDPFlow struct {
 	From netip.AddrPort `json:"From"`
 	// Source is the address that a task of this node sees.
 	Source netip.AddrPort `json:"Source"`
+	// Outbound is set if the task has sent first.
+	Outbound bool `json:"Outbound,omitempty"`
 }
 
 // exportUDP ends the UDP flows of published ports, and returns them.
@@ -32,6 +34,8 @@ func (p *publisher) exportUDP() (clients, peers []UDPFlow) {
 			Task:   f.task,
 			From:   netip.AddrPortFrom(from, f.client.port.port),
 			Source: f.conn.source(),
+
+			Outbound: f.outbound,
 		})
 		return true
 	})
@@ -95,5 +99,7 @@ func (p *publisher) inheritedFlow(v UDPFlow) *udpFlow {
 		return nil
 	}
 	c := udpClient{port: port.key, client: v.Client, local: v.From.Addr()}
-	return &udpFlow{id: v.ID, client: c, socket: port.open[l].udp, backend: backends[b], task: v.Task}
+	return &udpFlow{
+		id: v.ID, client: c, socket: port.open[l].udp, backend: backends[b], task: v.Task, outbound: v.Outbound,
+	}
 }

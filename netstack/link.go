@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/egresslist"
+	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/tasksocket"
 	"github.com/meshswarm/meshswarm/netstack/packet"
@@ -48,6 +50,9 @@ type LinkConfig struct {
 	Flows []FlowKey
 	// Sockets provides kernel sockets in the task's namespace. Without it, sites and host-mode ports use the stack.
 	Sockets tasksocket.Source
+	// Egress limits where the task may connect outside its networks; nil allows everything. After a change of its list,
+	// the next SetTables ends the connections that are now forbidden.
+	Egress *firewall.Filter
 }
 
 // FlowKey identifies a connection of a task. Client is the task's end, and VIP the other end, whatever that is.
@@ -73,6 +78,9 @@ type Link struct {
 	pressure   backpressure
 	handshakes handshakeTurns
 	kernel     kernelLink
+
+	// appliedList is the egress list that the open connections obey. Netstack.mu guards it.
+	appliedList *egresslist.List
 
 	// The network in tabs, cached by the reader.
 	tabs *tables

@@ -100,7 +100,7 @@ func New(cfg Config) (*Netstack, error) {
 	n.fabric = newFabric(cfg, n.tabs.Load, n.proxy)
 	n.fabric.socketFiles.limit = openFileLimit() / socketFileShare
 	n.fabric.socketFiles.budget = n.proxy.budget
-	n.proxy.link = n.fabric.link
+	n.proxy.link, n.proxy.filterOf = n.fabric.link, n.filterOf
 	return n, nil
 }
 
@@ -132,6 +132,7 @@ func (n *Netstack) SetTables(t *Tables) {
 	n.fabric.changed(last, next)
 	n.proxy.apply()
 	n.predecessors.changed(last, next)
+	n.applyLists()
 }
 
 // Attach connects a task to a network. It closes an earlier link of the same task in the same network. Attach owns the

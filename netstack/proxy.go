@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/netstack/dns"
 	"github.com/meshswarm/meshswarm/netstack/packet"
@@ -58,6 +59,8 @@ type proxy struct {
 	isTask func(netip.Addr) bool
 	// link returns the link that has an address, or nil.
 	link func(netip.Addr) *Link
+	// filterOf returns the filter of a task's address, and false if the task may send nothing.
+	filterOf func(netip.Addr) (*firewall.Filter, bool)
 
 	applyMu    sync.Mutex // one apply at a time, and none while run begins or ends
 	handedOver bool       // apply does nothing any more
@@ -86,6 +89,7 @@ func newProxy(cfg Config, tables func() *tables) (*proxy, error) {
 		listeners: make(map[uint16]*peerListener),
 		begun:     make(chan struct{}),
 		link:      func(netip.Addr) *Link { return nil },
+		filterOf:  func(netip.Addr) (*firewall.Filter, bool) { return nil, true },
 	}
 	redirectedLog().to.Store(p.log)
 	countRefusals(cfg.Registry, p.budget)

@@ -84,7 +84,7 @@ func (p *publishedPort) openFrom(s *udpSocket, c udpClient, task netip.AddrPort)
 		if err != nil {
 			return nil
 		}
-		f := &udpFlow{client: c, socket: s, backend: b, task: task, conn: conn}
+		f := &udpFlow{client: c, socket: s, backend: b, task: task, conn: conn, outbound: true}
 		if !p.pub.addUDP(f) {
 			return nil
 		}

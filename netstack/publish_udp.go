@@ -34,6 +34,8 @@ type udpFlow struct {
 	task    netip.AddrPort
 	conn    *stackPacketConn // to a task of this node; nil if it is on another
 	timer   udpTimer
+	// outbound is set if the task has sent first, which its egress list had to allow.
+	outbound bool
 }
 
 func (f *udpFlow) entry() (udpClient, budget.Claim, *udpTimer) {

@@ -29,6 +29,7 @@ type stackConn struct {
 	muted   *congestion.Muted  // nil unless the peer is a task of this node
 	taken   payload            // reused by take
 	alarm   *alarm             // nil until the reader has slept
+	closed  func()             // optional; called at each Close and abort
 }
 
 func newStackConn(all *stackBuffers, wq *waiter.Queue, ep tcpip.Endpoint) *stackConn {
@@ -102,13 +103,20 @@ func (c *stackConn) Quiet() bool { return c.ep.Readiness(readEvents) == 0 }
 
 // Close implements net.Conn.
 func (c *stackConn) Close() error {
-	defer c.buffers.release()
+	defer c.release()
 	return c.TCPConn.Close()
 }
 
 func (c *stackConn) abort() {
 	c.ep.Abort()
+	c.release()
+}
+
+func (c *stackConn) release() {
 	c.buffers.release()
+	if c.closed != nil {
+		c.closed()
+	}
 }
 
 // Abort implements tcpconn.Resettable.

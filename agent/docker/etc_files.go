@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/docker/docker/api/types/system"
 
 	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -85,7 +87,7 @@ func (sb *taskSandbox) writeEtcFiles(ctx context.Context, spec *swarm.ContainerS
 	for name, text := range map[string]string{
 		hostsFile:    hosts,
 		hostnameFile: sb.hostname(spec) + "\n",
-		resolvFile:   resolvConf(spec.DNSConfig, search, sb.alone()),
+		resolvFile:   resolvConf(sb.nameServers(spec.DNSConfig), search, sb.alone()),
 	} {
 		path := filepath.Join(sb.dirs.of(sb.id), name)
 		// All users in the task may read it, whatever the umask of this process is.
@@ -165,6 +167,22 @@ func resolvConf(d *swarm.DNSConfig, search []string, alone bool) string {
 		fmt.Fprintf(&b, "options %s\n", strings.Join(options, " "))
 	}
 	return b.String()
+}
+
+// nameServers returns a service's DNS settings for resolvConf. With an egress list, the node has to see the answers, so
+// it stands in for all name servers that are not in the task itself.
+func (sb *taskSandbox) nameServers(d *swarm.DNSConfig) *swarm.DNSConfig {
+	if d == nil || egresslist.In(sb.task.ServiceLabels) == nil {
+		return d
+	}
+	through := *d
+	through.Nameservers = slices.Clone(d.Nameservers)
+	for i, server := range through.Nameservers {
+		if a, _ := netip.ParseAddr(server); !a.IsLoopback() {
+			through.Nameservers[i] = sandbox.DNSAddr
+		}
+	}
+	return &through
 }
 
 // alone reports whether the task is in no network except ingress, and so cannot look up other tasks by name.

@@ -100,7 +100,7 @@ agent/internal/logstore:
 agent/internal/tasklog: raft/state
 agent/internal/node/ctxhttp:
 agent/internal/node/datadir: agent/internal/journal raft raft/state secrets
-agent/internal/node/dataplane: agent/config agent/docker agent/handover agent/internal/node/datadir
+agent/internal/node/dataplane: agent/config agent/docker agent/handover agent/internal/node/datadir internal/firewall
     agent/internal/node/host agent/internal/web agent/manager agent/sandbox internal/ownapi mesh mesh/relay netstack
     raft/state sched/assign secrets
 agent/internal/node/facts: agent/config agent/dispatch agent/internal/node/host internal/ownapi raft/state
@@ -150,6 +150,7 @@ internal/deploy: internal/database internal/ownapi raft/state sched
 internal/devices:
 internal/egresslist:
 internal/feature:
+internal/firewall:
 internal/health: internal/ownapi/allowlist internal/cron internal/ownapi raft/state
 internal/hostdevices:
 internal/house:
@@ -169,7 +170,8 @@ internal/stackvolume: raft/state
 internal/vnet: netstack/packet
 mesh: mesh/relay
 mesh/relay:
-netstack: internal/vnet netstack/dns netstack/internal/backlog netstack/internal/congestion netstack/packet
+netstack: internal/firewall internal/vnet netstack/dns netstack/internal/backlog netstack/internal/congestion
+    netstack/packet
 netstack/dns:
 netstack/internal/backlog:
 netstack/internal/congestion:

@@ -187,6 +187,9 @@ func (s *Server) respond(ctx context.Context, pc net.PacketConn, raw []byte, fro
 	}
 	to := from()
 	client := clientOf(to)
+	if reply := s.refuse(client, req); reply != nil {
+		return s.pack(req, reply, udpLimit(req))
+	}
 	if !s.cfg.Limit.Acquire(client) {
 		s.count("busy")
 		return s.pack(req, failure(req, dns.RcodeServerFailure), udpLimit(req))
@@ -194,7 +197,7 @@ func (s *Server) respond(ctx context.Context, pc net.PacketConn, raw []byte, fro
 	raw = bytes.Clone(raw)
 	s.done.Go(func() {
 		defer s.cfg.Limit.Release(client)
-		s.writeUDP(pc, to, s.forward(ctx, raw, req, udpLimit(req)))
+		s.writeUDP(pc, to, s.learn(client, req, s.forward(ctx, raw, req, udpLimit(req))))
 	})
 	return nil
 }
@@ -242,6 +245,9 @@ func (s *Server) serveConn(ctx context.Context, c net.Conn) {
 			return
 		}
 		req, reply := s.resolve(raw)
+		if req != nil && reply == nil {
+			reply = s.refuse(client, req)
+		}
 		var msg []byte
 		switch {
 		case req == nil:
@@ -249,7 +255,7 @@ func (s *Server) serveConn(ctx context.Context, c net.Conn) {
 		case reply != nil:
 			msg = s.pack(req, reply, dns.MaxMsgSize)
 		case s.cfg.Limit.Acquire(client):
-			msg = s.forward(ctx, raw, req, dns.MaxMsgSize)
+			msg = s.learn(client, req, s.forward(ctx, raw, req, dns.MaxMsgSize))
 			s.cfg.Limit.Release(client)
 		default:
 			s.count("busy")

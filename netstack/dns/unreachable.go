@@ -57,15 +57,8 @@ func addrsIn(reply []byte) []netip.Addr {
 	}
 	var addrs []netip.Addr
 	for _, record := range msg.Answer {
-		var ip []byte
-		switch r := record.(type) {
-		case *dns.A:
-			ip = r.A
-		case *dns.AAAA:
-			ip = r.AAAA
-		}
-		if a, ok := netip.AddrFromSlice(ip); ok {
-			addrs = append(addrs, a.Unmap())
+		if a, ok := addrOf(record); ok {
+			addrs = append(addrs, a)
 		}
 	}
 	return addrs

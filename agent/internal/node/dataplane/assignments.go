@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/web"
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/mesh"
@@ -29,6 +30,8 @@ type assignmentsConfig struct {
 	nodeID string
 	// fence, which may be nil, receives new assignments before the other functions do (Config.Fence).
 	fence func(state.Assignments)
+	// egress, which may be nil, receives them before tables does.
+	egress func(state.Assignments)
 	// tables, peers and tasks take their part of new assignments; save writes them to disk.
 	tables func(*netstack.Tables)
 	peers  func([]mesh.Peer) error
@@ -108,12 +111,12 @@ func (as *Assignments) Restore(a state.Assignments) {
 // Assign applies new assignments from a session, and calls inForce once the data plane routes by them. The list of
 // tasks is saved before the worker receives it. After a crash, the file therefore names every container that this node
 // has created, and none is removed as a leftover. Each order to stop a task is saved first, too, or a node without a
-// leader might start that task again.
+// leader might start that task again. So is each change of an egress list.
 func (as *Assignments) Assign(a state.Assignments, inForce func()) {
 	had := as.Get().Tasks
 	as.apply(a, func() {
 		inForce()
-		if maps.EqualFunc(had, a.Tasks, equallyStopped) {
+		if maps.EqualFunc(had, a.Tasks, equalAfterCrash) {
 			return
 		}
 		as.saving.Lock()
@@ -124,6 +127,13 @@ func (as *Assignments) Assign(a state.Assignments, inForce func()) {
 	})
 	as.first.Do(func() { close(as.synced) })
 	wakeup.Send(as.dirty)
+}
+
+// equalAfterCrash reports whether a restarted node could use either version of a task.
+func equalAfterCrash(a, b state.AssignedTask) bool {
+	sameLabels := maps.Equal(a.ServiceLabels, b.ServiceLabels)
+	sameList := sameLabels || egresslist.In(a.ServiceLabels).Equal(egresslist.In(b.ServiceLabels))
+	return equallyStopped(a, b) && sameList
 }
 
 // equallyStopped reports whether both versions of a task, or neither, have the order to stop.
@@ -145,6 +155,9 @@ func (as *Assignments) applyLocked(a state.Assignments, between func()) {
 	as.Hold(a)
 	if as.fence != nil {
 		as.fence(a)
+	}
+	if as.egress != nil {
+		as.egress(a)
 	}
 	v := view{Assignments: a, self: as.nodeID, built: as.networks}
 	t := v.tables()

@@ -8,6 +8,7 @@
 //	                changed, with the names that service DNS knows; sites.go adds the web ports, and habits.go the
 //	                names that Compose projects expect
 //	task_attach.go  attaches sandboxes; hostports.go checks their host-mode ports
+//	egress.go       gives each task its service's egress list; egress_running.go adapts a task that already runs
 //	drain.go        decides how long a stopping task waits for its clients
 //	resolve.go      resolves names for meshswarm proxy
 //	meshkey.go      stores and rotates the node's WireGuard key

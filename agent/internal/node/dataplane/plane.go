@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/handover"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/web"
+	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/internal/lib/budget"
 	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/mesh"
@@ -66,7 +67,10 @@ type Plane struct {
 	Web         *web.Server
 	// Budget limits the memory of Stack and Web together.
 	Budget *budget.Account
+	// Firewall has the record of what the egress lists have refused.
+	Firewall *firewall.Firewall
 
+	egress *egressLists
 	cfg    Config
 	prober *prober
 	// These are set by Start.
@@ -78,7 +82,8 @@ type Plane struct {
 // New constructs a data plane, and reads or makes the node's mesh key. Nothing runs yet.
 func New(c Config) (*Plane, error) {
 	s := c.Settings
-	p := &Plane{cfg: c, Budget: newBudget()}
+	p := &Plane{cfg: c, Budget: newBudget(), Firewall: firewall.New(s.Logger)}
+	p.egress = newEgressLists(p.Firewall, p.sandboxDir, s.Logger)
 	if err := p.buildMesh(); err != nil {
 		return nil, err
 	}
@@ -101,6 +106,7 @@ func New(c Config) (*Plane, error) {
 	})
 	assignments := c.assignments()
 	assignments.tables, assignments.sites = p.Stack.SetTables, p.Web
+	assignments.egress = p.egress.assign
 	assignments.peers = func(peers []mesh.Peer) error {
 		c.Assigned()
 		p.Relays.Refresh()
@@ -183,6 +189,7 @@ func (p *Plane) Start(ctx context.Context, afterMesh bool) {
 	g.Go(func() error { p.watchBudget(ctx); return nil })
 	g.Go(func() error { return p.Relays.Run(meshCtx) })
 	g.Go(func() error { p.prober.run(meshCtx); return nil })
+	g.Go(func() error { p.egress.run(meshCtx); return nil })
 	if p.cfg.Renew != nil {
 		g.Go(func() error { p.cfg.Renew(meshCtx); return nil })
 	}

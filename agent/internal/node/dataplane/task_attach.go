@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/docker"
 	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/netstack"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -35,6 +36,7 @@ type attachment struct {
 	container string
 	networks  []string
 	internal  bool // all of the task's networks are internal
+	egress    *firewall.Filter
 }
 
 func (a *attachment) Close() error {
@@ -63,7 +65,9 @@ func (a *TaskAttacher) Attach(ctx context.Context, t state.AssignedTask, h *sand
 	if err != nil {
 		return err
 	}
+	att.egress = a.plane.egress.open(t)
 	if err := a.connect(att, t, h, flows); err != nil {
+		a.plane.egress.close(t.Task.ID)
 		return errors.Join(err, att.Close())
 	}
 	a.mu.Lock()
@@ -95,7 +99,7 @@ func (a *TaskAttacher) connect(
 	for i := range h.Devices {
 		d := &h.Devices[i]
 		c := linkConfig(t.Task.ID, *d, flows)
-		c.Sockets = h.TaskSockets
+		c.Sockets, c.Egress = h.TaskSockets, att.egress
 		d.File = nil // the link owns the file from here on
 		link, err := a.plane.Stack.Attach(c)
 		if err != nil {
@@ -148,6 +152,7 @@ func (a *TaskAttacher) serveDNS(att *attachment, t state.AssignedTask, h *sandbo
 		TCP:        tcp,
 		Upstream:   upstream,
 		Internal:   att.internal,
+		Egress:     att.egress,
 	}
 	if att.container != "" {
 		cfg.Shared = func() ([]string, bool) { return a.shared(att) }
@@ -171,6 +176,7 @@ func (a *TaskAttacher) Detach(taskID string) {
 	a.mu.Unlock()
 	if att != nil {
 		_ = att.Close() // the links end either way
+		a.plane.egress.close(taskID)
 	}
 }
 

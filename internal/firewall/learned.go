@@ -1,0 +1,97 @@
+package firewall
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+)
+
+const (
+	// maxLearned and maxWithoutList limit a task's pairs of a name and an address.
+	maxLearned     = 8192
+	maxWithoutList = 512
+	// maxNames limits the names of one address, which are searched for each new connection.
+	maxNames = 64
+)
+
+// learned has the addresses that DNS has given to a task. They ignore the TTL, because programs do. A full table drops
+// the quarter that was used least recently. The zero value is ready.
+type learned struct {
+	mu     sync.Mutex
+	byAddr map[netip.Addr]*address
+	pairs  int
+	clock  uint64 // counts uses
+}
+
+type address struct {
+	addr  netip.Addr
+	names *[]string // the oldest first; never changed, because a Pass shares them
+	used  uint64
+}
+
+// use returns the names of an address, or nil, and marks it as recently used.
+func (l *learned) use(addr netip.Addr) *[]string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	a := l.byAddr[addr]
+	if a == nil {
+		return nil
+	}
+	l.clock++
+	a.used = l.clock
+	return a.names
+}
+
+// add records a name's addresses. It returns those that are new for the name, and whether others were dropped.
+func (l *learned) add(name string, addrs []netip.Addr, limit int) (added []netip.Addr, trimmed bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.byAddr == nil {
+		l.byAddr = map[netip.Addr]*address{}
+	}
+	for _, addr := range addrs {
+		a := l.byAddr[addr]
+		if a == nil {
+			a = &address{addr: addr, names: new([]string)}
+			l.byAddr[addr] = a
+		}
+		l.clock++
+		a.used = l.clock
+		had := *a.names
+		if slices.Contains(had, name) {
+			continue
+		}
+		a.names = new(slices.Concat(had[max(0, len(had)+1-maxNames):], []string{name}))
+		l.pairs += len(*a.names) - len(had)
+		added = append(added, addr)
+	}
+	if l.pairs <= limit {
+		return added, false
+	}
+	for _, a := range l.sortedLocked() {
+		if l.pairs <= limit-limit/4 {
+			break
+		}
+		l.pairs -= len(*a.names)
+		delete(l.byAddr, a.addr)
+	}
+	return added, true
+}
+
+// list returns all addresses, the least recently used first.
+func (l *learned) list() []address {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.sortedLocked()
+}
+
+func (l *learned) sortedLocked() []address {
+	all := make([]address, 0, len(l.byAddr))
+	for a := range maps.Values(l.byAddr) {
+		all = append(all, *a)
+	}
+	slices.SortFunc(all, func(a, b address) int { return cmp.Compare(a.used, b.used) })
+	return all
+}

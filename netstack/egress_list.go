@@ -1,0 +1,157 @@
+package netstack
+
+import (
+	"net"
+	"net/netip"
+
+	"github.com/meshswarm/meshswarm/internal/firewall"
+)
+
+// A verdict says what becomes of a task's connection to the outside, or to a site.
+type verdict struct {
+	// closed is set if no task may make such a connection, and unlisted if only the task's egress list forbids it.
+	closed, unlisted bool
+	// site is set if the node's sites serve the connection.
+	site func(net.Conn)
+	pass firewall.Pass
+}
+
+func (v verdict) allows() bool { return !v.closed && !v.unlisted }
+
+// judge applies the rules for all tasks, and then the task's list, which can therefore only forbid. last is the pass of
+// a connection that is open already.
+func (e *egress) judge(src netip.Addr, dst netip.AddrPort, protocol string, last firewall.Pass) verdict {
+	t := e.tables()
+	var v verdict
+	if protocol == "tcp" {
+		v.site = t.siteServer(src, dst)
+	}
+	leaves := mayLeave(t, src, dst.Addr()) && e.mayLeaveIPv6Only(src, dst.Addr())
+	filter, attached := e.run.proxy.filterOf(src)
+	if !attached || (!leaves && v.site == nil) {
+		return verdict{closed: true}
+	}
+	if protocol != "tcp" && filter.List() == nil {
+		return v // a pass would cost each datagram a look-up
+	}
+	to := e.destination(dst)
+	pass, listed := filter.Check(to, last)
+	switch serve := t.SitePorts[dst.Port()]; {
+	case listed:
+		v.pass = pass
+	case protocol == "tcp" && serve != nil && filter.AllowsSite(to, t.isSite):
+		v.site = serve
+	default:
+		return verdict{unlisted: true}
+	}
+	return v
+}
+
+// admit is judge for what a task has sent. It counts and records a refusal.
+func (e *egress) admit(src netip.Addr, dst netip.AddrPort, protocol string, last firewall.Pass) verdict {
+	v := e.judge(src, dst, protocol, last)
+	if v.allows() {
+		return v
+	}
+	e.run.proxy.metrics.egress.WithLabelValues(protocol, "denied").Inc()
+	if filter, _ := e.run.proxy.filterOf(src); v.unlisted && filter != nil {
+		filter.Refuse(protocol, e.destination(dst))
+	}
+	return v
+}
+
+// destination adds to an address where the machine's NAT64 leads.
+func (e *egress) destination(to netip.AddrPort) firewall.Destination {
+	d := firewall.Destination{To: to}
+	if to.Addr().Is6() {
+		d.Behind, _ = e.run.proxy.uplink.nat64().ToIPv4(to.Addr())
+	}
+	return d
+}
+
+// filterOf implements proxy.filterOf. A link's last packets may arrive after it was detached, and must not count as
+// those of a task without a list. After a handover, the next process applies the lists.
+func (n *Netstack) filterOf(task netip.Addr) (filter *firewall.Filter, attached bool) {
+	if l := n.fabric.link(task); l != nil {
+		return l.cfg.Egress, true
+	}
+	return nil, n.successor.Load() != nil
+}
+
+// applyLists ends the connections that are forbidden by a list that has changed since the last call. The caller holds
+// mu.
+func (n *Netstack) applyLists() {
+	r := n.proxy.live.Load()
+	if r == nil || n.successor.Load() != nil {
+		return
+	}
+	changed := map[netip.Addr]*Link{}
+	for a, l := range *n.fabric.local.Load() {
+		if l.cfg.Egress.List() != l.appliedList {
+			changed[a] = l
+		}
+	}
+	if len(changed) == 0 {
+		return
+	}
+	for _, l := range changed {
+		l.appliedList = l.cfg.Egress.List()
+	}
+	r.egress.endUnlisted(changed)
+	for _, p := range n.predecessors {
+		n.fabric.addOrphans(p.disownUnlisted(r, changed))
+	}
+}
+
+// endUnlisted ends those connections of some tasks that their lists forbid.
+func (e *egress) endUnlisted(tasks map[netip.Addr]*Link) {
+	e.flows.cutIf(func(f egressFlow) bool {
+		return tasks[f.task] != nil && e.judge(f.task, f.to, "tcp", f.pass).unlisted
+	})
+	for _, m := range e.udp.list() {
+		if task := m.task.Addr(); tasks[task] != nil {
+			m.retain(func(to netip.AddrPort, last firewall.Pass) verdict { return e.judge(task, to, "udp", last) })
+		}
+	}
+	e.run.publish.udp.endIf(func(f *udpFlow) bool {
+		task := f.task.Addr()
+		return f.outbound && tasks[task] != nil && e.judge(task, f.client.client, "udp", firewall.Pass{}).unlisted
+	})
+}
+
+// disownUnlisted is endUnlisted for an earlier process, which may not know of lists. Its connections stop getting the
+// task's packets, and are returned, so that the task can be told.
+func (p *predecessor) disownUnlisted(r *proxyRun, tasks map[netip.Addr]*Link) (orphans []orphan) {
+	for _, c := range p.tuples() {
+		task := c.Remote.Addr()
+		isClient := r.publish.state.Load().hasTask(taskPort{"tcp", c.Remote})
+		if c.UDP || isClient || tasks[task] == nil || !r.egress.judge(task, c.Local, "tcp", firewall.Pass{}).unlisted {
+			continue
+		}
+		p.mu.Lock()
+		delete(p.staying, c)
+		p.mu.Unlock()
+		orphans = append(orphans, orphan{tasks[task], FlowKey{Protocol: "tcp", Client: c.Remote, VIP: c.Local}})
+	}
+	return orphans
+}
+
+// filter returns the filter of a DNS client, and false if the client's link has gone.
+func (v *dnsView) filter(client netip.Addr) (*firewall.Filter, bool) {
+	if v.atGateway {
+		return v.proxy.filterOf(client)
+	}
+	return v.egress, true
+}
+
+// AdmitQuery implements filteredView of package dns.
+func (v *dnsView) AdmitQuery(client netip.Addr, name string) bool {
+	filter, attached := v.filter(client)
+	return attached && filter.AdmitQuery(name)
+}
+
+// Learn implements filteredView of package dns.
+func (v *dnsView) Learn(client netip.Addr, name string, addrs []netip.Addr) {
+	filter, _ := v.filter(client)
+	filter.Learn(name, addrs)
+}
