@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
@@ -53,6 +54,8 @@ func TestNetwork(t *testing.T) {
 			"--publish", "9001:8080", images.Probe},
 		"c": {"--network", "blue", "--constraint", "node.hostname==node2", images.Probe},
 		"d": {"--network", "closed", "--constraint", "node.hostname==node1", images.Probe},
+		"listed": {"--network", "blue", "--constraint", "node.hostname==node1", "--label", egresslist.Label + "=public",
+			images.Probe},
 		// Two stacks have services with the same name, on a network that they share.
 		"one_store": {"--label", "com.docker.stack.namespace=one", "--network", "name=red,alias=store",
 			"--constraint", "node.hostname==node1", images.Probe},
@@ -222,6 +225,21 @@ func TestNetwork(t *testing.T) {
 		}
 		if got := l.ProbeFor(t, silence, d, "tcp", canary.Addr().String()); got == "open" {
 			t.Error("an internal network reached the outside")
+		}
+		listed := l.TaskOn(t, "listed", "node1")
+		if got := l.Probe(t, listed, "tcp", canary.Addr().String()); got != "refused" {
+			t.Errorf("to the machine, with the egress list public: %s", got)
+		}
+		label := egresslist.Label + "=" + canary.Addr().String()
+		l.On(t, 1, "service", "update", "--detach", "--label-add", label, "listed")
+		lab.Eventually(t, time.Minute, "the new list", func() error {
+			if got := l.Probe(t, listed, "tcp", canary.Addr().String()); got != "open" {
+				return errors.New(got)
+			}
+			return nil
+		})
+		if got := l.Probe(t, listed, "lookup", "example.com"); got != "NXDOMAIN" {
+			t.Errorf("a name that is not listed: %s", got)
 		}
 	})
 
