@@ -90,6 +90,7 @@ func overWire() []metric[*wired] {
 	egress := func(w *wired) []harness.Way {
 		return w.ways((*pair).outside, unstalled(w.pasta().Out), w.slirp().Out, w.tap().Out)
 	}
+	listed := func(w *wired) []harness.Way { return []harness.Way{w.listed(), w.pairs[0].outside()} }
 	web := func(w *wired) []harness.Way { return w.ways((*pair).nearPort, w.pasta().In, w.kit().In) }
 	far := func(w *wired) []harness.Way { return w.ways((*pair).farPort, named(tasksName, w.pairs[0].farVIP())) }
 	tunnel := []report.Claim{ratio(peers.WGName, 2, 3), ratio(peers.VXLANName, 0.5, 1)}
@@ -113,6 +114,9 @@ func overWire() []metric[*wired] {
 			row("http-kept", "published port → local task, HTTP requests on 16 kept connections", "1/s")},
 		{up, egress,
 			row("egress", "task → outside", "Gbit/s", ratio(peers.PastaName, 1, 1.5), ratio(peers.SlirpName, 2, 4))},
+		{up, listed, row("egress-list", "task with an egress list → outside", "Gbit/s", ratio(oursName, 0.95, 1))},
+		{loads.Spec{Kind: loads.Fresh, Streams: 16}, listed,
+			row("egress-list-new", "the same, HTTP requests on new connections", "1/s", ratio(oursName, 0.95, 1))},
 		{loads.Spec{Kind: loads.Echo},
 			func(w *wired) []harness.Way { return w.ways((*pair).farVIP, w.pairs[0].hosts.Wire(), w.wireguard()) },
 			latency("mesh", "1 byte there and back through a VIP, two nodes", added(peers.WireName, 120, 60),

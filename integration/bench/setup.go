@@ -26,6 +26,7 @@ const (
 	oursName   = "meshswarm"
 	beforeName = "meshswarm before"
 	tasksName  = "meshswarm, task to task"
+	listedName = "meshswarm, egress list"
 )
 
 // pair is two hosts with a swarm on them.
@@ -142,6 +143,19 @@ func (p *pair) site(ctx context.Context) harness.Way {
 	return w
 }
 
+// listed is like outside, from another task with an egress list, which it adds.
+func (p *pair) listed(ctx context.Context) harness.Way {
+	t, err := p.swarm.Run(ctx, "listed", "one", nil)
+	if err == nil {
+		err = p.swarm.SetEgress(ctx, t, "public:443,*.example.net,"+peers.AddrTwo)
+	}
+	w := named(listedName, p.way(t.Space, peers.AddrTwo, loads.Port))
+	if err != nil {
+		w.Missing = harness.Reason(err)
+	}
+	return w
+}
+
 // kernel leads from host one to host two, without the swarm.
 func (p *pair) kernel() harness.Way {
 	return named(peers.TCPName, p.way(p.hosts.One, peers.AddrTwo, loads.Port))
@@ -162,6 +176,7 @@ func named(name string, w harness.Way) harness.Way {
 type wired struct {
 	pairs
 	bridge, vxlan, dnat, wireguard, coredns func() harness.Way
+	listed                                  func() harness.Way
 	pasta, slirp, tap, kit                  func() peers.Rootless
 }
 
@@ -175,6 +190,7 @@ func withPeers(ctx context.Context, all pairs, dir string) *wired {
 		dnat:      sync.OnceValue(func() harness.Way { return h.DNAT(ctx) }),
 		wireguard: sync.OnceValue(func() harness.Way { return h.WireGuard(ctx, in("wireguard-go")) }),
 		coredns:   sync.OnceValue(func() harness.Way { return h.CoreDNS(ctx, in("coredns"), "near") }),
+		listed:    sync.OnceValue(func() harness.Way { return all[0].listed(ctx) }),
 		pasta:     sync.OnceValue(func() peers.Rootless { return h.Pasta(ctx) }),
 		slirp:     sync.OnceValue(func() peers.Rootless { return h.Slirp(ctx) }),
 		tap:       sync.OnceValue(func() peers.Rootless { return h.TapVsock(ctx, in("gvproxy"), in("gvforwarder")) }),

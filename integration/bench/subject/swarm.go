@@ -186,6 +186,12 @@ func (s *Swarm) Run(ctx context.Context, name, node string, ports map[uint32]uin
 	}
 }
 
+// SetEgress gives a task's service an egress list.
+func (s *Swarm) SetEgress(ctx context.Context, t Task, list string) error {
+	_, err := s.command(ctx, "one", nil, "service", "update", "--label-add", "meshswarm.egress="+list, t.Service)
+	return err
+}
+
 // look returns the running task of a service.
 func (s *Swarm) look(ctx context.Context, id string) (Task, error) {
 	service, _, err := s.api.ServiceInspectWithRaw(ctx, id, swarm.ServiceInspectOptions{})
