@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -97,6 +98,7 @@ func (d *daemon) member() (api.Member, bool) {
 		Space:         m.space,
 		ProjectFiles:  m.executor.ProjectFiles,
 		Logs:          m.taskLogs.Search,
+		Refusals:      m.refusals,
 		Snapshots:     m.volumes.Source,
 		Overlaps:      m.status.overlaps,
 		Resolve:       dataplane.Resolve,
@@ -203,4 +205,14 @@ func (d *daemon) newAPI() (*api.Server, error) {
 		Logger:       d.cfg.Logger,
 		Registry:     d.cfg.Registry,
 	})
+}
+
+// refusals implements api.Member.Refusals.
+func (m *membership) refusals(serviceID string) (all []ownapi.RefusedDestination) {
+	for _, r := range m.plane.Firewall.Refusals(serviceID) {
+		all = append(all, ownapi.RefusedDestination{
+			Host: r.Host, Port: r.Port, Protocol: r.Protocol, Count: r.Count, Last: r.Last,
+		})
+	}
+	return all
 }

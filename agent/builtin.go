@@ -34,7 +34,7 @@ type builtin struct {
 }
 
 // newBuiltin opens the built-in engine of a data directory. Nothing runs yet. ociRuntime is Flags.OCIRuntime.
-func newBuiltin(dataDir, version, ociRuntime string, log *slog.Logger) (*builtin, error) {
+func newBuiltin(dataDir, version, ociRuntime string, public engine.PublicNetwork, log *slog.Logger) (*builtin, error) {
 	if ociRuntime == config.RuntimeBuiltin {
 		ociRuntime = ""
 	}
@@ -50,6 +50,7 @@ func newBuiltin(dataDir, version, ociRuntime string, log *slog.Logger) (*builtin
 		Version:           version,
 		Logger:            log,
 		Outside:           dataplane.ServeOutside,
+		Public:            public,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("built-in container engine: %w", err)
@@ -132,7 +133,7 @@ func removeBuiltinContainers(ctx context.Context, dataDir string) error {
 
 // withBuiltin starts the built-in engine of a stopped node, calls do with a client for it, and stops the engine again.
 func withBuiltin(dataDir string, do func(c *client.Client) error) (err error) {
-	b, err := newBuiltin(dataDir, "", "", slog.New(slog.DiscardHandler))
+	b, err := newBuiltin(dataDir, "", "", nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return err
 	}
@@ -189,7 +190,7 @@ func (d *daemon) openBuiltin(old config.Stored) error {
 	if !mayNeedOldFormat || feature.NativeRuntime.At(old.Level) {
 		allowConversion(d.cfg)
 	}
-	if d.builtin, err = newBuiltin(dataDir, d.cfg.Version, c.Runtime, d.cfg.Logger); err == nil {
+	if d.builtin, err = newBuiltin(dataDir, d.cfg.Version, c.Runtime, d.publicNetwork(), d.cfg.Logger); err == nil {
 		d.builtin.runtime = c
 	}
 	return err

@@ -52,7 +52,7 @@ func TestEngineIsKept(t *testing.T) {
 
 // The path of the built-in engine's directory may be too long for the sockets in it.
 func TestBuiltinInLongPath(t *testing.T) {
-	_, err := newBuiltin("/"+strings.Repeat("a", maxEngineDir), "", "", nil)
+	_, err := newBuiltin("/"+strings.Repeat("a", maxEngineDir), "", "", nil, nil)
 	if err == nil || !strings.Contains(err.Error(), "shorter --data-dir") {
 		t.Error(err)
 	}

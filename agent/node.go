@@ -156,6 +156,7 @@ func newDaemon(cfg config.Config) (*daemon, error) {
 	}
 	d.stackBuilder = &stackBuilder{
 		dataDir: d.cfg.DataDir, outer: d.engine, outerIsBuiltin: d.builtin != nil, log: d.cfg.Logger,
+		public: d.publicNetwork(),
 	}
 	if cfg.Parent != nil {
 		d.upgrader = newUpgrader(d)

@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
+	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/internal/lib/buildproxy"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 )
@@ -27,12 +28,23 @@ type stackBuilder struct {
 	outer   *client.Client
 	// outerIsBuiltin is set if outer is the built-in engine, which then builds the images itself.
 	outerIsBuiltin bool
+	public         engine.PublicNetwork
 	log            *slog.Logger
 
 	mu      sync.Mutex
 	running *builtin
 	proxy   httpproxy.Config
 	closed  bool
+}
+
+// publicNetwork returns what the builds of confined deployers may reach.
+func (d *daemon) publicNetwork() dataplane.PublicNetwork {
+	return func() *firewall.Firewall {
+		if m := d.membership(); m != nil {
+			return m.plane.Firewall
+		}
+		return nil
+	}
 }
 
 func (s *stackBuilder) dir() string { return filepath.Join(s.dataDir, datadir.Build) }
@@ -78,7 +90,7 @@ func (s *stackBuilder) startLocked() error {
 		}
 	}
 	e, err := engine.New(engine.Config{
-		Dir: dir, Runtime: runtime, Logger: s.log, Outside: dataplane.ServeOutside, Outer: s.outer,
+		Dir: dir, Runtime: runtime, Logger: s.log, Outside: dataplane.ServeOutside, Public: s.public, Outer: s.outer,
 	})
 	if err != nil {
 		return err

@@ -64,6 +64,8 @@ var rules = sync.OnceValue(func() map[string]*Rule {
 		"GET /services/{id}/logs": logs,
 		"GET /tasks/{id}/logs":    logs,
 
+		"GET /meshswarm/services/{id}/egress": {needs: needsLogs, fields: allowlist.Egress},
+
 		"GET /meshswarm/logs":               search,
 		"GET /meshswarm/stacks/{name}/logs": search,
 

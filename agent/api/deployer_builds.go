@@ -20,7 +20,9 @@ import (
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/agent/internal/control/scope"
 	"github.com/meshswarm/meshswarm/internal/checkout"
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/internal/stackimage"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -45,6 +47,13 @@ func (s *Server) buildForDeployer(
 	}
 	if s.cfg.StackBuilder == nil {
 		return apierr.NotSupported("this node does not build for deployers")
+	}
+	_, v, err := s.backend.View()
+	if err != nil {
+		return err
+	}
+	if scope.ConfinementOf(v, stack).PublicOnly {
+		query.Set("egress", egresslist.Public)
 	}
 	builder, err := s.openEngine(s.cfg.StackBuilder.Open())
 	if err != nil {

@@ -157,7 +157,7 @@ func TestDeployerBuildOptions(t *testing.T) {
 	for _, option := range []string{
 		"t=postgres:15", "t=meshswarm.alt/shop_eu/web.alt", "t=meshswarm.alt/preview-1/web.alt",
 		"t=shared.meshswarm.alt/web.alt",
-		"stack=shop_eu", "cache=shop_eu", "networkmode=host",
+		"stack=shop_eu", "cache=shop_eu", "egress=any", "networkmode=host",
 		"networkmode=container:x", "networkmode=none&networkmode=host",
 		`ulimits=[{"Name":"rtprio"}]`, "ulimits=x", "remote=http://127.0.0.1/", "session=x", "buildid=x", "outputs=[]",
 		"cgroupparent=/", "securityopt=x", "isolation=x", "squash=1", "memswap=-1", "cpushares=1", "cpusetcpus=0",

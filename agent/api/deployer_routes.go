@@ -61,6 +61,7 @@ func deployerRules() map[string]deployerRule {
 		"DELETE /services/{id}":             {},
 		"POST " + ownapi.PathRestoreService: {},
 		"POST " + ownapi.PathServiceLogin:   {params: ownapi.ParamImage},
+		"GET " + ownapi.PathEgress:          {},
 		"GET " + ownapi.PathRuns:            {},
 		"POST " + ownapi.PathRun:            {},
 

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
@@ -68,13 +69,18 @@ func (s *Server) askForLogs(ctx context.Context, n *state.Node, q logs.Query) (i
 	if n.ID == s.cfg.Node.Status().NodeID {
 		return s.askSelfForLogs(ctx, q), nil
 	}
+	query := q.Values()
+	query.Set("stack", q.Stack)
+	return s.getFromNode(ctx, n, ownapi.PathNodeLogs, query)
+}
+
+// getFromNode returns the body of another node's answer for a path below ownapi.PathNode.
+func (s *Server) getFromNode(ctx context.Context, n *state.Node, path string, query url.Values) (io.ReadCloser, error) {
 	m, _ := s.cfg.Member()
 	if m.Dialer == nil {
 		return nil, apierr.Unavailable("this node is in no swarm")
 	}
-	query := q.Values()
-	query.Set("stack", q.Stack)
-	path := ownapi.PathNodeLogs[len(ownapi.PathNode):]
+	path = path[len(ownapi.PathNode):]
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://node"+path+"?"+query.Encode(), nil)
 	if err != nil {
 		return nil, err

@@ -44,6 +44,8 @@ func (s *Server) nodeHandler(path string) nodeHandler {
 		return s.serveLog
 	case ownapi.PathNodeLogs:
 		return s.serveNodeLogs
+	case ownapi.PathNodeRefusals:
+		return s.serveRefusals
 	case ownapi.PathNodeAudit:
 		return s.serveAudit
 	case ownapi.PathNodeProgram:

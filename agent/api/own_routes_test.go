@@ -102,6 +102,7 @@ func TestOwnClientRequests(t *testing.T) {
 		`POST /nodes/n/check {}`:            func() { _, _ = c.CheckNode(ctx, "n", state.NodeCheck{}) },
 		`POST /dry-run {"Changes":null}`:    func() { c.DryRun(ctx, ownapi.DryRunRequest{}) },
 		"GET /services/web/explain":         func() { c.Explain(ctx, "web") },
+		"GET /services/web/egress":          func() { c.Egress(ctx, "web") },
 		"GET /runs":                         func() { c.Runs(ctx) },
 		"POST /services/web/run":            func() { c.Run(ctx, "web") },
 		"POST /services/web/rebalance":      func() { c.Rebalance(ctx, "web") },

@@ -141,6 +141,8 @@ type Member struct {
 	ProjectFiles func(ctx context.Context, secret []byte, wanted func(string) bool, w io.Writer) error
 	// Logs searches the logs on this node.
 	Logs func(context.Context, logs.Query, *logs.Writer) error
+	// Refusals returns what this node has refused to the tasks of a service, by its ID.
+	Refusals func(serviceID string) []ownapi.RefusedDestination
 	// Snapshots returns the repository of a volume set on this node or another.
 	Snapshots func(node, set string) (snapshot.Source, error)
 	// Resolve returns the tasks behind a name or an address in a network, and whether the network knows it.
@@ -229,6 +231,7 @@ func New(cfg Config) (*Server, error) {
 		NewUnlockKey: cfg.NewUnlockKey,
 		Authority:    func() control.Authority { m, _ := cfg.Member(); return m.Authority },
 		TestWebhook:  cfg.testWebhook,
+		AskRefusals:  s.askRefusals,
 		Submitted:    make(chan struct{}, 1),
 	}
 	cfg.overrides().Apply(s.backend)

@@ -104,7 +104,10 @@ func TestUserUpdatesRefused(t *testing.T) {
 func TestNewRightsWaitForTheirLevel(t *testing.T) {
 	fc, _, c := startVolumes(t)
 	setLevel(t, fc.fakeCluster, state.StackLevel)
-	for _, s := range []state.Scope{{RemoveVolumes: true}, {Confinement: state.Confinement{Memory: 1 << 30}}} {
+	for _, s := range []state.Scope{
+		{RemoveVolumes: true}, {Confinement: state.Confinement{Memory: 1 << 30}},
+		{Confinement: state.Confinement{PublicOnly: true}},
+	} {
 		rights := deployerOf("shop")
 		s.Stacks, rights.Scope = rights.Scope.Stacks, &s
 		if _, code, text := askForAccess(t, socketOf(c), access.Request{Rights: rights}); code < 500 {

@@ -80,6 +80,7 @@ var accessTable = []accessRow{
 	{"viewer", "HEAD " + inTask + "_ping", "", false},
 	{"viewer", "GET " + inTask + "containers/task/stats?stream=0", `"usage":7`, true},
 	{"logs", "GET /services/web/logs?stdout=1&details=1", "task.id=task1 hello", true},
+	{"logs", "GET /meshswarm/services/web/egress", "", false},
 	{"logs", "GET /tasks/task1/logs?stdout=1&details=1", "task.id=task1 hello", true},
 	{"logs", "GET /meshswarm/logs?service=gone&grep=x&tail=1", ". end", false},
 	{"logs", "GET /meshswarm/stacks/shop/logs?kind=requests", ". end", false},

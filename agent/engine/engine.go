@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"time"
@@ -35,9 +36,18 @@ type Config struct {
 	// Outside connects the sandbox of a build's step to what is outside of the swarm, until ctx ends. Without it, steps
 	// have no network.
 	Outside func(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error
+	// Public is Outside for the builds that are confined to public addresses. Without it, they fail.
+	Public PublicNetwork
 	// Outer is set if this engine only builds for stacks, and another engine runs the node's tasks. Named base images
 	// come from that engine, and built images are loaded into it.
 	Outer client.ImageAPIClient
+}
+
+// PublicNetwork is the internet, without the swarm's machines and private networks.
+type PublicNetwork interface {
+	// Serve is like Config.Outside.
+	Serve(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error
+	Contains(netip.Addr) bool
 }
 
 // Engine runs containers. It embeds its parts to expose their exported methods, because Docker's routers take a single
@@ -119,11 +129,16 @@ func (e *Engine) assemble() {
 	e.inspector = &inspector{table: table, runtimes: rt, images: store}
 	runner := &runner{
 		runtimes: rt, images: store, launcher: launcher, files: e.containerFiles, outside: e.cfg.Outside, log: log,
+		public: e.cfg.Public,
 	}
-	e.builder = build.New(build.Config{
+	builds := build.Config{
 		Images: store.steps(), Runner: runner, PullOptions: e.registrySettings.pullOptions, Dir: e.cfg.Dir, Logger: log,
 		Outer: e.cfg.Outer,
-	})
+	}
+	if e.cfg.Public != nil {
+		builds.IsPublic = e.cfg.Public.Contains
+	}
+	e.builder = build.New(builds)
 }
 
 // ShrinkCache frees so many bytes of the build cache if it can, and returns how many it has freed. It keeps the steps

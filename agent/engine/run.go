@@ -57,6 +57,7 @@ type runner struct {
 	launcher  *launcher
 	files     *containerFiles
 	outside   func(context.Context, *sandbox.Handover, *slog.Logger) error
+	public    PublicNetwork
 	log       *slog.Logger
 	noOverlay atomic.Bool
 }
@@ -310,7 +311,11 @@ func (s *step) connect(ctx context.Context, g *errgroup.Group) (err error) {
 	if err != nil {
 		return err
 	}
-	g.Go(func() error { return errors.Join(s.r.outside(ctx, h, s.r.log), h.Close(), remove()) })
+	serve := s.r.outside
+	if s.PublicOnly {
+		serve = s.r.public.Serve
+	}
+	g.Go(func() error { return errors.Join(serve(ctx, h, s.r.log), h.Close(), remove()) })
 	return nil
 }
 

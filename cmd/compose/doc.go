@@ -19,7 +19,7 @@
 //     sites.go and site_long.go read x-web, and site_places.go finds the lines of its values. habits.go has the
 //     behavior that only Compose has, and project.go lets the caller replace the bind mounts.
 //
-// build.go, depends.go, jobs.go, copies.go and secret_env.go read the keys of their topics.
+// build.go, depends.go, jobs.go, copies.go, egress.go and secret_env.go read the keys of their topics.
 //
 // For input that does not come from this machine, sealed.go refuses every key that names a file. merged.go prints the
 // files as one equivalent file. machine.go has what differs on macOS and Windows.

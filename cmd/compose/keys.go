@@ -113,7 +113,7 @@ func (l *load) checkKeys() error {
 				wrong = append(wrong, fmt.Errorf("%s:%d: %s is not a key of a Compose file%s",
 					f.name, k.Line, strings.Join(append(slices.Clone(path), k.Value), "."), hint))
 			})
-			wrong = append(append(wrong, checkPorts(f, doc)...), checkTargets(f, doc)...)
+			wrong = slices.Concat(wrong, checkPorts(f, doc), checkTargets(f, doc), checkSharedEgress(f, doc))
 		}
 	}
 	return errors.Join(wrong...)

@@ -287,6 +287,7 @@ func (l *load) prepare(model map[string]any) {
 		}
 		l.absoluteProfiles(service)
 		l.prepareSites(name, service)
+		l.prepareEgress(name, service)
 		containers := []map[string]any{service}
 		for key := range hookLabels {
 			containers = append(containers, maplist(service[key])...)

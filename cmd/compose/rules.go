@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -43,6 +44,7 @@ var specParts = []specPart{
 		s.Labels = maps.Clone(s.Labels)
 		maps.DeleteFunc(s.Labels, func(key, _ string) bool { return slices.Contains(state.CopyLabels(), key) })
 	}},
+	{egressKey, withoutLabel(egresslist.Label)},
 	{"deploy.resources", func(s *serviceSpec, _ *containerSpec) { s.TaskTemplate.Resources = nil }},
 	{"deploy.restart_policy", func(s *serviceSpec, _ *containerSpec) { s.TaskTemplate.RestartPolicy = nil }},
 	{"deploy.placement.constraints", withoutPlacement(func(p *swarm.Placement) { p.Constraints = nil })},

@@ -105,7 +105,7 @@ func (l *load) prepareSites(name string, service map[string]any) {
 	l.used = size{}
 	// Lists are joined, so their items are found by value. Single sites are merged.
 	listed, single := map[string][]sitePlaces{}, sitePlaces{}
-	l.eachWebKey(name, map[string]bool{}, func(file string, key, node *yaml.Node) {
+	l.eachKey(name, webKey, map[string]bool{}, func(file string, key, node *yaml.Node) {
 		if node.Kind != yaml.SequenceNode {
 			single.add(file, key, node, l.valueOf(node))
 			return
@@ -150,8 +150,8 @@ func (p sitePlaces) written(value any, path ...string) any {
 	return value
 }
 
-// eachWebKey calls visit for each webKey of a service and of those that it extends, in the order in which they count.
-func (l *load) eachWebKey(name string, seen map[string]bool, visit func(file string, key, node *yaml.Node)) {
+// eachKey calls visit wherever a service or one that it extends has a key, in the order in which the values count.
+func (l *load) eachKey(name, wanted string, seen map[string]bool, visit func(file string, key, node *yaml.Node)) {
 	seen[name] = true
 	for _, named := range []bool{false, true} { // the files that are included or extended come first
 		for _, f := range l.sources.files {
@@ -162,9 +162,9 @@ func (l *load) eachWebKey(name string, seen map[string]bool, visit func(file str
 			for _, doc := range f.docs {
 				service := child(workloads(doc), name)
 				if base, _ := extended(service); base != "" && !seen[base] {
-					l.eachWebKey(base, seen, visit)
+					l.eachKey(base, wanted, seen, visit)
 				}
-				if key, node := entry(service, webKey); key != nil {
+				if key, node := entry(service, wanted); key != nil {
 					visit(f.name, key, node)
 				}
 			}

@@ -65,6 +65,7 @@ var lookups = map[string]struct {
 	list allowlist.List
 }{
 	"explain":  {ownapi.PathExplain, allowlist.Explanation},
+	"egress":   {ownapi.PathEgress, allowlist.Egress},
 	"service":  {ownapi.PathServiceStats, allowlist.ServiceHistory},
 	"node":     {ownapi.PathNodeStats, allowlist.NodeHistory},
 	"volumes":  {ownapi.PathVolumes, allowlist.Volumes},

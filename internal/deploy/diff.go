@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
 )
@@ -193,6 +194,9 @@ func describeChange(path string, old, now any) Difference {
 	if path == "Env" {
 		return Difference{What: "Env (" + strings.Join(changedNames(old, now), ", ") + ")"}
 	}
+	if path == "Labels."+egresslist.Label {
+		return Difference{What: "x-egress", Values: describeEgress(old, now)}
+	}
 	if path == "Secrets" || path == "Configs" {
 		return Difference{What: describeReferences(path, changedReferences(old, now))}
 	}
@@ -203,6 +207,25 @@ func describeChange(path string, old, now any) Difference {
 		return Difference{What: path}
 	}
 	return Difference{What: path, Values: before + " → " + after}
+}
+
+// describeEgress shows the entries that a list gains and loses, or both sides if one is missing or empty.
+func describeEgress(old, now any) string {
+	before, _ := old.(string)
+	after, _ := now.(string)
+	had, has := strings.Split(before, ","), strings.Split(after, ",")
+	var changes []string
+	for _, entry := range slices.Concat(has, had) {
+		switch {
+		case entry == "" || entry == egresslist.None:
+			return state.Clip(cmp.Or(before, "everything"), 80) + " → " + state.Clip(cmp.Or(after, "everything"), 80)
+		case !slices.Contains(had, entry):
+			changes = append(changes, "+"+entry)
+		case !slices.Contains(has, entry):
+			changes = append(changes, "-"+entry)
+		}
+	}
+	return state.Clip(strings.Join(changes, " "), 160)
 }
 
 // changedNames are the variables that differ between two lists.

@@ -5,6 +5,7 @@ package egresslist
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -13,6 +14,13 @@ import (
 // Label has a service's entries with commas, or None. It needs feature.Egress. It is no part of a revision, so a change
 // restarts no task.
 const Label = "meshswarm.egress"
+
+// labelPublicOnly marks the labels that nodes get with the tasks of a confined stack. No spec has it.
+const labelPublicOnly = "meshswarm.egress.public-only"
+
+// UserAgentToken in a request's User-Agent says that the client knows the Compose key x-egress. Only such a client can
+// remove the list of a stack's service, because others leave it out by accident.
+const UserAgentToken = "meshswarm-egress"
 
 const (
 	// Public is the entry for the internet, without the machine itself and private networks.
@@ -66,16 +74,25 @@ func Parse(value string) (*List, error) {
 
 // In returns the list in a service's labels, or nil. Managers refuse an invalid value, but if one is stored
 // nevertheless, it allows nothing.
-func In(labels map[string]string) *List {
-	value, found := labels[Label]
-	if !found {
-		return nil
+func In(labels map[string]string) (l *List) {
+	if value, found := labels[Label]; found {
+		var err error
+		if l, err = Parse(value); err != nil {
+			l = &List{}
+		}
 	}
-	l, err := Parse(value)
-	if err != nil {
-		return &List{}
+	if labels[labelPublicOnly] != "" {
+		return l.PublicOnly()
 	}
 	return l
+}
+
+// Confine returns a copy of a service's labels for which In returns a list that is PublicOnly.
+func Confine(labels map[string]string) map[string]string {
+	confined := map[string]string{}
+	maps.Copy(confined, labels)
+	confined[labelPublicOnly] = "true"
+	return confined
 }
 
 // PublicOnly returns a list that allows only the public addresses among those that l allows. That also holds for the

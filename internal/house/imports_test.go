@@ -47,7 +47,7 @@ agent: agent/access agent/api agent/cfssl agent/config agent/csi agent/discovery
     agent/program agent/rpc agent/sandbox agent/secretdriver agent/specs agent/stats agent/task internal/backup
     agent/internal/node/space internal/ownapi mesh mesh/relay netstack raft raft/state sched secrets
     internal/stackvolume
-    agent/internal/volume/scratch internal/rehearsal
+    agent/internal/volume/scratch internal/rehearsal internal/firewall
 
 # The control plane.
 agent/access: internal/ownapi/allowlist internal/ownapi raft/state

@@ -13,6 +13,8 @@ import (
 
 	"github.com/containerd/errdefs"
 	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 )
 
 // Limits of what is read of a response, in bytes. An explanation with ten thousand nodes fits.
@@ -88,6 +90,7 @@ func (c Client) Do(ctx context.Context, method, path string, body io.Reader) (*h
 	if err != nil {
 		return nil, err
 	}
+	request.Header.Set("User-Agent", "meshswarm "+egresslist.UserAgentToken)
 	if method == http.MethodPut {
 		request.Header.Set("Content-Type", "application/octet-stream")
 	} else if request.ContentLength > 0 {

@@ -46,6 +46,7 @@ func TestGolden(t *testing.T) {
 	goldentest.Check(t, "deploy-request", goldentest.JSON[DeployRequest]())
 	goldentest.Check(t, "stack-check", goldentest.JSON[StackCheck]())
 	goldentest.Check(t, "stack-volume", goldentest.JSON[StackVolume]())
+	goldentest.Check(t, "egress", goldentest.JSON[Egress]())
 	goldentest.Check(t, "access-update", goldentest.JSON[AccessUpdate]())
 	goldentest.Check(t, "access-updated", goldentest.JSON[AccessUpdated]())
 	goldentest.Check(t, "denial", goldentest.JSON[Denial]())

@@ -15,6 +15,9 @@ type Confinement struct {
 	// Memory is the highest memory limit of a task, in bytes. Such a task reserves no memory, because any number of
 	// replicas and stacks could otherwise reserve all of a node's.
 	Memory int64 `json:"Memory,omitempty"`
+	// PublicOnly narrows each task's egress list to public addresses. Like that list, it is no part of a revision, so
+	// it restarts nothing: nodes get it with the service's labels.
+	PublicOnly bool `json:"PublicOnly,omitempty"`
 }
 
 // confine returns a spec within the limits. The argument is not modified.

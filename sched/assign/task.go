@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -28,6 +29,9 @@ func newTaskBody(v source, t *state.Task) *taskBody {
 	b := &taskBody{task: t, revision: v.Revision(t.ServiceID, t.SpecVersion), level: v.Level()}
 	if s := v.Service(t.ServiceID); s != nil {
 		b.labels = s.Spec.Labels
+		if s.Confinement.PublicOnly {
+			b.labels = egresslist.Confine(b.labels)
+		}
 		b.auth = s.RegistryAuth
 		b.former = s.FormerPorts[t.SpecVersion]
 		if b.revision != nil && !s.PendingDelete {

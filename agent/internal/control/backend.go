@@ -34,6 +34,8 @@ type Backend struct {
 	) (registry.DistributionInspect, error)
 	// TestWebhook sends a webhook a message.
 	TestWebhook func(context.Context, state.View, state.Webhook) error
+	// AskRefusals returns what a node has refused to the tasks of a service.
+	AskRefusals func(ctx context.Context, n *state.Node, serviceID string) ([]ownapi.RefusedDestination, error)
 	// The next four fields are described at api.Config and api.Member. Only NewSpec and Authority must be set.
 	NewSpec      func() swarm.Spec
 	NewToken     func(rootCertPEM []byte) (string, error)
@@ -49,6 +51,8 @@ type Backend struct {
 	action *deploy.Action
 	// restoring is set in the copy that serves a stack's rollback, which runs no hooks.
 	restoring bool
+	// ignoresEgress is set in the copy that serves a client without egresslist.UserAgentToken (egress.go).
+	ignoresEgress bool
 	// scope is set in the copy that serves a deployer (scope.go).
 	scope *state.Scope
 	// engineVolumes lists the volumes of all nodes. It is set together with scope.

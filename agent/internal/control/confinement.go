@@ -56,7 +56,7 @@ func checkScopeFeatures(v state.View, s *state.Scope) error {
 	switch {
 	case s.RemoveVolumes && !feature.StackVolumes.At(v.Level()):
 		return feature.StackVolumes.Refusal()
-	case (len(c.Constraints) > 0 || c.Memory > 0) && !feature.Confinement.At(v.Level()):
+	case !state.SameJSON(c, state.Confinement{}) && !feature.Confinement.At(v.Level()):
 		return feature.Confinement.Refusal()
 	}
 	if err := sched.CheckConstraints(c.Constraints); err != nil {
@@ -72,6 +72,10 @@ func reviewConfinement(v state.View, users []state.Person, force bool, scopes ..
 	for _, old := range servicesIn(v, scopes) {
 		s := *old
 		s.Confinement = scope.ConfinementBy(users, s.Spec.Labels[state.LabelStack])
+		if why := whyNotConfinable(&s.Spec); why != "" && s.Confinement.PublicOnly {
+			return nil, apierr.Conflict("service %s has %s, so it cannot be confined to public addresses: change or "+
+				"remove the service first", s.Spec.Name, why)
+		}
 		if replacesTasks(v, &s, old) {
 			replaced = append(replaced, s.Spec.Name)
 		}

@@ -213,6 +213,7 @@ func (d *deployer) commit(ctx context.Context, c Cluster, ops []state.Op, entrie
 	for _, entry := range decided {
 		if f := entry.Run.Failure; f != nil { // an undo may remove the task
 			f.Log = lastLog(ctx, c, v.Task(f.Task))
+			d.noteRefusals(ctx, v, entry)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)

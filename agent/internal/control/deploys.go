@@ -47,7 +47,7 @@ func (r request) submitDeploy() (any, error) {
 	by := submitter{
 		who: query.Get(ownapi.ParamUser), via: query.Get(ownapi.ParamVia), from: query.Get(ownapi.ParamAddr),
 	}
-	return r.submit(r.object, by, req)
+	return r.forClient(r.Request).submit(r.object, by, req)
 }
 
 // submit validates a deploy and appends it to the stack's history, from which RunDeploys carries it out. A repeated or
@@ -64,7 +64,10 @@ func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (
 		sortPorts(&req.Services[i].Spec, b.level())
 	}
 	err = b.transaction(func(_ Cluster, v state.View) (ops []state.Op, _ error) {
+		req := req
+		req.Services = slices.Clone(req.Services)
 		d := req.Deploy(stack)
+		kept := b.keepStackEgress(v, d)
 		withdraw() // the attempt before has failed
 		history := v.Deploys(stack)
 		sw := b.stackView(v, stack)
@@ -76,6 +79,10 @@ func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (
 		planned.Services = slices.Clone(planned.Services)
 		if err := deploy.Plan(planned, sw); err != nil {
 			return nil, apierr.Invalid("%w", err)
+		}
+		for _, text := range kept {
+			deploy.Say(d, state.DeployMessage{Text: text, Note: true})
+			deploy.Say(planned, state.DeployMessage{Text: text, Note: true})
 		}
 		starts := startOps(startedBy(v, stack, req))
 		if len(history) > 0 {

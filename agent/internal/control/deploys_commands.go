@@ -237,7 +237,7 @@ func (r request) restoreService() (any, error) {
 	if err := json.Unmarshal(c.Spec, &spec); err != nil {
 		return nil, apierr.Invalid("the service's spec: %w", err)
 	}
-	b, auth := *r.Backend, r.Header.Get(registry.AuthHeader)
+	b, auth := r.forClient(r.Request), r.Header.Get(registry.AuthHeader)
 	b.restoring = true
 	if c.ID == "" {
 		return b.CreateService(spec, auth, false)

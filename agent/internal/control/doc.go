@@ -12,6 +12,7 @@
 //	                  deploys_hand.go: changes beside them; deploys_commands.go: those of older commands; dry_run.go;
 //	                  deploys_audit.go: their entries in the audit log; stack_volumes.go, discards.go: their
 //	                  volumes
+//	egress lists      egress.go guards them; egress_refusals.go asks the nodes what they have refused
 //	nodes, the swarm  nodes.go, swarm.go, ca.go; users.go, users_update.go; backups.go; webhooks.go
 //	networks          network_create.go, network_view.go, network_endpoints.go, ingress_move.go
 //	secrets, configs  secrets.go, configs.go; content.go: what they share, including rotation

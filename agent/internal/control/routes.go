@@ -49,6 +49,7 @@ func (b *Backend) Routes() []router.Route {
 	add(http.MethodPost, ownapi.PathTestWebhook, http.StatusNoContent, request.testWebhook)
 	add(http.MethodDelete, ownapi.PathWebhook, http.StatusNoContent, request.removeWebhook)
 	add(http.MethodGet, ownapi.PathExplain, http.StatusOK, request.explainService)
+	add(http.MethodGet, ownapi.PathEgress, http.StatusOK, request.serviceEgress)
 	add(http.MethodPost, ownapi.PathRebalance, http.StatusOK, request.rebalance)
 	add(http.MethodGet, ownapi.PathRuns, http.StatusOK, request.listRuns)
 	add(http.MethodPost, ownapi.PathRun, http.StatusOK, request.startRun)

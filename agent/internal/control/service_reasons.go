@@ -20,6 +20,9 @@ func (b *Backend) dockerRoutes() []router.Route {
 	var all []router.Route
 	for i, route := range labeled {
 		handler := func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+			if route.Path() == "/services/{id}/update" {
+				return swarmrouter.NewRouter(b.forClient(r)).Routes()[i].Handler()(ctx, w, r, vars)
+			}
 			if strings.Contains(r.UserAgent(), reason.UserAgentToken) {
 				return route.Handler()(ctx, w, r, vars)
 			}

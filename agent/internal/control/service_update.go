@@ -63,6 +63,10 @@ func (b *Backend) UpdateService(
 		if err != nil {
 			return nil, err
 		}
+		var kept []string
+		if !rollback {
+			kept = b.keepEgress(&s.Spec, old.Spec.Labels)
+		}
 		s.RegistryAuth = cmp.Or(auth, authFrom(old, opts))
 		if err := b.checkService(v, s, old); err != nil {
 			return nil, err
@@ -71,7 +75,7 @@ func (b *Backend) UpdateService(
 		if err != nil {
 			return nil, err
 		}
-		changeWarnings = append(dataWarnings, b.updateWarnings(v, s, old, rollback)...)
+		changeWarnings = slices.Concat(kept, dataWarnings, b.updateWarnings(v, s, old, rollback))
 		stackWarnings := b.followStack(v, s, old)
 		changeWarnings = append(changeWarnings, stackWarnings...)
 		if feature.Readiness.At(v.Level()) {
@@ -104,6 +108,8 @@ func (b *Backend) updateWarnings(v state.View, s, old *state.Service, rollback b
 		keyWarnings(v, s),
 		optionWarnings(v, s),
 		confinementWarnings(s),
+		confinedEgressWarning(s),
+		lostEgressWarning(s, old, rollback),
 		b.olderCommandWarning(s, old),
 		b.deployerWarnings(v, s),
 	)

@@ -104,7 +104,7 @@ func (b *Backend) CreateService(
 		b.planHooks(s, nil, false)
 		s.Deploy = b.deployOf(s, nil)
 		notes = slices.Concat(volumeWarnings(v, s, nil), siteWarnings(v, s, nil), keyWarnings(v, s),
-			optionWarnings(v, s), confinementWarnings(s), b.deployerWarnings(v, s))
+			optionWarnings(v, s), confinementWarnings(s), confinedEgressWarning(s), b.deployerWarnings(v, s))
 		notes = append(notes, b.followStack(v, s, nil)...)
 		return []state.Op{
 			{Action: state.Create, Object: s},
@@ -135,7 +135,7 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 	if err := b.confine(s); err != nil {
 		return err
 	}
-	if err := cmp.Or(validate.ServiceInSwarm(v, s, old), checkOptions(v, s, old),
+	if err := cmp.Or(validate.ServiceInSwarm(v, s, old), checkOptions(v, s, old), checkEgress(s),
 		b.overrides.checkConstraints(s.Spec.TaskTemplate.Placement)); err != nil {
 		return err
 	}

@@ -51,6 +51,12 @@ export const t = {
     connections: 'New connections', refused: 'Refused', retransmitted: 'Retransmitted', roundTrip: 'Round trip',
     way: 'Path', reason: 'Reason', started: 'Started', duration: 'Duration', type: 'Type', sends: 'Sends',
   },
+  egress: {
+    title: 'Egress', list: 'Allowed outside the swarm', confined: 'Confined by an admin',
+    publicOnly: 'Only public addresses', unanswered: 'No answer from', destination: 'Destination',
+    protocol: 'Protocol', last: 'Last', none: 'No destination was refused.',
+    add: 'Add those that the service needs to x-egress:',
+  },
   table: {
     filter: (what) => `Filter ${what.toLowerCase()}`, none: 'None.', noMatch: 'Nothing matches the filter.',
     shown: (some, all) => `${some.toLocaleString('en')} of ${all.toLocaleString('en')}`,

@@ -25,6 +25,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -39,6 +40,7 @@ const (
 	forceUsage = "Go on even if a deployer's stacks have something that leads out of them, such as a node's path, " +
 		"or if its limits replace their tasks"
 	memoryUsage        = "Memory limit of each task of a deployer's stacks"
+	egressUsage        = `What a deployer's tasks and builds may reach outside the swarm ("public", "any")`
 	removeVolumesUsage = "Allow a deployer to remove its stacks with their volumes (stack rm --volumes)"
 )
 
@@ -63,8 +65,29 @@ type accessOptions struct {
 
 	constraints   opts.ListOpts
 	memory        opts.MemBytes
+	egress        publicOnly
 	removeVolumes bool
 }
+
+// publicOnly is the value of --egress.
+type publicOnly bool
+
+func (p *publicOnly) Set(value string) error {
+	if value != egresslist.Public && value != "any" {
+		return errors.New("write public or any; x-egress in a Compose file narrows a service further")
+	}
+	*p = value == egresslist.Public
+	return nil
+}
+
+func (p *publicOnly) String() string {
+	if *p {
+		return egresslist.Public
+	}
+	return ""
+}
+
+func (*publicOnly) Type() string { return "string" }
 
 func addCommand(p *command.Program) *cli.Command {
 	o := accessOptions{
@@ -82,6 +105,7 @@ func addCommand(p *command.Program) *cli.Command {
 				"as node.labels.previews==true"),
 			flags.List(&o.domains, "domain", "Host that a deployer may give to sites, such as shop.example.org or "+
 				"'*.preview.example.org'"),
+			flags.Var(&o.egress, "egress", egressUsage),
 			flags.Bool(&o.request.Exec, "exec",
 				"Allow a viewer to run commands in tasks, and so to read their environment variables and secrets"),
 			flags.WithDefault(o.request.Validity.String(), flags.Var((*expiry)(&o.request.Validity), "expiry",
@@ -123,7 +147,9 @@ func (o *accessOptions) complete(name string, hasPort bool) error {
 		o.request.Role = cmp.Or(o.request.Role, ownapi.RoleDeployer)
 		o.request.Scope = &state.Scope{
 			Stacks: o.stacks.GetSlice(), Domains: lowerCase(o.domains.GetSlice()), RemoveVolumes: o.removeVolumes,
-			Confinement: state.Confinement{Constraints: o.constraints.GetSlice(), Memory: o.memory.Value()},
+			Confinement: state.Confinement{
+				Constraints: o.constraints.GetSlice(), Memory: o.memory.Value(), PublicOnly: bool(o.egress),
+			},
 		}
 	}
 	switch {
@@ -148,7 +174,7 @@ func (o *accessOptions) complete(name string, hasPort bool) error {
 
 // features returns what the flags need beyond the first version with deployers.
 func (o *accessOptions) features() (needed []*feature.Feature) {
-	if o.constraints.Len() > 0 || o.memory != 0 {
+	if o.constraints.Len() > 0 || o.memory != 0 || o.egress {
 		needed = append(needed, feature.Confinement)
 	}
 	if o.removeVolumes {
@@ -280,11 +306,11 @@ func listCommand(p *command.Program) *cli.Command {
 				"ID": formatter.NameHeader, "Name": formatter.NameHeader, "Role": "ROLE", "Logs": "LOGS",
 				"Exec": "EXEC", "Created": "CREATED", "Expires": "EXPIRES", "CreatedBy": "CREATED BY",
 				"Stacks": "STACKS", "Domains": "DOMAINS", "Constraints": "CONSTRAINTS", "Memory": "MEMORY",
-				"RemoveVolumes": "REMOVE VOLUMES",
+				"RemoveVolumes": "REMOVE VOLUMES", "Egress": "EGRESS",
 			}}}
 			table := userTable
 			if slices.ContainsFunc(all.People, hasLimitColumns) {
-				table += "\t{{.Constraints}}\t{{.Memory}}\t{{.RemoveVolumes}}"
+				table += "\t{{.Constraints}}\t{{.Memory}}\t{{.RemoveVolumes}}\t{{.Egress}}"
 			}
 			return output.Table(list.Formatter(p, table, ""), header, all.People,
 				func(user state.Person) formatter.SubContext { return &userRow{user: user} })
@@ -327,10 +353,14 @@ func (r *userRow) Memory() string {
 	return ""
 }
 
+func (r *userRow) Egress() string {
+	return new(publicOnly(command.ValueOf(r.user.Scope).Confinement.PublicOnly)).String()
+}
+
 // hasLimitColumns reports whether a user has something that the table shows only if somebody has it.
 func hasLimitColumns(user state.Person) bool {
 	s := command.ValueOf(user.Scope)
-	return s.RemoveVolumes || s.Confinement.Memory > 0 || len(s.Confinement.Constraints) > 0
+	return s.RemoveVolumes || !state.SameJSON(s.Confinement, state.Confinement{})
 }
 
 func (r *userRow) Expires() string {

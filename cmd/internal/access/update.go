@@ -42,6 +42,7 @@ func given[T any](c *cli.Context, flag string, value T) *T {
 func updateCommand(p *command.Program) *cli.Command {
 	var validity time.Duration
 	var memory opts.MemBytes
+	var egress publicOnly
 	var logs, exec, removeVolumes, force bool
 	stacks, domains, constraints := newListFlags(), newListFlags(), newListFlags()
 	return &cli.Command{
@@ -53,6 +54,7 @@ func updateCommand(p *command.Program) *cli.Command {
 			flags.List(&constraints.remove, "constraint-rm", "Remove a placement constraint"),
 			flags.List(&domains.add, "domain-add", "Add a host that a deployer may give to sites"),
 			flags.List(&domains.remove, "domain-rm", "Remove a host; sites that have it keep it"),
+			flags.Var(&egress, "egress", egressUsage),
 			flags.Bool(&exec, "exec", "Allow a viewer to run commands in tasks"),
 			flags.Var((*expiry)(&validity), "expiry", "Time from now after which the access expires, such as 90d"),
 			flags.Bool(&force, "force", forceUsage),
@@ -70,6 +72,7 @@ func updateCommand(p *command.Program) *cli.Command {
 				Validity: given(c, "expiry", validity), Logs: given(c, "logs", logs), Exec: given(c, "exec", exec),
 				Stacks: stacks.update(), Constraints: constraints.update(), Force: force,
 				Memory:        given(c, "limit-memory", memory.Value()),
+				PublicOnly:    given(c, "egress", bool(egress)),
 				RemoveVolumes: given(c, "remove-volumes", removeVolumes),
 			}
 			update.Domains.Add = lowerCase(domains.add.GetSlice())

@@ -16,6 +16,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/access"
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
@@ -240,11 +241,13 @@ func (e endpoint) client() (*client.Client, error) {
 
 // userAgent includes the token that asks managers to add reason codes to services. Commands use those codes to tell why
 // an update has failed.
-func userAgent() string { return "meshswarm/" + Version + " " + reason.UserAgentToken }
+func userAgent() string { return baseUserAgent() + " " + reason.UserAgentToken }
+
+func baseUserAgent() string { return "meshswarm/" + Version + " " + egresslist.UserAgentToken }
 
 // OmitReasons makes a client receive services without reason.Label, so that their specs are as users wrote them.
 func OmitReasons(node *client.Client) error {
-	return client.WithUserAgent("meshswarm/" + Version)(node)
+	return client.WithUserAgent(baseUserAgent())(node)
 }
 
 // DialHost returns a client for a socket or a tcp:// address. It does not connect yet.

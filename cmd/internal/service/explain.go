@@ -2,8 +2,11 @@ package service
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -29,7 +32,8 @@ func explainCommand(p *command.Program) *cli.Command {
 			"nodes: the order in which they receive new tasks (1 is next), how many tasks they run, and why they do " +
 			"not fit.\n\n" +
 			"\"Another task\" and the order refer to an additional replica. A replica that has data in a volume\n" +
-			"waits for that volume's node instead. NEXT LOOK is when the leader checks a task again.",
+			"waits for that volume's node instead. NEXT LOOK is when the leader checks a task again.\n\n" +
+			"For a service with x-egress, the last part lists the destinations that its tasks were refused.",
 		Flags: []cli.Flag{flags.String(&format, "format,f", command.InspectUsage)},
 		Action: p.OnNode(1, func(c *cli.Context, node *client.Client) error {
 			if err := command.ExactArgs(c, 1); err != nil {
@@ -39,24 +43,62 @@ func explainCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return &command.StatusError{Code: 64, Err: err}
 			}
-			raw, err := ownapi.New(node).Explain(c.Context, c.Args().First())
-			if err != nil {
+			e, raw, err := readExplanation(c.Context, ownapi.New(node), c.Args().First())
+			switch {
+			case err != nil:
 				return suggestIfMissing(c.Context, node, c.Args().First(), err)
-			}
-			if format == "json" {
+			case format == "json":
 				_, err := fmt.Fprintln(p.Out, string(raw))
 				return err
-			}
-			var e sched.Explanation
-			if err := json.Unmarshal(raw, &e); err != nil {
-				return fmt.Errorf("read the node's explanation: %w", err)
-			}
-			if render != nil {
+			case render != nil:
 				return render(p, e, raw)
 			}
-			return printExplanation(p, &e)
+			return e.print(p)
 		}),
 	}
+}
+
+// explanation is what the command shows. Egress is nil for most services.
+type explanation struct {
+	sched.Explanation
+	Egress *ownapi.Egress
+}
+
+// readExplanation also returns the explanation as JSON, with the fields that this version does not know. A deployer
+// gets only Egress.
+func readExplanation(ctx context.Context, manager ownapi.Client, service string) (e explanation, raw []byte, _ error) {
+	raw, refusal := manager.Explain(ctx, service)
+	if refusal != nil && ownapi.StatusOf(refusal) != http.StatusForbidden {
+		return e, nil, refusal
+	}
+	egress, err := readEgress(ctx, manager, service)
+	if err != nil || (refusal != nil && egress == nil) {
+		return e, nil, cmp.Or(err, refusal)
+	}
+	fields := map[string]json.RawMessage{}
+	if refusal == nil {
+		if err := errors.Join(json.Unmarshal(raw, &e), json.Unmarshal(raw, &fields)); err != nil {
+			return e, nil, fmt.Errorf("read the node's explanation: %w", err)
+		}
+	}
+	if egress == nil {
+		return e, raw, nil
+	}
+	e.Egress = egress
+	fields["Egress"], _ = json.Marshal(egress) // plain data
+	raw, err = json.Marshal(fields)
+	return e, raw, err
+}
+
+func (e *explanation) print(p *command.Program) error {
+	if e.Service == "" && e.Egress != nil {
+		return printEgress(p, e.Egress)
+	}
+	if err := printExplanation(p, &e.Explanation); err != nil || e.Egress == nil {
+		return err
+	}
+	fmt.Fprintln(p.Out)
+	return printEgress(p, e.Egress)
 }
 
 // maxExplained is the maximum number of rows in a table for users.

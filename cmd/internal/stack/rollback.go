@@ -39,7 +39,7 @@ func rollbackCommand(p *command.Program) *cli.Command {
 		Flags: []cli.Flag{
 			flags.Bool(&detach, "detach,d", "Do not wait until the tasks run"),
 			flags.Bool(&o.DryRun, "dry-run", "Show what would be created, changed and removed, and change nothing"),
-			flags.Bool(&force, "force,f", "Do not ask if a site loses its protection, or an image seems to be gone"),
+			flags.Bool(&force, "force,f", "Do not ask if a protection is lost, or an image seems to be gone"),
 			flags.Bool(&o.Quiet, "quiet,q", "Print no progress"),
 			flags.Bool(&o.auth, "with-registry-auth", "Give the nodes your logins for the images' registries"),
 		},

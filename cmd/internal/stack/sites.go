@@ -13,6 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
 	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -57,13 +58,13 @@ func refusalPlace(s *compose.Service, r ownapi.Refusal) string {
 // loss is something that a deploy takes away, such as a site that was added by hand.
 type loss struct {
 	what, remedy string
-	protection   bool // of a site
+	protection   bool // of a site, or an egress list
 }
 
-// losses returns the sites, their protections, and the copies that the plan removes.
+// losses returns the sites, their protections, the copies and the egress lists that the plan removes.
 func (plan *stackPlan) losses() []loss {
 	var before, after []state.Site
-	var copies []loss
+	var others []loss
 	for _, s := range plan.wanted {
 		after = append(after, state.SitesOf(s.Spec.Labels)...)
 	}
@@ -72,11 +73,22 @@ func (plan *stackPlan) losses() []loss {
 		// The managers warn of an update that ends copies, but only when it is made.
 		managersWarn := !plan.o.DryRun && !plan.removes(s.Spec.Name)
 		if !managersWarn && plan.endsCopies(&s.Spec) {
-			copies = append(copies, loss{what: "the replication of the volumes of service " + s.Spec.Name,
+			others = append(others, loss{what: "the replication of the volumes of service " + s.Spec.Name,
 				remedy: "give the service x-copies"})
 		}
+		if plan.endsEgressList(&s.Spec) {
+			others = append(others, loss{what: "the egress list of service " + s.Spec.Name,
+				remedy: "give the service x-egress", protection: true})
+		}
 	}
-	return append(siteLosses(before, after), copies...)
+	return append(siteLosses(before, after), others...)
+}
+
+// endsEgressList reports whether an existing service has an egress list, and stays without one.
+func (plan *stackPlan) endsEgressList(have *swarm.ServiceSpec) bool {
+	return have.Labels[egresslist.Label] != "" && slices.ContainsFunc(plan.wanted, func(w state.DeployedService) bool {
+		return w.Spec.Name == have.Name && w.Spec.Labels[egresslist.Label] == ""
+	})
 }
 
 // endsCopies reports whether the volumes of an existing service are replicated now, and no longer after the deploy.

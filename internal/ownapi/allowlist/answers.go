@@ -29,6 +29,9 @@ const (
 	Peer           List = `ID Hostname Addr Relay RTT Direct Avoided NAT OwnNAT Pings Lost MTU Down Took Err:t`
 )
 
+// Egress is only for users who may read logs, because tasks choose the names in it.
+const Egress List = `List PublicOnly Refused{Host Port Protocol Count Last Entry} Unanswered`
+
 // The lists for what commands print as JSON.
 const (
 	// DeployRow is a row of `stack history`.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -269,6 +270,9 @@ func (x *Index) task(t *state.Task) state.AssignedTask {
 	a := state.AssignedTask{Task: *t}
 	if s := x.view.Service(t.ServiceID); s != nil {
 		a.ServiceLabels = s.Spec.Labels
+		if s.Confinement.PublicOnly {
+			a.ServiceLabels = egresslist.Confine(s.Spec.Labels)
+		}
 		a.RegistryAuth = s.RegistryAuth
 		a.FormerPorts = s.FormerPorts[t.SpecVersion]
 	}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math"
 	"net/http"
+	"net/netip"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -38,6 +39,9 @@ type Config struct {
 	Runner Runner
 	// PullOptions returns the settings for registries, without a login.
 	PullOptions func() (images.PullOptions, error)
+	// IsPublic says which addresses ADD may reach in a build with the option egress=public. If it is nil, such a build
+	// fails.
+	IsPublic func(netip.Addr) bool
 	// Outer is nil if the builder is a part of the node's engine.
 	Outer Outer
 	// Dir is a directory on the disk of the images, for files without a name.

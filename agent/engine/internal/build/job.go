@@ -3,6 +3,7 @@ package build
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -42,8 +43,16 @@ type state struct {
 
 // run builds the target, and returns its image.
 func (j *job) run(ctx context.Context) (digest.Digest, error) {
-	settings, _ := j.cfg.PullOptions() // an error is about registries, and a pull reports it
-	j.proxy = buildproxy.New(settings.Proxy)
+	switch {
+	case !j.publicOnly:
+		settings, _ := j.cfg.PullOptions() // an error is about registries, and a pull reports it
+		j.proxy = buildproxy.New(settings.Proxy)
+	case j.cfg.IsPublic == nil:
+		return "", errors.New("this builder cannot confine a build to public addresses")
+	default: // the node's proxy would reach private addresses for the build
+		j.out.print("Note: RUN and ADD reach only public addresses, without the node's HTTP proxy, because an admin " +
+			"has confined this stack")
+	}
 	variables, proxyNote := j.proxy.Variables(buildproxy.Build{
 		Args: j.plan.Args, ExtraHosts: j.limits.ExtraHosts, IsDeployers: j.stack != "",
 	})

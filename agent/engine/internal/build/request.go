@@ -27,6 +27,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine/internal/dockerfile"
 	"github.com/meshswarm/meshswarm/agent/engine/internal/layer"
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 )
 
 // partRecord is the PAX record of those entries in a request's archive that are not files of the context:
@@ -53,6 +54,8 @@ type request struct {
 	stack string
 	// cache names the cache of a deployer's build. By default that is its stack's own.
 	cache string
+	// publicOnly confines RUN and ADD to public addresses.
+	publicOnly bool
 	// classic: the client expects the last lines of Docker's first builder. quiet: only the image's ID.
 	classic, quiet bool
 	noCache, pull  bool
@@ -74,6 +77,7 @@ func checkOptions(form url.Values) error {
 	for _, key := range slices.Sorted(maps.Keys(form)) {
 		switch value := form.Get(key); {
 		case slices.Contains(strings.Fields(honoured), key), key == "memswap" && value == "-1":
+		case key == "egress" && value == egresslist.Public:
 		case slices.Contains([]string{"", "0", "false", "null", "[]", "default"}, value):
 		case key == "session", key == "remote" && value == "client-session":
 			return dockerfile.Unsupported("BuildKit's sessions", "use `meshswarm build`, or set DOCKER_BUILDKIT=0")
@@ -106,6 +110,7 @@ func parseRequest(r *http.Request) (*request, error) {
 		classic: r.Form.Get("version") != "2", quiet: httputils.BoolValue(r, "q"),
 		noCache: httputils.BoolValue(r, "nocache"), pull: httputils.BoolValue(r, "pull"),
 		name: r.Form.Get("dockerfile"), secrets: map[string][]byte{}, stack: r.Form.Get("stack"),
+		publicOnly: r.Form.Get("egress") == egresslist.Public,
 	}
 	if req.stack != "" {
 		req.cache = cmp.Or(r.Form.Get("cache"), req.stack)

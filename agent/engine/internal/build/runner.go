@@ -33,6 +33,8 @@ type Run struct {
 	Mounts    []Mount
 	// Cache is set for a deployer's build, which shares its cache mounts only with builds that have the same.
 	Cache string
+	// PublicOnly confines the command to public addresses.
+	PublicOnly bool
 	Limits
 	// Output gets both streams of the command. It may be written to concurrently.
 	Output io.Writer

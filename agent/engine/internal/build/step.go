@@ -192,7 +192,7 @@ func (in *inputs) open(ctx context.Context, c *dockerfile.Copy) (layer.Copy, err
 		source := layer.Source{FS: files, Path: name, Literal: c.Literal, Extract: c.Add}
 		if isURL, _ := layer.CheckURL(name, c.Checksum); isURL && c.Add {
 			var done func()
-			if source, done, err = layer.Download(ctx, name, c.Checksum, in.cfg.Dir, in.proxy); err != nil {
+			if source, done, err = in.download(ctx, name, c.Checksum); err != nil {
 				return opened, err
 			}
 			in.done = append(in.done, done)
@@ -207,6 +207,15 @@ func (in *inputs) open(ctx context.Context, c *dockerfile.Copy) (layer.Copy, err
 	}
 	in.copies[c] = opened
 	return opened, nil
+}
+
+// download gets a URL for ADD.
+func (in *inputs) download(ctx context.Context, url, checksum string) (_ layer.Source, done func(), _ error) {
+	route := layer.Route{Proxy: in.proxy}
+	if in.publicOnly {
+		route.IsPublic = in.cfg.IsPublic
+	}
+	return layer.Download(ctx, url, checksum, in.cfg.Dir, route)
 }
 
 // copy writes the layer of a COPY, ADD or WORKDIR.
@@ -227,7 +236,7 @@ func (in *inputs) run(ctx context.Context, parent digest.Digest, r *dockerfile.R
 	log := newCommandLog(in.secrets, in.out.print)
 	run := Run{
 		Image: parent, Args: r.Args, Env: r.Environment(), User: r.User, Dir: r.Dir, Limits: in.limits,
-		Cache: in.cache, Output: log,
+		Cache: in.cache, PublicOnly: in.publicOnly, Output: log,
 	}
 	run.NoNetwork = run.NoNetwork || r.NoNetwork
 	if r.Script != "" {

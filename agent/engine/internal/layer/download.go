@@ -51,29 +51,35 @@ func CheckURL(source, checksum string) (isURL bool, err error) {
 	return isURL, nil
 }
 
+// Route says how a download may reach its server.
+type Route struct {
+	Proxy buildproxy.Proxy
+	// IsPublic is set for a build that may reach only public addresses.
+	IsPublic func(netip.Addr) bool
+}
+
 // Download gets the file at a URL, and keeps it in the directory dir until done is called. It reaches what tasks reach
 // outside of the swarm: neither the node's loopback nor link-local addresses. The checksum may be empty.
-func Download(
-	ctx context.Context, source, checksum, dir string, proxy buildproxy.Proxy,
-) (s Source, done func(), err error) {
+func Download(ctx context.Context, source, checksum, dir string, route Route) (s Source, done func(), err error) {
 	var nat64 ipv6only.NAT64
 	lacksIPv4 := ipv6only.Machine()
-	if lacksIPv4 {
+	if lacksIPv4 || route.IsPublic != nil {
 		nat64, _ = ipv6only.FindNAT64(ctx) // the rules below still know the usual prefix, and the metadata address
 	}
-	return download(ctx, source, checksum, dir, proxy, func(a netip.Addr) bool {
+	return download(ctx, source, checksum, dir, route, func(a netip.Addr) bool {
 		if lacksIPv4 && ipv6only.IsMetadata(a) {
 			return false
 		}
 		if inner, translated := nat64.ToIPv4(a); translated {
 			a = inner
 		}
-		return packet.IsRemote(a, func(netip.Addr) bool { return false })
+		isRemote := packet.IsRemote(a, func(netip.Addr) bool { return false })
+		return isRemote && (route.IsPublic == nil || route.IsPublic(a))
 	})
 }
 
 func download(
-	ctx context.Context, source, checksum, dir string, proxy buildproxy.Proxy, allowed func(netip.Addr) bool,
+	ctx context.Context, source, checksum, dir string, route Route, allowed func(netip.Addr) bool,
 ) (s Source, done func(), err error) {
 	if _, err := CheckURL(source, checksum); err != nil {
 		return Source{}, nil, err
@@ -88,13 +94,16 @@ func download(
 	}
 	// The rule is applied to each address that is dialed, so also after a redirect, and whatever a name resolves to.
 	dialer := &net.Dialer{Control: func(_, address string, _ syscall.RawConn) error {
-		if to, err := netip.ParseAddrPort(address); err != nil || !allowed(to.Addr()) {
-			return errors.New("a build cannot reach the node's loopback or link-local addresses")
+		switch to, err := netip.ParseAddrPort(address); {
+		case err == nil && allowed(to.Addr()):
+			return nil
+		case route.IsPublic != nil:
+			return errors.New("this stack's builds reach only public addresses")
 		}
-		return nil
+		return errors.New("a build cannot reach the node's loopback or link-local addresses")
 	}}
 	client := http.Client{Transport: &http.Transport{
-		Proxy: proxy.ForRequest, DialContext: dialer.DialContext, DisableKeepAlives: true,
+		Proxy: route.Proxy.ForRequest, DialContext: dialer.DialContext, DisableKeepAlives: true,
 	}}
 	resp, err := client.Do(req)
 	if err != nil {

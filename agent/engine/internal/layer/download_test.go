@@ -10,8 +10,6 @@ import (
 	"testing"
 
 	"github.com/opencontainers/go-digest"
-
-	"github.com/meshswarm/meshswarm/internal/lib/buildproxy"
 )
 
 func TestDownload(t *testing.T) {
@@ -31,7 +29,7 @@ func TestDownload(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	var direct buildproxy.Proxy
+	var direct Route
 	_, _, err := Download(t.Context(), server.URL+"/?token", "", t.TempDir(), direct)
 	if err == nil || requests.Load() > 0 ||
 		!strings.Contains(err.Error(), "cannot reach the node's loopback") || strings.Contains(err.Error(), "token") {

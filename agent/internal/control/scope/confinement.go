@@ -6,8 +6,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// ConfinementOf returns the limits of a stack's tasks: the constraints of all its deployers, and their lowest memory
-// limit. They apply whoever deploys the stack, because a deployer can run any program in any of its tasks.
+// ConfinementOf returns the limits of a stack's tasks: the strictest of all its deployers. They apply whoever deploys
+// the stack, because a deployer can run any program in any of its tasks.
 func ConfinementOf(v state.View, stack string) state.Confinement {
 	return ConfinementBy(deployers(v), stack)
 }
@@ -20,6 +20,7 @@ func ConfinementBy(users []state.Person, stack string) (all state.Confinement) {
 		}
 		own := p.Scope.Confinement
 		all.Constraints = append(all.Constraints, own.Constraints...)
+		all.PublicOnly = all.PublicOnly || own.PublicOnly
 		if own.Memory > 0 && (all.Memory == 0 || own.Memory < all.Memory) {
 			all.Memory = own.Memory
 		}

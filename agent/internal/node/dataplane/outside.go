@@ -2,16 +2,43 @@ package dataplane
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net/netip"
 
 	"github.com/meshswarm/meshswarm/agent/sandbox"
+	"github.com/meshswarm/meshswarm/internal/egresslist"
+	"github.com/meshswarm/meshswarm/internal/firewall"
 	"github.com/meshswarm/meshswarm/netstack"
 )
 
 // ServeOutside gives a sandbox with one device a task's egress and the host's name servers, until ctx ends. The sandbox
 // gets a stack of its own, which knows no network, node or name of the swarm. The caller closes the handover.
 func ServeOutside(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error {
+	return serveOutside(ctx, h, nil, log)
+}
+
+// PublicNetwork implements engine.PublicNetwork. It returns the node's firewall, which knows the other nodes, or nil
+// while the node is in no swarm.
+type PublicNetwork func() *firewall.Firewall
+
+// Contains reports whether an address is public. Outside a swarm none is, because only deployers are confined.
+func (p PublicNetwork) Contains(a netip.Addr) bool {
+	w := p()
+	return w != nil && w.IsPublic(a)
+}
+
+// Serve is ServeOutside for a step that may reach only public addresses.
+func (p PublicNetwork) Serve(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error {
+	w := p()
+	if w == nil {
+		return errors.New("this node is in no swarm")
+	}
+	step := firewall.Task{ID: "build", ServiceID: "build", List: egresslist.In(egresslist.Confine(nil))}
+	return serveOutside(ctx, h, w.Open(step), log)
+}
+
+func serveOutside(ctx context.Context, h *sandbox.Handover, filter *firewall.Filter, log *slog.Logger) error {
 	d := &h.Devices[0]
 	stack, err := netstack.New(netstack.Config{MTU: d.MTU, Logger: log})
 	if err != nil {
@@ -25,12 +52,13 @@ func ServeOutside(ctx context.Context, h *sandbox.Handover, log *slog.Logger) er
 	if err != nil {
 		return err
 	}
-	dns, err := stack.ServeDNS(netstack.DNSConfig{TaskID: d.NetworkID, UDP: udp, TCP: tcp})
+	dns, err := stack.ServeDNS(netstack.DNSConfig{TaskID: d.NetworkID, UDP: udp, TCP: tcp, Egress: filter})
 	if err != nil {
 		return err
 	}
 	defer dns.Close()
 	link := linkConfig(d.NetworkID, *d, nil)
+	link.Egress = filter
 	d.File = nil // the link owns the file from here on
 	if _, err := stack.Attach(link); err != nil {
 		return err

@@ -9,6 +9,7 @@ import * as swarm from '../model.js';
 import { Ago, Badge, Card, Facts, Page, StackLink, Tabs, idleJob, labelList, replicas } from '../parts/basics.js';
 import { History } from '../parts/charts.js';
 import { Action } from '../parts/confirm.js';
+import { Egress } from '../parts/egress.js';
 import { TaskTable, portLinks } from '../parts/lists.js';
 import { Logs } from '../parts/logs.js';
 import { Problems } from '../parts/problems.js';
@@ -68,6 +69,7 @@ function Summary({ service: s }) {
     ${s.Runs && html`<${Runs} runs=${s.Runs} />`}
     ${(!s.Runs || s.Desired > 0) && html`<${Replicas} service=${s} />`}
     <${Sites} of=${(id) => id === s.ID} />
+    ${swarm.rights().Logs && html`<${Egress} key=${s.ID} service=${s} />`}
     ${!s.Runs && history}
     ${pairs.length > 0 && html`<${Traffic} pairs=${pairs} />`}
     <${Card} title=${t.section.tasks}>

@@ -1,0 +1,69 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+// readEgress returns nil for a service that may reach everything, for a manager without egress lists, and for a user
+// who may not read the service's logs.
+func readEgress(ctx context.Context, manager ownapi.Client, service string) (*ownapi.Egress, error) {
+	e, err := manager.Egress(ctx, service)
+	switch status := ownapi.StatusOf(err); {
+	case status == http.StatusNotFound, status == http.StatusForbidden:
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("ask what the service was refused: %w", err)
+	case e.List == "" && !e.PublicOnly:
+		return nil, nil
+	}
+	return &e, nil
+}
+
+// printEgress prints a service's list and its refusals, and then the entries that would allow them, as lines of YAML.
+func printEgress(p *command.Program, e *ownapi.Egress) error {
+	if e.List != "" {
+		fmt.Fprintf(p.Out, "Egress list: %s\n", strings.ReplaceAll(e.List, ",", ", "))
+	}
+	if e.PublicOnly {
+		fmt.Fprintln(p.Out, "An admin has confined this stack to public addresses.")
+	}
+	if len(e.Unanswered) > 0 {
+		p.Warn([]string{"warning: refusals may be missing, because these nodes have not answered: " +
+			strings.Join(e.Unanswered, ", ")})
+	}
+	if len(e.Refused) == 0 {
+		fmt.Fprintln(p.Out, "No destination was refused.")
+		return nil
+	}
+	rows := [][]string{{"DESTINATION", "PROTOCOL", "COUNT", "LAST"}}
+	var entries []string
+	for _, r := range e.Refused {
+		to := r.Host
+		if r.Port != 0 {
+			to = net.JoinHostPort(r.Host, fmt.Sprint(r.Port))
+		}
+		rows = append(rows, []string{to, r.Protocol, fmt.Sprint(r.Count), output.Ago(r.Last)})
+		if r.Entry != "" {
+			entries = append(entries, r.Entry)
+		}
+	}
+	if err := printRows(p, "Refused", rows); err != nil || len(entries) == 0 {
+		return err
+	}
+	fmt.Fprintln(p.Out, "\nAdd those that the service needs to x-egress:")
+	slices.Sort(entries)
+	for _, entry := range slices.Compact(entries) {
+		fmt.Fprintf(p.Out, "      - %s\n", strconv.Quote(entry))
+	}
+	return nil
+}

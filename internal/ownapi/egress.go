@@ -1,0 +1,44 @@
+package ownapi
+
+import (
+	"context"
+	"time"
+)
+
+// PathEgress says what a service may reach outside the swarm, and what it was refused. The leader asks the nodes with
+// PathNodeRefusals, which has the parameter service, and which only managers can call.
+const (
+	PathEgress       = "/meshswarm/services/{id}/egress"
+	PathNodeRefusals = PathNode + "/refusals"
+)
+
+// Egress is the answer of PathEgress. It is empty for a service that may reach everything.
+type Egress struct {
+	// List is the value of the service's label, if it has one.
+	List string `json:"List,omitempty"`
+	// PublicOnly is set if an admin has confined the service's stack.
+	PublicOnly bool `json:"PublicOnly,omitempty"`
+	// Refused has the latest destinations first. Like logs, their names come from the tasks.
+	Refused []RefusedDestination `json:"Refused,omitempty"`
+	// Unanswered names the nodes whose refusals are missing.
+	Unanswered []string `json:"Unanswered,omitempty"`
+}
+
+// RefusedDestination counts the refusals of a destination since the nodes' agents have started.
+type RefusedDestination struct {
+	// Host is a name or an address, in printable ASCII.
+	Host string `json:"Host"`
+	// Port is zero for icmp and dns.
+	Port uint16 `json:"Port,omitempty"`
+	// Protocol is tcp, udp or icmp, or dns for the look-up of a name.
+	Protocol string    `json:"Protocol"`
+	Count    uint64    `json:"Count"`
+	Last     time.Time `json:"Last"`
+	// Entry would allow the destination if it were added to the list. It is empty if no entry would.
+	Entry string `json:"Entry,omitempty"`
+}
+
+// Egress asks the nodes what they have refused to a service.
+func (c Client) Egress(ctx context.Context, service string) (Egress, error) {
+	return Get[Egress](ctx, c, Path(PathEgress, service))
+}
