@@ -56,7 +56,7 @@ func TestRemoteAccess(t *testing.T) {
 	s := newHosts(t, 4)
 	laptop := s.Laptop
 	laptop.Must(t, "meshswarm node add --release dist --role manager ssh://ada@node{1,2,3}")
-	testRecipes(t, laptop, s.Servers[3])
+	testRecipes(t, laptop, s.Servers[0], s.Servers[3])
 	t.Run("contexts", func(t *testing.T) { testContexts(t, laptop, s.Servers[0]) })
 
 	before := s.Servers[0].Logins()
@@ -89,7 +89,7 @@ func TestRemoteAccess(t *testing.T) {
 }
 
 // testRecipes runs the blocks of docs/guides/ci.md, on the laptop and on a runner. It leaves the stack shop.
-func testRecipes(t *testing.T, laptop, runner *lab.Host) {
+func testRecipes(t *testing.T, laptop, node, runner *lab.Host) {
 	page, err := os.ReadFile("docs/guides/ci.md")
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) != 8 {
@@ -149,6 +149,12 @@ func testRecipes(t *testing.T, laptop, runner *lab.Host) {
 		t.Errorf("left of the preview:\n%s", left)
 	}
 	wantText(t, preview(5), "Nothing found")
+	t.Run("egress", func(t *testing.T) {
+		testPreviewEgress(t, laptop, node, runner, func() (string, error) {
+			return job("cd preview; PR=7\n"+blocks[4][1], "PREVIEW_ACCESS")
+		})
+		preview(5)
+	})
 }
 
 func testContexts(t *testing.T, laptop, server *lab.Host) {
