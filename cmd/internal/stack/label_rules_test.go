@@ -1,7 +1,7 @@
 package stack
 
-// labelRefusals are the rows about schedules, hooks, sites and secrets as variables in the table of what managers
-// refuse.
+// labelRefusals are the rows about schedules, hooks, sites, egress lists and secrets as variables in the table of what
+// managers refuse.
 var labelRefusals = []struct{ refusal, line, says string }{
 	{"a swap limit", `    deploy: {labels: {meshswarm.memory.swap: "0"}}`, "needs a memory limit"},
 	{"invalid label %s=%q: must be empty", `    deploy: {labels: {meshswarm-stack.habits: all}}`, "must be empty"},
@@ -27,5 +27,7 @@ var labelRefusals = []struct{ refusal, line, says string }{
 		"site %s: the service is in the network",
 		"    network_mode: host\n    deploy: {labels: {meshswarm.web: \"a.example:80\"}}", `the network "host"`,
 	},
+	{"label %s has no effect on a container", `    labels: {meshswarm.egress: public}`, "write x-egress"},
+	{"an egress list cannot be enforced", "    x-egress: []\n    network_mode: host", `in the network "host"`},
 	{"secrets as variables", `    labels: {meshswarm.secrets.env: A=none}`, ""},
 }
