@@ -70,5 +70,8 @@ type siteConn struct {
 // RemoteAddr implements net.Conn. gVisor's is nil once the task has reset the connection.
 func (c siteConn) RemoteAddr() net.Addr { return c.task }
 
+// FromTask tells the sites that the client is a task, which their rate limits exempt.
+func (siteConn) FromTask() bool { return true }
+
 // NetConn is for tcpconn.Innermost.
 func (c siteConn) NetConn() net.Conn { return c.stackConn }

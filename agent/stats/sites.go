@@ -30,6 +30,9 @@ type site struct {
 
 	gatewayErrors, withoutTask ownapi.RecentFailures
 	stopped                    bool // its stack is stopped
+
+	limited     float64 // per second
+	limitsProxy bool
 }
 
 // addFailures adds one node's failures to the sum over the other nodes. age is the age of that node's report.
@@ -48,6 +51,7 @@ func addFailures(sum *ownapi.RecentFailures, reported ownapi.RecentFailures, age
 func combine(a, b ownapi.SiteCounts, op func(a, b uint64) uint64) ownapi.SiteCounts {
 	out := ownapi.SiteCounts{
 		Latency: op(a.Latency, b.Latency), Errors: op(a.Errors, b.Errors), Abandoned: op(a.Abandoned, b.Abandoned),
+		Limited: op(a.Limited, b.Limited),
 	}
 	for i := range out.Buckets {
 		out.Buckets[i] = op(a.Buckets[i], b.Buckets[i])
@@ -62,7 +66,7 @@ func (n *node) addSites(reported []ownapi.SiteCounts, last *node) {
 		share := siteShare{total: c}
 		if n.perSecond > 0 {
 			share.grown = combine(c, last.sites[c.Route].total, since)
-			n.idle = n.idle && share.grown.Requests() == 0
+			n.idle = n.idle && share.grown.Requests() == 0 && share.grown.Limited == 0
 		}
 		n.sites[c.Route] = share
 	}
@@ -88,6 +92,8 @@ func (s *snapshot) addSites(last *snapshot) {
 				t.errors += float64(share.grown.Errors) * n.perSecond
 			}
 			t.abandoned += float64(share.grown.Abandoned) * n.perSecond
+			t.limited += float64(share.grown.Limited) * n.perSecond
+			t.limitsProxy = t.limitsProxy || share.total.LimitsProxy
 			if task := s.view.Task(share.total.TimingOut); task != nil && task.ServiceID == t.service {
 				t.hung = max(t.hung, task.ID)
 			}
@@ -118,6 +124,7 @@ func (s *snapshot) siteStats() (sites []ownapi.SiteStats, closed []ownapi.Closed
 			Route: route, ServiceID: t.service, URL: settings.URL(t.Site), Requests: t.requests, Errors: t.errors,
 			Abandoned: t.abandoned, HungTask: t.hung, Cause: t.cause, OneClient: t.errors > 0 && !t.severalClients,
 			GatewayErrors: t.gatewayErrors, WithoutTask: t.withoutTask, NeedsTask: t.Port != 0 && !t.stopped,
+			Limited: t.limited, LimitsProxy: t.limitsProxy,
 		}
 		if t.hung != "" {
 			one.Cause = ownapi.CauseTimeout
@@ -147,6 +154,8 @@ var siteMetrics = []metric[ownapi.SiteCounts]{
 		func(c ownapi.SiteCounts) float64 { return float64(c.Errors) }},
 	{"abandoned_total", "Requests whose clients have left before the response began.",
 		func(c ownapi.SiteCounts) float64 { return float64(c.Abandoned) }},
+	{"limited_total", "Requests that a rate limit has refused. The site's other metrics leave them out.",
+		func(c ownapi.SiteCounts) float64 { return float64(c.Limited) }},
 }
 
 func (s *snapshot) writeSites(w io.Writer) {

@@ -19,6 +19,7 @@ func TestSiteStats(t *testing.T) {
 		s.work(n)
 		for _, r := range s.reports {
 			counts := ownapi.SiteCounts{Route: "a.test", Latency: n * second, Errors: n * 5}
+			counts.Limited, counts.LimitsProxy = n*15, r == s.reports["a"]
 			counts.Buckets[0], counts.Buckets[2] = n*40, n*10
 			r.Sites = []ownapi.SiteCounts{counts, {Route: "invented.test", Errors: n}}
 		}
@@ -27,14 +28,14 @@ func TestSiteStats(t *testing.T) {
 	equal(t, "sites", s.Stats().Sites, []ownapi.SiteStats{
 		{
 			Route: "a.test", ServiceID: "web", URL: "https://a.test", Requests: 10, Errors: 1, Latency: 0.02,
-			NeedsTask: true,
+			NeedsTask: true, Limited: 3, LimitsProxy: true,
 		},
 	})
 	equal(t, "ports", s.Stats().ClosedWebPorts,
 		[]ownapi.ClosedPort{{NodeID: "b", Port: 80, Error: "denied", Privileged: true}})
 	const labels = `{site="a.test",service="shop_web",stack="shop"`
 	for _, line := range []string{
-		"requests_total" + labels + "} 200", "errors_total" + labels + "} 20",
+		"requests_total" + labels + "} 200", "errors_total" + labels + "} 20", "limited_total" + labels + "} 60",
 		"latency_seconds_bucket" + labels + `,le="0.025"} 160`, "latency_seconds_bucket" + labels + `,le="+Inf"} 200`,
 		"latency_seconds_sum" + labels + "} 4", "latency_seconds_count" + labels + "} 200",
 	} {

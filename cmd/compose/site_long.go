@@ -20,7 +20,7 @@ var (
 	siteFlags = []string{
 		"http", "strip", "h2c", "log", "standby", "tls", "sticky", "compress", "hsts", "default", "dns",
 	}
-	siteTexts = []string{"redirect", "auth", "cert", "key", "timeout", "auth_url", "status", "max_body"}
+	siteTexts = []string{"redirect", "auth", "cert", "key", "timeout", "auth_url", "status", "max_body", "rate"}
 	siteLists = []string{"allow", "auth_headers"}
 	siteMaps  = []string{"headers", "request_headers"}
 )

@@ -65,7 +65,7 @@ func addSites(l *load, name string, s *types.ServiceConfig, labels map[string]st
 			was := sites[slices.IndexFunc(sites, func(o state.Site) bool { return o.Route() == site.Route() })]
 			twice := fmt.Sprintf("site %s is listed twice, at %s and %s", site.Route(),
 				strings.TrimSuffix(first.position(), ": "), strings.TrimSuffix(here.position(), ": "))
-			checksClients := was.Auth != "" || was.Allow != "" || was.AuthURL != ""
+			checksClients := was.Auth != "" || was.Allow != "" || was.AuthURL != "" || was.Rate != ""
 			protected := checksClients || was.Status != 0 || was.MaxBody != 0
 			if was != site && protected {
 				report(fmt.Errorf("%s, and the first would lose its protection: put all options in one entry", twice))

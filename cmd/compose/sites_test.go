@@ -52,6 +52,10 @@ secrets: {s: {external: true}}`},
       - {host: a.test, path: /metrics, status: 404}
       - a.test/.git,status=403`},
 			"a.test:80,max-body=10m a.test/form:80,max-body=4k a.test/metrics,status=404 a.test/.git,status=403"},
+		"rates": {[]string{webService + `
+      - {host: a.test, port: 80, rate: 600/m}
+      - a.test/login:80,rate=10/m`},
+			"a.test:80,rate=600/m a.test/login:80,rate=10/m"},
 		"values of headers": {[]string{webService + `
       - host: a.test
         port: $PORT
@@ -136,6 +140,9 @@ func TestSiteErrorsHavePlaces(t *testing.T) {
 			webService + "      host: a.test\n      port: 1\n      allow: [one]",
 			webService + "      allow:\n      - two",
 		}, []string{`0.yaml:7: "one"`, `1.yaml:6: "two"`}},
+		{[]string{webService + "      host: a.test\n      port: 1\n      rate: 9"}, []string{"0.yaml:7: 600/m"}},
+		{[]string{webService + "      - a.test:1\n      - a.test/x:1,rate=1/d"}, []string{"0.yaml:6: such as 600/m"}},
+		{[]string{webService + "      - a.test:1,rate=1/m\n      - a.test:1"}, []string{"0.yaml:6: its protection"}},
 		{[]string{webService + "      - a.test:1", webService + "      host: a.test"}, []string{"1.yaml:4: !override"}},
 	} {
 		got := strings.Split(sitesIn(t, c.files...), "\n")

@@ -101,15 +101,9 @@ os._exit(0)  # the polls are still open
 func (s *sites) programs(t *testing.T) {
 	skiptest.Program(t, "gunicorn", "gunicorn")
 	lab.Installed(t, python, "-c", "import requests, socketio")
-	var mounts []string
-	for _, dir := range []string{"/usr", "/lib", "/lib64"} {
-		if source, err := filepath.EvalSymlinks(dir); err == nil {
-			mounts = append(mounts, fmt.Sprintf(`"%s:%s:ro"`, source, dir))
-		}
-	}
 	s.write(t, "files.py", filesApp)
 	s.write(t, "chat.py", chatApp)
-	file := s.write(t, "programs.yaml", fmt.Sprintf(programsStack, strings.Join(mounts, ", ")))
+	file := s.write(t, "programs.yaml", fmt.Sprintf(programsStack, programMounts()))
 	s.On(t, 1, "deploy", "--wait", "--resolve-image", "never", "--compose-file", file, "programs")
 	defer s.On(t, 1, "service", "rm", "programs_files", "programs_chat")
 	for i := 1; i <= s.Nodes; i++ {
@@ -124,6 +118,17 @@ func (s *sites) programs(t *testing.T) {
 	})
 	t.Run("refused uploads", s.refusedUploads)
 	t.Run("Socket.IO", s.socketIO)
+}
+
+// programMounts returns the items of a YAML list that mount the machine's programs.
+func programMounts() string {
+	var mounts []string
+	for _, dir := range []string{"/usr", "/lib", "/lib64"} {
+		if source, err := filepath.EvalSymlinks(dir); err == nil {
+			mounts = append(mounts, fmt.Sprintf(`"%s:%s:ro"`, source, dir))
+		}
+	}
+	return strings.Join(mounts, ", ")
 }
 
 func (s *sites) refusedUploads(t *testing.T) {

@@ -95,6 +95,7 @@ func TestSites(t *testing.T) {
 	t.Run("Chromium", s.browser)
 	t.Run("log and metrics", s.seen)
 	t.Run("refusals", s.refusals)
+	t.Run("a rate limit", s.rateLimit)
 	t.Run("address records", s.records)
 	t.Run("programs", s.programs)
 	t.Run("a port that is taken", s.takenPort)
@@ -124,7 +125,7 @@ func TestSites(t *testing.T) {
 	s.curl(t, 1, "000 0", "http://app.test:8380/") // without sites the ports close
 }
 
-func (s *sites) write(t *testing.T, name, text string) string {
+func (s *sites) write(t testing.TB, name, text string) string {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600); err != nil {
 		t.Fatal(err)

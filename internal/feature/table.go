@@ -270,6 +270,8 @@ var (
 	Devices = since(6, Feature{name: "a device or a GPU", Labels: []string{"meshswarm.devices"}})
 	// An older node would allow every destination.
 	Egress = since(6, Feature{name: "a list of allowed destinations", Labels: []string{"meshswarm.egress"}})
+	// An older manager could not read the service's sites, and an older node would admit every request.
+	SiteRates = since(6, Feature{name: "a rate limit", SiteOptions: []string{"rate"}})
 	// A node's assignments, the statuses of its tasks and the newest entries of Raft's log.
 	Journals = since(6, Feature{name: "appending changes to a node's files"})
 )

@@ -109,6 +109,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 	found = append(found, overlapProblems(stats)...)
 	found = append(found, refusalProblems(services, stats.Traffic)...)
 	found = append(found, failingSiteProblems(services, stats.Sites, byService, brokenServices(found), now)...)
+	found = append(found, limitedProxyProblems(services, stats.Sites)...)
 	found = append(found, imageProblems(nodes, stats)...)
 	found = append(found, loginProblems(services, stats.RefusedLogins)...)
 	found = append(found, certificateProblems(stats.TroubledSites, now)...)

@@ -47,3 +47,25 @@ func balancerProblems(nodes []swarm.Node, stats []ownapi.NodeStats) (found []Pro
 	}
 	return found
 }
+
+// limitedProxyProblems has a hint for each service whose rate limit may take a proxy for one client. It is no warning,
+// and names no address to trust, because any client can send the header.
+func limitedProxyProblems(services []swarm.Service, sites []ownapi.SiteStats) (found []Problem) {
+	routes := map[string]string{}
+	for _, site := range slices.Backward(sites) {
+		if site.LimitsProxy {
+			routes[site.ServiceID] = site.Route
+		}
+	}
+	for _, s := range services {
+		if route := routes[s.ID]; route != "" {
+			found = append(found, Problem{
+				Severity: Info, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: "rate limit",
+				Text: "has refused requests for " + route + " that seem to come through a proxy, whose visitors all " +
+					"share one rate limit: if you use a CDN or a load balancer, list it as a trusted proxy",
+				Command: "meshswarm swarm update --web-trusted-proxies ADDRESSES",
+			})
+		}
+	}
+	return found
+}

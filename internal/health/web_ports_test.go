@@ -27,3 +27,13 @@ func TestBalancerProblems(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+func TestLimitedProxyProblems(t *testing.T) {
+	got := limitedProxyProblems([]swarm.Service{{ID: "a"}, {ID: "b"}}, []ownapi.SiteStats{
+		{ServiceID: "a", Route: "a.test", Limited: 9},
+		{ServiceID: "b", Route: "b.test", LimitsProxy: true}, {ServiceID: "b", Route: "c.test", LimitsProxy: true},
+	})
+	if len(got) != 1 || got[0].ID != "b" || got[0].Severity != Info || !strings.Contains(got[0].Text, "for b.test ") {
+		t.Errorf("got %+v", got)
+	}
+}

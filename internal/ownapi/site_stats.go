@@ -29,6 +29,10 @@ type SiteStats struct {
 	WithoutTask   RecentFailures `json:"WithoutTask,omitzero"`
 	// NeedsTask is set unless the site is a redirect, has a fixed status, or belongs to a stack that is stopped.
 	NeedsTask bool `json:"NeedsTask,omitempty"`
+	// Limited are the requests per second that a rate limit has refused. They are no part of Requests.
+	Limited float64 `json:"Limited,omitempty"`
+	// LimitsProxy is set if, in the last ten minutes, such a request had X-Forwarded-For from an untrusted address.
+	LimitsProxy bool `json:"LimitsProxy,omitempty"`
 }
 
 // FailureWindow is the time that RecentFailures covers.
@@ -87,11 +91,14 @@ type SiteCounts struct {
 	// GatewayErrors and WithoutTask are as in SiteStats.
 	GatewayErrors RecentFailures `json:"GatewayErrors,omitzero"`
 	WithoutTask   RecentFailures `json:"WithoutTask,omitzero"`
+	// Limited and LimitsProxy are as in SiteStats. Those requests are in none of the Buckets.
+	Limited     uint64 `json:"Limited,omitempty"`
+	LimitsProxy bool   `json:"LimitsProxy,omitempty"`
 	// Hung is a task that a node of 0.4 suspects because clients have left. Managers ignore it.
 	Hung string `json:"Hung,omitempty"`
 }
 
-// Requests returns the number of all requests.
+// Requests returns the number of all requests, except those that a rate limit has refused.
 func (c SiteCounts) Requests() (n uint64) {
 	for _, b := range c.Buckets {
 		n += b

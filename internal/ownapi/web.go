@@ -22,6 +22,8 @@ type Site struct {
 	Status    int    `json:"Status,omitempty"`
 	// MaxBody limits the body of a request, in bytes.
 	MaxBody int64 `json:"MaxBody,omitempty"`
+	// Rate is the site's own limit for each client, such as "600/m".
+	Rate string `json:"Rate,omitempty"`
 	// Source is where the present certificate is from: "acme", "swarm" or "secret". Without one it is absent, as are
 	// Issuer and Expires.
 	Source  string    `json:"Source,omitempty"`

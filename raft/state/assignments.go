@@ -124,6 +124,8 @@ type AssignedNode struct {
 	Down        bool   `json:"Down,omitempty"`
 	// Drained tells a node that nobody expects it to start containers.
 	Drained bool `json:"Drained,omitempty"`
+	// WebAddrs is the node's LabelWebAddress. Rate limits exempt the addresses of nodes.
+	WebAddrs string `json:"WebAddrs,omitempty"`
 }
 
 // Delta is a change of Assignments. Full replaces everything; otherwise Seq must be the last one plus one, and after a

@@ -76,6 +76,9 @@ type Site struct {
 	Status int `json:"Status,omitempty"`
 	// MaxBody limits the body of a request, in bytes; 0 is no limit.
 	MaxBody int64 `json:"MaxBody,omitempty"`
+	// Rate limits the requests of each client, as N/s, N/m or N/h. It also applies to the sites below Path that have no
+	// rate of their own. It needs feature.SiteRates.
+	Rate string `json:"Rate,omitempty"`
 }
 
 // SiteError says which site an error is about, so that a command can point at its line in a Compose file. It adds

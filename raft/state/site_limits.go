@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/docker/go-units"
 )
@@ -44,6 +45,36 @@ func formatSize(size int64) string {
 		size, unit = size/units.KiB, larger
 	}
 	return strconv.FormatInt(size, 10) + unit
+}
+
+// maxRate limits the N of a rate.
+const maxRate = 1_000_000
+
+var ratePeriods = map[string]time.Duration{"s": time.Second, "m": time.Minute, "h": time.Hour}
+
+func parseRate(text string) (string, error) {
+	count, unit, _ := strings.Cut(text, "/")
+	n, err := strconv.ParseUint(count, 10, 64)
+	switch {
+	case err == nil && n == 0:
+		return "", errors.New("0 is ambiguous: leave out the option for no limit, or block the site with status=403")
+	case err != nil || ratePeriods[unit] == 0:
+		return "", errors.New("write the requests per second, minute or hour as N/s, N/m or N/h, such as 600/m")
+	case n > maxRate:
+		return "", fmt.Errorf("the number of requests can be at most %d", maxRate)
+	}
+	return fmt.Sprint(n, "/", unit), nil
+}
+
+// RateLimit returns the parts of Rate: a client may send that many requests at once, and regains them within the
+// period. Both are 0 for a site without a rate.
+func (s Site) RateLimit() (requests int, period time.Duration) {
+	if _, err := parseRate(s.Rate); err != nil {
+		return 0, 0
+	}
+	count, unit, _ := strings.Cut(s.Rate, "/")
+	requests, _ = strconv.Atoi(count)
+	return requests, ratePeriods[unit]
 }
 
 // statusOptions are the options that have an effect on a site with a fixed status.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -49,6 +50,35 @@ func TestStatusAndMaxBody(t *testing.T) {
 	} {
 		if _, err := ParseSites(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestRate(t *testing.T) {
+	for text, want := range map[string]string{
+		"a.test:80,rate=10/s":             "10 in 1s",
+		"a.test:80,rate=0600/m":           "600 in 1m0s",
+		"a.test:80,rate=1000000/h":        "1000000 in 1h0m0s",
+		"a.test:80":                       "0 in 0s",
+		"a.test:80,rate":                  "needs a value: rate=N/m",
+		"a.test:80,rate=10":               "N/s, N/m or N/h",
+		"a.test:80,rate=10/min":           "N/s, N/m or N/h",
+		"a.test:80,rate=10r/m":            "N/s, N/m or N/h",
+		"a.test:80,rate=10/5m":            "N/s, N/m or N/h",
+		"a.test:80,rate=0.5/s":            "N/s, N/m or N/h",
+		"a.test:80,rate=-1/s":             "N/s, N/m or N/h",
+		"a.test:80,rate=0/m":              "leave out the option for no limit",
+		"a.test:80,rate=1000001/h":        "at most 1000000",
+		"a.test:80,rate=1/s,rate=9/m":     "twice",
+		"a.test:80,rates=1/s":             "did you mean rate?",
+		"a.test,redirect=b.test,rate=1/s": "leave out rate",
+		"a.test,status=404,rate=1/s":      "leave out rate",
+	} {
+		site, err := ParseSite(text)
+		requests, period := site.RateLimit()
+		got := fmt.Sprint(requests, " in ", period)
+		if got != want && (err == nil || !strings.Contains(err.Error(), want)) {
+			t.Errorf("%q: got %s, %v, want %q", text, got, err, want)
 		}
 	}
 }

@@ -69,6 +69,7 @@ var siteOptions = []siteOption{
 	{"dns", "", func(s *Site) any { return &s.DNS }, nil},
 	{"status", "CODE", func(s *Site) any { return &s.Status }, parseStatus},
 	{"max-body", "SIZE", func(s *Site) any { return &s.MaxBody }, parseSize},
+	{"rate", "N/m", func(s *Site) any { return &s.Rate }, parseRate},
 }
 
 // listOptions also take several values at once, separated by commas.
@@ -355,6 +356,8 @@ func (s Site) checkRedirect() error {
 			"auth-url")
 	case s.MaxBody != 0:
 		return errors.New("a redirect reads no body: leave out max-body")
+	case s.Rate != "":
+		return errors.New("a redirect reaches no task: leave out rate")
 	}
 	return nil
 }

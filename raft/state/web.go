@@ -115,9 +115,12 @@ type AssignedWeb struct {
 	Users map[string]map[string]string `json:"Users,omitempty"`
 }
 
-// TooOldToGuard reports whether some nodes may ignore a site's allow, auth-url, status or max-body. Only a manager of
-// 0.2, which accepts any label, can have stored such a site. It admits nobody until all nodes are upgraded.
+// TooOldToGuard reports whether some nodes may ignore a site's allow, auth-url, status, max-body or rate. Only a
+// manager of 0.2, which accepts any label, can have stored such a site. It admits nobody until all nodes are upgraded.
 func (v View) TooOldToGuard(s Site) bool {
+	if s.Rate != "" {
+		return !feature.SiteRates.At(v.Level())
+	}
 	if s.Status != 0 || s.MaxBody != 0 {
 		return !feature.SiteLimits.At(v.Level())
 	}

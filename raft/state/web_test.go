@@ -55,6 +55,7 @@ func FuzzParseSites(f *testing.F) {
 	f.Add("a.test/api:80,strip,auth=u www.a.test,redirect=a.test")
 	f.Add(`*.a.test:80,tls,timeout=90s,allow=::1,header="A:b, \"c\"",request-header=B: b.test:1,auth-url=http://a/?b`)
 	f.Add("a.test:80,http,max-body=1.5MB a.test/metrics,status=404")
+	f.Add("a.test:80,rate=0600/m a.test/login:80,rate=1/h")
 	f.Fuzz(func(t *testing.T, text string) {
 		sites, err := ParseSites(text)
 		again, errAgain := ParseSites(FormatSites(sites))

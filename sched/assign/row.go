@@ -59,7 +59,7 @@ type nodeBody state.AssignedNode
 func newNodeBody(n *state.Node) nodeBody {
 	return nodeBody{
 		ID: n.ID, Hostname: n.Description.Hostname, Mesh: n.Mesh, ControlAddr: n.ControlAddr, Down: down(n),
-		Drained: n.Spec.Availability == swarm.NodeAvailabilityDrain,
+		Drained: n.Spec.Availability == swarm.NodeAvailabilityDrain, WebAddrs: n.Spec.Labels[state.LabelWebAddress],
 	}
 }
 

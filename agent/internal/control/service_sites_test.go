@@ -116,6 +116,19 @@ func TestGuardsWaitForAllNodes(t *testing.T) {
 	}
 }
 
+// Nodes of 0.5 would ignore a rate.
+func TestRateWaitsForLevel6(t *testing.T) {
+	app := siteService("app", "a.test:80,http,rate=10/m")
+	for level, want := range map[int]string{5: "the option rate needs meshswarm 0.6", 6: ""} {
+		wantRefusal(t, "a rate", admitSites(siteView(t, level), app, true), want)
+		v := siteView(t, level, app) // as a manager of 0.2 would store it
+		assigned, listed := v.AssignedWeb(app).Sites[0], ListSites(v, time.Now())[0]
+		if (assigned.Auth == "") != (want == "") || !strings.Contains(listed.Problem, want) || listed.Rate != "10/m" {
+			t.Errorf("level %d: nodes get %s, and the list has %+v", level, assigned, listed)
+		}
+	}
+}
+
 // Nodes of 0.4 would ignore a limit, and would not require the PROXY protocol.
 func TestGuardsWaitForLevel5(t *testing.T) {
 	balancers := map[string]string{state.LabelWebProxyProtocolFrom: "192.0.2.0/24"}

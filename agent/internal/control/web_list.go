@@ -29,7 +29,7 @@ func ListSites(v state.View, now time.Time) []ownapi.Site {
 		out := ownapi.Site{
 			Route: site.Route(), Host: site.Host, URL: settings.URL(site), Port: site.Port, Redirect: site.Redirect,
 			ServiceID: service.ID, Service: service.Spec.Name, State: ownapi.SiteReady, ClosedOn: closed[site.HTTP],
-			Status: site.Status, MaxBody: site.MaxBody,
+			Status: site.Status, MaxBody: site.MaxBody, Rate: site.Rate,
 		}
 		var problem, dnsProblem reason.Message
 		if !feature.Sites.At(v.Level()) || v.TooOldToGuard(site) { // a manager of 0.2 accepts any label

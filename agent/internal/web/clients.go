@@ -70,6 +70,8 @@ type conn struct {
 	first   func([]byte)
 	opened  time.Time
 	inStack bool
+	// fromTask is set if a task has connected to the gateway of its network, on this node or on one that passes it on.
+	fromTask bool
 	// claim is what the connection holds of the budget, besides its uploads, until clients removes it. It counts for
 	// the service of site, where its latest request went. clients.mu guards claim.
 	claim   budget.Claim
@@ -89,6 +91,7 @@ func (s *Server) admitAt(nc net.Conn, isInStack bool) *conn {
 	from, _ := netip.ParseAddrPort(nc.RemoteAddr().String())
 	c := &conn{Conn: nc, all: &s.clients, addr: from.Addr().Unmap().WithZone(""), opened: time.Now()}
 	c.from = []string{c.addr.String()}
+	c.fromTask = isFromTask(nc)
 	c.state.Store(fresh)
 	c.claim, c.inStack = s.claimOf("", c.addr, connCost), isInStack
 	if isInStack {
@@ -250,6 +253,13 @@ func (cs *clients) list() []*conn {
 func (c *conn) leaving() bool {
 	passed, ok := c.Conn.(interface{ Leaving() bool })
 	return ok && passed.Leaving()
+}
+
+// isFromTask reports whether a task has opened a connection. Its address does not tell, because a node knows only some
+// networks, and a LAN may use the same addresses.
+func isFromTask(nc net.Conn) bool {
+	c, ok := nc.(interface{ FromTask() bool })
+	return ok && c.FromTask()
 }
 
 // Read implements net.Conn.

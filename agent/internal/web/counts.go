@@ -17,6 +17,10 @@ type counters struct {
 	buckets                        [len(ownapi.SiteCounts{}.Buckets)]atomic.Uint64
 	cause                          lastCause
 	gatewayErrors, withoutTask     recentFailures
+	// limited counts the requests that a rate limit has refused. limitedProxy is the time of the latest one that seems
+	// to have come through an untrusted proxy.
+	limited      atomic.Uint64
+	limitedProxy atomic.Pointer[time.Time]
 }
 
 // add counts a request whose response begins after latency. So a download or a stream does not count as slow.
@@ -143,12 +147,16 @@ func (s *Server) Counts() (list []ownapi.SiteCounts) {
 			c.Abandoned = site.counters.abandoned.Load()
 			c.GatewayErrors = site.counters.gatewayErrors.load(time.Now())
 			c.WithoutTask = site.counters.withoutTask.load(time.Now())
+			c.Limited = site.counters.limited.Load()
+			if at := site.counters.limitedProxy.Load(); at != nil {
+				c.LimitsProxy = time.Since(*at) < proxyHintFor
+			}
 			for _, t := range site.pool.serving.Load().tasks {
 				if site.Timeout > 0 && t.keepsTimingOut(time.Now()) {
 					c.TimingOut = t.id
 				}
 			}
-			if c.Requests() > 0 {
+			if c.Requests() > 0 || c.Limited > 0 {
 				c.Route = site.Route()
 				list = append(list, c)
 			}

@@ -13,6 +13,7 @@
 //	balancing  balance.go chooses a task by its recent behavior (standing.go); task.go keeps its idle connections
 //	options    options.go (headers, allow, status), auth.go, forward_auth.go, max_body.go, compress.go; only sites
 //	           that set them pay for them
+//	rates      rate.go decides which limit a request counts against; rate_buckets.go has the clients' counts
 //	probes     probe.go sends a task the request that it has to answer in an update
 //	failures   counts.go and failures.go count them for `status`; record.go describes each one for `web logs`
 //	guards     are the options that refuse requests; paths.go keeps other spellings of a path from evading them

@@ -41,6 +41,8 @@ type exchange struct {
 	status  int
 	reason  string // why the status is 500 or more, as in ownapi.SiteCounts
 	written int64
+	// limited is set if a rate limit has refused the request. unlogged keeps it out of the logs.
+	limited, unlogged bool
 }
 
 // overloaded reports whether the request has failed because this node, or the task's, has no memory for it.
@@ -50,7 +52,11 @@ func (e *exchange) overloaded() bool {
 
 // count notes the status, once.
 func (e *exchange) count(status int) {
-	if e.status == 0 && e.site != nil {
+	switch {
+	case e.status != 0 || e.site == nil:
+	case e.limited: // it says nothing about the site's latency or health
+		e.site.counters.limited.Add(1)
+	default:
 		if status >= http.StatusInternalServerError {
 			e.noteFailure(status)
 		}
@@ -127,7 +133,7 @@ func (e *exchange) finish() {
 	if e.status != http.StatusSwitchingProtocols {
 		e.setWriteDeadline(time.Now().Add(e.server.limits.stall)) // for what net/http still has in its buffer
 	}
-	if e.site == nil {
+	if e.site == nil || e.unlogged {
 		return
 	}
 	e.record()

@@ -22,6 +22,9 @@ type options struct {
 	reserved map[string]bool
 	allow    []netip.Prefix
 	auth     *forwardAuth
+	// rate is the limit of rateSite, which is this site or one above it. Both may be nil.
+	rate     *rateLimit
+	rateSite *site
 	// guards are the host's sites that refuse some requests; nil if the host has only one site. depth is the number of
 	// segments in this site's path.
 	guards []guard
@@ -29,8 +32,9 @@ type options struct {
 }
 
 // prepareOptions gives the sites their options.
-func (rs *routes) prepareOptions(services map[string]state.AssignedService) {
+func (rs *routes) prepareOptions(a *state.Assignments) {
 	var asking []*site
+	hasRates := false
 	for _, sites := range rs.hosts {
 		var guards []guard
 		if len(sites) > 1 {
@@ -38,19 +42,26 @@ func (rs *routes) prepareOptions(services map[string]state.AssignedService) {
 		}
 		for _, s := range sites {
 			s.options = newOptions(s.Site, guards)
+			if from := rateSiteOf(s, sites); from != nil { // a rate is a guard, so s has options
+				s.options.rateSite, s.options.rate = from, rateLimitOf(from.Site)
+				hasRates = true
+			}
 			if s.AuthURL != "" {
 				asking = append(asking, s)
 			}
 		}
 	}
 	if asking != nil {
-		rs.prepareAuth(asking, services)
+		rs.prepareAuth(asking, a.Services)
+	}
+	if hasRates {
+		rs.nodeAddrs = nodeAddrs(a.Nodes)
 	}
 }
 
 func newOptions(s *state.Site, guards []guard) *options {
 	changesMessages := s.Headers != "" || s.RequestHeaders != "" || s.HSTS || s.Compress
-	refusesSome := s.Allow != "" || s.AuthURL != "" || s.Status != 0 || s.MaxBody != 0
+	refusesSome := s.Allow != "" || s.AuthURL != "" || s.Status != 0 || s.MaxBody != 0 || s.Rate != ""
 	if !changesMessages && !refusesSome && guards == nil {
 		return nil
 	}
@@ -109,7 +120,7 @@ func (e *exchange) admit() bool {
 	case e.site.Status != 0:
 		e.page(e.site.Status)
 	default:
-		return e.admitBody()
+		return e.admitRate() && e.admitBody()
 	}
 	return false
 }

@@ -50,6 +50,9 @@ func (c *passedClient) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// FromTask lets Keys.PassOn tell the other node that the client is a task.
+func (c *passedClient) FromTask() bool { return c.fromTask }
+
 // hasFirstRecord reports whether the beginning of a stream has its whole first record, or can be no ClientHello.
 func hasFirstRecord(b []byte) bool {
 	if len(b) < recordHeader {

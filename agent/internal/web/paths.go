@@ -33,21 +33,23 @@ type guard struct {
 // guardsOf returns the guards among the sites of a host.
 func guardsOf(sites []*site) (guards []guard) {
 	for _, s := range sites {
-		if s.checksClients() || s.MaxBody != 0 {
+		if s.checksClients() || s.MaxBody != 0 || s.Rate != "" {
 			guards = append(guards, guard{s, readPath(s.Path).segments})
 		}
 	}
 	return guards
 }
 
-// checksClients reports whether a site refuses requests for another reason than their size.
+// checksClients reports whether a site refuses requests for another reason than their size or their rate.
 func (s *site) checksClients() bool {
 	return s.Auth != "" || s.Allow != "" || s.AuthURL != "" || s.Status != 0
 }
 
 // stricterThan reports whether the guard may refuse a request that a site admits.
 func (g guard) stricterThan(s *site) bool {
-	return g.site.checksClients() || s.MaxBody == 0 || g.site.MaxBody < s.MaxBody
+	hasOtherRate := g.site.Rate != "" && g.site != s.options.rateSite
+	hasLowerMaxBody := g.site.MaxBody != 0 && (s.MaxBody == 0 || g.site.MaxBody < s.MaxBody)
+	return g.site.checksClients() || hasOtherRate || hasLowerMaxBody
 }
 
 // pathHeaders replace the request's path in some frameworks, such as Zend and older versions of Symfony.

@@ -25,6 +25,7 @@ var guardOptions = map[string]int{
 	":80,http,allow=192.0.2.1":             http.StatusForbidden,
 	":80,http,auth-url=http://login.test/": http.StatusFound,
 	":80,http,max-body=1":                  http.StatusRequestEntityTooLarge,
+	":80,http,rate=1/h":                    http.StatusTooManyRequests,
 	",http,status=410":                     http.StatusGone,
 }
 
@@ -45,7 +46,8 @@ var spellings = []struct {
 		"http://a.test/kiosk/files",
 	}},
 	{"escapes", ownStatus, []string{"/%6Biosk/%66iles", "/kiosk%2Ffiles", "/kiosk/files%2fx"}},
-	{"near the exception", ownStatus, []string{"/kiosk/files/OPEN", "/kiosk/files/open;x", "/kiosk/files/opener"}},
+	{"like the exception", ownStatus, []string{"/kiosk/files/OPEN", "/kiosk/files/open;x"}},
+	{"near the exception", ownStatus, []string{"/kiosk/files/opener"}},
 	{"case", misspelled, []string{"/KIOSK/FILES", "/kiosk/Files/x", "/%4Biosk/files", "/KIOSK/files/open"}},
 	{"Unicode case", misspelled, []string{
 		"/\u212aiosk/files", "/kioſk/files", "/kıosk/files", "/kİosk/files", "/ki\u0307osk/files", "/kiosk/ﬁles",
@@ -95,9 +97,12 @@ var spellings = []struct {
 // TestGuardsAndSpellings: every guard treats every spelling alike, whatever else the host has.
 func TestGuardsAndSpellings(t *testing.T) {
 	t.Parallel()
-	const open = "a.test:80,http a.test/kiosk/files/open:80,http "
 	const nested = "below a guard that admits the client"
 	for option, own := range guardOptions {
+		open := "a.test:80,http a.test/kiosk/files/open:80,http "
+		if own == http.StatusTooManyRequests { // an exception needs its own rate
+			open = strings.TrimSpace(open) + ",rate=1000/s "
+		}
 		for layout, labels := range map[string][2]string{
 			"one service":  {open + "a.test/kiosk/files" + option, ""},
 			"two services": {open, "a.test/kiosk/files" + option},
@@ -118,10 +123,13 @@ func TestGuardsAndSpellings(t *testing.T) {
 					n.sites(fmt.Sprint(i), label)
 					n.task(fmt.Sprint(i), fmt.Sprint("task", i), says("task"))
 				}
+				n.post("a.test", "/kiosk/files") // it uses up a rate
 				for _, c := range spellings {
 					want := c.want
 					if c.name == "escapes" && layout == nested {
 						want = misspelled // they could evade the outer guard
+					} else if c.name == "like the exception" && own == http.StatusTooManyRequests {
+						want = misspelled // they could evade the exception's rate
 					} else if want == ownStatus {
 						want = own
 					}

@@ -151,6 +151,9 @@ func (c *proxied) Read(p []byte) (int, error) {
 // RemoteAddr implements net.Conn.
 func (c *proxied) RemoteAddr() net.Addr { return c.client }
 
+// FromTask is for isFromTask. A task that sends a header speaks for another client.
+func (c *proxied) FromTask() bool { return !c.announced && isFromTask(c.Conn) }
+
 // NetConn is for tcpconn.Innermost.
 func (c *proxied) NetConn() net.Conn { return c.Conn }
 

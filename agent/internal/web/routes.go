@@ -21,6 +21,7 @@ type routes struct {
 	defaultHost string
 	needs       map[string]needs
 	headerless  *headerless
+	nodeAddrs   map[netip.Addr]bool // exempt from rate limits; nil if no site has one
 }
 
 // site is a state.Site with what serves it.
@@ -90,7 +91,7 @@ func (s *Server) Assign(a state.Assignments) {
 			site.pool.set(serving, hasOthers)
 		}
 	}
-	next.prepareOptions(a.Services)
+	next.prepareOptions(&a)
 	for k, t := range last.tasks {
 		// A task that has lost its route still answers the requests that it has.
 		e := a.Endpoints[k.id]

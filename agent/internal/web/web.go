@@ -93,6 +93,7 @@ type Server struct {
 	accepted *queue
 	clients  clients
 	logins   *logins
+	buckets  *buckets
 	retired  atomic.Bool
 	requests atomic.Uint64 // since tend has last looked
 	resting  atomic.Bool   // tend has stopped looking
@@ -120,6 +121,7 @@ func New(cfg Config) *Server {
 		accepted: &queue{conns: make(chan net.Conn), closed: make(chan struct{})},
 		clients:  clients{budget: cfg.Budget},
 		logins:   newLogins(),
+		buckets:  newBuckets(),
 		changed:  make(chan struct{}, 1),
 	}
 	s.untrustedLog.Interval, s.brokenLog.Interval = time.Minute, time.Minute

@@ -90,6 +90,7 @@ export const t = {
   },
   sites: {
     title: 'Sites', site: 'Site', service: 'Service', requests: 'Requests', errors: '5xx', latency: 'Latency',
+    limited: 'Rate-limited',
   },
   ways: {
     title: 'Paths to other nodes', picture: 'Paths between the nodes',

@@ -19,9 +19,9 @@ import (
 )
 
 const webUsage = "HOST[/PATH]:PORT[,OPTION…], HOST,redirect=HOST or HOST[/PATH],status=CODE. Options: http, strip, " +
-	"h2c, tls, log, standby, sticky, compress, hsts, default, dns, timeout=DURATION, max-body=SIZE, auth=SECRET, " +
-	`cert=SECRET, key=SECRET, allow=SUBNET, header="NAME:VALUE", request-header="NAME:VALUE", auth-url=URL, ` +
-	"auth-header=NAME"
+	"h2c, tls, log, standby, sticky, compress, hsts, default, dns, timeout=DURATION, max-body=SIZE, rate=N/m, " +
+	`auth=SECRET, cert=SECRET, key=SECRET, allow=SUBNET, header="NAME:VALUE", request-header="NAME:VALUE", ` +
+	"auth-url=URL, auth-header=NAME"
 
 // changeSites removes sites from a service by their routes, and adds others. A new site replaces an old one with the
 // same route.

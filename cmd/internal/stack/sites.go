@@ -116,6 +116,9 @@ func siteLosses(before, after []state.Site) (losses []loss) {
 			l.protection = false
 		case !was.HTTP && now.HTTP:
 			l.what = "HTTPS from " + was.Route()
+		case was.Rate != "" && now.Rate == "" && now.Port != 0:
+			l.what = "the rate limit of " + was.Route()
+			l.protection = false // it must not hold up a rollback
 		default:
 			continue
 		}

@@ -40,6 +40,8 @@ func TestSiteLosses(t *testing.T) {
 		{"a.test/a:80,allow=::1", shop, "the allow list of a.test/a, which is then open to all"},
 		{shop + " a.test/m,status=404", shop, "the fixed status of a.test/m, which is then open to all"},
 		{admin, "a.test/admin,status=404", ""},
+		{"a.test:80,rate=9/m", shop, "the rate limit of a.test;"},
+		{"a.test:80,rate=9/m", "a.test:80,rate=99/m", ""},
 		{"a.test:80,allow=::1,auth-url=http://b", "a.test:80,auth=u", "list and the forward authentication of a.test;"},
 	} {
 		var got []string

@@ -87,7 +87,7 @@ func listCommand(p *command.Program) *cli.Command {
 			header := &siteRow{HeaderContext: formatter.HeaderContext{Header: formatter.SubHeaderContext{
 				"ID": "ROUTE", "Route": "ROUTE", "URL": "URL", "Service": "SERVICE", "Target": "TARGET",
 				"Certificate": "CERTIFICATE", "Expires": "EXPIRES", "State": "STATE", "Problem": "PROBLEM",
-				"Addresses": "ADDRESSES", "MaxBody": "MAX BODY",
+				"Addresses": "ADDRESSES", "MaxBody": "MAX BODY", "Rate": "RATE",
 			}}}
 			table := siteTable
 			if slices.ContainsFunc(all, func(s ownapi.Site) bool { return s.Addresses != nil }) {
@@ -96,8 +96,11 @@ func listCommand(p *command.Program) *cli.Command {
 			if slices.ContainsFunc(all, func(s ownapi.Site) bool { return s.MaxBody != 0 }) {
 				table = strings.Replace(table, "{{.Service}}", "{{.Service}}\t{{.MaxBody}}", 1)
 			}
+			if slices.ContainsFunc(all, func(s ownapi.Site) bool { return s.Rate != "" }) {
+				table = strings.Replace(table, "{{.Certificate}}", "{{.Rate}}\t{{.Certificate}}", 1)
+			}
 			return output.Table(list.Formatter(p, table, ""), header, all,
-				func(s ownapi.Site) formatter.SubContext { return &siteRow{s: s} })
+				func(s ownapi.Site) formatter.SubContext { return &siteRow{s: s, all: all} })
 		}),
 	}
 }
@@ -105,7 +108,8 @@ func listCommand(p *command.Program) *cli.Command {
 // siteRow has the columns of web ls; its methods are the fields of --format.
 type siteRow struct {
 	formatter.HeaderContext
-	s ownapi.Site
+	s   ownapi.Site
+	all []ownapi.Site // in the order of their routes
 }
 
 // MarshalJSON implements json.Marshaler: an object of all columns.
@@ -141,6 +145,19 @@ func (r *siteRow) MaxBody() string {
 		return ""
 	}
 	return units.BytesSize(float64(r.s.MaxBody))
+}
+
+// Rate is the limit for each client. If the site shares that of a site above it, that site is named.
+func (r *siteRow) Rate() string {
+	if r.s.Rate != "" || r.s.Port == 0 {
+		return r.s.Rate
+	}
+	for _, above := range slices.Backward(r.all) {
+		if above.Rate != "" && strings.HasPrefix(r.s.Route, above.Route+"/") {
+			return above.Rate + " (" + above.Route + ")"
+		}
+	}
+	return ""
 }
 
 func (r *siteRow) Certificate() string {

@@ -122,7 +122,7 @@ const (
 	runFields  = `{Iteration Due Started Ended Error:t ExitCode =Reasons}`
 	runsFields = `*{Schedule Next Skipped Overlap Current` + runFields + ` Last` + runFields + `}`
 	siteFields = `Route Host URL ServiceID Service Port Redirect Source Issuer Expires State Problem:t Retry ClosedOn
-		Addresses DNSProblem:t AuthProblem:t TaskProblem:t Status MaxBody Wildcard =Reasons`
+		Addresses DNSProblem:t AuthProblem:t TaskProblem:t Status MaxBody Rate Wildcard =Reasons`
 
 	deployFields = `Stack Number CreatedAt User Restores Found Applied Outcome Safe
 		Run{Phase Began Previous Undone Changes{Name} Stayed{Name}}
@@ -145,7 +145,7 @@ const (
 		FailedDeploys{Stack Number Service Undone Stayed CanRollBack} OlderDefaults{*}
 		Webhooks{` + webhookFields + `} FailingDisks{*:t} MetricsError:t
 		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient NeedsTask
-			GatewayErrors{Count Age Cause OneClient} WithoutTask{Count Age Cause OneClient}}
+			GatewayErrors{Count Age Cause OneClient} WithoutTask{Count Age Cause OneClient} Limited LimitsProxy}
 		ClosedWebPorts{NodeID Port Error:t Privileged}
 		ExpiringUsers{Name Expires Brief} Discards{NodeID Name Err:t}
 		LostChanges{Count Uncertain Since Repaired}

@@ -59,7 +59,7 @@ func NewIndex(v state.View) *Index {
 	for _, n := range v.Nodes() {
 		x.nodes[n.ID] = state.AssignedNode{
 			ID: n.ID, Hostname: n.Description.Hostname, Mesh: n.Mesh, ControlAddr: n.ControlAddr, Down: down(n),
-			Drained: n.Spec.Availability == swarm.NodeAvailabilityDrain,
+			Drained: n.Spec.Availability == swarm.NodeAvailabilityDrain, WebAddrs: n.Spec.Labels[state.LabelWebAddress],
 		}
 	}
 	for _, s := range v.Services() {

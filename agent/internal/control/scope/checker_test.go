@@ -228,7 +228,7 @@ var specCases = []specCase{
 	{port(8000), "taken", false},
 	{port(9323), "taken", false},
 
-	{site("shop.test/a:80,auth=shop_a,dns 7.preview.test:80,auth-url=http://login:80"), "", false},
+	{site("shop.test/a:80,auth=shop_a,dns,rate=9/m 7.preview.test:80,auth-url=http://login:80"), "", false},
 	{site("www.shop.test:80"), "x-web: the domain www.shop.test is not one of yours", false},
 	{site("a.b.preview.test:80"), "not one of yours", false},
 	{site("eu.test/shop:80"), "not one of yours", true},
@@ -310,6 +310,7 @@ func TestWhatIsGiven(t *testing.T) {
 		},
 		"a path on its own host":  {site("own.test:80"), "shop_b", "shop", site("own.test/b:80"), ""},
 		"a path on a shared host": {site("eu.test/a:80"), "shop_web", "shop", site("eu.test/b:80"), "domain"},
+		"a rate on a shared host": {site("eu.test/a:80"), "shop_web", "shop", site("eu.test/a:80,rate=1/h"), "domain"},
 		"a shared host's certificate": {
 			site("eu.test/a:80"), "shop_web", "shop", site("eu.test/a:80,cert=shop_a"), "domain",
 		},

@@ -52,7 +52,8 @@ func (c *Checker) siteUses(s *swarm.ServiceSpec) (uses []use) {
 	return uses
 }
 
-// hostUse returns the use of a site's host. Sites on one host share its cookies and its certificate.
+// hostUse returns the use of a site's host. Sites on one host share its cookies and its certificate, and a
+// rate also applies to the paths below its site.
 func (c *Checker) hostUse(site state.Site) use {
 	u := use{key: webKey, item: site.Host, what: "the domain " + site.Host, shared: true}
 	if !c.hasDomain(site.Host) {
@@ -65,7 +66,7 @@ func (c *Checker) hostUse(site state.Site) use {
 	if u.why == "" {
 		u.why = taken
 	}
-	u.id, u.leadsOut = identity(kindHost, site.Route(), site.Cert, site.Key, site.DNS, site.HTTP), true
+	u.id, u.leadsOut = identity(kindHost, site.Route(), site.Cert, site.Key, site.DNS, site.HTTP, site.Rate), true
 	return u
 }
 
@@ -115,7 +116,7 @@ func unlistedOptions(s state.Site) string {
 		Standby: s.Standby, Redirect: s.Redirect, Auth: s.Auth, Cert: s.Cert, Key: s.Key, TLS: s.TLS, Sticky: s.Sticky,
 		Timeout: s.Timeout, Compress: s.Compress, HSTS: s.HSTS, Headers: s.Headers, RequestHeaders: s.RequestHeaders,
 		Allow: s.Allow, AuthURL: s.AuthURL, AuthHeaders: s.AuthHeaders, DNS: s.DNS, Status: s.Status,
-		MaxBody: s.MaxBody,
+		MaxBody: s.MaxBody, Rate: s.Rate,
 	}
 	if free == s {
 		return ""

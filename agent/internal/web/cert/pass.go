@@ -18,7 +18,8 @@ import (
 )
 
 // A passed stream begins with eight bytes that identify the sender's process, the length of the client's address in one
-// byte, and that address in the binary form of netip.AddrPort.
+// byte, and that address in the binary form of netip.AddrPort. If the client is a task, its address is in the IPv6 form
+// with the zone taskZone, which older holders ignore.
 // A holder answers with one byte. The rest in both directions is the client's TLS.
 const (
 	// nextHolder is how long a holder has before the next one is asked, too. passTimeout limits the whole search.
@@ -32,6 +33,18 @@ const (
 	watchEvery = time.Second
 )
 
+const taskZone = "task"
+
+// passedAddr returns a client's address as a passed stream has it.
+func passedAddr(client net.Conn) netip.AddrPort {
+	from, _ := netip.ParseAddrPort(client.RemoteAddr().String()) // it is a TCP address
+	addr := from.Addr().WithZone("")
+	if c, ok := client.(interface{ FromTask() bool }); ok && c.FromTask() {
+		addr = netip.AddrFrom16(addr.As16()).WithZone(taskZone)
+	}
+	return netip.AddrPortFrom(addr, from.Port())
+}
+
 // PassOn carries a client's TLS stream to a holder and back, until one side ends it or the holder is lost. It
 // returns false, and has not touched the stream, if this node is a holder itself. If none answers, it returns true.
 // pipe copies one direction until it ends.
@@ -39,8 +52,7 @@ func (k *Keyring) PassOn(client net.Conn, pipe func(to io.Writer, from net.Conn)
 	if k.holdsKeys() {
 		return false
 	}
-	from, _ := netip.ParseAddrPort(client.RemoteAddr().String()) // it is a TCP address
-	holder, at := k.findHolder(from)
+	holder, at := k.findHolder(passedAddr(client))
 	if holder == nil {
 		return !k.holdsKeys()
 	}

@@ -246,6 +246,35 @@ func TestSlowHolderIsAskedOnce(t *testing.T) {
 	}
 }
 
+// addressed is a client with any address.
+type addressed struct {
+	net.Conn
+	addr   string
+	isTask bool
+}
+
+func (c addressed) RemoteAddr() net.Addr {
+	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(c.addr))
+}
+
+func (c addressed) FromTask() bool { return c.isTask }
+
+func TestHolderLearnsOfTasks(t *testing.T) {
+	for client, want := range map[addressed]string{
+		{addr: "10.0.0.2:5000"}:                "10.0.0.2:5000",
+		{addr: "10.0.0.2:5000", isTask: true}:  "10.0.0.2:5000",
+		{addr: "[fd00::2]:5000", isTask: true}: "[fd00::2]:5000",
+		{addr: "[fe80::1%task]:5000"}:          "[fe80::1]:5000",
+	} {
+		addr := must(passedAddr(client).MarshalBinary())
+		_, read, err := readHead(bytes.NewReader(slices.Concat(make([]byte, 8), []byte{byte(len(addr))}, addr)))
+		stream := &passedConn{client: read}
+		if err != nil || stream.RemoteAddr().String() != want || stream.FromTask() != client.isTask {
+			t.Errorf("%+v arrives as %s: %v", client, read, err)
+		}
+	}
+}
+
 func FuzzReadHead(f *testing.F) {
 	for _, client := range []string{"192.0.2.1:5000", "[fe80::1%\"zone\"]:443"} {
 		addr := must(netip.MustParseAddrPort(client).MarshalBinary())
@@ -253,8 +282,9 @@ func FuzzReadHead(f *testing.F) {
 	}
 	f.Add(make([]byte, 9))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if _, client, err := readHead(bytes.NewReader(data)); err == nil &&
-			(!client.IsValid() || client.Addr().Zone() != "") {
+		_, client, err := readHead(bytes.NewReader(data))
+		remote := (&passedConn{client: client}).RemoteAddr().(*net.TCPAddr)
+		if err == nil && (!client.IsValid() || remote.Zone != "") {
 			t.Errorf("accepted %q", client)
 		}
 	})

@@ -64,7 +64,7 @@ func (l *passedListener) admit(ctx context.Context, c net.Conn, holdsKeys bool) 
 		l.senders.Store(node, process)
 		replaced := func() bool { latest, _ := l.senders.Load(node); return latest != process }
 		select {
-		case l.conns <- &passedConn{c, net.TCPAddrFromAddrPort(client), replaced}:
+		case l.conns <- &passedConn{c, client, replaced}:
 			return
 		case <-l.done:
 		}
@@ -84,7 +84,7 @@ func readHead(r io.Reader) (process [8]byte, client netip.AddrPort, err error) {
 	if client.UnmarshalBinary(addr) != nil || !client.IsValid() {
 		return process, client, errors.New("a passed stream begins with no address")
 	}
-	return [8]byte(head[:]), netip.AddrPortFrom(client.Addr().WithZone(""), client.Port()), nil // a zone is any text
+	return [8]byte(head[:]), client, nil
 }
 
 // Accept implements net.Listener. It confirms the stream to the other node only now, so that no confirmed stream is
@@ -112,12 +112,17 @@ func (l *passedListener) Close() error {
 
 type passedConn struct {
 	net.Conn
-	client   net.Addr
+	client   netip.AddrPort // as in the stream; its zone is any text
 	replaced func() bool
 }
 
 // RemoteAddr implements net.Conn.
-func (c *passedConn) RemoteAddr() net.Addr { return c.client }
+func (c *passedConn) RemoteAddr() net.Addr {
+	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(c.client.Addr().WithZone(""), c.client.Port()))
+}
+
+// FromTask reports whether the client is a task of the node that passes the stream on.
+func (c *passedConn) FromTask() bool { return c.client.Addr().Zone() == taskZone }
 
 // NetConn is for tcpconn.Innermost.
 func (c *passedConn) NetConn() net.Conn { return c.Conn }

@@ -8,7 +8,8 @@ import { Card, ServiceLink } from './basics.js';
 import { Table, numberColumn } from './table.js';
 
 /**
- * @typedef {{Route: string, ServiceID: string, URL: string, Requests: number, Errors: number, Latency: number}} Site
+ * @typedef {{Route: string, ServiceID: string, URL: string, Requests: number, Errors: number, Latency: number,
+ *   Limited?: number}} Site
  */
 
 /**
@@ -21,7 +22,8 @@ function errorRate({ Errors, ServiceID }) {
   return html`<a href=${to('services', ServiceID, 'requests')} title=${t.service.requests}>${text}</a>`;
 }
 
-const columns = () => [
+/** @param {Site[]} sites */
+const columns = (sites) => [
   {
     title: t.sites.site,
     width: 35,
@@ -36,6 +38,8 @@ const columns = () => [
   },
   numberColumn(t.sites.requests, (/** @type {Site} */ site) => site.Requests, rate, { minor: false }),
   numberColumn(t.sites.errors, (/** @type {Site} */ site) => site.Errors, rate, { minor: false, show: errorRate }),
+  ...(sites.some((site) => site.Limited)
+    ? [numberColumn(t.sites.limited, (/** @type {Site} */ site) => site.Limited ?? 0, rate)] : []),
   numberColumn(t.sites.latency, (/** @type {Site} */ site) => site.Latency, roundTrip),
 ];
 
@@ -54,6 +58,6 @@ export function Sites({ of = () => true }) {
   const rows = sitesOf(of).map((site) => ({ ...site, ID: site.Route }));
   return rows.length > 0 && html`
     <${Card} title=${t.sites.title}>
-      <${Table} name=${t.sites.title} rows=${rows} filter=${rows.length > 10} columns=${columns()} />
+      <${Table} name=${t.sites.title} rows=${rows} filter=${rows.length > 10} columns=${columns(rows)} />
     <//>`;
 }
