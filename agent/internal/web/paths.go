@@ -28,13 +28,15 @@ func (rs *routes) ambiguous(host, p string, found *site) bool {
 type guard struct {
 	site     *site
 	segments []string // of its path, as readPath returns them
+	path     string   // the segments, each after a slash
 }
 
 // guardsOf returns the guards among the sites of a host.
 func guardsOf(sites []*site) (guards []guard) {
 	for _, s := range sites {
 		if s.checksClients() || s.MaxBody != 0 || s.Rate != "" {
-			guards = append(guards, guard{s, readPath(s.Path).segments})
+			segments := readPath(s.Path).segments
+			guards = append(guards, guard{s, segments, path.Join("/", path.Join(segments...))})
 		}
 	}
 	return guards
@@ -66,6 +68,11 @@ func (s *site) evadesGuard(escaped string) bool {
 	if o.guards == nil {
 		return false
 	}
+	if isPlain(escaped) { // as nearly all paths are, for which readPath would be a large part of a request's cost
+		return slices.ContainsFunc(o.guards, func(g guard) bool {
+			return len(g.segments) > o.depth && g.stricterThan(s) && hasFoldedPrefix(escaped, g.path)
+		})
+	}
 	read := readPath(escaped)
 	if read.climbs {
 		return true
@@ -87,6 +94,27 @@ func (s *site) evadesGuard(escaped string) bool {
 func hasPathPrefix(p, prefix string) bool {
 	rest, ok := strings.CutPrefix(p, prefix)
 	return ok && (rest == "" || rest[0] == '/')
+}
+
+// hasFoldedPrefix is hasPathPrefix without regard to case, for a plain path.
+func hasFoldedPrefix(p, prefix string) bool {
+	n := len(prefix)
+	return len(p) >= n && strings.EqualFold(p[:n], prefix) && (len(p) == n || p[n] == '/')
+}
+
+// isPlain reports whether readPath would change nothing of an escaped path but its case.
+func isPlain(escaped string) bool {
+	var last byte
+	for _, c := range []byte(escaped) {
+		switch {
+		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '-', c == '_', c == '.':
+		case c == '/' && last != '/' && last != '.':
+		default:
+			return false
+		}
+		last = c
+	}
+	return last != '.' && strings.HasPrefix(escaped, "/")
 }
 
 // reading is a path as the most lenient server would understand it.

@@ -201,7 +201,9 @@ func TestFixedStatus(t *testing.T) {
 // and the other afterwards.
 func FuzzReadPath(f *testing.F) {
 	for _, c := range spellings {
-		f.Add(c.targets[len(c.targets)-1])
+		for _, target := range c.targets {
+			f.Add(target)
+		}
 	}
 	withoutParameters := func(p string) string {
 		segments := strings.Split(p, "/")
@@ -214,6 +216,11 @@ func FuzzReadPath(f *testing.F) {
 		first, _ := url.PathUnescape(escaped)
 		last, _ := url.PathUnescape(withoutParameters(escaped))
 		read := readPath(escaped)
+		if plain := strings.ToLower(strings.Trim(escaped, "/")); isPlain(escaped) {
+			if read.climbs || read.unsure || strings.Join(read.segments, "/") != plain {
+				t.Errorf("%q is plain, but is read as %+v", escaped, read)
+			}
+		}
 		for _, p := range []string{withoutParameters(first), last} {
 			p = path.Clean("/" + strings.ToLower(strings.ReplaceAll(p, `\`, "/")))
 			if hasPathPrefix(p, "/kiosk/files") && !read.climbs && !read.mayBeginWith([]string{"kiosk", "files"}) {
