@@ -77,6 +77,9 @@ func sameServiceForTasks(a, b *state.Service) bool {
 	if a.PendingDelete != b.PendingDelete || hasOneReplica(a) != hasOneReplica(b) {
 		return false
 	}
+	if a.Confinement.PublicOnly != b.Confinement.PublicOnly {
+		return false
+	}
 	return maps.Equal(a.Spec.Labels, b.Spec.Labels) && maps.EqualFunc(a.FormerPorts, b.FormerPorts, maps.Equal)
 }
 

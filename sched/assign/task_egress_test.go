@@ -25,3 +25,17 @@ func TestTasksGetTheEgressList(t *testing.T) {
 		}
 	}
 }
+
+// A confinement that changes nothing else of a service still reaches its running tasks.
+func TestConfinementReachesRunningTasks(t *testing.T) {
+	v := state.New().View().With([]state.Object{&state.Task{ID: "task", ServiceID: "web"}})
+	open := &state.Service{ID: "web"}
+	confined := &state.Service{ID: "web", Confinement: state.Confinement{PublicOnly: true}}
+	for _, c := range []state.Change{{Old: open, New: confined}, {Old: confined, New: open}} {
+		d := newDirty()
+		d.note(v, c)
+		if _, isSent := d.tasks["task"]; !isSent {
+			t.Errorf("the task is not sent again for %+v", c.New)
+		}
+	}
+}
