@@ -76,8 +76,7 @@ func droppedOptions(sites, added []state.Site) (warnings []string, err error) {
 		}
 		switch guards := LostGuards(*was, now); {
 		case was.Path != now.Path && guards != nil && now.Redirect == "":
-			warnings = append(warnings, fmt.Sprintf("warning: %s does not inherit %s of %s: each site has only its "+
-				"own options", now.Route(), strings.Join(guards, " and "), was.Route()))
+			warnings = append(warnings, notInherited(*was, now))
 		case was.Path != now.Path || lacks == nil:
 		case now.Port != 0 && dropsAllowOrAuthURL(*was, now):
 			return nil, fmt.Errorf("%s\nTo remove %s on purpose, write\n    --web-rm %s --web-add %s", text,
@@ -87,6 +86,26 @@ func droppedOptions(sites, added []state.Site) (warnings []string, err error) {
 		}
 	}
 	return warnings, nil
+}
+
+func notInherited(above, site state.Site) string {
+	return fmt.Sprintf("warning: %s does not inherit %s of %s: each site has only its own options", site.Route(),
+		strings.Join(LostGuards(above, site), " and "), above.Route())
+}
+
+// OpenedPaths warns of each new site that is open to visitors whom the site above it keeps out.
+func OpenedPaths(before, after []state.Site) (warnings []string) {
+	for _, site := range after {
+		hasRoute := func(other state.Site) bool { return other.Route() == site.Route() }
+		if slices.ContainsFunc(before, hasRoute) || site.Redirect != "" || site.Standby {
+			continue
+		}
+		above := SiteFor(site, slices.DeleteFunc(slices.Clone(after), hasRoute))
+		if above != nil && above.Status == 0 && LostGuards(*above, site) != nil {
+			warnings = append(warnings, notInherited(*above, site))
+		}
+	}
+	return warnings
 }
 
 func dropsAllowOrAuthURL(was, now state.Site) bool {

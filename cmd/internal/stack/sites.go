@@ -63,13 +63,8 @@ type loss struct {
 
 // losses returns the sites, their protections, the copies and the egress lists that the plan removes.
 func (plan *stackPlan) losses() []loss {
-	var before, after []state.Site
 	var others []loss
-	for _, s := range plan.wanted {
-		after = append(after, state.SitesOf(s.Spec.Labels)...)
-	}
 	for _, s := range plan.have.sortedServices() {
-		before = append(before, state.SitesOf(s.Spec.Labels)...)
 		// The managers warn of an update that ends copies, but only when it is made.
 		managersWarn := !plan.o.DryRun && !plan.removes(s.Spec.Name)
 		if !managersWarn && plan.endsCopies(&s.Spec) {
@@ -81,7 +76,18 @@ func (plan *stackPlan) losses() []loss {
 				remedy: "give the service x-egress", protection: true})
 		}
 	}
-	return append(siteLosses(before, after), others...)
+	return append(siteLosses(plan.sites()), others...)
+}
+
+// sites returns the stack's sites before and after the deploy.
+func (plan *stackPlan) sites() (before, after []state.Site) {
+	for _, s := range plan.have.sortedServices() {
+		before = append(before, state.SitesOf(s.Spec.Labels)...)
+	}
+	for _, s := range plan.wanted {
+		after = append(after, state.SitesOf(s.Spec.Labels)...)
+	}
+	return before, after
 }
 
 // endsEgressList reports whether an existing service has an egress list, and stays without one.
