@@ -211,7 +211,8 @@ func (d *daemon) newAPI() (*api.Server, error) {
 func (m *membership) refusals(serviceID string) (all []ownapi.RefusedDestination) {
 	for _, r := range m.plane.Firewall.Refusals(serviceID) {
 		all = append(all, ownapi.RefusedDestination{
-			Host: r.Host, Port: r.Port, Protocol: r.Protocol, Count: r.Count, Last: r.Last,
+			Host: r.Host, Addr: r.Addr, Private: r.Private, Port: r.Port, Protocol: r.Protocol,
+			Count: r.Count, Last: r.Last,
 		})
 	}
 	return all

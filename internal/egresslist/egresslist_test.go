@@ -22,7 +22,8 @@ var canonical = map[string]string{
 var mistakes = map[string]string{
 	"":                        "write none",
 	"public,":                 `entry "": write public, a name`,
-	"none,public":             "a full name",
+	"none,public":             "an empty list",
+	"192.168.1.*":             "as a subnet",
 	"pubilc":                  "a full name",
 	"db:5432":                 "need no entry",
 	"https://example.com":     "instead of a URL",

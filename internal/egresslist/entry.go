@@ -24,6 +24,8 @@ const maxName = 253
 var (
 	nameForm    = regexp.MustCompile(`^(\*\.)?([a-z0-9_-]{1,63}\.)*[a-z0-9_-]{1,63}$`)
 	numericForm = regexp.MustCompile(`(^|\.)[0-9]+$`)
+	// addressPattern matches an IPv4 address with wildcards.
+	addressPattern = regexp.MustCompile(`^[0-9][0-9.]*\*[*.]*$`)
 
 	errForm = errors.New("write public, a name, an address or a subnet, with an optional port, such as " +
 		"api.example.com:443 or 192.0.2.0/24")
@@ -93,6 +95,10 @@ func parseSubnet(text string) (netip.Prefix, error) {
 func parseName(text string) (string, error) {
 	name := strings.TrimSuffix(text, ".")
 	switch {
+	case name == None:
+		return "", errors.New("write an empty list to allow nothing, as in x-egress: []")
+	case addressPattern.MatchString(name):
+		return "", errors.New("write a range of addresses as a subnet, such as 192.168.1.0/24")
 	case strings.Contains(strings.TrimPrefix(name, "*."), "*"):
 		return "", errors.New("a wildcard stands for the subdomains of a name, as in *.example.net; " +
 			"write public for the whole internet")

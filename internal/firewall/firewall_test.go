@@ -234,6 +234,9 @@ func TestRefusals(t *testing.T) {
 	if got := refusalsOf(w); got != "tcp/10.0.0.1:22×2 dns/other.example.com:0×1 udp/api.example.com:80×1" {
 		t.Errorf("got %s", got)
 	}
+	if all := w.Refusals("s"); all[0].Addr != "" || !all[0].Private || all[2].Addr != "192.0.2.1" || all[2].Private {
+		t.Errorf("the addresses: %+v", all)
+	}
 	w.ForgetAllowed("s", list("*.example.com"))
 	if got := refusalsOf(w); got != "tcp/10.0.0.1:22×2" {
 		t.Errorf("after a change: %s", got)

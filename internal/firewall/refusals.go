@@ -21,6 +21,10 @@ const protocolDNS = "dns"
 type Refusal struct {
 	// Host is the name that a task has asked for, or else the address.
 	Host string `json:"Host"`
+	// Addr is the latest address if Host is a name. The task may have used the address itself.
+	Addr string `json:"Addr,omitempty"`
+	// Private is set for an address that is not public.
+	Private bool `json:"Private,omitempty"`
 	// Port is zero for icmp and dns.
 	Port uint16 `json:"Port,omitempty"`
 	// Protocol is tcp, udp, icmp or dns.
@@ -66,12 +70,13 @@ func (w *Firewall) ForgetAllowed(serviceID string, l *egresslist.List) {
 // Refuse records that the task was refused a destination; protocol is tcp, udp or icmp.
 func (f *Filter) Refuse(protocol string, d Destination) {
 	r := refusal{Refusal{Port: d.To.Port(), Protocol: protocol}, f.target(d)}
+	r.Private = !r.target.Public
 	names := f.hostNames(d)
 	if learned := f.learned.use(d.To.Addr()); learned != nil {
 		names = *learned
 	}
 	if len(names) > 0 {
-		r.Host = names[len(names)-1]
+		r.Host, r.Addr = names[len(names)-1], r.target.Addr.String()
 	} else {
 		r.Host = r.target.Addr.String()
 	}

@@ -28,6 +28,10 @@ type Egress struct {
 type RefusedDestination struct {
 	// Host is a name or an address, in printable ASCII.
 	Host string `json:"Host"`
+	// Addr is the latest address of a connection if Host is a name. The task may have used the address itself.
+	Addr string `json:"Addr,omitempty"`
+	// Private is set for an address that is not public.
+	Private bool `json:"Private,omitempty"`
 	// Port is zero for icmp and dns.
 	Port uint16 `json:"Port,omitempty"`
 	// Protocol is tcp, udp or icmp, or dns for the look-up of a name.

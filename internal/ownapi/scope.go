@@ -31,7 +31,7 @@ func (r *Rights) checkScope() error {
 	case r.Role != RoleDeployer && r.Scope == nil:
 		return nil
 	case r.Role != RoleDeployer:
-		return fmt.Errorf("only a deployer is limited to stacks and domains: leave out --role %s", r.Role)
+		return fmt.Errorf("only a deployer is limited to stacks and domains, or confined: leave out --role %s", r.Role)
 	case r.Scope == nil || len(r.Scope.Stacks) == 0:
 		return errors.New("a deployer needs a stack: add --stack STACK")
 	case len(r.Scope.Stacks) > maxScope || len(r.Scope.Domains) > maxScope:

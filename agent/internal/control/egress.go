@@ -66,7 +66,7 @@ func lostEgressWarning(s, old *state.Service, rollback bool) []string {
 	if !rollback || old.Spec.Labels[egresslist.Label] == "" || s.Spec.Labels[egresslist.Label] != "" {
 		return nil
 	}
-	return warnings("warning: service " + s.Spec.Name + " loses its egress list, because its previous spec has none")
+	return warnings("warning: service " + s.Spec.Name + " loses its egress list, because its previous spec had no list")
 }
 
 // checkEgress refuses a service whose tasks could get around their list, or around their stack's confinement.

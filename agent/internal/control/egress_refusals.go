@@ -69,7 +69,11 @@ func (b *Backend) egressOf(ctx context.Context, v state.View, s *state.Service) 
 	e.Refused = mergeRefusals(slices.Concat(answers...))
 	list := egresslist.In(s.Spec.Labels)
 	for i, r := range e.Refused {
-		if entry, ok := entryFor(r); ok && (!e.PublicOnly || helpsWhenConfined(list, entry)) {
+		entry, ok := entryFor(r)
+		if e.PublicOnly {
+			ok = ok && !r.Private && helpsWhenConfined(list, entry)
+		}
+		if ok {
 			e.Refused[i].Entry = entry.String()
 		}
 	}
@@ -111,6 +115,7 @@ func mergeRefusals(all []ownapi.RefusedDestination) (merged []ownapi.RefusedDest
 			merged[i].Count += r.Count
 		} else if len(merged) < maxRefused {
 			index[key] = len(merged)
+			key.Addr, key.Private = printable(r.Addr, 45), r.Private
 			key.Count, key.Last = r.Count, r.Last
 			merged = append(merged, key)
 		}

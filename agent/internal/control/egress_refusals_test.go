@@ -71,6 +71,18 @@ func TestEntriesForRefusals(t *testing.T) {
 	}
 }
 
+// No entry opens the private address of a name to a confined stack.
+func TestNoEntryForPrivateName(t *testing.T) {
+	nas := ownapi.RefusedDestination{Host: "nas.example", Addr: "10.0.0.1", Private: true, Port: 80, Protocol: "tcp"}
+	b, v, s := refusingSwarm("listed.example", nas)
+	for _, want := range []string{"nas.example:80", ""} {
+		if got := b.egressOf(t.Context(), v, s).Refused[0]; got.Entry != want || got.Addr != nas.Addr || !got.Private {
+			t.Errorf("%+v, want the entry %q", got, want)
+		}
+		s.Confinement.PublicOnly = true
+	}
+}
+
 func TestFailedDeployNamesItsRefusals(t *testing.T) {
 	now := time.Now()
 	b, v, _ := refusingSwarm("none", ownapi.RefusedDestination{Host: "old.example", Last: now.Add(-time.Hour)},

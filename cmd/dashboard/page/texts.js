@@ -54,7 +54,7 @@ export const t = {
   egress: {
     title: 'Egress', list: 'Allowed outside the swarm', confined: 'Confined by an admin',
     publicOnly: 'Only public addresses', unanswered: 'No answer from', destination: 'Destination',
-    protocol: 'Protocol', last: 'Last', none: 'No destination was refused.',
+    protocol: 'Protocol', last: 'Last', none: 'No destination was refused.', nothing: 'Nothing',
     add: 'Add those that the service needs to x-egress:',
   },
   table: {

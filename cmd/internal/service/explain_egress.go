@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -31,7 +32,9 @@ func readEgress(ctx context.Context, manager ownapi.Client, service string) (*ow
 
 // printEgress prints a service's list and its refusals, and then the entries that would allow them, as lines of YAML.
 func printEgress(p *command.Program, e *ownapi.Egress) error {
-	if e.List != "" {
+	if e.List == egresslist.None {
+		fmt.Fprintln(p.Out, "Egress list: empty, so nothing outside the swarm is allowed")
+	} else if e.List != "" {
 		fmt.Fprintf(p.Out, "Egress list: %s\n", strings.ReplaceAll(e.List, ",", ", "))
 	}
 	if e.PublicOnly {
@@ -48,10 +51,7 @@ func printEgress(p *command.Program, e *ownapi.Egress) error {
 	rows := [][]string{{"DESTINATION", "PROTOCOL", "COUNT", "LAST"}}
 	var entries []string
 	for _, r := range e.Refused {
-		to := r.Host
-		if r.Port != 0 {
-			to = net.JoinHostPort(r.Host, fmt.Sprint(r.Port))
-		}
+		to := destinationText(r, e.PublicOnly)
 		rows = append(rows, []string{to, r.Protocol, fmt.Sprint(r.Count), output.Ago(r.Last)})
 		if r.Entry != "" {
 			entries = append(entries, r.Entry)
@@ -66,4 +66,19 @@ func printEgress(p *command.Program, e *ownapi.Egress) error {
 		fmt.Fprintf(p.Out, "      - %s\n", strconv.Quote(entry))
 	}
 	return nil
+}
+
+// destinationText adds a name's address, and says if the confinement has caused the refusal.
+func destinationText(r ownapi.RefusedDestination, confined bool) string {
+	text := r.Host
+	if r.Port != 0 {
+		text = net.JoinHostPort(r.Host, fmt.Sprint(r.Port))
+	}
+	if r.Addr != "" {
+		text += " at " + r.Addr
+	}
+	if confined && r.Private {
+		text += " (not public)"
+	}
+	return text
 }

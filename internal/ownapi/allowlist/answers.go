@@ -30,7 +30,7 @@ const (
 )
 
 // Egress is only for users who may read logs, because tasks choose the names in it.
-const Egress List = `List PublicOnly Refused{Host Port Protocol Count Last Entry} Unanswered`
+const Egress List = `List PublicOnly Refused{Host Addr Private Port Protocol Count Last Entry} Unanswered`
 
 // The lists for what commands print as JSON.
 const (

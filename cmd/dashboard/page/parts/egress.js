@@ -5,13 +5,17 @@ import { useLookup } from '../session.js';
 import { Ago, Card, Facts } from './basics.js';
 import { Table, numberColumn } from './table.js';
 
-/** @typedef {{Host: string, Port?: number, Protocol: string, Count: number, Last: string, Entry?: string}} Refusal */
+/**
+ * @typedef {{Host: string, Addr?: string, Port?: number, Protocol: string, Count: number, Last: string,
+ *   Entry?: string}} Refusal
+ */
 /** @typedef {{List?: string, PublicOnly?: boolean, Refused?: Refusal[], Unanswered?: string[]}} Answer */
 
 /** @param {Refusal} r */
-function destination({ Host, Port }) {
-  if (!Port) return Host;
-  return Host.includes(':') ? `[${Host}]:${Port}` : `${Host}:${Port}`;
+function destination({ Host, Addr, Port }) {
+  const at = Addr ? ` (${Addr})` : '';
+  if (!Port) return Host + at;
+  return Host.includes(':') ? `[${Host}]:${Port}` : `${Host}:${Port}${at}`;
 }
 
 const columns = [
@@ -34,7 +38,7 @@ export function Egress({ service }) {
   return html`
     <${Card} title=${t.egress.title}>
       <${Facts} facts=${[
-        [t.egress.list, e.List?.split(',')],
+        [t.egress.list, e.List === 'none' ? t.egress.nothing : e.List?.split(',')],
         [t.egress.confined, e.PublicOnly && t.egress.publicOnly],
         [t.egress.unanswered, e.Unanswered],
       ]} />
