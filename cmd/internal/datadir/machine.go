@@ -66,16 +66,16 @@ func isInUse(i net.Interface) bool {
 
 // likeness is 0 if a record is of another machine, which means that fewer than two of its fields match. It is higher
 // for a better match, and the card counts most.
-func (self identity) likeness(m Machine) int {
+func (own identity) likeness(m Machine) int {
 	matches := 0
-	if m.Name == self.Name {
+	if m.Name == own.Name {
 		matches++
 	}
-	if m.ID == self.ID {
+	if m.ID == own.ID {
 		matches++
 	}
 	switch {
-	case matches > 0 && slices.Contains(self.cards, m.Card):
+	case matches > 0 && slices.Contains(own.cards, m.Card):
 		return 1 + matches
 	case matches == 2:
 		return 1
@@ -84,14 +84,14 @@ func (self identity) likeness(m Machine) int {
 }
 
 // lacksCard reports whether a record has a card that this machine does not have.
-func (self identity) lacksCard(m Machine) bool {
-	return m.Card != "" && !slices.Contains(self.cards, m.Card)
+func (own identity) lacksCard(m Machine) bool {
+	return m.Card != "" && !slices.Contains(own.cards, m.Card)
 }
 
 // record returns what replaces an earlier record. That keeps its card if the network is not up yet.
-func (self identity) record(earlier Machine) Machine {
-	m := self.Machine
-	if m.Card == "" && !self.lacksCard(earlier) {
+func (own identity) record(earlier Machine) Machine {
+	m := own.Machine
+	if m.Card == "" && !own.lacksCard(earlier) {
 		m.Card = earlier.Card
 	}
 	return m
