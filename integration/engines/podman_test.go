@@ -148,8 +148,9 @@ func TestPodman(t *testing.T) {
 		t.Errorf("the volume has %q", out)
 	}
 	l.On(t, 1, "service", "rm", "one", "both")
+	ofSwarm := l.SwarmFilter(t) // an interrupted run leaves its containers in the account's engine
 	lab.Eventually(t, time.Minute, "removal of the services", func() error {
-		if left := do("ps", "-aq", "--filter", "label=meshswarm.task"); left != "" {
+		if left := do("ps", "-aq", "--filter", ofSwarm); left != "" {
 			return errors.New(left)
 		}
 		return nil
