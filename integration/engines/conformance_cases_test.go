@@ -237,8 +237,17 @@ var conformanceCases = []conformanceCase{
 		service: `
 			user: "1000"
 			read_only: true
-			devices: ["/dev/zero:/dev/ttyACM0", "/dev/full:/dev/dri/renderD128"]`,
-		check: prints("echo >/dev/ttyACM0 && stat -c %t:%T /dev/ttyACM0 /dev/dri/*", "1:5 1:7"),
+			devices: ["/dev/zero:/dev/ttyACM0"]`,
+		notInGVisor: true, warnedAt: "devices:",
+		check: prints("echo >/dev/ttyACM0 && stat -c %t:%T /dev/ttyACM0", "1:5"),
+	}, {
+		name: "devices/in a new directory",
+		service: `
+			user: "1000"
+			read_only: true
+			devices: ["/dev/full:/dev/dri/renderD128"]`,
+		notInGVisor: true, warnedAt: "devices:",
+		check: prints("stat -c %t:%T /dev/dri/*", "1:7"),
 	}, {
 		name: "devices/shared memory for ipc host",
 		service: `

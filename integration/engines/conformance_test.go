@@ -32,6 +32,8 @@ type conformanceCase struct {
 	// number of the line that contains refusedAt, or else warn once, with that of warnedAt.
 	lacking             swarm.PluginDescription
 	refusedAt, warnedAt string
+	// notInGVisor excuses gVisor, for which a node has no entry in its plugins.
+	notInGVisor bool
 	// fails is set if the service's task is not meant to keep running.
 	fails bool
 	check func(*testing.T, *project)
@@ -71,7 +73,7 @@ func TestConformance(t *testing.T) {
 			p := c.write(t, l, fmt.Sprintf("%s%02d", conformanceStacks(), i))
 			p.reported = node.Description.Engine.Plugins
 			p.hasOneOwner = emulates[c.onPeer]
-			isExcused := slices.Contains(p.reported, c.lacking)
+			isExcused := slices.Contains(p.reported, c.lacking) || c.notInGVisor && lab.UsesGVisor(t, engine)
 			if isExcused && c.refusedAt != "" {
 				p.checkRefused(t, c.refusedAt)
 				if made := l.On(t, 1, "service", "ls", "--quiet", "--filter", "name="+p.app); made != "" {
