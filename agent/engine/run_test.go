@@ -2,11 +2,13 @@ package engine_test
 
 import (
 	"archive/tar"
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -18,6 +20,7 @@ import (
 	"github.com/moby/go-archive/compression"
 
 	"github.com/meshswarm/meshswarm/agent/engine"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
 // build builds a Dockerfile with the secret "key", and returns the output.
@@ -124,6 +127,41 @@ func testBuild(t *testing.T, e *testEngine) {
 	if after, _ := os.ReadDir(e.dir + "/e/c"); len(after) > len(before) || len(caches) > 0 {
 		t.Errorf("left are the containers %v and the caches %v", after, caches)
 	}
+	testProxyPassword(t, e)
+}
+
+// testProxyPassword: no file of a running step has the password of its proxy, and it inherits no further descriptor.
+func testProxyPassword(t *testing.T, e *testEngine) {
+	before, _ := os.ReadDir(e.dir + "/e/c")
+	dockerfile := "FROM " + testImage + "\nRUN [\"/program\", \"inherited\"]\nRUN [\"/program\", \"fill\", \"0\"]"
+	files := layerOf(t, tar.Header{Name: "Dockerfile", Mode: 0o644}, dockerfile)
+	r, err := e.ImageBuild(t.Context(), strings.NewReader(files), buildtypes.ImageBuildOptions{
+		BuildArgs: map[string]*string{"https_proxy": new("http://ada:canary@proxy.test")},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Body.Close()
+	for out, lines := "", bufio.NewScanner(r.Body); !strings.Contains(out, "filled"); out += lines.Text() {
+		if !lines.Scan() {
+			t.Fatalf("the build has ended: %s", out)
+		}
+	}
+	own, _ := filepath.Glob(e.dir + "/e/c/*/*")
+	ofExecs, _ := filepath.Glob(e.dir + "/e/c/*/exec-*/*")
+	for _, path := range slices.Concat(own, ofExecs) {
+		if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() || info.Size() > 1<<20 {
+			continue
+		}
+		if text, _ := os.ReadFile(path); bytes.Contains(text, []byte("canary")) {
+			t.Errorf("%s has the password", path)
+		}
+	}
+	r.Body.Close()
+	polltest.Until(t, "the end of the step", func() bool {
+		after, _ := os.ReadDir(e.dir + "/e/c")
+		return len(after) <= len(before)
+	})
 }
 
 // TestStepGuards: what a step may not do ends it with a sentence.

@@ -59,13 +59,16 @@ func (s *shim) execCommand(
 	cmd, launch := exec.Command("/proc/self/exe", r.Args...), (*native.Config)(nil)
 	entersItself := r.Program && s.spec.Native != nil
 	if !entersItself {
-		if cmd, err = s.runtimeExec(r, dir); err != nil {
-			return 0, err
+		description, err := inMemory(r.Process)
+		if err != nil {
+			return 0, fmt.Errorf("describe the process to the runtime: %w", err)
 		}
+		defer description.Close()
+		cmd = s.runtimeExec(r, dir, description)
 		launch = s.supervised(cmd, oci.User.AdditionalGids)
-	}
-	if r.Program && s.spec.State != "" {
-		defer passProgram(cmd)()
+		if r.Program && s.spec.State != "" {
+			defer passProgram(cmd)()
+		}
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: r.TTY}
 	streams.connect(cmd)
@@ -123,15 +126,31 @@ func readPid(dir string) int {
 	return pid
 }
 
-// runtimeExec returns the runtime's command that runs the process of a request. The runtime gets its files in dir.
-func (s *shim) runtimeExec(r request, dir string) (*exec.Cmd, error) {
-	process, pidFlag := filepath.Join(dir, "process.json"), "--pid-file"
+// runtimeExec returns the runtime's command that runs the process of a request. The runtime reads that process from
+// description, and writes its ID into dir.
+func (s *shim) runtimeExec(r request, dir string, description *os.File) *exec.Cmd {
+	process, pidFlag := native.PassedPath, "--pid-file"
 	if s.spec.State != "" {
 		pidFlag = "--internal-pid-file"
 	}
 	cmd := exec.Command(s.spec.Runtime[0], slices.Concat(s.spec.Runtime[1:], []string{"exec"}, programFlag(r.Program),
 		[]string{pidFlag, filepath.Join(dir, pidFile), "--process", process, s.spec.ID})...)
-	return cmd, os.WriteFile(process, r.Process, 0o600)
+	native.Pass(cmd, description)
+	return cmd
+}
+
+// inMemory returns a file that is on no disk. A process' variables may have passwords, such as that of a build's proxy.
+func inMemory(content []byte) (*os.File, error) {
+	fd, err := unix.MemfdCreate("process", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, err
+	}
+	f := os.NewFile(uintptr(fd), "process")
+	if _, err := f.Write(content); err != nil {
+		_ = f.Close()
+		return nil, err
+	}
+	return f, nil
 }
 
 // streams names the descriptors that have come with the request.

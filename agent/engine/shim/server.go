@@ -195,14 +195,14 @@ func programFlag(wanted bool) []string {
 	return []string{"--exec-fd=3"}
 }
 
-// passProgram gives a runtime this program as an open file.
+// passProgram gives a command of runtimeExec this program as an open file.
 func passProgram(cmd *exec.Cmd) (done func()) {
 	f, err := os.Open("/proc/self/exe")
 	if err != nil {
 		cmd.Err = err
 		return func() {}
 	}
-	cmd.ExtraFiles = []*os.File{f} // from 3 on
+	cmd.ExtraFiles[0] = f // descriptor 3
 	return func() { _ = f.Close() }
 }
 

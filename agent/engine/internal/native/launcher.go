@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -22,6 +23,12 @@ const Namespaces = unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWIPC | un
 
 // launcherName is argv[0] of a launcher. Its socket is descriptor 3, and its program descriptor 4.
 const launcherName = "meshswarm-launcher"
+
+// PassedPath is where a command finds the file of Pass. Its descriptor follows those of a launcher.
+const PassedPath, passedFD = "/proc/self/fd/5", 5
+
+// Pass gives a file to the command of another OCI runtime that has PassedPath as an argument, also through a launcher.
+func Pass(cmd *exec.Cmd, f *os.File) { cmd.ExtraFiles = []*os.File{nil, nil, f} }
 
 // Config is what a launcher does.
 type Config struct {
@@ -70,6 +77,12 @@ func launch(socket *os.File) error {
 		return err
 	}
 	_ = unix.Close(4)
+	isRuntime := c.Process.Capabilities == nil
+	if isRuntime && slices.Contains(c.Process.Args, PassedPath) {
+		if _, err := unix.FcntlInt(passedFD, unix.F_SETFD, 0); err != nil {
+			return fmt.Errorf("pass on a file: %w", err)
+		}
+	}
 	if err := setOOMScore(unix.AT_FDCWD, "/proc/self", c.Process.OOMScoreAdj); err != nil {
 		return err
 	}
@@ -114,7 +127,8 @@ func NewLauncher(cmd *exec.Cmd, program *os.File) (*Launcher, error) {
 	cmd.Path = "/proc/self/fd/4"
 	cmd.Args = []string{launcherName}
 	cmd.Env = []string{"GOGC=off"}
-	cmd.ExtraFiles = []*os.File{l.theirs, program}
+	passed := cmd.ExtraFiles[min(2, len(cmd.ExtraFiles)):]
+	cmd.ExtraFiles = append([]*os.File{l.theirs, program}, passed...)
 	return l, nil
 }
 
