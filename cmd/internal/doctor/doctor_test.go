@@ -110,6 +110,20 @@ func TestDoctorPublishedPorts(t *testing.T) {
 	}
 }
 
+// Nobody can start the built-in engine by itself, so only the node's check has advice.
+func TestDoctorWithStoppedBuiltinEngine(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "node.json"), []byte(`{"LastEngine": "builtin"}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	d := doctor{p: &command.Program{Host: "unix://" + dir + "/none"}, dataDir: dir}
+	for _, f := range d.checkEngine(t.Context()) {
+		if strings.Contains(f.Found, "none answers") {
+			t.Errorf("%+v", f)
+		}
+	}
+}
+
 // A machine's feature that is present but does not work is not "ok".
 func TestDoctorEngine(t *testing.T) {
 	for name, c := range map[string]struct {

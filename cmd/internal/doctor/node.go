@@ -21,6 +21,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/cmd/internal/checkup"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/datadir"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -76,6 +77,8 @@ func (d *doctor) checkEngine(ctx context.Context) []finding {
 		return oneFinding(check, stateBroken, "start a rootless engine (below), or sudo usermod -aG docker $USER and "+
 			"log in again: that makes this account as powerful as root",
 			"%s is not accessible to this account", addr)
+	case err != nil && d.isStoppedWithNode(ctx):
+		return oneFinding(check, stateOK, "", "built in: it starts with the node")
 	case err != nil:
 		return oneFinding(check, stateBroken, "start it, install one, or name it with --docker-host",
 			"none answers at %s: %v", addr, err)
@@ -87,6 +90,12 @@ func (d *doctor) checkEngine(ctx context.Context) []finding {
 // canUseBuiltin reports whether a node that finds no engine would run its containers on the built-in one.
 func (d *doctor) canUseBuiltin(ctx context.Context) bool {
 	return d.namedEngine(ctx) == "" && config.EngineAddr(d.p.Address(), "") == ""
+}
+
+// isStoppedWithNode reports whether the engine is the built-in one of a node that does not run.
+func (d *doctor) isStoppedWithNode(ctx context.Context) bool {
+	last, _ := datadir.LastOwner(d.dataDir) // there may be none
+	return d.namedEngine(ctx) == config.BuiltinAddr(d.dataDir) && !last.Runs(ctx)
 }
 
 func describeEngine(addr string, info agent.Engine) string {
