@@ -41,6 +41,9 @@ type Owner struct {
 	// Elsewhere reports whether the owner is a node of another machine that shares the directory. PID and Socket then
 	// mean nothing here.
 	Elsewhere bool `json:"-"`
+	// Moved reports whether the owner is a stopped node of another machine in a directory that does not look shared.
+	// Its disk was moved, restored or cloned, or nothing shows the sharing yet. The node counts as this machine's.
+	Moved bool `json:"-"`
 	// Unclaimed reports whether the owner is a stopped node from before 0.6 in a directory that other machines see. The
 	// lock file then does not say whose node it is.
 	Unclaimed bool `json:"-"`
@@ -146,6 +149,8 @@ func (h host) lastOwner(dir string) (Owner, error) {
 		by.Locked = by.exists()
 	}
 	by.Elsewhere = err == nil && h.isElsewhere(by, f)
+	isStoppedHere := err == nil && !by.Locked && !by.Elsewhere
+	by.Moved = isStoppedHere && by.Machine != Machine{} && h.identify().likeness(by.Machine) == 0
 	by.Unclaimed = err == nil && !by.Locked && by.Machine == Machine{} && h.isShared(dir)
 	return by, err
 }

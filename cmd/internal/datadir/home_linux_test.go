@@ -200,3 +200,22 @@ func TestLocalDataBesideSharedHome(t *testing.T) {
 	h.start(h.client(node1))()
 	h.want(h.client(node1), "meshswarm", "run@node1")
 }
+
+// On a home that does not look shared, only the lock file shows that a stopped node was another machine's.
+func TestMovedNode(t *testing.T) {
+	h := newTestHome(t)
+	plain := h.server(node1).dataDir("")
+	h.start(h.server(node1))()
+	for m, want := range map[Machine]bool{node1: false, {"renamed", node1.ID, node1.Card}: false, node2: true} {
+		if last, _ := h.server(m).lastOwner(plain); last.Moved != want || last.Elsewhere {
+			t.Errorf("on %s: %+v", m.Name, last)
+		}
+	}
+
+	h.start(h.server(node2))() // it takes the node over, and then follows the advice of `up`
+	stop := h.start(h.server(node1))
+	h.start(h.server(node2))()
+	stop()
+	h.want(h.server(node1), "meshswarm", "run")
+	h.want(h.server(node2), "meshswarm@node2", "run@node2")
+}

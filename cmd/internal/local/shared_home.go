@@ -2,6 +2,7 @@ package local
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -57,8 +58,10 @@ func checkMachine(p *command.Program, o *UpOptions, namesDir bool) error {
 		return nil
 	}
 	last, err := lastOwner(o.DataDir)
-	if last.Elsewhere {
-		fmt.Fprintf(p.Err, "note: this machine takes over the node that has last run on %s\n", last.Where())
+	if last.Elsewhere || last.Moved {
+		joinsAgain := o.Join != "" && agent.ReadLastMembership(o.DataDir).NodeID != ""
+		by := takeOverBy{joinsAgain: joinsAgain, namesDir: namesDir, attended: p.Attended()}
+		return announceTakeOver(p.Err, last, by)
 	}
 	if err == nil || namesDir {
 		return nil
@@ -66,6 +69,36 @@ func checkMachine(p *command.Program, o *UpOptions, namesDir bool) error {
 	if stopped := datadir.FindHome().StoppedElsewhere(); len(stopped) > 0 {
 		fmt.Fprintf(p.Err, "note: this machine gets a new node. The home directory also has stopped nodes of other "+
 			"machines, which --data-dir would take over: %s\n", strings.Join(stopped, ", "))
+	}
+	return nil
+}
+
+// takeOverBy describes the command that starts another machine's node.
+type takeOverBy struct {
+	// joinsAgain is set for --join with a node that is already in a swarm.
+	joinsAgain bool
+	namesDir   bool
+	// attended is set for a user at a terminal. A script must go on: it repeats --join also on a restored disk.
+	attended bool
+}
+
+// announceTakeOver says that this machine continues the node of another, or refuses that if a new node was meant.
+func announceTakeOver(out io.Writer, last datadir.Owner, by takeOverBy) error {
+	separate := fmt.Sprintf("start the node on %s, and repeat this command while it runs", last.Where())
+	if by.joinsAgain && by.attended && !by.namesDir {
+		return fmt.Errorf("the data directory has the node that has last run on %s, which is in a swarm already. To "+
+			"take it over, leave out --join and the token. For a separate node, choose another --data-dir, or, if "+
+			"the machines share this home directory, %s", last.Where(), separate)
+	}
+	fmt.Fprintf(out, "note: this machine takes over the node that has last run on %s\n", last.Where())
+	if by.joinsAgain {
+		fmt.Fprintln(out, "note: that node is in a swarm already, so --join adds no new node")
+	}
+	if last.Moved && by.namesDir {
+		fmt.Fprintln(out, "note: for a separate node instead, stop this one, and choose another --data-dir")
+	} else if last.Moved {
+		fmt.Fprintf(out, "note: if the machines share this home directory and each needs its own node, run "+
+			"`meshswarm down` here, %s\n", separate)
 	}
 	return nil
 }
