@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
 	"github.com/meshswarm/meshswarm/agent/internal/web/requestlog"
 	"github.com/meshswarm/meshswarm/agent/rpc"
+	"github.com/meshswarm/meshswarm/internal/lib/proxyurl"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -24,6 +25,10 @@ func (m *membership) buildClient() (err error) {
 	proxy, err := config.KeepHTTPProxy(m.settings.DataDir, m.seal)
 	if err != nil {
 		return err
+	}
+	if err := proxyurl.Check(proxy.URL); err != nil { // versions before 0.6 have stored any value
+		m.settings.Logger.Warn("the node does not use its stored HTTPS_PROXY", "err", err)
+		proxy = rpc.HTTPProxy{}
 	}
 	if err := datadir.DropEarlyProxy(m.settings.DataDir); err != nil {
 		return err

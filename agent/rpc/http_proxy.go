@@ -12,6 +12,8 @@ import (
 	"os"
 
 	"golang.org/x/net/http/httpproxy"
+
+	"github.com/meshswarm/meshswarm/internal/lib/proxyurl"
 )
 
 // HTTPProxy is the HTTP proxy through which managers are reached. Proxies often allow port 443 only. The zero value is
@@ -38,7 +40,7 @@ func ProxyFromEnvironment() (p HTTPProxy, set bool) {
 
 // String returns the proxy without its password.
 func (p HTTPProxy) String() string {
-	if u, err := url.Parse(p.URL); err == nil {
+	if u, err := url.Parse(p.URL); err == nil && proxyurl.Check(p.URL) == nil {
 		return u.Redacted()
 	}
 	return "(not a URL)"
@@ -65,6 +67,9 @@ func (p HTTPProxy) DialContext(ctx context.Context, network, addr string) (net.C
 	d := net.Dialer{Timeout: dialTimeout}
 	if proxy == nil {
 		return d.DialContext(ctx, network, addr)
+	}
+	if err := proxyurl.Check(p.URL); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrProxy, err)
 	}
 	c, err := d.DialContext(ctx, network, proxyAddr(proxy))
 	if err != nil {

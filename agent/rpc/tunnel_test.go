@@ -196,7 +196,10 @@ func TestHTTPProxy(t *testing.T) {
 	}
 	closed, manager := unspecified(t)
 	_ = closed.Close()
-	for _, url := range []string{"http://me:wrong@" + proxy, "http://me:wrong@127.0.0.1:1", "http://me:wrong@[::"} {
+	for _, url := range []string{
+		"http://me:wrong@" + proxy, "http://me:wrong@127.0.0.1:1", "http://me:wrong@[::",
+		"http://me:a@" + proxy + "/wrong@127.0.0.1:1",
+	} {
 		t.Setenv("HTTPS_PROXY", url)
 		c := leader.client(leader.identity("node1", secrets.RoleWorker))
 		err := c.Call(t.Context(), manager, "/who", nil, &got)

@@ -2,7 +2,7 @@
 //
 //	up              up.go declares the flags; up_run.go runs the node in the foreground, and spawn.go in the
 //	                background; up_parent.go becomes its parent process; up_runtime.go changes its runtime;
-//	                up_greet.go prints the welcome
+//	                up_greet.go prints the welcome; up_proxy.go checks the HTTP proxy
 //	down, leave     down.go
 //	boot            boot.go, boot_systemd.go, boot_cron.go; the unit is meshswarm.service, and boot_move.go
 //	                moves a running node into it; unit.go finds the unit of a process

@@ -14,6 +14,7 @@ import (
 	"github.com/docker/cli/opts"
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/urfave/cli/v2"
+	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/agent/config"
@@ -80,6 +81,9 @@ func UpCommand(p *command.Program, node NodeFunc) *cli.Command {
 			if o.Parent, err = parent.Connect(); err != nil {
 				return err
 			}
+			if err := checkProxy(p, o); err != nil {
+				return err
+			}
 			if o.Parent != nil {
 				return runAgent(c.Context, p, o, node)
 			}
@@ -88,6 +92,9 @@ func UpCommand(p *command.Program, node NodeFunc) *cli.Command {
 				return nil
 			}
 			if err := checkMachine(p, o, c.IsSet("data-dir")); err != nil {
+				return err
+			}
+			if err := o.checkWritable(); err != nil {
 				return err
 			}
 			noteAvailability(p, o)
@@ -334,6 +341,26 @@ func checkUpIsMeant(c *cli.Context, p *command.Program, o *UpOptions) error {
 	}
 	fmt.Fprintln(p.Err, "note:", text)
 	return nil
+}
+
+// checkWritable names both flags at once if neither path can be written, as in a read-only home. The start itself
+// reports a single one.
+func (o *UpOptions) checkWritable() error {
+	dirErr := canWriteIn(o.DataDir)
+	if dirErr == nil || canWriteIn(filepath.Dir(o.Socket)) == nil {
+		return nil
+	}
+	return fmt.Errorf("cannot write to the data directory %s (%w), nor create the socket %s: choose other paths with "+
+		"--data-dir and --socket", o.DataDir, dirErr, o.Socket)
+}
+
+// canWriteIn checks a directory, or the nearest one above it that exists.
+func canWriteIn(dir string) error {
+	err := unix.Access(dir, unix.W_OK)
+	if above := filepath.Dir(dir); errors.Is(err, unix.ENOENT) && above != dir {
+		return canWriteIn(above)
+	}
+	return err
 }
 
 // noteAvailability prints a note that --availability has no effect on a node that is already in a swarm. That is no
