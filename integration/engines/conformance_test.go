@@ -73,7 +73,7 @@ func TestConformance(t *testing.T) {
 			p := c.write(t, l, fmt.Sprintf("%s%02d", conformanceStacks(), i))
 			p.reported = node.Description.Engine.Plugins
 			p.hasOneOwner = emulates[c.onPeer]
-			isExcused := slices.Contains(p.reported, c.lacking) || c.notInGVisor && lab.UsesGVisor(t, engine)
+			isExcused := slices.Contains(p.reported, c.lacking) || (c.notInGVisor && lab.UsesGVisor(t, engine))
 			if isExcused && c.refusedAt != "" {
 				p.checkRefused(t, c.refusedAt)
 				if made := l.On(t, 1, "service", "ls", "--quiet", "--filter", "name="+p.app); made != "" {
