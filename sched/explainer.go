@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/oversize"
 	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/internal/reason"
@@ -167,6 +168,10 @@ func (ex *explainer) explain(serviceID string) (*Explanation, error) {
 	}
 	if why := oversize.Why(b.view, s.service); !why.Empty() {
 		e.summarize("%s", why)
+	}
+	leftOut, _ := devices.Problems(s.service.Spec.Labels)
+	for _, p := range leftOut {
+		e.summarize("it %s", reason.Private(p.Without()))
 	}
 	e.Summary = e.text(e.summary)
 	e.Reasons = reason.TableOf(append(e.messages, s.service.UpdateMessage())...)

@@ -54,6 +54,13 @@ func devicesFilter() filter {
 	}
 }
 
+// lacksDevice reports whether a node lacks a device altogether, and not only the right to open it.
+func (j *filterRun) lacksDevice(n *nodeInfo) bool {
+	return slices.ContainsFunc(j.r.bindRule.devices(), func(need bindNeed) bool {
+		return n.node.BindSources[need.path] == state.SourceMissing
+	})
+}
+
 func whyNoDevice(j *filterRun, n *nodeInfo) reason.Message {
 	var texts []string
 	for _, need := range j.r.bindRule.devices() {

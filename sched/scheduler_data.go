@@ -128,6 +128,9 @@ func (j *filterRun) whyPlacesRefuse(n *nodeInfo, places []placement.Place) reaso
 			at.With)
 	}
 	switch {
+	case ready(n.node) && !path.IsAbs(at.Volume) && j.lacksDevice(n):
+		return reason.Sprintf("%s: %s; if the device is on another node, run `meshswarm volume move --to NODE %s`",
+			text, j.reasons(), at.Volume)
 	case ready(n.node):
 		return reason.Sprintf("%s: %s", text, j.reasons())
 	case n.node.Status.State != swarm.NodeStateReady:

@@ -41,7 +41,7 @@ func (ch *checker) check(ctx context.Context, check state.NodeCheck) (found stat
 			return found, err
 		}
 	}
-	found.Devices = info.checkDevices(check.Devices)
+	found.Devices, found.BlockedDevices = info.checkDevices(check.Devices)
 	found.RangeAccount = info.rangeAccount()
 	if found.RangeAccount != 0 {
 		found.ImageUsers = ch.imageUsers(ctx, check.Images)

@@ -65,13 +65,16 @@ func (e Engine) addDevice(h *container.HostConfig, d devices.Device) error {
 		find = e.findCDI
 	}
 	files, err := find(h, d)
-	if err != nil {
+	if err != nil && !errors.Is(err, hostdevices.ErrBlocked) {
 		return err
 	}
 	inGVisor := e.DefaultRuntime == gVisorRuntime || strings.HasPrefix(e.DefaultRuntime, state.GVisor)
 	if e.Builtin() && inGVisor {
 		return errors.New("it runs tasks in gVisor, which has no devices: `meshswarm doctor` there says how to get " +
 			"the native runtime")
+	}
+	if err != nil { // only now, because its remedy would not help in gVisor
+		return err
 	}
 	if e.keepsGroupsOnRequest() && slices.ContainsFunc(files, hostdevices.File.NeedsGroup) {
 		h.Annotations = map[string]string{keepGroups: "1"}
@@ -174,9 +177,9 @@ func (c *controller) addDevices(h *container.HostConfig, info Engine) error {
 	return nil
 }
 
-// checkDevices returns state.NodeFindings.Devices.
-func (e Engine) checkDevices(entries []string) map[string]string {
-	found := map[string]string{}
+// checkDevices returns state.NodeFindings.Devices and BlockedDevices.
+func (e Engine) checkDevices(entries []string) (found map[string]string, blocked []string) {
+	found = map[string]string{}
 	for _, entry := range entries {
 		d, err := devices.Parse(entry)
 		if err == nil {
@@ -186,8 +189,11 @@ func (e Engine) checkDevices(entries []string) map[string]string {
 		if err != nil {
 			found[entry] = err.Error()
 		}
+		if errors.Is(err, hostdevices.ErrBlocked) {
+			blocked = append(blocked, entry)
+		}
 	}
-	return found
+	return found, blocked
 }
 
 // deviceReports answers the leader's questions about devices.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -24,7 +25,7 @@ func (l *load) addDevices(out *Service, s *types.ServiceConfig) {
 		return // validateService reports it
 	}
 	gpus := l.gpus(out.Key, s)
-	listed := l.listedDevices(out.Key, s)
+	listed := l.listedDevices(out, s)
 	if len(gpus)+len(listed) == 0 {
 		return
 	}
@@ -38,25 +39,34 @@ func (l *load) addDevices(out *Service, s *types.ServiceConfig) {
 	devices.Set(labels, all)
 }
 
-// listedDevices returns the entries of the key devices. Those that cannot work get a note, because earlier versions
-// have deployed such files.
-func (l *load) listedDevices(name string, s *types.ServiceConfig) (all []devices.Device) {
-	at := []string{"services", name, "devices"}
+// listedDevices returns the entries of the key devices. Those that cannot work are no error, because earlier
+// versions have deployed such files.
+func (l *load) listedDevices(out *Service, s *types.ServiceConfig) (all []devices.Device) {
+	at := []string{"services", out.Key, "devices"}
 	runtime := cmp.Or(cmp.Or(s.Deploy, &types.DeployConfig{}).Labels[state.LabelRuntime], s.Labels[state.LabelRuntime])
-	if len(s.Devices) > 0 && runtime == state.GVisor {
-		l.noteAbout(at, "devices has no effect in gVisor: the containers run without them")
-		return nil
-	}
+	invalid := map[string]string{}
 	for _, m := range s.Devices {
 		d, err := deviceOf(m)
 		if err != nil {
-			l.noteAbout(at, "the containers run without the device %q: %v", m.Source, err)
+			invalid[fmt.Sprintf("the device %q", m.Source)] = "the entry is not valid: " + err.Error()
+			continue
+		}
+		if runtime == state.GVisor {
+			invalid[d.String()] = "devices has no effect in gVisor: remove the entry, or the label " +
+				state.LabelRuntime
 			continue
 		}
 		if !d.IsCDI() && !strings.Contains(d.Permissions, "w") {
 			l.noteAbout(at, "only Docker and Podman under root keep the containers from writing to %s", d.Path)
 		}
 		all = append(all, d)
+	}
+	if l.Adapt != nil && len(invalid) > 0 {
+		out.InvalidDevices = invalid
+		return all
+	}
+	for _, entry := range slices.Sorted(maps.Keys(invalid)) {
+		l.noteAbout(at, "the containers run without %s, because %s", entry, invalid[entry])
 	}
 	return all
 }

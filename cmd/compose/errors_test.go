@@ -57,6 +57,7 @@ func TestErrorsHavePlaces(t *testing.T) {
 			[]string{"4: services.a.labels.0 must be a string: write a=b"},
 		},
 		"version number":     {"version: 3\n" + service, []string{`1: version must be a string: write "3"`}},
+		"three GPUs":         {service + "    gpus: 3", []string{"4: services.a.gpus must be all or a list: …count"}},
 		"no services":        {"services:\n", []string{"1: services must be a mapping: it is empty"}},
 		"no name":            {"name:\n" + service, []string{"1: name must be a string: it is empty"}},
 		"volume's name":      {service + "volumes:\n  a b:\n", []string{`5: volumes: the name "a b"`}},

@@ -77,6 +77,9 @@ func (l *load) invalid(value any, path ...string) []error {
 		value = valueAt(value, part)
 	}
 	hint := typeHint(value, path)
+	if len(path) == 3 && path[2] == "gpus" {
+		what, hint = "must be all or a list", ": write `gpus: all`, or for two GPUs `gpus: [{count: 2}]`"
+	}
 	isJob := len(path) == 2 && path[0] == "jobs"
 	if job, ok := value.(map[string]any); ok && isJob && job["triggers"] == nil {
 		hint = `: write triggers: {schedule: ["0 3 * * *"]}, or triggers: {manual: true}`

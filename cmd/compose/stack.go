@@ -52,6 +52,9 @@ type Service struct {
 	// OptionalDevices are the entries of its label meshswarm.devices that come from the key devices. A deploy leaves
 	// them out, with a warning, if the service cannot have them.
 	OptionalDevices []string
+	// InvalidDevices has the entries of the key devices that cannot work on any node, each with the reason. It is set
+	// only for Source.Adapt, which reports them. Without that, they get a note.
+	InvalidDevices map[string]string
 	// SitesAt has the positions of the sites, as "compose.yaml:12: ", by "ROUTE OPTION" of a state.SiteError.
 	SitesAt map[string]string
 }

@@ -267,7 +267,9 @@ var (
 		Routes: []string{"POST /meshswarm/services/{id}/files"},
 	})
 	// An older node would start the task without them. Nodes report devices among the sources of bind mounts.
-	Devices = since(6, Feature{name: "a device or a GPU", Labels: []string{"meshswarm.devices"}})
+	Devices = since(6, Feature{
+		name: "a device or a GPU", Labels: []string{"meshswarm.devices", "meshswarm-stack.device-problems"},
+	})
 	// An older node would allow every destination.
 	Egress = since(6, Feature{name: "a list of allowed destinations", Labels: []string{"meshswarm.egress"}})
 	// An older manager could not read the service's sites, and an older node would admit every request.

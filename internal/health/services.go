@@ -10,6 +10,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -160,11 +161,11 @@ func serviceProblems(all *Swarm, s *swarm.Service, tasks []*swarm.Task, now time
 		own = taskProblem(s, c, now)
 	}
 	rollback := all.Stats.Reasons.Of(all.Stats.Rollbacks[s.ID])
-	for _, p := range []Problem{
+	for _, p := range append([]Problem{
 		own, runningProblem(c),
 		withCause(updateProblem(s, rollback.String(), now), s, rollback, tasks, all.Stats.FailedDeploys...),
 		preStopProblem(tasks, now), lostHookProblem(s, tasks),
-	} {
+	}, leftOutProblems(s)...) {
 		if p.Severity != "" {
 			p.Kind, p.ID, p.Name = KindService, s.ID, s.Spec.Name
 			p.Command = "meshswarm " + p.Command + " " + s.Spec.Name
@@ -185,7 +186,7 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 	const ps = "service ps --no-trunc"
 	switch {
 	case missing && c.waiting != nil:
-		return Problem{Severity: Error, Text: because(runs, taskText(c.waiting)), Command: "service explain"}
+		return Problem{Severity: Error, Text: because(runs, whyWaiting(s, c.waiting)), Command: "service explain"}
 	case missing && c.unreplaced != nil:
 		return Problem{Severity: Error, Text: because(runs, taskText(c.unreplaced)), Command: explains(c.unreplaced)}
 	case missing && c.unreachable != nil && c.starting == nil:
@@ -200,6 +201,9 @@ func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 		return Problem{Severity: Info, Command: ps, Text: runs + ": one has exited with code 0, and is restarted"}
 	case missing && c.starting != nil && reason.TaskMessage(c.starting).Code == reason.NotHealthyYet:
 		return Problem{Severity: Warning, Command: ps, Text: runs + ": one " + c.starting.Status.Message}
+	case c.waiting != nil && s.Spec.Labels[devices.Label] != "":
+		return Problem{Severity: Warning, Command: "service explain",
+			Text: because(runs+", and a new one cannot start", whyWaiting(s, c.waiting))}
 	case c.starting != nil && isSilent(c.starting, now):
 		return Problem{Severity: Warning, Command: "service logs --tail 50",
 			Text: runs + ", and a new one " + c.starting.Status.Message}

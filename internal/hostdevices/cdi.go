@@ -163,6 +163,10 @@ func (s *Specs) lacks(name string) error {
 	if kind == devices.NVIDIA && len(s.dirs) > 0 {
 		text += fmt.Sprintf(": if it has such a GPU, run `%s`", generate(filepath.Join(s.writableDir(), "nvidia.yaml")))
 	}
+	// Nodes with different accounts then give the same reason, which a deploy prints once.
+	if home, err := os.UserHomeDir(); err == nil && home != "/" {
+		text = strings.NewReplacer(" "+home+"/", " $HOME/", "="+home+"/", "=$HOME/").Replace(text)
+	}
 	return missingError(text)
 }
 
@@ -188,7 +192,7 @@ func (s *Specs) check(name string, a Access) error {
 	}
 	for _, f := range own.Files {
 		if err := a.check(f, "rw"); errors.Is(err, errForbidden) {
-			return err
+			return blockedError{err}
 		}
 	}
 	return a.Check(own.Files, "rw")
@@ -266,5 +270,5 @@ func (d specDevice) stale(path string) error {
 	if d.spec.Kind == devices.NVIDIA {
 		remedy = "run `" + generate(d.file) + "`"
 	}
-	return fmt.Errorf("the CDI spec %s names %s, which is missing: %s", d.file, path, remedy)
+	return blockedError{fmt.Errorf("the CDI spec %s names %s, which is missing: %s", d.file, path, remedy)}
 }

@@ -28,6 +28,13 @@ func (missingError) Unwrap() error   { return ErrMissing }
 
 func missing(format string, args ...any) error { return missingError(fmt.Sprintf(format, args...)) }
 
+// ErrBlocked is wrapped by the errors for a device that the machine has, but that needs a permission or a new CDI spec.
+var ErrBlocked = errors.New("the device is blocked")
+
+type blockedError struct{ error }
+
+func (e blockedError) Unwrap() []error { return []error{e.error, ErrBlocked} }
+
 // File is a device file of the machine, with its path in a container.
 type File struct {
 	Path, Target string
@@ -132,7 +139,7 @@ func (a Access) Check(files []File, permissions string) (first error) {
 			return nil
 		}
 		if first == nil || strings.Contains(f.Path, "/renderD") { // the one that transcoding needs
-			first = err
+			first = blockedError{err}
 		}
 	}
 	return first
@@ -156,7 +163,7 @@ func (a Access) check(f File, permissions string) error {
 	case errors.Is(err, unix.EPERM):
 		return fmt.Errorf("%s cannot be opened: %w", f.Path, errForbidden)
 	case err != nil && f.stat.Mode&0o060 != 0 && f.stat.Gid != 0:
-		return fmt.Errorf("the node may not open %s: add its account to the group %s, and start it from a new login",
+		return fmt.Errorf("the node may not open %s: add its account to the group %s, and reboot the machine",
 			f.Path, groupName(f.stat.Gid))
 	case err != nil:
 		return fmt.Errorf("the node may not open %s: give its account access with a udev rule", f.Path)

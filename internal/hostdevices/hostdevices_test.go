@@ -78,10 +78,34 @@ func TestChoose(t *testing.T) {
 		if c.err != "" && (!hasText || errors.Is(err, ErrMissing) != c.isMissing) {
 			t.Errorf("%s: %v, want %q", c.entry, err, c.err)
 		}
+		if errors.Is(err, ErrBlocked) != (c.err != "" && !c.isMissing) {
+			t.Errorf("%s: %v: only a stale spec blocks a device", c.entry, err)
+		}
 	}
 	e, err := specs.Edits([]string{"nvidia.com/gpu=10", "nvidia.com/gpu=2"})
 	if err != nil || len(e.Env) != 1 || len(e.Files) != 2 || e.Files[0].Target != "/dev/nvidia10" {
 		t.Errorf("the edits of two GPUs: %+v, %v", e, err)
+	}
+}
+
+func TestAccountsLackASpecAlike(t *testing.T) {
+	var texts []string
+	for _, home := range []string{t.TempDir(), t.TempDir()} {
+		t.Setenv("HOME", home)
+		_, err := ReadSpecs([]string{filepath.Join(home, ".config/cdi")}).Edits([]string{"nvidia.com/gpu=0"})
+		texts = append(texts, err.Error())
+	}
+	if texts[0] != texts[1] || !strings.Contains(texts[0], "--output=$HOME/.config/cdi/nvidia.yaml") {
+		t.Errorf("the reasons are %q", texts)
+	}
+}
+
+func TestClosedDeviceIsBlocked(t *testing.T) {
+	f := File{Path: filepath.Join(t.TempDir(), "tty")} // access fails for it, even as root
+	f.stat.Mode, f.stat.Gid = 0o660, 54321
+	err := AsAccount.Check([]File{f}, "rw")
+	if !errors.Is(err, ErrBlocked) || !strings.Contains(err.Error(), "group 54321, and reboot the machine") {
+		t.Error(err)
 	}
 }
 

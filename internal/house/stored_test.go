@@ -24,6 +24,7 @@ var otherJSON = map[string]string{
 	"engine.runtimeStats":    "the output of OCI runtimes",
 	"dashboard":              "between a page and the program that has served it",
 	"checkup.Line":           "output for users, which the scripts of the command line check",
+	"devices.Problem":        "a label that only messages read; sched/testdata/devices_volume.txt has its form",
 	"health.Problem":         "output for users, which the scripts of the command line check",
 	"web.requestJSON":        "output for users, which the scripts of the command line check",
 	"local.readyMessage":     "between two processes of the same program",

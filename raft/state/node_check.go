@@ -36,6 +36,9 @@ type NodeFindings struct {
 	Contents map[string][]byte `json:"Contents,omitempty"`
 	// Devices has, for each device of the check, why tasks cannot use it, or "" if they can.
 	Devices map[string]string `json:"Devices,omitempty"`
+	// BlockedDevices are those of Devices that the node has, and that tasks could use after a change on the machine,
+	// such as a new group for its account.
+	BlockedDevices []string `json:"BlockedDevices,omitempty"`
 	// Socket is the path of the node's socket.
 	Socket string `json:"Socket"`
 }

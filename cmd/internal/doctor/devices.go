@@ -39,7 +39,7 @@ func lateGroups(files []hostdevices.File, ofAccount []string, ofNode []int) (fou
 			name = g.Name
 		}
 		found = append(found, oneFinding("devices", stateLimited,
-			"restart the node from a new login; if systemd starts it, reboot the machine",
+			"reboot the machine; if you start the node by hand, a new login is enough",
 			"the account has joined the group %s, but the running node lacks it, so tasks cannot use %s", name,
 			f.Path)...)
 	}

@@ -59,6 +59,8 @@ type Swarm struct {
 	Nodes  []Node
 	// volumeNodes has the name of a node with each volume.
 	volumeNodes map[string]string
+	// volumeHolders has the names of all nodes with each volume.
+	volumeHolders map[string][]string
 }
 
 // Node is a node with its answer to Ask. The answer's Tasks has two entries for each service of the project: first for
@@ -104,7 +106,7 @@ func Depends(p *compose.Project) bool {
 func Ask(ctx context.Context, manager *client.Client, p *compose.Project, level int) (*Swarm, error) {
 	api := ownapi.New(manager)
 	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}, Seeded: map[string]string{}}
-	s.volumeNodes = map[string]string{}
+	s.volumeNodes, s.volumeHolders = map[string]string{}, map[string][]string{}
 	s.Old = !feature.ProjectFiles.At(level)
 	s.Guesses = !feature.Seeds.At(level)
 	s.RecordsOrigins = feature.FileOrigins.At(level)
@@ -120,13 +122,17 @@ func Ask(ctx context.Context, manager *client.Client, p *compose.Project, level 
 	for _, one := range services {
 		s.Deployed[one.Spec.Name] = one.Spec
 	}
-	if len(p.Binds) > 0 {
+	if len(p.Binds) > 0 || slices.ContainsFunc(p.Services, hasDevicesAndVolumes) {
 		list, err := api.Volumes(ctx, filters.Args{})
 		if err != nil {
 			return nil, err
 		}
 		for _, v := range list.Volumes {
 			if v.Discarded {
+				continue
+			}
+			s.volumeHolders[v.Name] = append(s.volumeHolders[v.Name], v.Node)
+			if len(p.Binds) == 0 {
 				continue
 			}
 			s.volumeNodes[v.Name] = v.Node

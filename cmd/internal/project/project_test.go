@@ -34,6 +34,8 @@ type deploy struct {
 	declares string // a named volume
 	// has are paths of node1, with a / at the end if they are empty directories. $DIR is the checkout.
 	has          string
+	blocked      string // a device that node1 has, and may not open
+	onNode2      string // a volume
 	volumes      string // that the swarm has without a label
 	labelled     string // a path that has a volume with the label
 	choose       Chooser
@@ -84,6 +86,7 @@ func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 	for _, one := range cmp.Or(deployed, &compose.Stack{}).Services {
 		s.Deployed[one.Spec.Name] = one.Spec
 	}
+	s.volumeHolders = map[string][]string{d.onNode2: {"node2"}}
 	for name := range strings.FieldsSeq(d.volumes) {
 		s.Volumes[name] = ""
 	}
@@ -108,6 +111,9 @@ func (d deploy) swarm(p *compose.Project, deployed *compose.Stack) *Swarm {
 			n.Devices[entry] = "it lacks that"
 			if i == 1 && slices.Contains(strings.Fields(d.has), entry) {
 				n.Devices[entry] = ""
+			}
+			if i == 1 && d.blocked == entry {
+				n.Devices[entry], n.BlockedDevices = "join the group dialout", []string{entry}
 			}
 		}
 		n.ChangedFiles = map[string]map[string]string{}

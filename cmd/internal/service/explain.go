@@ -12,6 +12,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
 	"github.com/docker/go-units"
 	"github.com/urfave/cli/v2"
@@ -19,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
+	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/sched"
 )
@@ -52,6 +54,14 @@ func explainCommand(p *command.Program) *cli.Command {
 				return err
 			case render != nil:
 				return render(p, e, raw)
+			}
+			if slices.ContainsFunc(e.Nodes, lacksDevices) {
+				s, _, err := node.ServiceInspectWithRaw(c.Context, c.Args().First(), swarm.ServiceInspectOptions{})
+				if err != nil {
+					return err
+				}
+				wanted := slices.Concat(devices.In(s.Spec.Labels), devices.Of(&s.Spec.TaskTemplate))
+				explainDevices(c.Context, e.Nodes, wanted, ownapi.New(node).CheckNode)
 			}
 			return e.print(p)
 		}),

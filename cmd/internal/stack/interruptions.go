@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
@@ -164,7 +165,14 @@ func (plan *stackPlan) printInterruptions(ctx context.Context) {
 		byReason[why] = append(byReason[why], i.spec.Name)
 	}
 	for _, why := range reasons {
-		text := fmt.Sprintf("note: the update interrupts %s, because %s", enumerate(byReason[why]), why)
-		fmt.Fprintln(plan.p.Err, output.OneLine(text))
+		fmt.Fprintln(plan.p.Err, output.OneLine(interruptionNote(byReason[why], why)))
 	}
+}
+
+// interruptionNote names services that are interrupted for the same reason, which is worded for one service.
+func interruptionNote(services []string, why string) string {
+	if rest, found := strings.CutPrefix(why, "it "); found && len(services) > 1 {
+		why = "each " + rest
+	}
+	return fmt.Sprintf("note: the update interrupts %s, because %s", enumerate(services), why)
 }

@@ -30,7 +30,7 @@ var (
 		state.LabelVolumeBackup, state.LabelVolumeOutsideEvery, state.LabelVolumeOutsideKeep, state.LabelVolumeWAL,
 		state.LabelVolumeWait, state.LabelVolumePlacement, state.LabelSharedBinds,
 		state.LabelKeepUnnamed, state.LabelUnnamedGeneration, state.LabelReplaceVolume, state.LabelHabits,
-		state.LabelTemporary,
+		state.LabelTemporary, devices.ProblemsLabel,
 		egresslist.Label,   // it only narrows what a task reaches
 		state.LabelAliases, // they apply only in the stack's own networks
 		// The values of these have checks of their own.

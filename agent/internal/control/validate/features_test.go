@@ -64,6 +64,7 @@ func TestLabelsWaitForTheirLevels(t *testing.T) {
 		{state.LabelVolumeBackup, "false", 5},
 		{state.LabelVolumePlacement, "shared", 5},
 		{devices.Label, "/dev/dri", 6},
+		{devices.ProblemsLabel, "[]", 6},
 		{state.LabelWeb, "a.test:80,rate=10/m", 6},
 	} {
 		s, older := labelled(c.key, c.value), viewAt(t, c.level-1)
