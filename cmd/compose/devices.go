@@ -78,7 +78,7 @@ func deviceOf(m types.DeviceMapping) (devices.Device, error) {
 		}
 		return devices.AtPath(m.Source, m.Target, m.Permissions)
 	}
-	if m.Target != "" && m.Target != m.Source { // a CDI name with a colon, such as that of a part of a GPU
+	if m.Target != "" && m.Target != m.Source { // a CDI name with a colon, as a GPU's partitions have
 		m.Source += ":" + m.Target
 	}
 	return devices.Parse(m.Source)

@@ -29,7 +29,7 @@ type conformanceCase struct {
 	// files are the other files of the project. A name that ends with a slash is an empty directory.
 	files map[string]string
 	// lacking is the entry in a node's plugins that excuses its engine. The deploy must then be refused, with the
-	// number of the line that contains refusedAt, or else warn once, with that of warnedAt.
+	// number of the line that contains refusedAt, or else warn once, naming the line with warnedAt.
 	lacking             swarm.PluginDescription
 	refusedAt, warnedAt string
 	// notInGVisor excuses gVisor, for which a node has no entry in its plugins.
@@ -39,7 +39,7 @@ type conformanceCase struct {
 	check func(*testing.T, *project)
 }
 
-// TestConformance runs conformanceCases on the engine under test, which is that of the first node. It needs only the
+// TestConformance runs conformanceCases on the engine under test, which the first node uses. It needs only the
 // docker command and bin/images/shell.tar.
 func TestConformance(t *testing.T) {
 	skiptest.NotInCI(t)

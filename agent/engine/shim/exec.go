@@ -139,7 +139,7 @@ func (s *shim) runtimeExec(r request, dir string, description *os.File) *exec.Cm
 	return cmd
 }
 
-// inMemory returns a file that is on no disk. A process' variables may have passwords, such as that of a build's proxy.
+// inMemory returns a file that is never written to disk. A process' variables may contain a proxy's password.
 func inMemory(content []byte) (*os.File, error) {
 	fd, err := unix.MemfdCreate("process", unix.MFD_CLOEXEC)
 	if err != nil {

@@ -183,7 +183,7 @@ func (o Owner) hasOpen(f *os.File) bool {
 	}
 	file, _ := f.Stat()
 	return slices.ContainsFunc(fds, func(fd fs.DirEntry) bool {
-		link, err := fd.Info() // its mode is that of the descriptor
+		link, err := fd.Info() // it has the descriptor's mode
 		if err != nil || link.Mode()&0o200 == 0 {
 			return false
 		}

@@ -139,7 +139,7 @@ func TestOlderNodeKeepsItsPaths(t *testing.T) {
 	}
 }
 
-// The process ID in another machine's lock file may be that of any thread here.
+// The process ID in another machine's lock file may belong to any thread here.
 func TestOwnersIDOnAnotherMachine(t *testing.T) {
 	h := newTestHome(t)
 	h.lock(h.data, Owner{})()

@@ -37,7 +37,7 @@ func installProfile(profile, file string) string {
 	return fmt.Sprintf("echo '%s' | sudo tee %s && sudo apparmor_parser -r %[2]s", profile, file)
 }
 
-// installProfiles returns the command for both the program's profile and that of tasks.
+// installProfiles returns the command that installs both the program's profile and the tasks' profile.
 func installProfiles(program string) string {
 	return installProfile(programProfile(program), programProfileFile) + " && " +
 		installProfile(apparmor.Profile, taskProfileFile)

@@ -147,7 +147,7 @@ func (r *siteRow) MaxBody() string {
 	return units.BytesSize(float64(r.s.MaxBody))
 }
 
-// Rate is the limit for each client. If the site shares that of a site above it, that site is named.
+// Rate is the limit for each client. A limit that comes from a site above names that site.
 func (r *siteRow) Rate() string {
 	if r.s.Rate != "" || r.s.Port == 0 {
 		return r.s.Rate
