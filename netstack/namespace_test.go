@@ -39,7 +39,7 @@ func inNamespace(t *testing.T, test func(*testing.T)) {
 		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getegid(), Size: 1}},
 	}
 	if err := cmd.Start(); err != nil {
-		skiptest.Lacks(t, "this account cannot make namespaces (docs/guides/rootless.md): %v", err)
+		skiptest.Lacks(t, "this account cannot make namespaces (docs/reference/rootless.md): %v", err)
 	}
 	switch err := cmd.Wait(); {
 	case err == nil && bytes.Contains(out.Bytes(), []byte("--- SKIP")):
@@ -58,7 +58,7 @@ func setUpNamespace(t *testing.T) {
 		os.WriteFile("/proc/sys/net/ipv4/ping_group_range", []byte("0 0"), 0),
 	} {
 		if err != nil {
-			skiptest.Lacks(t, "this account cannot set up its network namespace (docs/guides/rootless.md): %v", err)
+			skiptest.Lacks(t, "this account cannot set up its network namespace (docs/reference/rootless.md): %v", err)
 		}
 	}
 }

@@ -1,7 +1,8 @@
 #!/bin/bash
-# Runs in the virtual machine of scripts/vm.sh with AppArmor: the commands of docs/guides/rootless.md for Ubuntu, and of
-# docs/guides/firewalls.md for firewalld. A node serves under Ubuntu's restriction, and switches to the native runtime
-# with the profile. The machine's profiles stay away from the programs in an image, under root and under an account.
+# Runs in the virtual machine of scripts/vm.sh with AppArmor: the commands of docs/reference/rootless.md for Ubuntu,
+# and of docs/reference/firewalls.md for firewalld. A node serves under Ubuntu's restriction, and switches to the native
+# runtime with the profile. The machine's profiles stay away from the programs in an image, under root and under an
+# account.
 . /srv/vm-lib.sh
 other() { nsenter --net=/run/netns/other "$@"; }
 first() { user meshswarm up -d --runtime builtin --hostname first --advertise-addr 10.99.0.1 >/tmp/greeting; }

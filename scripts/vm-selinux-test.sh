@@ -1,6 +1,6 @@
 #!/bin/bash
-# Runs in the virtual machine of scripts/vm.sh with SELinux enforcing: the commands of docs/guides/rootless.md for Podman and
-# for SELinux. Each is shown to be needed before it is run.
+# Runs in the virtual machine of scripts/vm.sh with SELinux enforcing: the commands of docs/reference/rootless.md for
+# Podman and for SELinux. Each is shown to be needed before it is run.
 . /srv/vm-lib.sh
 exec > >(cat) 2>&1 # most programs may not write to the terminal
 dmesg --console-off

@@ -47,7 +47,7 @@ mkdir -p "$root"/var/lib/systemd/linger
 touch "$root"/var/lib/systemd/linger/user
 dpkg --root="$root" --log=/dev/null --install bin/dist/*_amd64.deb
 install "$test" "$root"/usr/local/bin/vm-test
-cp scripts/vm-lib.sh docs/guides/rootless.md docs/guides/firewalls.md "$root"/srv
+cp scripts/vm-lib.sh docs/reference/rootless.md docs/reference/firewalls.md "$root"/srv
 cat >"$root"/etc/systemd/system/vm-test.service <<'END'
 [Unit]
 After=multi-user.target user@1000.service

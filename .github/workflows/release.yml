@@ -74,7 +74,7 @@ jobs:
         with:
           name: dist
           path: dist
-      # This signs as `make dist KEY=FILE` does, and verifies as docs/guides/install.md says.
+      # This signs as `make dist KEY=FILE` does, and verifies as docs/reference/install.md says.
       - name: Sign the checksums
         working-directory: dist
         env:
@@ -95,6 +95,6 @@ jobs:
           GH_REPO: ${{ github.repository }}
         run: |
           files=$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME
-          notes="Read [what has changed]($files/CHANGELOG.md) and [how to install it]($files/docs/guides/install.md)."
+          notes="Read [what has changed]($files/CHANGELOG.md) and [how to install it]($files/docs/reference/install.md)."
           gh release create "$GITHUB_REF_NAME" dist/* --verify-tag \
             --title "meshswarm ${GITHUB_REF_NAME#v}" --notes "$notes"

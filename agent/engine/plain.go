@@ -142,5 +142,5 @@ func PlainLimits(runtime string) string {
 		wall = "a task that breaks out of gVisor has the whole account"
 	}
 	return "It is slower than the native runtime, and " + wall + ". Services that ask for gVisor's isolation do " +
-		"not run here (docs/guides/rootless.md#without-namespaces)"
+		"not run here (docs/reference/rootless.md#without-namespaces)"
 }

@@ -77,7 +77,7 @@ func (n *Native) Limits() string {
 
 // realUsers is the remedy that messages offer for the limits of an account with a single user ID.
 const realUsers = "give the account a range of user IDs (newuidmap, /etc/subuid and /etc/subgid; " +
-	"see docs/guides/rootless.md)"
+	"see docs/reference/rootless.md)"
 
 // runtimes knows which runtime runs the engine's containers, and with which user IDs. Once find has returned, only the
 // field allowed changes.

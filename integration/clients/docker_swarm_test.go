@@ -207,7 +207,7 @@ func TestSpecsComeBackAsFromDocker(t *testing.T) {
 	t.Run("moving in", func(t *testing.T) { checkMoving(t, l, engine.DaemonHost(), pid) })
 }
 
-// checkPinnedImage follows the advice of docs/guides/tools.md for an image that no registry knows.
+// checkPinnedImage follows the advice of docs/reference/tools.md for an image that no registry knows.
 func checkPinnedImage(t *testing.T, c *client.Client) {
 	found, err := c.ImageInspect(t.Context(), images.Probe)
 	if err != nil {

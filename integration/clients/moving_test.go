@@ -85,7 +85,7 @@ configs: {motd: {external: true}}
 networks: {host: {external: true}, backend: {external: true}}
 `
 
-// mover is a reader of docs/guides/migration.md, on a machine with Compose and Docker's swarm.
+// mover is a reader of docs/reference/migration.md, on a machine with Compose and Docker's swarm.
 type mover struct {
 	env []string
 	// pid is a process in the machine's network namespace.
@@ -94,11 +94,11 @@ type mover struct {
 	unread map[string][]string
 }
 
-// checkMoving runs every code block of docs/guides/migration.md. The old host has the engine whose process is pid, and
-// l is the other machine.
+// checkMoving runs every code block of docs/reference/migration.md. The old host has the engine whose process is pid,
+// and l is the other machine.
 func checkMoving(t *testing.T, l *lab.Lab, engine string, pid int) {
 	node := lab.NewSoleNode(t, l)
-	m := mover{pid: pid, unread: lab.Documented(t, "migration"), env: []string{
+	m := mover{pid: pid, unread: lab.Documented(t, "reference/migration"), env: []string{
 		"PROGRAM=" + l.Binary, "DIR=" + node.Dir, "DOCKER_HOST=" + engine, "MESHSWARM_HOST=" + node.Host,
 	}}
 	for name, text := range map[string]string{"compose.yaml": composeFile, "stack.yaml": stackFile} {
@@ -157,7 +157,7 @@ func (m mover) block(t *testing.T, heading string) string {
 	t.Helper()
 	blocks := m.unread[heading]
 	if len(blocks) == 0 {
-		t.Fatalf("docs/guides/migration.md has no commands under %q", heading)
+		t.Fatalf("docs/reference/migration.md has no commands under %q", heading)
 	}
 	delete(m.unread, heading)
 	return strings.Join(blocks, "")

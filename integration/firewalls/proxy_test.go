@@ -27,7 +27,7 @@ services:
     command: [busybox, sleep, 1d]
     stop_grace_period: 0s
     deploy: {mode: global}
-  client: # with the lines of docs/guides/firewalls.md
+  client: # with the lines of docs/reference/firewalls.md
     image: ` + images.Tools + `
     command: [busybox, sleep, 1d]
     stop_grace_period: 0s

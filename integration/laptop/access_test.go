@@ -88,9 +88,9 @@ func TestRemoteAccess(t *testing.T) {
 	}
 }
 
-// testRecipes runs the blocks of docs/guides/ci.md, on the laptop and on a runner. It leaves the stack shop.
+// testRecipes runs the blocks of docs/reference/ci.md, on the laptop and on a runner. It leaves the stack shop.
 func testRecipes(t *testing.T, laptop, node, runner *lab.Host) {
-	page, err := os.ReadFile("docs/guides/ci.md")
+	page, err := os.ReadFile("docs/reference/ci.md")
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) != 8 {
 		t.Fatalf("%d blocks, %v", len(blocks), err)

@@ -130,7 +130,7 @@ func (m *manual) recoverShop(t *testing.T) {
 	m.RunCommands(t, 2, fmt.Sprintf("meshswarm up --detach --advertise-addr 192.0.2.1 --join %s --token %s",
 		lab.Addr(1), token))
 	m.NodesAre(t, 1, "node1 Down ", "node2 Down ")
-	m.RunCommands(t, 1, strings.Replace(lab.Documented(t, "recovery")[lostSwarm][1], " node3", "", 1))
+	m.RunCommands(t, 1, strings.Replace(lab.Documented(t, "guides/recovery")[lostSwarm][1], " node3", "", 1))
 	for _, service := range []string{"shop_db", "shop_app", "shop_worker"} {
 		m.AwaitReplicas(t, 3*time.Minute, service, "1/1")
 	}

@@ -72,7 +72,10 @@ func TestManual(t *testing.T) {
 	lab.OnlyOnce(t)
 	conf, objects := snapshottest.S3(t)
 	m := &manual{Lab: lab.NewOn(t, "", 3, 1), unread: map[string][]string{}, objects: objects}
-	for _, page := range []string{"volumes", "replication", "backups", "recovery", "../reference/volumes"} {
+	pages := []string{
+		"guides/volumes", "guides/backups", "guides/recovery", "reference/replication", "reference/volumes",
+	}
+	for _, page := range pages {
 		for heading, blocks := range lab.Documented(t, page) {
 			m.unread[heading] = append(m.unread[heading], blocks...)
 		}

@@ -64,7 +64,7 @@ func TestRecipes(t *testing.T) {
 	skiptest.NotInCI(t)
 	lab.OnlyOnce(t)
 	skiptest.Program(t, "openssl", "openssl")
-	r := &recipes{manual: &manual{Lab: lab.NewOn(t, "", 1, 1), unread: lab.Documented(t, "databases")}}
+	r := &recipes{manual: &manual{Lab: lab.NewOn(t, "", 1, 1), unread: lab.Documented(t, "reference/databases")}}
 	newer := images.Postgres
 	r.LoadArchive(t, lab.EngineHost(t), images.Postgres)
 	if *newestPostgres {

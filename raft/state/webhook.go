@@ -29,7 +29,7 @@ const (
 	DefaultGrace = 10 * time.Second
 )
 
-// Webhook is a receiver of notifications (docs/guides/notifications.md). It exists from level 3 on.
+// Webhook is a receiver of notifications (docs/reference/notifications.md). It exists from level 3 on.
 type Webhook struct {
 	Name string `json:"Name"`
 	// URL is a secret. It never leaves the managers' encrypted storage.

@@ -40,7 +40,7 @@ func TestExplainAppArmor(t *testing.T) {
 }
 
 func TestGuideHasTheProfiles(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/guides/rootless.md")
+	text, err := os.ReadFile("../../../docs/reference/rootless.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ const (
 	// KeepDockerSwarm warns of the obvious way to free the ports.
 	KeepDockerSwarm = "Do not run `docker swarm leave` yet: the last manager drops the swarm's secrets, and Docker " +
 		"cannot export them. " + seeMoving
-	seeMoving = "See docs/guides/migration.md"
+	seeMoving = "See docs/reference/migration.md"
 
 	// ownPlatform is the platform's name in the version that a node reports.
 	ownPlatform    = "meshswarm"

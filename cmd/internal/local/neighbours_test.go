@@ -79,7 +79,7 @@ func TestGreetNeighbours(t *testing.T) {
 		greetNeighbours(t.Context(), &command.Program{Out: &out, Err: &out}, info)
 		return out.String()
 	}
-	for _, want := range []string{"docker swarm leave", "here: crm, wiki.", "docs/guides/migration.md"} {
+	for _, want := range []string{"docker swarm leave", "here: crm, wiki.", "docs/reference/migration.md"} {
 		if got := said(NodeInfo{Engine: busy}); !strings.Contains(got, want) {
 			t.Errorf("the first start lacks %q:\n%s", want, got)
 		}

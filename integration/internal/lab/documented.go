@@ -12,10 +12,10 @@ import (
 // codeBlock matches a heading, a block between fences, or an indented one.
 var codeBlock = regexp.MustCompile("(?m)^#+ (.*)\n|^```.*\n((?s:.*?))```\n|((?:^    .*\n)+)")
 
-// Documented returns the code blocks of a page in docs/guides, by their headings.
+// Documented returns the code blocks of a page in docs, such as "guides/backups", by their headings.
 func Documented(t *testing.T, page string) map[string][]string {
 	t.Helper()
-	text, err := os.ReadFile("docs/guides/" + page + ".md")
+	text, err := os.ReadFile("docs/" + page + ".md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func Documented(t *testing.T, page string) map[string][]string {
 // docs/guides/backups.md, like RunCommands.
 func (l *Lab) RunDocumented(t *testing.T, i int, heading string, n int) string {
 	t.Helper()
-	blocks := append(Documented(t, "recovery")[heading], Documented(t, "backups")[heading]...)
+	blocks := append(Documented(t, "guides/recovery")[heading], Documented(t, "guides/backups")[heading]...)
 	if len(blocks) <= n {
 		t.Fatalf("the guides to recovery and backups have no block %d under %q", n, heading)
 	}

@@ -39,7 +39,7 @@ var TrixieEngines = []TrixieEngine{
 	TrixiePodman,
 }
 
-// TrixiePodman is rootless Podman, set up as docs/guides/rootless.md says.
+// TrixiePodman is rootless Podman, set up as docs/reference/rootless.md says.
 var TrixiePodman = TrixieEngine{
 	Name: "podman", Socket: "unix:///run/user/" + hostAccount + "/podman/podman.sock", version: `^5\.4\.`,
 	setup: withoutDocker + withPodman,
