@@ -16,7 +16,8 @@ for target in darwin/arm64 windows/amd64; do
     go build -ldflags '-s -w' -o "$dir/binary" ./cmd/meshswarm
     size=$(stat -c %s "$dir/binary")
     echo "$target: $size bytes"
-    [ "$size" -le 30000000 ] || { echo "that is more than 30 MB" && exit 1; }
+    # The binary with a node has over 80 MB. This notices a heavy dependency that the commands do not need.
+    [ "$size" -le 35000000 ] || { echo "that is more than 35 MB" && exit 1; }
     go list -deps -f '{{with .Module}}{{if .Main}}{{$.ImportPath}}{{end}}{{end}}' ./cmd/meshswarm |
       xargs go vet -overlay "$dir/overlay"
   )

@@ -11,10 +11,10 @@ import (
 
 	"github.com/distribution/reference"
 	"github.com/docker/cli/cli/config"
+	"github.com/docker/cli/cli/config/credentials"
 	"github.com/docker/cli/cli/config/types"
 	"github.com/docker/docker/api/types/registry"
 	"github.com/docker/docker/client"
-	dockerregistry "github.com/docker/docker/registry"
 	"github.com/moby/term"
 	"github.com/urfave/cli/v2"
 
@@ -25,8 +25,8 @@ import (
 
 // registryKey returns the key under which the docker command saves the credentials for a registry.
 func registryKey(server string) string {
-	switch host := dockerregistry.ConvertToHostname(server); host {
-	case "", dockerregistry.IndexName, dockerregistry.IndexHostname, dockerregistry.DefaultRegistryHost:
+	switch host := credentials.ConvertToHostname(server); host {
+	case "", "docker.io", "index.docker.io", "registry-1.docker.io":
 		return dockerHub
 	default:
 		return host
