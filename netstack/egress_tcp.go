@@ -153,7 +153,18 @@ func (e *egress) splice(flow egressFlow, c *taskConn) {
 	gauge := e.run.proxy.metrics.conns.WithLabelValues("egress")
 	gauge.Inc()
 	c.start(e.run, func() {
+		skipTimeWait(c.task)
 		gauge.Dec()
 		remove()
 	})
+}
+
+// skipTimeWait removes what is left in the stack of a task's connection that has ended in both directions.
+//
+// If the destination has closed first, the task may use its port again at once. gVisor passes a SYN from an endpoint in
+// TIME_WAIT only to a listener, never to a forwarder, so the task would have to repeat it after a second.
+func skipTimeWait(task duplex) {
+	if c, ok := task.(*stackConn); ok && c.ep.EndpointState() == tcp.StateTimeWait {
+		c.ep.Abort()
+	}
 }
