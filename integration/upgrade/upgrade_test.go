@@ -57,7 +57,7 @@ func upgradeFrom(t *testing.T, from release) {
 	for _, i := range u.managers {
 		u.api[i] = lab.Connect(t, u.Socket(i))
 	}
-	// As docs/reference/nodes.md says for slow machines: otherwise tasks would move if a node takes long to restart.
+	// As docs/reference/swarm.md says for slow machines: otherwise tasks would move if a node takes long to restart.
 	u.On(t, 1, "swarm", "update", "--dispatcher-heartbeat", "10s")
 	u.On(t, 1, "network", "create", "--attachable", "--label", "kept=yes", "shop")
 	u.On(t, 1, "service", "create", "--name", "kept", "--mode", "global", "--network", "shop", "--publish", "8200:8080",
