@@ -28,10 +28,10 @@ var notLabels = []string{
 	"meshswarm.lost", "meshswarm.unpushed", "meshswarm.off-site",
 }
 
-// labelRow is a row of the table in docs/reference/labels.md.
+// labelRow is a row of a table in docs/reference/labels.md.
 type labelRow struct{ object, byDefault string }
 
-// TestLabelsAreDocumented: the table in docs/reference/labels.md lists all labels and no others. A label that ends
+// TestLabelsAreDocumented: the tables in docs/reference/labels.md list all labels and no others. A label that ends
 // with a dot is a prefix: its row has a placeholder after the dot, or each label that begins with it has a row.
 func TestLabelsAreDocumented(t *testing.T) {
 	rows, labels := documentedLabels(t), labelsInSources(t)
@@ -41,18 +41,18 @@ func TestLabelsAreDocumented(t *testing.T) {
 			found = found || (strings.HasSuffix(label, ".") && strings.HasPrefix(name, label))
 		}
 		if !found {
-			t.Errorf("the table has no row for %s; if it is not a label, add it to notLabels", label)
+			t.Errorf("the page has no row for %s; if it is not a label, add it to notLabels", label)
 		}
 	}
 	for name, row := range rows {
 		if !slices.Contains(labels, name) {
-			t.Errorf("the table has %s, which the code does not have", name)
+			t.Errorf("the page has %s, which the code does not have", name)
 		}
 		ofService, ofTask := strings.HasPrefix(row.object, "service"), row.object == "service or container"
 		// Managers accept any label without the prefix.
 		if (strings.HasPrefix(name, state.LabelPrefix) && ofService != knownOnServices(name)) ||
 			ofTask != slices.Contains(state.TaskLabels, name) {
-			t.Errorf("the table has the wrong object for %s: %q", name, row.object)
+			t.Errorf("the page has the wrong object for %s: %q", name, row.object)
 		}
 	}
 	policy, err := state.ParseCopyPolicy(map[string]string{state.LabelVolumeCopies: "1"})
@@ -64,27 +64,27 @@ func TestLabelsAreDocumented(t *testing.T) {
 		state.LabelVolumeEvery: policy.Every,
 	} {
 		if got, _ := time.ParseDuration(strings.Trim(rows[name].byDefault, "`")); got != want {
-			t.Errorf("the table has the default %s for %s, and the code %s", rows[name].byDefault, name, want)
+			t.Errorf("the page has the default %s for %s, and the code %s", rows[name].byDefault, name, want)
 		}
 	}
 	pause := "`" + state.PauseAuto + "`; `" + policy.Pause.String() + "`"
 	if got := rows[state.LabelVolumePause].byDefault; !strings.HasPrefix(got, pause) {
-		t.Errorf("the table has the default %s for the pause, and the code %s", got, pause)
+		t.Errorf("the page has the default %s for the pause, and the code %s", got, pause)
 	}
 }
 
-// documentedLabels returns the rows by their labels, without placeholders.
+// documentedLabels returns the rows by their labels, without placeholders. Every table begins with the label and its
+// object, and a table with defaults has them in its fourth column.
 func documentedLabels(t *testing.T) map[string]labelRow {
 	page, err := os.ReadFile(repository + "/docs/reference/labels.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	rows := map[string]labelRow{}
-	row := regexp.MustCompile("(?m)^\\| `([^`A-Z]+)[A-Z/]*` \\|([^|]*)\\|[^|]*\\|([^|]*)\\|")
-	_, table, _ := strings.Cut(string(page), "\n## Labels\n")
-	for _, m := range row.FindAllStringSubmatch(table, -1) {
+	row := regexp.MustCompile("(?m)^\\| `(meshswarm[^`A-Z]+)[A-Z/]*` \\|([^|]*)\\|[^|]*\\|([^|]*)\\|")
+	for _, m := range row.FindAllStringSubmatch(string(page), -1) {
 		if _, twice := rows[m[1]]; twice {
-			t.Errorf("the table has %s twice", m[1])
+			t.Errorf("the page has %s twice", m[1])
 		}
 		rows[m[1]] = labelRow{strings.TrimSpace(m[2]), strings.TrimSpace(m[3])}
 	}
