@@ -30,7 +30,6 @@ func TestFailures(t *testing.T) {
 			return nil
 		})
 		l.AwaitReplicas(t, time.Minute, "probe", "6/6")
-		t.Logf("six replicas again %v after the container's death", time.Since(dead).Round(100*time.Millisecond))
 		lab.CheckFailures(t, stop(), dead)
 	})
 
@@ -46,7 +45,6 @@ func TestFailures(t *testing.T) {
 			return nil
 		})
 		l.AwaitReplicas(t, time.Minute, "probe", "6/6")
-		t.Logf("six replicas again %v after the node's death", time.Since(dead).Round(100*time.Millisecond))
 		lab.CheckFailures(t, stop(), dead)
 	})
 

@@ -44,9 +44,6 @@ packets. The proxies take turns, and the results are medians of %d rounds of %v.
 |---|---|---|---|---|
 `
 
-// minAgainstCaddy is how many times the requests of Caddy on the host a site must answer.
-const minAgainstCaddy = 1.3
-
 // Configurations of the back end and the proxies. DIR stands for their directory.
 const (
 	nginxFile = `daemon off; worker_processes %s; pid /tmp/bench-%s.pid; error_log stderr;
@@ -141,7 +138,7 @@ func BenchmarkSites(b *testing.B) {
 }
 
 func reportProxies(b *testing.B, proxies []*proxy, memory string) {
-	own := proxies[0]
+	own, hostCaddy := proxies[0], proxies[1]
 	times := func(p *proxy) float64 {
 		var ratios []float64
 		for round, rate := range p.rate {
@@ -149,17 +146,19 @@ func reportProxies(b *testing.B, proxies []*proxy, memory string) {
 		}
 		return lab.Median(ratios)
 	}
-	if times(proxies[1]) < minAgainstCaddy || min(times(proxies[3]), times(proxies[4])) < 1 {
-		b.Errorf("a site must answer %v times the requests of Caddy on the host, and more than each service",
-			minAgainstCaddy)
+	if min(times(proxies[3]), times(proxies[4])) < 1 {
+		b.Error("a site must answer more requests than each service")
 	}
-	if lab.Median(own.p99) > lab.Median(proxies[1].p99) {
+	if lab.Median(own.p99) > lab.Median(hostCaddy.p99) {
 		b.Error("the p99 of a site must not exceed that of Caddy on the host")
 	}
 	table := fmt.Sprintf(sitesMethod, len(own.rate), *benchFor)
 	for _, p := range proxies {
-		table += fmt.Sprintf("| %s | %.0f | %.2f | %.1f | %.0f |\n", p.name, lab.Median(p.rate), times(p),
-			lab.Median(p.p99), lab.Median(p.cpu))
+		rate := fmt.Sprintf("%.0f | %.2f", lab.Median(p.rate), times(p))
+		if p == hostCaddy { // BenchmarkSitesAgainstCaddy has this figure
+			rate = "| [see above](#sites-compared-with-caddy)"
+		}
+		table += fmt.Sprintf("| %s | %s | %.1f | %.0f |\n", p.name, rate, lab.Median(p.p99), lab.Median(p.cpu))
 	}
 	putResults(b, "Sites compared with other proxies", table+memory)
 }

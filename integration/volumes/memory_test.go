@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,23 +19,25 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// largeDatabase creates 2 GB of tables, and then makes five small transactions a second. A low fill factor gives many
+// largeDatabase creates 2 GB of tables, and then makes 50 small transactions a second. A low fill factor gives many
 // pages for few rows, and few buffers make the server write to all its files from the start, as it would in the end.
+// Commits do not wait for the disk, so the writes go on while a snapshot keeps the disk busy.
 const largeDatabase = `set -e; export PGDATA=/data/pg PGHOST=/tmp PGUSER=postgres
 initdb --no-sync --auth=trust
-postgres -k /tmp -c shared_buffers=1MB -c wal_level=minimal -c max_wal_senders=0 &
+postgres -k /tmp -c shared_buffers=1MB -c wal_level=minimal -c max_wal_senders=0 -c synchronous_commit=off &
 until pg_isready; do sleep 1; done
 pgbench --initialize --init-steps dtgp --quiet --fillfactor 10 --scale 15
 psql -c checkpoint
 echo "the database is filled"
-exec pgbench --no-vacuum --skip-some-updates --rate 5 --time 86400`
+exec pgbench --no-vacuum --skip-some-updates --rate 50 --time 86400`
 
 // BenchmarkLargerThanMemory replicates a PostgreSQL database of 2 GB whose node has 1.5 GiB of memory, with the default
 // pause and interval. An iteration lasts from one pause to the next, so use -benchtime 1x or 2x. Before that, it checks
 // that a fixed limit that is too short is reported without a pause.
 func BenchmarkLargerThanMemory(b *testing.B) {
 	lab.AsRoot(b, "make a control group")
-	group := memoryGroup(b, 1536<<20)
+	const memory = 1536 << 20
+	group := memoryGroup(b, memory)
 	k := kindsOfNodes{lab.New(b, 1, 1), map[string]*lab.SoleNode{}}
 	k.join(b, "holder", nodeIn(group), "--runtime", "builtin", "--oci-runtime", "native")
 	archive := filepath.Join(b.TempDir(), "image.tar")
@@ -52,7 +55,7 @@ func BenchmarkLargerThanMemory(b *testing.B) {
 		}
 		return nil
 	})
-	w := &pauseWatch{b: b, api: ownapi.New(lab.Connect(b, k.Socket(1))), volume: name, stat: serverStat(b, group)}
+	w := &pauseWatch{b: b, api: ownapi.New(lab.Connect(b, k.Socket(1))), volume: name, proc: serverProc(b, group)}
 
 	// The WAL would make snapshots rarer still.
 	k.On(b, 1, "service", "update", "--detach", "--label-add", state.LabelVolumeCopies+"=1",
@@ -75,7 +78,10 @@ func BenchmarkLargerThanMemory(b *testing.B) {
 		set = w.until("the next copy", func(s state.VolumeSet) bool { return len(w.begun) > seen && copied(s) })
 	}
 
-	b.Logf("pauses: %v", w.paused)
+	b.Logf("pauses: %v; bytes in files that were being written: %v", w.paused, w.busy)
+	if slices.Min(w.busy) < memory {
+		b.Error("a pause could skip files, so it does not show what a database larger than memory costs")
+	}
 	cycles, paused := len(w.begun)-1, time.Duration(0)
 	for _, d := range w.paused[:cycles] {
 		paused += d
@@ -95,21 +101,23 @@ func BenchmarkLargerThanMemory(b *testing.B) {
 type pauseWatch struct {
 	b            *testing.B
 	api          ownapi.Client
-	volume, stat string
+	volume, proc string
 	begun        []time.Time
 	paused       []time.Duration
+	busy         []int64 // busyBytes at the start of each pause
 }
 
 // until watches until the process runs, and its set is as wanted.
 func (w *pauseWatch) until(what string, wanted func(state.VolumeSet) bool) (set state.VolumeSet) {
 	began, asked, wasStopped := time.Now(), time.Now(), false
 	for range ctxtime.Ticks(w.b.Context(), 20*time.Millisecond) {
-		stat, err := os.ReadFile(w.stat)
+		stat, err := os.ReadFile(w.proc + "/stat")
 		noErrors(w.b, err)
 		stopped := bytes.Contains(stat, []byte(") T "))
 		switch {
 		case stopped && !wasStopped:
 			w.begun = append(w.begun, time.Now())
+			w.busy = append(w.busy, w.busyBytes())
 		case !stopped && wasStopped:
 			w.paused = append(w.paused, time.Since(w.begun[len(w.begun)-1]))
 		case time.Since(began) > time.Hour:
@@ -124,6 +132,19 @@ func (w *pauseWatch) until(what string, wanted func(state.VolumeSet) bool) (set 
 		wasStopped = stopped
 	}
 	return set
+}
+
+// busyBytes returns the size of the tables' files that have changed within the last second. A pause has to read them.
+func (w *pauseWatch) busyBytes() (sum int64) {
+	since := time.Now().Add(-time.Second)
+	files, err := filepath.Glob(w.proc + "/cwd/base/*/*")
+	noErrors(w.b, err)
+	for _, file := range files {
+		if info, err := os.Stat(file); err == nil && info.ModTime().After(since) {
+			sum += info.Size()
+		}
+	}
+	return sum
 }
 
 // memoryGroup makes a control group of version 1 below the test's own. Its limit includes the page cache.
@@ -154,13 +175,13 @@ func nodeIn(group string) func(testing.TB, *lab.Lab) *lab.SoleNode {
 	}
 }
 
-// serverStat returns the path of the file with the state of the PostgreSQL server in a control group.
-func serverStat(b *testing.B, group string) string {
+// serverProc returns the directory in /proc of the PostgreSQL server in a control group.
+func serverProc(b *testing.B, group string) string {
 	pids, err := os.ReadFile(group + "/cgroup.procs")
 	noErrors(b, err)
 	for pid := range strings.FieldsSeq(string(pids)) {
 		if args, _ := os.ReadFile("/proc/" + pid + "/cmdline"); bytes.Contains(args, []byte("postgres\x00-k\x00")) {
-			return "/proc/" + pid + "/stat"
+			return "/proc/" + pid
 		}
 	}
 	b.Fatal("the database is not in the control group")

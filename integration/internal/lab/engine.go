@@ -22,7 +22,7 @@ func (l *Lab) SwarmFilter(t testing.TB) string {
 
 // Containers returns the names of the containers of a service in this lab. The engine may have containers of others,
 // too.
-func (l *Lab) Containers(t *testing.T, service string, flags ...string) []string {
+func (l *Lab) Containers(t testing.TB, service string, flags ...string) []string {
 	t.Helper()
 	return strings.Fields(l.OnEngine(t,
 		append([]string{"ps", "--format", "{{.Names}}", "--filter", l.SwarmFilter(t),

@@ -12,7 +12,7 @@ import (
 const Unwatched = "--update-monitor=1ms"
 
 // Deploy creates a service and waits until it has converged.
-func (l *Lab) Deploy(t *testing.T, args ...string) {
+func (l *Lab) Deploy(t testing.TB, args ...string) {
 	t.Helper()
 	l.On(t, 1, append([]string{"service", "create"}, args...)...)
 }
@@ -48,7 +48,7 @@ func (l *Lab) PsShows(t *testing.T, service, want string) {
 }
 
 // TaskOn returns the container name (service.slot.task) of a running task on a node, and waits for one.
-func (l *Lab) TaskOn(t *testing.T, service, node string) (name string) {
+func (l *Lab) TaskOn(t testing.TB, service, node string) (name string) {
 	t.Helper()
 	Eventually(t, time.Minute, "a task of "+service+" on "+node, func() error {
 		out := l.On(t, 1, "service", "ps", service, "--filter", "desired-state=running", "--no-trunc",
