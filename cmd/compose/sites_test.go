@@ -14,7 +14,7 @@ func sitesIn(t *testing.T, texts ...string) string {
 	t.Helper()
 	t.Chdir(t.TempDir())
 	from := Source{Stack: "shop", Env: []string{"PORT=81", "ON=true", "EVIL=a\r\nSet-Cookie: b"}}
-	from.Env = append(from.Env, "CLIENT_SECRET=a", "COOKIE_SECRET=b") // for the guide
+	from.Env = append(from.Env, "CLIENT_SECRET=a", "COOKIE_SECRET=b") // for the manual
 	for i, text := range texts {
 		from.Files = append(from.Files, fmt.Sprint(i, ".yaml"))
 		if err := os.WriteFile(from.Files[i], []byte(text), 0o600); err != nil {

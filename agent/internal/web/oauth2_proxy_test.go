@@ -29,7 +29,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-// TestOAuth2Proxy runs the guide's example with the real program. Only its address and its identity provider differ.
+// TestOAuth2Proxy runs the manual's example with the real program. Only its address and its identity provider differ.
 func TestOAuth2Proxy(t *testing.T) {
 	program, err := exec.LookPath("oauth2-proxy")
 	if err != nil {
@@ -99,20 +99,20 @@ type exampleService struct {
 	Environment map[string]string `yaml:"environment"`
 }
 
-// oauth2Example returns the services of the guide's example.
+// oauth2Example returns the services of the manual's example.
 func oauth2Example(t *testing.T) map[string]exampleService {
-	guide, err := os.ReadFile("../../../docs/guides/sites.md")
+	page, err := os.ReadFile("../../../docs/reference/sites.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, text, _ := strings.Cut(string(guide), "#### With oauth2-proxy\n")
+	_, text, _ := strings.Cut(string(page), "#### With oauth2-proxy\n")
 	_, text, _ = strings.Cut(text, "```yaml\n")
 	text, _, _ = strings.Cut(text, "```")
 	var file struct {
 		Services map[string]exampleService `yaml:"services"`
 	}
 	if err := yaml.Unmarshal([]byte(text), &file); err != nil || len(file.Services) != 2 {
-		t.Fatalf("the guide's example has the services %v: %v", file.Services, err)
+		t.Fatalf("the manual's example has the services %v: %v", file.Services, err)
 	}
 	return file.Services
 }
