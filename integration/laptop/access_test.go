@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -88,13 +87,22 @@ func TestRemoteAccess(t *testing.T) {
 	}
 }
 
-// testRecipes runs the blocks of docs/reference/ci.md, on the laptop and on a runner. It leaves the stack shop.
-func testRecipes(t *testing.T, laptop, node, runner *lab.Host) {
-	page, err := os.ReadFile("docs/reference/ci.md")
-	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
-	if len(blocks) != 8 {
-		t.Fatalf("%d blocks, %v", len(blocks), err)
+// recipe returns the code blocks under a heading of the manual, and fails unless there are count of them.
+func recipe(t *testing.T, page, heading string, count int) []string {
+	t.Helper()
+	blocks := lab.Documented(t, page)[heading]
+	if len(blocks) != count {
+		t.Fatalf("docs/%s.md has %d blocks under %q, want %d", page, len(blocks), heading, count)
 	}
+	return blocks
+}
+
+// testRecipes runs the manual's recipes for CI, on the laptop and on a runner. It leaves the stack shop.
+func testRecipes(t *testing.T, laptop, node, runner *lab.Host) {
+	install := recipe(t, "reference/ci", "Install meshswarm in the job", 1)
+	withAccess := recipe(t, "guides/deploys", "Deploy from CI", 2)
+	previews := recipe(t, "reference/ci", "Deploy a preview for each pull request", 3)
+	withSSH := recipe(t, "reference/ci", "Deploy with an ssh key", 2)
 	root, err := (&images.Builder{Dir: "bin/images"}).File(images.Web)
 	if err != nil {
 		skiptest.Lacks(t, "%v", err)
@@ -107,7 +115,7 @@ func testRecipes(t *testing.T, laptop, node, runner *lab.Host) {
 	write(t, runner, "compose.yaml", twoNetworks)
 	laptop.Must(t, "tar -c dist -C dist install.sh | ssh node4 tar -x")
 	runner.Must(t, "ssh-keygen -q -t ed25519 -N '' -f release; ssh-keygen -Y sign -f release -n meshswarm dist/SHA*")
-	runner.Must(t, "RELEASE=dist\n"+blocks[0][1])
+	runner.Must(t, "RELEASE=dist\n"+install[0])
 	runner.Must(t, "export PATH=$HOME/.local/bin:$PATH")
 	job := func(script string, secrets ...string) (string, error) {
 		for _, name := range secrets {
@@ -116,13 +124,13 @@ func testRecipes(t *testing.T, laptop, node, runner *lab.Host) {
 		}
 		return runner.Run(script)
 	}
-	laptop.Must(t, blocks[1][1]+blocks[6][1])
-	if out, err := job(blocks[2][1], "SWARM_ACCESS"); err != nil {
+	laptop.Must(t, withAccess[0]+withSSH[0])
+	if out, err := job(withAccess[1], "SWARM_ACCESS"); err != nil {
 		t.Fatal(err, out)
 	}
 	wantText(t, laptop.Must(t, "meshswarm access log | grep ' ci '"), "stack deploy", "shop")
 	secrets := []string{"SWARM_KEY", "SWARM_KNOWN_HOSTS"}
-	out, err := job(blocks[7][1]+"ssh -n ada@node1 touch shell >/dev/null || true", secrets...)
+	out, err := job(withSSH[1]+"ssh -n ada@node1 touch shell >/dev/null || true", secrets...)
 	if err != nil {
 		t.Fatal(err, out)
 	}
@@ -131,29 +139,29 @@ func testRecipes(t *testing.T, laptop, node, runner *lab.Host) {
 	runner.Must(t, "mkdir preview; cp Dockerfile web preview")
 	write(t, runner, "preview/compose.yaml", previewProject)
 	preview := func(block int) string {
-		out, err := job("cd preview; PR=7\n"+blocks[block][1], "PREVIEW_ACCESS")
+		out, err := job("cd preview; PR=7\n"+previews[block], "PREVIEW_ACCESS")
 		if err != nil {
 			t.Fatal(err, out)
 		}
 		return out
 	}
 	laptop.Must(t, "meshswarm swarm update --web-http-port 8000")
-	if strings.Contains(laptop.Must(t, blocks[3][1]), "can limit memory") {
+	if strings.Contains(laptop.Must(t, previews[0]), "can limit memory") {
 		laptop.Must(t, "meshswarm access update --limit-memory 0 previews") // the account has no control groups here
 	}
-	preview(4)
+	preview(1)
 	wantText(t, laptop.Must(t, "meshswarm web ls; meshswarm stack ps --format '{{.Name}} {{.Node}}' preview-7"),
 		"pr-7.preview.example.org", "preview-7_web.1 node3")
-	wantText(t, preview(5), "Removing volume preview-7_data on node3")
+	wantText(t, preview(2), "Removing volume preview-7_data on node3")
 	if left := laptop.Must(t, "meshswarm volume ls -q; meshswarm stack ls"); strings.Contains(left, "preview") {
 		t.Errorf("left of the preview:\n%s", left)
 	}
-	wantText(t, preview(5), "Nothing found")
+	wantText(t, preview(2), "Nothing found")
 	t.Run("egress", func(t *testing.T) {
 		testPreviewEgress(t, laptop, node, runner, func() (string, error) {
-			return job("cd preview; PR=7\n"+blocks[4][1], "PREVIEW_ACCESS")
+			return job("cd preview; PR=7\n"+previews[1], "PREVIEW_ACCESS")
 		})
-		preview(5)
+		preview(2)
 	})
 }
 
