@@ -45,7 +45,7 @@ func (r *raftRecovery) forceNewCluster(ctx context.Context, loss onLoss) error {
 
 // forceNewClusterAtStart makes this manager the only one if that was requested, or if a crash has interrupted it. After
 // a crash the state on disk may be the old or the new one, and must not vote before that is settled. If forcing fails
-// then, the state is marked as damaged: a leader that has come back meanwhile sends a new copy.
+// then, the state is marked as damaged: a leader that has come back meanwhile sends its own.
 func (r *raftRecovery) forceNewClusterAtStart(ctx context.Context, asked bool, loss onLoss) error {
 	if r.member.ForcingNewCluster {
 		loss = acceptLoss // the repair has begun, so it was confirmed

@@ -28,8 +28,8 @@ type raftRecovery struct {
 }
 
 // recoverStorage prepares the storage of a manager for another start after it failed. Sound files are used as they are,
-// once there is room on the disk. Damaged ones are set aside, and the leader sends a new copy, but only after it has
-// removed this manager from raft: without a leader, and in a swarm of one, the damaged files are the best copy
+// once there is room on the disk. Damaged ones are set aside, and the leader sends the state again, but only after it
+// has removed this manager from raft: without a leader, and in a swarm of one, the damaged files are the best state
 // there is.
 func (r *raftRecovery) recoverStorage(ctx context.Context, failure *raft.StorageError) error {
 	dir := r.settings.Path(datadir.Raft)
@@ -49,7 +49,7 @@ func (r *raftRecovery) recoverStorage(ctx context.Context, failure *raft.Storage
 	default:
 		return errors.New("no leader answers that could send a new copy (see docs/guides/recovery.md)")
 	}
-	// From here on the old copy must never be used again: the others may have formed a majority without it.
+	// From here on the old files must never be used again: the others may have formed a majority without it.
 	if err := r.member.setRaftDamage(failure.Error()); err != nil {
 		return err
 	}

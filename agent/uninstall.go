@@ -169,7 +169,7 @@ func Uninstall(ctx context.Context, dataDir string, volumes bool) (kept []string
 			return nil, err
 		}
 	}
-	if volumes { // otherwise they may be the only copy of a volume
+	if volumes { // otherwise they may be all that is left of a volume
 		for _, name := range []string{datadir.Snapshots, datadir.Seeds} {
 			if err := os.RemoveAll(filepath.Join(dataDir, name)); err != nil {
 				return nil, err

@@ -12,8 +12,8 @@ const (
 	// seenTime is how long a peer's report of this node's address stays valid. It is longer than the time between the
 	// handshakes of an idle session.
 	seenTime = 3 * time.Minute
-	// maxSightings limits how many peers' reports are kept.
-	maxSightings = 8
+	// maxObservations limits how many peers' reports are kept.
+	maxObservations = 8
 	// addrsTime is the age after which this node's known addresses are refreshed, when they are needed.
 	addrsTime = 2 * time.Second
 )
@@ -40,14 +40,14 @@ type ownAddrs struct {
 	only netip.Addr // the only local address to use; if it is unspecified, those of all interfaces are used
 	port func() uint16
 
-	mu        sync.Mutex
-	sightings []sighting // the latest first
-	machine   []netip.Addr
-	machineAt time.Time
+	mu           sync.Mutex
+	observations []observation // the latest first
+	machine      []netip.Addr
+	machineAt    time.Time
 }
 
-// sighting is a peer's report of the address that this node's datagrams come from.
-type sighting struct {
+// observation is a peer's report of the address that this node's datagrams come from.
+type observation struct {
 	addr, by   netip.AddrPort
 	translated bool
 	at         time.Time
@@ -60,34 +60,34 @@ func (o *ownAddrs) seen(addr, by netip.AddrPort) (translated bool) {
 	// Ports are not compared: if only the port differs, the peer's router has changed it, not this node's NAT.
 	translated = !addr.Addr().IsLoopback() && !slices.Contains(o.local(), addr.Addr())
 	// If the peer saw another address before, the NAT has forgotten its mappings, and what others saw is outdated.
-	forgotten := slices.ContainsFunc(o.sightings, func(s sighting) bool { return s.by == by && s.addr != addr })
-	o.sightings = slices.DeleteFunc(o.sightings, func(s sighting) bool { return forgotten || s.by == by })
-	// Drop an untranslated sighting first, so that peers on the local network do not displace those beyond the NAT.
-	if len(o.sightings) == maxSightings {
-		i := slices.IndexFunc(o.sightings, func(s sighting) bool { return !s.translated })
+	forgotten := slices.ContainsFunc(o.observations, func(s observation) bool { return s.by == by && s.addr != addr })
+	o.observations = slices.DeleteFunc(o.observations, func(s observation) bool { return forgotten || s.by == by })
+	// Drop an untranslated observation first, so that peers on the local network do not displace those beyond the NAT.
+	if len(o.observations) == maxObservations {
+		i := slices.IndexFunc(o.observations, func(s observation) bool { return !s.translated })
 		if i < 0 {
-			i = maxSightings - 1
+			i = maxObservations - 1
 		}
-		o.sightings = slices.Delete(o.sightings, i, i+1)
+		o.observations = slices.Delete(o.observations, i, i+1)
 	}
-	o.sightings = slices.Insert(o.sightings, 0, sighting{addr, by, translated, time.Now()})
+	o.observations = slices.Insert(o.observations, 0, observation{addr, by, translated, time.Now()})
 	return translated
 }
 
-// recent returns the sightings that still count. The caller holds mu.
-func (o *ownAddrs) recent() []sighting {
-	o.sightings = slices.DeleteFunc(o.sightings, func(s sighting) bool { return time.Since(s.at) > seenTime })
-	return o.sightings
+// recent returns the observations that still count. The caller holds mu.
+func (o *ownAddrs) recent() []observation {
+	o.observations = slices.DeleteFunc(o.observations, func(s observation) bool { return time.Since(s.at) > seenTime })
+	return o.observations
 }
 
-// stale reports whether the latest sighting is older than addrsTime, or there is none.
+// stale reports whether the latest observation is older than addrsTime, or there is none.
 func (o *ownAddrs) stale() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return len(o.sightings) == 0 || time.Since(o.sightings[0].at) > addrsTime
+	return len(o.observations) == 0 || time.Since(o.observations[0].at) > addrsTime
 }
 
-// nat infers the kind of NAT from the recent sightings.
+// nat infers the kind of NAT from the recent observations.
 func (o *ownAddrs) nat() NAT {
 	port := o.port()
 	o.mu.Lock()
@@ -100,7 +100,7 @@ func (o *ownAddrs) nat() NAT {
 			kind = max(kind, NATNone)
 		case s.addr == first: // two peers see the same address and port
 			return NATCone
-		case !first.IsValid(): // the first translated sighting
+		case !first.IsValid(): // the first translated observation
 			kind, first = NATSome, s.addr
 		case s.addr.Addr() == first.Addr(): // two peers see the same address with different ports
 			kind = NATSymmetric

@@ -9,7 +9,7 @@ import (
 )
 
 // Every request between managers is for a node ID, not for an address: managers may come back with other addresses,
-// even with each other's, and an answer from the wrong one would count as a vote, or as a copy on disk, that does not
+// even with each other's, and an answer from the wrong one would count as a vote, or as an entry on disk, that does not
 // exist. So the address that hashicorp/raft dials contains the ID of the manager that has to answer, and the connection
 // is refused when another one does.
 

@@ -7,7 +7,7 @@
 // linearizable read; AddManager and RemoveManager change the membership.
 //
 // Salvage, Reinitialize and Discard work on the files of a manager that is not running. They start a new cluster from
-// one manager's state or from a backup, and make room for a new copy from the other managers.
+// one manager's state or from a backup, and make room for the other managers' state.
 //
 //	proposals, reads         propose.go, read_index.go, fsm.go
 //	leadership, members      lead.go, failover.go, members.go, catchup.go, voters.go, replicator.go

@@ -107,9 +107,9 @@ func finishReinitialize(dir string) error {
 	return errors.Join(os.Rename(dir+newSuffix, dir), durable.SyncDir(filepath.Dir(dir)))
 }
 
-// Discard moves a damaged Dir aside, so that this manager gets a new copy from the others. They must have removed this
+// Discard moves a damaged Dir aside, so that this manager gets the state from the others. They must have removed this
 // manager first (RemoveManager): one that has lost acknowledged entries must not count towards a majority that has
-// them. It returns the path of the damaged copy; only one is kept.
+// them. It returns the path of the damaged directory; only one is kept.
 func Discard(dir string) (string, error) {
 	to := dir + damagedSuffix
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {

@@ -19,7 +19,7 @@ type StorageError struct {
 	File string
 	// Doing is the operation that failed.
 	Doing string
-	// Damaged: the files cannot be trusted any more, and only a new copy from the other managers, or a backup, helps.
+	// Damaged: the files cannot be trusted any more, and only the other managers' state, or a backup, helps.
 	// Otherwise (no space, no permission) the same files can be used again as soon as the cause is gone.
 	Damaged bool
 	Err     error

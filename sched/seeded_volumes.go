@@ -10,8 +10,8 @@ import (
 )
 
 // Some volumes start with files, from an image or a checkout. While no task has changed such a
-// volume, the node gives each version its own copy, and tasks can overlap. A changed one has a single copy, whose files
-// the node updates only while no task of another version runs. The seeder stops those of other services.
+// volume, the node gives each seed its own version, and tasks can overlap. A changed one has a single version, whose
+// files the node updates only while no task of another version runs. The seeder stops those of other services.
 
 // updatedVolume returns the name of a volume that tasks have changed, and into which the revision t brings other files
 // than the revision older, or "". A service that has no files of its own for the volume accepts any.

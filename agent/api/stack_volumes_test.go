@@ -198,7 +198,7 @@ func TestDiscardWaitsForItsNode(t *testing.T) {
 	listed := listStackVolumes(t, c)
 	want := []ownapi.StackVolume{
 		{Name: "shop_data", ID: "id-shop_data", NodeID: testWorker, Node: "node2", Away: true, Service: "shop_db",
-			Replicas: []string{"node1"}},
+			Copies: []string{"node1"}},
 		{Name: "shop_lost", ID: "lost", Node: "gone"},
 	}
 	if diff := cmp.Diff(want, listed); diff != "" {

@@ -23,7 +23,7 @@ type Stored struct {
 	Managers []string `json:"Managers"`
 	// RaftMember is set once this manager became a member of raft.
 	RaftMember bool `json:"RaftMember"`
-	// RaftDamage is why the manager's raft files must not be used any more: the others were asked for a new copy.
+	// RaftDamage is why the manager's raft files must not be used any more: the others were asked for the state.
 	RaftDamage string `json:"Spoiled,omitempty"`
 	// Level is the swarm's level, as last received from the leader.
 	Level int `json:"Level,omitempty"`

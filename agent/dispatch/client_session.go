@@ -250,8 +250,8 @@ func (s *clientSession) handle(message []byte) error {
 	if err := json.Unmarshal(message, &m); err != nil {
 		return fmt.Errorf("decode message: %w", err)
 	}
-	if m.CopyOf != "" {
-		return cloneError(m.CopyOf)
+	if m.CloneOf != "" {
+		return cloneError(m.CloneOf)
 	}
 	if m.Welcome != nil && !s.welcomed {
 		s.welcomed = true

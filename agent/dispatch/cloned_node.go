@@ -80,7 +80,7 @@ func (s *session) refuseClone(ctx context.Context) error {
 	s.term.refuse(s.node, "session", "session refused: a copy of the node's data runs on another machine",
 		"addr", here, "peer", there)
 	old.noteClone(reason.Public(state.CopyRefused(there, here)).As(reason.Cloned))
-	if err := s.send(downMessage{CopyOf: there}); err != nil {
+	if err := s.send(downMessage{CloneOf: there}); err != nil {
 		return err
 	}
 	_ = ctxtime.Sleep(ctx, s.term.cfg.Period) // closing the stream would discard the message

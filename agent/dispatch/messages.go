@@ -100,9 +100,9 @@ type downMessage struct {
 	Renew   bool         `json:"Renew,omitempty"` // get a new certificate: for another role, or by another CA
 	Roots   []byte       `json:"Roots,omitempty"` // the certificates of the CAs that the node must trust from now on
 	Level   int          `json:"Level,omitempty"` // the swarm's (state.Level)
-	// CopyOf refuses the session of a clone: the original node has a session from this address. Nodes of 0.2 only see
+	// CloneOf refuses the session of a clone: the original node has a session from this address. Nodes of 0.2 only see
 	// the session end.
-	CopyOf string `json:"CopyOf,omitempty"`
+	CloneOf string `json:"CopyOf,omitempty"`
 	// Watch replaces the paths for which the node reports Facts.BindSources. The list may be empty.
 	Watch *[]string `json:"Watch,omitempty"`
 	// Hashes comes with the last part of a delta (assign.Update.Hashes).

@@ -24,7 +24,7 @@ type checker struct {
 	images      *imageFetcher
 	helpers     *helperContainers
 	directories *directories
-	copies      *volumeCopies
+	versions    *volumeVersions
 }
 
 // check implements Executor.Check.
@@ -49,7 +49,7 @@ func (ch *checker) check(ctx context.Context, check state.NodeCheck) (found stat
 	if found.Directories, err = ch.directories.withData(); err != nil {
 		return found, err
 	}
-	if err := ch.copies.describeVolumes(ctx, check.Volumes, &found); err != nil {
+	if err := ch.versions.describeVolumes(ctx, check.Volumes, &found); err != nil {
 		return found, err
 	}
 	plugins := append(ch.engine.plugins(ctx, info.Info), ch.engine.builtinPlugins(info)...)

@@ -17,11 +17,11 @@ const (
 // describeVolumes fills in ChangedFiles and Contents for those of some volumes that the node has. A volume that cannot
 // be read in time gets the single change ".", so that it does not look unchanged. The node still reports its conflicts
 // after the update.
-func (vc *volumeCopies) describeVolumes(ctx context.Context, names []string, found *state.NodeFindings) error {
+func (vv *volumeVersions) describeVolumes(ctx context.Context, names []string, found *state.NodeFindings) error {
 	if len(names) == 0 {
 		return nil
 	}
-	inv, err := vc.inventory(ctx)
+	inv, err := vv.inventory(ctx)
 	if err != nil {
 		return err
 	}
@@ -32,9 +32,9 @@ func (vc *volumeCopies) describeVolumes(ctx context.Context, names []string, fou
 		if inv.named(name) == nil && inv.volume(name) == nil {
 			continue
 		}
-		contents, err := vc.contents(ctx, inv, name)
+		contents, err := vv.contents(ctx, inv, name)
 		if err != nil {
-			vc.log.Warn("find the files that tasks have changed", "volume", name, "err", err)
+			vv.log.Warn("find the files that tasks have changed", "volume", name, "err", err)
 			contents.Changed, contents.HoldsData = seed.Files{checkout.Top: {}}, true
 		}
 		if len(contents.Changed) > 0 {
@@ -48,15 +48,15 @@ func (vc *volumeCopies) describeVolumes(ctx context.Context, names []string, fou
 }
 
 // contents compares a volume with its record. Of a volume that has never had a seed, it lists only one entry.
-func (vc *volumeCopies) contents(ctx context.Context, inv *inventory, name string) (checkout.Contents, error) {
+func (vv *volumeVersions) contents(ctx context.Context, inv *inventory, name string) (checkout.Contents, error) {
 	var record seed.Record
 	comparison := seed.Comparison{Limit: 1, Found: seed.Files{}}
 	c := inv.named(name)
 	if c == nil {
-		c = &seed.Copy{Volume: name, Used: true}
+		c = &seed.Version{Volume: name, Used: true}
 	} else {
 		var err error
-		if record, err = vc.records.Record(c); err != nil {
+		if record, err = vv.records.Record(c); err != nil {
 			return checkout.Contents{}, err
 		}
 		if v := inv.volume(c.Volume); c.Foreign && v != nil {
@@ -68,10 +68,10 @@ func (vc *volumeCopies) contents(ctx context.Context, inv *inventory, name strin
 	var changes []string
 	var err error
 	if c.Used {
-		changes, err = vc.changesIn(ctx, inv, c, comparison)
+		changes, err = vv.changesIn(ctx, inv, c, comparison)
 	}
 	contents := record.Contents(comparison.Found)
-	contents.Version, contents.HoldsData = c.Version, c.Changed || len(changes) > 0
+	contents.Version, contents.HoldsData = c.SeedID, c.Changed || len(changes) > 0
 	if len(changes) >= comparison.Limit {
 		contents.Changed[checkout.Top] = seed.Entry{}
 	}

@@ -41,7 +41,7 @@ type controller struct {
 	content        *contentSource
 	secretEnv      *secretEnvBinary
 	engineVolumes  *engineVolumes
-	copies         *volumeCopies
+	versions       *volumeVersions
 	remover        *taskRemover
 	clusterVolumes ClusterVolumes
 	nodeName       func() string // Config.Renamed
@@ -65,7 +65,7 @@ type controller struct {
 	// it.
 	postStarted, preStopped bool
 	preStopErr              error
-	// outdated is set while the container is created again with other copies of its volumes.
+	// outdated is set while the container is created again with other versions of its volumes.
 	outdated bool
 	// stopped is set once this process has stopped the running container, and adopted once it has looked for unnamed
 	// volumes to adopt (unnamed_adopt.go).
@@ -231,12 +231,12 @@ func (c *controller) createContainer(
 }
 
 // Start implements task.Controller.
-func (c *controller) Start(ctx context.Context) error { return c.withRightCopies(ctx, c.start) }
+func (c *controller) Start(ctx context.Context) error { return c.withRightVersions(ctx, c.start) }
 
-// withRightCopies calls start. If the container has the wrong copies of its volumes, it creates it again first.
-func (c *controller) withRightCopies(ctx context.Context, start func(context.Context) error) error {
+// withRightVersions calls start. If the container has the wrong versions of its volumes, it creates it again first.
+func (c *controller) withRightVersions(ctx context.Context, start func(context.Context) error) error {
 	if !c.outdated {
-		if err := start(ctx); !errors.Is(err, errOtherCopy) {
+		if err := start(ctx); !errors.Is(err, errOtherVersion) {
 			return err
 		}
 	}
@@ -272,7 +272,7 @@ func (c *controller) start(ctx context.Context) error {
 		if err := c.remountClusterVolumes(ctx); err != nil {
 			return err
 		}
-		if err := c.startWithCopies(ctx, found, func() error { return c.startAlone(ctx, found) }); err != nil {
+		if err := c.startWithVersions(ctx, found, func() error { return c.startAlone(ctx, found) }); err != nil {
 			return err
 		}
 		c.watched = true
@@ -425,7 +425,7 @@ func (c *controller) Shutdown(ctx context.Context) error {
 	if err := c.clusterVolumes.TaskStopped(c.id); err != nil {
 		return err
 	}
-	c.examineCopies(ctx)
+	c.examineVersions(ctx)
 	c.sandbox.linger(ctx)
 	err := c.sandbox.remove(ctx)
 	if err == nil {

@@ -73,7 +73,7 @@ func (nv *nodeVolumes) discard(ctx context.Context, d state.Discard) (awaited []
 	// Between the comparison and the removal, no task may discard the volume, too, and create its successor.
 	nv.discarding.Lock()
 	defer nv.discarding.Unlock()
-	// A copy with changes of its own takes the name of the copy that was removed.
+	// A version with changes of its own takes the name of the version that was removed.
 	for ctx.Err() == nil {
 		all, used, err := nv.withUsers(ctx)
 		if err != nil || !slices.ContainsFunc(all, func(v *volume.Volume) bool { return nv.matches(d, v) }) {
@@ -102,18 +102,18 @@ func (nv *nodeVolumes) discard(ctx context.Context, d state.Discard) (awaited []
 // dropUnchanged implements stackvolume.DropUnchanged. It returns what still uses the volume.
 func (nv *nodeVolumes) dropUnchanged(ctx context.Context, d state.Discard) (awaited []string, _ error) {
 	key := seed.Key{Name: d.Name}
-	err := nv.copies.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
+	err := nv.versions.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
 		volumes, _ := inv.public()
 		i := slices.IndexFunc(volumes, func(v *volume.Volume) bool { return nv.matches(d, v) })
 		if i < 0 || volumes[i].Labels[state.LabelProjectPath] == "" {
 			return nil
 		}
-		copies, isSeeded := inv.of(key), len(inv.of(key)) > 0
+		versions, isSeeded := inv.of(key), len(inv.of(key)) > 0
 		if !isSeeded {
-			copies = seed.Copies{{Volume: d.Name}}
+			versions = seed.Versions{{Volume: d.Name}}
 		}
-		for _, c := range copies {
-			if !nv.copies.isFree(inv, c) {
+		for _, c := range versions {
+			if !nv.versions.isFree(inv, c) {
 				awaited = append(awaited, c.Volume)
 			}
 		}
@@ -121,30 +121,30 @@ func (nv *nodeVolumes) dropUnchanged(ctx context.Context, d state.Discard) (awai
 		case len(awaited) > 0:
 			return nil
 		case isSeeded:
-			return nv.copies.dropSeeded(ctx, inv, copies)
+			return nv.versions.dropSeeded(ctx, inv, versions)
 		}
-		files, err := nv.copies.changesIn(ctx, inv, copies[0], seed.Comparison{Limit: 1})
+		files, err := nv.versions.changesIn(ctx, inv, versions[0], seed.Comparison{Limit: 1})
 		if err != nil || len(files) > 0 {
 			return err
 		}
-		return nv.copies.remove(ctx, inv, copies[0])
+		return nv.versions.remove(ctx, inv, versions[0])
 	})
 	return awaited, err
 }
 
-// dropSeeded removes the free copies of a volume if a new deploy would bring all their files again.
-func (vc *volumeCopies) dropSeeded(ctx context.Context, inv *inventory, copies seed.Copies) error {
-	for _, c := range copies {
+// dropSeeded removes the free versions of a volume if a new deploy would bring all their files again.
+func (vv *volumeVersions) dropSeeded(ctx context.Context, inv *inventory, versions seed.Versions) error {
+	for _, c := range versions {
 		if c.Foreign || !c.IsDisposable() {
 			return nil
 		}
-		record, err := vc.records.Record(c)
+		record, err := vv.records.Record(c)
 		if err != nil || hasUntracked(record.Files) {
 			return err
 		}
 	}
-	for _, c := range copies {
-		if err := vc.dispose(ctx, inv, c); err != nil {
+	for _, c := range versions {
+		if err := vv.dispose(ctx, inv, c); err != nil {
 			return err
 		}
 	}
@@ -169,11 +169,11 @@ func (tv *taskVolumes) claimEmptyProject(ctx context.Context, m mount.Mount) err
 		return nil
 	}
 	key := seed.Key{Name: m.Source}
-	if err := tv.copies.guard.lock(ctx, key); err != nil {
+	if err := tv.versions.guard.lock(ctx, key); err != nil {
 		return err
 	}
-	defer tv.copies.guard.unlock(key)
-	tv.copies.guard.claim(m.Source, tv.task.Task.ID)
+	defer tv.versions.guard.unlock(key)
+	tv.versions.guard.claim(m.Source, tv.task.Task.ID)
 	return nil
 }
 

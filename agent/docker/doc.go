@@ -34,8 +34,8 @@
 //	bindSources       bind_sources.go        what is at the source of a bind mount
 //	deviceReports     devices.go             which devices tasks can have, and how each engine gets them
 //	engineVolumes     engine_volumes.go      volumes by the engine's names, and their sizes
-//	volumeCopies      copies*.go             the copies of volumes that start with files: changes, forks and names;
-//	                                         copy_guard.go has their locks, and inventory.go one look at all of them
+//	volumeVersions    versions*.go           the versions of volumes that start with files: changes, forks and names;
+//	                                         version_guard.go has their locks, and inventory.go one look at all of them
 //	nodeVolumes       node_volumes.go        volumes by the swarm's names, for users and for the leader
 //	directoryMaker    directory_maker.go     directories in a project's volumes
 //	pathSummaries     unnamed.go             what images have at their volumes' paths
@@ -56,7 +56,7 @@
 //	task_volumes.go, cluster_volumes.go     taskVolumes; volumes of CSI plugins
 //	unnamed.go, project_volumes.go          unnamed volumes that a slot keeps; volumes for a project's directories
 //	unnamed_adopt.go                        unnamed volumes that tasks of 0.4 have, and would lose
-//	seeded.go, task_copies.go               volumes that start with a project's files; copies at a start and a stop
+//	seeded.go, task_versions.go             volumes that start with a project's files; versions at a start and a stop
 //	volume_writers.go                       containers of Compose and Swarm that write to a task's volumes
 //
 // A container of `docker run --network` is created so that it joins a sandbox by name. Its start requests a task

@@ -43,7 +43,7 @@ type Executor struct {
 	bindSources    *bindSources
 	devices        *deviceReports
 	engineVolumes  *engineVolumes
-	copies         *volumeCopies
+	versions       *volumeVersions
 	volumes        *nodeVolumes
 	directoryMaker *directoryMaker
 	imagePaths     *pathSummaries
@@ -109,25 +109,26 @@ func assemble(cfg Config) *Executor {
 	e.engineVolumes = &engineVolumes{
 		api: api, owner: e.owner, log: log, beingFilled: cfg.Incomplete, onChange: cfg.VolumesChanged,
 	}
-	e.copies = &volumeCopies{
+	e.versions = &volumeVersions{
 		api: api, owner: e.owner, log: log, containers: e.containers, helpers: e.helpers,
 		engineVolumes: e.engineVolumes,
 		records:       seed.Store{Dir: filepath.Join(cfg.Dir, seedsDir), Logger: cfg.Logger},
-		guard:         newCopyGuard(),
+		guard:         newVersionGuard(),
 	}
 	e.volumes = &nodeVolumes{
 		engine: e.engine, owner: e.owner, log: log, containers: e.containers, directories: e.directories,
-		engineVolumes: e.engineVolumes, copies: e.copies,
+		engineVolumes: e.engineVolumes, versions: e.versions,
 	}
 	e.directoryMaker = &directoryMaker{api: api, containers: e.containers}
 	e.imagePaths = &pathSummaries{}
 
 	e.remover = &taskRemover{
-		containers: e.containers, dirs: e.dirs, network: e.network, engineVolumes: e.engineVolumes, copies: e.copies,
+		containers: e.containers, dirs: e.dirs, network: e.network, engineVolumes: e.engineVolumes,
+		versions:       e.versions,
 		clusterVolumes: cfg.ClusterVolumes,
 	}
 	e.checker = &checker{
-		engine: e.engine, images: e.images, helpers: e.helpers, directories: e.directories, copies: e.copies,
+		engine: e.engine, images: e.images, helpers: e.helpers, directories: e.directories, versions: e.versions,
 	}
 	return e
 }
@@ -151,7 +152,7 @@ func (e *Executor) controller(t state.AssignedTask) *controller {
 	log := e.log.With("task", t.Task.ID, "service", t.Task.ServiceName, "slot", t.Task.Slot)
 	c := &controller{
 		owner: e.owner, engine: e.engine, containers: e.containers, events: e.events, images: e.images,
-		content: e.content, secretEnv: e.secretEnv, engineVolumes: e.engineVolumes, copies: e.copies,
+		content: e.content, secretEnv: e.secretEnv, engineVolumes: e.engineVolumes, versions: e.versions,
 		remover: e.remover, clusterVolumes: e.cfg.ClusterVolumes,
 		nodeName: e.cfg.Renamed, level: e.cfg.Level, publishAddr: e.cfg.PublishAddr, healthy: e.healthy,
 		id: t.Task.ID, task: t, name: t.Task.Name(), log: log,
@@ -161,7 +162,7 @@ func (e *Executor) controller(t state.AssignedTask) *controller {
 	c.sandbox = e.sandbox(&c.task, sandboxName(c.id), log)
 	c.volumes = taskVolumes{
 		owner: e.owner, engine: e.engine, containers: e.containers, content: e.content, dirs: e.dirs,
-		helpers: e.helpers, directories: e.directories, engineVolumes: e.engineVolumes, copies: e.copies,
+		helpers: e.helpers, directories: e.directories, engineVolumes: e.engineVolumes, versions: e.versions,
 		nodeVolumes: e.volumes, directoryMaker: e.directoryMaker, imagePaths: e.imagePaths,
 		task: &c.task, log: log,
 	}
@@ -346,9 +347,9 @@ func (e *Executor) DataPaths(ctx context.Context) ([]state.DataPath, error) {
 	return e.volumes.dataPaths(ctx)
 }
 
-// HasVolumes is task.Config.HasVolumes. Copies that hold no data do not count, nor do unnamed volumes below them.
+// HasVolumes is task.Config.HasVolumes. Versions that hold no data do not count, nor do unnamed volumes below them.
 func (e *Executor) HasVolumes(ctx context.Context, taskID string) (bool, error) {
-	return e.copies.hasData(ctx, taskID)
+	return e.versions.hasData(ctx, taskID)
 }
 
 // UnnamedVolumes is task.Leaderless.UnnamedVolumes.

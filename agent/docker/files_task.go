@@ -21,7 +21,7 @@ type filesController struct{ *controller }
 
 // Start implements task.Controller. It prepares the volumes as for a container that starts.
 func (c filesController) Start(ctx context.Context) error {
-	return c.withRightCopies(ctx, func(ctx context.Context) error {
+	return c.withRightVersions(ctx, func(ctx context.Context) error {
 		found, err := c.inspect(ctx)
 		if err != nil {
 			return err
@@ -29,7 +29,7 @@ func (c filesController) Start(ctx context.Context) error {
 		if found == nil {
 			return errGone
 		}
-		return c.startWithCopies(ctx, found, func() error { return nil })
+		return c.startWithVersions(ctx, found, func() error { return nil })
 	})
 }
 
@@ -50,8 +50,8 @@ func (c filesController) Shutdown(ctx context.Context) error {
 		if err := c.containers.remove(ctx, found.ID); err != nil {
 			return err
 		}
-		c.copies.release(c.id)
-		c.copies.dropUnused(ctx, found.Mounts)
+		c.versions.release(c.id)
+		c.versions.dropUnused(ctx, found.Mounts)
 		c.engineVolumes.changed()
 	}
 	return errors.Join(c.clusterVolumes.TaskStopped(c.id), c.sandbox.remove(ctx))
@@ -63,7 +63,7 @@ func isForFiles(c container.Summary) bool {
 }
 
 // disregard makes the inventory forget that a container uses its volumes. A files task needs that to find out whether
-// its copies are the right ones, because a copy in use is preferred.
+// its versions are the right ones, because a version in use is preferred.
 func (inv *inventory) disregard(id string) {
 	for name, users := range inv.users {
 		inv.users[name] = slices.DeleteFunc(users, func(u volumeUser) bool { return u.summary.ID == id })

@@ -34,7 +34,7 @@ func (e Helpers) CreateIncomplete(ctx context.Context, name string, labels map[s
 
 // Locate returns the engine's name for a volume, and labels that a move or a snapshot of it should carry.
 func (e Helpers) Locate(ctx context.Context, name string) (inEngine string, labels map[string]string, _ error) {
-	return e.copies.locate(ctx, name)
+	return e.versions.locate(ctx, name)
 }
 
 // MakeRoom removes a volume that started with files, so that another volume of that name can arrive. It does nothing if

@@ -13,17 +13,17 @@ import (
 )
 
 // inventory is the engine's volumes at one moment, under the engine's names. A volume that starts with files may
-// consist of several of them, its copies (package seed).
+// consist of several of them, its versions (package seed).
 type inventory struct {
 	volumes []*volume.Volume
 	users   map[string][]volumeUser
-	// copies has the volumes that started with files, including forks.
-	copies map[string]*seed.Copy
+	// versions has the volumes that started with files, including forks.
+	versions map[string]*seed.Version
 }
 
-func (inv *inventory) add(c *seed.Copy) {
+func (inv *inventory) add(c *seed.Version) {
 	c.Running = slices.ContainsFunc(inv.users[c.Volume], func(u volumeUser) bool { return u.works })
-	inv.copies[c.Volume] = c
+	inv.versions[c.Volume] = c
 }
 
 // volume returns the engine's volume with a name, or nil.
@@ -34,20 +34,21 @@ func (inv *inventory) volume(name string) *volume.Volume {
 	return nil
 }
 
-// sorted returns all copies by their names.
-func (inv *inventory) sorted() seed.Copies {
-	return slices.SortedFunc(maps.Values(inv.copies), func(a, b *seed.Copy) int {
+// sorted returns all versions by their names.
+func (inv *inventory) sorted() seed.Versions {
+	return slices.SortedFunc(maps.Values(inv.versions), func(a, b *seed.Version) int {
 		return cmp.Compare(a.Volume, b.Volume)
 	})
 }
 
-// of returns the copies of a volume, without its forks.
-func (inv *inventory) of(key seed.Key) seed.Copies {
-	return slices.DeleteFunc(inv.sorted(), func(c *seed.Copy) bool { return c.Of != key || c.Fork != "" })
+// of returns the versions of a volume, without its forks.
+func (inv *inventory) of(key seed.Key) seed.Versions {
+	return slices.DeleteFunc(inv.sorted(), func(c *seed.Version) bool { return c.Of != key || c.Fork != "" })
 }
 
-// publicName returns the name by which the swarm knows a copy, or "" if another copy currently represents its volume.
-func (inv *inventory) publicName(c *seed.Copy) string {
+// publicName returns the name by which the swarm knows a version, or "" if another version currently represents its
+// volume.
+func (inv *inventory) publicName(c *seed.Version) string {
 	switch {
 	case c.Fork != "":
 		return c.Fork
@@ -57,8 +58,8 @@ func (inv *inventory) publicName(c *seed.Copy) string {
 	return cmp.Or(c.Of.Name, c.Volume)
 }
 
-// named returns the copy that the swarm knows by a name, or nil.
-func (inv *inventory) named(name string) *seed.Copy {
+// named returns the version that the swarm knows by a name, or nil.
+func (inv *inventory) named(name string) *seed.Version {
 	for _, c := range inv.sorted() {
 		mayHaveName := name == c.Volume || name == c.Of.Name || name == c.Fork
 		if mayHaveName && inv.publicName(c) == name {
@@ -68,13 +69,13 @@ func (inv *inventory) named(name string) *seed.Copy {
 	return nil
 }
 
-// public returns the volumes by the names that the swarm knows, and their users. The users of all copies of a volume
+// public returns the volumes by the names that the swarm knows, and their users. The users of all versions of a volume
 // count as its own.
 func (inv *inventory) public() ([]*volume.Volume, map[string][]volumeUser) {
 	var volumes []*volume.Volume
 	users := map[string][]volumeUser{}
 	for _, v := range inv.volumes {
-		c := inv.copies[v.Name]
+		c := inv.versions[v.Name]
 		if c == nil || c.Adopted {
 			volumes = append(volumes, v)
 			users[v.Name] = inv.users[v.Name]
@@ -99,16 +100,16 @@ func (inv *inventory) public() ([]*volume.Volume, map[string][]volumeUser) {
 	return volumes, users
 }
 
-// parts returns all copies of the volume that c represents. A fork or an adopted volume has only itself.
-func (inv *inventory) parts(c *seed.Copy) seed.Copies {
+// parts returns all versions of the volume that c represents. A fork or an adopted volume has only itself.
+func (inv *inventory) parts(c *seed.Version) seed.Versions {
 	if c.Fork != "" || c.Adopted {
-		return seed.Copies{c}
+		return seed.Versions{c}
 	}
-	return slices.DeleteFunc(inv.of(c.Of), func(part *seed.Copy) bool { return part.Adopted })
+	return slices.DeleteFunc(inv.of(c.Of), func(part *seed.Version) bool { return part.Adopted })
 }
 
-func (inv *inventory) remove(c *seed.Copy) {
-	delete(inv.copies, c.Volume)
+func (inv *inventory) remove(c *seed.Version) {
+	delete(inv.versions, c.Volume)
 	inv.volumes = slices.DeleteFunc(inv.volumes, func(v *volume.Volume) bool { return v.Name == c.Volume })
 }
 
@@ -142,9 +143,9 @@ func (inv *inventory) paths() (paths []state.DataPath) {
 	return paths
 }
 
-// mountedBy returns a container's copies.
-func (inv *inventory) mountedBy(found *container.InspectResponse) seed.Copies {
-	return slices.DeleteFunc(inv.sorted(), func(c *seed.Copy) bool {
+// mountedBy returns a container's versions.
+func (inv *inventory) mountedBy(found *container.InspectResponse) seed.Versions {
+	return slices.DeleteFunc(inv.sorted(), func(c *seed.Version) bool {
 		return !slices.ContainsFunc(found.Mounts, func(m container.MountPoint) bool { return m.Name == c.Volume })
 	})
 }

@@ -35,7 +35,7 @@ const RenameOption = "meshswarm.rename-from"
 const maxPathText = 512
 
 // nodeVolumes is the node's volumes as users and the leader see them: by the swarm's names, each as one volume however
-// many copies it has.
+// many versions it has.
 type nodeVolumes struct {
 	engine        *engineClient
 	owner         identity
@@ -43,14 +43,14 @@ type nodeVolumes struct {
 	containers    *containers
 	directories   *directories
 	engineVolumes *engineVolumes
-	copies        *volumeCopies
+	versions      *volumeVersions
 
 	discarding sync.Mutex
 }
 
 // withUsers lists the volumes by the names that the swarm knows, and which containers use each.
 func (nv *nodeVolumes) withUsers(ctx context.Context) ([]*volume.Volume, map[string][]volumeUser, error) {
-	inv, err := nv.copies.inventory(ctx)
+	inv, err := nv.versions.inventory(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -85,7 +85,7 @@ func (nv *nodeVolumes) addSizes(ctx context.Context, list []state.EngineVolume) 
 		return nil
 	}
 	sizes := nv.engineVolumes.latestSizes(ctx)
-	inv, err := nv.copies.inventory(ctx)
+	inv, err := nv.versions.inventory(ctx)
 	if err != nil {
 		return err
 	}
@@ -106,11 +106,11 @@ func (nv *nodeVolumes) addSizes(ctx context.Context, list []state.EngineVolume) 
 
 // withData implements Executor.DataVolumes.
 func (nv *nodeVolumes) withData(ctx context.Context) ([]state.Volume, error) {
-	inv, err := nv.copies.settledInventory(ctx)
+	inv, err := nv.versions.settledInventory(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := nv.copies.forgetRemoved(ctx, inv); err != nil {
+	if err := nv.versions.forgetRemoved(ctx, inv); err != nil {
 		nv.log.Warn("remove the records of volumes that are gone", "err", err)
 	}
 	all, used := inv.public()
@@ -140,7 +140,7 @@ func (nv *nodeVolumes) withData(ctx context.Context) ([]state.Volume, error) {
 		if c := inv.named(v.Name); c != nil {
 			d.Unchanged = c.HoldsNoData() && !c.Foreign
 			if c.Changed && c.Of.Name == v.Name {
-				d.Seed = c.Version
+				d.Seed = c.SeedID
 			}
 		}
 		out = append(out, d)
@@ -168,7 +168,7 @@ func isOnOwnDisk(v *volume.Volume) bool {
 // dataPaths implements Executor.DataPaths.
 func (nv *nodeVolumes) dataPaths(ctx context.Context) ([]state.DataPath, error) {
 	dirs, unread := nv.directories.withData()
-	inv, err := nv.copies.settledInventory(ctx)
+	inv, err := nv.versions.settledInventory(ctx)
 	if err := cmp.Or(unread, err); err != nil {
 		return nil, err
 	}
@@ -188,7 +188,7 @@ func (nv *nodeVolumes) dataPaths(ctx context.Context) ([]state.DataPath, error) 
 			continue
 		}
 		for _, m := range c.Mounts {
-			if m.RW && randomName.MatchString(m.Name) && inv.copies[m.Name] == nil {
+			if m.RW && randomName.MatchString(m.Name) && inv.versions[m.Name] == nil {
 				dropped[service+m.Destination] =
 					state.DataPath{Kind: state.PathDropped, Path: m.Destination, Service: service}
 			}
@@ -212,7 +212,7 @@ func (nv *nodeVolumes) create(ctx context.Context, o volume.CreateOptions) (stat
 	}
 	nv.owner.labelVolume(o.Labels)
 	name := o.Name
-	inEngine, err := nv.copies.engineName(ctx, name)
+	inEngine, err := nv.versions.engineName(ctx, name)
 	if err != nil {
 		return state.EngineVolume{}, err
 	}
@@ -236,7 +236,7 @@ func (nv *nodeVolumes) rename(ctx context.Context, from, to string, labels map[s
 	if err := nv.free(ctx, from, true); err != nil {
 		return err
 	}
-	inEngine, err := nv.copies.engineName(ctx, from)
+	inEngine, err := nv.versions.engineName(ctx, from)
 	if err != nil {
 		return err
 	}
@@ -251,7 +251,7 @@ func (nv *nodeVolumes) remove(ctx context.Context, name string, force bool) erro
 		return err
 	}
 	defer nv.engineVolumes.changed()
-	return nv.copies.removeNamed(ctx, name, force)
+	return nv.versions.removeNamed(ctx, name, force)
 }
 
 // free returns nil if the volume is this node's, and no container uses it any more. With force, it first removes the
@@ -277,7 +277,7 @@ func (nv *nodeVolumes) free(ctx context.Context, name string, force bool) error 
 	defer cancel()
 	for _, u := range used[name] {
 		// Nothing would remove the task's own unnamed volumes later.
-		options := container.RemoveOptions{RemoveVolumes: !anonymous(all[i]) && !nv.copies.hasAdopted(u.summary)}
+		options := container.RemoveOptions{RemoveVolumes: !anonymous(all[i]) && !nv.versions.hasAdopted(u.summary)}
 		err := nv.engine.api.ContainerRemove(ctx, u.container, options)
 		if err != nil && !cerrdefs.IsNotFound(err) {
 			return wrap("remove container "+u.container, err)
@@ -290,7 +290,7 @@ func (nv *nodeVolumes) free(ctx context.Context, name string, force bool) error 
 func (nv *nodeVolumes) prune(
 	ctx context.Context, all bool, keep []string, matches func(*volume.Volume) bool,
 ) (removed []state.EngineVolume, reclaimed uint64, _ error) {
-	inv, err := nv.copies.inventory(ctx)
+	inv, err := nv.versions.inventory(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -308,9 +308,9 @@ func (nv *nodeVolumes) prune(
 		}
 		gone := true
 		if all || anonymous(v) {
-			err = nv.copies.removeNamed(ctx, v.Name, false)
+			err = nv.versions.removeNamed(ctx, v.Name, false)
 		} else {
-			gone, err = nv.copies.removeUnused(ctx, inv.named(v.Name))
+			gone, err = nv.versions.removeUnused(ctx, inv.named(v.Name))
 		}
 		if err != nil {
 			nv.log.Warn("prune a volume", "volume", v.Name, "err", err)
@@ -325,7 +325,7 @@ func (nv *nodeVolumes) prune(
 	return removed, reclaimed, nil
 }
 
-// freedBytes returns the size of what volumeCopies.removeNamed removes for a volume. name is the swarm's name for it,
+// freedBytes returns the size of what volumeVersions.removeNamed removes for a volume. name is the swarm's name for it,
 // while the keys of sizes are the engine's names.
 func freedBytes(inv *inventory, name string, sizes map[string]uint64) (sum uint64) {
 	c := inv.named(name)
@@ -342,7 +342,7 @@ func freedBytes(inv *inventory, name string, sizes map[string]uint64) (sum uint6
 
 // checkIdle implements Executor.VolumeIdle.
 func (nv *nodeVolumes) checkIdle(ctx context.Context, name string) error {
-	inEngine, err := nv.copies.engineName(ctx, name)
+	inEngine, err := nv.versions.engineName(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -355,20 +355,20 @@ func (nv *nodeVolumes) checkIdle(ctx context.Context, name string) error {
 
 // makeRoom implements Helpers.MakeRoom.
 func (nv *nodeVolumes) makeRoom(ctx context.Context, name string) error {
-	c, err := nv.copies.named(ctx, name)
+	c, err := nv.versions.named(ctx, name)
 	if c == nil || c.Foreign || c.Changed {
 		return err
 	}
-	return nv.copies.withLocked(ctx, []seed.Key{c.Of}, func(inv *inventory) error {
+	return nv.versions.withLocked(ctx, []seed.Key{c.Of}, func(inv *inventory) error {
 		all := inv.of(c.Of)
-		if slices.ContainsFunc(all, func(c *seed.Copy) bool { return !c.IsDisposable() }) {
+		if slices.ContainsFunc(all, func(c *seed.Version) bool { return !c.IsDisposable() }) {
 			return nil
 		}
 		if err := nv.free(ctx, name, true); err != nil {
 			return fmt.Errorf("replace the unchanged volume: %w", err)
 		}
 		for _, c := range all {
-			if err := nv.copies.dispose(ctx, inv, c); err != nil {
+			if err := nv.versions.dispose(ctx, inv, c); err != nil {
 				return err
 			}
 		}

@@ -22,10 +22,10 @@ import (
 )
 
 // A seeded volume starts with files from a Compose project's checkout, its seed (state.IsSeeded). It may have several
-// copies in the engine (package seed). A new copy is filled while its task is prepared. A copy that tasks have changed
-// is only updated when the task starts; see task_copies.go.
+// versions in the engine (package seed). A new version is filled while its task is prepared. A version that tasks have
+// changed is only updated when the task starts; see task_versions.go.
 
-// labelSeedOf is the prefix of a container's label, followed by the name of a volume. The value is the version of the
+// labelSeedOf is the prefix of a container's label, followed by the name of a volume. The value is the ID of the
 // seed that the task expects there.
 const labelSeedOf = "meshswarm.seed."
 
@@ -37,8 +37,8 @@ func labelSeeds(labels map[string]string, spec *swarm.ContainerSpec) {
 	}
 }
 
-// mountCopies replaces the names of the task's volumes by the engine's names for the copies that it gets.
-func (tv *taskVolumes) mountCopies(ctx context.Context, spec *swarm.ContainerSpec) (err error) {
+// mountVersions replaces the names of the task's volumes by the engine's names for the versions that it gets.
+func (tv *taskVolumes) mountVersions(ctx context.Context, spec *swarm.ContainerSpec) (err error) {
 	spec.Mounts = slices.Clone(spec.Mounts)
 	for i, m := range spec.Mounts {
 		if m.Type != mount.TypeVolume || m.Source == "" {
@@ -47,7 +47,7 @@ func (tv *taskVolumes) mountCopies(ctx context.Context, spec *swarm.ContainerSpe
 		if files := state.SeedOf(spec, m); files != nil {
 			spec.Mounts[i].Source, err = tv.chooseSeeded(ctx, m, files)
 		} else {
-			spec.Mounts[i].Source, err = tv.copies.engineName(ctx, m.Source)
+			spec.Mounts[i].Source, err = tv.versions.engineName(ctx, m.Source)
 		}
 		if err != nil {
 			return err
@@ -56,23 +56,23 @@ func (tv *taskVolumes) mountCopies(ctx context.Context, spec *swarm.ContainerSpe
 	return nil
 }
 
-// chooseSeeded returns the name of the copy for a mount, which it creates and fills if necessary.
+// chooseSeeded returns the name of the version for a mount, which it creates and fills if necessary.
 func (tv *taskVolumes) chooseSeeded(
 	ctx context.Context, m mount.Mount, files *swarm.SecretReference,
 ) (name string, err error) {
-	key, version := seed.Key{Name: m.Source}, files.SecretID
-	err = tv.copies.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
+	key, seedID := seed.Key{Name: m.Source}, files.SecretID
+	err = tv.versions.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
 		if err := tv.engineVolumes.checkComplete(m.Source); err != nil {
 			return err
 		}
-		if v := inv.volume(m.Source); v != nil && inv.copies[v.Name] == nil { // a user has created or imported it
-			inv.add(foreignCopy(v, key))
+		if v := inv.volume(m.Source); v != nil && inv.versions[v.Name] == nil { // a user has created or imported it
+			inv.add(foreignVersion(v, key))
 		}
 		list := func() (seed.Files, error) { return tv.listSeed(ctx, files) }
-		if err := tv.copies.recognize(ctx, inv, key, version, list); err != nil {
+		if err := tv.versions.recognize(ctx, inv, key, seedID, list); err != nil {
 			return err
 		}
-		c := inv.of(key).Shared(version, "")
+		c := inv.of(key).Shared(seedID, "")
 		if c == nil {
 			if c, err = tv.keepLeftovers(inv.of(key).Current(), list); err != nil {
 				return err
@@ -84,7 +84,7 @@ func (tv *taskVolumes) chooseSeeded(
 			}
 		}
 		name = c.Volume
-		if !c.Changed && c.Version != version {
+		if !c.Changed && c.SeedID != seedID {
 			if err := tv.update(ctx, inv, c, m, files); err != nil {
 				return err
 			}
@@ -96,18 +96,18 @@ func (tv *taskVolumes) chooseSeeded(
 		if _, isData := declared[path.Clean(m.Target)]; isData && !m.ReadOnly {
 			tv.expectData(inv, c)
 		}
-		return tv.copies.take(c, tv.task.Task.ID)
+		return tv.versions.take(c, tv.task.Task.ID)
 	})
 	return name, err
 }
 
-// keepLeftovers returns an unchanged copy, which may be nil, if it has untracked files that a new seed could not carry.
-// Only the copy has those, so from now on it counts as changed.
-func (tv *taskVolumes) keepLeftovers(c *seed.Copy, list func() (seed.Files, error)) (*seed.Copy, error) {
+// keepLeftovers returns an unchanged version, which may be nil, if it has untracked files that a new seed could not
+// carry. Only the version has those, so from now on it counts as changed.
+func (tv *taskVolumes) keepLeftovers(c *seed.Version, list func() (seed.Files, error)) (*seed.Version, error) {
 	if c == nil {
 		return nil, nil
 	}
-	record, err := tv.copies.records.Record(c)
+	record, err := tv.versions.records.Record(c)
 	if err != nil {
 		return nil, err
 	}
@@ -123,20 +123,20 @@ func (tv *taskVolumes) keepLeftovers(c *seed.Copy, list func() (seed.Files, erro
 	return c, nil
 }
 
-func (tv *taskVolumes) createSeeded(ctx context.Context, inv *inventory, m mount.Mount) (*seed.Copy, error) {
-	c := &seed.Copy{Volume: m.Source, Of: seed.Key{Name: m.Source}, Labels: maps.Clone(m.VolumeOptions.Labels)}
+func (tv *taskVolumes) createSeeded(ctx context.Context, inv *inventory, m mount.Mount) (*seed.Version, error) {
+	c := &seed.Version{Volume: m.Source, Of: seed.Key{Name: m.Source}, Labels: maps.Clone(m.VolumeOptions.Labels)}
 	if inv.volume(c.Volume) != nil {
 		c.Volume += ".copy-" + randomSuffix()
 	}
-	return c, tv.createCopy(ctx, inv, c, nil)
+	return c, tv.createVersion(ctx, inv, c, nil)
 }
 
-// createCopy creates an empty volume for the task.
-func (tv *taskVolumes) createCopy(ctx context.Context, inv *inventory, c *seed.Copy, files seed.Files) error {
+// createVersion creates an empty volume for the task.
+func (tv *taskVolumes) createVersion(ctx context.Context, inv *inventory, c *seed.Version, files seed.Files) error {
 	t := &tv.task.Task
 	c.Labels[state.LabelService], c.Labels[state.LabelSlot] = t.ServiceName, strconv.Itoa(t.Slot)
 	c.Service, c.Slot = t.ServiceName, t.Slot
-	return tv.copies.create(ctx, inv, c, t.ID, files)
+	return tv.versions.create(ctx, inv, c, t.ID, files)
 }
 
 func (tv *taskVolumes) listSeed(ctx context.Context, files *swarm.SecretReference) (seed.Files, error) {
@@ -164,10 +164,10 @@ func (tv *taskVolumes) claimOf(ctx context.Context, m mount.Mount) (seed.Claim, 
 	return seed.Claim{Owner: owner, Service: tv.task.Task.ServiceName, Writes: !m.ReadOnly}, nil
 }
 
-// update merges the task's seed into a copy. The files go to the service's user, unless another service has a stronger
-// claim on them.
+// update merges the task's seed into a version. The files go to the service's user, unless another service has a
+// stronger claim on them.
 func (tv *taskVolumes) update(
-	ctx context.Context, inv *inventory, c *seed.Copy, m mount.Mount, files *swarm.SecretReference,
+	ctx context.Context, inv *inventory, c *seed.Version, m mount.Mount, files *swarm.SecretReference,
 ) error {
 	claim, err := tv.claimOf(ctx, m)
 	if err != nil {
@@ -182,12 +182,12 @@ func (tv *taskVolumes) update(
 	if u.Seed, err = tv.listSeed(ctx, files); err != nil {
 		return err
 	}
-	if u.Record, err = tv.copies.records.Record(c); err != nil {
+	if u.Record, err = tv.versions.records.Record(c); err != nil {
 		return err
 	}
 	wasForeign := c.Foreign
-	if c.Version != files.SecretID {
-		if err := tv.copies.records.Begin(c, u); err != nil {
+	if c.SeedID != files.SecretID {
+		if err := tv.versions.records.Begin(c, u); err != nil {
 			return err
 		}
 	}
@@ -206,10 +206,10 @@ func (tv *taskVolumes) update(
 	}
 	c.Claim, c.Service = claim, tv.task.Task.ServiceName
 	c.Target, c.Subpath = path.Clean(m.Target), m.VolumeOptions.Subpath
-	if wasForeign && tv.copies.hasExactly(ctx, inv, c, u.Seed) { // it only had another version of the seed
+	if wasForeign && tv.versions.hasExactly(ctx, inv, c, u.Seed) { // it only had another seed
 		c.Changed = false
 	}
-	return tv.copies.records.End(c, files.SecretID, result)
+	return tv.versions.records.End(c, files.SecretID, result)
 }
 
 // runUpdate applies an update in a helper container, which may write the files of any user.
@@ -270,7 +270,7 @@ func (tv *taskVolumes) bindSubpaths(ctx context.Context, spec *swarm.ContainerSp
 }
 
 // checkBindable refuses to bind a file that is a link, because the engine would follow that on the node.
-func (tv *taskVolumes) checkBindable(ctx context.Context, c *seed.Copy, m mount.Mount) error {
+func (tv *taskVolumes) checkBindable(ctx context.Context, c *seed.Version, m mount.Mount) error {
 	if tv.engine.hasSubpaths() || !enginegap.CanBind(m) {
 		return nil
 	}

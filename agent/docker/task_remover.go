@@ -17,7 +17,7 @@ type taskRemover struct {
 	dirs           sandboxDirs
 	network        *sandboxNetwork
 	engineVolumes  *engineVolumes
-	copies         *volumeCopies
+	versions       *volumeVersions
 	clusterVolumes ClusterVolumes
 }
 
@@ -54,7 +54,7 @@ func (r *taskRemover) remove(ctx context.Context, taskID string) error {
 	// The task's container first, because it has joined the sandbox's namespace.
 	slices.SortFunc(list, sandboxesLast)
 	for _, c := range list {
-		if err := r.copies.rescueAdopted(ctx, c); err != nil {
+		if err := r.versions.rescueAdopted(ctx, c); err != nil {
 			return err
 		}
 		if err := r.containers.keepLog(ctx, c); err != nil {
@@ -64,9 +64,9 @@ func (r *taskRemover) remove(ctx context.Context, taskID string) error {
 			return err
 		}
 	}
-	r.copies.release(taskID)
+	r.versions.release(taskID)
 	for _, c := range list {
-		r.copies.dropUnused(ctx, slices.DeleteFunc(c.Mounts, func(m container.MountPoint) bool {
+		r.versions.dropUnused(ctx, slices.DeleteFunc(c.Mounts, func(m container.MountPoint) bool {
 			return !state.IsKept(m.Name)
 		}))
 	}

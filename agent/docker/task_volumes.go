@@ -27,7 +27,7 @@ type taskVolumes struct {
 	directories    *directories
 	engineVolumes  *engineVolumes
 	nodeVolumes    *nodeVolumes
-	copies         *volumeCopies
+	versions       *volumeVersions
 	directoryMaker *directoryMaker
 	imagePaths     *pathSummaries
 
@@ -53,7 +53,7 @@ func (tv *taskVolumes) prepare(ctx context.Context, spec *swarm.ContainerSpec) (
 	if err := tv.clearDiscards(ctx); err != nil {
 		return nil, err
 	}
-	if err := tv.mountCopies(ctx, &with); err != nil {
+	if err := tv.mountVersions(ctx, &with); err != nil {
 		return nil, err
 	}
 	if err := tv.keepUnnamed(ctx, &with); err != nil {

@@ -21,8 +21,8 @@ import (
 )
 
 // With state.LabelKeepUnnamed, a slot gets a named volume in place of each unnamed (anonymous) one, so that its data
-// outlives the task. That is a kept volume. The engine fills it from the image, and package seed decides which copy a
-// task gets.
+// outlives the task. That is a kept volume. The engine fills it from the image, and package seed decides which version
+// a task gets.
 //
 // If the image has regular files at the path, the volume is kept only with state.LabelUnnamedGeneration, and never
 // below a project's mount. A volume there only shields the image's files, such as node_modules, so each task gets a new
@@ -55,7 +55,7 @@ func (tv *taskVolumes) keepUnnamed(ctx context.Context, spec *swarm.ContainerSpe
 		_, isDeclared := declared[at]
 		isShield := !isDeclared && state.IsBelowProject(tv.task.Spec.ContainerSpec, at)
 		key := tv.unnamedKey(at)
-		err := tv.copies.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
+		err := tv.versions.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
 			c, err := tv.chooseKept(ctx, inv, key)
 			if c == nil || err != nil {
 				return err
@@ -70,7 +70,7 @@ func (tv *taskVolumes) keepUnnamed(ctx context.Context, spec *swarm.ContainerSpe
 			default:
 				tv.expectData(inv, c)
 			}
-			return tv.copies.take(c, tv.task.Task.ID)
+			return tv.versions.take(c, tv.task.Task.ID)
 		})
 		if err != nil {
 			return err
@@ -104,10 +104,10 @@ func (tv *taskVolumes) unnamedKey(at string) seed.Key {
 	return seed.Key{Service: t.Task.ServiceName, Slot: t.Task.Slot, Path: at, Renewal: state.Renewal(t.ServiceLabels)}
 }
 
-// chooseKept returns the slot's copy for the task, or nil if the volume is not kept.
-func (tv *taskVolumes) chooseKept(ctx context.Context, inv *inventory, key seed.Key) (*seed.Copy, error) {
-	mountable := func() seed.Copies {
-		return slices.DeleteFunc(inv.of(key), func(c *seed.Copy) bool { return c.Adopted })
+// chooseKept returns the slot's version for the task, or nil if the volume is not kept.
+func (tv *taskVolumes) chooseKept(ctx context.Context, inv *inventory, key seed.Key) (*seed.Version, error) {
+	mountable := func() seed.Versions {
+		return slices.DeleteFunc(inv.of(key), func(c *seed.Version) bool { return c.Adopted })
 	}
 	if c := mountable().Only(); c != nil {
 		hasKnownChanges := c.Changed && !c.Foreign
@@ -120,10 +120,10 @@ func (tv *taskVolumes) chooseKept(ctx context.Context, inv *inventory, key seed.
 	if err != nil {
 		return nil, err
 	}
-	if err := tv.copies.recognize(ctx, inv, key, summary.version, at.list); err != nil {
+	if err := tv.versions.recognize(ctx, inv, key, summary.seedID, at.list); err != nil {
 		return nil, err
 	}
-	c := tv.keptCopy(mountable(), summary.version, "")
+	c := tv.keptVersion(mountable(), summary.seedID, "")
 	followsImage := !keepsImageFiles(tv.task) || state.IsBelowProject(tv.task.Spec.ContainerSpec, key.Path)
 	switch {
 	case c != nil && c.Changed:
@@ -138,16 +138,17 @@ func (tv *taskVolumes) chooseKept(ctx context.Context, inv *inventory, key seed.
 		return nil, err
 	}
 	c = newKept(key, tv.task.ServiceLabels[state.LabelStack])
-	c.Version = summary.version
-	return c, tv.createCopy(ctx, inv, c, files)
+	c.SeedID = summary.seedID
+	return c, tv.createVersion(ctx, inv, c, files)
 }
 
-// keptCopy chooses among the copies of a kept volume. A files task shares the copy of a task that is still starting.
-func (tv *taskVolumes) keptCopy(all seed.Copies, version, mounted string) *seed.Copy {
+// keptVersion chooses among the versions of a kept volume. A files task shares the version of a task that is still
+// starting.
+func (tv *taskVolumes) keptVersion(all seed.Versions, seedID, mounted string) *seed.Version {
 	if current := all.Current(); tv.task.Task.Files && current != nil && current.Running {
 		return current
 	}
-	return all.Exclusive(version, mounted)
+	return all.Exclusive(seedID, mounted)
 }
 
 // imagePath reads the files that an image has below a path.
@@ -163,7 +164,7 @@ type imagePath struct {
 type pathSummaries struct{ byKey sync.Map }
 
 type pathSummary struct {
-	version  string
+	seedID   string
 	hasFiles bool
 }
 
@@ -189,7 +190,7 @@ func (p imagePath) summary() (pathSummary, error) {
 	if err != nil {
 		return pathSummary{}, err
 	}
-	summary := pathSummary{version: files.Digest(), hasFiles: files.HasFiles()}
+	summary := pathSummary{seedID: files.Digest(), hasFiles: files.HasFiles()}
 	p.summaries.byKey.Store(p.key, summary)
 	return summary, nil
 }

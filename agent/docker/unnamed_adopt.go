@@ -37,7 +37,7 @@ func (c *controller) adoptUnnamed(ctx context.Context, found *container.InspectR
 }
 
 func (tv *taskVolumes) adopt(ctx context.Context, found *container.InspectResponse, m container.MountPoint) error {
-	if known, err := tv.copies.recorded(m); known != nil || err != nil {
+	if known, err := tv.versions.recorded(m); known != nil || err != nil {
 		return err
 	}
 	if paths, err := tv.unnamedPaths(ctx, tv.task.Spec.ContainerSpec); !slices.Contains(paths, m.Destination) {
@@ -52,20 +52,20 @@ func (tv *taskVolumes) adopt(ctx context.Context, found *container.InspectRespon
 		return err
 	}
 	key := tv.unnamedKey(m.Destination)
-	return tv.copies.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
+	return tv.versions.withLocked(ctx, []seed.Key{key}, func(inv *inventory) error {
 		v := inv.volume(m.Name)
 		if v == nil {
 			return nil
 		}
-		c := foreignCopy(v, key)
+		c := foreignVersion(v, key)
 		c.Foreign, c.Adopted = false, true
 		c.Service = key.Service
 		c.Stack = tv.task.ServiceLabels[state.LabelStack]
 		c.AddMountPoints(mountPointsIn(found, m.Name))
 		inv.add(c)
-		if err := tv.copies.records.SaveRecord(c, seed.Record{Files: files}); err != nil {
+		if err := tv.versions.records.SaveRecord(c, seed.Record{Files: files}); err != nil {
 			return err
 		}
-		return tv.copies.examine(ctx, inv, c)
+		return tv.versions.examine(ctx, inv, c)
 	})
 }

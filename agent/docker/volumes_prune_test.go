@@ -12,32 +12,32 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
 )
 
-func TestPruneCountsCopies(t *testing.T) {
+func TestPruneCountsVersions(t *testing.T) {
 	const older, newer = "data.copy-0000000a", "data.copy-0000000b"
 	data := seed.Key{Name: "data"}
 	for _, tt := range []struct {
-		name   string
-		sizes  map[string]int64 // by the engine's names
-		copies []seed.Copy
-		want   uint64
+		name     string
+		sizes    map[string]int64 // by the engine's names
+		versions []seed.Version
+		want     uint64
 	}{
 		{name: "a plain volume", sizes: map[string]int64{"data": 1}, want: 1},
 		{
-			name:   "a copy",
-			sizes:  map[string]int64{newer: 10},
-			copies: []seed.Copy{{Volume: newer, Of: data, Changed: true}},
-			want:   10,
+			name:     "a version",
+			sizes:    map[string]int64{newer: 10},
+			versions: []seed.Version{{Volume: newer, Of: data, Changed: true}},
+			want:     10,
 		},
 		{
-			name:   "an unchanged copy goes with it",
-			sizes:  map[string]int64{"data": 1, newer: 10},
-			copies: []seed.Copy{{Volume: "data", Of: data}, {Volume: newer, Of: data, Changed: true}},
-			want:   11,
+			name:     "an unchanged version goes with it",
+			sizes:    map[string]int64{"data": 1, newer: 10},
+			versions: []seed.Version{{Volume: "data", Of: data}, {Volume: newer, Of: data, Changed: true}},
+			want:     11,
 		},
 		{
-			name:  "a copy with other changes stays",
+			name:  "a version with other changes stays",
 			sizes: map[string]int64{older: 1, newer: 10},
-			copies: []seed.Copy{
+			versions: []seed.Version{
 				{Volume: older, Of: data, Changed: true, Started: 1},
 				{Volume: newer, Of: data, Changed: true, Started: 2},
 			},
@@ -60,8 +60,8 @@ func TestPruneCountsCopies(t *testing.T) {
 				"DELETE volumes/":     answer(nil),
 			})
 			e := assemble(Config{Client: api, Dir: t.TempDir()})
-			for _, c := range tt.copies {
-				if err := e.copies.records.SaveCopy(&c); err != nil {
+			for _, c := range tt.versions {
+				if err := e.versions.records.SaveVersion(&c); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -21,15 +21,15 @@ import (
 // the account has no range of IDs, so that all files have one owner. Each new container inherits them.
 type guesses struct {
 	// Trial is the user as whom the last container failed early. The next container tries that user as the owner: if it
-	// works, Trial moves to Became, and if it fails too, Trial is dropped.
-	Trial  *became `json:"trial,omitempty"`
-	Became *became `json:"became,omitempty"`
+	// works, Trial moves to Confirmed, and if it fails too, Trial is dropped.
+	Trial     *imageUser `json:"trial,omitempty"`
+	Confirmed *imageUser `json:"became,omitempty"`
 	// Worked is the last image with which a container has worked. A later failure with that image starts no trial.
 	Worked string `json:"worked,omitempty"`
 }
 
-// became is an emulated user that a container of an image has switched to.
-type became struct {
+// imageUser is an emulated user that a container of an image has switched to.
+type imageUser struct {
 	Owner owner  `json:"owner"`
 	Image string `json:"image"`
 }
@@ -55,7 +55,7 @@ func (l *launcher) filesOwner(c *ctr, image fs.FS, first specs.User) owner {
 	}
 	sandbox, _ := l.table.networkOwner(c)
 	l.table.mu.Lock()
-	last, secrets := *cmp.Or(c.Trial, c.Became, &became{}), *cmp.Or(cmp.Or(sandbox, c).Secrets, &owner{})
+	last, secrets := *cmp.Or(c.Trial, c.Confirmed, &imageUser{}), *cmp.Or(cmp.Or(sandbox, c).Secrets, &owner{})
 	l.table.mu.Unlock()
 	hints := []owner{{first.UID, first.GID}}
 	if last.Image == c.Image {
@@ -122,7 +122,7 @@ func (c *ctr) settle() {
 		return
 	}
 	if s, _ := shim.ReadSpec(c.dir); s.Supervisor.Users { // what works in gVisor says nothing about emulated users
-		c.guesses = guesses{Became: cmp.Or(c.Trial, c.Became), Worked: c.Image}
+		c.guesses = guesses{Confirmed: cmp.Or(c.Trial, c.Confirmed), Worked: c.Image}
 	}
 }
 
@@ -161,7 +161,7 @@ func (c *ctr) blameUsers() string {
 		_, given, _ := labelledOwner(c.Config.Labels)
 		ownedByConfiguredUser := c.Config.User != "" && files.UID != 0
 		if !given && !ownedByConfiguredUser && c.Worked != c.Image {
-			c.Trial, next = &became{user, c.Image}, "the next task tries that user by itself"
+			c.Trial, next = &imageUser{user, c.Image}, "the next task tries that user by itself"
 		}
 		return fmt.Sprintf("a process of user %s has failed. Users are emulated, and all files belong to %s. If that "+
 			"is the reason, %s; or %s", user, files, next, inGVisor)

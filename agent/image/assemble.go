@@ -40,7 +40,7 @@ func planLoad(o *outline, have inventory) loadPlan {
 	return p
 }
 
-// keys returns the diffIDs that a copy has to claim before it stages the plan's layers.
+// keys returns the diffIDs that a transfer has to claim before it stages the plan's layers.
 func (p loadPlan) keys() []string { return diffIDsOf(p.needed) }
 
 func diffIDsOf(layers []layer) (diffIDs []string) {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// relayEvery is how often a waiting copy looks at the progress of the one that it waits for.
+// relayEvery is how often a waiting transfer looks at the progress of the one that it waits for.
 const relayEvery = time.Second
 
 // claims lets one goroutine at a time work on an image or a layer.

@@ -25,8 +25,8 @@ import (
 const noTag = "<none>:<none>"
 
 // Collect removes the fetched images, and the builds of deploys, that no service and no container has needed for a
-// while, and the layers of copies that were not resumed. If tight is set, the disk is nearly full, and they are removed
-// sooner. Calls must not overlap.
+// while, and the layers of transfers that were not resumed. If tight is set, the disk is nearly full, and they are
+// removed sooner. Calls must not overlap.
 func (x *Exchange) Collect(ctx context.Context, tight bool, now time.Time) error {
 	f := x.cfg.Fetched
 	errs := []error{f.claimLabelled(ctx), x.claimBuilt(ctx)}

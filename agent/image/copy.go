@@ -54,7 +54,8 @@ func (x *Exchange) Copy(ctx context.Context, id, name string, report func(string
 	if !validID(id) {
 		return "", fmt.Errorf("%q is not the full ID of an image", id)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, copyTimeout, fmt.Errorf("the copy took more than %v", copyTimeout))
+	tooSlow := fmt.Errorf("the copy took more than %v", transferTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, transferTimeout, tooSlow)
 	defer cancel()
 	turn, err := x.copying.take(ctx, id, report)
 	if err != nil {
@@ -72,10 +73,10 @@ func (x *Exchange) Copy(ctx context.Context, id, name string, report func(string
 	} else {
 		arrived = x.Fetching(ctx, name)
 		if own, err = x.copy(ctx, id, turn.reporting(report)); err != nil {
-			x.copies.WithLabelValues("in", "failed").Inc()
+			x.transfers.WithLabelValues("in", "failed").Inc()
 			return "", err
 		}
-		x.copies.WithLabelValues("in", "ok").Inc()
+		x.transfers.WithLabelValues("in", "ok").Inc()
 	}
 	if err := Tag(ctx, x.cfg.Engine, own, name, id); err != nil {
 		x.log.Warn("name an image that was copied", "image", name, "err", err)
@@ -159,7 +160,7 @@ func (x *Exchange) holderAt(addr netip.Addr) holder {
 }
 
 // sources returns the nodes that have an image: managers, or some workers if no manager has it. If no node has all of
-// it, it returns those that have a part, so that the copy fails with that cause.
+// it, it returns those that have a part, so that the transfer fails with that cause.
 func (x *Exchange) sources(ctx context.Context, id string) (incomplete []holder) {
 	var managers, others []netip.Addr
 	for _, p := range x.cfg.Peers() {

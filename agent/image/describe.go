@@ -121,7 +121,7 @@ func (x *Exchange) withdraw(ctx context.Context, tag string) error {
 	if isFetched {
 		named := x.naming(ctx, own.ID)
 		defer named(own.ID)
-		if err := x.cfg.Engine.ImageTag(ctx, own.ID, copyTag(own.ID)); err != nil {
+		if err := x.cfg.Engine.ImageTag(ctx, own.ID, digestTag(own.ID)); err != nil {
 			return err
 		}
 	}

@@ -28,13 +28,13 @@
 // shows that a user has moved the tag since. The asking node takes the newest of their answers.
 //
 // The ID is the hash of the image's configuration, or of its manifest if the engine has containerd's store. An engine
-// of the other kind gives the copy an ID of its own. In that case the requested ID becomes a tag (Tag), by which Lookup
-// finds the copy.
+// of the other kind gives the image an ID of its own. In that case the requested ID becomes a tag (Tag), by which
+// Lookup finds the image.
 //
-// Copy asks managers first, then other nodes. A node sends a few copies at a time. Nodes that have to wait learn which
-// nodes already have a copy, so that an image spreads as a tree. A source that is silent or ends early is replaced by
-// the next, which goes on at the same byte: layers wait in a directory until all have arrived. One copy at a time works
-// on an image or a layer, and the others wait for its result.
+// Copy asks managers first, then other nodes. A node serves a few transfers at a time. Nodes that have to wait learn
+// which nodes already have the image, so that an image spreads as a tree. A source that is silent or ends early is
+// replaced by the next, which goes on at the same byte: layers wait in a directory until all have arrived. One transfer
+// at a time works on an image or a layer, and the others wait for its result.
 //
 // Docker's classic store writes a whole image to disk before its save sends the first byte. Only a push reads single
 // layers. So a node that has just built a large image lists its layers in the answer to HEAD, the receiver says with
@@ -58,8 +58,8 @@
 //	serve.go         answering other nodes; serve_layers.go: with single layers
 //	prefetch.go      copying an update's image to all of its nodes at once
 //	second_copy.go   keeping images that no registry has on two nodes
-//	offsite.go       images for backups; offsite_copy.go: from backups, if no node has them
-//	logins.go        images that need a login: a manager's copy, and noticing when the login has expired
+//	offsite.go       images for backups; offsite_fetch.go: from backups, if no node has them
+//	logins.go        images that need a login: a manager's pull, and noticing when the login has expired
 //	fetched.go       the record of what this node has fetched; collect.go: removing what no service needs
 //	unneeded.go      what an admin's pruning may remove
 //	messages.go      an engine's progress messages

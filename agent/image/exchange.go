@@ -44,8 +44,8 @@ type Config struct {
 	Engine Engine
 	// Layers is set if the engine can read single layers. Any other engine saves the whole image for that.
 	Layers LayerStore
-	// Dir is the directory in which layers are staged during a copy. Without it, the node sends and receives only whole
-	// archives.
+	// Dir is the directory in which layers are staged during a transfer. Without it, the node sends and receives only
+	// whole archives.
 	Dir string
 	// Listen opens the listener that other nodes reach (netstack.ListenPeers).
 	Listen func() (net.Listener, error)
@@ -73,15 +73,15 @@ type Config struct {
 
 // Exchange is a node's part in the exchange of images. Its methods are safe for concurrent use.
 type Exchange struct {
-	cfg    Config
-	log    *slog.Logger
-	http   *http.Client
-	copies *prometheus.CounterVec
+	cfg       Config
+	log       *slog.Logger
+	http      *http.Client
+	transfers *prometheus.CounterVec
 	// received counts the bytes of images from other nodes, as they are sent.
 	received prometheus.Counter
 
-	downloads chan struct{} // slots for copies to this node
-	uploads   chan struct{} // slots for copies to other nodes
+	downloads chan struct{} // slots for transfers to this node
+	uploads   chan struct{} // slots for transfers to other nodes
 	keeping   chan struct{} // the slot for a second copy
 
 	copying    claims // the images that are being copied to this node, by ID
@@ -94,11 +94,11 @@ type Exchange struct {
 	mu sync.Mutex
 	// recipients are the nodes that have recently got an image from here, by the image's ID.
 	recipients map[string][]netip.Addr
-	// uploadsTo counts the copies in progress, by node.
+	// uploadsTo counts the transfers in progress, by node.
 	uploadsTo map[netip.Addr]int
 }
 
-// Limits for copies at a time: to this node, to other nodes, to a single other node.
+// Limits for transfers at a time: to this node, to other nodes, to a single other node.
 const (
 	maxDownloads = 2
 	maxUploads   = 4
@@ -118,7 +118,7 @@ func New(cfg Config) (*Exchange, error) {
 		keeping:    make(chan struct{}, 1),
 		staging:    staging{dir: cfg.Dir, free: freeSpace},
 		recipients: map[string][]netip.Addr{}, uploadsTo: map[netip.Addr]int{},
-		copies: prometheus.NewCounterVec(prometheus.CounterOpts{
+		transfers: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "meshswarm_image_copies_total",
 			Help: "Images copied between nodes, by direction (in, out) and result.",
 		}, []string{"direction", "result"}),
@@ -142,7 +142,7 @@ func New(cfg Config) (*Exchange, error) {
 		MaxResponseHeaderBytes: 16 << 10,
 	}}
 	if cfg.Registry != nil {
-		if err := errors.Join(cfg.Registry.Register(x.copies), cfg.Registry.Register(x.received)); err != nil {
+		if err := errors.Join(cfg.Registry.Register(x.transfers), cfg.Registry.Register(x.received)); err != nil {
 			return nil, err
 		}
 	}

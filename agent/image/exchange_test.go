@@ -240,7 +240,7 @@ func TestCopyToAFullDisk(t *testing.T) {
 	}
 }
 
-// Many nodes get an image from one that sends a few copies at a time. The others get it from those.
+// Many nodes get an image from one that sends a few transfers at a time. The others get it from those.
 func TestCopySpreads(t *testing.T) {
 	_, n := newWorld(t, 1, 12)
 	id, data := built(t, strings.Repeat("layer", 10000))

@@ -207,8 +207,8 @@ func Key(name string) string {
 	if d := DigestOf(name); d != "" {
 		return d
 	}
-	hash, isCopy := strings.CutPrefix(name[strings.LastIndex(name, "/")+1:], "copy:")
-	if isCopy && strings.HasSuffix(name, copies+":"+hash) {
+	hash, isDigestTag := strings.CutPrefix(name[strings.LastIndex(name, "/")+1:], "copy:")
+	if isDigestTag && strings.HasSuffix(name, digestRepository+":"+hash) {
 		return "sha256:" + hash
 	}
 	return Name(strings.TrimPrefix(name, "localhost/")) // Podman's prefix for names without a registry

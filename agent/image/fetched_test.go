@@ -149,7 +149,7 @@ func TestKey(t *testing.T) {
 	digest := "sha256:" + hashOf("x")
 	for name, want := range map[string]string{
 		"shop": "shop:latest", "localhost/shop:1": "shop:1", "shop:1@" + digest: digest, digest: digest,
-		copyTag(digest): digest, "localhost/" + copyTag(digest): digest, "copy:1": "copy:1",
+		digestTag(digest): digest, "localhost/" + digestTag(digest): digest, "copy:1": "copy:1",
 	} {
 		if got := Key(name); got != want {
 			t.Errorf("%s: got %s, want %s", name, got, want)

@@ -91,8 +91,8 @@ func (x *Exchange) ownOffer(ctx context.Context, name string) (offer, error) {
 		}
 	}
 	o := offer{Image: found, MadeOn: record.NodeID}
-	isCopyFromOtherEngine := !isPinned && found.ID != record.ID
-	if use == "" || isCopyFromOtherEngine {
+	isFromOtherEngine := !isPinned && found.ID != record.ID
+	if use == "" || isFromOtherEngine {
 		p := record.Platform
 		o.Image = Image{ID: record.ID, Local: true, OS: p.OS, Architecture: p.Architecture, Variant: p.Variant}
 		o.Absent = use == ""

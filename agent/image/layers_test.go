@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// large is the size of the tests' large layers. Everything else that a copy needs is less than overhead.
+// large is the size of the tests' large layers. Everything else that a transfer needs is less than overhead.
 const large, overhead = 1 << 20, 20 << 10
 
 var base, assets = noise(1, large), noise(2, large)
@@ -95,7 +95,7 @@ func TestLayerAboveAChange(t *testing.T) {
 	n[1].checkReceived(t, 0, 0)
 }
 
-// Services with the same image share one copy, and images with the same base share that.
+// Services with the same image share one transfer, and images with the same base share that.
 func TestCopiesShareLayers(t *testing.T) {
 	t.Parallel()
 	_, n := newWorld(t, 1, 1)
@@ -135,7 +135,7 @@ const lost = 256 << 10
 
 var errCut = errors.New("the cable is cut")
 
-// A copy goes on where it was interrupted: as often as it takes, and with another source if the first is gone.
+// A transfer goes on where it was interrupted: as often as it takes, and with another source if the first is gone.
 func TestResume(t *testing.T) {
 	t.Parallel()
 	_, n := newWorld(t, 2, 1)
@@ -164,7 +164,7 @@ func TestResume(t *testing.T) {
 	}
 }
 
-// interrupt ends a copy in the middle of a large layer.
+// interrupt ends a transfer in the middle of a large layer.
 func (n *node) interrupt(t *testing.T, id string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())

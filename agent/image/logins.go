@@ -64,7 +64,7 @@ func (l *Logins) Check(ctx context.Context, logins map[Login]bool, leader bool, 
 }
 
 func (l *Logins) try(ctx context.Context, login Login, s loginState, leader bool, now time.Time) loginState {
-	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	s.due = time.Time{}
 	if s.tries < len(loginPauses) {

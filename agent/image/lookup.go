@@ -43,16 +43,16 @@ type Inspector interface {
 	ImageInspect(ctx context.Context, name string, o ...client.ImageInspectOption) (dockerimage.InspectResponse, error)
 }
 
-// copies is the repository of the tags for copied images. Such a tag is a digest by which a service refers to the
-// image, and which the engine does not know: a registry's, or the image's ID in another kind of engine.
-const copies = "meshswarm/copy"
+// digestRepository is the repository of the tags for copied images. Such a tag is a digest by which a service refers to
+// the image, and which the engine does not know: a registry's, or the image's ID in another kind of engine.
+const digestRepository = "meshswarm/copy"
 
-func copyTag(digest string) string {
+func digestTag(digest string) string {
 	_, hash, _ := strings.Cut(digest, ":")
 	if hash == "" {
 		return ""
 	}
-	return copies + ":" + hash
+	return digestRepository + ":" + hash
 }
 
 // Tagger is an engine that can give images more names.
@@ -65,7 +65,7 @@ type Tagger interface {
 // be a registry's, or for an image that is in no registry, its ID. use is what to call the image in requests to the
 // engine: a readable name if possible, and "" if the engine does not have the image.
 func Lookup(ctx context.Context, engine Inspector, name string) (found Image, use string, err error) {
-	for _, use := range []string{name, DigestOf(name), copyTag(DigestOf(name))} {
+	for _, use := range []string{name, DigestOf(name), digestTag(DigestOf(name))} {
 		if use == "" {
 			continue
 		}
@@ -78,7 +78,7 @@ func Lookup(ctx context.Context, engine Inspector, name string) (found Image, us
 		}
 		if tag := tagOf(name); use != name && tag != "" && slices.Contains(i.RepoTags, tag) {
 			use = tag
-		} else if strings.HasPrefix(use, copies) {
+		} else if strings.HasPrefix(use, digestRepository) {
 			use = i.ID
 		}
 		created, _ := time.Parse(time.RFC3339Nano, i.Created) // an image need not say it
@@ -115,7 +115,7 @@ func Tag(ctx context.Context, engine Tagger, id, name string, digests ...string)
 			return err
 		}
 		if found.ID != id {
-			if err := engine.ImageTag(ctx, id, copyTag(DigestOf(wanted))); err != nil {
+			if err := engine.ImageTag(ctx, id, digestTag(DigestOf(wanted))); err != nil {
 				return err
 			}
 		}

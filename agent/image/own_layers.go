@@ -18,7 +18,7 @@ import (
 const (
 	// saveCost is roughly how many times faster an engine saves an image than the network transfers it.
 	saveCost = 20
-	// maxDonors is how many of the engine's own images one copy reads.
+	// maxDonors is how many of the engine's own images one transfer reads.
 	maxDonors = 3
 	// maxLayerWindow bounds the memory for decompressing an own layer. A layer that needs more is downloaded.
 	maxLayerWindow = 32 << 20

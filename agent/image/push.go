@@ -176,7 +176,7 @@ func (p *pusher) serve(ctx context.Context, job pushJob) {
 
 // read runs the loopback registry for one job. It returns the tag that it may have made, even after an error.
 func (p *pusher) read(ctx context.Context, job pushJob) (_ *savedImage, tag string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	s, err := newSavedImage(p.staging, job.image.Size)
 	if err != nil {

@@ -31,7 +31,7 @@ func (e *interruptedError) Error() string { return e.err.Error() }
 func (e *interruptedError) Unwrap() error { return e.err }
 
 // errStale means that a resumed layer had the wrong hash. The part from the earlier transfer may be to blame, so the
-// layer was deleted, and the copy starts it again.
+// layer was deleted, and the transfer starts it again.
 var errStale = errors.New("a resumed layer was wrong")
 
 // copyLayers copies the layers of an image that this node lacks, and returns the image's ID in this node's engine.
@@ -56,7 +56,7 @@ func (x *Exchange) copyLayers(ctx context.Context, from holder, id string, repor
 		}
 		plan := planLoad(o, reusable)
 		claim, ok := x.staging.claims.try(plan.keys()...)
-		if !ok { // the engine may have those layers when the other copy has ended
+		if !ok { // the engine may have those layers when the other transfer has ended
 			if err := claim.wait(ctx, report); err != nil {
 				return "", err
 			}

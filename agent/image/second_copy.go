@@ -201,7 +201,7 @@ func (x *Exchange) holderIDs(ctx context.Context, nodes []Peer, id string) (ids 
 }
 
 func (x *Exchange) askToCopy(ctx context.Context, p Peer, path, id, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	resp, err := x.request(ctx, http.MethodPost, p.Addr, path+"?"+url.Values{"id": {id}, "name": {name}}.Encode())
 	if err != nil {
@@ -220,7 +220,7 @@ func (x *Exchange) askToCopy(ctx context.Context, p Peer, path, id, name string)
 	return nil
 }
 
-// serveCopy copies an image to this node for a manager. The header is sent at once, the result when the copy has ended.
+// serveCopy copies an image to this node for a manager. The header is sent at once, the result at the end.
 func (x *Exchange) serveCopy(fetch func(ctx context.Context, id, name string) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if from, known := x.caller(r); !known || !from.Manager {
@@ -236,7 +236,7 @@ func (x *Exchange) serveCopy(fetch func(ctx context.Context, id, name string) er
 	}
 }
 
-// keep copies an image unless this node has it. It makes one copy at a time, because all managers ask for the same
+// keep copies an image unless this node has it. It copies one at a time, because all managers ask for the same
 // images.
 func (x *Exchange) keep(ctx context.Context, id, name string) error {
 	select {

@@ -26,8 +26,8 @@ const (
 
 	// writeTimeout is how long the other node may accept no data.
 	writeTimeout = time.Minute
-	// copyTimeout bounds a copy.
-	copyTimeout = 2 * time.Hour
+	// transferTimeout bounds a transfer.
+	transferTimeout = 2 * time.Hour
 	// maxRecipients bounds the recipients of an image that are remembered, maxRecipientImages the images.
 	maxRecipients      = 16
 	maxRecipientImages = 64
@@ -86,8 +86,8 @@ func (x *Exchange) requested(w http.ResponseWriter, r *http.Request, missing int
 	return from, found, found.ID == id
 }
 
-// admit takes an upload slot for a copy to a node. If none is free, it answers with 503 and the nodes that already have
-// the image, and returns false.
+// admit takes an upload slot for a transfer to a node. If none is free, it answers with 503 and the nodes that already
+// have the image, and returns false.
 func (x *Exchange) admit(w http.ResponseWriter, from Peer, id string) bool {
 	if x.startUpload(from.Addr) {
 		return true
@@ -127,15 +127,15 @@ func (x *Exchange) serveImage(w http.ResponseWriter, r *http.Request) {
 	x.finishUpload(from, found.ID, x.save(r.Context(), w, found.ID))
 }
 
-// finishUpload records the result of a copy to another node. After an error it aborts the answer, so that the other
+// finishUpload records the result of a transfer to another node. After an error it aborts the answer, so that the other
 // node notices that it is incomplete.
 func (x *Exchange) finishUpload(to Peer, id string, err error) {
 	if err != nil {
-		x.copies.WithLabelValues("out", "failed").Inc()
+		x.transfers.WithLabelValues("out", "failed").Inc()
 		x.log.Warn("giving an image to another node", "image", id, "peer", to.Hostname, "err", err)
 		panic(http.ErrAbortHandler)
 	}
-	x.copies.WithLabelValues("out", "ok").Inc()
+	x.transfers.WithLabelValues("out", "ok").Inc()
 	x.addRecipient(id, to.Addr)
 }
 
@@ -154,7 +154,7 @@ func (x *Exchange) archiveSize(ctx context.Context, found Image) int64 {
 
 // save streams the image from the engine.
 func (x *Exchange) save(ctx context.Context, w http.ResponseWriter, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	archive, err := x.cfg.Engine.ImageSave(ctx, []string{id})
 	if err != nil {
@@ -178,7 +178,7 @@ func (p deadlineWriter) Write(b []byte) (int, error) {
 	return p.w.Write(b)
 }
 
-// startUpload takes a slot for a copy to a node, if there is one.
+// startUpload takes a slot for a transfer to a node, if there is one.
 func (x *Exchange) startUpload(node netip.Addr) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -99,7 +99,7 @@ func (x *Exchange) serveLayers(w http.ResponseWriter, r *http.Request) {
 }
 
 func (x *Exchange) writeLayers(ctx context.Context, w io.Writer, found Image, omitted int, wanted []string) error {
-	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	image, err := x.open(ctx, found, omitted)
 	if err != nil {

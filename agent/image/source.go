@@ -141,7 +141,7 @@ func (x *Exchange) download(
 }
 
 func archiveProgress(from holder, src *source) string {
-	size, _ := sizeOf(src.header) // an invalid size ends the copy
+	size, _ := sizeOf(src.header) // an invalid size ends the transfer
 	n, total := src.n.Load(), units.HumanSize(float64(size))
 	switch {
 	case src.ended.Load():
@@ -225,7 +225,7 @@ func (s *source) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// watch reports the progress, and cancels the copy if the source is silent.
+// watch reports the progress, and cancels the transfer if the source is silent.
 func (s *source) watch(ctx context.Context, cancel context.CancelCauseFunc, report func(*source)) {
 	last, moved := int64(0), time.Now()
 	report(s)

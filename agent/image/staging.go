@@ -18,23 +18,25 @@ import (
 )
 
 const (
-	// keepStaged is how long the layers of an interrupted copy wait for the next attempt.
+	// keepStaged is how long the layers of an interrupted transfer wait for the next attempt.
 	keepStaged = time.Hour
-	// diskReserve is the space that copies leave to the rest of the node.
+	// diskReserve is the space that transfers leave to the rest of the node.
 	diskReserve = 64 << 20
 	copyBuffer  = 128 << 10
 )
 
 var errWrongLayer = errors.New("a layer does not have the content that the image's digests describe")
 
-// diskError is an error of this node's own disk. The copy then falls back to the whole archive, which needs no staging.
+// diskError is an error of this node's own disk. The transfer then falls back to the whole archive, which needs no
+// staging.
 type diskError struct{ err error }
 
 func (e *diskError) Error() string { return e.err.Error() }
 func (e *diskError) Unwrap() error { return e.err }
 
 // staging is the directory with the layers that have arrived, in whole or in part, and that the engine does not have
-// yet. A file belongs to the copy that has claimed its layer's diffID. Nothing is synced: each use verifies the file.
+// yet. A file belongs to the transfer that has claimed its layer's diffID. Nothing is synced: each use verifies the
+// file.
 type staging struct {
 	dir    string
 	claims claims
@@ -49,7 +51,7 @@ func freeSpace(dir string) (int64, error) {
 }
 
 // makeRoom creates the directory, and checks that its disk has room for twice the size, because the engine makes its
-// own copy. It frees nothing.
+// own layers. It frees nothing.
 func (s *staging) makeRoom(size int64) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return &diskError{err}
@@ -127,7 +129,7 @@ func (s *staging) remove(layers ...layer) {
 	}
 }
 
-// prune removes the files that no copy has written to since a time, and that none has claimed.
+// prune removes the files that no transfer has written to since a time, and that none has claimed.
 func (s *staging) prune(before time.Time) error {
 	files, err := os.ReadDir(s.dir)
 	if errors.Is(err, fs.ErrNotExist) {

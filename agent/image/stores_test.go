@@ -46,7 +46,7 @@ func TestCopyBetweenStores(t *testing.T) {
 			}
 			for _, ref := range []string{tt.ref, tt.id} {
 				if found, use, err := Lookup(t.Context(), n[1].engine, ref); err != nil || found.ID != own ||
-					strings.HasPrefix(use, copies) {
+					strings.HasPrefix(use, digestRepository) {
 					t.Errorf("%s finds %q, called %q: %v", ref, found.ID, use, err)
 				}
 			}

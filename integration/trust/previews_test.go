@@ -80,7 +80,7 @@ func TestPreviewOutlivesItsNode(t *testing.T) {
 		"--constraint-add node.role==worker")
 	await(volumes, "node3 node3 node3 node3")
 	await("admin volume ls --format '{{.Copies}}' | grep -c 'node2 (.* old)'", "1")
-	run("echo n | ci stack rm --volumes preview-1; ci stack ls", "with its replicas on node2", "\npreview-1 ")
+	run("echo n | ci stack rm --volumes preview-1; ci stack ls", "with its copies on node2", "\npreview-1 ")
 
 	l.DetectFailures(t)
 	l.Control(t, "kill", "node3")

@@ -20,7 +20,7 @@ type Contents struct {
 	// Changed has what tasks have written or added, not always with its hash. What they have removed has no Kind. The
 	// entry Top stands for changes that are not listed.
 	Changed Files `json:"changed,omitempty"`
-	// HoldsData is set once new seeds are merged into the volume. Until then each seed gets a new copy of it.
+	// HoldsData is set once new seeds are merged into the volume. Until then each seed gets a new version of it.
 	HoldsData bool `json:"holds_data,omitempty"`
 }
 

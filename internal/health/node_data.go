@@ -24,7 +24,7 @@ func DataOfNode(n *swarm.Node, stats ownapi.Stats) (out []string) {
 				"from the last one", s.Name(), s.Volumes[0])))
 		}
 	}
-	out = append(out, uncopiedOn(n.ID, stats.Volumes, copied, func(string) string {
+	out = append(out, unreplicatedOn(n.ID, stats.Volumes, copied, func(string) string {
 		return "tasks will wait until the machine returns, or you restore the volume from a backup"
 	})...)
 	for _, p := range stats.Paths {

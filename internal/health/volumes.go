@@ -42,7 +42,7 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.S
 				continue
 			}
 			others = append(others, cmp.Or(names[id], id))
-			// A copy that another service writes to may be meant so.
+			// A duplicate that another service writes to may be meant so.
 			if !slices.ContainsFunc(uses, func(o state.ServiceVolume) bool {
 				bothWrite := o.Used == id && !o.ReadOnly && !u.ReadOnly
 				return o.Name == u.Name && (!o.Single || bothWrite)
@@ -79,7 +79,7 @@ func volumeProblems(nodes []swarm.Node, services []swarm.Service, stats ownapi.S
 // DataOn returns a sentence for each volume whose data is on a node and no other: which services use it, and what they
 // do without the node. uses and sets are those of ownapi.Stats.
 func DataOn(nodeID string, uses []state.ServiceVolume, sets ...*state.VolumeSet) (out []string) {
-	var copied []string
+	var replicated []string
 	for _, s := range sets {
 		if s.Holder != nodeID || len(s.Volumes) == 0 || s.Unnamed {
 			continue
@@ -101,10 +101,10 @@ func DataOn(nodeID string, uses []state.ServiceVolume, sets ...*state.VolumeSet)
 		default:
 			continue
 		}
-		copied = append(copied, s.Volumes...)
+		replicated = append(replicated, s.Volumes...)
 		out = append(out, OneLine("volume "+s.Name()+" "+text))
 	}
-	return append(out, uncopiedOn(nodeID, uses, copied, func(volume string) string {
+	return append(out, unreplicatedOn(nodeID, uses, replicated, func(volume string) string {
 		return "tasks will wait for the node; `meshswarm volume move " + volume +
 			" --to NODE` moves it while this node is up"
 	})...)
@@ -121,9 +121,9 @@ func DrainMoves(s *state.VolumeSet) bool {
 	return isNamed && replicates && hasCopy(s)
 }
 
-// uncopiedOn is the part of DataOn for the volumes that are not among copied. waiting says what becomes of the tasks
-// that wait for one.
-func uncopiedOn(nodeID string, uses []state.ServiceVolume, copied []string,
+// unreplicatedOn is the part of DataOn for the volumes that are not among replicated. waiting says what becomes of the
+// tasks that wait for one.
+func unreplicatedOn(nodeID string, uses []state.ServiceVolume, replicated []string,
 	waiting func(volume string) string) (out []string) {
 	type group struct {
 		volume string
@@ -134,7 +134,7 @@ func uncopiedOn(nodeID string, uses []state.ServiceVolume, copied []string,
 	for _, u := range uses {
 		hasReplicaData := u.Waits && !u.Single && slices.Contains(u.Nodes, nodeID) // each replica has its own
 		hasUniqueData := u.OnlyOn(nodeID) || hasReplicaData
-		if !hasUniqueData || slices.Contains(copied, u.Name) {
+		if !hasUniqueData || slices.Contains(replicated, u.Name) {
 			continue
 		}
 		g := group{u.Name, u.Waits && u.OnlyOn(nodeID)}

@@ -141,7 +141,7 @@ type ServerProbe struct {
 	Err string `json:"Err,omitempty"`
 }
 
-// StateDigest identifies a manager's copy of the swarm's state: managers at the same index have the same digest.
+// StateDigest identifies the swarm's state on a manager: managers at the same index have the same digest.
 type StateDigest struct {
 	Index  uint64 `json:"Index"`
 	SHA256 string `json:"SHA256"`

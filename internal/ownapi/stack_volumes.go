@@ -22,8 +22,8 @@ type StackVolume struct {
 	Away bool   `json:"Away,omitempty"`
 	// Service is the service that it was created for.
 	Service string `json:"Service,omitempty"`
-	// Replicas are the names of the nodes with snapshots of it, which are deleted with it.
-	Replicas []string `json:"Replicas,omitempty"`
+	// Copies has the names of the nodes with copies of it, which are deleted with it.
+	Copies []string `json:"Copies,omitempty"`
 	// Stays is why it is not removed with the stack, as text that follows its name.
 	Stays string `json:"Stays,omitempty"`
 	// Moving is set during a move, failover or restore. It cannot be removed until that has ended.

@@ -54,7 +54,7 @@ const (
 	PathDirectory PathKind = "directory" // of the node, which the swarm has created for a bind mount
 	PathKept      PathKind = "kept"      // an unnamed volume that the slot's next task on this node gets, too
 	PathDropped   PathKind = "dropped"   // an unnamed volume that ends with its task
-	// PathFork is a volume that a task has changed while its successor already ran with another copy. No task mounts
+	// PathFork is a volume that a task has changed while its successor already ran with another version. No task mounts
 	// it again. It needs feature.Seeds.
 	PathFork PathKind = "fork"
 	// PathConflict is a file that a deploy has not updated, because a task had changed it. It needs feature.Seeds.

@@ -92,7 +92,7 @@ type VolumeAnswer struct {
 // Managers of 0.2 place no task by it.
 const Unclaimed = -1
 
-// UsedCopy says that a service with one task used a node's copy of a volume last, while other nodes had one, too.
+// UsedCopy says that a service with one task used a node's duplicate of a volume last, while other nodes had one, too.
 type UsedCopy struct {
 	Volume string `json:"Volume"`
 	// Service is the name, so that it holds for a service that is removed and created again.
@@ -107,12 +107,13 @@ type LostVolume struct {
 	// Node is the node's hostname.
 	Node    string    `json:"Node"`
 	Removed time.Time `json:"Removed"`
-	// Chosen is the ID of the node whose copy a user has put in its place. Created is then that copy's creation time.
+	// Chosen is the ID of the node whose duplicate a user has put in its place. Created is then that duplicate's
+	// creation time.
 	Chosen string `json:"Chosen,omitempty"`
 }
 
-// Is reports whether a node's copy is the chosen one, or the lost one on a machine that has joined again. The time of
-// creation alone is not enough: a global service creates its volumes on all nodes in the same second.
+// Is reports whether a node's duplicate is the chosen one, or the lost one on a machine that has joined again. The time
+// of creation alone is not enough: a global service creates its volumes on all nodes in the same second.
 func (l LostVolume) Is(n *Node) bool {
 	v := n.Volume(l.Name)
 	if v == nil || !v.Created.Equal(l.Created) {
@@ -122,7 +123,8 @@ func (l LostVolume) Is(n *Node) bool {
 	return n.ID == l.Chosen || joinedSince
 }
 
-// ReplacedBy reports whether a node's copy is the lost volume, or was created after the loss. Any other one is older.
+// ReplacedBy reports whether a node's duplicate is the lost volume, or was created after the loss. Any other one is
+// older.
 func (l LostVolume) ReplacedBy(n *Node) bool {
 	v := n.Volume(l.Name)
 	createdSince := v != nil && !v.Created.Before(l.Removed.Truncate(time.Second))

@@ -370,7 +370,7 @@ func (p *Planner) byNewestCopy(s *state.VolumeSet) []*state.Node {
 	slices.SortStableFunc(nodes, func(a, b *state.Node) int {
 		return s.Copy(b.ID).UpTo(heard).Compare(s.Copy(a.ID).UpTo(heard))
 	})
-	return lastOf(nodes, func(n *state.Node) bool { return cramped(s, n) != "" })
+	return lastOf(nodes, func(n *state.Node) bool { return spaceShortage(s, n) != "" })
 }
 
 // unfenced reports whether the holder could go on serving while a node takes over, because its lease does not depend on
@@ -416,8 +416,8 @@ func (p *Planner) failOver(s *state.VolumeSet) {
 			no = reason.Public(p.awaitsHolder(s, n.ID))
 		case unfenced(s, n.ID):
 			no = reason.Public("is not known to fence the lost node")
-		case isFailedFailover(s.Last) && cramped(s, n) != "":
-			no = reason.Public(cramped(s, n)) // another attempt would only fill its disk again
+		case isFailedFailover(s.Last) && spaceShortage(s, n) != "":
+			no = reason.Public(spaceShortage(s, n)) // another attempt would only fill its disk again
 		case !p.resting(s, n.ID, retryFailover).Empty():
 			no = p.resting(s, n.ID, retryFailover)
 		case final:

@@ -47,9 +47,9 @@ func unavailable(n *state.Node) string {
 	return ""
 }
 
-// cramped returns why a node lacks the space for a set's snapshots and for restoring them, or "". A node that has no
-// copy yet is asked for more, so that it is not cramped as soon as it has one.
-func cramped(s *state.VolumeSet, n *state.Node) string {
+// spaceShortage returns why a node lacks the space for a set's snapshots and for restoring them, or "". A node that has
+// no copy yet is asked for more, so that it is not short of space as soon as it has one.
+func spaceShortage(s *state.VolumeSet, n *state.Node) string {
 	free, need := n.Disk.Volumes, s.Status.Size+headroom
 	if s.Copy(n.ID).Snapshot == "" {
 		stored := max(s.Status.Stored, s.Status.Size)
@@ -70,7 +70,7 @@ func cramped(s *state.VolumeSet, n *state.Node) string {
 
 // weak reports whether a keeper should be replaced if a better node is found.
 func (p *Planner) weak(s *state.VolumeSet, id string) bool {
-	if cramped(s, p.View.Node(id)) != "" {
+	if spaceShortage(s, p.View.Node(id)) != "" {
 		return true
 	}
 	failing := s.Copy(id).Failing
@@ -161,8 +161,8 @@ func (p *Planner) chooseKeepers(s *state.VolumeSet) {
 	p.retireKeepers(s, good)
 	var short []reason.Message
 	for _, id := range good {
-		if n := p.View.Node(id); cramped(s, n) != "" {
-			short = append(short, reason.Sprintf("%s %s", n.Name(), cramped(s, n)))
+		if n := p.View.Node(id); spaceShortage(s, n) != "" {
+			short = append(short, reason.Sprintf("%s %s", n.Name(), spaceShortage(s, n)))
 		}
 	}
 	if len(short) > 0 && len(short) == len(good) {
@@ -187,9 +187,9 @@ func (p *Planner) addKeepers(s *state.VolumeSet, good []string) (_ []string, why
 	if strong >= s.Policy.Copies {
 		return good, nil
 	}
-	for _, n := range lastOf(p.candidates(s), func(n *state.Node) bool { return cramped(s, n) != "" }) {
+	for _, n := range lastOf(p.candidates(s), func(n *state.Node) bool { return spaceShortage(s, n) != "" }) {
 		no := cmp.Or(reason.Public(unavailable(n)), p.cannotKeep(s, n))
-		roomy := cramped(s, n) == ""
+		roomy := spaceShortage(s, n) == ""
 		replaces := roomy && strong < s.Policy.Copies && len(good) <= 2*s.Policy.Copies
 		isNeeded := len(good) < s.Policy.Copies || replaces
 		switch {
@@ -212,8 +212,8 @@ func (p *Planner) addKeepers(s *state.VolumeSet, good []string) (_ []string, why
 func (p *Planner) retireKeepers(s *state.VolumeSet, good []string) {
 	weak := func(id string) bool { return p.weak(s, id) }
 	with := slices.DeleteFunc(slices.Clone(good), func(id string) bool { return s.Copy(id).Snapshot == "" })
-	awaitsOffSiteCopy := s.Policy.Copies == 0 && s.Copy(state.Outside).Snapshot == ""
-	if len(with) < s.Policy.Copies || awaitsOffSiteCopy {
+	awaitsBackup := s.Policy.Copies == 0 && s.Copy(state.Outside).Snapshot == ""
+	if len(with) < s.Policy.Copies || awaitsBackup {
 		return
 	}
 	with = lastOf(with, func(id string) bool { return !p.View.Node(id).Answers() || s.Copy(id).Err != "" })

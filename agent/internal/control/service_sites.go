@@ -138,7 +138,7 @@ func takenBy(s *state.Service) error {
 }
 
 // takenSiteRemedy says what to do about a site that the service other already has. If other belongs to another stack,
-// the stack of s is probably a copy of it, and must not take its site.
+// the stack of s is probably a staging stack, and must not take its site.
 func takenSiteRemedy(s, other *state.Service, site state.Site) string {
 	stack, theirs := s.Spec.Labels[state.LabelStack], other.Spec.Labels[state.LabelStack]
 	if stack != "" && theirs != "" && stack != theirs {

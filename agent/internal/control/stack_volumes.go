@@ -65,7 +65,7 @@ func (s stackVolumes) list(v state.View) []ownapi.StackVolume {
 		x.Stays = cmp.Or(x.Stays, s.whyNeeded(v, mounters, *x))
 		if set := v.VolumeSetOf(x.Name); set != nil && x.Stays == "" {
 			x.Moving = set.Change != nil || set.Arriving
-			x.Replicas = keepersOf(v, set, x.NodeID)
+			x.Copies = keepersOf(v, set, x.NodeID)
 		}
 	}
 	all = append(all, s.onlyUsed(v, all)...)

@@ -40,7 +40,7 @@ func (w *testSwarm) withStore(change func(*state.CopyPolicy)) (list func() []str
 func (w *testSwarm) copiedOffSite() state.VolumeCopy {
 	w.t.Helper()
 	since := time.Now()
-	s := w.await("a copy off-site", func(s *state.VolumeSet) bool { return s.Copy(state.Outside).Taken.After(since) })
+	s := w.await("a backup", func(s *state.VolumeSet) bool { return s.Copy(state.Outside).Taken.After(since) })
 	return s.Copy(state.Outside)
 }
 

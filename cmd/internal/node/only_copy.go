@@ -19,7 +19,7 @@ import (
 )
 
 // hasOnlyCopy reports whether a keeper stores the only copy of a replicated volume, apart from the holder's own data.
-// An off-site copy counts only if no other node is about to receive a copy.
+// An off-site backup counts only if no other node is about to receive a copy.
 func hasOnlyCopy(s *state.VolumeSet, keeper string) bool {
 	hasCopy := func(place string) bool { return s.Copy(place).Snapshot != "" }
 	if !s.Policy.Active() || !slices.Contains(s.Keepers, keeper) || !hasCopy(keeper) {

@@ -114,8 +114,8 @@ func (s *Swarm) usesSecret(name string) bool {
 	})
 }
 
-// contentsOf returns what a volume has, and the node that has reported it. A copy without data may be an old one, so
-// the deployed seed stands for it, as it does if no node answers; the node is nil then.
+// contentsOf returns what a volume has, and the node that has reported it. A duplicate without data may be an old one,
+// so the deployed seed stands for it, as it does if no node answers; the node is nil then.
 func (s *Swarm) contentsOf(volume string, deployed checkout.Files) (have checkout.Contents, on *Node) {
 	for i, n := range s.Nodes {
 		c, err := checkout.DecodeContents(n.Contents[volume])

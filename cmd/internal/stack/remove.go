@@ -39,7 +39,7 @@ func removeCommand(p *command.Program) *cli.Command {
 		Name: "rm", Aliases: []string{"remove", "down"}, Usage: "Delete stacks, and their volumes only if asked",
 		ArgsUsage: "STACK [STACK...]",
 		Description: "--volumes deletes the volumes that the stack has created, on all nodes and with their " +
-			"replicas, even if the stack is already gone. External volumes, those that something else mounts, and " +
+			"copies, even if the stack is already gone. External volumes, those that something else mounts, and " +
 			"off-site backups stay.",
 		Flags: []cli.Flag{
 			flags.Bool(&o.detach, "detach,d", "Do not wait for the tasks to stop"),

@@ -96,8 +96,8 @@ func describeVolume(v ownapi.StackVolume) string {
 	default:
 		text += " on " + v.Node
 	}
-	if len(v.Replicas) > 0 {
-		text += ", with its replicas on " + strings.Join(v.Replicas, ", ")
+	if len(v.Copies) > 0 {
+		text += ", with its copies on " + strings.Join(v.Copies, ", ")
 	}
 	return text
 }

@@ -54,7 +54,7 @@ func statusBackups(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) [
 	return out
 }
 
-// backupOf describes volumes of a set that have the copy c in the off-site store.
+// backupOf describes volumes of a set that have the backup c in the off-site store.
 func backupOf(s *state.VolumeSet, volumes []string, c state.VolumeCopy, now time.Time) statusBackup {
 	b := statusBackup{Volumes: volumes, WAL: c.Following}
 	if b.WAL {

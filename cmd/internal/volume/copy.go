@@ -29,8 +29,8 @@ func copyCommand(p *command.Program) *cli.Command {
 	return &cli.Command{
 		Name: "cp", Aliases: []string{"clone", "copy"}, Usage: "Create a volume with the files of another one",
 		ArgsUsage: "VOLUME NEW",
-		Description: "The copy is crash-consistent: running tasks are paused for a moment. The files pass through " +
-			"this command.\nAn existing volume is never overwritten. For single files, use `meshswarm cp`.",
+		Description: "The new volume is crash-consistent: running tasks are paused for a moment. The files pass " +
+			"through this command.\nAn existing volume is never overwritten. For single files, use `meshswarm cp`.",
 		Flags: []cli.Flag{
 			flags.String(&o.from, "from", "Node to read from, if several have a volume of this name"),
 			flags.String(&o.to, "node", "Node for the new volume (default: that of VOLUME)"),

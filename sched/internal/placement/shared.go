@@ -90,18 +90,18 @@ func (m *Map) find(r *Spec, t *state.Task, name string) Tie {
 	if l := m.lostShared(r, name); l != nil {
 		return m.lostTie(r, l)
 	}
-	copies := slices.DeleteFunc(m.nodesWith(name), func(at Place) bool { return m.belongsToOthers(r, at) })
+	duplicates := slices.DeleteFunc(m.nodesWith(name), func(at Place) bool { return m.belongsToOthers(r, at) })
 	inUse := m.inUse(r, t, name)
 	if len(inUse) == 0 {
 		// The service may have run without state.SharesVolumes before it was removed.
 		used := state.UsedCopy{Volume: name, Service: t.ServiceName}
-		inUse = slices.DeleteFunc(slices.Clone(copies),
+		inUse = slices.DeleteFunc(slices.Clone(duplicates),
 			func(at Place) bool { return !slices.Contains(at.Node.UsedCopies, used) })
 	}
 	allowed := func(all []Place) []Place {
 		return slices.DeleteFunc(slices.Clone(all), func(at Place) bool { return !r.Allows(at.Node) })
 	}
-	for _, choice := range [][]Place{allowed(inUse), allowed(copies), inUse, copies} {
+	for _, choice := range [][]Place{allowed(inUse), allowed(duplicates), inUse, duplicates} {
 		switch {
 		case len(choice) == 1, len(choice) > 1 && m.interchangeable(choice):
 			return Tie{Places: choice}

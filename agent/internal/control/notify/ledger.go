@@ -20,15 +20,15 @@ const (
 	maxName, maxText, maxStoredText = 100, 600, 160
 )
 
-// sighting is a problem that every look, the periodic check for problems, has found since it began.
-type sighting struct {
+// activeProblem is a problem that every look, the periodic check for problems, has found since it began.
+type activeProblem struct {
 	health.Problem
 	key string
 	// since is when it began, and errorSince when it last became an error.
 	since, errorSince time.Time
 }
 
-func (s sighting) stored() state.ReportedProblem {
+func (s activeProblem) stored() state.ReportedProblem {
 	return state.ReportedProblem{
 		Key: s.key, Severity: s.Severity, Kind: s.Kind, Name: s.Name, Text: state.Clip(s.Text, maxStoredText),
 	}
@@ -36,7 +36,7 @@ func (s sighting) stored() state.ReportedProblem {
 
 // news is the content of one message.
 type news struct {
-	begun []sighting
+	begun []activeProblem
 	over  []state.ReportedProblem
 }
 
@@ -48,7 +48,7 @@ type ledger struct {
 	told, tried map[string]state.ReportedProblem
 	// present are the problems of the last look, the worst first. absent maps each known problem that has disappeared
 	// to the time when it did.
-	present []sighting
+	present []activeProblem
 	absent  map[string]time.Time
 	looked  time.Time
 }
@@ -71,13 +71,13 @@ func (l *ledger) known() map[string]state.ReportedProblem {
 
 // observe records the problems that a look found, the worst first. An incomplete look ends no problem.
 func (l *ledger) observe(now time.Time, problems []health.Problem, complete bool) {
-	before, known, seen := map[string]sighting{}, l.known(), map[string]bool{}
+	before, known, seen := map[string]activeProblem{}, l.known(), map[string]bool{}
 	for _, s := range l.present {
 		before[s.key] = s
 	}
 	l.present, l.looked = nil, now
 	add := func(key string, p health.Problem) {
-		s := sighting{p, key, cmp.Or(before[key].since, now), before[key].errorSince}
+		s := activeProblem{p, key, cmp.Or(before[key].since, now), before[key].errorSince}
 		s.Name, s.Text = state.Clip(p.Name, maxName), state.Clip(p.Text, maxText)
 		if before[key].Severity != health.Error {
 			s.errorSince = now
@@ -117,7 +117,7 @@ func (l *ledger) observe(now time.Time, problems []health.Problem, complete bool
 
 // isSettled reports whether the receiver has been told all that the last look has found.
 func (l *ledger) isSettled() bool {
-	isNews := func(s sighting) bool { return l.told[s.key].Severity != s.Severity }
+	isNews := func(s activeProblem) bool { return l.told[s.key].Severity != s.Severity }
 	return !l.looked.IsZero() && len(l.absent) == 0 && !slices.ContainsFunc(l.present, isNews)
 }
 

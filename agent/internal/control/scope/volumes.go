@@ -140,7 +140,7 @@ func (c *Checker) linkedUses(s *swarm.ServiceSpec) (uses []use) {
 	return uses
 }
 
-// nodesName matches the names that nodes give to copies and forks of volumes, and to kept unnamed volumes.
+// nodesName matches the names that nodes give to versions and forks of volumes, and to kept unnamed volumes.
 var nodesName = regexp.MustCompile(`\.(copy|fork|unnamed)-|-fork-[0-9]{8}`)
 
 // checkVolume returns why a stack cannot mount the volume of this name, or "".
@@ -159,33 +159,33 @@ func (c *Checker) checkVolume(name, stack string) string {
 	if c.others.has(state.KindVolume, name) {
 		return notYours
 	}
-	exists := len(c.copies(name)) > 0 || isStored(c.v, name) || nodesName.MatchString(name)
+	exists := len(c.duplicates(name)) > 0 || isStored(c.v, name) || nodesName.MatchString(name)
 	if exists && !c.isLeftover(name) {
 		return notYours
 	}
 	return ""
 }
 
-// copies returns the volumes of this name on all nodes.
-func (c *Checker) copies(name string) (copies []ownapi.SwarmVolume) {
+// duplicates returns the volumes of this name on all nodes.
+func (c *Checker) duplicates(name string) (duplicates []ownapi.SwarmVolume) {
 	for _, v := range c.engines() {
 		if strings.EqualFold(v.Name, name) {
-			copies = append(copies, v)
+			duplicates = append(duplicates, v)
 		}
 	}
-	return copies
+	return duplicates
 }
 
 // isLeftover reports whether a volume was created by a stack of the scope before that stack had a deployer. The
 // volume's stack label must say so on each node that has it.
 func (c *Checker) isLeftover(name string) bool {
-	copies := c.copies(name)
-	for _, v := range copies {
+	duplicates := c.duplicates(name)
+	for _, v := range duplicates {
 		if !c.owns(v.Labels) || hasDevice(v) {
 			return false
 		}
 	}
-	return len(copies) > 0
+	return len(duplicates) > 0
 }
 
 // hasDevice reports whether a volume may be something other than a directory of its own.
@@ -193,7 +193,7 @@ func hasDevice(v ownapi.SwarmVolume) bool { return v.Driver != "local" || len(v.
 
 // isOthersVolume reports whether a volume is known to hold something that is not the scope's.
 func (c *Checker) isOthersVolume(name string) bool {
-	for _, v := range c.copies(name) {
+	for _, v := range c.duplicates(name) {
 		if hasDevice(v) || (v.Labels[state.LabelStack] != "" && !c.owns(v.Labels)) {
 			return true
 		}

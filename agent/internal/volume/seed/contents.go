@@ -14,7 +14,7 @@ func (r Record) Contents(found Files) checkout.Contents {
 	maps.Copy(c.Sent, r.Files)
 	for name, e := range found {
 		c.Changed[name] = e
-		for _, files := range r.versions() {
+		for _, files := range r.seeds() {
 			if e.Kind != "" && e.SameContent(files[name]) {
 				c.Sent[name] = files[name]
 				delete(c.Changed, name)

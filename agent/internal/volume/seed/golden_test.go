@@ -8,6 +8,6 @@ import (
 
 // Nodes can read the records of released versions.
 func TestGolden(t *testing.T) {
-	goldentest.Check(t, "copy", goldentest.JSON[Copy]())
+	goldentest.Check(t, "copy", goldentest.JSON[Version]())
 	goldentest.Check(t, "record", goldentest.JSON[Record]())
 }

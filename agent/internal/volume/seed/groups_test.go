@@ -136,7 +136,7 @@ func TestGroupsWithoutRecord(t *testing.T) {
 	v.marksOf = marks
 	v.deploy(parse("out/index=1 out/js/1=1"), -1)
 	must(t, os.WriteFile(filepath.Join(v.dir, "up"), []byte("t"), 0o644))
-	must(t, v.store.Forget("v"), v.store.SaveCopy(&Copy{Volume: "v", Foreign: true, Used: true, Changed: true}))
+	must(t, v.store.Forget("v"), v.store.SaveVersion(&Version{Volume: "v", Foreign: true, Used: true, Changed: true}))
 	v.deploy(parse("out/index=2 out/js/2=2"), -1)
 	v.expect(t, "out/index=2 out/js/1=1 out/js/2=2 up=t")
 }

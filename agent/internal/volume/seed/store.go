@@ -17,22 +17,22 @@ import (
 
 // The endings of the two files that a Store has for each volume.
 const (
-	copySuffix   = ".copy"
-	recordSuffix = ".files"
+	versionSuffix = ".copy"
+	recordSuffix  = ".files"
 )
 
-// maxConflicts limits Copy.Conflicts.
+// maxConflicts limits Version.Conflicts.
 const maxConflicts = 10
 
-// Store keeps a node's Copy and Record of each volume in a directory. Without them, all files in a volume count as
+// Store keeps a node's Version and Record of each volume in a directory. Without them, all files in a volume count as
 // written by tasks, so losing them loses no data. Callers must not write about one volume concurrently.
 type Store struct {
 	Dir    string
 	Logger *slog.Logger
 }
 
-// Copy returns what is stored about the engine's volume with this name and these labels, or nil.
-func (s Store) Copy(volume string, labels map[string]string) (*Copy, error) {
+// Version returns what is stored about the engine's volume with this name and these labels, or nil.
+func (s Store) Version(volume string, labels map[string]string) (*Version, error) {
 	c, err := s.Last(volume)
 	if c == nil || !maps.Equal(c.Labels, labels) {
 		return nil, err
@@ -41,16 +41,16 @@ func (s Store) Copy(volume string, labels map[string]string) (*Copy, error) {
 }
 
 // Last returns what is stored about the last volume with this name, whatever its labels, or nil.
-func (s Store) Last(volume string) (*Copy, error) {
-	c := &Copy{}
-	if found, err := s.read(volume+copySuffix, c); !found {
+func (s Store) Last(volume string) (*Version, error) {
+	c := &Version{}
+	if found, err := s.read(volume+versionSuffix, c); !found {
 		return nil, err
 	}
 	return c, nil
 }
 
-// Begin records that an update of a copy is about to be applied.
-func (s Store) Begin(c *Copy, u Update) error {
+// Begin records that an update of a version is about to be applied.
+func (s Store) Begin(c *Version, u Update) error {
 	r := u.Record
 	if !slices.ContainsFunc(r.Interrupted, func(files Files) bool { return maps.Equal(files, u.Seed) }) {
 		r.Interrupted = append(slices.Clone(r.Interrupted), u.Seed)
@@ -58,21 +58,21 @@ func (s Store) Begin(c *Copy, u Update) error {
 	if err := s.SaveRecord(c, r); err != nil {
 		return err
 	}
-	c.Version, c.Foreign = "", false
-	return s.SaveCopy(c)
+	c.SeedID, c.Foreign = "", false
+	return s.SaveVersion(c)
 }
 
 // End records the result of an update.
-func (s Store) End(c *Copy, version string, result Result) error {
+func (s Store) End(c *Version, seedID string, result Result) error {
 	if err := s.SaveRecord(c, Record{Files: result.Files, Offered: result.Offered}); err != nil {
 		return err
 	}
-	c.Version, c.Conflicts = version, result.Conflicts[:min(len(result.Conflicts), maxConflicts)]
-	return s.SaveCopy(c)
+	c.SeedID, c.Conflicts = seedID, result.Conflicts[:min(len(result.Conflicts), maxConflicts)]
+	return s.SaveVersion(c)
 }
 
-// Record returns a copy's record, which is empty if none is stored.
-func (s Store) Record(c *Copy) (Record, error) {
+// Record returns a version's record, which is empty if none is stored.
+func (s Store) Record(c *Version) (Record, error) {
 	var r Record
 	if c.Foreign {
 		return r, nil
@@ -98,11 +98,11 @@ func (s Store) read(name string, into any) (bool, error) {
 	return false, os.Remove(file)
 }
 
-// SaveCopy stores a copy durably.
-func (s Store) SaveCopy(c *Copy) error { return s.write(c.Volume+copySuffix, c) }
+// SaveVersion stores a version durably.
+func (s Store) SaveVersion(c *Version) error { return s.write(c.Volume+versionSuffix, c) }
 
-// SaveRecord stores a copy's record durably.
-func (s Store) SaveRecord(c *Copy, r Record) error { return s.write(c.Volume+recordSuffix, r) }
+// SaveRecord stores a version's record durably.
+func (s Store) SaveRecord(c *Version, r Record) error { return s.write(c.Volume+recordSuffix, r) }
 
 func (s Store) write(name string, value any) error {
 	err := os.MkdirAll(s.Dir, 0o700)
@@ -118,12 +118,12 @@ func (s Store) write(name string, value any) error {
 // Forget removes what is stored about a volume.
 func (s Store) Forget(volume string) error {
 	return errors.Join(
-		os.RemoveAll(filepath.Join(s.Dir, volume+copySuffix)),
+		os.RemoveAll(filepath.Join(s.Dir, volume+versionSuffix)),
 		os.RemoveAll(filepath.Join(s.Dir, volume+recordSuffix)),
 	)
 }
 
-// Volumes returns the set of volumes that have a Copy.
+// Volumes returns the set of volumes that have a Version.
 func (s Store) Volumes() (map[string]bool, error) {
 	entries, err := os.ReadDir(s.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -131,7 +131,7 @@ func (s Store) Volumes() (map[string]bool, error) {
 	}
 	volumes := map[string]bool{}
 	for _, e := range entries {
-		if name, isCopy := strings.CutSuffix(e.Name(), copySuffix); isCopy {
+		if name, isVersion := strings.CutSuffix(e.Name(), versionSuffix); isVersion {
 			volumes[name] = true
 		}
 	}

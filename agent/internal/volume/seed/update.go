@@ -46,7 +46,7 @@ type Update struct {
 	// Unused says that no task has ever had the volume, and Changed that a task has changed it.
 	Unused  bool `json:"unused,omitempty"`
 	Changed bool `json:"changed,omitempty"`
-	// MountPoints are those of the volume's Copy.
+	// MountPoints are those of the volume's Version.
 	MountPoints []string `json:"mount_points,omitempty"`
 }
 
@@ -124,7 +124,7 @@ func retryInterrupted(call func() error) error {
 // removeObsolete removes the unchanged entries that the seed no longer has, or has as another kind.
 func (m *merge) removeObsolete() error {
 	known := Files{}
-	for _, files := range m.Record.versions() {
+	for _, files := range m.Record.seeds() {
 		maps.Copy(known, files)
 	}
 	for _, name := range slices.Backward(known.Names()) {
@@ -161,12 +161,12 @@ func (m *merge) removeObsolete() error {
 	return nil
 }
 
-// versions returns all seeds of which the volume may have entries.
-func (r Record) versions() []Files { return append([]Files{r.Files, r.Offered}, r.Interrupted...) }
+// seeds returns all seeds of which the volume may have entries.
+func (r Record) seeds() []Files { return append([]Files{r.Files, r.Offered}, r.Interrupted...) }
 
 // hasOnly reports whether no update has written another kind of entry at a path.
 func (r Record) hasOnly(name string, kind checkout.Kind) bool {
-	return !slices.ContainsFunc(r.versions(), func(files Files) bool {
+	return !slices.ContainsFunc(r.seeds(), func(files Files) bool {
 		return files[name].Kind != "" && files[name].Kind != kind
 	})
 }
@@ -235,7 +235,7 @@ func (m *merge) look(name string) (Entry, error) {
 // hasKnownSize reports whether a file has the size that its path has in some seed. Other files need no hash, which
 // spares reading a large database.
 func (m *merge) hasKnownSize(name string, size int64) bool {
-	return slices.ContainsFunc(append(m.Record.versions(), m.Seed), func(files Files) bool {
+	return slices.ContainsFunc(append(m.Record.seeds(), m.Seed), func(files Files) bool {
 		return files[name].Kind == File && files[name].Size == size
 	})
 }
@@ -253,7 +253,7 @@ func parents(name string) iter.Seq[string] {
 
 // isOurs reports whether an entry of the volume is as an update has written it.
 func (m *merge) isOurs(name string, found Entry) bool {
-	return m.Unused || slices.ContainsFunc(m.Record.versions(), func(files Files) bool {
+	return m.Unused || slices.ContainsFunc(m.Record.seeds(), func(files Files) bool {
 		return found.SameContent(files[name])
 	})
 }
@@ -317,7 +317,7 @@ func (m *merge) keep(name string, found Entry) error {
 			return err
 		}
 	}
-	modeDiffers := slices.ContainsFunc(m.Record.versions(), func(files Files) bool {
+	modeDiffers := slices.ContainsFunc(m.Record.seeds(), func(files Files) bool {
 		return files[name].Kind == wanted.Kind && files[name].Mode != wanted.Mode
 	})
 	if modeDiffers {

@@ -115,12 +115,12 @@ type volume struct {
 func newVolume(t fataler, dir string) *volume {
 	store := Store{filepath.Join(dir, "store"), slog.New(slog.DiscardHandler)}
 	v := &volume{t, filepath.Join(dir, "volume"), store, marksOf05}
-	must(t, os.Mkdir(v.dir, 0o755), v.store.SaveCopy(&Copy{Volume: "v"}))
+	must(t, os.Mkdir(v.dir, 0o755), v.store.SaveVersion(&Version{Volume: "v"}))
 	return v
 }
 
-func (v *volume) records() (*Copy, Record) {
-	c, err := v.store.Copy("v", nil)
+func (v *volume) records() (*Version, Record) {
+	c, err := v.store.Version("v", nil)
 	must(v.t, err)
 	r, err := v.store.Record(c)
 	must(v.t, err)
@@ -175,7 +175,7 @@ func (v *volume) become(want tree) {
 	}
 	c, _ := v.records()
 	c.Changed = c.Changed || len(v.changes()) > 0
-	must(v.t, v.store.SaveCopy(c))
+	must(v.t, v.store.SaveVersion(c))
 }
 
 // changes compares in all three ways, which have to agree.
@@ -269,7 +269,7 @@ func TestUpdateWithoutRecord(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(v.dir, name), []byte("t"), 0o644))
 	}
 	must(t, os.Rename(filepath.Join(v.dir, "renamed"), filepath.Join(v.dir, "copy")))
-	must(t, v.store.Forget("v"), v.store.SaveCopy(&Copy{Volume: "v", Foreign: true, Used: true, Changed: true}))
+	must(t, v.store.Forget("v"), v.store.SaveVersion(&Version{Volume: "v", Foreign: true, Used: true, Changed: true}))
 
 	conflicts := v.deploy(parse("d/edited=2 both=2 own=1"), -1)
 	want := parse("d/edited=2 both=t own=t upload=t copy=1")

@@ -32,7 +32,7 @@ var outageBackoff = ctxtime.Backoff{First: 2 * time.Second, Max: 30 * time.Minut
 const (
 	// Let's Encrypt allows a name failureBurst failed validations, and one more after each failureRefill.
 	failureBurst, failureRefill = 5, 12 * time.Minute
-	// cachePause replaces the first of refusalPauses once a pause was ended early (hasten), because the CA may have
+	// cachePause replaces the first of refusalPauses once a pause was ended early (retryEarly), because the CA may have
 	// cached the name's old address.
 	cachePause = time.Minute
 	// maxWords limits what is kept of the CA's answer.
@@ -62,7 +62,7 @@ func (a *attempt) fail(ctx context.Context, cause error) error {
 	}
 	_, validated := problem.Resource.(acme.Authorization)
 	if validated && a.settings.watch && !watched(a.certificate(a.Store.View())) {
-		a.sight, _ = a.see(ctx, a.host) // without one, any address counts as a change
+		a.lookup, _ = a.lookUp(ctx, a.host) // without one, any address counts as a change
 	}
 	a.Logger.Warn("no certificate", "host", a.host, "err", state.Clip(cause.Error(), 2*maxWords))
 	return a.change(ctx, func(c *state.Certificate) { a.record(c, cause, time.Now()) })
@@ -133,7 +133,7 @@ func (a *attempt) outcomeOf(c *state.Certificate, cause error) outcome {
 // name leads, so that the leader can notice a change.
 func (a *attempt) countValidation(w *state.NameWatch, now time.Time) {
 	if w.Forgiven.IsZero() {
-		w.Addrs, w.Signs = a.sight.addrs, a.sight.signs
+		w.Addrs, w.Signs = a.lookup.addrs, a.lookup.signs
 	}
 	w.Forgiven = latest(w.Forgiven, now).Add(failureRefill)
 }
@@ -166,9 +166,9 @@ func allowedAt(f *state.Failure, spare int) time.Time {
 	return f.Watch.Forgiven.Add(-time.Duration(failureBurst-1-spare) * failureRefill)
 }
 
-// hasten moves the next attempt for c to the earliest time that the CA's limits allow, and starts the sequence of
+// retryEarly moves the next attempt for c to the earliest time that the CA's limits allow, and starts the sequence of
 // pauses over. It does nothing if limit pauses have already been shortened.
-func hasten(c *state.Certificate, limit int, now time.Time) {
+func retryEarly(c *state.Certificate, limit int, now time.Time) {
 	f := c.Failure
 	if at := latest(now, f.NotBefore, allowedAt(f, 0)); f.Watch.Early < limit && at.Before(f.RetryAt) {
 		f.RetryAt, f.Refusals = at, 0

@@ -41,8 +41,8 @@ type attempt struct {
 	client    *acme.Client
 	directory acme.Directory
 	account   acme.Account
-	// sight is where the name led when its first validation failed.
-	sight sight
+	// lookup is where the name led when its first validation failed.
+	lookup lookup
 	// zoneErr is why DNS-01 could not be prepared.
 	zoneErr error
 }

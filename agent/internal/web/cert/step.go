@@ -195,7 +195,7 @@ func (s step) pause(c *state.Certificate) decision {
 	c.Failure = &f
 	if addr, err := netip.ParseAddr(f.Watch.Down); err == nil && s.nodes[addr].Answers() {
 		f.Watch.Down = ""
-		hasten(c, maxEarly, s.now)
+		retryEarly(c, maxEarly, s.now)
 		return write(c)
 	}
 	if f.Watch.Down == "" && watched(c) {

@@ -25,8 +25,8 @@ const (
 	// watchPeriod is how often the leader looks up a name that waits after a failed validation. The lookups start
 	// watchGap apart, so that up to 1,000 names fit into the period.
 	watchPeriod, watchGap = 20 * time.Second, 20 * time.Millisecond
-	// maxSights is how many lookups of a name the leader remembers, to recognize addresses that rotate.
-	maxSights = 30
+	// maxLookups is how many lookups of a name the leader remembers, to recognize addresses that rotate.
+	maxLookups = 30
 	// maxFetches is at how many addresses of a name the leader asks for its token.
 	maxFetches, fetchTimeout = 4, 3 * time.Second
 	// maxEarly limits how many of a host's pauses may end early until it has its certificate. A mere change of
@@ -42,9 +42,9 @@ func ownAnswer(v state.View) string {
 	return fmt.Sprintf("%.16x", sha256.Sum256([]byte(ownToken+v.Cluster().ID)))
 }
 
-// sight is the result of one lookup of a name: a digest of its addresses, and the number of signs that they lead to
-// this swarm (see Leader.see).
-type sight struct {
+// lookup is the result of one lookup of a name: a digest of its addresses, and the number of signs that they lead to
+// this swarm (see Leader.lookUp).
+type lookup struct {
 	addrs string
 	signs int
 }
@@ -56,11 +56,11 @@ func watched(c *state.Certificate) bool {
 
 // watch ends the pauses of hosts whose names begin to lead to the swarm, until ctx ends.
 func (l *Leader) watch(ctx context.Context) {
-	var sights map[string]*[]sight
+	var lookups map[string]*[]lookup
 	for next := time.Now(); l.DialDNS != nil && ctxtime.Sleep(ctx, time.Until(next)) == nil; {
 		next = time.Now().Add(l.watchEvery)
-		before := sights
-		sights = map[string]*[]sight{}
+		before := lookups
+		lookups = map[string]*[]lookup{}
 		var looks sync.WaitGroup
 		for _, c := range l.Store.View().Certificates() {
 			if !watched(c) || !c.Unused.IsZero() {
@@ -68,9 +68,9 @@ func (l *Leader) watch(ctx context.Context) {
 			}
 			seen := before[c.Host]
 			if seen == nil {
-				seen = new([]sight)
+				seen = new([]lookup)
 			}
-			sights[c.Host] = seen
+			lookups[c.Host] = seen
 			if f := c.Failure; f.Watch.Early < maxEarly && time.Until(f.RetryAt) > cachePause {
 				looks.Go(func() { l.review(ctx, c, seen) })
 				if ctxtime.Sleep(ctx, watchGap) != nil {
@@ -83,13 +83,13 @@ func (l *Leader) watch(ctx context.Context) {
 }
 
 // review looks up the name of c, appends the result to seen, and stores any change that judge makes.
-func (l *Leader) review(ctx context.Context, c *state.Certificate, seen *[]sight) {
-	now, err := l.see(ctx, c.Host)
+func (l *Leader) review(ctx context.Context, c *state.Certificate, seen *[]lookup) {
+	now, err := l.lookUp(ctx, c.Host)
 	if err != nil {
 		l.Logger.Debug("look a name up", "host", c.Host, "err", err)
 		return
 	}
-	*seen = append((*seen)[max(0, len(*seen)+1-maxSights):], now)
+	*seen = append((*seen)[max(0, len(*seen)+1-maxLookups):], now)
 	next := c.Clone()
 	judge(next, *seen, time.Now())
 	if *next.Failure != *c.Failure {
@@ -100,31 +100,31 @@ func (l *Leader) review(ctx context.Context, c *state.Certificate, seen *[]sight
 
 // judge ends the pause of c early if its name shows more signs of leading to the swarm than before, or has settled on
 // new addresses. seen holds the recent lookups, the latest last.
-func judge(c *state.Certificate, seen []sight, now time.Time) {
+func judge(c *state.Certificate, seen []lookup, now time.Time) {
 	w, last := &c.Failure.Watch, seen[len(seen)-1]
 	// Addresses have settled if the name had them at the last two looks, and has not left them before.
-	same := func(s sight) bool { return s.addrs == last.addrs }
+	same := func(s lookup) bool { return s.addrs == last.addrs }
 	since := seen[slices.IndexFunc(seen, same):]
-	settled := len(since) > 1 && !slices.ContainsFunc(since, func(s sight) bool { return !same(s) })
+	settled := len(since) > 1 && !slices.ContainsFunc(since, func(s lookup) bool { return !same(s) })
 	moved := last.addrs != w.Addrs && last.addrs != ""
 	switch {
 	case last.signs > w.Signs:
 		w.Addrs, w.Signs = last.addrs, last.signs
-		hasten(c, maxEarly, now)
+		retryEarly(c, maxEarly, now)
 	case settled && moved && w.Early < maxGuesses:
 		w.Addrs, w.Signs = last.addrs, last.signs
-		hasten(c, maxGuesses, now)
+		retryEarly(c, maxGuesses, now)
 	case len(seen) > 1 && seen[len(seen)-2].signs == last.signs:
 		w.Signs = last.signs // so that the return of a lost sign counts
 	}
 }
 
-// see looks a name up, and counts two kinds of signs: an address belongs to a node that is up, or the swarm answers
+// lookUp looks a name up, and counts two kinds of signs: an address belongs to a node that is up, or the swarm answers
 // there. Behind a CDN only the second appears. Behind NAT there may be neither, and only the addresses change.
-func (l *Leader) see(ctx context.Context, host string) (sight, error) {
+func (l *Leader) lookUp(ctx context.Context, host string) (lookup, error) {
 	_, addrs, err := l.resolver.Lookup(ctx, host)
 	if err != nil || len(addrs) == 0 {
-		return sight{}, err
+		return lookup{}, err
 	}
 	slices.SortFunc(addrs, netip.Addr.Compare)
 	v := l.Store.View()
@@ -144,7 +144,7 @@ func (l *Leader) see(ctx context.Context, host string) (sight, error) {
 		}
 	}
 	fetches.Wait()
-	return sight{fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, addrs))), int(signs.Load())}, nil
+	return lookup{fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, addrs))), int(signs.Load())}, nil
 }
 
 // fetch asks an address for a new token, as a CA would, and returns the answer. After a redirect it asks the same

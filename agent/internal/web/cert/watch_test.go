@@ -180,20 +180,20 @@ func TestNameArrives(t *testing.T) {
 func TestEarlyOrders(t *testing.T) {
 	const usual = 13 // the orders of a name that never changes
 	for name, c := range map[string]struct {
-		sight         func(look int) sight
+		lookup        func(look int) lookup
 		early, orders int
 	}{
-		"unchanged":       {func(int) sight { return sight{"a", 1} }, 0, usual},
-		"removed":         {func(n int) sight { return sight{addrs: "a"[min(n, 1):]} }, 0, usual},
-		"always new":      {func(n int) sight { return sight{addrs: fmt.Sprint(n)} }, 0, usual},
-		"a pool":          {func(n int) sight { return sight{addrs: "abcaabbcc"[n%9:][:1]} }, 0, usual},
-		"moves each hour": {func(n int) sight { return sight{addrs: fmt.Sprint(n / 180)} }, maxGuesses, 30},
-		"flaps":           {func(n int) sight { return sight{"a", n / 3 % 2} }, maxEarly, 30},
+		"unchanged":       {func(int) lookup { return lookup{"a", 1} }, 0, usual},
+		"removed":         {func(n int) lookup { return lookup{addrs: "a"[min(n, 1):]} }, 0, usual},
+		"always new":      {func(n int) lookup { return lookup{addrs: fmt.Sprint(n)} }, 0, usual},
+		"a pool":          {func(n int) lookup { return lookup{addrs: "abcaabbcc"[n%9:][:1]} }, 0, usual},
+		"moves each hour": {func(n int) lookup { return lookup{addrs: fmt.Sprint(n / 180)} }, maxGuesses, 30},
+		"flaps":           {func(n int) lookup { return lookup{"a", n / 3 % 2} }, maxEarly, 30},
 	} {
-		a := &attempt{settings: settings{watch: true}, sight: c.sight(0)}
+		a := &attempt{settings: settings{watch: true}, lookup: c.lookup(0)}
 		cert, now := &state.Certificate{}, time.Now()
 		cause := acme.Problem{Type: acme.ProblemTypeConnection, Resource: acme.Authorization{}}
-		var seen []sight
+		var seen []lookup
 		orders, bucket := 0, float64(failureBurst)
 		for look := range int(2 * day / watchPeriod) {
 			now, bucket = now.Add(watchPeriod), min(bucket+float64(watchPeriod)/float64(failureRefill), failureBurst)
@@ -204,7 +204,7 @@ func TestEarlyOrders(t *testing.T) {
 					t.Fatalf("%s: order %d exceeds the CA's limit", name, orders)
 				}
 			}
-			seen = append(seen[max(0, len(seen)+1-maxSights):], c.sight(look))
+			seen = append(seen[max(0, len(seen)+1-maxLookups):], c.lookup(look))
 			judge(cert, seen, now)
 		}
 		if early := cert.Failure.Watch.Early; early != c.early || orders > c.orders {
@@ -216,7 +216,7 @@ func TestEarlyOrders(t *testing.T) {
 func TestEarlyOrderRespectsTheCA(t *testing.T) {
 	now := time.Now()
 	f := &state.Failure{RetryAt: now.Add(2 * time.Hour), NotBefore: now.Add(time.Hour)}
-	judge(&state.Certificate{Failure: f}, []sight{{"a", 1}}, now)
+	judge(&state.Certificate{Failure: f}, []lookup{{"a", 1}}, now)
 	if !f.RetryAt.Equal(f.NotBefore) {
 		t.Errorf("%+v", f)
 	}
@@ -283,7 +283,7 @@ func TestOnlyPublicAddresses(t *testing.T) {
 		return routed(ctx, network, addr)
 	}
 	s.leader.Dial, s.leader.resolver.Dial = dial, dial
-	_, err := s.leader.see(t.Context(), shop)
+	_, err := s.leader.lookUp(t.Context(), shop)
 	mu.Lock()
 	defer mu.Unlock()
 	if err != nil || fmt.Sprint(dialled) != "[192.0.2.1:80]" {

@@ -209,7 +209,7 @@ func TestSeededVolume(t *testing.T) {
 	s.must(first.Remove(t.Context()))
 	s.expectVolume(true)
 	if left := s.engineVolumes(t.Context()); len(left) != 1 {
-		t.Errorf("the old copy was not removed: %v", left)
+		t.Errorf("the old version was not removed: %v", left)
 	}
 
 	second.do("write", "/app/conf", "task")

@@ -8,20 +8,20 @@ import (
 	"testing"
 )
 
-// copiesOf reads "VERSION FLAGS, ...", in the order of their starts. Each copy is named after its version.
-func copiesOf(text string) (all Copies) {
+// versionsOf reads "SEED FLAGS, ...", in the order of their starts. Each version is named after its seed.
+func versionsOf(text string) (all Versions) {
 	for i, one := range strings.Split(text, ", ") {
 		name, flags, _ := strings.Cut(one, " ")
 		has := func(flag string) bool { return strings.Contains(flags, flag) }
-		all = append(all, &Copy{
-			Volume: name, Version: name, Started: int64(i), Used: true,
+		all = append(all, &Version{
+			Volume: name, SeedID: name, Started: int64(i), Used: true,
 			Changed: has("changed"), Running: has("running"), Examined: has("examined"),
 		})
 	}
 	return all
 }
 
-func volumesOf(all ...*Copy) (names string) {
+func volumesOf(all ...*Version) (names string) {
 	for _, c := range all {
 		if c != nil {
 			names += c.Volume
@@ -30,8 +30,8 @@ func volumesOf(all ...*Copy) (names string) {
 	return names
 }
 
-func TestCopies(t *testing.T) {
-	// The task has version a.
+func TestVersions(t *testing.T) {
+	// The task has the seed a.
 	for text, want := range map[string]struct{ current, shared, exclusive, forks, obsolete string }{
 		"a examined":                    {"a", "a", "a", "", ""},
 		"a running":                     {"a", "a", "", "", ""},
@@ -47,7 +47,7 @@ func TestCopies(t *testing.T) {
 		"a changed, b changed":          {"b", "b", "b", "a", ""},
 		"b running, c changed, d fresh": {"c", "c", "c", "", ""},
 	} {
-		all, got := copiesOf(text), want
+		all, got := versionsOf(text), want
 		got.current, got.shared = volumesOf(all.Current()), volumesOf(all.Shared("a", ""))
 		got.exclusive = volumesOf(all.Exclusive("a", ""))
 		got.forks, got.obsolete = volumesOf(all.Forks()...), volumesOf(all.Obsolete()...)
@@ -58,15 +58,15 @@ func TestCopies(t *testing.T) {
 }
 
 func TestCrashUndoesNoUpdate(t *testing.T) {
-	first, second := Release{Version: "1"}, Release{Version: "2"}
-	c := &Copy{Version: "2", Releases: map[string]Release{"web": second, "worker": first}}
+	first, second := Release{SeedID: "1"}, Release{SeedID: "2"}
+	c := &Version{SeedID: "2", Releases: map[string]Release{"web": second, "worker": first}}
 	if c.NeedsUpdate("worker", first) || c.NeedsUpdate("worker", second) || !c.NeedsUpdate("web", first) {
 		t.Error("only the rollback of web may change the files")
 	}
-	if !c.NeedsUpdate("worker", Release{Version: "1", Restarts: 1}) {
+	if !c.NeedsUpdate("worker", Release{SeedID: "1", Restarts: 1}) {
 		t.Error("a restart of the service does not bring its files back")
 	}
-	c.Version = ""
+	c.SeedID = ""
 	if !c.NeedsUpdate("worker", first) {
 		t.Error("a task would start after half an update")
 	}
@@ -75,12 +75,12 @@ func TestCrashUndoesNoUpdate(t *testing.T) {
 func TestRecordIsOnlyForItsVolume(t *testing.T) {
 	s := Store{Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}
 	labels := map[string]string{"id": "1"}
-	must(t, s.SaveCopy(&Copy{Volume: "v", Labels: labels}))
-	if c, err := s.Copy("v", map[string]string{"id": "2"}); c != nil || err != nil {
+	must(t, s.SaveVersion(&Version{Volume: "v", Labels: labels}))
+	if c, err := s.Version("v", map[string]string{"id": "2"}); c != nil || err != nil {
 		t.Errorf("a later volume has %+v (%v)", c, err)
 	}
-	must(t, os.WriteFile(filepath.Join(s.Dir, "v"+copySuffix), []byte("{"), 0o600))
-	if c, err := s.Copy("v", labels); c != nil || err != nil {
+	must(t, os.WriteFile(filepath.Join(s.Dir, "v"+versionSuffix), []byte("{"), 0o600))
+	if c, err := s.Version("v", labels); c != nil || err != nil {
 		t.Errorf("a damaged record is %+v (%v)", c, err)
 	}
 }

@@ -20,17 +20,17 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A volume that starts with files may have several copies in the engine (package seed). This file checks and updates a
-// task's copies just before its container starts, and looks for changes in them after it has stopped.
+// A volume that starts with files may have several versions in the engine (package seed). This file checks and updates
+// a task's versions just before its container starts, and looks for changes in them after it has stopped.
 
-// errOtherCopy means that a container mounts a copy that is no longer the right one, and has to be created again.
-// Usually the old task has written to another copy while it stopped.
-var errOtherCopy = task.Temporary(reason.Errorf("a task has changed another copy of its volume"))
+// errOtherVersion means that a container mounts a version that is no longer the right one, and has to be created again.
+// Usually the old task has written to another version while it stopped.
+var errOtherVersion = task.Temporary(reason.Errorf("a task has changed another copy of its volume"))
 
 // killedCode is the exit code of a container that has not stopped in time.
 const killedCode = 137
 
-// starter prepares the copies of one container for its start: check, then refresh, then noteStart.
+// starter prepares the versions of one container for its start: check, then refresh, then noteStart.
 type starter struct {
 	taskVolumes
 	spec  *swarm.ContainerSpec
@@ -48,9 +48,11 @@ func (c *controller) startAlone(ctx context.Context, found *container.InspectRes
 	return c.containers.start(ctx, found.ID)
 }
 
-// startWithCopies calls start as soon as a container's copies are ready for it.
-func (c *controller) startWithCopies(ctx context.Context, found *container.InspectResponse, start func() error) error {
-	keys, err := c.copies.keysOf(found.Mounts)
+// startWithVersions calls start as soon as a container's versions are ready for it.
+func (c *controller) startWithVersions(
+	ctx context.Context, found *container.InspectResponse, start func() error,
+) error {
+	keys, err := c.versions.keysOf(found.Mounts)
 	if err != nil {
 		return err
 	}
@@ -61,11 +63,11 @@ func (c *controller) startWithCopies(ctx context.Context, found *container.Inspe
 	if s.spec, err = c.expand(ctx); err != nil {
 		return err
 	}
-	return c.copies.withLocked(ctx, keys, func(inv *inventory) error {
+	return c.versions.withLocked(ctx, keys, func(inv *inventory) error {
 		if c.task.Task.Files {
 			inv.disregard(found.ID)
 		}
-		for _, step := range []func(context.Context, *inventory, *seed.Copy) error{s.check, s.refresh, s.noteStart} {
+		for _, step := range []func(context.Context, *inventory, *seed.Version) error{s.check, s.refresh, s.noteStart} {
 			for _, mounted := range inv.mountedBy(found) {
 				if err := step(ctx, inv, mounted); err != nil {
 					return err
@@ -81,16 +83,17 @@ func (c *controller) volumesOf(found *container.InspectResponse) taskVolumes {
 	return c.volumes.withImage(engineImage{name: found.Image, id: found.Image})
 }
 
-// namedMounts returns the mounts of the spec that name a copy.
-func (s starter) namedMounts(c *seed.Copy) []mount.Mount {
+// namedMounts returns the mounts of the spec that name a version.
+func (s starter) namedMounts(c *seed.Version) []mount.Mount {
 	return slices.DeleteFunc(slices.Clone(s.spec.Mounts), func(m mount.Mount) bool {
 		return m.Type != mount.TypeVolume || m.Source == "" ||
 			!slices.Contains([]string{c.Of.Name, c.Volume, c.Fork}, m.Source)
 	})
 }
 
-// seedOf returns the task's seed for a copy, or nil, and the mount that it belongs to. A writable mount is preferred.
-func (s starter) seedOf(c *seed.Copy) (files *swarm.SecretReference, with mount.Mount) {
+// seedOf returns the task's seed for a version, or nil, and the mount that it belongs to. A writable mount is
+// preferred.
+func (s starter) seedOf(c *seed.Version) (files *swarm.SecretReference, with mount.Mount) {
 	for _, m := range s.namedMounts(c) {
 		if r := state.SeedOf(s.spec, m); r != nil && (files == nil || !m.ReadOnly) {
 			files, with = r, m
@@ -99,18 +102,18 @@ func (s starter) seedOf(c *seed.Copy) (files *swarm.SecretReference, with mount.
 	return files, with
 }
 
-// check returns nil if the container's copy is still the right one, and the old tasks are out of the way.
-func (s starter) check(ctx context.Context, inv *inventory, c *seed.Copy) error {
+// check returns nil if the container's version is still the right one, and the old tasks are out of the way.
+func (s starter) check(ctx context.Context, inv *inventory, c *seed.Version) error {
 	named := s.namedMounts(c)
 	files, _ := s.seedOf(c)
-	var right *seed.Copy
+	var right *seed.Version
 	switch {
 	case files != nil:
 		right = inv.of(c.Of).Shared(files.SecretID, c.Volume)
 	case len(named) > 0:
 		right = inv.named(named[0].Source)
 	case keepsImageFiles(s.task):
-		right = s.keptCopy(inv.of(c.Of), c.Version, c.Volume)
+		right = s.keptVersion(inv.of(c.Of), c.SeedID, c.Volume)
 	default:
 		right = inv.of(c.Of).Only()
 	}
@@ -118,7 +121,7 @@ func (s starter) check(ctx context.Context, inv *inventory, c *seed.Copy) error 
 		return awaitOldTasks("waits for the old task's files in %s", c.Of.Path)
 	}
 	if right != c && (right != nil || c.Fork != "") {
-		return errOtherCopy
+		return errOtherVersion
 	}
 	if files == nil || s.task.Task.Files {
 		return nil
@@ -126,15 +129,15 @@ func (s starter) check(ctx context.Context, inv *inventory, c *seed.Copy) error 
 	return s.checkMerge(inv, c, files)
 }
 
-// checkMerge returns a temporary error while old tasks keep the task from merging its seed into a copy.
-func (s starter) checkMerge(inv *inventory, c *seed.Copy, files *swarm.SecretReference) error {
+// checkMerge returns a temporary error while old tasks keep the task from merging its seed into a version.
+func (s starter) checkMerge(inv *inventory, c *seed.Version, files *swarm.SecretReference) error {
 	if !c.NeedsUpdate(s.task.Task.ServiceName, s.release(files)) {
 		return nil
 	}
 	for _, u := range inv.users[c.Volume] {
-		version, hasSeed := u.labels[labelSeedOf+c.Of.Name]
+		seedID, hasSeed := u.labels[labelSeedOf+c.Of.Name]
 		expectsFiles := hasSeed || u.service == s.task.Task.ServiceName
-		if u.works && expectsFiles && version != files.SecretID {
+		if u.works && expectsFiles && seedID != files.SecretID {
 			return awaitOldTasks("waits to update the files in volume %s until %s has stopped", c.Of.Name, u.container)
 		}
 	}
@@ -142,7 +145,7 @@ func (s starter) checkMerge(inv *inventory, c *seed.Copy, files *swarm.SecretRef
 }
 
 func (s starter) release(files *swarm.SecretReference) seed.Release {
-	return seed.Release{Version: files.SecretID, Restarts: s.task.Spec.ForceUpdate}
+	return seed.Release{SeedID: files.SecretID, Restarts: s.task.Spec.ForceUpdate}
 }
 
 // awaitOldTasks returns a temporary error that asks the leader to stop the older tasks that are in the way.
@@ -156,8 +159,8 @@ func (e oldTasksError) Unwrap() error { return e.error }
 
 func (oldTasksError) Is(target error) bool { return target == task.ErrOldTasksRun }
 
-// refresh merges the task's seed into a copy if the copy has another version, or its files need another owner.
-func (s starter) refresh(ctx context.Context, inv *inventory, c *seed.Copy) error {
+// refresh merges the task's seed into a version if the version has another seed, or its files need another owner.
+func (s starter) refresh(ctx context.Context, inv *inventory, c *seed.Version) error {
 	files, m := s.seedOf(c)
 	if files == nil {
 		return nil
@@ -166,7 +169,7 @@ func (s starter) refresh(ctx context.Context, inv *inventory, c *seed.Copy) erro
 		return nil
 	}
 	needed := c.NeedsUpdate(s.task.Task.ServiceName, s.release(files))
-	if !needed && c.Version == files.SecretID {
+	if !needed && c.SeedID == files.SecretID {
 		claim, err := s.claimOf(ctx, m)
 		if err != nil {
 			return err
@@ -190,13 +193,13 @@ func (s starter) refresh(ctx context.Context, inv *inventory, c *seed.Copy) erro
 	return s.checkBindable(ctx, c, m)
 }
 
-// noteStart records that the task may write to a copy from now on.
-func (s starter) noteStart(_ context.Context, inv *inventory, c *seed.Copy) error {
+// noteStart records that the task may write to a version from now on.
+func (s starter) noteStart(_ context.Context, inv *inventory, c *seed.Version) error {
 	c.Used, c.Examined = true, false
 	c.Named = c.Named || (c.Of.Name == "" && len(s.namedMounts(c)) > 0)
 	c.Started = inv.of(c.Of).NextStart(time.Now().UnixNano())
 	c.AddMountPoints(mountPointsIn(s.found, c.Volume))
-	return s.copies.records.SaveCopy(c)
+	return s.versions.records.SaveVersion(c)
 }
 
 // mountPointsIn returns the paths in a volume that the engine creates for a container.
@@ -223,7 +226,7 @@ func mountPointsIn(found *container.InspectResponse, volume string) (points []st
 	return points
 }
 
-// recreate replaces a container that was never started by one with the right copies.
+// recreate replaces a container that was never started by one with the right versions.
 func (c *controller) recreate(ctx context.Context) error {
 	c.outdated = true
 	found, err := c.inspect(ctx)
@@ -242,16 +245,16 @@ func (c *controller) recreate(ctx context.Context) error {
 	return nil
 }
 
-// examineCopies finds out whether an ended task has changed its copies, before the leader hears of its end. If the task
-// stopped in order and left a copy unchanged, that shows that the service does not save data while it stops
+// examineVersions finds out whether an ended task has changed its versions, before the leader hears of its end. If the
+// task stopped in order and left a version unchanged, that shows that the service does not save data while it stops
 // (noteQuiet).
-func (c *controller) examineCopies(ctx context.Context) {
+func (c *controller) examineVersions(ctx context.Context) {
 	if !state.KeepsUnnamed(c.task.ServiceLabels) && len(c.task.Spec.ContainerSpec.Mounts) == 0 {
 		return
 	}
 	found, err := c.inspect(ctx)
 	if found != nil {
-		err = c.copies.settleMounts(ctx, found.Mounts, func(inv *inventory) error {
+		err = c.versions.settleMounts(ctx, found.Mounts, func(inv *inventory) error {
 			// Many web servers ignore the stop signal. They must not pay for that with an outage in every update.
 			mayHaveBeenCutShort := found.State.ExitCode == killedCode && !servesClients(&c.task)
 			if !c.stopped || mayHaveBeenCutShort {
@@ -275,7 +278,7 @@ func (c *controller) noteQuiet(inv *inventory, found *container.InspectResponse)
 		}
 		for _, other := range inv.of(left.Of) {
 			other.Quiet = true
-			err = errors.Join(err, c.copies.records.SaveCopy(other))
+			err = errors.Join(err, c.versions.records.SaveVersion(other))
 		}
 	}
 	return err
@@ -292,9 +295,9 @@ func servesClients(t *state.AssignedTask) bool {
 	return t.ServiceLabels[state.LabelWeb] != "" || (len(ports) > 0 && !isDatabase)
 }
 
-// expectData marks a copy as mounted at a path that is meant for data. The first task with it stops before its
+// expectData marks a version as mounted at a path that is meant for data. The first task with it stops before its
 // successor starts, which shows whether the service saves data while it stops.
-func (tv *taskVolumes) expectData(inv *inventory, c *seed.Copy) {
+func (tv *taskVolumes) expectData(inv *inventory, c *seed.Version) {
 	c.ForData = true
-	c.Quiet = slices.ContainsFunc(inv.of(c.Of), func(other *seed.Copy) bool { return other.Quiet })
+	c.Quiet = slices.ContainsFunc(inv.of(c.Of), func(other *seed.Version) bool { return other.Quiet })
 }

@@ -7,16 +7,16 @@ import (
 	"slices"
 )
 
-// Copy is an engine volume that started with a seed.
-type Copy struct {
+// Version is one of the engine volumes that a seeded volume consists of.
+type Version struct {
 	// Volume is its name in the engine. Labels are its labels there, which distinguish it from a later volume of that
 	// name.
 	Volume string            `json:"volume"`
 	Labels map[string]string `json:"labels,omitempty"`
-	// Of identifies the volume that it is a copy of.
+	// Of identifies the volume that it is a version of.
 	Of Key `json:"of"`
-	// Version identifies its seed. It is empty while an update is under way, and for a Foreign copy.
-	Version string `json:"version,omitempty"`
+	// SeedID identifies its seed. It is empty while an update is under way, and for a Foreign version.
+	SeedID string `json:"version,omitempty"`
 	// Foreign is set while the node has no record of its seed, as after a move or an import. All its entries then
 	// count as changes, until an update has found their stamps.
 	Foreign bool `json:"foreign,omitempty"`
@@ -25,7 +25,7 @@ type Copy struct {
 	Adopted bool   `json:"adopted,omitempty"`
 	Stack   string `json:"stack,omitempty"`
 
-	// Used is set once a task may have written to it. Started orders the copies by the last start of a task.
+	// Used is set once a task may have written to it. Started orders the versions by the last start of a task.
 	Used    bool  `json:"used,omitempty"`
 	Started int64 `json:"started,omitempty"`
 	// Service and Slot are those of the task that has filled it, which has mounted Subpath, or all of it, at Target.
@@ -33,7 +33,7 @@ type Copy struct {
 	Slot    int    `json:"slot,omitempty"`
 	Target  string `json:"target,omitempty"`
 	Subpath string `json:"subpath,omitempty"`
-	// Releases holds, by service, the Release with which that service last started a task on the copy.
+	// Releases holds, by service, the Release with which that service last started a task on the version.
 	Releases map[string]Release `json:"releases,omitempty"`
 	// MountPoints are the paths that an engine may have created in it. A Comparison does not count them as changes.
 	MountPoints []string `json:"mount_points,omitempty"`
@@ -58,11 +58,11 @@ type Copy struct {
 
 	// Running is set while a container runs with it.
 	Running bool `json:"-"`
-	// Unknown is set until a Foreign copy has been compared for the first time.
+	// Unknown is set until a Foreign version has been compared for the first time.
 	Unknown bool `json:"-"`
 }
 
-// Key identifies a volume across its copies: by its Name, or else as the unnamed volume of a slot.
+// Key identifies a volume across its versions: by its Name, or else as the unnamed volume of a slot.
 type Key struct {
 	Name    string `json:"name,omitempty"`
 	Service string `json:"service,omitempty"`
@@ -71,9 +71,9 @@ type Key struct {
 	Renewal string `json:"renewal,omitempty"`
 }
 
-// Release is the version of a service's seed, and how often the service has been restarted by an update.
+// Release is the ID of a service's seed, and how often the service has been restarted by an update.
 type Release struct {
-	Version  string `json:"version"`
+	SeedID   string `json:"version"`
 	Restarts uint64 `json:"restarts,omitempty"`
 }
 
@@ -102,32 +102,32 @@ func (c Claim) Overrides(earlier Claim) bool {
 	return c.Service == earlier.Service || need(c) > need(earlier)
 }
 
-// HoldsNoData reports whether the copy is known to have only its seed.
-func (c *Copy) HoldsNoData() bool { return !c.Changed && !c.Unknown }
+// HoldsNoData reports whether the version is known to have only its seed.
+func (c *Version) HoldsNoData() bool { return !c.Changed && !c.Unknown }
 
-// AllowsStartFirst reports whether a task with the copy may run beside one with another copy.
-func (c *Copy) AllowsStartFirst() bool {
+// AllowsStartFirst reports whether a task with the version may run beside one with another version.
+func (c *Version) AllowsStartFirst() bool {
 	mayWriteAtStop := c.ForData && !c.Quiet
 	return c.HoldsNoData() && !c.Foreign && !mayWriteAtStop
 }
 
-// NeedsLook reports whether a task may have changed the copy since it was last compared.
-func (c *Copy) NeedsLook() bool {
+// NeedsLook reports whether a task may have changed the version since it was last compared.
+func (c *Version) NeedsLook() bool {
 	isExaminedAtRest := c.Examined && !c.Running
 	return c.Used && !c.Changed && !isExaminedAtRest
 }
 
-// NeedsUpdate reports whether a service's task must merge its version of the seed into the copy. A task that only
+// NeedsUpdate reports whether a service's task must merge its seed into the version. A task that only
 // replaces a crashed one does not, so that it never undoes the update of another service.
-func (c *Copy) NeedsUpdate(service string, r Release) bool {
-	if c.Version == "" {
+func (c *Version) NeedsUpdate(service string, r Release) bool {
+	if c.SeedID == "" {
 		return true
 	}
-	return c.Version != r.Version && c.Releases[service] != r
+	return c.SeedID != r.SeedID && c.Releases[service] != r
 }
 
-// PathOf returns the path in the container of one of the copy's files, or its name if it is outside the mount.
-func (c *Copy) PathOf(name string) string {
+// PathOf returns the path in the container of one of the version's files, or its name if it is outside the mount.
+func (c *Version) PathOf(name string) string {
 	below, err := filepath.Rel(path.Clean(c.Subpath), name)
 	if err != nil || !filepath.IsLocal(below) {
 		return name
@@ -136,72 +136,72 @@ func (c *Copy) PathOf(name string) string {
 }
 
 // AddMountPoints adds to MountPoints.
-func (c *Copy) AddMountPoints(points []string) {
+func (c *Version) AddMountPoints(points []string) {
 	c.MountPoints = append(c.MountPoints, points...)
 	slices.Sort(c.MountPoints)
 	c.MountPoints = slices.Compact(c.MountPoints)
 }
 
-// Copies are the copies of one volume on a node, without its forks.
-type Copies []*Copy
+// Versions are the versions of one volume on a node, without its forks.
+type Versions []*Version
 
-// newest returns the matching copy with which a task has started last, or nil.
-func (all Copies) newest(matches func(*Copy) bool) *Copy {
-	matching := slices.DeleteFunc(slices.Clone(all), func(c *Copy) bool { return !matches(c) })
+// newest returns the matching version with which a task has started last, or nil.
+func (all Versions) newest(matches func(*Version) bool) *Version {
+	matching := slices.DeleteFunc(slices.Clone(all), func(c *Version) bool { return !matches(c) })
 	if len(matching) == 0 {
 		return nil
 	}
-	return slices.MaxFunc(matching, func(a, b *Copy) int { return cmp.Compare(a.Started, b.Started) })
+	return slices.MaxFunc(matching, func(a, b *Version) int { return cmp.Compare(a.Started, b.Started) })
 }
 
-// Current returns the copy that stands for the volume outside the node, or nil if there is none.
-func (all Copies) Current() *Copy {
+// Current returns the version that stands for the volume outside the node, or nil if there is none.
+func (all Versions) Current() *Version {
 	return cmp.Or(
-		all.newest(func(c *Copy) bool { return c.Changed && c.Running }),
-		all.newest(func(c *Copy) bool { return c.Changed }),
-		all.newest(func(c *Copy) bool { return c.Running }),
-		all.newest(func(*Copy) bool { return true }),
+		all.newest(func(c *Version) bool { return c.Changed && c.Running }),
+		all.newest(func(c *Version) bool { return c.Changed }),
+		all.newest(func(c *Version) bool { return c.Running }),
+		all.newest(func(*Version) bool { return true }),
 	)
 }
 
-// Shared returns the copy for a task that shares the volume with others, or nil if it needs a new one. mounted names
-// the copy that its container already has, if any.
-func (all Copies) Shared(version, mounted string) *Copy {
+// Shared returns the version for a task that shares the volume with others, or nil if it needs a new one. mounted names
+// the version that its container already has, if any.
+func (all Versions) Shared(seedID, mounted string) *Version {
 	return cmp.Or(
-		all.newest(func(c *Copy) bool { return c.Changed && c.Running }),
-		all.newest(func(c *Copy) bool { return c.Running && c.Version == version }),
-		all.newest(func(c *Copy) bool { return c.Changed }),
-		all.newest(func(c *Copy) bool { return c.Version == version && c.Volume == mounted }),
-		all.newest(func(c *Copy) bool { return c.Version == version }),
-		all.newest(func(c *Copy) bool { return c.Version == "" }), // it is empty, or was not filled completely
+		all.newest(func(c *Version) bool { return c.Changed && c.Running }),
+		all.newest(func(c *Version) bool { return c.Running && c.SeedID == seedID }),
+		all.newest(func(c *Version) bool { return c.Changed }),
+		all.newest(func(c *Version) bool { return c.SeedID == seedID && c.Volume == mounted }),
+		all.newest(func(c *Version) bool { return c.SeedID == seedID }),
+		all.newest(func(c *Version) bool { return c.SeedID == "" }), // it is empty, or was not filled completely
 	)
 }
 
-// Exclusive is Shared for a task that has to be the only one with its copy. It returns a changed copy even if another
-// task is using it; the new task then has to wait.
-func (all Copies) Exclusive(version, mounted string) *Copy {
+// Exclusive is Shared for a task that has to be the only one with its version. It returns a changed version even if
+// another task is using it; the new task then has to wait.
+func (all Versions) Exclusive(seedID, mounted string) *Version {
 	if current := all.Current(); current != nil && current.Changed {
 		return current
 	}
 	return cmp.Or(
-		all.newest(func(c *Copy) bool { return c.Version == version && c.Volume == mounted }),
-		all.newest(func(c *Copy) bool { return c.Version == version && !c.Running && !c.Adopted }),
+		all.newest(func(c *Version) bool { return c.SeedID == seedID && c.Volume == mounted }),
+		all.newest(func(c *Version) bool { return c.SeedID == seedID && !c.Running && !c.Adopted }),
 	)
 }
 
-// Only is Exclusive for a service that has one copy for all its versions.
-func (all Copies) Only() *Copy {
-	usable := func(c *Copy) bool {
-		isFilled := c.Used || c.Version != ""
+// Only is Exclusive for a service that has one version for all its seeds.
+func (all Versions) Only() *Version {
+	usable := func(c *Version) bool {
+		isFilled := c.Used || c.SeedID != ""
 		return c.Changed || (isFilled && !c.Adopted)
 	}
-	return Copies(slices.DeleteFunc(slices.Clone(all), func(c *Copy) bool { return !usable(c) })).Current()
+	return Versions(slices.DeleteFunc(slices.Clone(all), func(c *Version) bool { return !usable(c) })).Current()
 }
 
-// Forks returns the changed copies that no task may get again, because the service has gone on with another one.
-func (all Copies) Forks() (forks Copies) {
+// Forks returns the changed versions that no task may get again, because the service has gone on with another one.
+func (all Versions) Forks() (forks Versions) {
 	for _, c := range all {
-		replaces := func(other *Copy) bool {
+		replaces := func(other *Version) bool {
 			isLater := other.Started > c.Started
 			if other.Running {
 				return isLater || other.Changed
@@ -216,8 +216,8 @@ func (all Copies) Forks() (forks Copies) {
 	return forks
 }
 
-// Obsolete returns the copies that hold no data, and do not stand for the volume.
-func (all Copies) Obsolete() (obsolete Copies) {
+// Obsolete returns the versions that hold no data, and do not stand for the volume.
+func (all Versions) Obsolete() (obsolete Versions) {
 	current := all.Current()
 	for _, c := range all {
 		if c != current && c.IsDisposable() {
@@ -227,16 +227,16 @@ func (all Copies) Obsolete() (obsolete Copies) {
 	return obsolete
 }
 
-// IsDisposable reports whether the copy was never used, or was found unchanged with its tasks stopped.
-func (c *Copy) IsDisposable() bool {
+// IsDisposable reports whether the version was never used, or was found unchanged with its tasks stopped.
+func (c *Version) IsDisposable() bool {
 	if c.Changed || c.Running {
 		return false
 	}
 	return c.Examined || !c.Used
 }
 
-// NextStart returns the Started of a copy with which a task starts at a time, even if the clock has gone back.
-func (all Copies) NextStart(now int64) int64 {
+// NextStart returns the Started of a version with which a task starts at a time, even if the clock has gone back.
+func (all Versions) NextStart(now int64) int64 {
 	for _, c := range all {
 		now = max(now, c.Started+1)
 	}
