@@ -1,6 +1,6 @@
-// Package logs has what the nodes, the managers and the commands share about kept logs: a line and its source, a
-// query, the stream in which lines travel, and the merging of lines by time. It stores nothing; nodes do that with
-// agent/internal/logstore. No type here is safe for concurrent use, except Writer.
+// Package logs is the pipeline that the nodes, the managers and the commands share, for searches and for Docker's log
+// route alike. It stores nothing; nodes do that with agent/internal/logstore. No type here is safe for concurrent use,
+// except Writer.
 package logs
 
 import (

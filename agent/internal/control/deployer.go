@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -242,8 +243,8 @@ func lastLog(ctx context.Context, c Cluster, t *state.Task) (lines []string) {
 	}
 	defer stream.Close()
 	defer context.AfterFunc(ctx, func() { stream.Close() })()
-	_ = readLog(io.LimitReader(stream, deploy.MaxLogBytes), tty, func(_ string, _ time.Time, line []byte) error {
-		lines = append(lines, state.Clip(string(bytes.TrimRight(line, "\r\n")), lastLineBytes))
+	_ = logs.Each(logs.Records(io.LimitReader(stream, deploy.MaxLogBytes), tty), func(l logs.Line) error {
+		lines = append(lines, state.Clip(string(bytes.TrimRight(l.Text, "\r\n")), lastLineBytes))
 		return nil
 	})
 	return deploy.LastLines(lines)

@@ -1,22 +1,22 @@
 package control
 
 import (
-	"bufio"
-	"bytes"
+	"cmp"
 	"context"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
+	"sync"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/backend"
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/docker/docker/pkg/stdcopy"
 
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
+	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -26,78 +26,160 @@ const (
 	logPatience = 30 * time.Second
 )
 
-// errLogEnd ends the reading of a log after the requested time.
-var errLogEnd = errors.New("end of the log that was asked for")
+// taskLog is the log of one task, and how far it was read.
+type taskLog struct {
+	task     *state.Task
+	node     string // the node's name
+	opts     container.LogsOptions
+	position logs.Position
+	failed   bool // the client was told why
+}
+
+// resume makes the next read continue at the position.
+func (l *taskLog) resume() {
+	l.opts.Tail = "all"
+	if at := l.position.Time; !at.IsZero() {
+		l.opts.Since = engineTime(at)
+	}
+}
+
+// message returns a record of the log as Docker's router takes it.
+func (l *taskLog) message(record logs.Line) *backend.LogMessage {
+	m := &backend.LogMessage{Source: "stdout", Timestamp: record.Time, Attrs: logAttrs(l.task)}
+	if record.Stream == logs.Stderr {
+		m.Source = "stderr"
+	}
+	m.Line = append(make([]byte, 0, len(record.Text)+1), record.Text...)
+	if !record.Partial {
+		m.Line = append(m.Line, '\n')
+	}
+	if l.opts.Details {
+		var details []backend.LogAttr
+		details, m.Line = cutDetails(m.Line)
+		m.Attrs = append(m.Attrs, details...)
+	}
+	return m
+}
+
+// logReader returns the records of a task's log after its position, and advances that. It is a logs.Reader that does
+// not fail, so that a merge goes on without it: its lines end, and err says why.
+type logReader struct {
+	log    *taskLog
+	source logs.Source
+	until  time.Time
+	// records is nil if the node has not begun to send the log.
+	records logs.Reader
+	skip    func(logs.Line) bool
+	close   func()
+	err     error
+}
+
+// open asks a task's node for its log. The caller closes the reader.
+func (s *logStream) open(ctx context.Context, l *taskLog, o container.LogsOptions) *logReader {
+	t := l.task
+	r := &logReader{log: l, source: logs.Source{Task: t.ID}, until: s.until, close: func() {}}
+	body, tty, err := s.cluster.Logs(ctx, t.NodeID, t.ID, o)
+	if cerrdefs.IsNotFound(err) && state.Terminal(t.Status.State) {
+		return r
+	}
+	if err != nil {
+		r.err = err
+		return r
+	}
+	r.records, r.skip = logs.Records(body, tty), l.position.Skipper()
+	unblock := context.AfterFunc(ctx, func() { body.Close() })
+	r.close = sync.OnceFunc(func() {
+		unblock()
+		body.Close()
+	})
+	return r
+}
+
+// Next implements logs.Reader.
+func (r *logReader) Next() (logs.Line, error) {
+	for r.records != nil {
+		record, err := r.records.Next()
+		if err != nil && err != io.EOF {
+			r.err = err
+		}
+		isTooLate := !r.until.IsZero() && record.Time.After(r.until)
+		if err != nil || isTooLate {
+			break
+		}
+		if r.skip(record) {
+			continue
+		}
+		record.Source = &r.source
+		counted := record // Advance may raise the time, and the client gets the engine's
+		r.log.position.Advance(&counted)
+		return record, nil
+	}
+	r.close()
+	return logs.Line{}, io.EOF
+}
+
+// merge sends what tasks have written so far, ordered by time. Of two lines with the same time, the one of the older
+// task comes first.
+func (s *logStream) merge(ctx context.Context, all []*taskLog) {
+	slices.SortFunc(all, func(a, b *taskLog) int {
+		return cmp.Or(a.task.CreatedAt.Compare(b.task.CreatedAt), cmp.Compare(a.task.ID, b.task.ID))
+	})
+	readers := make([]*logReader, len(all))
+	var opening sync.WaitGroup
+	for i, l := range all {
+		existing := l.opts
+		existing.Follow = false
+		opening.Go(func() { readers[i] = s.open(ctx, l, existing) })
+	}
+	opening.Wait()
+	var parts []logs.Part
+	byTask := map[string]*taskLog{}
+	for _, r := range readers {
+		parts = append(parts, logs.Part{Lines: r})
+		byTask[r.source.Task] = r.log
+	}
+	var tail *int
+	if n, err := strconv.Atoi(s.opts.Tail); err == nil {
+		tail = &n
+	}
+	_ = logs.Each(logs.Last(logs.Merge(parts), tail), func(record logs.Line) error { // fails only when ctx has ended
+		return s.send(ctx, byTask[record.Source.Task].message(record))
+	})
+	for _, r := range readers {
+		r.close()
+		s.reportFailure(ctx, r.log, r.err)
+		r.log.resume()
+	}
+}
 
 // read sends the new lines of one task's log. After a break it goes on with the next line.
 func (s *logStream) read(ctx context.Context, l *taskLog) {
 	began := time.Now()
 	var broke time.Time // the first break since the log last worked; zero if it never has
 	for {
-		sent, asked := taskLog{last: l.last, same: l.same}, time.Now()
-		opened, err := s.readTask(ctx, l, func(m *backend.LogMessage) error {
-			if l.repeated(m) {
-				return nil
-			}
-			sent.note(m)
-			broke = time.Time{}
-			if !s.send(ctx, m) {
-				return context.Cause(ctx)
-			}
-			return nil
-		})
-		if opened && (broke.IsZero() || time.Since(asked) > logPatience) {
+		before, asked := l.position, time.Now()
+		r := s.open(ctx, l, l.opts)
+		_ = logs.Each(r, func(record logs.Line) error { return s.send(ctx, l.message(record)) }) // as in merge
+		r.close()
+		worked := broke.IsZero() || l.position.Lines > before.Lines || time.Since(asked) > logPatience
+		if r.records != nil && worked {
 			broke = time.Now()
 		}
-		again := err != nil && time.Since(broke) <= logPatience
-		if err == nil && l.task.Status.State == swarm.TaskStateStarting {
+		again := r.err != nil && time.Since(broke) <= logPatience
+		if r.err == nil && l.task.Status.State == swarm.TaskStateStarting {
 			// Its container may not have run yet. An engine ends the log of such a container at once.
 			l.task = s.cluster.Store().View().Task(l.task.ID)
 			again = l.task != nil
 		}
 		if !again || ctxtime.Sleep(ctx, logRetry) != nil {
-			s.reportFailure(ctx, l, err)
+			s.reportFailure(ctx, l, r.err)
 			return
 		}
-		l.last, l.same = sent.last, sent.same
-		if l.last.IsZero() && l.opts.Tail == "0" {
-			l.last = began // the client wants no older lines
+		if l.position.Time.IsZero() && l.opts.Tail == "0" {
+			l.position = logs.Position{Time: began} // the client wants no older lines
 		}
 		l.resume()
 	}
-}
-
-// readTask reads one task's log to its end. It reports whether the node has begun to send it.
-func (s *logStream) readTask(ctx context.Context, l *taskLog, emit func(*backend.LogMessage) error) (bool, error) {
-	t := l.task
-	stream, tty, err := s.cluster.Logs(ctx, t.NodeID, t.ID, l.opts)
-	if cerrdefs.IsNotFound(err) && state.Terminal(t.Status.State) {
-		return false, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	unblock := context.AfterFunc(ctx, func() { stream.Close() })
-	defer unblock()
-	defer stream.Close()
-	attrs := logAttrs(t)
-	err = readLog(stream, tty, func(source string, at time.Time, line []byte) error {
-		if !s.until.IsZero() && at.After(s.until) {
-			return errLogEnd
-		}
-		// Docker's writer sorts Attrs in place, so each message needs its own.
-		m := &backend.LogMessage{Source: source, Timestamp: at, Line: line, Attrs: slices.Clone(attrs)}
-		if l.opts.Details {
-			var details []backend.LogAttr
-			details, m.Line = cutDetails(line)
-			m.Attrs = append(m.Attrs, details...)
-		}
-		return emit(m)
-	})
-	if errors.Is(err, errLogEnd) {
-		return true, nil
-	}
-	return true, err
 }
 
 // reportFailure tells the client why a task's log is not complete, if err says so.
@@ -106,87 +188,4 @@ func (s *logStream) reportFailure(ctx context.Context, l *taskLog, err error) {
 		l.failed = true
 		s.reportProblem(ctx, l.task, fmt.Sprintf("task %s on node %s: %v", l.task.ID, l.node, err))
 	}
-}
-
-const (
-	frameHeader = 8
-	// maxFrame is the largest log record that is accepted; engines split lines at 16 KiB.
-	maxFrame = 1 << 20
-	maxLine  = 64 << 10
-)
-
-// errFrame means that a stream does not have an engine's format.
-var errFrame = errors.New("damaged log stream")
-
-// readLog reads an engine's log with timestamps, record by record. The callback may keep each line.
-func readLog(r io.Reader, tty bool, emit func(source string, at time.Time, line []byte) error) error {
-	if tty {
-		return readLines(r, emit)
-	}
-	br := bufio.NewReader(r)
-	var head [frameHeader]byte
-	for {
-		if _, err := io.ReadFull(br, head[:]); err != nil {
-			if errors.Is(err, io.EOF) {
-				return nil
-			}
-			return fmt.Errorf("read log: %w", err)
-		}
-		size := binary.BigEndian.Uint32(head[4:])
-		if size > maxFrame {
-			return fmt.Errorf("%w: record of %d bytes", errFrame, size)
-		}
-		data := make([]byte, size)
-		if _, err := io.ReadFull(br, data); err != nil {
-			return fmt.Errorf("read log: %w", err)
-		}
-		source := ""
-		switch stdcopy.StdType(head[0]) {
-		case stdcopy.Stdin, stdcopy.Stdout:
-			source = "stdout"
-		case stdcopy.Stderr:
-			source = "stderr"
-		case stdcopy.Systemerr:
-			return errors.New(string(bytes.TrimSpace(data)))
-		default:
-			return fmt.Errorf("%w: stream %d", errFrame, head[0])
-		}
-		at, line := cutTimestamp(data)
-		if err := emit(source, at, line); err != nil {
-			return err
-		}
-	}
-}
-
-// readLines reads the log of a container with a terminal, which has no frames.
-func readLines(r io.Reader, emit func(source string, at time.Time, line []byte) error) error {
-	br := bufio.NewReaderSize(r, maxLine)
-	for {
-		data, err := br.ReadSlice('\n')
-		if len(data) > 0 {
-			at, line := cutTimestamp(bytes.Clone(data))
-			if eerr := emit("stdout", at, line); eerr != nil {
-				return eerr
-			}
-		}
-		switch {
-		case errors.Is(err, io.EOF):
-			return nil
-		case err != nil && !errors.Is(err, bufio.ErrBufferFull):
-			return fmt.Errorf("read log: %w", err)
-		}
-	}
-}
-
-// cutTimestamp separates the leading RFC 3339 time from a record. A record without one gets the zero time.
-func cutTimestamp(data []byte) (time.Time, []byte) {
-	stamp, line, ok := bytes.Cut(data, []byte(" "))
-	if !ok || len(stamp) > len("2006-01-02T15:04:05.000000000+00:00") {
-		return time.Time{}, data
-	}
-	at, err := time.Parse(time.RFC3339Nano, string(stamp))
-	if err != nil {
-		return time.Time{}, data
-	}
-	return at, line
 }

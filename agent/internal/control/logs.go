@@ -84,10 +84,13 @@ func logOptions(o *container.LogsOptions, now time.Time) (container.LogsOptions,
 	}
 	since, err := logTime("since", o.Since, now)
 	if err == nil && !since.IsZero() {
-		out.Since = fmt.Sprintf("%d.%09d", since.Unix(), since.Nanosecond())
+		out.Since = engineTime(since)
 	}
 	return out, err
 }
+
+// engineTime formats a time for an engine's log route.
+func engineTime(at time.Time) string { return fmt.Sprintf("%d.%09d", at.Unix(), at.Nanosecond()) }
 
 // logTime parses a time as the Docker Engine API accepts it; no text is the zero time.
 func logTime(name, text string, now time.Time) (time.Time, error) {
@@ -141,7 +144,10 @@ func resolveSelector(v state.View, sel *backend.LogSelector) (services, tasks []
 	return services, tasks, nil
 }
 
-// logStream merges the logs of tasks. run owns all goroutines, which have ended when out is closed.
+// logStream is one request to Docker's log route. It reads from the tasks' engines, not from the kept logs, because
+// only the engines have the details of log drivers and the output of one-off commands, and because every release can
+// be asked that way. Package logs parses, merges, tails and resumes the lines, as it does for a search. run owns all
+// goroutines, which have ended when out is closed.
 type logStream struct {
 	cluster         Cluster
 	opts            container.LogsOptions
@@ -178,7 +184,7 @@ func (s *logStream) run(ctx context.Context) {
 	// Docker's client stops at the first error, so it comes last.
 	if len(s.problems) > 0 {
 		slices.Sort(s.problems)
-		s.send(ctx, &backend.LogMessage{
+		_ = s.send(ctx, &backend.LogMessage{
 			Err: fmt.Errorf("warning: incomplete log stream. some logs could not be retrieved for the following "+
 				"reasons: %s", strings.Join(s.problems, ", ")),
 		})
@@ -322,7 +328,8 @@ func (s *logStream) findTask(ctx context.Context, logs []*taskLog, v state.View,
 	return append(logs, l)
 }
 
-// logAttrs are what Docker's client needs to name the origin of a line.
+// logAttrs are what Docker's client needs to name the origin of a line. Docker's writer sorts them in place, so each
+// message needs its own.
 func logAttrs(t *state.Task) []backend.LogAttr {
 	return []backend.LogAttr{
 		{Key: "com.docker.swarm.node.id", Value: t.NodeID},
@@ -331,12 +338,12 @@ func logAttrs(t *state.Task) []backend.LogAttr {
 	}
 }
 
-func (s *logStream) send(ctx context.Context, m *backend.LogMessage) bool {
+func (s *logStream) send(ctx context.Context, m *backend.LogMessage) error {
 	select {
 	case s.out <- m:
-		return true
+		return nil
 	case <-ctx.Done():
-		return false
+		return context.Cause(ctx)
 	}
 }
 
@@ -358,5 +365,5 @@ func (s *logStream) reportProblem(ctx context.Context, t *state.Task, what strin
 	if !s.opts.ShowStderr {
 		m.Source = "stdout"
 	}
-	s.send(ctx, m)
+	_ = s.send(ctx, m) // the client has left
 }

@@ -337,7 +337,7 @@ func TestFrames(t *testing.T) {
 		"a long line":   {false, frame(2, stamp+long+"y\n"), []string{"E " + long, "e y"}},
 		"a terminal":    {true, stamp + "a\r\n" + stamp + "$ ", []string{"o a\r", "O $ "}},
 		"an error":      {false, frame(3, "no disk\n"), []string{"no disk"}},
-		"cut off":       {false, frame(1, stamp+"a\n")[:12], []string{"unexpected EOF"}},
+		"cut off":       {false, frame(1, stamp+"a\n")[:12], []string{"read log: unexpected EOF"}},
 	} {
 		var got []string
 		f := newFrames(strings.NewReader(tt.log), tt.tty, time.Time{})
