@@ -1,8 +1,8 @@
 // Package volumes tests that tasks find their data: local volumes, cluster volumes, a database.
 //
-// TestManual runs the code blocks of the guides on volumes, replication, backups and recovery, and of
-// docs/reference/volumes.md. It finds them by heading, and fails if a block is run by no test. Other tests run single
-// blocks of docs/guides/recovery.md and docs/guides/backups.md with lab.RunDocumented.
+// TestManual runs the code blocks of the guides and reference pages on volumes, replication, backups and recovery. It
+// finds them by heading, and fails if a block is run by no test. Other tests run single blocks on recovery and backups
+// with lab.RunDocumented. TestRecipes runs those of docs/reference/databases.md.
 //
 // TestVerify damages each kind of object in a bucket, and expects `backup --verify` to name it. In CI, the tutorial's
 // lab has a rehearsal that passes.

@@ -104,15 +104,14 @@ func (m *manual) workerIsLeft(t *testing.T) {
 
 // The drill is the recovery without its last command.
 func (m *manual) swarmIsLost(t *testing.T) {
-	const drill = "Rehearse the loss of the whole swarm"
+	const takeOver = "meshswarm swarm take-over\n"
 	m.lose(t)
 	before := m.stored()
-	start, restore := m.block(t, drill, 0), m.block(t, drill, 1)
-	last, same := strings.CutPrefix(m.block(t, lostSwarm, 1), restore)
-	if !same || !strings.HasPrefix(start, m.block(t, lostSwarm, 0)) {
-		t.Fatal("the drill has other commands than the recovery")
+	restore, found := strings.CutSuffix(m.block(t, lostSwarm, 1), takeOver)
+	if !found {
+		t.Fatalf("the recovery does not end with %q", takeOver)
 	}
-	m.RunCommands(t, 1, start)
+	m.run(t, lostSwarm, 0)
 	m.NodesAre(t, 1, "node1 Down ", "node2 Down ", "node3 Down ")
 	m.RunCommands(t, 1, restore)
 	m.wantNotes(t, "shop_db", "first moved restored last")
@@ -128,7 +127,7 @@ func (m *manual) swarmIsLost(t *testing.T) {
 		t.Errorf("the drill has changed the store from\n%s\nto\n%s", before, after)
 	}
 
-	m.RunCommands(t, 1, last)
+	m.RunCommands(t, 1, takeOver)
 	m.RunCommands(t, 1, "meshswarm volume rm --force blog_cache")
 	m.exec(t, "blog_thumbnails", "sh", "-c", "[ ! -e /srv/cache/picture ]")
 	m.note(t, "shop_db", "recovered")

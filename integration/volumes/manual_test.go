@@ -20,8 +20,8 @@ const (
 	// exampleID stands for a snapshot in the manual.
 	exampleID = "4c0e0300ea30"
 	// These headings have blocks for several steps.
-	database, offSite = "Keep a database's data", "Set up off-site backups in S3"
-	ownStore          = "Give a service its own store"
+	offSite  = "Set up off-site backups in S3"
+	ownStore = "Give a service its own store"
 )
 
 // postgres17 has the layout of the official image: a VOLUME, and an entry point that begins as root, needs a password,
@@ -39,17 +39,12 @@ CMD ["postgres"]
 
 // elsewhere has the code blocks of the pages that TestManual does not run, and why.
 var elsewhere = map[string]string{
-	"Share a volume between services":      "the scenarios of package sched have these cases",
-	"Volumes of Compose and Docker Swarm":  "a message",
-	"Remove a stack with its volumes":      "TestPreviewOutlivesItsNode in integration/trust",
 	"Cluster volumes (CSI)":                "TestClusterVolumes",
 	"Cluster volumes in Compose files":     "TestClusterVolumes",
 	"Dump a database before each snapshot": "TestCommandBeforeSnapshot",
 	"Protect backups against deletion":     "a command of AWS",
-	"PostgreSQL loses seconds":             "TestFaults in integration/copies",
 	"Return to a point in time":            "TestOperations in integration/copies",
 	"Verify that the backups restore":      "TestVerify",
-	"Stop all machines":                    "a message",
 	"Back up the state to a file":          "integration/recovery",
 	"Repair the only manager":              "integration/recovery",
 	"Replace a lost manager":               "integration/recovery",
@@ -73,7 +68,8 @@ func TestManual(t *testing.T) {
 	conf, objects := snapshottest.S3(t)
 	m := &manual{Lab: lab.NewOn(t, "", 3, 1), unread: map[string][]string{}, objects: objects}
 	pages := []string{
-		"guides/volumes", "guides/backups", "guides/recovery", "reference/replication", "reference/volumes",
+		"guides/volumes", "guides/backups", "guides/recovery",
+		"reference/volumes", "reference/replication", "reference/backups", "reference/recovery",
 	}
 	for _, page := range pages {
 		for heading, blocks := range lab.Documented(t, page) {
@@ -185,7 +181,7 @@ func (m *manual) only(t *testing.T, nodes ...int) {
 func (m *manual) volumes(t *testing.T) {
 	shows := showing(t, m.Lab)
 	m.only(t, 1)
-	m.run(t, database, 1)
+	m.run(t, "Mount types", 0)
 	m.note(t, "db", "kept")
 	m.run(t, "List, create and remove volumes", 0, "volume prune", "volume prune --force")
 	m.run(t, ownStore, 1)
@@ -208,7 +204,7 @@ const unnamed = `
 `
 
 func (m *manual) otherPlaces(t *testing.T) {
-	shows, file := showing(t, m.Lab), m.block(t, "Keep data in a project directory", 0)+unnamed
+	shows, file := showing(t, m.Lab), m.block(t, "Directories that meshswarm creates", 0)+unnamed
 	m.only(t, 1)
 	if out := m.deploy(t, "old", fmt.Sprintf(file, "first")); !strings.Contains(out, "without a name at /usr/share/"+
 		"postgresql and "+pgdata+": a replica starts without its files") {
@@ -242,7 +238,7 @@ func (m *manual) otherPlaces(t *testing.T) {
 
 func (m *manual) copies(t *testing.T) {
 	m.only(t, 1)
-	m.deploy(t, "shop", m.block(t, database, 0))
+	m.deploy(t, "shop", m.block(t, "Keep a database's data", 0))
 	m.note(t, "shop_db", "first")
 	m.deploy(t, "shop", m.block(t, "Survive the loss of a machine", 0))
 	m.only(t, 1, 2, 3)
@@ -261,8 +257,7 @@ func (m *manual) copies(t *testing.T) {
 func (m *manual) snapshots(t *testing.T) {
 	m.On(t, 1, "node", "update", "--availability", "drain", "node1") // node2 is the keeper
 	m.deploy(t, "shop", m.block(t, ownStore, 0))
-	const heading = "Take a snapshot now"
-	m.first = strings.TrimSpace(m.run(t, heading, 0))
+	m.first = strings.TrimSpace(m.run(t, "Take a snapshot now", 0))
 	m.run(t, "Restore into a new volume", 0, exampleID, m.first)
 	m.run(t, "Restore one file", 0, exampleID, m.first, "shop_uploads", "shop_pgdata")
 	if text, err := os.ReadFile(filepath.Join(m.Dir, "invoices/1042.pdf")); string(text) != "moved\n" {
@@ -293,6 +288,6 @@ func (m *manual) snapshots(t *testing.T) {
 	m.backUpEverything(t)
 	m.note(t, "shop_db", "last")
 	m.RunCommands(t, 1, "meshswarm volume snapshot shop_pgdata")
-	m.run(t, heading, 1, exampleID, second)
+	m.run(t, "Remove snapshots", 0, exampleID, second)
 	m.RunCommands(t, 1, "! meshswarm volume snapshots -q --outside outside.conf | grep "+second)
 }

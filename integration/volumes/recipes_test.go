@@ -46,20 +46,20 @@ STOPSIGNAL SIGKILL
 CMD ["busybox", "httpd", "-f", "-p", "8000"]
 `
 
-// impatient is an override that only shortens the waits of the guide's project.
+// impatient is an override that only shortens the waits of the page's project.
 const impatient = `
 services:
   web: {deploy: {update_config: {monitor: 100ms}}}
   db: {deploy: {update_config: {monitor: 100ms}}, healthcheck: {interval: 200ms, start_period: 2m}}
 `
 
-// recipes is a reader of the guide to databases.
+// recipes is a reader of docs/reference/databases.md.
 type recipes struct {
 	*manual
 	project string
 }
 
-// TestRecipes runs the blocks of that guide as they are written, with PostgreSQL.
+// TestRecipes runs the blocks of that page as they are written, with PostgreSQL.
 func TestRecipes(t *testing.T) {
 	skiptest.NotInCI(t)
 	lab.OnlyOnce(t)
@@ -72,7 +72,7 @@ func TestRecipes(t *testing.T) {
 		r.LoadArchive(t, lab.EngineHost(t), newer)
 	}
 	r.UseWebPorts(t)
-	r.project = r.block(t, "Staging copies, PostgreSQL upgrades and passwords", 0)
+	r.project = r.block(t, "The example project", 0)
 	r.write(t, map[string]string{
 		"image/entrypoint": officialEntrypoint, "image/web": shopWeb,
 		"image/17": fmt.Sprintf(officialPostgres, images.Postgres, pgdata, pgdata),
@@ -111,7 +111,7 @@ func (r *recipes) wantOrders(t *testing.T, stack, want string) {
 }
 
 func (r *recipes) staging(t *testing.T) {
-	const heading = "Make a staging copy with production's data"
+	const heading = "Make a staging stack with production's data"
 	out := r.RunCommands(t, 1, "! meshswarm deploy staging")
 	if !strings.Contains(out, "give stack staging another domain") || strings.Contains(out, "--web-rm") {
 		t.Errorf("with production's domain:\n%s", out)

@@ -194,7 +194,7 @@ func (s verifiedSwarm) checkKeys(t *testing.T) {
 		return []string{"--outside", s.Dir + "/" + store, "--passphrase-file", s.Dir + "/" + key}
 	}
 	const noNode = 3
-	if out := s.RunDocumented(t, noNode, verifying, 2); !strings.Contains(out, "only a swarm starts databases") {
+	if out := s.RunDocumented(t, noNode, verifying, 1); !strings.Contains(out, "only a swarm starts databases") {
 		t.Errorf("without a swarm:\n%s", out)
 	}
 	s.wantFailure(t, "does not open", with("outside.conf", "wrong.key")...)

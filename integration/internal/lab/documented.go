@@ -31,13 +31,16 @@ func Documented(t *testing.T, page string) map[string][]string {
 	return blocks
 }
 
-// RunDocumented runs the commands of block n (from 0) under a heading of docs/guides/recovery.md or
-// docs/guides/backups.md, like RunCommands.
+// RunDocumented runs the commands of block n (from 0) under a heading of the guides and reference pages on recovery and
+// backups, like RunCommands.
 func (l *Lab) RunDocumented(t *testing.T, i int, heading string, n int) string {
 	t.Helper()
-	blocks := append(Documented(t, "guides/recovery")[heading], Documented(t, "guides/backups")[heading]...)
+	var blocks []string
+	for _, page := range []string{"guides/recovery", "guides/backups", "reference/recovery", "reference/backups"} {
+		blocks = append(blocks, Documented(t, page)[heading]...)
+	}
 	if len(blocks) <= n {
-		t.Fatalf("the guides to recovery and backups have no block %d under %q", n, heading)
+		t.Fatalf("the pages on recovery and backups have no block %d under %q", n, heading)
 	}
 	return l.RunCommands(t, i, blocks[n])
 }
