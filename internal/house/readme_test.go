@@ -3,6 +3,7 @@ package house
 import (
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -11,8 +12,10 @@ var (
 	// promise finds the list items that begin in bold, with their further lines.
 	promise = regexp.MustCompile(`(?m)^- \*\*.*(\n  .*)*`)
 	// evidence finds the comments that name tests, or the benchmark.
-	evidence = regexp.MustCompile(`<!-- (Test\w+(?:, Test\w+)*|make bench) -->`)
+	evidence = regexp.MustCompile(`<!-- (Test\w+(?:, Test\w+)*|make bench[\w-]*) -->`)
 	testName = regexp.MustCompile(`Test\w+`)
+	// figure finds a link to a section of the measurements, with the figure that is its text.
+	figure = regexp.MustCompile(`\[([^]]+)\]\(docs/reference/measurements\.md#([\w-]+)\)`)
 )
 
 // TestREADMEPromises: each promise of the README names its tests in a comment, and these tests exist.
@@ -36,12 +39,57 @@ func TestREADMEPromises(t *testing.T) {
 	}
 }
 
-// TestREADMELinksEachPage: every page of the manual can be found from the README.
-func TestREADMELinksEachPage(t *testing.T) {
+// TestREADMEFigures: each figure of the README is in the section of the measurements that it links to.
+func TestREADMEFigures(t *testing.T) {
+	texts := readDocuments(t, os.DirFS(root)).texts
+	sections := map[string]string{}
+	for _, section := range strings.Split(texts["docs/reference/measurements.md"], "\n##")[1:] {
+		sections[anchors("##" + section)[0]] = strings.Join(strings.Fields(section), " ")
+	}
+	figures := figure.FindAllStringSubmatch(texts["README.md"], -1)
+	if len(figures) < 4 {
+		t.Errorf("found only %d figures", len(figures))
+	}
+	for _, m := range figures {
+		number := regexp.MustCompile(`\d+(\.\d+)?`).FindString(m[1])
+		if number == "" || !slices.Contains(strings.Fields(sections[m[2]]), number) {
+			t.Errorf("README.md says %q, but the section %s of the measurements does not", m[1], m[2])
+		}
+	}
+}
+
+// TestIndexesLinkEachPage: the README lists the guides, and the reference has an index of its own.
+func TestIndexesLinkEachPage(t *testing.T) {
+	const reference = "docs/reference/"
 	texts := readDocuments(t, os.DirFS(root)).texts
 	for name := range texts {
-		if strings.HasPrefix(name, "docs/") && !strings.Contains(texts["README.md"], "]("+name+")") {
-			t.Errorf("README.md has no link to %s: add it to the list of pages", name)
+		index, target := "README.md", name
+		if page, ok := strings.CutPrefix(name, reference); ok && page != "README.md" {
+			index, target = reference+"README.md", page
+		} else if !strings.HasPrefix(name, "docs/") || strings.HasPrefix(name, "docs/contributing/") {
+			continue
 		}
+		if !strings.Contains(texts[index], "]("+target+")") {
+			t.Errorf("%s has no link to %s: add it to the list of pages", index, name)
+		}
+	}
+}
+
+// TestNewcomersPathIsShort: the README, the tutorial and the guides can be read in an evening.
+func TestNewcomersPathIsShort(t *testing.T) {
+	const maxGuides, maxWords = 11, 15_500
+	guides, words := 0, 0
+	for name, text := range readDocuments(t, os.DirFS(root)).texts {
+		isGuide := strings.HasPrefix(name, "docs/guides/")
+		if isGuide {
+			guides++
+		}
+		if isGuide || name == "README.md" || name == "docs/tutorial.md" {
+			words += len(strings.Fields(text))
+		}
+	}
+	if guides > maxGuides || words > maxWords {
+		t.Errorf("there are %d guides, and %d words with the README and the tutorial; the limits are %d and %d: "+
+			"move what few users need to docs/reference", guides, words, maxGuides, maxWords)
 	}
 }
