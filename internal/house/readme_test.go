@@ -16,6 +16,7 @@ var (
 	testName = regexp.MustCompile(`Test\w+`)
 	// figure finds a link to a section of the measurements, with the figure that is its text.
 	figure = regexp.MustCompile(`\[([^]]+)\]\(docs/reference/measurements\.md#([\w-]+)\)`)
+	number = regexp.MustCompile(`\d+(\.\d+)?`)
 )
 
 // TestREADMEPromises: each promise of the README names its tests in a comment, and these tests exist.
@@ -44,15 +45,14 @@ func TestREADMEFigures(t *testing.T) {
 	texts := readDocuments(t, os.DirFS(root)).texts
 	sections := map[string]string{}
 	for _, section := range strings.Split(texts["docs/reference/measurements.md"], "\n##")[1:] {
-		sections[anchors("##" + section)[0]] = strings.Join(strings.Fields(section), " ")
+		sections[anchors("##" + section)[0]] = section
 	}
 	figures := figure.FindAllStringSubmatch(texts["README.md"], -1)
 	if len(figures) < 4 {
 		t.Errorf("found only %d figures", len(figures))
 	}
 	for _, m := range figures {
-		number := regexp.MustCompile(`\d+(\.\d+)?`).FindString(m[1])
-		if number == "" || !slices.Contains(strings.Fields(sections[m[2]]), number) {
+		if !slices.Contains(number.FindAllString(sections[m[2]], -1), number.FindString(m[1])) {
 			t.Errorf("README.md says %q, but the section %s of the measurements does not", m[1], m[2])
 		}
 	}
