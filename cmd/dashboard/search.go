@@ -28,6 +28,8 @@ type foundLine struct {
 	Time          int64
 	Service, Node string
 	Slot, Deploy  int
+	// Hook is the name of the hook that has written the line.
+	Hook string `json:",omitempty"`
 	// Text is the logged line. If Gap is set, it is the node's notice that lines are missing here.
 	Text string
 	Gap  bool `json:",omitempty"`
@@ -76,7 +78,8 @@ func searchLogs(ctx context.Context, manager ownapi.Client, q logs.Query) (resul
 func newFoundLine(l logs.Line) foundLine {
 	line := foundLine{
 		Time: millis(l.Time), Service: l.Source.Service, Node: l.Source.Node, Slot: l.Source.Slot,
-		Deploy: l.Source.Deploy, Text: state.Clip(string(l.Text), maxFoundText), Gap: l.Stream == logs.Gap,
+		Hook: l.Source.Hook, Deploy: l.Source.Deploy, Text: state.Clip(string(l.Text), maxFoundText),
+		Gap: l.Stream == logs.Gap,
 	}
 	if l.Source.Kind == logs.Requests && !line.Gap {
 		if request, err := logs.ParseRequest(l.Text); err == nil {

@@ -23,10 +23,10 @@ func TestSearch(t *testing.T) {
 		t.Errorf("with a wrong time: %+v", got)
 	}
 
-	m.set("/meshswarm/stacks/shop/logs", []byte(`s 0 {"Service":"shop_web","Deploy":7}`+"\n"+
+	m.set("/meshswarm/stacks/shop/logs", []byte(`s 0 {"Service":"shop_web","Hook":"pre_start","Deploy":7}`+"\n"+
 		strings.Repeat("o 0 1000000 early\n", maxFound)+"e 0 2000000 late\nw node3 is down\n. end\n"))
 	got := search("stack=shop")
-	want := foundLine{Time: 2, Service: "shop_web", Deploy: 7, Text: "late"}
+	want := foundLine{Time: 2, Service: "shop_web", Hook: "pre_start", Deploy: 7, Text: "late"}
 	if len(got.Lines) != maxFound || !got.More || got.Lines[maxFound-1] != want || len(got.Warnings) != 1 {
 		t.Errorf("got %d lines, more: %t, warnings %q, error %q", len(got.Lines), got.More, got.Warnings, got.Error)
 	}

@@ -169,6 +169,9 @@ func (b *Backend) Update(version uint64, spec swarm.Spec, flags swarm.UpdateFlag
 		if err := checkWebSettings(v, c.Spec.Labels); err != nil {
 			return nil, err
 		}
+		if err := checkDefaultLogDriver(v, old.Spec.TaskDefaults.LogDriver, c.Spec.TaskDefaults.LogDriver); err != nil {
+			return nil, err
+		}
 		if err := checkACME(v, c.Spec.Labels); err != nil {
 			return nil, err
 		}

@@ -127,7 +127,7 @@ export const t = {
   search: {
     text: 'Text to find', since: 'Since', until: 'Until', button: 'Search', busy: 'Searching…',
     count: (count, more) => (more ? `The last ${n(count, 'result')}. Set Until for earlier ones.` : n(count, 'result')),
-    task: ({ Service, Slot, Node }) => `${Service}${Slot ? `.${Slot}` : ''}@${Node}`,
+    task: ({ Service, Hook = '', Slot, Node }) => `${Service}${Hook || Slot ? `.${Hook || Slot}` : ''}@${Node}`,
     deploy: (number) => `deploy ${number}`, time: 'Time', status: 'Status', request: 'Request', entry: 'Entry node',
     milliseconds: (ms) => `${ms.toLocaleString('en')} ms`, noRequest: 'No failed request matches.',
   },

@@ -19,7 +19,7 @@ import { Table, numberColumn } from './table.js';
  */
 /**
  * @typedef {{Time: number, Service: string, Node: string, Slot: number, Deploy: number, Text: string, Gap?: boolean,
- *   Request?: Request}} Line
+ *   Hook?: string, Request?: Request}} Line
  */
 /** @typedef {{Lines?: Line[], Warnings?: string[], More?: boolean, Error?: string}} Found */
 /** @typedef {{stack?: {Name: string}, service?: {Name: string, Stack: string}}} Subject */
