@@ -42,6 +42,7 @@ func (tf *taskFactory) ofCurrentSpec(s *serviceInfo, p state.Place, desired swar
 		Status:       swarm.TaskStatus{Timestamp: tf.b.now, State: swarm.TaskStateNew, Message: "created"},
 	}
 	t.CreatedAt = tf.b.now // as the store will set it
+	t.StackID, _ = tf.b.view.StackID(s.service.Spec.Labels[state.LabelStack])
 	t.Deploy = tf.deployOf(s, t.SpecVersion)
 	return t
 }

@@ -42,6 +42,9 @@ func (s *Server) serveNodeLogs(ctx context.Context, w http.ResponseWriter, r *ht
 	if err != nil {
 		return apierr.Invalid("%w", err)
 	}
+	if r.URL.Query().Has("stack-id") {
+		q.StackID = new(r.URL.Query().Get("stack-id"))
+	}
 	return streamLogs(w, func(out *logs.Writer) error { return s.searchOwnLogs(ctx, q, out) })
 }
 
@@ -71,6 +74,9 @@ func (s *Server) askForLogs(ctx context.Context, n *state.Node, q logs.Query) (i
 	}
 	query := q.Values()
 	query.Set("stack", q.Stack)
+	if q.StackID != nil {
+		query.Set("stack-id", *q.StackID)
+	}
 	return s.getFromNode(ctx, n, ownapi.PathNodeLogs, query)
 }
 

@@ -71,6 +71,8 @@ func TestLogsOutliveTasks(t *testing.T) {
 	expect(t, l, "", "stack rm shop", 0)
 	lines("logs --raw --grep serving shop", served)
 	lines("logs --raw --grep serving shop_web", served)
+	expect(t, l, logging(12, ""), deploy+"--quiet --wait shop", 0)
+	lines("logs --raw --grep serving --deploy 1 shop", `serving 12\.\n`)
 
 	l.Control(t, "kill", "node2")
 	expect(t, l, "", "node rm --force node2", 0)

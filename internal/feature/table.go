@@ -274,6 +274,10 @@ var (
 	Egress = since(6, Feature{name: "a list of allowed destinations", Labels: []string{"meshswarm.egress"}})
 	// An older manager could not read the service's sites, and an older node would admit every request.
 	SiteRates = since(6, Feature{name: "a rate limit", SiteOptions: []string{"rate"}})
+	// Tasks pass it on to their logs. An older node would ignore it in a search.
+	StackIDs = since(6, Feature{name: "telling a stack from a removed one with its name"})
+	// An older node would ignore the request for context, and take color codes for text.
+	LogContext = since(6, Feature{name: "showing the lines around a match"})
 	// A node's assignments, the statuses of its tasks and the newest entries of Raft's log.
 	Journals = since(6, Feature{name: "appending changes to a node's files"})
 )

@@ -28,9 +28,11 @@ type Source struct {
 	// Version divides a service's logs into parts that share its space fairly. For tasks it is their SpecVersion.
 	Version uint64 `json:"Version,omitempty"`
 	// Deploy is the number in the stack's history, or 0 if no deploy has made this version.
-	Deploy int    `json:"Deploy,omitempty"`
-	Task   string `json:"Task,omitempty"`
-	Slot   int    `json:"Slot,omitempty"`
+	Deploy int `json:"Deploy,omitempty"`
+	// StackID tells the stack from others that have had its name. It is empty for a stack from before 0.6.
+	StackID string `json:"StackID,omitempty"`
+	Task    string `json:"Task,omitempty"`
+	Slot    int    `json:"Slot,omitempty"`
 	// Hook is the name of the hook that the task has run.
 	Hook string `json:"Hook,omitempty"`
 	// Site is set for Requests.

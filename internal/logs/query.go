@@ -23,6 +23,8 @@ type Query struct {
 	// Service is a whole name or ID, and Task the beginning of an ID.
 	Service, Task, Site string
 	Deploy              int
+	// StackID is compared with the one that was recorded. The manager sets it for a query with Deploy.
+	StackID *string
 	// Status is that of Requests, such as "502" or "5xx".
 	Status string
 	// Since and Until are inclusive.
@@ -50,6 +52,8 @@ func (q *Query) Selects(s *Source) bool {
 	case !q.mayHaveStatus(s):
 		return false
 	case q.Deploy != 0 && s.Deploy != q.Deploy:
+		return false
+	case q.StackID != nil && s.StackID != *q.StackID:
 		return false
 	}
 	return strings.HasPrefix(s.Task, q.Task)

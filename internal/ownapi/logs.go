@@ -11,7 +11,7 @@ import (
 const (
 	PathLogs      = "/meshswarm/logs"
 	PathStackLogs = "/meshswarm/stacks/{name}/logs"
-	// PathNodeLogs is only served to managers, through the mesh. It takes the stack as the parameter "stack".
+	// PathNodeLogs is only served to managers, through the mesh. It also takes "stack" and "stack-id".
 	PathNodeLogs = PathNode + "/logs"
 )
 

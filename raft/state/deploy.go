@@ -37,7 +37,10 @@ type Deploy struct {
 	// Number counts the stack's deploys from 1.
 	Number int `json:"Number"`
 	Header
-	User string `json:"User,omitempty"`
+	// StackID tells the stack from a removed one with the same name, whose deploys had the same numbers. It is empty in
+	// a history that began without feature.StackIDs.
+	StackID string `json:"StackID,omitempty"`
+	User    string `json:"User,omitempty"`
 	// Origin is a hash of the machine and directory that the files came from.
 	Origin string `json:"Origin,omitempty"`
 	// Restores is the Number of the deploy that a rollback returns to. Found is set for what ran before the first
@@ -96,6 +99,18 @@ func (v View) Deploys(stack string) []*Deploy {
 	return slices.DeleteFunc(list[*Deploy](v, KindDeploy, stack), func(d *Deploy) bool {
 		return stack != "" && d.Stack != stack
 	})
+}
+
+// StackID returns Deploy.StackID of a stack. It reports false if the stack has no history.
+func (v View) StackID(stack string) (id string, exists bool) {
+	if stack == "" {
+		return "", false
+	}
+	history := v.Deploys(stack)
+	if len(history) == 0 {
+		return "", false
+	}
+	return history[len(history)-1].StackID, true
 }
 
 // SecretNames returns the names of the secrets that a service's tasks, sites and off-site store use.

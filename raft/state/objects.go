@@ -320,6 +320,8 @@ type Task struct {
 	SpecVersion uint64 `json:"SpecVersion"`
 	// Deploy is the number of the stack's deploy that brought the task's version, or 0. It needs feature.DeployNumbers.
 	Deploy int `json:"Deploy,omitempty"`
+	// StackID is Deploy.StackID of the service's stack.
+	StackID string `json:"StackID,omitempty"`
 	// Slot numbers the tasks of replicated services and jobs, from 1. It is 0 for tasks of global ones: such a task
 	// belongs to its node, and has a NodeID from the start.
 	Slot   int    `json:"Slot"`

@@ -45,6 +45,9 @@ var unreleased = map[string]string{
 	"deploy Run.Scope.Confinement":              "a copy of a user's",
 	"cluster Backups.Verification":              "its routes need feature.Rehearsals",
 	"service Confinement":                       "only with a user's",
+
+	"deploy StackID": "agent/internal/control writes it only with feature.StackIDs",
+	"task StackID":   "only with deploy StackID",
 }
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.

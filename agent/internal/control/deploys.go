@@ -195,6 +195,7 @@ func (b *Backend) appendDeploy(v state.View, history []*state.Deploy, d *state.D
 	}
 	ops := orphanedDeploys(v, d.Stack, b.Now())
 	d.Record = nextRecord(history, d.Record)
+	d.StackID = nextStackID(v, history)
 	d.Number = 1
 	if len(history) > 0 {
 		last := history[len(history)-1]

@@ -3,6 +3,7 @@ package control
 import (
 	"slices"
 
+	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -17,7 +18,7 @@ func selectedTasks(v state.View, q logs.Query) (found []*state.Task) {
 	for _, s := range selectedServices(v, q) {
 		for _, t := range v.TasksByService(s.ID) {
 			source := logSource(s)
-			source.Task, source.Deploy = t.ID, t.Deploy
+			source.Task, source.Deploy, source.StackID = t.ID, t.Deploy, t.StackID
 			if !t.OneOff && q.Selects(&source) {
 				found = append(found, t)
 			}
@@ -27,7 +28,7 @@ func selectedTasks(v state.View, q logs.Query) (found []*state.Task) {
 }
 
 func selectedServices(v state.View, q logs.Query) (found []*state.Service) {
-	q.Task, q.Deploy = "", 0
+	q.Task, q.Deploy, q.StackID = "", 0, nil
 	for _, s := range v.Services() {
 		if source := logSource(s); q.Selects(&source) {
 			found = append(found, s)
@@ -68,4 +69,16 @@ func LogsGoOn(q logs.Query) func(state.View) bool {
 		}
 		return false
 	}
+}
+
+// nextStackID returns Deploy.StackID for the next entry of a history. A stack gets its ID with its first deploy, and
+// never later, because the logs of its earlier deploys would then seem to be another stack's.
+func nextStackID(v state.View, history []*state.Deploy) string {
+	if len(history) > 0 && !history[len(history)-1].Found {
+		return history[len(history)-1].StackID
+	}
+	if !feature.StackIDs.At(v.Level()) {
+		return ""
+	}
+	return state.NewID()
 }

@@ -34,6 +34,7 @@ func recordOf(t *state.AssignedTask) record {
 	source := logs.Source{
 		Stack: t.ServiceLabels[state.LabelStack], Service: t.Task.ServiceName, ServiceID: t.Task.ServiceID,
 		Version: t.Task.SpecVersion, Deploy: t.Task.Deploy, Task: t.Task.ID, Slot: t.Task.Slot,
+		StackID: t.Task.StackID,
 	}
 	if t.Task.Hook {
 		source.Hook = t.Task.HookName()

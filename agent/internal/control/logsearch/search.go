@@ -59,20 +59,12 @@ func (s *Search) Run(ctx context.Context, out *logs.Writer) error {
 	if !s.Query.Until.IsZero() && s.Query.Until.Before(began) {
 		s.Query.Follow = false
 	}
-	v := s.View()
-	answers := map[string]*answer{}
-	var parts []logs.Part
-	var asking sync.WaitGroup
-	for _, n := range v.Nodes() {
-		if !isDown(n) && keepsLogs(n) {
-			a := &answer{node: n, since: began}
-			answers[n.ID], parts = a, append(parts, logs.Part{Lines: logs.ReaderFunc(a.nextExisting)})
-			asking.Go(func() { s.open(ctx, a, s.Query) })
-			defer a.close()
-		}
+	if s.Query.Deploy != 0 {
+		s.Query.StackID = s.latestStackID(ctx)
 	}
-	asking.Wait()
-	lines := logs.Last(logs.Merge(parts), s.Query.Tail)
+	v := s.View()
+	answers, lines := s.askAll(ctx, v, s.Query)
+	defer closeAll(answers)
 	if err := logs.Each(lines, out.Write); err != nil || ctx.Err() != nil {
 		return err
 	}
@@ -80,6 +72,53 @@ func (s *Search) Run(ctx context.Context, out *logs.Writer) error {
 		return err
 	}
 	return (&follower{Search: s, out: out, answers: answers, began: began}).run(ctx)
+}
+
+// askAll returns the answers by node, and their merged existing lines. The caller closes the answers.
+func (s *Search) askAll(ctx context.Context, v state.View, q logs.Query) (map[string]*answer, logs.Reader) {
+	began := time.Now()
+	answers := map[string]*answer{}
+	var parts []logs.Part
+	var asking sync.WaitGroup
+	for _, n := range v.Nodes() {
+		if !isDown(n) && keepsLogs(n) {
+			a := &answer{node: n, since: began}
+			answers[n.ID], parts = a, append(parts, logs.Part{Lines: logs.ReaderFunc(a.nextExisting)})
+			asking.Go(func() { s.open(ctx, a, q) })
+		}
+	}
+	asking.Wait()
+	return answers, logs.Last(logs.Merge(parts), q.Tail)
+}
+
+func closeAll(answers map[string]*answer) {
+	for _, a := range answers {
+		a.close()
+	}
+}
+
+// latestStackID returns the ID of the stack whose deploys the query's number counts, because a new stack with the name
+// of a removed one counts from 1 again. That is the present stack, or else the removed one that has written last. It
+// returns nil for a query that is not about one stack.
+func (s *Search) latestStackID(ctx context.Context) *string {
+	v := s.View()
+	isAboutOneStack := s.Query.Stack != "" || s.Query.Service != ""
+	if !isAboutOneStack || s.Query.Task != "" || !feature.StackIDs.At(v.Level()) {
+		return nil
+	}
+	if id, exists := v.StackID(s.Query.Stack); exists {
+		return &id
+	}
+	answers, last := s.askAll(ctx, v, logs.Query{Stack: s.Query.Stack, Service: s.Query.Service, Tail: new(1)})
+	defer closeAll(answers)
+	var id *string
+	_ = logs.Each(last, func(l logs.Line) error { // a node that fails is left out
+		if l.Source != nil {
+			id = &l.Source.StackID
+		}
+		return nil
+	})
+	return id
 }
 
 // missing returns the one warning about the nodes whose lines are missing, or nothing.
@@ -112,7 +151,7 @@ func (s *Search) missing(v state.View, answers map[string]*answer) logs.Reader {
 // forgotten the tasks of most earlier deploys, so a task of any deploy counts.
 func (s *Search) lacksRemovedNode(v state.View) bool {
 	q := s.Query
-	q.Deploy = 0
+	q.Deploy, q.StackID = 0, nil
 	return slices.ContainsFunc(control.SearchedTasks(v, q), func(t *state.Task) bool {
 		return q.Overlaps(t.CreatedAt, t.UpdatedAt) && v.Node(t.NodeID) == nil
 	})

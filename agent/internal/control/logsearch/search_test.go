@@ -92,7 +92,8 @@ func (s *swarmOf) look(node string, q logs.Query) (lines []logs.Line, fault stri
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.lines[node] {
-		if q.Overlaps(l.Time, l.Time) {
+		ofStack := q.StackID == nil || *q.StackID == l.Source.StackID
+		if ofStack && logs.NewMatcher(q).Matches(l) {
 			lines = append(lines, l)
 		}
 	}
@@ -253,6 +254,26 @@ func TestFollow(t *testing.T) {
 		})
 		if want := "1|2|3|a does not answer: its lines will follow when it is back|4|5|6|7"; got != want {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+// TestDeployOfOneStack: three stacks have had one name, and each had a deploy 1.
+func TestDeployOfOneStack(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		s := newSwarm(t, "a")
+		s.apply(state.Create, &state.Cluster{ID: "swarm", Level: state.Level})
+		s.write("a", "unnamed", "removed")
+		s.lines["a"][1].Source.StackID = "second"
+		first := logs.Query{Stack: "shop", Deploy: 1}
+		if got := s.search(first, func() {}); got != "removed" {
+			t.Errorf("without a stack: %q", got)
+		}
+		s.apply(state.Create, &state.Deploy{Stack: "shop", Number: 1, StackID: "third"})
+		s.write("a", "present", "the removed one stops")
+		s.lines["a"][2].Source.StackID, s.lines["a"][3].Source.StackID = "third", "second"
+		if got := s.search(first, func() {}); got != "present" {
+			t.Errorf("with a new stack: %q", got)
 		}
 	})
 }
