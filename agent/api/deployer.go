@@ -142,7 +142,7 @@ func (p *usersServer) serveDeployer(
 		case <-r.Context().Done():
 			return apierr.Unavailable("the request has ended")
 		}
-		limit = maxSwarmBody
+		limit = d.route.maxBody()
 	}
 	if !d.rule.streams && r.ContentLength != 0 {
 		if err := holdBody(w, r, limit); err != nil {

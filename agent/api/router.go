@@ -275,8 +275,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 	streamed := archive || rt.path == ownapi.PathNodeProgram
 	forSwarm := rt.servedBy != byNode || swarmRoots[segments(rt.path)[0]]
 	if forSwarm && !streamed {
-		r.Body = http.MaxBytesReader(rw, r.Body, maxSwarmBody)
-		leave, err := s.acquireBody(r)
+		r.Body = http.MaxBytesReader(rw, r.Body, rt.maxBody())
+		leave, err := s.acquireBody(r, rt.maxBody())
 		if err != nil {
 			return // the client has disconnected
 		}
@@ -300,13 +300,22 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 	}
 }
 
-// acquireBody waits until the bodies of all requests in progress leave room for this one. A body of unknown length
-// counts as the longest possible.
-func (s *Server) acquireBody(r *http.Request) (leave func(), err error) {
-	weight := r.ContentLength
-	if weight < 0 || weight > maxSwarmBody {
-		weight = maxSwarmBody
+// maxBody returns the limit for the body of a request about the swarm.
+func (r *route) maxBody() int64 {
+	if r.path == ownapi.PathSubmitDeploy {
+		return ownapi.MaxDeployRequest
 	}
+	return maxSwarmBody
+}
+
+// acquireBody waits until the bodies of all requests in progress leave room for this one. A body of unknown length
+// counts as the longest possible. The largest deploys take half of the room, so that other requests go on beside one.
+func (s *Server) acquireBody(r *http.Request, limit int64) (leave func(), err error) {
+	weight := r.ContentLength
+	if weight < 0 || weight > limit {
+		weight = limit
+	}
+	weight = min(weight, maxBodies/2)
 	if err := s.bodies.Acquire(r.Context(), weight); err != nil {
 		return nil, err
 	}

@@ -1,12 +1,8 @@
 package deploy
 
 import (
-	"encoding/json"
 	"slices"
 
-	"github.com/docker/docker/api/types/swarm"
-
-	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -57,31 +53,4 @@ func Found(next *state.Deploy, sw *Swarm) (services []state.DeployedService) {
 		services = append(services, found)
 	}
 	return services
-}
-
-// MaxBytes limits what Size returns for a deploy that the leader carries out.
-const MaxBytes = 900 << 10
-
-// Size estimates how much of a raft entry a deploy needs: for its specs, for the present ones that it may have to
-// restore, and for the update of its largest service.
-func Size(d *state.Deploy, sw *Swarm) int {
-	const perService = 600              // its steps, its change and its messages
-	record, _ := json.Marshal(d.Record) // plain data
-	total, largest := len(record), 0
-	add := func(spec swarm.ServiceSpec) {
-		if sw.PortRanges {
-			spec.EndpointSpec = portrange.Convert(portrange.Pack).Endpoint(portrange.Sort(spec.EndpointSpec))
-		}
-		text, _ := json.Marshal(spec) // plain data
-		total += len(text)
-		largest = max(largest, len(text))
-	}
-	for i, s := range d.Services {
-		add(s.Spec)
-		total += perService + 2*len(d.Run.Listed[i].Login)
-	}
-	for _, s := range sw.Services {
-		add(s.Spec)
-	}
-	return total + 4*largest
 }

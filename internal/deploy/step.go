@@ -14,6 +14,9 @@ const (
 	// batchBytes limits the specs in the actions of one Result, unless there is only one. The store needs up to four
 	// times as much for them.
 	batchBytes = 100 << 10
+	// With Swarm.LargeSteps, a Result of few actions may have more. Each step reads the whole deploy, so a stack of
+	// large specs must not take a step for each.
+	largeBatchBytes, fewActions = 4 << 20, 100
 	// maxText limits a summary or a message, in bytes, and maxMessages their number.
 	maxText     = 1 << 10
 	maxMessages = 1000
@@ -160,7 +163,15 @@ func (r *run) needsView(step state.DeployStep) bool {
 	}
 	awaitsTouched := slices.ContainsFunc(step.After, func(c state.Condition) bool { return r.touched[c.Service] })
 	viewIsStale := awaitsTouched || r.touched[step.Name] || step.Do == Verify
-	return viewIsStale || r.size > batchBytes
+	return viewIsStale || r.isFull()
+}
+
+// isFull reports whether further actions have to wait for the next Result.
+func (r *run) isFull() bool {
+	if r.sw.LargeSteps && len(r.actions) < fewActions {
+		return r.size > largeBatchBytes
+	}
+	return r.size > batchBytes
 }
 
 var doing = map[string]string{Create: "Creating", Update: "Updating", Remove: "Removing", Move: "Moving"}

@@ -20,8 +20,8 @@ type Swarm struct {
 	Stopping map[string]bool
 	// Standby is set if the swarm supports sites on standby (feature.Standby).
 	Standby bool
-	// PortRanges is set if the swarm stores ranges of ports in a short form (feature.PortRanges).
-	PortRanges bool
+	// LargeSteps is set if the actions of a step may exceed a log entry (feature.LargeDeploys).
+	LargeSteps bool
 }
 
 // Service is a service as the API shows it, except that its specs name their networks.

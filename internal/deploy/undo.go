@@ -76,7 +76,7 @@ func (r *run) undo() {
 		return
 	}
 	for _, c := range slices.Concat(removals, updates, gains) {
-		if r.size > batchBytes {
+		if r.isFull() {
 			return
 		}
 		if c.Removed && !c.Created && r.sharesWithStopping(c) {
@@ -86,7 +86,7 @@ func (r *run) undo() {
 		r.restore(c, earlier[c.Name])
 	}
 	for _, s := range displaced {
-		if r.size > batchBytes {
+		if r.isFull() {
 			return
 		}
 		r.restoreFiles(s)

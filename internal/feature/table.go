@@ -214,6 +214,8 @@ var (
 	// Lists of ports are stored and sent as ranges. Without that, a service has room for about 5,000 ports.
 	PortRanges = since(6, Feature{name: "a large range of ports", instead: "publish fewer ports"})
 	SetAside   = since(6, Feature{name: "recording which objects are too large to be changed"})
+	// The store keeps a deploy in parts. Without that, the command carries out a large deploy itself.
+	LargeDeploys = since(6, Feature{name: "a deploy that exceeds a log entry"})
 	// The history also records which notes a deploy has printed.
 	StackDefaults = since(6, Feature{name: "recording the defaults of a stack"})
 	// Older nodes would delete the untracked files that a checkout lacks.

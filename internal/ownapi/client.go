@@ -29,6 +29,8 @@ type Client struct {
 	// Send sends a request. If it is nil, each request uses a new connection, and a request for a JSON response is
 	// preceded by a ping, so that the error is Docker's when no node answers.
 	Send func(*http.Request) (*http.Response, error)
+	// maxAnswer replaces maxResponse, unless it is 0.
+	maxAnswer int64
 }
 
 // New returns a client of a node.
@@ -154,7 +156,7 @@ func call[T any](ctx context.Context, c Client, method, path string, body any) (
 		return out, err
 	}
 	defer response.Close()
-	text, err := io.ReadAll(io.LimitReader(response, maxResponse))
+	text, err := io.ReadAll(io.LimitReader(response, cmp.Or(c.maxAnswer, maxResponse)))
 	if _, empty := any(out).(none); err == nil && !empty {
 		err = json.Unmarshal(text, &out)
 	}

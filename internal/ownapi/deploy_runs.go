@@ -23,6 +23,9 @@ const (
 	ParamServices = "services"
 )
 
+// MaxDeployRequest limits a DeployRequest, in bytes of JSON. That is four times the text that Compose files may have.
+const MaxDeployRequest = 128 << 20
+
 // MaxNoted limits state.StackRecord.Noted.
 const MaxNoted = 500
 

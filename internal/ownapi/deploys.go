@@ -57,6 +57,7 @@ type DeployEnd struct {
 
 // Deploys returns the history of a stack, the oldest entry first. See NoHistory for its errors.
 func (c Client) Deploys(ctx context.Context, stack string) ([]state.Deploy, error) {
+	c.maxAnswer = state.MaxDeploys * MaxDeployRequest
 	return Get[[]state.Deploy](ctx, c, Path(PathDeploys, stack))
 }
 

@@ -62,6 +62,8 @@ type Deploy struct {
 	Record *StackRecord `json:"Record,omitempty"`
 	// Run is the leader's progress. It is nil if the deploy command has carried out the deploy itself.
 	Run *DeployRun `json:"Run,omitempty"`
+	// Parts are the IDs of the parts that hold a large deploy (part.go). Only the store sets them.
+	Parts []string `json:"-"`
 }
 
 // DeployedService is a service of a Deploy.

@@ -9,7 +9,7 @@
 //
 //	labels            labels.go, or the file of their topic
 //	services          defaults.go, servicemode.go, update_order.go, readiness.go, hooks.go, runs.go, publish.go
-//	stacks            deploy.go: their history; project.go: the habits of Compose
+//	stacks            deploy.go: their history; part.go: its large entries; project.go: the habits of Compose
 //	secrets, configs  content.go, secret_env.go
 //	sites             site.go, site_options.go, site_auth.go, web.go, certificate.go, dns.go
 //	volumes           volumeset.go, copy_policy.go, service_volumes.go, data_paths.go, clustervolume.go

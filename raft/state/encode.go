@@ -21,6 +21,7 @@ type wireOp struct {
 	Kind       Kind            `json:"Kind"`
 	Key        string          `json:"Key,omitempty"`    // Delete, Verify
 	Object     json.RawMessage `json:"Object,omitempty"` // Create, Update
+	Parts      []string        `json:"Parts,omitempty"`  // with Key, in place of Object
 	Expected   uint64          `json:"Expected,omitempty"`
 	SpecChange bool            `json:"SpecChange,omitempty"`
 }
@@ -66,6 +67,10 @@ func encodeOp(op Op, level int) (wireOp, error) {
 	case Delete, Verify:
 		w.Key = op.Object.Key()
 	case Create, Update:
+		if p, isSplit := op.Object.(*inParts); isSplit {
+			w.Key, w.Parts = p.Key(), p.ids
+			break
+		}
 		data, err := marshalObject(packed(op.Object, level))
 		if err != nil {
 			return wireOp{}, fmt.Errorf("%s %s: %w", w.Kind, op.Object.Key(), err)
@@ -114,11 +119,22 @@ func (w wireOp) decode(level int) (Op, error) {
 	case Delete, Verify:
 		op.Object, err = newObjectWithKey(w.Kind, w.Key)
 	case Create, Update:
-		op.Object, err = decodeObject(w.Kind, w.Object, level)
+		op.Object, err = w.object(level)
 	default:
 		err = fmt.Errorf("%w: unknown action %q", ErrInvalid, w.Action)
 	}
 	return op, err
+}
+
+func (w wireOp) object(level int) (Object, error) {
+	if len(w.Parts) == 0 {
+		return decodeObject(w.Kind, w.Object, level)
+	}
+	stub, err := newObjectWithKey(w.Kind, w.Key)
+	if err != nil {
+		return nil, err
+	}
+	return &inParts{Object: stub, ids: w.Parts}, nil
 }
 
 func decodeObject(k Kind, data []byte, level int) (Object, error) {

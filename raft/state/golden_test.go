@@ -21,6 +21,7 @@ func everything() []Object {
 		&service, new(goldentest.Filled[Revision]()), new(goldentest.Filled[Task]()),
 		new(goldentest.Filled[VolumeSet]()),
 		new(goldentest.Filled[Certificate]()),
+		new(goldentest.Filled[Part]()),
 		new(goldentest.Filled[Deploy]()),
 		new(goldentest.Filled[Image]()),
 	}

@@ -53,6 +53,8 @@ func drawObject(t *rapid.T) Object {
 		return v
 	case KindDeploy:
 		return &Deploy{Stack: id, Number: 1, Secrets: map[string]string{name: addr}}
+	case KindPart:
+		return &Part{ID: id, Data: []byte(addr)}
 	case KindImage:
 		return &Image{ID: id, Tags: map[string]time.Time{name: t0}}
 	case KindCertificate:

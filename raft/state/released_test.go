@@ -21,6 +21,10 @@ var unreleased = map[string]string{
 	"cluster SetAside": "sched writes it only with feature.SetAside",
 	"deploy Record":    "agent/internal/control refuses it without feature.StackDefaults",
 
+	"part":                "Batch.Split makes them only with feature.LargeDeploys",
+	"log entry Ops.Parts": "as part",
+	"snapshot line Parts": "as part",
+
 	"cluster Backups.Images":      "agent/internal/control refuses it without feature.ImageBackups",
 	"cluster Backups.NamedImages": "only with cluster Backups.Images",
 

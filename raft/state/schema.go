@@ -4,7 +4,7 @@ import "fmt"
 
 // kinds in the order of snapshots: objects come before those that refer to them.
 var kinds = []Kind{KindCluster, KindNode, KindNetwork, KindSecret, KindConfig, KindVolume, KindService, KindRevision,
-	KindTask, KindVolumeSet, KindCertificate, KindDeploy, KindImage}
+	KindTask, KindVolumeSet, KindCertificate, KindPart, KindDeploy, KindImage}
 
 // newObject returns an empty object of a kind, nil for an unknown one.
 func newObject(k Kind) Object {
@@ -31,6 +31,8 @@ func newObject(k Kind) Object {
 		return &VolumeSet{}
 	case KindCertificate:
 		return &Certificate{}
+	case KindPart:
+		return &Part{}
 	case KindDeploy:
 		return &Deploy{}
 	case KindImage:
@@ -69,6 +71,8 @@ func newObjectWithKey(k Kind, key string) (Object, error) {
 	case *VolumeSet:
 		o.ID = key
 	case *ClusterVolume:
+		o.ID = key
+	case *Part:
 		o.ID = key
 	case *Image:
 		o.ID = key

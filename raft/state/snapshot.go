@@ -16,7 +16,7 @@ import (
 // previous lines.
 const (
 	snapshotFormat = "meshswarm state"
-	// maxLine limits one object of a snapshot; every object once fitted into a batch.
+	// maxLine limits one object of a snapshot; each once fitted into a batch, or lists its parts.
 	maxLine = MaxBatch + 64<<10
 )
 
@@ -30,10 +30,11 @@ type snapshotHead struct {
 	Index   uint64 `json:"Index"`
 }
 
-// snapshotLine is an object, or the foot if Kind is empty.
+// snapshotLine is an object, or the foot if Kind is empty. A deploy with Parts has only its key and header in Object.
 type snapshotLine struct {
 	Kind   Kind            `json:"Kind,omitempty"`
 	Object json.RawMessage `json:"Object,omitempty"`
+	Parts  []string        `json:"Parts,omitempty"`
 	Count  int             `json:"Count,omitempty"`
 	SHA256 string          `json:"SHA256,omitempty"`
 }
@@ -72,7 +73,13 @@ func (v View) writeKind(w io.Writer, k Kind) (int, error) {
 	n, level := 0, v.Level()
 	for o := range v.at.table(k).each("") {
 		line.Reset()
-		line.WriteString(`{"Kind":"` + string(k) + `","Object":`)
+		line.WriteString(`{"Kind":"` + string(k) + `",`)
+		if d, isDeploy := o.(*Deploy); isDeploy && len(d.Parts) > 0 {
+			ids, _ := json.Marshal(d.Parts) // plain data
+			line.WriteString(`"Parts":` + string(ids) + ",")
+			o = &Deploy{Stack: d.Stack, Number: d.Number, Header: Header{Meta: d.Meta, Modified: d.Modified}}
+		}
+		line.WriteString(`"Object":`)
 		if err := writeObject(&line, packed(o, level)); err != nil {
 			return n, fmt.Errorf("%s %s: %w", k, o.Key(), err)
 		}
@@ -147,6 +154,13 @@ func readObject(c *edition, l snapshotLine, head snapshotHead) error {
 	o, err := decodeObject(l.Kind, l.Object, head.Version)
 	if err != nil {
 		return err
+	}
+	if stub, isDeploy := o.(*Deploy); isDeploy && len(l.Parts) > 0 {
+		if o, err = c.join(stub, l.Parts, head.Version); err != nil {
+			return err
+		}
+		d := o.(*Deploy)
+		d.Meta, d.Modified, d.Parts = stub.Meta, stub.Modified, l.Parts
 	}
 	if o.Key() == "" || o.Head().Modified > head.Index {
 		return fmt.Errorf("%w: %s %q changed at %d, snapshot at %d", ErrInvalid, l.Kind, o.Key(), o.Head().Modified,

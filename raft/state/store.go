@@ -108,13 +108,18 @@ func (s *Store) ApplyOwn(index uint64, b Batch) error {
 }
 
 func (s *Store) apply(index uint64, b Batch, own func(Object) Object) error {
+	ops, err := s.View().joinOps(b.Ops) // it takes long, and readers need not wait for it
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if index <= s.index {
 		return fmt.Errorf("%w: index %d after %d", ErrInvalid, index, s.index)
 	}
+	if err != nil {
+		s.advance(index)
+		return err
+	}
 	e := edit{edition: s.now.next(index), index: index, time: b.Time.UTC().Round(0), own: own}
-	changes, err := e.apply(b.Ops)
+	changes, err := e.apply(ops)
 	if err == nil {
 		s.now = e.edition
 	}
@@ -156,7 +161,11 @@ func (e edit) apply(ops []Op) ([]Change, error) {
 	if err := e.moveClaims(changes); err != nil {
 		return nil, err
 	}
-	return changes, nil
+	removed, err := e.releaseParts(ops, changes)
+	if err != nil {
+		return nil, err
+	}
+	return append(changes, removed...), nil
 }
 
 func (e edit) applyOp(op Op) (Change, error) {
@@ -206,7 +215,16 @@ func (e edit) applyOp(op Op) (Change, error) {
 
 // keep returns the op's object as it is stored, with an updated header.
 func (e edit) keep(old Object, op Op) Object {
-	o := e.own(op.Object)
+	var o Object
+	var parts []string
+	if p, isSplit := op.Object.(*inParts); isSplit {
+		o, parts = p.Object, p.ids
+	} else {
+		o = e.own(op.Object)
+	}
+	if d, isDeploy := o.(*Deploy); isDeploy {
+		d.Parts = parts
+	}
 	h := o.Head()
 	if old != nil {
 		h.Meta = old.Head().Meta

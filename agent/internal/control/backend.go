@@ -112,7 +112,7 @@ func (b *Backend) transaction(decide func(c Cluster, v state.View) ([]state.Op, 
 		if err := checkSizes(v, ops); err != nil {
 			return err
 		}
-		if _, err = c.Propose(ctx, state.Batch{Ops: ops, Time: b.Now()}); err == nil {
+		if err = propose(ctx, c, state.Batch{Ops: ops, Time: b.Now()}); err == nil {
 			return nil
 		}
 		// Another request may have created or deleted the same object first, such as an entry of a stack's history.

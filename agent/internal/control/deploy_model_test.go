@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
@@ -173,25 +172,6 @@ func (m *model) check() {
 	if m.t.Failed() {
 		m.t.Log(strings.Join(append(m.showHistory(), m.showServices()...), "\n"))
 	}
-}
-
-// A stack that is too large for one raft entry is deployed, and undone, in several.
-func TestLargeDeploy(t *testing.T) {
-	bubbletest.Test(t, func(t *testing.T) {
-		w, padding := newWorld(t), " env="+strings.Repeat("x", 10<<10)
-		for _, image := range []string{"app:1", "app:missing"} {
-			_, err := w.submit(manyServices(30, image+padding))
-			w.must(err)
-			w.settle()
-		}
-		last := w.history()[1]
-		if p := deploy.Progress(last, nil, 0); p.Outcome != state.DeployFailed || len(p.Undone) != 30 {
-			t.Errorf("it has %s (%s), and %d services are undone", p.Outcome, p.Error, len(p.Undone))
-		}
-		if _, err := w.submit(manyServices(100, "app:2"+padding)); !cerrdefs.IsInvalidArgument(err) {
-			t.Errorf("a deploy that the leader cannot keep: %v", err)
-		}
-	})
 }
 
 func manyServices(n int, spec string) string {

@@ -26,8 +26,8 @@ import (
 	"github.com/meshswarm/meshswarm/sched"
 )
 
-// world is a swarm with the real store, API, scheduler and deployer, and simulated nodes. A task behaves as the tag of
-// its image says:
+// world is a swarm with the real store, API, scheduler and deploy runner, and simulated nodes. A task behaves as the
+// tag of its image says:
 //
 //	crash    exits with 1 after a second        late   does so after 8 s
 //	done     exits with 0 after a second        error  listens, but fails its probe
@@ -135,7 +135,7 @@ func (w *world) elect() {
 
 var problems = &slog.HandlerOptions{Level: slog.LevelError}
 
-// Write fails the test with a line of the deployer's log.
+// Write fails the test with a line of the deploy runner's log.
 func (w *world) Write(line []byte) (int, error) {
 	w.t.Errorf("%s", line)
 	return len(line), nil

@@ -10,6 +10,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/deploy"
+	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -72,8 +73,8 @@ func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (
 		history := v.Deploys(stack)
 		sw := b.stackView(v, stack)
 		d.User, d.Run.Scope = by.who, b.scope
-		if size := deploy.Size(d, sw); size > deploy.MaxBytes {
-			return nil, apierr.Invalid("the deploy takes %d bytes, and the leader can keep %d", size, deploy.MaxBytes)
+		if err := checkFitsEntry(v, d, sw); err != nil {
+			return nil, err
 		}
 		planned := req.Deploy(stack)
 		planned.Services = slices.Clone(planned.Services)
@@ -115,6 +116,17 @@ func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (
 	}
 	wakeup.Send(b.Submitted)
 	return p, err
+}
+
+// checkFitsEntry refuses a deploy that exceeds a log entry, in a swarm that cannot store it in parts.
+func checkFitsEntry(v state.View, d *state.Deploy, sw *deploy.Swarm) error {
+	if feature.LargeDeploys.At(v.Level()) {
+		return nil
+	}
+	if size := deploy.Size(d, sw); size > deploy.MaxBytes {
+		return apierr.Invalid("the deploy takes %d bytes, and the leader can keep %d", size, deploy.MaxBytes)
+	}
+	return nil
 }
 
 // repeats reports whether d repeats the request behind the unfinished deploy last, as a retry after a lost answer does.
@@ -209,11 +221,7 @@ func (b *Backend) appendDeploy(v state.View, history []*state.Deploy, d *state.D
 			history[len(history)-1], ops = last, append(ops, updateOp(last))
 		}
 	}
-	if len(history) >= state.MaxDeploys {
-		if oldest := dispensable(history); oldest != nil {
-			ops = append(ops, deleteOp(oldest))
-		}
-	}
+	ops = append(ops, makeRoom(history, d)...)
 	return append(ops, state.Op{Action: state.Create, Object: d})
 }
 

@@ -72,7 +72,7 @@ func TestAuditOfFailedCommit(t *testing.T) {
 			w := newWorld(t)
 			w.endTerm()
 			_, err := w.submit("web=app:1")
-			d := deployer{Backend: w.backend}
+			d := deployRunner{Backend: w.backend}
 			for moved := true; moved && err == nil; {
 				moved, err = d.step(t.Context(), failingCluster{worldCluster{w: w}, failure}, testStack)
 			}

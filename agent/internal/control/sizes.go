@@ -39,6 +39,10 @@ func (tooLargeError) InvalidParameter() {}
 
 // checkSizes returns an error that names what is too large about a change, if anything is.
 func checkSizes(v state.View, ops []state.Op) error {
+	if feature.LargeDeploys.At(v.Level()) { // propose stores them in parts
+		isDeploy := func(op state.Op) bool { return op.Object.Kind() == state.KindDeploy }
+		ops = slices.DeleteFunc(slices.Clone(ops), isDeploy)
+	}
 	if hasRoom(v, ops, v.Level()) {
 		return nil
 	}

@@ -79,7 +79,7 @@ func TestDeployThroughLeaderKills(t *testing.T) {
 	Run(t, Size{Managers: 3, Workers: 1}, func(s *Swarm) {
 		s.Deploy("shop", release(1))
 		before := len(s.Containers("web"))
-		deployThroughKills(s, release(2), state.DeploySucceeded)
+		deployThroughKills(s, state.DeploySucceeded, release(2))
 		started := s.Containers("web")[before:]
 		if len(started) != 1+tasks || !started[0].Task.Task.Hook {
 			s.Fatalf("%d containers have started, want the migration and then %d tasks", len(started), tasks)
@@ -88,7 +88,7 @@ func TestDeployThroughLeaderKills(t *testing.T) {
 			s.Errorf("a task has started %v into the migration", after)
 		}
 
-		deployThroughKills(s, release(3, "exit", "1"), state.DeployFailed)
+		deployThroughKills(s, state.DeployFailed, release(3, "exit", "1"))
 		for _, c := range s.AwaitRunning("web", tasks) {
 			if image := c.Task.Spec.ContainerSpec.Image; image != "web:2" {
 				s.Errorf("%s runs after the broken release", image)
@@ -97,9 +97,9 @@ func TestDeployThroughLeaderKills(t *testing.T) {
 	})
 }
 
-func deployThroughKills(s *Swarm, spec swarm.ServiceSpec, want state.Outcome) {
+func deployThroughKills(s *Swarm, want state.Outcome, specs ...swarm.ServiceSpec) {
 	s.Helper()
-	number, err := s.Leader().Submit(s.Context(), "shop", spec)
+	number, err := s.Leader().Submit(s.Context(), "shop", specs...)
 	s.Must(err)
 	for kills := 0; slices.ContainsFunc(s.View().Deploys("shop"), (*state.Deploy).Unfinished); kills++ {
 		if kills == 30 {

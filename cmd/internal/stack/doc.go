@@ -14,7 +14,8 @@
 //	                    deployer.go asks what a deployer may not deploy
 //	the deploy          request.go describes it, submit.go sends it and follow.go watches it; report.go explains
 //	                    a failure
-//	without the leader  older_swarm.go takes the leader's steps in a swarm that still has nodes of 0.4
+//	without the leader  older_swarm.go takes the leader's steps in a swarm that still has nodes of 0.4, or of 0.5 if
+//	                    the stack is large
 //
 // A rollback is an ordinary deploy whose services come from an entry in the history.
 package stack

@@ -15,11 +15,13 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// This file and older_swarm_view.go serve only swarms with nodes of 0.4, or for a large stack those with nodes of 0.5.
+
 // outcomeTimeout limits the request with a deploy's outcome, which is also sent after Ctrl-C.
 const outcomeTimeout = 10 * time.Second
 
-// driver carries out a deploy in the leader's place, for a swarm without feature.LeaderDeploys. It takes the leader's
-// steps, but nothing queues the deploy, continues it or undoes it.
+// driver carries out a deploy in the leader's place. It takes the leader's steps, but nothing queues the deploy,
+// continues it or undoes it.
 type driver struct {
 	*stackPlan
 	d  *state.Deploy
@@ -34,8 +36,24 @@ type driver struct {
 	applied bool
 }
 
+// isTooOldFor reports whether the swarm's leader cannot carry out a deploy.
+func (plan *stackPlan) isTooOldFor(request ownapi.DeployRequest) bool {
+	switch {
+	case plan.supports(feature.LargeDeploys):
+		return false
+	case plan.supports(feature.LeaderDeploys):
+		return deploy.Size(request.Deploy(plan.stack.Name), plan.view()) > deploy.MaxBytes
+	}
+	return true
+}
+
 // drive carries out a deploy through the service API.
 func (plan *stackPlan) drive(ctx context.Context, request ownapi.DeployRequest) error {
+	if plan.supports(feature.LeaderDeploys) {
+		fmt.Fprintf(plan.p.Err, "warning: the stack's specs are too large for the leader to keep until all nodes run "+
+			"%s, so this command carries out the deploy: keep it running. A failure is not undone\n",
+			feature.LargeDeploys.Release())
+	}
 	request.Safe, plan.safe = false, false
 	dr := &driver{stackPlan: plan, d: request.Deploy(plan.stack.Name), sw: plan.view(), heard: time.Now()}
 	dr.d.Number = 1

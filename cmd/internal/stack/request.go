@@ -64,7 +64,7 @@ func (plan *stackPlan) runsOnce(s *compose.Service) bool {
 // view returns the services that the plan has read, without their tasks.
 func (plan *stackPlan) view() *deploy.Swarm {
 	sw := &deploy.Swarm{Now: plan.have.at, Services: map[string]*deploy.Service{},
-		Standby: plan.supports(feature.Standby), PortRanges: plan.supports(feature.PortRanges)}
+		Standby: plan.supports(feature.Standby)}
 	for name, s := range plan.have.services {
 		sw.Services[name] = plan.have.deployService(s)
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -30,16 +29,11 @@ func (plan *stackPlan) carryOut(ctx context.Context) error {
 			return fmt.Errorf("the login for service %s: %w", s.Spec.Name, err)
 		}
 	}
-	plan.leaderRuns = plan.supports(feature.LeaderDeploys)
-	if plan.leaderRuns && deploy.Size(request.Deploy(plan.stack.Name), plan.view()) > deploy.MaxBytes {
-		plan.leaderRuns = false
-		fmt.Fprintln(plan.p.Err, "warning: the stack's specs are too large for the leader to keep, so this command "+
-			"carries out the deploy: keep it running. A failure is not undone")
+	if plan.isTooOldFor(request) {
+		return plan.drive(ctx, request)
 	}
-	if plan.leaderRuns {
-		return plan.submit(ctx, request)
-	}
-	return plan.drive(ctx, request)
+	plan.leaderRuns = true
+	return plan.submit(ctx, request)
 }
 
 // prepare carries out the steps that come before those for services: networks, secrets, configs and volumes. They

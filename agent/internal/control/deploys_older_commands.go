@@ -17,8 +17,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// This file handles client-driven deploys: the command changes the services itself through the service API, as version
-// 0.4 does. The leader sees only their entries in the stack's history, which have no Run, and infers the outcomes.
+// This file handles client-driven deploys: the command changes the services itself through the service API. Version 0.4
+// always does that, and 0.5 for a large stack. Today's command does it only in a swarm with nodes of those versions.
+// The leader sees only the entries in the stack's history, which have no Run, and infers the outcomes.
 
 const (
 	// updateLag is how long after a deploy has been applied an update may begin that still belongs to it.

@@ -36,7 +36,7 @@ const (
 
 // RunDeploys carries out the swarm's deploys whenever this node leads, until ctx ends.
 func (b *Backend) RunDeploys(ctx context.Context, log *slog.Logger) {
-	d := deployer{Backend: b, log: log}
+	d := deployRunner{Backend: b, log: log}
 	for {
 		began := time.Now()
 		pause := d.pass(ctx)
@@ -55,9 +55,8 @@ func (b *Backend) RunDeploys(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-// deployer is the state of RunDeploys, not the user role of that name. Everything that a new leader needs in order to
-// continue is in the store.
-type deployer struct {
+// deployRunner is the state of RunDeploys. Everything that a new leader needs in order to continue is in the store.
+type deployRunner struct {
 	*Backend
 	log *slog.Logger
 	// index is the store's index at the last pass, and looked the time of the last pass over all stacks.
@@ -66,20 +65,28 @@ type deployer struct {
 	// watchedIndex and watchedAt are from the last pass over the deploys that have succeeded lately.
 	watchedIndex uint64
 	watchedAt    time.Time
+	// collected is when it last looked for abandoned parts.
+	collected time.Time
 }
 
 // pass advances each stack whose deploys need a step, and returns the time until the next pass.
-func (d *deployer) pass(ctx context.Context) (pause time.Duration) {
+func (d *deployRunner) pass(ctx context.Context) (pause time.Duration) {
 	c, ok := d.Node.Cluster()
 	if !ok || !c.IsLeader() {
 		return idleLook
+	}
+	now := d.Now()
+	if now.Sub(d.collected).Abs() >= collectEvery {
+		d.collected = now
+		if err := collectParts(ctx, c, now); err != nil && ctx.Err() == nil {
+			d.log.Warn("the parts of an abandoned deploy are deleted later", "err", err)
+		}
 	}
 	v := c.Store().View()
 	stacks := histories(v)
 	if len(stacks) == 0 {
 		return idleLook
 	}
-	now := d.Now()
 	changed, due := v.Index() != d.index, now.Sub(d.looked).Abs() >= idleLook/2
 	d.index, pause = v.Index(), idleLook
 	if due {
@@ -112,7 +119,7 @@ func (d *deployer) pass(ctx context.Context) (pause time.Duration) {
 
 // step makes the next move of a stack's deploys. It tries the actions on a copy of the store, as if a client had asked
 // for them, and commits their result together with the deploy's progress.
-func (d *deployer) step(ctx context.Context, c Cluster, stack string) (moved bool, err error) {
+func (d *deployRunner) step(ctx context.Context, c Cluster, stack string) (moved bool, err error) {
 	draft := &draftCluster{trialCluster: trialCluster{c, c.Store().Branch()}}
 	v := draft.store.View()
 	history, sw := v.Deploys(stack), d.stackView(v, stack)
@@ -166,7 +173,7 @@ func (d *deployer) step(ctx context.Context, c Cluster, stack string) (moved boo
 
 // try carries out an action on the draft. limit is the scope of the user who submitted the deploy, if any. It does not
 // apply to an undo, which only restores what the service had before the deploy.
-func (d *deployer) try(draft *draftCluster, a deploy.Action, limit *state.Scope) (warnings []string, err error) {
+func (d *deployRunner) try(draft *draftCluster, a deploy.Action, limit *state.Scope) (warnings []string, err error) {
 	if a.Undoes {
 		limit = nil
 	}
@@ -200,7 +207,7 @@ func (d *deployer) try(draft *draftCluster, a deploy.Action, limit *state.Scope)
 
 // commit proposes ops together with the changed entries of a stack's history. When an entry fails, commit first saves
 // the last log lines of the failed task in it.
-func (d *deployer) commit(ctx context.Context, c Cluster, ops []state.Op, entries ...*state.Deploy) error {
+func (d *deployRunner) commit(ctx context.Context, c Cluster, ops []state.Op, entries ...*state.Deploy) error {
 	v := c.Store().View()
 	var decided []*state.Deploy
 	for _, entry := range entries {
@@ -219,7 +226,7 @@ func (d *deployer) commit(ctx context.Context, c Cluster, ops []state.Op, entrie
 	}
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
-	if _, err := c.Propose(ctx, state.Batch{Ops: ops, Time: d.Now()}); err != nil {
+	if err := propose(ctx, c, state.Batch{Ops: ops, Time: d.Now()}); err != nil {
 		return err
 	}
 	d.audit.forgetEnded(entries...)
@@ -273,6 +280,9 @@ func (c *draftCluster) Propose(ctx context.Context, b state.Batch) (uint64, erro
 	}
 	isCluster := func(op state.Op) bool { return op.Object.Kind() == state.KindCluster }
 	for _, op := range b.Ops {
+		if op.Object.Kind() == state.KindPart { // the real commit is split anew
+			continue
+		}
 		// A second update would expect an index of the draft, which the real store never has.
 		if i := slices.IndexFunc(c.ops, isCluster); i >= 0 && isCluster(op) {
 			c.ops[i].Object = op.Object
