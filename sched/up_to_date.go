@@ -1,8 +1,6 @@
 package sched
 
 import (
-	"slices"
-
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -44,28 +42,11 @@ func compare(a, b *revisionInfo) difference {
 	if a == nil || b == nil {
 		return different
 	}
-	if !samePorts(a.Endpoint, b.Endpoint) {
+	if !state.SameButPlacement(a.Revision, b.Revision) {
 		return different
 	}
-	as, bs := state.Ordered(a.Spec), state.Ordered(b.Spec)
-	ap, bp := as.Placement, bs.Placement
-	as.Placement, bs.Placement = nil, nil
-	if !equal(as, bs) {
-		return different
-	}
-	if equal(ap, bp) {
+	if equal(a.Spec.Placement, b.Spec.Placement) {
 		return same
 	}
 	return placementOnly
-}
-
-// samePorts compares endpoints, whatever the order of their ports. It avoids reflection, because they may be thousands.
-func samePorts(a, b *swarm.EndpointSpec) bool {
-	if a == nil || b == nil {
-		return a == b
-	}
-	if a.Mode != b.Mode {
-		return false
-	}
-	return slices.Equal(a.Ports, b.Ports) || slices.Equal(state.OrderedPorts(a).Ports, state.OrderedPorts(b).Ports)
 }

@@ -15,7 +15,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/egresslist"
 	"github.com/meshswarm/meshswarm/raft/state"
-	"github.com/meshswarm/meshswarm/sched"
 )
 
 // Difference is one difference between two specs.
@@ -62,10 +61,9 @@ func ReplacesTasks(have, want swarm.ServiceSpec) bool {
 		if err := json.Unmarshal(text, &s.Spec); err != nil {
 			panic(err)
 		}
-		s.Spec.TaskTemplate.Placement = nil
 		return s.Revision()
 	}
-	return !sched.UpToDate(revision(have), revision(want))(nil)
+	return !state.SameButPlacement(revision(have), revision(want))
 }
 
 // withoutEmpty deletes the fields of a tree that mean the same as missing ones.

@@ -68,7 +68,7 @@ agent/internal/control/apierr:
 agent/internal/control/scope: internal/checkout internal/ownapi raft/state sched
 agent/internal/control/backups: agent/internal/control/apierr internal/backup raft/state secrets
     agent/internal/storewait
-    internal/ownapi internal/rehearsal
+    internal/ownapi internal/rehearsal sched
 agent/internal/control/logsearch: agent/internal/control agent/internal/control/apierr raft/state
 agent/internal/control/notify: internal/ownapi/allowlist internal/health internal/ownapi raft/state
     agent/internal/storewait
@@ -146,7 +146,7 @@ internal/checkout:
 internal/cron: raft/state
 internal/database:
 internal/defaults: raft/state
-internal/deploy: internal/database internal/ownapi raft/state sched
+internal/deploy: internal/database internal/ownapi raft/state
 internal/devices:
 internal/egresslist:
 internal/feature:
@@ -162,7 +162,7 @@ internal/ownapi/allowlist: internal/ownapi raft/state
 internal/enginegap: raft/state
 internal/portrange:
 internal/reason:
-internal/rehearsal: internal/backup internal/checkout internal/database internal/ownapi raft/state sched secrets
+internal/rehearsal: internal/backup internal/checkout internal/database internal/ownapi raft/state secrets
 internal/runner:
 internal/snapshot:
 internal/stackimage:
@@ -274,6 +274,27 @@ func TestImportOrder(t *testing.T) {
 			}
 			if !mayImport(from, room(rel)) {
 				t.Errorf("%s imports %s: room %s may import %v", s.path, rel, from, rooms[from])
+			}
+		}
+	}
+}
+
+// TestRoomsGoOneWay: the table itself allows no import against the order of ARCHITECTURE.md.
+func TestRoomsGoOneWay(t *testing.T) {
+	against := map[string][]string{
+		"agent":    {"cmd"},
+		"internal": {"cmd", "agent", "sched"},
+		"mesh":     {"cmd", "agent"},
+		"netstack": {"cmd", "agent"},
+		"raft":     {"cmd", "agent", "sched"},
+		"sched":    {"cmd", "agent"},
+		"secrets":  {"cmd", "agent"},
+	}
+	for from, imports := range rooms {
+		top, _, _ := strings.Cut(from, "/")
+		for _, to := range imports {
+			if slices.ContainsFunc(against[top], func(above string) bool { return within(to, above) }) {
+				t.Errorf("room %s may import %s, which is above it: move what both need further down", from, to)
 			}
 		}
 	}

@@ -26,7 +26,6 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
-	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -52,6 +51,8 @@ type Config struct {
 	// Start starts a database on the volumes that fill sends. It may return without calling fill. If it is nil,
 	// databases are only read.
 	Start func(ctx context.Context, d Database, fill Fill) Outcome
+	// Gaps returns the volumes of a state that have no off-site backup, as the scheduler finds them.
+	Gaps func(state.View) []state.BackupGap
 	// Progress is told what is checked next.
 	Progress func(string)
 }
@@ -97,7 +98,7 @@ func Run(ctx context.Context, cfg Config) (ownapi.Rehearsal, error) {
 		for _, s := range r.sets() {
 			check(ownapi.Part{Kind: ownapi.PartVolumes, Name: s.Name()}, func(p *ownapi.Part) { r.checkSet(ctx, s, p) })
 		}
-		for _, g := range sched.VolumePlanner(r.saved, began).BackupGaps() {
+		for _, g := range r.Gaps(r.saved) {
 			report.Omitted = append(report.Omitted, "volume "+g.Name)
 		}
 	}

@@ -70,6 +70,7 @@ func newWorld(t *testing.T) *world {
 	w.outside = state.SwarmStore
 	w.Config = Config{
 		Store: []byte(snapshottest.Key + "directory=" + w.dir), Progress: func(string) {},
+		Gaps: func(state.View) []state.BackupGap { return nil },
 		Open: func(a *secrets.Archive) (io.Reader, error) { return a.OpenWith(archiveKey.Key) },
 		Start: func(_ context.Context, d Database, fill func(snapshot.Sink) error) Outcome {
 			w.started = append(w.started, d)

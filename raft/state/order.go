@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -44,6 +45,28 @@ func Ordered(spec swarm.TaskSpec) swarm.TaskSpec {
 	})
 	spec.ContainerSpec = &c
 	return spec
+}
+
+// SameButPlacement reports whether two revisions have the same tasks, apart from where those may run. The order of
+// lists does not matter.
+func SameButPlacement(a, b *Revision) bool {
+	if !samePorts(a.Endpoint, b.Endpoint) {
+		return false
+	}
+	as, bs := Ordered(a.Spec), Ordered(b.Spec)
+	as.Placement, bs.Placement = nil, nil
+	return reflect.DeepEqual(as, bs) || SameJSON(as, bs)
+}
+
+// samePorts compares endpoints, whatever the order of their ports. It avoids reflection, because they may be thousands.
+func samePorts(a, b *swarm.EndpointSpec) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	if a.Mode != b.Mode {
+		return false
+	}
+	return slices.Equal(a.Ports, b.Ports) || slices.Equal(OrderedPorts(a).Ports, OrderedPorts(b).Ports)
 }
 
 // ShownRestartPolicy returns a copy of a policy as Docker shows it, with its condition and its attempts; nil for none.

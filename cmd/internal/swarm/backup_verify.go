@@ -21,6 +21,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/rehearsal"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
+	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -136,6 +138,7 @@ func (o verifyOptions) rehearseHere(
 	}
 	return rehearsal.Run(ctx, rehearsal.Config{
 		Store: file, Progress: progress,
+		Gaps: func(v state.View) []state.BackupGap { return sched.VolumePlanner(v, time.Now()).BackupGaps() },
 		Open: func(a *secrets.Archive) (io.Reader, error) { return a.Open(secret) },
 	})
 }

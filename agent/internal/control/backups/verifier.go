@@ -19,6 +19,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/rehearsal"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -91,6 +92,7 @@ func (f *Verifier) Verify(ctx context.Context, c Cluster, progress func(string))
 	b := live.Cluster().Backups
 	report, err := rehearsal.Run(ctx, rehearsal.Config{
 		Store: b.Store, Live: &live, Progress: progress,
+		Gaps: func(v state.View) []state.BackupGap { return sched.VolumePlanner(v, time.Now()).BackupGaps() },
 		Open: func(a *secrets.Archive) (io.Reader, error) {
 			var key secrets.ArchiveKey
 			if err := json.Unmarshal(b.Key, &key); err != nil {
