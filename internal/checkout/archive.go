@@ -27,7 +27,7 @@ const (
 	MaxEntries = 200_000
 )
 
-// LabelBoundFiles is on a container that binds small, read-only project paths of a node. It has a digest of each, as
+// LabelBoundFiles is on a container that binds project paths of a node. It has a digest of the files of each, as
 // TARGET=DIGEST with commas, so that a deploy replaces the tasks after an edit.
 const LabelBoundFiles = "meshswarm-stack.bound-files"
 

@@ -1,11 +1,14 @@
 package project
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -21,14 +24,14 @@ import (
 // guessableSize is the size, in bytes, below which a file's hash would give away its content.
 const guessableSize = 64
 
-// followEdits labels the containers that bind a read-only place with a digest of its files, so that a deploy on the
-// node replaces their tasks after an edit. A deploy from elsewhere keeps the digest.
+// followEdits labels the containers that bind a place with a digest of its files, so that a deploy on the node replaces
+// their tasks after an edit. A deploy from elsewhere keeps the digest.
 func (a *adapter) followEdits(p *place) {
 	if p.As != "" || !a.isOwn(p) || !a.swarm.RecordsOrigins {
 		return
 	}
 	digest := ""
-	if !a.Machine.Remote && !a.isWritten(p) {
+	if !a.Machine.Remote {
 		digest = a.digestOf(p)
 	}
 	for _, b := range p.binds {
@@ -69,26 +72,68 @@ func boundFiles(labels map[string]string) map[string]string {
 	return digests
 }
 
-// digestOf identifies the files of a place, or returns "" if it is large, or cannot be read. Everybody who sees the
-// service sees the digest, so a file that may be a password counts by its time, and not by its content.
+// digestOf identifies the files of a place that users edit, or returns "" if it has none. Those are all files of a
+// small place that is read-only or a single file. Other places may hold data, so only the files that git tracks count
+// there. A database that tasks can write to never counts.
 func (a *adapter) digestOf(p *place) string {
+	var lines []string
+	if !a.isWritten(p) || (isFile(p.Source) && !isData(p.Source)) {
+		lines = a.describeFiles(p.Source)
+	}
+	if lines == nil {
+		lines = a.describeTracked(p.Source)
+	}
+	if lines == nil {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(strings.Join(lines, "\n")))
+	return fmt.Sprintf("%.6x", sum[:])
+}
+
+func isData(file string) bool { return looksLikeDatabase(file) || isDatabase(file) }
+
+// describeFiles returns a line for each entry of a path, or nil if it is large, or cannot be read. Everybody who sees
+// the service sees the digest, so a file that may be a password counts by its time, and not by its content.
+func (a *adapter) describeFiles(source string) (lines []string) {
 	t := a.newTree()
 	t.isHidden = func(string) bool { return false }
 	t.maxSize, t.maxEntries = state.MaxArchive, state.MaxArchiveEntries
-	if t.read(a.Dir, p.Source, checkout.Top) != nil {
-		return ""
+	if t.read(a.Dir, source, checkout.Top) != nil {
+		return nil
 	}
-	sum := sha256.New()
 	for _, e := range t.entries {
 		content := e.hash
 		mayBeSecret := e.isSecret || e.Mode&0o004 == 0 || e.Size < guessableSize
 		if info, err := os.Stat(e.file); err == nil && mayBeSecret {
-			content = fmt.Sprint(e.Size, info.ModTime().UnixNano())
+			content = sizeAndTime(info)
 		}
-		fmt.Fprintf(sum, "%q %c %o %s\n", e.Name, e.Typeflag, e.Mode, content)
+		lines = append(lines, fmt.Sprintf("%q %c %o %s", e.Name, e.Typeflag, e.Mode, content))
 	}
-	return fmt.Sprintf("%.6x", sum.Sum(nil))
+	return lines
 }
+
+// describeTracked returns a line for each file at or below a path that git tracks.
+func (a *adapter) describeTracked(source string) (lines []string) {
+	r := a.repositoryOf(source)
+	if r == nil {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.tracked)) {
+		file := filepath.Join(r.dir, name)
+		if !isInside(source, file) || slices.Contains(placeholders, path.Base(name)) {
+			continue
+		}
+		info, err := os.Stat(file)
+		if err != nil || !info.Mode().IsRegular() || isData(file) {
+			continue
+		}
+		content := cmp.Or(strings.Join(a.describeFiles(file), ""), sizeAndTime(info))
+		lines = append(lines, fmt.Sprintf("%q %s", name, content))
+	}
+	return lines
+}
+
+func sizeAndTime(info fs.FileInfo) string { return fmt.Sprint(info.Size(), info.ModTime().UnixNano()) }
 
 // warnOfUnused warns that the files of this machine are not used, if they look like the project's and not like data.
 func (a *adapter) warnOfUnused(p *place, source, why string) (warned bool) {

@@ -324,15 +324,15 @@ func (a *adapter) keep(p *place) {
 	}
 	if !a.Machine.Remote {
 		text := "it stays a bind mount, because this command runs on a node"
-		if a.swarm.TodaysDefaults && !p.writes {
-			text += "; to send it to the swarm, so that tasks can run on any node, write " +
-				line(p.Bind, compose.MountSend)
-		} else if !a.swarm.Old && (namesFile(p) || !p.writes) {
-			as := compose.MountSend
+		if !a.swarm.Old && (namesFile(p) || !p.writes) {
+			as, gain := compose.MountSend, "an edit updates the service"
 			if p.writes && !a.swarm.Guesses {
 				as = compose.MountCopy
 			}
-			text += "; to send it to the swarm, so that an edit updates the service, write " + line(p.Bind, as)
+			if a.swarm.TodaysDefaults {
+				gain = "tasks can run on any node"
+			}
+			text += "; to send it to the swarm, so that " + gain + ", write " + line(p.Bind, as)
 		}
 		a.Conversions = append(a.Conversions, Conversion{Do: "bind", Path: p.Path, Text: text, Known: true})
 		return

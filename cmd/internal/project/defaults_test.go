@@ -43,7 +43,7 @@ func TestEditsOnNode(t *testing.T) {
 	}
 	first := digest("c=" + long + " up/a=1")
 	if first == "" || digest("c="+long+" up/a=2") != first || digest("c=y"+long+" up/a=1") == first {
-		t.Errorf("the digest %q does not follow the read-only path, and only that", first)
+		t.Errorf("the digest %q does not follow the read-only path, or follows the data", first)
 	}
 	if large := digest("c=LARGE"); large != "" {
 		t.Errorf("a large path has the digest %s", large)
@@ -62,6 +62,53 @@ func TestEditsOnNode(t *testing.T) {
 	if stack, got := d.run(t, nil); len(stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels) > 1 ||
 		!strings.Contains(got, "lacks: ./c restarts") {
 		t.Errorf("with older defaults:\n%s", got)
+	}
+}
+
+// Each case changes one file of a checkout on a node. git tracks the files that begin with +.
+func TestEditsOfWritablePathsOnNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		files, mounted, changed string
+		readOnly, restarts      bool
+	}{
+		"a single file":                {files: "app.conf=1", mounted: "app.conf", changed: "app.conf", restarts: true},
+		"a database":                   {files: `data=SQLite_format_3\0`, mounted: "data", changed: "data"},
+		"a database by its name":       {files: "+app.db", mounted: "app.db", changed: "app.db"},
+		"a tracked file":               {files: "+c/a=1 c/log=1", mounted: "c", changed: "c/a", restarts: true},
+		"what a task writes beside it": {files: "+c/a=1 c/log=1", mounted: "c", changed: "c/log"},
+		"a file of another path":       {files: "+c/a=1 +c2/a=1", mounted: "c", changed: "c2/a"},
+		"a directory without git":      {files: "c/a=1", mounted: "c", changed: "c/a"},
+		"a large tracked file":         {files: "+c/a=LARGE", mounted: "c", changed: "c/a", restarts: true},
+		"a large read-only directory": {
+			files: "+c/a=1 c/b=LARGE", mounted: "c", changed: "c/a", readOnly: true, restarts: true,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := &site{T: t}
+			a, p := &adapter{Project: emptyProject(), repositories: map[string]*repository{}}, &place{}
+			a.Dir = s.newCheckout(c.files)
+			p.Source, p.writes = filepath.Join(a.Dir, "p", c.mounted), !c.readOnly
+			before := a.digestOf(p)
+			file := filepath.Join(a.Dir, "p", c.changed)
+			content, err := os.ReadFile(file)
+			s.must(err)
+			s.must(os.WriteFile(file, append(content, "more"...), 0o644))
+			if after := a.digestOf(p); (after != before) != c.restarts {
+				t.Errorf("the digest goes from %q to %q", before, after)
+			}
+		})
+	}
+}
+
+// A stack of an earlier version does not restart for the digest of its writable file.
+func TestWritableFileOnNodeNeedsDefaults(t *testing.T) {
+	for _, today := range []bool{false, true} {
+		d := deploy{onNode: true, origins: true, today: today, files: "c=1", has: "$DIR/c", services: a("'./c:/c'")}
+		stack, got := d.run(t, nil)
+		_, follows := stack.Services[0].Spec.TaskTemplate.ContainerSpec.Labels[checkout.LabelBoundFiles]
+		if follows != today || strings.Contains(got, "lacks: ./c restarts") == today {
+			t.Errorf("with today's defaults %v, edits are followed: %v\n%s", today, follows, got)
+		}
 	}
 }
 
