@@ -45,6 +45,7 @@ func TestDeploys(t *testing.T) {
 	}
 	if !skiptest.Once() {
 		troubled["command of 0.3 over data"] = testOlderCommandOverData
+		troubled["edit on a node"] = testEditOnNode
 	}
 	for _, b := range brokenVersions {
 		troubled["broken/"+b.how] = b.run
