@@ -77,8 +77,9 @@ func (o *UpOptions) explainLockError(lockErr error) error {
 	if err != nil || !by.Locked || by.Elsewhere {
 		return lockErr
 	}
-	return fmt.Errorf("a node already runs with data directory %s: process %d. If it is in another swarm than "+
-		"the token's, run `meshswarm -H unix://%s leave --force`, which removes its tasks, and then join again",
+	return fmt.Errorf("a node already runs with data directory %s: process %d. If its manager has a new address, "+
+		"stop that process with SIGTERM, and repeat this command. If it is in another swarm than the token's, run "+
+		"`meshswarm -H unix://%s leave --force`, which removes its tasks, and then join again",
 		o.DataDir, by.PID, by.Socket)
 }
 

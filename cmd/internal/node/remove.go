@@ -36,12 +36,12 @@ func removeCommand(p *command.Program) *cli.Command {
 		ArgsUsage: "NODE|ssh://USER@HOST[:PORT]...",
 		Description: "With a node's name it only removes the node from the swarm. With an ssh address it undoes " +
 			"`node add`: it drains the node,\ndemotes and removes it, and uninstalls meshswarm there. It refuses a " +
-			"machine that has the only copy of a volume.\nIf interrupted, run the same command again.",
+			"machine with data that exists nowhere else.\nIf interrupted, run the same command again.",
 		Flags: []cli.Flag{
 			flags.String(&r.dataDir, "data-dir",
 				"Data directory on the machine (default: the directory of the node that starts at boot)"),
-			flags.Bool(&r.force, "force,f", "Remove a node that is not down, a machine with the only copy of a "+
-				"volume, or the swarm's last machine"),
+			flags.Bool(&r.force, "force,f", "Remove a node that is not down, a machine with data that exists "+
+				"nowhere else, or the swarm's last machine"),
 			enroll.KeyFlag(&r.key),
 			flags.Bool(&r.volumes, "volumes", "Also delete the volumes and snapshots on the machine"),
 		},

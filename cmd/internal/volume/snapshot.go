@@ -27,9 +27,9 @@ func snapshotCommand(p *command.Program) *cli.Command {
 	var remove string
 	return &cli.Command{
 		Name: "snapshot", Usage: "Take a snapshot of a volume now, and keep it", ArgsUsage: "VOLUME",
-		Description: "The volume must be replicated. The command prints the snapshot's ID, and waits until all " +
-			"keepers and the off-site\nstore have it. The snapshot is exempt from retention, and stays until you " +
-			"remove it.",
+		Description: "The volume must be replicated or backed up. The command prints the snapshot's ID, and waits " +
+			"until all keepers and\nthe off-site store have it. The snapshot is exempt from retention, and stays " +
+			"until you remove it.",
 		Flags: []cli.Flag{flags.String(&remove, "remove", "Remove the snapshot with this ID from all places "+
 			"instead")},
 		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
