@@ -23,6 +23,7 @@ needs=(
   promtool:prometheus ansible-playbook:ansible /usr/lib/python3/dist-packages/docker:python3-docker # clients
   sshd:openssh-server ssh-keygen:openssh-client sudo:sudo tcsh:tcsh zsh:zsh fish:fish # `node add`, completions
   crontab:cron curl:curl update-ca-certificates:ca-certificates                    # the manual's commands
+  rsyslogd:rsyslog                                                                 # the manual's log collector
   openssl:openssl                                                                  # the guide's new password
   /usr/lib/systemd/systemd:systemd dbus-daemon:dbus /usr/share/pam-configs/systemd:libpam-systemd # real shutdowns
   mmdebstrap:mmdebstrap mount:mount                                                # clean systems

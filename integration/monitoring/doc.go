@@ -1,4 +1,4 @@
-// Package monitoring tests metrics with Prometheus, and the dashboard in a browser.
+// Package monitoring tests metrics with Prometheus, logs with rsyslog, and the dashboard in a browser.
 //
 // TestDashboard drives the page in Chromium with playwright-core, runs vi, less and top in its terminal, and checks its
 // views with axe-core. The steps are in testdata/browser, and scripts/tools.sh installs the tools. With

@@ -105,6 +105,8 @@ func TestSelects(t *testing.T) {
 
 func TestParseQueryRefuses(t *testing.T) {
 	for _, text := range []string{"kind=x", "tail=-1", "tail=", "since=1h", "until=", "deploy=0", "follow=yes",
+		"after=1", "grep=a&before=-1", "grep=a&after=1001",
+		"kind=requests&grep=a&after=1", "since=2026-05-01T12:00:00Z&since=2026-05-01T12:00:00Z",
 		"grep=a%0Ab", "grep=" + strings.Repeat("a", MaxGrep+1)} {
 		values, _ := url.ParseQuery(text)
 		if _, err := ParseQuery("", values); err == nil {
@@ -115,6 +117,7 @@ func TestParseQueryRefuses(t *testing.T) {
 
 func FuzzParseQuery(f *testing.F) {
 	f.Add("kind=requests&site=a.test&service=b&task=c&deploy=2&grep=a+b&ignore-case=1&tail=0&follow=true")
+	f.Add("grep=a&before=1&after=2&since=0001-01-01T00:00:00Z&since=2026-05-01T12:00:00Z@node")
 	f.Add("since=2026-05-01T12:00:00.5Z&until=2026-05-02T12:00:00%2B02:00&tail=all")
 	f.Fuzz(func(t *testing.T, text string) {
 		values, _ := url.ParseQuery(text)

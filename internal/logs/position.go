@@ -6,8 +6,9 @@ import "time"
 // earlier time, so a time alone would lose or repeat lines. The zero value is the beginning.
 type Position struct {
 	// Time is the latest time so far. Same counts the lines since the first one with that time, and Lines all lines.
-	Time        time.Time
-	Same, Lines uint64
+	Time  time.Time `json:"Time"`
+	Same  uint64    `json:"Same"`
+	Lines uint64    `json:"Lines"`
 }
 
 // Advance moves past a line. It raises the line's time to that of its predecessor, so that a log is always ordered.

@@ -1,19 +1,24 @@
 package logs
 
 import (
-	"bytes"
+	"errors"
 	"fmt"
+	"maps"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 )
 
 // Params are the names of a query's parameters.
-const Params = "kind service task site status deploy since until grep ignore-case tail follow"
+const Params = "kind service task site status deploy since until grep ignore-case before after tail follow"
 
 // MaxGrep is the length of the longest text to search for, in bytes.
 const MaxGrep = 1024
+
+// MaxContext limits Query.Before and Query.After.
+const MaxContext = 1000
 
 // Query says which lines are wanted. Each field that is set narrows it.
 type Query struct {
@@ -29,9 +34,13 @@ type Query struct {
 	Status string
 	// Since and Until are inclusive.
 	Since, Until time.Time
+	// NodeSince has a later Since for some nodes, by ID. It only saves work: managers of 0.5 ignore it.
+	NodeSince map[string]time.Time
 	// Grep is a text that a line contains. IgnoreCase applies to the letters of ASCII.
 	Grep       string
 	IgnoreCase bool
+	// Before and After are how many lines of its task are wanted around each match of Grep, within Since and Until.
+	Before, After int
 	// Tail is the number of lines from the end, counted after the other filters.
 	Tail *int
 	// Follow asks for new lines after the existing ones.
@@ -65,6 +74,29 @@ func (q *Query) Overlaps(first, last time.Time) bool {
 	return !tooLate && !last.Before(q.Since)
 }
 
+// HasContext reports whether lines around the matches are wanted.
+func (q *Query) HasContext() bool { return q.Before > 0 || q.After > 0 }
+
+// Unfiltered returns the query whose answer a Grep needs.
+func (q *Query) Unfiltered() Query {
+	all := *q
+	all.Grep, all.IgnoreCase, all.Before, all.After = "", false, 0, 0
+	if q.Tail != nil && *q.Tail > 0 {
+		all.Tail = nil
+	}
+	return all
+}
+
+// OnNode returns the query for one node.
+func (q *Query) OnNode(id string) Query {
+	own := *q
+	own.NodeSince = nil
+	if since := q.NodeSince[id]; since.After(q.Since) {
+		own.Since = since
+	}
+	return own
+}
+
 // Values returns the query's parameters.
 func (q *Query) Values() url.Values {
 	v := url.Values{}
@@ -79,10 +111,16 @@ func (q *Query) Values() url.Values {
 	set("site", q.Site, q.Site != "")
 	set("status", q.Status, q.Status != "")
 	set("deploy", strconv.Itoa(q.Deploy), q.Deploy != 0)
-	set("since", q.Since.UTC().Format(time.RFC3339Nano), !q.Since.IsZero())
+	set("since", q.Since.UTC().Format(time.RFC3339Nano), !q.Since.IsZero() || len(q.NodeSince) > 0)
+	// These are further values, because a manager of 0.5 refuses a viewer's request with a parameter that it lacks.
+	for _, node := range slices.Sorted(maps.Keys(q.NodeSince)) {
+		v.Add("since", q.NodeSince[node].UTC().Format(time.RFC3339Nano)+"@"+node)
+	}
 	set("until", q.Until.UTC().Format(time.RFC3339Nano), !q.Until.IsZero())
 	set("grep", q.Grep, q.Grep != "")
 	set("ignore-case", "1", q.IgnoreCase)
+	set("before", strconv.Itoa(q.Before), q.Before != 0)
+	set("after", strconv.Itoa(q.After), q.After != 0)
 	set("follow", "1", q.Follow)
 	if q.Tail != nil {
 		v.Set("tail", strconv.Itoa(*q.Tail))
@@ -131,56 +169,43 @@ func ParseQuery(stack string, v url.Values) (q Query, err error) {
 		}
 		q.Tail = &n
 	}
-	return q, nil
-}
-
-// Matcher compares lines with a query's times and text.
-type Matcher struct {
-	q      Query
-	needle []byte
-	folded []byte
-}
-
-// NewMatcher returns the Matcher of a query.
-func NewMatcher(q Query) *Matcher {
-	m := &Matcher{q: q, needle: []byte(q.Grep)}
-	m.needle = bytes.Clone(m.Fold(m.needle))
-	return m
-}
-
-// Fold returns text in the form that Index takes. It has the same length, and is valid until the next call of Fold or
-// Matches.
-func (m *Matcher) Fold(text []byte) []byte {
-	if !m.q.IgnoreCase {
-		return text
+	if q.NodeSince, err = parseNodeSince(v["since"]); err != nil {
+		return q, err
 	}
-	m.folded = append(m.folded[:0], text...)
-	for i, c := range m.folded {
-		m.folded[i] = lower[c]
-	}
-	return m.folded
+	err = q.parseContext(v)
+	return q, err
 }
 
-var lower = func() (table [256]byte) {
-	for c := range table {
-		table[c] = byte(c)
-		if c >= 'A' && c <= 'Z' {
-			table[c] += 'a' - 'A'
+// parseNodeSince reads the values of since after the first.
+func parseNodeSince(values []string) (map[string]time.Time, error) {
+	if len(values) < 2 {
+		return nil, nil
+	}
+	byNode := map[string]time.Time{}
+	for _, value := range values[1:] {
+		text, node, _ := strings.Cut(value, "@")
+		since, err := time.Parse(time.RFC3339Nano, text)
+		if err != nil || node == "" {
+			return nil, errors.New("since: write each value after the first as TIME@NODE-ID")
 		}
+		byNode[node] = since
 	}
-	return table
-}()
+	return byNode, nil
+}
 
-// Index returns where the wanted text first appears in a result of Fold, or -1.
-func (m *Matcher) Index(folded []byte) int { return bytes.Index(folded, m.needle) }
-
-// Matches reports whether a line is wanted. A gap matches any text, because the missing lines may have contained it.
-func (m *Matcher) Matches(l Line) bool {
-	if l.Stream == Warning {
-		return true
+func (q *Query) parseContext(v url.Values) error {
+	for name, to := range map[string]*int{"before": &q.Before, "after": &q.After} {
+		if !v.Has(name) {
+			continue
+		}
+		n, err := strconv.Atoi(v.Get(name))
+		if err != nil || n < 0 || n > MaxContext {
+			return fmt.Errorf("%s: write a number of lines up to %d", name, MaxContext)
+		}
+		if q.Grep == "" || q.Kind != Tasks {
+			return fmt.Errorf("%s: it needs grep, in the output of tasks", name)
+		}
+		*to = n
 	}
-	if !m.q.WantsStatus(l) {
-		return false
-	}
-	return m.q.Overlaps(l.Time, l.Time) && (l.Stream == Gap || m.Index(m.Fold(l.Text)) >= 0)
+	return nil
 }

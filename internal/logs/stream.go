@@ -18,9 +18,13 @@ import (
 //	o NUMBER UNIXNANO TEXT    a line; e and g are the other streams, and upper case marks a partial line
 //	w TEXT                    a warning
 //	. end                     all existing lines have been sent; with Query.Follow, new ones come after it
+//	t UNIXNANO                a manager's time: its first record, and then once in each Heartbeat
+//	z done                    a manager's last record with Query.Follow, if there can be no more lines
 //
-// Readers skip records with other letters.
+// Readers skip records with other letters. Managers of 0.5 send neither t nor z.
 const (
+	timeRecord   = 't'
+	doneRecord   = 'z'
 	sourceRecord = 's'
 	endRecord    = '.'
 	// maxSources limits the numbers of sources. Then a Writer uses them again.
@@ -29,6 +33,9 @@ const (
 	// flushDelay is how long a line may wait in a Writer's buffer.
 	flushDelay = 20 * time.Millisecond
 )
+
+// Heartbeat is the interval at which a manager sends its time, so that a client can tell it from a frozen one.
+const Heartbeat = 2 * time.Second
 
 // Writer writes a stream. It is safe for concurrent use.
 type Writer struct {
@@ -85,9 +92,22 @@ func (w *Writer) WriteExisting(r Reader) error {
 	if err := Each(r, w.Write); err != nil {
 		return err
 	}
+	return w.send(endRecord, "end")
+}
+
+// WriteHeartbeat writes the present time.
+func (w *Writer) WriteHeartbeat() error {
+	return w.send(timeRecord, strconv.FormatInt(time.Now().UnixNano(), 10))
+}
+
+// WriteDone writes the record that says that a followed log is over.
+func (w *Writer) WriteDone() error { return w.send(doneRecord, "done") }
+
+// send writes a record, and sends it at once.
+func (w *Writer) send(letter byte, text string) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	fmt.Fprintf(w.out, "%c end\n", endRecord)
+	fmt.Fprintf(w.out, "%c %s\n", letter, text)
 	return w.flushLocked()
 }
 
@@ -118,10 +138,12 @@ var errRecord = errors.New("damaged stream of logs")
 type Decoder struct {
 	// Complete is called for each new source, and may change it. It may be nil.
 	Complete func(*Source)
+	// Heartbeat is called with each time that the manager sends. It may be nil.
+	Heartbeat func(time.Time)
 
-	in      *bufio.Reader
-	sources map[int]*Source
-	ended   bool
+	in          *bufio.Reader
+	sources     map[int]*Source
+	ended, done bool
 }
 
 // NewDecoder returns a Decoder.
@@ -129,11 +151,8 @@ func NewDecoder(r io.Reader) *Decoder {
 	return &Decoder{in: bufio.NewReaderSize(r, maxRecord), sources: map[int]*Source{}}
 }
 
-// Idle reports whether the next call of Next may have to wait.
-func (d *Decoder) Idle() bool {
-	buffered, _ := d.in.Peek(d.in.Buffered())
-	return bytes.IndexByte(buffered, '\n') < 0
-}
+// Done reports whether the manager has said that there can be no more lines.
+func (d *Decoder) Done() bool { return d.done }
 
 // Next implements Reader. It returns io.EOF after the existing lines, and io.ErrUnexpectedEOF if the stream ends before
 // that. With Query.Follow, further calls return the new lines, and io.EOF again at the end of the stream.
@@ -160,6 +179,12 @@ func (d *Decoder) Next() (Line, error) {
 		case endRecord:
 			d.ended = true
 			return Line{}, io.EOF
+		case doneRecord:
+			d.done = true
+		case timeRecord:
+			if nanos, err := strconv.ParseInt(string(rest), 10, 64); err == nil && d.Heartbeat != nil {
+				d.Heartbeat(time.Unix(0, nanos))
+			}
 		case sourceRecord:
 			if err := d.source(rest); err != nil {
 				return Line{}, err

@@ -40,9 +40,9 @@ type scanner struct {
 	buffers *buffers
 	matcher *logs.Matcher
 	clock   clock
-	// text is the unread rest of the frame, and folded is the same text as Matcher.Fold returns it.
+	// text is the unread rest of the frame, and folded is the same text as Matcher.Fold returns it. folded is
+	// nil if the frame has to be searched line by line.
 	text, folded []byte
-	hasGap       bool
 }
 
 func (v *View) newScanner(ctx context.Context, sp span) *scanner {
@@ -122,7 +122,7 @@ func (s *scanner) open() *os.File {
 
 // load makes a frame the current one.
 func (s *scanner) load(fr frame) {
-	s.text, s.folded, s.hasGap = nil, nil, fr.hasGap
+	s.text, s.folded = nil, nil
 	f := s.open()
 	if f == nil {
 		return
@@ -139,7 +139,15 @@ func (s *scanner) load(fr frame) {
 		s.damaged = true
 		return
 	}
-	s.text, s.folded = b.text, s.matcher.Fold(b.text)
+	folded := s.matcher.Fold(b.text)
+	switch {
+	case fr.hasGap: // which matches any text
+		s.text = b.text
+	case len(folded) == len(b.text):
+		s.text, s.folded = b.text, folded
+	case s.matcher.Index(folded) >= 0: // without its color codes, the text has other offsets
+		s.text = b.text
+	}
 }
 
 // nextInFrame returns the next wanted line of the current frame. It looks for the text in the whole frame, which is
@@ -147,7 +155,7 @@ func (s *scanner) load(fr frame) {
 func (s *scanner) nextInFrame() (logs.Line, bool) {
 	for len(s.text) > 0 {
 		hit := 0
-		if !s.hasGap {
+		if s.folded != nil {
 			hit = s.matcher.Index(s.folded)
 		}
 		if hit < 0 {
@@ -156,14 +164,15 @@ func (s *scanner) nextInFrame() (logs.Line, bool) {
 		start := bytes.LastIndexByte(s.text[:hit], '\n') + 1
 		end := hit + bytes.IndexByte(s.text[hit:], '\n')
 		l, err := s.clock.parseLine(s.text[start:end])
-		folded := s.folded[start:end]
-		s.text, s.folded = s.text[end+1:], s.folded[end+1:]
+		s.text = s.text[end+1:]
+		if s.folded != nil {
+			s.folded = s.folded[end+1:]
+		}
 		if err != nil {
 			s.damaged = true
 			continue
 		}
-		hasText := l.Stream == logs.Gap || s.matcher.Index(folded[linePrefix:]) >= 0 // the hit may be in the time
-		if hasText && s.view.query.Overlaps(l.Time, l.Time) && s.view.query.WantsStatus(l) {
+		if s.matcher.Matches(l) { // the hit may be in the time
 			l.Source = &s.span.segment.series.Source
 			return l, true
 		}

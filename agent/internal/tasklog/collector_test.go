@@ -370,3 +370,44 @@ func FuzzFrames(f *testing.F) {
 		})
 	})
 }
+
+// TestGrep: the lines have color codes, and their context is partly kept and partly in the engine.
+func TestGrep(t *testing.T) {
+	n := newNode(t)
+	c, web := n.start(0), n.run(state.Task{ID: "t1"})
+	n.write(web, 1, 20)
+	n.write(n.run(state.Task{ID: "t2"}), 1, 20)
+	const colored = "\x1b[31mERROR\x1b[0m x"
+	web.lines[18].Text = []byte(colored)
+	for range 2 {
+		expect(t, c, logs.Query{Grep: "error x", IgnoreCase: true, Tail: new(1)}, colored)
+		expect(t, c, logs.Query{Grep: "31m"}, "")
+		copyAll(t, c)
+	}
+	n.write(web, 21, 30)
+	expect(t, c, logs.Query{Grep: "ERROR x", Before: 2, After: 3}, "17-18 "+colored+" 20-22")
+	expect(t, c, logs.Query{Grep: "ERROR x", Before: 2, After: 3, Tail: new(2)}, "21-22")
+}
+
+func TestFollowWithContext(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		n := newNode(t)
+		c, web := n.start(0), n.run(state.Task{ID: "t1"})
+		n.write(web, 1, 9)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		r, w := io.Pipe()
+		defer r.Close()
+		go c.Search(ctx, logs.Query{Grep: "0", Before: 1, After: 1, Follow: true}, logs.NewWriter(w, nil))
+		d := logs.NewDecoder(r)
+		if l, err := d.Next(); err != io.EOF {
+			t.Fatalf("%q, %v", l.Text, err)
+		}
+		n.write(web, 10, 21)
+		for _, want := range []string{"9", "10", "11", "19", "20", "21"} {
+			if l, err := d.Next(); string(l.Text) != want {
+				t.Fatalf("got %q, %v; want %q", l.Text, err, want)
+			}
+		}
+	})
+}

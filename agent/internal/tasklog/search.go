@@ -24,6 +24,22 @@ func (c *Collector) Search(ctx context.Context, q logs.Query, w *logs.Writer) er
 	if q.Kind != logs.Tasks {
 		return c.cfg.Store.Search(ctx, q, w)
 	}
+	if !q.HasContext() {
+		return c.searchTasks(ctx, q, w.WriteExisting, w.Write)
+	}
+	grep := logs.NewGrep(q)
+	return c.searchTasks(ctx, q.Unfiltered(),
+		func(existing logs.Reader) error { return w.WriteExisting(grep.Filter(existing)) },
+		func(l logs.Line) error { return grep.Pass(l, w.Write) })
+}
+
+// writeFunc takes a new line. It is called concurrently.
+type writeFunc func(logs.Line) error
+
+// searchTasks answers a query about tasks, without context.
+func (c *Collector) searchTasks(
+	ctx context.Context, q logs.Query, writeExisting func(logs.Reader) error, writeNew writeFunc,
+) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s := &search{Collector: c, query: q, cursors: map[string]*cursor{}, warned: map[string]bool{}}
@@ -50,10 +66,10 @@ func (c *Collector) Search(ctx context.Context, q logs.Query, w *logs.Writer) er
 			parts = append(parts, logs.Part{Start: start, Lines: logs.ReaderFunc(next)})
 		}
 	}
-	if err := w.WriteExisting(logs.Last(logs.Merge(parts), q.Tail)); err != nil || !q.Follow {
+	if err := writeExisting(logs.Last(logs.Merge(parts), q.Tail)); err != nil || !q.Follow {
 		return err
 	}
-	return s.follow(ctx, w)
+	return s.follow(ctx, writeNew)
 }
 
 // search is one call of Search.
@@ -161,7 +177,7 @@ func (u *unkept) close() {
 }
 
 // follow writes new lines until ctx ends. A log that breaks off is read again at the next look.
-func (s *search) follow(ctx context.Context, w *logs.Writer) error {
+func (s *search) follow(ctx context.Context, write writeFunc) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for {
 		containers, err := s.selected(ctx)
@@ -171,7 +187,7 @@ func (s *search) follow(ctx context.Context, w *logs.Writer) error {
 				continue
 			}
 			cur.busy.Store(true)
-			g.Go(func() error { return s.followLog(ctx, t, cur, w) })
+			g.Go(func() error { return s.followLog(ctx, t, cur, write) })
 		}
 		if err == nil {
 			s.forgetAllBut(containers)
@@ -190,8 +206,8 @@ func (s *search) forgetAllBut(containers []listed) {
 	s.cursors = kept
 }
 
-// followLog writes a container's new lines until it ends. The errors are those of w.
-func (s *search) followLog(ctx context.Context, t listed, cur *cursor, w *logs.Writer) error {
+// followLog writes a container's new lines until it ends. The errors are those of write.
+func (s *search) followLog(ctx context.Context, t listed, cur *cursor, write writeFunc) error {
 	defer cur.busy.Store(false)
 	began := time.Now()
 	r, err := s.read(ctx, t, request{from: cur.position, follow: !t.ended})
@@ -212,7 +228,7 @@ func (s *search) followLog(ctx context.Context, t listed, cur *cursor, w *logs.W
 		if !matcher.Matches(l) {
 			continue
 		}
-		if err := w.Write(l); err != nil {
+		if err := write(l); err != nil {
 			return err
 		}
 	}

@@ -33,6 +33,27 @@ const (
 type failover struct {
 	mu     sync.Mutex
 	chosen *endpoint
+	// failed is the ssh address of the manager that was last passed over.
+	failed string
+}
+
+// PassOverManager makes the next connection choose a manager again, for a command whose manager has stopped answering.
+// A frozen manager still accepts connections.
+func (p *Program) PassOverManager() {
+	f := &p.failover
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.chosen != nil {
+		f.chosen, f.failed = nil, f.chosen.login
+	}
+}
+
+// inOrder returns managers with ssh addresses in the order in which to try them. The one that was passed over is last.
+func (f *failover) inOrder(all []endpoint) []endpoint {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	next := slices.IndexFunc(all, func(e endpoint) bool { return e.login == f.failed }) + 1
+	return slices.Concat(all[next:], all[:next])
 }
 
 // dial connects to the manager in use, or else to the one that choose returns.
@@ -128,13 +149,14 @@ func (p *Program) managersEndpoint(name, swarmID string, hosts []string) (_ endp
 	}
 	return endpoint{host: sshHost, dial: func(ctx context.Context) (net.Conn, error) {
 		return p.failover.dial(ctx, func() (*endpoint, error) {
+			all := p.failover.inOrder(all)
 			i, passed, err := firstManager(ctx, swarmID, all)
 			if err != nil {
 				return nil, err
 			}
 			if passed != nil {
-				fmt.Fprintf(p.Err, "%v\nnote: using %s instead\n", passed, hosts[i])
-				preferManager(name, hosts[i])
+				fmt.Fprintf(p.Err, "%v\nnote: using %s instead\n", passed, all[i].login)
+				preferManager(name, all[i].login)
 			}
 			return &all[i], nil
 		})

@@ -1,5 +1,5 @@
 // Package logview has what the commands that search logs share: their flags, natural times, and the printing of a
-// manager's answer. Each command decides how a line looks.
+// manager's answer, which goes on through another manager if that one is lost. Each command decides how a line looks.
 package logview
 
 import (

@@ -26,32 +26,86 @@ import (
 // SearchLogsCommand is `logs`, which searches the logs that the nodes keep. `service logs` is Docker's, and reads those
 // of the tasks in the history.
 func SearchLogsCommand(p *command.Program) *cli.Command {
-	o := &logsOptions{oneStream: true}
-	var deploy uint64
-	deployFlag := flags.Uint(&deploy, "deploy", "Print only the lines of this deploy's tasks")
+	o := &searchOptions{logsOptions: logsOptions{oneStream: true}}
 	return &cli.Command{
 		Name: "logs", Usage: "Show or search the logs of a stack, service or task", ArgsUsage: "STACK|SERVICE|TASK",
 		Description: "The nodes keep the logs of ended tasks and removed services, by default for 30 days. All lines " +
 			"go to\nstandard output, ordered by time, and #12 after the node's name is the number of their deploy.\n" +
-			"SERVICE may be a name from a Compose file. TASK is an ID, or a name that `ps` prints, such as web.1.",
-		Flags: sortFlags(o.formatFlags(), o.Flags(), []cli.Flag{deployFlag}),
-		Action: p.OnNodeExactly(1, func(c *cli.Context, node *client.Client) error {
-			q, err := o.Query(time.Now())
-			if err != nil {
-				return err
+			"SERVICE may be a name from a Compose file. TASK is an ID, or a name that `ps` prints, such as web.1.\n" +
+			"--grep ignores color codes. If its manager is lost, --follow goes on with the next line.",
+		Flags: sortFlags(o.formatFlags(), o.Flags(), o.searchFlags()),
+		Action: func(c *cli.Context) error {
+			search := func(c *cli.Context, node *client.Client) error {
+				q, err := o.search(c)
+				if err != nil {
+					return err
+				}
+				s := &logSearch{p: p, node: node, o: o, query: q}
+				return s.run(c.Context, c.Args().First())
 			}
-			q.Deploy = int(deploy)
-			s := &logSearch{p: p, node: node, o: o, query: q}
-			return s.run(c.Context, c.Args().First())
-		}),
+			if !o.all {
+				return p.OnNodeExactly(1, search)(c)
+			}
+			if c.Args().Present() {
+				return errors.New("--all shows every stack and service: leave out either --all or the name")
+			}
+			return p.OnNodeWithoutArgs(search)(c)
+		},
 	}
+}
+
+// searchOptions are the flags of `logs`.
+type searchOptions struct {
+	logsOptions
+	all                   bool
+	deploy                uint64
+	before, after, around uint64
+	format, cursorFile    string
+}
+
+func (o *searchOptions) searchFlags() []cli.Flag {
+	return []cli.Flag{
+		flags.Uint(&o.after, "after-context,A", "Also print this many lines of the task after each match of --grep"),
+		flags.Bool(&o.all, "all", "Show the logs of all stacks and services, instead of a name's"),
+		flags.Uint(&o.before, "before-context,B", "Also print this many lines of the task before each match of --grep"),
+		flags.Uint(&o.around, "context-lines,C", "Set both -A and -B"),
+		flags.String(&o.cursorFile, "cursor-file", "Record how far the log was printed, and go on from there"),
+		flags.Uint(&o.deploy, "deploy", "Print only the lines of this deploy's tasks"),
+		flags.String(&o.format, "format", `Print each line as an object of JSON ("json")`),
+	}
+}
+
+// search checks the flags, and returns their query.
+func (o *searchOptions) search(c *cli.Context) (logs.Query, error) {
+	q, err := o.Query(time.Now())
+	if err != nil {
+		return q, err
+	}
+	if !c.IsSet("before-context") {
+		o.before = o.around
+	}
+	if !c.IsSet("after-context") {
+		o.after = o.around
+	}
+	q.Deploy, q.Before, q.After = int(o.deploy), int(o.before), int(o.after)
+	switch {
+	case max(o.before, o.after) > logs.MaxContext:
+		return q, fmt.Errorf("-A, -B and -C take at most %d lines: for more, use --since and --until", logs.MaxContext)
+	case q.HasContext() && q.Grep == "":
+		return q, errors.New("-A, -B and -C print the lines around a match: add --grep")
+	case o.format != "" && o.format != "json":
+		return q, fmt.Errorf(`invalid value for --format: write "json", not %q`, o.format)
+	case o.all && q.Deploy != 0:
+		return q, errors.New("each stack counts its own deploys: name a stack instead of --all")
+	}
+	return q, nil
 }
 
 // logSearch is one run of `logs`.
 type logSearch struct {
 	p     *command.Program
 	node  *client.Client
-	o     *logsOptions
+	o     *searchOptions
 	query logs.Query
 
 	// names are the services or the task to request if the search falls back to Docker's logs route. oneOff is set for
@@ -63,22 +117,32 @@ type logSearch struct {
 }
 
 func (s *logSearch) run(ctx context.Context, name string) error {
-	if err := s.resolve(ctx, name); err != nil {
-		return err
+	if !s.o.all {
+		if err := s.resolve(ctx, name); err != nil {
+			return err
+		}
 	}
 	if s.oneOff || s.o.details {
 		return s.useDockersRoute(ctx, "the nodes keep neither details nor the output of `run`")
 	}
-	lines := &lineFormat{o: s.o, slotWidth: s.slotWidth, aligned: s.query.Service == "" && s.query.Task == ""}
+	hasManyServices := s.query.Service == "" && s.query.Task == ""
+	lines := &lineFormat{o: &s.o.logsOptions, slotWidth: s.slotWidth, aligned: hasManyServices}
 	out := output.Allowing(s.p.Out, output.ColourCodes)
 	if s.o.raw {
 		out = output.Unfiltered(s.p.Out)
 	}
+	format := lines.append
+	if s.o.format == "json" {
+		out, format = output.DataStream(s.p.Out), s.o.appendJSON
+	}
 	found := false
-	printer := logview.Printer{Out: out, Err: s.p.Err, Format: func(to []byte, l logs.Line) []byte {
-		found = true
-		return lines.append(to, l)
-	}}
+	printer := logview.Printer{
+		Out: out, Err: s.p.Err, PassOver: s.p.PassOverManager, CursorFile: s.o.cursorFile, Endless: s.o.all,
+		Format: func(to []byte, l logs.Line) []byte {
+			found = true
+			return format(to, l)
+		},
+	}
 	err := printer.Print(ctx, ownapi.New(s.node), s.query)
 	if logview.NeedsUpgrade(err) {
 		return s.useDockersRoute(ctx, "a node runs a meshswarm before 0.5")
@@ -95,9 +159,9 @@ func (s *logSearch) run(ctx context.Context, name string) error {
 
 // useDockersRoute prints the logs of the tasks in the history, and filters them here.
 func (s *logSearch) useDockersRoute(ctx context.Context, why string) error {
-	switch {
-	case s.query.Deploy != 0:
-		return fmt.Errorf("--deploy does not work here, because %s", why)
+	switch flag := s.flagOfSearches(); {
+	case flag != "":
+		return fmt.Errorf("%s does not work here, because %s", flag, why)
 	case len(s.names) == 0:
 		return fmt.Errorf("the logs of removed services cannot be shown this way, because %s", why)
 	case s.query.Grep != "":
@@ -105,9 +169,26 @@ func (s *logSearch) useDockersRoute(ctx context.Context, why string) error {
 			"--grep\n", why)
 	}
 	if len(s.names) == 1 {
-		return serviceLogs(ctx, s.p, s.node, s.o, s.names[0])
+		return serviceLogs(ctx, s.p, s.node, &s.o.logsOptions, s.names[0])
 	}
-	return logsMeant(ctx, s.p, s.node, s.o, s.names)
+	return logsMeant(ctx, s.p, s.node, &s.o.logsOptions, s.names)
+}
+
+// flagOfSearches returns a flag that is set and that Docker's route cannot serve, or "".
+func (s *logSearch) flagOfSearches() string {
+	switch {
+	case s.query.Deploy != 0:
+		return "--deploy"
+	case s.query.HasContext():
+		return "-A, -B or -C"
+	case s.o.all:
+		return "--all"
+	case s.o.format != "":
+		return "--format"
+	case s.o.cursorFile != "":
+		return "--cursor-file"
+	}
+	return ""
 }
 
 // resolve narrows the query to what a name stands for: a service, a task or a stack, even a removed one whose logs

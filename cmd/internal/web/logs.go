@@ -70,6 +70,7 @@ func (o *logsOptions) run(c *cli.Context, p *command.Program, node *client.Clien
 		printed = true
 		return format(to, l)
 	}}
+	printer.PassOver = p.PassOverManager
 	if err := printer.Print(c.Context, ownapi.New(node), q); err != nil {
 		return err
 	}

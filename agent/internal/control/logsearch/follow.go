@@ -2,7 +2,6 @@ package logsearch
 
 import (
 	"context"
-	"maps"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -12,13 +11,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/logs"
 )
 
-const (
-	// overlap is by how much a node's new lines may be out of order. A stream that has broken is read again from that
-	// long before its last line.
-	overlap = 30 * time.Second
-	// patience is how long a node may be away without a warning: it may be restarting or changing its program.
-	patience = 10 * time.Second
-)
+// patience is how long a node may be away without a warning: it may be restarting or changing its program.
+const patience = 10 * time.Second
 
 // follower passes on new lines as they arrive, until there can be no more.
 type follower struct {
@@ -39,7 +33,7 @@ func (f *follower) run(ctx context.Context) error {
 				continue
 			}
 			if f.answers[n.ID] == nil {
-				f.answers[n.ID] = &answer{node: n, since: f.began}
+				f.answers[n.ID] = newAnswer(n, f.Query, f.began)
 			}
 			started[n.ID] = true
 			a := f.answers[n.ID]
@@ -107,21 +101,11 @@ func (f *follower) catchUp(ctx context.Context, a *answer, q logs.Query) error {
 	if isDown(f.View().Node(a.node.ID)) {
 		return nil
 	}
-	q.Tail = nil
-	if a.since.After(q.Since) {
-		q.Since = a.since
-	}
-	skippers := map[logs.Source]func(logs.Line) bool{}
-	for source, position := range a.sent {
-		skippers[source] = position.Skipper()
-	}
+	q.Tail, q.Since = nil, a.sent.Since
+	wasSent := a.sent.Skipper()
 	f.open(ctx, a, q)
 	return f.pass(a, func(l logs.Line) bool {
-		if l.Stream == logs.Warning { // the first answer had it
-			return true
-		}
-		skip := skippers[*l.Source]
-		return skip != nil && skip(l)
+		return l.Stream == logs.Warning || wasSent(l) // the first answer had the warning
 	})
 }
 
@@ -135,27 +119,9 @@ func (f *follower) pass(a *answer, skip func(logs.Line) bool) error {
 		if skip(l) {
 			continue
 		}
-		a.note(l)
+		a.sent.Note(l)
 		if err := f.out.Write(l); err != nil {
 			return err
 		}
 	}
-}
-
-// note records that a line has been passed on.
-func (a *answer) note(l logs.Line) {
-	if l.Stream == logs.Warning || l.Time.Before(a.since) {
-		return
-	}
-	if earliest := l.Time.Add(-overlap); earliest.Sub(a.since) > overlap {
-		a.since = earliest
-		maps.DeleteFunc(a.sent, func(_ logs.Source, p *logs.Position) bool { return p.Time.Before(earliest) })
-	}
-	if a.sent == nil {
-		a.sent = map[logs.Source]*logs.Position{}
-	}
-	if a.sent[*l.Source] == nil {
-		a.sent[*l.Source] = new(logs.Position)
-	}
-	a.sent[*l.Source].Advance(&l)
 }

@@ -1,8 +1,10 @@
 // Package logsearch is a manager's part of a search in the logs: it asks all nodes, and merges their answers by time.
-// The nodes select and filter the lines. A search has one goroutine for each node, and Run waits for them.
+// The nodes select and filter the lines. A search has goroutines for each node and for its heartbeat, and Run waits
+// for them.
 package logsearch
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -53,8 +55,32 @@ func (s *Search) Check() error {
 	return nil
 }
 
-// Run writes the matching lines to out. A node that does not answer causes a warning, not an error.
+// Run writes the matching lines to out, between heartbeats. A node that does not answer causes a warning, not an error.
 func (s *Search) Run(ctx context.Context, out *logs.Writer) error {
+	if err := out.WriteHeartbeat(); err != nil {
+		return err
+	}
+	searching, stop := context.WithCancel(ctx)
+	var beating sync.WaitGroup
+	beating.Go(func() {
+		for ctxtime.Sleep(searching, logs.Heartbeat) == nil {
+			if out.WriteHeartbeat() != nil { // the client has left
+				stop()
+			}
+		}
+	})
+	follows := s.Query.Follow
+	err := s.run(searching, out)
+	isComplete := err == nil && searching.Err() == nil
+	stop()
+	beating.Wait()
+	if isComplete && follows {
+		return out.WriteDone()
+	}
+	return err
+}
+
+func (s *Search) run(ctx context.Context, out *logs.Writer) error {
 	began := time.Now()
 	if !s.Query.Until.IsZero() && s.Query.Until.Before(began) {
 		s.Query.Follow = false
@@ -82,7 +108,7 @@ func (s *Search) askAll(ctx context.Context, v state.View, q logs.Query) (map[st
 	var asking sync.WaitGroup
 	for _, n := range v.Nodes() {
 		if !isDown(n) && keepsLogs(n) {
-			a := &answer{node: n, since: began}
+			a := newAnswer(n, q, began)
 			answers[n.ID], parts = a, append(parts, logs.Part{Lines: logs.ReaderFunc(a.nextExisting)})
 			asking.Go(func() { s.open(ctx, a, q) })
 		}
@@ -161,15 +187,30 @@ func (s *Search) lacksRemovedNode(v state.View) bool {
 type answer struct {
 	node *state.Node
 	// lines and stop are nil while no stream is open.
-	lines *logs.Decoder
+	lines logs.Reader
 	stop  func()
 	// failed is set once a stream has failed.
 	failed bool
+	// sent is how far the node's lines have been passed on. It is nil unless the search follows.
+	sent *logs.Cursor
+}
 
-	// since is the time from which a broken stream is requested again when following. sent records, for each source,
-	// the position up to which lines have been passed on since then.
-	since time.Time
-	sent  map[logs.Source]*logs.Position
+func newAnswer(n *state.Node, q logs.Query, began time.Time) *answer {
+	a := &answer{node: n}
+	if !q.Follow {
+		return a
+	}
+	since := q.OnNode(n.ID).Since
+	if q.Tail != nil && began.After(since) { // earlier lines have had their chance to be in the tail
+		since = began
+	}
+	a.sent = logs.NewCursor(q, since)
+	return a
+}
+
+// grepsWrongly reports whether a node runs 0.5, which takes color codes for text and knows no context.
+func grepsWrongly(n *state.Node, q logs.Query) bool {
+	return q.Kind == logs.Tasks && q.Grep != "" && !feature.LogContext.At(state.ProgramOf(n.Description).Level)
 }
 
 // open asks a node. The stream breaks off if the node goes down, because nothing else would end it then.
@@ -183,6 +224,11 @@ func (s *Search) open(ctx context.Context, a *answer, q logs.Query) {
 			}
 		}
 	})
+	q = q.OnNode(a.node.ID)
+	var grep *logs.Grep
+	if grepsWrongly(cmp.Or(s.View().Node(a.node.ID), a.node), q) {
+		grep, q = logs.NewGrep(q), q.Unfiltered()
+	}
 	body, err := s.Ask(ctx, a.node, q)
 	if err != nil {
 		cancel()
@@ -198,8 +244,12 @@ func (s *Search) open(ctx context.Context, a *answer, q logs.Query) {
 		cancel()
 		watching.Wait()
 	}
-	a.lines = logs.NewDecoder(body)
-	a.lines.Complete = func(source *logs.Source) { source.Node, source.NodeID = a.node.Name(), a.node.ID }
+	decoder := logs.NewDecoder(body)
+	decoder.Complete = func(source *logs.Source) { source.Node, source.NodeID = a.node.Name(), a.node.ID }
+	a.lines = decoder
+	if grep != nil {
+		a.lines = grep.Filter(decoder)
+	}
 }
 
 func (a *answer) close() {
@@ -231,6 +281,8 @@ func (a *answer) nextExisting() (logs.Line, error) {
 	if err != nil {
 		return l, io.EOF
 	}
-	a.note(l)
+	if a.sent != nil {
+		a.sent.Note(l)
+	}
 	return l, nil
 }

@@ -101,6 +101,9 @@ func (s *swarmOf) look(node string, q logs.Query) (lines []logs.Line, fault stri
 }
 
 func (s *swarmOf) ask(ctx context.Context, n *state.Node, q logs.Query) (io.ReadCloser, error) {
+	if q.Grep != "" && state.ProgramOf(n.Description).Level < state.Level {
+		s.t.Errorf("an older node is asked for %v", q.Values())
+	}
 	sent, fault := s.look(n.ID, q)
 	if fault == "refuse" {
 		return nil, errors.New("refused")
@@ -156,6 +159,9 @@ func (s *swarmOf) search(q logs.Query, events func()) string {
 		if err != nil {
 			s.t.Error(err)
 		}
+	}
+	if d.Done() != q.Follow {
+		s.t.Errorf("the last record is wrong:\n%s", &stream)
 	}
 	return strings.Join(got, "|")
 }
@@ -234,7 +240,7 @@ func TestFollow(t *testing.T) {
 		s := newSwarm(t, "a")
 		s.write("a", "old", "1")
 		got := s.search(logs.Query{Service: "shop_web", Tail: new(1), Follow: true}, func() {
-			<-time.After(5 * overlap)
+			<-time.After(3 * time.Minute)
 			s.write("a", "2", "3")
 			s.setFault("a", "refuse")
 			s.mu.Lock()
@@ -274,6 +280,58 @@ func TestDeployOfOneStack(t *testing.T) {
 		s.lines["a"][2].Source.StackID, s.lines["a"][3].Source.StackID = "third", "second"
 		if got := s.search(first, func() {}); got != "present" {
 			t.Errorf("with a new stack: %q", got)
+		}
+	})
+}
+
+// TestGrepOnAnOlderNode: the manager does for a node of 0.5 what that cannot do.
+func TestGrepOnAnOlderNode(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		s := newSwarm(t)
+		s.addNode("old", 5)
+		const colored = "\x1b[31mERROR\x1b[0m x"
+		s.write("old", "1", "2", colored, "3", "4")
+		q := logs.Query{Stack: "shop", Grep: "ERROR x", Before: 1, After: 1, Tail: new(3), Follow: true}
+		got := s.search(q, func() {
+			s.write("old", "5", "ERROR x", "6", "7")
+			s.apply(state.Delete, s.store.View().Service("web"))
+		})
+		if want := "2|" + colored + "|3|5|ERROR x|6"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+// TestResumedSearch: a node that is away at first is later asked from the client's time for it.
+func TestResumedSearch(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		s := newSwarm(t, "a")
+		s.write("a", "printed")
+		q := logs.Query{Stack: "shop", Follow: true, NodeSince: map[string]time.Time{"a": time.Now()}}
+		s.write("a", "missed")
+		s.setFault("a", "refuse")
+		got := s.search(q, func() {
+			s.setFault("a", "")
+			s.write("a", "new")
+			s.apply(state.Delete, s.store.View().Service("web"))
+		})
+		if want := "some logs may be missing: a does not answer|missed|new"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+// TestHeartbeat: a silent search sends the time, and one that its manager ends does not claim to be done.
+func TestHeartbeat(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		s := newSwarm(t, "a")
+		ctx, cancel := context.WithTimeout(t.Context(), 5*logs.Heartbeat/2)
+		defer cancel()
+		var stream strings.Builder
+		search := Search{Query: logs.Query{Follow: true}, View: s.store.View, Ask: s.ask}
+		err := search.Run(ctx, logs.NewWriter(&stream, nil))
+		if text := stream.String(); err != nil || strings.Count(text, "t ") != 3 || strings.Contains(text, "done") {
+			t.Errorf("%v:\n%s", err, text)
 		}
 	})
 }

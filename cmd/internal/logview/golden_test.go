@@ -1,0 +1,10 @@
+package logview
+
+import (
+	"testing"
+
+	"github.com/meshswarm/meshswarm/integration/goldentest"
+)
+
+// A collector's cursor file outlives an upgrade.
+func TestGolden(t *testing.T) { goldentest.Check(t, "cursor", goldentest.JSON[place]()) }
