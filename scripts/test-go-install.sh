@@ -30,4 +30,4 @@ areas=(volumes ${MESHSWARM_TEST_LONG:+traffic})
 MESHSWARM_TEST_ENGINE=unix:///var/run/docker.sock CGO_ENABLED=0 \
   go test -vet=off -trimpath -count 1 "${tests[@]}" "${areas[@]/#/./integration/}"
 AREAS=${areas[*]} scripts/test-rootless.sh builtin -skip= "${tests[@]}"
-scripts/test-rootless.sh gvisor "${tests[@]}"
+AREAS='traffic volumes' scripts/test-rootless.sh gvisor "${tests[@]}"

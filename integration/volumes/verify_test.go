@@ -136,7 +136,7 @@ func TestVerify(t *testing.T) {
 		}
 		return nil
 	})
-	t.Log(s.RunDocumented(t, 1, verifying, 0))
+	s.schedule(t)
 	s.passes(t)
 	t.Run("keys", s.checkKeys)
 	t.Run("damage", s.checkDamage)
@@ -159,6 +159,20 @@ func TestVerify(t *testing.T) {
 	if now := s.On(t, 1, "service", "ps", "--quiet", "shop_db"); now != task {
 		t.Errorf("the database's task was %s, and is %s", task, now)
 	}
+}
+
+// schedule runs the guide's commands, and waits for the backup that their change of the state causes. If that began
+// later, the leader would write to the objects that checkDamage changes and puts back.
+func (s verifiedSwarm) schedule(t *testing.T) {
+	before := slices.Max(s.find("images/*/*"))
+	t.Log(s.RunDocumented(t, 1, verifying, 0))
+	lab.Eventually(t, 5*time.Minute, "a new backup with its list of images", func() error {
+		list, backup := slices.Max(s.find("images/*/*")), slices.Max(s.find("backups/*/*"))
+		if list == before || filepath.Base(list) != filepath.Base(backup) {
+			return fmt.Errorf("the newest are %s and %s", backup, list)
+		}
+		return nil
+	})
 }
 
 func (s verifiedSwarm) passes(t *testing.T) {
