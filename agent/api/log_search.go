@@ -29,7 +29,7 @@ func (s *Server) searchLogs(ctx context.Context, w http.ResponseWriter, r *http.
 	if err != nil {
 		return err
 	}
-	search := logsearch.Search{Query: q, View: c.Store().View, Ask: s.askForLogs}
+	search := logsearch.Search{Query: q, View: c.Store().View, Confirm: s.leader.confirm, Ask: s.askForLogs}
 	if err := search.Check(); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -224,6 +225,32 @@ func TestContextFailover(t *testing.T) {
 	wantOutput(t, "is invalid", "context", "create", "a/b", worker)
 	wantOutput(t, "shop\n", "context", "rm", "shop")
 	wantOutput(t, `no docker context "shop"`, "context", "use", "shop")
+}
+
+// TestFollowPassesOverAManager: a manager that still accepts logins, but no longer serves the log, is tried last.
+func TestFollowPassesOverAManager(t *testing.T) {
+	ownContexts(t)
+	listen, _ := sshMachine(t)
+	manager := func(name, records string) string {
+		ln, hasAnswered := listen(name), new(atomic.Bool)
+		go func() {
+			_ = http.Serve(ln, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("Swarm", "active/manager")
+				switch {
+				case !strings.HasSuffix(r.URL.Path, "/logs"):
+					_, _ = io.WriteString(w, `{"Spec": {"Name": "web"}}`)
+				case hasAnswered.Swap(true):
+					w.WriteHeader(http.StatusServiceUnavailable)
+				default:
+					_, _ = io.WriteString(w, "t 1\ns 0 {}\no 0 1 one\n"+records)
+				}
+			}))
+		}()
+		return "ssh://machine" + ln.Addr().String()
+	}
+	failing, working := manager("failing", ". end\n"), manager("working", "o 0 2 two\n. end\nz done\n")
+	wantOutput(t, "shop\n", "context", "create", "shop", failing, working)
+	wantOutput(t, "where it stopped\ntwo\n", "-c", "shop", "logs", "--follow", "--raw", "web")
 }
 
 // TestContextKeepsItsSwarm: a machine that has gone to another swarm still accepts the login, and is not used.

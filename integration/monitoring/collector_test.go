@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
@@ -184,9 +185,13 @@ func TestLogCollector(t *testing.T) {
 
 // firstManager returns the number of the first node in an access file, and those of the others.
 func firstManager(t *testing.T, path string) (first int, others []int) {
-	var file struct{ Managers []struct{ Name string } }
-	text, err := os.ReadFile(path)
-	if err := errors.Join(err, json.Unmarshal(text, &file)); err != nil {
+	in, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer in.Close()
+	file, err := access.ReadFile(in)
+	if err != nil {
 		t.Fatal(err)
 	}
 	var all []int
@@ -195,4 +200,38 @@ func firstManager(t *testing.T, path string) (first int, others []int) {
 		all = append(all, number)
 	}
 	return all[0], all[1:]
+}
+
+// TestFollowWaitsForItsManager: the only manager restarts, and has to read its state again before it can tell that the
+// service still exists.
+func TestFollowWaitsForItsManager(t *testing.T) {
+	skiptest.NotInCI(t)
+	l := lab.New(t, 1, 1)
+	l.On(t, 1, "service", "create", "--name", "counter", "--stop-signal", "SIGKILL", "--update-monitor", "10ms",
+		images.Tools, "sh", "-c", "i=0; while :; do i=$((i+1)); echo $i; busybox usleep 20000; done")
+	printed := filepath.Join(t.TempDir(), "printed")
+	background(t, "sh", "-c", `exec "$0" --host "$1" logs --follow --raw counter >"$2"`, l.Binary, l.Socket(1), printed)
+	lines := func() []string {
+		text, _ := os.ReadFile(printed) // the shell may not have created it yet
+		return strings.Fields(string(text))
+	}
+	awaitMore := func() {
+		goal := len(lines()) + 300
+		lab.Eventually(t, time.Minute, "more lines", func() error {
+			if have := len(lines()); have < goal {
+				return fmt.Errorf("%d of %d", have, goal)
+			}
+			return nil
+		})
+	}
+	awaitMore()
+	l.Control(t, "kill", "node1")
+	l.Control(t, "start", "node1")
+	awaitMore()
+	all := lines()
+	for i, line := range all[:len(all)-1] {
+		if line != strconv.Itoa(i+1) {
+			t.Fatalf("line %d is %q", i+1, line)
+		}
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/logs"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // patience is how long a node may be away without a warning: it may be restarting or changing its program.
@@ -27,7 +28,8 @@ func (f *follower) run(ctx context.Context) error {
 	following, stop := context.WithCancel(following)
 	defer stop()
 	started := map[string]bool{}
-	for goesOn := control.LogsGoOn(f.Query); goesOn(f.View()) && !f.timeIsOver(); {
+	goesOn := control.LogsGoOn(f.Query)
+	for !f.timeIsOver() && !f.hasEnded(following, goesOn) {
 		for _, n := range f.View().Nodes() {
 			if started[n.ID] || isDown(n) || !keepsLogs(n) {
 				continue
@@ -58,6 +60,18 @@ func (f *follower) run(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// hasEnded reports whether there can be no more lines. A manager that has just restarted has only its last snapshot
+// until a leader is elected, so tasks that it does not know may still be running.
+func (f *follower) hasEnded(ctx context.Context, goesOn func(state.View) bool) bool {
+	if goesOn(f.View()) {
+		return false
+	}
+	if len(control.SearchedTasks(f.View(), f.Query)) > 0 {
+		return true
+	}
+	return f.Confirm(ctx) == nil && !goesOn(f.View())
 }
 
 func (f *follower) timeIsOver() bool {

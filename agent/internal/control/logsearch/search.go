@@ -35,6 +35,8 @@ type Search struct {
 	Query logs.Query
 	// View returns the present state of the swarm.
 	View func() state.View
+	// Confirm returns an error unless View has all that the leader has committed.
+	Confirm func(context.Context) error
 	// Ask returns a node's answer to a query. Reading it fails when ctx has ended.
 	Ask func(ctx context.Context, n *state.Node, q logs.Query) (io.ReadCloser, error)
 }

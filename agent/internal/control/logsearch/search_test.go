@@ -132,13 +132,20 @@ func (s *swarmOf) ask(ctx context.Context, n *state.Node, q logs.Query) (io.Read
 	return r, nil
 }
 
+func (s *swarmOf) confirm(context.Context) error {
+	if _, fault := s.look("leader", logs.Query{}); fault != "" {
+		return errors.New(fault)
+	}
+	return nil
+}
+
 // search runs a search beside some events, and returns its lines.
 func (s *swarmOf) search(q logs.Query, events func()) string {
 	var stream strings.Builder
 	var running sync.WaitGroup
 	running.Go(func() {
 		out := logs.NewWriter(&stream, nil)
-		search := Search{Query: q, View: s.store.View, Ask: s.ask}
+		search := Search{Query: q, View: s.store.View, Confirm: s.confirm, Ask: s.ask}
 		if err := errors.Join(search.Run(s.t.Context(), out), out.Flush()); err != nil {
 			s.t.Error(err)
 		}
@@ -332,6 +339,26 @@ func TestHeartbeat(t *testing.T) {
 		err := search.Run(ctx, logs.NewWriter(&stream, nil))
 		if text := stream.String(); err != nil || strings.Count(text, "t ") != 3 || strings.Contains(text, "done") {
 			t.Errorf("%v:\n%s", err, text)
+		}
+	})
+}
+
+// TestFollowOnARestartedManager: its state lacks the service until there is a leader.
+func TestFollowOnARestartedManager(t *testing.T) {
+	bubbletest.Test(t, func(t *testing.T) {
+		s := newSwarm(t, "a")
+		s.setFault("leader", "refuse")
+		got := s.search(logs.Query{Service: "newer", Follow: true}, func() {
+			s.write("a", "1")
+			s.apply(state.Create, &state.Service{ID: "newer", Spec: swarm.ServiceSpec{
+				Annotations: swarm.Annotations{Name: "newer"}}})
+			s.setFault("leader", "")
+			s.write("a", "2")
+			s.write("a", "3")
+			s.apply(state.Delete, s.store.View().Service("newer"))
+		})
+		if got != "1|2|3" {
+			t.Errorf("got %q", got)
 		}
 	})
 }
