@@ -105,6 +105,7 @@ agent/internal/node/dataplane: agent/config agent/docker agent/handover agent/in
     raft/state sched/assign secrets
 agent/internal/node/facts: agent/config agent/dispatch agent/internal/node/host internal/ownapi raft/state
 agent/internal/node/fdpass:
+agent/internal/node/helpersock:
 agent/internal/node/host: raft/state
 agent/internal/node/leave: agent/config agent/internal/control agent/internal/node/dataplane agent/manager raft/state
 agent/internal/node/listen: agent/handover
@@ -200,26 +201,27 @@ integration/evil: agent/dispatch agent/rpc raft/state secrets
 
 // leaves are small rooms that import no other. The value is the directory whose rooms may import them, empty for all.
 var leaves = map[string]string{
-	"agent/internal/binds":         "agent",
-	"agent/internal/logstore":      "agent",
-	"agent/internal/node/ctxhttp":  "agent",
-	"agent/internal/node/fdpass":   "agent",
-	"agent/internal/node/meshport": "agent",
-	"agent/internal/node/owners":   "agent",
-	"agent/internal/node/usage":    "agent",
-	"agent/internal/volume/lease":  "agent",
-	"agent/userns":                 "agent",
-	"internal/checkout":            "",
-	"internal/devices":             "",
-	"internal/egresslist":          "",
-	"internal/feature":             "",
-	"internal/lib":                 "",
-	"internal/logs":                "",
-	"internal/portrange":           "",
-	"internal/reason":              "",
-	"internal/snapshot":            "",
-	"internal/stackimage":          "",
-	"secrets/durable":              "",
+	"agent/internal/binds":           "agent",
+	"agent/internal/logstore":        "agent",
+	"agent/internal/node/ctxhttp":    "agent",
+	"agent/internal/node/fdpass":     "agent",
+	"agent/internal/node/helpersock": "agent",
+	"agent/internal/node/meshport":   "agent",
+	"agent/internal/node/owners":     "agent",
+	"agent/internal/node/usage":      "agent",
+	"agent/internal/volume/lease":    "agent",
+	"agent/userns":                   "agent",
+	"internal/checkout":              "",
+	"internal/devices":               "",
+	"internal/egresslist":            "",
+	"internal/feature":               "",
+	"internal/lib":                   "",
+	"internal/logs":                  "",
+	"internal/portrange":             "",
+	"internal/reason":                "",
+	"internal/snapshot":              "",
+	"internal/stackimage":            "",
+	"secrets/durable":                "",
 }
 
 func mayImport(from, to string) bool {

@@ -6,6 +6,7 @@
 //	dataplane  connects netstack and mesh, applies the assignments to them, and attaches and drains tasks
 //	facts      collects what the node reports about itself to the leader
 //	fdpass     passes file descriptors over unix sockets
+//	helpersock connects the node with a helper process in a container
 //	host       finds the machine's addresses and routes, and the ports that the node may open
 //	leave      stops the node in order, or ends its membership
 //	listen     opens the API's socket and TCP address, and the metrics addresses

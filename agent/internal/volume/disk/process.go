@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/docker/docker/api/types/mount"
 	"golang.org/x/sys/unix"
@@ -26,9 +25,7 @@ import (
 )
 
 const (
-	// connectTimeout is how long a copier that runs may take to connect.
-	connectTimeout = 30 * time.Second
-	pipeSize       = 1 << 20
+	pipeSize = 1 << 20
 	// lowSpace is the free space below which a disk is nearly full.
 	lowSpace = 256 << 20
 )
@@ -72,30 +69,17 @@ func (d *Disk) start(ctx context.Context, volumes []Volume, write bool) (_ *proc
 	if err != nil {
 		return nil, err
 	}
-	shared, err := os.Open(dir)
+	p.conn, err = copier.Socket.Accept(ctx, dir, func() (err error) {
+		// An engine goes on with a request that is given up, and the container would then be left behind.
+		id, err = d.helpers.Start(context.WithoutCancel(ctx), copier.Command, dir, mounts,
+			map[string]string{labelCopier: dir})
+		return cmp.Or(err, context.Cause(ctx))
+	})
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		err = reason.Errorf("the container that copies volumes does not answer: %w", err)
+	}
 	if err != nil {
 		return nil, err
-	}
-	defer shared.Close()
-	ln, err := net.ListenUnix("unixpacket", copier.Address(shared))
-	if err != nil {
-		return nil, err
-	}
-	defer ln.Close()
-	defer context.AfterFunc(ctx, func() { _ = ln.SetDeadline(time.Now()) })()
-	// An engine goes on with a request that is given up, and the container would then be left behind.
-	id, err = d.helpers.Start(context.WithoutCancel(ctx), copier.Command, dir, mounts,
-		map[string]string{labelCopier: dir})
-	if err != nil {
-		return nil, err
-	}
-	_ = ln.SetDeadline(time.Now().Add(connectTimeout))
-	if ctx.Err() != nil {
-		return nil, context.Cause(ctx)
-	}
-	if p.conn, err = ln.AcceptUnix(); err != nil {
-		return nil, cmp.Or(context.Cause(ctx),
-			reason.Errorf("the container that copies volumes does not answer: %w", err))
 	}
 	return p, nil
 }

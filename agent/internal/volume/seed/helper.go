@@ -9,8 +9,8 @@ import (
 	"io"
 	"net"
 	"os"
-	"time"
 
+	"github.com/meshswarm/meshswarm/agent/internal/node/helpersock"
 	_ "github.com/meshswarm/meshswarm/agent/userns" // a process in a new user namespace waits for its users first
 )
 
@@ -21,8 +21,7 @@ import (
 // Command is the argument by which this binary becomes the helper.
 const Command = "seeder"
 
-// connectTimeout is how long a helper that runs may take to connect.
-const connectTimeout = 30 * time.Second
+var socket = helpersock.Socket{Network: "unix", File: "seeder.sock"}
 
 type request struct {
 	Volume string `json:"volume"`
@@ -46,18 +45,8 @@ func init() {
 	os.Exit(0)
 }
 
-// address returns the address of the socket in an open directory, whose own path may be too long for one.
-func address(dir *os.File) *net.UnixAddr {
-	return &net.UnixAddr{Net: "unix", Name: fmt.Sprintf("/proc/self/fd/%d/seeder.sock", dir.Fd())}
-}
-
 func serve(shared string) error {
-	dir, err := os.Open(shared)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	conn, err := net.DialUnix("unix", nil, address(dir))
+	conn, err := socket.Dial(shared)
 	if err != nil {
 		return err
 	}
@@ -87,7 +76,10 @@ type Helper struct {
 
 // Apply is Update.Apply in the helper.
 func (h Helper) Apply(ctx context.Context, u Update, archive io.Reader) (Result, error) {
-	conn, err := h.connect(ctx)
+	conn, err := socket.Accept(ctx, h.Shared, h.Start)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		err = fmt.Errorf("the helper does not answer: %w", err)
+	}
 	if err != nil {
 		return Result{}, cmp.Or(context.Cause(ctx), err)
 	}
@@ -101,30 +93,6 @@ func (h Helper) Apply(ctx context.Context, u Update, archive io.Reader) (Result,
 		return Result{}, errors.New(a.Error)
 	}
 	return a.Result, nil
-}
-
-func (h Helper) connect(ctx context.Context) (*net.UnixConn, error) {
-	dir, err := os.Open(h.Shared)
-	if err != nil {
-		return nil, err
-	}
-	defer dir.Close()
-	listener, err := net.ListenUnix("unix", address(dir))
-	if err != nil {
-		return nil, err
-	}
-	defer listener.Close()
-	if err := h.Start(); err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	defer context.AfterFunc(ctx, func() { _ = listener.SetDeadline(time.Now()) })()
-	conn, err := listener.AcceptUnix()
-	if err != nil {
-		return nil, fmt.Errorf("the helper does not answer: %w", err)
-	}
-	return conn, nil
 }
 
 func exchange(conn *net.UnixConn, r request, archive io.Reader) (a answer, _ error) {

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/fdpass"
+	"github.com/meshswarm/meshswarm/agent/internal/node/helpersock"
 	_ "github.com/meshswarm/meshswarm/agent/userns" // a process in a new user namespace waits for its users first
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
@@ -22,8 +23,10 @@ import (
 // Command is the argument by which this binary becomes a copier. The next one is the directory of the node's socket.
 const Command = "copier"
 
+// Socket is where the node waits for its copier.
+var Socket = helpersock.Socket{Network: "unixpacket", File: "copier.sock"}
+
 const (
-	socketFile = "copier.sock"
 	maxMessage = 128 << 10
 	bufferSize = 256 << 10
 )
@@ -105,11 +108,6 @@ func init() {
 	os.Exit(0)
 }
 
-// Address returns the address of the socket in an open directory, whose own path may be too long for one.
-func Address(dir *os.File) *net.UnixAddr {
-	return &net.UnixAddr{Net: "unixpacket", Name: fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), socketFile)}
-}
-
 // Send sends a message with descriptors.
 func Send(c *net.UnixConn, message any, files ...*os.File) error {
 	data, err := json.Marshal(message)
@@ -131,12 +129,7 @@ func Receive(c *net.UnixConn, message any) (files []*os.File, err error) {
 
 // serve answers requests until the node hangs up. It then returns, even in the middle of a pass.
 func serve(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	c, err := net.DialUnix("unixpacket", nil, Address(dir))
+	c, err := Socket.Dial(path)
 	if err != nil {
 		return err
 	}
