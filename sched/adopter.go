@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -157,5 +158,6 @@ func (ad *adopter) adopt(s *serviceInfo, t *state.Task) {
 	c.Unreachable = false
 	c.AppliedAt = ad.b.now // its absence does not count towards the timeout of an update
 	ad.draft.put(&c)
-	ad.log.Info("task is adopted: its node is back", "node", t.NodeID, "service", t.ServiceID, "task", t.ID)
+	ad.log.Info("task is adopted: its node is back", "node", t.NodeID, "service", t.ServiceID, "task", t.ID,
+		allowlist.LogFiltered)
 }

@@ -197,7 +197,7 @@ func (ex *explainer) explainPorts(e *explanation, s *serviceInfo, nodes []*state
 			continue
 		}
 		for _, u := range portrange.Describe(index.Errors(n.node.PortErrors)) {
-			e.summarize("%s not served on %s: %s", u.Subject(), nodeName(n), reason.FromText(u.Cause))
+			e.summarize("%s not served on %s: %s", u.Subject(), nodeName(n), reason.Foreign(u.Cause))
 		}
 	}
 }

@@ -414,7 +414,7 @@ func whyPortUsed(j *filterRun, n *nodeInfo) reason.Message {
 	}
 	for _, p := range j.r.neededPorts {
 		if e := n.portError(p); e != "" {
-			return reason.FromText(e)
+			return reason.Foreign(e)
 		}
 	}
 	return reason.Message{}

@@ -92,7 +92,8 @@ func (r *runs) watch(s *serviceInfo, all *state.Runs, limit time.Duration) {
 	run.Ended = b.now
 	all.Last, all.Current = *run, state.Run{}
 	if all.Last.Error != "" {
-		r.log.Warn("run failed", "service", s.id, "err", allowlist.Shown(all.Last.Reasons.Of(all.Last.Error)))
+		r.log.Warn("run failed", "service", s.id, "err", allowlist.Shown(all.Last.Reasons.Of(all.Last.Error)),
+			allowlist.LogFiltered)
 	}
 }
 

@@ -220,12 +220,12 @@ func (u *updater) finish(s *serviceInfo, r *rollout, c swarm.UpdateConfig) {
 	u.endRollout(s)
 	switch {
 	case inState(s.service, swarm.UpdateStateRollbackStarted):
-		u.setStatus(s, swarm.UpdateStateRollbackCompleted, reason.FromText("rollback completed"))
+		u.setStatus(s, swarm.UpdateStateRollbackCompleted, reason.Public("rollback completed"))
 	case r.moves:
 		moved := reason.Sprintf("rebalance completed: %s moved", tasks(r.total))
 		u.setStatus(s, swarm.UpdateStateCompleted, moved)
 	default:
-		u.setStatus(s, swarm.UpdateStateCompleted, reason.FromText("update completed"))
+		u.setStatus(s, swarm.UpdateStateCompleted, reason.Public("update completed"))
 	}
 	u.log.Info("update completed", "service", s.id)
 }

@@ -136,7 +136,7 @@ func (u *updater) drop(s *serviceInfo) {
 
 // begin drafts the status of an update that starts.
 func (u *updater) begin(s *serviceInfo, r *rollout) {
-	message := reason.FromText("update in progress")
+	message := reason.Public("update in progress")
 	if r.moves {
 		message = reason.Sprintf("rebalancing: %s move", tasks(r.total))
 		if r.total == 1 {

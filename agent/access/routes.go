@@ -42,7 +42,7 @@ var rules = sync.OnceValue(func() map[string]*Rule {
 		"GET /networks":          object(allowlist.Network, "filters"),
 		"GET /networks/":         object(allowlist.Network, "filters"),
 		"GET /networks/{id}":     object(allowlist.Network, "scope verbose"),
-		"GET /volumes":           object(allowlist.Volumes, "filters"),
+		"GET /volumes":           object(allowlist.DockerVolumes, "filters"),
 		"GET /volumes/{name}":    object(allowlist.Volume, ""),
 		"GET /meshswarm/volumes": object(allowlist.Volumes, "filters node size"),
 		"GET /meshswarm/machine": object(allowlist.Machine, ""),

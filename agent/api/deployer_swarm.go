@@ -49,7 +49,7 @@ func (s *Server) inspectOwnNetwork(
 		return err
 	}
 	if !found {
-		return apierr.NotFound("network %s not found", vars["id"])
+		return apierr.Missing("network", vars["id"])
 	}
 	return httputils.WriteJSON(w, http.StatusOK, n)
 }
@@ -131,7 +131,7 @@ func (s *Server) inspectOwnVolume(
 		}
 		i := slices.IndexFunc(all, func(v ownapi.SwarmVolume) bool { return v.Name == vars["name"] })
 		if i < 0 {
-			return apierr.NotFound("volume %s not found", vars["name"])
+			return apierr.Missing("volume", vars["name"])
 		}
 		return httputils.WriteJSON(w, http.StatusOK, all[i].Volume)
 	})(ctx, w, r, vars)

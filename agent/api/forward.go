@@ -24,6 +24,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -221,6 +222,7 @@ func (f *forwarder) forward(
 		f.catchUp(ctx, c, resp.Header.Get(ownapi.IndexHeader))
 		noteIndex(w, resp.Header.Get(ownapi.IndexHeader))
 	}
+	w.Header()[reason.Header] = resp.Header[reason.Header] // nil if the leader is older
 	copyResponse(w, resp)
 	return true, nil
 }

@@ -45,7 +45,7 @@ func (s *containerServer) connectNetwork(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string,
 ) error {
 	if isForwarded(ctx) {
-		return apierr.NotFound("page not found")
+		return apierr.NoPage()
 	}
 	var req network.ConnectOptions
 	if err := peek(r, &req); err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -120,10 +121,10 @@ func (s *Server) inspectNetwork(
 	}
 	if scope == validate.ScopeSwarm {
 		if s.engine.hasNetwork(vars["id"]) {
-			return apierr.NotFound("network %s not found in the swarm: it is this node's own; `network create -d "+
-				"overlay NAME` makes one for services", vars["id"])
+			return apierr.NotFound("%w", reason.Errorf("network %s not found in the swarm: it is this node's own; "+
+				"`network create -d overlay NAME` makes one for services", vars["id"]))
 		}
-		return apierr.NotFound("network %s not found", vars["id"])
+		return apierr.Missing("network", vars["id"])
 	}
 	return s.engine.proxy(ctx, w, r, vars)
 }
@@ -152,7 +153,7 @@ func (s *Server) createNetwork(
 		})(ctx, w, r, vars)
 	}
 	if isForwarded(ctx) {
-		return apierr.NotFound("page not found")
+		return apierr.NoPage()
 	}
 	if c, ok := s.cfg.Node.Cluster(); ok && c.Store().View().NetworkByName(req.Name) != nil {
 		return control.NameTaken(req.Name)

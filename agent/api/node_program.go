@@ -45,7 +45,7 @@ func (s *Server) serveProgram(ctx context.Context, w http.ResponseWriter, r *htt
 
 func (s *Server) serveUpgrade(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	if r.Method != http.MethodPost {
-		return apierr.NotFound("page not found")
+		return apierr.NoPage()
 	}
 	if s.cfg.Upgrader == nil {
 		return errNoUpgrader

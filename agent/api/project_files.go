@@ -32,7 +32,7 @@ func (s *Server) projectArchive(ctx context.Context, r *http.Request, id string)
 	}
 	secret, scope := cmp.Or(v.Secret(id), v.SecretByName(id)), scopeOf(r)
 	if secret == nil || (scope != nil && !scope.HasStack(secret.Spec.Labels[state.LabelStack])) {
-		return nil, apierr.NotFound("secret %s not found", state.Clip(id, 64))
+		return nil, apierr.Missing("secret", state.Clip(id, 64))
 	}
 	if secret.Spec.Labels[state.LabelProjectPath] == "" {
 		return nil, apierr.Invalid("secret %s does not have the files of a project", secret.Spec.Name)

@@ -49,6 +49,7 @@ func (e *engine) proxy(ctx context.Context, w http.ResponseWriter, r *http.Reque
 			if id := copyTarget(r.Method, path); id != "" && resp.StatusCode == http.StatusOK {
 				failed = e.syncCopy(ctx, version, id)
 			}
+			markMissing(resp, path)
 			return errors.Join(failed, ownHeaders(resp), translate.response(resp, path))
 		},
 		ErrorLog: slog.NewLogLogger(e.log.Handler(), slog.LevelDebug),

@@ -5,11 +5,17 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
+
+	"github.com/docker/docker/api/server/httputils"
+	"github.com/docker/docker/api/types"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
-// statusRecorder records the status of a response.
+// statusRecorder records the status of a response. It marks an error as foreign, such as one from the engine, unless
+// the handler has dealt with reason.Header.
 type statusRecorder struct {
 	http.ResponseWriter
 	code    int
@@ -20,6 +26,9 @@ func (w *statusRecorder) WriteHeader(code int) {
 	firstFinal := w.code == 0 && code >= 200
 	if firstFinal || code == http.StatusSwitchingProtocols {
 		w.code = code
+	}
+	if _, marked := w.Header()[reason.Header]; code >= http.StatusBadRequest && !marked {
+		reason.SetHeader(w.Header(), reason.Message{})
 	}
 	w.ResponseWriter.WriteHeader(code)
 }
@@ -44,6 +53,25 @@ func (w *statusRecorder) Flush() {
 func (w *statusRecorder) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	w.code = http.StatusSwitchingProtocols
 	return http.NewResponseController(w.ResponseWriter).Hijack()
+}
+
+// writeFailure writes an error in the JSON of Docker's server, with its marks in a header.
+func writeFailure(w http.ResponseWriter, code int, m reason.Message) error {
+	reason.SetHeader(w.Header(), m)
+	return httputils.WriteJSON(w, code, &types.ErrorResponse{Message: m.String()})
+}
+
+// markMissing lets viewers see the engine's usual answer that it lacks a volume or a network, which quotes only the
+// name that they have asked for. Any other text, such as a driver's, has no entry in the header, and is foreign.
+func markMissing(resp *http.Response, path string) {
+	if resp.StatusCode != http.StatusNotFound {
+		return
+	}
+	if name, ok := strings.CutPrefix(path, "/volumes/"); ok {
+		reason.SetHeader(resp.Header, reason.Sprintf("get %s: no such volume", name))
+	} else if name, ok := strings.CutPrefix(path, "/networks/"); ok {
+		reason.SetHeader(resp.Header, reason.Sprintf("network %s not found", name))
+	}
 }
 
 // copyResponse copies the status, the headers that the version middleware has not set, and the body as it arrives.

@@ -13,13 +13,13 @@ import (
 
 	"github.com/docker/docker/api/server/httpstatus"
 	"github.com/docker/docker/api/server/httputils"
-	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/versions"
 	"github.com/gorilla/mux"
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // servedBy is where a route is served.
@@ -243,7 +243,7 @@ func (s *Server) fallback(method, path string) *route {
 }
 
 func pageNotFound(context.Context, http.ResponseWriter, *http.Request, map[string]string) error {
-	return apierr.NotFound("page not found")
+	return apierr.NoPage()
 }
 
 // serve runs a matched route where its servedBy says, within the limits for bodies, and writes any error as Docker
@@ -287,7 +287,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 		defer linger(w, r)()
 	}
 	rw.Header().Set("Docker-Experimental", "false")
-	if err := s.versions.WrapHandler(s.withNewerFields(rt, handler))(r.Context(), rw, r, vars); err != nil {
+	if err := s.withVersion(s.withNewerFields(rt, handler))(r.Context(), rw, r, vars); err != nil {
 		s.writeError(rw, r, version, err)
 	}
 	if rw.code == 0 {
@@ -297,6 +297,22 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 	s.log.Debug("answered", "method", r.Method, "path", r.URL.Path, "code", rw.code, "dur", time.Since(start))
 	if rw.flushed && rw.code != http.StatusSwitchingProtocols && r.Context().Err() != nil {
 		panic(http.ErrAbortHandler) // the agent ends, and a stream with a proper end would seem complete
+	}
+}
+
+// withVersion refuses a request for an unsupported version of the API, with an error that viewers see.
+func (s *Server) withVersion(next httputils.APIFunc) httputils.APIFunc {
+	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+		supported := false
+		err := s.versions.WrapHandler(
+			func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
+				supported = true
+				return next(ctx, w, r, vars)
+			})(ctx, w, r, vars)
+		if err != nil && !supported {
+			return apierr.Invalid("%w", reason.Public(err.Error()).Err())
+		}
+		return err
 	}
 }
 
@@ -339,8 +355,8 @@ func (s *Server) writeError(w *statusRecorder, r *http.Request, version string, 
 		return
 	}
 	if version != "" && versions.LessThan(version, MinVersion) {
-		http.Error(w, err.Error(), code)
+		reason.HTTPError(w, reason.FromError(err), code)
 		return
 	}
-	_ = httputils.WriteJSON(w, code, &types.ErrorResponse{Message: err.Error()})
+	_ = writeFailure(w, code, reason.FromError(err))
 }

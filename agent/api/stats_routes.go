@@ -36,7 +36,7 @@ func (s *Server) stats() (StatsSource, state.View, error) {
 	}
 	source := m.Stats()
 	if source == nil {
-		return nil, v, apierr.Unavailable(control.TextPreparing)
+		return nil, v, control.ErrPreparing
 	}
 	return source, v, nil
 }

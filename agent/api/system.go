@@ -14,6 +14,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // pingTimeout limits how long _ping waits for the engine: clients ping before every command.
@@ -99,12 +100,15 @@ func (s *Server) getInfo(ctx context.Context, w http.ResponseWriter, _ *http.Req
 		}
 		s.engineless(info)
 	}
-	sw := s.backend.Info()
+	sw, problem := s.backend.Info()
 	var own []string
 	if raw, ok := info["Warnings"]; ok {
 		_ = json.Unmarshal(raw, &own)
 	}
 	err := errors.Join(info.set("Warnings", append(append(own, sw.Warnings...), warnings...)), info.set("Swarm", sw))
+	if err == nil && !problem.Empty() { // Docker's type has no such field, so its clients skip it
+		err = info.set("Reasons", reason.TableOf(problem))
+	}
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -77,7 +78,7 @@ func (s *Server) proxyTask(ctx context.Context, w http.ResponseWriter, r *http.R
 	started := t.Status.State == swarm.TaskStateRunning || t.Status.State == swarm.TaskStateStarting
 	readyOneOff := t.OneOff && t.Status.State == swarm.TaskStateReady
 	if !started && !readyOneOff {
-		return apierr.Conflict("task %s does not run: it is %s", t.ID, t.Status.State)
+		return apierr.Conflict("%w", reason.Errorf("task %s does not run: it is %s", t.ID, t.Status.State))
 	}
 	path := "/tasks/" + t.ID + "/" + vars["path"]
 	if t.NodeID == s.cfg.Node.Status().NodeID {
@@ -114,9 +115,10 @@ func proxyToNode(w http.ResponseWriter, r *http.Request, d Dialer, n *state.Node
 		Transport: transport, FlushInterval: -1, ModifyResponse: ownHeaders,
 		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0), // the client sees a stream that breaks off
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) {
-			failed = apierr.Unavailable("node %s does not answer: %w", n.Description.Hostname, err)
+			failed = apierr.Unavailable("%w", reason.Errorf("node %s does not answer: %w", n.Description.Hostname, err))
 		},
 	}
+	w.Header()[reason.Header] = nil // only the other node can say whether it marks its errors
 	p.ServeHTTP(w, r)
 	return failed
 }
@@ -145,7 +147,7 @@ func (s *Server) serveTask(ctx context.Context, w http.ResponseWriter, r *http.R
 	segs := segments(r.URL.Path)
 	m, _ := s.cfg.Member()
 	if len(segs) < 4 || m.Dialer == nil {
-		return apierr.NotFound("page not found")
+		return apierr.NoPage()
 	}
 	task, rest := segs[1], segs[3:]
 	switch segs[2] {
@@ -160,7 +162,7 @@ func (s *Server) serveTask(ctx context.Context, w http.ResponseWriter, r *http.R
 	case "address":
 		return networkProxy{s}.connect(ctx, w, r, task, strings.Join(rest, "/"))
 	}
-	return apierr.NotFound("page not found")
+	return apierr.NoPage()
 }
 
 // proxyTaskEngine passes requests about the task's container to the engine, and no others.
@@ -172,7 +174,7 @@ func (s *Server) proxyTaskEngine(
 		version, rest = v, rest[1:]
 	}
 	if !isProxied(r.Method, rest) {
-		return apierr.NotFound("page not found")
+		return apierr.NoPage()
 	}
 	id, err := d.TaskContainer(ctx, task)
 	if err != nil {

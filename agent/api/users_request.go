@@ -7,20 +7,19 @@ import (
 	"sync"
 
 	"github.com/docker/docker/api/server/httpstatus"
-	"github.com/docker/docker/api/server/httputils"
-	"github.com/docker/docker/api/types"
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // serveUser serves a request at the port for users. TLS has verified that the authority signed the certificate.
 func (p *usersServer) serveUser(w http.ResponseWriter, r *http.Request) {
 	if err := p.admit(w, r); err != nil {
 		w.Header().Set("Api-Version", MaxVersion)
-		_ = httputils.WriteJSON(w, httpstatus.FromError(err), &types.ErrorResponse{Message: err.Error()})
+		_ = writeFailure(w, httpstatus.FromError(err), reason.FromError(err))
 	}
 }
 

@@ -169,10 +169,12 @@ func (v *viewerWriter) finish() {
 		} else {
 			_ = json.Unmarshal(v.held, &failure)
 		}
-		failure.Message = v.rule.ErrorText(failure.Message)
+		whole := reason.FromHeader(v.Header(), failure.Message)
+		failure.Message = v.rule.ErrorMessage(whole)
 		if cmp.Or(failure.Message, access.Hidden) == access.Hidden {
 			failure.Message = strings.ToLower(http.StatusText(code)) + " " + access.Hidden
 		}
+		reason.SetHeader(v.Header(), whole.Reworded(reason.Public(failure.Message))) // without the private digest
 		body, _ = json.Marshal(failure)
 	}
 	v.Header().Set("Content-Type", "application/json")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"regexp"
 	"strings"
@@ -320,6 +321,33 @@ func TestAccessTable(t *testing.T) {
 	}
 	users["viewer"].want(t, "GET /volumes/data", 403, "for admins", "Connection: Upgrade", "Upgrade: tcp")
 	users["viewer"].want(t, "GET /services/shop", 404, "service shop not found")
+}
+
+// TestViewerErrors: a viewer gets the public part of an error, and a table for that part alone.
+func TestViewerErrors(t *testing.T) {
+	t.Parallel()
+	_, users := viewerSwarm(t, new(atomic.Int32))
+	for path, want := range map[string]string{
+		"/v1.47/services/shop":                    "service shop not found",
+		"/v1.47/tasks?filters={\"role\":[\"a\"]}": "invalid filter 'role'",
+		"/v9.99/nodes":                            "client version 9.99 is too new",
+		"/meshswarm/tasks/task2/engine/_ping":     "task task2 does not run: it is pending",
+	} {
+		_, text := users["viewer"].do(t, "GET "+strings.ReplaceAll(path, `"`, "%22"), "")
+		if !strings.Contains(text, want) {
+			t.Errorf("%s: got %s, want %q", path, text, want)
+		}
+	}
+
+	private := reason.Sprintf("cannot read %s", reason.Private(hidden))
+	response := httptest.NewRecorder()
+	out := &viewerWriter{w: response, rule: &access.Rule{}}
+	_ = writeFailure(out, http.StatusConflict, private)
+	out.finish()
+	shown := reason.Public("cannot read … " + access.Hidden)
+	if got := response.Header().Get(reason.Header); got != string(reason.TableOf(shown)) {
+		t.Errorf("the answer %s has the table %q", response.Body, got)
+	}
 }
 
 // TestOneOffIsPrivate: only an admin who asks for its task gets the output of a one-off command.

@@ -114,7 +114,7 @@ func (s *Server) createVolume(
 			return httputils.WriteJSON(w, http.StatusCreated, made)
 		})(ctx, w, r, vars)
 	case isForwarded(ctx):
-		return apierr.NotFound("page not found")
+		return apierr.NoPage()
 	}
 	return s.engine.proxy(ctx, w, r, vars)
 }
@@ -144,7 +144,7 @@ func (s *Server) deleteVolume(
 	case err != nil:
 		return err
 	case c == nil && isForwarded(ctx):
-		return apierr.NotFound("volume %s not found", vars["name"])
+		return apierr.Missing("volume", vars["name"])
 	case c == nil:
 		return s.engine.proxy(ctx, w, r, vars)
 	}

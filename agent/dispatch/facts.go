@@ -278,9 +278,9 @@ func withoutNextKey(n *state.Node) *state.Node {
 func (f Facts) engineProblem() reason.Message {
 	switch {
 	case f.EngineError != "":
-		return reason.Sprintf("its container engine does not answer: %s", reason.FromText(f.EngineError))
+		return reason.Sprintf("its container engine does not answer: %s", reason.Foreign(f.EngineError))
 	case f.StartError != "" && !f.Leaving:
-		return reason.Sprintf("%s: %s", state.NoStart, reason.FromText(f.StartError)).As(reason.NoStart)
+		return reason.Sprintf("%s: %s", state.NoStart, reason.Foreign(f.StartError)).As(reason.NoStart)
 	}
 	return reason.Message{}
 }

@@ -290,13 +290,7 @@ func trim(st swarm.TaskStatus) swarm.TaskStatus {
 // trimmedMessages returns the message and the error of the status trimmed, each with its reason. whole is the status
 // before trim, and reasons describes the texts of whole.
 func trimmedMessages(whole, trimmed swarm.TaskStatus, reasons reason.Table) (message, failure reason.Message) {
-	of := func(before, after string) reason.Message {
-		if before == after {
-			return reasons.Of(before)
-		}
-		return reasons.Of(before).Reworded(reason.FromText(after))
-	}
-	return of(whole.Message, trimmed.Message), of(whole.Err, trimmed.Err)
+	return reasons.Of(whole.Message).Clipped(trimmed.Message), reasons.Of(whole.Err).Clipped(trimmed.Err)
 }
 
 // sameStatus compares two statuses without their times.

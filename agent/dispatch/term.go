@@ -14,6 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/lib/lag"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/assign"
 )
@@ -90,7 +91,7 @@ func newTerm(d *Dispatcher) *term {
 var (
 	errTermOver = errors.New("leadership ended")
 	errReplaced = errors.New("node opened a newer session")
-	errSilent   = errors.New("heartbeat failure")
+	errSilent   = reason.Errorf("heartbeat failure")
 	errStopped  = errors.New("the node's process ends")
 	errGone     = errors.New("node was removed")
 )

@@ -35,7 +35,7 @@
 //	deviceReports     devices.go             which devices tasks can have, and how each engine gets them
 //	engineVolumes     engine_volumes.go      volumes by the engine's names, and their sizes
 //	volumeVersions    versions*.go           the versions of volumes that start with files: changes, forks and names;
-//	                                         version_guard.go has their locks, and inventory.go one look at all of them
+//	                                         version_guard.go has their locks, and inventory.go one look at them
 //	nodeVolumes       node_volumes.go        volumes by the swarm's names, for users and for the leader
 //	directoryMaker    directory_maker.go     directories in a project's volumes
 //	pathSummaries     unnamed.go             what images have at their volumes' paths

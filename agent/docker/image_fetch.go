@@ -204,7 +204,7 @@ func cannotPull(name string) string {
 
 // copyImage copies an image from another node. If the engine does not find it by its name afterwards, the ID is used.
 func (im *imageFetcher) copyImage(ctx context.Context, id, name string, report progressFunc) (engineImage, error) {
-	own, err := im.peers.Copy(ctx, id, name, func(text string) { report(reason.FromText(text)) })
+	own, err := im.peers.Copy(ctx, id, name, func(text string) { report(reason.Public(text)) })
 	if err != nil {
 		return engineImage{}, err
 	}

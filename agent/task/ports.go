@@ -116,7 +116,7 @@ func (r *runner) wait(ctx context.Context) error {
 	defer probes.close()
 	return r.watchWhile(ctx, func() (time.Duration, bool) {
 		if text := warning.Load(); text != nil {
-			r.setError(reason.FromText(*text))
+			r.setError(reason.Foreign(*text))
 		}
 		t, was := r.task(), r.status.PortStatus
 		r.lookForVolumes(ctx)
@@ -161,7 +161,7 @@ func (r *runner) runningMessage(t state.AssignedTask, all []netip.AddrPort) reas
 	missing := without(t.FormerPorts.Sites(t.ServiceLabels), state.ObservedOf(r.status).Listens)
 	if len(missing) == 0 || len(servedPorts(t)) == 0 || r.w.cfg.Listeners == nil {
 		if present.Port != 0 {
-			return reason.FromText(started)
+			return reason.Public(started)
 		}
 		return present
 	}

@@ -100,7 +100,7 @@ func (r *runner) task() state.AssignedTask {
 
 // run makes one transition after another, until ctx ends or the task is removed.
 func (r *runner) run(ctx context.Context) {
-	r.log.Debug("task assigned", "state", r.status.State)
+	r.log.Debug("task assigned", "state", r.status.State, allowlist.LogFiltered)
 	if known := r.task().Task.Status; r.status.State != known.State {
 		r.w.report(r.id, state.PackReasons(r.status, r.reasons)) // the managers may have missed it
 	}
@@ -220,7 +220,8 @@ func (r *runner) setWithError(ctx context.Context, to swarm.TaskState, text stri
 		level = slog.LevelInfo
 	}
 	if r.log.Enabled(ctx, level) { // both texts may quote the task's command or its output
-		r.log.Log(ctx, level, "task "+allowlist.Shown(message), "state", to, "err", allowlist.Shown(failure))
+		r.log.Log(ctx, level, "task "+allowlist.Shown(message), "state", to, "err", allowlist.Shown(failure),
+			allowlist.LogFiltered)
 	}
 	r.publish()
 }
@@ -255,7 +256,8 @@ func (r *runner) setError(failure reason.Message) {
 	}
 	r.setMessages(r.reasons.Of(r.status.Message), failure)
 	if !failure.Empty() {
-		r.log.Warn("task has a problem", "state", r.status.State, "err", allowlist.Shown(failure))
+		r.log.Warn("task has a problem", "state", r.status.State, "err", allowlist.Shown(failure),
+			allowlist.LogFiltered)
 	}
 	r.publish()
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // answer is a manager's answer in JSON, or why there is none.
@@ -22,6 +23,8 @@ type answer struct {
 	Error string          `json:",omitempty"`
 	// Missing is set if the manager has no such route or object.
 	Missing bool `json:",omitempty"`
+	// failure is the unfiltered error, from which reduced makes Error.
+	failure reason.Message
 }
 
 // ownClient returns a read-only client for a manager's routes below /meshswarm/.
@@ -34,7 +37,7 @@ func ownClient(commands Commands, manager *client.Client) ownapi.Client {
 // reduced returns the parts of an answer that the allowlist lets the page see.
 func (a answer) reduced(list allowlist.List) answer {
 	if a.Value == nil {
-		return answer{Error: allowlist.Text(a.Error), Missing: a.Missing}
+		return answer{Error: allowlist.Shown(a.failure), Missing: a.Missing}
 	}
 	value, err := list.Reduce(a.Value)
 	if err != nil {
@@ -50,11 +53,11 @@ func ask(ctx context.Context, c ownapi.Client, path string) answer {
 	value, err := ownapi.Get[json.RawMessage](ctx, c, path)
 	if refusal, ok := errors.AsType[*ownapi.Error](err); ok {
 		return answer{
-			Error:   cmp.Or(refusal.Message, refusal.Status),
+			failure: cmp.Or(refusal.Marked, reason.Public(refusal.Status)),
 			Missing: refusal.Code == http.StatusNotFound || refusal.Code == http.StatusNotImplemented,
 		}
 	} else if err != nil {
-		return answer{Error: err.Error()}
+		return answer{failure: reason.FromError(err)}
 	}
 	return answer{Value: value}
 }
@@ -99,9 +102,10 @@ func (s *Server) lookup(w http.ResponseWriter, r *http.Request) {
 // deploys returns the rows of `stack history`.
 func (s *Server) deploys(ctx context.Context, stack string) answer {
 	var rows bytes.Buffer
-	args := []string{"stack", "history", "--format=json", "--", stack}
+	args := []string{"stack", "history", "--format=json", "--with-reasons", "--", stack}
+	ctx, marks := ownapi.CollectErrors(ctx)
 	if err := s.cfg.Commands.Run(ctx, s.watcher.manager(), args, Streams{http.NoBody, &rows, io.Discard}); err != nil {
-		return answer{Error: err.Error()}
+		return answer{failure: marks.Message(err)}
 	}
 	return answer{Value: json.RawMessage("[" + strings.ReplaceAll(strings.TrimSpace(rows.String()), "\n", ",") + "]")}
 }

@@ -146,6 +146,7 @@ type objects struct {
 func (r *reader) lists(ctx context.Context) (snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
+	ctx, marks := ownapi.CollectErrors(ctx)
 	o := objects{scope: r.rights.Scope}
 	var g errgroup.Group
 	m := r.manager
@@ -175,7 +176,7 @@ func (r *reader) lists(ctx context.Context) (snapshot, error) {
 	tables["unread"] = table{}
 	for name, err := range map[string]error{"networks": networks, "secrets": secrets, "configs": configs} {
 		if err != nil {
-			tables["unread"][name] = encode(allowlist.Text(err.Error()))
+			tables["unread"][name] = encode(allowlist.Shown(marks.Message(err)))
 		}
 	}
 	tables["problems"] = table{"": encode(problems)}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -46,7 +47,7 @@ func (r *run) await(step state.DeployStep) bool {
 			blocked = cmp.Or(blocked, f) // the cause may be the hook of a later service
 		case f != nil:
 			if step.Kind == KindService {
-				f.summary = fmt.Sprintf("service %s is not deployed, because it depends on %s: %s", step.Name,
+				f.summary = reason.Sprintf("service %s is not deployed, because it depends on %s: %s", step.Name,
 					c.Service, f.summary)
 			}
 			r.fail(f)
@@ -95,7 +96,7 @@ func (r *run) meets(c state.Condition, dependent string) (bool, *failure) {
 	case c.Is == gone:
 		return !r.sw.Stopping[c.Service], nil
 	case s == nil:
-		return false, &failure{summary: "service " + c.Service + " has been removed"}
+		return false, &failure{summary: reason.Sprintf("service %s has been removed", c.Service)}
 	case c.Is == HooksPassed:
 		return r.hooksPassed(s)
 	}

@@ -44,14 +44,15 @@ func (v verdict) hasCompleted() bool {
 
 // failure is why a deploy has failed.
 type failure struct {
-	summary string
+	summary reason.Message
 	// ofHook is set if a pre_start hook has ended the service's update.
 	ofHook bool
 	state.DeployFailure
 }
 
+// failureOf formats the summary with reason.Sprintf, so plain arguments are public.
 func failureOf(s *Service, t *Task, format string, args ...any) *failure {
-	f := &failure{summary: fmt.Sprintf(format, args...)}
+	f := &failure{summary: reason.Sprintf(format, args...)}
 	f.Service = s.Spec.Name
 	if t != nil {
 		f.Task = t.ID
@@ -109,7 +110,8 @@ func updateFailure(s *Service) *failure {
 	case swarm.UpdateStatePaused, swarm.UpdateStateRollbackPaused, swarm.UpdateStateRollbackStarted:
 		message = s.updateMessage()
 	case swarm.UpdateStateRollbackCompleted:
-		message = reason.Sprintf("update rolled back due to %s", s.Reasons.Of(cmp.Or(s.RollbackCause, "a failure")))
+		cause := cmp.Or(s.Reasons.Of(s.RollbackCause), reason.Public("a failure"))
+		message = reason.Sprintf("update rolled back due to %s", cause)
 	default:
 		return nil
 	}
@@ -250,7 +252,7 @@ func taskFailure(s *Service, last *Task, times int) *failure {
 		why += "; " + state.OneShotRemedy
 	}
 	return failureOf(s, last, "service %s does not %s: task %s ended %s (%s): %s", s.Spec.Name, goal, last.name(s),
-		often, last.Status.State, why)
+		often, last.Status.State, reason.Foreign(why))
 }
 
 // mayNeedOthers reports whether a service that keeps crashing gets more tries, because it may need another service of
@@ -318,5 +320,5 @@ func (r *run) overdue(s *Service, since time.Time, detail string) *failure {
 		return nil
 	}
 	return failureOf(s, waiting, "service %s does not converge: not all its tasks run after %s: %s", s.Spec.Name, limit,
-		cmp.Or(detail, "see `meshswarm service explain "+s.Spec.Name+"`"))
+		reason.Foreign(cmp.Or(detail, "see `meshswarm service explain "+s.Spec.Name+"`")))
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -90,7 +91,7 @@ func giveWay(history []*state.Deploy, sw *Swarm) (all Result) {
 		}
 		switch {
 		case r.d.Outcome == "":
-			r.d.Outcome, r.d.Error = state.DeploySuperseded, fmt.Sprintf("superseded by deploy %d", heir.d.Number)
+			r.supersede("superseded by deploy %d", heir.d.Number)
 		case r.Failure != nil && !r.Undone:
 			r.Failure.NotUndone = fmt.Sprintf("deploy %d has taken over", heir.d.Number)
 		}
@@ -122,7 +123,7 @@ func (r *run) begin() {
 	r.Began = r.sw.Now
 	r.d.Services = slices.Clone(r.d.Services)
 	if err := Plan(r.d, r.sw); err != nil {
-		r.fail(&failure{summary: err.Error()})
+		r.fail(&failure{summary: reason.FromError(err)})
 		return
 	}
 	r.advance()

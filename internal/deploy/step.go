@@ -7,6 +7,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -301,7 +302,7 @@ func Refused(history []*state.Deploy, sw *Swarm, a Action, err error) *state.Dep
 		r.note("warning: %s", what)
 		r.end()
 	default:
-		r.fail(&failure{summary: what})
+		r.fail(&failure{summary: reason.Foreign(what)})
 	}
 	return r.d
 }
@@ -312,7 +313,8 @@ func Abandon(history []*state.Deploy, sw *Swarm, bug string) (ended []*state.Dep
 		if d.Unfinished() {
 			r := newRun(d, history, sw)
 			r.Steps, r.Next = nil, 0
-			f := &failure{summary: "the leader has met a bug, which its log describes: " + bug}
+			f := &failure{summary: reason.Sprintf("the leader has met a bug, which its log describes: %s",
+				reason.Private(bug))}
 			f.NotUndone = "that may not be safe"
 			r.fail(f)
 			ended = append(ended, r.d)

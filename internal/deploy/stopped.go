@@ -29,7 +29,7 @@ func Interrupt(history []*state.Deploy, sw *Swarm) (ended []*state.Deploy) {
 		r := newRun(d, history, sw)
 		switch {
 		case r.d.Outcome == "":
-			r.d.Outcome, r.d.Error = state.DeploySuperseded, "superseded by the stop of the stack"
+			r.supersede("superseded by the stop of the stack")
 		case r.Failure != nil && !r.Undone:
 			r.Failure.NotUndone = "the stack was stopped"
 		}

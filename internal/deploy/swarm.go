@@ -22,6 +22,8 @@ type Swarm struct {
 	Standby bool
 	// LargeSteps is set if the actions of a step may exceed a log entry (feature.LargeDeploys).
 	LargeSteps bool
+	// Level is the swarm's, for state.Deploy.SetOutcome.
+	Level int
 }
 
 // Service is a service as the API shows it, except that its specs name their networks.

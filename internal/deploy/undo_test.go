@@ -3,6 +3,7 @@ package deploy
 import (
 	"testing"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -23,7 +24,7 @@ func TestResultNotSafe(t *testing.T) {
 	} {
 		tt.deploy.Run = &state.DeployRun{Phase: state.PhaseRunning, Changes: tt.changes}
 		r := newRun(&tt.deploy, nil, &Swarm{})
-		f := &failure{summary: "a task has failed"}
+		f := &failure{summary: reason.Public("a task has failed")}
 		f.Service, f.NotUndone = "web", tt.notUndone
 		r.fail(f)
 		if got := r.result().NotSafe; got != tt.want {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -75,8 +76,7 @@ func (r *run) conclude() (succeeded bool) {
 		case step.Kind != KindService || want == nil:
 		case r.changedByHand(step.Name):
 			r.stay(step.Name, byHand)
-			r.d.Outcome = state.DeploySuperseded
-			r.d.Error = "superseded by a change of service " + step.Name + " by hand"
+			r.supersede("superseded by a change of service %s by hand", step.Name)
 		case step.Do != Keep || step.Sites != nil: // the deploy has given it its spec
 		case s != nil && s.Version.Index == step.Version: // nobody has touched it
 		case s == nil || len(Diff(s.Spec, NextSpec(want.Spec, &s.Spec, nil))) > 0:
@@ -116,11 +116,15 @@ func (r *run) answersFor(c state.ServiceChange) bool {
 	return listed != nil && !c.Removed && !r.changedByHand(c.Name)
 }
 
+// supersede marks the deploy as superseded. The arguments say why, and viewers see them.
+func (r *run) supersede(format string, args ...any) {
+	r.d.SetOutcome(r.sw.Level, state.DeploySuperseded, reason.Sprintf(format, args...))
+}
+
 // record marks the deploy as failed, and lists the steps that are left in the failure.
 func (r *run) record(f *failure) {
 	f.Cause = state.Clip(f.Cause, maxText)
-	r.d.Outcome = state.DeployFailed
-	r.d.Error = state.Clip(f.summary, maxText)
+	r.d.SetOutcome(r.sw.Level, state.DeployFailed, f.summary.Clipped(state.Clip(f.summary.String(), maxText)))
 	r.Failure = &f.DeployFailure
 	r.dirty = true
 	for _, step := range r.Steps[r.Next:] {

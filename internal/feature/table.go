@@ -272,6 +272,8 @@ var (
 	Devices = since(6, Feature{
 		name: "a device or a GPU", Labels: []string{"meshswarm.devices", "meshswarm-stack.device-problems"},
 	})
+	// Without them, only the words of older releases are recognized in the error of a deploy.
+	DeployReasons = since(6, Feature{name: "storing the marks of a deploy's error"})
 	// An older node would allow every destination.
 	Egress = since(6, Feature{name: "a list of allowed destinations", Labels: []string{"meshswarm.egress"}})
 	// An older manager could not read the service's sites, and an older node would admit every request.

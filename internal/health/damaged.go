@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 )
 
 // damageProblems reports the damaged records and images that the built-in engines of nodes have found.
@@ -18,6 +19,10 @@ func damageProblems(nodes []swarm.Node) (found []Problem) {
 			if strings.HasPrefix(key, jsonfile.DamagedLabel) {
 				p := nodeWarning(nodes[i:], n.ID, key)
 				p.Text, p.Command = labels[key], "meshswarm node logs "+n.ID
+				p.Outline = "has a damaged image " + allowlist.Hidden
+				if strings.HasSuffix(key, jsonfile.Damaged) {
+					p.Outline = "has set aside a damaged record " + allowlist.Hidden
+				}
 				found = append(found, p)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -25,8 +26,9 @@ func pathProblems(
 		add := func(severity, topic, format string, args ...any) {
 			p := Problem{
 				Severity: severity, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Topic: topic,
-				Command: "meshswarm service ps " + s.Spec.Name, Text: fmt.Sprintf(format, args...),
+				Command: "meshswarm service ps " + s.Spec.Name,
 			}
+			p.setText(reason.Sprintf(format, args...))
 			if !slices.ContainsFunc(out, func(o Problem) bool { return o.ID == p.ID && o.Topic == p.Topic }) {
 				out = append(out, p)
 			}
@@ -52,7 +54,7 @@ func pathProblems(
 			case p.LeftBy(&s.Spec):
 				add(Warning, "volume "+p.Volume, "no longer sees its files in %s, which remain in volume %s on %s: "+
 					"%s, or save them with `meshswarm volume export -o FILE %[2]s`", p.Path, p.Volume,
-					names[p.NodeID], p.KeptRemedy())
+					names[p.NodeID], reason.Private(p.KeptRemedy()))
 			case on != "" && p.Kind == state.PathKept && hasOlder(paths, on, p):
 				add(Warning, "volume "+p.Volume, "runs on %s with older files from an earlier run there; what it "+
 					"wrote to %s on %s is in volume %s. Compare the two volumes with `meshswarm volume export` "+
@@ -60,16 +62,16 @@ func pathProblems(
 			case on != "" && p.Kind == state.PathKept:
 				add(Warning, "volume "+p.Volume, "runs on %s without its earlier files in %s: they are on %s, in "+
 					"volume %s. Save them with `meshswarm volume export`; %s", names[on], p.Path, names[p.NodeID],
-					p.Volume, p.KeptRemedy())
+					p.Volume, reason.Private(p.KeptRemedy()))
 			case on != "":
 				add(Warning, "path "+p.Path+p.NodeID, "runs on %s without the files in %s on %s: copy what you need, "+
-					"and remove the directory there", names[on], p.Path, names[p.NodeID])
+					"and remove the directory there", names[on], reason.Private(p.Path), names[p.NodeID])
 			case p.Kind == state.PathKept && isScaledAway(tasks[s.ID], p):
 				add(Info, "volume "+p.Volume, "no longer has replica %d, whose files in %s remain in volume %s on %s",
 					p.Slot, p.Path, p.Volume, names[p.NodeID])
 			case policy.Active():
 				add(Info, "path "+p.Path, "has files in %s that are not replicated: mount a named volume instead",
-					p.Path)
+					reason.Private(p.Path))
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/devices"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 )
 
 // leftOutProblems warns of each device that a deploy has left out of a service. Like taskProblem, it leaves the object
@@ -11,8 +12,10 @@ import (
 func leftOutProblems(s *swarm.Service) (all []Problem) {
 	leftOut, _ := devices.Problems(s.Spec.Labels)
 	for _, p := range leftOut {
-		all = append(all,
-			Problem{Severity: Warning, Text: p.Without(), Command: "service explain", Topic: "device " + p.Entry})
+		all = append(all, Problem{
+			Severity: Warning, Text: p.Without(), Outline: "runs without a device " + allowlist.Hidden,
+			Command: "service explain", Topic: "device " + p.Entry,
+		})
 	}
 	return all
 }

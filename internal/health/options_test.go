@@ -19,7 +19,10 @@ func TestIgnoredOptions(t *testing.T) {
 		task := swarm.Task{ServiceID: "a", NodeID: n.ID, Status: swarm.TaskStatus{State: swarm.TaskStateRunning}}
 		task.Spec.ContainerSpec = &swarm.ContainerSpec{Sysctls: map[string]string{"kernel.shmmax": "1"}}
 		s := Swarm{Nodes: []swarm.Node{n}, Services: []swarm.Service{{ID: "a"}}, Tasks: []swarm.Task{task, task}}
-		got := fmt.Sprint(s.Problems(time.Now()))
+		var got string
+		for _, p := range s.Problems(time.Now()) {
+			got += p.Text + "\n"
+		}
 		if strings.Count(got, "runs without sysctl kernel.shmmax, which the built-in engine of n1") != want {
 			t.Errorf("runtime %q: %s; want %d warnings", runtime, got, want)
 		}
@@ -36,7 +39,10 @@ func TestLoweredUlimits(t *testing.T) {
 			{Name: "memlock", Hard: -1}, {Name: "nofile", Hard: 1024}, {Name: "core", Hard: -1},
 		}}
 		s := Swarm{Nodes: []swarm.Node{n}, Services: []swarm.Service{{ID: "a"}}, Tasks: []swarm.Task{task, task}}
-		got := fmt.Sprint(s.Problems(time.Now()))
+		var got string
+		for _, p := range s.Problems(time.Now()) {
+			got += p.Text + "\n"
+		}
 		if strings.Count(got, "runs with the ulimit memlock=64, the most that node n1 allows") != want {
 			t.Errorf("runtime %q: %s; want %d warnings", runtime, got, want)
 		}

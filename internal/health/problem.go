@@ -13,6 +13,8 @@ import (
 	"github.com/fvbommel/sortorder"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // The severities of problems, the worst first.
@@ -45,7 +47,13 @@ type Problem struct {
 	// stages of the same trouble: failing tasks are missing in one moment, and replaced in the next. A long-lasting
 	// problem needs its own topic, or notifications would mistake later problems for it.
 	Topic string `json:"-"`
+	// Outline is Text without private details. A problem needs it only if it depends on fields that the allowlist
+	// hides, because Public then cannot find it again.
+	Outline string `json:"-"`
 }
+
+// setText sets Text and Outline.
+func (p *Problem) setText(m reason.Message) { p.Text, p.Outline = m.String(), allowlist.Shown(m) }
 
 // Key identifies a problem for as long as it lasts, while its severity, text and command change.
 func (p Problem) Key() string {
@@ -128,6 +136,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 		p := &found[i]
 		p.Name = OneLine(p.Name)
 		p.Text = OneLine(p.Text)
+		p.Outline = OneLine(p.Outline)
 		p.Command = OneLine(p.Command)
 	}
 	severities := []string{Error, Warning, Info}

@@ -1,17 +1,19 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Public returns the swarm's objects and problems without private details, for use outside the swarm. The problems are
 // the same as those of Problems, but their texts are built only from the fields on the allowlist. A problem that cannot
-// be found from those fields keeps its own text, filtered by allowlist.Text.
+// be found from those fields gets its Outline.
 func Public(s Swarm, now time.Time) (Swarm, []Problem) {
 	listed := Swarm{
 		Nodes:    allowlist.Copy(allowlist.Node, s.Nodes),
@@ -40,7 +42,8 @@ func Public(s Swarm, now time.Time) (Swarm, []Problem) {
 		if same := worded[id]; len(same) > 0 {
 			problems[i], worded[id] = same[0], same[1:]
 		} else {
-			problems[i].Text, problems[i].Command = allowlist.Text(p.Text), "meshswarm status"
+			problems[i].Text = cmp.Or(p.Outline, allowlist.Shown(reason.Foreign(p.Text)))
+			problems[i].Command = "meshswarm status"
 		}
 	}
 	return listed, problems

@@ -36,7 +36,7 @@ func TestPublic(t *testing.T) {
 		},
 		"has set aside a damaged record " + allowlist.Hidden: func(s *Swarm) {
 			s.Nodes[0].Description.Engine.Labels = map[string]string{
-				jsonfile.DamagedLabel + "a": `has set aside a damaged record as "/hunter2"`,
+				jsonfile.DamagedLabel + "a" + jsonfile.Damaged: `has set aside a damaged record as "/hunter2"`,
 			}
 		},
 		"loses the files in /var/lib/db whenever a task is replaced": func(s *Swarm) {

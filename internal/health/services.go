@@ -11,6 +11,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/devices"
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -159,6 +160,7 @@ func serviceProblems(all *Swarm, s *swarm.Service, tasks []*swarm.Task, now time
 		own = runProblem(all.Runs[s.ID], c, now)
 	case len(replicas) > 0 || len(tasks) == 0: // otherwise the update says why there are none
 		own = taskProblem(s, c, now)
+		own.Outline = allowlist.Shown(reason.Sprintf("%s: %s", runsText(s), reason.Foreign(own.Text)))
 	}
 	rollback := all.Stats.Reasons.Of(all.Stats.Rollbacks[s.ID])
 	for _, p := range append([]Problem{
@@ -175,11 +177,16 @@ func serviceProblems(all *Swarm, s *swarm.Service, tasks []*swarm.Task, now time
 	return found
 }
 
+func runsText(s *swarm.Service) string {
+	status := cmp.Or(s.ServiceStatus, &swarm.ServiceStatus{})
+	return fmt.Sprintf("runs %d of %d tasks", status.RunningTasks, status.DesiredTasks)
+}
+
 // taskProblem returns the most urgent problem with a service's tasks, or a Problem without a severity if there is none.
 // Its Command is only the middle part: the caller adds "meshswarm" and the service's name.
 func taskProblem(s *swarm.Service, c tally, now time.Time) Problem {
 	status := cmp.Or(s.ServiceStatus, &swarm.ServiceStatus{})
-	runs := fmt.Sprintf("runs %d of %d tasks", status.RunningTasks, status.DesiredTasks)
+	runs := runsText(s)
 	missing := status.RunningTasks < status.DesiredTasks
 	isHeld := c.starting != nil && c.starting.DesiredState == swarm.TaskStateReady
 	isResting := isHeld && c.resting != nil && state.MayExit(&s.Spec)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -26,8 +27,8 @@ func keyProblems(nodes []swarm.Node, services []swarm.Service) []Problem {
 		return nil
 	}
 	second := slices.MinFunc(others, func(a, b Problem) int { return naturalCompare(a.Name, b.Name) })
-	holders[0].Text = "is the only node with the sites' TLS keys, so HTTPS depends on it: share them with a trusted " +
-		"worker"
+	holders[0].setText(reason.Public("is the only node with the sites' TLS keys, so HTTPS depends on it: share them " +
+		"with a trusted worker"))
 	holders[0].Command = "meshswarm node update --label-add " + state.LabelWebKeys + "=true " + nodeWord(nodes, second)
 	return holders
 }

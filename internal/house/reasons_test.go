@@ -2,8 +2,13 @@ package house
 
 import (
 	"go/ast"
+	"go/types"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // TestNoDecisionByText: no code searches the message or the error of a status. internal/reason has what to use instead.
@@ -24,6 +29,74 @@ func TestNoDecisionByText(t *testing.T) {
 			}
 			return true
 		})
+	}
+}
+
+// textReaders are the functions that recognize a message by its words, as older releases need.
+var textReaders = []string{
+	"reason.FromText", "allowlist.Text", "access.Text", "rule.ErrorText", "task.Progress", "state.HasCopy",
+	"state.DelaysStart", "state.CannotStart",
+}
+
+// mayReadText has the files that may call them, each with the reason. Other code reaches them only through
+// reason.Table.Of and reason.FromHeader, for a text that has come without its marks.
+var mayReadText = map[string]string{
+	"agent/access/rule.go":         "released functions that take a text",
+	"agent/task/executor.go":       "a released function that takes a text",
+	"raft/state/cloned_node.go":    "a released function that takes a text",
+	"raft/state/readiness.go":      "a released function that takes a text",
+	"raft/state/without_tasks.go":  "a released function that takes a text",
+	"cmd/internal/service/logs.go": "a hint for an error in Docker's stream of logs, which has room only for a text",
+}
+
+// TestTodaysMessagesAreMarked: only what older releases have written is recognized by its words.
+func TestTodaysMessagesAreMarked(t *testing.T) {
+	for _, s := range sources(t) {
+		if s.forTests() || within(s.dir(), "integration") || mayReadText[s.path] != "" {
+			continue
+		}
+		for n := range ast.Preorder(s.tree) {
+			if dependsOnWords(n) {
+				t.Errorf("%s:%d: build the message with package reason, and keep its table", s.path, s.line(n))
+			}
+		}
+	}
+}
+
+// dependsOnWords reports whether a node uses one of textReaders, or is a status with a literal text that needs a table.
+func dependsOnWords(n ast.Node) bool {
+	switch n := n.(type) {
+	case *ast.SelectorExpr:
+		owner, name := lastTwoNames(n)
+		return slices.Contains(textReaders, owner+"."+name)
+	case *ast.CompositeLit:
+		pkg, name := lastTwoNames(n.Type)
+		return pkg == "swarm" && strings.HasSuffix(name, "Status") && slices.ContainsFunc(n.Elts, isUnmarkedText)
+	}
+	return false
+}
+
+func isUnmarkedText(element ast.Expr) bool {
+	field, ok := element.(*ast.KeyValueExpr)
+	if !ok || !slices.Contains([]string{"Message", "Err"}, types.ExprString(field.Key)) {
+		return false
+	}
+	text, err := strconv.Unquote(types.ExprString(field.Value))
+	return err == nil && text != "" && reason.Table("").Of(text) == reason.FromText(text)
+}
+
+func TestMarkRuleFindsViolations(t *testing.T) {
+	for expression, want := range map[string]bool{
+		`allowlist.Text(err.Error())`:                    true,
+		`reason.FromText(f.EngineError)`:                 true,
+		`swarm.NodeStatus{Message: "heartbeat failure"}`: true,
+		`swarm.TaskStatus{Message: "created"}`:           false,
+		`allowlist.Shown(reason.FromError(err))`:         false,
+	} {
+		tree := parsed(t, "a.go", "package a\nvar _ = "+expression).tree
+		if got := slices.ContainsFunc(slices.Collect(ast.Preorder(tree)), dependsOnWords); got != want {
+			t.Errorf("%s: got %v", expression, got)
+		}
 	}
 }
 

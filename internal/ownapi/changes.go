@@ -110,4 +110,6 @@ type VolumeList struct {
 	Volumes        []SwarmVolume `json:"Volumes"`
 	SpaceReclaimed uint64        `json:"SpaceReclaimed,omitempty"`
 	Warnings       []string      `json:"Warnings,omitempty"`
+	// Reasons belongs to Warnings.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 }

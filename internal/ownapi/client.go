@@ -15,6 +15,7 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/internal/egresslist"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // Limits of what is read of a response, in bytes. An explanation with ten thousand nodes fits.
@@ -49,6 +50,8 @@ type Error struct {
 	Code int
 	// Status is like "404 Not Found", Request like "GET /meshswarm/stats". Message is the node's, and may be empty.
 	Status, Request, Message string
+	// Marked is Message with its reason and its marks.
+	Marked reason.Message
 }
 
 // Error has the prefix that Docker's client has.
@@ -80,9 +83,12 @@ func StatusOf(err error) int {
 // errorOf reads and closes the response to a request that has failed.
 func errorOf(request *http.Request, response *http.Response) error {
 	defer response.Body.Close()
-	var body struct{ Message string }
-	_ = json.NewDecoder(io.LimitReader(response.Body, maxError)).Decode(&body) // then the status has to do
-	return &Error{response.StatusCode, response.Status, request.Method + " " + request.URL.EscapedPath(), body.Message}
+	body, _ := io.ReadAll(io.LimitReader(response.Body, maxError)) // then the status has to do
+	m := readError(request.Context(), response.Header, body)
+	return &Error{
+		Code: response.StatusCode, Status: response.Status, Request: request.Method + " " + request.URL.EscapedPath(),
+		Message: m.String(), Marked: m,
+	}
 }
 
 // Do sends a request for any path, also one of Docker's API, and returns a response of success, whose body the caller

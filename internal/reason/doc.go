@@ -9,15 +9,18 @@
 // Docker's types have room only for the text. The rest is stored and sent in a Table beside it, and Table.Of puts the
 // two together again. A table finds its entry by the digest of the text. So whoever overwrites a text and forgets the
 // table, as an older manager does, cannot leave a wrong reason behind. The API shows an object's table as the Label,
-// and a service's only to the clients that send UserAgentToken.
+// and a service's only to the clients that send UserAgentToken. An error in an HTTP response has its table in the
+// Header.
 //
-// A text without an entry comes from a node of 0.4 or earlier, or from a swarm without feature.Reasons. FromText
+// A text without an entry is one of Swarm's fixed words, or comes from an older release. For the latter, FromText
 // derives its reason, and no other function reads the words of such a message. A sentence that it matches must stay as
 // it is, because the commands and managers of those versions match it, too.
 //
 //	reason.go    the codes
 //	message.go   builds messages; errors.go carries them in errors
 //	table.go     stores them; objects.go reads them from the API's objects
+//	header.go    sends them with an HTTP response
+//	words.go     Swarm's fixed words
 //	old.go       FromText
 //
 // internal/ownapi/allowlist turns a Message into what a viewer sees. All types are immutable values.

@@ -23,19 +23,26 @@ func Errorf(format string, args ...any) error {
 // Err returns the message as an error. FromError reverses that.
 func (m Message) Err() error { return &messageError{message: m} }
 
-// FromError returns the message of an error, or no message for nil. The marks survive only wrappers that keep the text,
-// so use Errorf to add words. The reason survives any wrapper.
+// FromError returns the message of an error, or no message for nil. A plain error is foreign as a whole. The marks
+// survive only wrappers that begin with the text, so use Errorf to add words. The reason survives any wrapper.
 func FromError(err error) Message {
 	if err == nil {
 		return Message{}
 	}
 	text := err.Error()
 	inner, ok := errors.AsType[*messageError](err)
-	switch {
-	case !ok:
-		return Message{text: text}
-	case inner.message.text == text:
+	if !ok {
+		return Foreign(text)
+	}
+	rest, begins := strings.CutPrefix(text, inner.message.text)
+	if !begins {
+		return Foreign(text).With(inner.message.Reason)
+	}
+	if rest == "" {
 		return inner.message
 	}
-	return Message{Reason: inner.message.Reason, text: text}
+	if detail, ok := strings.CutPrefix(rest, ": "); ok {
+		return Join([]Message{inner.message, Foreign(detail)}, ": ")
+	}
+	return Join([]Message{inner.message, Private(rest)}, "")
 }

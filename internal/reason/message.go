@@ -6,6 +6,7 @@ import (
 	"iter"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // Message is a text for users with its reason and its marks. The zero value is no message.
@@ -31,7 +32,9 @@ const (
 	MarkPublic Mark = 'o'
 	// MarkPrivate is for what only admins see: a task's output, a host path, a value from a spec.
 	MarkPrivate Mark = 'x'
-	// MarkUnknown is for a text whose writer has marked nothing: an older node, an engine, a registry.
+	// MarkForeign is for a text that nobody has judged: an engine's, a registry's, the kernel's, or any plain error.
+	MarkForeign Mark = 'f'
+	// MarkUnknown is for a text that an older release has left unmarked. Only FromText and their tables produce it.
 	MarkUnknown Mark = 'u'
 )
 
@@ -41,12 +44,15 @@ func Public(text string) Message { return marked(text, MarkPublic) }
 // Private returns a message, or a part for Sprintf, that only admins may see.
 func Private(text string) Message { return marked(text, MarkPrivate) }
 
+// Foreign returns a message, or a part for Sprintf, for the words of another program.
+func Foreign(text string) Message { return marked(text, MarkForeign) }
+
 func marked(text string, mark Mark) Message {
 	return Message{text: text, marks: strings.Repeat(string(mark), len(text))}
 }
 
 // Sprintf formats a message. The format and plain arguments are public, so pass only names, numbers and times as such.
-// An argument that is a Message or an error keeps its marks, and an error of another origin has MarkUnknown. The result
+// An argument that is a Message or an error keeps its marks, and an error of another origin has MarkForeign. The result
 // has the first reason and the first cause among the arguments.
 func Sprintf(format string, args ...any) Message {
 	var nested []Message
@@ -158,8 +164,28 @@ func (m Message) WithNote(note Note) Message {
 
 const noteSeparator = "; "
 
+// Clipped returns the message for a text that was made from this one by cutting off its end, and by replacing single
+// bytes with spaces. The marks stay as far as the texts agree. The rest is foreign, unless it is only an ellipsis.
+func (m Message) Clipped(text string) Message {
+	if text == m.text {
+		return m
+	}
+	same := 0
+	for same < min(len(text), len(m.text)) && (text[same] == m.text[same] || text[same] == ' ') {
+		same++
+	}
+	for same > 0 && same < len(text) && !utf8.RuneStart(text[same]) {
+		same--
+	}
+	marks, rest := m.allMarks()[:same], string(MarkForeign)
+	if text[same:] == "…" && same > 0 {
+		rest = marks[same-1:]
+	}
+	return m.Reworded(Message{text: text, marks: marks + strings.Repeat(rest, len(text)-same)})
+}
+
 // Reworded returns a message with the same reason and note for a text that was made from this one, for example by
-// shortening it. The marks no longer fit then, so the caller passes the new text with its own.
+// filtering it. The marks no longer fit then, so the caller passes the new text with its own.
 func (m Message) Reworded(text Message) Message {
 	text.Reason, text.Note, text.derived = m.Reason, m.Note, false
 	return text

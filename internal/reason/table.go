@@ -13,8 +13,11 @@ import (
 //
 //	5d1f0c2a9be47730,code=task-failed,id=k3x9,cause=41,marks=62o
 //
-// marks has the lengths of the text's parts, each with its Mark. A digest would let a viewer confirm a guess of a
-// private text, so viewers receive a different table, made from the texts that they see.
+// marks has the lengths of the text's parts, each with its Mark. Version 0.5 rejects marks that it does not know, so
+// MarkForeign is written as MarkUnknown, and the key foreign says which of the two is meant.
+//
+// A digest would let a viewer confirm a guess of a private text, so viewers receive a different table, made from the
+// texts that they see.
 type Table string
 
 // maxParts limits the parts of a message, and maxValue the length of a code or an ID. Tables also come from workers.
@@ -25,8 +28,8 @@ func TableOf(messages ...Message) Table {
 	var entries []string
 	seen := map[string]bool{}
 	for _, m := range messages {
-		isBare := m == Message{text: m.text}
-		needsEntry := !m.Empty() && !m.derived && !isBare
+		word, _ := swarmWord(m.text)
+		needsEntry := !m.Empty() && !m.derived && m != word
 		if !needsEntry || seen[m.text] {
 			continue
 		}
@@ -36,21 +39,26 @@ func TableOf(messages ...Message) Table {
 	return Table(strings.Join(entries, " "))
 }
 
-// Of returns the Message for a text, with the reason and marks from its entry. If that is missing or damaged, it
-// returns FromText(text).
+// Of returns the Message for a text, with the reason and marks from its entry. Swarm's fixed words need none.
+// If the entry of any other text is missing or damaged, Of returns FromText(text).
 func (t Table) Of(text string) Message {
-	if t == "" || text == "" {
-		return FromText(text)
-	}
-	_, rest, found := strings.Cut(string(t), digest(text)+",")
-	if !found {
-		return FromText(text)
-	}
-	entry, _, _ := strings.Cut(rest, " ")
-	if m, ok := parseEntry(text, entry); ok {
+	if m, ok := t.find(text); ok {
 		return m
 	}
 	return FromText(text)
+}
+
+// find is Of without FromText.
+func (t Table) find(text string) (m Message, ok bool) {
+	if t == "" || text == "" {
+		return swarmWord(text)
+	}
+	_, rest, found := strings.Cut(string(t), digest(text)+",")
+	if !found {
+		return swarmWord(text)
+	}
+	entry, _, _ := strings.Cut(rest, " ")
+	return parseEntry(text, entry)
 }
 
 func digest(text string) string {
@@ -70,12 +78,29 @@ func (m Message) entry() string {
 	add("port", strconv.Itoa(int(m.Port)))
 	add("note", string(m.Note))
 	add("cause", strconv.Itoa(m.cause))
-	var marks string
-	for part, mark := range m.Parts() {
-		marks += strconv.Itoa(len(part)) + string(mark)
+	add("marks", m.writtenMarks())
+	quotesOlderRelease := strings.Contains(m.allMarks(), string(MarkUnknown))
+	if strings.Contains(m.marks, string(MarkForeign)) && !quotesOlderRelease {
+		add("foreign", "1")
 	}
-	add("marks", marks)
 	return entry
+}
+
+// writtenMarks returns the value of an entry's marks. Whatever exceeds maxParts is joined into one private part.
+func (m Message) writtenMarks() (marks string) {
+	parts, left := 0, len(m.text)
+	for part, mark := range m.Parts() {
+		parts++
+		if parts == maxParts && len(part) < left {
+			return marks + strconv.Itoa(left) + string(MarkPrivate)
+		}
+		if mark == MarkForeign {
+			mark = MarkUnknown
+		}
+		marks += strconv.Itoa(len(part)) + string(mark)
+		left -= len(part)
+	}
+	return marks
 }
 
 // parseEntry skips the keys that it does not know, so that a later version can add some.
@@ -103,6 +128,8 @@ func parseEntry(text, entry string) (m Message, ok bool) {
 			m.Note = Note(value)
 		case "cause":
 			m.cause = min(int(number), len(text))
+		case "foreign": // follows the marks
+			m.marks = strings.ReplaceAll(m.marks, string(MarkUnknown), string(MarkForeign))
 		}
 	}
 	return m, true

@@ -4,13 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// bracketed puts brackets around the private parts of a message, and braces around the unmarked ones.
+// bracketed puts brackets around the private parts of a message, angles around the foreign ones, and braces
+// around the unmarked ones.
 func bracketed(m Message) (text string) {
-	formats := map[Mark]string{MarkPublic: "%s", MarkPrivate: "[%s]", MarkUnknown: "{%s}"}
+	formats := map[Mark]string{MarkPublic: "%s", MarkPrivate: "[%s]", MarkForeign: "<%s>", MarkUnknown: "{%s}"}
 	for part, mark := range m.Parts() {
 		text += fmt.Sprintf(formats[mark], part)
 	}
@@ -21,8 +24,14 @@ func TestMarks(t *testing.T) {
 	inner := Errorf("read %s: %w", Private("/srv"), io.EOF)
 	for want, m := range map[string]Message{
 		"[x] on a, 2 times, [x]":   Sprintf("%s on %s, %d times, %[1]s", Private("x"), "a", 2),
-		"task: read [/srv]: {EOF}": Sprintf("task: %v", inner),
-		"{task: read /srv: EOF}":   FromError(fmt.Errorf("task: %w", inner)),
+		"task: read [/srv]: <EOF>": Sprintf("task: %v", inner),
+		"<task: read /srv: EOF>":   FromError(fmt.Errorf("task: %w", inner)),
+		"<EOF>":                    FromError(io.EOF),
+		"lost: <EOF>":              FromError(fmt.Errorf("%w: %w", Errorf("lost"), io.EOF)),
+		"lost[ (EOF)]":             FromError(fmt.Errorf("%w (%w)", Errorf("lost"), io.EOF)),
+		"a: [bc…]":                 Sprintf("a: %s", Private("bcde")).Clipped("a: bc…"),
+		"a <b>":                    Sprintf("a  %s", Private("b")).Clipped("a b"),
+		"{old}, {EOF}":             Sprintf("%s, %v", FromText("old"), io.EOF),
 		"{old}":                    FromText("old"),
 	} {
 		if got := bracketed(TableOf(m).Of(m.String())); got != want {
@@ -31,6 +40,48 @@ func TestMarks(t *testing.T) {
 	}
 	if !errors.Is(inner, io.EOF) {
 		t.Error("Errorf does not wrap")
+	}
+}
+
+// TestEntriesForOlderReleases: version 0.5 can read the marks of a foreign part, and those of very many parts.
+func TestEntriesForOlderReleases(t *testing.T) {
+	if got, want := TableOf(Sprintf("a: %v", io.EOF)), Table(digest("a: EOF")+",marks=3o3u,foreign=1"); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	many := Join(slices.Repeat([]Message{Private("x")}, maxParts), ",")
+	if got := bracketed(TableOf(many).Of(many.String())); !strings.HasPrefix(got, "[x],[x],") {
+		t.Errorf("got %q", got)
+	}
+}
+
+// TestSwarmWords: the messages of healthy tasks and services are public without an entry.
+func TestSwarmWords(t *testing.T) {
+	if table := TableOf(Public("started"), Public("update completed")); table != "" {
+		t.Errorf("they have the table %q", table)
+	}
+	if got := Table("").Of("preparing"); got != Public("preparing").As(Step) {
+		t.Errorf("got %#v", got)
+	}
+	if got := bracketed(TableOf(Private("started")).Of("started")); got != "[started]" {
+		t.Errorf("a task's output is %q", got)
+	}
+}
+
+func TestHeader(t *testing.T) {
+	const text = "network with name a already exists"
+	header := http.Header{}
+	if got := FromHeader(header, text); got != FromText(text) {
+		t.Errorf("from an older release: %#v", got)
+	}
+	for _, m := range []Message{Public(text).As(NetworkExists), Foreign(text)} {
+		SetHeader(header, m)
+		if got := FromHeader(header, text); got != m {
+			t.Errorf("got %#v, want %#v", got, m)
+		}
+	}
+	SetHeader(header, Message{})
+	if got := FromHeader(header, text); got != Foreign(text) {
+		t.Errorf("from an engine: %#v", got)
 	}
 }
 

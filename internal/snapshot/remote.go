@@ -16,6 +16,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // Nodes exchange messages of a kind, a length of four bytes, and a body. A push is one request that both sides write
@@ -165,7 +167,7 @@ func (r *Repository) Serve(rw http.ResponseWriter, req *http.Request, accept fun
 		w.finish(r.servePush(req.Context(), w, control.Flush, accept))
 		control.Flush()
 	default:
-		http.Error(rw, "this node may not do that with the snapshots", http.StatusForbidden)
+		reason.HTTPError(rw, reason.Public("this node may not do that with the snapshots"), http.StatusForbidden)
 	}
 }
 
@@ -246,7 +248,8 @@ func (m *Remote) call(ctx context.Context, action string, kind byte, first []byt
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, 1000))
-		return fmt.Errorf("%s: %s", http.StatusText(resp.StatusCode), printable(string(text)))
+		refusal := reason.FromHeader(resp.Header, printable(string(text)))
+		return reason.Errorf("%s: %s", http.StatusText(resp.StatusCode), refusal)
 	}
 	w.in = resp.Body
 	if err := talk(w); err != nil && err != io.EOF {

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // KindDeploy is the kind of Deploy. It needs feature.StackHistory.
@@ -56,6 +59,8 @@ type Deploy struct {
 	// Outcome is stored only when it is final. Error says why the deploy has failed or was superseded.
 	Outcome Outcome `json:"Outcome,omitempty"`
 	Error   string  `json:"Error,omitempty"`
+	// Reasons has the private parts of Error. It needs feature.DeployReasons.
+	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Safe is set if the stack's failed deploys are undone, and its sites probed. It needs feature.LeaderDeploys.
 	Safe bool `json:"Safe,omitempty"`
 	// Record is nil until a command that knows it has deployed the stack.
@@ -72,6 +77,14 @@ type DeployedService struct {
 	Spec swarm.ServiceSpec `json:"Spec"`
 	// Once is set for a service that does its work whenever it is deployed, and ends, such as a migration.
 	Once bool `json:"Once,omitempty"`
+}
+
+// SetOutcome sets Outcome, and Error with its marks. level is the swarm's.
+func (d *Deploy) SetOutcome(level int, outcome Outcome, why reason.Message) {
+	d.Outcome, d.Error, d.Reasons = outcome, why.String(), ""
+	if feature.DeployReasons.At(level) {
+		d.Reasons = reason.TableOf(why)
+	}
 }
 
 // Kind implements Object.

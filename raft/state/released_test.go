@@ -20,6 +20,7 @@ var unreleased = map[string]string{
 	"task Renewed":     "only with task Files",
 	"cluster SetAside": "sched writes it only with feature.SetAside",
 	"deploy Record":    "agent/internal/control refuses it without feature.StackDefaults",
+	"deploy Reasons":   "Deploy.SetOutcome writes it only with feature.DeployReasons",
 
 	"part":                "Batch.Split makes them only with feature.LargeDeploys",
 	"log entry Ops.Parts": "as part",

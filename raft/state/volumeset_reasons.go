@@ -79,29 +79,8 @@ func (r *VolumeSetReport) clippedMessages() (messages []reason.Message) {
 	for _, text := range r.texts() {
 		m := r.Reasons.Of(text)
 		if reason.TableOf(m) != "" {
-			messages = append(messages, clipMessage(m, maxReportText))
+			messages = append(messages, m.Clipped(Clip(text, maxReportText)))
 		}
 	}
 	return messages
-}
-
-// clipMessage is Clip for a message. What remains keeps its marks.
-func clipMessage(m reason.Message, n int) reason.Message {
-	var parts []reason.Message
-	for text, mark := range m.Parts() {
-		clipped := Clip(text, n)
-		switch mark {
-		case reason.MarkPublic:
-			parts = append(parts, reason.Public(clipped))
-		case reason.MarkPrivate:
-			parts = append(parts, reason.Private(clipped))
-		default:
-			parts = append(parts, reason.FromText(clipped))
-		}
-		n -= len(text)
-		if n < 0 {
-			break
-		}
-	}
-	return m.Reworded(reason.Join(parts, ""))
 }

@@ -71,15 +71,15 @@ func (b *Backend) Manager() (Cluster, error) {
 	st := b.Node.Status()
 	switch {
 	case st.State == swarm.LocalNodeStateInactive || st.State == "":
-		return nil, apierr.Unavailable(textNotInSwarm)
+		return nil, unavailable(textNotInSwarm)
 	case st.State == swarm.LocalNodeStateLocked:
 		return nil, apierr.Unavailable(textLocked)
 	case st.State == swarm.LocalNodeStateError:
 		return nil, apierr.Unavailable("%s", st.Error)
 	case st.Manager || st.NodeID == "":
-		return nil, apierr.Unavailable(TextPreparing)
+		return nil, ErrPreparing
 	}
-	return nil, apierr.Unavailable(textWorker)
+	return nil, unavailable(textWorker)
 }
 
 // View returns a snapshot of the manager's store, as far as the caller may see it.
@@ -159,9 +159,9 @@ func proposalError(err error) error {
 // NoLeader says why no manager decides: there is no leader, or it has only just been elected.
 func NoLeader(c Cluster) error {
 	if id, _ := c.Leader(); id != "" {
-		return apierr.Unavailable(textLeaderBegins)
+		return unavailable(textLeaderBegins)
 	}
-	return apierr.Unavailable(textNoLeader)
+	return unavailable(textNoLeader)
 }
 
 // updateOp stores a changed copy of an object, unless the object has changed meanwhile.

@@ -145,7 +145,7 @@ func (r request) changeBackups(change func(*state.Cluster) error) error {
 	return r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		c := v.Cluster().Clone()
 		if c == nil {
-			return nil, apierr.Unavailable(TextPreparing)
+			return nil, ErrPreparing
 		}
 		if err := change(c); err != nil {
 			return nil, err

@@ -33,7 +33,7 @@ func (b *Backend) GetConfigs(opts swarm.ConfigListOptions) ([]swarm.Config, erro
 	if err != nil {
 		return nil, err
 	}
-	if err := opts.Filters.Validate(set("name", "id", "label")); err != nil {
+	if err := checkFilters(opts.Filters, set("name", "id", "label")); err != nil {
 		return nil, err
 	}
 	out := []swarm.Config{}

@@ -23,8 +23,9 @@ func (r request) listDeploys() (any, error) {
 	all := []*state.Deploy{}
 	for _, d := range r.view.Deploys(r.object) {
 		shown := *d
-		shown.Outcome, shown.Error = outcomeOf(r.view, d, r.Now())
-		if run := d.Run; run != nil { // without logins, earlier specs and logs
+		outcome, why := outcomeOf(r.view, d, r.Now())
+		shown.SetOutcome(state.Level, outcome, why) // nothing is stored
+		if run := d.Run; run != nil {               // without logins, earlier specs and logs
 			shown.Run = &state.DeployRun{
 				Phase: run.Phase, Began: run.Began, Previous: run.Previous, Undone: run.Undone, Stayed: run.Stayed,
 			}
@@ -214,7 +215,8 @@ func (b *Backend) appendDeploy(v state.View, history []*state.Deploy, d *state.D
 		d.Number = last.Number + 1
 		if last.Run == nil && last.Outcome == "" {
 			last = last.Clone()
-			last.Outcome, last.Error = outcomeOf(v, last, b.Now())
+			outcome, why := outcomeOf(v, last, b.Now())
+			last.SetOutcome(v.Level(), outcome, why)
 			if last.Outcome == state.DeployInProgress {
 				last.Outcome = state.DeploySuperseded
 			}

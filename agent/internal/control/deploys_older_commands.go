@@ -3,7 +3,6 @@ package control
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"time"
 
@@ -31,17 +30,17 @@ const (
 	maxDeployError = 1 << 10
 )
 
-// outcomeOf returns the outcome of a deploy and its error text: the stored ones, or else those that the current state
+// outcomeOf returns the outcome of a deploy and its error: the stored ones, or else those that the current state
 // of its services implies.
-func outcomeOf(v state.View, d *state.Deploy, now time.Time) (state.Outcome, string) {
+func outcomeOf(v state.View, d *state.Deploy, now time.Time) (state.Outcome, reason.Message) {
 	if d.Outcome != "" {
-		return d.Outcome, d.Error
+		return d.Outcome, d.Reasons.Of(d.Error)
 	}
 	if d.Run != nil {
-		return state.DeployInProgress, ""
+		return state.DeployInProgress, reason.Message{}
 	}
 	if d.Applied.IsZero() {
-		return state.DeployUnfinished, ""
+		return state.DeployUnfinished, reason.Message{}
 	}
 	outcome := state.DeploySucceeded
 	for _, deployed := range d.Services {
@@ -55,12 +54,13 @@ func outcomeOf(v state.View, d *state.Deploy, now time.Time) (state.Outcome, str
 		case ours && u.State == swarm.UpdateStateUpdating:
 			outcome = state.DeployInProgress
 		case ours && u.State != swarm.UpdateStateCompleted:
-			return state.DeployFailed, fmt.Sprintf("service %s: %s", s.Spec.Name, cmp.Or(s.RollbackCause, u.Message))
+			cause := s.Reasons.Of(cmp.Or(s.RollbackCause, u.Message))
+			return state.DeployFailed, reason.Sprintf("service %s: %s", s.Spec.Name, cause)
 		case s.CreatedAt.Before(d.CreatedAt):
 		default:
 			for _, t := range v.TasksByService(s.ID) {
 				if crashesSince(t, d.Applied, now) {
-					return state.DeployFailed, fmt.Sprintf("service %s: its tasks keep failing", s.Spec.Name)
+					return state.DeployFailed, reason.Sprintf("service %s: its tasks keep failing", s.Spec.Name)
 				}
 				if shouldRun(t) && state.Rank(t.Status.State) < state.Rank(swarm.TaskStateRunning) {
 					outcome = state.DeployInProgress
@@ -71,12 +71,12 @@ func outcomeOf(v state.View, d *state.Deploy, now time.Time) (state.Outcome, str
 			continue // its sites have been changed by hand since
 		}
 		if why, overdue := unservedSite(v, s, d.Applied, now); overdue {
-			return state.DeployFailed, fmt.Sprintf("service %s: %s", s.Spec.Name, why)
-		} else if why != "" {
+			return state.DeployFailed, reason.Sprintf("service %s: %s", s.Spec.Name, why)
+		} else if !why.Empty() {
 			outcome = state.DeployInProgress
 		}
 	}
-	return outcome, ""
+	return outcome, reason.Message{}
 }
 
 // startedUpdate reports whether an update began because of a deploy. u may be nil.
@@ -107,7 +107,7 @@ func isSending(d *state.Deploy) bool {
 // unservedSite returns the warning about a task that does not listen on the port of a new or changed site, and whether
 // ownapi.ListenWait has passed. No update reports this, because a change of sites replaces no task. A task that was
 // created long after the deploy was applied says nothing about the deploy.
-func unservedSite(v state.View, s *state.Service, applied, now time.Time) (why string, overdue bool) {
+func unservedSite(v state.View, s *state.Service, applied, now time.Time) (why reason.Message, overdue bool) {
 	tasks := newTaskView(v)
 	for _, t := range v.TasksByService(s.ID) {
 		runs := t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning
@@ -115,7 +115,7 @@ func unservedSite(v state.View, s *state.Service, applied, now time.Time) (why s
 			continue
 		}
 		if warning := tasks.notListening(t); warning.Code == reason.SiteUnserved {
-			why = warning.String()
+			why = warning
 			if min(now.Sub(applied), now.Sub(t.RunningAt)) > ownapi.ListenWait {
 				return why, true
 			}
@@ -164,10 +164,11 @@ func keepFailure(v state.View, s *state.Service, now time.Time) []state.Op {
 		return nil
 	}
 	last := *history[len(history)-1]
-	last.Outcome, last.Error = outcomeOf(v, &last, now)
-	if last.Outcome != state.DeployFailed {
+	outcome, why := outcomeOf(v, &last, now)
+	if outcome != state.DeployFailed {
 		return nil
 	}
+	last.SetOutcome(v.Level(), outcome, why)
 	return []state.Op{updateOp(last.Clone())}
 }
 

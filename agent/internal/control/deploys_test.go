@@ -40,7 +40,7 @@ func TestOutcomeOfAnotherPort(t *testing.T) {
 					PortStatus: state.Observed{Listens: c.listens}.PortStatus()}}
 			v := viewOf(t, &state.Cluster{ID: "c", Level: state.DeployLevel}, s, task)
 			v.Task("t").CreatedAt = task.RunningAt // the store sets its own time
-			if got, why := outcomeOf(v, d, applied.Add(c.asked)); got != c.want || why != c.why {
+			if got, why := outcomeOf(v, d, applied.Add(c.asked)); got != c.want || why.String() != c.why {
 				t.Errorf("got %s (%s), want %s (%s)", got, why, c.want, c.why)
 			}
 		})

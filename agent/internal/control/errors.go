@@ -1,6 +1,13 @@
 package control
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/docker/docker/api/types/filters"
+
+	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/reason"
+)
 
 // Docker's own texts. Clients and tools match parts of them.
 const (
@@ -30,6 +37,20 @@ const (
 	textOnlyWayToRestore = "The only way to restore a swarm that has lost consensus is to reinitialize it with " +
 		"`--force-new-cluster`. Use `--force` to suppress this message."
 )
+
+// ErrPreparing is the answer of a manager that has not opened the swarm's state yet.
+var ErrPreparing = unavailable(TextPreparing)
+
+// unavailable returns one of the texts above as an error that viewers see.
+func unavailable(text string) error { return apierr.Unavailable("%w", reason.Public(text).Err()) }
+
+// checkFilters refuses a filter that is not among accepted. Viewers see the error, which names only that filter.
+func checkFilters(f filters.Args, accepted map[string]bool) error {
+	if err := f.Validate(accepted); err != nil {
+		return apierr.Invalid("%w", reason.Public(err.Error()).Err())
+	}
+	return nil
+}
 
 // outOfSequence has no class in Docker's API, so the status is 500. Tools match its text.
 func outOfSequence() error { return errors.New(textOutOfSequence) }

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -18,7 +19,7 @@ func unique[T state.Object](kind, term string, found []T) (T, error) {
 	var none T
 	switch len(found) {
 	case 0:
-		return none, apierr.NotFound("%s %s not found", kind, term)
+		return none, apierr.Missing(kind, term)
 	case 1:
 		return found[0], nil
 	}
@@ -29,8 +30,8 @@ func unique[T state.Object](kind, term string, found []T) (T, error) {
 	if len(found) > maxNamed {
 		ids = append(ids, "…")
 	}
-	return none, apierr.Invalid("%s %s is ambiguous (%d matches found): %s", kind, term, len(found),
-		strings.Join(ids, ", "))
+	return none, apierr.Invalid("%w", reason.Errorf("%s %s is ambiguous (%d matches found): %s", kind, term,
+		len(found), strings.Join(ids, ", ")))
 }
 
 // maxNamed limits the matches that an error names.

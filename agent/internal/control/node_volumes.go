@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -35,11 +36,16 @@ func queryNodes(
 ) (out ownapi.VolumeList, silent []*state.Node) {
 	var mu sync.Mutex
 	var wait sync.WaitGroup
+	var warnings []reason.Message
+	warn := func(n *state.Node, why reason.Message) {
+		mu.Lock()
+		defer mu.Unlock()
+		silent, warnings = append(silent, n), append(warnings, why)
+	}
 	slots := make(chan struct{}, maxQueries)
 	for _, n := range nodes {
 		if n.Status.State == swarm.NodeStateDown {
-			silent = append(silent, n)
-			out.Warnings = append(out.Warnings, fmt.Sprintf("node %s is down", n.Name()))
+			warn(n, reason.Sprintf("node %s is down", n.Name()))
 			continue
 		}
 		slots <- struct{}{}
@@ -48,13 +54,12 @@ func queryNodes(
 			ctx, cancel := context.WithTimeout(ctx, volumeTimeout)
 			defer cancel()
 			got, err := c.Volumes(ctx, n.ID, request(n))
-			mu.Lock()
-			defer mu.Unlock()
 			if err != nil {
-				silent = append(silent, n)
-				out.Warnings = append(out.Warnings, fmt.Sprintf("node %s: %v", n.Name(), err))
+				warn(n, reason.Sprintf("node %s: %v", n.Name(), err))
 				return
 			}
+			mu.Lock()
+			defer mu.Unlock()
 			out.SpaceReclaimed += got.Reclaimed
 			for _, v := range got.Volumes {
 				out.Volumes = append(out.Volumes, ownapi.SwarmVolume{EngineVolume: v, NodeID: n.ID, Node: n.Name()})
@@ -62,7 +67,11 @@ func queryNodes(
 		})
 	}
 	wait.Wait()
-	slices.Sort(out.Warnings)
+	slices.SortFunc(warnings, func(a, b reason.Message) int { return cmp.Compare(a.String(), b.String()) })
+	for _, w := range warnings {
+		out.Warnings = append(out.Warnings, w.String())
+	}
+	out.Reasons = reason.TableOf(warnings...)
 	return out, silent
 }
 
@@ -122,7 +131,7 @@ func volumeFilters(r *http.Request, known ...string) (filters.Args, error) {
 	for _, k := range known {
 		accepted[k] = true
 	}
-	return f, f.Validate(accepted)
+	return f, checkFilters(f, accepted)
 }
 
 // volumeOwner names a service that has data in a volume of a node, even if no container uses it at present because the

@@ -29,7 +29,7 @@ func (b *Backend) GetNodes(opts swarm.NodeListOptions) ([]swarm.Node, error) {
 		return nil, err
 	}
 	f := opts.Filters
-	if err := f.Validate(set("id", "label", "membership", "name", "node.label", "role")); err != nil {
+	if err := checkFilters(f, set("id", "label", "membership", "name", "node.label", "role")); err != nil {
 		return nil, err
 	}
 	for _, r := range f.Get("role") {

@@ -11,6 +11,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -148,7 +149,7 @@ func findOneOff(v state.View, term string) (*state.Task, error) {
 // may print anything, including secrets.
 func CheckViewer(t *state.Task) error {
 	if t.OneOff {
-		return apierr.Forbidden("the output of a one-off command is for admins")
+		return apierr.Forbidden("%w", reason.Errorf("the output of a one-off command is for admins"))
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func (b *Backend) GetSecrets(opts swarm.SecretListOptions) ([]swarm.Secret, erro
 	if err != nil {
 		return nil, err
 	}
-	if err := opts.Filters.Validate(set("names", "name", "id", "label")); err != nil {
+	if err := checkFilters(opts.Filters, set("names", "name", "id", "label")); err != nil {
 		return nil, err
 	}
 	out := []swarm.Secret{}

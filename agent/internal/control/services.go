@@ -25,7 +25,7 @@ func (b *Backend) GetServices(opts swarm.ServiceListOptions) ([]swarm.Service, e
 		return nil, err
 	}
 	f := opts.Filters
-	if err := f.Validate(set("id", "label", "mode", "name", "runtime")); err != nil {
+	if err := checkFilters(f, set("id", "label", "mode", "name", "runtime")); err != nil {
 		return nil, err
 	}
 	out := []swarm.Service{}

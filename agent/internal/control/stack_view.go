@@ -14,7 +14,7 @@ import (
 func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
 	sw := &deploy.Swarm{
 		Now: b.Now(), Services: map[string]*deploy.Service{}, Stopping: map[string]bool{}, Standby: true,
-		LargeSteps: feature.LargeDeploys.At(v.Level()),
+		LargeSteps: feature.LargeDeploys.At(v.Level()), Level: v.Level(),
 	}
 	tasks := newTaskView(v)
 	tasks.overrides = b.overrides

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -128,7 +129,7 @@ func (b *Backend) Inspect() (swarm.Swarm, error) {
 	}
 	c := v.Cluster()
 	if c == nil {
-		return swarm.Swarm{}, apierr.Unavailable(TextPreparing)
+		return swarm.Swarm{}, ErrPreparing
 	}
 	return swarm.Swarm{ClusterInfo: clusterInfo(c), JoinTokens: c.JoinTokens}, nil
 }
@@ -153,7 +154,7 @@ func (b *Backend) Update(version uint64, spec swarm.Spec, flags swarm.UpdateFlag
 	return b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		old := v.Cluster()
 		if old == nil {
-			return nil, apierr.Unavailable(TextPreparing)
+			return nil, ErrPreparing
 		}
 		if old.Version.Index != version {
 			return nil, outOfSequence()
@@ -297,7 +298,7 @@ func (b *Backend) GetUnlockKey() (string, error) {
 	if c := v.Cluster(); c != nil {
 		return c.UnlockKey, nil
 	}
-	return "", apierr.Unavailable(TextPreparing)
+	return "", ErrPreparing
 }
 
 // UnlockSwarm implements swarm.Backend.
@@ -319,8 +320,8 @@ const twoManagers = `WARNING: Running Swarm in a two-manager configuration. This
          Refer to https://docs.docker.com/engine/swarm/admin_guide/ to configure the
          Swarm for fault-tolerance.`
 
-// Info returns the Swarm section of /info.
-func (b *Backend) Info() swarm.Info {
+// Info returns the Swarm section of /info, and the message of its Error.
+func (b *Backend) Info() (swarm.Info, reason.Message) {
 	st := b.Node.Status()
 	out := swarm.Info{
 		NodeID:         st.NodeID,
@@ -329,13 +330,14 @@ func (b *Backend) Info() swarm.Info {
 		Error:          st.Error,
 		RemoteManagers: st.Managers,
 	}
+	problem := reason.Foreign(st.Error)
 	out.LocalNodeState = cmp.Or(out.LocalNodeState, swarm.LocalNodeStateInactive)
 	c, ok := b.Node.Cluster()
 	if !ok {
 		if st.Manager && st.State == swarm.LocalNodeStateActive {
-			out.Error = TextPreparing // the node is not a worker
+			out.Error, problem = TextPreparing, reason.Public(TextPreparing) // the node is not a worker
 		}
-		return out
+		return out, problem
 	}
 	out.ControlAvailable = true
 	v := c.Store().View()
@@ -349,10 +351,10 @@ func (b *Backend) Info() swarm.Info {
 		out.Cluster = new(clusterInfo(cl))
 	}
 	if id, _ := c.Leader(); id == "" {
-		out.Error = textNoLeader
+		out.Error, problem = textNoLeader, reason.Public(textNoLeader)
 	}
 	if out.Managers == 2 {
 		out.Warnings = append(out.Warnings, twoManagers)
 	}
-	return out
+	return out, problem
 }

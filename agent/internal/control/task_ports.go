@@ -59,7 +59,7 @@ func unservedOn(n *state.Node, ports portrange.Index) (parts []reason.Message) {
 		return nil
 	}
 	for _, u := range portrange.Describe(ports.Errors(n.PortErrors)) {
-		cause := reason.FromText(u.Cause)
+		cause := reason.Foreign(u.Cause)
 		parts = append(parts, reason.Sprintf("%s not served on %s: %s", u.Subject(), n.Name(), cause))
 	}
 	return parts

@@ -19,7 +19,7 @@ func (b *Backend) GetTasks(opts swarm.TaskListOptions) ([]swarm.Task, error) {
 	}
 	f := opts.Filters
 	known := set("desired-state", "id", "label", "name", "node", "runtime", "service", "_up-to-date")
-	if err := f.Validate(known); err != nil {
+	if err := checkFilters(f, known); err != nil {
 		return nil, err
 	}
 	services, err := resolve(f.Get("service"), func(s string) (string, error) {

@@ -17,6 +17,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
@@ -136,7 +137,9 @@ func (r request) cancelMove() (any, error) {
 			return nil, apierr.Conflict("the files of volume %s are being replaced: wait for that, and then "+
 				"restore the snapshot that was taken before", r.object)
 		}
-		s.Change.Err = cmp.Or(s.Change.Err, "it was cancelled")
+		cancelled := reason.Public("it was cancelled")
+		s.Change.Err = cmp.Or(s.Change.Err, cancelled.String())
+		s.SetReasons(v.Level(), cancelled)
 		return []state.Op{updateOp(s)}, nil
 	})
 }

@@ -1,11 +1,14 @@
 package swarmtest
 
 import (
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -17,7 +20,7 @@ const (
 )
 
 // observer reads each commit once, from the first manager that applies it. It writes the history, and checks that no
-// healthy and reachable node is given up.
+// healthy and reachable node is given up, and that each message has its marks.
 type observer struct {
 	swarm *Swarm
 
@@ -72,6 +75,7 @@ func (o *observer) see(commits []state.Commit) {
 		}
 		o.index = commit.View.Index()
 		for _, change := range commit.Changes {
+			o.checkMarks(commit.View, change)
 			switch old := change.Old.(type) {
 			case *state.Node:
 				if now, exists := change.New.(*state.Node); exists {
@@ -84,6 +88,47 @@ func (o *observer) see(commits []state.Commit) {
 			}
 		}
 	}
+}
+
+// checkMarks fails if a change stores a new text that only the phrases of older releases could explain to a viewer.
+func (o *observer) checkMarks(v state.View, change state.Change) {
+	if !feature.DeployReasons.At(v.Level()) {
+		return
+	}
+	before := messagesOf(change.Old)
+	for _, m := range messagesOf(change.New) {
+		for part, mark := range m.Parts() {
+			if mark == reason.MarkUnknown && !slices.Contains(before, m) {
+				o.swarm.Errorf("the %s %s has no marks for %q", change.New.Kind(), change.New.Key(), part)
+			}
+		}
+	}
+}
+
+// messagesOf returns the texts of an object that viewers may read. object may be nil.
+func messagesOf(object state.Object) []reason.Message {
+	switch x := object.(type) {
+	case *state.Task:
+		return []reason.Message{x.StatusMessage(), x.StatusErr()}
+	case *state.Service:
+		return []reason.Message{x.UpdateMessage(), x.Reasons.Of(x.RollbackCause)}
+	case *state.Node:
+		return []reason.Message{x.StatusMessage()}
+	case *state.Deploy:
+		return []reason.Message{x.Reasons.Of(x.Error)}
+	case *state.VolumeSet:
+		all := []reason.Message{x.Reasons.Of(x.Problem), x.Reasons.Of(x.Status.Err), x.Reasons.Of(x.Status.NoWAL)}
+		for _, c := range x.Copies {
+			all = append(all, x.Reasons.Of(c.Err))
+		}
+		for _, c := range []*state.HolderChange{x.Change, x.Last} {
+			if c != nil {
+				all = append(all, x.Reasons.Of(c.Err))
+			}
+		}
+		return all
+	}
+	return nil
 }
 
 func (o *observer) seeNodeLocked(old, n *state.Node) {

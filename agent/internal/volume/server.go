@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/node/meshport"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/lease"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -61,7 +61,7 @@ func (n *Node) serveLease(w http.ResponseWriter, r *http.Request) {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(headerTimeout))
 	var q lease.Question
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxQuestion)).Decode(&q); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
+		reason.HTTPError(w, reason.FromError(err), http.StatusBadRequest)
 		return
 	}
 	from := n.caller(r).ID
@@ -136,7 +136,7 @@ func (n *Node) serveSnapshots(w http.ResponseWriter, r *http.Request) {
 		s.repository().Serve(w, r, nil)
 		return
 	}
-	http.Error(w, "this node keeps no such snapshots for the caller", http.StatusForbidden)
+	reason.HTTPError(w, reason.Public("this node keeps no such snapshots for the caller"), http.StatusForbidden)
 }
 
 // mayRead reports whether a node may read the snapshots of a set.
@@ -151,11 +151,11 @@ func (n *Node) serveMove(w http.ResponseWriter, r *http.Request) {
 	s, v := n.find(r)
 	c := v.Change
 	if s == nil || !n.expectsMove(c, r) {
-		http.Error(w, "this node is not the target of such a move", http.StatusForbidden)
+		reason.HTTPError(w, reason.Public("this node is not the target of such a move"), http.StatusForbidden)
 		return
 	}
 	if s.receiving.Load() != c.ID {
-		http.Error(w, errPreparing.Error(), http.StatusServiceUnavailable)
+		reason.HTTPError(w, reason.FromError(errPreparing), http.StatusServiceUnavailable)
 		return
 	}
 	conn, buffered, err := http.NewResponseController(w).Hijack()
@@ -206,7 +206,7 @@ func (s *set) dialTarget(ctx context.Context, c *state.HolderChange) (net.Conn, 
 		err = errPreparing
 	default:
 		text, _ := io.ReadAll(io.LimitReader(answer.Body, 200))
-		err = errors.New(strings.TrimSpace(string(text)))
+		err = reason.FromHeader(answer.Header, strings.TrimSpace(string(text))).Err()
 	}
 	_ = conn.Close()
 	return nil, err
@@ -263,7 +263,7 @@ func (n *Node) Source(nodeID, setID string) (snapshot.Source, error) {
 	s := n.sets[setID]
 	n.mu.Unlock()
 	if s == nil {
-		return nil, errors.New("this node keeps no such snapshots")
+		return nil, reason.Errorf("this node keeps no such snapshots")
 	}
 	return s.repository(), nil
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/internal/egresslist"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
@@ -234,9 +235,18 @@ func (e endpoint) client() (*client.Client, error) {
 		DialContext:     func(ctx context.Context, _, _ string) (net.Conn, error) { return e.dial(ctx) },
 		IdleConnTimeout: 30 * time.Second,
 	}
-	return client.NewClientWithOpts(client.WithHost(e.host), client.WithAPIVersionNegotiation(),
+	return newClient(client.WithHost(e.host), client.WithAPIVersionNegotiation(),
 		client.WithHTTPClient(&http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}),
 		client.WithUserAgent(userAgent()))
+}
+
+// newClient returns a client of Docker's that keeps the marks of a node's errors (ownapi.CollectErrors).
+func newClient(options ...client.Opt) (*client.Client, error) {
+	c, err := client.NewClientWithOpts(options...)
+	if err != nil {
+		return nil, err
+	}
+	return c, ownapi.KeepErrorMarks(c)
 }
 
 // userAgent includes the token that asks managers to add reason codes to services. Commands use those codes to tell why
@@ -260,7 +270,7 @@ func DialHost(host string) (*client.Client, error) {
 			return dialWatched(ctx, addr, maxSilence)
 		}))
 	}
-	c, err := client.NewClientWithOpts(options...)
+	c, err := newClient(options...)
 	if err != nil {
 		return nil, fmt.Errorf("use host %q: %w: write it as unix:///run/meshswarm/meshswarm.sock", host, err)
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/health"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // bundleRequests are the requests whose responses go into a bundle. The command applies the allowlists itself, so a
@@ -131,7 +132,7 @@ func (d *doctor) bundleFindings(ctx context.Context, here bool) []byte {
 	}
 	lines, err := checkup.CheckNodes(ctx, d.p, nil)
 	if err != nil {
-		return bundleError(err)
+		return bundleError(err, reason.FromError(err))
 	}
 	return bundleJSON(allowlist.Copy(allowlist.Finding, lines))
 }
@@ -139,9 +140,10 @@ func (d *doctor) bundleFindings(ctx context.Context, here bool) []byte {
 func bundleProblems(ctx context.Context, node *client.Client) []byte {
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
 	defer cancel()
+	ctx, marks := ownapi.CollectErrors(ctx)
 	swarm, err := health.Read(ctx, node, ownapi.New(node), nil)
 	if err != nil {
-		return bundleError(err)
+		return bundleError(err, marks.Message(err))
 	}
 	_, problems := health.Public(swarm, time.Now())
 	return bundleJSON(problems)
@@ -150,17 +152,18 @@ func bundleProblems(ctx context.Context, node *client.Client) []byte {
 func bundleResponse(ctx context.Context, node *client.Client, path string, list allowlist.List) []byte {
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
 	defer cancel()
+	ctx, marks := ownapi.CollectErrors(ctx)
 	answer, err := ownapi.Get[json.RawMessage](ctx, ownapi.New(node), path)
 	if err != nil {
-		return bundleError(err)
+		return bundleError(err, marks.Message(err))
 	}
 	listed, err := list.Reduce(answer)
 	if err != nil {
-		return bundleError(err)
+		return bundleError(err, reason.FromError(err))
 	}
 	var text bytes.Buffer
 	if err := json.Indent(&text, listed, "", "  "); err != nil {
-		return bundleError(err)
+		return bundleError(err, reason.FromError(err))
 	}
 	return text.Bytes()
 }
@@ -168,16 +171,15 @@ func bundleResponse(ctx context.Context, node *client.Client, path string, list 
 func bundleJSON(listed any) []byte {
 	text, err := json.MarshalIndent(listed, "", "  ")
 	if err != nil {
-		return bundleError(err)
+		return bundleError(err, reason.FromError(err))
 	}
 	return append(text, '\n')
 }
 
-// bundleError returns the content of a file for which there is no answer.
-func bundleError(err error) []byte {
+// bundleError returns the content of a file for which there is no answer. message is the error with its marks.
+func bundleError(err error, message reason.Message) []byte {
 	if refusal, ok := errors.AsType[*ownapi.Error](err); ok {
-		return fmt.Appendf(nil, "%s: %s: %s\n", refusal.Request, refusal.Status, allowlist.Text(refusal.Message))
+		return fmt.Appendf(nil, "%s: %s: %s\n", refusal.Request, refusal.Status, allowlist.Shown(refusal.Marked))
 	}
-	message := strings.TrimPrefix(err.Error(), "Error response from daemon: ")
-	return fmt.Appendf(nil, "no answer: %s\n", allowlist.Text(message))
+	return fmt.Appendf(nil, "no answer: %s\n", allowlist.Shown(message))
 }

@@ -2,6 +2,7 @@ package stack
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -21,6 +22,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -34,12 +36,13 @@ const (
 
 func historyCommand(p *command.Program) *cli.Command {
 	var list command.ListFlags
-	var whole bool
+	var whole, withReasons bool
 	return &cli.Command{
 		Name: "history", Usage: "Show a stack's last ten deploys", ArgsUsage: "STACK",
 		Flags: []cli.Flag{
 			flags.String(&list.Format, "format", command.FormatUsage),
 			flags.Bool(&whole, "no-trunc", "Show all images and changes"),
+			&cli.BoolFlag{Name: "with-reasons", Hidden: true, Destination: &withReasons}, // for the dashboard
 		},
 		Action: p.OnNode(0, func(c *cli.Context, node *client.Client) error {
 			name, err := stackName(c)
@@ -54,7 +57,7 @@ func historyCommand(p *command.Program) *cli.Command {
 			var rows []deployRow
 			current := currentDeploy(history)
 			for i, d := range slices.Backward(history) {
-				row := deployRow{d: d, current: d.Number == current}
+				row := deployRow{d: d, current: d.Number == current, withReasons: withReasons}
 				row.whole = whole || list.Format != ""
 				row.changes, row.images = have.changesOf(history[:i], d)
 				row.gone = append(have.goneContents(d), gone(d)...)
@@ -183,10 +186,23 @@ type deployRow struct {
 	d                     state.Deploy
 	images, changes, gone []string
 	whole, current        bool
+	// withReasons adds the reason.Table of Notes to the JSON.
+	withReasons bool
 }
 
 // MarshalJSON implements json.Marshaler: an object of all columns.
-func (r *deployRow) MarshalJSON() ([]byte, error) { return formatter.MarshalJSON(r) }
+func (r *deployRow) MarshalJSON() ([]byte, error) {
+	text, err := formatter.MarshalJSON(r)
+	if err != nil || !r.withReasons {
+		return text, err
+	}
+	var columns map[string]any
+	if err := json.Unmarshal(text, &columns); err != nil {
+		return nil, err
+	}
+	columns["Reasons"] = reason.TableOf(r.notes())
+	return json.Marshal(columns)
+}
 
 // Number is the argument for stack rollback.
 func (r *deployRow) Number() string { return strconv.Itoa(r.d.Number) }
@@ -223,7 +239,9 @@ func (r *deployRow) list(items []string) string {
 }
 
 // Notes say what kind of entry it is, what it lacks for a rollback, and why it has failed.
-func (r *deployRow) Notes() string {
+func (r *deployRow) Notes() string { return r.notes().String() }
+
+func (r *deployRow) notes() reason.Message {
 	var notes []string
 	if r.current {
 		notes = append(notes, "current")
@@ -253,8 +271,12 @@ func (r *deployRow) Notes() string {
 			notes = append(notes, "differs in "+strings.Join(stayed, ", "))
 		}
 	}
-	if r.d.Error != "" {
-		notes = append(notes, r.d.Error)
+	var parts []reason.Message
+	for _, note := range notes {
+		parts = append(parts, reason.Public(output.OneLine(note)))
 	}
-	return output.OneLine(strings.Join(notes, "; "))
+	if r.d.Error != "" {
+		parts = append(parts, r.d.Reasons.Of(r.d.Error).Clipped(output.OneLine(r.d.Error)))
+	}
+	return reason.Join(parts, "; ")
 }

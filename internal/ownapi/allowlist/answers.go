@@ -13,6 +13,7 @@ const (
 	Network        List = networkFields
 	Volume         List = volumeFields
 	Volumes        List = volumesFields
+	DockerVolumes  List = `Volumes{` + volumeFields + `} Warnings:f` // the warnings are the engine's
 	Explanation    List = explainFields
 	Runs           List = runsFields
 	Site           List = siteFields
@@ -26,7 +27,7 @@ const (
 	Machine        List = `Hostname NoLeader`
 	Rights         List = `Name Role Logs Exec Expires Scope{Stacks Domains}`
 	Webhook        List = webhookFields
-	Peer           List = `ID Hostname Addr Relay RTT Direct Avoided NAT OwnNAT Pings Lost MTU Down Took Err:t`
+	Peer           List = `ID Hostname Addr Relay RTT Direct Avoided NAT OwnNAT Pings Lost MTU Down Took Err:f`
 )
 
 // Egress is only for users who may read logs, because tasks choose the names in it.
@@ -35,7 +36,7 @@ const Egress List = `List PublicOnly Refused{Host Addr Private Port Protocol Cou
 // The lists for what commands print as JSON.
 const (
 	// DeployRow is a row of `stack history`.
-	DeployRow List = `Number Time User Outcome Images Notes:t Changes`
+	DeployRow List = `Number Time User Outcome Images Notes:t Changes =Reasons`
 	// Finding is one of `doctor`, which looks at machines, and never at services.
 	Finding List = `Node Check State Found Fix`
 )
@@ -96,10 +97,10 @@ const (
 		UsageData{Size RefCount}
 		ClusterVolume{` + metaFields + `Spec{Group Availability AccessMode{Scope Sharing}} Info{CapacityBytes}
 			PublishStatus{NodeID State}}`
-	volumesFields = `Volumes{` + volumeFields + `} Warnings:t`
+	volumesFields = `Volumes{` + volumeFields + `} Warnings:t =Reasons`
 
 	infoFields = `ID Name ServerVersion OperatingSystem OSType Architecture KernelVersion NCPU MemTotal SystemTime
-		Driver LoggingDriver CgroupDriver CgroupVersion DefaultRuntime
+		Driver LoggingDriver CgroupDriver CgroupVersion DefaultRuntime =Reasons
 		Swarm{NodeID NodeAddr LocalNodeState ControlAvailable Error:t Nodes Managers RemoteManagers{NodeID Addr}
 			Cluster{` + swarmFields + `}}`
 
@@ -133,8 +134,8 @@ const (
 
 	tcpFields   = ` Connections Refusals Retransmissions RTT `
 	usageFields = ` CPU Memory DiskRead DiskWrite BytesIn BytesOut` + tcpFields
-	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead NoBoot EngineError:t Ways{*}
-		Disks{Path:t Free Size FreeInodes Inodes ReadOnly} RefusedBalancer ShutdownRisk Tasks{` + usageFields + `}
+	nodeStats   = `ID Reporting CPU Cores Memory MemoryTotal DiskFree ClockAhead NoBoot EngineError:f Ways{*}
+		Disks{Path:f Free Size FreeInodes Inodes ReadOnly} RefusedBalancer ShutdownRisk Tasks{` + usageFields + `}
 		LogsNotKept TrafficBudget{Size Used Refusals Refusing} Shortages{Service Cause Count}
 		Pace{Starved RaftWrite Elections}`
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
@@ -143,16 +144,16 @@ const (
 		Rollbacks{*:t} =Reasons LeftBehind{*} StopFirst
 		Verification{Every Due Last Passed Took Age Err:t Remedy:t Unstarted:t =Reasons}
 		FailedDeploys{Stack Number Service Undone Stayed CanRollBack} OlderDefaults{*}
-		Webhooks{` + webhookFields + `} FailingDisks{*:t} MetricsError:t
+		Webhooks{` + webhookFields + `} FailingDisks{*:f} MetricsError:f
 		Sites{Route ServiceID URL Requests Errors Latency Abandoned HungTask Cause OneClient NeedsTask
 			GatewayErrors{Count Age Cause OneClient} WithoutTask{Count Age Cause OneClient} Limited LimitsProxy}
-		ClosedWebPorts{NodeID Port Error:t Privileged}
-		ExpiringUsers{Name Expires Brief} Discards{NodeID Name Err:t}
+		ClosedWebPorts{NodeID Port Error:f Privileged}
+		ExpiringUsers{Name Expires Brief} Discards{NodeID Name Err:f}
 		LostChanges{Count Uncertain Since Repaired}
 		Overlaps{Network Ingress Subnet Node Route Hidden}
 		Traffic{From To Sent Received` + tcpFields + `}
 		TroubledSites{` + siteFields + `} TroubledRecords{*{Zone Addresses Problem:t Command:t Unused =Reasons}}
-		LoneImages{Image NodeID Error:t =Reasons} RefusedLogins{ServiceID Error:t}`
+		LoneImages{Image NodeID Error:t =Reasons} RefusedLogins{ServiceID Error:f}`
 	historyFields = ` Tasks{ID NodeID Slot` + usageFields + `} History{Times Restarts` + usageFields + `}`
 
 	cpuFields      = `cpu_usage{total_usage percpu_usage} system_cpu_usage online_cpus`

@@ -5,7 +5,8 @@
 //	answers.go   the fields of each kind of object
 //	labels.go    the labels
 //	text.go      what is left of a message; reasons.go finds its marks
-//	phrases.go   the words of the messages that have no marks
+//	causes.go    what is left of another program's words
+//	phrases.go   the words of the messages that older releases have left unmarked
 //	list.go      applies a list to JSON, and copy.go to a Go value
 //	log.go       applies them to a node's log
 //

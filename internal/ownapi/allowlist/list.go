@@ -17,12 +17,13 @@ import (
 //	Ways{*}      all keys of an object, with such values
 //	Labels:l     the labels that Label accepts
 //	Err:t        what Shown leaves of a message, or of each in a list
+//	Err:f        what Shown leaves of a text that is always another program's
 //	Source:n     a string that is the name of an object, and not a path
 //	=Spec.Labels where the object has the reason.Table for its messages: in a string, or among labels
 type List string
 
 // The kinds of fields that are not passed on as they are.
-const kindLabels, kindText, kindName = "l", "t", "n"
+const kindLabels, kindText, kindForeign, kindName = "l", "t", "f", "n"
 
 // fields is a parsed List.
 type fields struct {
@@ -96,7 +97,7 @@ func (f *fields) takesScalar() bool { return f.below == nil && f.kind == "" }
 
 // filter reduces one answer.
 type filter struct {
-	// unmarked has the results of Text, because thousands of tasks have the same few messages.
+	// unmarked has the results for objects without a table, because thousands of tasks have the same few messages.
 	unmarked map[string]string
 	// table is the reason.Table of the object that is being reduced, and shown collects its reduced messages.
 	table reason.Table
@@ -112,6 +113,8 @@ func (texts *filter) reduceString(f *fields, s string) (string, bool) {
 	switch f.kind {
 	case kindText:
 		return texts.reduceMessage(s), true
+	case kindForeign:
+		return Shown(reason.Foreign(s)), true
 	case kindName:
 		return s, objectName.MatchString(s)
 	}

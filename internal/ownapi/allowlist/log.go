@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // LogAttr is the slog.HandlerOptions.ReplaceAttr of a node's log. It keeps a task's command and its output out of the
@@ -16,6 +18,9 @@ func LogAttr(_ []string, a slog.Attr) slog.Attr {
 	}
 	return slog.String(a.Key, Unquoted(a.Value.String()))
 }
+
+// LogFiltered is the attribute of a record whose message and error have no private parts, so that Log keeps them.
+var LogFiltered = slog.Bool("filtered", true)
 
 // logKeys are the attributes that are kept, because their values are names, numbers and addresses.
 var logKeys = strings.Fields(`time level component node service task slot network peer addr port term state attempt dur
@@ -94,19 +99,23 @@ func (texts *filter) reduceRecord(record []attr) string {
 	}
 	debug := last["level"] == slog.LevelDebug.String()
 	whole := !debug && slices.Contains(plainComponents, last["component"])
-	text := &fields{kind: kindText}
+	filtered := last[LogFiltered.Key] == "true"
+	// Older releases log a task's message and error without LogFiltered.
+	olderTaskStatus := !filtered && last["task"] != "" && strings.HasPrefix(last["msg"], "task ")
 	var words []string
 	for _, a := range record {
 		switch {
 		case whole || slices.Contains(logKeys, a.key):
 			a.value = withoutLogin(a.value)
+		case filtered && slices.Contains([]string{"msg", "err", LogFiltered.Key}, a.key):
+		case a.key == "err" && olderTaskStatus:
+			a.value = texts.reduceMessage(a.value)
 		case a.key == "err":
-			a.value, _ = texts.reduceString(text, a.value)
+			a.value = Shown(reason.Foreign(a.value))
 		case a.key != "msg":
 			a.value = "***"
-		case last["task"] != "" && strings.HasPrefix(a.value, "task "): // the task's own message follows
-			a.value, _ = texts.reduceString(text, strings.TrimPrefix(a.value, "task "))
-			a.value = "task " + a.value
+		case olderTaskStatus:
+			a.value = "task " + texts.reduceMessage(strings.TrimPrefix(a.value, "task "))
 		case debug && !plainWords.MatchString(a.value): // libraries log at that level, with values in their messages
 			a.value = withCauses("", a.value)
 		}

@@ -72,3 +72,14 @@ func FuzzLog(f *testing.F) {
 		Log(text)
 	})
 }
+
+// TestLogKeepsFilteredRecords: a task's message that was filtered when it was logged needs no known words.
+func TestLogKeepsFilteredRecords(t *testing.T) {
+	const record = `time=1 level=INFO msg="task has new words" task=t1 err="other new words"`
+	if got := Log(record + " filtered=true"); got != record+" filtered=true" {
+		t.Errorf("got %s", got)
+	}
+	if got := Log(record); strings.Contains(got, "new words") {
+		t.Errorf("without the attribute: %s", got)
+	}
+}

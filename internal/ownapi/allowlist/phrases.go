@@ -1,7 +1,13 @@
 package allowlist
 
-// These lists are for texts without marks: those of versions up to 0.4, and of other programs. Add nothing to them:
-// build a new message with package reason, and mark its private parts.
+import (
+	"regexp"
+	"strings"
+	"sync"
+)
+
+// This file is only for the texts that versions up to 0.5 have left unmarked (reason.MarkUnknown). It is frozen: build
+// a new message with package reason, and mark its private parts.
 //
 // The lists have alternatives of a regular expression, separated by | or a line break. # is a number or a duration, @
 // the name or ID of an object, and % a path in a container.
@@ -107,24 +113,45 @@ is the only node with the sites' TLS keys, so HTTPS depends on it: share them wi
 has a problem|has to leave its node|is adopted: its node is back|assigned
 `
 
-// causes are searched for in the hidden part of a message, which a task may have written. So they must not match names,
-// which could carry private text.
-const causes = `
-exit code [0-9]{1,3}|the health check exited with -?[0-9]{1,3}|has not (finished|ended)|it was not healthy once
-executable file not found|exec format error|no such file or directory|not a directory|is a directory|file exists
-permission denied|operation not permitted|operation not supported|invalid argument|read-only file system
-no space left on device|disk quota exceeded|input/output error|too many open files|cannot allocate memory
-out of memory|device or resource busy|resource temporarily unavailable|address already in use
-connection refused|connection reset|connection timed out|broken pipe|no route to host|network is unreachable
-no such host|i/o timeout|timeout|context deadline exceeded|context canceled|use of closed network connection|EOF
-certificate has expired|certificate signed by unknown authority|bad certificate|no leader
-not found|manifest unknown|no matching manifest|access denied|unauthorized|authentication required|toomanyrequests
-the service has no login|the registry is busy|no manager has it|AccessDenied|NoSuchBucket|SignatureDoesNotMatch
-bind source path does not exist|unable to find user|unknown log opt|not replicated|sysctl|log option|SELinux
+// oldCauses are our own words that count as causes, because those versions did not mark them.
+const oldCauses = `
 insufficient resources|missing plugin|unsupported platform|scheduling constraints not satisfied
 has no copy yet|lacks the last writes|has a copy that is older|is not known to fence the lost node
 may lack the last writes|it was stopped, too|it has crashed, too
 has a failing disk|has availability (drain|pause)|does not satisfy|free some space|file locks do not work
-nil pointer dereference|index out of range|slice bounds out of range|(send on|close of) closed channel|nil map
-concurrent map|all goroutines are asleep|stack overflow
+the service has no login|the registry is busy|no manager has it|not replicated|it was not healthy once
 `
+
+// alternatives turns phrases or openings into a regular expression.
+func alternatives(list string) string {
+	expand := strings.NewReplacer("\n", "|", "#", `[0-9][0-9.hms]*`, "@", `[\w][\w.:/@-]*`, "%", `/[\w./-]*`)
+	return "(?:" + expand.Replace(strings.TrimSpace(list)) + ")"
+}
+
+// known matches the phrases at the beginning of a text, and knownCause a cause anywhere. They are compiled at their
+// first use.
+var (
+	known = sync.OnceValue(func() *regexp.Regexp {
+		const end = `\)*(?:[:;,.] | \(| |$)`
+		re := regexp.MustCompile(`^(?:` + alternatives(openings) + end + `)*(?:` + alternatives(phrases) + end + `)*`)
+		re.Longest()
+		return re
+	})
+	knownCause = sync.OnceValue(func() *regexp.Regexp { return anyOf(causes + strings.TrimSpace(oldCauses)) })
+)
+
+// Text is Shown for an older release's text without marks. It returns the known beginning and, if there is more, the
+// known causes in the rest and Hidden.
+func Text(message string) string {
+	if message == "" {
+		return ""
+	}
+	start := known().FindString(message)
+	if start == message {
+		return message
+	}
+	rest := message[len(start):]
+	start = strings.TrimRight(start, ":;,.( ")
+	start += strings.Repeat(")", max(0, strings.Count(start, "(")-strings.Count(start, ")")))
+	return withMatches(knownCause(), start, rest)
+}

@@ -26,7 +26,7 @@ func (texts *filter) reduceMessage(text string) string {
 		return shown
 	}
 	if _, ok := texts.unmarked[text]; !ok {
-		texts.unmarked[text] = Text(text)
+		texts.unmarked[text] = Shown(texts.table.Of(text))
 	}
 	return texts.unmarked[text]
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/jsonfile"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -199,7 +200,7 @@ func (l *loop) problems(ctx context.Context) (found []health.Problem, complete b
 	if err != nil {
 		return []health.Problem{{
 			Severity: health.Error, Kind: health.KindSwarm, Topic: "look", Command: "meshswarm status",
-			Text: "has a leader that cannot look for problems: " + allowlist.Text(err.Error()),
+			Text: "has a leader that cannot look for problems: " + allowlist.Shown(reason.FromError(err)),
 		}}, false
 	}
 	// An image that was built in the swarm starts out on a single node, which is a problem only if copying it fails.

@@ -1,7 +1,6 @@
 package cert
 
 import (
-	"errors"
 	"strings"
 
 	"github.com/meshswarm/meshswarm/internal/feature"
@@ -38,7 +37,7 @@ func (o outcome) storeIn(f *state.Failure, s settings) {
 }
 
 // unmarked returns the words of a CA or a DNS provider as a message. Viewers see only the known phrases in them.
-func unmarked(words string) reason.Message { return reason.FromError(errors.New(words)) }
+func unmarked(words string) reason.Message { return reason.Foreign(words) }
 
 // validationOf returns the parts of a failed validation, or false if f has another cause.
 func validationOf(f *state.Failure) (state.FailedValidation, bool) {

@@ -64,7 +64,7 @@ func CheckWildcard(v state.View, s *state.Service, site state.Site) error {
 	if slices.ContainsFunc(sites, func(o state.Site) bool { return o.Host == site.Host && o.Cert != "" }) {
 		return nil
 	}
-	return errors.New(textNoCredential)
+	return reason.Public(textNoCredential).Err()
 }
 
 // hasPublicAddr reports whether the host is known to have an address that a public CA could reach.

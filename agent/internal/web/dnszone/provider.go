@@ -14,6 +14,7 @@ import (
 	"github.com/libdns/libdns"
 	"github.com/miekg/dns"
 
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -28,7 +29,7 @@ const (
 
 var (
 	// ErrNoZone is the error for a host outside the credential's zones.
-	ErrNoZone = errors.New("the DNS provider has no zone for this name")
+	ErrNoZone = reason.Errorf("the DNS provider has no zone for this name")
 	// ErrUnreachable means that Published cannot tell, for example because a firewall blocks port 53.
 	ErrUnreachable = errors.New("a name server of the zone does not answer")
 	// errRejected means that the provider objects to a record of a change, and might accept the others.

@@ -1,0 +1,34 @@
+package reason
+
+import (
+	"cmp"
+	"net/http"
+)
+
+// Header has the Table for the error in an HTTP response, whose body has only the text. Nodes up to 0.5 do not send it,
+// and drop it from a response that they forward.
+const Header = "X-Meshswarm-Reasons"
+
+// noEntries stands for an empty table in a Header.
+const noEntries = "-"
+
+// SetHeader describes the error of a response. With no message, it says that the error is another program's.
+func SetHeader(h http.Header, m Message) { h.Set(Header, cmp.Or(string(TableOf(m)), noEntries)) }
+
+// FromHeader returns the message for the text of a response's error. Only without a Header is that FromText(text).
+func FromHeader(h http.Header, text string) Message {
+	table := Table(h.Get(Header))
+	if table == "" {
+		return FromText(text)
+	}
+	if m, ok := table.find(text); ok {
+		return m
+	}
+	return Foreign(text)
+}
+
+// HTTPError is http.Error with a Header.
+func HTTPError(w http.ResponseWriter, m Message, code int) {
+	SetHeader(w.Header(), m)
+	http.Error(w, m.text, code)
+}
