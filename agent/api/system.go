@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/agent/internal/control"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
@@ -100,7 +101,7 @@ func (s *Server) getInfo(ctx context.Context, w http.ResponseWriter, _ *http.Req
 		}
 		s.engineless(info)
 	}
-	sw, problem := s.backend.Info()
+	sw, problem := control.MarkedInfo(s.backend)
 	var own []string
 	if raw, ok := info["Warnings"]; ok {
 		_ = json.Unmarshal(raw, &own)

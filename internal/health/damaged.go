@@ -19,9 +19,9 @@ func damageProblems(nodes []swarm.Node) (found []Problem) {
 			if strings.HasPrefix(key, jsonfile.DamagedLabel) {
 				p := nodeWarning(nodes[i:], n.ID, key)
 				p.Text, p.Command = labels[key], "meshswarm node logs "+n.ID
-				p.Outline = "has a damaged image " + allowlist.Hidden
+				p.outline = "has a damaged image " + allowlist.Hidden
 				if strings.HasSuffix(key, jsonfile.Damaged) {
-					p.Outline = "has set aside a damaged record " + allowlist.Hidden
+					p.outline = "has set aside a damaged record " + allowlist.Hidden
 				}
 				found = append(found, p)
 			}

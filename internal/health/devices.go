@@ -13,7 +13,7 @@ func leftOutProblems(s *swarm.Service) (all []Problem) {
 	leftOut, _ := devices.Problems(s.Spec.Labels)
 	for _, p := range leftOut {
 		all = append(all, Problem{
-			Severity: Warning, Text: p.Without(), Outline: "runs without a device " + allowlist.Hidden,
+			Severity: Warning, Text: p.Without(), outline: "runs without a device " + allowlist.Hidden,
 			Command: "service explain", Topic: "device " + p.Entry,
 		})
 	}

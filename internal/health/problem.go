@@ -47,13 +47,13 @@ type Problem struct {
 	// stages of the same trouble: failing tasks are missing in one moment, and replaced in the next. A long-lasting
 	// problem needs its own topic, or notifications would mistake later problems for it.
 	Topic string `json:"-"`
-	// Outline is Text without private details. A problem needs it only if it depends on fields that the allowlist
+	// outline is Text without private details. A problem needs it only if it depends on fields that the allowlist
 	// hides, because Public then cannot find it again.
-	Outline string `json:"-"`
+	outline string
 }
 
-// setText sets Text and Outline.
-func (p *Problem) setText(m reason.Message) { p.Text, p.Outline = m.String(), allowlist.Shown(m) }
+// setText sets Text and outline.
+func (p *Problem) setText(m reason.Message) { p.Text, p.outline = m.String(), allowlist.Shown(m) }
 
 // Key identifies a problem for as long as it lasts, while its severity, text and command change.
 func (p Problem) Key() string {
@@ -136,7 +136,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 		p := &found[i]
 		p.Name = OneLine(p.Name)
 		p.Text = OneLine(p.Text)
-		p.Outline = OneLine(p.Outline)
+		p.outline = OneLine(p.outline)
 		p.Command = OneLine(p.Command)
 	}
 	severities := []string{Error, Warning, Info}

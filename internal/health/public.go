@@ -13,7 +13,7 @@ import (
 
 // Public returns the swarm's objects and problems without private details, for use outside the swarm. The problems are
 // the same as those of Problems, but their texts are built only from the fields on the allowlist. A problem that cannot
-// be found from those fields gets its Outline.
+// be found from those fields gets its outline.
 func Public(s Swarm, now time.Time) (Swarm, []Problem) {
 	listed := Swarm{
 		Nodes:    allowlist.Copy(allowlist.Node, s.Nodes),
@@ -42,7 +42,7 @@ func Public(s Swarm, now time.Time) (Swarm, []Problem) {
 		if same := worded[id]; len(same) > 0 {
 			problems[i], worded[id] = same[0], same[1:]
 		} else {
-			problems[i].Text = cmp.Or(p.Outline, allowlist.Shown(reason.Foreign(p.Text)))
+			problems[i].Text = cmp.Or(p.outline, allowlist.Shown(reason.Foreign(p.Text)))
 			problems[i].Command = "meshswarm status"
 		}
 	}

@@ -160,7 +160,7 @@ func serviceProblems(all *Swarm, s *swarm.Service, tasks []*swarm.Task, now time
 		own = runProblem(all.Runs[s.ID], c, now)
 	case len(replicas) > 0 || len(tasks) == 0: // otherwise the update says why there are none
 		own = taskProblem(s, c, now)
-		own.Outline = allowlist.Shown(reason.Sprintf("%s: %s", runsText(s), reason.Foreign(own.Text)))
+		own.outline = allowlist.Shown(reason.Sprintf("%s: %s", runsText(s), reason.Foreign(own.Text)))
 	}
 	rollback := all.Stats.Reasons.Of(all.Stats.Rollbacks[s.ID])
 	for _, p := range append([]Problem{

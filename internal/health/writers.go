@@ -118,7 +118,7 @@ func writerProblems(nodes []swarm.Node, services []swarm.Service, tasks []swarm.
 		out = append(out, Problem{
 			Severity: Warning, Kind: KindService, ID: s.ID, Name: s.Spec.Name, Text: "may lose data: " + w.String(),
 			Command: "meshswarm service ps " + strings.Join(w.Services, " "), Topic: "writers of " + w.What,
-			Outline: fmt.Sprintf("may lose data: tasks of %s can write %s", strings.Join(w.Services, ", "),
+			outline: fmt.Sprintf("may lose data: tasks of %s can write %s", strings.Join(w.Services, ", "),
 				allowlist.Hidden),
 		})
 	}

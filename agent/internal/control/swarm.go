@@ -320,8 +320,14 @@ const twoManagers = `WARNING: Running Swarm in a two-manager configuration. This
          Refer to https://docs.docker.com/engine/swarm/admin_guide/ to configure the
          Swarm for fault-tolerance.`
 
-// Info returns the Swarm section of /info, and the message of its Error.
-func (b *Backend) Info() (swarm.Info, reason.Message) {
+// Info returns the Swarm section of /info.
+func (b *Backend) Info() swarm.Info {
+	info, _ := MarkedInfo(b)
+	return info
+}
+
+// MarkedInfo is Backend.Info, and also returns the message of its Error.
+func MarkedInfo(b *Backend) (swarm.Info, reason.Message) {
 	st := b.Node.Status()
 	out := swarm.Info{
 		NodeID:         st.NodeID,
