@@ -1,0 +1,28 @@
+package stack
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+	"github.com/meshswarm/meshswarm/internal/reason"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// TestNotesKeepTheirMarks: the dashboard gets the public part of a deploy's notes, and scripts get no new column.
+func TestNotesKeepTheirMarks(t *testing.T) {
+	row := deployRow{d: state.Deploy{Number: 3, Restores: 2}}
+	row.d.SetOutcome(state.Level, state.DeployFailed, reason.Sprintf("new words: %s", reason.Private("hunter2")))
+	if plain, err := row.MarshalJSON(); err != nil || strings.Contains(string(plain), "Reasons") {
+		t.Errorf("for scripts: %s: %v", plain, err)
+	}
+	row.withReasons = true
+	whole, err := row.MarshalJSON()
+	if err != nil {
+		t.Fatal(err)
+	}
+	shown, err := allowlist.DeployRow.Reduce(whole)
+	if want := `"rollback to 2; new words ` + allowlist.Hidden + `"`; !strings.Contains(string(shown), want) {
+		t.Errorf("got %s, want %s: %v", shown, want, err)
+	}
+}
