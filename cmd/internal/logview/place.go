@@ -88,12 +88,13 @@ func (p *place) note(q logs.Query, l logs.Line) {
 // resume returns the query for the lines after the place, and a function that reports which lines of its answer have
 // been printed already.
 func (p *place) resume(q logs.Query) (logs.Query, func(logs.Line) bool) {
-	q.Tail, q.Since, q.NodeSince = nil, p.Since, map[string]time.Time{}
+	later := logs.NodeTimes{}
+	q.Tail, q.Since, q.NodeSince = nil, p.Since, &later
 	skippers := map[string]func(logs.Line) bool{}
 	for node, cursor := range p.Nodes {
 		skippers[node] = cursor.Skipper()
-		if cursor.Since.After(p.Since) && len(q.NodeSince) < maxNodeTimes {
-			q.NodeSince[node] = cursor.Since
+		if cursor.Since.After(p.Since) && len(later) < maxNodeTimes {
+			later[node] = cursor.Since
 		}
 	}
 	return q, func(l logs.Line) bool {
