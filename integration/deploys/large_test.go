@@ -25,6 +25,7 @@ func writeFile(t *testing.T, dir, name, content string) string {
 }
 
 // largeProject returns a Compose file whose twelve services have 4.6 MB of variables. The last one runs a command.
+// They run on a worker, so that the leader's death fails none of their tasks.
 func largeProject(t *testing.T, version byte, command string) string {
 	t.Helper()
 	const services = 12
@@ -42,7 +43,8 @@ func largeProject(t *testing.T, version byte, command string) string {
 			runs = command
 		}
 		text += fmt.Sprintf("  s%02d: {image: %s, command: %s, stop_signal: SIGKILL, env_file: env%[1]d, "+
-			"labels: {version: v%[4]d}}\n", i, images.Postgres, runs, version)
+			"labels: {version: v%[4]d}, deploy: {placement: {constraints: [node.role==worker]}}}\n",
+			i, images.Postgres, runs, version)
 	}
 	return writeFile(t, dir, "compose.yaml", text)
 }
@@ -50,7 +52,7 @@ func largeProject(t *testing.T, version byte, command string) string {
 // TestLargeDeploy: a stack that exceeds a log entry is deployed, undone and rolled back like any other.
 func TestLargeDeploy(t *testing.T) {
 	skiptest.NotInCI(t)
-	l := lab.NewOn(t, "", 3, 3)
+	l := lab.NewOn(t, "", 4, 3)
 	l.LoadArchive(t, lab.EngineHost(t), images.Postgres)
 	deployOf := func(version byte, command string) string {
 		file := largeProject(t, version, command)
@@ -66,7 +68,7 @@ func TestLargeDeploy(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	shows(t, l, outcomesOf+"large", "3:")
+	shows(t, l, outcomesOf+"large", "3:in progress")
 	_ = cmd.Process.Kill() // it may have ended
 	_ = cmd.Wait()
 	leader := fmt.Sprint("node", l.Leader(t, 1))
