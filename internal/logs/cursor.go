@@ -23,9 +23,9 @@ type Cursor struct {
 	// Sources has the position of each source that has had a line from Since on.
 	Sources map[string]*Position `json:"Sources,omitempty"`
 
-	// These describe the present round.
-	lines    int
-	earliest time.Time
+	// Lines and Earliest describe the present round, which may span many runs of a command.
+	Lines    int       `json:"Lines,omitempty"`
+	Earliest time.Time `json:"Earliest,omitzero"`
 }
 
 // NewCursor returns a Cursor for the answer to a query, which takes the lines before since as passed on.
@@ -38,8 +38,8 @@ func (c *Cursor) Note(l Line) {
 	if l.Stream == Warning || l.Time.Before(c.Since) {
 		return
 	}
-	if c.lines == 0 || l.Time.Before(c.earliest) {
-		c.earliest = l.Time
+	if c.Lines == 0 || l.Time.Before(c.Earliest) {
+		c.Earliest = l.Time
 	}
 	if c.Sources == nil {
 		c.Sources = map[string]*Position{}
@@ -49,15 +49,15 @@ func (c *Cursor) Note(l Line) {
 		c.Sources[key] = new(Position)
 	}
 	c.Sources[key].Advance(&l)
-	c.lines++
-	if c.lines == round {
+	c.Lines++
+	if c.Lines >= round {
 		c.endRound()
 	}
 }
 
 func (c *Cursor) endRound() {
-	c.lines = 0
-	since := c.earliest.Add(-overlap)
+	c.Lines = 0
+	since := c.Earliest.Add(-overlap)
 	if c.Pinned || !since.After(c.Since) {
 		return
 	}

@@ -1,6 +1,7 @@
 package logs
 
 import (
+	"encoding/json"
 	"testing"
 	"time"
 )
@@ -40,5 +41,27 @@ func TestCursor(t *testing.T) {
 	}
 	if !withContext.Since.IsZero() {
 		t.Errorf("a search with context goes on at %v", withContext.Since)
+	}
+}
+
+// A collector that runs every minute gets far less than a round each time, and must not ask for the whole log forever.
+func TestCursorMovesAcrossRuns(t *testing.T) {
+	const perRun, runs = round / 4, 12
+	c, source := NewCursor(Query{}, time.Time{}), &Source{Task: "a"}
+	for run := range runs {
+		for i := range perRun {
+			c.Note(Line{Time: time.Unix(int64(run*perRun+i), 0), Stream: Stdout, Source: source})
+		}
+		saved, err := json.Marshal(c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c = new(Cursor)
+		if err := json.Unmarshal(saved, c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if oldest := time.Unix(runs*perRun-2*round, 0); c.Since.Before(oldest) {
+		t.Errorf("the next run asks for the lines since %v, want %v or later", c.Since, oldest)
 	}
 }
