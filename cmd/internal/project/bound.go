@@ -74,7 +74,7 @@ func boundFiles(labels map[string]string) map[string]string {
 
 // digestOf identifies the files of a place that users edit, or returns "" if it has none. Those are all files of a
 // small place that is read-only or a single file. Other places may hold data, so only the files that git tracks count
-// there. A database that tasks can write to never counts.
+// there. A database or a log that tasks can write to never counts.
 func (a *adapter) digestOf(p *place) string {
 	var lines []string
 	if !a.isWritten(p) || (isFile(p.Source) && !isData(p.Source)) {
@@ -90,7 +90,9 @@ func (a *adapter) digestOf(p *place) string {
 	return fmt.Sprintf("%.6x", sum[:])
 }
 
-func isData(file string) bool { return looksLikeDatabase(file) || isDatabase(file) }
+func isData(file string) bool {
+	return filepath.Ext(file) == ".log" || looksLikeDatabase(file) || isDatabase(file)
+}
 
 // describeFiles returns a line for each entry of a path, or nil if it is large, or cannot be read. Everybody who sees
 // the service sees the digest, so a file that may be a password counts by its time, and not by its content.

@@ -74,6 +74,8 @@ func TestEditsOfWritablePathsOnNode(t *testing.T) {
 		"a single file":                {files: "app.conf=1", mounted: "app.conf", changed: "app.conf", restarts: true},
 		"a database":                   {files: `data=SQLite_format_3\0`, mounted: "data", changed: "data"},
 		"a database by its name":       {files: "+app.db", mounted: "app.db", changed: "app.db"},
+		"a log":                        {files: "app.log=1", mounted: "app.log", changed: "app.log"},
+		"a tracked log":                {files: "+c/a=1 +c/app.log", mounted: "c", changed: "c/app.log"},
 		"a tracked file":               {files: "+c/a=1 c/log=1", mounted: "c", changed: "c/a", restarts: true},
 		"what a task writes beside it": {files: "+c/a=1 c/log=1", mounted: "c", changed: "c/log"},
 		"a file of another path":       {files: "+c/a=1 +c2/a=1", mounted: "c", changed: "c2/a"},

@@ -82,6 +82,9 @@ func isDatabase(file string) bool {
 		owner := beside[1] // the file whose journal this is
 		return isDatabase(owner) || (isMissing(owner) && looksLikeDatabase(owner))
 	}
+	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() { // opening a named pipe would block
+		return false
+	}
 	f, err := os.Open(file)
 	if err != nil {
 		return false
