@@ -17,8 +17,8 @@ const (
 	collectEvery   = time.Minute
 	// maxCollected is how many parts one batch deletes.
 	maxCollected = 5000
-	// historyBytes limits the specs in a stack's history, as far as its entries can be deleted. Every manager has them
-	// in memory, and every deploy command reads them.
+	// historyBytes limits the entries of a stack's history, as far as they can be deleted. Every manager has them in
+	// memory, and every deploy command reads them.
 	historyBytes = 32 << 20
 )
 
@@ -54,9 +54,9 @@ func collectParts(ctx context.Context, c Cluster, now time.Time) error {
 
 // makeRoom returns the ops that delete the oldest dispensable entries of a history until it has room for next.
 func makeRoom(history []*state.Deploy, next *state.Deploy) (ops []state.Op) {
-	size := jsonSize(next.Services)
+	size := jsonSize(next)
 	for _, d := range history {
-		size += jsonSize(d.Services)
+		size += jsonSize(d)
 	}
 	history = slices.Clone(history)
 	for len(history) > 0 && (len(history) >= state.MaxDeploys || size > historyBytes) {
@@ -65,7 +65,7 @@ func makeRoom(history []*state.Deploy, next *state.Deploy) (ops []state.Op) {
 			break
 		}
 		ops = append(ops, deleteOp(oldest))
-		size -= jsonSize(oldest.Services)
+		size -= jsonSize(oldest)
 		history = slices.DeleteFunc(history, func(d *state.Deploy) bool { return d == oldest })
 	}
 	return ops

@@ -110,3 +110,15 @@ func TestHistoryOfLargeDeploys(t *testing.T) {
 		t.Errorf("the deploys %v are deleted, want all but the successful and the current one", deleted)
 	}
 }
+
+// A request can be large without any large spec.
+func TestHistoryCountsWholeEntries(t *testing.T) {
+	run := &state.DeployRun{Phase: state.PhaseEnded, Remove: []string{strings.Repeat("x", historyBytes/3)}}
+	var history []*state.Deploy
+	for i := range 3 {
+		history = append(history, &state.Deploy{Number: i + 1, Outcome: state.DeploySucceeded, Run: run})
+	}
+	if deleted := makeRoom(history, &state.Deploy{Run: run}); len(deleted) != 2 {
+		t.Errorf("%d deploys are deleted, want all but the last", len(deleted))
+	}
+}
