@@ -92,6 +92,7 @@ mount --bind $1/crontabs /var/spool/cron/crontabs
 mount --bind $1/log /var/log
 mount --bind ${4:-$1/home} /home
 mount -t tmpfs tmp /tmp
+mount -t tmpfs shm /dev/shm
 install -d -m 700 -o ada /run/user/` + hostAccount + `
 echo $2 >/proc/sys/kernel/hostname
 [ $2 = laptop ] || prlimit --nofile=1024: /usr/sbin/sshd -E /var/log/sshd
