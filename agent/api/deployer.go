@@ -136,13 +136,15 @@ func (p *usersServer) serveDeployer(
 	}
 	limit := int64(maxTaskBody)
 	if !d.rule.streams && !d.rule.inTask && r.ContentLength != 0 {
-		select {
-		case held <- struct{}{}:
-			defer func() { <-held }()
-		case <-r.Context().Done():
-			return apierr.Unavailable("the request has ended")
-		}
 		limit = d.route.maxBody()
+		for _, semaphore := range p.semaphoresFor(r, limit, held) {
+			select {
+			case semaphore <- struct{}{}:
+				defer func() { <-semaphore }()
+			case <-r.Context().Done():
+				return apierr.Unavailable("the request has ended")
+			}
+		}
 	}
 	if !d.rule.streams && r.ContentLength != 0 {
 		if err := holdBody(w, r, limit); err != nil {
@@ -155,6 +157,16 @@ func (p *usersServer) serveDeployer(
 	defer record()
 	p.serve(w, r, version, &d.route, vars)
 	return nil
+}
+
+// semaphoresFor returns the semaphores that a deployer's request needs before its body is read. Only a deploy may exceed
+// maxSwarmBody, and all deployers together send one such body at a time.
+func (p *usersServer) semaphoresFor(r *http.Request, limit int64, ofUser chan struct{}) []chan struct{} {
+	mayBeLarge := r.ContentLength < 0 || r.ContentLength > maxSwarmBody
+	if mayBeLarge && limit > maxSwarmBody {
+		return []chan struct{}{ofUser, p.largeBody}
+	}
+	return []chan struct{}{ofUser}
 }
 
 // admit returns why a rule does not allow a request.

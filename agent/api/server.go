@@ -299,7 +299,7 @@ func (s *Server) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
-		(&usersServer{Server: s, conns: &connsByUser{}}).run(gctx)
+		(&usersServer{Server: s, conns: &connsByUser{}, largeBody: make(chan struct{}, 1)}).run(gctx)
 		return nil
 	})
 	err := g.Wait()

@@ -25,11 +25,13 @@ import (
 const usersPoll = time.Second
 
 // usersServer keeps a manager's port for users open while somebody has access, and ends the connections of those who
-// have lost it. Only run's goroutine uses its fields, except for conns and secure.
+// have lost it. Only run's goroutine uses its fields, except for conns, secure and largeBody.
 type usersServer struct {
 	*Server
 	conns  *connsByUser
 	secure atomic.Pointer[tls.Config]
+	// largeBody has a token while a deployer's large deploy is in memory.
+	largeBody chan struct{}
 	// secureFor identifies the authority and the host names that the certificate in secure was issued for.
 	secureFor string
 	// addr is where it listens, until stop is called.

@@ -1,0 +1,27 @@
+package api
+
+import (
+	"net/http"
+	"slices"
+	"testing"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+func TestLargeBodiesOfDeployersTakeTurns(t *testing.T) {
+	p, ofUser := &usersServer{largeBody: make(chan struct{}, 1)}, make(chan struct{}, 4)
+	for name, c := range map[string]struct {
+		length, limit int64
+		waits         bool
+	}{
+		"an ordinary deploy":         {maxSwarmBody, ownapi.MaxDeployRequest, false},
+		"a large deploy":             {maxSwarmBody + 1, ownapi.MaxDeployRequest, true},
+		"a deploy of unknown length": {-1, ownapi.MaxDeployRequest, true},
+		"another request":            {-1, maxSwarmBody, false},
+	} {
+		got := p.semaphoresFor(&http.Request{ContentLength: c.length}, c.limit, ofUser)
+		if slices.Contains(got, p.largeBody) != c.waits || got[0] != ofUser {
+			t.Errorf("%s needs %d semaphores; want it to wait for other large bodies: %v", name, len(got), c.waits)
+		}
+	}
+}
