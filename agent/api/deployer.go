@@ -159,8 +159,8 @@ func (p *usersServer) serveDeployer(
 	return nil
 }
 
-// semaphoresFor returns the semaphores that a deployer's request needs before its body is read. Only a deploy may exceed
-// maxSwarmBody, and all deployers together send one such body at a time.
+// semaphoresFor returns the semaphores that a deployer's request needs before its body is read. Only a deploy may
+// exceed maxSwarmBody, and all deployers together send one such body at a time.
 func (p *usersServer) semaphoresFor(r *http.Request, limit int64, ofUser chan struct{}) []chan struct{} {
 	mayBeLarge := r.ContentLength < 0 || r.ContentLength > maxSwarmBody
 	if mayBeLarge && limit > maxSwarmBody {

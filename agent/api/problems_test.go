@@ -72,7 +72,8 @@ func TestWebhooks(t *testing.T) {
 	theirs, err1 := health.Read(t.Context(), c, own, nil)
 	ours, err2 := SwarmReader(s)(t.Context())
 	want := theirs.Problems(time.Now())
-	if diff := cmp.Diff(want, ours.Problems(time.Now())); err1 != nil || err2 != nil || diff != "" || len(want) != 2 {
+	diff := cmp.Diff(want, ours.Problems(time.Now()), cmp.AllowUnexported(health.Problem{}))
+	if err1 != nil || err2 != nil || diff != "" || len(want) != 2 {
 		t.Errorf("%v, %v: the problems are %v\n%s", err1, err2, want, diff)
 	}
 }
