@@ -14,7 +14,6 @@ import (
 	"github.com/docker/docker/api/types/events"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/google/go-cmp/cmp"
-	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
 )
 
 func TestContainerFilters(t *testing.T) {
@@ -65,38 +64,6 @@ func TestTmpfsOptions(t *testing.T) {
 	}
 	if want := []string{"nosuid", "nodev", "exec", "size=1m"}; !slices.Equal(got, want) {
 		t.Errorf("%v", got)
-	}
-}
-
-func TestImportChanges(t *testing.T) {
-	var c dockerspec.DockerOCIImageConfig
-	for _, change := range []string{
-		`ENTRYPOINT ["/program", "x"]`, "cmd run it", "ENV A=b c", `LABEL of="test"`,
-		"WORKDIR /a", "WORKDIR b", "USER 7", "EXPOSE 80 53/udp",
-		`HEALTHCHECK --interval=1s --retries=5 CMD ["/program", "health"]`,
-	} {
-		if err := applyChange(&c, change); err != nil {
-			t.Errorf("%s: %v", change, err)
-		}
-	}
-	var want dockerspec.DockerOCIImageConfig
-	want.Entrypoint, want.Cmd = []string{"/program", "x"}, []string{"/bin/sh", "-c", "run it"}
-	want.Env, want.Labels = []string{"A=b c"}, map[string]string{"of": "test"}
-	want.WorkingDir, want.User = "/a/b", "7"
-	want.ExposedPorts = map[string]struct{}{"80/tcp": {}, "53/udp": {}}
-	want.Healthcheck = &dockerspec.HealthcheckConfig{
-		Test: []string{"CMD", "/program", "health"}, Interval: time.Second, Retries: 5,
-	}
-	if diff := cmp.Diff(want, c); diff != "" {
-		t.Error(diff)
-	}
-	for _, change := range []string{
-		"RUN x", "CMD", "", "EXPOSE web", "HEALTHCHECK x", "HEALTHCHECK CMD", "HEALTHCHECK CMD []",
-		"HEALTHCHECK --every=1s CMD x",
-	} {
-		if applyChange(&c, change) == nil {
-			t.Errorf("%q is accepted", change)
-		}
 	}
 }
 

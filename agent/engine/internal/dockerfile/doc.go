@@ -12,4 +12,5 @@
 //	variables.go  ARG, ENV and their expansion
 //	config.go     the instructions that change the configuration
 //	steps.go      the instructions that change files: RUN, COPY, ADD, WORKDIR
+//	import.go     the instructions of `image import --change`
 package dockerfile
