@@ -66,7 +66,7 @@ func meant(s *Stack) *Stack {
 	out := *s
 	out.Notes, out.Files, out.Services = nil, nil, nil
 	for _, one := range s.Services {
-		one.At = ""
+		one.At, one.BuildAt = "", ""
 		out.Services = append(out.Services, one)
 	}
 	return &out

@@ -116,7 +116,7 @@ func meaning(t *testing.T, from Source, doc *yaml.Node) string {
 	}
 	stack.Notes, stack.Files = nil, nil
 	for i := range stack.Services {
-		stack.Services[i].At = ""
+		stack.Services[i].At, stack.Services[i].BuildAt = "", ""
 		if b := stack.Services[i].Build; b != nil {
 			b.Missing = nil
 		}

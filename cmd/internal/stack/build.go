@@ -76,14 +76,14 @@ func refuseBuilds(stack *compose.Stack, o *Options) error {
 	for _, s := range stack.Services {
 		if o.builds(&s) {
 			problems = append(problems, fmt.Errorf("%sservice %s has a build section and no image: name one that is "+
-				"there (image: …), or run `meshswarm deploy`", at(&s), s.Key))
+				"there (image: …), or run `meshswarm deploy`", s.BuildAt, s.Key))
 		}
 	}
 	return errors.Join(problems...)
 }
 
 func buildError(s *compose.Service, err error) error {
-	return fmt.Errorf("%sservice %s: build %s: %w", at(s), s.Key, s.Build.Tag, err)
+	return fmt.Errorf("%sservice %s: build %s: %w", s.BuildAt, s.Key, s.Build.Tag, err)
 }
 
 // buildImages builds the images that checkBuilds has chosen: with --build all, and otherwise the missing ones.
@@ -175,8 +175,8 @@ func buildOrder(stack *compose.Stack, o *Options) (order []*compose.Service, err
 				visit(stack.Service(key))
 				if !slices.Contains(order, stack.Service(key)) {
 					err = errors.Join(err, fmt.Errorf("%sservice %s: build.additional_contexts: %s is not a service "+
-						"that can be built before this one: name another, or write docker-image://NAME", at(s), s.Key,
-						key))
+						"that can be built before this one: name another, or write docker-image://NAME", s.BuildAt,
+						s.Key, key))
 				}
 			}
 		}
