@@ -50,6 +50,9 @@ func (plan *stackPlan) chooseImage(ctx context.Context, s *compose.Service, have
 	if resolves && !isChosen {
 		return plan.pinImage(ctx, task, image, user)
 	}
+	if keepsBuild && !built {
+		plan.warnOfNewerBuild(ctx, user, builder.Build.Tag)
+	}
 	if user.Unchanged {
 		service.TakeImage(task, user.Has)
 	} else if built && plan.o.deployer { // the managers would refuse the name in the files

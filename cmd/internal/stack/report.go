@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/internal/deploy"
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -47,6 +48,10 @@ func (plan *stackPlan) isHiddenStep(left string) bool {
 // advice says what runs after a failed deploy, and what the user can do.
 func (plan *stackPlan) advice(p ownapi.DeployProgress) (lines []string) {
 	f, stack := p.Failure, plan.stack.Name
+	again := "deploy again"
+	if slices.ContainsFunc(plan.stack.Services, func(s compose.Service) bool { return plan.o.builds(&s) }) {
+		again += " with --build" // without it, a service may keep its earlier image
+	}
 	switch {
 	case p.Newer != 0:
 		return []string{fmt.Sprintf("Deploy %d has taken over: see `meshswarm stack history %s`.", p.Newer, stack)}
@@ -54,17 +59,17 @@ func (plan *stackPlan) advice(p ownapi.DeployProgress) (lines []string) {
 		return []string{"The leader is undoing the deploy: see `meshswarm stack history " + stack + "`."}
 	case f.NotUndone == "" && len(p.Stayed) == 0:
 		return []string{"The services have their earlier specs again; what hooks and tasks have written stays. " +
-			"Correct the cause, and deploy again."}
+			"Correct the cause, and " + again + "."}
 	case f.NotUndone == "":
-		return []string{"Correct the cause, and deploy again. `meshswarm stack rollback --dry-run " + stack +
+		return []string{"Correct the cause, and " + again + ". `meshswarm stack rollback --dry-run " + stack +
 			"` shows what a rollback could still restore."}
 	case plan.undoUnavailable: // the reason names x-safe-deploys, which would not help
 	default:
 		lines = append(lines, "The deploy is not undone, because "+f.NotUndone+".")
 	}
-	next := "Correct the cause, and deploy again"
+	next := "Correct the cause, and " + again
 	if f.Service != "" {
-		next = "See `meshswarm service ps --no-trunc " + f.Service + "`, then deploy again"
+		next = "See `meshswarm service ps --no-trunc " + f.Service + "`, then " + again
 	}
 	if plan.canRollBack() {
 		next += ", or roll back with `meshswarm stack rollback " + stack + "`"
