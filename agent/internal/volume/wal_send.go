@@ -71,11 +71,12 @@ func (s *set) sendWAL(ctx context.Context, v *state.VolumeSet, place string) {
 	defer func() { s.tellWAL(v, place, walCopy{upTo: to.upTo}) }()
 	for failures := 0; ctx.Err() == nil; {
 		changed := s.wal.changes()
-		again, err := to.step(ctx)
+		again, err := to.watchedStep(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		s.tellWAL(v, place, walCopy{to.follows(), to.upTo})
+		missesUpload := err != nil && place == state.Outside // the next attempt is a whole interval away
+		s.tellWAL(v, place, walCopy{to.follows() && !missesUpload, to.upTo})
 		to.noteError(err)
 		if err != nil && !errors.Is(err, errStalled) { // the end of a stall is a change
 			_ = ctxtime.Sleep(ctx, max(walRetry.Pause(failures), to.interval()))
@@ -91,6 +92,19 @@ func (s *set) sendWAL(ctx context.Context, v *state.VolumeSet, place string) {
 			}
 		}
 	}
+}
+
+// watchedStep is step, but reports that the off-site store no longer follows as soon as a request hangs for walLate.
+func (to *walSender) watchedStep(ctx context.Context) (again bool, err error) {
+	if to.place == state.Outside {
+		uploaded := walCopy{upTo: to.upTo}
+		defer start(ctx, func(ctx context.Context) {
+			if ctxtime.Sleep(ctx, walLate) == nil {
+				to.tellWAL(to.v, to.place, uploaded)
+			}
+		})()
+	}
+	return to.step(ctx)
 }
 
 // noteError turns a step's error into a fault, which stays until the place has caught up. A place that lags without an

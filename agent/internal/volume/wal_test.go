@@ -241,3 +241,26 @@ func TestVolumesBesideTheDatabase(t *testing.T) {
 		}
 	}
 }
+
+// The cost of a disaster counts from the last upload as soon as one fails, and not only when the store is late.
+func TestFailedUploadEndsFollowing(t *testing.T) {
+	usual := walOffSiteEvery
+	walOffSiteEvery = walLate * 3 / 2 // so that the fault comes before the store is late
+	t.Cleanup(func() { walOffSiteEvery = usual })
+	w := withPostgres(t, state.WALAlone, func(*fakePostgres) {})
+	w.following("keeper", "")
+	w.withStore(func(p *state.CopyPolicy) { p.OutsideEvery = time.Hour })
+	w.following(state.Outside, "")
+	offSite, _ := snapshot.ParseOffSite([]byte(w.offSite))
+	w.commit("sent", offSite.Open("s"))
+	if err := os.Rename(offSite.String(), offSite.String()+".away"); err != nil {
+		t.Fatal(err)
+	}
+	w.commit("unsent", w.repository("self"))
+	s := w.await("the fault", func(s *state.VolumeSet) bool {
+		return strings.Contains(fmt.Sprint(s.Faults), "cannot send the WAL to outside")
+	})
+	if c := s.Copy(state.Outside); c.Following {
+		t.Errorf("the store counts as up to date: %+v", c)
+	}
+}

@@ -40,7 +40,7 @@ func statusBackups(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) [
 			return n.ID == s.Holder && n.Status.State == swarm.NodeStateReady
 		})
 		c := s.Copy(state.Outside)
-		c.Following = c.Following && holderRuns
+		c.Following = c.Following && holderRuns && c.Err == ""
 		others := slices.DeleteFunc(slices.Clone(s.Volumes), func(name string) bool { return name == s.Status.WAL })
 		if len(others) == 0 || len(others) == len(s.Volumes) {
 			out = append(out, backupOf(s, s.Volumes, c, now))

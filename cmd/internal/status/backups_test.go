@@ -31,6 +31,9 @@ func TestCostOfDisaster(t *testing.T) {
 		set("pgdata", func(_ *state.VolumeSet, c *state.VolumeCopy) { c.Following = true }),
 		set("behind", func(_ *state.VolumeSet, c *state.VolumeCopy) { c.WAL = now.Add(-21 * time.Minute) }),
 		set("failing", func(_ *state.VolumeSet, c *state.VolumeCopy) { c.Taken = now.Add(-150 * time.Minute) }),
+		set("refused", func(_ *state.VolumeSet, c *state.VolumeCopy) {
+			c.Following, c.WAL, c.Err = true, now.Add(-3*time.Minute), "no route to host"
+		}),
 		set("stopped", func(s *state.VolumeSet, _ *state.VolumeCopy) { s.Status.Final = "a" }),
 		set("new", func(s *state.VolumeSet, _ *state.VolumeCopy) { s.Copies = nil }),
 		set("unused", func(s *state.VolumeSet, _ *state.VolumeCopy) { s.Users = nil }),
@@ -52,6 +55,7 @@ failing | every 1h | the last 2h30m
 holder-lost | every 1h | the last 34m
 new | every 1h | everything
 pgdata | WAL every 1m | the last 1m
+refused | every 1h | the last 3m
 replicated | none | everything
 stopped | every 1h | nothing
 uploads | every 1h | the last 34m
