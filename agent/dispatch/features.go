@@ -66,6 +66,9 @@ func dropNewerFields(s *state.VolumeSet, level int) {
 			s.Copies[i].Gaps, s.Copies[i].GapFrom, s.Copies[i].GapTo = 0, time.Time{}, time.Time{}
 		}
 	}
+	if s.Change != nil && !feature.LeaseEnds.At(level) {
+		s.Change.LeaseEnds = time.Time{}
+	}
 	if !feature.Reasons.At(level) {
 		s.Reasons = ""
 	}

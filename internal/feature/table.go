@@ -247,6 +247,7 @@ var (
 		Routes: []string{"GET /meshswarm/stacks/{name}/volumes", "POST /meshswarm/stacks/{name}/discard"},
 	})
 	RestoreGaps = since(6, Feature{name: "recording the times that cannot be restored"})
+	LeaseEnds   = since(6, Feature{name: "recording until when a failover waits"})
 	Confinement = since(6, Feature{name: "confining a deployer's stacks", class: errdefs.ErrUnavailable})
 	// An older manager would refuse a renewed user's certificate.
 	UserUpdates = since(6, Feature{

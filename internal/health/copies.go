@@ -96,7 +96,7 @@ func (c *setCheck) holder() {
 		if c.Problem != "" {
 			text += ", and " + c.Problem
 		}
-		text += "; copies: " + cmp.Or(c.CopiesText(c.name, c.now), "none")
+		text += "; copies: " + cmp.Or(c.copiesOfLostHolder(), "none")
 		switch {
 		case len(c.Users) == 0:
 			severity = Warning
@@ -137,6 +137,15 @@ func (c *setCheck) holder() {
 		c.gaps()
 		c.pauses(inspect)
 	}
+}
+
+// copiesOfLostHolder lists the copies. None is up to date, even if no keeper is left to say when the WAL has ended.
+func (c *setCheck) copiesOfLostHolder() string {
+	s := c.Clone()
+	for i := range s.Copies {
+		s.Copies[i].Following = s.Copies[i].Following && len(s.Contacts) > 0
+	}
+	return s.CopiesText(c.name, c.now)
 }
 
 // copies reports the copies that fail or are late. A copy is late when it is overdue by one more snapshot interval,
@@ -200,6 +209,10 @@ func (c *setCheck) gaps() {
 func (c *setCheck) changes() {
 	const command = "meshswarm volume ls"
 	switch last := c.Last; {
+	case c.Change != nil && !c.Change.LeaseEnds.IsZero():
+		c.add(Warning, "holder", command, "is restored on %s, but waits until %s UTC: its old node may still be "+
+			"writing until its lease ends (%s)", c.name(c.Change.To), c.Change.LeaseEnds.UTC().Format(time.DateTime),
+			state.LabelVolumeFailover)
 	case c.Change != nil && c.Change.Kind == state.ChangeFailover:
 		c.add(Warning, "holder", command, "is being restored from a copy on %s", c.name(c.Change.To))
 	case c.Change != nil && c.Change.Kind == state.ChangeRestore:

@@ -38,6 +38,12 @@ func TestCopyProblems(t *testing.T) {
 
 		"warning: data is on node-c, which is lost; copies: node-b (1m0s old)": func(s *set) { s.Holder = "c" },
 
+		"which is lost; copies: node-b (1m0s old)": func(s *set) { s.Holder, s.Copies[0].Following = "c", true },
+		"is restored on node-b, but waits until 2000-01-01 00:05:00 UTC: its old node may": func(s *set) {
+			ends := time.Date(2000, 1, 1, 0, 5, 0, 0, time.UTC)
+			s.Holder, s.Change = "c", &state.HolderChange{Kind: state.ChangeFailover, To: "b", LeaseEnds: ends}
+		},
+
 		"a failover is due 1m0s after the loss → meshswarm volume ls": func(s *set) { s.Holder = "c" },
 		"(1m0s old) → meshswarm volume restore data": func(s *set) {
 			s.Holder, s.Problem = "c", "gets no failover"

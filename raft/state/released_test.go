@@ -33,6 +33,9 @@ var unreleased = map[string]string{
 	"volumeset Copies.GapFrom": "as volumeset Copies.Gaps",
 	"volumeset Copies.GapTo":   "as volumeset Copies.Gaps",
 
+	"volumeset Change.LeaseEnds": "agent/dispatch drops it without feature.LeaseEnds",
+	"volumeset Last.LeaseEnds":   "a copy of volumeset Change.LeaseEnds",
+
 	"volumeset Passive":             "sched/volumeset writes it only with feature.VolumeUse",
 	"volumeset Migrating":           "as volumeset Passive",
 	"volumeset Migration":           "as volumeset Passive",

@@ -191,8 +191,12 @@ type HolderChange struct {
 	// Started is when it began, and Since when its phase began or, in VolumeSet.Last, when it ended.
 	Started time.Time `json:"Started"`
 	Since   time.Time `json:"Since"`
-	// Lost is when the holder of an automatic failover was last heard from. It needs feature.HolderContacts.
+	// Lost is when the holder of an automatic failover was last heard from. For a holder that was lost with its whole
+	// swarm, it is when that was restored. It needs feature.HolderContacts.
 	Lost time.Time `json:"Lost,omitzero"`
+	// LeaseEnds is set while the target has restored the snapshot, and waits for the holder's lease to run out. It is
+	// by the target's clock, and only for users. It needs feature.LeaseEnds.
+	LeaseEnds time.Time `json:"LeaseEnds,omitzero"`
 	// Source is where a failover reads its snapshot: a node, usually To, or Outside.
 	Source string `json:"Source,omitempty"`
 	// Snapshot is the ID of the snapshot to restore, or "" for the newest that is whole and was not taken before
@@ -378,6 +382,9 @@ func (s *VolumeSet) AfterRecovery() *VolumeSet {
 	s.Requests = nil
 	if s.Change != nil && s.Change.Kind == ChangeRestore {
 		s.Change = nil
+	}
+	for i := range s.Copies {
+		s.Copies[i].Following = false // until the holder says so again
 	}
 	for i := range s.Former {
 		s.Former[i].Fork = true

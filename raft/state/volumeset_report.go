@@ -55,6 +55,8 @@ type ChangeReport struct {
 	Bytes    int64       `json:"Bytes,omitempty"`
 	Total    int64       `json:"Total,omitempty"`
 	Err      string      `json:"Err,omitempty"`
+
+	LeaseEnds time.Time `json:"LeaseEnds,omitzero"`
 }
 
 // Limits of what a node can put into a VolumeSet.
@@ -209,7 +211,7 @@ func (c *HolderChange) note(node string, r ChangeReport) {
 	case PhaseFinishing:
 		c.Done = r.Done && node == c.To
 	case PhaseRestoring:
-		c.Done = r.Done
+		c.Done, c.LeaseEnds = r.Done, r.LeaseEnds.UTC()
 		if c.Done {
 			c.Snapshot = Clip(r.Snapshot, maxReportText)
 			c.Taken = r.Taken.UTC()

@@ -194,8 +194,12 @@ func TestCopiesTextWithWAL(t *testing.T) {
 		"b (up to date)": func(*VolumeSet) {},
 		"b (1m0s old)":   func(s *VolumeSet) { s.Contacts = contacts },
 		"b (10m0s old)":  func(s *VolumeSet) { s.Status.Stopping = true },
+		"b (10m0s old), c (none yet)": func(s *VolumeSet) {
+			s.Retired = []string{"c"}
+			*s = *s.AfterRecovery()
+		},
 	} {
-		s := &VolumeSet{Keepers: []string{"b"}, Copies: []VolumeCopy{
+		s := &VolumeSet{Volumes: []string{"data"}, Keepers: []string{"b"}, Copies: []VolumeCopy{
 			{Node: "b", Snapshot: "1", Taken: time.Unix(1, 0), Following: true, WAL: now.Add(-10 * time.Minute)},
 		}}
 		change(s)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
@@ -178,6 +179,12 @@ func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, 
 		if no.Empty() {
 			c := p.begin(s, state.ChangeFailover, n.ID)
 			c.ByHand, c.Source, c.Snapshot = true, source, snapshot
+			if restored, ok := p.lostWithSwarm(s); ok {
+				s.Obeyed.Wait = 0
+				if feature.HolderContacts.At(p.View.Level()) {
+					c.Lost = restored
+				}
+			}
 			return state.Op{Action: state.Update, Object: s, Expected: s.Modified}, nil
 		}
 		if m := reason.Sprintf("%s %s", n.Name(), no); !slices.Contains(why, m) {
@@ -191,6 +198,20 @@ func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, 
 	}
 	return state.Op{}, fmt.Errorf("no node can take volume %s: %s%s", s.Name(),
 		reasons(why, "the swarm has no other node"), advice)
+}
+
+// lostWithSwarm reports whether a set's holder and keepers are known only from the backup that this swarm was restored
+// from, and have been removed. It also returns when the swarm was restored. No node of this swarm has then promised the
+// holder anything or can end its lease, so a wait would not fence it.
+func (p *Planner) lostWithSwarm(s *state.VolumeSet) (restored time.Time, ok bool) {
+	restored, noneHasReturned := p.View.Cluster().Restored()
+	exists := func(id string) bool { return p.View.Node(id) != nil }
+	if !noneHasReturned || !s.Recovered || exists(s.Holder) || slices.ContainsFunc(s.Keepers, exists) {
+		return restored, false
+	}
+	changedSince := s.Last != nil && s.Last.Err == "" && s.Last.Since.After(restored)
+	servedSince := s.Arriving || s.Copy(s.Holder).Taken.After(restored)
+	return restored, !changedSince && !servedSince
 }
 
 // lacksBind reports whether a node lacks the source of a bind mount of a set's services.

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/api/types/volume"
 
 	daemon "github.com/meshswarm/meshswarm/agent"
@@ -63,6 +64,57 @@ func TestBackupOlderThanFailover(t *testing.T) {
 		if n := s.Failovers("db"); n != 1 {
 			s.Errorf("the volume has continued from a snapshot %d times, want once", n)
 		}
+	})
+}
+
+// All machines are lost. No node of the restored swarm has backed the holder's lease, so none waits for it.
+func TestRestoreAfterEverythingIsLost(t *testing.T) {
+	Run(t, oneManager, func(s *Swarm) {
+		manager := s.Leader()
+		store := swarm.SecretSpec{Annotations: swarm.Annotations{Name: "store"}}
+		store.Data = []byte("key=" + strings.Repeat("A", 43) + "=\ndirectory=" + t.TempDir())
+		_, err := manager.Docker().SecretCreate(s.Context(), store)
+		s.Must(err)
+		spec := On("node.id!="+manager.ID, Database("db", 5*time.Minute)) // the restored manager has another ID
+		spec.Labels[state.LabelVolumeCopies], spec.Labels[state.LabelVolumeOutside] = "1", store.Name
+		d := startDatabase(s, spec)
+		s.AwaitSet("db", time.Minute, "the off-site backup", func(s *state.VolumeSet) bool {
+			return s.Copy(state.Outside).Snapshot != ""
+		})
+		restore, lost := backUp(s), []string{manager.ID, d.holder.ID, d.keeper.ID}
+		d.holder.PowerOff()
+		d.keeper.PowerOff()
+
+		restore()
+		s.Pass(time.Minute)
+		for _, id := range lost {
+			s.Must(s.Leader().Docker().NodeRemove(s.Context(), id, swarm.NodeRemoveOptions{Force: true}))
+		}
+		_, err = manager.API().FailOver(s.Context(), "db", ownapi.Failover{})
+		s.Must(err)
+		s.Eventually(usualWait, "the restored volume serves", d.servedBy(manager))
+		if restored, _ := s.View().Cluster().Restored(); !d.set().Last.Lost.Equal(restored) {
+			s.Errorf("the backup's age counts until %v, want the swarm's restore at %v", d.set().Last.Lost, restored)
+		}
+	})
+}
+
+// Removing a holder does not end its lease. The restore waits for that, and says so.
+func TestRestoreWaitsForRemovedHolder(t *testing.T) {
+	Run(t, oneManager, func(s *Swarm) {
+		spec := databaseSpec()
+		spec.Labels[state.LabelVolumeFailover] = "2m"
+		d := startDatabase(s, spec)
+		d.holder.Network.Cut()
+		s.Pass(usualWait)
+		s.Must(s.Leader().Docker().NodeRemove(s.Context(), d.holder.ID, swarm.NodeRemoveOptions{Force: true}))
+		_, err := s.Leader().API().FailOver(s.Context(), "db", ownapi.Failover{})
+		if d.set().Change == nil { // the leader may have begun a failover by itself
+			s.Must(err)
+		}
+		s.AwaitProblem("until its lease ends")
+		s.Must(d.servedBy(d.holder)())
+		s.Eventually(2*time.Minute, "the keeper serves", d.servedBy(d.keeper))
 	})
 }
 

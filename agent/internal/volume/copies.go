@@ -370,7 +370,11 @@ func (s *set) stretch(v *state.VolumeSet) *disk.Stretch {
 
 // openOffSite opens the set's repository in the off-site store.
 func (s *set) openOffSite(ctx context.Context) (*snapshot.Repository, error) {
-	grant, err := s.n.cfg.OffSite(ctx, s.id)
+	return s.openGrant(s.n.cfg.OffSite(ctx, s.id))
+}
+
+// openGrant opens the set's repository with the result of Config.OffSite.
+func (s *set) openGrant(grant []byte, err error) (*snapshot.Repository, error) {
 	if err != nil {
 		return nil, reason.Errorf("get the key of the off-site store: %w", err)
 	}

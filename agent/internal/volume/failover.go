@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/lease"
+	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
@@ -22,6 +23,8 @@ var searchTime = 20 * time.Second
 // restoreExactly names the fault of a node that has lost attributes of files in a failover. It lasts for inexactTime.
 const restoreExactly, inexactTime = "restore all attributes of the files", 24 * time.Hour
 
+var errNoSnapshot = reason.Errorf("there is no such snapshot")
+
 // failOver restores the volumes on the target of a failover, and reports that when the old holder is fenced.
 func (s *set) failOver(ctx context.Context, v *state.VolumeSet) {
 	// Once the change is on disk, this node refuses promises to the old holder even after a restart.
@@ -31,10 +34,14 @@ func (s *set) failOver(ctx context.Context, v *state.VolumeSet) {
 	}
 	offers, unlisted := s.search(ctx, v)
 	used, err := s.restore(ctx, v, offers)
-	if err != nil && unlisted != nil {
+	switch {
+	case err == nil:
+		err = s.awaitFence(ctx, v, used.Size)
+	case unlisted == nil:
+	case errors.Is(err, errNoSnapshot): // the place that has not answered may have it
+		err = unlisted
+	default:
 		err = reason.Errorf("%w; %w", err, unlisted)
-	} else if err == nil {
-		err = s.awaitFence(ctx, v)
 	}
 	s.failChange(ctx, v, err)
 	if err == nil {
@@ -88,13 +95,11 @@ func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, u
 			places = append(places, place)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, searchTime)
-	defer cancel()
 	found, errs := make([][]offer, len(places)), make([]error, len(places))
 	var asking sync.WaitGroup
 	for i, place := range places {
 		asking.Go(func() {
-			found[i], errs[i] = s.offersOf(ctx, v.Change, place)
+			found[i], errs[i] = s.searchPlace(ctx, v.Change, place)
 			if errs[i] != nil {
 				s.log.Warn("a failover goes without the snapshots of a place", "peer", place, "err", errs[i])
 				errs[i] = reason.Errorf("list the snapshots of %s: %w", s.n.name(place), errs[i])
@@ -116,17 +121,61 @@ func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, u
 	return offers, cmp.Or(errs...)
 }
 
-// offersOf returns the snapshots in one place, each with the WAL that the change c may replay on it.
-func (s *set) offersOf(ctx context.Context, c *state.HolderChange, place string) (offers []offer, err error) {
+// searchPlace returns the offers of a place that lists them within searchTime.
+func (s *set) searchPlace(ctx context.Context, c *state.HolderChange, place string) (_ []offer, err error) {
 	var src snapshot.Source
 	if place == state.Outside {
-		src, err = s.openOffSite(ctx)
+		src, err = s.awaitOffSite(ctx)
 	} else {
 		src, err = s.n.Source(place, s.id)
 	}
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, searchTime)
+	defer cancel()
+	return offersOf(ctx, c, place, src)
+}
+
+// awaitOffSite is openOffSite, but tries again for searchTime after a temporary error. That time counts only while a
+// leader answers, because no change can end without one anyway.
+func (s *set) awaitOffSite(ctx context.Context) (*snapshot.Repository, error) {
+	since := time.Now()
+	for failures := 0; ; failures++ {
+		grant, err := s.n.cfg.OffSite(ctx, s.id)
+		if !isTemporary(err) {
+			return s.openGrant(grant, err)
+		}
+		if _, silent := s.askLeader(ctx, lease.Question{}); silent != nil {
+			since = time.Now()
+		} else if time.Since(since) >= searchTime {
+			return s.openGrant(nil, err)
+		}
+		if failures == 0 {
+			s.log.Warn("a restore waits for a leader, which has the key of the off-site store", "err", err)
+		}
+		if err := ctxtime.Sleep(ctx, minRetry); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (s *set) askLeader(ctx context.Context, q lease.Question) (lease.Answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	return s.n.cfg.Leader(ctx, q)
+}
+
+// isTemporary reports whether a request has failed without an answer from a leader that is ready.
+func isTemporary(err error) bool {
+	if _, isAnswer := errors.AsType[*rpc.Error](err); !isAnswer {
+		return err != nil
+	}
+	return errors.Is(err, rpc.ErrNotLeader) || errors.Is(err, rpc.ErrUnavailable) || errors.Is(err, rpc.ErrUnknownNode)
+}
+
+// offersOf returns the snapshots in one place, each with the WAL that the change c may replay on it.
+func offersOf(ctx context.Context, c *state.HolderChange, place string, src snapshot.Source) ([]offer, error) {
 	headers, err := src.Snapshots(ctx)
 	// Another node may hear of the failover later than this one.
 	for range 3 {
@@ -138,6 +187,7 @@ func (s *set) offersOf(ctx context.Context, c *state.HolderChange, place string)
 		}
 		headers, err = src.Snapshots(ctx)
 	}
+	var offers []offer
 	for _, h := range headers {
 		offers = append(offers, offer{Header: h, place: place, source: src})
 	}
@@ -157,26 +207,39 @@ func (s *set) offersOf(ctx context.Context, c *state.HolderChange, place string)
 	return offers, err
 }
 
-// awaitFence returns nil when the last promises of this node and of the leader have run out.
-func (s *set) awaitFence(ctx context.Context, v *state.VolumeSet) error {
+// awaitFence returns nil when the last promises of this node and of the leader have run out. Until then it reports
+// when that will be, and that all size bytes are restored.
+func (s *set) awaitFence(ctx context.Context, v *state.VolumeSet, size int64) error {
+	var ownWait time.Duration
+	if mayHavePromised(v, s.n.cfg.NodeID) {
+		ownWait = v.Obeyed.Wait
+	}
 	for {
 		own, ordered := s.n.promises.Left(s.id, func() (time.Duration, bool) {
 			now, _ := s.view()
-			return v.Obeyed.Wait, now.Change != nil && now.Change.ID == v.Change.ID
+			return ownWait, now.Change != nil && now.Change.ID == v.Change.ID
 		})
-		asking, cancel := context.WithTimeout(ctx, askTimeout)
-		leader, err := s.n.cfg.Leader(asking, lease.Question{Set: s.id, Change: v.Change.ID})
-		cancel()
+		leader, err := s.askLeader(ctx, lease.Question{Set: s.id, Change: v.Change.ID})
 		left := max(own, leader.Left)
 		if err != nil || !ordered {
 			left = lookEvery
 		} else if left == 0 {
 			return nil
+		} else {
+			s.tellChange(v, state.ChangeReport{
+				Phase: state.PhaseRestoring, Bytes: size, Total: size, LeaseEnds: time.Now().Add(left),
+			})
 		}
 		if err := ctxtime.Sleep(ctx, left); err != nil {
 			return err
 		}
 	}
+}
+
+// mayHavePromised reports whether the holder's lease may rest on a promise of a node, which only keepers give. A store
+// that was put back to an earlier state may have forgotten a keeper.
+func mayHavePromised(v *state.VolumeSet, node string) bool {
+	return v.Recovered || slices.Contains(slices.Concat(v.Keepers, v.Obeyed.Keepers, v.Retired), node)
 }
 
 // restore restores the set's volumes from the newest intact snapshot that the change may use. It leaves them sealed:
@@ -231,7 +294,7 @@ func (s *set) restore(ctx context.Context, v *state.VolumeSet, offers []offer) (
 			failed = cmp.Or(failed, err)
 		}
 	}
-	return offer{}, cmp.Or(failed, reason.Errorf("there is no such snapshot"))
+	return offer{}, cmp.Or(failed, errNoSnapshot)
 }
 
 // send sends the snapshot with its WAL to sink, like snapshot.Restore.

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -133,5 +135,43 @@ func TestFailoverWithoutTheStore(t *testing.T) {
 	})
 	if c := w.failOver("lost"); c.Snapshot != kept {
 		t.Errorf("%+v, want the keeper's snapshot %s", c, kept)
+	}
+}
+
+// A node that has just started waits for the promises of its earlier process only if it is a keeper.
+func TestFailoverWaitsOnlyOnKeepers(t *testing.T) {
+	for _, target := range []string{"keeper", "other"} {
+		t.Run(target, func(t *testing.T) {
+			w := newTestSwarm(t, func(s *state.VolumeSet) { s.Policy.Keep = "1000" })
+			w.copied()
+			w.update(func(s *state.VolumeSet) {
+				s.Holder, s.Obeyed = "lost", state.Lease{Wait: time.Hour, Keepers: s.Keepers}
+				s.Change = &state.HolderChange{ID: "c", Kind: state.ChangeFailover, Phase: state.PhaseRestoring,
+					From: "lost", To: target, Source: "keeper", ByHand: true}
+			})
+			c := w.await("the restore", func(s *state.VolumeSet) bool {
+				return s.Change.Err != "" || s.Change.Done || !s.Change.LeaseEnds.IsZero()
+			}).Change
+			if waits := target == "keeper"; c.Err != "" || c.Done == waits || c.LeaseEnds.After(time.Now()) != waits {
+				t.Errorf("%+v, want a wait: %v", c, waits)
+			}
+		})
+	}
+}
+
+func TestFailoverOutlastsTheLeader(t *testing.T) {
+	w, last, _ := aheadOf(t, state.Outside)
+	w.update(func(s *state.VolumeSet) { s.Holder = "lost" })
+	w.with(func() { w.noKey = []error{rpc.NotLeader(""), syscall.ECONNREFUSED} })
+	if c := w.failOver("lost"); c.Snapshot != last {
+		t.Errorf("%+v, want the off-site snapshot %s", c, last)
+	}
+}
+
+func TestFailoverWithoutKeyMissesNoSnapshot(t *testing.T) {
+	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Holder, s.OutsideSecret = "lost", "id" })
+	w.with(func() { w.noKey = []error{rpc.ErrForbidden} })
+	if c := w.failOver("lost"); !strings.Contains(c.Err, "get the key") || strings.Contains(c.Err, "no such snapshot") {
+		t.Errorf("the error is %q, want only its cause", c.Err)
 	}
 }

@@ -167,8 +167,9 @@ type testSwarm struct {
 	exec, save, prefetch error
 	prefetches           int
 	offSite              string
-	asked                bool // for offSite
-	starting             int  // how often the tasks are still found not to be healthy
+	asked                bool    // for offSite
+	noKey                []error // the keeper gets these first
+	starting             int     // how often the tasks are still found not to be healthy
 }
 
 func newTestSwarm(t *testing.T, change func(*state.VolumeSet)) *testSwarm {
@@ -240,9 +241,14 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 			w.with(func() { w.prefetches++; err = w.prefetch })
 			return err
 		},
-		OffSite: func(context.Context, string) (file []byte, _ error) {
-			w.with(func() { file, w.asked = []byte(w.offSite), true })
-			return file, nil
+		OffSite: func(context.Context, string) (file []byte, err error) {
+			w.with(func() {
+				file, w.asked = []byte(w.offSite), true
+				if id == "keeper" && len(w.noKey) > 0 {
+					err, w.noKey = w.noKey[0], w.noKey[1:]
+				}
+			})
+			return file, err
 		},
 		RunningSince: func(string) (since time.Time) {
 			w.with(func() {

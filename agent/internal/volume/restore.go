@@ -59,7 +59,7 @@ func (s *set) fetchWhole(ctx context.Context, v *state.VolumeSet) error {
 		}
 		failed = cmp.Or(failed, err)
 	}
-	return cmp.Or(failed, unlisted, reason.Errorf("there is no such snapshot"))
+	return cmp.Or(failed, unlisted, errNoSnapshot)
 }
 
 // checkReach returns an error if the offer's WAL does not reach the time until. Some place's WAL did reach it when the
@@ -105,7 +105,7 @@ func (s *set) replace(ctx context.Context, v *state.VolumeSet) error {
 		return reason.Errorf("save the present files: %w", err)
 	}
 	isChosen := func(o offer) bool { return o.ID == v.Change.Snapshot }
-	offers, err := s.offersOf(ctx, v.Change, s.n.cfg.NodeID)
+	offers, err := offersOf(ctx, v.Change, s.n.cfg.NodeID, s.repository())
 	if err != nil || !slices.ContainsFunc(offers, isChosen) {
 		return cmp.Or(err, reason.Errorf("the snapshot was removed meanwhile"))
 	}

@@ -131,6 +131,9 @@ func progress(c *state.HolderChange, volumes, to string) string {
 		return "saving the present files, and restoring " + volumes
 	case c.Phase == state.PhaseFinishing:
 		return "sending the rest"
+	case !c.LeaseEnds.IsZero():
+		return fmt.Sprintf("%s is restored on %s, but waits until %s: its old node may still be writing until its "+
+			"lease ends (%s)", volumes, to, c.LeaseEnds.Local().Format(zonedTime), state.LabelVolumeFailover)
 	case c.Phase == state.PhaseRestoring:
 		return fmt.Sprintf("restoring %s on %s%s", volumes, to, amount)
 	}

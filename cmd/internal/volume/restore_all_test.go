@@ -3,6 +3,7 @@ package volume
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
@@ -38,5 +39,13 @@ func TestLostSets(t *testing.T) {
 	a := siblingsNode(sets[2], sets, nodes)
 	if kept != "ready" || a != "" {
 		t.Errorf("the sets go to %q and %q", kept, a)
+	}
+}
+
+func TestProgressExplainsTheWait(t *testing.T) {
+	ends := time.Date(2027, 1, 4, 12, 5, 0, 0, time.Local)
+	c := &state.HolderChange{Kind: state.ChangeFailover, Phase: state.PhaseRestoring, LeaseEnds: ends}
+	if got := progress(c, "data", "b"); !strings.Contains(got, "waits until "+ends.Format(zonedTime)) {
+		t.Errorf("the progress is %q", got)
 	}
 }

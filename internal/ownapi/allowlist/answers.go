@@ -83,7 +83,7 @@ const (
 		IPAM{Driver Config{Subnet IPRange Gateway}} Peers{Name IP}`
 
 	changeFields = `ID Kind From To Phase Done ByHand Final Snapshot Started Since Taken Until Lost
-		Bytes Total Err:t`
+		LeaseEnds Bytes Total Err:t`
 	setFields = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t OutsideEnded
 		Policy{Copies Every Pause Failover MaxAge FixedMaxAge AutoEvery AutoPause WAL Outside OutsideEvery}
 		Status{Size Stored Pause Err:t OverBudget Fenced Final Stopping Every WAL NoWAL:t}

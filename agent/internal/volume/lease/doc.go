@@ -9,7 +9,8 @@
 // A failover is a commit in the store that names one keeper. From then on the leader promises nothing, and neither does
 // that keeper once it has heard of it. The keeper takes over when the wait has passed since the last promise of both
 // (Promises). Then neither half of the holder's condition can be true. Promises are not stored: a new leader and a
-// restarted keeper count from their own start.
+// restarted keeper count from their own start. A target that is no keeper has promised nothing, and waits only for the
+// leader's promise.
 //
 // Both sides must mean the same keepers and the same wait. So the store records both the terms that the holder should
 // obey and those that it is known to obey (state.VolumeSet's Obeyed). A failover uses the latter.
