@@ -10,7 +10,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/lease"
-	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
@@ -137,14 +136,14 @@ func (s *set) searchPlace(ctx context.Context, c *state.HolderChange, place stri
 	return offersOf(ctx, c, place, src)
 }
 
-// awaitOffSite is openOffSite, but tries again for searchTime after a temporary error. That time counts only while a
-// leader answers, because no change can end without one anyway.
+// awaitOffSite is openOffSite, but keeps asking for the key for searchTime. That time counts only while a leader
+// answers, because no change can end without one anyway.
 func (s *set) awaitOffSite(ctx context.Context) (*snapshot.Repository, error) {
 	since := time.Now()
 	for failures := 0; ; failures++ {
 		grant, err := s.n.cfg.OffSite(ctx, s.id)
-		if !isTemporary(err) {
-			return s.openGrant(grant, err)
+		if err == nil {
+			return s.openGrant(grant, nil)
 		}
 		if _, silent := s.askLeader(ctx, lease.Question{}); silent != nil {
 			since = time.Now()
@@ -152,7 +151,7 @@ func (s *set) awaitOffSite(ctx context.Context) (*snapshot.Repository, error) {
 			return s.openGrant(nil, err)
 		}
 		if failures == 0 {
-			s.log.Warn("a restore waits for a leader, which has the key of the off-site store", "err", err)
+			s.log.Warn("a restore waits for the key of the off-site store", "err", err)
 		}
 		if err := ctxtime.Sleep(ctx, minRetry); err != nil {
 			return nil, err
@@ -164,14 +163,6 @@ func (s *set) askLeader(ctx context.Context, q lease.Question) (lease.Answer, er
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	return s.n.cfg.Leader(ctx, q)
-}
-
-// isTemporary reports whether a request has failed without an answer from a leader that is ready.
-func isTemporary(err error) bool {
-	if _, isAnswer := errors.AsType[*rpc.Error](err); !isAnswer {
-		return err != nil
-	}
-	return errors.Is(err, rpc.ErrNotLeader) || errors.Is(err, rpc.ErrUnavailable) || errors.Is(err, rpc.ErrUnknownNode)
 }
 
 // offersOf returns the snapshots in one place, each with the WAL that the change c may replay on it.

@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -162,15 +162,18 @@ func TestFailoverWaitsOnlyOnKeepers(t *testing.T) {
 func TestFailoverOutlastsTheLeader(t *testing.T) {
 	w, last, _ := aheadOf(t, state.Outside)
 	w.update(func(s *state.VolumeSet) { s.Holder = "lost" })
-	w.with(func() { w.noKey = []error{rpc.NotLeader(""), syscall.ECONNREFUSED} })
+	w.with(func() { w.noKey = []error{state.ErrNotLeader, syscall.ECONNREFUSED} })
 	if c := w.failOver("lost"); c.Snapshot != last {
 		t.Errorf("%+v, want the off-site snapshot %s", c, last)
 	}
 }
 
 func TestFailoverWithoutKeyMissesNoSnapshot(t *testing.T) {
+	usual := searchTime
+	searchTime = 2 * time.Second
+	t.Cleanup(func() { searchTime = usual })
 	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Holder, s.OutsideSecret = "lost", "id" })
-	w.with(func() { w.noKey = []error{rpc.ErrForbidden} })
+	w.with(func() { w.noKey = slices.Repeat([]error{errors.New("forbidden")}, 100) })
 	if c := w.failOver("lost"); !strings.Contains(c.Err, "get the key") || strings.Contains(c.Err, "no such snapshot") {
 		t.Errorf("the error is %q, want only its cause", c.Err)
 	}
