@@ -3,6 +3,7 @@ package dockerfile
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -26,12 +27,19 @@ func ImportConfig(changes []string) (dockerspec.DockerOCIImageConfig, error) {
 	return config, nil
 }
 
+// oneAssignment matches an ENV or LABEL whose value may have spaces without quotes. A Dockerfile has no such form, but
+// 0.5 accepted it.
+var oneAssignment = regexp.MustCompile(`(?i)^(\s*(?:ENV|LABEL)\s+[^\s=]+=)([^'\n]*)$`)
+
 // change applies the instructions of one change.
 func (w *stagePlanner) change(text string) error {
 	if len(strings.Fields(text)) < 2 {
 		return errors.New("it needs an instruction and a value")
 	}
 	tree, err := parser.Parse(strings.NewReader(text))
+	if m := oneAssignment.FindStringSubmatch(text); err != nil && m != nil {
+		tree, err = parser.Parse(strings.NewReader(m[1] + "'" + m[2] + "'"))
+	}
 	if err != nil {
 		return err
 	}
