@@ -47,7 +47,7 @@ type Service struct {
 	// At is the file and line of the service.
 	At string
 	// BuildAt is the position of its key build, as "compose.yaml:12: ". It is empty if Build is nil.
-	BuildAt string `json:",omitempty"`
+	BuildAt string
 	// Aliases are its container_name, and the names that links give it.
 	Aliases     []string
 	Corrections Corrections
