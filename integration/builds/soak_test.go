@@ -107,8 +107,12 @@ func TestSoak(t *testing.T) {
 	requests := registry.requests(t)
 	t.Logf("requests at the registry: %v", requests)
 	for request, count := range requests {
-		// A manager downloads the manifest once after each start.
-		isTooOften := strings.HasPrefix(request, "GET") && count > len(s.Nodes)+*deploys/4
+		// A manager downloads the manifest and the configuration once after each start, and a node may pull the layer.
+		limit := len(s.Nodes) + *deploys/4
+		if strings.HasSuffix(request, "blobs") {
+			limit += len(s.Nodes)
+		}
+		isTooOften := strings.HasPrefix(request, "GET") && count > limit
 		if strings.Contains(request, "shop/web") || isTooOften {
 			t.Errorf("the registry got %d requests %s", count, request)
 		}
