@@ -59,7 +59,7 @@ func BenchmarkLargerThanMemory(b *testing.B) {
 
 	// The WAL would make snapshots rarer still.
 	k.On(b, 1, "service", "update", "--detach", "--label-add", state.LabelVolumeCopies+"=1",
-		"--label-add", state.LabelVolumeWAL+"=false", "--label-add", state.LabelVolumePause+"=1s", "db")
+		"--label-add", state.LabelVolumeWAL+"=false", "--label-add", state.LabelVolumePause+"=200ms", "db")
 	refused := w.until("a refusal", func(s state.VolumeSet) bool { return s.Status.OverBudget })
 	b.Log(refused.Status.Err)
 	if len(w.begun) > 0 {
