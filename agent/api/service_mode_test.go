@@ -1,6 +1,7 @@
 package api
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -93,8 +94,10 @@ func TestModeDefaults(t *testing.T) {
 // TestJobsRunAgain: each update of a job starts another iteration, even if it changes nothing.
 func TestJobsRunAgain(t *testing.T) {
 	fc := newFakeCluster(t)
-	now := time.Now().UTC()
-	_, c := start(t, Config{Node: managerNode(fc), Now: func() time.Time { now = now.Add(time.Second); return now }})
+	began := time.Now().UTC()
+	var readings atomic.Int64 // the server's loops read the clock, too
+	ticking := func() time.Time { return began.Add(time.Duration(readings.Add(1)) * time.Second) }
+	_, c := start(t, Config{Node: managerNode(fc), Now: ticking})
 	id := create(t, c, spec("job", jobMode(number(2), number(4))))
 	first := inspect(t, c, id)
 	again := updateService(t, c, id, swarm.ServiceUpdateOptions{})
