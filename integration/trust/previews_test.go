@@ -35,7 +35,9 @@ volumes: {data: {}}`
 // TestPreviewOutlivesItsNode removes a confined preview while its node is down, and deploys it again.
 func TestPreviewOutlivesItsNode(t *testing.T) {
 	skiptest.NotInCI(t)
-	l, dir := lab.NewOwn(t, 3, 1, images.Tools), t.TempDir()
+	// Each node needs its own volumes, and on Docker before 26 a deployer cannot mount a single writable file.
+	l, dir := lab.NewOn(t, "", 3, 1), t.TempDir()
+	l.LoadArchive(t, lab.EngineHost(t), images.Tools)
 	for name, text := range map[string]string{"compose.yaml": previewProject, "init.sql": "select 1;\n"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
