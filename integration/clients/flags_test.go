@@ -48,8 +48,10 @@ var containerFlags = []serviceFlag{
 	{`--cap-add net_raw --cap-drop CHOWN`, `--cap-add SYS_NICE`,
 		`{{json .HostConfig.CapAdd}}{{json .HostConfig.CapDrop}}`, `["CAP_NET_RAW"]["CAP_CHOWN"]`,
 		`["CAP_NET_RAW","CAP_SYS_NICE"]["CAP_CHOWN"]`},
+	// On Docker, a task without a limit of open files gets a high one from its node.
 	{`--ulimit nofile=100:200`, `--ulimit-add nproc=300 --ulimit-rm nofile`,
-		`{{range .HostConfig.Ulimits}}{{.Name}}={{.Soft}}:{{.Hard}} {{end}}`, `nofile=100:200 `, `nproc=300:300 `},
+		`{{range .HostConfig.Ulimits}}{{if lt .Hard 1024}}{{.Name}}={{.Soft}}:{{.Hard}} {{end}}{{end}}`,
+		`nofile=100:200 `, `nproc=300:300 `},
 	{`--sysctl kernel.msgmax=9000 --sysctl net.ipv4.ip_default_ttl=61`, `--sysctl-add kernel.msgmax=9001`,
 		`{{json .HostConfig.Sysctls}}`, `{"kernel.msgmax":"9000"}`, `{"kernel.msgmax":"9001"}`},
 	{`--oom-score-adj 500`, `--oom-score-adj 501`, `{{.HostConfig.OomScoreAdj}}`, `500`, `501`},
