@@ -167,7 +167,7 @@ func (c worldCluster) Logs(context.Context, string, string, container.LogsOption
 // runNodes moves each task on, as its node would.
 func (w *world) runNodes(ctx context.Context) {
 	// Commands come at multiples of 100 ms. If a task changed in the same instant, chance would decide their order.
-	time.Sleep(50 * time.Millisecond)
+	w.pass(50 * time.Millisecond)
 	for tick := time.Tick(100 * time.Millisecond); ; {
 		select {
 		case <-ctx.Done():
