@@ -2,6 +2,10 @@
 import assert from 'node:assert/strict';
 import { inspect } from './harness.js';
 
+// BusyBox asks for the cursor's position at each prompt. It takes the answer for row 1, column 5 (ESC [1;5R) for the
+// start of a key, and drops up to ten characters that follow within 50 ms. So each command begins with ten spaces.
+const expendable = ' '.repeat(10);
+
 /**
  * @param {import('playwright-core').Page} page shows the tab Terminal of a service with the image terminal:1
  * @param {(...command: string[]) => Promise<unknown>} inTask runs a command in its task, beside the terminal
@@ -29,7 +33,7 @@ export async function useTerminal(page, inTask) {
   let commands = 0;
   /** Starts a command, after which the shell has a new prompt. @param {string} command */
   const start = async (command) => {
-    await keyboard.insertText(`PS1='${++commands}> '; ${command}`);
+    await keyboard.insertText(`${expendable}PS1='${++commands}> '; ${command}`);
     await press('Enter');
   };
   const prompt = () => see(new RegExp(`^${commands}> ?$`));
