@@ -8,7 +8,7 @@ import { useAsDeployer } from './deployer.js';
 import { inspect, open, startBrowser, startDashboard } from './harness.js';
 import { checkRenderer } from './renderer.js';
 import { useSearch } from './search.js';
-import { useTerminal } from './terminal.js';
+import { expendable, useTerminal } from './terminal.js';
 
 const setup = JSON.parse(process.argv[2]);
 const run = async (...args) => (await promisify(execFile)(setup.program, ['--host', setup.admin, ...args])).stdout;
@@ -147,10 +147,10 @@ const steps = {
     await follow('Terminal');
     await press('Open terminal');
     await see('# ', page.locator('.screen'));
-    await page.keyboard.type('printf "\\033[38;2;250;200;90m$((6 * 7)) $GREETING\\n"\n');
+    await page.keyboard.type(expendable + 'printf "\\033[38;2;250;200;90m$((6 * 7)) $GREETING\\n"\n');
     await see(`42 hello ${hostile}`);
     await inspect(page, 'terminal');
-    await page.keyboard.type('exit\n');
+    await page.keyboard.type(expendable + 'exit\n');
     await see('has ended');
   },
 

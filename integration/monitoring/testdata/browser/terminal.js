@@ -4,7 +4,7 @@ import { inspect } from './harness.js';
 
 // BusyBox asks for the cursor's position at each prompt. It takes the answer for row 1, column 5 (ESC [1;5R) for the
 // start of a key, and drops up to ten characters that follow within 50 ms. So each command begins with ten spaces.
-const expendable = ' '.repeat(10);
+export const expendable = ' '.repeat(10);
 
 /**
  * @param {import('playwright-core').Page} page shows the tab Terminal of a service with the image terminal:1
