@@ -23,18 +23,17 @@ import (
 )
 
 // imageUpkeep maintains the engine's images according to the swarm's store. On every node it removes unused images. On
-// managers it also keeps images that are in no registry on two nodes (second copies), and checks the registry logins of
-// services.
+// managers it also keeps images that are in no registry on two nodes, and checks the registry logins of services.
 type imageUpkeep struct {
-	nodeID       string
-	executor     *docker.Executor
-	exchange     *image.Exchange
-	secondCopies *image.SecondCopies
-	logins       *image.Logins
-	unpublished  *image.Unpublished
-	askRegistry  api.AskRegistry
-	cluster      func() *manager.Cluster // nil while no manager runs
-	log          *slog.Logger
+	nodeID      string
+	executor    *docker.Executor
+	exchange    *image.Exchange
+	twoNodes    *image.SecondCopies
+	logins      *image.Logins
+	unpublished *image.Unpublished
+	askRegistry api.AskRegistry
+	cluster     func() *manager.Cluster // nil while no manager runs
+	log         *slog.Logger
 }
 
 // imagePeers returns the other nodes that are up, and so can be asked for an image.
@@ -68,8 +67,8 @@ func (u *imageUpkeep) runsImage(nodeID, name string) bool {
 }
 
 const (
-	// secondCopiesEvery is the time between two rounds.
-	secondCopiesEvery = 15 * time.Second
+	// twoNodesEvery is the time between two rounds.
+	twoNodesEvery = 15 * time.Second
 	// loginsEvery is short, because a registry login may expire with the CI job that deployed the service.
 	loginsEvery = 2 * time.Second
 )
@@ -109,21 +108,21 @@ func isPullable(v state.View, name string) bool {
 	return image.DigestOf(name) != "" && !inNoRegistry
 }
 
-// keepSecondCopies keeps the images that no registry has on two nodes, while this node is a manager.
-func (u *imageUpkeep) keepSecondCopies(ctx context.Context) error {
-	u.secondCopies.HidesOrigin = u.executor.HidesOrigin
-	for range ctxtime.AlignedTicks(ctx, secondCopiesEvery) {
+// keepOnTwoNodes keeps the images that no registry has on two nodes, while this node is a manager.
+func (u *imageUpkeep) keepOnTwoNodes(ctx context.Context) error {
+	u.twoNodes.HidesOrigin = u.executor.HidesOrigin
+	for range ctxtime.AlignedTicks(ctx, twoNodesEvery) {
 		var names []string
 		if v, isManager := u.view(); isManager {
 			names = imagesToKeep(v)
-			u.secondCopies.Pullable = func(_ context.Context, name string) bool { return isPullable(v, name) }
+			u.twoNodes.Pullable = func(_ context.Context, name string) bool { return isPullable(v, name) }
 		}
-		u.secondCopies.Check(ctx, names, time.Now())
+		u.twoNodes.Check(ctx, names, time.Now())
 	}
 	return nil
 }
 
-// imagesToKeep returns the images that may need a second copy: those of services, their previous specs and their
+// imagesToKeep returns the images that may need a second node: those of services, their previous specs and their
 // files, the shared ones, and the builds that a rollback needs.
 func imagesToKeep(v state.View) []string {
 	names := append(filesImages(v), sharedImages(v)...)
@@ -272,7 +271,7 @@ func stacksNeed(v state.View, keys []string) bool {
 	return inHistory || slices.ContainsFunc(v.Services(), func(s *state.Service) bool { return has(&s.Spec) })
 }
 
-// withImages adds the problems with images to a manager's metrics: missing second copies, images that a backup could
+// withImages adds the problems with images to a manager's metrics: those on one node, images that a backup could
 // not restore, and refused registry logins.
 type withImages struct {
 	api.StatsSource
@@ -282,7 +281,7 @@ type withImages struct {
 // Stats implements api.StatsSource.
 func (w withImages) Stats() ownapi.Stats {
 	s := w.StatsSource.Stats()
-	for _, l := range w.images.secondCopies.Lone(time.Now()) {
+	for _, l := range w.images.twoNodes.Lone(time.Now()) {
 		s.LoneImages = append(s.LoneImages, ownapi.LoneImage{
 			Image: l.Name, NodeID: l.NodeID, Error: l.Err, Reasons: l.Reasons,
 		})

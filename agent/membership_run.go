@@ -32,7 +32,7 @@ func (m *membership) run(ctx context.Context) (released bool, err error) {
 	run(m.managers.announcements.Run)
 	run(m.managers.gossip.Run)
 	run(m.images.Run)
-	run(m.imageUpkeep.keepSecondCopies)
+	run(m.imageUpkeep.keepOnTwoNodes)
 	run(m.imageUpkeep.watchLogins)
 	run(m.space.Run)
 	run(func(ctx context.Context) error { return serveTaskProxy(ctx, m.plane, m.sampler, m.taskProxy) })

@@ -171,14 +171,14 @@ func (m *membership) newImageExchange() (*image.Exchange, error) {
 func (m *membership) newImageUpkeep() *imageUpkeep {
 	logins := &image.Logins{Exchange: m.images}
 	return &imageUpkeep{
-		nodeID:       m.nodeID,
-		executor:     m.executor,
-		exchange:     m.images,
-		secondCopies: &image.SecondCopies{Exchange: m.images, Self: m.nodeID, NeedsLogin: logins.Needed},
-		logins:       logins,
-		unpublished:  &image.Unpublished{Exchange: m.images, HidesOrigin: m.executor.HidesOrigin},
-		askRegistry:  m.askRegistry,
-		cluster:      m.supervisor.Cluster,
-		log:          m.settings.Logger,
+		nodeID:      m.nodeID,
+		executor:    m.executor,
+		exchange:    m.images,
+		twoNodes:    &image.SecondCopies{Exchange: m.images, Self: m.nodeID, NeedsLogin: logins.Needed},
+		logins:      logins,
+		unpublished: &image.Unpublished{Exchange: m.images, HidesOrigin: m.executor.HidesOrigin},
+		askRegistry: m.askRegistry,
+		cluster:     m.supervisor.Cluster,
+		log:         m.settings.Logger,
 	}
 }

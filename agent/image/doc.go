@@ -57,7 +57,7 @@
 //	push.go          reading only the upper layers from Docker; loopback_registry.go: what receives them
 //	serve.go         answering other nodes; serve_layers.go: with single layers
 //	prefetch.go      copying an update's image to all of its nodes at once
-//	second_copy.go   keeping images that no registry has on two nodes
+//	second_node.go   keeping images that no registry has on two nodes
 //	offsite.go       images for backups; offsite_fetch.go: from backups, if no node has them
 //	logins.go        images that need a login: a manager's pull, and noticing when the login has expired
 //	fetched.go       the record of what this node has fetched; collect.go: removing what no service needs

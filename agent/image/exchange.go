@@ -82,7 +82,7 @@ type Exchange struct {
 
 	downloads chan struct{} // slots for transfers to this node
 	uploads   chan struct{} // slots for transfers to other nodes
-	keeping   chan struct{} // the slot for a second copy
+	keeping   chan struct{} // the slot for fetching an image as its second node
 
 	copying    claims // the images that are being copied to this node, by ID
 	staging    staging

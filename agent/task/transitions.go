@@ -46,7 +46,7 @@ func (r *runner) advance(ctx context.Context, o order) error {
 		if state.Rank(o.task.Task.DesiredState) <= state.Rank(swarm.TaskStateReady) {
 			return errIdle
 		}
-		if why := r.w.whyCopyWaits(&o.task.Task); !why.Empty() {
+		if why := r.w.whyApart(&o.task.Task); !why.Empty() {
 			r.setError(why)
 			return errConflict
 		}

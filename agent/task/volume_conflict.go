@@ -61,10 +61,10 @@ func waitsBecauseOfHook(t, other *state.Task, otherState swarm.TaskState) bool {
 // crashWait is how long a files task waits for a task that has just started, in case that one crashes.
 const crashWait = 10 * time.Second
 
-// whyCopyWaits keeps a files task (state.Task.Files) apart from the replicas of its service, and returns why t may not
-// start yet, or nothing. No replica starts while files are copied. The copy waits for the tasks of its slot that are
-// stopping or have just started, because they may still overwrite the files.
-func (w *Worker) whyCopyWaits(t *state.Task) reason.Message {
+// whyApart keeps a files task (state.Task.Files) apart from the replicas of its service, and returns why t may not
+// start yet, or nothing. No replica starts while files are copied. A files task waits for the tasks of its slot that
+// are stopping or have just started, because they may still overwrite the files.
+func (w *Worker) whyApart(t *state.Task) reason.Message {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for id, r := range w.runners {

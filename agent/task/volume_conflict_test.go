@@ -75,7 +75,7 @@ func TestCopyAndReplicasTakeTurns(t *testing.T) {
 			runners:  map[string]*runner{id: {order: order{task: state.AssignedTask{Task: tc.other}}}},
 			statuses: map[string]swarm.TaskStatus{id: {State: tc.state, Timestamp: time.Now().Add(-tc.since)}},
 		}
-		if why := w.whyCopyWaits(&tc.starts); why.Empty() == tc.waits {
+		if why := w.whyApart(&tc.starts); why.Empty() == tc.waits {
 			t.Errorf("%s: waits for %q", name, why)
 		}
 	}

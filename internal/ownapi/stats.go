@@ -63,7 +63,7 @@ type Stats struct {
 	Discards []NodeDiscard `json:"Discards,omitempty"`
 	// Webhooks are the receivers of notifications.
 	Webhooks []Webhook `json:"Webhooks,omitempty"`
-	// LoneImages is absent unless images of services lack their second copy.
+	// LoneImages is absent unless images of services lack their second node.
 	LoneImages []LoneImage `json:"LoneImages,omitempty"`
 	// RefusedLogins is absent unless registries refuse the logins of services.
 	RefusedLogins []RefusedLogin `json:"RefusedLogins,omitempty"`
@@ -77,7 +77,7 @@ type Stats struct {
 type LoneImage struct {
 	Image  string `json:"Image"`
 	NodeID string `json:"NodeID"`
-	// Error is why the second copy has failed; empty while it is being made.
+	// Error is why the transfer to a second node has failed; empty while it runs.
 	Error string `json:"Error,omitempty"`
 	// Reasons belongs to Error.
 	Reasons reason.Table `json:"Reasons,omitempty"`

@@ -12,8 +12,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// OnlyCopies names the volumes and directories that would be lost with a node, even after a drain.
-func OnlyCopies(ctx context.Context, manager ownapi.Client, nodeID string) ([]string, error) {
+// LoneData names the volumes and directories that would be lost with a node, even after a drain.
+func LoneData(ctx context.Context, manager ownapi.Client, nodeID string) ([]string, error) {
 	stats, err := manager.Stats(ctx)
 	var list ownapi.VolumeList
 	if err == nil {
@@ -22,13 +22,13 @@ func OnlyCopies(ctx context.Context, manager ownapi.Client, nodeID string) ([]st
 	if err != nil {
 		return nil, fmt.Errorf("find the data on node %s: %w", nodeID, err)
 	}
-	return onlyCopies(nodeID, list.Volumes, stats), nil
+	return loneData(nodeID, list.Volumes, stats), nil
 }
 
 // anonymous matches the names that engines make up for volumes that end with their container.
 var anonymous = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
-func onlyCopies(nodeID string, volumes []ownapi.SwarmVolume, stats ownapi.Stats) (data []string) {
+func loneData(nodeID string, volumes []ownapi.SwarmVolume, stats ownapi.Stats) (data []string) {
 	for _, v := range volumes {
 		if v.NodeID != nodeID || !isOnDisk(v) {
 			continue

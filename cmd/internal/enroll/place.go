@@ -115,7 +115,7 @@ func freeName(nodes []swarm.Node, own, host string) string {
 // replace removes the node that a machine had before it was reinstalled. If that means to give up data, it leaves the
 // decision to the user.
 func (a *adding) replace(ctx context.Context, m machine, old swarm.Node) error {
-	data, err := OnlyCopies(ctx, ownapi.New(a.swarm), old.ID)
+	data, err := LoneData(ctx, ownapi.New(a.swarm), old.ID)
 	if err != nil {
 		return err
 	}

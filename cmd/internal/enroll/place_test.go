@@ -106,7 +106,7 @@ func TestReachManagers(t *testing.T) {
 	}
 }
 
-func TestOnlyCopies(t *testing.T) {
+func TestLoneData(t *testing.T) {
 	on := func(node, name string, away bool) []ownapi.SwarmVolume {
 		v := ownapi.SwarmVolume{NodeID: node, Away: away}
 		v.Name, v.Driver = name, "local"
@@ -149,7 +149,7 @@ func TestOnlyCopies(t *testing.T) {
 		{"the last copy", on("m", "data", true), set(state.VolumeSet{Holder: "m", Keepers: []string{"n"}}), lost},
 		{"one of two copies", nil, set(state.VolumeSet{Holder: "m", Keepers: []string{"n", "o"}}), ""},
 	} {
-		if got := strings.Join(onlyCopies("n", c.volumes, c.stats), ", "); got != c.want {
+		if got := strings.Join(loneData("n", c.volumes, c.stats), ", "); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

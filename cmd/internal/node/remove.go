@@ -215,7 +215,7 @@ func (r *removing) checkData(ctx context.Context, n swarm.Node) error {
 	if r.force {
 		return nil
 	}
-	data, err := enroll.OnlyCopies(ctx, ownapi.New(r.swarm), n.ID)
+	data, err := enroll.LoneData(ctx, ownapi.New(r.swarm), n.ID)
 	if err != nil || len(data) == 0 {
 		return err
 	}

@@ -261,7 +261,7 @@ func (a *adapter) convert(p *place) error {
 	a.mountNested(p)
 	switch {
 	case p.kind == compose.MountCopy:
-		a.mountCopy(p)
+		a.mountSeeded(p)
 	case p.kind == compose.MountVolume:
 		a.mountVolume(p)
 	case p.missing:

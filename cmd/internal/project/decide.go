@@ -415,7 +415,7 @@ func (a *adapter) checkVolume(p *place) error {
 		return nil
 	}
 	if p.kind == compose.MountCopy {
-		return a.checkCopy(p)
+		return a.checkSeeded(p)
 	}
 	if isFile(p.Source) {
 		return errors.New("it is a file, and a volume is a directory: mount the directory that it is in")

@@ -150,8 +150,8 @@ func (a *adapter) isPristine(volume string) bool {
 	})
 }
 
-// checkCopy refuses a new seeded volume in place of a node's path that a service has written to.
-func (a *adapter) checkCopy(p *place) error {
+// checkSeeded refuses a new seeded volume in place of a node's path that a service has written to.
+func (a *adapter) checkSeeded(p *place) error {
 	for _, b := range p.binds {
 		m := a.swarm.deployedMount(a.Service(b.Service), b.Target)
 		if m.Type != mount.TypeBind || m.ReadOnly {

@@ -17,8 +17,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// mountCopy replaces the bind mounts of a place by its seeded volume, and adds the line for the plan.
-func (a *adapter) mountCopy(p *place) {
+// mountSeeded replaces the bind mounts of a place by its seeded volume, and adds the line for the plan.
+func (a *adapter) mountSeeded(p *place) {
 	for _, b := range p.binds {
 		a.replaceMount(b, func(m *mount.Mount) { *m = a.volumeMount(p, b.Target, b.ReadOnly) })
 	}

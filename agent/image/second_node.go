@@ -24,7 +24,7 @@ const (
 
 	// recheck is how long an image counts as safe without another check, unless the set of nodes changes.
 	recheck = 5 * time.Minute
-	// lonePatience is how long the first attempt at a second copy may take before the image is reported as lone.
+	// lonePatience is how long the first transfer to a second node may take before the image is reported as lone.
 	lonePatience = time.Minute
 	// maxKeepers is how many nodes are asked in one round to keep an image.
 	maxKeepers = 3
@@ -34,7 +34,7 @@ const (
 type Lone struct {
 	// Name is the image's name in services, and NodeID the node that has it.
 	Name, NodeID string
-	// Err is why there is no second copy; "" while it is being made.
+	// Err is why no second node has it; "" while it is being copied.
 	Err string
 	// Reasons has the private parts of Err.
 	Reasons reason.Table
@@ -62,7 +62,7 @@ type SecondCopies struct {
 	lone map[string]Lone
 }
 
-// Lone returns the images that lack their second copy, by name. It may be called during Check.
+// Lone returns the images that lack their second node, by name. It may be called during Check.
 func (s *SecondCopies) Lone(now time.Time) []Lone {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -105,7 +105,7 @@ func keeperOrder(a, b Peer) int {
 	return 1
 }
 
-// ensure makes a second copy of an image if it needs one. It reports whether nothing is left to do: the image is on two
+// ensure gives an image a second node if it needs one. It reports whether nothing is left to do: the image is on two
 // nodes, in a public registry, or on no node at all.
 func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, now time.Time) bool {
 	x := s.Exchange
@@ -171,7 +171,7 @@ func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, no
 	return false
 }
 
-// setLone records that an image lacks its second copy, or with nil that it does not.
+// setLone records that an image lacks its second node, or with nil that it does not.
 func (s *SecondCopies) setLone(name string, l *Lone) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
