@@ -17,7 +17,7 @@ import (
 // keepBackups is their retention: a mistake may be noticed only after further backups.
 var keepBackups = Keep{Last: 5, Daily: 7}
 
-// maxBackup limits the size of a backup, which is sent and read in one request.
+// maxBackup limits the size of a backup, which is held in memory and sent in one request.
 const maxBackup = 1 << 30
 
 // Backup is a backup of a swarm in an off-site store.

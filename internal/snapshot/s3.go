@@ -50,6 +50,9 @@ var retryDelay = 500 * time.Millisecond
 
 const maxRetryDelay = 15 * time.Second
 
+// maxS3Answer limits what is read of one response. Any pack fits.
+const maxS3Answer = 2 * packSize
+
 var plainPath = regexp.MustCompile(`^[\w-][\w.-]*(/[\w-][\w.-]*)*$`)
 
 func newBucket(set map[string]string) (*bucket, error) {
@@ -183,7 +186,7 @@ func (b *bucket) try(ctx context.Context, method string, u *url.URL, header http
 	}
 	defer resp.Body.Close()
 	b.answered.Store(true)
-	answer, err := io.ReadAll(io.LimitReader(watched{resp.Body, dog.progress}, 2*packSize))
+	answer, err := io.ReadAll(io.LimitReader(watched{resp.Body, dog.progress}, maxS3Answer))
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
@@ -200,7 +203,23 @@ func (b *bucket) put(ctx context.Context, name string, data []byte) error {
 	return err
 }
 
+// get needs several requests for more than maxS3Answer bytes, which a swarm's backup can have.
 func (b *bucket) get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	if length <= maxS3Answer {
+		return b.getRange(ctx, name, offset, length)
+	}
+	data := make([]byte, 0, length)
+	for end := offset + length; offset < end; offset += maxS3Answer {
+		piece, err := b.getRange(ctx, name, offset, min(maxS3Answer, end-offset))
+		if err != nil {
+			return nil, err
+		}
+		data = append(data, piece...)
+	}
+	return data, nil
+}
+
+func (b *bucket) getRange(ctx context.Context, name string, offset, length int64) ([]byte, error) {
 	header := http.Header{"Range": {fmt.Sprintf("bytes=%d-%d", offset, offset+length-1)}}
 	data, err := b.do(ctx, http.MethodGet, b.url.JoinPath(b.prefix, name), header, nil)
 	if err == nil && int64(len(data)) != length {

@@ -1,12 +1,14 @@
 package snapshot
 
 import (
+	"bytes"
 	"context"
 	"crypto/md5"
 	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -45,6 +47,35 @@ func refuse(status int, fields string) fakeS3 {
 		w.WriteHeader(status)
 		fmt.Fprintf(w, "<Error>%s</Error>", fields)
 		return nil
+	}
+}
+
+// TestLargeObject: a swarm's backup can exceed the limit of one answer.
+func TestLargeObject(t *testing.T) {
+	object := make([]byte, 2*maxS3Answer+100)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(object)
+	requests := 0
+	b := fakeS3(func(w http.ResponseWriter, r *http.Request) error {
+		requests++
+		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(object))
+		return nil
+	}).bucket(t, "s3.example")
+	for name, c := range map[string]struct{ offset, length, requests int }{
+		"one answer":    {offset: 7, length: maxS3Answer, requests: 1},
+		"one byte more": {offset: 7, length: maxS3Answer + 1, requests: 2},
+		"all":           {length: len(object), requests: 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			requests = 0
+			got, err := b.get(t.Context(), "a", int64(c.offset), int64(c.length))
+			check(t, err)
+			if !bytes.Equal(got, object[c.offset:][:c.length]) || requests != c.requests {
+				t.Errorf("got %d bytes with %d requests, or other bytes", len(got), requests)
+			}
+		})
+	}
+	if _, err := b.get(t.Context(), "a", 0, int64(len(object))+1); err == nil {
+		t.Error("an object that is too short passes")
 	}
 }
 
