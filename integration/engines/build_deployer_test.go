@@ -35,7 +35,8 @@ func testDeployersLogin(t *testing.T, n buildNode) {
 	const anonymous = "export DOCKER_CONFIG=$NO_LOGIN; "
 	n.refuses(t, files, anonymous+build, "no such token")
 	n.refuses(t, files, anonymous+"m -H $CI deploy blog", "compose.yaml:1: ")
-	n.must(t, files, build+"; m -H $CI deploy --with-registry-auth blog")
+	n.must(t, files, anonymous+"echo $TOKEN | m -H $CI login --username anna --password-stdin $R\n"+
+		build+"; m -H $CI deploy --with-registry-auth blog")
 }
 
 // TestDeployerBuildsOnDocker: the same holds where Docker runs the tasks.

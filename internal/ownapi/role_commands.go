@@ -10,7 +10,7 @@ import (
 // what a user may do. These lists only let a command fail early, and the dashboard hide its buttons.
 var (
 	viewersCommands   = []string{"exec", "service exec", "stack history"}
-	deployersCommands = append(strings.Split("deploy,run,scale,build,image build,image tag,"+
+	deployersCommands = append(strings.Split("deploy,run,scale,build,image build,image tag,login,"+
 		"stack deploy,stack rm,stack rollback,stack start,stack stop,"+
 		"service create,service restart,service rm,service rollback,service run,service scale,service update,"+
 		"network create,network rm,secret create,secret rm,config create,config rm", ","), viewersCommands...)

@@ -19,6 +19,7 @@ func TestRefusalOf(t *testing.T) {
 		{admin, "node rm", "<nil>"},
 		{viewer, "stack rm", "vic is a viewer, and this is for admins: ask an admin to run `meshswarm stack rm`"},
 		{deployer, "stack rm", "<nil>"},
+		{deployer, "login", "<nil>"},
 		{deployer, "join-token", "ci may only deploy and operate shop, and this is for admins"},
 	} {
 		if got := fmt.Sprint(refusalOf(c.who, c.command)); !strings.Contains(got, c.want) {

@@ -3,6 +3,7 @@ package image
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -39,8 +40,9 @@ func LoginCommand(p *command.Program) *cli.Command {
 	var fromStdin bool
 	return &cli.Command{
 		Name: "login", Usage: "Store a login for a registry", ArgsUsage: "[SERVER]",
-		Description: "The default is Docker Hub. The node checks the login, and the credentials are stored where the " +
-			"docker command keeps them: in ~/.docker/config.json, or with the credential helper that is set there.",
+		Description: "The default is Docker Hub. The node checks the login, unless you are a deployer. The " +
+			"credentials are stored where the docker command keeps them: in ~/.docker/config.json, or with the " +
+			"credential helper that is set there.",
 		Flags: []cli.Flag{
 			flags.String(&user, "username,u", "Username"),
 			flags.Bool(&fromStdin, "password-stdin", "Read the password from standard input"),
@@ -54,7 +56,7 @@ func LoginCommand(p *command.Program) *cli.Command {
 			if err != nil {
 				return err
 			}
-			answer, err := node.RegistryLogin(c.Context,
+			answer, err := checkLogin(c.Context, node,
 				registry.AuthConfig{Username: user, Password: password, ServerAddress: key})
 			if err != nil {
 				return err
@@ -70,6 +72,17 @@ func LoginCommand(p *command.Program) *cli.Command {
 			return nil
 		}),
 	}
+}
+
+// checkLogin has the node try a login. Deployers may not ask for that, so theirs is first tried when it is used.
+func checkLogin(ctx context.Context, node *client.Client,
+	auth registry.AuthConfig) (registry.AuthenticateOKBody, error) {
+	if DeployerScope(ctx, node) != nil {
+		return registry.AuthenticateOKBody{
+			Status: "The login is stored, but not checked: a build or `deploy --with-registry-auth` will try it.",
+		}, nil
+	}
+	return node.RegistryLogin(ctx, auth)
 }
 
 // maxPassword is the longest password. Encoded and with its names, it fits into the 64 KiB that a service's login has.
