@@ -47,7 +47,7 @@ func whyWait(t endedTask, a state.Assignments) string {
 	case len(t.Task.Volumes) > 0:
 		return "it has a cluster volume, which another node may be using"
 	case t.hasVolumeInSet(a):
-		return "it has a replicated or moving volume, which another node may have taken over"
+		return "it has a replicated, backed-up or moving volume, which another node may have taken over"
 	case t.unnamed.anonymous:
 		return "a new container would lose the files in its unnamed volume"
 	case t.staysOnNode(a) || quorumNeeds(a, t.Task.NodeID):

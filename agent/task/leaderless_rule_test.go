@@ -76,10 +76,10 @@ func TestWhyWait(t *testing.T) {
 		{"site with a named volume", []change{site, volume}, starts},
 		{"anonymous volume", []change{global, onTask(func(t *endedTask) { t.unnamed.anonymous = true })}, "would lose"},
 
-		{"replicated volume", []change{volume, set("data")}, "replicated or moving"},
+		{"replicated volume", []change{volume, set("data")}, "backed-up or moving"},
 		{"replicated volume of a slot",
 			[]change{mounts(mount.Mount{Type: mount.TypeVolume, Source: "data{{.Task.Slot}}"}), set("data1")},
-			"replicated or moving"},
+			"backed-up or moving"},
 		{"replicated volume of another task", []change{volume, set("other")}, starts},
 		{"cluster volume", []change{global, onTask(func(t *endedTask) { t.Task.Volumes = []state.VolumeUse{{}} })},
 			"cluster volume"},

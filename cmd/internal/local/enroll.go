@@ -131,8 +131,9 @@ func lockHome(ctx context.Context) (unlock func(), _ error) {
 	return func() { home.Close() }, nil
 }
 
-// run carries out the request: it checks the machine, installs and starts the node, and joins the swarm. It changes
-// nothing until all checks have passed, and after a failure reverts its changes unless the node is a member.
+// run carries out the request: it checks the machine, installs and starts the node, and joins the swarm. It
+// installs nothing until all checks have passed, and after a failure reverts that unless the node is a member. What
+// prepareMachine has changed stays.
 func (e *enrolment) run(ctx context.Context) (err error) {
 	unlock, err := lockHome(ctx)
 	if err != nil {

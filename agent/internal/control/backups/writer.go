@@ -13,7 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
-// Writer writes the backups of one manager, for its Keeper and for `meshswarm swarm backup`.
+// Writer writes the backups of one manager, for its Keeper and for `meshswarm backup`.
 type Writer struct {
 	// NodeID and Version are those of the manager.
 	NodeID, Version string
