@@ -77,6 +77,48 @@ type controller struct {
 	checks   podmanChecks
 }
 
+// Prepare implements task.Controller.
+func (c *controller) Prepare(ctx context.Context) error {
+	spec, err := c.expand(ctx)
+	if err != nil {
+		return err
+	}
+	found, sb, err := c.inspectAll(ctx, spec)
+	if err != nil {
+		return err
+	}
+	if found != nil {
+		dead := c.sandbox.check(ctx, sb)
+		if dead == nil {
+			return c.sandbox.attach(ctx)
+		}
+		// The container joined a namespace that is gone: create both again.
+		if err := c.containers.remove(ctx, found.ID); err != nil {
+			return err
+		}
+	}
+	if c.image.name == "" {
+		if c.image, err = c.images.fetch(ctx, image.Name(spec.Image), c.task.RegistryAuth); err != nil {
+			return err
+		}
+	}
+	if err := c.fetchProjectFiles(ctx, spec); err != nil {
+		return err
+	}
+	// A task that waits here leaves its predecessor running, and does not claim the volume.
+	if err := c.checkWriters(ctx, spec); err != nil {
+		return err
+	}
+	if err := c.sandbox.ensure(ctx, spec, sb); err != nil {
+		return err
+	}
+	// The container is created while the sandbox sets up its devices.
+	var g errgroup.Group
+	g.Go(func() error { return c.sandbox.attach(ctx) })
+	g.Go(func() error { return c.create(ctx, spec) })
+	return g.Wait()
+}
+
 // inspectAll looks for the task's container, its sandbox and its image, at the same time.
 func (c *controller) inspectAll(
 	ctx context.Context, spec *swarm.ContainerSpec,

@@ -45,7 +45,7 @@
 // Each task has a controller for its container, with a taskSandbox and taskVolumes. They get the parts that they use,
 // and no part knows them:
 //
-//	controller*.go, status.go               create, start, wait and stop; why the container has ended
+//	controller.go, status.go                create, start, wait and stop; why the container has ended
 //	spec.go, ownnetwork.go, log_limit.go    from Swarm's spec to the engine's; the engine's own networks; log rotation
 //	files_task.go                           the container that `meshswarm cp` uses while no task runs
 //	hooks.go, unhealthy.go, paused.go       post_start and pre_stop; failed health checks

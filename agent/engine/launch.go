@@ -34,6 +34,11 @@ func (l *launcher) launch(ctx context.Context, c *ctr) error {
 	if err := l.runtimes.endNative(c); err != nil {
 		return err
 	}
+	release, err := shim.Hold(c.dir) // before Clean, which also admits the late shim of a cancelled start
+	if err != nil {
+		return err
+	}
+	defer release()
 	if err := shim.Clean(c.dir); err != nil {
 		return err
 	}
@@ -48,11 +53,6 @@ func (l *launcher) launch(ctx context.Context, c *ctr) error {
 	if spec.Plain == nil {
 		l.appArmor.load(ctx, l.log)
 	}
-	release, err := shim.Hold(c.dir)
-	if err != nil {
-		return err
-	}
-	defer release()
 	pid, err := l.startShim(ctx, c, spec)
 	if err != nil {
 		return err

@@ -55,6 +55,7 @@ func (t *containerTable) load(store *imageStore) error {
 			continue
 		}
 		c.removeLeftovers()
+		t.undoInterruptedStart(c)
 		if c.imageInUse, err = store.useFor(c); err != nil {
 			t.log.Warn("the image of a container is gone", "container", c.Name, "err", err)
 			c.imageInUse = func() {}
@@ -62,6 +63,19 @@ func (t *containerTable) load(store *imageStore) error {
 		t.all[c.ID] = c
 	}
 	return nil
+}
+
+// undoInterruptedStart handles a start that an earlier engine has recorded, but that no shim has served because the
+// engine was killed. A new container becomes "created" again, so that its client can repeat the start. One that has run
+// before, or that only its end would remove, ends as soon as the engine follows it.
+func (t *containerTable) undoInterruptedStart(c *ctr) {
+	wasStarting := c.Running && c.Pid == 0
+	if !wasStarting || !shim.CancelStart(c.dir) {
+		return
+	}
+	if c.Started.IsZero() && !c.HostConfig.AutoRemove {
+		t.change(c, func() { c.Running = false })
+	}
 }
 
 // discard kills a container whose record could not be read, because its task is replaced and its data must not have two

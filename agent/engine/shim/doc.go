@@ -13,7 +13,7 @@
 //
 //	protocol.go   the files of a container's directory, and the messages
 //	client.go     the engine's side; paused.go: pauses that the engine has not made
-//	start.go      starting a shim, and its lock
+//	start.go      starting a shim, its lock, and cancelling a start
 //	sandbox.go    a sandbox's container; takeover.go: how it moves to the shim of its task
 //	main.go       the container's life: start, wait, exit code; panic.go: why gVisor has failed
 //	prepare.go    what is set up before the start; rootfs.go: root file systems for runtimes in the machine's kernel

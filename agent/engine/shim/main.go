@@ -67,9 +67,7 @@ func run(dir string) error {
 		return err
 	}
 	defer lock.Close() // or the garbage collector would release it
-	path := filepath.Join(dir, socketFile)
-	_ = os.Remove(path)
-	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
+	ln, err := claim(dir)
 	if err != nil {
 		return err
 	}

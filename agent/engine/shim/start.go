@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -138,6 +139,27 @@ func settleIn() error {
 		sandbox.TrimMemory()
 	})
 	return descriptors.CloseOnExec()
+}
+
+// claim opens the socket of a container's directory. The socket's file stays until Clean, so only one shim can serve
+// each start, even if a killed engine has left another on its way.
+func claim(dir string) (*net.UnixListener, error) {
+	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(dir, socketFile), Net: "unix"})
+	if err != nil {
+		return nil, err
+	}
+	ln.SetUnlinkOnClose(false)
+	return ln, nil
+}
+
+// CancelStart reports whether no shim has served the last start of a container. In that case none can until Clean,
+// because a plain file takes the socket's place. It may be called again.
+func CancelStart(dir string) (cancelled bool) {
+	if err := os.WriteFile(filepath.Join(dir, socketFile), nil, 0o600); err != nil { // a socket cannot be opened
+		return false
+	}
+	_, err := ReadExit(dir) // a shim of 0.5 or older removes its socket when it ends
+	return errors.Is(err, os.ErrNotExist)
 }
 
 // Hold keeps the next shim of a directory from doing anything until release is called.
