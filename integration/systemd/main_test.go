@@ -43,7 +43,9 @@ func (s swarm) create(manager *lab.Host) {
 	}
 	s.run(`mkdir bin; cp dist/meshswarm-linux-* bin/meshswarm; export PATH=$HOME/bin:$PATH`)
 	s.run("meshswarm node add " + manager.URL())
-	s.run("meshswarm swarm update --dispatcher-heartbeat 10s") // as in other labs, a starved node is not down
+	// A node is down after 20 s. That spares a starved node, and is within the 30 s in which the lab expects the swarm
+	// to react to a shutdown.
+	s.run("meshswarm swarm update --dispatcher-heartbeat 6s")
 	s.run("meshswarm image import shell.tar shell:1")
 }
 
