@@ -14,14 +14,6 @@ import (
 	"github.com/meshswarm/meshswarm/internal/snapshot/snapshottest"
 )
 
-const largeVersions = "service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Labels.version}} large_s00 large_s11"
-
-// deployLarge returns the command that deploys a version of largeProject.
-func deployLarge(t *testing.T, version byte, command string) string {
-	t.Helper()
-	return "deploy --resolve-image never --quiet --wait --compose-file " + largeProject(t, version, command) + " large"
-}
-
 // TestLargeRecovery loses every node of a swarm with a history of large deploys, and restores it as the manual says.
 // A manager that joins later gets the history in a snapshot, and carries out a rollback.
 func TestLargeRecovery(t *testing.T) {
@@ -65,10 +57,9 @@ func recoverLarge(t *testing.T, l *lab.Lab, heading string, backUp func()) {
 	awaitLargeTasks(t, l)
 	expect(t, l, "", largeVersions, 0, "v2\nv2")
 
-	restored := strings.TrimSpace(l.On(t, 1, "node", "inspect", "--format", "{{.ID}}", "self"))
+	restored := strings.TrimSpace(l.On(t, 1, "node", "inspect", "--format", "{{.Description.Hostname}}", "self"))
 	l.On(t, 3, "node", "demote", restored)
-	l.NodesAre(t, 3, "new3 Ready Reachable", strings.TrimSpace(l.On(t, 3, "node", "inspect", "--format",
-		"{{.Description.Hostname}}", restored))+" Ready ")
+	l.NodesAre(t, 3, "new3 Ready Reachable", restored+" Ready ")
 	if after := l.On(t, 3, strings.Fields(history)...); after != before {
 		t.Errorf("the history is\n%s\nafter\n%s", after, before)
 	}

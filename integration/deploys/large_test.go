@@ -49,21 +49,24 @@ func largeProject(t *testing.T, version byte, command string) string {
 	return writeFile(t, dir, "compose.yaml", text)
 }
 
+const largeVersions = "service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Labels.version}} large_s00 large_s11"
+
+// deployLarge returns the command that deploys a version of largeProject.
+func deployLarge(t *testing.T, version byte, command string) string {
+	t.Helper()
+	return "deploy --resolve-image never --quiet --wait --compose-file " + largeProject(t, version, command) + " large"
+}
+
 // TestLargeDeploy: a stack that exceeds a log entry is deployed, undone and rolled back like any other.
 func TestLargeDeploy(t *testing.T) {
 	skiptest.NotInCI(t)
 	l := lab.NewOn(t, "", 4, 3)
 	l.LoadArchive(t, lab.EngineHost(t), images.Postgres)
-	deployOf := func(version byte, command string) string {
-		file := largeProject(t, version, command)
-		return "deploy --resolve-image never --quiet --wait --compose-file " + file + " large"
-	}
-	const versions = "service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Labels.version}} large_s00 large_s11"
-	expect(t, l, "", deployOf(1, "busybox sleep 5000"), 0)
-	expect(t, l, "", deployOf(2, "busybox false"), 1, "Undone: ", "large_s00")
-	expect(t, l, "", versions, 0, "v1\nv1")
+	expect(t, l, "", deployLarge(t, 1, "busybox sleep 5000"), 0)
+	expect(t, l, "", deployLarge(t, 2, "busybox false"), 1, "Undone: ", "large_s00")
+	expect(t, l, "", largeVersions, 0, "v1\nv1")
 
-	args := append([]string{"-H", l.Socket(2)}, strings.Fields(deployOf(3, "busybox sleep 5000"))...)
+	args := append([]string{"-H", l.Socket(2)}, strings.Fields(deployLarge(t, 3, "busybox sleep 5000"))...)
 	cmd := exec.CommandContext(t.Context(), l.Binary, args...)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -75,9 +78,9 @@ func TestLargeDeploy(t *testing.T) {
 	l.Control(t, "kill", leader)
 	l.Control(t, "start", leader)
 	shows(t, l, outcomesOf+"large", "3:succeeded:current")
-	expect(t, l, "", versions, 0, "v3\nv3")
+	expect(t, l, "", largeVersions, 0, "v3\nv3")
 
 	expect(t, l, "", "stack rollback large", 0)
 	shows(t, l, outcomesOf+"large", "4:succeeded")
-	expect(t, l, "", versions, 0, "v1\nv1")
+	expect(t, l, "", largeVersions, 0, "v1\nv1")
 }
