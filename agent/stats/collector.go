@@ -186,7 +186,10 @@ func (c *Collector) Stats() ownapi.Stats {
 	stats, l := c.snapshot().stats(), c.listener.Load()
 	stats.MetricsAddr, stats.MetricsError = l.addr, l.problem
 	stats.TroubledSites = c.troubledSites()
-	stats.TroubledRecords = control.TroubledRecords(c.cfg.Store.View())
+	v := c.cfg.Store.View()
+	stats.TroubledRecords = control.TroubledRecords(v)
+	restored, isReadOnly := v.Cluster().Restored()
+	stats.Restored, stats.StoresWritable = restored, !isReadOnly
 	return stats
 }
 

@@ -143,7 +143,7 @@ func TestRates(t *testing.T) {
 	served := db
 	served.Connections, served.Refusals, served.RTT = 4, 1, 0.003
 	want := ownapi.Stats{
-		Time: s.clock, Interval: 5,
+		Time: s.clock, Interval: 5, StoresWritable: true,
 		Nodes: []ownapi.NodeStats{
 			{
 				ID: "a", Reporting: true, CPU: 1.5, Cores: 2, Memory: 700, MemoryTotal: 1000, Tasks: web,

@@ -45,6 +45,10 @@ type Stats struct {
 	FailingDisks map[string]string `json:"FailingDisks,omitempty"`
 	// Backups is absent unless the leader keeps backups of the swarm in an off-site store.
 	Backups *state.BackupStatus `json:"Backups,omitempty"`
+	// Restored is the time in state.LabelRestored. While it is set, the swarm only reads its off-site stores, and no
+	// node of its backup has returned. StoresWritable is set without that label. A manager of 0.5 sends neither.
+	Restored       time.Time `json:"Restored,omitzero"`
+	StoresWritable bool      `json:"StoresWritable,omitempty"`
 	// Verification is absent until a recovery from those backups is rehearsed, or scheduled to be.
 	Verification state.Verification `json:"Verification,omitzero"`
 	// LostChanges is absent unless a repair has dropped changes, and no user has dismissed that.
