@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/go-units"
 
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -113,6 +114,9 @@ func (c *setCheck) holder() {
 		}
 		return
 	}
+	if c.node(c.Holder).Status.State == swarm.NodeStateUnknown { // its last report is from before a restore
+		return
+	}
 	if c.Problem != "" {
 		c.add(Warning, "placement", inspect, "%s", c.Problem)
 	}
@@ -145,7 +149,29 @@ func (c *setCheck) copiesOfLostHolder() string {
 	for i := range s.Copies {
 		s.Copies[i].Following = s.Copies[i].Following && len(s.Contacts) > 0
 	}
-	return s.CopiesText(c.name, c.now)
+	if !StoreMayBeNewer(s, c.nodes) {
+		return s.CopiesText(c.name, c.now)
+	}
+	s.Policy.Outside = ""
+	s.Copies = slices.DeleteFunc(s.Copies, func(x state.VolumeCopy) bool { return x.Node == state.Outside })
+	if onNodes := s.CopiesText(c.name, c.now); onNodes != "" {
+		return onNodes + ", " + c.inheritedBackup()
+	}
+	return c.inheritedBackup()
+}
+
+// inheritedBackup describes an off-site backup for which StoreMayBeNewer holds.
+func (c *setCheck) inheritedBackup() string {
+	x, what := c.Copy(state.Outside), "data"
+	if !x.WAL.IsZero() || c.Status.WAL != "" {
+		what = "data and WAL"
+	}
+	age := "age unknown"
+	if x.Snapshot != "" {
+		age = fmt.Sprintf("at most %s old", c.age(x.UpTo(c.now)))
+	}
+	return fmt.Sprintf("%s (%s: it may have newer %s than this restored swarm knows of)", c.name(state.Outside), age,
+		what)
 }
 
 // copies reports the copies that fail or are late. A copy is late when it is overdue by one more snapshot interval,
@@ -165,6 +191,8 @@ func (c *setCheck) copies() {
 		}
 		switch age := c.age(x.UpTo(c.now)); {
 		case c.HasFinal(id) && len(c.Users) == 0: // no further snapshot is due
+		case advisesTakeOver(x.Err):
+			c.add(Warning, id, takeOver, "cannot be copied to %s: %s", c.name(id), x.Err)
 		case x.Err != "":
 			c.add(Warning, id, command, "cannot be copied to %s: %s", c.name(id), x.Err)
 		case c.HasFinal(id): // it has all writes, however old it is
@@ -207,19 +235,21 @@ func (c *setCheck) gaps() {
 }
 
 func (c *setCheck) changes() {
-	const command = "meshswarm volume ls"
+	const command, watch = "meshswarm volume ls", "meshswarm status --watch"
 	switch last := c.Last; {
 	case c.Change != nil && !c.Change.LeaseEnds.IsZero():
 		c.add(Warning, "holder", command, "is restored on %s, but waits until %s UTC: its old node may still be "+
 			"writing until its lease ends (%s)", c.name(c.Change.To), c.Change.LeaseEnds.UTC().Format(time.DateTime),
 			state.LabelVolumeFailover)
 	case c.Change != nil && c.Change.Kind == state.ChangeFailover:
-		c.add(Warning, "holder", command, "is being restored from a copy on %s", c.name(c.Change.To))
+		c.add(Warning, "holder", watch, "is being restored on %s from %s%s", c.name(c.Change.To), c.source(),
+			c.progress())
 	case c.Change != nil && c.Change.Kind == state.ChangeRestore:
-		c.add(Info, "move", command, "is being restored to snapshot %s (%s)", c.Change.Snapshot, c.Change.Phase)
+		c.add(Info, "move", watch, "is being restored to snapshot %s (%s%s)", c.Change.Snapshot, c.Change.Phase,
+			c.progress())
 	case c.Change != nil:
-		c.add(Info, "move", command, "is moving from %s to %s (%s)", c.name(c.Holder), c.name(c.Change.To),
-			c.Change.Phase)
+		c.add(Info, "move", watch, "is moving from %s to %s (%s%s)", c.name(c.Holder), c.name(c.Change.To),
+			c.Change.Phase, c.progress())
 	case last == nil || c.age(last.Since) > changeNamed:
 	case last.Err != "" && last.Kind == state.ChangeRestore:
 		c.add(Info, "move", command,
@@ -236,6 +266,34 @@ func (c *setCheck) changes() {
 		c.add(severity, "failover "+last.ID, command, "has been on %s since a %s %s ago, and %s",
 			c.name(last.To), last.Name(), c.age(last.Since), c.FailoverText())
 	}
+}
+
+// source names where a failover reads. Its target also asks the other places, and does not report if one is newer.
+func (c *setCheck) source() string {
+	switch from := c.Change.Source; {
+	case from == state.Outside:
+		return c.name(from)
+	case c.Copy(from).Snapshot == "":
+		return "a copy"
+	case len(c.Places()) > 1:
+		return "the copy on " + c.name(from) + ", or a newer one"
+	default:
+		return "the copy on " + c.name(from)
+	}
+}
+
+// progress returns a colon and the bytes that a change has transferred, or "" if its phase has counted none.
+func (c *setCheck) progress() string {
+	change := c.Change
+	isCounting := change.Phase == state.PhaseCopying || change.Phase == state.PhaseRestoring
+	if !isCounting || change.Bytes == 0 {
+		return ""
+	}
+	text := ": " + units.BytesSize(float64(change.Bytes))
+	if change.Total >= change.Bytes {
+		text += " of " + units.BytesSize(float64(change.Total))
+	}
+	return text
 }
 
 // requests names the changes of services that went ahead without their snapshot.

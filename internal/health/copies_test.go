@@ -19,6 +19,10 @@ func TestCopyProblems(t *testing.T) {
 		})
 	}
 	type set = state.VolumeSet
+	failOver := func(s *set, source string) {
+		s.Holder = "c"
+		s.Change = &state.HolderChange{Kind: state.ChangeFailover, Phase: state.PhaseRestoring, To: "b", Source: source}
+	}
 	for want, change := range map[string]func(*set){
 		"":                                      func(*set) {},
 		"info: data has no copy on node-b yet":  func(s *set) { s.Copies = nil },
@@ -71,6 +75,25 @@ func TestCopyProblems(t *testing.T) {
 		},
 		"info: data is moving from node-a to node-b": func(s *set) {
 			s.Change = &state.HolderChange{Kind: state.ChangeMove, To: "b"}
+		},
+		"is moving from node-a to node-b (copying: 3KiB) → meshswarm status --watch": func(s *set) {
+			s.Change = &state.HolderChange{Kind: state.ChangeMove, To: "b", Phase: "copying", Bytes: 3072, Total: 9}
+		},
+		"is moving from node-a to node-b (stopping) →": func(s *set) {
+			s.Change = &state.HolderChange{Kind: state.ChangeMove, To: "b", Phase: "stopping", Bytes: 1, Total: 9}
+		},
+		"is being restored to snapshot s (copying: 1B of 9B) →": func(s *set) {
+			s.Change = &state.HolderChange{Kind: "restore", Snapshot: "s", Phase: "copying", Bytes: 1, Total: 9}
+		},
+		"restored on node-b from the off-site store: 1KiB of 2KiB → meshswarm status --watch": func(s *set) {
+			failOver(s, state.Outside)
+			s.Change.Bytes, s.Change.Total = 1024, 2048
+		},
+		"restored on node-b from the copy on node-b →": func(s *set) { failOver(s, "b") },
+		"restored on node-b from a copy →":             func(s *set) { failOver(s, "") },
+		"restored on node-b from the copy on node-b, or a newer one →": func(s *set) {
+			failOver(s, "b")
+			s.Policy.Outside = "s3"
 		},
 		"warning: data has been on node-a since a failover 0s ago": func(s *set) {
 			s.Last = &state.HolderChange{Kind: state.ChangeFailover, To: "a", Since: now}

@@ -10,6 +10,7 @@
 //	services  services.go, runs.go (jobs and hooks), options.go, figures.go (refused clients, failing sites)
 //	images    images.go, running_images.go
 //	volumes   copies.go (replication), volumes.go, data.go, writers.go
+//	recovery  restored.go (what a swarm from a backup does not know)
 //	sites     site_failures.go, certificates.go, records.go, web_keys.go, web_ports.go
 //	webhooks  webhooks.go
 package health

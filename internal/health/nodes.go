@@ -44,7 +44,7 @@ var plainName = regexp.MustCompile(`^[[:alnum:]][[:alnum:]_.-]*$`)
 
 // nodeProblems returns the problem with a node's state or availability, if any. names counts the nodes with each host
 // name: a suggested command needs the ID if there are several.
-func nodeProblems(n swarm.Node, names map[string]int) []Problem {
+func nodeProblems(n swarm.Node, names map[string]int, tasks []swarm.Task) []Problem {
 	p := Problem{Kind: KindNode, ID: n.ID, Name: cmp.Or(n.Description.Hostname, n.ID)}
 	word := p.Name
 	if !plainName.MatchString(word) || names[word] > 1 {
@@ -69,6 +69,10 @@ func nodeProblems(n swarm.Node, names map[string]int) []Problem {
 		p.Command = "meshswarm node logs " + word
 	case n.Status.State != swarm.NodeStateReady:
 		p.Severity, p.Text = Warning, "has not reported to the leader yet"
+		runsThere := func(t swarm.Task) bool { return t.NodeID == n.ID && t.Status.State == swarm.TaskStateRunning }
+		if slices.ContainsFunc(tasks, runsThere) {
+			p.Text += ", so its tasks count as running, but may be gone"
+		}
 	case reason.NodeMessage(&n).Code == reason.Cloned:
 		p.Severity, p.Text = Warning, message
 	case reason.NodeMessage(&n).Code == reason.SetAside:

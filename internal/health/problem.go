@@ -81,7 +81,7 @@ func Problems(
 
 // Problems returns the swarm's problems, the worst first.
 func (s Swarm) Problems(now time.Time) []Problem {
-	nodes, services, tasks, stats := s.Nodes, s.Services, s.Tasks, s.Stats
+	nodes, services, tasks, stats := s.Nodes, s.Services, s.Tasks, withoutFollowedAdvice(s.Stats)
 	found := slices.Concat(managerProblems(nodes), metricsProblems(stats), writerProblems(nodes, services, tasks))
 	names, described := map[string]int{}, map[string]*swarm.NodeDescription{}
 	for _, n := range nodes {
@@ -89,7 +89,7 @@ func (s Swarm) Problems(now time.Time) []Problem {
 		described[n.ID] = &n.Description
 	}
 	for _, n := range nodes {
-		found = append(found, nodeProblems(n, names)...)
+		found = append(found, nodeProblems(n, names, tasks)...)
 	}
 	byService := make(map[string][]*swarm.Task, len(services))
 	for i := range tasks {

@@ -11,6 +11,7 @@ import (
 
 // Swarm is the state of a swarm that the checks examine.
 type Swarm struct {
+	// Nodes have the state "unknown" if a restored swarm knows them only from its backup.
 	Nodes []swarm.Node
 	// Services have their status, and Tasks include those that have ended.
 	Services []swarm.Service
@@ -47,5 +48,6 @@ func Read(ctx context.Context, lists Lists, manager ownapi.Client, stats *ownapi
 	} else {
 		s.Stats, _ = manager.Stats(ctx) // older managers have none
 	}
+	s.Nodes = withUnheard(s.Nodes, s.Stats.Restored)
 	return s, nil
 }

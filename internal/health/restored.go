@@ -1,0 +1,65 @@
+package health
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/swarm"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
+)
+
+// StoreMayBeNewer reports whether the swarm knows a set's off-site backup only from the state that it was restored
+// from. Uploads cause no new backup of the state, so the store usually has more. The time of the restore ends with the
+// take-over, but all managers of a restored swarm are younger than what it has inherited.
+func StoreMayBeNewer(s *state.VolumeSet, nodes []swarm.Node) bool {
+	c := s.Copy(state.Outside)
+	if !s.Recovered || c.Following || !slices.Contains(s.Places(), state.Outside) {
+		return false
+	}
+	recorded := c.UpTo(time.Time{})
+	return !slices.ContainsFunc(nodes, func(n swarm.Node) bool {
+		return n.Spec.Role == swarm.NodeRoleManager && n.CreatedAt.Before(recorded)
+	})
+}
+
+// withUnheard returns the nodes of a swarm that was restored at a time, if that is not zero. The backup's nodes get the
+// state "unknown" until they are down: the first one to report would have ended ownapi.Stats.Restored.
+func withUnheard(nodes []swarm.Node, restored time.Time) []swarm.Node {
+	nodes = slices.Clone(nodes)
+	for i, n := range nodes {
+		if n.CreatedAt.Before(restored) && n.Status.State != swarm.NodeStateDown {
+			nodes[i].Status = swarm.NodeStatus{State: swarm.NodeStateUnknown, Addr: n.Status.Addr}
+		}
+	}
+	return nodes
+}
+
+// takeOver lets a restored swarm write to its off-site stores.
+const takeOver = "meshswarm swarm take-over"
+
+// advisesTakeOver reports whether a stored error tells the user to run takeOver.
+func advisesTakeOver(err string) bool { return strings.Contains(err, takeOver) }
+
+// withoutFollowedAdvice removes the advice to take the stores over, once that is done. It stays in the swarm's state
+// until the next upload has ended.
+func withoutFollowedAdvice(stats ownapi.Stats) ownapi.Stats {
+	if !stats.StoresWritable {
+		return stats
+	}
+	if b := stats.Backups; b != nil && advisesTakeOver(b.Err) {
+		stats.Backups = &state.BackupStatus{Last: b.Last}
+	}
+	stats.VolumeSets = slices.Clone(stats.VolumeSets)
+	for i, s := range stats.VolumeSets {
+		j := slices.IndexFunc(s.Copies, func(c state.VolumeCopy) bool { return advisesTakeOver(c.Err) })
+		if j >= 0 {
+			s = s.Clone()
+			s.Copies[j].Err = ""
+			stats.VolumeSets[i] = s
+		}
+	}
+	return stats
+}
