@@ -9,6 +9,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
+	"github.com/meshswarm/meshswarm/internal/health"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -23,11 +25,16 @@ type statusBackup struct {
 	// Every is the time between two uploads, and 0 if there are none. WAL is set if they are of PostgreSQL's WAL.
 	Every int64
 	WAL   bool
+	// MayBeNewer is set if a restored swarm knows Loss only from its backup. The real loss is usually smaller.
+	MayBeNewer bool
+
+	// sentWAL is set if the volumes are known to have sent WAL.
+	sentWAL bool
 }
 
 // statusBackups lists the sets that services use, unless no set at all goes to an off-site store.
-func statusBackups(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) []statusBackup {
-	out := []statusBackup{}
+func statusBackups(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []statusBackup {
+	out, sets := []statusBackup{}, stats.VolumeSets
 	if !slices.ContainsFunc(sets, func(s *state.VolumeSet) bool { return s.Policy.Outside != "" }) {
 		return out
 	}
@@ -41,14 +48,22 @@ func statusBackups(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) [
 		})
 		c := s.Copy(state.Outside)
 		c.Following = c.Following && holderRuns && c.Err == ""
+		add := func(volumes []string) {
+			b := backupOf(s, volumes, c, now)
+			b.MayBeNewer = !s.HasFinal(state.Outside) && health.StoreMayBeNewer(s, nodes)
+			if !stats.Restored.IsZero() { // the swarm only reads the store
+				b.Every = 0
+			}
+			out = append(out, b)
+		}
 		others := slices.DeleteFunc(slices.Clone(s.Volumes), func(name string) bool { return name == s.Status.WAL })
 		if len(others) == 0 || len(others) == len(s.Volumes) {
-			out = append(out, backupOf(s, s.Volumes, c, now))
+			add(s.Volumes)
 			continue
 		}
-		out = append(out, backupOf(s, []string{s.Status.WAL}, c, now))
+		add([]string{s.Status.WAL})
 		c.Following, c.WAL = false, time.Time{} // the WAL does nothing for the set's other volumes
-		out = append(out, backupOf(s, others, c, now))
+		add(others)
 	}
 	sortNaturally(out, func(b statusBackup) string { return b.Volumes[0] })
 	return out
@@ -57,6 +72,7 @@ func statusBackups(nodes []swarm.Node, sets []*state.VolumeSet, now time.Time) [
 // backupOf describes volumes of a set that have the backup c in the off-site store.
 func backupOf(s *state.VolumeSet, volumes []string, c state.VolumeCopy, now time.Time) statusBackup {
 	b := statusBackup{Volumes: volumes, WAL: c.Following}
+	b.sentWAL = !c.WAL.IsZero() || slices.Contains(volumes, s.Status.WAL)
 	if b.WAL {
 		b.Every = seconds(walLag)
 	} else if s.Policy.Outside != "" {
@@ -91,6 +107,10 @@ func minutes(seconds int64) string {
 
 func (b statusBackup) lossText() string {
 	switch {
+	case b.MayBeNewer && b.sentWAL:
+		return "unknown: the store may have newer data and WAL than this restored swarm knows of"
+	case b.MayBeNewer:
+		return "unknown: the store may have newer data than this restored swarm knows of"
 	case b.Loss == nil:
 		return "everything"
 	case *b.Loss == 0:

@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -47,7 +48,7 @@ func TestCostOfDisaster(t *testing.T) {
 	}
 	nodes := []swarm.Node{{ID: "holder", Status: swarm.NodeStatus{State: swarm.NodeStateReady}}}
 	var out strings.Builder
-	printBackups(&out, statusBackups(nodes, sets, now))
+	printBackups(&out, statusBackups(nodes, ownapi.Stats{VolumeSets: sets}, now))
 	const want = `
 VOLUMES | OFF-SITE UPLOADS | LOSING ALL MACHINES NOW COSTS
 behind | every 1h | the last 21m
@@ -66,7 +67,35 @@ without-1, without-2 | every 1h | the last 34m
 	if diff := cmp.Diff(want, table); diff != "" || note == "" {
 		t.Errorf("the note is %q, and the table differs:\n%s", note, diff)
 	}
-	if got := statusBackups(nodes, sets[:1], now); len(got) > 0 {
+	if got := statusBackups(nodes, ownapi.Stats{VolumeSets: sets[:1]}, now); len(got) > 0 {
 		t.Errorf("a swarm without off-site backups lists %+v", got)
+	}
+}
+
+func TestCostAfterRestore(t *testing.T) {
+	now := time.Date(2027, 1, 4, 12, 34, 0, 0, time.UTC)
+	restored, before := now.Add(-time.Minute), now.Add(-9*time.Minute)
+	manager := swarm.Node{Meta: swarm.Meta{CreatedAt: restored}, Spec: swarm.NodeSpec{Role: swarm.NodeRoleManager}}
+	const rest = " than this restored swarm knows of"
+	for name, c := range map[string]struct {
+		taken, wal, restored time.Time
+		want                 string
+	}{
+		"read-only": {
+			taken: before, wal: before, restored: restored,
+			want: "none | unknown: the store may have newer data and WAL" + rest,
+		},
+		"taken over":     {taken: before, want: "every 1h | unknown: the store may have newer data" + rest},
+		"uploaded since": {taken: now, want: "every 1h | the last 1m"},
+	} {
+		stats := ownapi.Stats{Restored: c.restored, VolumeSets: []*state.VolumeSet{{
+			Volumes: []string{"data"}, Users: []state.VolumeUser{{Service: "db"}}, Policy: state.BackupPolicy(nil),
+			Recovered: true,
+			Copies:    []state.VolumeCopy{{Node: state.Outside, Snapshot: "a", Taken: c.taken, WAL: c.wal}},
+		}}}
+		b := statusBackups([]swarm.Node{manager}, stats, now)[0]
+		if got := b.uploadsText() + " | " + b.lossText(); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
 	}
 }

@@ -247,7 +247,7 @@ func (s *swarmStatus) readSwarm(ctx context.Context, node *client.Client) error 
 	s.Problems = append(s.Problems, all.Problems(time.Now())...)
 	s.Nodes = statusNodes(all.Nodes, all.Tasks, all.Stats)
 	s.Services = statusServices(all.Services, all.Tasks, all.Stats)
-	s.Backups = statusBackups(all.Nodes, all.Stats.VolumeSets, time.Now())
+	s.Backups = statusBackups(all.Nodes, all.Stats, time.Now())
 	maps.Copy(s.OlderDefaults, all.Stats.OlderDefaults)
 	s.Verification = all.Stats.Verification
 	return nil
