@@ -57,6 +57,9 @@ func moveCommand(p *command.Program) *cli.Command {
 				return ownapi.New(node).CancelMove(c.Context, name)
 			}
 			set, err := ownapi.New(node).MoveVolume(c.Context, name, to)
+			if err != nil {
+				set, err = underWay(c.Context, node, name, state.HolderChange{Kind: state.ChangeMove, To: to}, err)
+			}
 			if err != nil || detach {
 				return err
 			}
@@ -68,6 +71,10 @@ func moveCommand(p *command.Program) *cli.Command {
 // failOver lets a lost volume continue from a snapshot, and waits for that.
 func failOver(ctx context.Context, p *command.Program, node *client.Client, name string, f ownapi.Failover) error {
 	set, err := ownapi.New(node).FailOver(ctx, name, f)
+	if err != nil {
+		asked := state.HolderChange{Kind: state.ChangeFailover, To: f.Node, Snapshot: f.Snapshot, Until: f.Until}
+		set, err = underWay(ctx, node, name, asked, err)
+	}
 	if err != nil {
 		return err
 	}
@@ -108,8 +115,8 @@ func follow(ctx context.Context, p *command.Program, node *client.Client, name s
 		}
 		return true, nil
 	})
-	if err != nil && ctx.Err() != nil && change.Kind != state.ChangeRestore {
-		return fmt.Errorf("the %s continues: `meshswarm volume move --cancel %s` ends it", change.Name(), name)
+	if err != nil && ctx.Err() != nil {
+		return interrupted(change, name)
 	}
 	return err
 }

@@ -174,6 +174,10 @@ func restoreInPlace(ctx context.Context, p *command.Program, node *client.Client
 	}
 	set, err := ownapi.New(node).RestoreUntil(ctx, name, c.id, until)
 	if err != nil {
+		asked := state.HolderChange{Kind: state.ChangeRestore, Snapshot: c.id, Until: until}
+		set, err = underWay(ctx, node, name, asked, err)
+	}
+	if err != nil {
 		return err
 	}
 	if err := follow(ctx, p, node, name, set); err != nil {

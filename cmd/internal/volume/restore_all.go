@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/docker/docker/client"
@@ -66,13 +67,13 @@ func restoreAll(ctx context.Context, p *command.Program, node *client.Client, on
 		failed = append(failed, fmt.Errorf("volume %s is on a node that does not answer, but is not down yet: wait "+
 			"a moment, and run the command again", s.Name()))
 	}
-	for _, s := range lost {
+	for i, s := range lost {
 		if len(s.Users) == 0 {
 			fmt.Fprintf(p.Err, "note: no service uses volume %s, so it is not restored\n", s.Name())
 			continue
 		}
 		to := on
-		if to == "" {
+		if to == "" && s.Change == nil { // a restore that is under way has its node
 			to = siblingsNode(s, stats.VolumeSets, nodes)
 		}
 		err := failOver(ctx, p, node, s.Volumes[0], ownapi.Failover{Node: to})
@@ -80,7 +81,7 @@ func restoreAll(ctx context.Context, p *command.Program, node *client.Client, on
 			*s, err = ownapi.New(node).VolumeSet(ctx, s.Volumes[0])
 		}
 		if ctx.Err() != nil {
-			return err
+			return errors.Join(append(failed, err, notBegun(lost[i+1:]))...)
 		} else if err != nil {
 			failed = append(failed, err)
 		}
@@ -89,6 +90,20 @@ func restoreAll(ctx context.Context, p *command.Program, node *client.Client, on
 		fmt.Fprintln(p.Out, "No volume with snapshots is on a lost node.")
 	}
 	return errors.Join(failed...)
+}
+
+// notBegun names the sets that an interrupt of --all leaves lost, or returns nil.
+func notBegun(rest []*state.VolumeSet) error {
+	var names []string
+	for _, s := range rest {
+		if len(s.Users) > 0 && s.Change == nil {
+			names = append(names, s.Name())
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the restore of %s has not begun: run the same command again", strings.Join(names, ", "))
 }
 
 // holderState returns the state of a set's holder. A removed node counts as down.
