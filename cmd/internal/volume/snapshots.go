@@ -218,7 +218,7 @@ func (c *snapshotChoice) choose(ctx context.Context, p *command.Program, volume 
 	if c.explicitID() != "" {
 		i := slices.IndexFunc(all.snapshots, func(s ownapi.Snapshot) bool { return s.ID == c.id })
 		if i < 0 {
-			return nil, noSnapshot(volume, c.id)
+			return nil, all.missing(ctx, volume, c.id)
 		}
 		candidates = all.snapshots[i : i+1]
 		// The user had to name a snapshot, and may want the latest state.
@@ -322,6 +322,7 @@ func snapshotsCommand(p *command.Program) *cli.Command {
 				})
 			if err == nil && !list.Quiet && list.Format == "" { // scripts read the rows of the standard output
 				all.printSpans(p.Err)
+				all.printOffSite(c.Context, p.Err, c.Args().First())
 			}
 			return err
 		},

@@ -3,7 +3,6 @@ package volume
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // findSpans sets the spans of a store's sets. The nodes send theirs with their snapshots.
@@ -83,25 +81,6 @@ func (c *catalog) printSpans(w io.Writer) {
 			fmt.Fprintf(w, "  %s%s\n", spanText(span), note)
 		}
 	}
-}
-
-// suggestOffSite adds advice on --outside to the nodes' refusal of a time, unless the swarm knows that the off-site
-// store lacks it, too. Only the store's file could tell for sure.
-func (c *catalog) suggestOffSite(ctx context.Context, volume string, refusal error) error {
-	if c.store != nil || errors.Is(refusal, errOnlySnapshots) {
-		return refusal
-	}
-	set, err := c.swarm.VolumeSet(ctx, volume)
-	if err != nil || !mayHave(set.Copy(state.Outside), c.until) {
-		return refusal
-	}
-	return fmt.Errorf("%w\nThe off-site store may have that time: add --outside FILE. `meshswarm volume snapshots %s "+
-		"--outside FILE` lists the times that it has", refusal, volume)
-}
-
-func mayHave(c state.VolumeCopy, at time.Time) bool {
-	isInGap := at.Sub(c.GapFrom) > snapshot.TimeTolerance && at.Before(c.GapTo)
-	return c.Snapshot != "" && !isInGap && at.Sub(c.UpTo(time.Now())) <= snapshot.TimeTolerance
 }
 
 // choices returns a line for each set, with the flags that choose its latest state, or its last one before --time.
