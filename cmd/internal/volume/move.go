@@ -112,6 +112,7 @@ func follow(ctx context.Context, p *command.Program, node *client.Client, name s
 		default:
 			fmt.Fprintln(p.Out, strings.TrimSuffix(
 				fmt.Sprintf("%s is on %s, and %s", volumes, names(set.Holder), set.FailoverText()), ", and "))
+			printDataTime(p, last.Taken)
 		}
 		return true, nil
 	})
@@ -119,6 +120,13 @@ func follow(ctx context.Context, p *command.Program, node *client.Client, name s
 		return interrupted(change, name)
 	}
 	return err
+}
+
+// printDataTime names the time to which a restore has returned the data, unless that is zero, as for a move.
+func printDataTime(p *command.Program, at time.Time) {
+	if !at.IsZero() {
+		fmt.Fprintf(p.Out, "Its data is from %s\n", at.Local().Format(zonedTime))
+	}
 }
 
 func progress(c *state.HolderChange, volumes, to string) string {

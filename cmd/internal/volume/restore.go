@@ -184,6 +184,10 @@ func restoreInPlace(ctx context.Context, p *command.Program, node *client.Client
 		return err
 	}
 	list, _ := ownapi.New(node).Snapshots(ctx, name) // `volume snapshots` shows it, too
+	isRestored := func(s ownapi.Snapshot) bool { return s.ID == c.id }
+	if i := slices.IndexFunc(list.Snapshots, isRestored); i >= 0 && until.IsZero() { // follow has printed until
+		printDataTime(p, list.Snapshots[i].Time)
+	}
 	saved := func(s ownapi.Snapshot) bool {
 		why := s.Why()
 		return why.Code == reason.BeforeRestore && s.Epoch == set.Epoch && strings.HasSuffix(why.ID, c.id)
