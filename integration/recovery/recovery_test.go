@@ -86,7 +86,9 @@ func TestDrills(t *testing.T) {
 			t.Errorf("end the restored node: %v\n%s", err, out)
 		}
 	})
-	l.RunDocumented(t, 1, "Restore after all managers are lost", 0)
+	if out := l.RunDocumented(t, 1, "Restore after all managers are lost", 0); strings.Contains(out, "nginx") {
+		t.Errorf("up suggests a first deploy instead of the rest of the recovery:\n%s", out)
+	}
 	l.Control(t, "start", "node2")
 	l.Control(t, "start", "node4")
 	l.NodesAre(t, 1, "node1 Down ", "node2 Ready ", "node4 Ready ")

@@ -164,13 +164,13 @@ func printRestored(p *command.Program, about agent.Backup, dataDir string) {
 
 Start its manager, preferably at the address of a former one, where the other nodes look for it:
 
-    %s --advertise-addr ADDRESS
+    %s --detach --advertise-addr ADDRESS
 
-Then look at `+"`meshswarm node ls`"+`: former managers come back as workers; remove those that are lost (%s was the one
-that made the backup). What was changed after the backup is lost; nodes removed and tokens rotated since then are valid
-again: remove and rotate them again. `+"`meshswarm volume restore --all`"+` brings back the volumes of lost nodes.
+Then look at `+"`meshswarm node ls`"+`: former managers come back as workers; remove the nodes that are lost.
+What was changed after the backup is lost; nodes removed and tokens rotated since then are valid again: remove and
+rotate them again. `+"`meshswarm volume restore --all`"+` brings back the volumes of lost nodes.
 
 The swarm only reads its off-site stores until one of its former nodes returns, or you run
 `+"`meshswarm swarm take-over`"+`. In a drill, do not run that.
-`, about.SwarmID, about.Time.Local().Format(time.RFC1123), up, about.NodeID)
+`, about.SwarmID, about.Time.Local().Format(time.RFC1123), up)
 }

@@ -12,9 +12,48 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
+	"github.com/meshswarm/meshswarm/cmd/internal/nodetest"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 )
+
+func TestRestoreSuggestsDetach(t *testing.T) {
+	var out strings.Builder
+	printRestored(&command.Program{Out: &out}, agent.Backup{}, "/data")
+	if !strings.Contains(out.String(), "meshswarm up --data-dir /data --detach --advertise-addr ADDRESS\n") {
+		t.Errorf("restore prints:\n%s", &out)
+	}
+}
+
+func TestUpContinuesTheRecovery(t *testing.T) {
+	for labels, want := range map[string]string{
+		`{}`:                            "meshswarm -H s service create",
+		`{"meshswarm.restored": "now"}`: "meshswarm -H s volume restore --all",
+	} {
+		dir := t.TempDir()
+		answer := []byte(`{"Spec": {"Labels": ` + labels + `}}`)
+		if err := os.Mkdir(filepath.Join(dir, "GET"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(dir, "GET", "swarm.json"), answer, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		socket := filepath.Join(dir, "s")
+		node, err := nodetest.Start(socket, dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		const withoutTokens = false
+		greetManager(t.Context(), &command.Program{Out: &out, Err: &out}, "unix://"+socket, "-H s ", withoutTokens)
+		node.Stop()
+		got := out.String()
+		if !strings.Contains(got, want) || strings.Contains(got, "nginx") == strings.Contains(got, "take-over") {
+			t.Errorf("with the labels %s, up prints:\n%s", labels, got)
+		}
+	}
+}
 
 func TestRestoreNamesMissingImages(t *testing.T) {
 	ctx, file := t.Context(), "key=AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\ndirectory="+t.TempDir()

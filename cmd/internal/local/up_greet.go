@@ -6,11 +6,13 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
+	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/config"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // interactive reports whether the output is a terminal. The output of a node that a service manager starts goes into a
@@ -121,6 +123,23 @@ func greetDocker(p *command.Program, socket string) {
 		output.ShellWord(socket))
 }
 
+// recoverySteps takes the flag that names the node.
+const recoverySteps = `This swarm was restored from a backup. Add the machines that its services need, and then:
+
+    meshswarm %[1]snode ls                 # until the lost nodes are Down
+    meshswarm %[1]snode rm --force NODE... # the lost nodes
+    meshswarm %[1]svolume restore --all
+    meshswarm %[1]sswarm take-over         # not in a drill
+
+`
+
+// isRestored reports whether a manager's swarm is known to be from a backup, and has not taken over yet.
+func isRestored(ctx context.Context, node *client.Client) bool {
+	now, err := node.SwarmInspect(ctx)
+	_, restored := now.Spec.Labels[state.LabelRestored]
+	return err == nil && restored
+}
+
 func greetManager(ctx context.Context, p *command.Program, socket, flag string, tokens bool) {
 	node, err := command.DialHost(socket)
 	if err != nil {
@@ -137,6 +156,10 @@ func greetManager(ctx context.Context, p *command.Program, socket, flag string, 
 		join.Print(p.Out, "manager")
 	} else {
 		fmt.Fprintf(p.Out, "To add another machine: meshswarm %sjoin-token worker|manager\n\n", flag)
+	}
+	if isRestored(ctx, node) {
+		fmt.Fprintf(p.Out, recoverySteps, flag)
+		return
 	}
 	fmt.Fprintf(p.Out, "To deploy:\n\n    meshswarm %sservice create --name web --replicas 3 --publish 8080:80 "+
 		"nginx\n    meshswarm %sservice ps web\n\n", flag, flag)
