@@ -21,6 +21,10 @@ import (
 // dialNodeTimeout limits the dial of another node's task proxy.
 const dialNodeTimeout = 10 * time.Second
 
+// probeNodeEvery is how soon a manager that waits for a node's log or a command's output notices that the node has
+// restarted. Its connections end with its process, and no kernel resets them.
+const probeNodeEvery = 5 * time.Second
+
 // serveTaskProxy gives the swarm's managers access to this node and the containers of its tasks, until ctx ends.
 func serveTaskProxy(ctx context.Context, plane *dataplane.Plane, sampler, api http.Handler) error {
 	proxy := func(w http.ResponseWriter, r *http.Request) {
@@ -61,7 +65,12 @@ func (d meshDialer) DialNode(ctx context.Context, nodeID string) (net.Conn, erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialNodeTimeout)
 	defer cancel()
-	return d.plane.Stack.DialPeer(ctx, netip.AddrPortFrom(n.Mesh.Addr, meshport.TaskProxy))
+	conn, err := d.plane.Stack.DialPeer(ctx, netip.AddrPortFrom(n.Mesh.Addr, meshport.TaskProxy))
+	if err != nil {
+		return nil, err
+	}
+	conn.(interface{ ProbeEvery(time.Duration) }).ProbeEvery(probeNodeEvery)
+	return conn, nil
 }
 
 // TaskContainer implements api.Dialer.

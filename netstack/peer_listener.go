@@ -35,7 +35,8 @@ func (n *Netstack) ListenPeers(port uint16, perNode int) (net.Listener, error) {
 	return l, nil
 }
 
-// DialPeer connects to a port of another node's mesh address, where that node listens with ListenPeers.
+// DialPeer connects to a port of another node's mesh address, where that node listens with ListenPeers. The connection
+// has a method ProbeEvery(time.Duration), for callers that have to notice that node's restart while they only read.
 func (n *Netstack) DialPeer(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 	r := n.proxy.live.Load()
 	if r == nil {

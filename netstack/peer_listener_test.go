@@ -6,8 +6,11 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"gvisor.dev/gvisor/pkg/tcpip/header"
 
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
@@ -98,5 +101,41 @@ func TestPeerKeepsItsAddressAfterReset(t *testing.T) {
 	_ = c.SetReadDeadline(time.Now().Add(time.Minute))
 	if _, err := c.Read(make([]byte, 1)); err == nil || addrPortOf(c.RemoteAddr()).Addr() != n1.self {
 		t.Errorf("after %v the connection comes from %v", err, c.RemoteAddr())
+	}
+}
+
+// A node that restarts forgets its connections without a reset. A peer that only reads finds out by its next probe.
+func TestProbesFindRestartedPeer(t *testing.T) {
+	n1, n2 := publishingNode(t, node1, loopback, nil), publishingNode(t, node2, loopback2, nil)
+	l, err := n2.ListenPeers(2379, 16)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	n1.set(vipTables(on(10)))
+	n2.set(vipTables(on(10)))
+	var losesReset atomic.Bool
+	joinWhere(t, n1, n2, func(ip []byte) bool {
+		isReset := header.TCP(header.IPv4(ip).Payload()).Flags().Contains(header.TCPFlagRst)
+		return !isReset || !losesReset.Swap(false)
+	})
+	var dialed net.Conn
+	polltest.Until(t, "a connection from node to node", func() bool {
+		dialed, err = n1.DialPeer(t.Context(), netip.AddrPortFrom(n2.self, 2379))
+		return err == nil
+	})
+	defer dialed.Close()
+	accepted, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer accepted.Close()
+	dialed.(interface{ ProbeEvery(time.Duration) }).ProbeEvery(100 * time.Millisecond)
+	losesReset.Store(true)
+	duplexOf(accepted.(*limitedConn).Conn).abort()
+	_ = dialed.SetReadDeadline(time.Now().Add(keepaliveIdle / 4))
+	_, err = dialed.Read(make([]byte, 1))
+	if failure, failed := errors.AsType[net.Error](err); !failed || failure.Timeout() || losesReset.Load() {
+		t.Errorf("the connection outlives its peer: %v", err)
 	}
 }

@@ -275,6 +275,15 @@ func (a *alarm) NotifyEvent(waiter.EventMask) {
 	}
 }
 
+// ProbeEvery makes an idle connection send keepalives at a shorter interval. A peer that has restarted resets it at the
+// next one. A peer that does not answer gets as much time as before.
+func (c *stackConn) ProbeEvery(interval time.Duration) {
+	const patience = keepaliveIdle + keepaliveCount*keepaliveInterval
+	_ = c.ep.SetSockOptInt(tcpip.KeepaliveCountOption, int(patience/interval)-1)
+	_ = c.ep.SetSockOpt(new(tcpip.KeepaliveIntervalOption(interval)))
+	_ = c.ep.SetSockOpt(new(tcpip.KeepaliveIdleOption(interval)))
+}
+
 // setKeepalive makes the stack detect a dead peer; gVisor's own default takes two hours.
 func setKeepalive(ep tcpip.Endpoint) {
 	idle := tcpip.KeepaliveIdleOption(keepaliveIdle)

@@ -53,6 +53,8 @@ func TestLogsBeside05(t *testing.T) {
 	u.replace(t, 1, u.Binary)
 	awaitMore("after the manager's upgrade")
 	t.Run("worker of 0.5", u.searchThroughNewManager)
+	u.replace(t, 2, u.released)
+	awaitMore("after the restart of a worker of 0.5")
 
 	u.stop(t, 2)
 	u.stop(t, 1)
