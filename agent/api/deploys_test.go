@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -200,5 +201,19 @@ func TestInterruptedDeployIsNamed(t *testing.T) {
 		if got := fmt.Sprint(control.LeftBehind(v, began.Add(after))); got != want {
 			t.Errorf("after %s: %s, want %s", after, got, want)
 		}
+	}
+}
+
+// TestLargeEntryOfOlderCommand: the command of 0.5 carries out a large deploy itself, and only records it.
+func TestLargeEntryOfOlderCommand(t *testing.T) {
+	fc, c := startManager(t)
+	setLevel(t, fc, state.Level)
+	var entry state.DeployedService
+	entry.Spec.Name = "shop_web"
+	entry.Spec.Labels = map[string]string{state.LabelStack: "shop", "text": strings.Repeat("x", maxSwarmBody)}
+	entry.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Image: "app"}
+	spec := ownapi.DeploySpec{Services: []state.DeployedService{entry}}
+	if number, err := ownapi.New(c).CreateDeploy(t.Context(), "shop", spec); number != 1 || err != nil {
+		t.Errorf("got entry %d, %v", number, err)
 	}
 }

@@ -318,7 +318,7 @@ func (s *Server) withVersion(next httputils.APIFunc) httputils.APIFunc {
 
 // maxBody returns the limit for the body of a request about the swarm.
 func (r *route) maxBody() int64 {
-	if r.path == ownapi.PathSubmitDeploy {
+	if r.path == ownapi.PathSubmitDeploy || r.path == ownapi.PathDeploy {
 		return ownapi.MaxDeployRequest
 	}
 	return maxSwarmBody

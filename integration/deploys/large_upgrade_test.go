@@ -62,7 +62,9 @@ func TestLargeUpgrade(t *testing.T) {
 	}
 	sleep(l, "5004")
 	sleep(&older, "5005", byCommand)
-	expect(t, &older, "", outcomesOf+"large", 0, "2:succeeded", "1:succeeded")
+	expect(t, &older, "", outcomesOf+"large", 0, "3:succeeded:current", "2:succeeded", "1:succeeded")
+	expect(t, &older, "", "stack rollback --quiet large", 0)
+	expect(t, l, "", lastCommand, 0, "5004")
 	if now := tasks(); !slices.Equal(now[:11], before[:11]) {
 		t.Errorf("unchanged services have the tasks %v after %v", now, before)
 	}
