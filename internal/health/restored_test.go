@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -133,6 +134,30 @@ func TestAdviceToTakeOver(t *testing.T) {
 		}
 		if s.Stats.Backups.Err != c.err || s.Stats.VolumeSets[0].Copies[0].Err != c.err {
 			t.Errorf("%s: the caller's statistics have changed", name)
+		}
+	}
+}
+
+// TestRecoveryIsPublic: viewers, the dashboard and notifications get the same account of a recovery.
+func TestRecoveryIsPublic(t *testing.T) {
+	for name, change := range map[string]func(*Swarm){
+		"an inherited age": func(*Swarm) {},
+		"a restore": func(s *Swarm) {
+			s.Stats.VolumeSets[0].Change = &state.HolderChange{Kind: "failover", To: "new", Source: state.Outside}
+		},
+		"a take-over": func(s *Swarm) {
+			s.Stats.StoresWritable = true
+			s.Stats.Backups.SetErr(state.Level, reason.FromError(snapshot.ErrReadOnly))
+		},
+	} {
+		s := restoredSwarm(swarm.NodeStateDown)
+		change(&s)
+		listed, _ := Public(s, now)
+		if diff := cmp.Diff(lines(s.Problems(now)), lines(listed.Problems(now))); diff != "" {
+			t.Errorf("%s: %s", name, diff)
+		}
+		if !listed.Stats.Restored.Equal(s.Stats.Restored) {
+			t.Errorf("%s: the time of the restore is hidden", name)
 		}
 	}
 }

@@ -83,11 +83,11 @@ const (
 		IPAM{Driver Config{Subnet IPRange Gateway}} Peers{Name IP}`
 
 	changeFields = `ID Kind From To Phase Done ByHand Final Snapshot Started Since Taken Until Lost
-		LeaseEnds Bytes Total Err:t`
+		LeaseEnds Source Bytes Total Err:t`
 	setFields = `ID CreatedAt Volumes Users{Service Slot} Holder Epoch Arriving Keepers Problem:t OutsideEnded
 		Policy{Copies Every Pause Failover MaxAge FixedMaxAge AutoEvery AutoPause WAL Outside OutsideEvery}
 		Status{Size Stored Pause Err:t OverBudget Fenced Final Stopping Every WAL NoWAL:t}
-		Requests{Service Since Snapshot Err:t} BackupOnly Migration{Service Ended}
+		Requests{Service Since Snapshot Err:t} BackupOnly Recovered Migration{Service Ended}
 		Change{` + changeFields + `} Last{` + changeFields + `}
 		Copies{Node Snapshot SameAs Taken Sent Err:t Following WAL Gaps GapFrom GapTo}
 		Former{Node Volumes Fork Err:t} Forks{Node Volume Time} Faults{Node Err:t}
@@ -141,7 +141,7 @@ const (
 	statsFields = `Time Interval Nodes{` + nodeStats + `} Services{ID Restarts` + usageFields + `}
 		Volumes{Name Service Nodes Single Used Waits ReadOnly} VolumeSets{` + setFields + `}
 		Backups{Last Err:t =Reasons} BackupGaps{Cause Name Service Pending Err:t =Reasons}
-		Rollbacks{*:t} =Reasons LeftBehind{*} StopFirst
+		Rollbacks{*:t} =Reasons LeftBehind{*} StopFirst Restored StoresWritable
 		Verification{Every Due Last Passed Took Age Err:t Remedy:t Unstarted:t =Reasons}
 		FailedDeploys{Stack Number Service Undone Stayed CanRollBack} OlderDefaults{*}
 		Webhooks{` + webhookFields + `} FailingDisks{*:f} MetricsError:f
