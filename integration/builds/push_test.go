@@ -54,8 +54,8 @@ func TestEditWithoutSave(t *testing.T) {
 		start := time.Now()
 		put(t, dir, "page", rand.Text())
 		shell(t, dir, fmt.Sprintf("%s -H %s deploy --build --wait", m.Binary, m.Nodes[0].Host))
-		saves := shell(t, dir, fmt.Sprintf("%s events --filter event=save --since %s --until 0s", dockerCommand,
-			start.Format(time.RFC3339Nano)))
+		saves := shell(t, dir, fmt.Sprintf("%s events --filter event=save --since %s --until %s", dockerCommand,
+			start.Format(time.RFC3339Nano), time.Now().Format(time.RFC3339Nano)))
 		if saves != "" {
 			return fmt.Errorf("the engine reports %s", saves)
 		}
