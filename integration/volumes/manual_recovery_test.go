@@ -123,6 +123,7 @@ func (m *manual) swarmIsLost(t *testing.T) {
 	shows := showing(t, m.Lab)
 	shows("cannot be copied to the off-site store", "status")
 	shows("cannot write its off-site backup", "status")
+	shows("-> "+takeOver, "status")
 	if after := m.stored(); after != before {
 		t.Errorf("the drill has changed the store from\n%s\nto\n%s", before, after)
 	}
@@ -132,6 +133,7 @@ func (m *manual) swarmIsLost(t *testing.T) {
 	m.exec(t, "blog_thumbnails", "sh", "-c", "[ ! -e /srv/cache/picture ]")
 	m.note(t, "shop_db", "recovered")
 	m.RunCommands(t, 1, "meshswarm volume snapshot shop_pgdata")
+	shows("--outside FILE` lists those in the off-site store", "volume", "snapshots", "shop_pgdata")
 	m.wantExported(t, 1, "recovered", "shop_pgdata --outside outside.conf")
 	m.wantExported(t, 1, "moved", "shop_pgdata --outside outside.conf --snapshot "+m.first)
 	if out := m.RunCommands(t, 1, "meshswarm restore --outside outside.conf --backup list"); out == "" {

@@ -202,7 +202,7 @@ func backupProblems(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []Pro
 			"back them up off-site with `meshswarm backup --outside FILE`"
 	case b == nil || b.Err == "":
 		return nil
-	case advisesTakeOver(b.Err): // Last is of the backup before the one that was restored
+	case advisesTakeOver(b.Reasons, b.Err): // Last is of the backup before the one that was restored
 		p.Severity, p.Text, p.Command = Warning, "cannot write its off-site backup: "+b.Err, takeOver
 	case b.Last.IsZero():
 		p.Severity, p.Text = Warning, "cannot write its off-site backup: "+b.Err

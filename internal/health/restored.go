@@ -2,12 +2,12 @@ package health
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -40,8 +40,10 @@ func withUnheard(nodes []swarm.Node, restored time.Time) []swarm.Node {
 // takeOver lets a restored swarm write to its off-site stores.
 const takeOver = "meshswarm swarm take-over"
 
-// advisesTakeOver reports whether a stored error tells the user to run takeOver.
-func advisesTakeOver(err string) bool { return strings.Contains(err, takeOver) }
+// advisesTakeOver reports whether takeOver is the remedy for a stored error.
+func advisesTakeOver(reasons reason.Table, err string) bool {
+	return reasons.Of(err).Code == reason.StoreReadOnly
+}
 
 // withoutFollowedAdvice removes the advice to take the stores over, once that is done. It stays in the swarm's state
 // until the next upload has ended.
@@ -49,12 +51,12 @@ func withoutFollowedAdvice(stats ownapi.Stats) ownapi.Stats {
 	if !stats.StoresWritable {
 		return stats
 	}
-	if b := stats.Backups; b != nil && advisesTakeOver(b.Err) {
+	if b := stats.Backups; b != nil && advisesTakeOver(b.Reasons, b.Err) {
 		stats.Backups = &state.BackupStatus{Last: b.Last}
 	}
 	stats.VolumeSets = slices.Clone(stats.VolumeSets)
 	for i, s := range stats.VolumeSets {
-		j := slices.IndexFunc(s.Copies, func(c state.VolumeCopy) bool { return advisesTakeOver(c.Err) })
+		j := slices.IndexFunc(s.Copies, func(c state.VolumeCopy) bool { return advisesTakeOver(s.Reasons, c.Err) })
 		if j >= 0 {
 			s = s.Clone()
 			s.Copies[j].Err = ""

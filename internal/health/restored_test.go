@@ -129,6 +129,8 @@ func TestAdviceToTakeOver(t *testing.T) {
 		s.Stats.StoresWritable = c.writable
 		s.Stats.Backups = &state.BackupStatus{Last: now.Add(-time.Hour), Err: c.err}
 		s.Stats.VolumeSets[0].Copies[0].Err = c.err
+		reasons := reason.TableOf(reason.FromError(snapshot.ErrReadOnly))
+		s.Stats.Backups.Reasons, s.Stats.VolumeSets[0].Reasons = reasons, reasons
 		if diff := cmp.Diff(c.want, lines(s.Problems(now))); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}

@@ -80,6 +80,9 @@ const (
 // OtherData is for a database whose WAL is not sent, because its set has other data.
 const OtherData Code = "other-data"
 
+// StoreReadOnly is for an upload that a restored swarm holds back until it has taken its off-site stores over.
+const StoreReadOnly Code = "store-read-only"
+
 // The codes of the API's errors.
 const (
 	// NetworkExists refuses a network whose name is taken.

@@ -245,8 +245,8 @@ func (d ownDisk) get(ctx context.Context, name string, offset, length int64) ([]
 }
 
 // ErrReadOnly is returned for every change to an off-site store that was opened read-only (see ReadOnly).
-var ErrReadOnly = reason.Errorf("this swarm was restored from a backup, and only reads its off-site stores: unless " +
-	"this is a drill, run `meshswarm swarm take-over`")
+var ErrReadOnly = reason.Public("this swarm was restored from a backup, and only reads its off-site stores: unless " +
+	"this is a drill, run `meshswarm swarm take-over`").As(reason.StoreReadOnly).Err()
 
 // readOnly is a backend that refuses changes.
 type readOnly struct{ backend }
