@@ -109,7 +109,7 @@ func (p *Planner) busy(s *state.VolumeSet, volume string) error {
 		return fmt.Errorf("volume %s is just arriving on node %s: try again", volume, p.name(s.Holder))
 	}
 	return fmt.Errorf("a %s of volume %s to node %s is under way: wait, or end it with `meshswarm volume move "+
-		"--cancel %[2]s`", s.Change.Kind, volume, p.name(s.Change.To))
+		"--cancel %[2]s`", s.Change.Name(), volume, p.name(s.Change.To))
 }
 
 // FailOver returns the change that lets a set continue from a snapshot, however old, because its holder or its volumes
