@@ -123,7 +123,7 @@ func (m *manual) swarmIsLost(t *testing.T) {
 	shows := showing(t, m.Lab)
 	shows("cannot be copied to the off-site store", "status")
 	shows("cannot write its off-site backup", "status")
-	shows("-> "+takeOver, "status")
+	shows("→ meshswarm swarm take-over", "status")
 	if after := m.stored(); after != before {
 		t.Errorf("the drill has changed the store from\n%s\nto\n%s", before, after)
 	}
