@@ -51,6 +51,9 @@ func isSameChange(c *state.HolderChange, asked state.HolderChange, nodes []swarm
 	if !c.ByHand || c.Err != "" || c.Kind != asked.Kind {
 		return false
 	}
+	if c.Kind == state.ChangeFailover && c.Done && c.Until.IsZero() {
+		return false // Snapshot is now the one that was used, perhaps with WAL, and no longer what was asked for
+	}
 	hasSameData := c.Snapshot == asked.Snapshot && c.Until.Equal(asked.Until)
 	return hasSameData && (asked.To == "" || namesNode(asked.To, c.To, nodes))
 }

@@ -39,6 +39,9 @@ func TestIsSameChange(t *testing.T) {
 		"in place":         {func(_, asked *change) { asked.Kind = state.ChangeRestore }, false},
 		"automatic":        {func(running, _ *change) { running.ByHand = false }, false},
 		"cancelled":        {func(running, _ *change) { running.Err = "it was cancelled" }, false},
+		"only the base of a finished restore": {func(running, asked *change) {
+			running.Done, running.Until, asked.Until = true, time.Time{}, time.Time{}
+		}, false},
 	} {
 		asked := change{Kind: state.ChangeFailover, Snapshot: "a", Until: time.Unix(1e9, 0).UTC()}
 		running := asked
