@@ -19,6 +19,9 @@ func StoreMayBeNewer(s *state.VolumeSet, nodes []swarm.Node) bool {
 	if !s.Recovered || c.Following || !slices.Contains(s.Places(), state.Outside) {
 		return false
 	}
+	if c.Snapshot == "" && c.Err != "" && !advisesTakeOver(s.Reasons, c.Err) {
+		return false // its first upload fails
+	}
 	recorded := c.UpTo(time.Time{})
 	return !slices.ContainsFunc(nodes, func(n swarm.Node) bool {
 		return n.Spec.Role == swarm.NodeRoleManager && n.CreatedAt.Before(recorded)

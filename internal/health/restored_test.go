@@ -49,6 +49,9 @@ func TestInheritedAgeIsNotTheLoss(t *testing.T) {
 			"the off-site store (at most 9m0s old: it may have newer data and WAL" + rest},
 		"no upload is known": {func(s *set) { s.Copies, s.Keepers = nil, []string{"new"} },
 			"new (none yet), the off-site store (age unknown: it may have newer data" + rest},
+		"the first upload fails": {func(s *set) {
+			s.Copies, s.Keepers = []state.VolumeCopy{{Node: state.Outside, Err: "403"}}, []string{"new"}
+		}, "new (none yet), the off-site store (none yet, failing)"},
 		"uploaded since": {func(s *set) { s.Copies[0].Taken = now }, "the off-site store (0s old)"},
 		"never restored": {func(s *set) { s.Recovered = false }, "the off-site store (20m0s old)"},
 		"no store":       {func(s *set) { s.Copies, s.Policy.Outside = nil, "" }, "none"},
