@@ -155,6 +155,9 @@ func claim(dir string) (*net.UnixListener, error) {
 // CancelStart reports whether no shim has served the last start of a container. In that case none can until Clean,
 // because a plain file takes the socket's place. It may be called again.
 func CancelStart(dir string) (cancelled bool) {
+	if Alive(dir) { // it is about to serve, and one of 0.5 or older would remove the file
+		return false
+	}
 	if err := os.WriteFile(filepath.Join(dir, socketFile), nil, 0o600); err != nil { // a socket cannot be opened
 		return false
 	}

@@ -24,6 +24,14 @@ func TestOneShimForEachStart(t *testing.T) {
 
 func TestCancelStart(t *testing.T) {
 	dir := shortDir(t)
+	release, err := Hold(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if CancelStart(dir) {
+		t.Error("a start is cancelled although a shim has taken its lock")
+	}
+	release()
 	for attempt := range 2 {
 		if !CancelStart(dir) {
 			t.Errorf("attempt %d: a start without a shim is not cancelled", attempt)
