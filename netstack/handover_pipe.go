@@ -3,6 +3,7 @@ package netstack
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -64,6 +65,9 @@ func (p *packetPipe) read(deliver func([]packet.Packet), gone func(netip.Addr)) 
 	var one [1]packet.Packet
 	for {
 		n, err := p.conn.Read(buf)
+		if errors.Is(err, io.EOF) { // Linux may report the end just before the last packets, which are not sent again
+			n, err = p.conn.Read(buf)
+		}
 		var task netip.Addr
 		switch {
 		case err != nil || n == 0:

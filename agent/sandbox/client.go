@@ -59,7 +59,7 @@ func Sockets(ctx context.Context, dir string) ([]Socket, error) {
 	var out []Socket
 	buf := make([]byte, maxReply+1)
 	for {
-		n, err := c.Read(buf)
+		n, _, err := fdpass.Read(c, buf, 0)
 		if err != nil {
 			return nil, fmt.Errorf("read sockets from the sandbox: %w", err)
 		}
@@ -114,7 +114,7 @@ func ask(ctx context.Context, dir string, q request) (reply, error) {
 		return reply{}, err
 	}
 	buf := make([]byte, maxReply+1)
-	n, err := c.Read(buf)
+	n, _, err := fdpass.Read(c, buf, 0)
 	if err != nil {
 		return reply{}, fmt.Errorf("read from the sandbox: %w", err)
 	}

@@ -2,6 +2,7 @@ package fdpass
 
 import (
 	"encoding/binary"
+	"errors"
 	"io"
 	"net"
 	"os"
@@ -11,22 +12,42 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestRead: a message that was cut off is an error, and leaves no descriptor open.
-func TestRead(t *testing.T) {
+func packetPair(t *testing.T) (ends []*net.UnixConn) {
+	t.Helper()
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var ends []*net.UnixConn
 	for _, f := range Files(pair[:]) {
 		c, err := net.FileConn(f)
 		f.Close()
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer c.Close()
+		t.Cleanup(func() { c.Close() })
 		ends = append(ends, c.(*net.UnixConn))
 	}
+	return ends
+}
+
+// An empty packet stands in for the end that Linux reports too early. A reader cannot tell them apart.
+func TestReadFindsLastPacket(t *testing.T) {
+	ends := packetPair(t)
+	if err := errors.Join(Write(ends[0], nil), Write(ends[0], []byte("reply")), ends[0].Close()); err != nil {
+		t.Fatal(err)
+	}
+	buf := make([]byte, 8)
+	if n, _, err := Read(ends[1], buf, 0); err != nil || string(buf[:n]) != "reply" {
+		t.Errorf("got %q, %v", buf[:n], err)
+	}
+	if _, _, err := Read(ends[1], buf, 0); !errors.Is(err, io.EOF) {
+		t.Errorf("got %v at the real end", err)
+	}
+}
+
+// TestRead: a message that was cut off is an error, and leaves no descriptor open.
+func TestRead(t *testing.T) {
+	ends := packetPair(t)
 	for _, c := range []struct{ size, maxFiles, want int }{{4, 3, 3}, {3, 3, 0}, {4, 1, 0}} {
 		r, w, err := os.Pipe()
 		if err != nil {
