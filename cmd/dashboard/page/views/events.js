@@ -17,8 +17,9 @@ function ofEvent({ ID, Time, Kind, Action, Object: id, Attributes }) {
       `${[values[`${what}.old`], values[key]].filter(Boolean).map(image).join(' → ')}`;
   });
   const troubled = values['state.new'] === 'down' || /paused|rollback_started/.test(values['updatestate.new']);
+  const name = values.name || swarm.node(id)?.Name || id; // the first node is created before it has a name
   return {
-    ID, Time, kind: Kind, id, name: values.name ?? id, text: changes.join(', ') || (t.events.action[Action] ?? Action),
+    ID, Time, kind: Kind, id, name, text: changes.join(', ') || (t.events.action[Action] ?? Action),
     tone: troubled ? 'bad' : ({ create: 'good', remove: 'idle' }[Action] ?? 'busy'),
   };
 }
@@ -28,7 +29,7 @@ const ofFailure = (task) => ({
   text: [task.State, task.Error].filter(Boolean).join(': '), tone: 'bad',
 });
 
-const entries = derived(['events', 'tasks', 'services'], (events) =>
+const entries = derived(['events', 'tasks', 'services', 'nodes'], (events) =>
   [...[...events.values()].map(ofEvent), ...swarm.tasks().filter(swarm.failed).map(ofFailure)]
     .sort((a, b) => b.Time - a.Time));
 
