@@ -46,7 +46,7 @@ func Write(c *net.UnixConn, data []byte, files ...*os.File) error {
 func Read(c *net.UnixConn, buf []byte, maxFiles int) (n int, fds []int, err error) {
 	oob := make([]byte, unix.CmsgSpace(4*maxFiles))
 	n, oobn, flags, _, err := c.ReadMsgUnix(buf, oob)
-	if errors.Is(err, io.EOF) {
+	if errors.Is(err, io.EOF) && oobn == 0 {
 		// Linux looks for a SOCK_SEQPACKET packet first, and then for the end. If the peer sends and closes in between,
 		// the end is reported although the packet is there.
 		n, oobn, flags, _, err = c.ReadMsgUnix(buf, oob)

@@ -8,6 +8,8 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -42,6 +44,39 @@ func TestReadFindsLastPacket(t *testing.T) {
 	}
 	if _, _, err := Read(ends[1], buf, 0); !errors.Is(err, io.EOF) {
 		t.Errorf("got %v at the real end", err)
+	}
+}
+
+// An empty packet with a descriptor also looks like the end. The descriptor must not stay open.
+func TestReadClosesDescriptorOfEmptyPacket(t *testing.T) {
+	ends := packetPair(t)
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	sender, err := ends[0].File()
+	if err != nil {
+		t.Fatal(err)
+	}
+	rights := Rights(int(w.Fd()))
+	message := unix.Msghdr{Control: &rights[0]}
+	message.SetControllen(len(rights))
+	// Go's own functions would add a byte of data.
+	if _, _, errno := unix.Syscall(unix.SYS_SENDMSG, sender.Fd(), uintptr(unsafe.Pointer(&message)), 0); errno != 0 {
+		t.Fatal(errno)
+	}
+	if err := errors.Join(w.Close(), sender.Close(), ends[0].Close()); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := Read(ends[1], make([]byte, 8), 1); !errors.Is(err, io.EOF) {
+		t.Errorf("got %v", err)
+	}
+	if err := r.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := io.ReadAll(r); err != nil {
+		t.Errorf("the descriptor is still open: %v", err)
 	}
 }
 
