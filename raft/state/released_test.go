@@ -14,49 +14,7 @@ import (
 // unreleased has what this tree stores and the last release does not, each with the place where it waits for the next
 // level: "service Spec.Shield": "agent/internal/control/validate refuses it". An entry includes the fields below it.
 // A release empties the table.
-var unreleased = map[string]string{
-	"task Files":       "its route needs feature.FileTasks",
-	"image":            "its route needs feature.ImageRecords",
-	"task Renewed":     "only with task Files",
-	"cluster SetAside": "sched writes it only with feature.SetAside",
-	"deploy Record":    "agent/internal/control refuses it without feature.StackDefaults",
-	"deploy Reasons":   "Deploy.SetOutcome writes it only with feature.DeployReasons",
-
-	"part":                "Batch.Split makes them only with feature.LargeDeploys",
-	"log entry Ops.Parts": "as part",
-	"snapshot line Parts": "as part",
-
-	"cluster Backups.Images":      "agent/internal/control refuses it without feature.ImageBackups",
-	"cluster Backups.NamedImages": "only with cluster Backups.Images",
-
-	"volumeset Copies.Gaps":    "agent/dispatch drops it without feature.RestoreGaps",
-	"volumeset Copies.GapFrom": "as volumeset Copies.Gaps",
-	"volumeset Copies.GapTo":   "as volumeset Copies.Gaps",
-
-	"volumeset Change.LeaseEnds": "agent/dispatch drops it without feature.LeaseEnds",
-	"volumeset Last.LeaseEnds":   "a copy of volumeset Change.LeaseEnds",
-
-	"volumeset Passive":             "sched/volumeset writes it only with feature.VolumeUse",
-	"volumeset Migrating":           "as volumeset Passive",
-	"volumeset Migration":           "as volumeset Passive",
-	"volumeset Requests.AfterHooks": "as volumeset Passive",
-
-	"node Discards":                             "its route needs feature.StackVolumes",
-	"node Volumes.Stack":                        "agent/dispatch drops it without feature.StackVolumes",
-	"node External":                             "only with node Volumes.Stack",
-	"node Volumes.ID":                           "as node Volumes.Stack",
-	"cluster LostVolumes.Stack":                 "a copy of node Volumes.Stack",
-	"cluster LostVolumes.ID":                    "a copy of node Volumes.ID",
-	"cluster Access.People.Scope.RemoveVolumes": "agent/internal/control refuses it without feature.StackVolumes",
-	"cluster Access.People.Scope.Confinement":   "agent/internal/control refuses it without feature.Confinement",
-	"deploy Run.Scope.RemoveVolumes":            "a copy of a user's",
-	"deploy Run.Scope.Confinement":              "a copy of a user's",
-	"cluster Backups.Verification":              "its routes need feature.Rehearsals",
-	"service Confinement":                       "only with a user's",
-
-	"deploy StackID": "agent/internal/control writes it only with feature.StackIDs",
-	"task StackID":   "only with deploy StackID",
-}
+var unreleased = map[string]string{}
 
 // TestReleasedFields: nothing new is stored without a level that keeps the last release out of the swarm.
 func TestReleasedFields(t *testing.T) {
