@@ -1,10 +1,11 @@
 # A part of released-data.sh, which has the functions and variables. It leaves the stopped node "builtin", whose
-# containers still run, the access files of its people in $dir/out, and in $dir/builtin.jsonl what its engine has said.
+# containers still run, the access files of its users in $dir/out, and in $dir/builtin.jsonl what its engine has said.
 # integration/released checks what is made here.
 # shellcheck shell=bash
 
 b() { on builtin "$@"; }
-d() { docker --host "unix://$dir/builtin.sock" "$@"; }
+d() { docker --host "unix://${dir:?}/builtin.sock" "$@"; }
+add_user() { b access add --port 12378 --expiry 87600h --output "$dir/out/builtin.$1.access" "$@"; }
 small=released/small:1 layered=released/layered:1
 
 up builtin 127.0.0.64 --no-swarm --runtime builtin
@@ -26,10 +27,10 @@ echo -n upper >"$dir/upper/layer"
 touch "$dir/upper/.wh.hidden"
 tar -C "$dir/upper" -cf "$dir/layered/upper.tar" .
 (
-  cd "$dir/layered"
+  cd "$dir/layered" || exit
   printf '{"architecture":"amd64","os":"linux","config":{"Entrypoint":["/small"],"Env":["COLOR=blue"]},
     "rootfs":{"type":"layers","diff_ids":["sha256:%s","sha256:%s"]}}' \
-    $(sha256sum lower.tar upper.tar | cut -d' ' -f1) >config.json
+    "$(sha256sum lower.tar | cut -d' ' -f1)" "$(sha256sum upper.tar | cut -d' ' -f1)" >config.json
   gzip -n upper.tar
   echo '[{"Config":"config.json","RepoTags":["'$layered'"],"Layers":["lower.tar","upper.tar.gz"]}]' >manifest.json
   tar -c ./* | d load >/dev/null
@@ -50,14 +51,14 @@ tar -C "$dir/upper" -cf "$dir/layered/upper.tar" .
     --secret password --mount type=volume,source=kept,target=/data $layered wait
   d exec "$(d ps --quiet --filter name=keeper)" /small write /data/second "from a task"
 
-  for person in "ada --role admin" "bob --role viewer --logs" "eve --role admin"; do
-    b access add --port 12378 --expiry 87600h --output "$dir/out/builtin.${person%% *}.access" $person
-  done
+  add_user ada --role admin
+  add_user bob --role viewer --logs
+  add_user eve --role admin
   b access rm eve
-  echo 'by = ada' | "$meshswarm" --host "$dir/out/builtin.ada.access" config create remote -
+  echo 'by = ada' | "${meshswarm:?}" --host "$dir/out/builtin.ada.access" config create remote -
   ! b service rm missing 2>/dev/null || die "a missing service was removed"
 } >/dev/null
 
-echo '{"Kind":"folder","Object":"'"$nodes/builtin"'"}' >"$dir/builtin.jsonl"
-"$released" engine "$dir/builtin.sock" >>"$dir/builtin.jsonl"
+echo '{"Kind":"folder","Object":"'"${nodes:?}/builtin"'"}' >"$dir/builtin.jsonl"
+"${released:?}" engine "$dir/builtin.sock" >>"$dir/builtin.jsonl"
 stop builtin

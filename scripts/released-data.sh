@@ -1,44 +1,27 @@
 #!/usr/bin/env bash
-# Creates integration/testdata/released/COMMIT: data folders as that version leaves them, with what it reads from them
-# itself. The tests of integration/releaseddatatest open them. The nodes run on 127.0.0.60 to 127.0.0.69 for at least five
-# minutes, because the first snapshot takes that long. Run no tests in the same network namespace meanwhile: they
-# start the recorded nodes of earlier releases, which would write to this run's bucket.
+# Records the last release in integration/testdata/released/COMMIT: data directories as that version leaves them, with
+# what it reads from them itself. The tests of integration/releaseddatatest open them. The nodes run on 127.0.0.60 to
+# 127.0.0.69 for at least five minutes, because the first snapshot takes that long. Run no tests in the same network
+# namespace meanwhile: they start the recorded nodes of earlier releases, which would write to this run's bucket.
 #
-#     scripts/released-data.sh COMMIT
+#     scripts/released-data.sh
 #
-# A new release needs a folder integration/released/testdata/COMMIT: copy that of the last one, and make it compile.
+# The data of a release is recorded once. For the next one, rename integration/released/testdata/COMMIT, and make it
+# compile.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 die() { echo "released-data: $*" >&2; exit 1; }
 say() { echo "released-data: $*"; }
 
-commit=${1:-}
-[ -d "integration/released/testdata/${commit:-none}/agent" ] ||
-  die "name a commit that has a folder in integration/released/testdata"
-command -v docker >/dev/null || die "the docker command is missing: it starts a container in a network of the swarm"
+commit=$(awk '/^[^#]/ { last = $1 } END { print last }' integration/releasedtest/releases.txt)
 out=integration/testdata/released/$commit
-# since_0_2 reports whether the version has the built-in engine, people and the audit log.
-since_0_2() { [ "$commit" != ff8506e ]; }
-if since_0_2; then
-  command -v gcc >/dev/null && [ "$(uname -m)" = x86_64 ] || die "the images' program needs gcc on x86-64"
-fi
-# since_0_3 reports whether it has volume snapshots, sites, schedules, webhooks and builds.
-since_0_3() { since_0_2 && [ "$commit" != 6208dae ]; }
-if since_0_3; then
-  hash rclone openssl || die "the bucket needs rclone, and the sites need openssl"
-fi
-# since_0_4 reports whether it has deploy histories, sent files, kept volumes, DNS credentials and off-site backups.
-since_0_4() { since_0_3 && [ "$commit" != 66d62435 ]; }
-if since_0_4; then
-  hash curl || die "the DNS zone is read with curl"
-fi
-# since_0_5 reports whether it has the leader's deploys, seeded volumes, WAL, kept logs, deployers and volume backups.
-since_0_5() { since_0_4 && [ "$commit" != 3a576ced ]; }
-if since_0_5; then
-  postgres=$(printf '%s\n' /usr/lib/postgresql/*/bin | tail -n 1)
-  [ -x "$postgres/initdb" ] || die "the WAL is written by Debian's PostgreSQL"
-fi
+postgres=$(printf '%s\n' /usr/lib/postgresql/*/bin | tail -n 1)
+
+[ -d "integration/released/testdata/$commit" ] || die "rename the commit in integration/released/testdata to $commit"
+hash curl docker gcc git openssl rclone || die "install the missing programs"
+[ "$(uname -m)" = x86_64 ] || die "the images' program needs x86-64"
+[ -x "$postgres/initdb" ] || die "the WAL is written by Debian's PostgreSQL"
 
 dir=$(mktemp -d) # a short path: sockets live in it
 nodes=$dir/nodes released=$dir/released servers=()
@@ -49,7 +32,7 @@ probe=meshswarm-example/probe:1 tools=meshswarm-example/tools:1
 clean_up() {
   local names entry node
   # Only its node can end the containers of a built-in engine.
-  for entry in builtin:64 holder:65 keeper:66 deployer:67 archiver:69; do
+  for entry in absent:63 builtin:64 holder:65 keeper:66 deployer:67 crashed:68 archiver:69; do
     node=${entry%:*}
     [ -d "$nodes/$node" ] || continue
     process "$node" >/dev/null || up "$node" "127.0.0.${entry#*:}" || true
@@ -99,13 +82,13 @@ process() {
 ended() { ! process "$1"; }
 # stop NODE… stops nodes at the same moment, and leaves their tasks running.
 stop() {
-  local node pids=()
-  for node; do pids+=($(process "$node" || true)); done
+  local node pids
+  mapfile -t pids < <(for node; do process "$node" || true; done)
   [ ${#pids[@]} = 0 ] || kill "${pids[@]}"
   for node; do wait_for 60 ended "$node"; done
 }
 service() { m service create --quiet --no-resolve-image --restart-delay 1s "$@"; }
-# archive FOLDER prints a compressed archive.
+# archive DIR prints a compressed archive.
 archive() { tar -C "$1" --sort name --numeric-owner -c . | gzip -9n; }
 
 git archive "$commit" 2>/dev/null | tar -x -C "$dir/source" 2>/dev/null ||
@@ -147,10 +130,13 @@ say "creating one object of each kind"
 
   m volume create --driver disk --type mount --scope single --sharing none --required-bytes 1mb --limit-bytes 1gb \
     --secret key=disk-key --label tier=fast --group data --opt kind=ssd data
-  m volume create --driver absent --type block --scope multi --sharing all --topology-required zone=north --availability pause waiting
+  m volume create --driver absent --type block --scope multi --sharing all --topology-required zone=north \
+    --availability pause waiting
 
-  service --name web --replicas 2 --network name=front,alias=www --network six --publish 18080:8080 --publish 17000:7000/udp \
-    --publish mode=host,target=7000 --update-monitor 100ms --update-order start-first --rollback-parallelism 2 --env COLOR=blue $probe
+  service --name web --replicas 2 --network name=front,alias=www --network six --publish 18080:8080 \
+    --publish 17000:7000/udp \
+    --publish mode=host,target=7000 --update-monitor 100ms --update-order start-first --rollback-parallelism 2 \
+    --env COLOR=blue $probe
   service --name everywhere --mode global --network back --endpoint-mode dnsrr --label on=all $probe
   service --name batch --mode replicated-job --replicas 2 --max-concurrent 1 $tools sh -c true
   service --name sweep --mode global-job $tools sh -c true
@@ -158,24 +144,29 @@ say "creating one object of each kind"
   DOCKER_CONFIG=$dir/docker service --name idle --replicas 0 --with-registry-auth $probe
   service --name stuck --update-monitor 1s $tools sleep 1d
   service --name store --network aux \
-    --secret source=password,target=/run/password,uid=7,gid=8,mode=0440 --config settings --config source=greeting,target=/greeting \
-    --mount type=volume,source="${volumes[0]}",target=/store,volume-label=a=b --mount type=cluster,source=data,target=/data \
+    --secret source=password,target=/run/password,uid=7,gid=8,mode=0440 --config settings \
+    --config source=greeting,target=/greeting \
+    --mount type=volume,source="${volumes[0]}",target=/store,volume-label=a=b \
+    --mount type=cluster,source=data,target=/data \
     --mount type=tmpfs,target=/scratch,tmpfs-size=1m \
     --reserve-cpu .01 --reserve-memory 8m --limit-cpu 1 --limit-memory 64m --limit-pids 50 --generic-resource GPU=1 \
     --constraint node.labels.zone==south --placement-pref spread=node.labels.zone --replicas-max-per-node 2 \
     --health-cmd true --health-interval 2s --health-retries 20 --health-timeout 30s --health-start-period 10s \
-    --restart-condition on-failure --restart-max-attempts 3 --restart-window 1m --stop-grace-period 2s --stop-signal SIGTERM \
-    --env 'SLOT={{.Task.Slot}}' --hostname store --host db:10.61.0.9 --dns 10.61.0.10 --dns-search example.com --dns-option ndots:2 \
-    --init --user 0:0 --group 100 --workdir / --read-only --cap-drop MKNOD --cap-add NET_BIND_SERVICE --oom-score-adj 10 \
-    --sysctl net.ipv4.ip_unprivileged_port_start=0 --ulimit nofile=1024:2048 --log-driver json-file --log-opt max-file=2 \
+    --restart-condition on-failure --restart-max-attempts 3 --restart-window 1m --stop-grace-period 2s \
+    --stop-signal SIGTERM \
+    --env 'SLOT={{.Task.Slot}}' --hostname store --host db:10.61.0.9 --dns 10.61.0.10 --dns-search example.com \
+    --dns-option ndots:2 \
+    --init --user 0:0 --group 100 --workdir / --read-only --cap-drop MKNOD --cap-add NET_BIND_SERVICE \
+    --oom-score-adj 10 \
+    --sysctl net.ipv4.ip_unprivileged_port_start=0 --ulimit nofile=1024:2048 --log-driver json-file \
+    --log-opt max-file=2 \
     --container-label c=d $tools sleep 1d
 } >/dev/null
 
-if since_0_4; then # a stack that is older than its history, and a directory that a node creates for a bind mount
-  service --name bound_old --label com.docker.stack.namespace=bound --replicas 0 $probe >/dev/null
-  echo "services: {app: {image: '$tools', command: [sleep, 1d], volumes: ['$dir/bound:/bound']}}" |
-    m deploy --wait --quiet --resolve-image never --compose-file - bound >/dev/null
-fi
+# A stack that is older than its history, and a directory that a node creates for a bind mount.
+service --name bound_old --label com.docker.stack.namespace=bound --replicas 0 $probe >/dev/null
+echo "services: {app: {image: '$tools', command: [sleep, 1d], volumes: ['$dir/bound:/bound']}}" |
+  m deploy --wait --quiet --resolve-image never --compose-file - bound >/dev/null
 
 say "starting a locked manager that changes its CA while its worker is off"
 up locked 127.0.0.62 --no-swarm
@@ -184,10 +175,9 @@ join away 127.0.0.63 locked 127.0.0.62
 echo locked | on locked secret create password - >/dev/null
 on locked service create --quiet --no-resolve-image --name web --secret password $tools sleep 1d >/dev/null
 key=$(on locked swarm unlock-key --quiet)
-if since_0_4; then # its task keeps its place while the node is unreachable
-  on locked service create --quiet --no-resolve-image --name stranded --constraint node.hostname==away \
-    $tools sleep 1d >/dev/null
-fi
+# Its task keeps its place while the node is unreachable.
+on locked service create --quiet --no-resolve-image --name stranded --constraint node.hostname==away \
+  $tools sleep 1d >/dev/null
 stop away
 down() { on locked node ls --format '{{.Hostname}} {{.Status}}' | grep -qx 'away Down'; }
 wait_for 60 down
@@ -196,23 +186,17 @@ changed() { [ "$(grep -c BEGIN "$nodes/locked/certificates/swarm-node.crt")" = 2
 wait_for 60 changed
 stop locked
 
-if since_0_2; then
-  service --name local --label meshswarm.publish.18082/tcp=127.0.0.60 --publish 18082:8080 $probe >/dev/null
-  say "starting a node with the built-in engine, and with people"
-  . scripts/released-builtin.sh
-fi
-if since_0_3; then
-  say "starting a swarm with volume snapshots, sites, schedules, webhooks and a build cache"
-  . scripts/released-holder.sh
-fi
-if since_0_4; then
-  say "starting a swarm with a deploy history, sent files, kept volumes, a DNS credential and backups"
-  . scripts/released-deployer.sh
-fi
-if since_0_5; then
-  say "starting a swarm with a deployer, seeded volumes, kept logs, WAL and a backup of its volumes"
-  . scripts/released-archiver.sh
-fi
+service --name local --label meshswarm.publish.18082/tcp=127.0.0.60 --publish 18082:8080 $probe >/dev/null
+say "starting a node with the built-in engine, and with users"
+. scripts/released-builtin.sh
+say "starting a swarm with volume snapshots, sites, schedules, webhooks and a build cache"
+. scripts/released-holder.sh
+say "starting a swarm with a deploy history, sent files, kept volumes, a DNS credential and backups"
+. scripts/released-deployer.sh
+say "starting a swarm with a deployer, seeded volumes, kept logs, WAL and a backup of its volumes"
+. scripts/released-archiver.sh
+say "starting a swarm with devices, egress lists, a large deploy and a backup of its images, and killing it"
+. scripts/released-crashed.sh
 
 say "waiting for a snapshot"
 snapshot() { ls "$nodes"/manager/raft/snapshots/*[0-9]/state.bin; }
@@ -224,9 +208,9 @@ say "changing things"
   echo second | m secret rotate --quiet password -
   m service update --quiet --force batch
   DOCKER_CONFIG=$dir/docker m service update --quiet --with-registry-auth --label-add again=yes idle
-  if since_0_5; then export SHOP_REPLICAS=1; fi # replicas share the node of their volume, which has one host port
   SHOP_TOKEN=token m deploy --detach=false --quiet --resolve-image never --compose-file "$dir/source/shop.yaml" shop
-  DOCKER_HOST=unix://$dir/manager.sock docker run --detach --name "$container" --network front --network-alias guest $probe
+  DOCKER_HOST=unix://$dir/manager.sock docker run --detach --name "$container" --network front \
+    --network-alias guest $probe
   service --name refused --detach --publish 12377:8080 $probe # the manager's own port
   ! m service update --quiet --args false stuck 2>/dev/null || die "an update to a missing program succeeded"
   # A rotation that does not end: it replaces the first task, and waits an hour before the second.
@@ -234,28 +218,26 @@ say "changing things"
   service --name slow --replicas 2 --config pace --update-delay 1h --stop-signal KILL $tools sleep 1d
   echo 'step = 2' | m config rotate --detach pace -
 } >/dev/null
-# The new task must be running. Otherwise the update would time out when a test opens the folder, and be rolled back.
+# The new task must be running. Otherwise the update would time out when a test opens the directory, and be rolled back.
 replaced() {
   [ "$(m service ps "$1" --filter desired-state=shutdown --quiet | wc -l)" = 1 ] &&
     [ "$(m service ps "$1" --filter desired-state=running --format '{{.CurrentState}}' | grep -c ^Running)" = 2 ]
 }
 wait_for 60 replaced slow
 
-if since_0_4; then
-  # An update that does not end, and whose old task keeps its former port.
-  service --name moving --replicas 2 --publish 18083:8080 --update-delay 1h --stop-signal KILL $probe >/dev/null
-  m service update --detach --publish-rm 8080 --publish-add 18083:7000 moving >/dev/null
-  wait_for 60 replaced moving
-  # A one-off command that still runs.
-  "$meshswarm" --host "unix://$dir/manager.sock" run -T bound_app sh -c 'echo running; exec sleep 1d' \
-    </dev/null >"$dir/one-off" 2>/dev/null &
-  servers+=($!)
-  wait_for 60 grep running "$dir/one-off"
-fi
+# An update that does not end, and whose old task keeps its former port.
+service --name moving --replicas 2 --publish 18083:8080 --update-delay 1h --stop-signal KILL $probe >/dev/null
+m service update --detach --publish-rm 8080 --publish-add 18083:7000 moving >/dev/null
+wait_for 60 replaced moving
+# A one-off command that still runs.
+"$meshswarm" --host "unix://$dir/manager.sock" run -T bound_app sh -c 'echo running; exec sleep 1d' \
+  </dev/null >"$dir/one-off" 2>/dev/null &
+servers+=($!)
+wait_for 60 grep running "$dir/one-off"
 
 stop manager worker
 
-# pack NODE [UNLOCK-KEY] packs a node's folder without logs and sockets, and records what the released program reads
+# pack NODE [UNLOCK-KEY] packs a node's directory without logs and sockets, and records what the released program reads
 # from the packed files.
 pack() {
   local socket
@@ -273,20 +255,13 @@ pack() {
 pack manager
 pack worker
 pack locked "$key"
-if since_0_2; then
-  pack builtin
-  cat "$dir/builtin.jsonl" >>"$dir/out/builtin.node.jsonl"
-fi
-if since_0_3; then
-  packed=(holder keeper)
-  if since_0_4; then packed+=(deployer); fi
-  if since_0_5; then packed+=(archiver); fi
-  for node in "${packed[@]}"; do
-    pack "$node"
-    echo '{"Kind":"folder","Object":"'"$nodes/$node"'"}' >>"$dir/out/$node.node.jsonl"
-  done
-  archive "$dir/external" >"$dir/out/external.tgz"
-fi
+pack builtin
+cat "$dir/builtin.jsonl" >>"$dir/out/builtin.node.jsonl"
+for node in holder keeper deployer archiver crashed; do
+  pack "$node"
+  echo '{"Kind":"folder","Object":"'"$nodes/$node"'"}' >>"$dir/out/$node.node.jsonl"
+done
+archive "$dir/external" >"$dir/out/external.tgz"
 mkdir -p "$out"
 rm -f "$out"/*
 cp "$dir"/out/* "$out"

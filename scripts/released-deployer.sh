@@ -83,9 +83,8 @@ init deployer
   wait_for 120 has_failed
   wait_for 120 wildcard
   wait_for 120 published
-  only_state=()
-  if since_0_5; then only_state=(--volumes=false); fi # released-archiver.sh backs up volumes
-  p backup --outside "$project/outside.conf" --passphrase-file "$external/backup.key" "${only_state[@]}"
+  # released-archiver.sh backs up volumes.
+  p backup --outside "$project/outside.conf" --passphrase-file "$external/backup.key" --volumes=false
   wait_for 120 backed_up
 } >/dev/null
 stop deployer

@@ -1,6 +1,6 @@
 # A part of released-data.sh, which defines the functions and variables. It leaves the stopped manager "holder" and its
-# worker "keeper", both with the built-in engine. $dir/external gets what belongs to neither node: see Folder.External in
-# integration/releaseddatatest. integration/released/holder_test.go checks what is made here.
+# worker "keeper", both with the built-in engine. $dir/external gets what belongs to neither node: see the type External
+# in integration/releaseddatatest. integration/released/holder_test.go checks what is made here.
 # shellcheck shell=bash
 
 external=${dir:?}/external addr=127.0.0.65 built=released/built:1
@@ -49,7 +49,7 @@ h build --quiet --tag $built "$external/context" >"$external/image-id"
 
 # copied TEXT reports whether the newest snapshot in the bucket has this note.
 copied() { [ "$(h volume export files --outside "$external/outside.conf" | tar -xO --wildcards '*note')" = "$1" ]; }
-# snapshots FOLDER lists the IDs of the snapshots below a folder.
+# snapshots DIR lists the IDs of the snapshots below a directory.
 snapshots() { find "$1" -type f -regex '.*/snapshots/\([^/]+/\)?[0-9a-f]+' -printf '%f\n' | sort; }
 in_step() {
   local all

@@ -12,7 +12,7 @@ services:
     volumes: ["files:/files"]
     healthcheck: {test: [CMD-SHELL, "true"], interval: 2s, retries: 20}
     deploy:
-      replicas: ${SHOP_REPLICAS:-2}
+      replicas: 1 # replicas share the node of their volume, which has one host port
       labels: {team: shop}
       update_config: {parallelism: 1, order: start-first, monitor: 100ms}
       resources: {limits: {memory: 64M}, reservations: {memory: 8M}}

@@ -1,19 +1,21 @@
 // Command released is built within the sources of a released version (scripts/released-data.sh).
 //
-//	released read DATA-FOLDER OUT [UNLOCK-KEY]  what that version reads in a stopped node's folder: OUT.*.jsonl
+//	released read DATA-DIR OUT [UNLOCK-KEY]     what that version reads in a stopped node's directory: OUT.*.jsonl
 //	released engine SOCKET                      more lines for OUT.node.jsonl, from a running node's engine
-//	released plugin FOLDER SOCKET…              a CSI plugin for nodes, until it is stopped
+//	released plugin DIR SOCKET…                 a CSI plugin for nodes, until it is stopped
 //	released shorten SOCKET                     has managers keep a short log after a snapshot, which no command does
-//	released purge DATA-FOLDER…                 removes what stopped nodes have in the engine, and their membership
+//	released purge DATA-DIR…                    removes what stopped nodes have in the engine, and their membership
 //
 // It needs names that the version does not export. The files in ../COMMIT add them to that version's packages.
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"os/signal"
@@ -27,6 +29,7 @@ import (
 	"github.com/meshswarm/meshswarm/agent"
 	"github.com/meshswarm/meshswarm/agent/csi/csitest"
 	"github.com/meshswarm/meshswarm/raft"
+	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets"
 )
 
@@ -80,7 +83,38 @@ func read(args []string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(found.Store.View().Snapshot(s), s.Close())
+	return errors.Join(writeObjects(s, found.Store.View()), s.Close())
+}
+
+// writeObjects writes a line for each object, as the program sees it. A snapshot has some of them in parts, or with
+// packed ports, so it only provides the kinds.
+func writeObjects(w io.Writer, v state.View) error {
+	var snapshot bytes.Buffer
+	if err := v.Snapshot(&snapshot); err != nil {
+		return err
+	}
+
+	kinds := map[state.Kind]bool{}
+	for text := range bytes.Lines(snapshot.Bytes()) {
+		var line struct{ Kind state.Kind }
+		if err := json.Unmarshal(text, &line); err != nil {
+			return err
+		}
+		if line.Kind != "" && line.Kind != state.KindPart {
+			kinds[line.Kind] = true
+		}
+	}
+
+	lines := json.NewEncoder(w)
+	lines.SetEscapeHTML(false)
+	for _, kind := range slices.Sorted(maps.Keys(kinds)) {
+		for _, o := range v.ByIDPrefix(kind, "", 0) {
+			if err := lines.Encode(map[string]any{"Kind": kind, "Object": o}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func plugin(args []string) error {

@@ -5,8 +5,9 @@
 //	small listen             accepts connections at port 8080 and closes them, until it is killed
 //	small cat FILE           prints a short file
 //	small write FILE TEXT    writes a file
+//	small dial IPV4 PORT     connects, and exits
 enum { READ = 0, WRITE = 1, OPEN = 2, CLOSE = 3, PAUSE = 34, EXIT = 60, CREATE = 85 };
-enum { SOCKET = 41, ACCEPT = 43, BIND = 49, LISTEN = 50, INET = 2, STREAM = 1, PORT = 8080 };
+enum { SOCKET = 41, CONNECT = 42, ACCEPT = 43, BIND = 49, LISTEN = 50, INET = 2, STREAM = 1, PORT = 8080 };
 
 static long call(long number, long a, long b, long c) {
 	__asm__ volatile("syscall" : "+a"(number) : "D"(a), "S"(b), "d"(c) : "rcx", "r11", "memory");
@@ -27,6 +28,20 @@ static long serve(void) {
 	for (;;) call(CLOSE, call(ACCEPT, listener, 0, 0), 0, 0);
 }
 
+// number reads digits, and skips the character after them.
+static long number(char **text) {
+	long n = 0;
+	for (char c; (c = *(*text)++) >= '0';) n = 10 * n + c - '0';
+	return n;
+}
+
+static long dial(char *host, char *port) {
+	long n = number(&port);
+	unsigned char to[16] = {INET, 0, n >> 8, n & 255};
+	for (int i = 4; i < 8; i++) to[i] = number(&host);
+	return call(CONNECT, call(SOCKET, INET, STREAM, 0), (long)to, sizeof to);
+}
+
 // run returns a negative number if it fails.
 static long run(long count, char **args) {
 	char text[256];
@@ -39,6 +54,7 @@ static long run(long count, char **args) {
 		count = call(READ, call(OPEN, (long)args[2], 0, 0), (long)text, sizeof text);
 		return count < 0 ? count : call(WRITE, 1, (long)text, count);
 	case 4:
+		if (args[1][0] == 'd') return dial(args[2], args[3]);
 		return put(call(CREATE, (long)args[2], 0644, 0), args[3]);
 	}
 	return -1;
