@@ -7,7 +7,7 @@ VERSION := $(RELEASE)$(and $(filter %-dev,$(RELEASE)),$(COMMIT),+$(COMMIT))
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 ACTIONLINT := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
-MODULES := . dist integration/bench sched/swarmkitbench internal/house/testdata/apidiff
+MODULES := . dist integration/bench sched/swarmkitbench
 
 # The compiler is faster if it collects garbage only at a limit. -toolexec keeps that from the tests, and does not affect
 # the build cache. Go runs a compiler on each processor, so machines with more than four keep the frugal default.

@@ -124,7 +124,7 @@ func (d *draft) remember(o state.Object) {
 func (d *draft) setStatus(t *state.Task, s swarm.TaskState, message, err reason.Message) *state.Task {
 	c := *t
 	c.Status.Timestamp, c.Status.State = d.b.now, s
-	c.SetMessages(d.b.level(), message, err)
+	c.SetMessages(message, err)
 	d.put(&c)
 	return &c
 }
@@ -264,7 +264,7 @@ func (d *draft) evict(t *state.Task, message, err string) {
 	c := *t
 	c.Evicted = true
 	c.Status.Timestamp, c.Status.State = d.b.now, swarm.TaskStateRejected
-	c.SetMessages(d.b.level(), reason.Public(message), reason.Public(err))
+	c.SetMessages(reason.Public(message), reason.Public(err))
 	d.put(&c)
 	d.b.toReconcile.services[t.ServiceID] = struct{}{}
 }

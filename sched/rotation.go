@@ -214,7 +214,7 @@ func (r rotations) restore(
 	default:
 		s.PreviousSpec, s.Rebalance, s.PreStart = nil, nil, nil
 		started := swarm.UpdateStatus{State: swarm.UpdateStateRollbackStarted, StartedAt: new(now(r.Clock))}
-		s.SetUpdate(v.Level(), started, message, reason.Message{})
+		s.SetUpdate(started, message, reason.Message{})
 	}
 	return []state.Op{
 		{Action: state.Update, Object: s, Expected: old.Modified, SpecChange: true},

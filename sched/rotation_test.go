@@ -151,7 +151,7 @@ func TestTakenBackKeepsNote(t *testing.T) {
 	culprit.Spec.Name = "web"
 	cause := reason.Public("failure of task t1").With(reason.Reason{Code: reason.TaskFailed, ID: "t1"}).AsCause()
 	paused := reason.Sprintf("update paused due to %s", cause).WithNote(reason.NoteInTheWay)
-	culprit.SetUpdate(state.ReasonLevel, swarm.UpdateStatus{State: swarm.UpdateStatePaused}, paused, reason.Message{})
+	culprit.SetUpdate(swarm.UpdateStatus{State: swarm.UpdateStatePaused}, paused, reason.Message{})
 
 	const takenBack = "secret pw taken back due to failure of task t1"
 	for _, tt := range []struct {

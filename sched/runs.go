@@ -67,7 +67,7 @@ func (r *runs) watch(s *serviceInfo, all *state.Runs, limit time.Duration) {
 		if end := b.informed(b.past(run.Started).Add(limit)); limit > 0 && end.After(b.now) {
 			b.wakeAt(s.id, end)
 		} else if limit > 0 && run.Error == "" {
-			run.SetError(b.level(), reason.Sprintf("not finished within its time limit of %s", limit))
+			run.SetError(reason.Sprintf("not finished within its time limit of %s", limit))
 		}
 		return
 	}
@@ -80,14 +80,14 @@ func (r *runs) watch(s *serviceInfo, all *state.Runs, limit time.Duration) {
 	for _, p := range sortedPlaces(s.places) {
 		if s.occupancy(p) == spent && run.Error == "" {
 			t := s.currentTasks(p)[0]
-			run.SetError(b.level(), runError(t))
+			run.SetError(runError(t))
 			if c := t.Status.ContainerStatus; c != nil && endedItself(t) {
 				run.ExitCode = c.ExitCode
 			}
 		}
 	}
 	if run.Error == "" && s.counts[finished] == 0 && s.service.Mode().PerNode() {
-		run.SetError(b.level(), reason.Public("no node can run it"))
+		run.SetError(reason.Public("no node can run it"))
 	}
 	run.Ended = b.now
 	all.Last, all.Current = *run, state.Run{}
@@ -124,7 +124,7 @@ func (r *runs) suspend(s *serviceInfo) {
 	c.Runs.Next = time.Time{}
 	isOver := s.counts[occupied] == 0 && s.counts[finished]+s.counts[spent] > 0
 	if run := &c.Runs.Current; run.Exists() && run.Error == "" && !isOver {
-		run.SetError(r.b.level(), reason.Public(runInterrupted))
+		run.SetError(reason.Public(runInterrupted))
 	}
 	if c.Runs.Current.Exists() {
 		r.watch(s, &c.Runs, 0)

@@ -132,7 +132,7 @@ func TestRunKeepsMarks(t *testing.T) {
 
 	task := s.store.View().Tasks()[0].Clone()
 	task.Status.State = swarm.TaskStateFailed
-	task.SetMessages(state.ReasonLevel, reason.Message{}, reason.Sprintf("new words: %s", reason.Private("hunter2")))
+	task.SetMessages(reason.Message{}, reason.Sprintf("new words: %s", reason.Private("hunter2")))
 	s.apply(state.Op{Action: state.Update, Object: task, Expected: task.Modified})
 	s.settle()
 

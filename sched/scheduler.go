@@ -299,7 +299,7 @@ func (s *scheduler) refuse(t *state.Task, why reason.Message) {
 		c.Status.Err = why.String()
 		c.Reasons = table
 	} else {
-		c.SetMessages(s.b.level(), t.StatusMessage(), why)
+		c.SetMessages(t.StatusMessage(), why)
 		s.tables[status] = c.Reasons
 	}
 	s.draft.put(&c)

@@ -192,7 +192,7 @@ func (u *updater) rollBack(s *serviceInfo, message reason.Message) {
 		st = *c.UpdateStatus
 	}
 	st.State = swarm.UpdateStateRollbackStarted
-	c.SetUpdate(u.b.level(), st, message, reason.Message{})
+	c.SetUpdate(st, message, reason.Message{})
 	u.endRollout(s)
 	u.draft.putSpec(&c)
 	u.draft.put(c.Revision())
@@ -248,7 +248,7 @@ func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message reason
 	if to == swarm.UpdateStateRollbackCompleted && u.b.supports(feature.RollbackCauses) {
 		rollbackCause = previous.WithNote("").Cause()
 	}
-	c.SetUpdate(u.b.level(), st, message, rollbackCause)
+	c.SetUpdate(st, message, rollbackCause)
 	switch {
 	case to == swarm.UpdateStateUpdating:
 	case c.Rebalance != nil:
@@ -269,7 +269,7 @@ func (u *updater) note(s *serviceInfo, note reason.Note) {
 		return
 	}
 	c := *s.service
-	c.SetUpdate(u.b.level(), *c.UpdateStatus, message.WithNote(note), reason.Message{})
+	c.SetUpdate(*c.UpdateStatus, message.WithNote(note), reason.Message{})
 	u.draft.put(&c)
 }
 

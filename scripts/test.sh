@@ -120,11 +120,8 @@ alone='^Test(Core|Deploys|OlderSwarm|MainJob|UpdateLosesNothing|Handover|Handove
 mapfile -t together < <(printf '%s\n' "${areas[@]}" | grep -vE '/(builds|projects|core|systemd)$')
 docker=unix:///var/run/docker.sock
 
-# linters only compile, on the processor time that the other stages leave.
-linters() {
-  stage apidiff scripts/idle.sh scripts/apidiff.sh
-  stage lint scripts/idle.sh make --no-print-directory lint
-}
+# The linters only compile, on the processor time that the other stages leave.
+linters() { stage lint scripts/idle.sh make --no-print-directory lint; }
 
 case $plan in
 check | test) . scripts/plans/test.sh ;;

@@ -349,7 +349,8 @@ func TestAttachedContainerWithoutMember(t *testing.T) {
 func TestMemberOfReleasedConfig(t *testing.T) {
 	e, f := &containerEngine{}, &fakeAttacher{}
 	l := &fakeNode{status: control.Status{State: swarm.LocalNodeStateActive, NodeID: testWorker}}
-	_, c := start(t, Config{Node: l, Engine: e.start(t), Attacher: f})
+	member := func() (Member, bool) { return Member{Attacher: f}, true }
+	_, c := start(t, Config{Node: l, Engine: e.start(t), Member: member})
 	shopContainer(t, c, false)
 	err := c.ContainerStart(t.Context(), "one", container.StartOptions{})
 	f.mu.Lock()

@@ -57,10 +57,6 @@ type Config struct {
 	// TCP is an additional address for the API.
 	TCP  listen.TCP
 	Node control.LocalNode
-	// Local is the name of Node in version 0.1.
-	//
-	// Deprecated: Use Node.
-	Local control.LocalNode
 	// Engine is the client of the node's container engine. Only its address and dialer are used.
 	Engine *client.Client
 	// StackBuilder builds for deployers. If it is nil, they cannot build.
@@ -95,18 +91,6 @@ type Config struct {
 
 	Logger   *slog.Logger
 	Registry prometheus.Registerer
-
-	// These fields remain from version 0.2. If Member is nil, they form a Member that never changes.
-	Forward       http.RoundTripper
-	Authority     control.Authority
-	Attacher      Attacher
-	Dialer        Dialer
-	DescribeImage func(ctx context.Context, name string) (registry.DistributionInspect, error)
-	Backup        func(v state.View, how []byte, w io.Writer) error
-	Stats         func() StatsSource
-	// These fields of 0.2 replace the functions of the same names and signatures in package sched, except that Explain
-	// returns (any, error), and CheckConstraints is an additional check. Values of other types are ignored.
-	CheckConstraints, Placeable, Held, Explain, PlanRebalance any
 }
 
 // Member is what a node can do only as a member of a swarm. A nil field means that its feature is not supported. All
@@ -180,9 +164,6 @@ type Server struct {
 
 // New checks the configuration. It does not open anything.
 func New(cfg Config) (*Server, error) {
-	if cfg.Node == nil {
-		cfg.Node = cfg.Local
-	}
 	switch {
 	case cfg.Socket == "" && cfg.Listener == nil:
 		return nil, errors.New("api: no socket path")
@@ -192,7 +173,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, errors.New("api: no engine client")
 	}
 	if cfg.Member == nil {
-		cfg.Member = cfg.fixedMember
+		cfg.Member = func() (Member, bool) { return Member{}, true }
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -234,7 +215,6 @@ func New(cfg Config) (*Server, error) {
 		AskRefusals:  s.askRefusals,
 		Submitted:    make(chan struct{}, 1),
 	}
-	cfg.overrides().Apply(s.backend)
 	s.leader = &forwarder{node: cfg.Node, backend: s.backend, member: cfg.Member, metrics: m, log: log,
 		wait: leaderWait}
 	s.containers = &containerServer{

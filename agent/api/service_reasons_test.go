@@ -26,7 +26,7 @@ func TestServiceReasons(t *testing.T) {
 		t.Fatal(err)
 	}
 	paused := fc.Store().View().Service(made.ID).Clone()
-	paused.SetUpdate(state.ReasonLevel, swarm.UpdateStatus{State: swarm.UpdateStatePaused},
+	paused.SetUpdate(swarm.UpdateStatus{State: swarm.UpdateStatePaused},
 		reason.Public("any wording").As(reason.HookFailed), reason.Message{})
 	op := state.Op{Action: state.Update, Object: paused, Expected: paused.Modified}
 	if _, err := fc.Propose(t.Context(), state.Batch{Ops: []state.Op{op}}); err != nil {

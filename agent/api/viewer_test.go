@@ -415,7 +415,7 @@ func TestViewerSeesWhyTaskWaits(t *testing.T) {
 	id := create(t, c, spec("db"))
 	addTask(t, fc, id, "task1", 1, swarm.TaskStatePending, swarm.TaskStateRunning, func(task *state.Task) {
 		task.NodeID = ""
-		task.SetMessages(state.ReasonLevel, task.StatusMessage(), why)
+		task.SetMessages(task.StatusMessage(), why)
 	})
 	viewer := addUser(t, socketOf(c), n, access.Rights{Name: "viewer", Role: access.Viewer})
 	for _, request := range []string{"GET /tasks", "GET /meshswarm/services/db/explain"} {

@@ -128,7 +128,7 @@ func (t *term) checkLevel(r *http.Request, id string) error {
 		return refusal
 	}
 	n := old.Clone()
-	n.SetMessage(view.Level(), reason.FromError(refusal))
+	n.SetMessage(reason.FromError(refusal))
 	state.SetProgram(&n.Description, state.Program{Level: rpc.LevelOf(r)})
 	_, err := t.cfg.Proposer.Propose(r.Context(), state.Batch{
 		Ops:  []state.Op{{Action: state.Update, Object: n, Expected: old.Modified}},

@@ -164,7 +164,7 @@ func (s *session) register(ctx context.Context) error {
 		facts = facts.storableAt(view.Level())
 		n := s.describe(old, facts)
 		n.BindSources = mergeSources(old.BindSources, facts.BindSources, watched)
-		n.SetMessage(view.Level(), cmp.Or(facts.engineProblem(), note))
+		n.SetMessage(cmp.Or(facts.engineProblem(), note))
 		isFull := tooLarge == [2]uint64{old.Modified, version}
 		if isFull {
 			asFull(n, old, view.Level())

@@ -207,7 +207,7 @@ func (t *term) markDown(ctx context.Context, nodes []string) error {
 			}
 			n = n.Clone()
 			n.Status.State = swarm.NodeStateDown
-			n.SetMessage(view.Level(), reason.FromError(errSilent))
+			n.SetMessage(reason.FromError(errSilent))
 			n.Down = batch.Time
 			if t.crashed(id) {
 				n.Downs = append(n.Downs, batch.Time)

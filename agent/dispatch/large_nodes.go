@@ -61,5 +61,5 @@ func asFull(n, old *state.Node, level int) {
 	dropRepeated(n)
 	n.Volumes, n.Paths, n.BindSources, n.UsedCopies = old.Volumes, old.Paths, old.BindSources, old.UsedCopies
 	n.Status.State = swarm.NodeStateDisconnected
-	n.SetMessage(level, reason.Public(oversize.FullNode))
+	n.SetMessage(reason.Public(oversize.FullNode))
 }

@@ -207,7 +207,7 @@ func (t *term) batchOf(reports []report) state.Batch {
 				continue
 			}
 			message, failure := trimmedMessages(st.Status, next.Status, st.Reasons)
-			next.SetMessages(view.Level(), message, failure)
+			next.SetMessages(message, failure)
 			next.AppliedAt = batch.Time
 			if st.Status.State == swarm.TaskStateRunning && next.RunningAt.IsZero() {
 				next.RunningAt = batch.Time

@@ -118,13 +118,13 @@ func (r *run) answersFor(c state.ServiceChange) bool {
 
 // supersede marks the deploy as superseded. The arguments say why, and viewers see them.
 func (r *run) supersede(format string, args ...any) {
-	r.d.SetOutcome(r.sw.Level, state.DeploySuperseded, reason.Sprintf(format, args...))
+	r.d.SetOutcome(state.DeploySuperseded, reason.Sprintf(format, args...))
 }
 
 // record marks the deploy as failed, and lists the steps that are left in the failure.
 func (r *run) record(f *failure) {
 	f.Cause = state.Clip(f.Cause, maxText)
-	r.d.SetOutcome(r.sw.Level, state.DeployFailed, f.summary.Clipped(state.Clip(f.summary.String(), maxText)))
+	r.d.SetOutcome(state.DeployFailed, f.summary.Clipped(state.Clip(f.summary.String(), maxText)))
 	r.Failure = &f.DeployFailure
 	r.dirty = true
 	for _, step := range r.Steps[r.Next:] {

@@ -16,7 +16,7 @@ func TestPublicSiteProblems(t *testing.T) {
 	const advice, command = "use a name in a domain of yours", "meshswarm node ls"
 	problem := reason.Sprintf("it leads to %s: "+advice, reason.Private("hush.test"))
 	var records state.HostRecords
-	records.SetProblem(state.ReasonLevel, problem, reason.Public(command))
+	records.SetProblem(problem, reason.Public(command))
 	stats := ownapi.Stats{
 		TroubledSites:   []ownapi.Site{{Host: "a.test", Problem: problem.String(), Reasons: reason.TableOf(problem)}},
 		TroubledRecords: map[string]state.HostRecords{"a.test": records},

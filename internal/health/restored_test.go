@@ -152,7 +152,7 @@ func TestRecoveryIsPublic(t *testing.T) {
 		},
 		"a take-over": func(s *Swarm) {
 			s.Stats.StoresWritable = true
-			s.Stats.Backups.SetErr(state.Level, reason.FromError(snapshot.ErrReadOnly))
+			s.Stats.Backups.SetErr(reason.FromError(snapshot.ErrReadOnly))
 		},
 	} {
 		s := restoredSwarm(swarm.NodeStateDown)

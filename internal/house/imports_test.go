@@ -26,7 +26,6 @@ cmd: agent/access agent/config agent/engine agent/parent agent/sandbox agent/sec
     cmd/internal/doctor cmd/internal/lab cmd/internal/local internal/ownapi raft/state
 cmd/compose: internal/cron raft/state
 cmd/dashboard: internal/ownapi/allowlist internal/health internal/ownapi raft/state
-cmd/health: internal/health
 cmd/internal: agent/access agent/program agent/specs cmd/compose cmd/dashboard internal/ownapi/allowlist internal/backup
     internal/cron internal/database internal/defaults internal/deploy internal/health internal/ownapi raft/state sched
     internal/stackvolume internal/rehearsal internal/enginegap secrets
@@ -76,7 +75,6 @@ agent/internal/control/validate: agent/internal/control/apierr agent/secretenv i
     raft/state sched sched/volumeset
 agent/manager: agent/discovery agent/dispatch agent/internal/control agent/internal/web/cert agent/internal/web/dnszone
     agent/rpc mesh/relay raft raft/state sched sched/assign secrets
-agent/provider: agent/secretdriver
 agent/rpc: mesh/relay raft/state secrets
 agent/secretdriver: raft/state
 agent/specs: agent/internal/control/validate sched
@@ -87,7 +85,6 @@ agent/internal/storewait: raft/state
 # The node and its tasks.
 agent/config: agent/engine agent/internal/node/datadir agent/internal/node/host agent/manager agent/parent agent/rpc
     agent/sandbox raft/state secrets
-agent/ctxtime:
 agent/docker: agent/image agent/internal/volume/seed agent/sandbox agent/secretenv agent/task internal/database
     internal/hostdevices
     agent/internal/tasklog raft/state internal/stackvolume

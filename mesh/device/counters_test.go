@@ -130,29 +130,3 @@ func TestRemovedPeer(t *testing.T) {
 		t.Errorf("%d sessions are expected", n)
 	}
 }
-
-func TestMethodsOf02(t *testing.T) {
-	bind := newCounterBind()
-	dev, peer := withSession(t, bind)
-	if _, err := dev.NewPeer(peer.key, peer.route); err == nil || dev.Bind() != bind {
-		t.Error("a peer was added twice, or the bind is another one")
-	}
-	other, err := dev.NewPeer(newKeys(t)[0].public, peer.route)
-	must(t, err)
-	dev.SendKeepalivesToPeersWithCurrentKeypair()
-	if other.txBytes.Load() > 0 {
-		t.Error("a peer without a session got a message")
-	}
-	peer.ExpireCurrentKeypairs()
-	if peer.session() != nil {
-		t.Error("an expired session still sends")
-	}
-	peer.ZeroAndFlushAll()
-	if peer.sessions.current.Load() != nil || !peer.active() {
-		t.Error("the session is left, or the peer has stopped")
-	}
-	dev.RemoveAllPeers()
-	if len(dev.Peers()) > 0 {
-		t.Error("peers are left")
-	}
-}

@@ -22,9 +22,9 @@ type Person struct {
 	Name string `json:"Name"`
 	// Role is "admin", "viewer" or "deployer". Any other role has no rights.
 	Role string `json:"Role"`
-	// Scope is set for a deployer. It needs feature.Deployers.
+	// Scope is set for a deployer.
 	Scope *Scope `json:"Scope,omitempty"`
-	// CreatedBy names the admin who added this user. It is empty for users that were added without feature.Deployers.
+	// CreatedBy names the admin who added this user. It is empty for users from before 0.5.
 	CreatedBy string `json:"CreatedBy,omitempty"`
 	// Logs and Exec allow a viewer to read the logs of tasks, and to run commands in them.
 	Logs bool `json:"Logs,omitempty"`

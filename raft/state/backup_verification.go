@@ -6,7 +6,7 @@ import (
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
-// Verification is the schedule of `backup --verify`, and the outcome of its last run. It needs feature.Rehearsals.
+// Verification is the schedule of `backup --verify`, and the outcome of its last run.
 type Verification struct {
 	// Every is the time between two runs, and Due is when the next one begins. Both are zero without a schedule.
 	Every time.Duration `json:"Every,omitempty"`

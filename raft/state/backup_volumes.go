@@ -8,12 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 // LabelVolumeBackup is true or false: whether the swarm's backup includes a service's volumes. Without the label, it
-// includes those of stacks. It needs feature.BackupOptOut.
+// includes those of stacks.
 const LabelVolumeBackup = "meshswarm.volumes.backup"
 
 // SwarmStore is the CopyPolicy.Outside of a set that uses the store of Backups. No secret can have this name.
@@ -53,8 +52,8 @@ func BackupPolicy(labels map[string]string) CopyPolicy {
 		own[LabelVolumeEvery] = cmp.Or(own[LabelVolumeOutsideEvery], backupEvery.String())
 		delete(own, LabelVolumeOutsideEvery)
 	}
-	p, err := ParseCopyPolicyAt(own, feature.VolumeBackups.Level())
-	if err != nil { // labels beside copies=0 were not checked before feature.VolumeBackups
+	p, err := ParseCopyPolicy(own)
+	if err != nil { // a stored service may have unchecked labels beside copies=0
 		return BackupPolicy(nil)
 	}
 	p.AutoEvery = !fixedEvery

@@ -11,9 +11,9 @@ type Backups struct {
 	// Store is the file that describes the off-site store, and Key the secrets.ArchiveKey, as JSON.
 	Store []byte `json:"Store"`
 	Key   []byte `json:"Key"`
-	// Volumes is set if volumes go to the store, too: see WantsBackup. It needs feature.VolumeBackups.
+	// Volumes is set if volumes go to the store, too: see WantsBackup.
 	Volumes bool `json:"Volumes,omitempty"`
-	// Images is set if the images that no registry has go to the store, too. It needs feature.ImageBackups.
+	// Images is set if the images that no registry has go to the store, too.
 	Images bool `json:"Images,omitempty"`
 	// NamedImages are those images, by their names in services, hooks and secrets. The leader keeps it up to date.
 	NamedImages map[string]BackupImage `json:"NamedImages,omitempty"`
@@ -37,14 +37,14 @@ type BackupStatus struct {
 	// Last is the time of the newest backup, and Err is why there is no newer one.
 	Last time.Time `json:"Last,omitzero"`
 	Err  string    `json:"Err,omitempty"`
-	// Reasons has the private parts of Err. It needs feature.Reasons.
+	// Reasons has the private parts of Err.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 
-// SetErr says why there is no newer backup. level is the swarm's.
-func (s *BackupStatus) SetErr(level int, err reason.Message) {
+// SetErr says why there is no newer backup.
+func (s *BackupStatus) SetErr(err reason.Message) {
 	s.Err = err.String()
-	s.Reasons = storedReasons(level, err)
+	s.Reasons = reason.TableOf(err)
 }
 
 // LabelRestored is a label of a swarm that was restored from a backup, with the time of the restore. The restore may be

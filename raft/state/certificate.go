@@ -40,8 +40,7 @@ type Certificate struct {
 	Challenge string `json:"Challenge,omitempty"`
 	// Order is set while an order is open at the CA.
 	Order *Order `json:"Order,omitempty"`
-	// Record is the TXT record for DNS-01. It is set before the leader adds the record, and until it has removed it. It
-	// needs feature.DNSProvider.
+	// Record is the TXT record for DNS-01. It is set before the leader adds the record, and until it has removed it.
 	Record *ChallengeRecord `json:"Record,omitempty"`
 	// Failure is set if the last attempt has failed.
 	Failure *Failure `json:"Failure,omitempty"`
@@ -80,10 +79,10 @@ type ChallengeRecord struct {
 type Failure struct {
 	// Text is for users, and ends with the CA's own words.
 	Text string `json:"Text"`
-	// Reasons has the private parts of Text. It needs feature.Reasons.
+	// Reasons has the private parts of Text.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Code says how an attempt at the CA has failed; agent/internal/web/cert has the values. Validation has the parts
-	// of Text if the CA's validation has failed. Both need feature.Reasons.
+	// of Text if the CA's validation has failed.
 	Code       reason.Code      `json:"Code,omitempty"`
 	Validation FailedValidation `json:"Validation,omitzero"`
 	// Refusals and Outages count the attempts in a row that the CA has refused, or not answered.
@@ -95,14 +94,14 @@ type Failure struct {
 	Settings string    `json:"Settings,omitempty"`
 	// NotBefore is the CA's Retry-After: not even a user's request leads to an attempt before it.
 	NotBefore time.Time `json:"NotBefore,omitzero"`
-	// Watch is set once a validation has failed. It needs feature.DomainChecks.
+	// Watch is set once a validation has failed.
 	Watch NameWatch `json:"Watch,omitzero"`
 }
 
-// SetText sets the failure's text. level is the swarm's.
-func (f *Failure) SetText(level int, text reason.Message) {
+// SetText sets the failure's text.
+func (f *Failure) SetText(text reason.Message) {
 	f.Text = text.String()
-	f.Reasons = storedReasons(level, text)
+	f.Reasons = reason.TableOf(text)
 }
 
 // FailedValidation describes a challenge that the CA could not validate.

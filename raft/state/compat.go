@@ -1,7 +1,5 @@
 package state
 
-import "github.com/meshswarm/meshswarm/internal/feature"
-
 // The levels of features, under the names that releases have exported. meshswarm itself asks package feature.
 const (
 	WebLevel         = 3 // sites
@@ -20,16 +18,3 @@ const (
 	SeedLevel        = 5 // volumes that start with files
 	StackLevel       = 5 // users who are limited to stacks, stopped stacks, Task.Deploy
 )
-
-// NewOption names something of the site that needs at least SiteOptionsLevel, or returns "".
-func (s Site) NewOption() string {
-	for _, option := range s.Options() {
-		if !feature.OfSiteOption(option).At(WebLevel) {
-			return "the option " + option
-		}
-	}
-	if s.Wildcard() {
-		return "a wildcard"
-	}
-	return ""
-}

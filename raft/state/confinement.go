@@ -8,7 +8,7 @@ import (
 )
 
 // Confinement limits the tasks of a deployer's stacks. It is no part of a spec, so no deploy, update or rollback can
-// take it away: Service.Revision adds it. It needs feature.Confinement.
+// take it away: Service.Revision adds it.
 type Confinement struct {
 	// Constraints are placement constraints that apply besides a service's own.
 	Constraints []string `json:"Constraints,omitempty"`

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"time"
-
-	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
 // Labels of a service that ask for copies of its volumes. CopyPolicy has their meanings.
@@ -26,11 +24,11 @@ const (
 	LabelVolumeOutsideKeep  = "meshswarm.volumes.outside-keep"
 	// LabelVolumeBefore is a shell command that runs in the service's task before each snapshot.
 	LabelVolumeBefore = "meshswarm.volumes.before"
-	// LabelVolumeWAL is true or false. It needs feature.WAL.
+	// LabelVolumeWAL is true or false.
 	LabelVolumeWAL = "meshswarm.volumes.wal"
 )
 
-// PauseAuto is the value of LabelVolumePause that sets CopyPolicy.AutoPause. It needs feature.AdaptiveSnapshots.
+// PauseAuto is the value of LabelVolumePause that sets CopyPolicy.AutoPause.
 const PauseAuto = "auto"
 
 // WALMode says whether the holder sends PostgreSQL's WAL between snapshots.
@@ -91,11 +89,6 @@ func (p CopyPolicy) Active() bool { return p.Every > 0 }
 // ParseCopyPolicy reads the labels of a service. The policy is zero if they ask for no copies. It does not check the
 // syntax of the retentions and of Keepers.
 func ParseCopyPolicy(labels map[string]string) (CopyPolicy, error) {
-	return ParseCopyPolicyAt(labels, 0)
-}
-
-// ParseCopyPolicyAt is ParseCopyPolicy with the defaults of replication that began at a level (VolumeSet.PolicyLevel).
-func ParseCopyPolicyAt(labels map[string]string, level int) (CopyPolicy, error) {
 	p := CopyPolicy{Every: time.Minute, Pause: 2 * time.Second, Keep: labels[LabelVolumeKeep],
 		Outside: labels[LabelVolumeOutside], Keepers: labels[LabelVolumeKeepers],
 		OutsideKeep: labels[LabelVolumeOutsideKeep]}
@@ -127,7 +120,7 @@ func ParseCopyPolicyAt(labels map[string]string, level int) (CopyPolicy, error) 
 		duration(LabelVolumeFailover, &p.Failover, 5*time.Second, year, "30s"),
 		duration(LabelVolumeMaxAge, &p.MaxAge, time.Second, year, "15m"),
 		duration(LabelVolumeOutsideEvery, &p.OutsideEvery, time.Second, year, "1h"),
-		p.parseAdapting(labels, feature.AdaptiveSnapshots.At(level)),
+		p.parseAdapting(labels),
 	); err != nil {
 		return CopyPolicy{}, err
 	}
@@ -149,22 +142,22 @@ func ParseCopyPolicyAt(labels map[string]string, level int) (CopyPolicy, error) 
 	return p, nil
 }
 
-// parseAdapting sets WAL, AutoPause and AutoEvery, which need feature.AdaptiveSnapshots. byDefault turns them on where
-// no label says otherwise.
-func (p *CopyPolicy) parseAdapting(labels map[string]string, byDefault bool) error {
+// parseAdapting sets WAL, AutoPause and AutoEvery. They are on where no label says otherwise.
+func (p *CopyPolicy) parseAdapting(labels map[string]string) error {
 	switch text, ok := labels[LabelVolumeWAL]; {
 	case text == "true":
 		p.WAL = WALOn
 	case ok && text != "false":
 		return fmt.Errorf("label %s: %q is neither true nor false", LabelVolumeWAL, text)
-	case !ok && byDefault:
+	case !ok:
 		p.WAL = WALAlone
 	}
+
 	pause, fixedPause := labels[LabelVolumePause]
-	p.AutoPause = pause == PauseAuto || (!fixedPause && byDefault)
-	if _, fixedEvery := labels[LabelVolumeEvery]; !fixedEvery {
-		p.AutoEvery = byDefault || p.AutoPause || p.WAL == WALOn
-	}
+	p.AutoPause = !fixedPause || pause == PauseAuto
+
+	_, fixedEvery := labels[LabelVolumeEvery]
+	p.AutoEvery = !fixedEvery
 	return nil
 }
 

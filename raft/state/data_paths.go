@@ -22,7 +22,7 @@ const (
 	// there. It lacks LabelPrefix, because managers of 0.3 refuse unknown labels with that prefix.
 	LabelKeepUnnamed = "meshswarm-stack.keep-unnamed"
 	// LabelUnnamedGeneration extends LabelKeepUnnamed to the paths where the image has files, and lets updates start
-	// first while no task has changed the volumes. Another value gives the service new volumes. It needs feature.Seeds.
+	// first while no task has changed the volumes. Another value gives the service new volumes.
 	LabelUnnamedGeneration = "meshswarm-stack.unnamed-generation"
 )
 
@@ -55,9 +55,9 @@ const (
 	PathKept      PathKind = "kept"      // an unnamed volume that the slot's next task on this node gets, too
 	PathDropped   PathKind = "dropped"   // an unnamed volume that ends with its task
 	// PathFork is a volume that a task has changed while its successor already ran with another version. No task mounts
-	// it again. It needs feature.Seeds.
+	// it again.
 	PathFork PathKind = "fork"
-	// PathConflict is a file that a deploy has not updated, because a task had changed it. It needs feature.Seeds.
+	// PathConflict is a file that a deploy has not updated, because a task had changed it.
 	PathConflict PathKind = "conflict"
 )
 
@@ -77,9 +77,9 @@ type DataPath struct {
 	// writing.
 	Unused bool `json:"Unused,omitempty"`
 	// Provisional is set with Unused until the node has examined the kept volume with its task stopped. Some programs
-	// write their data only when they stop. It needs feature.Seeds.
+	// write their data only when they stop.
 	Provisional bool `json:"Provisional,omitempty"`
-	// Renewal is the LabelUnnamedGeneration that a kept volume belongs to, or "" for the first. It needs feature.Seeds.
+	// Renewal is the LabelUnnamedGeneration that a kept volume belongs to, or "" for the first.
 	Renewal string `json:"Renewal,omitempty"`
 }
 

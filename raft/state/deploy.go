@@ -9,11 +9,10 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
-// KindDeploy is the kind of Deploy. It needs feature.StackHistory.
+// KindDeploy is the kind of Deploy.
 const KindDeploy Kind = "deploy"
 
 // MaxDeploys is how many deploys of a stack are kept.
@@ -41,7 +40,7 @@ type Deploy struct {
 	Number int `json:"Number"`
 	Header
 	// StackID tells the stack from a removed one with the same name, whose deploys had the same numbers. It is empty in
-	// a history that began without feature.StackIDs.
+	// a history that began before 0.6.
 	StackID string `json:"StackID,omitempty"`
 	User    string `json:"User,omitempty"`
 	// Origin is a hash of the machine and directory that the files came from.
@@ -59,9 +58,9 @@ type Deploy struct {
 	// Outcome is stored only when it is final. Error says why the deploy has failed or was superseded.
 	Outcome Outcome `json:"Outcome,omitempty"`
 	Error   string  `json:"Error,omitempty"`
-	// Reasons has the private parts of Error. It needs feature.DeployReasons.
+	// Reasons has the private parts of Error.
 	Reasons reason.Table `json:"Reasons,omitempty"`
-	// Safe is set if the stack's failed deploys are undone, and its sites probed. It needs feature.LeaderDeploys.
+	// Safe is set if the stack's failed deploys are undone, and its sites probed.
 	Safe bool `json:"Safe,omitempty"`
 	// Record is nil until a command that knows it has deployed the stack.
 	Record *StackRecord `json:"Record,omitempty"`
@@ -79,12 +78,11 @@ type DeployedService struct {
 	Once bool `json:"Once,omitempty"`
 }
 
-// SetOutcome sets Outcome, and Error with its marks. level is the swarm's.
-func (d *Deploy) SetOutcome(level int, outcome Outcome, why reason.Message) {
-	d.Outcome, d.Error, d.Reasons = outcome, why.String(), ""
-	if feature.DeployReasons.At(level) {
-		d.Reasons = reason.TableOf(why)
-	}
+// SetOutcome sets Outcome, and Error with its marks.
+func (d *Deploy) SetOutcome(outcome Outcome, why reason.Message) {
+	d.Outcome = outcome
+	d.Error = why.String()
+	d.Reasons = reason.TableOf(why)
 }
 
 // Kind implements Object.

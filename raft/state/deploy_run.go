@@ -7,7 +7,7 @@ import (
 )
 
 // DeployRun is the progress of a deploy that the leader carries out. Each change of services is committed together
-// with it, so a new leader continues from here. It needs feature.LeaderDeploys.
+// with it, so a new leader continues from here.
 type DeployRun struct {
 	Phase DeployPhase `json:"Phase"`
 	// Listed are the services of the files. The other services of the Deploy are left as they are.
@@ -17,7 +17,7 @@ type DeployRun struct {
 	Remove []string `json:"Remove,omitempty"`
 	// Unused are the steps that remove the secrets and configs which the stack no longer needs.
 	Unused []DeployStep `json:"Unused,omitempty"`
-	// Scope is set if a deployer has submitted the deploy, and limits each of its steps. It needs feature.Deployers.
+	// Scope is set if a deployer has submitted the deploy, and limits each of its steps.
 	Scope *Scope `json:"Scope,omitempty"`
 
 	// Steps are planned when the deploy leaves the queue. Next is the index of the first that is not done.

@@ -1,8 +1,7 @@
 package state
 
 // Discard is a volume that was removed with its stack, and that its node may still have. The swarm no longer counts it
-// among the node's Volumes. The leader has the node delete it, and so does any task that needs its name there. It needs
-// feature.StackVolumes.
+// among the node's Volumes. The leader has the node delete it, and so does any task that needs its name there.
 type Discard struct {
 	// Name, Stack and ID identify the volume, as in Volume. A later volume with the name has another ID.
 	Name  string `json:"Name"`

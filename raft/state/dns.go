@@ -10,12 +10,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
 const (
-	// LabelDNSProvider is the label of the swarm with its DNS credential. It needs feature.DNSProvider.
+	// LabelDNSProvider is the label of the swarm with its DNS credential.
 	LabelDNSProvider = "meshswarm.dns.provider"
 	// LabelWebAddress is a label of nodes: the addresses at which clients reach the node's sites, or "none".
 	LabelWebAddress = "meshswarm.web.address"
@@ -80,10 +79,12 @@ func ParseDNSProvider(text string) (DNSProvider, error) {
 
 // DNSProvider returns the swarm's DNS provider; the zero value if it has none.
 func (v View) DNSProvider() DNSProvider {
-	if !feature.DNSProvider.At(v.Level()) {
+	c := v.Cluster()
+	if c == nil {
 		return DNSProvider{}
 	}
-	p, _ := ParseDNSProvider(v.Cluster().Spec.Labels[LabelDNSProvider]) // the managers have accepted it
+
+	p, _ := ParseDNSProvider(c.Spec.Labels[LabelDNSProvider]) // the managers have accepted it
 	return p
 }
 
@@ -114,15 +115,15 @@ type HostRecords struct {
 	// Problem says why the records are not as they should be, and Command what helps.
 	Problem string `json:"Problem,omitempty"`
 	Command string `json:"Command,omitempty"`
-	// Reasons has the private parts of Problem and Command. It needs feature.Reasons.
+	// Reasons has the private parts of Problem and Command.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Unused is when the host lost its last site with the option; zero while it has one.
 	Unused time.Time `json:"Unused,omitzero"`
 }
 
-// SetProblem sets the problem, and the command that helps. Either may be empty. level is the swarm's.
-func (r *HostRecords) SetProblem(level int, problem, command reason.Message) {
+// SetProblem sets the problem, and the command that helps. Either may be empty.
+func (r *HostRecords) SetProblem(problem, command reason.Message) {
 	r.Problem = problem.String()
 	r.Command = command.String()
-	r.Reasons = storedReasons(level, problem, command)
+	r.Reasons = reason.TableOf(problem, command)
 }

@@ -38,10 +38,14 @@ func (b Batch) Encode(level int) ([]byte, error) {
 	if level > Level {
 		return nil, Newer(level)
 	}
+	if level < Oldest {
+		return nil, fmt.Errorf("%w: an entry of level %d", ErrInvalid, level)
+	}
+
 	w := wireBatch{Time: b.Time.UTC().Round(0), Ops: make([]wireOp, len(b.Ops))}
 	for i, op := range b.Ops {
 		var err error
-		if w.Ops[i], err = encodeOp(op, level); err != nil {
+		if w.Ops[i], err = encodeOp(op); err != nil {
 			return nil, fmt.Errorf("encode op %d: %w", i, err)
 		}
 	}
@@ -58,7 +62,7 @@ func (b Batch) Encode(level int) ([]byte, error) {
 	return buf.Bytes(), nil
 }
 
-func encodeOp(op Op, level int) (wireOp, error) {
+func encodeOp(op Op) (wireOp, error) {
 	if isNil(op.Object) {
 		return wireOp{}, fmt.Errorf("%w: %s without an object", ErrInvalid, op.Action)
 	}
@@ -71,7 +75,7 @@ func encodeOp(op Op, level int) (wireOp, error) {
 			w.Key, w.Parts = p.Key(), p.ids
 			break
 		}
-		data, err := marshalObject(packed(op.Object, level))
+		data, err := marshalObject(packed(op.Object))
 		if err != nil {
 			return wireOp{}, fmt.Errorf("%s %s: %w", w.Kind, op.Object.Key(), err)
 		}

@@ -18,13 +18,12 @@ type Volume struct {
 	// Created is when it was created, by the node's clock.
 	Created time.Time `json:"Created,omitzero"`
 	// Unchanged is set for a volume that started with files, from an image or a checkout, if no task has changed them.
-	// It holds no data, because any node can create it again. It needs feature.Seeds.
+	// It holds no data, because any node can create it again.
 	Unchanged bool `json:"Unchanged,omitempty"`
-	// Seed is the ID of the secret whose files were last put into a changed volume (see SeedOf). It needs
-	// feature.Seeds.
+	// Seed is the ID of the secret whose files were last put into a changed volume (see SeedOf).
 	Seed string `json:"Seed,omitempty"`
 	// Stack is the stack that has created it, if any. ID then tells it from other volumes with its name, unless a node
-	// of 0.5 or older has created it. Both need feature.StackVolumes.
+	// of 0.5 or older has created it.
 	Stack string `json:"Stack,omitempty"`
 	ID    string `json:"ID,omitempty"`
 }

@@ -111,7 +111,7 @@ type PreStart struct {
 	// Node is where tasks were stopped for a hook that must be alone with their files.
 	Node   string `json:"Node,omitempty"`
 	Failed bool   `json:"Failed,omitempty"`
-	// Blocked names another service of the stack whose hooks have failed meanwhile. It needs feature.StackHooks.
+	// Blocked names another service of the stack whose hooks have failed meanwhile.
 	Blocked string `json:"Blocked,omitempty"`
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// KindImage is the kind of Image. It needs feature.ImageRecords.
+// KindImage is the kind of Image.
 const KindImage Kind = "image"
 
 // ImageOrigin is how an image has come into the swarm.

@@ -6,7 +6,6 @@ import (
 )
 
 // KeeperContact is what a keeper, a node with copies of a VolumeSet, knows about the set's holder while that is down.
-// It needs feature.HolderContacts.
 type KeeperContact struct {
 	Node string `json:"Node"`
 	// Heard is when the keeper last heard from the holder. After a crash it may be a minute too early.

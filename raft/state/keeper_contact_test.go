@@ -59,7 +59,7 @@ func TestMaxCopyAge(t *testing.T) {
 		"copies=1 failover=5m max-age=20m": 20 * time.Minute,
 		"copies=1 failover=5m every=1m":    20 * time.Minute,
 	} {
-		policy, err := ParseCopyPolicyAt(copyLabels(text), AdaptLevel)
+		policy, err := ParseCopyPolicy(copyLabels(text))
 		s := VolumeSet{Policy: policy, Status: HolderStatus{Every: time.Hour}}
 		if got := s.MaxCopyAge(); err != nil || got != want {
 			t.Errorf("%s: %s (%v), want %s", text, got, err, want)

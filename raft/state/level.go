@@ -10,15 +10,24 @@ import (
 
 // Level is the newest level that this program supports. Levels number the changes to stored data, and to messages for
 // nodes, that an older program would handle wrongly. The swarm has a level, too (View.Level): the leader raises it as
-// soon as every node runs a program that supports the next one, and older programs are refused from then on. A feature
-// that needs a level waits until the swarm has it: internal/feature has the table.
+// soon as every node runs a program that supports the next one, and older programs are refused from then on.
 //
-// Level 5 is released with 0.5, and what a released level means never changes. Whatever 0.5 does not store waits for
-// level 6: a field, a kind of object, an action of a batch. Managers of 0.5 would preserve a new field, but decide as
-// if it were not there. All changes until the next release share level 6; TestReleasedFields fails for one that does
-// not wait. A new field in a message, or a new meaning of a stored value, waits, too, if 0.5 would do something wrong
-// with it.
+// Level 6 is released with 0.6, and what a released level means never changes. Whatever 0.6 does not store waits for
+// level 7: a field, a kind of object, an action of a batch. Managers of 0.6 would preserve a new field, but decide as
+// if it were not there. The first such change raises Level, and all changes until the next release share it. Each has
+// a row in the table of internal/feature; TestReleasedFields fails for one that does not wait. A new field in a
+// message, or a new meaning of a stored value, waits, too, if 0.6 would do something wrong with it.
 const Level = 6
+
+// Oldest is the level of the last release, which OldestRelease names. Only programs from that release on work together
+// with this one. Data of all earlier levels still opens: the swarm then has this level at once.
+const (
+	Oldest        = 6
+	OldestRelease = "0.6"
+)
+
+// firstPackedLevel is the first level whose entries and snapshots have ranges of ports.
+const firstPackedLevel = 6
 
 // ErrNewer refuses data of a level above this program's.
 var ErrNewer = errors.New("written by a newer meshswarm")
@@ -29,16 +38,15 @@ func Newer(level int) error {
 	return fmt.Errorf(text, ErrNewer, level, Level)
 }
 
-// Level returns the swarm's level, which all its nodes support.
+// Level returns the swarm's level. It is at least Oldest, even before the leader has stored that.
 func (v View) Level() int {
 	if c := v.Cluster(); c != nil {
-		return max(c.Level, 1)
+		return max(c.Level, Oldest)
 	}
-	return 1
+	return Oldest
 }
 
-// Types of the entries in a node's list of plugins that contain the program it runs. They are sent as plugins because
-// leaders of 0.1 pass on plugins, but drop fields that they do not know.
+// Types of the entries in a node's list of plugins that contain the program it runs.
 const (
 	pluginVersion = "Meshswarm"
 	pluginLevel   = "MeshswarmLevel"
@@ -46,7 +54,7 @@ const (
 
 // Program is which meshswarm a node runs.
 type Program struct {
-	Version string // "" for 0.1, which did not report it
+	Version string // "" if the node has not reported it
 	Level   int
 }
 

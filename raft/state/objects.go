@@ -99,10 +99,10 @@ type Cluster struct {
 	Backups *Backups `json:"Backups,omitempty"`
 	// Records has the hosts with the option dns, by name.
 	Records map[string]HostRecords `json:"Records,omitempty"`
-	// Owners records the names that belong to the stacks of deployers. It needs feature.Deployers.
+	// Owners records the names that belong to the stacks of deployers.
 	Owners []Owner `json:"Owners,omitempty"`
 	// SetAside has the objects that are too large for a change that the leader wants to make, as "KIND/KEY". An entry
-	// counts while the object's Header.Modified has this value. It needs feature.SetAside.
+	// counts while the object's Header.Modified has this value.
 	SetAside map[string]uint64 `json:"SetAside,omitempty"`
 }
 
@@ -144,7 +144,7 @@ type Node struct {
 	// Description is what the node reported at its last session.
 	Description swarm.NodeDescription `json:"Description"`
 	Status      swarm.NodeStatus      `json:"Status"`
-	// Reasons has the codes and private parts of the texts in Status. It needs feature.Reasons.
+	// Reasons has the codes and private parts of the texts in Status.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Down is when Status.State last became "down".
 	Down time.Time `json:"Down,omitzero"`
@@ -184,10 +184,9 @@ type Node struct {
 	// UsedCopies has the Volumes that a service used last while other nodes had the same name, too. The leader writes
 	// it.
 	UsedCopies []UsedCopy `json:"UsedCopies,omitempty"`
-	// Records say which services have their data here, sorted. The leader writes them, with feature.DataRecords.
+	// Records say which services have their data here, sorted. The leader writes them.
 	Records []DataRecord `json:"Records,omitempty"`
 	// External names the Volumes that the stack which created them has later mounted as external, and so has given up.
-	// It needs feature.StackVolumes.
 	External []string `json:"External,omitempty"`
 	// Discards are the volumes that the node has to delete.
 	Discards []Discard `json:"Discards,omitempty"`
@@ -230,18 +229,17 @@ type Service struct {
 	// completed.
 	PausedVersion uint64 `json:"PausedVersion,omitempty"`
 	// RollbackCause is why a completed rollback was begun, which Swarm's message in UpdateStatus does not say. It is
-	// empty if a user asked for the rollback. It needs feature.RollbackCauses.
+	// empty if a user asked for the rollback.
 	RollbackCause string `json:"RollbackCause,omitempty"`
-	// Reasons has the codes and private parts of the texts in UpdateStatus and RollbackCause. It needs feature.Reasons.
+	// Reasons has the codes and private parts of the texts in UpdateStatus and RollbackCause.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Deploy is the number of the stack's deploy that gave the service its spec. Any other update resets it to 0,
-	// unless it only scales or restarts the service. It needs feature.LeaderDeploys.
+	// unless it only scales or restarts the service.
 	Deploy int `json:"Deploy,omitempty"`
 	// Stopped is when the service's stack was stopped. While it is set, the service has no tasks, and keeps its spec.
-	// It needs feature.StoppedStacks.
 	Stopped time.Time `json:"Stopped,omitzero"`
 	// Starting is set beside Stopped once the stack has been started again. The leader clears both when the service's
-	// dependencies run. It needs feature.StoppedStacks.
+	// dependencies run.
 	Starting bool `json:"Starting,omitempty"`
 	// Confinement is that of the deployers of the service's stack, as of the last change of the service or of them.
 	Confinement Confinement `json:"Confinement,omitzero"`
@@ -260,7 +258,7 @@ type Service struct {
 	// PreStart is set until the hooks of the present spec have succeeded.
 	PreStart *PreStart `json:"PreStart,omitempty"`
 	// FormerPorts has, by SpecVersion, the ports of tasks that an update has yet to replace, or whose sites it has
-	// yet to move to another port. It needs feature.Readiness.
+	// yet to move to another port.
 	FormerPorts map[uint64]FormerPorts `json:"FormerPorts,omitempty"`
 	// Rebalance is set while replicas move to other nodes for a better spread.
 	Rebalance *Rebalance `json:"Rebalance,omitempty"`
@@ -318,7 +316,7 @@ type Task struct {
 	// ServiceName is kept because a task may outlive its service while it stops.
 	ServiceName string `json:"ServiceName"`
 	SpecVersion uint64 `json:"SpecVersion"`
-	// Deploy is the number of the stack's deploy that brought the task's version, or 0. It needs feature.DeployNumbers.
+	// Deploy is the number of the stack's deploy that brought the task's version, or 0.
 	Deploy int `json:"Deploy,omitempty"`
 	// StackID is Deploy.StackID of the service's stack.
 	StackID string `json:"StackID,omitempty"`
@@ -332,17 +330,16 @@ type Task struct {
 	// place is HookPlace. Alone is set if no task that uses the same files may run beside it.
 	Hook  bool `json:"Hook,omitempty"`
 	Alone bool `json:"Alone,omitempty"`
-	// OneOff is set, with Hook, for a command that a user runs once. Attached is set when that command may start. Both
-	// need feature.OneOffCommands.
+	// OneOff is set, with Hook, for a command that a user runs once. Attached is set when that command may start.
 	OneOff   bool `json:"OneOff,omitempty"`
 	Attached bool `json:"Attached,omitempty"`
 	// Files is set, with OneOff, for a task through which `meshswarm cp` reaches the volumes of a slot. It runs no
-	// program. Renewed is when its client last asked to keep it. Both need feature.FileTasks.
+	// program. Renewed is when its client last asked to keep it.
 	Files   bool      `json:"Files,omitempty"`
 	Renewed time.Time `json:"Renewed,omitzero"`
-	// Timeout is how long a hook may take, whatever its service says later. It needs feature.HookTimeouts.
+	// Timeout is how long a hook may take, whatever its service says later.
 	Timeout time.Duration `json:"Timeout,omitempty"`
-	// Readiness is nil for a task that runs as soon as it has started, and is healthy. It needs feature.Readiness.
+	// Readiness is nil for a task that runs as soon as it has started, and is healthy.
 	Readiness *Readiness `json:"Readiness,omitempty"`
 	// DesiredState only grows (Rank); Status.State only grows.
 	DesiredState swarm.TaskState  `json:"DesiredState"`
@@ -368,12 +365,12 @@ type Task struct {
 	// does not count as a restart attempt.
 	Evicted bool `json:"Evicted,omitempty"`
 	// Unreachable is set while the task has lost its place because its node went down, and has not been told to stop:
-	// it gets the place back if the node returns before a replacement runs. It needs feature.UnreachableTasks.
+	// it gets the place back if the node returns before a replacement runs.
 	Unreachable bool `json:"Unreachable,omitempty"`
 	// Stopped is set when the leader ended the task because its stack was stopped. Its place gets a new task when the
-	// stack starts, whatever the restart policy says. It needs feature.StoppedStacks.
+	// stack starts, whatever the restart policy says.
 	Stopped bool `json:"Stopped,omitempty"`
-	// Reasons has the codes and private parts of the texts in Status. It needs feature.Reasons.
+	// Reasons has the codes and private parts of the texts in Status.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 

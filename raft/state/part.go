@@ -6,15 +6,13 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
-
-	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
 // A deploy has the specs of a whole stack, so it may not fit into a log entry. Batch.Split then cuts its text into
 // parts, which earlier batches store, and the deploy's own batch only lists them. Apply joins them, so readers always
 // see whole objects. The store removes a part together with the last deploy that lists it.
 
-// KindPart is the kind of Part. It needs feature.LargeDeploys.
+// KindPart is the kind of Part.
 const KindPart Kind = "part"
 
 // Part is a piece of an object's text. It never changes.
@@ -71,13 +69,13 @@ const (
 )
 
 // Split returns the batches to propose in b's place, in order. The last one makes b's whole change, and those before it
-// create the parts that v lacks. That is b alone, unless it is large, stores a deploy, and the swarm has
-// feature.LargeDeploys. Only deploys may exceed MaxBatch by themselves.
+// create the parts that v lacks. That is b alone, unless it is large and stores a deploy. Only deploys may
+// exceed MaxBatch by themselves.
 //
 // If the store has changed since v, a batch may fail with ErrExists or ErrNotFound: split b again.
 func (b Batch) Split(v View) ([]Batch, error) {
 	storesDeploy := func(op Op) bool { return op.stores() && op.Object.Kind() == KindDeploy }
-	if !slices.ContainsFunc(b.Ops, storesDeploy) || !feature.LargeDeploys.At(v.Level()) {
+	if !slices.ContainsFunc(b.Ops, storesDeploy) {
 		return []Batch{b}, nil
 	}
 	b.Ops = slices.Clone(b.Ops)
@@ -90,7 +88,7 @@ func (b Batch) Split(v View) ([]Batch, error) {
 			continue
 		}
 		var err error
-		if texts[i], err = textOf(b.Ops[i].Object, v.Level()); err != nil {
+		if texts[i], err = textOf(b.Ops[i].Object); err != nil {
 			return nil, fmt.Errorf("split op %d: %w", i, err)
 		}
 		total += len(texts[i])
@@ -117,13 +115,13 @@ func (op Op) stores() bool { return !isNil(op.Object) && (op.Action == Create ||
 
 // textOf returns what the parts of an object hold. Apply sets the header anyway, and a deploy's would shift all of its
 // text whenever it grows.
-func textOf(o Object, level int) ([]byte, error) {
+func textOf(o Object) ([]byte, error) {
 	if d, isDeploy := o.(*Deploy); isDeploy {
 		bare := *d
 		bare.Header = Header{Stored: d.Stored}
 		o = &bare
 	}
-	return marshalObject(packed(o, level))
+	return marshalObject(packed(o))
 }
 
 // createMissing returns the batches that create those parts which v lacks.

@@ -3,24 +3,18 @@ package state
 import (
 	"slices"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/portrange"
 )
 
-// With feature.PortRanges, log entries and snapshots have the lists of ports in the short form of package portrange.
-// Objects in memory always list single ports.
+// Log entries and snapshots have the lists of ports in the short form of package portrange. Objects in memory always
+// list single ports.
 
-// packed returns an object as an entry or a snapshot of this level has it.
-func packed(o Object, level int) Object {
-	if !feature.PortRanges.At(level) {
-		return o
-	}
-	return withPorts(o, portrange.Pack)
-}
+// packed returns an object as entries and snapshots have it.
+func packed(o Object) Object { return withPorts(o, portrange.Pack) }
 
-// unpacked reverses packed.
+// unpacked reverses packed, for an entry or a snapshot that was written at a level.
 func unpacked(o Object, level int) Object {
-	if !feature.PortRanges.At(level) {
+	if level < firstPackedLevel {
 		return o
 	}
 	return withPorts(o, portrange.Unpack)

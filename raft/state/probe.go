@@ -11,7 +11,7 @@ import (
 )
 
 // LabelProbe, "true" or "false", determines whether a new task of an update has to answer a request to each of its
-// service's sites before it counts as running. It needs feature.Probes.
+// service's sites before it counts as running.
 const LabelProbe = "meshswarm.update.probe"
 
 // Probes reports whether a service's labels ask for probes. A service without LabelProbe gets none.

@@ -35,9 +35,9 @@ const (
 	// HabitSlowStart: a task has at least the UpdateTimeout to become healthy.
 	HabitSlowStart Habit = "slow-start"
 	// HabitPeers: while no task of the service is healthy, its names lead to the tasks that are starting. If it has one
-	// replica, that task's TCP connections come from the service's virtual IP. It needs feature.PeersAndBinds.
+	// replica, that task's TCP connections come from the service's virtual IP.
 	HabitPeers Habit = "peers"
-	// HabitBinds: a bind mount restricts the service to the nodes that have its source. It needs feature.PeersAndBinds.
+	// HabitBinds: a bind mount restricts the service to the nodes that have its source.
 	HabitBinds Habit = "binds"
 )
 

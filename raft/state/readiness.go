@@ -19,8 +19,7 @@ type Readiness struct {
 	Except []uint16 `json:"Except,omitempty"`
 	// Published are targets of published TCP ports on which its predecessor listened. The wait for these is bounded.
 	Published []uint16 `json:"Published,omitempty"`
-	// Probe has the routes of the sites whose request the task has to answer, unless it has a health check. It needs
-	// feature.Probes.
+	// Probe has the routes of the sites whose request the task has to answer, unless it has a health check.
 	Probe []string `json:"Probe,omitempty"`
 }
 

@@ -6,17 +6,8 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
-
-// storedReasons returns the table that a swarm at a level may store for an object's messages.
-func storedReasons(level int, messages ...reason.Message) reason.Table {
-	if !feature.Reasons.At(level) {
-		return ""
-	}
-	return reason.TableOf(messages...)
-}
 
 // StatusMessage returns the message in the task's status.
 func (t *Task) StatusMessage() reason.Message { return t.Reasons.Of(t.Status.Message) }
@@ -24,11 +15,11 @@ func (t *Task) StatusMessage() reason.Message { return t.Reasons.Of(t.Status.Mes
 // StatusErr returns the error in the task's status.
 func (t *Task) StatusErr() reason.Message { return t.Reasons.Of(t.Status.Err) }
 
-// SetMessages sets the message and the error in the task's status. level is the swarm's.
-func (t *Task) SetMessages(level int, message, err reason.Message) {
+// SetMessages sets the message and the error in the task's status.
+func (t *Task) SetMessages(message, err reason.Message) {
 	t.Status.Message = message.String()
 	t.Status.Err = err.String()
-	t.Reasons = storedReasons(level, message, err)
+	t.Reasons = reason.TableOf(message, err)
 }
 
 // UpdateMessage returns the message of the service's update, if it has one.
@@ -40,21 +31,21 @@ func (s *Service) UpdateMessage() reason.Message {
 }
 
 // SetUpdate gives the service an update status with a message, and with the cause of a rollback that has completed, if
-// there is one. level is the swarm's.
-func (s *Service) SetUpdate(level int, st swarm.UpdateStatus, message, rollbackCause reason.Message) {
+// there is one.
+func (s *Service) SetUpdate(st swarm.UpdateStatus, message, rollbackCause reason.Message) {
 	st.Message = message.String()
 	s.UpdateStatus = &st
 	s.RollbackCause = rollbackCause.String()
-	s.Reasons = storedReasons(level, message, rollbackCause)
+	s.Reasons = reason.TableOf(message, rollbackCause)
 }
 
 // StatusMessage returns the message in the node's status.
 func (n *Node) StatusMessage() reason.Message { return n.Reasons.Of(n.Status.Message) }
 
-// SetMessage sets the message in the node's status. level is the swarm's.
-func (n *Node) SetMessage(level int, message reason.Message) {
+// SetMessage sets the message in the node's status.
+func (n *Node) SetMessage(message reason.Message) {
 	n.Status.Message = message.String()
-	n.Reasons = storedReasons(level, message)
+	n.Reasons = reason.TableOf(message)
 }
 
 // reasonsEntry begins the name of the entry of a PortStatus that stands for a table.

@@ -51,14 +51,14 @@ type Run struct {
 	// with an error is being stopped.
 	Error    string `json:"Error,omitempty"`
 	ExitCode int    `json:"ExitCode,omitempty"`
-	// Reasons has the private parts of Error. It needs feature.Reasons.
+	// Reasons has the private parts of Error.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 
-// SetError says why the run has failed. level is the swarm's.
-func (r *Run) SetError(level int, err reason.Message) {
+// SetError says why the run has failed.
+func (r *Run) SetError(err reason.Message) {
 	r.Error = err.String()
-	r.Reasons = storedReasons(level, err)
+	r.Reasons = reason.TableOf(err)
 }
 
 // Exists reports whether r is a run, and not the zero value.

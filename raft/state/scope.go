@@ -13,7 +13,7 @@ type Scope struct {
 	Domains []string `json:"Domains,omitempty"`
 	// Confinement limits the tasks of these stacks, whoever deploys them.
 	Confinement Confinement `json:"Confinement,omitzero"`
-	// RemoveVolumes allows removing a stack's volumes with the stack. It needs feature.StackVolumes.
+	// RemoveVolumes allows removing a stack's volumes with the stack.
 	RemoveVolumes bool `json:"RemoveVolumes,omitempty"`
 }
 

@@ -37,7 +37,7 @@ type Site struct {
 	// Log: the node that answers writes each request into its log.
 	Log bool `json:"Log,omitempty"`
 	// Standby: other services may have the route, too. The service without Standby serves it, or else the service with
-	// the lowest ID. It needs feature.Standby.
+	// the lowest ID.
 	Standby bool `json:"Standby,omitempty"`
 	// Redirect is the host to which all requests are redirected.
 	Redirect string `json:"Redirect,omitempty"`
@@ -77,7 +77,7 @@ type Site struct {
 	// MaxBody limits the body of a request, in bytes; 0 is no limit.
 	MaxBody int64 `json:"MaxBody,omitempty"`
 	// Rate limits the requests of each client, as N/s, N/m or N/h. It also applies to the sites below Path that have no
-	// rate of their own. It needs feature.SiteRates.
+	// rate of their own.
 	Rate string `json:"Rate,omitempty"`
 }
 

@@ -23,7 +23,7 @@ func TestSiteOptions(t *testing.T) {
 		`auth-header=remote-user,auth-url="http://a_b/?c,d"`: `auth-url="http://a_b/?c,d",auth-header=Remote-User`,
 	} {
 		sites, err := ParseSites("a.test:80," + options)
-		if got := FormatSites(sites); err != nil || got != "a.test:80,"+want || sites[0].NewOption() == "" {
+		if got := FormatSites(sites); err != nil || got != "a.test:80,"+want {
 			t.Errorf("%s: got %s, %v", options, got, err)
 		}
 	}

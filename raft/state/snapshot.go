@@ -70,7 +70,7 @@ func (v View) Snapshot(w io.Writer) error {
 // every object again to check that it is JSON.
 func (v View) writeKind(w io.Writer, k Kind) (int, error) {
 	var line bytes.Buffer
-	n, level := 0, v.Level()
+	n := 0
 	for o := range v.at.table(k).each("") {
 		line.Reset()
 		line.WriteString(`{"Kind":"` + string(k) + `",`)
@@ -80,7 +80,7 @@ func (v View) writeKind(w io.Writer, k Kind) (int, error) {
 			o = &Deploy{Stack: d.Stack, Number: d.Number, Header: Header{Meta: d.Meta, Modified: d.Modified}}
 		}
 		line.WriteString(`"Object":`)
-		if err := writeObject(&line, packed(o, level)); err != nil {
+		if err := writeObject(&line, packed(o)); err != nil {
 			return n, fmt.Errorf("%s %s: %w", k, o.Key(), err)
 		}
 		line.WriteString("}\n")

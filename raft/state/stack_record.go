@@ -1,7 +1,7 @@
 package state
 
 // StackRecord is what the swarm remembers of a stack beside its services. Each Deploy has the record as it was at that
-// time, and the newest one counts. It needs feature.StackDefaults.
+// time, and the newest one counts.
 type StackRecord struct {
 	// Defaults is the level of the release whose defaults the stack has (internal/defaults). It never falls.
 	Defaults int `json:"Defaults"`

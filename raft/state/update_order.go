@@ -10,8 +10,7 @@ import (
 )
 
 // LabelUpdateOrder, whose only value is OrderAuto, has the leader choose the order for each task that it replaces:
-// start-first if neither task can write to a mount or volume. An order in the spec overrides it. It needs
-// feature.AutoOrder.
+// start-first if neither task can write to a mount or volume. An order in the spec overrides it.
 const (
 	LabelUpdateOrder = "meshswarm.update.order"
 	OrderAuto        = "auto"

@@ -22,28 +22,27 @@ type VolumeSet struct {
 	// Users are the services that mount the volumes, by name.
 	Users []VolumeUser `json:"Users,omitempty"`
 	// Passive are the Volumes that no task has changed, or that no service mounts for writing. They do not keep a
-	// database's WAL from being sent. Passive, Migrating and Migration need feature.VolumeUse.
+	// database's WAL from being sent.
 	Passive []string `json:"Passive,omitempty"`
 	// Migrating are the services whose pre_start hooks may be changing the volumes. Migration is the last to end.
 	Migrating []string  `json:"Migrating,omitempty"`
 	Migration Migration `json:"Migration,omitzero"`
 	// Unnamed is set if the volumes are kept volumes that move with the slot of the only user. Such a set has no
-	// policy unless it is BackupOnly, and no named volume joins it. It needs feature.DataRecords.
+	// policy unless it is BackupOnly, and no named volume joins it.
 	Unnamed bool `json:"Unnamed,omitempty"`
 	// Policy is zero while no service asks for copies. The snapshots that exist then stay.
 	Policy CopyPolicy `json:"Policy,omitzero"`
-	// PolicyLevel is the swarm's level when the services began to ask for copies, or 0 for one without
-	// feature.AdaptiveSnapshots. It decides the defaults of Policy.
+	// PolicyLevel is Oldest in a set that has had a policy. Only 0.6 reads it, and gives a set with less than 5 the
+	// defaults of 0.4.
 	PolicyLevel int `json:"PolicyLevel,omitempty"`
 	// OutsideSecret is the ID of the secret that Policy.Outside names, Backups.StoreID, or "" if there is none.
 	OutsideSecret string `json:"OutsideSecret,omitempty"`
 	// OutsideEnded is when the services stopped asking for an off-site store that had copies. It is cleared when they
 	// ask for a store again.
 	OutsideEnded time.Time `json:"OutsideEnded,omitzero"`
-	// BackupOnly is set if the snapshots are, or last were, taken only for the swarm's backup. It needs
-	// feature.VolumeBackups.
+	// BackupOnly is set if the snapshots are, or last were, taken only for the swarm's backup.
 	BackupOnly bool `json:"BackupOnly,omitempty"`
-	// OwnKey is set if the off-site snapshots have a key that no other set has. It needs feature.SetKeys.
+	// OwnKey is set if the off-site snapshots have a key that no other set has.
 	OwnKey bool `json:"OwnKey,omitempty"`
 
 	Holder string `json:"Holder,omitempty"`
@@ -88,8 +87,7 @@ type VolumeSet struct {
 	Problem string `json:"Problem,omitempty"`
 	// Faults are what its nodes report besides, such as damaged snapshots. A node has at most one.
 	Faults []NodeFault `json:"Faults,omitempty"`
-	// Reasons has the private parts of Problem, Status.NoWAL and every Err in the set. SetReasons maintains it. It
-	// needs feature.Reasons.
+	// Reasons has the private parts of Problem, Status.NoWAL and every Err in the set. SetReasons maintains it.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 
@@ -117,7 +115,7 @@ type SnapshotRequest struct {
 	SnapshotAnswer
 	// Service is the name of the service whose change waits for the snapshot. Without one, a user has asked for it.
 	Service string `json:"Service,omitempty"`
-	// AfterHooks is set, without a Service, if the snapshot follows a Migration. It needs feature.VolumeUse.
+	// AfterHooks is set, without a Service, if the snapshot follows a Migration.
 	AfterHooks bool `json:"AfterHooks,omitempty"`
 	// Reason is stored in the snapshot, for users.
 	Reason string    `json:"Reason"`
@@ -192,10 +190,10 @@ type HolderChange struct {
 	Started time.Time `json:"Started"`
 	Since   time.Time `json:"Since"`
 	// Lost is when the holder of an automatic failover was last heard from. For a holder that was lost with its whole
-	// swarm, it is when that was restored. It needs feature.HolderContacts.
+	// swarm, it is when that was restored.
 	Lost time.Time `json:"Lost,omitzero"`
 	// LeaseEnds is set while the target has restored the snapshot, and waits for the holder's lease to run out. It is
-	// by the target's clock, and only for users. It needs feature.LeaseEnds.
+	// by the target's clock, and only for users.
 	LeaseEnds time.Time `json:"LeaseEnds,omitzero"`
 	// Source is where a failover reads its snapshot: a node, usually To, or Outside.
 	Source string `json:"Source,omitempty"`
@@ -205,7 +203,7 @@ type HolderChange struct {
 	NotBefore time.Time `json:"NotBefore,omitzero"`
 	Taken     time.Time `json:"Taken,omitzero"`
 	// Until is the instant up to which WAL is replayed on top of Snapshot. Without it, a Snapshot that was asked for is
-	// restored as it is, and the newest one with all its WAL. It needs feature.PointInTime.
+	// restored as it is, and the newest one with all its WAL.
 	Until time.Time `json:"Until,omitzero"`
 	// Epoch is the highest epoch that the target has seen in Source. A swarm from a backup may be behind it.
 	Epoch uint64 `json:"Epoch,omitempty"`
@@ -223,7 +221,7 @@ type FormerHolder struct {
 	// were moved, and it removes them, but not while the set is Arriving.
 	Fork bool `json:"Fork,omitempty"`
 	// Final is the ID of its final snapshot, if the new holder has continued from that. A volume with the same files
-	// needs no fork. It needs feature.SavedForks.
+	// needs no fork.
 	Final string `json:"Final,omitempty"`
 	// Err is why it has not done so yet.
 	Err string `json:"Err,omitempty"`
@@ -258,7 +256,7 @@ type HolderStatus struct {
 	// uses only Final.
 	Stopping bool `json:"Stopping,omitempty"`
 	// Run identifies the holder's process. Served is the last minute in which the holder has served while a keeper did
-	// not answer. Both need feature.HolderContacts.
+	// not answer.
 	Run    string    `json:"Run,omitempty"`
 	Served time.Time `json:"Served,omitzero"`
 	// Final is the ID of a snapshot that has all writes: no task that writes has run since it was begun.
@@ -290,7 +288,7 @@ type VolumeCopy struct {
 	Following bool      `json:"Following,omitempty"`
 	WAL       time.Time `json:"WAL,omitzero"`
 	// Gaps counts the times that should be restorable with the WAL, and are not. The last is from GapFrom until GapTo.
-	// The holder's entry stands for all nodes. They need feature.RestoreGaps.
+	// The holder's entry stands for all nodes.
 	Gaps    int       `json:"Gaps,omitempty"`
 	GapFrom time.Time `json:"GapFrom,omitzero"`
 	GapTo   time.Time `json:"GapTo,omitzero"`

@@ -7,12 +7,12 @@ import (
 )
 
 // SetReasons rebuilds Reasons for the texts that the set has now. Call it after writing a text, with that text's
-// message. The other texts keep their entries, and the entries of texts that are gone disappear. level is the swarm's.
-func (s *VolumeSet) SetReasons(level int, written ...reason.Message) {
-	s.Reasons = storedReasons(level, messagesOf(s.texts(), written, s.Reasons)...)
+// message. The other texts keep their entries, and the entries of texts that are gone disappear.
+func (s *VolumeSet) SetReasons(written ...reason.Message) {
+	s.Reasons = reason.TableOf(messagesOf(s.texts(), written, s.Reasons)...)
 }
 
-// SetReasons is VolumeSet.SetReasons for a report. It needs no level, because the leader decides what is stored.
+// SetReasons is VolumeSet.SetReasons for a report.
 func (r *VolumeSetReport) SetReasons(written ...reason.Message) {
 	r.Reasons = reason.TableOf(messagesOf(r.texts(), written, r.Reasons)...)
 }

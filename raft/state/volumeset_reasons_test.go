@@ -10,20 +10,16 @@ import (
 func TestVolumeSetSetReasons(t *testing.T) {
 	first, second := reason.Sprintf("needs %s", reason.Private("a path")), reason.Public("was lost")
 	s := &VolumeSet{Problem: first.String()}
-	s.SetReasons(ReasonLevel, first)
+	s.SetReasons(first)
 	s.Last = &HolderChange{Err: second.String()}
-	s.SetReasons(ReasonLevel, second, reason.Public("is in no field"))
+	s.SetReasons(second, reason.Public("is in no field"))
 	if want := reason.TableOf(first, second); s.Reasons != want {
 		t.Errorf("after two texts: %q, want %q", s.Reasons, want)
 	}
 	s.Problem = "has no entry"
-	s.SetReasons(ReasonLevel)
+	s.SetReasons()
 	if want := reason.TableOf(second); s.Reasons != want {
 		t.Errorf("after a text was overwritten: %q, want %q", s.Reasons, want)
-	}
-	s.SetReasons(ReasonLevel-1, second)
-	if s.Reasons != "" {
-		t.Errorf("below ReasonLevel: %q", s.Reasons)
 	}
 }
 

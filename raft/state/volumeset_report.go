@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
 
@@ -68,7 +67,7 @@ const (
 )
 
 // WithReport returns a copy of the set with a node's report applied. It ignores the parts that are not that node's to
-// report. The caller has to drop Reasons without feature.Reasons.
+// report.
 func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *VolumeSet {
 	s = s.Clone()
 	if r.Epoch != s.Epoch {
@@ -119,7 +118,7 @@ func (s *VolumeSet) WithReport(node string, r VolumeSetReport, now time.Time) *V
 	if slices.Contains(s.Nodes(), node) {
 		messages = r.clippedMessages()
 	}
-	s.SetReasons(feature.Reasons.Level(), messages...)
+	s.SetReasons(messages...)
 	return s
 }
 

@@ -3,13 +3,10 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
 // Labels of the swarm with its WebSettings.
@@ -28,7 +25,7 @@ type WebSettings struct {
 	// TrustedProxies are the clients whose X-Forwarded-* headers are believed.
 	TrustedProxies []netip.Prefix `json:"TrustedProxies,omitempty"`
 	// ProxyProtocolFrom are the load balancers that must send the PROXY protocol. Their HTTP headers are never
-	// believed. It needs feature.ProxyProtocol.
+	// believed.
 	ProxyProtocolFrom []netip.Prefix `json:"ProxyProtocolFrom,omitempty"`
 }
 
@@ -75,11 +72,6 @@ func (v View) WebSettings() WebSettings {
 	if c := v.Cluster(); c != nil {
 		labels = c.Spec.Labels
 	}
-	// An older manager stores this label without checking it, and older nodes would not require the header.
-	if labels[LabelWebProxyProtocolFrom] != "" && !feature.ProxyProtocol.At(v.Level()) {
-		labels = maps.Clone(labels)
-		delete(labels, LabelWebProxyProtocolFrom)
-	}
 	s, _ := ParseWebSettings(labels) // the managers have accepted them
 	return s
 }
@@ -115,18 +107,6 @@ type AssignedWeb struct {
 	Users map[string]map[string]string `json:"Users,omitempty"`
 }
 
-// TooOldToGuard reports whether some nodes may ignore a site's allow, auth-url, status, max-body or rate. Only a
-// manager of 0.2, which accepts any label, can have stored such a site. It admits nobody until all nodes are upgraded.
-func (v View) TooOldToGuard(s Site) bool {
-	if s.Rate != "" {
-		return !feature.SiteRates.At(v.Level())
-	}
-	if s.Status != 0 || s.MaxBody != 0 {
-		return !feature.SiteLimits.At(v.Level())
-	}
-	return (s.Allow != "" || s.AuthURL != "") && !feature.SiteAccess.At(v.Level())
-}
-
 // AssignedWeb returns the sites of a service for the nodes, nil if it has none.
 func (v View) AssignedWeb(s *Service) *AssignedWeb {
 	sites := s.Sites()
@@ -134,11 +114,7 @@ func (v View) AssignedWeb(s *Service) *AssignedWeb {
 		return nil
 	}
 	w := &AssignedWeb{Sites: sites, Settings: v.WebSettings()}
-	for i, site := range sites {
-		if v.TooOldToGuard(site) {
-			sites[i].Auth = "-" // no secret has this name
-			continue
-		}
+	for _, site := range sites {
 		if site.Auth == "" || w.Users[site.Auth] != nil {
 			continue
 		}

@@ -7,17 +7,8 @@ import (
 )
 
 // NoStart begins the message in the status of a node whose machine lets its engine start no container. The cause
-// follows. Leaders of earlier versions write the same words.
+// follows.
 const NoStart = "no container can start there"
-
-// CannotStart reports whether a node with this status has a session with the leader, and can start no container. It
-// knows only the texts of released versions.
-func CannotStart(s swarm.NodeStatus) bool { return reason.FromText(s.Message).Code == reason.NoStart }
-
-// WithoutTasks is Node.WithoutTasks for a spec and a status alone. It knows only the texts of released versions.
-func WithoutTasks(spec swarm.NodeSpec, s swarm.NodeStatus) bool {
-	return (&Node{Spec: spec, Status: s}).WithoutTasks()
-}
 
 // WithoutTasks reports whether a node can start no container and is not meant to, because it is drained. Such a node is
 // healthy: it can be a manager and a relay, and serve published ports and sites.

@@ -250,7 +250,7 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 			p.problem(s, "has copies only of its files on %s: service %s has other files under that name on %s, "+
 				"and needs a volume with another name", p.name(s.Holder), name, n.Name())
 		}
-		own, _ := state.ParseCopyPolicyAt(labels, level)
+		own, _ := state.ParseCopyPolicy(labels)
 		if !own.Active() {
 			released = released || labels[state.LabelVolumeCopies] == "0"
 			continue

@@ -16,7 +16,7 @@ func TestMerge(t *testing.T) {
 			key, value, _ := strings.Cut(pair, "=")
 			labels["meshswarm.volumes."+key] = value
 		}
-		p, err := state.ParseCopyPolicyAt(labels, state.AdaptLevel)
+		p, err := state.ParseCopyPolicy(labels)
 		if err != nil {
 			t.Fatal(err)
 		}

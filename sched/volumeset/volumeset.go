@@ -71,7 +71,7 @@ func (p *Planner) Plan() Plan {
 		ops := p.step(s, taken)
 		p.guard(s)
 		p.recordUse(s)
-		s.SetReasons(p.View.Level()) // drops the entries of texts that are gone, whoever has removed them
+		s.SetReasons() // drops the entries of texts that are gone, whoever has removed them
 		switch {
 		case p.over(s):
 			ops = append(ops, state.Op{Action: state.Delete, Object: old, Expected: old.Modified})
@@ -242,7 +242,7 @@ func (p *Planner) due(at time.Time) bool {
 // setText stores a message in one of the set's fields, and its marks in the set's table.
 func (p *Planner) setText(s *state.VolumeSet, field *string, m reason.Message) {
 	*field = m.String()
-	s.SetReasons(p.View.Level(), m)
+	s.SetReasons(m)
 }
 
 // problem records what cannot be done, as text that follows the names of the volumes. As in reason.Sprintf, plain

@@ -45,8 +45,7 @@ type Backend struct {
 	// Submitted wakes RunDeploys. It has room for one value.
 	Submitted chan struct{}
 
-	overrides Overrides
-	audit     *deployAudit
+	audit *deployAudit
 	// action is set in the copy of the Backend that carries out one action of a deploy.
 	action *deploy.Action
 	// restoring is set in the copy that serves a stack's rollback, which runs no hooks.

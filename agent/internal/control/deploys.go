@@ -24,8 +24,8 @@ func (r request) listDeploys() (any, error) {
 	for _, d := range r.view.Deploys(r.object) {
 		shown := *d
 		outcome, why := outcomeOf(r.view, d, r.Now())
-		shown.SetOutcome(state.Level, outcome, why) // nothing is stored
-		if run := d.Run; run != nil {               // without logins, earlier specs and logs
+		shown.SetOutcome(outcome, why) // nothing is stored
+		if run := d.Run; run != nil {  // without logins, earlier specs and logs
 			shown.Run = &state.DeployRun{
 				Phase: run.Phase, Began: run.Began, Previous: run.Previous, Undone: run.Undone, Stayed: run.Stayed,
 			}
@@ -216,7 +216,7 @@ func (b *Backend) appendDeploy(v state.View, history []*state.Deploy, d *state.D
 		if last.Run == nil && last.Outcome == "" {
 			last = last.Clone()
 			outcome, why := outcomeOf(v, last, b.Now())
-			last.SetOutcome(v.Level(), outcome, why)
+			last.SetOutcome(outcome, why)
 			if last.Outcome == state.DeployInProgress {
 				last.Outcome = state.DeploySuperseded
 			}

@@ -168,7 +168,7 @@ func keepFailure(v state.View, s *state.Service, now time.Time) []state.Op {
 	if outcome != state.DeployFailed {
 		return nil
 	}
-	last.SetOutcome(v.Level(), outcome, why)
+	last.SetOutcome(outcome, why)
 	return []state.Op{updateOp(last.Clone())}
 }
 

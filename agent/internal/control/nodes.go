@@ -87,12 +87,10 @@ type nodeView struct {
 	members map[string]state.Member
 	tls     tlsView
 	now     time.Time
-	held    func(*state.Node, time.Time) string
 }
 
 func (b *Backend) nodeView(c Cluster, v state.View) *nodeView {
 	out := &nodeView{View: v, cluster: c, members: map[string]state.Member{}, now: b.Now()}
-	out.held = override(b.overrides.Held, sched.Held)
 	out.leader, _ = c.Leader()
 	for _, m := range c.Members() {
 		out.members[m.ID] = m
@@ -108,7 +106,7 @@ func (v *nodeView) node(n *state.Node) swarm.Node {
 	out.Status.State = cmp.Or(out.Status.State, swarm.NodeStateUnknown)
 	message := n.StatusMessage()
 	if out.Status.State == swarm.NodeStateReady && message.Empty() {
-		message = cmp.Or(oversize.Why(v.View, n), reason.Public(v.held(n, v.now)))
+		message = cmp.Or(oversize.Why(v.View, n), reason.Public(sched.Held(n, v.now)))
 	}
 	out.Status.Message = message.String()
 	out.Description.Engine.Labels = reason.Labeled(n.Description.Engine.Labels, message)

@@ -46,7 +46,7 @@ func (r request) explainService() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return r.overrides.explain(r.view, svc.ID, r.Now())
+	return sched.Explain(r.view, svc.ID, r.Now())
 }
 
 // rebalance requests the fewest moves that spread a service evenly, by the rules of its updates.
@@ -62,7 +62,7 @@ func (r request) rebalance() (any, error) {
 			return nil, err
 		}
 		now := r.Now()
-		plan, err := override(r.overrides.PlanRebalance, sched.PlanRebalance)(v, old.ID, now)
+		plan, err := sched.PlanRebalance(v, old.ID, now)
 		if errors.Is(err, sched.ErrUpdateUnfinished) {
 			return nil, apierr.Conflict("%w", err)
 		}

@@ -314,6 +314,6 @@ func (b *Backend) planHooks(s, old *state.Service, rollback bool) {
 		s.PreStart, s.UpdateStatus = nil, nil
 	case s.PreStart != nil && s.UpdateStatus == nil:
 		st := swarm.UpdateStatus{State: swarm.UpdateStateUpdating, StartedAt: new(b.Now())}
-		s.SetUpdate(b.level(), st, reason.Public(state.PreStartRuns).As(reason.HookRuns), reason.Message{})
+		s.SetUpdate(st, reason.Public(state.PreStartRuns).As(reason.HookRuns), reason.Message{})
 	}
 }

@@ -135,8 +135,7 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 	if err := b.confine(s); err != nil {
 		return err
 	}
-	if err := cmp.Or(validate.ServiceInSwarm(v, s, old), checkOptions(v, s, old), checkEgress(s),
-		b.overrides.checkConstraints(s.Spec.TaskTemplate.Placement)); err != nil {
+	if err := cmp.Or(validate.ServiceInSwarm(v, s, old), checkOptions(v, s, old), checkEgress(s)); err != nil {
 		return err
 	}
 	sortPorts(&s.Spec, v.Level())

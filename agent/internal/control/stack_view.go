@@ -17,7 +17,6 @@ func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
 		LargeSteps: feature.LargeDeploys.At(v.Level()), Level: v.Level(),
 	}
 	tasks := newTaskView(v)
-	tasks.overrides = b.overrides
 	kept := map[string][]state.DataPath{}
 	for _, n := range v.Nodes() {
 		for _, p := range n.Paths {

@@ -11,12 +11,12 @@ import (
 	"github.com/meshswarm/meshswarm/internal/oversize"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
+	"github.com/meshswarm/meshswarm/sched"
 )
 
 // taskView converts the tasks of one view. It looks up only once what they refer to.
 type taskView struct {
 	state.View
-	overrides Overrides
 	sets      []*state.VolumeSet
 	specs     map[string]swarm.TaskSpec // by revision key
 	networks  map[string]swarm.Network
@@ -279,7 +279,7 @@ func (v *taskView) upToDate(s *state.Service, t *state.Task) bool {
 	key := state.RevisionKey(t.ServiceID, t.SpecVersion)
 	clean, ok := v.upToDateNodes[key]
 	if !ok {
-		clean = v.overrides.upToDate(v.Revision(s.ID, t.SpecVersion), v.Revision(s.ID, s.SpecVersion))
+		clean = sched.UpToDate(v.Revision(s.ID, t.SpecVersion), v.Revision(s.ID, s.SpecVersion))
 		v.upToDateNodes[key] = clean
 	}
 	return clean(v.Node(t.NodeID))

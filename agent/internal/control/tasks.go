@@ -48,7 +48,6 @@ func (b *Backend) GetTasks(opts swarm.TaskListOptions) ([]swarm.Task, error) {
 	}
 	out := []swarm.Task{}
 	tv := newTaskView(v)
-	tv.overrides = b.overrides
 	tv.jobSlotsFromZero = f.Contains("_up-to-date") // only progress displays use this filter
 	for _, t := range candidateTasks(v, services, nodes) {
 		matchesNode := len(nodes) == 0 || slices.Contains(nodes, t.NodeID)

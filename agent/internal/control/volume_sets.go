@@ -139,7 +139,7 @@ func (r request) cancelMove() (any, error) {
 		}
 		cancelled := reason.Public("it was cancelled")
 		s.Change.Err = cmp.Or(s.Change.Err, cancelled.String())
-		s.SetReasons(v.Level(), cancelled)
+		s.SetReasons(cancelled)
 		return []state.Op{updateOp(s)}, nil
 	})
 }

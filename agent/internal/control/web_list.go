@@ -32,7 +32,7 @@ func ListSites(v state.View, now time.Time) []ownapi.Site {
 			Status: site.Status, MaxBody: site.MaxBody, Rate: site.Rate,
 		}
 		var problem, dnsProblem reason.Message
-		if !feature.Sites.At(v.Level()) || v.TooOldToGuard(site) { // a manager of 0.2 accepts any label
+		if !feature.Sites.At(v.Level()) { // a manager of 0.2 accepts any label
 			out.State, problem = ownapi.SiteFailed, reason.Public(validate.SiteFeatures(v, site).Error())
 		} else if !site.HTTP {
 			c := cert.Of(v, site.Host, now)

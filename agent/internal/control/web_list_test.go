@@ -99,8 +99,8 @@ func TestCheckCertificateSettings(t *testing.T) {
 func TestSiteProblemMarks(t *testing.T) {
 	private := reason.Private("private")
 	failure, records := &state.Failure{}, state.HostRecords{}
-	failure.SetText(state.ReasonLevel, reason.Sprintf("no certificate for %s", private))
-	records.SetProblem(state.ReasonLevel, reason.Sprintf("no records for %s", private), reason.Message{})
+	failure.SetText(reason.Sprintf("no certificate for %s", private))
+	records.SetProblem(reason.Sprintf("no records for %s", private), reason.Message{})
 	store, batch := state.New(), state.Batch{}
 	for _, o := range []state.Object{
 		&state.Cluster{ID: "swarm", Level: state.ReasonLevel, Records: map[string]state.HostRecords{"a.test": records}},

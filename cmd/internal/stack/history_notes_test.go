@@ -12,7 +12,7 @@ import (
 // TestNotesKeepTheirMarks: the dashboard gets the public part of a deploy's notes, and scripts get no new column.
 func TestNotesKeepTheirMarks(t *testing.T) {
 	row := deployRow{d: state.Deploy{Number: 3, Restores: 2}}
-	row.d.SetOutcome(state.Level, state.DeployFailed, reason.Sprintf("new words: %s", reason.Private("hunter2")))
+	row.d.SetOutcome(state.DeployFailed, reason.Sprintf("new words: %s", reason.Private("hunter2")))
 	if plain, err := row.MarshalJSON(); err != nil || strings.Contains(string(plain), "Reasons") {
 		t.Errorf("for scripts: %s: %v", plain, err)
 	}

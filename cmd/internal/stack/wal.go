@@ -34,7 +34,7 @@ func (plan *stackPlan) warnOfNoWAL(ctx context.Context) error {
 			continue
 		}
 		set := plan.setOf(ctx, spec.Name, volume)
-		policy, _ := state.ParseCopyPolicyAt(spec.Labels, state.Level) // the managers report errors
+		policy, _ := state.ParseCopyPolicy(spec.Labels) // the managers report errors
 		loses, optOut := "a failover", "set x-copies.wal to false"
 		if !policy.Active() {
 			loses, optOut = "a recovery", "set x-copies to {count: 0, wal: false}"

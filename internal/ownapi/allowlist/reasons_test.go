@@ -45,7 +45,7 @@ func TestReasonsPassTheFilter(t *testing.T) {
 	checkFiltered(t, Node, node, m, reason.NodeMessage)
 
 	var run state.Run
-	run.SetError(state.ReasonLevel, m)
+	run.SetError(m)
 	runs := map[string]state.Runs{"job": {Last: run}}
 	checkFiltered(t, Runs, runs, m, func(all *map[string]state.Runs) reason.Message {
 		last := (*all)["job"].Last

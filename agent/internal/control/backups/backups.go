@@ -94,7 +94,7 @@ func (k *Keeper) step(ctx context.Context, now time.Time) {
 		return
 	} else {
 		status = state.BackupStatus{Last: b.Last}
-		status.SetErr(v.Level(), reason.FromError(err))
+		status.SetErr(reason.FromError(err))
 		k.next = now.Add(retryEvery)
 		if b.Err == "" {
 			k.Logger.Warn("write an off-site backup", "err", err)

@@ -30,7 +30,7 @@ type outcome struct {
 
 // storeIn writes as much of the outcome into f as the swarm's level allows.
 func (o outcome) storeIn(f *state.Failure, s settings) {
-	f.SetText(s.level, o.text)
+	f.SetText(o.text)
 	if feature.Reasons.At(s.level) {
 		f.Code, f.Validation = o.code, o.validation
 	}

@@ -96,7 +96,7 @@ func (s step) fromSecrets(c *state.Certificate) decision {
 	if err := installOwn(c, s.view, s.site, s.now); err != nil {
 		c.Order = nil
 		c.Failure = &state.Failure{}
-		c.Failure.SetText(s.view.Level(), reason.Sprintf("its own certificate cannot be used: %s", err))
+		c.Failure.SetText(reason.Sprintf("its own certificate cannot be used: %s", err))
 	}
 	c.Secrets = ids
 	return write(c)
@@ -133,7 +133,7 @@ func (s step) fromSwarm(c *state.Certificate) decision {
 // more, with its table, because nothing else would replace it.
 func (s step) giveUp(c *state.Certificate, text reason.Message) decision {
 	f := &state.Failure{Settings: s.settings.digest}
-	f.SetText(s.view.Level(), text)
+	f.SetText(text)
 	if c.Failure != nil && c.Failure.Text == f.Text && c.Failure.Reasons == f.Reasons {
 		return decision{}
 	}

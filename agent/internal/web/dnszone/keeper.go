@@ -72,7 +72,7 @@ type host struct {
 
 // setProblem gives the host a problem, and a command that helps, or "". Viewers see the whole command.
 func (h *host) setProblem(problem reason.Message, command string) {
-	h.SetProblem(h.level, problem, reason.Public(command))
+	h.SetProblem(problem, reason.Public(command))
 }
 
 // currentAim returns a fingerprint of the addresses that the host should have. The host needs an update when it
