@@ -49,7 +49,7 @@ func newBuiltin(dataDir, version, ociRuntime string, public engine.PublicNetwork
 		SandboxRepository: docker.SandboxRepository,
 		Version:           version,
 		Logger:            log,
-		Outside:           dataplane.ServeOutside,
+		Egress:            dataplane.ServeEgress,
 		Public:            public,
 	})
 	if err != nil {

@@ -28,7 +28,7 @@ type imageUpkeep struct {
 	nodeID      string
 	executor    *docker.Executor
 	exchange    *image.Exchange
-	twoNodes    *image.SecondCopies
+	twoNodes    *image.SecondNodes
 	logins      *image.Logins
 	unpublished *image.Unpublished
 	askRegistry api.AskRegistry

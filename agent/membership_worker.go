@@ -174,7 +174,7 @@ func (m *membership) newImageUpkeep() *imageUpkeep {
 		nodeID:      m.nodeID,
 		executor:    m.executor,
 		exchange:    m.images,
-		twoNodes:    &image.SecondCopies{Exchange: m.images, Self: m.nodeID, NeedsLogin: logins.Needed},
+		twoNodes:    &image.SecondNodes{Exchange: m.images, Self: m.nodeID, NeedsLogin: logins.Needed},
 		logins:      logins,
 		unpublished: &image.Unpublished{Exchange: m.images, HidesOrigin: m.executor.HidesOrigin},
 		askRegistry: m.askRegistry,

@@ -51,7 +51,7 @@ type leaderSession struct {
 func (s *leaderSession) run(ctx context.Context) error {
 	err := s.Run(ctx)
 	what, endManager := "this node was removed from the swarm", s.supervisor.Disable
-	if errors.Is(err, dispatch.ErrCopy) { // the other node may be the clone, so a manager keeps its state
+	if errors.Is(err, dispatch.ErrClone) { // the other node may be the clone, so a manager keeps its state
 		what, endManager = "the swarm refuses this node", func() error { s.supervisor.Suspend(); return nil }
 	} else if !errors.Is(err, rpc.ErrRemoved) {
 		return err

@@ -90,7 +90,7 @@ func (s *stackBuilder) startLocked() error {
 		}
 	}
 	e, err := engine.New(engine.Config{
-		Dir: dir, Runtime: runtime, Logger: s.log, Outside: dataplane.ServeOutside, Public: s.public, Outer: s.outer,
+		Dir: dir, Runtime: runtime, Logger: s.log, Egress: dataplane.ServeEgress, Public: s.public, Outer: s.outer,
 	})
 	if err != nil {
 		return err

@@ -18,8 +18,8 @@ import (
 	"github.com/meshswarm/meshswarm/netstack/packet"
 )
 
-// Outside connects to addresses outside of the overlay networks.
-type Outside interface {
+// Egress connects to addresses outside of the overlay networks.
+type Egress interface {
 	// DialContext connects to an address; network is "tcp" or "udp". A *net.TCPConn or *net.UDPConn is handled with the
 	// least overhead.
 	DialContext(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error)
@@ -28,7 +28,7 @@ type Outside interface {
 	ListenPacket(ctx context.Context, network string) (net.PacketConn, error)
 }
 
-// hostDialer is the Outside that uses sockets of this process.
+// hostDialer is the Egress that uses sockets of this process.
 type hostDialer struct{}
 
 func (hostDialer) DialContext(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
@@ -55,7 +55,7 @@ const (
 type egress struct {
 	ip      *ipStack
 	tables  func() *tables
-	outside Outside
+	outside Egress
 	run     *proxyRun
 
 	tcp      *tcp.Forwarder

@@ -120,7 +120,7 @@ func TestEgressFloodIsBounded(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			out := &silentOutside{fakeOutside: newFakeOutside(t)}
 			w := newTestWorld(t)
-			n := w.node("100.127.0.1", func(c *Config) { c.Outside = out })
+			n := w.node("100.127.0.1", func(c *Config) { c.Egress = out })
 			flooder, other := w.task(n, "10.1.0.10"), w.task(n, "10.1.0.11")
 			n.set(&Tables{Networks: []Network{w.testNetwork(n.self)}})
 			attempts := n.proxy.live.Load().egress.attempts

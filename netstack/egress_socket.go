@@ -161,7 +161,7 @@ func isExtendedError(m unix.SocketControlMessage) bool {
 	return (v4 || v6) && len(m.Data) >= size
 }
 
-// otherEgressSocket is the socket of an Outside other than the host's. An error together with an address means "port
+// otherEgressSocket is the socket of an Egress other than the host's. An error together with an address means "port
 // unreachable".
 type otherEgressSocket struct {
 	net.PacketConn

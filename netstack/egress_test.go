@@ -90,7 +90,7 @@ func newFakeOutside(t testing.TB) *fakeOutside {
 func egressWorld(t testing.TB) (n *testNode, open, closed *testTask, out *fakeOutside) {
 	out = newFakeOutside(t)
 	w := newTestWorld(t)
-	n = w.node("100.127.0.1", func(c *Config) { c.Outside = out })
+	n = w.node("100.127.0.1", func(c *Config) { c.Egress = out })
 	open, closed = w.task(n, "10.1.0.10"), w.task(n, "10.2.0.10")
 	n.set(egressTables())
 	return n, open, closed, out

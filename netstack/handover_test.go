@@ -124,7 +124,7 @@ type testAgent struct {
 // start starts an agent, which takes over from another unless that is nil.
 func (m *machine) start(t *testing.T, from *testAgent) *testAgent {
 	t.Helper()
-	n, err := New(Config{PublishAddr: addr(loopback), Outside: m.out, Sockets: m})
+	n, err := New(Config{PublishAddr: addr(loopback), Egress: m.out, Sockets: m})
 	if err != nil {
 		t.Fatal(err)
 	}

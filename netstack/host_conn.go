@@ -258,7 +258,7 @@ func (w *socketWriter) Write(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// otherConn is a connection of an Outside other than the host's.
+// otherConn is a connection of an Egress other than the host's.
 type otherConn struct {
 	net.Conn
 	in *bufio.Reader

@@ -95,7 +95,7 @@ func (n *upgradableNode) startAgent(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	n.metrics = append(n.metrics, registry)
 	stack, err := New(Config{
-		PublishAddr: n.host, Outside: n.outside, Sockets: n.sockets,
+		PublishAddr: n.host, Egress: n.outside, Sockets: n.sockets,
 		Budget: budget.New(smallBudget).Released(), Registry: registry,
 	})
 	if err != nil {

@@ -38,8 +38,8 @@ type Config struct {
 	Registry prometheus.Registerer
 	// NoOffloads makes the kernel segment packets, and compute their checksums, before a TUN device passes them on.
 	NoOffloads bool
-	// Outside connects tasks to addresses outside of the overlay networks; nil is the host's own sockets.
-	Outside Outside
+	// Egress connects tasks to addresses outside of the overlay networks; nil is the host's own sockets.
+	Egress Egress
 	// PathMTU returns the size of the largest packet that can reach another node, given its mesh address, as far as the
 	// host knows. 0 is MTU. It is called twice a second while there are large packets.
 	PathMTU func(node netip.Addr) int

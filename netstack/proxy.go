@@ -33,7 +33,7 @@ type proxy struct {
 	cfg       Config
 	log       *slog.Logger
 	tables    func() *tables
-	outside   Outside
+	outside   Egress
 	uplink    *uplink // nil with a Config.Outside
 	budget    *budget.Account
 	limits    dialLimits
@@ -80,7 +80,7 @@ func newProxy(cfg Config, tables func() *tables) (*proxy, error) {
 		cfg:       cfg,
 		log:       cfg.Logger.With("component", "netstack"),
 		tables:    tables,
-		outside:   cfg.Outside,
+		outside:   cfg.Egress,
 		budget:    cmp.Or(budget.AccountOf(cfg.Budget), budget.ForMemory(0)),
 		limits:    defaultDialLimits,
 		metrics:   newProxyMetrics(cfg.Registry),

@@ -53,7 +53,7 @@ func FuzzInject(f *testing.F) {
 
 	n := &testNode{self: netip.MustParseAddr("100.127.0.1")}
 	n.tabs.Store(compile(&Tables{}))
-	cfg := Config{MTU: DefaultMTU, Outside: closedOutside{}, Logger: slog.New(slog.DiscardHandler)}
+	cfg := Config{MTU: DefaultMTU, Egress: closedOutside{}, Logger: slog.New(slog.DiscardHandler)}
 	p, err := newProxy(cfg, n.tabs.Load)
 	if err != nil {
 		f.Fatal(err)

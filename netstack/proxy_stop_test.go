@@ -16,12 +16,12 @@ import (
 
 // pausedOutside calls pause between a successful dial and its return.
 type pausedOutside struct {
-	Outside
+	Egress
 	pause func()
 }
 
 func (o pausedOutside) DialContext(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
-	c, err := o.Outside.DialContext(context.WithoutCancel(ctx), network, to)
+	c, err := o.Egress.DialContext(context.WithoutCancel(ctx), network, to)
 	o.pause()
 	return c, err
 }
@@ -33,7 +33,7 @@ func TestEgressStopsBeforeHandshake(t *testing.T) {
 		pauseIn func(e *egress, pause func())
 	}{
 		"outside": {"203.0.113.9:80", func(e *egress, pause func()) {
-			e.outside = pausedOutside{Outside: e.outside, pause: pause}
+			e.outside = pausedOutside{Egress: e.outside, pause: pause}
 		}},
 		"site": {"10.1.0.1:443", func(e *egress, pause func()) {
 			var calls atomic.Int32

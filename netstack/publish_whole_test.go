@@ -14,10 +14,10 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 )
 
-// publishingNode is a whole Netstack that publishes ports at an address of this host, and has its own Outside.
-func publishingNode(t testing.TB, self, publish string, out Outside) *wholeNode {
+// publishingNode is a whole Netstack that publishes ports at an address of this host, and has its own Egress.
+func publishingNode(t testing.TB, self, publish string, out Egress) *wholeNode {
 	t.Helper()
-	cfg := Config{PublishAddr: netip.MustParseAddr(publish), Outside: out, Logger: slog.New(slog.DiscardHandler)}
+	cfg := Config{PublishAddr: netip.MustParseAddr(publish), Egress: out, Logger: slog.New(slog.DiscardHandler)}
 	n, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -21,7 +21,7 @@ const (
 	firstLookupWait = 5 * time.Second
 )
 
-// uplink is the Outside of the host. On a machine with only IPv6, it sends to IPv4 addresses through the network's
+// uplink is the Egress of the host. On a machine with only IPv6, it sends to IPv4 addresses through the network's
 // NAT64, as a CLAT does (RFC 6877). Everywhere else it is a hostDialer. A nil uplink means that the machine has IPv4.
 type uplink struct {
 	hostDialer
@@ -124,12 +124,12 @@ func throughNAT64(nat64 ipv6only.NAT64, to netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(nat64.ToIPv6(addr), to.Port())
 }
 
-// DialContext implements Outside.
+// DialContext implements Egress.
 func (u *uplink) DialContext(ctx context.Context, network string, to netip.AddrPort) (net.Conn, error) {
 	return u.hostDialer.DialContext(ctx, network, throughNAT64(u.nat64(), to))
 }
 
-// ListenPacket implements Outside.
+// ListenPacket implements Egress.
 func (u *uplink) ListenPacket(ctx context.Context, network string) (net.PacketConn, error) {
 	nat64 := u.nat64()
 	if network != "udp4" || len(nat64) == 0 {

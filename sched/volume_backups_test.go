@@ -18,7 +18,7 @@ func (s *scenario) backupCommand(f []string) (printed string) {
 		return s.backupSets() + s.backupGaps()
 	case "upload": // the holders send a snapshot outside
 		s.eachSet(func(set *state.VolumeSet) {
-			sent := state.VolumeCopy{Node: state.Outside, Snapshot: "up", Taken: s.clock.Now()}
+			sent := state.VolumeCopy{Node: state.OffSite, Snapshot: "up", Taken: s.clock.Now()}
 			s.reportSet(set, set.Holder, state.VolumeSetReport{Copies: []state.VolumeCopy{sent}})
 		})
 		return ""
@@ -45,7 +45,7 @@ func (s *scenario) backupSets() string {
 	for _, set := range s.store.View().VolumeSets() {
 		if p := set.Policy; len(set.Volumes) > 0 {
 			rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s\t%s\t%t\t%t", set.Volumes, set.Holder, set.Keepers,
-				or(p.Outside), p.Every, p.OutsideEvery, set.BackupOnly, set.OwnKey))
+				or(p.OffSite), p.Every, p.OffSiteEvery, set.BackupOnly, set.OwnKey))
 		}
 	}
 	return table(rows...)

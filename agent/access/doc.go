@@ -6,7 +6,7 @@
 //	Rule        what a viewer may ask on one route, and which fields of the answer it gets (routes.go)
 //	AuditLog    the changes that were requested at one node, in two files of limited size
 //
-// A certificate only names its holder. The role is in the store (state.Person), beside the certificate's fingerprint,
+// A certificate only names its holder. The role is in the store (state.User), beside the certificate's fingerprint,
 // and a manager checks with the leader before each request. That costs a round trip, but no revocation list can be out
 // of date, and a certificate that is missing from the store is worthless, whoever signed it. The store
 // also decides when the access ends, so it can be renewed beyond the end of the certificate.

@@ -42,7 +42,7 @@ type (
 )
 
 // RightsOf returns what a user may do.
-func RightsOf(p *state.Person) Rights {
+func RightsOf(p *state.User) Rights {
 	operates := p.Role == Admin || p.Role == ownapi.RoleDeployer
 	return Rights{
 		Name: p.Name, Role: p.Role, Logs: operates || p.Logs, Exec: operates || p.Exec, Scope: p.Scope,

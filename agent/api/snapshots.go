@@ -141,7 +141,7 @@ func (s snapshotRoutes) ofSet(
 			}
 		}
 	}
-	if len(list.Snapshots) == 0 && set.Copy(state.Outside).Snapshot != "" {
+	if len(list.Snapshots) == 0 && set.Copy(state.OffSite).Snapshot != "" {
 		list.Warnings = append(list.Warnings,
 			fmt.Sprintf("volume %s has off-site snapshots: --outside FILE lists them", set.Name()))
 	}

@@ -33,7 +33,7 @@ func TestSnapshotsOfRemovedVolume(t *testing.T) {
 		Snapshots: func(string, string) (snapshot.Source, error) { return repo, nil },
 	})})
 	fc.setLevel(t, 3)
-	offSite := []state.VolumeCopy{{Node: state.Outside, Snapshot: "s"}}
+	offSite := []state.VolumeCopy{{Node: state.OffSite, Snapshot: "s"}}
 	fc.apply(t,
 		state.Op{Action: state.Create, Object: &state.VolumeSet{ID: "set", Volumes: []string{"new"}, Holder: testNode}},
 		state.Op{Action: state.Create, Object: &state.VolumeSet{
@@ -82,7 +82,7 @@ func TestRemovalSparesSnapshots(t *testing.T) {
 		"the last volume": {[]string{"data"}, testWorker, false, true},
 		"with force":      {[]string{"data"}, testWorker, true, false},
 		"one of two":      {[]string{"data", "wal"}, testWorker, false, false},
-		"only off-site":   {[]string{"data"}, state.Outside, false, false},
+		"only off-site":   {[]string{"data"}, state.OffSite, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fc, client := startManager(t)

@@ -107,7 +107,7 @@ func (p *usersServer) reconcile(ctx context.Context, a *state.Access) {
 // renew makes the API's certificate, if the authority or an address has changed.
 func (p *usersServer) renew(a *state.Access, st control.Status) error {
 	hosts := []string{st.NodeAddr, st.Hostname, "localhost", "127.0.0.1"} // the last two for tunnels
-	for _, user := range a.People {
+	for _, user := range a.Users {
 		hosts = append(hosts, user.Hosts...)
 	}
 	hosts = slices.Compact(slices.Sorted(slices.Values(hosts)))
@@ -166,7 +166,7 @@ func (p *usersServer) close() {
 
 // holder returns the user who owns the certificate with this fingerprint, according to this manager's store; nil if
 // there is no such user, or the access has expired.
-func (p *usersServer) holder(fingerprint string) *state.Person {
+func (p *usersServer) holder(fingerprint string) *state.User {
 	c, manager := p.cfg.Node.Cluster()
 	if !manager {
 		return nil

@@ -60,7 +60,7 @@ func TestLostRightsEndStreams(t *testing.T) {
 	wantClosed(t, "the stream", stream)
 
 	with := func(stacks string) *state.Access {
-		return &state.Access{People: []state.Person{{Scope: &state.Scope{Stacks: strings.Fields(stacks)}}}}
+		return &state.Access{Users: []state.User{{Scope: &state.Scope{Stacks: strings.Fields(stacks)}}}}
 	}
 	for stacks, want := range map[string]bool{"a b-* c": false, "a* b-*": false, "b-*": true, "a b-1": true} {
 		if got := hasLostRights(with("a b-*"), with(stacks), ""); got != want {

@@ -38,7 +38,7 @@ func TestServiceWithCopies(t *testing.T) {
 	container := s.TaskTemplate.ContainerSpec
 	container.Mounts = append(container.Mounts, mount.Mount{Type: mount.TypeBind, Source: "/etc/db", Target: "/conf"})
 	s.Labels = map[string]string{
-		state.LabelVolumeCopies: "2", state.LabelVolumeFailover: "30s", state.LabelVolumeOutside: "store",
+		state.LabelVolumeCopies: "2", state.LabelVolumeFailover: "30s", state.LabelVolumeOffSite: "store",
 	}
 	s.TaskTemplate.RestartPolicy = &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone}
 	try := func() (swarm.ServiceCreateResponse, error) {
@@ -57,7 +57,7 @@ func TestServiceWithCopies(t *testing.T) {
 	if _, err = try(); err == nil || strings.Contains(err.Error(), "hunter2") {
 		t.Errorf("a secret that describes no store: %v", err)
 	}
-	delete(s.Labels, state.LabelVolumeOutside)
+	delete(s.Labels, state.LabelVolumeOffSite)
 	made, err := try()
 	if err != nil {
 		t.Fatal(err)
@@ -70,7 +70,7 @@ func TestServiceWithCopies(t *testing.T) {
 		}
 	}
 	stored := fc.store.View().ServiceByName("db").Clone()
-	stored.Spec.Labels[state.LabelVolumeOutside] = "store"
+	stored.Spec.Labels[state.LabelVolumeOffSite] = "store"
 	fc.change(t, stored)
 	wantText(t, c.SecretRemove(t.Context(), "store"), "in use by the following service: db")
 }

@@ -160,14 +160,14 @@ func (c *Client) Moved() {
 }
 
 // Run keeps a session until ctx ends. It returns rpc.ErrRemoved if the node is no longer a member, rpc.ErrOutdated if
-// its binary is too old for the swarm, and ErrCopy if it is a clone of a running node. After any other error it tries
+// its binary is too old for the swarm, and ErrClone if it is a clone of a running node. After any other error it tries
 // again.
 func (c *Client) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return c.passAssignments(ctx) })
 	g.Go(func() error { return c.keepSession(ctx) })
 	err := g.Wait()
-	if errors.Is(err, rpc.ErrRemoved) || errors.Is(err, rpc.ErrOutdated) || errors.Is(err, ErrCopy) {
+	if errors.Is(err, rpc.ErrRemoved) || errors.Is(err, rpc.ErrOutdated) || errors.Is(err, ErrClone) {
 		return err
 	}
 	if ctx.Err() != nil {
@@ -194,7 +194,7 @@ func (c *Client) keepSession(ctx context.Context) error {
 			return nil
 		case errors.Is(err, rpc.ErrRemoved), errors.Is(err, rpc.ErrOutdated):
 			return fmt.Errorf("session with %s: %w", addr, err)
-		case errors.Is(err, ErrCopy):
+		case errors.Is(err, ErrClone):
 			return err // another attempt could take the session while the original restarts
 		case errors.Is(err, errReconnect):
 			pauses = 0

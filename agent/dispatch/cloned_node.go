@@ -16,10 +16,10 @@ import (
 //
 // A new session replaces the node's old one. If it comes from another address or host name, the leader first waits
 // until the old session has ended or has been silent for three periods. If the old session continues instead, the new
-// one belongs to a clone. It is refused (ErrCopy), and the node's status names both addresses for ten minutes.
+// one belongs to a clone. It is refused (ErrClone), and the node's status names both addresses for ten minutes.
 
-// ErrCopy ends a Client whose identity is in use on another machine.
-var ErrCopy = errors.New("another machine runs with this node's identity")
+// ErrClone ends a Client whose identity is in use on another machine.
+var ErrClone = errors.New("another machine runs with this node's identity")
 
 const (
 	// cloneNoted is how long a node's status names a clone that was refused. The clone does not try again.
@@ -79,12 +79,12 @@ func (s *session) refuseClone(ctx context.Context) error {
 	}
 	s.term.refuse(s.node, "session", "session refused: a copy of the node's data runs on another machine",
 		"addr", here, "peer", there)
-	old.noteClone(reason.Public(state.CopyRefused(there, here)).As(reason.Cloned))
+	old.noteClone(reason.Public(state.CloneRefused(there, here)).As(reason.Cloned))
 	if err := s.send(downMessage{CloneOf: there}); err != nil {
 		return err
 	}
 	_ = ctxtime.Sleep(ctx, s.term.cfg.Period) // closing the stream would discard the message
-	return ErrCopy
+	return ErrClone
 }
 
 // noteClone shows note as the node's status message for the duration cloneNoted. An empty note clears it.
@@ -104,7 +104,7 @@ func (s *session) noteClone(note reason.Message) {
 // cloneError is the error that a clone reports when it is refused. addr is the address of the original node.
 func cloneError(addr string) error {
 	return fmt.Errorf("%w, at %s: was this one cloned from it? To make this machine a new node, run `meshswarm leave "+
-		"--force` here, then join again", ErrCopy, state.Clip(addr, maxText))
+		"--force` here, then join again", ErrClone, state.Clip(addr, maxText))
 }
 
 // CheckControlAddr returns an error if the manager nodeID has a live session in which it reports a control address

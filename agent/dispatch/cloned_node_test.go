@@ -47,7 +47,7 @@ func TestCloneIsRefused(t *testing.T) {
 	_, ended := runAt(t, m, "192.0.2.2")
 	select {
 	case err := <-ended:
-		if !errors.Is(err, ErrCopy) || !strings.Contains(err.Error(), "192.0.2.1") {
+		if !errors.Is(err, ErrClone) || !strings.Contains(err.Error(), "192.0.2.1") {
 			t.Errorf("the clone: %v", err)
 		}
 	case <-time.After(time.Minute):
@@ -56,7 +56,7 @@ func TestCloneIsRefused(t *testing.T) {
 	polltest.Until(t, "both addresses", func() bool {
 		return strings.Contains(status().Message, "at 192.0.2.1, and a copy at 192.0.2.2")
 	})
-	if err := m.dispatcher.CheckControlAddr(t.Context(), "n1", "192.0.2.2:2377"); !errors.Is(err, ErrCopy) {
+	if err := m.dispatcher.CheckControlAddr(t.Context(), "n1", "192.0.2.2:2377"); !errors.Is(err, ErrClone) {
 		t.Errorf("the clone's control address: %v", err)
 	}
 	if err := m.dispatcher.CheckControlAddr(t.Context(), "n1", "192.0.2.1:2377"); err != nil {

@@ -39,12 +39,8 @@ type JoinerConfig struct {
 	Leader func() (addr string, self bool)
 	// ExternalCA signs if the managers do not have the CA's key. Optional.
 	ExternalCA ExternalCA
-	// Outside is the name of ExternalCA in version 0.1.
-	//
-	// Deprecated: Use ExternalCA.
-	Outside ExternalCA
-	Clock   Clock // nil: the machine's
-	Logger  *slog.Logger
+	Clock      Clock // nil: the machine's
+	Logger     *slog.Logger
 }
 
 // Joiner adds members: it answers join requests and renews certificates, on the leader. On other managers it answers
@@ -63,7 +59,6 @@ func NewJoiner(cfg JoinerConfig) (*Joiner, error) {
 	if cfg.Store == nil || cfg.Proposer == nil || cfg.Leader == nil {
 		return nil, errors.New("dispatch: a Joiner needs Store, Proposer and Leader")
 	}
-	cfg.ExternalCA = cmp.Or(cfg.ExternalCA, cfg.Outside)
 	cfg.Clock = cmp.Or[Clock](cfg.Clock, systemClock{})
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	log := cfg.Logger.With("component", "join")

@@ -59,7 +59,7 @@ func dropRepeated(n *state.Node) {
 // where its data is, so it gets no new tasks, and its message says why.
 func asFull(n, old *state.Node, level int) {
 	dropRepeated(n)
-	n.Volumes, n.Paths, n.BindSources, n.UsedCopies = old.Volumes, old.Paths, old.BindSources, old.UsedCopies
+	n.Volumes, n.Paths, n.BindSources, n.UsedDuplicates = old.Volumes, old.Paths, old.BindSources, old.UsedDuplicates
 	n.Status.State = swarm.NodeStateDisconnected
 	n.SetMessage(reason.Public(oversize.FullNode))
 }

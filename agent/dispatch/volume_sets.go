@@ -86,19 +86,19 @@ func holdsOrTakesOver(s *state.VolumeSet, node string) bool {
 // the whole file that describes the off-site store.
 func grantFor(v state.View, s *state.VolumeSet) ([]byte, error) {
 	var file []byte
-	if b := v.Cluster().Backups; s.Policy.Outside == state.SwarmStore && b.StoreID() != "" {
+	if b := v.Cluster().Backups; s.Policy.OffSite == state.SwarmStore && b.StoreID() != "" {
 		file = b.Store
-	} else if secret := v.Secret(s.OutsideSecret); secret != nil {
+	} else if secret := v.Secret(s.OffSiteSecret); secret != nil {
 		file = secret.Spec.Data
 	} else {
-		return nil, rpc.ErrNotFound.With("there is no secret %s", s.Policy.Outside)
+		return nil, rpc.ErrNotFound.With("there is no secret %s", s.Policy.OffSite)
 	}
 	if !feature.SetKeys.At(v.Level()) {
 		return file, nil
 	}
 	store, err := snapshot.ParseOffSite(file)
 	if err != nil {
-		return nil, rpc.ErrNotFound.With("secret %s describes no store: %v", s.Policy.Outside, err)
+		return nil, rpc.ErrNotFound.With("secret %s describes no store: %v", s.Policy.OffSite, err)
 	}
 	return store.Grant(s.ID, snapshot.Keying(s.OwnKey)), nil
 }

@@ -24,7 +24,7 @@ func TestVolumeSets(t *testing.T) {
 	f.becomes("n1", swarm.NodeStateReady)
 	f.becomes("n2", swarm.NodeStateReady)
 	f.create(&state.Secret{ID: "key", Spec: swarm.SecretSpec{Data: []byte("hunter2")}},
-		&state.VolumeSet{ID: "set", Holder: "n1", Epoch: 1, Keepers: []string{"n2"}, OutsideSecret: "key"})
+		&state.VolumeSet{ID: "set", Holder: "n1", Epoch: 1, Keepers: []string{"n2"}, OffSiteSecret: "key"})
 	sets := func(n *node) map[string]state.VolumeSet { n.mu.Lock(); defer n.mu.Unlock(); return n.last.VolumeSets }
 	polltest.Until(t, "the set on both nodes", func() bool { return len(sets(holder)) == 1 && len(sets(keeper)) == 1 })
 
@@ -99,7 +99,7 @@ func TestRestoredSwarmOnlyReads(t *testing.T) {
 	holder := f.startNode("n1", m)
 	f.becomes("n1", swarm.NodeStateReady)
 	f.create(&state.Secret{ID: "key", Spec: swarm.SecretSpec{Data: []byte("store")}},
-		&state.VolumeSet{ID: "set", Holder: "n1", Epoch: 1, OutsideSecret: "key"})
+		&state.VolumeSet{ID: "set", Holder: "n1", Epoch: 1, OffSiteSecret: "key"})
 	restoredAt := func(at time.Time) {
 		change(f, f.store.View().Cluster().Clone(), func(c *state.Cluster) {
 			c.Spec.Labels = map[string]string{state.LabelRestored: at.Format(time.RFC3339Nano)}
@@ -129,16 +129,16 @@ func TestGrantedOffSite(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	swarmStore, ownKey := state.CopyPolicy{Outside: state.SwarmStore}, user.Grant("s", snapshot.OwnKey)
+	swarmStore, ownKey := state.CopyPolicy{OffSite: state.SwarmStore}, user.Grant("s", snapshot.OwnKey)
 	for name, c := range map[string]struct {
 		level   int
 		volumes bool
 		set     state.VolumeSet
 		want    []byte
 	}{
-		"beside 0.4":        {4, false, state.VolumeSet{OutsideSecret: "own"}, file},
-		"a set of 0.4":      {5, false, state.VolumeSet{OutsideSecret: "own"}, user.Grant("s", snapshot.SharedKey)},
-		"a new set":         {5, false, state.VolumeSet{OutsideSecret: "own", OwnKey: true}, ownKey},
+		"beside 0.4":        {4, false, state.VolumeSet{OffSiteSecret: "own"}, file},
+		"a set of 0.4":      {5, false, state.VolumeSet{OffSiteSecret: "own"}, user.Grant("s", snapshot.SharedKey)},
+		"a new set":         {5, false, state.VolumeSet{OffSiteSecret: "own", OwnKey: true}, ownKey},
 		"the swarm's store": {5, true, state.VolumeSet{Policy: swarmStore, OwnKey: true}, ownKey},
 		"it has no volumes": {5, false, state.VolumeSet{Policy: swarmStore, OwnKey: true}, nil},
 	} {

@@ -33,10 +33,10 @@ type Config struct {
 	SandboxRepository string
 	Version           string
 	Logger            *slog.Logger
-	// Outside connects the sandbox of a build's step to what is outside of the swarm, until ctx ends. Without it, steps
+	// Egress connects the sandbox of a build's step to what is outside of the swarm, until ctx ends. Without it, steps
 	// have no network.
-	Outside func(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error
-	// Public is Outside for the builds that are confined to public addresses. Without it, they fail.
+	Egress func(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error
+	// Public is Egress for the builds that are confined to public addresses. Without it, they fail.
 	Public PublicNetwork
 	// Outer is set if this engine only builds for stacks, and another engine runs the node's tasks. Named base images
 	// come from that engine, and built images are loaded into it.
@@ -45,7 +45,7 @@ type Config struct {
 
 // PublicNetwork is the internet, without the swarm's machines and private networks.
 type PublicNetwork interface {
-	// Serve is like Config.Outside.
+	// Serve is like Config.Egress.
 	Serve(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error
 	Contains(netip.Addr) bool
 }
@@ -128,7 +128,7 @@ func (e *Engine) assemble() {
 	e.containerFiles = &containerFiles{table: table, runtimes: rt, images: store, launcher: launcher}
 	e.inspector = &inspector{table: table, runtimes: rt, images: store}
 	runner := &runner{
-		runtimes: rt, images: store, launcher: launcher, files: e.containerFiles, outside: e.cfg.Outside, log: log,
+		runtimes: rt, images: store, launcher: launcher, files: e.containerFiles, outside: e.cfg.Egress, log: log,
 		public: e.cfg.Public,
 	}
 	builds := build.Config{

@@ -72,7 +72,7 @@ func (s *imageStore) useFor(c *ctr) (release func(), err error) {
 // root returns an image in the form that images.OpenFiles and images.Unpack read.
 func (s *imageStore) root(id digest.Digest) (string, error) {
 	if s.sharesLayers {
-		root, _, err := s.Folders(id)
+		root, _, err := s.LayerDirs(id)
 		return root, err
 	}
 	return s.RootFS(id)
@@ -90,7 +90,7 @@ func (s *imageStore) files(id string) (root fs.FS, done func(), err error) {
 // forKernel returns an image in the form that a shim mounts in the machine's kernel.
 func (s *imageStore) forKernel(id string) (*shim.Native, error) {
 	if s.sharesLayers {
-		root, dirs, err := s.Folders(digest.Digest(id))
+		root, dirs, err := s.LayerDirs(digest.Digest(id))
 		n := &shim.Native{Unpack: images.UnpackCommand(root)}
 		if len(dirs) > 0 {
 			n.Tree, n.Lower = dirs[0], dirs[1:]

@@ -76,7 +76,7 @@ func TestIncompleteIsNoCopy(t *testing.T) {
 	n[0].engine.manifests = []dockerimage.ManifestSummary{{Kind: dockerimage.ManifestKindImage}}
 	n[1].engine.add(id, data)
 	n[2].engine.containerd = true
-	s := &SecondCopies{Exchange: n[0].Exchange, Self: "n0", NeedsLogin: func(string) bool { return true }}
+	s := &SecondNodes{Exchange: n[0].Exchange, Self: "n0", NeedsLogin: func(string) bool { return true }}
 	for range 2 { // a new name waits for the second round
 		s.Check(t.Context(), []string{"shop:1@" + id}, time.Now())
 	}

@@ -15,7 +15,7 @@ var loginPauses = []time.Duration{15 * time.Minute, time.Hour, 4 * time.Hour, 16
 
 // Logins checks the registry logins of services, and secures the images that need them. The logins of CI jobs expire
 // within minutes or hours, and after that nodes can only copy an image that a manager knows. So the leader pulls such
-// an image at once, and SecondCopies copies it to a second node. Each manager has one Logins.
+// an image at once, and SecondNodes copies it to a second node. Each manager has one Logins.
 type Logins struct {
 	Exchange *Exchange
 	// Ask asks an image's registry. Its error is ErrUnauthenticated if the login is refused.

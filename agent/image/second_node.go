@@ -42,9 +42,9 @@ type Lone struct {
 	since time.Time
 }
 
-// SecondCopies keeps the images of services on two nodes if no registry has them, or if the registry needs a login.
+// SecondNodes keeps the images of services on two nodes if no registry has them, or if the registry needs a login.
 // Each manager runs one. All managers choose the same nodes, so it does not matter which of them asks first.
-type SecondCopies struct {
+type SecondNodes struct {
 	Exchange *Exchange
 	// Self is this node's ID.
 	Self string
@@ -63,7 +63,7 @@ type SecondCopies struct {
 }
 
 // Lone returns the images that lack their second node, by name. It may be called during Check.
-func (s *SecondCopies) Lone(now time.Time) []Lone {
+func (s *SecondNodes) Lone(now time.Time) []Lone {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := slices.SortedFunc(maps.Values(s.lone), func(a, b Lone) int { return cmp.Compare(a.Name, b.Name) })
@@ -72,7 +72,7 @@ func (s *SecondCopies) Lone(now time.Time) []Lone {
 
 // Check makes one round over the images of all services. A new name waits for the next round, because its tasks may be
 // copying the image right now.
-func (s *SecondCopies) Check(ctx context.Context, names []string, now time.Time) {
+func (s *SecondNodes) Check(ctx context.Context, names []string, now time.Time) {
 	peers := slices.SortedFunc(slices.Values(s.Exchange.cfg.Peers()), keeperOrder)
 	peersChanged := !slices.Equal(peers, s.peers)
 	due := make(map[string]time.Time, len(names))
@@ -107,7 +107,7 @@ func keeperOrder(a, b Peer) int {
 
 // ensure gives an image a second node if it needs one. It reports whether nothing is left to do: the image is on two
 // nodes, in a public registry, or on no node at all.
-func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, now time.Time) bool {
+func (s *SecondNodes) ensure(ctx context.Context, name string, peers []Peer, now time.Time) bool {
 	x := s.Exchange
 	found, use, err := Lookup(ctx, x.cfg.Engine, name)
 	var holders []string
@@ -172,7 +172,7 @@ func (s *SecondCopies) ensure(ctx context.Context, name string, peers []Peer, no
 }
 
 // setLone records that an image lacks its second node, or with nil that it does not.
-func (s *SecondCopies) setLone(name string, l *Lone) {
+func (s *SecondNodes) setLone(name string, l *Lone) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.lone == nil {

@@ -11,8 +11,8 @@ import (
 	cerrdefs "github.com/containerd/errdefs"
 )
 
-// TestSecondCopies: two managers and two workers, of which one node has the image of a service.
-func TestSecondCopies(t *testing.T) {
+// TestSecondNodes: two managers and two workers, of which one node has the image of a service.
+func TestSecondNodes(t *testing.T) {
 	t.Parallel()
 	id, data := built(t, "layer", "shop:1")
 	for name, tt := range map[string]struct {
@@ -39,7 +39,7 @@ func TestSecondCopies(t *testing.T) {
 			for _, i := range tt.full {
 				n[i].engine.load = errors.New("no space left")
 			}
-			s := &SecondCopies{
+			s := &SecondNodes{
 				Exchange: n[0].Exchange, Self: "n0",
 				HidesOrigin: func(context.Context) bool { return tt.hides },
 				Pullable:    func(context.Context, string) bool { return tt.pullable },

@@ -65,7 +65,7 @@ func (u *Unpublished) look(
 	ctx context.Context, name string, pullable func(context.Context, string) bool, now time.Time,
 ) origin {
 	found, err := u.Exchange.findOnce(ctx, name)
-	if err != nil { // SecondCopies prefers managers, so an image that only a worker has is on its way
+	if err != nil { // SecondNodes prefers managers, so an image that only a worker has is on its way
 		return origin{expires: now.Add(originRetry)}
 	}
 	return origin{onlyHere: u.isOnlyHere(ctx, found.Image, name, pullable), expires: now.Add(recheck)}

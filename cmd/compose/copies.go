@@ -19,8 +19,8 @@ const copiesKey = "x-copies"
 var copyKeys = map[string]string{
 	"count": state.LabelVolumeCopies, "every": state.LabelVolumeEvery, "keep": state.LabelVolumeKeep,
 	"pause": state.LabelVolumePause, "before": state.LabelVolumeBefore, "failover": state.LabelVolumeFailover,
-	"max-age": state.LabelVolumeMaxAge, "outside": state.LabelVolumeOutside, "keepers": state.LabelVolumeKeepers,
-	"outside-every": state.LabelVolumeOutsideEvery, "outside-keep": state.LabelVolumeOutsideKeep,
+	"max-age": state.LabelVolumeMaxAge, "outside": state.LabelVolumeOffSite, "keepers": state.LabelVolumeKeepers,
+	"outside-every": state.LabelVolumeOffSiteEvery, "outside-keep": state.LabelVolumeOffSiteKeep,
 	"wal": state.LabelVolumeWAL,
 }
 
@@ -38,8 +38,8 @@ func addBackup(l *load, name string, s *types.ServiceConfig, labels map[string]s
 		l.noteAbout([]string{"services", name, "deploy", backupKey},
 			"%s has no effect under deploy: indent it like image", backupKey)
 	case value == nil:
-		hasOptions := labels[state.LabelVolumeOutsideEvery]+labels[state.LabelVolumeOutsideKeep] != ""
-		if hasOptions && !labeled && labels[state.LabelVolumeOutside] == "" {
+		hasOptions := labels[state.LabelVolumeOffSiteEvery]+labels[state.LabelVolumeOffSiteKeep] != ""
+		if hasOptions && !labeled && labels[state.LabelVolumeOffSite] == "" {
 			labels[state.LabelVolumeBackup] = "true"
 		}
 	case labeled:
@@ -74,7 +74,7 @@ func addCopies(l *load, name string, s *types.ServiceConfig, labels map[string]s
 		labels[copyKeys[key]] = text
 	}
 	switch count, counted := labels[state.LabelVolumeCopies]; {
-	case !counted && (labels[state.LabelVolumeOutside] == "" || labels[state.LabelVolumeFailover] != ""):
+	case !counted && (labels[state.LabelVolumeOffSite] == "" || labels[state.LabelVolumeFailover] != ""):
 		labels[state.LabelVolumeCopies] = "1"
 	case count == "0" && fields["failover"] != nil: // the swarm would delete the snapshots that a failover needs
 		l.errorAbout([]string{"services", name, copiesKey},

@@ -35,7 +35,7 @@ func TestEvilNode(t *testing.T) {
 	id := func(args ...string) string { return strings.TrimSpace(l.On(t, 1, args...)) }
 	l.On(t, 1, "access", "add", "--role", "admin", "--output", filepath.Join(t.TempDir(), "ada.access"), "ada")
 	target := evil.Target{
-		Manager: lab.Addr(1) + ":2377", People: lab.Addr(1) + ":2378", Token: id("join-token", "-q", "worker"),
+		Manager: lab.Addr(1) + ":2377", UserAddr: lab.Addr(1) + ":2378", Token: id("join-token", "-q", "worker"),
 		Task:    lab.TaskID(l.TaskOn(t, "victim", "node2")),
 		Secret:  id("secret", "inspect", "--format", "{{.ID}}", "vault"),
 		Network: id("network", "inspect", "--format", "{{.ID}}", "open"),

@@ -65,7 +65,7 @@ func (p *postgres) followed(places []string) (snapshot string, _ error) {
 	snapshot = set.Copy(set.Holder).Snapshot
 	for _, place := range places {
 		c := set.Copy(place)
-		following := c.Following || place == state.Outside // the store gets batches
+		following := c.Following || place == state.OffSite // the store gets batches
 		if set.Status.WAL != p.volume || c.Snapshot != snapshot || !following {
 			return "", fmt.Errorf("the holder has %s and reports %+v; the copy is %+v", snapshot, set.Status, c)
 		}

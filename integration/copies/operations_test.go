@@ -312,7 +312,7 @@ func (o *operator) scale(_, _ int) {
 
 func (o *operator) awaitFinal() {
 	o.await("all writes in all places", func(s *state.VolumeSet) bool {
-		return s.HasFinal(state.Outside) && s.HasFinal(s.Keepers[0])
+		return s.HasFinal(state.OffSite) && s.HasFinal(s.Keepers[0])
 	})
 }
 

@@ -73,7 +73,7 @@ type postgres struct {
 	// dial connects to the service.
 	dial func(context.Context) (net.Conn, error)
 	set  func() (state.VolumeSet, error)
-	// source returns the flags with which a command reads only the copy of a keeper, or of state.Outside.
+	// source returns the flags with which a command reads only the copy of a keeper, or of state.OffSite.
 	source func(place string) []string
 }
 

@@ -86,7 +86,7 @@ func incrementPostgres(conn io.ReadWriter) (int, error) {
 }
 
 func (o *walOperator) source(place string) []string {
-	if place == state.Outside {
+	if place == state.OffSite {
 		return []string{"--outside", filepath.Join(o.Dir, "store.conf")}
 	}
 	return []string{"--data-dir", o.Data(o.number(place))}
@@ -130,9 +130,9 @@ func (o *walOperator) restoreAsNew(_, _ int) {
 // restoreFromStore waits for the store's next batch, which has WAL from before and after the instant.
 func (o *walOperator) restoreFromStore(_, _ int) {
 	at := o.now()
-	newest := o.postgres.awaitWAL(state.Outside)
-	o.checkNewVolume(at, o.source(state.Outside)...)
-	o.checkRecovery(o.postgres.newestOf(state.Outside), newest.row, math.MaxUint64)
+	newest := o.postgres.awaitWAL(state.OffSite)
+	o.checkNewVolume(at, o.source(state.OffSite)...)
+	o.checkRecovery(o.postgres.newestOf(state.OffSite), newest.row, math.MaxUint64)
 }
 
 func (o *walOperator) checkNewVolume(at instant, from ...string) {

@@ -118,7 +118,7 @@ func (w *world) addNode(host netip.Addr) {
 	if n.key, err = mesh.NewKey(); err != nil {
 		w.t.Fatal(err)
 	}
-	n.Netstack, err = netstack.New(netstack.Config{PublishAddr: host, Registry: n.metrics, Outside: w.outside,
+	n.Netstack, err = netstack.New(netstack.Config{PublishAddr: host, Registry: n.metrics, Egress: w.outside,
 		Resolvers: []netip.AddrPort{netip.AddrPortFrom(host, 1)}})
 	if err != nil {
 		w.t.Fatal(err)

@@ -150,7 +150,7 @@ func (n *Node) asUser(ctx context.Context) (string, error) {
 		InsecureSkipVerify:   true,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own, nil },
 	}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+n.target.People+"/_ping", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+n.target.UserAddr+"/_ping", nil)
 	if err != nil {
 		return "", err
 	}

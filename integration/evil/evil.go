@@ -22,9 +22,9 @@ import (
 
 // Target is the swarm under attack, with what the node knows about other nodes.
 type Target struct {
-	Manager string // its control address
-	People  string // the address of its port for users
-	Token   string // the workers'
+	Manager  string // its control address
+	UserAddr string // the address of its port for users
+	Token    string // the workers'
 
 	Task, Secret string // the IDs of another node's task, and of one of its secrets
 	Network      string // the ID of an attachable network that the task is in

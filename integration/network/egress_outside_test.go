@@ -60,7 +60,7 @@ func newOutside(t *testing.T, m *lab.Machines) *outside {
 
 	var servers sync.WaitGroup
 	t.Cleanup(servers.Wait)
-	web := &http.Server{Handler: http.HandlerFunc(serveOutside)}
+	web := &http.Server{Handler: http.HandlerFunc(serveEgress)}
 	t.Cleanup(func() { _ = web.Close() })
 	for _, l := range []net.Listener{o.listen(t, m, 0, ":80"), o.listen(t, m, 0, ":81"), o.listen(t, m, 2, ":81")} {
 		servers.Go(func() { _ = web.Serve(l) })
@@ -80,8 +80,8 @@ func newOutside(t *testing.T, m *lab.Machines) *outside {
 	return o
 }
 
-// serveOutside answers each request with "hello", except for those of apt, which gets a repository.
-func serveOutside(w http.ResponseWriter, r *http.Request) {
+// serveEgress answers each request with "hello", except for those of apt, which gets a repository.
+func serveEgress(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case strings.HasSuffix(r.URL.Path, "/Packages"):
 		fmt.Fprint(w, "Package: hello\nVersion: 1\nArchitecture: all\nFilename: hello.deb\nSize: 1\n\n")

@@ -28,7 +28,7 @@ func TestCommandBeforeSnapshot(t *testing.T) {
 	}
 	l.On(t, 1, "secret", "create", "outside", path)
 	l.Deploy(t, "--name", "db", "--mount", "source="+name+",target=/data", "--stop-grace-period", "0s",
-		"--label", state.LabelVolumeOutside+"=outside", "--label", state.LabelVolumeEvery+"=1s",
+		"--label", state.LabelVolumeOffSite+"=outside", "--label", state.LabelVolumeEvery+"=1s",
 		"--label", state.LabelVolumePause+"=1m", "--label", state.LabelVolumeBefore+"=echo 'the dump' >/data/dump",
 		images.Tools, "sleep", "3600")
 	lab.Eventually(t, 2*time.Minute, "the dump outside", func() error {

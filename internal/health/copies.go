@@ -76,7 +76,7 @@ func (c *setCheck) node(id string) swarm.Node {
 }
 
 func (c *setCheck) name(id string) string {
-	if id == state.Outside {
+	if id == state.OffSite {
 		return "the off-site store"
 	}
 	return cmp.Or(c.node(id).Description.Hostname, c.node(id).ID, "a removed node")
@@ -152,8 +152,8 @@ func (c *setCheck) copiesOfLostHolder() string {
 	if !StoreMayBeNewer(s, c.nodes) {
 		return s.CopiesText(c.name, c.now)
 	}
-	s.Policy.Outside = ""
-	s.Copies = slices.DeleteFunc(s.Copies, func(x state.VolumeCopy) bool { return x.Node == state.Outside })
+	s.Policy.OffSite = ""
+	s.Copies = slices.DeleteFunc(s.Copies, func(x state.VolumeCopy) bool { return x.Node == state.OffSite })
 	if onNodes := s.CopiesText(c.name, c.now); onNodes != "" {
 		return onNodes + ", " + c.inheritedBackup()
 	}
@@ -162,7 +162,7 @@ func (c *setCheck) copiesOfLostHolder() string {
 
 // inheritedBackup describes an off-site backup for which StoreMayBeNewer holds.
 func (c *setCheck) inheritedBackup() string {
-	x, what := c.Copy(state.Outside), "data"
+	x, what := c.Copy(state.OffSite), "data"
 	if !x.WAL.IsZero() || c.Status.WAL != "" {
 		what = "data and WAL"
 	}
@@ -170,7 +170,7 @@ func (c *setCheck) inheritedBackup() string {
 	if x.Snapshot != "" {
 		age = fmt.Sprintf("at most %s old", c.age(x.UpTo(c.now)))
 	}
-	return fmt.Sprintf("%s (%s: it may have newer %s than this restored swarm knows of)", c.name(state.Outside), age,
+	return fmt.Sprintf("%s (%s: it may have newer %s than this restored swarm knows of)", c.name(state.OffSite), age,
 		what)
 }
 
@@ -178,16 +178,16 @@ func (c *setCheck) inheritedBackup() string {
 // plus a minute for sending it.
 func (c *setCheck) copies() {
 	command := "meshswarm volume snapshots " + c.Volumes[0]
-	if ago := c.age(c.OutsideEnded); ago < changeNamed {
-		c.add(Warning, state.Outside, command, "has had no off-site backup for %s, because the label %s was removed "+
+	if ago := c.age(c.OffSiteEnded); ago < changeNamed {
+		c.add(Warning, state.OffSite, command, "has had no off-site backup for %s, because the label %s was removed "+
 			"from its service: if that was a mistake, set the label or x-copies.outside again", ago,
-			state.LabelVolumeOutside)
+			state.LabelVolumeOffSite)
 	}
 	for _, id := range c.Places() {
 		interval := max(c.Policy.Every, c.Status.Every)
 		x, every := c.Copy(id), interval
-		if id == state.Outside {
-			every = max(every, c.Policy.OutsideEvery)
+		if id == state.OffSite {
+			every = max(every, c.Policy.OffSiteEvery)
 		}
 		switch age := c.age(x.UpTo(c.now)); {
 		case c.HasFinal(id) && len(c.Users) == 0: // no further snapshot is due
@@ -203,7 +203,7 @@ func (c *setCheck) copies() {
 				severity = Warning
 			}
 			c.add(severity, id, command, "has no copy on %s yet", c.name(id))
-		case c.Policy.Failover > 0 && id != state.Outside && age > c.MaxCopyAge():
+		case c.Policy.Failover > 0 && id != state.OffSite && age > c.MaxCopyAge():
 			c.add(Warning, id, command, "has a copy on %s that is %s old, too old for a failover (%s=%s)",
 				c.name(id), age, state.LabelVolumeMaxAge, c.MaxCopyAge())
 		case age > every+interval+time.Minute:
@@ -216,12 +216,12 @@ func (c *setCheck) copies() {
 // gaps names the last time that the nodes, or the off-site store, should be able to restore with the WAL, and cannot.
 // It is no warning, because nobody can close such a gap, and the present data is safe.
 func (c *setCheck) gaps() {
-	for _, id := range []string{c.Holder, state.Outside} {
+	for _, id := range []string{c.Holder, state.OffSite} {
 		x, place, flag := c.Copy(id), "the nodes", ""
 		if x.Gaps == 0 || c.age(x.GapTo) > gapNamed {
 			continue
 		}
-		if id == state.Outside {
+		if id == state.OffSite {
 			place, flag = c.name(id), " --outside FILE"
 		}
 		earlier := ""
@@ -271,7 +271,7 @@ func (c *setCheck) changes() {
 // source names where a failover reads. Its target also asks the other places, and does not report if one is newer.
 func (c *setCheck) source() string {
 	switch from := c.Change.Source; {
-	case from == state.Outside:
+	case from == state.OffSite:
 		return c.name(from)
 	case c.Copy(from).Snapshot == "":
 		return "a copy"

@@ -30,7 +30,7 @@ func TestCopyProblems(t *testing.T) {
 		"node-b that is late: it is 4m0s old":   func(s *set) { s.Copies[0].Taken = now.Add(-4 * time.Minute) },
 		"1h0m0s old, too old for a failover":    func(s *set) { s.Copies[0].Taken = now.Add(-time.Hour) },
 		"cannot be copied to node-b: disk full": func(s *set) { s.Copies[0].Err = "disk full" },
-		"no copy on the off-site store yet":     func(s *set) { s.Policy.Outside = "s3" },
+		"no copy on the off-site store yet":     func(s *set) { s.Policy.OffSite = "s3" },
 		"set meshswarm.volumes.pause=auto": func(s *set) {
 			s.Status.Err, s.Status.OverBudget = "needs 3s",
 				true
@@ -63,7 +63,7 @@ func TestCopyProblems(t *testing.T) {
 			s.Policy.AutoEvery, s.Status.Every, s.Copies[0].Taken = true, 10*time.Minute, now.Add(-30*time.Minute)
 		},
 
-		"no off-site backup for 1m0s": func(s *set) { s.OutsideEnded = now.Add(-time.Minute) },
+		"no off-site backup for 1m0s": func(s *set) { s.OffSiteEnded = now.Add(-time.Minute) },
 		"was not snapshotted before service app was changed 0s ago: full": func(s *set) {
 			s.Requests = []state.SnapshotRequest{{Service: "app", Since: now}, {Service: "db", Since: now}}
 			s.Requests[0].Err = "full"
@@ -86,14 +86,14 @@ func TestCopyProblems(t *testing.T) {
 			s.Change = &state.HolderChange{Kind: "restore", Snapshot: "s", Phase: "copying", Bytes: 1, Total: 9}
 		},
 		"restored on node-b from the off-site store: 1KiB of 2KiB → meshswarm status --watch": func(s *set) {
-			failOver(s, state.Outside)
+			failOver(s, state.OffSite)
 			s.Change.Bytes, s.Change.Total = 1024, 2048
 		},
 		"restored on node-b from the copy on node-b →": func(s *set) { failOver(s, "b") },
 		"restored on node-b from a copy →":             func(s *set) { failOver(s, "") },
 		"restored on node-b from the copy on node-b, or a newer one →": func(s *set) {
 			failOver(s, "b")
-			s.Policy.Outside = "s3"
+			s.Policy.OffSite = "s3"
 		},
 		"warning: data has been on node-a since a failover 0s ago": func(s *set) {
 			s.Last = &state.HolderChange{Kind: state.ChangeFailover, To: "a", Since: now}
@@ -115,7 +115,7 @@ func TestCopyProblems(t *testing.T) {
 		"info: data cannot be restored from the nodes to a time between 2000-01-01 00:00:00 and": func(s *set) {
 			from := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 			s.Copies = append(s.Copies, state.VolumeCopy{Node: "a", Gaps: 1, GapFrom: from, GapTo: now},
-				state.VolumeCopy{Node: state.Outside, Gaps: 1, GapTo: now.Add(-gapNamed - time.Second)})
+				state.VolumeCopy{Node: state.OffSite, Gaps: 1, GapTo: now.Add(-gapNamed - time.Second)})
 		},
 		"→ meshswarm volume export f -o f.tar": func(s *set) { s.Forks = []state.Fork{{Node: "b", Volume: "f"}} },
 		"warning: data has a problem on node-b: damaged": func(s *set) {

@@ -15,8 +15,8 @@ import (
 // from. Uploads cause no new backup of the state, so the store usually has more. The time of the restore ends with the
 // take-over, but all managers of a restored swarm are younger than what it has inherited.
 func StoreMayBeNewer(s *state.VolumeSet, nodes []swarm.Node) bool {
-	c := s.Copy(state.Outside)
-	if !s.Recovered || c.Following || !slices.Contains(s.Places(), state.Outside) {
+	c := s.Copy(state.OffSite)
+	if !s.Recovered || c.Following || !slices.Contains(s.Places(), state.OffSite) {
 		return false
 	}
 	if c.Snapshot == "" && c.Err != "" && !advisesTakeOver(s.Reasons, c.Err) {

@@ -26,7 +26,7 @@ func restoredSwarm(old swarm.NodeState) Swarm {
 	set := &state.VolumeSet{
 		Volumes: []string{"data"}, Users: []state.VolumeUser{{Service: "db"}}, Holder: "old", Recovered: true,
 		Policy: state.BackupPolicy(nil),
-		Copies: []state.VolumeCopy{{Node: state.Outside, Snapshot: "s", Taken: now.Add(-20 * time.Minute)}},
+		Copies: []state.VolumeCopy{{Node: state.OffSite, Snapshot: "s", Taken: now.Add(-20 * time.Minute)}},
 	}
 	return Swarm{
 		Nodes: []swarm.Node{
@@ -50,11 +50,11 @@ func TestInheritedAgeIsNotTheLoss(t *testing.T) {
 		"no upload is known": {func(s *set) { s.Copies, s.Keepers = nil, []string{"new"} },
 			"new (none yet), the off-site store (age unknown: it may have newer data" + rest},
 		"the first upload fails": {func(s *set) {
-			s.Copies, s.Keepers = []state.VolumeCopy{{Node: state.Outside, Err: "403"}}, []string{"new"}
+			s.Copies, s.Keepers = []state.VolumeCopy{{Node: state.OffSite, Err: "403"}}, []string{"new"}
 		}, "new (none yet), the off-site store (none yet, failing)"},
 		"uploaded since": {func(s *set) { s.Copies[0].Taken = now }, "the off-site store (0s old)"},
 		"never restored": {func(s *set) { s.Recovered = false }, "the off-site store (20m0s old)"},
-		"no store":       {func(s *set) { s.Copies, s.Policy.Outside = nil, "" }, "none"},
+		"no store":       {func(s *set) { s.Copies, s.Policy.OffSite = nil, "" }, "none"},
 	} {
 		s := restoredSwarm(swarm.NodeStateDown)
 		c.change(s.Stats.VolumeSets[0])
@@ -148,7 +148,7 @@ func TestRecoveryIsPublic(t *testing.T) {
 	for name, change := range map[string]func(*Swarm){
 		"an inherited age": func(*Swarm) {},
 		"a restore": func(s *Swarm) {
-			s.Stats.VolumeSets[0].Change = &state.HolderChange{Kind: "failover", To: "new", Source: state.Outside}
+			s.Stats.VolumeSets[0].Change = &state.HolderChange{Kind: "failover", To: "new", Source: state.OffSite}
 		},
 		"a take-over": func(s *Swarm) {
 			s.Stats.StoresWritable = true

@@ -61,7 +61,7 @@ type AccessRequest struct {
 
 // AccessGrant is what an access.File needs besides the key.
 type AccessGrant struct {
-	Person state.Person `json:"Person"`
+	User state.User `json:"Person"`
 	// CA and Cert are PEM.
 	CA       string          `json:"CA"`
 	Cert     string          `json:"Cert"`
@@ -73,7 +73,7 @@ type AccessGrant struct {
 
 // AccessList has everybody who has access, in the order in which they got it. Managers is empty if nobody has.
 type AccessList struct {
-	People   []state.Person  `json:"People"`
+	Users    []state.User    `json:"People"`
 	Managers []AccessManager `json:"Managers"`
 }
 

@@ -52,8 +52,8 @@ type ListUpdate struct {
 
 // AccessUpdated is the user after an AccessUpdate.
 type AccessUpdated struct {
-	Person   state.Person `json:"Person"`
-	Warnings []string     `json:"Warnings,omitempty"`
+	User     state.User `json:"Person"`
+	Warnings []string   `json:"Warnings,omitempty"`
 }
 
 // apply changes a list without modifying its elements. Spaces make no difference between entries.
@@ -89,7 +89,7 @@ func (u AccessUpdate) changesScope() bool {
 }
 
 // Apply returns the changed user, or what is wrong with the update.
-func (u AccessUpdate) Apply(p state.Person, now time.Time) (state.Person, error) {
+func (u AccessUpdate) Apply(p state.User, now time.Time) (state.User, error) {
 	switch {
 	case (u.Logs != nil || u.Exec != nil) && p.Role != RoleViewer:
 		return p, fmt.Errorf("--logs and --exec are for viewers, and the role of %s is %s", p.Name, p.Role)

@@ -33,8 +33,8 @@ type Failover struct {
 	Snapshot string `json:"Snapshot,omitempty"`
 	// Until is the time of a point in the Reach of Snapshot, to which its WAL is replayed.
 	Until time.Time `json:"Until,omitzero"`
-	// Outside reads the snapshot from the off-site store, even if a node has a copy.
-	Outside bool `json:"Outside,omitempty"`
+	// OffSite reads the snapshot from the off-site store, even if a node has a copy.
+	OffSite bool `json:"Outside,omitempty"`
 	// Force also replaces a holder that is ready. It is fenced first, and keeps its volumes as forks.
 	Force bool `json:"Force,omitempty"`
 }

@@ -135,8 +135,8 @@ func (w *world) backUp() {
 	view := state.New().View().With([]state.Object{
 		&state.Cluster{ID: "swarm", Level: state.Level, Backups: backups}, service, secret,
 		&state.VolumeSet{ID: "set", Volumes: []string{"data"}, Users: []state.VolumeUser{{Service: "db", Slot: 1}},
-			Policy: state.CopyPolicy{Outside: w.outside},
-			Copies: []state.VolumeCopy{{Node: state.Outside, Snapshot: w.newest.ID, Taken: w.newest.Time,
+			Policy: state.CopyPolicy{OffSite: w.outside},
+			Copies: []state.VolumeCopy{{Node: state.OffSite, Snapshot: w.newest.ID, Taken: w.newest.Time,
 				Following: true, WAL: w.walEnd}}},
 	})
 	var data bytes.Buffer

@@ -22,7 +22,7 @@ func (r *run) sets() []*state.VolumeSet {
 }
 
 func staysOnSite(s *state.VolumeSet) bool {
-	return s == nil || len(s.Volumes) == 0 || s.Policy.Outside == ""
+	return s == nil || len(s.Volumes) == 0 || s.Policy.OffSite == ""
 }
 
 // unknownSets names the sets that the running swarm uploads, and that are not among sets.
@@ -40,12 +40,12 @@ func (r *run) unknownSets() (names []string) {
 
 // storeOf returns the swarm's store, or the one that a service has named.
 func (r *run) storeOf(s *state.VolumeSet) (*snapshot.OffSite, error) {
-	if s.Policy.Outside == state.SwarmStore {
+	if s.Policy.OffSite == state.SwarmStore {
 		return r.store, nil
 	}
-	secret := r.saved.Secret(s.OutsideSecret)
+	secret := r.saved.Secret(s.OffSiteSecret)
 	if secret == nil {
-		return nil, fmt.Errorf("the backup has no secret %s", s.Policy.Outside)
+		return nil, fmt.Errorf("the backup has no secret %s", s.Policy.OffSite)
 	}
 	return snapshot.ParseOffSite(snapshot.ReadOnly(secret.Spec.Data))
 }
@@ -75,7 +75,7 @@ func (r *run) checkSetOnce(ctx context.Context, s *state.VolumeSet, p *ownapi.Pa
 	if err != nil {
 		return err
 	}
-	keep, err := snapshot.ParseKeep(cmp.Or(s.Policy.OutsideKeep, s.Policy.Keep))
+	keep, err := snapshot.ParseKeep(cmp.Or(s.Policy.OffSiteKeep, s.Policy.Keep))
 	if err != nil {
 		return err
 	}
@@ -126,9 +126,9 @@ func (r *run) restoreNewest(ctx context.Context, s *state.VolumeSet, in *snapsho
 func (r *run) checkNewest(s *state.VolumeSet, in *snapshot.Inspection, p *ownapi.Part) {
 	h := &in.Headers[0]
 	p.ID, p.Time, p.Bytes = h.ID, cmp.Or(in.Reach.Time, h.Time).UTC(), h.Size
-	sent := s.Copy(state.Outside)
+	sent := s.Copy(state.OffSite)
 	if r.Live != nil && r.Live.VolumeSet(s.ID) != nil {
-		sent = r.Live.VolumeSet(s.ID).Copy(state.Outside)
+		sent = r.Live.VolumeSet(s.ID).Copy(state.OffSite)
 	}
 	isListed := slices.ContainsFunc(in.Headers, func(h snapshot.Header) bool { return h.ID == sent.Snapshot })
 	if sent.Snapshot != "" && !isListed && h.Time.Before(sent.Taken) {

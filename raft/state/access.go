@@ -10,15 +10,15 @@ type Access struct {
 	Cert []byte `json:"Cert"`
 	Key  []byte `json:"Key"`
 	// Port is the TCP port on which each manager serves users.
-	Port   uint16   `json:"Port"`
-	People []Person `json:"People"`
+	Port  uint16 `json:"Port"`
+	Users []User `json:"People"`
 }
 
-// MaxPeople limits Access.People.
-const MaxPeople = 200
+// MaxUsers limits Access.Users.
+const MaxUsers = 200
 
-// Person is a user, who holds one certificate of the authority for users.
-type Person struct {
+// User is a user, who holds one certificate of the authority for users.
+type User struct {
 	Name string `json:"Name"`
 	// Role is "admin", "viewer" or "deployer". Any other role has no rights.
 	Role string `json:"Role"`
@@ -46,13 +46,13 @@ func (v View) Access() *Access {
 }
 
 // Holder returns the user whose certificate has a fingerprint, nil if there is none. a may be nil.
-func (a *Access) Holder(fingerprint string) *Person {
+func (a *Access) Holder(fingerprint string) *User {
 	if a == nil {
 		return nil
 	}
-	for i := range a.People {
-		if a.People[i].Fingerprint == fingerprint {
-			return &a.People[i]
+	for i := range a.Users {
+		if a.Users[i].Fingerprint == fingerprint {
+			return &a.Users[i]
 		}
 	}
 	return nil

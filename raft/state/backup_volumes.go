@@ -15,13 +15,13 @@ import (
 // includes those of stacks.
 const LabelVolumeBackup = "meshswarm.volumes.backup"
 
-// SwarmStore is the CopyPolicy.Outside of a set that uses the store of Backups. No secret can have this name.
+// SwarmStore is the CopyPolicy.OffSite of a set that uses the store of Backups. No secret can have this name.
 const SwarmStore = "(swarm)"
 
 // backupEvery is the default time between two snapshots that are sent to the SwarmStore.
 const backupEvery = time.Hour
 
-// StoreID is the VolumeSet.OutsideSecret of the sets that use the SwarmStore. It changes with the store's file, so that
+// StoreID is the VolumeSet.OffSiteSecret of the sets that use the SwarmStore. It changes with the store's file, so that
 // their holders fetch it again. It is "" if the backups include no volumes. b may be nil.
 func (b *Backups) StoreID() string {
 	if b == nil || !b.Volumes {
@@ -43,14 +43,14 @@ func WantsBackup(labels map[string]string) bool {
 func BackupPolicy(labels map[string]string) CopyPolicy {
 	own := map[string]string{}
 	maps.Copy(own, labels)
-	own[LabelVolumeOutside] = SwarmStore
+	own[LabelVolumeOffSite] = SwarmStore
 	for _, unused := range []string{LabelVolumeCopies, LabelVolumeFailover, LabelVolumeMaxAge, LabelVolumeKeepers} {
 		delete(own, unused)
 	}
 	_, fixedEvery := own[LabelVolumeEvery]
 	if !fixedEvery { // a snapshot that goes nowhere would only pause the tasks
-		own[LabelVolumeEvery] = cmp.Or(own[LabelVolumeOutsideEvery], backupEvery.String())
-		delete(own, LabelVolumeOutsideEvery)
+		own[LabelVolumeEvery] = cmp.Or(own[LabelVolumeOffSiteEvery], backupEvery.String())
+		delete(own, LabelVolumeOffSiteEvery)
 	}
 	p, err := ParseCopyPolicy(own)
 	if err != nil { // a stored service may have unchecked labels beside copies=0
@@ -62,9 +62,9 @@ func BackupPolicy(labels map[string]string) CopyPolicy {
 
 // WithSwarmStore returns the policy of replicated volumes that also go to the SwarmStore.
 func (p CopyPolicy) WithSwarmStore() CopyPolicy {
-	p.Outside = SwarmStore
-	if p.OutsideEvery == 0 && p.Every < backupEvery {
-		p.OutsideEvery = backupEvery
+	p.OffSite = SwarmStore
+	if p.OffSiteEvery == 0 && p.Every < backupEvery {
+		p.OffSiteEvery = backupEvery
 	}
 	return p
 }

@@ -11,10 +11,10 @@ func TestBackupPolicy(t *testing.T) {
 		"":                            {Every: time.Hour, AutoEvery: true},
 		"copies=0 outside-every=10m":  {Every: 10 * time.Minute, AutoEvery: true},
 		"copies=0 outside-every=10s":  {Every: 10 * time.Second, AutoEvery: true},
-		"every=5m outside-every=2h":   {Every: 5 * time.Minute, OutsideEvery: 2 * time.Hour},
+		"every=5m outside-every=2h":   {Every: 5 * time.Minute, OffSiteEvery: 2 * time.Hour},
 		"copies=0 failover=30s":       {Every: time.Hour, AutoEvery: true},
 		"every=2h outside-every=1h":   {Every: time.Hour, AutoEvery: true},
-		"copies=0 outside-keep=daily": {Every: time.Hour, AutoEvery: true, OutsideKeep: "daily"},
+		"copies=0 outside-keep=daily": {Every: time.Hour, AutoEvery: true, OffSiteKeep: "daily"},
 	} {
 		labels := map[string]string{}
 		for _, pair := range strings.Fields(text) {
@@ -22,7 +22,7 @@ func TestBackupPolicy(t *testing.T) {
 			labels["meshswarm.volumes."+key] = value
 		}
 		got := BackupPolicy(labels)
-		want.Outside, want.Pause, want.AutoPause, want.WAL = SwarmStore, got.Pause, true, WALAlone
+		want.OffSite, want.Pause, want.AutoPause, want.WAL = SwarmStore, got.Pause, true, WALAlone
 		if got != want {
 			t.Errorf("%q: got %+v, want %+v", text, got, want)
 		}

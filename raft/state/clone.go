@@ -85,7 +85,7 @@ func (n *Node) Clone() *Node {
 	c.Paths = slices.Clone(n.Paths)
 	c.BindSources = maps.Clone(n.BindSources)
 	c.Records = slices.Clone(n.Records)
-	c.UsedCopies = slices.Clone(n.UsedCopies)
+	c.UsedDuplicates = slices.Clone(n.UsedDuplicates)
 	c.Trusts = slices.Clone(n.Trusts)
 	return &c
 }

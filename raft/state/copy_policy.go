@@ -17,11 +17,11 @@ const (
 	LabelVolumePause    = "meshswarm.volumes.pause"
 	LabelVolumeFailover = "meshswarm.volumes.failover"
 	LabelVolumeMaxAge   = "meshswarm.volumes.max-age"
-	LabelVolumeOutside  = "meshswarm.volumes.outside"
+	LabelVolumeOffSite  = "meshswarm.volumes.outside"
 	LabelVolumeKeepers  = "meshswarm.volumes.keepers"
 
-	LabelVolumeOutsideEvery = "meshswarm.volumes.outside-every"
-	LabelVolumeOutsideKeep  = "meshswarm.volumes.outside-keep"
+	LabelVolumeOffSiteEvery = "meshswarm.volumes.outside-every"
+	LabelVolumeOffSiteKeep  = "meshswarm.volumes.outside-keep"
 	// LabelVolumeBefore is a shell command that runs in the service's task before each snapshot.
 	LabelVolumeBefore = "meshswarm.volumes.before"
 	// LabelVolumeWAL is true or false.
@@ -46,8 +46,8 @@ const (
 // CopyLabels returns the labels that ParseCopyPolicy reads.
 func CopyLabels() []string {
 	return []string{LabelVolumeCopies, LabelVolumeEvery, LabelVolumeKeep, LabelVolumePause, LabelVolumeFailover,
-		LabelVolumeMaxAge, LabelVolumeOutside, LabelVolumeKeepers, LabelVolumeBefore, LabelVolumeOutsideEvery,
-		LabelVolumeOutsideKeep, LabelVolumeWAL}
+		LabelVolumeMaxAge, LabelVolumeOffSite, LabelVolumeKeepers, LabelVolumeBefore, LabelVolumeOffSiteEvery,
+		LabelVolumeOffSiteKeep, LabelVolumeWAL}
 }
 
 // maxCopies limits CopyPolicy.Copies.
@@ -69,12 +69,12 @@ type CopyPolicy struct {
 	// (VolumeSet.MaxCopyAge), unless FixedMaxAge says that a label has set it.
 	MaxAge      time.Duration `json:"MaxAge,omitempty"`
 	FixedMaxAge bool          `json:"FixedMaxAge,omitempty"`
-	// Outside is the name of the secret that describes a directory or bucket for the snapshots, or SwarmStore.
-	Outside string `json:"Outside,omitempty"`
-	// OutsideEvery is the time between two snapshots that are sent off-site; zero sends each. OutsideKeep is the
+	// OffSite is the name of the secret that describes a directory or bucket for the snapshots, or SwarmStore.
+	OffSite string `json:"Outside,omitempty"`
+	// OffSiteEvery is the time between two snapshots that are sent off-site; zero sends each. OffSiteKeep is the
 	// retention there; "" is Keep.
-	OutsideEvery time.Duration `json:"OutsideEvery,omitempty"`
-	OutsideKeep  string        `json:"OutsideKeep,omitempty"`
+	OffSiteEvery time.Duration `json:"OutsideEvery,omitempty"`
+	OffSiteKeep  string        `json:"OutsideKeep,omitempty"`
 	// Keepers has constraints, separated by commas, that nodes must satisfy to get copies.
 	Keepers string `json:"Keepers,omitempty"`
 	// AutoEvery and AutoPause let the holder go beyond Every and Pause. HolderStatus has the actual values.
@@ -90,8 +90,8 @@ func (p CopyPolicy) Active() bool { return p.Every > 0 }
 // syntax of the retentions and of Keepers.
 func ParseCopyPolicy(labels map[string]string) (CopyPolicy, error) {
 	p := CopyPolicy{Every: time.Minute, Pause: 2 * time.Second, Keep: labels[LabelVolumeKeep],
-		Outside: labels[LabelVolumeOutside], Keepers: labels[LabelVolumeKeepers],
-		OutsideKeep: labels[LabelVolumeOutsideKeep]}
+		OffSite: labels[LabelVolumeOffSite], Keepers: labels[LabelVolumeKeepers],
+		OffSiteKeep: labels[LabelVolumeOffSiteKeep]}
 	text, counted := labels[LabelVolumeCopies]
 	if counted {
 		var err error
@@ -119,18 +119,18 @@ func ParseCopyPolicy(labels map[string]string) (CopyPolicy, error) {
 		duration(LabelVolumePause, &p.Pause, time.Millisecond, 10*time.Minute, "2s"),
 		duration(LabelVolumeFailover, &p.Failover, 5*time.Second, year, "30s"),
 		duration(LabelVolumeMaxAge, &p.MaxAge, time.Second, year, "15m"),
-		duration(LabelVolumeOutsideEvery, &p.OutsideEvery, time.Second, year, "1h"),
+		duration(LabelVolumeOffSiteEvery, &p.OffSiteEvery, time.Second, year, "1h"),
 		p.parseAdapting(labels),
 	); err != nil {
 		return CopyPolicy{}, err
 	}
-	if p.Copies == 0 && p.Outside == "" {
+	if p.Copies == 0 && p.OffSite == "" {
 		i := slices.IndexFunc(CopyLabels(), func(l string) bool { _, ok := labels[l]; return ok })
 		if counted || i < 0 || labels[LabelVolumeBackup] == "true" {
 			return CopyPolicy{}, nil
 		}
 		return CopyPolicy{}, fmt.Errorf("label %s has no effect without copies: add %s=1, or %s=SECRET",
-			CopyLabels()[i], LabelVolumeCopies, LabelVolumeOutside)
+			CopyLabels()[i], LabelVolumeCopies, LabelVolumeOffSite)
 	}
 	if p.Failover > 0 {
 		p.FixedMaxAge = p.AutoEvery && p.MaxAge > 0
@@ -162,16 +162,16 @@ func (p *CopyPolicy) parseAdapting(labels map[string]string) error {
 }
 
 func (p CopyPolicy) checkOffSite(labels map[string]string) error {
-	const noStore = " has no effect without " + LabelVolumeOutside + ", or " + LabelVolumeBackup + "=true"
-	hasStore := p.Outside != "" || labels[LabelVolumeBackup] == "true"
+	const noStore = " has no effect without " + LabelVolumeOffSite + ", or " + LabelVolumeBackup + "=true"
+	hasStore := p.OffSite != "" || labels[LabelVolumeBackup] == "true"
 	switch {
-	case !hasStore && p.OutsideEvery > 0:
-		return errors.New("label " + LabelVolumeOutsideEvery + noStore)
-	case !hasStore && p.OutsideKeep != "":
-		return errors.New("label " + LabelVolumeOutsideKeep + noStore)
-	case p.OutsideEvery > 0 && p.OutsideEvery < p.Every:
+	case !hasStore && p.OffSiteEvery > 0:
+		return errors.New("label " + LabelVolumeOffSiteEvery + noStore)
+	case !hasStore && p.OffSiteKeep != "":
+		return errors.New("label " + LabelVolumeOffSiteKeep + noStore)
+	case p.OffSiteEvery > 0 && p.OffSiteEvery < p.Every:
 		return fmt.Errorf("label %s: snapshots are taken only every %s: set at least that, or shorten %s",
-			LabelVolumeOutsideEvery, p.Every, LabelVolumeEvery)
+			LabelVolumeOffSiteEvery, p.Every, LabelVolumeEvery)
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ func SharesVolumes(spec *swarm.ServiceSpec) bool {
 // usedBy reports whether a service is known to use this node's volume of a name, rather than another node's.
 func (n *Node) usedBy(service, volume string) bool {
 	return slices.Contains(n.Records, DataRecord{Service: service, Name: volume}) ||
-		slices.Contains(n.UsedCopies, UsedCopy{Volume: volume, Service: service})
+		slices.Contains(n.UsedDuplicates, UsedDuplicate{Volume: volume, Service: service})
 }
 
 // MovesWith reports whether a set has the kept unnamed volumes of a task's slot.

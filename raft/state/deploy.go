@@ -136,7 +136,7 @@ func SecretNames(s *swarm.ServiceSpec) (names []string) {
 	for _, site := range SitesOf(s.Labels) {
 		names = append(names, site.Secrets()...)
 	}
-	if name := s.Labels[LabelVolumeOutside]; name != "" {
+	if name := s.Labels[LabelVolumeOffSite]; name != "" {
 		names = append(names, name)
 	}
 	return names

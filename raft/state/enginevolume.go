@@ -91,8 +91,9 @@ type VolumeAnswer struct {
 // Managers of 0.2 place no task by it.
 const Unclaimed = -1
 
-// UsedCopy says that a service with one task used a node's duplicate of a volume last, while other nodes had one, too.
-type UsedCopy struct {
+// UsedDuplicate says that a service with one task used a node's duplicate of a volume last, while other nodes had one,
+// too.
+type UsedDuplicate struct {
 	Volume string `json:"Volume"`
 	// Service is the name, so that it holds for a service that is removed and created again.
 	Service string `json:"Service"`
@@ -134,7 +135,7 @@ func (l LostVolume) ReplacedBy(n *Node) bool {
 // other data.
 func (n *Node) SetVolumes(volumes []Volume) {
 	n.Volumes = volumes
-	n.UsedCopies = slices.DeleteFunc(n.UsedCopies, func(u UsedCopy) bool {
+	n.UsedDuplicates = slices.DeleteFunc(n.UsedDuplicates, func(u UsedDuplicate) bool {
 		return !slices.ContainsFunc(volumes, func(v Volume) bool { return v.Name == u.Volume })
 	})
 	n.External = slices.DeleteFunc(n.External, func(name string) bool { return n.Volume(name) == nil })

@@ -181,9 +181,9 @@ type Node struct {
 	// Volumes are the volumes with data on the node's own disk that tasks of services used, or that were created for
 	// them, as last reported by the node, by name.
 	Volumes []Volume `json:"Volumes,omitempty"`
-	// UsedCopies has the Volumes that a service used last while other nodes had the same name, too. The leader writes
-	// it.
-	UsedCopies []UsedCopy `json:"UsedCopies,omitempty"`
+	// UsedDuplicates has the Volumes that a service used last while other nodes had the same name, too. The leader
+	// writes it.
+	UsedDuplicates []UsedDuplicate `json:"UsedCopies,omitempty"`
 	// Records say which services have their data here, sorted. The leader writes them.
 	Records []DataRecord `json:"Records,omitempty"`
 	// External names the Volumes that the stack which created them has later mounted as external, and so has given up.

@@ -35,11 +35,11 @@ type VolumeSet struct {
 	// PolicyLevel is Oldest in a set that has had a policy. Only 0.6 reads it, and gives a set with less than 5 the
 	// defaults of 0.4.
 	PolicyLevel int `json:"PolicyLevel,omitempty"`
-	// OutsideSecret is the ID of the secret that Policy.Outside names, Backups.StoreID, or "" if there is none.
-	OutsideSecret string `json:"OutsideSecret,omitempty"`
-	// OutsideEnded is when the services stopped asking for an off-site store that had copies. It is cleared when they
+	// OffSiteSecret is the ID of the secret that Policy.OffSite names, Backups.StoreID, or "" if there is none.
+	OffSiteSecret string `json:"OutsideSecret,omitempty"`
+	// OffSiteEnded is when the services stopped asking for an off-site store that had copies. It is cleared when they
 	// ask for a store again.
-	OutsideEnded time.Time `json:"OutsideEnded,omitzero"`
+	OffSiteEnded time.Time `json:"OutsideEnded,omitzero"`
 	// BackupOnly is set if the snapshots are, or last were, taken only for the swarm's backup.
 	BackupOnly bool `json:"BackupOnly,omitempty"`
 	// OwnKey is set if the off-site snapshots have a key that no other set has.
@@ -69,7 +69,7 @@ type VolumeSet struct {
 	Retired []string `json:"Retired,omitempty"`
 
 	Status HolderStatus `json:"Status,omitzero"`
-	// Copies has the newest snapshot of the holder, of each keeper, and Outside.
+	// Copies has the newest snapshot of the holder, of each keeper, and OffSite.
 	Copies []VolumeCopy `json:"Copies,omitempty"`
 	// Contacts are what the keepers know about the holder while that is down.
 	Contacts []KeeperContact `json:"Contacts,omitempty"`
@@ -91,8 +91,8 @@ type VolumeSet struct {
 	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 
-// Outside stands for the off-site store (CopyPolicy.Outside) where a node's ID is expected.
-const Outside = "outside"
+// OffSite stands for the off-site store (CopyPolicy.OffSite) where a node's ID is expected.
+const OffSite = "outside"
 
 // VolumeUser is a service that mounts volumes of a set.
 type VolumeUser struct {
@@ -195,7 +195,7 @@ type HolderChange struct {
 	// LeaseEnds is set while the target has restored the snapshot, and waits for the holder's lease to run out. It is
 	// by the target's clock, and only for users.
 	LeaseEnds time.Time `json:"LeaseEnds,omitzero"`
-	// Source is where a failover reads its snapshot: a node, usually To, or Outside.
+	// Source is where a failover reads its snapshot: a node, usually To, or OffSite.
 	Source string `json:"Source,omitempty"`
 	// Snapshot is the ID of the snapshot to restore, or "" for the newest that is whole and was not taken before
 	// NotBefore. When the restore is done it is the one that was used, and Taken is its time.
@@ -270,7 +270,7 @@ type HolderStatus struct {
 
 // VolumeCopy is the newest snapshot in one place.
 type VolumeCopy struct {
-	Node     string    `json:"Node"` // or Outside
+	Node     string    `json:"Node"` // or OffSite
 	Snapshot string    `json:"Snapshot,omitempty"`
 	Taken    time.Time `json:"Taken,omitzero"`
 	// SameAs is the ID of a later snapshot that was not sent, because it has the same files. Taken is then its time.
@@ -284,7 +284,7 @@ type VolumeCopy struct {
 	Failing time.Time `json:"Failing,omitzero"`
 	// Following is set while the place gets WAL as it is written. WAL is the instant that the copy had reached when
 	// that last changed, because a report for each batch would be a write to the store each second.
-	// For Outside, it also follows the uploads.
+	// For OffSite, it also follows the uploads.
 	Following bool      `json:"Following,omitempty"`
 	WAL       time.Time `json:"WAL,omitzero"`
 	// Gaps counts the times that should be restorable with the WAL, and are not. The last is from GapFrom until GapTo.
@@ -337,10 +337,10 @@ func (s *VolumeSet) Nodes() []string {
 		ids = append(ids, f.Node)
 	}
 	slices.Sort(ids)
-	return slices.DeleteFunc(slices.Compact(ids), func(id string) bool { return id == "" || id == Outside })
+	return slices.DeleteFunc(slices.Compact(ids), func(id string) bool { return id == "" || id == OffSite })
 }
 
-// Copy returns the newest snapshot on a node or Outside. It has only Node if there is none.
+// Copy returns the newest snapshot on a node or OffSite. It has only Node if there is none.
 func (s *VolumeSet) Copy(node string) VolumeCopy {
 	if i := slices.IndexFunc(s.Copies, func(c VolumeCopy) bool { return c.Node == node }); i >= 0 {
 		return s.Copies[i]
@@ -348,7 +348,7 @@ func (s *VolumeSet) Copy(node string) VolumeCopy {
 	return VolumeCopy{Node: node}
 }
 
-// HasFinal reports whether a node, or Outside, has all writes.
+// HasFinal reports whether a node, or OffSite, has all writes.
 func (s *VolumeSet) HasFinal(node string) bool {
 	c := s.Copy(node)
 	return s.Status.Final != "" && (c.Snapshot == s.Status.Final || c.SameAs == s.Status.Final)
@@ -401,10 +401,10 @@ func (s *VolumeSet) Renewable(node string, epoch uint64) bool {
 	return s.Holder == node && s.Epoch == epoch && !failsOver
 }
 
-// Places returns where the set should have copies: its keepers, and Outside.
+// Places returns where the set should have copies: its keepers, and OffSite.
 func (s *VolumeSet) Places() []string {
-	if s.Policy.Outside != "" || s.Copy(Outside).Snapshot != "" {
-		return append(slices.Clone(s.Keepers), Outside)
+	if s.Policy.OffSite != "" || s.Copy(OffSite).Snapshot != "" {
+		return append(slices.Clone(s.Keepers), OffSite)
 	}
 	return s.Keepers
 }

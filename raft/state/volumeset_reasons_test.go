@@ -30,7 +30,7 @@ func TestEachReportedTextKeepsItsMarks(t *testing.T) {
 	for name, r := range map[string]VolumeSetReport{
 		"status": {Status: &HolderStatus{Err: text}},
 		"WAL":    {Status: &HolderStatus{NoWAL: text}},
-		"copy":   {Copies: []VolumeCopy{{Node: Outside, Err: text}}},
+		"copy":   {Copies: []VolumeCopy{{Node: OffSite, Err: text}}},
 		"answer": {Answers: []SnapshotAnswer{{ID: "q", Err: text}}},
 		"change": {Change: &ChangeReport{ID: "c", Err: text}},
 		"former": {FormerErr: text},

@@ -139,7 +139,7 @@ func (s *VolumeSet) noteStatus(st HolderStatus, terms uint64) {
 func (s *VolumeSet) mayReportCopy(node, place string) bool {
 	onKeeper := slices.Contains(s.Keepers, place)
 	if node == s.Holder {
-		return onKeeper || place == node || place == Outside
+		return onKeeper || place == node || place == OffSite
 	}
 	return onKeeper && place == node
 }

@@ -24,7 +24,7 @@ func TestParseCopyPolicy(t *testing.T) {
 		"wait=0s":                        {},
 		"copies=0 every=5m failover=30s": {},
 		"copies=2":                       {Copies: 2, Every: m, Pause: 2 * s},
-		"outside=s3 keep=3 pause=1s":     {Every: m, Pause: s, Keep: "3", Outside: "s3"},
+		"outside=s3 keep=3 pause=1s":     {Every: m, Pause: s, Keep: "3", OffSite: "s3"},
 		"copies=1 failover=1m":           {Copies: 1, Every: m, Pause: 2 * s, Failover: m, MaxAge: 16 * m},
 		"copies=1 every=1h failover=1m":  {Copies: 1, Every: 60 * m, Pause: 2 * s, Failover: m, MaxAge: 181 * m},
 	} {

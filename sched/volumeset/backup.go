@@ -155,7 +155,7 @@ func (p *Planner) addBackup(s *state.VolumeSet) {
 	if s.Policy.Active() {
 		s.BackupOnly = false
 	}
-	if p.storeID() == "" || s.Policy.Outside != "" || !slices.ContainsFunc(s.Volumes, p.wanted) {
+	if p.storeID() == "" || s.Policy.OffSite != "" || !slices.ContainsFunc(s.Volumes, p.wanted) {
 		return
 	}
 	if s.Policy.Active() {
@@ -178,27 +178,27 @@ func (p *Planner) addBackup(s *state.VolumeSet) {
 	s.BackupOnly = true
 }
 
-// offSiteSecretID returns the OutsideSecret for a set's policy, or "" if there is no such store.
+// offSiteSecretID returns the OffSiteSecret for a set's policy, or "" if there is no such store.
 func (p *Planner) offSiteSecretID(s *state.VolumeSet) string {
-	if s.Policy.Outside == state.SwarmStore {
+	if s.Policy.OffSite == state.SwarmStore {
 		return p.storeID()
 	}
-	if secret := p.View.SecretByName(s.Policy.Outside); secret != nil {
+	if secret := p.View.SecretByName(s.Policy.OffSite); secret != nil {
 		return secret.ID
 	}
 	return ""
 }
 
 // chooseKey gives a set its own key when it begins to use a store. A set that continues snapshots of 0.4 keeps the
-// shared key, because a new key would mean uploading everything again. before is the set's Policy.Outside until now.
+// shared key, because a new key would mean uploading everything again. before is the set's Policy.OffSite until now.
 func (p *Planner) chooseKey(s *state.VolumeSet, before string) {
-	if s.OwnKey || s.Policy.Outside == "" || !feature.SetKeys.At(p.View.Level()) {
+	if s.OwnKey || s.Policy.OffSite == "" || !feature.SetKeys.At(p.View.Level()) {
 		return
 	}
-	isFirst := before == "" && s.Copy(state.Outside).Snapshot == ""
-	if isFirst || s.Policy.Outside == state.SwarmStore {
+	isFirst := before == "" && s.Copy(state.OffSite).Snapshot == ""
+	if isFirst || s.Policy.OffSite == state.SwarmStore {
 		s.OwnKey = true
-		s.Copies = slices.DeleteFunc(s.Copies, func(c state.VolumeCopy) bool { return c.Node == state.Outside })
+		s.Copies = slices.DeleteFunc(s.Copies, func(c state.VolumeCopy) bool { return c.Node == state.OffSite })
 	}
 }
 

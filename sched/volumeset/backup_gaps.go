@@ -14,7 +14,7 @@ func (p *Planner) BackupGaps() (gaps []state.BackupGap) {
 	for _, n := range p.View.Nodes() {
 		for _, v := range n.Volumes {
 			s := p.View.VolumeSetOf(v.Name)
-			goesOffSite := s != nil && s.Policy.Outside != ""
+			goesOffSite := s != nil && s.Policy.OffSite != ""
 			if v.Unchanged || goesOffSite {
 				continue
 			}

@@ -17,12 +17,12 @@ func backsUpKept(s *state.Service) bool {
 
 // backUpKept gives an unnamed set the policy of the swarm's backup, or none if that is not meant for it.
 func (p *Planner) backUpKept(s *state.VolumeSet) {
-	s.Policy, s.OutsideSecret = state.CopyPolicy{}, ""
+	s.Policy, s.OffSiteSecret = state.CopyPolicy{}, ""
 	for _, service := range p.services(s) {
 		if p.storeID() != "" && backsUpKept(service) {
 			s.Policy = state.BackupPolicy(service.Spec.Labels)
 			s.PolicyLevel = feature.VolumeBackups.Level()
-			s.OutsideSecret = p.storeID()
+			s.OffSiteSecret = p.storeID()
 			s.BackupOnly = true
 			s.OwnKey = true
 			s.Users[0].Image = service.Spec.TaskTemplate.ContainerSpec.Image
@@ -69,6 +69,6 @@ func (p *Planner) adjustKept(s *state.VolumeSet) {
 	}
 	p.chooseKeepers(s) // it retires the former holder
 	s.Copies = slices.DeleteFunc(s.Copies, func(c state.VolumeCopy) bool {
-		return c.Node != state.Outside && c.Node != s.Holder && !slices.Contains(s.Keepers, c.Node)
+		return c.Node != state.OffSite && c.Node != s.Holder && !slices.Contains(s.Keepers, c.Node)
 	})
 }

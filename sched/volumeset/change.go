@@ -386,7 +386,7 @@ func (p *Planner) newestFor(s *state.VolumeSet, keeper string) state.VolumeCopy 
 		return newest
 	}
 	for _, id := range s.Places() {
-		isUsableStore := id == state.Outside && s.OutsideSecret != ""
+		isUsableStore := id == state.OffSite && s.OffSiteSecret != ""
 		reachable := isUsableStore || p.View.Node(id).Answers()
 		isNewer := s.HasFinal(id) || s.Copy(id).UpTo(heard).After(newest.UpTo(heard))
 		if reachable && isNewer && !s.HasFinal(newest.Node) {

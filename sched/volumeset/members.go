@@ -22,7 +22,7 @@ type place struct {
 
 // asks reports whether a service asks for copies.
 func asks(s *state.Service) bool {
-	hasLabel := s.Spec.Labels[state.LabelVolumeCopies] != "" || s.Spec.Labels[state.LabelVolumeOutside] != ""
+	hasLabel := s.Spec.Labels[state.LabelVolumeCopies] != "" || s.Spec.Labels[state.LabelVolumeOffSite] != ""
 	if s.PendingDelete || !hasLabel {
 		return false
 	}
@@ -226,10 +226,10 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 	if len(users) == 0 && p.awaitsFinal(s) {
 		s.Policy.Failover, s.Policy.MaxAge = 0, 0
 		// If the secret is gone, the holder may still have its content.
-		s.OutsideSecret = cmp.Or(p.offSiteSecretID(s), s.OutsideSecret)
+		s.OffSiteSecret = cmp.Or(p.offSiteSecretID(s), s.OffSiteSecret)
 		return false
 	}
-	defer p.chooseKey(s, s.Policy.Outside)
+	defer p.chooseKey(s, s.Policy.OffSite)
 	level := s.PolicyLevel
 	isNew := !s.Policy.Active() && !hasSnapshots(s)
 	if isNew && feature.AdaptiveSnapshots.At(p.View.Level()) {
@@ -239,7 +239,7 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 	if !feature.AdaptiveSnapshots.At(level) && slices.ContainsFunc(users, hasAdopted) {
 		level = p.View.Level()
 	}
-	s.Policy, s.OutsideSecret = state.CopyPolicy{}, ""
+	s.Policy, s.OffSiteSecret = state.CopyPolicy{}, ""
 	for _, at := range users {
 		labels, name := at.service.Spec.Labels, at.service.Spec.Name
 		s.Users = append(s.Users, state.VolumeUser{
@@ -278,9 +278,9 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 		s.Policy.Failover, s.Policy.MaxAge = 0, 0
 	}
 	p.addBackup(s)
-	s.OutsideSecret = p.offSiteSecretID(s)
-	if s.OutsideSecret == "" && s.Policy.Outside != "" {
-		p.problem(s, "has no copies outside, because there is no secret %s", s.Policy.Outside)
+	s.OffSiteSecret = p.offSiteSecretID(s)
+	if s.OffSiteSecret == "" && s.Policy.OffSite != "" {
+		p.problem(s, "has no copies outside, because there is no secret %s", s.Policy.OffSite)
 	}
 	return released && !s.Policy.Active()
 }
@@ -303,7 +303,7 @@ func Unfenced(ownNetwork string) bool { return ownNetwork != "" && ownNetwork !=
 
 // conflicts reports whether two policies disagree in a setting that merge cannot combine.
 func conflicts(a, b state.CopyPolicy) bool {
-	offSite := differ(a.Outside, b.Outside) || differ(a.OutsideKeep, b.OutsideKeep)
+	offSite := differ(a.OffSite, b.OffSite) || differ(a.OffSiteKeep, b.OffSiteKeep)
 	return offSite || differ(a.Keep, b.Keep) || differ(a.Keepers, b.Keepers)
 }
 
@@ -328,16 +328,16 @@ func merge(a, b state.CopyPolicy) state.CopyPolicy {
 		a.Failover, a.MaxAge, a.FixedMaxAge = b.Failover, b.MaxAge, b.FixedMaxAge
 	}
 	switch {
-	case a.Outside == "" && b.Outside == "": // the interval is for the swarm's store
-		a.OutsideEvery = min(cmp.Or(a.OutsideEvery, b.OutsideEvery), cmp.Or(b.OutsideEvery, a.OutsideEvery))
-	case a.Outside == "":
-		a.OutsideEvery = b.OutsideEvery
-	case b.Outside != "":
-		a.OutsideEvery = min(a.OutsideEvery, b.OutsideEvery)
+	case a.OffSite == "" && b.OffSite == "": // the interval is for the swarm's store
+		a.OffSiteEvery = min(cmp.Or(a.OffSiteEvery, b.OffSiteEvery), cmp.Or(b.OffSiteEvery, a.OffSiteEvery))
+	case a.OffSite == "":
+		a.OffSiteEvery = b.OffSiteEvery
+	case b.OffSite != "":
+		a.OffSiteEvery = min(a.OffSiteEvery, b.OffSiteEvery)
 	}
-	a.OutsideKeep = cmp.Or(a.OutsideKeep, b.OutsideKeep)
+	a.OffSiteKeep = cmp.Or(a.OffSiteKeep, b.OffSiteKeep)
 	a.Keep = cmp.Or(a.Keep, b.Keep)
-	a.Outside = cmp.Or(a.Outside, b.Outside)
+	a.OffSite = cmp.Or(a.OffSite, b.OffSite)
 	a.Keepers = cmp.Or(a.Keepers, b.Keepers)
 	return a
 }

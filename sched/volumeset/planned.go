@@ -17,7 +17,7 @@ func (p *Planner) awaitsFinal(s *state.VolumeSet) bool {
 	if !s.Arriving && !hasAll(p.View.Node(s.Holder), s.Volumes) {
 		return false
 	}
-	if s.Policy.Outside == state.SwarmStore && p.storeID() == "" {
+	if s.Policy.OffSite == state.SwarmStore && p.storeID() == "" {
 		return false
 	}
 	p.plan.Tasks = true

@@ -147,19 +147,19 @@ func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, 
 		return state.Op{}, p.busy(s, volume)
 	case s.Behind() && len(p.others(s)) > 0:
 		return state.Op{}, fmt.Errorf("volume %s %s", volume, p.behind(s))
-	case offSite && s.OutsideSecret == "":
-		return state.Op{}, fmt.Errorf("volume %s has no off-site copies (%s)", volume, state.LabelVolumeOutside)
+	case offSite && s.OffSiteSecret == "":
+		return state.Op{}, fmt.Errorf("volume %s has no off-site copies (%s)", volume, state.LabelVolumeOffSite)
 	}
 	keepers := p.keepers(s)
 	sources := slices.DeleteFunc(slices.Clone(keepers),
 		func(n *state.Node) bool { return !n.Answers() || s.Copy(n.ID).Snapshot == "" })
-	if len(sources) == 0 && s.OutsideSecret == "" && holder.Answers() {
+	if len(sources) == 0 && s.OffSiteSecret == "" && holder.Answers() {
 		sources = append(sources, holder) // it may have lost the volumes, but not its snapshots
 	}
-	source := state.Outside
+	source := state.OffSite
 	if len(sources) > 0 && !offSite {
 		source = sources[0].ID
-	} else if s.OutsideSecret == "" {
+	} else if s.OffSiteSecret == "" {
 		return state.Op{}, fmt.Errorf("no node that answers has a copy of volume %s", volume)
 	}
 	targets := []*state.Node{to}

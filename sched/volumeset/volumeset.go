@@ -131,7 +131,7 @@ func (p *Planner) step(s *state.VolumeSet, taken map[string]bool) (others []stat
 	before := state.Lease{Wait: s.Policy.Failover, Keepers: slices.Clone(s.Keepers)}
 	p.adjustVolumes(s, taken)
 	p.releaseVolumes(s)
-	usedSwarmStore := s.Policy.Outside == state.SwarmStore
+	usedSwarmStore := s.Policy.OffSite == state.SwarmStore
 	released := p.adjustPolicy(s)
 	holder := p.View.Node(s.Holder)
 	// While the volumes are not whole, no copy can be made, and the existing ones count all the more.
@@ -152,14 +152,14 @@ func (p *Planner) step(s *state.VolumeSet, taken map[string]bool) (others []stat
 	if before.Wait != s.Policy.Failover || !slices.Equal(before.Keepers, s.Keepers) {
 		changeTerms(s)
 	}
-	if s.Policy.Outside != "" || usedSwarmStore {
-		s.OutsideEnded = time.Time{}
-	} else if s.Policy.Active() && s.Copy(state.Outside).Snapshot != "" && feature.OffSiteRetention.At(p.View.Level()) {
-		s.OutsideEnded = p.Now
+	if s.Policy.OffSite != "" || usedSwarmStore {
+		s.OffSiteEnded = time.Time{}
+	} else if s.Policy.Active() && s.Copy(state.OffSite).Snapshot != "" && feature.OffSiteRetention.At(p.View.Level()) {
+		s.OffSiteEnded = p.Now
 	}
 	s.Copies = slices.DeleteFunc(s.Copies, func(c state.VolumeCopy) bool {
-		if c.Node == state.Outside {
-			return s.Policy.Active() && s.Policy.Outside == ""
+		if c.Node == state.OffSite {
+			return s.Policy.Active() && s.Policy.OffSite == ""
 		}
 		return c.Node != s.Holder && !slices.Contains(s.Keepers, c.Node)
 	})

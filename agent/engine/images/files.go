@@ -18,7 +18,7 @@ import (
 )
 
 // OpenFiles opens the files of an image for reading, with the owners that the image gives them. root is from RootFS or
-// Folders. The result is an fs.ReadLinkFS.
+// LayerDirs. The result is an fs.ReadLinkFS.
 func OpenFiles(root string) (files fs.FS, done func(), err error) {
 	if !isTop(root) {
 		return openEROFS(root)

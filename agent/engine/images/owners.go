@@ -239,7 +239,7 @@ func (b *stack) noteOutside(dir string, steps []step) error {
 }
 
 // HasOutsideOwners reports whether some files in the directories of an image have another owner than the image gives
-// them, because that is outside of the account's range. root is from Folders.
+// them, because that is outside of the account's range. root is from LayerDirs.
 func HasOutsideOwners(root string) bool {
 	layers, _ := layersOf(root)
 	return slices.ContainsFunc(layers, func(dir string) bool { return exists(filepath.Join(dir, outsideFile)) })

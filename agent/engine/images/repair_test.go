@@ -38,7 +38,7 @@ func runnableForm(t *testing.T, s *Store, image builtImage) string {
 	t.Helper()
 	root, err := s.RootFS(image.id())
 	if s.sharing != nil {
-		root, _, err = s.Folders(image.id())
+		root, _, err = s.LayerDirs(image.id())
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -38,7 +38,7 @@ const topPrefix = "top-"
 type Sharing struct {
 	// IDs are whom the files belong to.
 	IDs userns.IDs
-	// InUse reports whether a container still has a directory that Tree or Folders has returned before the image was
+	// InUse reports whether a container still has a directory that Tree or LayerDirs has returned before the image was
 	// converted. It must not call the store.
 	InUse func(dir string) bool
 }
@@ -117,10 +117,10 @@ func (s *Store) openLayer(e *entry, m ocispec.Manifest, i int) (io.ReadCloser, e
 	return asOwnersReader(joinName, dirs[i]), nil
 }
 
-// Folders unpacks an image of a store from OpenShared, if necessary. dirs are the lower directories of an overlay, the
-// highest first, or nil if the file system cannot have such overlays. root is the argument for OpenFiles, Unpack and
-// UnpackCommand.
-func (s *Store) Folders(id digest.Digest) (root string, dirs []string, err error) {
+// LayerDirs unpacks an image of a store from OpenShared, if necessary. dirs are the lower directories of an overlay,
+// the highest first, or nil if the file system cannot have such overlays. root is the argument for OpenFiles, Unpack
+// and UnpackCommand.
+func (s *Store) LayerDirs(id digest.Digest) (root string, dirs []string, err error) {
 	if root, err = s.convert(context.Background(), id); err != nil {
 		return "", nil, err
 	}

@@ -130,7 +130,7 @@ func describedOverlay(t *testing.T, dirs []string) (list map[string]string) {
 
 func overlayDirs(t *testing.T, s *Store, id digest.Digest) (string, []string) {
 	t.Helper()
-	root, list, err := s.Folders(id)
+	root, list, err := s.LayerDirs(id)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -63,7 +63,8 @@ func syncDisk(dir string) error {
 	return unix.Syncfs(int(f.Fd()))
 }
 
-// Unpack copies a directory of an image to the host. root is from RootFS or Folders. The files belong to the given IDs.
+// Unpack copies a directory of an image to the host. root is from RootFS or LayerDirs. The files belong to the given
+// IDs.
 func Unpack(root, dir, to string, ids userns.IDs) error {
 	if ids.Single() && !isTop(root) {
 		return unpack(root, dir, to)

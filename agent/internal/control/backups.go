@@ -159,7 +159,7 @@ func HasOffSiteBackups(v state.View) bool {
 	if c := v.Cluster(); c != nil && c.Backups != nil {
 		return true
 	}
-	return slices.ContainsFunc(v.VolumeSets(), func(s *state.VolumeSet) bool { return s.Policy.Outside != "" })
+	return slices.ContainsFunc(v.VolumeSets(), func(s *state.VolumeSet) bool { return s.Policy.OffSite != "" })
 }
 
 // BackupGaps returns the volumes that a recovery would lack, if the swarm HasOffSiteBackups.
@@ -182,7 +182,7 @@ func compareSwarmStore(b *state.Backups, fingerprint string) (any, error) {
 // backupNotes returns warnings if a service wants its volumes in the swarm's backups, but they will not be backed up.
 func backupNotes(v state.View, s *state.Service) (notes []string) {
 	c, labels := v.Cluster(), s.Spec.Labels
-	if c == nil || !state.WantsBackup(labels) || labels[state.LabelVolumeOutside] != "" {
+	if c == nil || !state.WantsBackup(labels) || labels[state.LabelVolumeOffSite] != "" {
 		return nil
 	}
 	if c.Backups.StoreID() == "" {

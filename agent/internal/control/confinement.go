@@ -67,7 +67,7 @@ func checkScopeFeatures(v state.View, s *state.Scope) error {
 
 // reviewConfinement checks what the limits of a new or changed deployer mean for the swarm. users are all users after
 // the change, and scopes those of the deployer before and after it. Without force, it refuses to replace tasks.
-func reviewConfinement(v state.View, users []state.Person, force bool, scopes ...*state.Scope) ([]string, error) {
+func reviewConfinement(v state.View, users []state.User, force bool, scopes ...*state.Scope) ([]string, error) {
 	var replaced []string
 	for _, old := range servicesIn(v, scopes) {
 		s := *old

@@ -46,7 +46,7 @@ func contentInUse(v state.View, o state.Content) error {
 		}
 	}
 	for _, s := range v.Services() {
-		if visibleService(s) && v.SecretByName(s.Spec.Labels[state.LabelVolumeOutside]) == o &&
+		if visibleService(s) && v.SecretByName(s.Spec.Labels[state.LabelVolumeOffSite]) == o &&
 			!slices.Contains(names, s.Spec.Name) {
 			names = append(names, s.Spec.Name)
 		}

@@ -40,11 +40,11 @@ func checkNewUser(v state.View, req *access.Request) error {
 		return feature.Deployers.Refusal()
 	case a == nil:
 		return checkAccessPort(v, cmp.Or(req.Port, access.DefaultPort))
-	case slices.ContainsFunc(a.People, func(p state.Person) bool { return p.Name == req.Name }):
+	case slices.ContainsFunc(a.Users, func(p state.User) bool { return p.Name == req.Name }):
 		return apierr.Conflict("%s has access already: renew or change it with `meshswarm access update %[1]s`; for a "+
 			"new file, first run `meshswarm access rm %[1]s`", req.Name)
-	case len(a.People) >= state.MaxPeople:
-		return apierr.Conflict("%d users have access, which is the limit: remove one", len(a.People))
+	case len(a.Users) >= state.MaxUsers:
+		return apierr.Conflict("%d users have access, which is the limit: remove one", len(a.Users))
 	case req.Port != 0 && req.Port != a.Port:
 		return apierr.Conflict("the managers serve users on port %d: it can change only while nobody has access",
 			a.Port)
@@ -87,7 +87,7 @@ func grantAccess(c *state.Cluster, req *access.Request, creator string, now time
 	if err != nil {
 		return g, err
 	}
-	p := state.Person{
+	p := state.User{
 		Name: req.Name, Role: req.Role, Logs: req.Logs, Exec: req.Exec, Hosts: req.Hosts, Scope: req.Scope,
 		CreatedBy: creator, Created: now.UTC(), Expires: now.Add(req.Validity).UTC(),
 	}
@@ -96,14 +96,14 @@ func grantAccess(c *state.Cluster, req *access.Request, creator string, now time
 	if errors.Is(err, access.ErrRequest) {
 		err = apierr.Invalid("%w", err)
 	}
-	c.Access.People = append(c.Access.People, p)
-	return access.Grant{Person: p, CA: string(c.Access.Cert), Cert: string(cert), Port: c.Access.Port}, err
+	c.Access.Users = append(c.Access.Users, p)
+	return access.Grant{User: p, CA: string(c.Access.Cert), Cert: string(cert), Port: c.Access.Port}, err
 }
 
 func (r request) listUsers() (any, error) {
-	list := access.List{People: []state.Person{}, Managers: []access.Manager{}}
+	list := access.List{Users: []state.User{}, Managers: []access.Manager{}}
 	if a := r.view.Access(); a != nil {
-		list = access.List{People: a.People, Managers: managersAt(r.view, a.Port)}
+		list = access.List{Users: a.Users, Managers: managersAt(r.view, a.Port)}
 	}
 	return list, nil
 }
@@ -138,7 +138,7 @@ func (r request) addUser() (any, error) {
 		}
 		grant.Managers, grant.Warnings = managersAt(v, grant.Port), warnings
 		if req.Scope != nil {
-			warnings, err = reviewConfinement(v, c.Access.People, req.Force, req.Scope)
+			warnings, err = reviewConfinement(v, c.Access.Users, req.Force, req.Scope)
 			grant.Warnings = append(grant.Warnings, warnings...)
 		}
 		return []state.Op{updateOp(c)}, err
@@ -155,14 +155,14 @@ func (r request) addUser() (any, error) {
 // removeUser revokes a user's access. Removing the last user also deletes the authority, and the managers close their
 // ports for users.
 func (r request) removeUser() (any, error) {
-	named := func(p state.Person) bool { return p.Name == r.object }
+	named := func(p state.User) bool { return p.Name == r.object }
 	err := r.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
-		if a := v.Access(); a == nil || !slices.ContainsFunc(a.People, named) {
+		if a := v.Access(); a == nil || !slices.ContainsFunc(a.Users, named) {
 			return nil, apierr.NotFound("%s has no access: see `meshswarm access ls`", r.object)
 		}
 		c := v.Cluster().Clone()
-		c.Access.People = slices.DeleteFunc(c.Access.People, named)
-		if len(c.Access.People) == 0 {
+		c.Access.Users = slices.DeleteFunc(c.Access.Users, named)
+		if len(c.Access.Users) == 0 {
 			c.Access = nil
 		}
 		return []state.Op{updateOp(c)}, nil

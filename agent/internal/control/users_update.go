@@ -31,7 +31,7 @@ func (r request) updateUser() (any, error) {
 		if *user, err = update.Apply(*user, r.Now().Truncate(time.Second)); err != nil {
 			return nil, apierr.Invalid("%w", err)
 		}
-		out = ownapi.AccessUpdated{Person: *user}
+		out = ownapi.AccessUpdated{User: *user}
 		if user.Scope == nil {
 			return []state.Op{updateOp(c)}, nil
 		}
@@ -41,14 +41,14 @@ func (r request) updateUser() (any, error) {
 		if c.Owners, out.Warnings, err = admitDeployer(v, before, user.Scope, update.Force, engines); err != nil {
 			return nil, err
 		}
-		warnings, err := reviewConfinement(v, c.Access.People, update.Force, before, user.Scope)
+		warnings, err := reviewConfinement(v, c.Access.Users, update.Force, before, user.Scope)
 		out.Warnings = append(out.Warnings, warnings...)
 		return []state.Op{updateOp(c)}, err
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err := r.reconfine(before, out.Person.Scope); err != nil {
+	if err := r.reconfine(before, out.User.Scope); err != nil {
 		return nil, fmt.Errorf("%s has been changed, but %w; %s", r.object, err, reconfineAgain(r.object))
 	}
 	return out, nil
@@ -59,12 +59,12 @@ func reconfineAgain(user string) string {
 }
 
 // findUser returns the user with a name, or nil. a may be nil.
-func findUser(a *state.Access, name string) *state.Person {
+func findUser(a *state.Access, name string) *state.User {
 	if a == nil {
 		return nil
 	}
-	if i := slices.IndexFunc(a.People, func(p state.Person) bool { return p.Name == name }); i >= 0 {
-		return &a.People[i]
+	if i := slices.IndexFunc(a.Users, func(p state.User) bool { return p.Name == name }); i >= 0 {
+		return &a.Users[i]
 	}
 	return nil
 }
@@ -74,7 +74,7 @@ func ExpiringUsers(v state.View, now time.Time) (found []ownapi.ExpiringUser) {
 	if v.Access() == nil {
 		return nil
 	}
-	for _, p := range v.Access().People {
+	for _, p := range v.Access().Users {
 		if p.Expires.Sub(now).Abs() < ownapi.ExpiryNotice {
 			brief := p.Expires.Sub(p.Created) <= ownapi.ExpiryNotice
 			found = append(found, ownapi.ExpiringUser{Name: p.Name, Expires: p.Expires, Brief: brief})

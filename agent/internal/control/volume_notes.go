@@ -57,8 +57,8 @@ func copyLosses(v state.View, s, old *state.Service) (notes []string) {
 		lost("it no longer fails over automatically", state.LabelVolumeFailover, "failover")
 	}
 	hasSwarmStore := v.Cluster() != nil && v.Cluster().Backups.StoreID() != "" && state.WantsBackup(s.Spec.Labels)
-	if was.Outside != "" && now.Outside == "" && !hasSwarmStore {
-		lost("its snapshots are no longer backed up off-site", state.LabelVolumeOutside, "outside")
+	if was.OffSite != "" && now.OffSite == "" && !hasSwarmStore {
+		lost("its snapshots are no longer backed up off-site", state.LabelVolumeOffSite, "outside")
 	}
 	shortened := func(from, to, where string) {
 		if now.Active() && was.Active() && keepsLess(to, from) {
@@ -67,13 +67,13 @@ func copyLosses(v state.View, s, old *state.Service) (notes []string) {
 				where))
 		}
 	}
-	if was.OutsideKeep+now.OutsideKeep == "" {
+	if was.OffSiteKeep+now.OffSiteKeep == "" {
 		shortened(was.Keep, now.Keep, "on the nodes and off-site")
 		return notes
 	}
 	shortened(was.Keep, now.Keep, "on the nodes")
-	if was.Outside != "" && now.Outside != "" {
-		shortened(cmp.Or(was.OutsideKeep, was.Keep), cmp.Or(now.OutsideKeep, now.Keep), "in the off-site store")
+	if was.OffSite != "" && now.OffSite != "" {
+		shortened(cmp.Or(was.OffSiteKeep, was.Keep), cmp.Or(now.OffSiteKeep, now.Keep), "in the off-site store")
 	}
 	return notes
 }

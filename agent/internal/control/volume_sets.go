@@ -50,7 +50,7 @@ func (r request) failOver() (any, error) {
 		if f.Force {
 			begin = p.ForceFailOver
 		}
-		op, err := begin(r.object, to, state.Clip(f.Snapshot, 128), f.Outside)
+		op, err := begin(r.object, to, state.Clip(f.Snapshot, 128), f.OffSite)
 		if err != nil {
 			return op, err
 		}
@@ -202,11 +202,11 @@ func (r request) giveUpVolume(name string, force bool) error {
 // snapshots that nodes have of it.
 func (r request) deletesSnapshots(node, name string) bool {
 	s := r.view.VolumeSetOf(name)
-	if s != nil && s.BackupOnly && s.Copy(state.Outside).Snapshot != "" {
+	if s != nil && s.BackupOnly && s.Copy(state.OffSite).Snapshot != "" {
 		return false // nobody has asked for those on the node, and the off-site store keeps its own
 	}
 	if s == nil || !slices.ContainsFunc(s.Copies,
-		func(c state.VolumeCopy) bool { return c.Snapshot != "" && c.Node != state.Outside }) {
+		func(c state.VolumeCopy) bool { return c.Snapshot != "" && c.Node != state.OffSite }) {
 		return false
 	}
 	return slices.ContainsFunc(sched.VolumePlanner(r.view, r.Now()).Removed(name, node), func(op state.Op) bool {

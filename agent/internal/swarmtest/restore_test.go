@@ -76,10 +76,10 @@ func TestRestoreAfterEverythingIsLost(t *testing.T) {
 		_, err := manager.Docker().SecretCreate(s.Context(), store)
 		s.Must(err)
 		spec := On("node.id!="+manager.ID, Database("db", 5*time.Minute)) // the restored manager has another ID
-		spec.Labels[state.LabelVolumeCopies], spec.Labels[state.LabelVolumeOutside] = "1", store.Name
+		spec.Labels[state.LabelVolumeCopies], spec.Labels[state.LabelVolumeOffSite] = "1", store.Name
 		d := startDatabase(s, spec)
 		s.AwaitSet("db", time.Minute, "the off-site backup", func(s *state.VolumeSet) bool {
-			return s.Copy(state.Outside).Snapshot != ""
+			return s.Copy(state.OffSite).Snapshot != ""
 		})
 		restore, lost := backUp(s), []string{manager.ID, d.holder.ID, d.keeper.ID}
 		d.holder.PowerOff()

@@ -52,7 +52,7 @@ func (s *set) failOver(ctx context.Context, v *state.VolumeSet) {
 	}
 }
 
-// offer is a snapshot in one place: a node, or state.Outside.
+// offer is a snapshot in one place: a node, or state.OffSite.
 type offer struct {
 	snapshot.Header
 	place  string
@@ -86,8 +86,8 @@ func sortOffers(offers []offer) {
 func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, unlisted error) {
 	places := []string{s.n.cfg.NodeID}
 	others := s.n.up(append([]string{v.Holder}, v.Keepers...))
-	if v.OutsideSecret != "" {
-		others = append(others, state.Outside)
+	if v.OffSiteSecret != "" {
+		others = append(others, state.OffSite)
 	}
 	for _, place := range others {
 		if !slices.Contains(places, place) {
@@ -123,7 +123,7 @@ func (s *set) search(ctx context.Context, v *state.VolumeSet) (offers []offer, u
 // searchPlace returns the offers of a place that lists them within searchTime.
 func (s *set) searchPlace(ctx context.Context, c *state.HolderChange, place string) (_ []offer, err error) {
 	var src snapshot.Source
-	if place == state.Outside {
+	if place == state.OffSite {
 		src, err = s.awaitOffSite(ctx)
 	} else {
 		src, err = s.n.Source(place, s.id)

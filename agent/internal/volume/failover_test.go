@@ -80,8 +80,8 @@ func aheadOf(t *testing.T, place string) (w *testSwarm, last, kept string) {
 	// A node that is no keeper gets no more snapshots, and deletes none.
 	w.update(func(s *state.VolumeSet) {
 		s.Keepers = []string{"absent"}
-		if place == state.Outside {
-			s.Policy.Outside, s.OutsideSecret = "store", "id"
+		if place == state.OffSite {
+			s.Policy.OffSite, s.OffSiteSecret = "store", "id"
 		} else if place != "self" {
 			s.Keepers = append(s.Keepers, place)
 		}
@@ -110,7 +110,7 @@ func (w *testSwarm) failOver(holder string) *state.HolderChange {
 }
 
 func TestFailoverUsesTheNewestSnapshotAnywhere(t *testing.T) {
-	for place, holder := range map[string]string{state.Outside: "lost", "other": "lost", "self": "self"} {
+	for place, holder := range map[string]string{state.OffSite: "lost", "other": "lost", "self": "self"} {
 		t.Run(place, func(t *testing.T) {
 			w, last, _ := aheadOf(t, place)
 			if c := w.failOver(holder); c.Snapshot != last {
@@ -128,7 +128,7 @@ func TestFailoverWithoutTheStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	w, _, kept := aheadOf(t, state.Outside)
+	w, _, kept := aheadOf(t, state.OffSite)
 	w.with(func() {
 		w.offSite = fmt.Sprintf("%sendpoint=http://%s\nbucket=b\naccess-key-id=a\nsecret-access-key=s", testKey,
 			silent.Addr())
@@ -160,7 +160,7 @@ func TestFailoverWaitsOnlyOnKeepers(t *testing.T) {
 }
 
 func TestFailoverOutlastsTheLeader(t *testing.T) {
-	w, last, _ := aheadOf(t, state.Outside)
+	w, last, _ := aheadOf(t, state.OffSite)
 	w.update(func(s *state.VolumeSet) { s.Holder = "lost" })
 	w.with(func() { w.noKey = []error{state.ErrNotLeader, syscall.ECONNREFUSED} })
 	if c := w.failOver("lost"); c.Snapshot != last {
@@ -172,7 +172,7 @@ func TestFailoverWithoutKeyMissesNoSnapshot(t *testing.T) {
 	usual := searchTime
 	searchTime = 2 * time.Second
 	t.Cleanup(func() { searchTime = usual })
-	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Holder, s.OutsideSecret = "lost", "id" })
+	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Holder, s.OffSiteSecret = "lost", "id" })
 	w.with(func() { w.noKey = slices.Repeat([]error{errors.New("forbidden")}, 100) })
 	if c := w.failOver("lost"); !strings.Contains(c.Err, "get the key") || strings.Contains(c.Err, "no such snapshot") {
 		t.Errorf("the error is %q, want only its cause", c.Err)

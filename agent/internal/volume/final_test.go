@@ -151,7 +151,7 @@ func TestFinalSnapshotOutlivesTheSecret(t *testing.T) {
 	})
 	w.with(func() { w.offSite, w.starting = testKey+"directory="+t.TempDir(), 1<<30 })
 	w.update(func(s *state.VolumeSet) {
-		s.Policy.Every, s.Policy.Outside, s.OutsideSecret = 24*time.Hour, "store", "id"
+		s.Policy.Every, s.Policy.OffSite, s.OffSiteSecret = 24*time.Hour, "store", "id"
 	})
 	w.await("the question for the secret", func(s *state.VolumeSet) (asked bool) {
 		if s.Copy("self").Snapshot != "" {
@@ -162,5 +162,5 @@ func TestFinalSnapshotOutlivesTheSecret(t *testing.T) {
 	})
 	w.with(func() { w.offSite = "" })
 	w.changeWriter(func(t *state.AssignedTask) { t.Task.Status.State = swarm.TaskStateShutdown })
-	w.await("the final snapshot off-site", func(s *state.VolumeSet) bool { return s.HasFinal(state.Outside) })
+	w.await("the final snapshot off-site", func(s *state.VolumeSet) bool { return s.HasFinal(state.OffSite) })
 }

@@ -78,8 +78,8 @@ func (s *set) shed(ctx context.Context, v *state.VolumeSet) {
 	now, _ := s.view()
 	places := s.n.up(now.Keepers)
 	older := own[1:]
-	if len(places) == 0 && now.Policy.Outside != "" && !own[0].SameFiles(&own[len(own)-1]) { // listings cost money
-		places = []string{state.Outside}
+	if len(places) == 0 && now.Policy.OffSite != "" && !own[0].SameFiles(&own[len(own)-1]) { // listings cost money
+		places = []string{state.OffSite}
 	}
 	var ids []string
 	for _, place := range places {

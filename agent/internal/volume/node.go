@@ -280,7 +280,7 @@ func (n *Node) up(ids []string) []string {
 func (n *Node) isUp(id string) bool { return len(n.up([]string{id})) > 0 }
 
 // isKeeperDown reports whether a place is a node that is not up. The off-site store never counts as down.
-func (n *Node) isKeeperDown(place string) bool { return place != state.Outside && !n.isUp(place) }
+func (n *Node) isKeeperDown(place string) bool { return place != state.OffSite && !n.isUp(place) }
 
 func (n *Node) name(id string) string {
 	a, _ := n.assignments()

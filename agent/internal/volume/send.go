@@ -14,7 +14,7 @@ import (
 // idleEvery is how often an unchanged volume is sent off-site anyway, which shows that the store still has it.
 const idleEvery = 24 * time.Hour
 
-// sender gives the holder's snapshots to one place: a keeper, or state.Outside.
+// sender gives the holder's snapshots to one place: a keeper, or state.OffSite.
 type sender struct {
 	*set
 	v     *state.VolumeSet
@@ -38,7 +38,7 @@ func (s *set) copyTo(ctx context.Context, v *state.VolumeSet, place string) {
 	})
 	defer s.wal.noteSnapshot(place, snapshot.Header{})
 	to := &sender{set: s, v: v, place: place}
-	if place == state.Outside {
+	if place == state.OffSite {
 		defer s.fault(checkOffSite, nil)
 		// The first snapshot may be the final one of a stack whose secret has been removed with it.
 		_ = to.open(ctx) // send tries again, and reports the error
@@ -95,7 +95,7 @@ func (to *sender) deliver(ctx context.Context, h snapshot.Header) (wait time.Dur
 		}
 		beginsRun := h.Run() != "" && h.Run() != to.last.Run() // no WAL follows until it has arrived
 		isUrgent := final.snapshot == h.ID || beginsRun
-		if wait := time.Until(to.at.Add(to.v.Policy.OutsideEvery)); wait > 0 && !isUrgent {
+		if wait := time.Until(to.at.Add(to.v.Policy.OffSiteEvery)); wait > 0 && !isUrgent {
 			return wait, nil
 		}
 	}
@@ -146,7 +146,7 @@ func (to *sender) marked(ctx context.Context, h snapshot.Header) (marked []snaps
 	list, err := to.repository().Snapshots(ctx)
 	list = slices.DeleteFunc(list, func(m snapshot.Header) bool {
 		isNewer := snapshot.NewestFirst(m, h) < 0
-		keeperFetches := to.place != state.Outside && m.Epoch != h.Epoch
+		keeperFetches := to.place != state.OffSite && m.Epoch != h.Epoch
 		return slices.Contains(to.v.Dropped, m.ID) || isNewer || keeperFetches
 	})
 	mayBeMarked := func(m snapshot.Header) bool { return m.Reason != "" || m.WAL != nil }
@@ -188,7 +188,7 @@ func (to *sender) open(ctx context.Context) error {
 }
 
 func (to *sender) list(ctx context.Context) ([]snapshot.Header, error) {
-	if to.place != state.Outside {
+	if to.place != state.OffSite {
 		_, has, err := to.n.list(ctx, to.place, to.id)
 		return has, err
 	}
@@ -199,7 +199,7 @@ func (to *sender) list(ctx context.Context) ([]snapshot.Header, error) {
 }
 
 func (to *sender) send(ctx context.Context, id string) (sent int64, err error) {
-	if to.place != state.Outside {
+	if to.place != state.OffSite {
 		keeper, err := to.n.remote(to.place, to.id)
 		if err != nil {
 			return 0, err

@@ -21,7 +21,7 @@ func (w *testSwarm) withStore(change func(*state.CopyPolicy)) (list func() []str
 	file := testKey + "directory=" + w.t.TempDir()
 	w.with(func() { w.offSite = file })
 	w.update(func(s *state.VolumeSet) {
-		s.Policy.Outside, s.OutsideSecret = "store", "id"
+		s.Policy.OffSite, s.OffSiteSecret = "store", "id"
 		change(&s.Policy)
 	})
 	return func() (ids []string) {
@@ -40,8 +40,8 @@ func (w *testSwarm) withStore(change func(*state.CopyPolicy)) (list func() []str
 func (w *testSwarm) copiedOffSite() state.VolumeCopy {
 	w.t.Helper()
 	since := time.Now()
-	s := w.await("a backup", func(s *state.VolumeSet) bool { return s.Copy(state.Outside).Taken.After(since) })
-	return s.Copy(state.Outside)
+	s := w.await("a backup", func(s *state.VolumeSet) bool { return s.Copy(state.OffSite).Taken.After(since) })
+	return s.Copy(state.OffSite)
 }
 
 // request asks for a snapshot, and returns the answer.
@@ -63,10 +63,10 @@ func TestUnchangedVolumeIsNotSentOffSite(t *testing.T) {
 	d := w.disks["self"]
 	d.with(func() { d.still = true })
 	w.copied()
-	list := w.withStore(func(p *state.CopyPolicy) { p.OutsideKeep = "1000" })
+	list := w.withStore(func(p *state.CopyPolicy) { p.OffSiteKeep = "1000" })
 	first := w.copiedOffSite().Snapshot
 	w.endWriter()
-	w.await("all writes off-site", func(s *state.VolumeSet) bool { return s.HasFinal(state.Outside) })
+	w.await("all writes off-site", func(s *state.VolumeSet) bool { return s.HasFinal(state.OffSite) })
 	if c := w.copiedOffSite(); c.Snapshot != first || c.SameAs == "" || len(list()) != 1 {
 		t.Errorf("the store has %v, and counts as %+v", list(), c)
 	}
@@ -76,8 +76,8 @@ func TestUnchangedVolumeIsNotSentOffSite(t *testing.T) {
 
 func TestOffSiteHasItsOwnInterval(t *testing.T) {
 	w := newTestSwarm(t, nil)
-	list := w.withStore(func(p *state.CopyPolicy) { p.OutsideEvery, p.OutsideKeep = time.Hour, "1000" })
-	w.await("the first copy", func(s *state.VolumeSet) bool { return s.Copy(state.Outside).Snapshot != "" })
+	list := w.withStore(func(p *state.CopyPolicy) { p.OffSiteEvery, p.OffSiteKeep = time.Hour, "1000" })
+	w.await("the first copy", func(s *state.VolumeSet) bool { return s.Copy(state.OffSite).Snapshot != "" })
 	w.copied()
 	w.copied()
 	if len(list()) != 1 {
@@ -86,7 +86,7 @@ func TestOffSiteHasItsOwnInterval(t *testing.T) {
 	asked := w.request().Snapshot
 	polltest.Until(t, "the requested snapshot off-site", func() bool { return slices.Contains(list(), asked) })
 	w.endWriter()
-	w.await("the final snapshot off-site", func(s *state.VolumeSet) bool { return s.HasFinal(state.Outside) })
+	w.await("the final snapshot off-site", func(s *state.VolumeSet) bool { return s.HasFinal(state.OffSite) })
 }
 
 func TestRequestedSnapshotIsKept(t *testing.T) {

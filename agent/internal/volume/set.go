@@ -142,18 +142,18 @@ func (s *set) jobs(v *state.VolumeSet, fenced bool) map[string]job {
 		for _, keeper := range v.Keepers {
 			add(func(ctx context.Context, v *state.VolumeSet) { s.copyTo(ctx, v, keeper) }, "copy", keeper)
 		}
-		if v.Policy.Outside != "" {
-			add(func(ctx context.Context, v *state.VolumeSet) { s.copyTo(ctx, v, state.Outside) },
-				"off-site", v.OwnKey, v.OutsideSecret, v.Policy.OutsideEvery, v.Dropped)
+		if v.Policy.OffSite != "" {
+			add(func(ctx context.Context, v *state.VolumeSet) { s.copyTo(ctx, v, state.OffSite) },
+				"off-site", v.OwnKey, v.OffSiteSecret, v.Policy.OffSiteEvery, v.Dropped)
 		}
 		if followsWAL(v) {
 			add(s.followWAL, "follow WAL", v.Volumes, v.Policy.WAL)
 			for _, keeper := range v.Keepers {
 				add(func(ctx context.Context, v *state.VolumeSet) { s.sendWAL(ctx, v, keeper) }, "WAL", keeper)
 			}
-			if v.Policy.Outside != "" {
-				add(func(ctx context.Context, v *state.VolumeSet) { s.sendWAL(ctx, v, state.Outside) },
-					"WAL off-site", v.OutsideSecret)
+			if v.Policy.OffSite != "" {
+				add(func(ctx context.Context, v *state.VolumeSet) { s.sendWAL(ctx, v, state.OffSite) },
+					"WAL off-site", v.OffSiteSecret)
 			}
 		}
 	case slices.Contains(v.Keepers, self) && v.Change == nil:

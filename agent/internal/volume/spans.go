@@ -96,7 +96,7 @@ func (s *set) tellOwnGaps(ctx context.Context) error {
 
 // offSiteRetention returns the retention of the off-site store.
 func offSiteRetention(v *state.VolumeSet) (snapshot.Retention, error) {
-	return retention(v, cmp.Or(v.Policy.OutsideKeep, v.Policy.Keep))
+	return retention(v, cmp.Or(v.Policy.OffSiteKeep, v.Policy.Keep))
 }
 
 // review sends the off-site store some of the WAL that it has missed, if that is due, and reports whether there is

@@ -24,8 +24,8 @@ func TestStoreCatchesUp(t *testing.T) {
 		t.Run(fmt.Sprint("the holder loses WAL: ", losesWAL), func(t *testing.T) {
 			w := withPostgres(t, state.WALAlone, func(*fakePostgres) {})
 			w.following("keeper", "")
-			list := w.withStore(func(p *state.CopyPolicy) { p.OutsideEvery, p.Keep = time.Hour, "2" })
-			first := w.following(state.Outside, "")
+			list := w.withStore(func(p *state.CopyPolicy) { p.OffSiteEvery, p.Keep = time.Hour, "2" })
+			first := w.following(state.OffSite, "")
 			offSite, _ := snapshot.ParseOffSite([]byte(w.offSite))
 			store, dir := offSite.Open("s"), offSite.String()
 			w.commit("before", store)
@@ -49,7 +49,7 @@ func TestStoreCatchesUp(t *testing.T) {
 				t.Fatal(err)
 			}
 			w.await("the end of the warning", func(s *state.VolumeSet) bool {
-				return !hasFault(s) && s.Copy(state.Outside).Following
+				return !hasFault(s) && s.Copy(state.OffSite).Following
 			})
 			w.commit("after", store)
 			if ids := list(); !losesWAL && len(ids) != 1 {
@@ -66,10 +66,10 @@ func TestStopLeavesNoGap(t *testing.T) {
 	t.Cleanup(func() { minRest = usual })
 	w := withPostgres(t, state.WALAlone, func(*fakePostgres) {})
 	first := w.following("keeper", "")
-	w.withStore(func(p *state.CopyPolicy) { p.Every, p.OutsideEvery = time.Hour, time.Hour })
-	w.following(state.Outside, "")
+	w.withStore(func(p *state.CopyPolicy) { p.Every, p.OffSiteEvery = time.Hour, time.Hour })
+	w.following(state.OffSite, "")
 	w.endWriter()
-	w.await("the final snapshot", func(s *state.VolumeSet) bool { return s.HasFinal(state.Outside) })
+	w.await("the final snapshot", func(s *state.VolumeSet) bool { return s.HasFinal(state.OffSite) })
 	stopped := time.Now()
 	w.changeWriter(func(t *state.AssignedTask) { t.Task.Status.State = swarm.TaskStateRunning })
 	w.following("keeper", first)
@@ -88,15 +88,15 @@ func TestStopLeavesNoGap(t *testing.T) {
 
 func TestStalledPlaceGetsNewestSnapshot(t *testing.T) {
 	w := newTestSwarm(t, nil)
-	list := w.withStore(func(p *state.CopyPolicy) { p.OutsideEvery, p.OutsideKeep = time.Hour, "1000" })
-	w.await("the first copy", func(s *state.VolumeSet) bool { return s.Copy(state.Outside).Snapshot != "" })
+	list := w.withStore(func(p *state.CopyPolicy) { p.OffSiteEvery, p.OffSiteKeep = time.Hour, "1000" })
+	w.await("the first copy", func(s *state.VolumeSet) bool { return s.Copy(state.OffSite).Snapshot != "" })
 	w.copied()
 	n := w.nodes["self"]
 	n.mu.Lock()
 	held := n.sets["s"]
 	n.mu.Unlock()
 	polltest.Until(t, "another snapshot", func() bool {
-		held.wal.noteStall(state.Outside)
+		held.wal.noteStall(state.OffSite)
 		return len(list()) > 1
 	})
 }
@@ -105,7 +105,7 @@ func TestWarningStaysUntilCaughtUp(t *testing.T) {
 	w := newTestSwarm(t, func(s *state.VolumeSet) { s.Policy = state.CopyPolicy{} })
 	held := newSet(w.nodes["self"], "s") // no job runs on it
 	v, _ := held.view()
-	to := held.newWALSender(v, state.Outside)
+	to := held.newWALSender(v, state.OffSite)
 	for i, step := range []struct {
 		lag     time.Duration
 		err     error
@@ -130,9 +130,9 @@ func TestWarningStaysUntilCaughtUp(t *testing.T) {
 func TestEndOfUploadedWALIsReported(t *testing.T) {
 	w := withPostgres(t, state.WALAlone, func(*fakePostgres) {})
 	w.following("keeper", "")
-	w.withStore(func(p *state.CopyPolicy) { p.OutsideEvery = time.Hour })
-	w.following(state.Outside, "")
+	w.withStore(func(p *state.CopyPolicy) { p.OffSiteEvery = time.Hour })
+	w.following(state.OffSite, "")
 	offSite, _ := snapshot.ParseOffSite([]byte(w.offSite))
 	reach := w.commit("a commit", offSite.Open("s"))
-	w.await("the report", func(s *state.VolumeSet) bool { return !s.Copy(state.Outside).WAL.Before(reach.Time) })
+	w.await("the report", func(s *state.VolumeSet) bool { return !s.Copy(state.OffSite).WAL.Before(reach.Time) })
 }

@@ -33,7 +33,7 @@ type walCopy struct {
 	upTo      time.Time
 }
 
-// walSender gives the WAL to one place: a keeper, or state.Outside.
+// walSender gives the WAL to one place: a keeper, or state.OffSite.
 type walSender struct {
 	sender
 	name string // of the place
@@ -75,7 +75,7 @@ func (s *set) sendWAL(ctx context.Context, v *state.VolumeSet, place string) {
 		if ctx.Err() != nil {
 			return
 		}
-		missesUpload := err != nil && place == state.Outside // the next attempt is a whole interval away
+		missesUpload := err != nil && place == state.OffSite // the next attempt is a whole interval away
 		s.tellWAL(v, place, walCopy{to.follows() && !missesUpload, to.upTo})
 		to.noteError(err)
 		if err != nil && !errors.Is(err, errStalled) { // the end of a stall is a change
@@ -96,7 +96,7 @@ func (s *set) sendWAL(ctx context.Context, v *state.VolumeSet, place string) {
 
 // watchedStep is step, but reports that the off-site store no longer follows as soon as a request hangs for walLate.
 func (to *walSender) watchedStep(ctx context.Context) (again bool, err error) {
-	if to.place == state.Outside {
+	if to.place == state.OffSite {
 		uploaded := walCopy{upTo: to.upTo}
 		defer start(ctx, func(ctx context.Context) {
 			if ctxtime.Sleep(ctx, walLate) == nil {
@@ -162,7 +162,7 @@ func (s *set) earlierWAL(ctx context.Context, c state.VolumeCopy) time.Time {
 
 // interval returns the least time between two batches for a place that has caught up.
 func (to *walSender) interval() time.Duration {
-	if to.place != state.Outside {
+	if to.place != state.OffSite {
 		return 0
 	}
 	return walOffSiteEvery
@@ -184,7 +184,7 @@ func (to *walSender) state() (run walRun, start *snapshot.WALStart) {
 func (to *walSender) step(ctx context.Context) (again bool, err error) {
 	run, start := to.state()
 	wanted := run.Index
-	if to.place == state.Outside && run.live() { // an idle database makes no requests
+	if to.place == state.OffSite && run.live() { // an idle database makes no requests
 		wanted = run.written
 	}
 	if to.next >= wanted {
@@ -232,7 +232,7 @@ func (to *walSender) advance(run string, next int64) {
 }
 
 func (to *walSender) push(ctx context.Context, b snapshot.WALBatch) error {
-	if to.place == state.Outside {
+	if to.place == state.OffSite {
 		if err := to.open(ctx); err != nil {
 			return err
 		}
@@ -257,7 +257,7 @@ func (to *walSender) tellUploaded() {
 	to.mu.Lock()
 	told := to.walCopies[to.place]
 	to.mu.Unlock()
-	if to.place == state.Outside && told.following && to.upTo.After(told.upTo) {
+	if to.place == state.OffSite && told.following && to.upTo.After(told.upTo) {
 		to.recordWAL(to.v, to.place, walCopy{following: true, upTo: to.upTo})
 	}
 }

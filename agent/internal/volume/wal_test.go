@@ -109,8 +109,8 @@ func (w *testSwarm) repository(node string) snapshot.Source {
 func TestWALReplacesSnapshots(t *testing.T) {
 	w := withPostgres(t, state.WALAlone, func(*fakePostgres) {})
 	first := w.following("keeper", "")
-	w.withStore(func(p *state.CopyPolicy) { p.OutsideEvery = time.Hour })
-	w.following(state.Outside, "")
+	w.withStore(func(p *state.CopyPolicy) { p.OffSiteEvery = time.Hour })
+	w.following(state.OffSite, "")
 	store, _ := snapshot.ParseOffSite([]byte(w.offSite))
 	for range 5 { // each batch for the store takes an interval of the snapshots
 		w.commit("a commit", store.Open("s"))
@@ -124,7 +124,7 @@ func TestWALReplacesSnapshots(t *testing.T) {
 	w.postgres(func(p *fakePostgres) { p.restarted = true })
 	second := w.following("keeper", first)
 	w.commit("after the restart", w.repository("keeper"))
-	w.following(state.Outside, first)
+	w.following(state.OffSite, first)
 	w.postgres(func(p *fakePostgres) { p.unread, p.records = []byte("a burst"), maxReplayRecords+1 })
 	w.following("keeper", second)
 
@@ -249,8 +249,8 @@ func TestFailedUploadEndsFollowing(t *testing.T) {
 	t.Cleanup(func() { walOffSiteEvery = usual })
 	w := withPostgres(t, state.WALAlone, func(*fakePostgres) {})
 	w.following("keeper", "")
-	w.withStore(func(p *state.CopyPolicy) { p.OutsideEvery = time.Hour })
-	w.following(state.Outside, "")
+	w.withStore(func(p *state.CopyPolicy) { p.OffSiteEvery = time.Hour })
+	w.following(state.OffSite, "")
 	offSite, _ := snapshot.ParseOffSite([]byte(w.offSite))
 	w.commit("sent", offSite.Open("s"))
 	if err := os.Rename(offSite.String(), offSite.String()+".away"); err != nil {
@@ -260,7 +260,7 @@ func TestFailedUploadEndsFollowing(t *testing.T) {
 	s := w.await("the fault", func(s *state.VolumeSet) bool {
 		return strings.Contains(fmt.Sprint(s.Faults), "cannot send the WAL to outside")
 	})
-	if c := s.Copy(state.Outside); c.Following {
+	if c := s.Copy(state.OffSite); c.Following {
 		t.Errorf("the store counts as up to date: %+v", c)
 	}
 }

@@ -120,7 +120,7 @@ func newWeek(t *testing.T, seed uint64) *week {
 		commits: map[string][]time.Time{},
 		set: state.VolumeSet{
 			ID: "s", Volumes: []string{"v"}, Holder: "a", Keepers: []string{"b"}, Epoch: 1,
-			Policy: state.CopyPolicy{Copies: 1, Every: time.Minute, Outside: "store", OutsideEvery: time.Hour},
+			Policy: state.CopyPolicy{Copies: 1, Every: time.Minute, OffSite: "store", OffSiteEvery: time.Hour},
 		},
 	}
 	w.store = w.tempDir()
@@ -242,7 +242,7 @@ func (w *week) pass(d time.Duration) {
 	if time.Since(w.taken) >= time.Hour || (d >= time.Minute && (len(w.down) > 0 || !w.follower.run.live())) {
 		w.snapshot()
 	}
-	if !w.down[state.Outside] {
+	if !w.down[state.OffSite] {
 		w.stored = time.Now()
 	}
 	h, _, err := w.holder().newest(w.Context())
@@ -260,7 +260,7 @@ func (w *week) pass(d time.Duration) {
 		for again := true; again; {
 			again, _ = w.wal[place].step(w.Context()) // check finds what is missing
 		}
-		if isNew && place != state.Outside && !w.down[place] {
+		if isNew && place != state.OffSite && !w.down[place] {
 			w.nodes[place].prune(w.Context())
 			w.must(w.nodes[place].fetchOlder(w.Context(), w.set.Holder))
 			w.must(w.holder().fetchOlder(w.Context(), place))
@@ -269,7 +269,7 @@ func (w *week) pass(d time.Duration) {
 }
 
 func (w *week) setDown(place string, down bool) {
-	if place == state.Outside && down != w.down[place] {
+	if place == state.OffSite && down != w.down[place] {
 		names := map[bool]string{false: w.store, true: w.store + ".away"}
 		w.must(os.Rename(names[!down], names[down]))
 	}
@@ -312,7 +312,7 @@ func (w *week) disturb() {
 	case event < 8:
 		w.setDown(keeper, !w.down[keeper])
 	case event < 11:
-		w.setDown(state.Outside, !w.down[state.Outside])
+		w.setDown(state.OffSite, !w.down[state.OffSite])
 	}
 }
 
@@ -330,7 +330,7 @@ func (w *week) check() {
 	store, err := w.holder().openOffSite(w.Context())
 	w.must(err)
 	for place, src := range map[string]*snapshot.Repository{
-		"a": w.nodes["a"].repository(), "b": w.nodes["b"].repository(), state.Outside: store,
+		"a": w.nodes["a"].repository(), "b": w.nodes["b"].repository(), state.OffSite: store,
 	} {
 		headers, err := src.Snapshots(w.Context())
 		w.must(err)
@@ -406,7 +406,7 @@ func (w *week) checkPromise(place string, headers []snapshot.Header, spans []sna
 	}
 	for at := time.Now(); time.Since(at) < 48*time.Hour && at.After(w.running[0].From); at = at.Add(-time.Minute) {
 		// A former holder's snapshots cannot be sent off-site.
-		mayLack := !has(w.running, at, 0) || (place == state.Outside && has(w.unsent, at, 0))
+		mayLack := !has(w.running, at, 0) || (place == state.OffSite && has(w.unsent, at, 0))
 		switch {
 		case has(spans, at, snapshot.TimeTolerance):
 		case !has(gaps, at, 0) && has(w.running, at, 0) && at.After(headers[len(headers)-1].Time):

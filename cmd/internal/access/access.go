@@ -235,7 +235,7 @@ func (o *accessOptions) grant(
 		return nil, err
 	}
 	p.Warn(g.Warnings)
-	f = &access.File{Name: g.Person.Name, CA: []byte(g.CA), Cert: []byte(g.Cert), Key: key}
+	f = &access.File{Name: g.User.Name, CA: []byte(g.CA), Cert: []byte(g.Cert), Key: key}
 	for _, addr := range o.addrs.GetSlice() {
 		host, port := splitAddr(addr, g.Port)
 		f.Managers = append(f.Managers, access.Manager{Name: host, Addr: net.JoinHostPort(host, port)})
@@ -309,11 +309,11 @@ func listCommand(p *command.Program) *cli.Command {
 				"RemoveVolumes": "REMOVE VOLUMES", "Egress": "EGRESS",
 			}}}
 			table := userTable
-			if slices.ContainsFunc(all.People, hasLimitColumns) {
+			if slices.ContainsFunc(all.Users, hasLimitColumns) {
 				table += "\t{{.Constraints}}\t{{.Memory}}\t{{.RemoveVolumes}}\t{{.Egress}}"
 			}
-			return output.Table(list.Formatter(p, table, ""), header, all.People,
-				func(user state.Person) formatter.SubContext { return &userRow{user: user} })
+			return output.Table(list.Formatter(p, table, ""), header, all.Users,
+				func(user state.User) formatter.SubContext { return &userRow{user: user} })
 		}),
 	}
 }
@@ -321,7 +321,7 @@ func listCommand(p *command.Program) *cli.Command {
 // userRow has the columns of access ls; its methods are the fields of --format.
 type userRow struct {
 	formatter.HeaderContext
-	user state.Person
+	user state.User
 }
 
 // MarshalJSON implements json.Marshaler: an object of all columns.
@@ -358,7 +358,7 @@ func (r *userRow) Egress() string {
 }
 
 // hasLimitColumns reports whether a user has something that the table shows only if somebody has it.
-func hasLimitColumns(user state.Person) bool {
+func hasLimitColumns(user state.User) bool {
 	s := command.ValueOf(user.Scope)
 	return s.RemoveVolumes || !state.SameJSON(s.Confinement, state.Confinement{})
 }
@@ -388,14 +388,14 @@ func removeCommand(p *command.Program) *cli.Command {
 				}
 				return err
 			})
-			p.Warn(createdWarnings(all.People, removed))
+			p.Warn(createdWarnings(all.Users, removed))
 			return err
 		}),
 	}
 }
 
 // createdWarnings names the users who keep the access that removed users have given them.
-func createdWarnings(users []state.Person, removed []string) (warnings []string) {
+func createdWarnings(users []state.User, removed []string) (warnings []string) {
 	for _, creator := range removed {
 		var names, described []string
 		for _, u := range users {

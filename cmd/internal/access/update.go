@@ -85,7 +85,7 @@ func updateCommand(p *command.Program) *cli.Command {
 				return err
 			}
 			p.Warn(done.Warnings)
-			fmt.Fprintln(p.Out, done.Person.Name)
+			fmt.Fprintln(p.Out, done.User.Name)
 			return nil
 		}),
 	}

@@ -27,7 +27,7 @@ func hasOnlyCopy(s *state.VolumeSet, keeper string) bool {
 	}
 	others := otherKeepers(s, keeper)
 	if len(others) == 0 && (s.Problem != "" || s.Policy.Copies == 0) {
-		return !hasCopy(state.Outside)
+		return !hasCopy(state.OffSite)
 	}
 	return !slices.ContainsFunc(others, hasCopy)
 }
@@ -111,7 +111,7 @@ func onlyCopiesOn(ctx context.Context, c *client.Client, name string) (warnings 
 		return nil
 	}
 	for _, s := range stats.VolumeSets {
-		if hasOnlyCopy(s, id) && s.Copy(state.Outside).Snapshot == "" {
+		if hasOnlyCopy(s, id) && s.Copy(state.OffSite).Snapshot == "" {
 			warnings = append(warnings, fmt.Sprintf("WARNING: %s: it had the only copy of volume %s, which is "+
 				"unprotected until `meshswarm volume ls` shows another", name, s.Name()))
 		}

@@ -12,7 +12,7 @@ func TestOnlyCopyOnDrainedNode(t *testing.T) {
 	other := func(c state.VolumeCopy) func(*set) {
 		return func(s *set) { s.Keepers, s.Copies = append(s.Keepers, "k"), append(s.Copies, c) }
 	}
-	offSite := func(s *set) { s.Copies = append(s.Copies, state.VolumeCopy{Node: state.Outside, Snapshot: "1"}) }
+	offSite := func(s *set) { s.Copies = append(s.Copies, state.VolumeCopy{Node: state.OffSite, Snapshot: "1"}) }
 	failing := state.VolumeCopy{Node: "k", Err: "full"}
 	noNode := func(s *set) { s.Problem = "has no nodes" }
 	for name, c := range map[string]struct {

@@ -132,10 +132,10 @@ func (plan *stackPlan) checkAdoptions(ctx context.Context) error {
 	}
 	var refusals []string
 	for what, stack := range owners {
-		controlsStack := func(user state.Person) bool { return user.Scope.HasStack(stack) }
-		if i := slices.IndexFunc(users.People, controlsStack); i >= 0 {
+		controlsStack := func(user state.User) bool { return user.Scope.HasStack(stack) }
+		if i := slices.IndexFunc(users.Users, controlsStack); i >= 0 {
 			refusals = append(refusals, fmt.Sprintf("%s belongs to stack %s, which deployer %s controls: rename it in "+
-				"this stack, or write `external: true` to share it", what, stack, users.People[i].Name))
+				"this stack, or write `external: true` to share it", what, stack, users.Users[i].Name))
 		}
 	}
 	if len(refusals) == 0 {

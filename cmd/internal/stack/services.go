@@ -29,8 +29,8 @@ func (plan *stackPlan) planServices(ctx context.Context) error {
 		s := &plan.stack.Services[i]
 		plan.useVersions(s.Spec.TaskTemplate.ContainerSpec)
 		plan.useSiteVersions(&s.Spec)
-		if version := plan.current[stackSecrets.Name+" "+s.Spec.Labels[state.LabelVolumeOutside]]; version != "" {
-			s.Spec.Labels[state.LabelVolumeOutside] = version
+		if version := plan.current[stackSecrets.Name+" "+s.Spec.Labels[state.LabelVolumeOffSite]]; version != "" {
+			s.Spec.Labels[state.LabelVolumeOffSite] = version
 		}
 		have, there := plan.have.services[s.Spec.Name]
 		old := &have.Spec

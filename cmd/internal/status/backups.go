@@ -35,7 +35,7 @@ type statusBackup struct {
 // statusBackups lists the sets that services use, unless no set at all goes to an off-site store.
 func statusBackups(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []statusBackup {
 	out, sets := []statusBackup{}, stats.VolumeSets
-	if !slices.ContainsFunc(sets, func(s *state.VolumeSet) bool { return s.Policy.Outside != "" }) {
+	if !slices.ContainsFunc(sets, func(s *state.VolumeSet) bool { return s.Policy.OffSite != "" }) {
 		return out
 	}
 	for _, s := range sets {
@@ -46,11 +46,11 @@ func statusBackups(nodes []swarm.Node, stats ownapi.Stats, now time.Time) []stat
 		holderRuns := !s.Status.Stopping && slices.ContainsFunc(nodes, func(n swarm.Node) bool {
 			return n.ID == s.Holder && n.Status.State == swarm.NodeStateReady
 		})
-		c := s.Copy(state.Outside)
+		c := s.Copy(state.OffSite)
 		c.Following = c.Following && holderRuns && c.Err == ""
 		add := func(volumes []string) {
 			b := backupOf(s, volumes, c, now)
-			b.MayBeNewer = !s.HasFinal(state.Outside) && health.StoreMayBeNewer(s, nodes)
+			b.MayBeNewer = !s.HasFinal(state.OffSite) && health.StoreMayBeNewer(s, nodes)
 			if !stats.Restored.IsZero() { // the swarm only reads the store
 				b.Every = 0
 			}
@@ -75,12 +75,12 @@ func backupOf(s *state.VolumeSet, volumes []string, c state.VolumeCopy, now time
 	b.sentWAL = !c.WAL.IsZero() || slices.Contains(volumes, s.Status.WAL)
 	if b.WAL {
 		b.Every = seconds(walLag)
-	} else if s.Policy.Outside != "" {
-		b.Every = seconds(max(s.Policy.Every, s.Status.Every, s.Policy.OutsideEvery))
+	} else if s.Policy.OffSite != "" {
+		b.Every = seconds(max(s.Policy.Every, s.Status.Every, s.Policy.OffSiteEvery))
 	}
 	switch {
 	case c.Snapshot == "":
-	case s.HasFinal(state.Outside):
+	case s.HasFinal(state.OffSite):
 		b.Loss = new(int64(0))
 	case b.WAL:
 		b.Loss = new(seconds(walLag))

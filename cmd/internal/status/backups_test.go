@@ -18,7 +18,7 @@ func TestCostOfDisaster(t *testing.T) {
 		s := &state.VolumeSet{
 			Volumes: []string{name}, Users: []state.VolumeUser{{Service: "app"}}, Policy: state.BackupPolicy(nil),
 			Holder: "holder",
-			Copies: []state.VolumeCopy{{Node: state.Outside, Snapshot: "a", Taken: now.Add(-34 * time.Minute)}},
+			Copies: []state.VolumeCopy{{Node: state.OffSite, Snapshot: "a", Taken: now.Add(-34 * time.Minute)}},
 		}
 		change(s, &s.Copies[0])
 		return s
@@ -91,7 +91,7 @@ func TestCostAfterRestore(t *testing.T) {
 		stats := ownapi.Stats{Restored: c.restored, VolumeSets: []*state.VolumeSet{{
 			Volumes: []string{"data"}, Users: []state.VolumeUser{{Service: "db"}}, Policy: state.BackupPolicy(nil),
 			Recovered: true,
-			Copies:    []state.VolumeCopy{{Node: state.Outside, Snapshot: "a", Taken: c.taken, WAL: c.wal}},
+			Copies:    []state.VolumeCopy{{Node: state.OffSite, Snapshot: "a", Taken: c.taken, WAL: c.wal}},
 		}}}
 		b := statusBackups([]swarm.Node{manager}, stats, now)[0]
 		if got := b.uploadsText() + " | " + b.lossText(); got != c.want {

@@ -121,7 +121,7 @@ func printCoverage(ctx context.Context, p *command.Program, node *client.Client,
 	stats, err := settledStats(ctx, node)
 	var uploaded []string
 	for _, s := range stats.VolumeSets {
-		if s.Policy.Outside != "" {
+		if s.Policy.OffSite != "" {
 			uploaded = append(uploaded, s.Volumes...)
 		}
 	}

@@ -25,7 +25,7 @@ func (c *catalog) offSiteSet(ctx context.Context, volume string) (set state.Volu
 		return set, false
 	}
 	set, err := c.swarm.VolumeSet(ctx, volume)
-	return set, err == nil && slices.Contains(set.Places(), state.Outside)
+	return set, err == nil && slices.Contains(set.Places(), state.OffSite)
 }
 
 // printOffSite says where the other snapshots are, if a listed set has an off-site store. volume may be "" for all.
@@ -60,7 +60,7 @@ func (c *catalog) suggestOffSite(ctx context.Context, volume string, refusal err
 		return refusal
 	}
 	set, hasStore := c.offSiteSet(ctx, volume)
-	isPossible := mayHave(set.Copy(state.Outside), c.until) || isBeforeRecovery(&set, c.until)
+	isPossible := mayHave(set.Copy(state.OffSite), c.until) || isBeforeRecovery(&set, c.until)
 	if !hasStore || !isPossible {
 		return refusal
 	}
@@ -74,7 +74,7 @@ func isBeforeRecovery(set *state.VolumeSet, at time.Time) bool {
 	if !set.Recovered || set.Last == nil {
 		return false
 	}
-	return set.Copy(state.Outside).Taken.Before(set.Last.Since) && !at.After(set.Last.Taken)
+	return set.Copy(state.OffSite).Taken.Before(set.Last.Since) && !at.After(set.Last.Taken)
 }
 
 func mayHave(c state.VolumeCopy, at time.Time) bool {

@@ -135,7 +135,7 @@ func (o *restoreOptions) fromCatalog(ctx context.Context, p *command.Program, no
 			if err := checkSameStore(ctx, swarm, &set, offSite, o.choice.file); err != nil {
 				return err
 			}
-			f.Outside = true
+			f.OffSite = true
 		}
 		return failOver(ctx, p, node, name, f)
 	}
@@ -218,24 +218,24 @@ func (c snapshotChoice) chooseAnywhere(ctx context.Context, p *command.Program, 
 func checkSameStore(
 	ctx context.Context, swarm ownapi.Client, set *state.VolumeSet, o *snapshot.OffSite, file string,
 ) error {
-	if set.OutsideSecret == "" {
+	if set.OffSiteSecret == "" {
 		return fmt.Errorf("volume %s has no off-site backups (%s): restore with --as NAME", set.Name(),
-			state.LabelVolumeOutside)
+			state.LabelVolumeOffSite)
 	}
-	switch same, err := swarm.CompareStore(ctx, set.OutsideSecret, o); {
+	switch same, err := swarm.CompareStore(ctx, set.OffSiteSecret, o); {
 	case errors.Is(err, ownapi.ErrCannotCompare):
 		return fmt.Errorf("%w: upgrade it, leave out --outside to use the store in secret %s, or restore with --as "+
-			"NAME", err, set.Policy.Outside)
+			"NAME", err, set.Policy.OffSite)
 	case err != nil || same:
 		return err
-	case set.Policy.Outside == state.SwarmStore:
+	case set.Policy.OffSite == state.SwarmStore:
 		return fmt.Errorf("the swarm's backups use another store, key or credentials than %s, and the node would read "+
 			"and write there: run `meshswarm backup --outside %s` first, or restore with --as NAME", file,
 			output.ShellWord(file))
 	}
 	return fmt.Errorf("secret %s describes another store, key or credentials than %s, and the node would read and "+
 		"write there: run `meshswarm secret rotate %[1]s %[3]s` first, or restore with --as NAME",
-		set.Policy.Outside, file, output.ShellWord(file))
+		set.Policy.OffSite, file, output.ShellWord(file))
 }
 
 // patient returns a context in which requests to a bucket are retried for minutes, with warnings to the user.

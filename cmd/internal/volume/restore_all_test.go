@@ -18,7 +18,7 @@ func TestLostSets(t *testing.T) {
 	set := func(name, holder, service string) *state.VolumeSet {
 		return &state.VolumeSet{
 			Volumes: []string{name}, Holder: holder, Users: []state.VolumeUser{{Service: service, Slot: 1}},
-			Policy: state.CopyPolicy{Outside: state.SwarmStore}, Unnamed: name == "kept",
+			Policy: state.CopyPolicy{OffSite: state.SwarmStore}, Unnamed: name == "kept",
 		}
 	}
 	moving := set("moving", "down", "other")

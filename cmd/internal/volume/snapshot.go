@@ -125,7 +125,7 @@ func removeSnapshot(ctx context.Context, p *command.Program, node *client.Client
 	}
 	i := slices.IndexFunc(list.Snapshots, func(s ownapi.Snapshot) bool { return s.ID == id })
 	if i < 0 {
-		if set, err := swarm.VolumeSet(ctx, name); err != nil || set.Policy.Outside == "" || !snapshot.ValidID(id) {
+		if set, err := swarm.VolumeSet(ctx, name); err != nil || set.Policy.OffSite == "" || !snapshot.ValidID(id) {
 			return noSnapshot(name, id)
 		}
 		fmt.Fprintf(p.Err, "note: no node has snapshot %s; it is deleted from the off-site store if it is there\n", id)

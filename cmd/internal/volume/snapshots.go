@@ -157,7 +157,7 @@ func (c *snapshotChoice) listLocally(ctx context.Context, p *command.Program, vo
 	if err != nil {
 		return nil, err
 	}
-	return listStore(ctx, p, offSite, state.Outside, volume)
+	return listStore(ctx, p, offSite, state.OffSite, volume)
 }
 
 // suggestDataDir adds advice on --data-dir, which needs no manager, if a node has refused because it is not a manager.

@@ -239,9 +239,9 @@ func (m *Map) duplicatesInUse(r *Spec, name string, whose whoseUse) []Place {
 	}
 	if len(written) == 0 { // the writer may be scaled to 0, or removed
 		own := m.services[r.ServiceID].Spec.Name
-		usedByOther := func(u state.UsedCopy) bool { return u.Volume == name && u.Service != own }
+		usedByOther := func(u state.UsedDuplicate) bool { return u.Volume == name && u.Service != own }
 		written = slices.DeleteFunc(m.nodesWith(name), func(c Place) bool {
-			return !slices.ContainsFunc(c.Node.UsedCopies, usedByOther)
+			return !slices.ContainsFunc(c.Node.UsedDuplicates, usedByOther)
 		})
 	}
 	if whose == writersOnly || len(written) > 0 {

@@ -44,7 +44,7 @@ func (m *Map) lastVolumeNode(r *Spec, t *state.Task) []Place {
 			continue
 		}
 		for _, c := range m.nodesWith(name) {
-			if slices.Contains(c.Node.UsedCopies, state.UsedCopy{Volume: name, Service: t.ServiceName}) {
+			if slices.Contains(c.Node.UsedDuplicates, state.UsedDuplicate{Volume: name, Service: t.ServiceName}) {
 				return []Place{{c.Node, name, ""}}
 			}
 		}

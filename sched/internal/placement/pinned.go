@@ -62,7 +62,7 @@ func mayHoldDataOf(v state.View, volume, service string) bool {
 			return false
 		}
 		byHand := owner{x.Service, x.Slot} == owner{}
-		wasUsed := slices.Contains(n.UsedCopies, state.UsedCopy{Volume: volume, Service: service})
+		wasUsed := slices.Contains(n.UsedDuplicates, state.UsedDuplicate{Volume: volume, Service: service})
 		return x.Service == service || byHand || wasUsed
 	})
 }

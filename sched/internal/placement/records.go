@@ -238,8 +238,8 @@ func (m *Map) recordedPath(r *Spec, t *state.Task) pathTie {
 	return pathTie{}
 }
 
-// recordUsedDuplicates notes which duplicate each single task writes to (Node.UsedCopies), because the service's tasks
-// are forgotten when it is removed or scaled to 0. edit returns the next version of a node.
+// recordUsedDuplicates notes which duplicate each single task writes to (Node.UsedDuplicates), because the service's
+// tasks are forgotten when it is removed or scaled to 0. edit returns the next version of a node.
 func (m *Map) recordUsedDuplicates(edit func(id string) *state.Node) {
 	if !feature.UsedDuplicates.At(m.cluster.Level) {
 		return
@@ -250,10 +250,10 @@ func (m *Map) recordUsedDuplicates(edit func(id string) *state.Node) {
 			if writer == nil {
 				continue
 			}
-			use := state.UsedCopy{Volume: name, Service: writer.ServiceName}
+			use := state.UsedDuplicate{Volume: name, Service: writer.ServiceName}
 			for _, c := range m.nodesWith(name) {
 				used := c.Node.ID == writer.NodeID
-				if slices.Contains(c.Node.UsedCopies, use) != used {
+				if slices.Contains(c.Node.UsedDuplicates, use) != used {
 					setUse(edit(c.Node.ID), use, used)
 				}
 			}
@@ -278,9 +278,10 @@ func (m *Map) writerOf(serviceID, volume string) *state.Task {
 	return t
 }
 
-func setUse(n *state.Node, use state.UsedCopy, used bool) {
-	n.UsedCopies = slices.DeleteFunc(slices.Clone(n.UsedCopies), func(o state.UsedCopy) bool { return o == use })
+func setUse(n *state.Node, use state.UsedDuplicate, used bool) {
+	isUse := func(o state.UsedDuplicate) bool { return o == use }
+	n.UsedDuplicates = slices.DeleteFunc(slices.Clone(n.UsedDuplicates), isUse)
 	if used {
-		n.UsedCopies = append(n.UsedCopies[max(0, len(n.UsedCopies)+1-state.MaxVolumes):], use)
+		n.UsedDuplicates = append(n.UsedDuplicates[max(0, len(n.UsedDuplicates)+1-state.MaxVolumes):], use)
 	}
 }

@@ -94,9 +94,9 @@ func (m *Map) find(r *Spec, t *state.Task, name string) Tie {
 	inUse := m.inUse(r, t, name)
 	if len(inUse) == 0 {
 		// The service may have run without state.SharesVolumes before it was removed.
-		used := state.UsedCopy{Volume: name, Service: t.ServiceName}
+		used := state.UsedDuplicate{Volume: name, Service: t.ServiceName}
 		inUse = slices.DeleteFunc(slices.Clone(duplicates),
-			func(at Place) bool { return !slices.Contains(at.Node.UsedCopies, used) })
+			func(at Place) bool { return !slices.Contains(at.Node.UsedDuplicates, used) })
 	}
 	allowed := func(all []Place) []Place {
 		return slices.DeleteFunc(slices.Clone(all), func(at Place) bool { return !r.Allows(at.Node) })

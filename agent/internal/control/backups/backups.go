@@ -174,7 +174,7 @@ func fingerprint(v state.View) (sum [sha256.Size]byte) {
 		add(s.ID, s.Version, s.SpecVersion, s.PendingDelete)
 	}
 	for _, s := range v.VolumeSets() {
-		add(s.ID, s.Volumes, s.Holder, s.Epoch, s.Keepers, s.OutsideSecret, s.Dropped)
+		add(s.ID, s.Volumes, s.Holder, s.Epoch, s.Keepers, s.OffSiteSecret, s.Dropped)
 	}
 	for _, d := range v.Deploys("") { // a restored leader would go on with a deploy that has ended, and might undo it
 		add(d.Key(), d.Outcome)

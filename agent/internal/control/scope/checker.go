@@ -233,8 +233,8 @@ func Warnings(v state.View, s *swarm.ServiceSpec) (warnings []string) {
 }
 
 // deployers returns the users who have a scope.
-func deployers(v state.View) (users []state.Person) {
-	for _, p := range valueOf(v.Access()).People {
+func deployers(v state.View) (users []state.User) {
+	for _, p := range valueOf(v.Access()).Users {
 		if p.Scope != nil {
 			users = append(users, p)
 		}

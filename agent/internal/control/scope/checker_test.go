@@ -62,7 +62,7 @@ func testSwarm(t *testing.T, more ...state.Object) state.View {
 			state.LabelWebHTTPPort: "8000", state.LabelMetrics: "9323", state.LabelACMEBinding: "id:shop_eab",
 		}},
 	}}
-	cluster.Access = &state.Access{Port: 2378, People: []state.Person{{Name: "ci", Scope: shop}}}
+	cluster.Access = &state.Access{Port: 2378, Users: []state.User{{Name: "ci", Scope: shop}}}
 	cluster.Owners = []state.Owner{
 		{Kind: state.KindVolume, Name: "shop_data", Stack: "shop"},
 		{Kind: state.KindVolume, Name: "shop_us_data", Stack: "shop"},
@@ -243,7 +243,7 @@ var specCases = []specCase{
 	{label("team", "a"), "", false},
 	{label("meshswarm.publish.8080/tcp", "127.0.0.1"), "", false},
 	{label(state.LabelVolumeCopies, "1"), "", false},
-	{label(state.LabelVolumeOutside, "shop_a"), "x-copies.outside: the off-site store", false},
+	{label(state.LabelVolumeOffSite, "shop_a"), "x-copies.outside: the off-site store", false},
 	{label("meshswarm-stack.linked-volumes", "shop_data,shop_new"), "", false},
 	{label("meshswarm-stack.linked-volumes", "shop_eu_data"), "does not belong", false},
 	{label(state.LabelBesidePaths, `["/root"]`), "the node's path /root", false},
@@ -346,7 +346,7 @@ func TestServiceNames(t *testing.T) {
 
 func TestNewObjects(t *testing.T) {
 	custom := &state.Secret{ID: "custom", Spec: swarm.SecretSpec{Annotations: named("custom", "shop")}}
-	store := &state.VolumeSet{ID: "set", Policy: state.CopyPolicy{Outside: "shop_store"}}
+	store := &state.VolumeSet{ID: "set", Policy: state.CopyPolicy{OffSite: "shop_store"}}
 	v := testSwarm(t, custom, store)
 	const own = `"Labels":{"` + state.LabelStack + `":"shop"`
 	for _, c := range []struct{ kind, fields, denial string }{

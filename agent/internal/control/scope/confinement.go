@@ -13,7 +13,7 @@ func ConfinementOf(v state.View, stack string) state.Confinement {
 }
 
 // ConfinementBy is ConfinementOf for a list of users.
-func ConfinementBy(users []state.Person, stack string) (all state.Confinement) {
+func ConfinementBy(users []state.User, stack string) (all state.Confinement) {
 	for _, p := range users {
 		if !p.Scope.HasStack(stack) {
 			continue

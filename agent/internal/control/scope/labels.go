@@ -27,14 +27,14 @@ var (
 		state.LabelSchedule, state.LabelManual, state.LabelRunTimeout,
 		state.LabelVolumeCopies, state.LabelVolumeEvery, state.LabelVolumeKeep, state.LabelVolumePause,
 		state.LabelVolumeBefore, state.LabelVolumeKeepers, state.LabelVolumeFailover, state.LabelVolumeMaxAge,
-		state.LabelVolumeBackup, state.LabelVolumeOutsideEvery, state.LabelVolumeOutsideKeep, state.LabelVolumeWAL,
+		state.LabelVolumeBackup, state.LabelVolumeOffSiteEvery, state.LabelVolumeOffSiteKeep, state.LabelVolumeWAL,
 		state.LabelVolumeWait, state.LabelVolumePlacement, state.LabelSharedBinds,
 		state.LabelKeepUnnamed, state.LabelUnnamedGeneration, state.LabelReplaceVolume, state.LabelHabits,
 		state.LabelTemporary, devices.ProblemsLabel,
 		egresslist.Label,   // it only narrows what a task reaches
 		state.LabelAliases, // they apply only in the stack's own networks
 		// The values of these have checks of their own.
-		state.LabelWeb, state.LabelVolumeOutside, sched.LabelLinkedVolumes, state.LabelBesidePaths,
+		state.LabelWeb, state.LabelVolumeOffSite, sched.LabelLinkedVolumes, state.LabelBesidePaths,
 	})
 	volumeLabels  = []string{state.LabelProjectPath, state.LabelSeeded}
 	networkLabels = []string{state.LabelAddresses}

@@ -186,10 +186,10 @@ func (c *Checker) hasVersions(kind state.Kind, base, stack string) bool {
 func (c *Checker) isSwarmSecret(name string) bool {
 	names := swarmSecrets(c.v)
 	for _, set := range c.v.VolumeSets() {
-		names = append(names, set.Policy.Outside)
+		names = append(names, set.Policy.OffSite)
 	}
 	for _, s := range c.v.Services() {
-		names = append(names, s.Spec.Labels[state.LabelVolumeOutside])
+		names = append(names, s.Spec.Labels[state.LabelVolumeOffSite])
 	}
 	return slices.ContainsFunc(names, func(other string) bool { return strings.EqualFold(other, name) })
 }

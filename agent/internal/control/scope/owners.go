@@ -129,7 +129,7 @@ func AdminClaims(v state.View, specs ...*swarm.ServiceSpec) (claims []state.Owne
 			return nil, err
 		}
 		stack := stackOf(s)
-		if !slices.ContainsFunc(deployers(v), func(p state.Person) bool { return p.Scope.HasStack(stack) }) {
+		if !slices.ContainsFunc(deployers(v), func(p state.User) bool { return p.Scope.HasStack(stack) }) {
 			continue
 		}
 		if checkers[stack] == nil {

@@ -44,7 +44,7 @@ func referencesOf(v state.View, specs ...*swarm.ServiceSpec) *references {
 		}
 		r.addContainer(v, s)
 		r.addPorts(valueOf(s.EndpointSpec).Ports)
-		r.add(state.KindSecret, s.Labels[state.LabelVolumeOutside])
+		r.add(state.KindSecret, s.Labels[state.LabelVolumeOffSite])
 		for _, site := range state.SitesOf(s.Labels) {
 			r.add(kindHost, site.Host)
 			r.add(state.KindSecret, site.Secrets()...)

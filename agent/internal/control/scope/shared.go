@@ -101,12 +101,12 @@ func (c *Checker) contentUse(s *swarm.ServiceSpec, ref contentRef, key string) u
 // offSiteUses returns the use of a service's own off-site store. That needs an admin, because the store's secret may
 // name any address, or a directory on the nodes.
 func (c *Checker) offSiteUses(s *swarm.ServiceSpec) []use {
-	name := s.Labels[state.LabelVolumeOutside]
+	name := s.Labels[state.LabelVolumeOffSite]
 	if name == "" {
 		return nil
 	}
 	return []use{{key: "x-copies.outside", what: "the off-site store " + name, why: needsAdmin,
-		id: identity(state.LabelVolumeOutside, name), shared: true}}
+		id: identity(state.LabelVolumeOffSite, name), shared: true}}
 }
 
 // firstFreePort is the lowest port that a deployer may publish. Lower ones are for the machine's own servers.

@@ -88,7 +88,7 @@ func (s *selection) noteUses(spec *swarm.ServiceSpec) {
 	for _, a := range spec.TaskTemplate.Networks {
 		s.used[a.Target] = true
 	}
-	refs := append(contentsOf(s.v, spec), findContent(s.v, state.KindSecret, "", spec.Labels[state.LabelVolumeOutside]))
+	refs := append(contentsOf(s.v, spec), findContent(s.v, state.KindSecret, "", spec.Labels[state.LabelVolumeOffSite]))
 	for _, site := range state.SitesOf(spec.Labels) {
 		s.hosts[site.Host] = true
 		for _, name := range site.Secrets() {
@@ -157,12 +157,12 @@ func (s *selection) node(n *state.Node) *state.Node {
 		Status: n.Status, Down: n.Down, Downs: n.Downs, Leaving: n.Leaving, ControlAddr: n.ControlAddr,
 		Mesh: state.MeshIdentity{Endpoint: n.Mesh.Endpoint}, MinPort: n.MinPort, Unreached: n.Unreached, Disk: n.Disk,
 
-		Volumes:     only(n.Volumes, func(v state.Volume) bool { return s.volumes[v.Name] }),
-		UsedCopies:  only(n.UsedCopies, func(u state.UsedCopy) bool { return s.services[u.Service] }),
-		Records:     only(n.Records, func(r state.DataRecord) bool { return s.services[r.Service] }),
-		Paths:       only(n.Paths, func(p state.DataPath) bool { return s.services[p.Service] }),
-		Discards:    s.ownDiscards(n),
-		BindSources: onlyKeys(n.BindSources, s.paths),
+		Volumes:        only(n.Volumes, func(v state.Volume) bool { return s.volumes[v.Name] }),
+		UsedDuplicates: only(n.UsedDuplicates, func(u state.UsedDuplicate) bool { return s.services[u.Service] }),
+		Records:        only(n.Records, func(r state.DataRecord) bool { return s.services[r.Service] }),
+		Paths:          only(n.Paths, func(p state.DataPath) bool { return s.services[p.Service] }),
+		Discards:       s.ownDiscards(n),
+		BindSources:    onlyKeys(n.BindSources, s.paths),
 	}
 	if len(n.PortErrors)+len(n.PortsElsewhere) == 0 {
 		return out

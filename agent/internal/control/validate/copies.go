@@ -29,7 +29,7 @@ func validateCopies(spec *swarm.ServiceSpec) error {
 	if !policy.Active() && spec.Labels[state.LabelVolumeBackup] != "true" {
 		return nil
 	}
-	for _, label := range []string{state.LabelVolumeKeep, state.LabelVolumeOutsideKeep} {
+	for _, label := range []string{state.LabelVolumeKeep, state.LabelVolumeOffSiteKeep} {
 		if _, err := snapshot.ParseKeep(spec.Labels[label]); err != nil {
 			return apierr.Invalid("invalid label %s: %w", label, err)
 		}
@@ -80,7 +80,7 @@ func validateCopies(spec *swarm.ServiceSpec) error {
 // validateBackupLabels checks the labels of a service whose snapshots go only to the store of the swarm's backup.
 func validateBackupLabels(labels map[string]string) error {
 	withStore := maps.Clone(labels)
-	withStore[state.LabelVolumeOutside] = state.SwarmStore
+	withStore[state.LabelVolumeOffSite] = state.SwarmStore
 	if _, fixed := labels[state.LabelVolumeEvery]; !fixed {
 		withStore[state.LabelVolumeEvery] = "1s" // it follows the off-site interval
 	}
@@ -93,15 +93,15 @@ func validateBackupLabels(labels map[string]string) error {
 // checkOffSiteStore checks the secret that describes a service's off-site store.
 func checkOffSiteStore(v state.View, s *state.Service) error {
 	policy, _ := state.ParseCopyPolicy(s.Spec.Labels)
-	if policy.Outside == "" {
+	if policy.OffSite == "" {
 		return nil
 	}
-	secret := v.SecretByName(policy.Outside)
+	secret := v.SecretByName(policy.OffSite)
 	if secret == nil {
-		return apierr.Invalid("label %s: there is no secret %s", state.LabelVolumeOutside, policy.Outside)
+		return apierr.Invalid("label %s: there is no secret %s", state.LabelVolumeOffSite, policy.OffSite)
 	}
 	if _, err := snapshot.ParseOffSite(secret.Spec.Data); err != nil && string(secret.Spec.Data) != Placeholder {
-		return apierr.Invalid("label %s: secret %s: %w", state.LabelVolumeOutside, policy.Outside, err)
+		return apierr.Invalid("label %s: secret %s: %w", state.LabelVolumeOffSite, policy.OffSite, err)
 	}
 	return nil
 }

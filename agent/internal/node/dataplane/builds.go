@@ -12,10 +12,10 @@ import (
 	"github.com/meshswarm/meshswarm/netstack"
 )
 
-// ServeOutside gives a sandbox with one device a task's egress and the host's name servers, until ctx ends. The sandbox
+// ServeEgress gives a sandbox with one device a task's egress and the host's name servers, until ctx ends. The sandbox
 // gets a stack of its own, which knows no network, node or name of the swarm. The caller closes the handover.
-func ServeOutside(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error {
-	return serveOutside(ctx, h, nil, log)
+func ServeEgress(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error {
+	return serveEgress(ctx, h, nil, log)
 }
 
 // PublicNetwork implements engine.PublicNetwork. It returns the node's firewall, which knows the other nodes, or nil
@@ -28,17 +28,17 @@ func (p PublicNetwork) Contains(a netip.Addr) bool {
 	return w != nil && w.IsPublic(a)
 }
 
-// Serve is ServeOutside for a step that may reach only public addresses.
+// Serve is ServeEgress for a step that may reach only public addresses.
 func (p PublicNetwork) Serve(ctx context.Context, h *sandbox.Handover, log *slog.Logger) error {
 	w := p()
 	if w == nil {
 		return errors.New("this node is in no swarm")
 	}
 	step := firewall.Task{ID: "build", ServiceID: "build", List: egresslist.In(egresslist.Confine(nil))}
-	return serveOutside(ctx, h, w.Open(step), log)
+	return serveEgress(ctx, h, w.Open(step), log)
 }
 
-func serveOutside(ctx context.Context, h *sandbox.Handover, filter *firewall.Filter, log *slog.Logger) error {
+func serveEgress(ctx context.Context, h *sandbox.Handover, filter *firewall.Filter, log *slog.Logger) error {
 	d := &h.Devices[0]
 	stack, err := netstack.New(netstack.Config{MTU: d.MTU, Logger: log})
 	if err != nil {
