@@ -16,7 +16,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
 	"github.com/meshswarm/meshswarm/agent/internal/node/dataplane"
-	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
 // maxEngineDir is the longest path of the engine's directory: the system allows 107 bytes for the path of a socket, and
@@ -164,15 +163,9 @@ func IsBuiltin(e Engine) bool { return e.Builtin() }
 // the containers of the previous runtime are stopped first. old is what the last start stored.
 func (d *daemon) openBuiltin(old config.Stored) error {
 	dataDir := d.cfg.DataDir
-	upgrading := d.cfg.Parent != nil && d.cfg.Parent.Next
 	c, changes, err := old.ChooseRuntime(dataDir, d.cfg.OCIRuntime, config.RuntimeCheck(dataDir))
 	if err != nil {
 		return err
-	}
-	// A node on which no runtime worked chooses again at each start. During an upgrade it does not switch to a runtime
-	// without namespaces: the old binary may have to take over again, and would not know that runtime.
-	if upgrading && changes && engine.IsPlain(c.Runtime) {
-		c.Runtime, changes = "", false
 	}
 	if changes { // the leader and the user assume that all containers of a node use the same runtime
 		d.cfg.Logger.Info("the runtime changes: containers stop, and tasks are replaced", "runtime", c.Name())
@@ -183,34 +176,8 @@ func (d *daemon) openBuiltin(old config.Stored) error {
 	if err := old.KeepRuntime(dataDir, c); err != nil {
 		return fmt.Errorf("keep the choice of the runtime: %w", err)
 	}
-	// Version 0.2 cannot read the engine's directory after its conversion, and a node that is about to join may find a
-	// swarm that still runs 0.2.
-	joinsUnconverted := d.cfg.Join != "" && c.Runtime != engine.NativeRuntime
-	mayNeedOldFormat := d.wasMember || upgrading || joinsUnconverted
-	if !mayNeedOldFormat || feature.NativeRuntime.At(old.Level) {
-		allowConversion(d.cfg)
-	}
 	if d.builtin, err = newBuiltin(dataDir, d.cfg.Version, c.Runtime, d.publicNetwork(), d.cfg.Logger); err == nil {
 		d.builtin.runtime = c
 	}
 	return err
-}
-
-// allowConversion lets the built-in engine convert its directory to a format that version 0.2 cannot read. Call it only
-// when this node can no longer go back to that version.
-func allowConversion(c config.Config) {
-	if !c.UsesBuiltin() {
-		return
-	}
-	dir := filepath.Join(c.DataDir, datadir.Engine)
-	if err := errors.Join(os.MkdirAll(dir, 0o700), engine.AllowConversion(dir)); err != nil {
-		c.Logger.Warn("let the built-in engine convert its directory", "err", err)
-	}
-}
-
-// allowConversionIfFree calls allowConversion for a node that is in no swarm, unless its upgrade may still fail.
-func (d *daemon) allowConversionIfFree() {
-	if !datadir.IsMember(d.cfg.DataDir) && !d.takeover.onTrial() {
-		allowConversion(d.cfg)
-	}
 }

@@ -1,8 +1,6 @@
 package agent
 
 import (
-	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,10 +8,6 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/agent/config"
-	"github.com/meshswarm/meshswarm/agent/engine"
-	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/agent/parent"
-	"github.com/meshswarm/meshswarm/agent/program"
 )
 
 // A node stays with the engine of its last start, whoever named it, until a start names another.
@@ -55,32 +49,5 @@ func TestBuiltinInLongPath(t *testing.T) {
 	_, err := newBuiltin("/"+strings.Repeat("a", maxEngineDir), "", "", nil, nil)
 	if err == nil || !strings.Contains(err.Error(), "shorter --data-dir") {
 		t.Error(err)
-	}
-}
-
-// A node without a swarm goes back to 0.2 until the trial of its upgrade is over, and not after that.
-func TestConversionWaitsForTrial(t *testing.T) {
-	dir, flags := t.TempDir(), config.Flags{LastEngine: config.RuntimeBuiltin}
-	for _, part := range []string{"images", "c"} { // as version 0.2 has made them
-		if err := os.MkdirAll(filepath.Join(dir, datadir.Engine, part), 0o700); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := (config.Stored{Flags: flags}).Save(dir); err != nil {
-		t.Fatal(err)
-	}
-	d := &daemon{
-		cfg:     config.Config{DataDir: dir, Flags: flags, Logger: slog.New(slog.DiscardHandler)},
-		process: process{takeover: &takeover{judged: make(chan struct{})}},
-	}
-	for _, judged := range []bool{false, true} {
-		if judged {
-			close(d.takeover.judged)
-		}
-		d.allowConversionIfFree()
-		back := checkSuccessor(program.Version{Level: 2, Handover: parent.Protocol}, dir)
-		if got := engine.Convertible(filepath.Join(dir, datadir.Engine)); got != judged || (back != nil) != judged {
-			t.Errorf("judged %t: convertible %t, the way back: %v", judged, got, back)
-		}
 	}
 }

@@ -237,7 +237,6 @@ func (d *daemon) runMemberships(ctx context.Context) error {
 			continue
 		case errors.Is(err, leave.ErrLeft):
 			keepFlags(d.cfg)
-			d.allowConversionIfFree()
 			d.setState(swarm.LocalNodeStateInactive, "")
 		case errors.Is(err, errNoSwarm) && o.cfg.ForceNewCluster:
 			return fmt.Errorf("%s holds no state to make a new cluster of: start without --force-new-cluster",

@@ -17,7 +17,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/manager"
 	"github.com/meshswarm/meshswarm/agent/rpc"
 	"github.com/meshswarm/meshswarm/agent/task"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/mesh/relay"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -72,14 +71,6 @@ func (s *leaderSession) setConnected(addr string) {
 	}
 	if s.connected.Swap(addr != "") != (addr != "") {
 		s.relays.Check()
-	}
-}
-
-// setLevel records the swarm's level, which the leader has sent.
-func (s *leaderSession) setLevel(level int) {
-	s.member.setLevel(level)
-	if feature.NativeRuntime.At(level) {
-		allowConversion(s.settings.Config)
 	}
 }
 

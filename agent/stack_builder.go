@@ -79,7 +79,7 @@ func (s *stackBuilder) startLocked() error {
 		return fmt.Errorf("the path of its directory, %s, is %d bytes long, and may have %d, because there are "+
 			"sockets in it: give the node a shorter --data-dir", dir, len(dir), maxEngineDir)
 	}
-	if err := errors.Join(os.MkdirAll(dir, 0o700), engine.AllowConversion(dir)); err != nil {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	runtime := ""

@@ -21,7 +21,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
 	"github.com/meshswarm/meshswarm/agent/parent"
 	"github.com/meshswarm/meshswarm/agent/program"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -160,9 +159,6 @@ func checkSuccessor(v program.Version, dataDir string) error {
 			v.Version)
 	case v.Level < kept.Level:
 		return fmt.Errorf("meshswarm %s is too old for this swarm, which is at level %d", v.Version, kept.Level)
-	case !feature.NativeRuntime.At(v.Level) && kept.UsesBuiltin() &&
-		engine.Convertible(filepath.Join(dataDir, datadir.Engine)):
-		return fmt.Errorf("meshswarm %s is too old for the data of this node's built-in engine", v.Version)
 	}
 	return nil
 }
@@ -210,9 +206,6 @@ func (u *upgrader) run(ctx context.Context) *handover.Conn {
 					if e.Failure != "" {
 						awaitHealth(ctx, t.Health, u.d.health)
 					}
-				}
-				if e.Failure == "" {
-					u.d.allowConversionIfFree()
 				}
 				u.end(e.Failure)
 			}

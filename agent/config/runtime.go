@@ -13,7 +13,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/internal/node/datadir"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
@@ -118,22 +117,10 @@ func (st Stored) ChooseRuntime(
 	if flag == "" || c.Name() == last.Name() {
 		return c, changes, nil
 	}
-	if flag == engine.NativeRuntime && st.mustKeepOldFormat(dataDir) {
-		return c, false, errors.New("--oci-runtime native: this node must be able to go back to version 0.2 until " +
-			"its swarm has level 3: upgrade all nodes (`meshswarm doctor` names those that are left), let this one " +
-			"run with its present runtime until then, and try again")
-	}
 	if err := check(flag); err != nil {
 		return c, false, fmt.Errorf("--oci-runtime %s: %w (see `meshswarm doctor`)", flag, err)
 	}
 	return c, changes, nil
-}
-
-// mustKeepOldFormat reports whether the built-in engine's directory has to stay as version 0.2 reads it, because the
-// node may still go back to that version.
-func (st Stored) mustKeepOldFormat(dataDir string) bool {
-	inOldSwarm := datadir.IsMember(dataDir) && !feature.NativeRuntime.At(st.Level)
-	return inOldSwarm && !engine.Convertible(filepath.Join(dataDir, datadir.Engine))
 }
 
 // defaults are the runtimes that a new engine tries, in this order.

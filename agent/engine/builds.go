@@ -3,7 +3,6 @@ package engine
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -20,7 +19,6 @@ import (
 
 // buildRoutes are the routes of Docker's API for builds. Docker's own router for them would bring BuildKit along.
 type buildRoutes struct {
-	dir     string
 	builder *build.Builder
 }
 
@@ -36,10 +34,6 @@ const noBuildKit = "BuildKit: use `meshswarm build`, or `docker build` with DOCK
 func features() map[string]bool { return map[string]bool{"buildkit": false} }
 
 func (r buildRoutes) build(ctx context.Context, w http.ResponseWriter, req *http.Request, _ map[string]string) error {
-	if !Convertible(r.dir) {
-		return errdefs.Unavailable(errors.New("this node can still go back to version 0.2, which has no builds: " +
-			"upgrade all nodes of the swarm first (`meshswarm upgrade`)"))
-	}
 	return r.builder.Build(ctx, w, req)
 }
 

@@ -4,7 +4,6 @@ import (
 	"archive/tar"
 	"bytes"
 	"io"
-	"os"
 	"strings"
 	"testing"
 
@@ -64,11 +63,5 @@ func TestBuildRoutes(t *testing.T) {
 	}
 	if err := e.BuildCancel(ctx, "id"); err == nil || !strings.Contains(err.Error(), "`meshswarm build`") {
 		t.Errorf("a route of BuildKit: %v", err)
-	}
-	if err := os.Remove(e.dir + "/e/format.json"); err != nil {
-		t.Fatal(err)
-	}
-	if err := build(); err == nil || !strings.Contains(err.Error(), "version 0.2") {
-		t.Errorf("a build in a directory that 0.2 must read: %v", err)
 	}
 }

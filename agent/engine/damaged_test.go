@@ -168,7 +168,7 @@ func TestDamagedFormatAndIndex(t *testing.T) {
 	withData(t, e)
 	for _, path := range []string{e.dir.path("format.json"), e.dir.path("images/images.json")} {
 		noErrors(t, os.WriteFile(path, []byte("{"), 0o600))
-		if f := reopen(t, dir).format; f == nil || !f.Range {
+		if f := reopen(t, dir).format; !f.Range {
 			t.Errorf("the format is %+v", f)
 		}
 		checkReport(t, dir, path)

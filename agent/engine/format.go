@@ -12,8 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
-// formatFile is in the directory of an engine that never goes back to version 0.2. Without it, the engine converts
-// nothing, and stores only what 0.2 reads.
+// formatFile, in the engine's directory, holds a format.
 const formatFile = "format.json"
 
 // format is the content of formatFile.
@@ -23,42 +22,33 @@ type format struct {
 	Range bool `json:"range,omitempty"`
 }
 
-// Convertible reports whether the engine with this directory may store what version 0.2 cannot read: it is new, or
-// AllowConversion has been called.
-func Convertible(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, formatFile))
-	_, used := os.Stat(filepath.Join(dir, imagesDir))
-	return err == nil || errors.Is(used, fs.ErrNotExist)
-}
-
-// AllowConversion records that the engine with this directory never goes back to version 0.2. It takes effect when the
-// engine is next opened.
-func AllowConversion(dir string) error {
+// CreateFormat gives an engine's directory its format file, unless it has one.
+func CreateFormat(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, formatFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return format{}.write(dir)
 }
 
-// readFormat returns the format of an engine's directory, or nil if it has the format of version 0.2.
-func readFormat(dir string, log *slog.Logger) (*format, error) {
-	if !Convertible(dir) {
-		return nil, nil
+// readFormat returns the format of an engine's directory, which it creates for a new engine.
+func readFormat(dir string, log *slog.Logger) (format, error) {
+	var f format
+	if err := errors.Join(os.MkdirAll(dir, 0o700), CreateFormat(dir)); err != nil {
+		return f, err
 	}
-	if err := errors.Join(os.MkdirAll(dir, 0o700), AllowConversion(dir)); err != nil {
-		return nil, err
-	}
-	f, path := &format{}, filepath.Join(dir, formatFile)
-	damaged := jsonfile.Read(path, f)
+
+	path := filepath.Join(dir, formatFile)
+	damaged := jsonfile.Read(path, &f)
 	if damaged == nil {
 		return f, nil
 	}
+
 	log.Error("read "+path, "err", damaged)
-	// The file is copied, and not renamed: a directory without it is one of version 0.2.
+	// The file is copied, and not renamed: a directory without it would forget its range.
 	old, _ := os.ReadFile(path)
 	f.Range = hasRealOwners(filepath.Join(dir, volumesDir))
 	if err := errors.Join(os.WriteFile(path+jsonfile.Damaged, old, 0o600), f.write(dir)); err != nil {
-		return nil, fmt.Errorf("replace the damaged file %s: %w", path, err)
+		return f, fmt.Errorf("replace the damaged file %s: %w", path, err)
 	}
 	return f, nil
 }

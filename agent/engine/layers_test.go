@@ -64,7 +64,7 @@ func TestLayers(t *testing.T) {
 				testImageFiles(t, e, 127, false) // the most that Docker builds
 				testImageFiles(t, e, 260, true)  // too many for an overlay
 			}
-			testConversion(t, newEngine(t, program, account), crun)
+			testConversion(t, newEngine(t, program, account))
 		})
 	}
 }
@@ -169,8 +169,8 @@ func testImageFiles(t *testing.T, e *testEngine, count int, copied bool) {
 	}
 }
 
-// testConversion: containers of gVisor and of crun keep their files while an engine of version 0.2 is converted.
-func testConversion(t *testing.T, e *testEngine, crun string) {
+// testConversion: containers keep their files while their image is converted for another runtime.
+func testConversion(t *testing.T, e *testEngine) {
 	reopen := func(runtime ...string) {
 		e.stop(syscall.SIGTERM)
 		e.runtime = runtime
@@ -195,25 +195,11 @@ func testConversion(t *testing.T, e *testEngine, crun string) {
 		}
 	}
 	sandboxed := start("gVisor")
-	format := filepath.Join(e.dir, "e", "format.json")
-	if err := os.Rename(format, format+".away"); err != nil || engine.Convertible(filepath.Dir(format)) {
-		t.Fatalf("the directory is convertible: %v", err)
-	}
-	reopen(crun)
-	old := start("the tree")
-	if err := os.Rename(format+".away", format); err != nil || stored("layers") != 0 {
-		t.Fatalf("converted too early: %v", err)
-	}
 
 	reopen(engine.NativeRuntime)
 	polltest.Until(t, "the conversion", func() bool { return stored("blobs/sha256/*") == 2 })
 	fresh := start("layers")
 	has(sandboxed, "gVisor")
-	has(old, "the tree")
-	if stored("rootfs/*.tree") != 1 {
-		t.Error("a running container has lost its image's files")
-	}
-	e.remove(t, old)
 	if n := stored("rootfs/*"); n != 0 {
 		t.Errorf("%d root file systems beside the layers", n)
 	}

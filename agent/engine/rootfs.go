@@ -30,7 +30,7 @@ type imageStore struct {
 
 // openImages opens the store of images, when the engine knows its runtime and its users.
 func openImages(rt *runtimes, sandboxes string, log *slog.Logger) (s *imageStore, err error) {
-	s = &imageStore{sharesLayers: rt.native != nil && rt.format != nil, ids: rt.ids, sandboxes: sandboxes}
+	s = &imageStore{sharesLayers: rt.native != nil, ids: rt.ids, sandboxes: sandboxes}
 	if dir := rt.dir.path(imagesDir); s.sharesLayers {
 		s.Store, err = images.OpenShared(dir, log, images.Sharing{IDs: rt.ids, InUse: rt.dir.startedOn})
 	} else {
@@ -89,20 +89,12 @@ func (s *imageStore) files(id string) (root fs.FS, done func(), err error) {
 
 // forKernel returns an image in the form that a shim mounts in the machine's kernel.
 func (s *imageStore) forKernel(id string) (*shim.Native, error) {
-	if s.sharesLayers {
-		root, dirs, err := s.LayerDirs(digest.Digest(id))
-		n := &shim.Native{Unpack: images.UnpackCommand(root)}
-		if len(dirs) > 0 {
-			n.Tree, n.Lower = dirs[0], dirs[1:]
-		}
-		return n, err
+	root, dirs, err := s.LayerDirs(digest.Digest(id))
+	n := &shim.Native{Unpack: images.UnpackCommand(root)}
+	if len(dirs) > 0 {
+		n.Tree, n.Lower = dirs[0], dirs[1:]
 	}
-	root, err := s.RootFS(digest.Digest(id))
-	if err != nil {
-		return nil, err
-	}
-	tree, err := s.Tree(digest.Digest(id), s.ids)
-	return &shim.Native{Tree: tree, Unpack: images.UnpackCommand(root)}, err
+	return n, err
 }
 
 // ownerOf returns the owner of a file in an image.

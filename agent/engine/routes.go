@@ -41,7 +41,7 @@ func (e *Engine) handler() http.Handler {
 		containerrouter.NewRouter(e, decoder, true),
 		volumerouter.NewRouter(e.volumes, noCluster{}),
 		imageRoutes{e.images, e.builder, e.registrySettings, e.eventLog, e.log},
-		buildRoutes{e.cfg.Dir, e.builder},
+		buildRoutes{e.builder},
 		networkRoutes{},
 		systemrouter.NewRouter(e, nil, e.builder, features),
 	} {

@@ -85,8 +85,7 @@ type runtimes struct {
 	dir engineDir
 	// configured is Config.Runtime.
 	configured string
-	// format is nil while version 0.2 must be able to open the directory.
-	format *format
+	format     format
 	// program is the path of a copy of this binary, which is kept while containers use it. Started by that path, the
 	// binary acts as gVisor.
 	program string
@@ -130,10 +129,6 @@ func (n *Native) driver() string {
 
 // find prepares the runtimes, and decides which users containers have.
 func (rt *runtimes) find() (err error) {
-	if rt.configured == NativeRuntime && rt.format == nil {
-		return errors.New("the native runtime converts the node's images, and version 0.2 could not read them again: " +
-			"start the node as before, and change the runtime when the swarm has level 3")
-	}
 	rt.ids, _ = usersOf(string(rt.dir), rt.configured) // Obstacle reports it
 	if rt.plain() {
 		rt.ids = userns.None()
@@ -144,7 +139,7 @@ func (rt *runtimes) find() (err error) {
 		rt.native.ids = rt.ids
 	}
 	usesRange := os.Getuid() != 0 && !rt.ids.Single()
-	if usesRange && rt.format != nil && !rt.format.Range {
+	if usesRange && !rt.format.Range {
 		rt.format.Range = true
 		if err := rt.format.write(string(rt.dir)); err != nil {
 			return err

@@ -106,7 +106,7 @@ func labelledOwner(labels map[string]string) (o owner, given bool, err error) {
 
 // hasRange reports whether the engine uses a range of user IDs and has recorded that in its format. Its volumes may
 // then still be from a time with a single user.
-func (rt *runtimes) hasRange() bool { return rt.format != nil && rt.format.Range && !rt.ids.Single() }
+func (rt *runtimes) hasRange() bool { return rt.format.Range && !rt.ids.Single() }
 
 // adoptVolumes gives the files in a container's volumes the real owners that they only appeared to have while the
 // account had a single user. Files without a recorded owner go to the user to, unless that is root or the mount is

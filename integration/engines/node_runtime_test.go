@@ -10,11 +10,9 @@ import (
 
 	"github.com/docker/docker/client"
 
-	builtin "github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/internal/releases"
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
@@ -76,69 +74,31 @@ func contains(t *testing.T, text, want string) {
 	}
 }
 
-// programOf02 returns the path of version 0.2.
-func programOf02(t *testing.T) string {
-	t.Helper()
-	return releases.Program(t, "6208dae")
-}
-
-// TestConversionWaitsForLevel: a worker goes back to 0.2 as long as another node runs that, and not after it.
-func TestConversionWaitsForLevel(t *testing.T) {
+// TestRuntimeChanges: a node keeps its runtime until its owner changes it, and its tasks stop cleanly then.
+func TestRuntimeChanges(t *testing.T) {
 	skiptest.NotInCI(t)
 	lab.OnlyOnce(t)
-	t.Setenv(client.EnvOverrideHost, "")
-	old := programOf02(t)
-	l := lab.NewOf(t, lab.InstallCopy(t, old), "", 2, 1)
-	convertible := func(i int) bool { return builtin.Convertible(filepath.Join(l.Data(i), "engine")) }
-	l.On(t, 1, "upgrade", "--to", l.Binary, "node2")
-	if convertible(2) {
-		t.Fatal("the worker may convert its directory in a swarm of level 2")
-	}
-	l.On(t, 1, "upgrade", "--to", old, "node2")
-	l.On(t, 1, "upgrade", "--to", l.Binary)
-	lab.Eventually(t, time.Minute, "both nodes may convert their directories", func() error {
-		if !convertible(1) || !convertible(2) {
-			return fmt.Errorf("manager: %t, worker: %t", convertible(1), convertible(2))
-		}
-		return nil
-	})
-}
-
-// TestRuntimeOfReleasedNode: a node of 0.2 keeps gVisor, and its data in start-first updates, until its owner changes
-// the runtime; and cannot do that while it may have to go back.
-func TestRuntimeOfReleasedNode(t *testing.T) {
-	skiptest.NotInCI(t)
-	lab.OnlyOnce(t)
-	n := startSoleBuiltin(t, programOf02(t))
-	n.Do(t, append([]string{"service", "create", "--name", "db", "--update-order", "start-first",
-		"--restart-condition", "on-failure", "--update-monitor", "1s"}, n.careful("db")...)...)
-	n.Binary = lab.Binary(t)
-	data, pid := filepath.Join(n.Dir, "d"), n.PID(t)
-	out, _ := n.Run("up", "--detach", "--data-dir", data, "--oci-runtime", "native")
-	contains(t, out, "until its swarm has level 3")
-	if n.PID(t) != pid || builtin.Convertible(data+"/engine") {
-		t.Fatal("the refusal has changed something")
-	}
+	n := startSoleBuiltin(t, lab.Binary(t))
+	n.Terminate(t)
+	n.Up(t, "--oci-runtime", "gvisor")
+	n.Do(t, append([]string{"service", "create", "--name", "db"}, n.careful("db")...)...)
+	n.await(t, "db", "gvisor")
 
 	n.Terminate(t)
-	contains(t, n.Up(t), "with gVisor (kept from version 0.2)")
-	contains(t, n.Do(t, "service", "update", "--force", "db"), "in gVisor stop first")
-	n.await(t, "db", "gvisor clean gvisor")
-	lab.Eventually(t, time.Minute, "a command beside the new task, whose locks hold", func() error {
+	contains(t, n.Up(t), "with gVisor (chosen with --oci-runtime)")
+	contains(t, n.Do(t, "node", "inspect", "--pretty", "self"), "gvisor (chosen with --oci-runtime)")
+	lab.Eventually(t, time.Minute, "a command beside the task, whose locks hold", func() error {
 		if out, err := n.Run("-H", n.Host, "run", "-T", "db", "sh", "-c", ":"); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil
 	})
-	contains(t, n.Do(t, "node", "inspect", "--pretty", "self"), "gvisor (kept from version 0.2)")
-	out, _ = n.Run("doctor", "--data-dir", data)
-	contains(t, out, "--detach --oci-runtime native")
 
 	contains(t, n.Up(t, "--oci-runtime", "native"), "with the native runtime (chosen with --oci-runtime)")
-	n.await(t, "db", "gvisor clean gvisor clean native")
+	n.await(t, "db", "gvisor clean native")
 	n.Terminate(t) // its task goes on, and must not do so in a node that asks for gVisor
 	contains(t, n.Up(t, "--oci-runtime", "gvisor"), "with gVisor (chosen with --oci-runtime)")
-	n.await(t, "db", "gvisor clean gvisor clean native clean gvisor")
+	n.await(t, "db", "gvisor clean native clean gvisor")
 }
 
 // TestMachineShutsDown: containers stop with the machine and with `down`, and not with the node alone. scripts/vm.sh

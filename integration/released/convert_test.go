@@ -1,14 +1,12 @@
 package released
 
 import (
-	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/agent/engine"
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
 	"github.com/meshswarm/meshswarm/integration/releaseddatatest"
@@ -24,12 +22,6 @@ func TestReleasedImagesConvert(t *testing.T) {
 		n, dir := start(t, f), filepath.Join(f.Dir, "engine")
 		const list = "images --no-trunc --format {{.ID}},{{.Repository}}:{{.Tag}}"
 		want := n.docker(t, strings.Fields(list)...)
-		lab.Eventually(t, time.Minute, "the swarm's level 3", func() error {
-			if !engine.Convertible(dir) {
-				return errors.New("the engine may not convert its directory")
-			}
-			return nil
-		})
 		for _, runtime := range []string{"native", "builtin"} {
 			n.do(t, "down")
 			awaitEnd(t, f.Dir)
