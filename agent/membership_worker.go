@@ -93,7 +93,6 @@ func (m *membership) buildWorker() (err error) {
 		Drain:      m.plane.Drain,
 		Dir:        s.Path(datadir.Tasks),
 		Sealer:     m.seal,
-		Level:      func() int { return datadir.StoredLevel(s.DataDir) },
 		Logger:     s.Logger,
 		Registry:   s.Registry,
 		Permit:     m.permit,

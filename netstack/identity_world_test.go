@@ -96,7 +96,7 @@ func (n *upgradableNode) startAgent(t *testing.T) {
 	n.metrics = append(n.metrics, registry)
 	stack, err := New(Config{
 		PublishAddr: n.host, Egress: n.outside, Sockets: n.sockets,
-		Budget: budget.New(smallBudget).Released(), Registry: registry,
+		Budget: budget.New(smallBudget), Registry: registry,
 	})
 	if err != nil {
 		t.Fatal(err)

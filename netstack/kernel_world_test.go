@@ -144,7 +144,7 @@ func (w *nearWorld) openSockets(_ context.Context, family int) (fds []int, err e
 func (w *nearWorld) startAgent() (old *testAgent) {
 	t, fenced := w.t, new(atomic.Bool)
 	n, err := New(Config{
-		Sockets: w, Budget: w.budget.Released(), Registry: prometheus.NewPedanticRegistry(),
+		Sockets: w, Budget: w.budget, Registry: prometheus.NewPedanticRegistry(),
 		Fenced: func(string) bool { return fenced.Load() },
 	})
 	if err != nil {

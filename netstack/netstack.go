@@ -43,10 +43,6 @@ type Config struct {
 	// PathMTU returns the size of the largest packet that can reach another node, given its mesh address, as far as the
 	// host knows. 0 is MTU. It is called twice a second while there are large packets.
 	PathMTU func(node netip.Addr) int
-	// Underlay is the name of PathMTU in version 0.1.
-	//
-	// Deprecated: Use PathMTU.
-	Underlay func(node netip.Addr) int
 	// Reachable reports whether another node, given its mesh address, answers at present. New flows to VIPs and
 	// published ports prefer such nodes. nil means that all nodes answer.
 	Reachable func(node netip.Addr) bool
@@ -57,7 +53,7 @@ type Config struct {
 	// Sockets provides the sockets of published ports.
 	Sockets Sockets
 	// Budget limits the memory of connections and flows. A node shares it with its sites. nil is a budget of 4 GiB.
-	Budget *budget.Budget
+	Budget *budget.Account
 }
 
 // Sockets returns the socket that an earlier process has left for an address, or else the result of open.
@@ -86,9 +82,6 @@ func New(cfg Config) (*Netstack, error) {
 		return nil, errors.New("netstack: MTU must be between 1280 and 65535")
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	if cfg.PathMTU == nil {
-		cfg.PathMTU = cfg.Underlay
-	}
 	n := &Netstack{}
 	n.tabs.Store(compile(&Tables{}))
 	var err error

@@ -81,7 +81,7 @@ func newProxy(cfg Config, tables func() *tables) (*proxy, error) {
 		log:       cfg.Logger.With("component", "netstack"),
 		tables:    tables,
 		outside:   cfg.Egress,
-		budget:    cmp.Or(budget.AccountOf(cfg.Budget), budget.ForMemory(0)),
+		budget:    cmp.Or(cfg.Budget, budget.ForMemory(0)),
 		limits:    defaultDialLimits,
 		metrics:   newProxyMetrics(cfg.Registry),
 		resolvers: dns.NewResolvConf(resolvConf, cfg.Resolvers),

@@ -63,7 +63,7 @@ func TestRangeLeavesRoom(t *testing.T) {
 		w, memory := newTestWorld(t), budget.ForMemory(0)
 		memory.SetAside(memory.FreeFiles() - newListenRound(memory).spared - fit)
 		const first, single = 20000, 30000
-		n := w.node("100.127.0.1", func(c *Config) { c.Budget = memory.Released() })
+		n := w.node("100.127.0.1", func(c *Config) { c.Budget = memory })
 		task := w.task(n, "10.1.0.10")
 		task.echoUDP(t, 80)
 		for port := first + 1; port <= first+2*maxOwnerSearches; port++ {

@@ -161,7 +161,7 @@ func TestFullServiceLeavesRoom(t *testing.T) {
 	const size = 2 << 20
 	w := newTestWorld(t)
 	outside := newFakeOutside(t)
-	n := w.node("100.127.0.1", func(c *Config) { c.Budget, c.Egress = budget.New(size).Released(), outside })
+	n := w.node("100.127.0.1", func(c *Config) { c.Budget, c.Egress = budget.New(size), outside })
 	busy, quiet := w.task(n, "10.1.0.2"), w.task(n, "10.1.0.3")
 	busy.echoTCP(t, 80)
 	quiet.echoTCP(t, 80)

@@ -64,10 +64,6 @@ type ClientConfig struct {
 	Handler Handler
 	// NewSet returns an empty set for a session that is not resumed; nil means assign.NewSet.
 	NewSet func() AssignmentSet
-	// Picture is the name of NewSet in version 0.1.
-	//
-	// Deprecated: Use NewSet.
-	Picture func() AssignmentSet
 	// Renew, if set, is called when the node needs a new certificate.
 	Renew func()
 	// Trust, if set, is called with the certificates of the CAs that the node must trust from now on.
@@ -103,9 +99,6 @@ type Client struct {
 func NewClient(cfg ClientConfig) (*Client, error) {
 	if cfg.RPC == nil || cfg.Managers == nil || cfg.Facts == nil || cfg.Handler == nil {
 		return nil, errors.New("dispatch: a Client needs RPC, Managers, Facts and Handler")
-	}
-	if cfg.NewSet == nil {
-		cfg.NewSet = cfg.Picture
 	}
 	if cfg.NewSet == nil {
 		cfg.NewSet = func() AssignmentSet { return assign.NewSet() }

@@ -153,7 +153,6 @@ func TestResumeAfterUnusualSession(t *testing.T) {
 		"broken between parts": {lost: 1, resumes: true},
 		"broken after a share": {lost: 2, resumes: true},
 		"broken full update":   {ignoresDigest: true, lost: 1, resumes: true},
-		"leader of 0.5":        {ignoresDigest: true, edit: func(u *assign.Update) { u.Hashes = nil }},
 		"damaged share":        {edit: func(u *assign.Update) { u.Shares = append(u.Shares, u.Shares[0][:9]) }},
 	} {
 		t.Run(name, func(t *testing.T) {

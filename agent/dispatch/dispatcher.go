@@ -66,10 +66,6 @@ type Config struct {
 	// Acknowledges reports whether a node's machine acknowledges what is sent over its connection from addr, even if
 	// the node itself is silent (rpc.Server.Acknowledges). nil: unknown.
 	Acknowledges func(nodeID, addr string, within time.Duration) bool
-	// Answers is the name of Acknowledges in version 0.1.
-	//
-	// Deprecated: Use Acknowledges.
-	Answers func(nodeID, addr string, within time.Duration) bool
 	// Retransmitted counts the segments that were sent again over such a connection. nil: unknown.
 	Retransmitted func(nodeID, addr string) uint32
 	// AddrLost reports whether this machine has lost the address at which nodes call it. nil means never.
@@ -99,9 +95,6 @@ type Dispatcher struct {
 func New(cfg Config) (*Dispatcher, error) {
 	if cfg.Store == nil || cfg.Proposer == nil || cfg.Leader == nil {
 		return nil, errors.New("dispatch: a Dispatcher needs Store, Proposer and Leader")
-	}
-	if cfg.Acknowledges == nil {
-		cfg.Acknowledges = cfg.Answers
 	}
 	cfg.Clock = cmp.Or[Clock](cfg.Clock, systemClock{})
 	cfg.Period = cmp.Or(cfg.Period, DefaultPeriod)

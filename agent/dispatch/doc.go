@@ -13,7 +13,6 @@
 //
 //	failure_detector.go  when a silent node counts as down; deafness.go: when the leader itself cannot listen
 //	arrival.go           how long a new leader waits for nodes; client_follow.go: how they learn of it
-//	features.go          what is removed from reports until the swarm's level allows it
 //	low_water.go         when a change is in effect on all nodes. A task's stop signal waits for that, so that no
 //	                     client still connects to it
 //	cloned_node.go       how a clone is told from a node that has moved

@@ -157,17 +157,15 @@ func (s *session) register(ctx context.Context) error {
 		facts, version, note := s.facts, s.factsVersion, s.cloneNote
 		s.mu.Unlock()
 		watched := s.term.watched.all.Load()
-		sameQuestions := s.storedLevel == view.Level() && s.storedWatched == watched
-		if s.storedAs == old.Modified && s.storedVersion == version && sameQuestions {
+		if s.storedAs == old.Modified && s.storedVersion == version && s.storedWatched == watched {
 			return nil
 		}
-		facts = facts.storableAt(view.Level())
 		n := s.describe(old, facts)
 		n.BindSources = mergeSources(old.BindSources, facts.BindSources, watched)
 		n.SetMessage(cmp.Or(facts.engineProblem(), note))
 		isFull := tooLarge == [2]uint64{old.Modified, version}
 		if isFull {
-			asFull(n, old, view.Level())
+			asFull(n, old)
 		}
 		ops := endDrill(view.Cluster(), old)
 		if other := nodeChangingKey(view, n); n.Mesh.NextKey != "" && other != nil {
@@ -184,7 +182,6 @@ func (s *session) register(ctx context.Context) error {
 		if len(ops) == 0 && reflect.DeepEqual(old, n) {
 			s.storedAs = old.Modified
 			s.storedVersion = version
-			s.storedLevel = view.Level()
 			s.storedWatched = watched
 			return nil
 		}

@@ -9,8 +9,7 @@ import (
 )
 
 // Heartbeats cost the leader time for each node, so a large swarm stretches their period and its timeouts by a whole
-// factor. The leader tells each node that factor. Nodes up to 0.5 cannot follow it: they send and get heartbeats at
-// the base rate, and only have longer before they count as down.
+// factor. The leader tells each node that factor.
 
 const (
 	// nodesPerStretch is how many nodes raise the factor by one.
@@ -40,9 +39,9 @@ func (t *term) period() time.Duration { return t.stretch.of(t.cfg.Period) }
 
 // sendHeartbeats sends a heartbeat after each period without a message, also while the sender waits for other sessions
 // or for the store: on a busy manager that can take longer than a node's timeout.
-func (s *session) sendHeartbeats(ctx context.Context, canStretch bool) error {
+func (s *session) sendHeartbeats(ctx context.Context) error {
 	for {
-		wait, err := s.beat(canStretch)
+		wait, err := s.beat()
 		if err != nil {
 			return err
 		}
@@ -53,7 +52,7 @@ func (s *session) sendHeartbeats(ctx context.Context, canStretch bool) error {
 }
 
 // beat sends a new factor, or a heartbeat if one is due. It returns when to call it again.
-func (s *session) beat(canStretch bool) (wait time.Duration, err error) {
+func (s *session) beat() (wait time.Duration, err error) {
 	select {
 	case s.sending <- struct{}{}:
 		defer func() { <-s.sending }()
@@ -63,7 +62,7 @@ func (s *session) beat(canStretch bool) (wait time.Duration, err error) {
 	factor := s.term.stretch.factor()
 	wait = s.sentStretch.of(s.term.cfg.Period) - time.Since(s.sentAt)
 	switch {
-	case canStretch && factor != s.sentStretch.factor():
+	case factor != s.sentStretch.factor():
 		s.sentStretch.set(factor)
 		err = s.stream.Send(downMessage{Stretch: factor})
 	case wait > 0:

@@ -89,15 +89,15 @@ func TestHeartbeatsFollowSizeOfSwarm(t *testing.T) {
 	})
 }
 
-// A node of 0.5 gets heartbeats at the base rate. It is down after the stretched timeout, like the others.
-func TestOldNodeInLargeSwarm(t *testing.T) {
+// A silent node gets heartbeats until it is down, which is after the stretched timeout.
+func TestSilentNodeInLargeSwarm(t *testing.T) {
 	onVirtualClock(t, func(t *testing.T, m *manager) {
 		m.addNode("n1", swarm.NodeRoleWorker)
 		m.resize(501)
 		<-time.After(time.Second)
 		r, began := m.raw("n1"), time.Now()
 		for last := began; r.Receive(&downMessage{}) == nil; last = time.Now() {
-			if gap := time.Since(last); gap > DefaultPeriod {
+			if gap := time.Since(last); gap > 3*DefaultPeriod {
 				t.Errorf("the leader was silent for %v", gap)
 			}
 		}

@@ -57,7 +57,7 @@ func dropRepeated(n *state.Node) {
 
 // asFull changes a node that is too large with its new facts. It keeps its former lists. The leader no longer knows
 // where its data is, so it gets no new tasks, and its message says why.
-func asFull(n, old *state.Node, level int) {
+func asFull(n, old *state.Node) {
 	dropRepeated(n)
 	n.Volumes, n.Paths, n.BindSources, n.UsedDuplicates = old.Volumes, old.Paths, old.BindSources, old.UsedDuplicates
 	n.Status.State = swarm.NodeStateDisconnected

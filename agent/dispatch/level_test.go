@@ -41,11 +41,9 @@ func TestSessionLevel(t *testing.T) {
 	f.addNode("n1", swarm.NodeRoleWorker)
 	s := m.raw("n1")
 	s.send(upMessage{Facts: &Facts{}})
-	s.until("the level", func(m downMessage) bool { return m.Level == 1 })
-	setLevel(2)
-	s.until("the new level", func(m downMessage) bool { return m.Level == 2 })
+	s.until("the level", func(m downMessage) bool { return m.Level == state.Level })
 
-	// A program of 0.1 does not send its level.
+	// A program that sends no level counts as level 1.
 	f.addNode("old", swarm.NodeRoleWorker)
 	change(f, f.store.View().Node("old"), func(n *state.Node) {
 		n.Status.State = swarm.NodeStateDown
@@ -63,6 +61,7 @@ func TestSessionLevel(t *testing.T) {
 
 	f.addNode("n2", swarm.NodeRoleWorker)
 	setLevel(state.Level + 1)
+	s.until("the new level", func(m downMessage) bool { return m.Level == state.Level+1 })
 	late := f.runNode("n2", m)
 	polltest.Until(t, "the client to give up", func() bool { return late.renews.Load() == -1 })
 }

@@ -55,7 +55,7 @@ type Facts struct {
 type TaskStatus struct {
 	TaskID string           `json:"TaskID"`
 	Status swarm.TaskStatus `json:"Status"`
-	// Reasons belongs to the texts of Status. Workers up to 0.4 send none, and leaders up to 0.4 ignore it.
+	// Reasons belongs to the texts of Status.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 }
 
@@ -83,9 +83,10 @@ type upMessage struct {
 	Ending   bool         `json:"Ending,omitempty"` // the node's process shuts down cleanly; its tasks continue
 	// Absence, with Ending, is how long it may take to come back, because it is being upgraded.
 	Absence time.Duration `json:"Absence,omitempty"`
-	// Digest, in the first message, describes the assignments that the node has already. Leaders up to 0.5 ignore it.
+	// Digest, in the first message, describes the assignments that the node has already.
 	Digest *assign.Digest `json:"Digest,omitempty"`
-	// CanStretch, in the first message, says that the node follows downMessage.Stretch.
+	// CanStretch, in the first message, says that the node follows downMessage.Stretch, as all nodes do. Only leaders
+	// of 0.6 read it.
 	CanStretch bool `json:"CanStretch,omitempty"`
 }
 
@@ -100,8 +101,7 @@ type downMessage struct {
 	Renew   bool         `json:"Renew,omitempty"` // get a new certificate: for another role, or by another CA
 	Roots   []byte       `json:"Roots,omitempty"` // the certificates of the CAs that the node must trust from now on
 	Level   int          `json:"Level,omitempty"` // the swarm's (state.Level)
-	// CloneOf refuses the session of a clone: the original node has a session from this address. Nodes of 0.2 only see
-	// the session end.
+	// CloneOf refuses the session of a clone: the original node has a session from this address.
 	CloneOf string `json:"CopyOf,omitempty"`
 	// Watch replaces the paths for which the node reports Facts.BindSources. The list may be empty.
 	Watch *[]string `json:"Watch,omitempty"`
@@ -114,7 +114,7 @@ type downMessage struct {
 type welcome struct {
 	Period  time.Duration `json:"Period"`
 	Timeout time.Duration `json:"Timeout"`
-	// Term is the leader's term in Raft. Leaders up to 0.5 send none.
+	// Term is the leader's term in Raft.
 	Term uint64 `json:"Term,omitempty"`
 }
 

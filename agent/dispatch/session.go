@@ -43,7 +43,6 @@ type session struct {
 	sentLevel     int       // the swarm's level that was sent last
 	storedAs      uint64    // Modified of the node when the store last had its facts ...
 	storedVersion uint64    // ... and the version of those facts
-	storedLevel   int       // of the swarm then: a higher one stores more facts
 	storedWatched *[]string // the watched paths then
 	sentWatched   *[]string // the watched paths that were sent last
 
@@ -157,7 +156,7 @@ func (s *session) serve(parent context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	stop2 := context.AfterFunc(ctx, s.stream.Close)
 	defer stop2()
-	g.Go(func() error { return s.sendHeartbeats(ctx, first.CanStretch) })
+	g.Go(func() error { return s.sendHeartbeats(ctx) })
 	g.Go(func() error {
 		if err := s.refuseClone(ctx); err != nil {
 			return err

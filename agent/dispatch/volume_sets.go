@@ -6,7 +6,6 @@ import (
 	"reflect"
 
 	"github.com/meshswarm/meshswarm/agent/rpc"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -43,7 +42,6 @@ func (d *Dispatcher) storeVolumeSet(ctx context.Context, node string, r state.Vo
 			return nil
 		}
 		s := old.WithReport(node, r, now.UTC().Round(0))
-		dropNewerFields(s, v.Level())
 		if reflect.DeepEqual(old, s) {
 			return nil
 		}
@@ -82,8 +80,7 @@ func holdsOrTakesOver(s *state.VolumeSet, node string) bool {
 	return s.Change != nil && s.Change.To == node && s.Change.Kind == state.ChangeFailover
 }
 
-// grantFor returns the set's credentials in the form that snapshot.OpenGrant reads. Without feature.SetKeys, that is
-// the whole file that describes the off-site store.
+// grantFor returns the set's credentials in the form that snapshot.OpenGrant reads.
 func grantFor(v state.View, s *state.VolumeSet) ([]byte, error) {
 	var file []byte
 	if b := v.Cluster().Backups; s.Policy.OffSite == state.SwarmStore && b.StoreID() != "" {
@@ -92,9 +89,6 @@ func grantFor(v state.View, s *state.VolumeSet) ([]byte, error) {
 		file = secret.Spec.Data
 	} else {
 		return nil, rpc.ErrNotFound.With("there is no secret %s", s.Policy.OffSite)
-	}
-	if !feature.SetKeys.At(v.Level()) {
-		return file, nil
 	}
 	store, err := snapshot.ParseOffSite(file)
 	if err != nil {

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"bytes"
 	"errors"
 	"testing"
 	"time"
@@ -15,6 +16,19 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// storeFile describes an off-site store.
+const storeFile = snapshottest.Key + "directory=/backups"
+
+// grantOf returns a set's credentials for that store.
+func grantOf(t *testing.T, set string, keying snapshot.Keying) []byte {
+	t.Helper()
+	store, err := snapshot.ParseOffSite([]byte(storeFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return store.Grant(set, keying)
+}
+
 // TestVolumeSets: a node gets the sets in which it has a part. Only the holder reports as such, and gets the secret.
 func TestVolumeSets(t *testing.T) {
 	t.Parallel()
@@ -23,13 +37,14 @@ func TestVolumeSets(t *testing.T) {
 	holder, keeper := f.startNode("n1", m), f.startNode("n2", m)
 	f.becomes("n1", swarm.NodeStateReady)
 	f.becomes("n2", swarm.NodeStateReady)
-	f.create(&state.Secret{ID: "key", Spec: swarm.SecretSpec{Data: []byte("hunter2")}},
+	f.create(&state.Secret{ID: "key", Spec: swarm.SecretSpec{Data: []byte(storeFile)}},
 		&state.VolumeSet{ID: "set", Holder: "n1", Epoch: 1, Keepers: []string{"n2"}, OffSiteSecret: "key"})
 	sets := func(n *node) map[string]state.VolumeSet { n.mu.Lock(); defer n.mu.Unlock(); return n.last.VolumeSets }
 	polltest.Until(t, "the set on both nodes", func() bool { return len(sets(holder)) == 1 && len(sets(keeper)) == 1 })
 
 	request := ContentRequest{Kind: state.KindVolumeSet, ID: "set"}
-	if c, err := holder.client.Content(t.Context(), request); err != nil || string(c.Data) != "hunter2" {
+	grant := grantOf(t, "set", snapshot.SharedKey)
+	if c, err := holder.client.Content(t.Context(), request); err != nil || !bytes.Equal(c.Data, grant) {
 		t.Errorf("the holder: %q, %v", c.Data, err)
 	}
 	if _, err := keeper.client.Content(t.Context(), request); !errors.Is(err, rpc.ErrForbidden) {
@@ -45,14 +60,11 @@ func TestVolumeSets(t *testing.T) {
 		t.Errorf("size %d, want the holder's", size)
 	}
 	stopping := state.VolumeSetReport{Set: "set", Epoch: 1, Status: &state.HolderStatus{Size: 1, Stopping: true}}
-	for _, level := range []int{3, 4} {
-		f.setLevel(level)
-		if err := holder.client.ReportVolumeSet(t.Context(), stopping); err != nil {
-			t.Fatal(err)
-		}
-		if stored := f.store.View().VolumeSet("set").Status.Stopping; stored != (level == 4) {
-			t.Errorf("at level %d, the holder's stop is stored: %t", level, stored)
-		}
+	if err := holder.client.ReportVolumeSet(t.Context(), stopping); err != nil {
+		t.Fatal(err)
+	}
+	if !f.store.View().VolumeSet("set").Status.Stopping {
+		t.Error("the holder's stop is not stored")
 	}
 	change(f, f.store.View().VolumeSet("set").Clone(), func(s *state.VolumeSet) {
 		s.Change = &state.HolderChange{Kind: state.ChangeFailover, To: "n2", Source: "n2"}
@@ -61,29 +73,19 @@ func TestVolumeSets(t *testing.T) {
 		t.Errorf("the target of a failover: %v", err)
 	}
 	contact := state.VolumeSetReport{Set: "set", Epoch: 1, Contact: &state.KeeperContact{Restart: "1"}}
-	for _, level := range []int{4, state.AdaptLevel} {
-		f.setLevel(level)
-		if err := keeper.client.ReportVolumeSet(t.Context(), contact); err != nil {
-			t.Fatal(err)
-		}
-		if stored := f.store.View().VolumeSet("set").Contacts; (len(stored) == 1) != (level == state.AdaptLevel) {
-			t.Errorf("at level %d, these contacts are stored: %+v", level, stored)
-		}
+	if err := keeper.client.ReportVolumeSet(t.Context(), contact); err != nil {
+		t.Fatal(err)
+	}
+	if stored := f.store.View().VolumeSet("set").Contacts; len(stored) != 1 {
+		t.Errorf("the stored contacts are %+v, want the keeper's", stored)
 	}
 	fault := reason.Sprintf("it cannot read %s", reason.Private("a file"))
 	marked := state.VolumeSetReport{Set: "set", Epoch: 1, Fault: fault.String(), Reasons: reason.TableOf(fault)}
-	for _, level := range []int{4, state.ReasonLevel} {
-		f.setLevel(level)
-		if err := holder.client.ReportVolumeSet(t.Context(), marked); err != nil {
-			t.Fatal(err)
-		}
-		want := marked.Reasons
-		if level < state.ReasonLevel {
-			want = ""
-		}
-		if stored := f.store.View().VolumeSet("set").Reasons; stored != want {
-			t.Errorf("at level %d, the table is %q, want %q", level, stored, want)
-		}
+	if err := holder.client.ReportVolumeSet(t.Context(), marked); err != nil {
+		t.Fatal(err)
+	}
+	if stored := f.store.View().VolumeSet("set").Reasons; stored != marked.Reasons {
+		t.Errorf("the table is %q, want %q", stored, marked.Reasons)
 	}
 	change(f, f.store.View().VolumeSet("set").Clone(), func(s *state.VolumeSet) { s.Keepers, s.Change = nil, nil })
 	polltest.Until(t, "the set only on the holder", func() bool {
@@ -98,7 +100,7 @@ func TestRestoredSwarmOnlyReads(t *testing.T) {
 	m := f.startManager("m1").lead()
 	holder := f.startNode("n1", m)
 	f.becomes("n1", swarm.NodeStateReady)
-	f.create(&state.Secret{ID: "key", Spec: swarm.SecretSpec{Data: []byte("store")}},
+	f.create(&state.Secret{ID: "key", Spec: swarm.SecretSpec{Data: []byte(storeFile)}},
 		&state.VolumeSet{ID: "set", Holder: "n1", Epoch: 1, OffSiteSecret: "key"})
 	restoredAt := func(at time.Time) {
 		change(f, f.store.View().Cluster().Clone(), func(c *state.Cluster) {
@@ -110,43 +112,38 @@ func TestRestoredSwarmOnlyReads(t *testing.T) {
 		c, _ := holder.client.Content(t.Context(), ContentRequest{Kind: state.KindVolumeSet, ID: "set"})
 		return string(c.Data)
 	}
+	grant := grantOf(t, "set", snapshot.SharedKey)
 	joined := f.store.View().Node("n1").CreatedAt
 	restoredAt(joined)
 	if ops := endDrill(f.store.View().Cluster(), f.store.View().Node("n1")); len(ops) > 0 ||
-		granted() != string(snapshot.ReadOnly([]byte("store"))) {
+		granted() != string(snapshot.ReadOnly(grant)) {
 		t.Errorf("a node that has joined since the restore gets %q, and causes %v", granted(), ops)
 	}
 	restoredAt(joined.Add(time.Second))
 	change(f, f.store.View().Node("n1").Clone(), func(n *state.Node) { n.Status.State = swarm.NodeStateUnknown })
-	polltest.Until(t, "the store for writing", func() bool { return granted() == "store" })
+	polltest.Until(t, "the store for writing", func() bool { return granted() == string(grant) })
 }
 
-// A holder never gets the user's key, unless the swarm has nodes of 0.4. Those need the store's file.
+// A holder never gets the user's key.
 func TestGrantedOffSite(t *testing.T) {
 	t.Parallel()
-	file := []byte(snapshottest.Key + "directory=/backups")
-	user, err := snapshot.ParseOffSite(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	swarmStore, ownKey := state.CopyPolicy{OffSite: state.SwarmStore}, user.Grant("s", snapshot.OwnKey)
+	file := []byte(storeFile)
+	swarmStore, ownKey := state.CopyPolicy{OffSite: state.SwarmStore}, grantOf(t, "s", snapshot.OwnKey)
 	for name, c := range map[string]struct {
-		level   int
 		volumes bool
 		set     state.VolumeSet
 		want    []byte
 	}{
-		"beside 0.4":        {4, false, state.VolumeSet{OffSiteSecret: "own"}, file},
-		"a set of 0.4":      {5, false, state.VolumeSet{OffSiteSecret: "own"}, user.Grant("s", snapshot.SharedKey)},
-		"a new set":         {5, false, state.VolumeSet{OffSiteSecret: "own", OwnKey: true}, ownKey},
-		"the swarm's store": {5, true, state.VolumeSet{Policy: swarmStore, OwnKey: true}, ownKey},
-		"it has no volumes": {5, false, state.VolumeSet{Policy: swarmStore, OwnKey: true}, nil},
+		"the shared key":    {false, state.VolumeSet{OffSiteSecret: "own"}, grantOf(t, "s", snapshot.SharedKey)},
+		"a new set":         {false, state.VolumeSet{OffSiteSecret: "own", OwnKey: true}, ownKey},
+		"the swarm's store": {true, state.VolumeSet{Policy: swarmStore, OwnKey: true}, ownKey},
+		"it has no volumes": {false, state.VolumeSet{Policy: swarmStore, OwnKey: true}, nil},
 	} {
 		c.set.ID, c.set.Holder = "s", "n1"
 		store := state.New()
 		err := store.Apply(1, state.Batch{Ops: []state.Op{
 			{Action: state.Create, Object: &state.Cluster{
-				ID: "swarm", Level: c.level, Backups: &state.Backups{Store: file, Volumes: c.volumes},
+				ID: "swarm", Backups: &state.Backups{Store: file, Volumes: c.volumes},
 			}},
 			{Action: state.Create, Object: &state.Secret{ID: "own", Spec: swarm.SecretSpec{Data: file}}},
 			{Action: state.Create, Object: &c.set},

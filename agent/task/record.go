@@ -9,7 +9,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/journal"
-	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
 const recordFile = "tasks.sealed"
@@ -44,16 +43,12 @@ func (w *Worker) saveRecord() {
 	if w.cfg.Dir == "" {
 		return
 	}
-	save := w.record().SaveWhole
-	if w.cfg.Level != nil && feature.Journals.At(w.cfg.Level()) {
-		save = w.record().Save
-	}
 	w.mu.Lock()
 	statuses := maps.Clone(w.statuses)
 	w.mu.Unlock()
 	err := os.MkdirAll(w.cfg.Dir, 0o700)
 	if err == nil {
-		err = save(statuses)
+		err = w.record().Save(statuses)
 	}
 	if err != nil {
 		w.log.Error("saving the task record", "err", err)

@@ -9,8 +9,6 @@ import (
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
-
-	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
 // openSealer seals nothing, so that fuzzing reaches what is sealed.
@@ -47,27 +45,26 @@ func FuzzRecord(f *testing.F) {
 	})
 }
 
-// A change of one status is appended to the record, but only if no older program can get the directory.
+// A change of one status is appended to the record.
 func TestRecordGrowsByChanges(t *testing.T) {
-	for _, level := range []int{feature.Journals.Level() - 1, feature.Journals.Level()} {
-		cfg := Config{Dir: t.TempDir(), Sealer: openSealer{}, Level: func() int { return level }}
-		w := &Worker{cfg: cfg, log: slog.New(slog.DiscardHandler), statuses: map[string]swarm.TaskStatus{}}
-		save := func() []byte {
-			w.saveRecord()
-			data, _ := os.ReadFile(filepath.Join(cfg.Dir, recordFile))
-			return bytes.TrimRight(data, "\x00")
-		}
-		for i := range 1000 {
-			w.statuses[strconv.Itoa(i)] = swarm.TaskStatus{State: swarm.TaskStateRunning}
-		}
-		before := save()
-		w.statuses["7"] = swarm.TaskStatus{State: swarm.TaskStateFailed}
-		added, appends := bytes.CutPrefix(save(), before)
-		if appends != feature.Journals.At(level) || (appends && len(added) > 500) {
-			t.Errorf("level %d: %d bytes were written", level, len(added))
-		}
-		if got, err := w.loadRecord(); err != nil || got["7"].State != swarm.TaskStateFailed {
-			t.Errorf("level %d: read %v, %v", level, got["7"], err)
-		}
+	cfg := Config{Dir: t.TempDir(), Sealer: openSealer{}}
+	w := &Worker{cfg: cfg, log: slog.New(slog.DiscardHandler), statuses: map[string]swarm.TaskStatus{}}
+	save := func() []byte {
+		w.saveRecord()
+		data, _ := os.ReadFile(filepath.Join(cfg.Dir, recordFile))
+		return bytes.TrimRight(data, "\x00")
+	}
+	for i := range 1000 {
+		w.statuses[strconv.Itoa(i)] = swarm.TaskStatus{State: swarm.TaskStateRunning}
+	}
+	before := save()
+
+	w.statuses["7"] = swarm.TaskStatus{State: swarm.TaskStateFailed}
+	added, appends := bytes.CutPrefix(save(), before)
+	if !appends || len(added) > 500 {
+		t.Errorf("%d bytes were written, want at most 500 at the end", len(added))
+	}
+	if got, err := w.loadRecord(); err != nil || got["7"].State != swarm.TaskStateFailed {
+		t.Errorf("read %v, %v", got["7"], err)
 	}
 }

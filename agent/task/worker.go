@@ -33,9 +33,6 @@ type Config struct {
 	Dir string
 	// Sealer encrypts the record. Required with Dir.
 	Sealer Sealer
-	// Level returns the oldest level of a program that may use Dir next. Optional: without it, every change replaces
-	// the whole record, in a form that all versions read.
-	Level func() int
 	// Retry is the pause after a temporary error, 1 s when zero.
 	Retry time.Duration
 	// Drain is called before the stop signal, for a running task with networks that was ordered to stop. It gets the

@@ -2,8 +2,8 @@
 // When the changes have outgrown the tables, the file is replaced. So the cost of a change does not depend on the size
 // of the tables.
 //
-// The file has a head and records (records.go). The first record has all entries. Versions up to 0.5 have a file
-// without a head, which is the sealed JSON of all entries. A Journal reads both forms, and can write either.
+// The file has a head and records (records.go). The first record has all entries. Data directories up to format 5
+// have a file without a head, which is the sealed JSON of all entries. Load reads it, and the next Save replaces it.
 package journal
 
 import (
@@ -95,16 +95,6 @@ func (j *Journal[T]) Save(v T) error {
 	j.saved, j.chain = v, j.chain.after(record)
 	j.end += int64(len(record) + len(confirmed))
 	return err
-}
-
-// SaveWhole is like Save, but writes the form that versions up to 0.5 read.
-func (j *Journal[T]) SaveWhole(v T) error {
-	j.file = nil
-	plain, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return durable.WriteFile(j.Path, j.Sealer.Seal(j.AD, plain))
 }
 
 func (j *Journal[T]) newChain() chain { return chain{sealer: j.Sealer, ad: j.AD} }

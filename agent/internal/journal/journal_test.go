@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"os"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/goldentest"
 	"github.com/meshswarm/meshswarm/secrets"
+	"github.com/meshswarm/meshswarm/secrets/durable"
 )
 
 type entry struct {
@@ -76,17 +78,19 @@ func TestLoadsWhatWasSaved(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		for range 4 {
 			v := sample{rapid.MapOf(key, entries).Draw(t, "A"), rapid.MapOf(key, rapid.IntRange(0, 1)).Draw(t, "B")}
-			save := j.Save
 			switch rapid.IntRange(0, 20).Draw(t, "event") {
 			case 11:
-				save = j.SaveWhole
+				headless, err := json.Marshal(version(2))
+				must(t, err)
+				must(t, durable.WriteFile(j.Path, j.Sealer.Seal(j.AD, headless)))
+				expect(t, j, version(2))
 			case 12:
 				must(t, os.RemoveAll(j.Path))
 			case 13:
 				other := &Journal[sample]{Path: j.Path, AD: j.AD, Sealer: j.Sealer}
 				must(t, other.Save(version(1)))
 			}
-			must(t, save(v))
+			must(t, j.Save(v))
 			expect(t, j, v)
 		}
 	})

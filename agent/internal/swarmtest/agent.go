@@ -164,7 +164,6 @@ func (a *agent) buildWorker() (err error) {
 		Executor: a.node.engine,
 		Dir:      a.settings.Path(datadir.Tasks),
 		Sealer:   a.seal,
-		Level:    func() int { return datadir.StoredLevel(a.settings.DataDir) },
 		Report:   a.session.Report,
 		Permit:   func(_ context.Context, t state.AssignedTask) error { return a.volumes.Permit(t) },
 		Drain: func(ctx context.Context, t state.AssignedTask) error {

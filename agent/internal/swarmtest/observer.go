@@ -7,7 +7,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -75,7 +74,7 @@ func (o *observer) see(commits []state.Commit) {
 		}
 		o.index = commit.View.Index()
 		for _, change := range commit.Changes {
-			o.checkMarks(commit.View, change)
+			o.checkMarks(change)
 			switch old := change.Old.(type) {
 			case *state.Node:
 				if now, exists := change.New.(*state.Node); exists {
@@ -90,11 +89,8 @@ func (o *observer) see(commits []state.Commit) {
 	}
 }
 
-// checkMarks fails if a change stores a new text that only the phrases of older releases could explain to a viewer.
-func (o *observer) checkMarks(v state.View, change state.Change) {
-	if !feature.DeployReasons.At(v.Level()) {
-		return
-	}
+// checkMarks fails if a change stores a new text without marks, which a viewer could not be shown.
+func (o *observer) checkMarks(change state.Change) {
 	before := messagesOf(change.Old)
 	for _, m := range messagesOf(change.New) {
 		for part, mark := range m.Parts() {

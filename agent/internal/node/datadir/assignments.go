@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 
 	"github.com/meshswarm/meshswarm/agent/internal/journal"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -26,19 +25,10 @@ func LoadAssignments(dir string, s Sealer) (state.Assignments, error) {
 }
 
 // AssignmentsSaver returns a function that keeps assignments for the next start. It packs their ports, and writes only
-// what has changed, once programs that could not read that form refuse the directory. Calls must not overlap.
+// what has changed. Calls must not overlap.
 func AssignmentsSaver(dir string, s Sealer) func(state.Assignments) error {
 	file := assignmentsJournal(dir, s)
-	return func(a state.Assignments) error {
-		level := StoredLevel(dir)
-		if feature.PortRanges.At(level) {
-			a = withPorts(a, portrange.Pack)
-		}
-		if feature.Journals.At(level) {
-			return file.Save(a)
-		}
-		return file.SaveWhole(a)
-	}
+	return func(a state.Assignments) error { return file.Save(withPorts(a, portrange.Pack)) }
 }
 
 // StoredLevel returns the swarm's level as the file Node has it (config.Stored), or 0 if that cannot be read.

@@ -135,7 +135,7 @@ func (p *Plane) buildMesh() (err error) {
 	p.Stack, err = netstack.New(netstack.Config{
 		MTU:          config.DefaultMTU,
 		Sockets:      portSockets{c.Sockets},
-		Budget:       p.Budget.Released(),
+		Budget:       p.Budget,
 		PublishAddr:  s.Publish,
 		PortsChanged: c.PortsChanged,
 		Fenced:       c.Fenced,
