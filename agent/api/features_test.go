@@ -85,7 +85,7 @@ func TestClientsGetTheLeadersLevel(t *testing.T) {
 	leader, _, follower, _ := pair(t)
 	for want := 1; want <= state.Level; want++ {
 		setLevel(t, leader, want)
-		if got, err := ownapi.New(follower).Level(t.Context(), ""); got != want || err != nil {
+		if got, err := ownapi.New(follower).Level(t.Context()); got != want || err != nil {
 			t.Errorf("got level %d, %v; want %d", got, err, want)
 		}
 	}

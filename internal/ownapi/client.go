@@ -92,8 +92,17 @@ func errorOf(request *http.Request, response *http.Response) error {
 }
 
 // Do sends a request for any path, also one of Docker's API, and returns a response of success, whose body the caller
-// closes. body is JSON, unless the method is PUT, and may be nil.
+// closes. body is JSON, unless the method is PUT, and may be nil. If the route is unknown because the swarm is too
+// old, the error is ErrOldSwarm.
 func (c Client) Do(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
+	response, err := c.do(ctx, method, path, body)
+	if IsUnknownRoute(err) && c.isOldSwarm(ctx) {
+		return nil, ErrOldSwarm
+	}
+	return response, err
+}
+
+func (c Client) do(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
 	request, err := http.NewRequestWithContext(ctx, method, "http://"+c.Host()+path, body)
 	if err != nil {
 		return nil, err

@@ -9,5 +9,5 @@
 //
 // The package needs neither Linux nor a node in the same process. A Client is safe for concurrent use.
 //
-// A node of an older version answers 404 for a route that it does not have: see StatusOf.
+// A swarm below state.Oldest is not supported. Level, and any request for a route that it lacks, return ErrOldSwarm.
 package ownapi

@@ -2,32 +2,67 @@ package ownapi
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
+	"time"
+
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // LevelHeader has the swarm's level (state.View.Level) in the response for PathIndex.
 const LevelHeader = "X-Meshswarm-Level"
 
-// Level asks the leader for the swarm's level, from which package feature tells what the swarm supports. stack is the
-// stack that the command works on, or "". Only older leaders need it: see guessLevel.
-func (c Client) Level(ctx context.Context, stack string) (int, error) {
-	response, err := c.Do(ctx, http.MethodGet, PathIndex, nil)
-	if StatusOf(err) == http.StatusNotFound {
-		return c.guessLevel(ctx, stack)
+// levelTimeout limits the wait for a leader when its level would only explain another error.
+const levelTimeout = 2 * time.Second
+
+// ErrOldSwarm is the error for a swarm below state.Oldest.
+var ErrOldSwarm = errors.New("this swarm has nodes older than meshswarm " + state.OldestRelease + ", which this " +
+	"command no longer supports: upgrade all nodes to " + state.OldestRelease + " first, or use the command of " +
+	"the swarm's version")
+
+// Level asks the leader for the swarm's level, from which package feature tells what the swarm supports. It returns
+// ErrOldSwarm instead of a level below state.Oldest.
+//
+// A command calls it before a request that an old swarm would accept and get wrong. A request for a route that such a
+// swarm lacks needs no check, because it fails with ErrOldSwarm, too.
+func (c Client) Level(ctx context.Context) (int, error) {
+	response, err := c.do(ctx, http.MethodGet, PathIndex, nil)
+	if IsUnknownRoute(err) {
+		return 0, ErrOldSwarm
 	}
 	if err != nil {
 		return 0, err
 	}
 	response.Body.Close()
+
 	text := response.Header.Get(LevelHeader)
 	if text == "" {
-		return c.guessLevel(ctx, stack)
+		return 0, ErrOldSwarm
 	}
 	level, err := strconv.Atoi(text)
 	if err != nil {
 		return 0, fmt.Errorf("read the swarm's level: %w", err)
 	}
+	if level < state.Oldest {
+		return 0, ErrOldSwarm
+	}
 	return level, nil
+}
+
+// IsUnknownRoute reports whether a node has answered that it lacks a route. A missing object has the same status, so
+// only Docker's fixed text tells the two apart.
+func IsUnknownRoute(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Code == http.StatusNotFound && e.Message == "page not found"
+}
+
+// isOldSwarm reports whether the swarm is known to be below state.Oldest.
+func (c Client) isOldSwarm(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, levelTimeout)
+	defer cancel()
+
+	_, err := c.Level(ctx)
+	return errors.Is(err, ErrOldSwarm)
 }

@@ -26,7 +26,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/egresslist"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/secrets/durable"
@@ -125,9 +124,10 @@ func addCommand(p *command.Program) *cli.Command {
 			if err := o.complete(c.Args().First(), c.IsSet("port")); err != nil {
 				return command.UsageError(c.Command.HelpName, "%w", err)
 			}
-			// An older manager would ignore what it does not know.
-			if err := checkLevel(c.Context, node, o.features()...); err != nil {
-				return err
+			if o.isConfined() { // a swarm that is too old would add the user without these limits
+				if _, err := ownapi.New(node).Level(c.Context); err != nil {
+					return err
+				}
 			}
 			f, err := o.grant(c.Context, p, node)
 			if err != nil {
@@ -143,7 +143,7 @@ func addCommand(p *command.Program) *cli.Command {
 
 // complete checks the flags, and fills in what follows from them.
 func (o *accessOptions) complete(name string, hasPort bool) error {
-	if o.stacks.Len()+o.domains.Len()+len(o.features()) > 0 {
+	if o.stacks.Len()+o.domains.Len() > 0 || o.isConfined() {
 		o.request.Role = cmp.Or(o.request.Role, ownapi.RoleDeployer)
 		o.request.Scope = &state.Scope{
 			Stacks: o.stacks.GetSlice(), Domains: lowerCase(o.domains.GetSlice()), RemoveVolumes: o.removeVolumes,
@@ -172,29 +172,9 @@ func (o *accessOptions) complete(name string, hasPort bool) error {
 	return o.request.Check()
 }
 
-// features returns what the flags need beyond the first version with deployers.
-func (o *accessOptions) features() (needed []*feature.Feature) {
-	if o.constraints.Len() > 0 || o.memory != 0 || o.egress {
-		needed = append(needed, feature.Confinement)
-	}
-	if o.removeVolumes {
-		needed = append(needed, feature.StackVolumes)
-	}
-	return needed
-}
-
-// checkLevel refuses features that the swarm does not have yet.
-func checkLevel(ctx context.Context, node *client.Client, needed ...*feature.Feature) error {
-	for _, f := range needed {
-		level, err := ownapi.New(node).Level(ctx, "")
-		if err != nil {
-			return err
-		}
-		if err := f.Check(level); err != nil {
-			return err
-		}
-	}
-	return nil
+// isConfined reports whether the flags set more for a deployer than stacks and domains.
+func (o *accessOptions) isConfined() bool {
+	return o.constraints.Len() > 0 || o.memory != 0 || bool(o.egress) || o.removeVolumes
 }
 
 // splitAddr splits host:port, where the port may be missing.

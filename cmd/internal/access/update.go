@@ -11,7 +11,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
@@ -77,9 +76,6 @@ func updateCommand(p *command.Program) *cli.Command {
 			}
 			update.Domains.Add = lowerCase(domains.add.GetSlice())
 			update.Domains.Remove = lowerCase(domains.remove.GetSlice())
-			if err := checkLevel(c.Context, node, feature.UserUpdates); err != nil {
-				return err
-			}
 			done, err := ownapi.New(node).UpdateUser(c.Context, c.Args().First(), update)
 			if err != nil {
 				return err

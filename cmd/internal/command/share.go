@@ -7,7 +7,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -26,15 +25,7 @@ func ShareCommand(p *Program, k state.Kind, effect string) *cli.Command {
 			if none != (len(stacks) == 0) {
 				return UsageError(c.Command.HelpName, "name the stacks, or end the sharing with --none")
 			}
-			api := ownapi.New(node)
-			level, err := api.Level(c.Context, "")
-			if err != nil {
-				return err
-			}
-			if err := feature.Sharing.Check(level); err != nil { // an older manager would not know the route
-				return err
-			}
-			if err := api.Share(c.Context, k, name, stacks); err != nil {
+			if err := ownapi.New(node).Share(c.Context, k, name, stacks); err != nil {
 				return err
 			}
 			fmt.Fprintln(p.Out, name)

@@ -13,15 +13,20 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/docker/docker/api/types/registry"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Node serves a node's socket. It answers "GET /services/web" with the file GET/services/web.json of its directory, and
 // exactly the third such request with GET/services/web.3.json if there is one. A file may start with a line "HTTP 404".
-// It records all requests but pings, and stops when it is told to go down.
+// It records all requests but pings, and stops when it is told to go down. Its swarm is at state.Level, unless a file
+// answers for ownapi.PathIndex: that answer has no level, like that of a swarm that is too old.
 type Node struct {
 	Dir    string
 	server *http.Server
@@ -84,6 +89,11 @@ func (n *Node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	answer, err := os.ReadFile(fmt.Sprintf("%s.%d.json", base, times))
 	if err != nil {
 		answer, err = os.ReadFile(base + ".json")
+	}
+	if err != nil && path == ownapi.PathIndex {
+		w.Header().Set(ownapi.LevelHeader, strconv.Itoa(state.Level))
+		w.WriteHeader(http.StatusNoContent)
+		return
 	}
 	if err != nil {
 		w.WriteHeader(http.StatusNotFound)

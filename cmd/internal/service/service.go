@@ -60,7 +60,9 @@ func createService(c *cli.Context, p *command.Program, o *serviceOptions) error 
 		return err
 	}
 	printNote(p, EngineSocketNote(c.Context, p, node, &spec))
-	addSiteDefaults(c.Context, node, &spec, c.IsSet)
+	if err := addSiteDefaults(c.Context, node, &spec, c.IsSet); err != nil {
+		return err
+	}
 	var create swarm.ServiceCreateOptions
 	if o.registryAuth {
 		if create.EncodedRegistryAuth, err = image.RegistryAuth(o.image); err != nil {

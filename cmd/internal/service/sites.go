@@ -13,7 +13,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/defaults"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -206,17 +205,18 @@ func CheckSites(ctx context.Context, node *client.Client, removed []swarm.Servic
 	return 0, nil
 }
 
-// addSiteDefaults gives a new service with a site the update order and the probes that the swarm supports. isSet
-// reports whether the user has given a flag.
-func addSiteDefaults(ctx context.Context, node *client.Client, spec *swarm.ServiceSpec, isSet func(string) bool) {
+// addSiteDefaults gives a new service with a site the automatic update order and probes. isSet reports whether the user
+// has given a flag.
+func addSiteDefaults(ctx context.Context, node *client.Client, spec *swarm.ServiceSpec, isSet func(string) bool) error {
 	if spec.Labels[state.LabelWeb] == "" {
-		return
+		return nil
 	}
-	level, err := ownapi.New(node).Level(ctx, "")
+	level, err := ownapi.New(node).Level(ctx)
 	if err != nil {
-		return // the request that creates the service reports it
+		return err
 	}
-	if !isSet("update-order") && feature.AutoOrder.At(level) {
+
+	if !isSet("update-order") {
 		if spec.UpdateConfig != nil {
 			spec.UpdateConfig.Order = ""
 		}
@@ -225,6 +225,7 @@ func addSiteDefaults(ctx context.Context, node *client.Client, spec *swarm.Servi
 		}
 	}
 	defaults.New(level).Apply(spec, defaults.OfSites)
+	return nil
 }
 
 // noteFirstSite names the settings that an existing service does not get with its first site.

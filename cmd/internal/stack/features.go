@@ -15,7 +15,7 @@ func (o *Options) askLevel(ctx context.Context, node *client.Client, stack strin
 	if o.level != 0 {
 		return nil
 	}
-	level, err := ownapi.New(node).Level(ctx, stack)
+	level, err := ownapi.New(node).Level(ctx)
 	if err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ func planVolumeRemoval(
 	ctx context.Context, p *command.Program, node *client.Client, stack string, force bool,
 ) (*volumeRemoval, error) {
 	r := &volumeRemoval{p: p, api: ownapi.New(node), stack: stack, force: force}
-	level, err := r.api.Level(ctx, stack)
+	level, err := r.api.Level(ctx)
 	if err != nil {
 		return nil, err
 	}
