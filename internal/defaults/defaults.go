@@ -1,9 +1,9 @@
 // Package defaults derives the settings that a Compose file leaves out. They follow from the file and from one number
-// in the stack's record, which says which release's defaults the stack has, as the go line of a module does. They never
+// in the stack's record, which says which defaults the stack has, as the go line of a module does. They never
 // depend on whether a service is new.
 //
-// A stack that had services before it had a record gets the number of 0.5. What those services lack, or have set
-// otherwise, is recorded as their exceptions, so an unchanged deploy changes nothing.
+// A stack that had services before it had a record, as after `docker stack deploy`, gets a lower number. What those
+// services lack, or have set otherwise, is recorded as their exceptions, so an unchanged deploy changes nothing.
 //
 // table.go has the defaults. The package does no I/O; cmd/internal/stack keeps a default from hiding data.
 package defaults
@@ -14,16 +14,16 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Today is the number of a new stack, and of one that adopts today's defaults.
-func Today() int { return feature.StackDefaults.Level() }
-
-// beforeRecords is the number of a stack that was created without a record. The last release without records gave its
-// defaults to the new services of every stack.
-func beforeRecords() int { return feature.LeaderDeploys.Level() }
+// The numbers that a stack's record can have. They are stored, so their meaning never changes.
+const (
+	// Today is the number of a new stack, and of one that adopts today's defaults.
+	Today = 6
+	// withoutRecord is the number of a stack that had services before it had a record.
+	withoutRecord = 5
+)
 
 // Stack is all that the settings of a stack's services depend on, apart from their own specs.
 type Stack struct {
@@ -32,15 +32,13 @@ type Stack struct {
 	Safe, OptedOut bool
 }
 
-// New returns a new stack in a swarm with a level.
-func New(level int) Stack {
-	return Stack{StackRecord: state.StackRecord{Defaults: min(max(level, feature.Base.Level()), Today())}}
-}
+// New returns a new stack.
+func New() Stack { return Stack{StackRecord: state.StackRecord{Defaults: Today}} }
 
-// Existing returns a stack that has services, in a swarm with a level. recorded is its record, or nil. deployed has its
+// Existing returns a stack that has services. recorded is its record, or nil. deployed has its
 // services, and files those of its Compose files before Apply, each by name.
-func Existing(level int, recorded *state.StackRecord, deployed, files map[string]*swarm.ServiceSpec) Stack {
-	s := New(min(level, beforeRecords()))
+func Existing(recorded *state.StackRecord, deployed, files map[string]*swarm.ServiceSpec) Stack {
+	s := Stack{StackRecord: state.StackRecord{Defaults: withoutRecord}}
 	if recorded != nil {
 		s.Defaults = recorded.Defaults
 	}
@@ -118,11 +116,11 @@ func (d *Default) isGiven(spec *swarm.ServiceSpec) bool {
 }
 
 // Has reports whether the stack's number includes a default.
-func (s Stack) Has(d *Default) bool { return d.since.At(s.Defaults) }
+func (s Stack) Has(d *Default) bool { return s.Defaults >= d.since }
 
 // Adopted returns the stack with today's defaults, and without exceptions.
 func (s Stack) Adopted() Stack {
-	s.Defaults = max(s.Defaults, Today())
+	s.Defaults = max(s.Defaults, Today)
 	s.Exceptions = nil
 	return s
 }
@@ -186,10 +184,10 @@ func StackHas(v state.View, spec *swarm.ServiceSpec, d *Default) bool {
 		return false
 	}
 	record := RecordOf(v.Deploys(stack))
-	return record != nil && d.since.At(record.Defaults)
+	return record != nil && record.Defaults >= d.since
 }
 
 // LacksAdaptiveCopies reports whether a volume set is replicated with the defaults of a release before AdaptiveCopies.
 func LacksAdaptiveCopies(set *state.VolumeSet) bool {
-	return set.Policy.Active() && !feature.AdaptiveSnapshots.At(set.PolicyLevel)
+	return set.Policy.Active() && set.PolicyLevel < 5
 }

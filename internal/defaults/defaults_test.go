@@ -22,7 +22,7 @@ const (
 	unnamed   = state.LabelKeepUnnamed + "=true "
 	habitsOf4 = state.LabelHabits + "=names,slow-start "
 	habitsOf5 = state.LabelHabits + "=names,slow-start,peers,binds "
-	// What each release gives a service with one replica and no site.
+	// What a stored service of 0.4 or 0.5 has, with one replica and no site.
 	of4 = habitsOf4 + unnamed
 	of5 = habitsOf5 + unnamed + shared + state.LabelUnnamedGeneration + "=0 "
 )
@@ -39,24 +39,41 @@ func service(labels string) *swarm.ServiceSpec {
 }
 
 // redeploy returns the stack and the spec after a deploy of file over the service have.
-func redeploy(level int, record *state.StackRecord, have, file *swarm.ServiceSpec) (Stack, *swarm.ServiceSpec) {
+func redeploy(record *state.StackRecord, have, file *swarm.ServiceSpec) (Stack, *swarm.ServiceSpec) {
 	next := *file
 	next.Labels = maps.Clone(file.Labels)
-	s := Existing(level, record, map[string]*swarm.ServiceSpec{"a": have}, map[string]*swarm.ServiceSpec{"a": &next})
+	s := Existing(record, map[string]*swarm.ServiceSpec{"a": have}, map[string]*swarm.ServiceSpec{"a": &next})
 	s.Apply(&next, OfServices)
 	return s, &next
 }
 
-// The numbers of released versions mean what those versions gave a new service.
-func TestNewStack(t *testing.T) {
-	for level, want := range map[int]string{
-		0: unnamed, 3: unnamed, 4: of4 + order, 5: of5 + order + probe, 6: of5 + order + probe,
-	} {
+// The stored numbers keep their meaning.
+func TestNumbers(t *testing.T) {
+	for _, number := range []int{5, 6} {
+		s := Existing(&state.StackRecord{Defaults: number}, nil, nil)
 		spec := service(site)
-		New(level).Apply(spec, OfServices)
-		if d := cmp.Diff(service(site+want).Labels, spec.Labels); d != "" {
-			t.Errorf("level %d (-want +got):\n%s", level, d)
+		s.Apply(spec, OfServices)
+		if d := cmp.Diff(service(site+of5+order+probe).Labels, spec.Labels); d != "" {
+			t.Errorf("number %d (-want +got):\n%s", number, d)
 		}
+
+		for _, d := range []*Default{SafeDeploys, ProjectPaths, Devices} {
+			if got, want := s.Has(d), number == 6; got != want {
+				t.Errorf("number %d has %s: %t, want %t", number, d.Name, got, want)
+			}
+		}
+	}
+}
+
+// A stored record may name a default that the table no longer has.
+func TestUnknownException(t *testing.T) {
+	record := &state.StackRecord{Defaults: 5, Exceptions: map[string]map[string]string{"a": {"adaptive-copies": ""}}}
+	s, next := redeploy(record, service(of5), service(""))
+	if d := cmp.Diff(service(of5).Labels, next.Labels); d != "" {
+		t.Errorf("(-want +got):\n%s", d)
+	}
+	if lacks := s.Lacks(next); len(lacks) > 0 {
+		t.Errorf("the service lacks %s", lacks[0].Name)
 	}
 }
 
@@ -80,7 +97,7 @@ func TestDeploysOverOlderService(t *testing.T) {
 			have := service(c.deployed)
 			for _, file := range c.files {
 				var s Stack
-				s, have = redeploy(state.Level, record, have, service(file))
+				s, have = redeploy(record, have, service(file))
 				record = &s.StackRecord
 			}
 			if d := cmp.Diff(service(c.want).Labels, have.Labels); d != "" {
@@ -91,10 +108,10 @@ func TestDeploysOverOlderService(t *testing.T) {
 }
 
 func TestExceptionsEndWithTheirService(t *testing.T) {
-	s, _ := redeploy(state.Level, nil, service(""), service(""))
+	s, _ := redeploy(nil, service(""), service(""))
 	again := service("")
 	others := map[string]*swarm.ServiceSpec{"b": service(of5)}
-	Existing(state.Level, &s.StackRecord, others, map[string]*swarm.ServiceSpec{"a": again}).Apply(again, OfServices)
+	Existing(&s.StackRecord, others, map[string]*swarm.ServiceSpec{"a": again}).Apply(again, OfServices)
 	if d := cmp.Diff(service(of5).Labels, again.Labels); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
@@ -102,8 +119,8 @@ func TestExceptionsEndWithTheirService(t *testing.T) {
 
 // An upgrade tells users to add labels by hand, and the next deploy must not take them away.
 func TestLabelAddedByHandStays(t *testing.T) {
-	s, _ := redeploy(state.Level, nil, service(of4), service(""))
-	_, next := redeploy(state.Level, &s.StackRecord, service(of5+order), service(""))
+	s, _ := redeploy(nil, service(of4), service(""))
+	_, next := redeploy(&s.StackRecord, service(of5+order), service(""))
 	if d := cmp.Diff(service(of5+order).Labels, next.Labels); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
@@ -123,6 +140,14 @@ func anyFile(t *rapid.T) *swarm.ServiceSpec {
 	return spec
 }
 
+// lackedByStored has the defaults that the stored services of earlier releases may lack.
+var lackedByStored = [][]*Default{
+	nil,
+	{Probes, peers, binds, SharedVolumes, ImageVolumes},
+	{Probes, peers, binds, SharedVolumes, ImageVolumes, unnamedVolumes},
+	{Probes, peers, binds, SharedVolumes, ImageVolumes, Order, names, slowStart},
+}
+
 // Whichever release has created a service, an unchanged deploy keeps its labels. Adopting gives it those of a new
 // service, and Lacks knows beforehand whether that adds any.
 func TestUnchangedUntilAdopted(t *testing.T) {
@@ -134,18 +159,22 @@ func TestUnchangedUntilAdopted(t *testing.T) {
 			s.Apply(&spec, OfServices)
 			return &spec
 		}
-		have := created(New(rapid.IntRange(3, 5).Draw(t, "creator")))
+		have := created(New())
+		for _, d := range rapid.SampledFrom(lackedByStored).Draw(t, "lacked") {
+			if !d.isGiven(file) {
+				d.Set(have.Labels, "")
+			}
+		}
 		if rapid.Bool().Draw(t, "by docker") {
 			have = file
 		}
-		level := rapid.IntRange(5, state.Level).Draw(t, "level")
-		s, first := redeploy(level, nil, have, file)
-		s, second := redeploy(level, &s.StackRecord, first, file)
+		s, first := redeploy(nil, have, file)
+		s, second := redeploy(&s.StackRecord, first, file)
 		if d := cmp.Diff(have.Labels, first.Labels) + cmp.Diff(have.Labels, second.Labels); d != "" {
 			t.Fatalf("an unchanged deploy (-before +after):\n%s", d)
 		}
 		adopted := created(s.Adopted())
-		if d := cmp.Diff(created(New(state.Level)).Labels, adopted.Labels); d != "" {
+		if d := cmp.Diff(created(New()).Labels, adopted.Labels); d != "" {
 			t.Fatalf("(-new +adopted):\n%s", d)
 		}
 		var gains []*Default

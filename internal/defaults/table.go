@@ -6,7 +6,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -14,8 +13,8 @@ import (
 type Default struct {
 	// Name is stored in the exceptions of stacks, so it never changes. Effect says what adopting the default does.
 	Name, Effect string
-	// since is a feature of the first release whose stacks have the default.
-	since *feature.Feature
+	// since is the lowest number of a stack that has the default; 0 stands for all stacks.
+	since int
 
 	// label and value are what a service gets. The defaults of a whole stack have neither.
 	label, value string
@@ -25,74 +24,73 @@ type Default struct {
 	matters func(*swarm.ServiceSpec) bool
 }
 
-// The table. A released row never changes: a new default is a new row. The rows of a whole stack count from the release
-// in which they stopped depending on the stack's past.
+// The table. A released row never changes: a new default is a new row, with a new number.
 var (
 	SafeDeploys = &Default{
 		Name: "safe-deploys", Effect: "a failed deploy is undone, and --prune waits for its success",
-		since: feature.StackDefaults,
+		since: 6,
 	}
 	ProjectPaths = &Default{
 		Name: "project-paths", Effect: "the project's paths are mounted as in a first deploy",
-		since: feature.StackDefaults,
+		since: 6,
 	}
 	AdaptiveCopies = &Default{
 		Name: "adaptive-copies", Effect: "snapshots adapt to their cost, and PostgreSQL's WAL is replicated",
-		since: feature.StackDefaults,
+		since: 6,
 	}
 	Devices = &Default{
 		Name: "devices", Effect: "tasks get what their files list under devices, and run only on nodes that have it",
-		since: feature.Devices,
+		since: 6,
 	}
 
 	Order = &Default{
 		Name: "update-order", Effect: "a site's new task starts before the old one stops, if that is safe",
-		since: feature.AutoOrder, label: state.LabelUpdateOrder, value: state.OrderAuto,
+		label: state.LabelUpdateOrder, value: state.OrderAuto,
 		applies: func(_ Stack, spec *swarm.ServiceSpec) bool {
 			return servesSite(spec) && updateConfig(spec).Order == ""
 		},
 	}
 	Probes = &Default{
 		Name: "probes", Effect: "a site's new task has to answer a request before it gets traffic",
-		since: feature.Probes, label: state.LabelProbe, value: "true",
+		label: state.LabelProbe, value: "true",
 		applies: func(s Stack, spec *swarm.ServiceSpec) bool { return servesSite(spec) && !s.OptedOut },
 	}
 	names = &Default{
 		Name: "names", Effect: "a task reaches itself by its service's names",
-		since: feature.ComposeNames, label: state.LabelHabits, value: string(state.HabitNames),
+		label: state.LabelHabits, value: string(state.HabitNames),
 	}
 	slowStart = &Default{
 		Name: "slow-start", Effect: "a task has the whole update timeout to become healthy",
-		since: feature.ComposeNames, label: state.LabelHabits, value: string(state.HabitSlowStart),
+		label: state.LabelHabits, value: string(state.HabitSlowStart),
 		applies: func(_ Stack, spec *swarm.ServiceSpec) bool { // with a rollback, a bad version has to be gone soon
 			return updateConfig(spec).FailureAction != swarm.UpdateFailureActionRollback
 		},
 	}
 	peers = &Default{
 		Name: "peers", Effect: "the members of a cluster find each other while they start",
-		since: feature.PeersAndBinds, label: state.LabelHabits, value: string(state.HabitPeers),
+		label: state.LabelHabits, value: string(state.HabitPeers),
 	}
 	binds = &Default{
 		Name: "binds", Effect: "tasks run only on nodes that have the sources of their bind mounts",
-		since: feature.PeersAndBinds, label: state.LabelHabits, value: string(state.HabitBinds),
+		label: state.LabelHabits, value: string(state.HabitBinds),
 		matters: func(spec *swarm.ServiceSpec) bool { return len(state.Binds(spec.TaskTemplate.ContainerSpec)) > 0 },
 	}
 	SharedVolumes = &Default{
 		Name: "shared-volumes", Effect: "all replicas use one volume for each name, on one node",
-		since: feature.DataRecords, label: state.LabelVolumePlacement, value: state.VolumesShared,
+		label: state.LabelVolumePlacement, value: state.VolumesShared,
 		matters: func(spec *swarm.ServiceSpec) bool {
 			return len(state.LocalVolumes(spec.TaskTemplate.ContainerSpec)) > 0
 		},
 	}
 	unnamedVolumes = &Default{
 		Name: "unnamed-volumes", Effect: "a new task gets the unnamed volumes of the one before",
-		since: feature.Base, label: state.LabelKeepUnnamed, value: "true",
-		applies: keepsUnnamed,
+		label: state.LabelKeepUnnamed, value: "true",
+		applies: isNoJob,
 	}
 	ImageVolumes = &Default{
 		Name: "image-volumes", Effect: "unnamed volumes are also kept where the image has files",
-		since: feature.DataRecords, label: state.LabelUnnamedGeneration, value: state.FirstGeneration,
-		applies: func(_ Stack, spec *swarm.ServiceSpec) bool { return !isJob(spec) },
+		label: state.LabelUnnamedGeneration, value: state.FirstGeneration,
+		applies: isNoJob,
 	}
 )
 
@@ -116,16 +114,7 @@ func updateConfig(spec *swarm.ServiceSpec) swarm.UpdateConfig {
 	return *spec.UpdateConfig
 }
 
-// keepsUnnamed reports whether a service keeps its unnamed volumes. Before feature.DataRecords, nodes could do that
-// only for a service that never has two tasks.
-func keepsUnnamed(s Stack, spec *swarm.ServiceSpec) bool {
-	if feature.DataRecords.At(s.Defaults) {
-		return !isJob(spec)
-	}
-	service := &state.Service{Spec: *spec}
-	startsFirst := updateConfig(spec).Order == swarm.UpdateOrderStartFirst
-	return service.Mode() == state.ModeReplicated && state.RunsOnce(service) && !startsFirst
-}
+func isNoJob(_ Stack, spec *swarm.ServiceSpec) bool { return !isJob(spec) }
 
 // Label returns the default's label with its value, as a user would set it.
 func (d *Default) Label() string { return d.label + "=" + d.value }

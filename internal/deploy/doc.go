@@ -1,7 +1,6 @@
 // Package deploy decides what a deploy of a stack does next, and what its outcome is. It does no I/O: Step takes a
 // stack's history, a view of its services and the time, and returns the changes to make. The leader commits them
-// together with the deploy's progress (agent/internal/control). For a swarm whose leader cannot, the command makes
-// them through the service API (cmd/internal/stack).
+// together with the deploy's progress (agent/internal/control).
 //
 //	the view      swarm.go
 //	the plan      plan.go orders the steps; hooks.go finds what precedes the hooks; handover.go moves routes between

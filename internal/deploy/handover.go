@@ -33,9 +33,6 @@ type routeMove struct {
 // services that are deployed before the hooks have succeeded.
 func (p *planner) planHandover(first []*listed) *handover {
 	h := &handover{planner: p, late: map[string]bool{}}
-	if !p.sw.Standby {
-		return h
-	}
 	for _, s := range p.listed {
 		for _, site := range state.SitesOf(s.spec.Labels) {
 			if !site.Standby && !serves(state.SitesOf(valueOf(s.have).Spec.Labels), site) {

@@ -22,8 +22,8 @@ func Current(history []*state.Deploy) int {
 	return 0
 }
 
-// Worked reports whether a deploy is a version that the stack can return to. If the command carried it out instead of
-// the leader, its outcome is often unknown, so it only has to be applied and not to have failed.
+// Worked reports whether a deploy is a version that the stack can return to. A stored entry without Run was carried
+// out by a command. Its outcome is often unknown, so it only has to be applied and not to have failed.
 func Worked(d *state.Deploy) bool {
 	if d.Run != nil {
 		return d.Outcome == state.DeploySucceeded

@@ -14,8 +14,6 @@ type Result struct {
 	// Deploys are the entries of the history that change. They share their specs with the old ones.
 	Deploys []*state.Deploy
 	Actions []Action
-	// NotSafe is set if the deploy has just failed, and is not undone because the stack lacks x-safe-deploys.
-	NotSafe bool
 }
 
 // Step decides the next move of a stack's deploys. It changes neither of its arguments. After a result that is not

@@ -15,7 +15,7 @@ const (
 	// batchBytes limits the specs in the actions of one Result, unless there is only one. The store needs up to four
 	// times as much for them.
 	batchBytes = 100 << 10
-	// With Swarm.LargeSteps, a Result of few actions may have more. Each step reads the whole deploy, so a stack of
+	// A Result of few actions may have more. Each step reads the whole deploy, so a stack of
 	// large specs must not take a step for each.
 	largeBatchBytes, fewActions = 4 << 20, 100
 	// maxText limits a summary or a message, in bytes, and maxMessages their number.
@@ -50,7 +50,6 @@ type run struct {
 
 	dirty   bool
 	actions []Action
-	notSafe bool // Result.NotSafe
 	// touched names the services that the actions change, for which the view sw is therefore out of date. size counts
 	// the bytes of their specs.
 	touched map[string]bool
@@ -74,7 +73,7 @@ func (r *run) result() Result {
 	if !r.dirty {
 		return Result{}
 	}
-	return Result{Deploys: []*state.Deploy{r.d}, Actions: r.actions, NotSafe: r.notSafe}
+	return Result{Deploys: []*state.Deploy{r.d}, Actions: r.actions}
 }
 
 // change returns the record of a service's change, or nil.
@@ -169,7 +168,7 @@ func (r *run) needsView(step state.DeployStep) bool {
 
 // isFull reports whether further actions have to wait for the next Result.
 func (r *run) isFull() bool {
-	if r.sw.LargeSteps && len(r.actions) < fewActions {
+	if len(r.actions) < fewActions {
 		return r.size > largeBatchBytes
 	}
 	return r.size > batchBytes

@@ -18,12 +18,6 @@ type Swarm struct {
 	Services map[string]*Service
 	// Stopping has the names of removed services with tasks that still run.
 	Stopping map[string]bool
-	// Standby is set if the swarm supports sites on standby (feature.Standby).
-	Standby bool
-	// LargeSteps is set if the actions of a step may exceed a log entry (feature.LargeDeploys).
-	LargeSteps bool
-	// Level is the swarm's, for state.Deploy.SetOutcome.
-	Level int
 }
 
 // Service is a service as the API shows it, except that its specs name their networks.

@@ -8,24 +8,23 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// whyNotUndone returns why a failed deploy is left as it is, or "". notSafe is set if the reason is that the stack does
-// not have safe deploys.
-func (r *run) whyNotUndone() (why string, notSafe bool) {
+// whyNotUndone returns why a failed deploy is left as it is, or "".
+func (r *run) whyNotUndone() string {
 	_, failed := r.wanted(r.Failure.Service)
 	action := valueOf(valueOf(failed).Spec.UpdateConfig).FailureAction
 	switch {
 	case len(r.Changes) == 0:
-		return "it has changed no service", false
+		return "it has changed no service"
 	case r.d.Restores != 0:
-		return "it is a rollback", false
+		return "it is a rollback"
 	case !r.d.Safe:
-		return "the stack does not have `x-safe-deploys: true`", true
+		return "the stack does not have `x-safe-deploys: true`"
 	case action == swarm.UpdateFailureActionPause, action == swarm.UpdateFailureActionContinue:
-		return "service " + r.Failure.Service + " has `failure_action: " + action + "`", false
+		return "service " + r.Failure.Service + " has `failure_action: " + action + "`"
 	case !r.hasWayBack(valueOf(r.change(r.Failure.Service))):
-		return "there is no earlier version to return to", false
+		return "there is no earlier version to return to"
 	}
-	return "", false
+	return ""
 }
 
 // hasWayBack reports whether a service had a version that worked: with its whole stack, or at least by itself.

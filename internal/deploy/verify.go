@@ -138,7 +138,7 @@ func (r *run) record(f *failure) {
 func (r *run) fail(f *failure) {
 	r.record(f)
 	if f.NotUndone == "" {
-		f.NotUndone, r.notSafe = r.whyNotUndone()
+		f.NotUndone = r.whyNotUndone()
 	}
 	if f.NotUndone == "" {
 		r.enter(state.PhaseUndoing)

@@ -58,7 +58,7 @@ func OlderDefaults(v state.View) map[string][]string {
 	older := map[string][]string{}
 	for _, history := range histories(v) {
 		last := history[len(history)-1]
-		if last.Record != nil && last.Record.Defaults >= defaults.Today() {
+		if last.Record != nil && last.Record.Defaults >= defaults.Today {
 			continue
 		}
 		if lacks := lackedDefaults(v, last); len(lacks) > 0 {
@@ -77,7 +77,7 @@ func lackedDefaults(v state.View, last *state.Deploy) (lacks []string) {
 	if len(deployed) == 0 {
 		return nil
 	}
-	stack := defaults.Existing(v.Level(), last.Record, deployed, nil)
+	stack := defaults.Existing(last.Record, deployed, nil)
 	stack.Safe = last.Safe
 	if !last.Safe {
 		lacks = append(lacks, defaults.SafeDeploys.Name)

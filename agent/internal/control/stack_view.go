@@ -6,16 +6,12 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // stackView returns what a deploy sees of a stack.
 func (b *Backend) stackView(v state.View, stack string) *deploy.Swarm {
-	sw := &deploy.Swarm{
-		Now: b.Now(), Services: map[string]*deploy.Service{}, Stopping: map[string]bool{}, Standby: true,
-		LargeSteps: feature.LargeDeploys.At(v.Level()), Level: v.Level(),
-	}
+	sw := &deploy.Swarm{Now: b.Now(), Services: map[string]*deploy.Service{}, Stopping: map[string]bool{}}
 	tasks := newTaskView(v)
 	kept := map[string][]state.DataPath{}
 	for _, n := range v.Nodes() {

@@ -19,7 +19,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/internal/devices"
 	"github.com/meshswarm/meshswarm/internal/enginegap"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
@@ -102,18 +101,12 @@ func Depends(p *compose.Project) bool {
 	})
 }
 
-// Ask reads the swarm's state from a manager, and asks all nodes. level is the swarm's.
-func Ask(ctx context.Context, manager *client.Client, p *compose.Project, level int) (*Swarm, error) {
+// Ask reads the swarm's state from a manager, and asks all nodes.
+func Ask(ctx context.Context, manager *client.Client, p *compose.Project) (*Swarm, error) {
 	api := ownapi.New(manager)
 	s := &Swarm{Deployed: map[string]swarm.ServiceSpec{}, Volumes: map[string]string{}, Seeded: map[string]string{}}
 	s.volumeNodes, s.volumeHolders = map[string]string{}, map[string][]string{}
-	s.Old = !feature.ProjectFiles.At(level)
-	s.Guesses = !feature.Seeds.At(level)
-	s.RecordsOrigins = feature.FileOrigins.At(level)
-	s.SupportsDevices = feature.Devices.At(level)
-	if s.Old {
-		return s, nil
-	}
+	s.RecordsOrigins, s.SupportsDevices = true, true
 	ofStack := filters.NewArgs(filters.Arg("label", compose.LabelStack+"="+p.Name))
 	services, err := manager.ServiceList(ctx, swarm.ServiceListOptions{Filters: ofStack})
 	if err != nil {

@@ -211,7 +211,7 @@ func addSiteDefaults(ctx context.Context, node *client.Client, spec *swarm.Servi
 	if spec.Labels[state.LabelWeb] == "" {
 		return nil
 	}
-	level, err := ownapi.New(node).Level(ctx)
+	_, err := ownapi.New(node).Level(ctx)
 	if err != nil {
 		return err
 	}
@@ -224,7 +224,7 @@ func addSiteDefaults(ctx context.Context, node *client.Client, spec *swarm.Servi
 			spec.RollbackConfig.Order = ""
 		}
 	}
-	defaults.New(level).Apply(spec, defaults.OfSites)
+	defaults.New().Apply(spec, defaults.OfSites)
 	return nil
 }
 
@@ -233,7 +233,7 @@ func noteFirstSite(w io.Writer, spec *swarm.ServiceSpec) {
 	asNew := *spec
 	asNew.Labels = maps.Clone(spec.Labels)
 	var lacks []string
-	for _, d := range defaults.New(defaults.Today()).Apply(&asNew, defaults.OfSites) {
+	for _, d := range defaults.New().Apply(&asNew, defaults.OfSites) {
 		if d.In(asNew.Labels) != "" {
 			lacks = append(lacks, "--label-add "+d.Label())
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/image"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/stackimage"
 )
@@ -84,10 +83,7 @@ func hasImage(s swarm.Service, tag string) bool {
 func hasLostImage(ctx context.Context, node *client.Client, s swarm.Service, o *Options) bool {
 	runs := command.ValueOf(s.Spec.TaskTemplate.ContainerSpec).Image
 	mayBeAdmins := o.deployer && !stackimage.IsReserved(runs) // which a deployer cannot look for
-	status := command.ValueOf(s.ServiceStatus)
-	// Without records, managers do not know the images that only workers have, so a missing task has to confirm it.
-	isUnconfirmed := !feature.ImageRecords.At(o.level) && status.DesiredTasks == 0
-	if status.RunningTasks > 0 || mayBeAdmins || isUnconfirmed {
+	if command.ValueOf(s.ServiceStatus).RunningTasks > 0 || mayBeAdmins {
 		return false
 	}
 	found, err := node.DistributionInspect(ctx, runs, "")

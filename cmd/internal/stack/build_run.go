@@ -13,10 +13,7 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/service"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/internal/stackimage"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // stackBuilder runs the builds of a deploy.
@@ -40,7 +37,7 @@ type stackBuild struct {
 
 // buildAll runs the builds in turn.
 func buildAll(ctx context.Context, p *command.Program, node *client.Client, stack *compose.Stack, o *Options) error {
-	if err := o.askLevel(ctx, node, stack.Name); err != nil {
+	if err := checkLevel(ctx, node); err != nil {
 		return err
 	}
 	engine, err := node.Info(ctx)
@@ -88,24 +85,24 @@ func (b *stackBuilder) build(ctx context.Context, s *compose.Service) (stackBuil
 	if err != nil {
 		return done, err
 	}
-	if feature.ImageRecords.At(b.o.level) {
-		if done.described, err = build.Describe(b.stack.Name); err != nil {
-			return done, err
-		}
-		plan, err := ownapi.New(b.node).PlanBuild(ctx, done.described)
-		if err != nil {
-			return done, err
-		}
-		if plan.Same != "" {
-			fmt.Fprintf(b.p.Out, "Image %s is up to date\n", s.Build.Tag)
-			done.id = plan.Same
-			return done, nil
-		}
-		if b.moveTo(ctx, plan.NodeID) {
-			return b.build(ctx, s)
-		}
-		build.ID = ownapi.BuildOfDeploy
+
+	if done.described, err = build.Describe(b.stack.Name); err != nil {
+		return done, err
 	}
+	plan, err := ownapi.New(b.node).PlanBuild(ctx, done.described)
+	if err != nil {
+		return done, err
+	}
+	if plan.Same != "" {
+		fmt.Fprintf(b.p.Out, "Image %s is up to date\n", s.Build.Tag)
+		done.id = plan.Same
+		return done, nil
+	}
+	if b.moveTo(ctx, plan.NodeID) {
+		return b.build(ctx, s)
+	}
+
+	build.ID = ownapi.BuildOfDeploy
 	fmt.Fprintln(b.p.Out, "Building image", s.Build.Tag)
 	done.id, err = build.Run(ctx, b.p, b.node, b.o.Quiet)
 	return done, err
@@ -133,11 +130,7 @@ func (b *stackBuilder) use(ctx context.Context, s *compose.Service, build stackB
 		return err
 	}
 	build.described.Tags = append([]string{named.Tag}, named.Tags...)
-	tag := ownapi.New(b.node).TagBuild
-	if !feature.ImageRecords.At(b.o.level) {
-		tag = b.tagInEngine
-	}
-	tagged, err := tag(ctx, build.id, build.described)
+	tagged, err := ownapi.New(b.node).TagBuild(ctx, build.id, build.described)
 	if err != nil {
 		return err
 	}
@@ -145,20 +138,4 @@ func (b *stackBuilder) use(ctx context.Context, s *compose.Service, build stackB
 	task.ContainerSpec.Image = tagged.Name
 	task.Placement.Platforms = service.Platforms([]ocispec.Platform{{OS: p.OS, Architecture: p.Architecture}})
 	return nil
-}
-
-// tagInEngine is ownapi.Client.TagBuild for a swarm that keeps no records of images.
-func (b *stackBuilder) tagInEngine(ctx context.Context, id string, build ownapi.Build) (ownapi.TaggedBuild, error) {
-	name, err := stackimage.Unique(build.Tags[0], id)
-	if err != nil {
-		return ownapi.TaggedBuild{}, err
-	}
-	for _, tag := range append([]string{name}, build.Tags...) {
-		if err := b.node.ImageTag(ctx, id, tag); err != nil {
-			return ownapi.TaggedBuild{}, err
-		}
-	}
-	built, err := b.node.ImageInspect(ctx, id)
-	platform := state.ImagePlatform{OS: built.Os, Architecture: built.Architecture}
-	return ownapi.TaggedBuild{Name: name, Platform: platform}, err
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -12,7 +11,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
 )
@@ -24,10 +22,7 @@ const maxCheck = 4 << 20
 // nothing.
 func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 	var steps []planStep
-	var request ownapi.DryRunRequest
-	if plan.supports(feature.LeaderDeploys) {
-		request.Stack = plan.stack.Name
-	}
+	request := ownapi.DryRunRequest{Stack: plan.stack.Name}
 	for _, s := range plan.steps {
 		if s.change == nil {
 			continue
@@ -52,9 +47,6 @@ func (plan *stackPlan) checkByManagers(ctx context.Context) error {
 		return nil
 	}
 	answer, err := ownapi.New(plan.node).DryRun(ctx, request)
-	if ownapi.StatusOf(err) == http.StatusNotFound {
-		return nil // a manager of 0.1: it only validates requests when they are made
-	}
 	if err != nil {
 		return err
 	}

@@ -11,11 +11,11 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// This file has the keys of Compose that earlier versions ignored, and that must not restart what they have deployed.
+// This file has the keys of Compose that `docker stack deploy` ignores. They must not restart a service that was
+// deployed without them.
 
 // addComposeKeys gives a service its aliases and compose.Corrections. old is the spec of an existing service, or nil.
 // An existing service gets a correction only when its tasks are replaced anyway.
@@ -23,25 +23,19 @@ func (plan *stackPlan) addComposeKeys(s *compose.Service, old *swarm.ServiceSpec
 	labels := s.Spec.Labels
 	if len(s.Aliases) > 0 && labels[state.LabelAliases] == "" && !state.ModeOf(s.Spec.Mode).Job() {
 		labels[state.LabelAliases] = strings.Join(s.Aliases, ",")
-		if !plan.supports(feature.ComposeNames) {
-			plan.note("%sservice %s gets the name %s once all nodes run %s", at(s), s.Key,
-				enumerate(s.Aliases), feature.ComposeNames.Release())
-		}
 	}
 	plan.correct(s, old)
 	plan.limitSwap(s, old)
 }
 
-// limitSwap gives a service its swap settings. A service that an earlier version has deployed without them gets them
-// only when its tasks are replaced anyway.
+// limitSwap gives a service its swap settings. A service that was deployed without them gets them only
+// when its tasks are replaced anyway.
 func (plan *stackPlan) limitSwap(s *compose.Service, old *swarm.ServiceSpec) {
-	const note = "%sservice %s gets its memswap_limit or mem_swappiness %s"
 	switch {
 	case len(s.Corrections.Labels) == 0:
-	case !plan.supports(feature.Swap):
-		plan.note(note, at(s), s.Key, "from a deploy after all nodes run "+feature.Swap.Release())
 	case old != nil && !state.HabitNames.In(old.Labels) && !plan.replacesTasks(s, old):
-		plan.note(note, at(s), s.Key, "when a deploy next replaces its tasks")
+		plan.note("%sservice %s gets its memswap_limit or mem_swappiness when a deploy next replaces its tasks",
+			at(s), s.Key)
 	default:
 		maps.Copy(s.Spec.Labels, s.Corrections.Labels)
 	}

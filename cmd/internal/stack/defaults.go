@@ -12,7 +12,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/internal/defaults"
 	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -40,15 +39,13 @@ func recordOf(history []state.Deploy) *state.StackRecord {
 // askDefaults reads a stack's record, once for each command. The project's paths and notes depend on it before there is
 // a plan.
 func (o *Options) askDefaults(ctx context.Context, node *client.Client, stack string) error {
-	if err := o.askLevel(ctx, node, stack); err != nil {
-		return err
-	}
-	if !feature.StackDefaults.At(o.level) && o.adopt {
-		return feature.StackDefaults.RefusalOf("--adopt-defaults")
-	}
-	if !feature.StackDefaults.At(o.level) || o.found != nil {
+	if o.found != nil {
 		return nil
 	}
+	if err := checkLevel(ctx, node); err != nil {
+		return err
+	}
+
 	services, err := node.ServiceList(ctx, swarm.ServiceListOptions{Filters: ofStack(stack)})
 	if err != nil {
 		return err
@@ -58,9 +55,9 @@ func (o *Options) askDefaults(ctx context.Context, node *client.Client, stack st
 		return err
 	}
 	record := recordOf(history)
-	found := defaults.New(o.level)
+	found := defaults.New()
 	if slices.ContainsFunc(services, func(s swarm.Service) bool { return !isTemporary(s) }) {
-		found = defaults.Existing(o.level, record, nil, nil)
+		found = defaults.Existing(record, nil, nil)
 	}
 	if record != nil {
 		found.Noted = record.Noted
@@ -73,7 +70,7 @@ func isTemporary(s swarm.Service) bool { return s.Spec.Labels[state.LabelTempora
 
 // hasDefault reports whether the stack has a default, or is adopting it. askDefaults has to come first.
 func (o *Options) hasDefault(d *defaults.Default) bool {
-	return o.found != nil && (o.adopt || o.found.Has(d))
+	return o.adopt || o.found.Has(d)
 }
 
 // decideDefaults finds out which defaults the stack has.
@@ -87,9 +84,9 @@ func (plan *stackPlan) decideDefaults() {
 		keepRenewal(spec, deployed[spec.Name])
 		files[spec.Name] = spec
 	}
-	plan.before = defaults.New(plan.o.level)
+	plan.before = defaults.New()
 	if len(deployed) > 0 {
-		plan.before = defaults.Existing(plan.o.level, recordOf(plan.history), deployed, files)
+		plan.before = defaults.Existing(recordOf(plan.history), deployed, files)
 	}
 	asked := plan.stack.SafeDeploys
 	plan.before.OptedOut = asked != nil && !*asked
@@ -100,18 +97,12 @@ func (plan *stackPlan) decideDefaults() {
 		plan.defaults.Safe = plan.isSafe(plan.defaults)
 	}
 	plan.safe = plan.defaults.Safe
-	if asked != nil && *asked && !plan.safe {
-		fmt.Fprintf(plan.p.Err, "warning: x-safe-deploys takes effect once all nodes run %s: this deploy probes "+
-			"no site, and is not undone if it fails\n", feature.LeaderDeploys.Release())
-	}
 }
 
 // isSafe reports whether the deploy is safe with some defaults. With older ones, a stack keeps the setting of its last
 // deploy.
 func (plan *stackPlan) isSafe(with defaults.Stack) bool {
 	switch {
-	case !plan.supports(feature.LeaderDeploys):
-		return false
 	case plan.stack.SafeDeploys != nil:
 		return *plan.stack.SafeDeploys
 	case with.Has(defaults.SafeDeploys):
@@ -200,7 +191,7 @@ func (plan *stackPlan) whyHeld(ctx context.Context, d *defaults.Default, s *comp
 
 // record returns the stack's record after the deploy, or nil if the deploy leaves it as it is.
 func (plan *stackPlan) record() *state.StackRecord {
-	if !plan.supports(feature.StackDefaults) || plan.restores != nil {
+	if plan.restores != nil {
 		return nil
 	}
 	record := plan.defaults.StackRecord
@@ -215,8 +206,8 @@ func (plan *stackPlan) restoredDefaults() defaults.Stack {
 	for name, s := range plan.have.services {
 		deployed[name] = &s.Spec
 	}
-	stack := defaults.Existing(plan.o.level, recordOf(plan.history), deployed, nil)
-	stack.Safe = plan.supports(feature.LeaderDeploys) && plan.history[len(plan.history)-1].Safe
+	stack := defaults.Existing(recordOf(plan.history), deployed, nil)
+	stack.Safe = plan.history[len(plan.history)-1].Safe
 	stack.OptedOut = !stack.Safe && stack.Has(defaults.SafeDeploys)
 	return stack
 }

@@ -9,8 +9,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/defaults"
-	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -34,9 +32,9 @@ func (n newerDefault) String() string {
 }
 
 // newerDefaults returns the defaults that the deploy adopts, or without --adopt-defaults those that it could adopt.
-func (plan *stackPlan) newerDefaults(ctx context.Context) (all []newerDefault, err error) {
-	if !plan.supports(feature.StackDefaults) || plan.before.Defaults >= defaults.Today() {
-		return nil, nil
+func (plan *stackPlan) newerDefaults() (all []newerDefault) {
+	if plan.before.Defaults >= defaults.Today {
+		return nil
 	}
 	if !plan.before.Safe && !plan.before.OptedOut {
 		all = append(all, newerDefault{Default: defaults.SafeDeploys})
@@ -55,11 +53,7 @@ func (plan *stackPlan) newerDefaults(ctx context.Context) (all []newerDefault, e
 	if services := plan.o.paths.NewDevices; len(services) > 0 {
 		all = append(all, newerDefault{defaults.Devices, services})
 	}
-	replicated, err := plan.withOlderCopies(ctx)
-	if len(replicated) > 0 {
-		all = append(all, newerDefault{defaults.AdaptiveCopies, replicated})
-	}
-	return all, err
+	return all
 }
 
 // gainsDefault reports whether a service gets a default by adopting it, or would.
@@ -73,32 +67,9 @@ func (plan *stackPlan) gainsDefault(d *defaults.Default, s *compose.Service) boo
 	return exists && isDecided && d.Matters(&s.Spec) && value != "" && value != d.In(have.Spec.Labels)
 }
 
-// withOlderCopies returns the services whose volumes are replicated without defaults.AdaptiveCopies.
-func (plan *stackPlan) withOlderCopies(ctx context.Context) (services []string, _ error) {
-	for _, s := range plan.stack.Services {
-		if !deploy.HasCopies(&s.Spec) {
-			continue
-		}
-		stats, err := plan.stats(ctx)
-		if err != nil {
-			return nil, err
-		}
-		isUser := func(u state.VolumeUser) bool { return u.Service == s.Spec.Name }
-		if slices.ContainsFunc(stats.VolumeSets, func(set *state.VolumeSet) bool {
-			return defaults.LacksAdaptiveCopies(set) && slices.ContainsFunc(set.Users, isUser)
-		}) {
-			services = append(services, s.Spec.Name)
-		}
-	}
-	return services, nil
-}
-
 // explainDefaults prints the defaults that the stack adopts or lacks, and those that are held back.
-func (plan *stackPlan) explainDefaults(ctx context.Context) error {
-	newer, err := plan.newerDefaults(ctx)
-	if err != nil {
-		return err
-	}
+func (plan *stackPlan) explainDefaults() {
+	newer := plan.newerDefaults()
 	if plan.o.adopt {
 		for _, text := range describeDefaults(newer, plan.o.paths.Adopts) {
 			fmt.Fprintf(plan.p.Out, "%-6s  %-7s  %s\n", "adopt", "default", text)
@@ -111,7 +82,6 @@ func (plan *stackPlan) explainDefaults(ctx context.Context) error {
 		plan.noteOlderSites()
 		plan.printLacks(newer)
 	}
-	return nil
 }
 
 // describeDefaults returns a line for each default, and for each change of a project path.
@@ -149,11 +119,11 @@ func (plan *stackPlan) noteOlderSites() {
 		have := plan.have.services[s.Spec.Name]
 		isFirstSite := !hasSites(&have.Spec)
 		lacks := plan.before.Lacks(&s.Spec)
-		if !isFirstSite || !slices.Contains(lacks, defaults.Order) || !plan.supports(feature.AutoOrder) {
+		if !isFirstSite || !slices.Contains(lacks, defaults.Order) {
 			continue
 		}
 		labels := []string{defaults.Order.Label()}
-		if slices.Contains(lacks, defaults.Probes) && plan.supports(feature.Probes) {
+		if slices.Contains(lacks, defaults.Probes) {
 			labels = append(labels, defaults.Probes.Label())
 		}
 		plan.note("%sservice %s gets a site, but its updates still stop the old task first, because it may rely on "+

@@ -46,7 +46,7 @@ func (c deployCase) plan(t *testing.T) (*stackPlan, *strings.Builder) {
 	plan := planOver(t, loadServices(t, c.files), c.running)
 	plan.node, plan.knownStats = node, &c.stats
 	plan.p.Out, plan.p.Err = said, said
-	plan.o.level, plan.o.Resolve = state.Level, resolveNever
+	plan.o.Resolve = resolveNever
 	return plan, said
 }
 
@@ -56,9 +56,7 @@ func planAndExplain(t *testing.T, plan *stackPlan) {
 	if err := plan.planServices(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := plan.explainDefaults(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	plan.explainDefaults()
 }
 
 func TestAdoptingKeepsData(t *testing.T) {
@@ -95,7 +93,7 @@ func TestAdoptingKeepsData(t *testing.T) {
 			if gets != (c.held == "") || !strings.Contains(said.String(), c.held) {
 				t.Errorf("it gets the default: %t\n%s", gets, said)
 			}
-			if record := plan.record(); record.Defaults != defaults.Today() || len(record.Exceptions) > 0 {
+			if record := plan.record(); record.Defaults != defaults.Today || len(record.Exceptions) > 0 {
 				t.Errorf("the record is %+v", record)
 			}
 		})
@@ -120,7 +118,7 @@ func TestOlderStackNamesWhatItLacks(t *testing.T) {
 		"a dry run": {files: plain, running: plain, dryRun: true, want: []string{"safe-deploys: ", "peers for s_a: "}},
 		"a first site": {files: site, running: plain,
 			want: []string{"add meshswarm.update.order=auto and meshswarm.update.probe=true under deploy.labels"}},
-		"today's defaults": {files: site, running: plain, record: &state.StackRecord{Defaults: defaults.Today()}},
+		"today's defaults": {files: site, running: plain, record: &state.StackRecord{Defaults: defaults.Today}},
 		"a new stack":      {files: site},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -120,9 +120,6 @@ func Deploy(ctx context.Context, p *command.Program, node *client.Client, o *Opt
 	if err := uploadFiles(ctx, p, node, stack, o); err != nil {
 		return err
 	}
-	if err := omitPublishAddrs(ctx, p, node, stack, o.level); err != nil {
-		return err
-	}
 	plan, err := planStack(ctx, p, node, stack, o)
 	if err != nil {
 		return err
@@ -159,9 +156,7 @@ func loadForDeploy(ctx context.Context, p *command.Program, node *client.Client,
 	if err := o.askDefaults(ctx, node, stack.Name); err != nil {
 		return nil, errors.Join(obstacles, err)
 	}
-	if o.found != nil {
-		known = o.found.Noted
-	}
+	known = o.found.Noted
 	return stack, obstacles
 }
 
@@ -182,13 +177,14 @@ func (plan *stackPlan) review(ctx context.Context) error {
 	}
 	ofStack := []func(context.Context) error{
 		plan.sharedVolumes, plan.sharedWriters, plan.checkSites, plan.checkByManagers, plan.checkLeftOver,
-		plan.warnOfTwin, plan.warnOfNoWAL, plan.explainDefaults,
+		plan.warnOfTwin, plan.warnOfNoWAL,
 	}
 	for _, check := range ofStack {
 		if err := check(ctx); err != nil {
 			return err
 		}
 	}
+	plan.explainDefaults()
 	for _, loss := range plan.losses() {
 		plan.p.Warn([]string{"warning: this deploy removes " + loss.what + "; to keep it, " + loss.remedy})
 	}

@@ -128,7 +128,7 @@ func (plan *stackPlan) checkAdoptions(ctx context.Context) error {
 	}
 	users, err := ownapi.New(plan.node).Users(ctx)
 	if err != nil {
-		return ctx.Err() // a deployer sees only its own stacks, and older managers have no users
+		return ctx.Err() // a deployer sees only its own stacks
 	}
 	var refusals []string
 	for what, stack := range owners {

@@ -6,16 +6,14 @@
 //	loading             project.go loads the Compose project; build.go and build_missing.go build its images
 //	the plan            state.go and history.go read the swarm; plan.go, contents.go, networks.go and services.go
 //	                    compare the files with it
-//	parts of the plan   images.go, sites.go, publish.go, volumes.go, shared_volumes.go, unnamed_volumes.go;
-//	                    corrections.go has the keys that earlier versions ignored; files.go the project's files
+//	parts of the plan   images.go, sites.go, volumes.go, shared_volumes.go, unnamed_volumes.go;
+//	                    corrections.go has the keys that Docker ignores; files.go the project's files
 //	the defaults        defaults.go applies those of the stack; defaults_adopt.go explains newer ones
 //	what it says        notes.go prints a note once; interruptions.go and renames.go warn beforehand
 //	checking first      check.go asks the managers for a dry run; network_room.go counts addresses;
 //	                    deployer.go asks what a deployer may not deploy
 //	the deploy          request.go describes it, submit.go sends it and follow.go watches it; report.go explains
 //	                    a failure
-//	without the leader  older_swarm.go takes the leader's steps in a swarm that still has nodes of 0.4, or of 0.5 if
-//	                    the stack is large
 //
 // A rollback is an ordinary deploy whose services come from an entry in the history.
 package stack

@@ -14,7 +14,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
 	"github.com/meshswarm/meshswarm/internal/defaults"
-	"github.com/meshswarm/meshswarm/internal/feature"
 )
 
 // projectFiles is what a command knows about the files that a project's services mount.
@@ -37,12 +36,9 @@ func (f *projectFiles) fileFlags() []cli.Flag {
 // not run, and unreached is why the swarm could not be asked.
 func (o *Options) adaptPaths(ctx context.Context, node *client.Client, choose project.Chooser) (obstacles,
 	unreached error) {
-	found, unreached := project.Ask(ctx, node, o.files, o.level)
+	found, unreached := project.Ask(ctx, node, o.files)
 	if unreached != nil {
 		return nil, unreached
-	}
-	if o.removeLeftovers && !found.RecordsOrigins {
-		return nil, feature.FileOrigins.RefusalOf("--remove-leftovers")
 	}
 	usesMachine := len(o.files.Binds) > 0 || project.HasDevices(o.files)
 	found.ForDeployer = usesMachine && image.DeployerScope(ctx, node) != nil

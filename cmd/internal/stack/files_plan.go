@@ -7,13 +7,11 @@ import (
 	"strings"
 
 	"github.com/docker/docker/api/types/swarm"
-	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/cmd/internal/project"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -86,30 +84,23 @@ func fileLines(changes []project.FileChanges, asSteps bool) (lines []string) {
 
 // fileChanges returns what becomes of the files of the paths that the plan's services mount.
 func (plan *stackPlan) fileChanges(ctx context.Context) (changes []project.FileChanges) {
-	var manager *client.Client
-	if plan.supports(feature.FileOrigins) {
-		manager = plan.node
-	}
 	if plan.restores != nil {
-		return plan.restoredFiles(ctx, manager)
+		return plan.restoredFiles(ctx)
 	}
 	for _, c := range plan.o.paths.Files {
-		if !plan.mountsPath(c) {
-			continue
+		if plan.mountsPath(c) {
+			changes = append(changes, c)
 		}
-		// A swarm that cannot list its files only shows that a volume gets another seed.
-		c.Unknown = c.Unknown || (manager == nil && plan.replacedVersion(c.Secret) != "")
-		changes = append(changes, c)
 	}
 	for _, sent := range plan.o.paths.Sent {
 		if id := plan.replacedVersion(sent.Secret); id != "" {
-			changes = append(changes, sent.Compare(ctx, manager, id))
+			changes = append(changes, sent.Compare(ctx, plan.node, id))
 		}
 	}
 	return changes
 }
 
-func (plan *stackPlan) restoredFiles(ctx context.Context, manager *client.Client) []project.FileChanges {
+func (plan *stackPlan) restoredFiles(ctx context.Context) []project.FileChanges {
 	isProjects := func(s swarm.Secret) bool { return s.Spec.Labels[state.LabelProjectPath] != "" }
 	if !slices.ContainsFunc(plan.have.secrets, isProjects) {
 		return nil
@@ -122,7 +113,7 @@ func (plan *stackPlan) restoredFiles(ctx context.Context, manager *client.Client
 	for _, s := range plan.stack.Services {
 		wanted = append(wanted, s.Spec)
 	}
-	return project.Rollback(ctx, manager, deployed, wanted, plan.have.secrets)
+	return project.Rollback(ctx, plan.node, deployed, wanted, plan.have.secrets)
 }
 
 // mountsPath reports whether one of the plan's services mounts a path. `deploy STACK SERVICE` leaves others out.

@@ -89,12 +89,10 @@ func (plan *stackPlan) follow(ctx context.Context, first ownapi.DeployProgress, 
 	}
 	f := &follower{stackPlan: plan, isBrief: output.IsTerminal(plan.p.Out), shown: map[string]bool{}}
 	f.show(first)
-	if plan.leaderRuns {
-		progress = askingAgain(progress, func(asked time.Time) {
-			f.noteSilence(asked)
-			_ = plan.node.Close() // only its idle connections, which go to the same manager
-		})
-	}
+	progress = askingAgain(progress, func(asked time.Time) {
+		f.noteSilence(asked)
+		_ = plan.node.Close() // only its idle connections, which go to the same manager
+	})
 	var took time.Duration
 	heard := time.Now()
 	for quiet := 0; !f.hasSeenEnough(); quiet++ {
@@ -107,13 +105,11 @@ func (plan *stackPlan) follow(ctx context.Context, first ownapi.DeployProgress, 
 		took = time.Since(asked)
 		switch {
 		case watch.Err() != nil:
-		case plan.leaderRuns && converge.Hiccup(err, heard):
+		case converge.Hiccup(err, heard):
 			f.noteSilence(heard)
-		case err != nil && plan.leaderRuns:
+		case err != nil:
 			return &command.IncompleteError{Err: err, Remaining: fmt.Sprintf("The outcome of deploy %d is unknown. "+
 				"Run `meshswarm stack history %s` with a manager that answers.", f.last.Number, f.stack.Name)}
-		case err != nil:
-			return err
 		default:
 			if len(p.Messages) > 0 {
 				quiet = 0
@@ -143,7 +139,7 @@ func (f *follower) hasSeenEnough() bool {
 	switch {
 	case p.Phase == state.PhaseEnded:
 		return true
-	case f.o.until == untilWaiting && f.leaderRuns:
+	case f.o.until == untilWaiting:
 		return p.Applied || p.Waiting != ""
 	}
 	return f.o.until != untilOutcome && p.Applied && p.Outcome == ""
@@ -217,7 +213,7 @@ func (f *follower) finish(ctx context.Context) error {
 	switch {
 	case !p.Applied:
 		fmt.Fprintln(f.p.Out, f.goesOn())
-	case f.o.until == untilApplied && f.leaderRuns && p.Phase != state.PhaseEnded && f.changesServices():
+	case f.o.until == untilApplied && p.Phase != state.PhaseEnded && f.changesServices():
 		fmt.Fprintf(f.p.Err, "note: deploy %d is not finished, and can still fail: with --wait, the exit code tells "+
 			"its outcome\n", p.Number)
 	}
@@ -263,22 +259,13 @@ func (f *follower) leave(cause error) error {
 		return f.report(p)
 	}
 	remaining := f.goesOn()
-	switch {
-	case f.leaderRuns:
-	case p.Applied:
-		remaining = fmt.Sprintf("Operation continuing in background.\nUse `meshswarm stack ps %s` to check progress.",
-			f.stack.Name)
-	default:
-		remaining = f.partlyDeployed()
-	}
 	if _, late := errors.AsType[*waitTimeoutError](cause); late {
 		return &command.IncompleteError{Remaining: remaining,
 			Err: fmt.Errorf("%w: %s (see `meshswarm stack ps %s`)", cause, awaited(p), f.stack.Name)}
 	}
 	fmt.Fprintln(f.p.Out, remaining)
 	// A script must not take an unknown outcome for a success.
-	onlyWatched := f.p.Attended() && (p.Applied || f.leaderRuns)
-	if f.o.wait || f.restores != nil || !onlyWatched {
+	if f.o.wait || f.restores != nil || !f.p.Attended() {
 		return &command.StatusError{Code: 1, Err: cause}
 	}
 	return nil

@@ -20,7 +20,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
 	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -74,9 +73,7 @@ func historyCommand(p *command.Program) *cli.Command {
 // readDeploys returns the history of a stack, which is not empty, and the stack's state.
 func readDeploys(ctx context.Context, node *client.Client, name string) ([]state.Deploy, *stackState, error) {
 	history, err := ownapi.New(node).Deploys(ctx, name)
-	if ownapi.NoHistory(err) {
-		return nil, nil, feature.StackHistory.Refusal()
-	} else if err != nil {
+	if err != nil {
 		return nil, nil, err
 	}
 	have, err := readStack(ctx, node, name)

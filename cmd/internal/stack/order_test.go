@@ -33,7 +33,7 @@ func planOver(t *testing.T, stack *compose.Stack, running string) *stackPlan {
 	if err != nil {
 		t.Fatal(err)
 	}
-	plan := newPlan(&command.Program{Out: io.Discard, Err: io.Discard}, node, stack, &Options{level: 4})
+	plan := newPlan(&command.Program{Out: io.Discard, Err: io.Discard}, node, stack, &Options{})
 	plan.have = &stackState{services: map[string]swarm.Service{}}
 	if running != "" {
 		for _, s := range loadServices(t, running).Services {

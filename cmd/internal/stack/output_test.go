@@ -81,7 +81,7 @@ func TestInterruptionsAreAnnounced(t *testing.T) {
 			}
 			plan, said := deploy.plan(t)
 			have := plan.have.services["s_a"]
-			defaults.New(state.Level).Apply(&have.Spec, defaults.OfServices)
+			defaults.New().Apply(&have.Spec, defaults.OfServices)
 			planAndExplain(t, plan)
 			said.Reset()
 			plan.printInterruptions(t.Context())
@@ -121,7 +121,7 @@ func TestRenamedServiceLeavesItsFiles(t *testing.T) {
 		stats := ownapi.Stats{Paths: []state.NodePath{{DataPath: kept}}}
 		plan, said := deployCase{files: files, running: "a: {image: 'db:1'}", stats: stats}.plan(t)
 		have := plan.have.services["s_a"]
-		defaults.New(state.Level).Apply(&have.Spec, defaults.OfServices)
+		defaults.New().Apply(&have.Spec, defaults.OfServices)
 		if err := plan.warnRenamed(t.Context(), &plan.stack.Services[0]); err != nil {
 			t.Fatal(err)
 		}

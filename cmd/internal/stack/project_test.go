@@ -12,10 +12,11 @@ import (
 func TestHabitsReplaceNoTasks(t *testing.T) {
 	const plain, habits = "a: {image: i, entrypoint: [], container_name: bb", ", deploy: {labels: {" + state.LabelHabits
 	for _, c := range []struct{ what, running, files, want string }{
-		{"a new service", "", plain + "}", `"bb" "names,slow-start" [""]`},
-		{"with a rollback", "", plain + ", deploy: {update_config: {failure_action: rollback}}}", `"bb" "names" [""]`},
+		{"a new service", "", plain + "}", `"bb" "names,slow-start,peers,binds" [""]`},
+		{"with a rollback", "", plain + ", deploy: {update_config: {failure_action: rollback}}}",
+			`"bb" "names,peers,binds" [""]`},
 		{"without habits", "", plain + habits + ": ''}}}", `"bb" "" [""]`},
-		{"one of 0.3", plain + "}", plain + "}", `"bb" "" []`},
+		{"one that Docker has deployed", plain + "}", plain + "}", `"bb" "" []`},
 		{"whose tasks are replaced anyway", plain + "}", plain + ", user: x}", `"bb" "" [""]`},
 		{"one that has them", "a: {image: i, entrypoint: ['']" + habits + ": names}}}", plain + "}",
 			`"bb" "names,slow-start" [""]`},
@@ -36,16 +37,15 @@ func TestHabitsReplaceNoTasks(t *testing.T) {
 	}
 }
 
-// Only new services get the habits of 0.5, and only from a swarm that knows them.
+// Only new services get the habits peers and binds.
 func TestLaterHabits(t *testing.T) {
 	const plain, labelled = "a: {image: i}", "a: {image: i, deploy: {labels: {" + state.LabelHabits + ": '%s'}}}"
 	for _, c := range []struct{ what, running, want string }{
 		{"a new service", "", "names,slow-start,peers,binds"},
-		{"one of 0.4", fmt.Sprintf(labelled, "names,slow-start"), "names,slow-start"},
+		{"one without them", fmt.Sprintf(labelled, "names,slow-start"), "names,slow-start"},
 		{"one that has them", fmt.Sprintf(labelled, "names,peers"), "names,slow-start,peers"},
 	} {
 		plan := planOver(t, loadServices(t, plain), c.running)
-		plan.o.level = state.Level
 		var old *swarm.ServiceSpec
 		if have, there := plan.have.services["s_a"]; there {
 			old = &have.Spec
@@ -64,24 +64,19 @@ func TestSwapSettings(t *testing.T) {
 	const plain, habits = "a: {image: i, mem_limit: 8m", ", deploy: {labels: {" + state.LabelHabits + ": names}}"
 	for _, c := range []struct {
 		what, running, files, want string
-		oldSwarm                   bool
 	}{
-		{"a new service", "", plain + ", memswap_limit: 9m, mem_swappiness: 0}", "1048576,0", false},
-		{"no swap", "", plain + ", memswap_limit: 8m}", "0,", false},
-		{"any amount", "", plain + ", memswap_limit: -1, mem_swappiness: '60'}", "-1,60", false},
-		{"what Docker refuses", "", plain + ", memswap_limit: 7m, mem_swappiness: 101}", ",", false},
-		{"no memory limit", "", "a: {image: i, memswap_limit: 7m}", ",", false},
-		{"a swarm of 0.3", "", plain + ", memswap_limit: 8m}", ",", true},
-		{"a service of 0.3", plain + "}", plain + ", memswap_limit: 8m}", ",", false},
-		{"whose tasks are replaced anyway", plain + "}", plain + ", memswap_limit: 8m, user: x}", "0,", false},
-		{"a service of 0.4", plain + habits + "}", plain + ", memswap_limit: 8m}", "0,", false},
+		{"a new service", "", plain + ", memswap_limit: 9m, mem_swappiness: 0}", "1048576,0"},
+		{"no swap", "", plain + ", memswap_limit: 8m}", "0,"},
+		{"any amount", "", plain + ", memswap_limit: -1, mem_swappiness: '60'}", "-1,60"},
+		{"what Docker refuses", "", plain + ", memswap_limit: 7m, mem_swappiness: 101}", ","},
+		{"no memory limit", "", "a: {image: i, memswap_limit: 7m}", ","},
+		{"one that Docker has deployed", plain + "}", plain + ", memswap_limit: 8m}", ","},
+		{"whose tasks are replaced anyway", plain + "}", plain + ", memswap_limit: 8m, user: x}", "0,"},
+		{"one with habits", plain + habits + "}", plain + ", memswap_limit: 8m}", "0,"},
 		{"one that has it", plain + ", deploy: {labels: {" + state.LabelSwap + ": '0'}}}",
-			plain + ", memswap_limit: 8m}", "0,", false},
+			plain + ", memswap_limit: 8m}", "0,"},
 	} {
 		plan := planOver(t, loadServices(t, c.files), c.running)
-		if c.oldSwarm {
-			plan.o.level = 3
-		}
 		var old *swarm.ServiceSpec
 		if have, there := plan.have.services["s_a"]; there {
 			old = &have.Spec
@@ -96,7 +91,7 @@ func TestSwapSettings(t *testing.T) {
 	}
 }
 
-// 0.5 has ignored `ipc: host`. The same files must not restart its services, whichever other corrections they have.
+// The same files must not restart a service that was deployed without `ipc: host`, whichever other corrections it has.
 func TestLargeShmReplacesNoTasks(t *testing.T) {
 	const plain, host = "a: {image: i, mem_limit: 8m", ", ipc: host"
 	const swap = ", deploy: {labels: {" + state.LabelSwap + ": '0'}}"
@@ -105,7 +100,7 @@ func TestLargeShmReplacesNoTasks(t *testing.T) {
 		want                 bool
 	}{
 		{"a new service", "", plain + host + "}", true},
-		{"one of 0.5", plain + "}", plain + host + "}", false},
+		{"one without it", plain + "}", plain + host + "}", false},
 		{"with an empty entrypoint", plain + ", entrypoint: ['']}", plain + host + ", entrypoint: []}", false},
 		{"with a limit on swap", plain + swap + "}", plain + host + ", memswap_limit: 8m}", false},
 		{"whose tasks are replaced anyway", plain + "}", plain + host + ", user: x}", true},

@@ -83,7 +83,7 @@ func removeStack(ctx context.Context, p *command.Program, node *client.Client, n
 		found = true
 		err = ownapi.New(node).RemoveDeploys(ctx, name)
 	}
-	if err != nil && !ownapi.NoHistory(err) {
+	if err != nil {
 		failed = append(failed, fmt.Errorf("remove the history: %w", err))
 	}
 	have, err := readStack(ctx, node, name)

@@ -12,7 +12,6 @@ import (
 	"github.com/docker/docker/client"
 
 	"github.com/meshswarm/meshswarm/cmd/internal/command"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
@@ -42,11 +41,7 @@ func planVolumeRemoval(
 	ctx context.Context, p *command.Program, node *client.Client, stack string, force bool,
 ) (*volumeRemoval, error) {
 	r := &volumeRemoval{p: p, api: ownapi.New(node), stack: stack, force: force}
-	level, err := r.api.Level(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if err := feature.StackVolumes.Check(level); err != nil {
+	if err := checkLevel(ctx, node); err != nil {
 		return nil, err
 	}
 	listed, err := r.api.StackVolumes(ctx, stack)

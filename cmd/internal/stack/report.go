@@ -8,7 +8,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -63,10 +62,8 @@ func (plan *stackPlan) advice(p ownapi.DeployProgress) (lines []string) {
 	case f.NotUndone == "":
 		return []string{"Correct the cause, and " + again + ". `meshswarm stack rollback --dry-run " + stack +
 			"` shows what a rollback could still restore."}
-	case plan.undoUnavailable: // the reason names x-safe-deploys, which would not help
-	default:
-		lines = append(lines, "The deploy is not undone, because "+f.NotUndone+".")
 	}
+	lines = append(lines, "The deploy is not undone, because "+f.NotUndone+".")
 	next := "Correct the cause, and " + again
 	if f.Service != "" {
 		next = "See `meshswarm service ps --no-trunc " + f.Service + "`, then " + again
@@ -79,7 +76,7 @@ func (plan *stackPlan) advice(p ownapi.DeployProgress) (lines []string) {
 
 // canRollBack reports whether the history has, or has just got, an entry for a rollback after this deploy.
 func (plan *stackPlan) canRollBack() bool {
-	if plan.supports(feature.StackHistory) && len(plan.history) == 0 {
+	if len(plan.history) == 0 {
 		return len(plan.have.services) > 0
 	}
 	return plan.restores == nil && slices.ContainsFunc(plan.history, func(d state.Deploy) bool {

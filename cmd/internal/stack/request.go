@@ -10,7 +10,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -63,8 +62,7 @@ func (plan *stackPlan) runsOnce(s *compose.Service) bool {
 
 // view returns the services that the plan has read, without their tasks.
 func (plan *stackPlan) view() *deploy.Swarm {
-	sw := &deploy.Swarm{Now: plan.have.at, Services: map[string]*deploy.Service{},
-		Standby: plan.supports(feature.Standby)}
+	sw := &deploy.Swarm{Now: plan.have.at, Services: map[string]*deploy.Service{}}
 	for name, s := range plan.have.services {
 		sw.Services[name] = plan.have.deployService(s)
 	}

@@ -123,7 +123,7 @@ func (plan *stackPlan) rollBack(ctx context.Context, force bool) error {
 	if err != nil {
 		return err
 	}
-	if err := plan.o.askLevel(ctx, plan.node, d.Stack); err != nil {
+	if err := checkLevel(ctx, plan.node); err != nil {
 		return err
 	}
 	plan.defaults = plan.restoredDefaults()

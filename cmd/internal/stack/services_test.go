@@ -43,7 +43,7 @@ func TestWhoIsProbed(t *testing.T) {
 	const probed = "a: {image: a, x-web: 'a.test:80', deploy: {labels: {meshswarm.update.probe: 'true'}}}"
 	for _, c := range []struct {
 		what, files, running string
-		safe, old            bool
+		safe                 bool
 		asked                *bool
 		want                 string
 	}{
@@ -54,12 +54,8 @@ func TestWhoIsProbed(t *testing.T) {
 		{what: "opted out", files: site, running: probed, asked: new(false)},
 		{what: "its own label", files: strings.Replace(probed, "true", "false", 1), safe: true, want: "false"},
 		{what: "no site", files: "a: {image: a}", safe: true},
-		{what: "a swarm of 0.4", files: site, old: true},
 	} {
 		plan := planOver(t, loadServices(t, c.files), c.running)
-		if !c.old {
-			plan.o.level = state.Level
-		}
 		plan.stack.SafeDeploys = c.asked
 		if c.running != "" {
 			plan.history = []state.Deploy{{Safe: c.safe}}

@@ -67,7 +67,7 @@ func TestRefusalPlace(t *testing.T) {
 		"a site":                   {ownapi.Refusal{Route: "a.test"}, ":2: "},
 		"an option":                {ownapi.Refusal{Route: "b.test", Option: "default"}, ":4: "},
 		"an option without a line": {ownapi.Refusal{Route: "b.test", Option: "later"}, ":3: "},
-		"an older manager":         {ownapi.Refusal{Message: "site b.test cannot have the option default"}, ":1: "},
+		"only a message":           {ownapi.Refusal{Message: "site b.test cannot have the option default"}, ":1: "},
 	} {
 		if got := refusalPlace(s, c.refusal); !strings.HasSuffix(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)

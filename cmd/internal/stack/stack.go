@@ -207,7 +207,7 @@ type Options struct {
 	origin string
 	projectFiles
 	notebook
-	// found has the stack's defaults and notes, once askDefaults has run in a swarm that records them.
+	// found has the stack's defaults and notes, once askDefaults has run.
 	found *defaults.Stack
 	// files has the positions of what has been loaded.
 	files *compose.Project
@@ -215,8 +215,6 @@ type Options struct {
 	unbuilt map[string]bool
 	// deployer is set if the user is limited to stacks, once checkBuilds has run.
 	deployer bool
-	// level is the swarm's, once askLevel has run.
-	level int
 	// only names the services to deploy, or none for all. chosen has their keys, with those of their dependencies.
 	only   []string
 	chosen map[string]bool

@@ -17,7 +17,6 @@ import (
 	"github.com/meshswarm/meshswarm/cmd/internal/converge"
 	"github.com/meshswarm/meshswarm/cmd/internal/flags"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
@@ -120,7 +119,7 @@ func (w *switching) requestStop(ctx context.Context, force bool) error {
 	}
 }
 
-// explain replaces a 404 by its cause: the stack does not exist, or the manager is too old for the request.
+// explain replaces a 404 by its cause, if the stack does not exist.
 func (w *switching) explain(ctx context.Context, err error) error {
 	if ownapi.StatusOf(err) != http.StatusNotFound {
 		return err
@@ -129,7 +128,7 @@ func (w *switching) explain(ctx context.Context, err error) error {
 	if len(services) == 0 {
 		return fmt.Errorf("nothing found in stack: %s: see `meshswarm stack ls`", w.stack)
 	}
-	return feature.StoppedStacks.Refusal()
+	return err
 }
 
 // progress is the state of a service that is stopping or starting.

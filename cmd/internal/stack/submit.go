@@ -29,10 +29,6 @@ func (plan *stackPlan) carryOut(ctx context.Context) error {
 			return fmt.Errorf("the login for service %s: %w", s.Spec.Name, err)
 		}
 	}
-	if plan.isTooOldFor(request) {
-		return plan.drive(ctx, request)
-	}
-	plan.leaderRuns = true
 	return plan.submit(ctx, request)
 }
 
@@ -102,10 +98,7 @@ func (plan *stackPlan) renewLogins(ctx context.Context) error {
 		if err == nil {
 			err = ownapi.New(plan.node).RenewLogin(ctx, have.ID, name, auth)
 		}
-		if ownapi.StatusOf(err) == http.StatusNotFound {
-			fmt.Fprintf(plan.p.Err, "note: service %s keeps its login, as a manager is older than 0.4: renew it with "+
-				"`meshswarm service update --with-registry-auth %[1]s`\n", step.name)
-		} else if err != nil {
+		if err != nil {
 			return fmt.Errorf("renew the login of service %s: %w", step.name, err)
 		}
 	}

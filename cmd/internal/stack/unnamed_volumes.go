@@ -15,7 +15,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/cmd/compose"
 	"github.com/meshswarm/meshswarm/cmd/internal/output"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -51,9 +50,6 @@ func inherit(labels *map[string]string, from map[string]string, key string) {
 func (plan *stackPlan) renewUnnamed(ctx context.Context, spec, old *swarm.ServiceSpec) error {
 	if !plan.o.renewUnnamed {
 		return nil
-	}
-	if !plan.supports(feature.DataRecords) {
-		return feature.DataRecords.RefusalOf("--renew-anon-volumes")
 	}
 	if old == nil || !state.KeepsUnnamed(spec.Labels) {
 		return nil
@@ -107,7 +103,7 @@ func (plan *stackPlan) lostPaths(ctx context.Context, s *compose.Service) ([]str
 // droppedPaths returns where the running tasks of a service have unnamed volumes that no later task gets.
 func (plan *stackPlan) droppedPaths(ctx context.Context, have *swarm.ServiceSpec) (paths []string, _ error) {
 	keepsThem := have.Labels[state.LabelUnnamedGeneration] != ""
-	if keepsThem || !plan.supports(feature.DataRecords) {
+	if keepsThem {
 		return nil, nil
 	}
 	stats, err := plan.stats(ctx)
@@ -124,7 +120,7 @@ func (plan *stackPlan) droppedPaths(ctx context.Context, have *swarm.ServiceSpec
 // keptWithData returns the unnamed volumes in which an existing service has files, the first replica's first.
 func (plan *stackPlan) keptWithData(ctx context.Context, s *compose.Service) ([]state.NodePath, error) {
 	have, exists := plan.have.services[s.Spec.Name]
-	if !exists || !plan.supports(feature.DataRecords) || !state.KeepsUnnamed(have.Spec.Labels) {
+	if !exists || !state.KeepsUnnamed(have.Spec.Labels) {
 		return nil, nil
 	}
 	stats, err := plan.stats(ctx)
@@ -136,7 +132,7 @@ func (plan *stackPlan) keptWithData(ctx context.Context, s *compose.Service) ([]
 }
 
 // checkKept refuses a new, empty volume in the place of an unnamed one with files, and names the files that a renewal
-// leaves behind. It skips a service that version 0.4 has created, for which the leader only warns.
+// leaves behind. It skips a service without defaults.ImageVolumes, for which the leader only warns.
 func (plan *stackPlan) checkKept(ctx context.Context, s *compose.Service) error {
 	kept, err := plan.keptWithData(ctx, s)
 	if err != nil || !keepsImageFiles(&s.Spec) {

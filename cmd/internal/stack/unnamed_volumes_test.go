@@ -26,7 +26,7 @@ func planWithPaths(t *testing.T, files, running string, paths ...state.DataPath)
 	}
 	t.Cleanup(func() { _ = node.Close() })
 	plan := planOver(t, loadServices(t, files), running)
-	plan.node, plan.o.level, plan.knownStats = node, state.Level, &ownapi.Stats{}
+	plan.node, plan.knownStats = node, &ownapi.Stats{}
 	for _, p := range paths {
 		plan.knownStats.Paths = append(plan.knownStats.Paths, state.NodePath{DataPath: p})
 	}
@@ -98,7 +98,7 @@ func TestNewVolumeDoesNotHideFiles(t *testing.T) {
 		plan := planWithPaths(t, c.files, running, kept)
 		plan.p.Err = &said
 		s, old := &plan.stack.Services[0], plan.have.services["s_a"].Spec
-		defaults.New(state.Level).Apply(&old, defaults.OfServices)
+		defaults.New().Apply(&old, defaults.OfServices)
 		plan.decideDefaults()
 		plan.applyDefaults()
 		if err := plan.checkKept(t.Context(), s); err != nil {

@@ -12,7 +12,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/database"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/pgwal"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -23,9 +22,6 @@ var postgresTag = regexp.MustCompile(`(?:^|/)postgres:(\d+)`)
 
 // warnOfNoWAL warns of each replicated or backed-up PostgreSQL whose WAL is not sent, or will not be.
 func (plan *stackPlan) warnOfNoWAL(ctx context.Context) error {
-	if !plan.supports(feature.WAL) {
-		return nil
-	}
 	specs := plan.specs()
 	for i := range specs {
 		spec := &specs[i]

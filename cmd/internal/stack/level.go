@@ -1,0 +1,15 @@
+package stack
+
+import (
+	"context"
+
+	"github.com/docker/docker/client"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
+)
+
+// checkLevel refuses a swarm that is too old for this command.
+func checkLevel(ctx context.Context, node *client.Client) error {
+	_, err := ownapi.New(node).Level(ctx)
+	return err
+}
