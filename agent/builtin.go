@@ -173,7 +173,7 @@ func (d *daemon) openBuiltin(old config.Stored) error {
 			return fmt.Errorf("stop the containers of the last runtime: %w", err)
 		}
 	}
-	if err := old.KeepRuntime(dataDir, c); err != nil {
+	if err := config.KeepRuntime(dataDir, c); err != nil {
 		return fmt.Errorf("keep the choice of the runtime: %w", err)
 	}
 	if d.builtin, err = newBuiltin(dataDir, d.cfg.Version, c.Runtime, d.publicNetwork(), d.cfg.Logger); err == nil {

@@ -74,26 +74,37 @@ func RuntimeCheck(dataDir string) func(runtime string) error {
 	}
 }
 
-// lastRuntime returns the runtime that a node had at its last start; the zero value if it had no built-in engine.
-func (st Stored) lastRuntime(dataDir string) (c RuntimeChoice, err error) {
+// LastRuntime returns the runtime that a node had at its last start; the zero value if it had no built-in engine.
+//
+// It also reads stored engines from 0.2, which lack RuntimeFile until a start has migrated them. Commands such as
+// doctor and up look at a node before that.
+func (st Stored) LastRuntime(dataDir string) (RuntimeChoice, error) {
+	c, err := readRuntime(dataDir)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return c, err
+	}
+
+	if st.OCIRuntime != "" {
+		return RuntimeChoice{st.OCIRuntime, whyChosen}, nil
+	}
+	parts, _ := os.ReadDir(filepath.Join(dataDir, datadir.Engine))
+	if len(parts) > 1 { // `uninstall` may have left the volumes
+		return RuntimeChoice{RuntimeBuiltin, whyKept}, nil
+	}
+	return RuntimeChoice{}, nil
+}
+
+// readRuntime reads RuntimeFile.
+func readRuntime(dataDir string) (c RuntimeChoice, err error) {
 	path := filepath.Join(dataDir, datadir.Engine, RuntimeFile)
 	data, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		if st.OCIRuntime != "" {
-			return RuntimeChoice{st.OCIRuntime, whyChosen}, nil
-		}
-		if parts, _ := os.ReadDir(filepath.Dir(path)); len(parts) > 1 { // `uninstall` may have left the volumes
-			return RuntimeChoice{RuntimeBuiltin, whyKept}, nil
-		}
-		return c, nil
-	}
 	if err == nil {
 		err = json.Unmarshal(data, &c)
 	}
 	if err != nil {
 		return c, fmt.Errorf("read %s: %w: remove it, and start the node with --oci-runtime", path, err)
 	}
-	c.Why = state.Clip(c.Why, 2*maxWhy) // version 0.3 has stored line breaks, which managers refuse
+	c.Why = state.Clip(c.Why, 2*maxWhy) // data stored by 0.3 has line breaks, which managers refuse
 	return c, nil
 }
 
@@ -102,7 +113,7 @@ func (st Stored) lastRuntime(dataDir string) (c RuntimeChoice, err error) {
 func (st Stored) ChooseRuntime(
 	dataDir, flag string, check func(string) error,
 ) (c RuntimeChoice, changes bool, err error) {
-	last, err := st.lastRuntime(dataDir)
+	last, err := st.LastRuntime(dataDir)
 	switch {
 	case err != nil:
 		return c, false, err
@@ -152,9 +163,9 @@ func defaultRuntime(check func(string) error) RuntimeChoice {
 	return RuntimeChoice{runtime, state.Clip(whyNoNative+against, maxWhy)}
 }
 
-// KeepRuntime writes a choice to RuntimeFile, unless it is the same as at the last start.
-func (st Stored) KeepRuntime(dataDir string, c RuntimeChoice) error {
-	if last, _ := st.lastRuntime(dataDir); last == c {
+// KeepRuntime writes a choice to RuntimeFile, unless the file has it already.
+func KeepRuntime(dataDir string, c RuntimeChoice) error {
+	if last, _ := readRuntime(dataDir); last == c {
 		return nil
 	}
 	data, err := json.Marshal(c)
@@ -169,10 +180,10 @@ func (st Stored) KeepRuntime(dataDir string, c RuntimeChoice) error {
 }
 
 // RuntimeOf returns the runtime that the built-in engine of a data directory has, or would get at its first start, as a
-// value of Flags.OCIRuntime, and why. kept is set if that is only because the node comes from version 0.2.
-func RuntimeOf(dataDir string) (runtime, why string, kept bool, err error) {
+// value of Flags.OCIRuntime, and why.
+func RuntimeOf(dataDir string) (runtime, why string, err error) {
 	c, err := ChoiceOf(dataDir)
-	return cmp.Or(c.Runtime, RuntimeBuiltin), c.Why, c.Why == whyKept, err
+	return cmp.Or(c.Runtime, RuntimeBuiltin), c.Why, err
 }
 
 // ChoiceOf is RuntimeOf with the whole choice.

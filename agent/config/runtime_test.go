@@ -93,7 +93,7 @@ func TestChooseRuntime(t *testing.T) {
 				choice, changes, err := m.ChooseRuntime(dir, s.flag, without(s.cannot))
 				got := fmt.Sprintf("%s, %s, %t", choice.Name(), choice.Why, changes)
 				if err == nil {
-					err = m.KeepRuntime(dir, choice)
+					err = KeepRuntime(dir, choice)
 				}
 				if err != nil {
 					got = err.Error()
@@ -116,7 +116,7 @@ func TestReasonsAreOneLine(t *testing.T) {
 		return failure
 	}
 	dir := t.TempDir()
-	if err := (Stored{}).KeepRuntime(dir, RuntimeChoice{RuntimeBuiltin, "as 0.3\nstored it"}); err != nil {
+	if err := KeepRuntime(dir, RuntimeChoice{RuntimeBuiltin, "as 0.3\nstored it"}); err != nil {
 		t.Fatal(err)
 	}
 	old, _, _ := Stored{}.ChooseRuntime(dir, "", check)

@@ -61,7 +61,7 @@ func awaitUnit(ctx context.Context, p *command.Program, manager systemd, o *UpOp
 	if _, err := awaitUnitsNode(ctx, manager, o.DataDir); err != nil {
 		return err
 	}
-	runtime, why, _, err := config.RuntimeOf(o.DataDir)
+	runtime, why, err := config.RuntimeOf(o.DataDir)
 	if err != nil {
 		return err
 	}
