@@ -22,7 +22,7 @@ import (
 // A node reads all files of a released version's, and after it has run on them everything is still there. What other
 // rooms keep in the directory is compared there.
 func TestReleasedData(t *testing.T) {
-	releaseddatatest.Each(t, func(t *testing.T, f *releaseddatatest.Folder) {
+	releaseddatatest.Each(t, func(t *testing.T, f *releaseddatatest.DataDir) {
 		if len(f.Identity.Lock.Key) > 0 {
 			for _, c := range []struct {
 				key  []byte
@@ -49,7 +49,7 @@ func TestReleasedData(t *testing.T) {
 }
 
 // compareFiles compares the node's identity and assignments, and returns the sealer of its files.
-func compareFiles(t *testing.T, f *releaseddatatest.Folder) *secrets.Sealer {
+func compareFiles(t *testing.T, f *releaseddatatest.DataDir) *secrets.Sealer {
 	t.Helper()
 	id, err := secrets.LoadIdentity(filepath.Join(f.Dir, datadir.Certs), f.Identity.Lock.Key)
 	if err != nil {
@@ -96,7 +96,7 @@ func compareFiles(t *testing.T, f *releaseddatatest.Folder) *secrets.Sealer {
 
 // runReleased runs a node on the directory, without an engine and at ports of its own: a manager until it leads and is
 // ready, a worker, which finds no manager, until its parts run.
-func runReleased(t *testing.T, f *releaseddatatest.Folder) {
+func runReleased(t *testing.T, f *releaseddatatest.DataDir) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "msw") // t.TempDir is too long for a socket's path
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 
 // This version reads every object from the directory of a released version, and also writes every one of them.
 func TestReleasedData(t *testing.T) {
-	releaseddatatest.Each(t, func(t *testing.T, f *releaseddatatest.Folder) {
+	releaseddatatest.Each(t, func(t *testing.T, f *releaseddatatest.DataDir) {
 		if !f.Manager {
 			return // a worker has no state
 		}

@@ -13,7 +13,7 @@ import (
 
 // A node reads the audit log of a released version, and continues it. A node of 0.1 has none, and begins one.
 func TestReleasedAuditLog(t *testing.T) {
-	releaseddatatest.Each(t, func(t *testing.T, f *releaseddatatest.Folder) {
+	releaseddatatest.Each(t, func(t *testing.T, f *releaseddatatest.DataDir) {
 		log := &AuditLog{Dir: f.Dir}
 		before, err := log.Entries()
 		if err != nil {
@@ -35,7 +35,7 @@ func TestReleasedAuditLog(t *testing.T) {
 
 // The access files of a released version are read. integration/released connects with them.
 func TestReleasedFiles(t *testing.T) {
-	releaseddatatest.EachNamed(t, "builtin", func(t *testing.T, f *releaseddatatest.Folder) {
+	releaseddatatest.EachNamed(t, "builtin", func(t *testing.T, f *releaseddatatest.DataDir) {
 		if len(f.AccessFiles) == 0 {
 			t.Fatal("there are no access files")
 		}

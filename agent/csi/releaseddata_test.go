@@ -10,7 +10,7 @@ import (
 
 // A node reads which cluster volumes it had under a released version, and writes all of that again.
 func TestReleasedData(t *testing.T) {
-	releaseddatatest.Each(t, func(t *testing.T, f *releaseddatatest.Folder) {
+	releaseddatatest.Each(t, func(t *testing.T, f *releaseddatatest.DataDir) {
 		for range 2 {
 			n, err := NewNode(NodeConfig{Dir: filepath.Join(f.Dir, "csi"), Logger: slog.New(slog.DiscardHandler)})
 			if err != nil {

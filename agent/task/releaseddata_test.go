@@ -10,7 +10,7 @@ import (
 
 // A worker reads the statuses that a released version has recorded, and writes all of that again.
 func TestReleasedData(t *testing.T) {
-	releaseddatatest.Each(t, func(t *testing.T, f *releaseddatatest.Folder) {
+	releaseddatatest.Each(t, func(t *testing.T, f *releaseddatatest.DataDir) {
 		w := &Worker{
 			cfg: Config{Dir: filepath.Join(f.Dir, "tasks"), Sealer: f.Sealer(t)},
 			log: slog.New(slog.DiscardHandler),

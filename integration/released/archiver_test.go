@@ -28,7 +28,7 @@ type archiver struct {
 }
 
 // newArchiver starts the bucket with its recorded contents, but no node.
-func newArchiver(t *testing.T, f *releaseddatatest.Folder) *archiver {
+func newArchiver(t *testing.T, f *releaseddatatest.DataDir) *archiver {
 	t.Helper()
 	a := &archiver{ci: &node{program: lab.Binary(t), host: f.AccessFiles["ci"]}, external: f.External(t)}
 	a.offSite = "--outside=" + a.external.Path("archiver/outside.conf")
@@ -40,7 +40,7 @@ func newArchiver(t *testing.T, f *releaseddatatest.Folder) *archiver {
 // subtests build on each other.
 func TestReleasedArchiver(t *testing.T) {
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "archiver", func(t *testing.T, f *releaseddatatest.Folder) {
+	releaseddatatest.EachNamed(t, "archiver", func(t *testing.T, f *releaseddatatest.DataDir) {
 		a := newArchiver(t, f)
 		a.node = start(t, f)
 		t.Run("kept logs", a.testKeptLogs)
@@ -62,7 +62,7 @@ func TestReleasedArchiver(t *testing.T) {
 // written.
 func TestReleasedVolumeBackup(t *testing.T) {
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "archiver", func(t *testing.T, f *releaseddatatest.Folder) {
+	releaseddatatest.EachNamed(t, "archiver", func(t *testing.T, f *releaseddatatest.DataDir) {
 		f.NeedValidCertificate(t)
 		a := newArchiver(t, f)
 		a.node = replaceMachine(t, f, a.external, "archiver/outside.conf", "archiver", archiverAddr)

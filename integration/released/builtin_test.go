@@ -32,7 +32,7 @@ func TestMain(m *testing.M) { lab.Main(m) }
 func TestReleasedBuiltin(t *testing.T) {
 	skiptest.Program(t, "docker", "docker-cli")
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "builtin", func(t *testing.T, f *releaseddatatest.Folder) {
+	releaseddatatest.EachNamed(t, "builtin", func(t *testing.T, f *releaseddatatest.DataDir) {
 		n := start(t, f)
 		t.Run("records", n.testRecords)
 		t.Run("images", n.testImages)
@@ -54,12 +54,12 @@ func needEngine(t *testing.T) {
 
 // node is this program on a released directory.
 type node struct {
-	dataDir       *releaseddatatest.Folder
+	dataDir       *releaseddatatest.DataDir
 	program, host string
 }
 
 // start starts the node with the addresses in its directory, which are also those in the access files.
-func start(t *testing.T, f *releaseddatatest.Folder) *node {
+func start(t *testing.T, f *releaseddatatest.DataDir) *node {
 	t.Helper()
 	f.NeedValidCertificate(t)
 	if f.Incomplete != nil {
@@ -69,7 +69,7 @@ func start(t *testing.T, f *releaseddatatest.Folder) *node {
 }
 
 // up runs a node on the directory until the test ends.
-func up(t *testing.T, f *releaseddatatest.Folder, flags ...string) *node {
+func up(t *testing.T, f *releaseddatatest.DataDir, flags ...string) *node {
 	t.Helper()
 	n := &node{dataDir: f, program: lab.Binary(t), host: "unix://" + filepath.Join(f.Dir, "s")}
 	n.do(t, append([]string{"up", "--detach", "--data-dir", f.Dir, "--socket", filepath.Join(f.Dir, "s")}, flags...)...)

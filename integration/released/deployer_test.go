@@ -35,7 +35,7 @@ type deployer struct {
 }
 
 // newDeployer starts the bucket and the DNS provider with their recorded contents, but no node.
-func newDeployer(t *testing.T, f *releaseddatatest.Folder) *deployer {
+func newDeployer(t *testing.T, f *releaseddatatest.DataDir) *deployer {
 	t.Helper()
 	d := &deployer{external: f.External(t), zone: dnstest.NewCloudflare(t, "example.org")}
 	serve(t, releaseddatatest.BucketAddr, d.external)
@@ -64,7 +64,7 @@ func newDeployer(t *testing.T, f *releaseddatatest.Folder) *deployer {
 // The subtests build on each other.
 func TestReleasedDeployer(t *testing.T) {
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "deployer", func(t *testing.T, f *releaseddatatest.Folder) {
+	releaseddatatest.EachNamed(t, "deployer", func(t *testing.T, f *releaseddatatest.DataDir) {
 		d := newDeployer(t, f)
 		backups := d.backups(t)
 		d.node = start(t, f)
@@ -84,7 +84,7 @@ func TestReleasedDeployer(t *testing.T) {
 // docs/guides/recovery.md.
 func TestReleasedBackup(t *testing.T) {
 	needEngine(t)
-	releaseddatatest.EachNamed(t, "deployer", func(t *testing.T, f *releaseddatatest.Folder) {
+	releaseddatatest.EachNamed(t, "deployer", func(t *testing.T, f *releaseddatatest.DataDir) {
 		f.NeedValidCertificate(t)
 		d := newDeployer(t, f)
 		d.node = replaceMachine(t, f, d.external, "project/outside.conf", "deployer", deployerAddr)

@@ -22,7 +22,7 @@ func restore(t *testing.T, external releaseddatatest.External, conf, dir string)
 // replaceMachine empties the directory of the node lost, and starts a new node at its address from the state backup.
 // It restores no volume.
 func replaceMachine(
-	t *testing.T, f *releaseddatatest.Folder, external releaseddatatest.External, conf, lost, addr string,
+	t *testing.T, f *releaseddatatest.DataDir, external releaseddatatest.External, conf, lost, addr string,
 ) *node {
 	t.Helper()
 	if err := errors.Join(os.RemoveAll(f.Dir), os.Mkdir(f.Dir, 0o700)); err != nil {

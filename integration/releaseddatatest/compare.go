@@ -14,7 +14,7 @@ import (
 
 // Compare fails the test for everything that the released version read in one kind of the node's files, and that is
 // missing or different in got, written as JSON. Additional values in got are new.
-func (f *Folder) Compare(t *testing.T, kind string, got any) {
+func (f *DataDir) Compare(t *testing.T, kind string, got any) {
 	t.Helper()
 	want, ok := f.node[kind]
 	if !ok {
@@ -36,7 +36,7 @@ func (f *Folder) Compare(t *testing.T, kind string, got any) {
 // CompareState does the same for the swarm's state; find is state.View.ByIDPrefix. The objects themselves are compared,
 // because snapshots also preserve fields that a version does not know. Objects that the released version did not have
 // are errors, too.
-func CompareState[K ~string, O any](t *testing.T, f *Folder, find func(kind K, prefix string, limit int) []O) {
+func CompareState[K ~string, O any](t *testing.T, f *DataDir, find func(kind K, prefix string, limit int) []O) {
 	t.Helper()
 	now := present(t, f, find)
 	for _, name := range slices.Sorted(maps.Keys(f.state)) {
@@ -53,7 +53,7 @@ func CompareState[K ~string, O any](t *testing.T, f *Folder, find func(kind K, p
 
 // CompareSpecs is like CompareState, for a swarm that has run since: it compares only what users have configured, which
 // the swarm itself does not change.
-func CompareSpecs[K ~string, O any](t *testing.T, f *Folder, find func(kind K, prefix string, limit int) []O) {
+func CompareSpecs[K ~string, O any](t *testing.T, f *DataDir, find func(kind K, prefix string, limit int) []O) {
 	t.Helper()
 	now := present(t, f, find)
 	for _, name := range slices.Sorted(maps.Keys(f.state)) {
@@ -66,7 +66,7 @@ func CompareSpecs[K ~string, O any](t *testing.T, f *Folder, find func(kind K, p
 }
 
 // Objects returns the objects of one kind in the swarm's state, as the released version read them.
-func Objects[O any](t *testing.T, f *Folder, kind string) (list []O) {
+func Objects[O any](t *testing.T, f *DataDir, kind string) (list []O) {
 	t.Helper()
 	for _, o := range f.state {
 		if o.Kind != kind {
@@ -89,7 +89,7 @@ type object struct {
 }
 
 // present returns the current objects of all kinds that the released version had.
-func present[K ~string, O any](t *testing.T, f *Folder,
+func present[K ~string, O any](t *testing.T, f *DataDir,
 	find func(kind K, prefix string, limit int) []O) map[string]object {
 	t.Helper()
 	kinds := map[string]bool{}
@@ -154,7 +154,7 @@ func decode(data []byte) (v any, err error) {
 // differences returns what is missing or different in now, compared with was. Additional values are new, unless the
 // released version has the same field in other objects: then the field was empty here. A null counts as no value, but
 // other zeros count, because they may have a meaning.
-func (f *Folder) differences(path string, was, now any) (list []string) {
+func (f *DataDir) differences(path string, was, now any) (list []string) {
 	switch w := was.(type) {
 	case nil:
 		if now != nil && !empty(now) && f.fields[field(path)] {
@@ -193,7 +193,7 @@ func (f *Folder) differences(path string, was, now any) (list []string) {
 }
 
 // learn records the fields of a value that the released version has written.
-func (f *Folder) learn(path string, v any) {
+func (f *DataDir) learn(path string, v any) {
 	switch v := v.(type) {
 	case nil:
 		return

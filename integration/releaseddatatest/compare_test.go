@@ -38,7 +38,7 @@ func TestDifferences(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			f := &Folder{fields: map[string]bool{}}
+			f := &DataDir{fields: map[string]bool{}}
 			f.learn("o", before)
 			if got := f.differences("o", before, now); !slices.Equal(got, c.want) {
 				t.Errorf("%q, not %q", got, c.want)
@@ -51,7 +51,7 @@ func TestDifferences(t *testing.T) {
 // field.
 func TestFilledField(t *testing.T) {
 	const a, b = "network aaaaaaaaaaaaaaaaaaaaaaaaa", "network bbbbbbbbbbbbbbbbbbbbbbbbb"
-	f := &Folder{fields: map[string]bool{}}
+	f := &DataDir{fields: map[string]bool{}}
 	f.learn(a, map[string]any{"Internal": true})
 	got := f.differences(b, map[string]any{}, map[string]any{"Internal": true, "New": true})
 	if want := []string{b + ".Internal is true; it was empty"}; !slices.Equal(got, want) {

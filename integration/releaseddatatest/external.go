@@ -44,7 +44,7 @@ type External string
 const BucketAddr = "127.0.0.65:19000"
 
 // External unpacks the external files of the directory's release, for this test only.
-func (f *Folder) External(t *testing.T) External {
+func (f *DataDir) External(t *testing.T) External {
 	t.Helper()
 	dir := t.TempDir()
 	if err := unpack(t, filepath.Join(f.release, "external.tgz"), dir); err != nil {

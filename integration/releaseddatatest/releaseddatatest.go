@@ -27,8 +27,8 @@ import (
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
-// Folder is the data directory of a stopped node.
-type Folder struct {
+// DataDir is the data directory of a stopped node.
+type DataDir struct {
 	// Dir is the unpacked directory, for this test only.
 	Dir string
 	// Identity is the node's identity, as the released version read it.
@@ -56,13 +56,13 @@ type Identity struct {
 }
 
 // Each runs a test for each directory of each released version.
-func Each(t *testing.T, test func(t *testing.T, f *Folder)) {
+func Each(t *testing.T, test func(t *testing.T, f *DataDir)) {
 	t.Helper()
 	EachNamed(t, "*", test)
 }
 
 // EachNamed runs a test for the directory with this name, of each released version that has one.
-func EachNamed(t *testing.T, dirName string, test func(t *testing.T, f *Folder)) {
+func EachNamed(t *testing.T, dirName string, test func(t *testing.T, f *DataDir)) {
 	t.Helper()
 	root := find(t)
 	packed, err := filepath.Glob(filepath.Join(root, "*", dirName+packedSuffix))
@@ -87,11 +87,11 @@ const (
 )
 
 // Has reports whether the released version has read this kind of file. An older one may not know it.
-func (f *Folder) Has(kind string) bool { return f.node[kind] != nil }
+func (f *DataDir) Has(kind string) bool { return f.node[kind] != nil }
 
 // NeedValidCertificate skips the rest of a test if the clock is outside the 20 years of the node's certificate and its
 // CA. The node cannot run then, but its files can still be read.
-func (f *Folder) NeedValidCertificate(t *testing.T) {
+func (f *DataDir) NeedValidCertificate(t *testing.T) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(f.Dir, "certificates", "swarm-node.crt"))
 	block, _ := pem.Decode(text)
@@ -126,7 +126,7 @@ func find(t *testing.T) string {
 	}
 }
 
-func open(t *testing.T, path string) *Folder {
+func open(t *testing.T, path string) *DataDir {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "released") // t.TempDir is too long for the sockets in a node's directory
 	if err != nil {
@@ -137,7 +137,7 @@ func open(t *testing.T, path string) *Folder {
 			t.Error(err)
 		}
 	})
-	f := &Folder{Dir: dir, AccessFiles: map[string]string{}, node: map[string]any{}, fields: map[string]bool{}}
+	f := &DataDir{Dir: dir, AccessFiles: map[string]string{}, node: map[string]any{}, fields: map[string]bool{}}
 	f.release = filepath.Dir(path)
 	f.Incomplete = unpack(t, path, f.Dir)
 	base := strings.TrimSuffix(path, packedSuffix)

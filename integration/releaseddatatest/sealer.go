@@ -14,7 +14,7 @@ import (
 type Sealer []cipher.AEAD
 
 // Sealer returns the sealer of the directory's node.
-func (f *Folder) Sealer(t *testing.T) Sealer {
+func (f *DataDir) Sealer(t *testing.T) Sealer {
 	t.Helper()
 	var s Sealer
 	for _, key := range f.Identity.StorageKeys {

@@ -12,7 +12,7 @@ import (
 // Each snapshot that a release has left on a holder or a keeper restores the files that the release exported from it.
 func TestReleasedSnapshotsOnNodes(t *testing.T) {
 	for _, node := range []string{"holder", "keeper"} {
-		releaseddatatest.EachNamed(t, node, func(t *testing.T, f *releaseddatatest.Folder) {
+		releaseddatatest.EachNamed(t, node, func(t *testing.T, f *releaseddatatest.DataDir) {
 			headers, unreadable, err := DataDir(f.Dir).Snapshots(t.Context())
 			if err != nil || unreadable > 0 {
 				t.Fatalf("%d snapshots, %d unreadable, %v", len(headers), unreadable, err)
@@ -24,7 +24,7 @@ func TestReleasedSnapshotsOnNodes(t *testing.T) {
 
 // The same holds for a bucket, given only the file that describes it.
 func TestReleasedSnapshotsInBucket(t *testing.T) {
-	releaseddatatest.EachNamed(t, "holder", func(t *testing.T, f *releaseddatatest.Folder) {
+	releaseddatatest.EachNamed(t, "holder", func(t *testing.T, f *releaseddatatest.DataDir) {
 		external := f.External(t)
 		server := httptest.NewServer(external)
 		defer server.Close()

@@ -13,7 +13,7 @@ import (
 // Without a leader, a node serves the certificates that a release has left on its disk, even if they have expired.
 func TestReleasedKeys(t *testing.T) {
 	for _, node := range []string{"holder", "keeper"} {
-		releaseddatatest.EachNamed(t, node, func(t *testing.T, f *releaseddatatest.Folder) {
+		releaseddatatest.EachNamed(t, node, func(t *testing.T, f *releaseddatatest.DataDir) {
 			k := NewKeyring(KeyringConfig{
 				NodeID: f.Identity.NodeID, Dir: f.Dir, Sealer: f.Sealer(t), Logger: slog.New(slog.DiscardHandler),
 			})
@@ -33,7 +33,7 @@ func TestReleasedKeys(t *testing.T) {
 
 // A leader can renew certificates with a release's authority and ACME account.
 func TestReleasedIssuers(t *testing.T) {
-	releaseddatatest.EachNamed(t, "holder", func(t *testing.T, f *releaseddatatest.Folder) {
+	releaseddatatest.EachNamed(t, "holder", func(t *testing.T, f *releaseddatatest.DataDir) {
 		cluster := releaseddatatest.Objects[state.Cluster](t, f, "cluster")[0]
 		if _, err := parseKey(cluster.ACMEAccount.Key); err != nil {
 			t.Errorf("the ACME account: %v", err)
