@@ -1,5 +1,5 @@
-// Package goldentest compares the encodings of stored data, and of messages between nodes, with the bytes that released
-// versions wrote.
+// Package goldentest compares the encodings of stored data with the bytes that every release wrote, and those of
+// messages with the last release's.
 //
 // Check fills a value by reflection, so that no field can be forgotten: the value of each field is derived from its
 // path of JSON keys. The golden files of a package are in testdata/golden/COMMIT/NAME, and contain what that released
@@ -9,6 +9,10 @@
 // When a type gets a new field, its encoding differs from that of the newest release. UPDATE_GOLDEN=next writes the
 // changed ones to testdata/golden/next. A release renames that directory to its commit. So a release has only the files
 // that it has changed; integration/releasedtest/releases.txt has the order of the releases.
+//
+// A message is only sent, between nodes or between the command and the API. It has one file, in the last release's
+// directory: recording a release moves it there, and deletes the earlier one. Stored data keeps all its files, and so
+// does whatever a container's helper processes read or say, because they outlive upgrades.
 package goldentest
 
 import (

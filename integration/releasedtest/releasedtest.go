@@ -1,9 +1,12 @@
-// Package releasedtest compares what the program offers with what its released versions offered.
+// Package releasedtest compares what the program offers with what its last release offered.
 //
 // A file testdata/released/COMMIT/LIST has a line for each thing that users and programs rely on in that version: its
 // name and, after a tab, its meaning. Later versions may add entries, but not remove any. A release adds a line to
 // releases.txt, and a directory, which tests write when they run with UPDATE_RELEASED=COMMIT. The files of a released
 // version never change.
+//
+// Recording a release deletes the lists of the one before, except for those that describe stored data: fields and
+// labels.
 package releasedtest
 
 import (
