@@ -1,37 +1,34 @@
 #!/usr/bin/env bash
-# Builds a released version from this repository's history, for tests with both versions, and prints the program's path.
-# Without a commit it does so for each release, the oldest first, or with MESHSWARM_TEST_ONCE=1 only for the last one.
+# Builds the last release, or another commit, from this repository's history, and prints the program's path. Tests with
+# both versions need it.
 #
 #     scripts/released.sh [COMMIT]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 releases=integration/releasedtest/releases.txt
+commit=${1:-$(awk '/^[^#]/ { last = $1 } END { print last }' $releases)}
+dir=$PWD/bin/released/$commit
 
-# build COMMIT. The program calls itself by the release's number, or by the commit if that is no release.
-build() {
-  local commit=$1 folder=$PWD/bin/released/$1 version
-  version=$(awk -v commit="$commit" '$1 == commit { print $2 }' $releases)
-  version=${version:-$commit}
-  if [ ! -x "$folder/meshswarm" ] || [ "$(cat "$folder/VERSION" 2>/dev/null)" != "$version" ]; then
-    git cat-file -e "$commit^{commit}" 2>/dev/null || {
-      echo "released: this checkout has no commit $commit: fetch the history (git fetch --unshallow)" >&2
-      exit 1
-    }
-    mkdir -p "$work/$commit" "$folder"
-    git archive "$commit" | tar -x -C "$work/$commit"
-    make --no-print-directory -C "$work/$commit" build VERSION="$version" >&2
-    # A copy, if that is another file system: nobody may see half of it.
-    mv "$work/$commit/bin/meshswarm" "$folder/meshswarm.$$"
-    mv "$folder/meshswarm.$$" "$folder/meshswarm"
-    echo "$version" >"$folder/VERSION"
-  fi
-  echo "$folder/meshswarm"
-}
+# The program calls itself by the release's number, or by the commit if that is no release.
+version=$(awk -v commit="$commit" '$1 == commit { print $2 }' $releases)
+version=${version:-$commit}
 
-selected=$(awk '/^[^#]/ { print $1 }' $releases)
-[ -z "${MESHSWARM_TEST_ONCE:-}" ] || selected=$(tail -n 1 <<<"$selected")
+if [ ! -x "$dir/meshswarm" ] || [ "$(cat "$dir/VERSION" 2>/dev/null)" != "$version" ]; then
+  git cat-file -e "$commit^{commit}" 2>/dev/null || {
+    echo "released: this checkout has no commit $commit: fetch the history (git fetch --unshallow)" >&2
+    exit 1
+  }
 
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-for commit in ${1:-$selected}; do build "$commit"; done
+  work=$(mktemp -d)
+  trap 'rm -rf "$work"' EXIT
+  git archive "$commit" | tar -x -C "$work"
+  make --no-print-directory -C "$work" build VERSION="$version" >&2
+
+  # A copy, if that is another file system: nobody may see half of it.
+  mkdir -p "$dir"
+  mv "$work/bin/meshswarm" "$dir/meshswarm.$$"
+  mv "$dir/meshswarm.$$" "$dir/meshswarm"
+  echo "$version" >"$dir/VERSION"
+fi
+echo "$dir/meshswarm"
