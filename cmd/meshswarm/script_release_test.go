@@ -37,12 +37,19 @@ func TestLastReleaseScripts(t *testing.T) {
 	if err := archive.Untar(bytes.NewReader(scripts), dir, &archive.TarOptions{NoLchown: true}); err != nil {
 		t.Fatal(err)
 	}
+
 	const list = "testdata/accepted.txt"
 	accepted, err := os.ReadFile(list)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, complaint := range compattest.Judge(replayAll(t, filepath.Join(dir, scriptDir)), string(accepted)) {
+	changelog, err := os.ReadFile("../../CHANGELOG.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	found := replayAll(t, filepath.Join(dir, scriptDir))
+	for _, complaint := range compattest.Judge(found, string(accepted), string(changelog)) {
 		t.Errorf("%s: %s", list, complaint)
 	}
 }

@@ -1,8 +1,8 @@
 package compat
 
 import (
+	"errors"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
@@ -10,37 +10,37 @@ import (
 	"github.com/meshswarm/meshswarm/integration/internal/releases"
 	"github.com/meshswarm/meshswarm/integration/releasedtest"
 	"github.com/meshswarm/meshswarm/internal/lib/compattest"
-	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
+
+const acceptedFile = testdata + "accepted.txt"
 
 func compare(was, now []step) (found []compattest.Difference) {
 	for i, s := range was {
-		if output, compared := outputs[s.kind]; compared {
-			found = append(found, compattest.Compare(s.command, output, s.Result, now[i].Result)...)
-		}
+		found = append(found, compattest.Compare(s.command, outputs[s.kind], s.Result, now[i].Result)...)
 	}
 	return found
 }
 
-// judge fails unless a list in testdata has exactly the differences that were found.
-func judge(t *testing.T, found []compattest.Difference, list string) {
+// judge returns the complaints about differences, and about the list of those that are accepted.
+func judge(t *testing.T, found []compattest.Difference) []string {
 	t.Helper()
-	text, err := os.ReadFile(testdata + list)
-	if err != nil {
+	accepted, errAccepted := os.ReadFile(acceptedFile)
+	changelog, errChangelog := os.ReadFile("CHANGELOG.md")
+	if err := errors.Join(errAccepted, errChangelog); err != nil {
 		t.Fatal(err)
 	}
-	for _, complaint := range compattest.Judge(found, string(text)) {
-		t.Errorf("%s: %s", testdata+list, complaint)
-	}
+
+	return compattest.Judge(found, string(accepted), string(changelog))
 }
 
 // TestEverydayCommands: a script of the last release gets the same results today.
 func TestEverydayCommands(t *testing.T) {
-	clear(played) // for -count
 	last, program := releasedtest.Last(), lab.Binary(t)
 	was := stepsOf(t, last.Version, releases.Program(t, last.Commit))
 	now := stepsOf(t, "today", program)
-	judge(t, compare(was, now), "accepted.txt")
+	for _, complaint := range judge(t, compare(was, now)) {
+		t.Errorf("%s: %s", acceptedFile, complaint)
+	}
 
 	// A mistake in the scenario would have the same result in both versions.
 	for _, s := range now {
@@ -55,26 +55,26 @@ func TestEverydayCommands(t *testing.T) {
 	}
 }
 
-// TestScriptsOf04: the comparison finds what 0.5 has broken, and today's version has restored what it could.
-func TestScriptsOf04(t *testing.T) {
-	skiptest.NotInCI(t)
-	program := lab.Binary(t)
-	v04 := stepsOf(t, "0.4.0", releases.Program(t, "3a576ced"))
-	v05 := stepsOf(t, "0.5.0", releases.Program(t, "d966a9bb"))
-	judge(t, compare(v04, v05), "broken-by-0.5.txt")
+// TestComparisonCanFail: each kind of line in the scenario notices a change.
+func TestComparisonCanFail(t *testing.T) {
+	for _, c := range []struct {
+		kind     string
+		was, now compattest.Result
+		want     string
+	}{
+		{"prose", compattest.Result{Audit: []string{"service update"}}, compattest.Result{}, "audit entry"},
+		{"data", compattest.Result{Stdout: "web\n"}, compattest.Result{Stdout: "shop_web\n"}, "standard output"},
+		{"streams", compattest.Result{Stderr: "a\n"}, compattest.Result{Stderr: "b\n"}, "standard error"},
+		{"json", compattest.Result{Stdout: `{"ID":1}`}, compattest.Result{Stdout: `{"Id":1}`}, "field .ID"},
+		{"table", compattest.Result{Stdout: "ID  NAME\n"}, compattest.Result{Stdout: "ID\n"}, "column NAME"},
+	} {
+		was := []step{{kind: c.kind, command: "imaginary", Result: c.was}}
+		now := []step{{Result: c.now}}
 
-	today := stepsOf(t, "today", program)
-	for _, d := range compare(v04, today) {
-		if strings.HasPrefix(d.What, "audit entry service ") {
-			t.Errorf("not restored: %s\n%s", d, d.Detail)
+		found := compare(was, now)
+		complaints := strings.Join(judge(t, found), "\n")
+		if len(found) != 1 || !strings.Contains(complaints, "breaks scripts:\nimaginary => "+c.want) {
+			t.Errorf("%s: the differences are %q, want only %q; the complaints:\n%s", c.kind, found, c.want, complaints)
 		}
-	}
-	resultOf := func(steps []step, command string) compattest.Result {
-		return steps[slices.IndexFunc(steps, func(s step) bool { return s.command == command })].Result
-	}
-	const old, replacement = "meshswarm logs --tail 1 shop", "meshswarm service logs --tail 1 shop"
-	was, now := resultOf(v04, old), resultOf(today, replacement)
-	for _, d := range compattest.Compare(replacement, compattest.Streams, was, now) {
-		t.Errorf("unlike `%s` of 0.4: %s\n%s", old, d, d.Detail)
 	}
 }

@@ -36,18 +36,13 @@ type step struct {
 	compattest.Result
 }
 
-// played has the steps of each program, so that the tests start each version once.
-var played = map[string][]step{}
-
 // stepsOf returns the results of the scenario with a program.
-func stepsOf(t *testing.T, version, program string) []step {
-	if played[program] == nil {
-		t.Run(version, func(t *testing.T) { played[program] = play(t, program) }) // the lab ends with the subtest
-	}
-	if played[program] == nil {
+func stepsOf(t *testing.T, version, program string) (steps []step) {
+	t.Run(version, func(t *testing.T) { steps = play(t, program) }) // the lab ends with the subtest
+	if steps == nil {
 		t.Fatalf("the scenario has not finished with %s", version)
 	}
-	return played[program]
+	return steps
 }
 
 // play runs the scenario with a program, on a new swarm of that program.
@@ -64,7 +59,7 @@ func play(t *testing.T, program string) (steps []step) {
 		case kind == "", kind == "#":
 		case kind == "until":
 			s.await(t, command)
-		case compared, kind == "aside":
+		case compared:
 			next := step{kind: kind, command: command, failsToday: fails, began: time.Now()}
 			next.Result = s.run(t, command)
 			t.Logf("%s: exit code %d\n%.500s%.500s", command, next.Code, next.Stdout, next.Stderr)

@@ -3,11 +3,7 @@
 // the commands.
 package compattest
 
-import (
-	"fmt"
-	"slices"
-	"strings"
-)
+import "slices"
 
 // Difference is a change that can break a script.
 type Difference struct {
@@ -17,40 +13,6 @@ type Difference struct {
 
 // String returns the difference's line in a list of accepted differences.
 func (d Difference) String() string { return d.Command + " => " + d.What }
-
-// Judge returns a complaint for each difference that a list does not accept, and for each entry of the list that has no
-// reason or excuses nothing. An entry is the line of a difference, followed by indented lines that name the wrong
-// result which it corrects. Lines that begin with # are comments.
-func Judge(found []Difference, list string) (complaints []string) {
-	var entries []string
-	explained := map[string]bool{}
-	for line := range strings.Lines(list) {
-		text := strings.TrimSpace(line)
-		switch {
-		case text == "", text[0] == '#':
-		case text[0] != line[0] && len(entries) > 0:
-			explained[entries[len(entries)-1]] = true
-		default:
-			entries = append(entries, text)
-		}
-	}
-	used := map[string]bool{}
-	for _, d := range found {
-		used[d.String()] = true
-		if !slices.Contains(entries, d.String()) {
-			complaints = append(complaints, fmt.Sprintf("this change breaks scripts:\n%s\n%s", d, d.Detail))
-		}
-	}
-	for _, entry := range entries {
-		switch {
-		case !used[entry]:
-			complaints = append(complaints, "this entry excuses nothing, so remove it: "+entry)
-		case !explained[entry]:
-			complaints = append(complaints, "this entry does not name the wrong result that it corrects: "+entry)
-		}
-	}
-	return complaints
-}
 
 // Keeps reports whether an output has the same data as before, apart from new JSON fields and new last columns.
 func Keeps(was, now string) bool {

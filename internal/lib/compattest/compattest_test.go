@@ -1,7 +1,6 @@
 package compattest
 
 import (
-	"slices"
 	"strings"
 	"testing"
 )
@@ -61,21 +60,6 @@ func TestKeeps(t *testing.T) {
 	} {
 		if got := Keeps(c.was, c.now); got != c.want {
 			t.Errorf("%s: %v", c.name, got)
-		}
-	}
-}
-
-func TestJudge(t *testing.T) {
-	found := []Difference{{Command: "ls", What: "column ID"}}
-	for list, want := range map[string][]string{
-		"# a comment\n\nls => column ID\n  It showed names.\n": nil,
-		"":                                      {"breaks scripts"},
-		"ls => column ID\n  # no reason\n":      {"does not name the wrong result"},
-		"ls => column\n  It showed names.\n":    {"breaks scripts", "excuses nothing"},
-		"ps => column ID\n  It showed names.\n": {"breaks scripts", "excuses nothing"},
-	} {
-		if got := Judge(found, list); !slices.EqualFunc(got, want, strings.Contains) {
-			t.Errorf("with %q: %q, want %q", list, got, want)
 		}
 	}
 }
