@@ -7,7 +7,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -35,7 +34,7 @@ const (
 func (ad *adopter) abandon(t *state.Task) *state.Task {
 	b := ad.b
 	mayGoOn := b.silent(t) && t.DesiredState != swarm.TaskStateReady && !b.onDrained(t)
-	if !mayGoOn || !b.supports(feature.UnreachableTasks) {
+	if !mayGoOn {
 		return ad.draft.setDesired(t, swarm.TaskStateShutdown)
 	}
 	c := *t

@@ -81,7 +81,7 @@ func (a *allocator) ipam(n *state.Network) (*swarm.IPAMOptions, error) {
 		}
 		p, err := netip.ParsePrefix(c.Subnet)
 		if err != nil {
-			return nil, reason.Errorf("%w: %q", ErrSubnet, c.Subnet)
+			return nil, reason.Errorf("%w: %q", errSubnet, c.Subnet)
 		}
 		p = p.Masked()
 		if err := checkShape(p); err != nil {
@@ -118,7 +118,7 @@ func (a *allocator) overlapError(network string, p netip.Prefix) error {
 	for _, t := range a.taken(network, onlyAllocated) {
 		if t.Overlaps(p) {
 			return reason.Errorf("%w: %s overlaps %s: remove this network and create it with another subnet",
-				ErrSubnet, p, t)
+				errSubnet, p, t)
 		}
 	}
 	return nil

@@ -7,7 +7,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -78,7 +77,7 @@ func (a *allocator) withEndpoint(s *serviceInfo) (*state.Service, error) {
 // checkSize returns an error if a service would not fit into the log with an endpoint, which has each port twice more.
 func (a *allocator) checkSize(withEndpoint *state.Service) error {
 	op := state.Op{Action: state.Update, Object: withEndpoint, Expected: withEndpoint.Modified}
-	_, err := state.Batch{Ops: []state.Op{op}, Time: a.b.now}.Encode(a.b.level())
+	_, err := state.Batch{Ops: []state.Op{op}, Time: a.b.now}.Encode(a.b.view.Level())
 	if !errors.Is(err, state.ErrTooLarge) {
 		return nil
 	}
@@ -87,11 +86,8 @@ func (a *allocator) checkSize(withEndpoint *state.Service) error {
 		return reason.Errorf("the service is too large to be stored with its virtual IPs: shorten its labels or " +
 			"environment")
 	}
-	remedy := "update it to have them stored as ranges, or publish fewer"
-	if !a.b.supports(feature.PortRanges) {
-		remedy = "upgrade all nodes to " + feature.PortRanges.Release() + ", or publish fewer"
-	}
-	return reason.Errorf("the service is too large to be stored with its %d published ports: %s", ports, remedy)
+	return reason.Errorf("the service is too large to be stored with its %d published ports: update it to have them "+
+		"stored as ranges, or publish fewer", ports)
 }
 
 func sameEndpoint(a, b swarm.Endpoint) bool {

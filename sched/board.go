@@ -9,7 +9,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/keyheap"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched/internal/placement"
@@ -277,17 +276,6 @@ func (b *board) releaseAddr(network string, a netip.Addr, owner string) {
 }
 
 func sorted[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
-
-// supports reports whether the swarm has a feature.
-func (b *board) supports(f *feature.Feature) bool { return f.At(b.level()) }
-
-// level returns the swarm's level, or 0 while there is no swarm.
-func (b *board) level() int {
-	if b.cluster == nil {
-		return 0
-	}
-	return b.cluster.Level
-}
 
 // informed postpones a deadline until the nodes have had reportsDue to report to this leader, so that nothing times out
 // because of a report that was missed between two terms.

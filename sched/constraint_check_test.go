@@ -65,7 +65,7 @@ func TestCheckConstraints(t *testing.T) {
 	}
 }
 
-// TestUnknownConstraintNeverMatches: a constraint that an older version accepted is one that no node satisfies.
+// TestUnknownConstraintNeverMatches: no node satisfies a stored constraint that cannot be parsed.
 func TestUnknownConstraintNeverMatches(t *testing.T) {
 	for _, expr := range []string{"node.hostnam==host1", "node.hostnam!=host1", "no constraint"} {
 		c := parseConstraints([]string{expr})

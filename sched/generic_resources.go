@@ -97,8 +97,8 @@ func (s *genericStock) offer(list []swarm.GenericResource) {
 	}
 }
 
-// use adds (by 1) or subtracts (by -1) the resources of a task. If an older version assigned a task without generic
-// resources, what its revision reserves counts as used.
+// use adds (by 1) or subtracts (by -1) the resources of a task. A stored task may lack the generic resources that
+// its revision reserves, and those count as used then.
 func (s *genericStock) use(t *state.Task, r *revisionInfo, by int) {
 	if len(t.GenericResources) == 0 && r != nil {
 		for _, need := range r.generic {

@@ -19,12 +19,13 @@ var (
 	traceFile = flag.String("trace", "", "write the histories and their results here, to compare two versions")
 )
 
-// TestRecordsAgreeWithInference runs each random history twice: at level 4, where the leader infers the place of all
-// data, and in a swarm that reaches level 5 on the way, and then reads its records. No task may get another node.
+// TestRecordsAgreeWithInference runs each random history twice. In one run, some leaders find a store without records,
+// as after an upgrade, and infer the place of all data. No task may get another node.
 func TestRecordsAgreeWithInference(t *testing.T) {
 	var all strings.Builder
 	for seed := range uint64(*histories) {
-		inferred, recorded := runHistory(t, seed, "4"), runHistory(t, seed, "5")
+		inferred := runHistory(t, seed, (*scenario).dropRecords)
+		recorded := runHistory(t, seed, func(*scenario) {})
 		if d := cmp.Diff(inferred, recorded); d != "" {
 			t.Errorf("history %d (-inferred +recorded):\n%s", seed, d)
 		}
@@ -46,19 +47,19 @@ type history struct {
 
 func (h history) pick(from ...string) string { return from[h.random.IntN(len(from))] }
 
-// runHistory returns the commands of a history, each with the tasks and volumes that result. The swarm starts at level
-// 4, and gets the given level at some step.
-func runHistory(t *testing.T, seed uint64, level string) string {
+// runHistory returns the commands of a history, each with the tasks and volumes that result. At every few steps it
+// calls betweenTerms, and starts a new leader.
+func runHistory(t *testing.T, seed uint64, betweenTerms func(*scenario)) string {
 	h := history{&scenario{world: newWorld(t), specs: map[string]map[string][]string{}}, rand.New(rand.NewPCG(seed, 1))}
 	defer h.close()
-	for _, line := range []string{"level 4", "network ingress ingress", "node a", "node b", "node c"} {
+	for _, line := range []string{"network ingress ingress", "node a", "node b", "node c"} {
 		h.command(strings.Fields(line))
 	}
 	var trace strings.Builder
-	upgrade := h.random.IntN(20)
-	for step := range 50 {
-		if step == upgrade {
-			h.command([]string{"level", level})
+	for range 50 {
+		if h.random.IntN(4) == 0 {
+			betweenTerms(h.scenario)
+			h.lead()
 		}
 		line := h.next()
 		h.command(strings.Fields(line))
@@ -71,6 +72,15 @@ func runHistory(t *testing.T, seed uint64, level string) string {
 		fmt.Fprintf(&trace, "> %s\n%s%s", line, h.placements(), h.volumes())
 	}
 	return trace.String()
+}
+
+// dropRecords removes the records of where data lives from all nodes.
+func (s *scenario) dropRecords() {
+	for _, n := range s.store.View().Nodes() {
+		next := *n
+		next.Records = nil
+		s.apply(state.Op{Action: state.Update, Object: &next, Expected: n.Modified})
+	}
 }
 
 // placements lists the tasks that should run, with their nodes.

@@ -5,10 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -178,9 +176,7 @@ func (h *hooks) create(s *serviceInfo, gate state.PreStart) {
 	t.Hook = true
 	t.SpecVersion = r.SpecVersion
 	gate.Task = t.ID
-	if h.b.supports(feature.HookTimeouts) {
-		t.Timeout = updateTimeout(s.service)
-	}
+	t.Timeout = updateTimeout(s.service)
 	h.set(s, &gate)
 	if s.revisions[r.SpecVersion] == nil {
 		h.draft.put(r)
@@ -188,90 +184,39 @@ func (h *hooks) create(s *serviceInfo, gate state.PreStart) {
 	h.draft.put(t)
 }
 
-// neighbours reports whether a hook must be the only user of the files that it writes to, because its file locks or
-// another task's do not hold between tasks (state.PrivateLocks). It also returns the tasks on its node that then have
-// to end before it starts.
-func (h *hooks) neighbours(t *taskInfo) (alone bool, beside []*taskInfo) {
-	n := h.b.nodes[t.NodeID]
-	alone = len(state.WritableMounts(&t.rev.Spec)) > 0 && state.PrivateLocks(t.ID, &t.rev.Spec, &n.node.Description)
-	for _, id := range sorted(n.tasks) {
-		o := n.tasks[id]
-		if id == t.ID || state.Terminal(o.Status.State) || o.rev == nil {
-			continue
-		}
-		if !h.shares(t, o) {
-			continue
-		}
-		if !alone && !state.PrivateLocks(id, &o.rev.Spec, &n.node.Description) {
-			continue
-		}
-		alone = true
-		if o.DesiredState != swarm.TaskStateReady {
-			beside = append(beside, o)
-		}
-	}
-	return alone, beside
-}
-
-// release starts a hook that is prepared. If it must be alone, or brings new files, the service's tasks that use its
+// release starts a hook that is prepared. If it brings new files for a volume, the service's tasks that use the older
 // files are stopped first. Their replacements wait until the hooks are over.
 func (h *hooks) release(s *serviceInfo, gate state.PreStart, t *taskInfo) {
-	n := h.b.nodes[t.NodeID]
 	if h.order.stopping(s, state.HookPlace) {
 		return
 	}
-	c := *t.Task
-	var beside []*taskInfo
-	c.Alone, beside = h.neighbours(t)
-	for _, o := range beside {
-		if o.ServiceID != s.id && o.DesiredState == swarm.TaskStateRunning {
-			h.fail(s, gate, t.ID, reason.Sprintf("task %s: under the gVisor of 0.3 and earlier it must not write to "+
-				"a volume beside a task of service %s; scale that to 0 for the update", t.ID, o.ServiceName))
-			return
-		}
-	}
+
 	outdated := slices.DeleteFunc(h.seeder.withOlderFiles(t), func(o *taskInfo) bool {
 		return o.ServiceID != s.id && !h.seeder.endsByItself(o) // see stopSharers
 	})
-	if !c.Alone {
-		beside = outdated
-	}
-	if (c.Alone || len(outdated) > 0) && gate.Node != n.id {
-		gate.Node = n.id
-		h.set(s, &gate)
-	}
-	mustEndFirst := func(o *taskInfo) bool {
-		if !live(o.Task) {
-			return false
-		}
-		nodeKeepsApart := o.Hook && c.Alone
-		return o.OneOff || (o.ServiceID != s.id && !nodeKeepsApart)
-	}
-	if slices.ContainsFunc(beside, mustEndFirst) {
-		return // a job or a one-off command ends by itself, and the service serves until then
-	}
-	for _, o := range beside {
-		if o.ServiceID == s.id && live(o.Task) {
-			h.seeder.suspend(o)
-		}
-	}
-	if len(beside) == 0 {
+	if len(outdated) == 0 {
+		c := *t.Task
 		c.DesiredState = swarm.TaskStateComplete
 		h.draft.together()
 		h.draft.put(&c)
+		return
 	}
-}
 
-// shares reports whether a hook writes to a volume or directory that another task of its node mounts.
-func (h *hooks) shares(hook, other *taskInfo) bool {
-	n := h.b.nodeOfTask(hook.Task)
-	spec := other.rev.Spec.ContainerSpec
-	name := h.b.data.VolumeName
-	return spec != nil && slices.ContainsFunc(state.WritableMounts(&hook.rev.Spec), func(w mount.Mount) bool {
-		return slices.ContainsFunc(spec.Mounts, func(m mount.Mount) bool {
-			return m.Type == w.Type && name(m.Source, n, other.Task) == name(w.Source, n, hook.Task)
-		})
-	})
+	if gate.Node != t.NodeID {
+		gate.Node = t.NodeID
+		h.set(s, &gate)
+	}
+
+	mustEndFirst := func(o *taskInfo) bool { return live(o.Task) && (o.OneOff || o.ServiceID != s.id) }
+	if slices.ContainsFunc(outdated, mustEndFirst) {
+		return // a job or a one-off command ends by itself, and the service serves until then
+	}
+
+	for _, o := range outdated {
+		if live(o.Task) {
+			h.seeder.suspend(o)
+		}
+	}
 }
 
 // fail ends the update before it has replaced a task. It rolls back or pauses, but never continues, which would start
@@ -293,7 +238,7 @@ func (h *hooks) fail(s *serviceInfo, gate state.PreStart, taskID string, what re
 	h.updater.pause(s, dueTo("update paused", what))
 }
 
-// heldByHook reports whether a task that is held at READY has to wait for a hook that needs exclusive use of its files.
+// heldByHook reports whether a task that is held at READY has to wait for a hook that brings new files.
 func (s *serviceInfo) heldByHook(t *state.Task) bool {
 	gate := s.service.PreStart
 	if gate == nil || gate.Node == "" {

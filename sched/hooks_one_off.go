@@ -5,7 +5,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -36,23 +35,7 @@ func (h *hooks) oneOff(s *serviceInfo, t *taskInfo) {
 	if !t.Attached || t.DesiredState != swarm.TaskStateReady || t.Status.State != swarm.TaskStateReady {
 		return
 	}
-	var alone bool
-	var beside []*taskInfo
-	if !t.Files { // that takes no file locks
-		alone, beside = h.neighbours(t)
-	}
-	for _, o := range beside {
-		if !live(o.Task) {
-			continue // the node waits for its end
-		}
-		why := reason.Sprintf("%s: task %s uses it, and under the gVisor of 0.3 and earlier file locks do not hold "+
-			"between tasks; run the command there with `meshswarm exec %s COMMAND`",
-			state.VolumeInUse, o.Name(), o.ID)
-		rejected := h.draft.setStatus(t.Task, swarm.TaskStateRejected, reason.Public("rejected"), why)
-		h.draft.setDesired(rejected, swarm.TaskStateShutdown)
-		return
-	}
 	c := *t.Task
-	c.Alone, c.DesiredState = alone, swarm.TaskStateComplete
+	c.DesiredState = swarm.TaskStateComplete
 	h.draft.put(&c)
 }

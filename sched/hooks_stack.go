@@ -5,7 +5,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -59,7 +58,7 @@ func migrating(s *state.Service) bool {
 // awaitsStack reports whether an update whose hooks have succeeded has to wait for those of another service in its
 // stack, so that no task gets a new version before all migrations are done.
 func (h *hooks) awaitsStack(s *serviceInfo) bool {
-	if !migrating(s.service) || !h.b.supports(feature.StackHooks) {
+	if !migrating(s.service) {
 		return false
 	}
 	for o := range h.stacks.siblings(s) {
@@ -73,7 +72,7 @@ func (h *hooks) awaitsStack(s *serviceInfo) bool {
 // failStack makes the other updates in the stack roll back, because they wait, or would wait, for the failed hooks of
 // s. A hook that is running is not interrupted.
 func (h *hooks) failStack(s *serviceInfo) {
-	if !migrating(s.service) || !h.b.supports(feature.StackHooks) {
+	if !migrating(s.service) {
 		return
 	}
 	for o := range h.stacks.siblings(s) {

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/oversize"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -98,7 +97,7 @@ func (m *loop) setAside(unit batch) {
 func (m *loop) recordSetAside(ctx context.Context, in *commitQueue) error {
 	b := m.parts.board
 	cluster := b.view.Cluster()
-	if cluster == nil || len(b.setAside)+len(cluster.SetAside) == 0 || !b.supports(feature.SetAside) {
+	if cluster == nil || len(b.setAside)+len(cluster.SetAside) == 0 {
 		return nil
 	}
 	record := map[string]uint64{}

@@ -100,7 +100,7 @@ func TestTooManyPortsFailAlone(t *testing.T) {
 	}})
 	l.create("media", func(s *swarm.ServiceSpec) {
 		s.EndpointSpec = &swarm.EndpointSpec{}
-		for port := uint32(10000); port < 17000; port++ {
+		for port := uint32(10000); port < 24000; port += 2 { // a range would be stored short
 			s.EndpointSpec.Ports = append(s.EndpointSpec.Ports, swarm.PortConfig{
 				Protocol: "udp", TargetPort: port, PublishedPort: port, PublishMode: swarm.PortConfigPublishModeIngress,
 			})
@@ -136,12 +136,6 @@ func TestUnstorableObjectIsSetAside(t *testing.T) {
 	})
 }
 
-func (l *swarmTest) raiseLevel() {
-	l.change(func(v state.View) state.Object { return v.Cluster() }, func(o state.Object) {
-		o.(*state.Cluster).Level = state.Level
-	})
-}
-
 func withVolume(s *swarm.ServiceSpec) {
 	s.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{{Type: "volume", Source: "data-{{.Task.Slot}}", Target: "/d"}}
 }
@@ -172,7 +166,6 @@ func TestLargeNodesHoldUpNothing(t *testing.T) {
 			DesiredState: swarm.TaskStateRunning, Status: swarm.TaskStatus{State: swarm.TaskStateRunning},
 		}})
 	}
-	l.raiseLevel()
 	l.lead()
 	l.eventually(func(v state.View) string {
 		for _, n := range v.Nodes() {
@@ -200,7 +193,6 @@ func TestLongRefusalIsClipped(t *testing.T) {
 // A large range in host mode needs no single port, but no two tasks can share it.
 func TestBusyPortOfHostRange(t *testing.T) {
 	l := newSwarmTest(t)
-	l.raiseLevel()
 	l.apply(state.Op{Action: state.Create, Object: &state.Network{
 		ID: "ingress", Spec: swarm.NetworkSpec{Annotations: swarm.Annotations{Name: "ingress"}, Ingress: true},
 	}})

@@ -92,7 +92,7 @@ func FuzzConstraint(f *testing.F) {
 	})
 }
 
-func TestCheckSubnet(t *testing.T) {
+func TestOverlap(t *testing.T) {
 	s := state.New()
 	p := rafttest.NewProposer(s)
 	net := &state.Network{ID: "a", IPAM: &swarm.IPAMOptions{Configs: []swarm.IPAMConfig{{Subnet: "10.1.0.0/24",
@@ -106,16 +106,32 @@ func TestCheckSubnet(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	for _, c := range []struct {
+		subnet, taken, owner string
+	}{
+		{subnet: "10.3.0.0/24"}, {subnet: "fd00::/64"}, {subnet: "10.1.1.0/29"},
+		{"10.1.0.0/16", "10.1.0.0/24", "a"},
+		{"10.2.0.128/25", "10.2.0.0/24", "b"},
+		{"100.127.3.0/24", "100.127.0.0/16", ""},
+	} {
+		taken, owner := Overlap(s.View(), netip.MustParsePrefix(c.subnet))
+		want, _ := netip.ParsePrefix(c.taken)
+		if taken != want || owner != s.View().Network(c.owner) {
+			t.Errorf("Overlap(%s) = %s, %v, want %q of network %q", c.subnet, taken, owner, c.taken, c.owner)
+		}
+	}
+}
+
+func TestCheckShape(t *testing.T) {
 	for prefix, want := range map[string]string{
 		"10.3.0.0/24": "", "fd00::/64": "", "192.168.0.0/16": "", "10.1.1.0/29": "",
-		"10.1.0.0/16": "overlaps 10.1.0.0/24", "10.2.0.128/25": "of network b", "100.127.3.0/24": "mesh",
 		"10.3.0.1/24": "host bits",
 		"10.3.0.0/31": "no room", "0.0.0.0/0": "too large", "127.0.0.0/8": "not for hosts",
 		"224.0.0.0/8": "not for hosts", "fe80::/64": "not for hosts",
 		"::ffff:10.0.0.0/104": "IPv4",
 	} {
-		err := CheckSubnet(s.View(), netip.MustParsePrefix(prefix))
-		refused := errors.Is(err, ErrSubnet) && strings.Contains(err.Error(), want)
+		err := checkShape(netip.MustParsePrefix(prefix))
+		refused := errors.Is(err, errSubnet) && strings.Contains(err.Error(), want)
 		if (want == "" && err != nil) || (want != "" && !refused) {
 			t.Errorf("%s: %v, want %q", prefix, err, want)
 		}

@@ -178,10 +178,6 @@ func (s *scenario) command(f []string) string {
 			s.t.Fatal(err)
 		}
 		s.cluster(func(spec *swarm.Spec) { spec.Orchestration.TaskHistoryRetentionLimit = &n })
-	case "level":
-		c := s.store.View().Cluster().Clone()
-		c.Level, _ = strconv.Atoi(f[1])
-		s.apply(state.Op{Action: state.Update, Object: c, Expected: c.Modified})
 	case "logs": // logs SERVICE.SLOT: the task's default log driver
 		name, place, _ := strings.Cut(f[1], ".")
 		return s.taskAt(name, place).LogDriver.Name + "\n"

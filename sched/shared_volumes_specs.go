@@ -12,8 +12,8 @@ import (
 )
 
 // LabelLinkedVolumes is a label of a service in a stack. It lists, with commas, the volumes that the service does not
-// mount, but has to run beside, because other services link them to its own. Those services may not exist yet. The
-// label lacks state.LabelPrefix, because managers of 0.3 refuse unknown labels with that prefix; they ignore this one.
+// mount, but has to run beside, because other services link them to its own. Those services may not exist yet. Its
+// name lacks state.LabelPrefix, and stored services have it that way.
 const LabelLinkedVolumes = placement.LabelLinkedVolumes
 
 // SharedVolume is a volume on a node's own disk that several services mount.

@@ -34,17 +34,15 @@ func (so *startOrder) awaitsOutgoing(s *serviceInfo, t *state.Task) bool {
 }
 
 // stopsFirst reports whether a task that may still be running has to stop before a task of the service's current spec
-// starts: because of file locks (state.TaskStopsFirst), or because it has a kept unnamed volume.
+// starts, because it has a kept unnamed volume.
 func (so *startOrder) stopsFirst(s *serviceInfo, t *state.Task) bool {
-	old, next := s.revisions[t.SpecVersion], s.revision()
-	if old == nil || next == nil {
+	if s.revisions[t.SpecVersion] == nil || s.revision() == nil {
 		return false
 	}
 	if t.NodeID == "" || state.Terminal(t.Status.State) || so.b.lost(t) {
 		return false
 	}
-	n := so.b.nodes[t.NodeID]
-	return state.TaskStopsFirst(t.ID, &old.Spec, &next.Spec, &n.node.Description) || so.keepsUnnamed(n, t)
+	return so.keepsUnnamed(so.b.nodes[t.NodeID], t)
 }
 
 // replacedFirst reports whether a task that has to leave its node is stopped only after its replacement runs.

@@ -10,28 +10,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// ErrSubnet is the error for an invalid subnet that a user has requested.
-var ErrSubnet = errors.New("subnet not usable")
-
-// CheckSubnet returns nil if a new network may have this subnet, and otherwise an ErrSubnet with the reason and a
-// solution. The subnet may overlap those that the hosts route themselves (Node.HostPrefixes), because the fabric is not
-// affected.
-//
-// Deprecated: Use Overlap. The API checks the form of a subnet itself.
-func CheckSubnet(v state.View, subnet netip.Prefix) error {
-	if err := checkShape(subnet); err != nil {
-		return err
-	}
-	taken, owner := Overlap(v, subnet)
-	if owner != nil {
-		return fmt.Errorf("%w: %s overlaps %s of network %s: choose another, or none to have one chosen",
-			ErrSubnet, subnet, taken, owner.Spec.Name)
-	}
-	if taken.IsValid() {
-		return fmt.Errorf("%w: %s overlaps the mesh's own subnet %s: choose another", ErrSubnet, subnet, taken)
-	}
-	return nil
-}
+// errSubnet is the error for an invalid subnet that a user has requested.
+var errSubnet = errors.New("subnet not usable")
 
 // Overlap returns the subnet that keeps a new network from having this one, if there is any, and its network; nil for
 // the mesh. A removed network does not count: the allocator waits until its last task has ended.
@@ -51,17 +31,17 @@ func Overlap(v state.View, subnet netip.Prefix) (taken netip.Prefix, owner *stat
 func checkShape(p netip.Prefix) error {
 	switch a := p.Addr(); {
 	case !p.IsValid():
-		return fmt.Errorf("%w: not a subnet", ErrSubnet)
+		return fmt.Errorf("%w: not a subnet", errSubnet)
 	case p != p.Masked():
-		return fmt.Errorf("%w: %s has host bits set: write %s", ErrSubnet, p, p.Masked())
+		return fmt.Errorf("%w: %s has host bits set: write %s", errSubnet, p, p.Masked())
 	case a.Is4In6():
-		return fmt.Errorf("%w: %s is an IPv4 subnet in IPv6 form: write it as IPv4", ErrSubnet, p)
+		return fmt.Errorf("%w: %s is an IPv4 subnet in IPv6 form: write it as IPv4", errSubnet, p)
 	case a.BitLen()-p.Bits() < 2:
-		return fmt.Errorf("%w: %s has no room for a gateway, a virtual IP and a task: use a larger one", ErrSubnet, p)
+		return fmt.Errorf("%w: %s has no room for a gateway, a virtual IP and a task: use a larger one", errSubnet, p)
 	case p.Bits() < 8:
-		return fmt.Errorf("%w: %s is too large: use /8 or smaller", ErrSubnet, p)
+		return fmt.Errorf("%w: %s is too large: use /8 or smaller", errSubnet, p)
 	case a.IsLoopback(), a.IsMulticast(), a.IsLinkLocalUnicast(), a.IsUnspecified(), a.Is4() && a.As4()[0] >= 240:
-		return fmt.Errorf("%w: %s is not for hosts: use a private range such as 10.0.0.0/8", ErrSubnet, p)
+		return fmt.Errorf("%w: %s is not for hosts: use a private range such as 10.0.0.0/8", errSubnet, p)
 	}
 	return nil
 }

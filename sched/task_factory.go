@@ -6,7 +6,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -50,7 +49,7 @@ func (tf *taskFactory) ofCurrentSpec(s *serviceInfo, p state.Place, desired swar
 // deployOf returns Task.Deploy for a new task with a version of the service's spec: the deploy that has brought that
 // version. A task that scales the service or replaces a crashed one therefore has the number of the others.
 func (tf *taskFactory) deployOf(s *serviceInfo, version uint64) int {
-	if s.service.Spec.Labels[state.LabelStack] == "" || !tf.b.supports(feature.DeployNumbers) {
+	if s.service.Spec.Labels[state.LabelStack] == "" {
 		return 0
 	}
 	if t := s.taskOfVersion(version); t != nil {

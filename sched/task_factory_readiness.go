@@ -5,7 +5,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -14,7 +13,7 @@ import (
 // task that takes over traffic has such ports: from a task that an update or a drain replaces, or from another service.
 func (tf *taskFactory) readiness(s *serviceInfo, p state.Place) *state.Readiness {
 	spec := &s.service.Spec
-	if !tf.b.supports(feature.Readiness) || s.service.PreStart != nil || s.service.Mode().Job() {
+	if s.service.PreStart != nil || s.service.Mode().Job() {
 		return nil
 	}
 	if spec.Labels[state.LabelWeb] == "" && len(state.PublishedTCP(spec.EndpointSpec)) == 0 {
@@ -86,10 +85,7 @@ func (s *serviceInfo) hadSite(site state.Site, updates bool) bool {
 // withProbes adds to r the routes that a new task of an update has to answer. old is the running task that the update
 // compares the new one with. If old is nil, there is no working version to protect, and the task only has to listen.
 func (tf *taskFactory) withProbes(s *serviceInfo, r *state.Readiness, old *state.Task) *state.Readiness {
-	if r == nil || old == nil {
-		return r
-	}
-	if !tf.b.supports(feature.Probes) || tf.assessor.specCheck(s).upToDate(old) {
+	if r == nil || old == nil || tf.assessor.specCheck(s).upToDate(old) {
 		return r
 	}
 	if inState(s.service, swarm.UpdateStateRollbackStarted) && s.service.PreviousSpec == nil {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -180,13 +179,11 @@ func (u *updater) rollBack(s *serviceInfo, message reason.Message) {
 	c.Rebalance, c.PreStart = nil, nil
 	c.RegistryAuth, c.PreviousRegistryAuth = c.PreviousRegistryAuth, ""
 	c.SpecVersion++
-	if u.b.supports(feature.Readiness) {
-		var revisions []*state.Revision
-		for _, r := range s.revisions {
-			revisions = append(revisions, r.Revision)
-		}
-		c.KeepPorts(s.service, revisions)
+	var revisions []*state.Revision
+	for _, r := range s.revisions {
+		revisions = append(revisions, r.Revision)
 	}
+	c.KeepPorts(s.service, revisions)
 	st := swarm.UpdateStatus{StartedAt: &u.b.now}
 	if c.UpdateStatus != nil {
 		st = *c.UpdateStatus
@@ -245,7 +242,7 @@ func (u *updater) setStatus(s *serviceInfo, to swarm.UpdateState, message reason
 		st.CompletedAt = &now
 	}
 	var rollbackCause reason.Message
-	if to == swarm.UpdateStateRollbackCompleted && u.b.supports(feature.RollbackCauses) {
+	if to == swarm.UpdateStateRollbackCompleted {
 		rollbackCause = previous.WithNote("").Cause()
 	}
 	c.SetUpdate(st, message, rollbackCause)

@@ -3,7 +3,6 @@ package sched
 import (
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -96,7 +95,7 @@ func (u *updater) makeRoom(s *serviceInfo, r *rollout, t *state.Task) {
 	if old == nil || t.DesiredState != swarm.TaskStateRunning || wasAssigned(t) {
 		return
 	}
-	if r.moves || !u.b.supports(feature.PreparedUpdates) {
+	if r.moves {
 		return
 	}
 	b.wakePlace(s.id, p, b.now.Add(pollInterval))

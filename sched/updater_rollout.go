@@ -6,7 +6,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -330,16 +329,10 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 	u.draft.together()
 	tasks := s.currentTasks(p)
 	startFirst := c.Order == swarm.UpdateOrderStartFirst
-	for _, old := range s.tasksIn(p) {
-		if !startFirst || !u.order.stopsFirst(s, old) {
-			continue
-		}
+	stopsFirst := func(old *state.Task) bool { return u.order.stopsFirst(s, old) }
+	if startFirst && slices.ContainsFunc(s.tasksIn(p), stopsFirst) {
 		startFirst = false
-		if u.order.keepsUnnamed(u.b.nodes[old.NodeID], old) {
-			u.note(s, reason.NoteKeptVolume)
-		} else {
-			u.note(s, reason.NoteFileLocks)
-		}
+		u.note(s, reason.NoteKeptVolume)
 	}
 	t := newestUpToDate(tasks, u.assessor.specCheck(s))
 	if t == nil || !underway(t) || heldAfterCrash(t) {
@@ -354,7 +347,7 @@ func (u *updater) change(s *serviceInfo, r *rollout, p state.Place, c swarm.Upda
 	if autoOrder(s.service) && t.DesiredState == swarm.TaskStateRunning {
 		startFirst = true // see takeOver
 	}
-	prepareFirst := t.DesiredState == swarm.TaskStateReady && u.b.supports(feature.PreparedUpdates)
+	prepareFirst := t.DesiredState == swarm.TaskStateReady
 	if !running && (startFirst || prepareFirst) {
 		u.stopIdle(tasks, t.ID)
 	} else {

@@ -19,10 +19,6 @@ func (w *world) checkViewer() {
 		return // reading all tasks after each step would cost more than the leader does
 	}
 	v := w.store.View()
-	w.wasOlder = w.wasOlder || v.Level() < state.ReasonLevel
-	if w.wasOlder {
-		return
-	}
 	for _, s := range v.VolumeSets() {
 		words := strings.Fields(s.Problem)
 		shown := allowlist.Shown(s.Reasons.Of(s.Problem))
@@ -83,13 +79,9 @@ func TestViewerSeesSetProblem(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			set := plannedSet(t, state.ReasonLevel, c.change)
+			set := plannedSet(t, c.change)
 			if got := allowlist.Shown(set.Reasons.Of(set.Problem)); got != c.want {
 				t.Errorf("a viewer sees %q of %q, want %q", got, set.Problem, c.want)
-			}
-			older := plannedSet(t, state.ReasonLevel-1, c.change)
-			if older.Problem != set.Problem || older.Reasons != "" {
-				t.Errorf("an older swarm stores %q with the table %q", older.Problem, older.Reasons)
 			}
 		})
 	}
@@ -97,9 +89,7 @@ func TestViewerSeesSetProblem(t *testing.T) {
 
 // plannedSet returns the set of a service that asks for one copy, after one plan in a swarm of two nodes. It checks
 // that the next plan changes nothing.
-func plannedSet(
-	t *testing.T, level int, change func(spec *swarm.ServiceSpec, holder, other *state.Node),
-) *state.VolumeSet {
+func plannedSet(t *testing.T, change func(spec *swarm.ServiceSpec, holder, other *state.Node)) *state.VolumeSet {
 	t.Helper()
 	holder, other := &state.Node{ID: "a", Volumes: []state.Volume{{Name: "data"}}}, &state.Node{ID: "b"}
 	holder.Status.State, other.Status.State = swarm.NodeStateReady, swarm.NodeStateReady
@@ -119,7 +109,7 @@ func plannedSet(
 		}
 	}
 	for _, o := range []state.Object{
-		&state.Cluster{ID: "swarm", Level: level}, holder, other, service,
+		&state.Cluster{ID: "swarm", Level: state.Level}, holder, other, service,
 		&state.VolumeSet{ID: "set", Holder: "a", Epoch: 1, Volumes: []string{"data"}},
 	} {
 		apply(state.Op{Action: state.Create, Object: o})

@@ -16,10 +16,17 @@ func (s *scenario) backupCommand(f []string) (printed string) {
 	switch f[0] {
 	case "show":
 		return s.backupSets() + s.backupGaps()
-	case "upload": // the holders send a snapshot outside
+	case "upload": // the holders send a snapshot off-site
 		s.eachSet(func(set *state.VolumeSet) {
 			sent := state.VolumeCopy{Node: state.OffSite, Snapshot: "up", Taken: s.clock.Now()}
 			s.reportSet(set, set.Holder, state.VolumeSetReport{Copies: []state.VolumeCopy{sent}})
+		})
+		return ""
+	case "shared-key": // the sets were stored before each had its own key
+		s.eachSet(func(set *state.VolumeSet) {
+			next := set.Clone()
+			next.OwnKey = false
+			s.apply(state.Op{Action: state.Update, Object: next, Expected: set.Modified})
 		})
 		return ""
 	case "secret": // secret NAME: the file of a service's own store
@@ -41,7 +48,7 @@ func (s *scenario) backupCommand(f []string) (printed string) {
 }
 
 func (s *scenario) backupSets() string {
-	rows := []string{"VOLUMES\tHOLDER\tKEEPERS\tSTORE\tEVERY\tOUTSIDE EVERY\tBACKUP ONLY\tOWN KEY"}
+	rows := []string{"VOLUMES\tHOLDER\tKEEPERS\tSTORE\tEVERY\tOFF-SITE EVERY\tBACKUP ONLY\tOWN KEY"}
 	for _, set := range s.store.View().VolumeSets() {
 		if p := set.Policy; len(set.Volumes) > 0 {
 			rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s\t%s\t%t\t%t", set.Volumes, set.Holder, set.Keepers,

@@ -25,12 +25,7 @@ func (setFilters) Satisfies(n *state.Node, exprs []string) bool {
 	return parseConstraints(exprs).match(n)
 }
 
-// Refuses implements volumeset.Filters.
-func (f setFilters) Refuses(n *state.Node, services []*state.Service, room bool) string {
-	return f.Refusal(n, services, room).String()
-}
-
-// Refusal is Refuses with the marks of its private parts. The planner prefers it.
+// Refusal implements volumeset.Filters.
 func (f setFilters) Refusal(n *state.Node, services []*state.Service, room bool) reason.Message {
 	b := newBoard(state.New().View(), f.now)
 	b.set(n)

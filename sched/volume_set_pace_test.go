@@ -8,8 +8,8 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// pacedSet returns a scenario with the replicated volume "data", whose replication has begun at a level.
-func pacedSet(t *testing.T, level string) (s *scenario, run func(lines ...string) *state.VolumeSet) {
+// pacedSet returns a scenario with the replicated volume "data".
+func pacedSet(t *testing.T) (s *scenario, run func(lines ...string) *state.VolumeSet) {
 	s = &scenario{world: newWorld(t), specs: map[string]map[string][]string{}}
 	t.Cleanup(s.close)
 	run = func(lines ...string) *state.VolumeSet {
@@ -19,28 +19,30 @@ func pacedSet(t *testing.T, level string) (s *scenario, run func(lines ...string
 		}
 		return s.store.View().VolumeSetOf("data")
 	}
-	run("level "+level, "network ingress ingress", "node a",
-		"service db volume=data label=meshswarm.volumes.copies=1", "work", "node b", "set copy", "level 5")
+	run("network ingress ingress", "node a",
+		"service db volume=data label=meshswarm.volumes.copies=1", "work", "node b", "set copy")
 	return s, run
 }
 
-func TestOnlyNewReplicationAdapts(t *testing.T) {
-	_, run := pacedSet(t, "5")
-	if p := run().Policy; !p.AutoPause || !p.AutoEvery {
-		t.Errorf("new replication: %+v", p)
+// A leader of 0.6 reads PolicyLevel, and would stop adapting the snapshots of a set with a lower one.
+func TestReplicationAdapts(t *testing.T) {
+	s, run := pacedSet(t)
+	check := func(what string, set *state.VolumeSet) {
+		if p := set.Policy; !p.AutoPause || !p.AutoEvery || set.PolicyLevel != state.Oldest {
+			t.Errorf("%s has the policy %+v of level %d, want one that adapts", what, p, set.PolicyLevel)
+		}
 	}
-	_, run = pacedSet(t, "4")
-	if p := run("service db force=1", "work").Policy; !p.Active() || p.AutoPause || p.AutoEvery {
-		t.Errorf("after an upgrade: %+v", p)
-	}
-	p := run("service db label=meshswarm.volumes.copies=1 label=meshswarm.volumes.pause=auto").Policy
-	if !p.AutoPause || !p.AutoEvery {
-		t.Errorf("with the label: %+v", p)
-	}
+	check("a new set", run())
+
+	stored := run().Clone()
+	stored.PolicyLevel = 0
+	stored.Policy.AutoPause, stored.Policy.AutoEvery = false, false
+	s.apply(state.Op{Action: state.Update, Object: stored, Expected: stored.Modified})
+	check("a set that was stored with fixed intervals", run("leader"))
 }
 
 func TestCostFollowsTheVolume(t *testing.T) {
-	s, run := pacedSet(t, "5")
+	s, run := pacedSet(t)
 	cost := state.HolderStatus{Pause: 10 * time.Second, Every: 20 * time.Minute}
 	s.reportSet(run(), "a", state.VolumeSetReport{Status: &cost})
 	set := run("set move data b")
@@ -54,14 +56,15 @@ func TestCostFollowsTheVolume(t *testing.T) {
 
 func TestUpdateWaitsForSlowSnapshot(t *testing.T) {
 	for _, c := range []struct {
-		level       string
+		label       string
 		pause, want time.Duration
 	}{
-		{"5", 12 * time.Second, 4 * time.Minute},
-		{"5", time.Minute, 5 * time.Minute},
-		{"4", time.Minute, 2 * time.Minute},
+		{"", 12 * time.Second, 4 * time.Minute},
+		{"", time.Minute, 5 * time.Minute},
+		{" label=meshswarm.volumes.pause=90s", time.Minute, 2 * time.Minute},
 	} {
-		s, run := pacedSet(t, c.level)
+		s, run := pacedSet(t)
+		run("service db label=meshswarm.volumes.copies=1"+c.label, "work")
 		s.reportSet(run(), "a", state.VolumeSetReport{Status: &state.HolderStatus{Pause: c.pause}})
 		if q := run("service db image=db:2", "advance "+(c.want-time.Second).String()).Requests[0]; !q.Pending() {
 			t.Errorf("%+v: too early: %s", c, q.Err)

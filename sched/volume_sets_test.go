@@ -247,7 +247,7 @@ func (s *scenario) sets() string {
 		for _, q := range set.Requests {
 			line("request "+q.Reason, cmp.Or(q.Err, q.Snapshot, "pending"))
 		}
-		line("no longer outside", !set.OffSiteEnded.IsZero())
+		line("no longer off-site", !set.OffSiteEnded.IsZero())
 		line("retired", set.Retired)
 		line("spared", set.Spared)
 		line("problem", set.Problem)

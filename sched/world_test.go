@@ -38,8 +38,6 @@ type world struct {
 	mu   sync.Mutex
 	prop *rafttest.Proposer
 	last uint64 // the last accepted index
-	// wasOlder is set once the swarm was below state.ReasonLevel, so that messages may lack their marks.
-	wasOlder bool
 }
 
 var epoch = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)

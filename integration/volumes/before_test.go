@@ -31,7 +31,7 @@ func TestCommandBeforeSnapshot(t *testing.T) {
 		"--label", state.LabelVolumeOffSite+"=outside", "--label", state.LabelVolumeEvery+"=1s",
 		"--label", state.LabelVolumePause+"=1m", "--label", state.LabelVolumeBefore+"=echo 'the dump' >/data/dump",
 		images.Tools, "sleep", "3600")
-	lab.Eventually(t, 2*time.Minute, "the dump outside", func() error {
+	lab.Eventually(t, 2*time.Minute, "the off-site dump", func() error {
 		headers, _, err := offSite.Snapshots(t.Context())
 		if len(headers) == 0 {
 			return lab.ErrOr(err)

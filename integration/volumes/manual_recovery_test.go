@@ -57,7 +57,7 @@ func (m *manual) checkRestores(t *testing.T) {
 // blogFiles are in a named and in a kept unnamed volume of a service that asks for no copies.
 var blogFiles = []string{"/srv/uploads/picture", pgdata + "/draft"}
 
-// backUpEverything deploys a second stack, and turns on the swarm's backup: at first as 0.4 would have.
+// backUpEverything deploys a second stack, and turns on the swarm's backup: at first without volumes.
 func (m *manual) backUpEverything(t *testing.T) {
 	shows, file := showing(t, m.Lab), m.block(t, "Choose what is backed up", 0)
 	m.deploy(t, "blog", strings.ReplaceAll(file, "example/blog", "postgres:17\n    command: [sleep, 1d]\n"+

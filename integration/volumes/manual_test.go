@@ -273,7 +273,7 @@ func (m *manual) snapshots(t *testing.T) {
 	m.note(t, "shop_db", "restored")
 	second := strings.TrimSpace(m.RunCommands(t, 1, "meshswarm volume snapshot shop_pgdata"))
 	if out := m.run(t, offSite, 2); !strings.Contains(out, "before the restore of "+m.first+" (kept)") {
-		t.Errorf("the files from before the restore are not outside:\n%s", out)
+		t.Errorf("the files from before the restore are not off-site:\n%s", out)
 	}
 	m.checkRestores(t)
 

@@ -24,8 +24,7 @@ const (
 
 func isMarked(p swarm.PortConfig) bool { return strings.HasPrefix(string(p.Protocol), through) }
 
-// Pack returns the short form of a list, from which Unpack restores it exactly. Programs without feature.PortRanges
-// would take it for a list of single ports.
+// Pack returns the short form of a list, from which Unpack restores it exactly.
 func Pack(ports []swarm.PortConfig) []swarm.PortConfig {
 	if len(ports) < minPacked && !slices.ContainsFunc(ports, isMarked) {
 		return ports

@@ -2,7 +2,7 @@
 // list in memory. This package has what keeps thousands of them manageable:
 //
 //   - Pack and Unpack are the short form in which lists are stored and sent (pack.go).
-//   - Fold joins the ports of a large range, for people and for rules that treat such a range as a whole.
+//   - Fold joins the ports of a large range, for users and for rules that treat such a range as a whole.
 //   - Bound and Unserved limit and read the errors that a node reports about its ports (errors.go).
 //
 // No function changes its arguments, and none takes more than O(n log n) for n ports.

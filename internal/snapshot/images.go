@@ -112,19 +112,6 @@ func (o *OffSite) sealCompressed(name string, data []byte) []byte {
 	return o.imageSealer().seal(nil, imageCompressor().EncodeAll(data, nil), name)
 }
 
-// OpenImage returns a reader for one of a backup's Images. The reader verifies all that it reads, and its errors name
-// the object that is missing (fs.ErrNotExist) or damaged (ErrDamaged).
-func (o *OffSite) OpenImage(ctx context.Context, b Backup, image Image) (*ImageReader, error) {
-	if image.Root == "" {
-		return nil, ErrNotUploaded
-	}
-	parts, err := o.backend.list(ctx, layersOf(b.Swarm))
-	if err != nil {
-		return nil, err
-	}
-	return o.imageReader(image, parts), nil
-}
-
 func (o *OffSite) imageReader(image Image, parts map[string]int64) *ImageReader {
 	write := func(ctx context.Context, w io.Writer, digest string, offset int64) error {
 		i := slices.IndexFunc(image.Layers, func(l Layer) bool { return l.Digest == digest })
@@ -137,7 +124,7 @@ func (o *OffSite) imageReader(image Image, parts map[string]int64) *ImageReader 
 }
 
 // CheckImages reads all objects of some of a backup's Images, each once. It returns an error or nil for each image, in
-// the same order. The errors are those of OpenImage and its reader.
+// the same order. The errors are those of ImageStore.Open and its reader.
 func (o *OffSite) CheckImages(ctx context.Context, b Backup, images []Image) []error {
 	parts, unlisted := o.backend.list(ctx, layersOf(b.Swarm))
 	checked := map[Layer]error{}

@@ -130,8 +130,9 @@ func (s *ImageStore) Find(id string) (found Image, whole bool) {
 	return found, false
 }
 
-// Open is OffSite.OpenImage for the image with an ID in any backup. The error is ErrNoImage if none names it, and
-// fs.ErrNotExist if one of its objects is missing.
+// Open returns a reader for the image with an ID in any backup. The error is ErrNoImage if none names it, and
+// fs.ErrNotExist if one of its objects is missing. The reader verifies all that it reads, and its errors name the
+// object that is missing (fs.ErrNotExist) or damaged (ErrDamaged).
 func (s *ImageStore) Open(id string) (*ImageReader, error) {
 	if image, _ := s.Find(id); image.Root != "" {
 		for _, l := range image.Layers {

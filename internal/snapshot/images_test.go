@@ -102,9 +102,7 @@ func TestImagesShareLayers(t *testing.T) {
 			t.Errorf("%s is readable without the key of images", object)
 		}
 	}
-	images, err := w.Images(t.Context(), first)
-	check(t, err)
-	r, err := w.OpenImage(t.Context(), first, images[0])
+	r, err := w.open().Open("v1")
 	check(t, err)
 	for _, offset := range []int{0, 7, layerPart, layerPart + 7, len(twoParts)} {
 		var got strings.Builder

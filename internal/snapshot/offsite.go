@@ -27,7 +27,7 @@ type OffSite struct {
 	sealer sealer
 }
 
-// readOnlyLine ends a file that ReadOnly has returned. Older programs refuse such a file, so they do not write either.
+// readOnlyLine ends a file that ReadOnly has returned.
 const readOnlyLine = "\nread-only"
 
 // ReadOnly marks the file that describes an off-site store, so that every change to the store fails with ErrReadOnly.

@@ -17,7 +17,7 @@ func TestSettingsAsInEnvFiles(t *testing.T) {
 		`prefix= # none`:                  "",
 		`directory="/mnt/a # b"`:          "/mnt/a # b",
 		`directory=/mnt/a # the NAS`:      "/mnt/a",
-		// These mean what they did in 0.4.
+		// Stored files rely on these values being taken literally.
 		`directory=/mnt/disk #2`:       "/mnt/disk #2",
 		`secret-access-key=a#b`:        "a#b",
 		`secret-access-key=#a`:         "#a",

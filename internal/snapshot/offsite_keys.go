@@ -11,8 +11,8 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
-// A set has its own key, which is derived from the user's key and the name of the set's directory. Sets that were first
-// stored by versions 0.3 and 0.4 share one key instead. A node receives one of these, and never the user's.
+// A set has its own key, which is derived from the user's key and the name of the set's directory. Buckets also have
+// sets that 0.3 and 0.4 began, which share one key. A node receives one of these, and never the user's.
 
 const keySize = chacha20poly1305.KeySize
 
@@ -92,16 +92,9 @@ func (o *OffSite) Grant(set string, k Keying) []byte {
 	return data
 }
 
-// OpenGrant returns the repository of a set. data is the result of Grant, or the store's file, which is what a swarm
-// with nodes of 0.4 sends. Either may have been marked by ReadOnly. The errors never quote data.
+// OpenGrant returns the repository of a set. data is the result of Grant, which ReadOnly may have marked. The errors
+// never quote data.
 func OpenGrant(data []byte, set string) (*Repository, error) {
-	if !bytes.HasPrefix(data, []byte("{")) {
-		o, err := ParseOffSite(data)
-		if err != nil {
-			return nil, err
-		}
-		return o.Open(set), nil
-	}
 	data, onlyReads := bytes.CutSuffix(data, []byte(readOnlyLine))
 	var g grant
 	if json.Unmarshal(data, &g) != nil || len(g.Key) != keySize || !plainPath.MatchString(g.Dir) {

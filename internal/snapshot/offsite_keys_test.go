@@ -7,7 +7,6 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/meshswarm/meshswarm/internal/snapshot/snapshottest"
 )
 
 // upload sends a snapshot of a set with what its holder is granted.
@@ -21,10 +20,10 @@ func upload(t *testing.T, granted []byte, set string, m *model) Header {
 	return h
 }
 
-// TestOwnKeys: a holder's key opens only its own set, while the user's opens all, also those of earlier releases.
+// TestOwnKeys: a holder's key opens only its own set, while the user's opens all, also those with the shared key.
 func TestOwnKeys(t *testing.T) {
 	dir := t.TempDir()
-	user, file := offSiteIn(t, dir), []byte(snapshottest.Key+"directory="+dir)
+	user := offSiteIn(t, dir)
 	grants := map[string][]byte{
 		"a": user.Grant("a", OwnKey), "b": user.Grant("b", OwnKey), "old": user.Grant("old", SharedKey),
 	}
@@ -32,7 +31,7 @@ func TestOwnKeys(t *testing.T) {
 	for i, c := range []struct {
 		set     string
 		granted []byte
-	}{{"a", grants["a"]}, {"b", grants["b"]}, {"old", grants["old"]}, {"a", file}} {
+	}{{"a", grants["a"]}, {"b", grants["b"]}, {"old", grants["old"]}, {"a", user.Grant("a", SharedKey)}} {
 		m := database(1, 2, 3)
 		if i%2 == 1 {
 			m = database(4)

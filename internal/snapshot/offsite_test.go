@@ -135,8 +135,8 @@ func TestS3Failures(t *testing.T) {
 	}
 }
 
-// TestFormerHolderOutside: a former holder that goes on pruning takes nothing from its successor, and is then refused.
-func TestFormerHolderOutside(t *testing.T) {
+// TestFormerHolderOffSite: a former holder that goes on pruning takes nothing from its successor, and is then refused.
+func TestFormerHolderOffSite(t *testing.T) {
 	o, old, successor := offSiteIn(t, t.TempDir()), newDir(t), newDir(t)
 	former := o.Open("set")
 	copyTo(t, former, old, commit(t, old, database(1, 2), header(1, noon)).ID)

@@ -49,7 +49,7 @@ type Header struct {
 	// Kept.
 	Reason string `json:"Reason,omitempty"`
 	Kept   bool   `json:"Kept,omitempty"`
-	// Reasons holds the code and the private parts of Reason. It is set only with feature.Reasons.
+	// Reasons holds the code and the private parts of Reason. Stored headers may lack it.
 	Reasons reason.Table `json:"Reasons,omitempty"`
 	// Postgres and WAL are set only if the set asks for WAL. WAL is nil if no run continues the snapshot.
 	Postgres *Postgres `json:"Postgres,omitempty"`

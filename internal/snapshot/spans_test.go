@@ -2,9 +2,7 @@ package snapshot
 
 import (
 	"fmt"
-	"net/http"
 	"os"
-	"path"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -81,12 +79,7 @@ func TestSpansOfAnotherNode(t *testing.T) {
 	for range 3 {
 		p.after(2*walObjectAge, 100)
 	}
-	wantSpans(t, remoteAt(t, func(w http.ResponseWriter, req *http.Request) {
-		if path.Base(req.URL.Path) == "wal-ends" { // as in release 0.5
-			req.URL.Path += "-unknown"
-		}
-		p.holder.Serve(w, req, nil)
-	}), "0-360")
+	wantSpans(t, serve(t, p.holder), "0-360")
 	check(t, os.Remove(walFiles(t, p.holder)[1]))
 	wantSpans(t, serve(t, p.holder), "0-120!")
 }

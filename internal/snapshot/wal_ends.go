@@ -90,12 +90,12 @@ func (r *Repository) readEnd(ctx context.Context, o walObject) (WALPoint, error)
 			}
 		}
 	}
-	return validEnd(ctx, r, o)
+	return r.validEnd(ctx, o)
 }
 
 // validEnd reads all of an object, and returns the point after the chunks that a replay can use.
-func validEnd(ctx context.Context, src Source, o walObject) (WALPoint, error) {
-	chunks, err := (&WAL{src: src}).read(ctx, o)
+func (r *Repository) validEnd(ctx context.Context, o walObject) (WALPoint, error) {
+	chunks, err := (&WAL{src: r}).read(ctx, o)
 	if len(chunks) == 0 {
 		return WALPoint{}, err
 	}

@@ -140,9 +140,8 @@ func (m *Remote) readWAL(ctx context.Context, o walObject) (chunks []chunk, err 
 }
 
 func (m *Remote) walPieces(ctx context.Context) (pieces []walPiece, err error) {
-	answered := false
 	err = m.call(ctx, "wal-ends", msgDone, nil, func(w *wire) error {
-		for answered = true; len(pieces) < maxWALObjects; {
+		for len(pieces) < maxWALObjects {
 			o, err := w.receiveObject()
 			if err != nil {
 				return err
@@ -156,29 +155,5 @@ func (m *Remote) walPieces(ctx context.Context) (pieces []walPiece, err error) {
 		}
 		return errors.New("the list is too long")
 	})
-	if answered {
-		return pieces, err
-	}
-	return m.assumedPieces(ctx)
-}
-
-// assumedPieces is walPieces for a node of release 0.5, which cannot tell where its objects end. It takes each to
-// reach the next.
-func (m *Remote) assumedPieces(ctx context.Context) (pieces []walPiece, _ error) {
-	w, err := openWAL(ctx, m)
-	if err != nil {
-		return nil, err
-	}
-	for _, objects := range w.runs {
-		last := objects[len(objects)-1]
-		for i, next := range objects[1:] {
-			pieces = append(pieces, walPiece{objects[i], WALPoint{next.first, time.Unix(0, next.nanos).UTC()}})
-		}
-		end, err := validEnd(ctx, m, last)
-		if err != nil {
-			return nil, err
-		}
-		pieces = append(pieces, walPiece{last, end})
-	}
-	return pieces, nil
+	return pieces, err
 }

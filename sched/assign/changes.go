@@ -49,7 +49,7 @@ func (d *dirty) note(v state.View, c state.Change) {
 		}
 	case *state.Cluster:
 		old, _ := c.Old.(*state.Cluster)
-		if old == nil || old.Level != o.Level || !maps.Equal(old.Spec.Labels, o.Spec.Labels) {
+		if old == nil || !maps.Equal(old.Spec.Labels, o.Spec.Labels) {
 			d.noteSites(v, "")
 		}
 	case *state.Secret:

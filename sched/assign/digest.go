@@ -26,7 +26,7 @@ type Digest struct {
 // maxDigest limits the hashes in a Digest. A node that has more gets all its assignments again.
 const maxDigest = 8192
 
-// isUsable reports whether a session can resume from d. Leaders up to 0.5 send no hashes of topics.
+// isUsable reports whether a session can resume from d. A node that has received nothing lacks the common topic.
 func (d *Digest) isUsable() bool {
 	_, hasCommon := d.Topics[""]
 	return hasCommon && len(d.Topics)+len(d.Tasks)+len(d.Endpoints)+len(d.VolumeSets) <= maxDigest

@@ -36,14 +36,6 @@ func TestEndpointState(t *testing.T) {
 	}
 }
 
-// TestRemovedServiceAtLevel1: nodes of 0.1 would treat a service that is being removed like one that
-// stays.
-func TestRemovedServiceAtLevel1(t *testing.T) {
-	if newServiceBody(state.New().View(), &state.Service{ID: "s", PendingDelete: true}) != nil {
-		t.Error("nodes of 0.1 are told of a removed service")
-	}
-}
-
 // A share has the whole name and the aliases of a task without a service.
 func TestSingleIsShared(t *testing.T) {
 	task := &state.Task{ID: "one", ServiceID: "one", ServiceName: "shell", NodeID: "n1", Networks: []state.Attachment{

@@ -4,22 +4,11 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/docker/docker/api/types/swarm"
-
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// With feature.PortRanges, rows have their lists of ports in the short form of package portrange. A Set unpacks them.
-
-// sentPorts returns the function that converts a list of ports for the nodes of a swarm at a level.
-func sentPorts(level int) portrange.Convert {
-	if feature.PortRanges.At(level) {
-		return portrange.Pack
-	}
-	return func(ports []swarm.PortConfig) []swarm.PortConfig { return ports }
-}
+// Rows have their lists of ports in the short form of package portrange. A Set unpacks them.
 
 // unpackPorts returns the rows of a delta with their ports unpacked.
 func unpackPorts(rows state.Assignments) state.Assignments {

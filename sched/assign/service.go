@@ -8,7 +8,7 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -24,9 +24,6 @@ func newServiceBody(v source, s *state.Service) *serviceBody {
 	if s == nil {
 		return nil
 	}
-	if s.PendingDelete && !feature.RemovedServices.At(v.Level()) {
-		return nil
-	}
 	b := &serviceBody{AssignedService: state.AssignedService{
 		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[state.LabelStack], Removed: s.PendingDelete,
 	}}
@@ -34,7 +31,7 @@ func newServiceBody(v source, s *state.Service) *serviceBody {
 	if !s.PendingDelete {
 		ports = s.Endpoint.Ports
 	}
-	b.Ports = sentPorts(v.Level())(ports)
+	b.Ports = portrange.Pack(ports)
 	b.Web = v.AssignedWeb(s)
 	b.published = len(b.Ports) > 0 || b.Web != nil
 	for _, p := range ports {

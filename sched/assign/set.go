@@ -284,7 +284,6 @@ type source interface {
 	Service(id string) *state.Service
 	Revision(serviceID string, spec uint64) *state.Revision
 	Network(id string) *state.Network
-	Level() int
 	AssignedWeb(*state.Service) *state.AssignedWeb
 }
 

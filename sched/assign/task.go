@@ -8,6 +8,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/egresslist"
+	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/internal/stackvolume"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -20,13 +21,12 @@ type taskBody struct {
 	auth     string
 	former   state.FormerPorts
 	discards []state.Discard
-	level    int // the swarm's
 	// networks are those that the node needs for this task.
 	networks []string
 }
 
 func newTaskBody(v source, t *state.Task) *taskBody {
-	b := &taskBody{task: t, revision: v.Revision(t.ServiceID, t.SpecVersion), level: v.Level()}
+	b := &taskBody{task: t, revision: v.Revision(t.ServiceID, t.SpecVersion)}
 	if s := v.Service(t.ServiceID); s != nil {
 		b.labels = s.Spec.Labels
 		if s.Confinement.PublicOnly {
@@ -67,7 +67,7 @@ func (b *taskBody) value(func(string) bool) any {
 	a.Discards = b.discards
 	if b.revision != nil {
 		a.Spec = b.revision.Spec
-		a.EndpointSpec = sentPorts(b.level).Endpoint(b.task.Published(b.revision.Endpoint))
+		a.EndpointSpec = portrange.Convert(portrange.Pack).Endpoint(b.task.Published(b.revision.Endpoint))
 	}
 	return a
 }

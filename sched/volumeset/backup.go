@@ -6,7 +6,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -172,9 +171,7 @@ func (p *Planner) addBackup(s *state.VolumeSet) {
 			s.Policy = merge(s.Policy, state.BackupPolicy(service.Spec.Labels))
 		}
 	}
-	if !s.BackupOnly && !hasSnapshots(s) {
-		s.PolicyLevel = p.View.Level()
-	}
+	s.PolicyLevel = state.Oldest
 	s.BackupOnly = true
 }
 
@@ -189,10 +186,10 @@ func (p *Planner) offSiteSecretID(s *state.VolumeSet) string {
 	return ""
 }
 
-// chooseKey gives a set its own key when it begins to use a store. A set that continues snapshots of 0.4 keeps the
-// shared key, because a new key would mean uploading everything again. before is the set's Policy.OffSite until now.
+// chooseKey gives a set its own key when it begins to use a store. A set whose stored snapshots have the shared key
+// keeps it, because a new key would mean uploading everything again. before is the set's Policy.OffSite until now.
 func (p *Planner) chooseKey(s *state.VolumeSet, before string) {
-	if s.OwnKey || s.Policy.OffSite == "" || !feature.SetKeys.At(p.View.Level()) {
+	if s.OwnKey || s.Policy.OffSite == "" {
 		return
 	}
 	isFirst := before == "" && s.Copy(state.OffSite).Snapshot == ""

@@ -3,7 +3,6 @@ package volumeset
 import (
 	"slices"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -21,7 +20,7 @@ func (p *Planner) backUpKept(s *state.VolumeSet) {
 	for _, service := range p.services(s) {
 		if p.storeID() != "" && backsUpKept(service) {
 			s.Policy = state.BackupPolicy(service.Spec.Labels)
-			s.PolicyLevel = feature.VolumeBackups.Level()
+			s.PolicyLevel = state.Oldest
 			s.OffSiteSecret = p.storeID()
 			s.BackupOnly = true
 			s.OwnKey = true

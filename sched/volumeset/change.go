@@ -9,7 +9,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -83,7 +82,7 @@ func (p *Planner) advance(s *state.VolumeSet) (others []state.Op) {
 		p.end(s)
 		s.Epoch = max(s.Epoch, c.Epoch)
 		others = p.handOver(s, c.To, c.Kind == state.ChangeFailover)
-		if f := s.FormerOn(c.From); f != nil && c.Final && feature.SavedForks.At(p.View.Level()) {
+		if f := s.FormerOn(c.From); f != nil && c.Final {
 			f.Final = c.Snapshot
 		}
 		return others
@@ -382,9 +381,6 @@ func unfenced(s *state.VolumeSet, node string) bool {
 // newestFor returns the newest known copy that a keeper could restore. The keeper may find a newer one.
 func (p *Planner) newestFor(s *state.VolumeSet, keeper string) state.VolumeCopy {
 	newest, heard := s.Copy(keeper), p.lastHeard(s)
-	if !feature.FinalSnapshots.At(p.View.Level()) {
-		return newest
-	}
 	for _, id := range s.Places() {
 		isUsableStore := id == state.OffSite && s.OffSiteSecret != ""
 		reachable := isUsableStore || p.View.Node(id).Answers()
@@ -425,10 +421,9 @@ func (p *Planner) failOver(s *state.VolumeSet) {
 			change.Snapshot, change.Final = c.Snapshot, true
 			return
 		default:
-			p.begin(s, state.ChangeFailover, n.ID).NotBefore = oldest
-			if feature.HolderContacts.At(p.View.Level()) {
-				s.Change.Lost = heard
-			}
+			change := p.begin(s, state.ChangeFailover, n.ID)
+			change.NotBefore = oldest
+			change.Lost = heard
 			return
 		}
 		why = append(why, reason.Sprintf("%s %s", n.Name(), no))

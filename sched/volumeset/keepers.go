@@ -100,23 +100,15 @@ func occupied(s *state.VolumeSet, n *state.Node) string {
 	return ""
 }
 
-// Values for the room argument of Filters.Refuses: whether the resources that other tasks use count.
+// Values for the room argument of Filters.Refusal: whether the resources that other tasks use count.
 const needRoom, ignoreRoom = true, false
 
 // cannotRun returns why a node could not run the set's services, or nothing.
 func (p *Planner) cannotRun(s *state.VolumeSet, n *state.Node, room bool) reason.Message {
-	if why := p.refusal(n, p.services(s), room); !why.Empty() {
+	if why := p.Filters.Refusal(n, p.services(s), room); !why.Empty() {
 		return reason.Sprintf("cannot run %s", why)
 	}
 	return reason.Message{}
-}
-
-// refusal is Filters.Refuses as a message. Without marks, all of it is private, because it may quote a spec.
-func (p *Planner) refusal(n *state.Node, services []*state.Service, room bool) reason.Message {
-	if filters, ok := p.Filters.(markingFilters); ok {
-		return filters.Refusal(n, services, room)
-	}
-	return reason.Private(p.Filters.Refuses(n, services, room))
 }
 
 // cannotHold returns why a node cannot become the holder now, or nothing.

@@ -7,8 +7,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/defaults"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -115,7 +113,7 @@ func (p *Planner) onlyNodeFor(at *place) *state.Node {
 	if len(all) != 1 || p.lost(at.volumes) {
 		return nil
 	}
-	if p.Filters.Refuses(all[0], []*state.Service{at.service}, ignoreRoom) != "" {
+	if !p.Filters.Refusal(all[0], []*state.Service{at.service}, ignoreRoom).Empty() {
 		return nil
 	}
 	return all[0]
@@ -230,15 +228,6 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 		return false
 	}
 	defer p.chooseKey(s, s.Policy.OffSite)
-	level := s.PolicyLevel
-	isNew := !s.Policy.Active() && !hasSnapshots(s)
-	if isNew && feature.AdaptiveSnapshots.At(p.View.Level()) {
-		level = p.View.Level()
-	}
-	hasAdopted := func(at *place) bool { return defaults.StackHas(p.View, &at.service.Spec, defaults.AdaptiveCopies) }
-	if !feature.AdaptiveSnapshots.At(level) && slices.ContainsFunc(users, hasAdopted) {
-		level = p.View.Level()
-	}
 	s.Policy, s.OffSiteSecret = state.CopyPolicy{}, ""
 	for _, at := range users {
 		labels, name := at.service.Spec.Labels, at.service.Spec.Name
@@ -259,7 +248,8 @@ func (p *Planner) adjustPolicy(s *state.VolumeSet) (released bool) {
 			p.problem(s, "does not get the outside, keep or keepers that service %s asks for, because another of its "+
 				"services asks for others: give them the same labels", name)
 		}
-		s.Policy, s.PolicyLevel = merge(s.Policy, own), level
+		s.Policy = merge(s.Policy, own)
+		s.PolicyLevel = state.Oldest
 		for _, volume := range at.volumes {
 			if other := p.View.VolumeSetOf(volume); other != nil && other.ID != s.ID {
 				p.problem(s, "is neither copied at one instant nor moved with volume %s, which service %s also "+

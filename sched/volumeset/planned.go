@@ -5,13 +5,12 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // awaitsFinal reports whether a set whose services are gone keeps its policy, because a place lacks their last writes.
 func (p *Planner) awaitsFinal(s *state.VolumeSet) bool {
-	if !feature.FinalSnapshots.At(p.View.Level()) || !s.Policy.Active() {
+	if !s.Policy.Active() {
 		return false
 	}
 	if !s.Arriving && !hasAll(p.View.Node(s.Holder), s.Volumes) {

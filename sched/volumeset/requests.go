@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -36,9 +35,6 @@ func (notFound) Unwrap() error   { return state.ErrNotFound }
 
 // Move returns the change that begins to move a volume, with the others of its set. The errors are for users.
 func (p *Planner) Move(volume string, to *state.Node) (state.Op, error) {
-	if err := feature.VolumeMoves.Check(p.View.Level()); err != nil {
-		return state.Op{}, err
-	}
 	p.findPlaces()
 	s := p.View.VolumeSetOf(volume).Clone()
 	op := state.Op{Action: state.Update}
@@ -123,18 +119,11 @@ func (p *Planner) FailOver(volume string, to *state.Node, snapshot string, offSi
 				holder.Name())
 		}
 	}
-	return p.replaceHolder(volume, to, snapshot, offSite)
+	return p.ForceFailOver(volume, to, snapshot, offSite)
 }
 
 // ForceFailOver is FailOver for a holder that may be ready, and have the volumes.
 func (p *Planner) ForceFailOver(volume string, to *state.Node, snapshot string, offSite bool) (state.Op, error) {
-	if err := feature.ForcedFailovers.Check(p.View.Level()); err != nil {
-		return state.Op{}, err
-	}
-	return p.replaceHolder(volume, to, snapshot, offSite)
-}
-
-func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, offSite bool) (state.Op, error) {
 	s := p.View.VolumeSetOf(volume).Clone()
 	if s == nil {
 		return state.Op{}, notFound("volume " + volume + " has no copies in this swarm: see `meshswarm volume ls`, " +
@@ -181,9 +170,7 @@ func (p *Planner) replaceHolder(volume string, to *state.Node, snapshot string, 
 			c.ByHand, c.Source, c.Snapshot = true, source, snapshot
 			if restored, ok := p.lostWithSwarm(s); ok {
 				s.Obeyed.Wait = 0
-				if feature.HolderContacts.At(p.View.Level()) {
-					c.Lost = restored
-				}
+				c.Lost = restored
 			}
 			return state.Op{Action: state.Update, Object: s, Expected: s.Modified}, nil
 		}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -72,10 +71,7 @@ func reasonFor(v state.View, s *state.VolumeSet, entries map[string]string) (why
 			why = "before " + service + " ran " + image
 		}
 	}
-	if why == "" || !feature.SnapshotRequests.At(v.Level()) {
-		return ""
-	}
-	if !hasSnapshots(s) || cannotSnapshot(v, s) != "" {
+	if why == "" || !hasSnapshots(s) || cannotSnapshot(v, s) != "" {
 		return ""
 	}
 	return why
@@ -93,9 +89,6 @@ func AwaitsSnapshot(v state.View, s *state.VolumeSet, service *state.Service, mo
 
 // guard requests the snapshots that changes of services wait for, and ends the requests that are over.
 func (p *Planner) guard(s *state.VolumeSet) {
-	if !feature.SnapshotRequests.At(p.View.Level()) {
-		return
-	}
 	if !s.Policy.Active() && !hasSnapshots(s) {
 		s.Seen, s.Requests = nil, nil
 		return
@@ -164,9 +157,6 @@ func (p *Planner) change(volume string, f func(*state.VolumeSet) error) (state.O
 		return state.Op{}, notFound("the swarm has no copies of a volume " + volume + ": the label " +
 			state.LabelVolumeCopies + " of its service, or x-copies, switches them on; `meshswarm volume export` " +
 			"saves any volume")
-	}
-	if err := feature.SnapshotRequests.Check(p.View.Level()); err != nil {
-		return state.Op{}, err
 	}
 	return state.Op{Action: state.Update, Object: s, Expected: s.Modified}, f(s)
 }

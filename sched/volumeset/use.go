@@ -5,15 +5,11 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // recordUse stores what the holder and `status` have to know about the services of a set.
 func (p *Planner) recordUse(s *state.VolumeSet) {
-	if !feature.VolumeUse.At(p.View.Level()) {
-		return
-	}
 	if !s.Policy.Active() {
 		s.Passive, s.Migrating = nil, nil
 		return

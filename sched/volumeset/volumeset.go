@@ -8,7 +8,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -19,18 +18,11 @@ const linger = time.Minute
 
 // Filters gives the Planner the scheduler's rules about which nodes can run a service.
 type Filters interface {
-	// Refuses returns why a node could not run a task of each of the services, or "". It ignores whether the node is
-	// available, and, unless room is set, the resources that its other tasks use.
-	Refuses(n *state.Node, services []*state.Service, room bool) string
+	// Refusal returns why a node could not run a task of each of the services, or nothing. It ignores whether the node
+	// is available, and, unless room is set, the resources that its other tasks use.
+	Refusal(n *state.Node, services []*state.Service, room bool) reason.Message
 	// Satisfies reports whether a node satisfies constraints.
 	Satisfies(n *state.Node, constraints []string) bool
-}
-
-// markingFilters are Filters that know which parts of a refusal are private. Filters itself is released, so it cannot
-// get another method.
-type markingFilters interface {
-	// Refusal is Refuses with the marks.
-	Refusal(n *state.Node, services []*state.Service, room bool) reason.Message
 }
 
 // Planner decides about the sets of one view. It is for one goroutine and one call.
@@ -59,8 +51,7 @@ type Plan struct {
 // Plan returns the next step for every set, and the sets to create.
 func (p *Planner) Plan() Plan {
 	sets := p.View.VolumeSets()
-	hasWork := len(sets) > 0 || p.mayNeedSet()
-	if !feature.Replication.At(p.View.Level()) || !hasWork {
+	if len(sets) == 0 && !p.mayNeedSet() {
 		return Plan{}
 	}
 	p.findPlaces()
@@ -154,7 +145,7 @@ func (p *Planner) step(s *state.VolumeSet, taken map[string]bool) (others []stat
 	}
 	if s.Policy.OffSite != "" || usedSwarmStore {
 		s.OffSiteEnded = time.Time{}
-	} else if s.Policy.Active() && s.Copy(state.OffSite).Snapshot != "" && feature.OffSiteRetention.At(p.View.Level()) {
+	} else if s.Policy.Active() && s.Copy(state.OffSite).Snapshot != "" {
 		s.OffSiteEnded = p.Now
 	}
 	s.Copies = slices.DeleteFunc(s.Copies, func(c state.VolumeCopy) bool {

@@ -61,7 +61,7 @@ func TestContactAcrossRestarts(t *testing.T) {
 	}
 }
 
-// 0.4 has recorded nothing, and its upgrade is no restart either.
+// An upgrade is no restart, even if the node has recorded nothing yet.
 func TestContactAfterUpgradeWithoutAFile(t *testing.T) {
 	n := New(Config{Dir: t.TempDir(), Upgraded: true, Logger: slog.New(slog.DiscardHandler)})
 	n.loadContacts()

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/volume/disk"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
@@ -178,12 +177,10 @@ func (s *set) takeSnapshots(ctx context.Context, v *state.VolumeSet) {
 	}
 }
 
-// setReason records why a snapshot of a set is taken. PolicyLevel is all that a holder knows of the swarm's level.
-func setReason(h *snapshot.Header, v *state.VolumeSet, why reason.Message) {
+// setReason records why a snapshot is taken.
+func setReason(h *snapshot.Header, why reason.Message) {
 	h.Reason = why.String()
-	if feature.Reasons.At(v.PolicyLevel) {
-		h.Reasons = reason.TableOf(why)
-	}
+	h.Reasons = reason.TableOf(why)
 }
 
 // takeNext takes a snapshot, for the first open request if there is one, and reports the outcome.
@@ -199,7 +196,7 @@ func (s *set) takeNext(ctx context.Context, v *state.VolumeSet) error {
 			} else if request.AfterHooks {
 				why = why.As(reason.AfterHooks)
 			}
-			setReason(h, v, why)
+			setReason(h, why)
 			h.Kept = request.Service == "" && !request.AfterHooks
 		}
 	})

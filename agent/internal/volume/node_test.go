@@ -241,14 +241,14 @@ func (w *testSwarm) add(id string, addr netip.Addr) {
 			w.with(func() { w.prefetches++; err = w.prefetch })
 			return err
 		},
-		OffSite: func(context.Context, string) (file []byte, err error) {
+		OffSite: func(_ context.Context, set string) (grant []byte, err error) {
 			w.with(func() {
-				file, w.asked = []byte(w.offSite), true
+				grant, w.asked = grantOf(w.offSite, set), true
 				if id == "keeper" && len(w.noKey) > 0 {
 					err, w.noKey = w.noKey[0], w.noKey[1:]
 				}
 			})
-			return file, err
+			return grant, err
 		},
 		RunningSince: func(string) (since time.Time) {
 			w.with(func() {
@@ -484,4 +484,14 @@ func TestRemovedHiddenVolumes(t *testing.T) {
 	if err != nil || !slices.Equal(d.settled, []string{"discard"}) {
 		t.Errorf("a former holder: %v (%v)", d.settled, err)
 	}
+}
+
+// grantOf returns what the leader sends for a set in the store that a file describes, or nil if it describes none.
+func grantOf(file, set string) []byte {
+	store, err := snapshot.ParseOffSite([]byte(file))
+	if err != nil {
+		return nil
+	}
+
+	return store.Grant(set, snapshot.SharedKey)
 }

@@ -95,7 +95,7 @@ func (s *set) replace(ctx context.Context, v *state.VolumeSet) error {
 	d := s.n.cfg.Disk
 	why := reason.Reason{Code: reason.BeforeRestore, ID: v.Change.Snapshot}
 	saved, err := s.takeSnapshot(ctx, v, func(h *snapshot.Header) {
-		setReason(h, v, reason.Sprintf("before the restore of %s", why.ID).With(why))
+		setReason(h, reason.Sprintf("before the restore of %s", why.ID).With(why))
 		h.Kept = true
 	})
 	if newest, _, _ := s.newest(ctx); errors.Is(err, disk.ErrNoVolume) && newest.Why() == why {

@@ -136,8 +136,8 @@ func newWeek(t *testing.T, seed uint64) *week {
 	for _, id := range []string{"a", "b"} {
 		n := New(Config{
 			NodeID: id, Dir: w.tempDir(), Dial: dial, Logger: slog.New(slog.DiscardHandler),
-			OffSite: func(context.Context, string) ([]byte, error) {
-				return []byte(testKey + "directory=" + w.store), nil
+			OffSite: func(_ context.Context, set string) ([]byte, error) {
+				return grantOf(testKey+"directory="+w.store, set), nil
 			},
 		})
 		n.client.Transport.(*http.Transport).DisableKeepAlives = true

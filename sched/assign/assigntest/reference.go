@@ -9,7 +9,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/egresslist"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -63,11 +62,9 @@ func NewIndex(v state.View) *Index {
 		}
 	}
 	for _, s := range v.Services() {
-		if !s.PendingDelete || feature.RemovedServices.At(v.Level()) {
-			row := newService(s)
-			row.Web = v.AssignedWeb(s)
-			x.services = append(x.services, row)
-		}
+		row := newService(s)
+		row.Web = v.AssignedWeb(s)
+		x.services = append(x.services, row)
 	}
 	for _, t := range v.Tasks() {
 		if e, ok := newEndpoint(v, t); ok {

@@ -11,7 +11,7 @@
 //	            duplicates.go, sharers_data.go, project_volumes.go and pinned.go; paths.go does the same for paths
 //
 // sharers.go finds the services that have to run on one node. The leader records the place as soon as a task has used
-// it. A swarm without feature.DataRecords has no records, so everything is inferred there.
+// it. Stored swarms may have data without a record, whose place is inferred.
 //
 // A Map does no I/O, and is for one goroutine. sched/DESIGN.md gives the reasons for the rules.
 package placement

@@ -74,14 +74,7 @@ func (m *Map) SetView(v state.View, setsChanged bool) {
 }
 
 // SetCluster records the next version of the cluster.
-func (m *Map) SetCluster(c *state.Cluster) {
-	if c.Level != m.cluster.Level {
-		for id := range m.nodes {
-			m.stale[id] = struct{}{}
-		}
-	}
-	m.cluster = c
-}
+func (m *Map) SetCluster(c *state.Cluster) { m.cluster = c }
 
 // SetNode records the next version of a node, or nil for one that was removed.
 func (m *Map) SetNode(id string, n *state.Node) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -63,7 +62,7 @@ func (m *Map) Changes() []*state.Node {
 	m.recordUsedDuplicates(edit)
 	for id := range m.stale {
 		n := m.nodes[id]
-		if n == nil || !feature.DataRecords.At(m.cluster.Level) {
+		if n == nil {
 			continue
 		}
 		if records := m.recordsOf(n); !slices.Equal(records, n.Records) {
@@ -241,9 +240,6 @@ func (m *Map) recordedPath(r *Spec, t *state.Task) pathTie {
 // recordUsedDuplicates notes which duplicate each single task writes to (Node.UsedDuplicates), because the service's
 // tasks are forgotten when it is removed or scaled to 0. edit returns the next version of a node.
 func (m *Map) recordUsedDuplicates(edit func(id string) *state.Node) {
-	if !feature.UsedDuplicates.At(m.cluster.Level) {
-		return
-	}
 	for _, name := range sorted(m.duplicateVolumes) {
 		for _, id := range m.Mounters(name) {
 			writer := m.writerOf(id, name)

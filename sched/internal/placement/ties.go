@@ -7,7 +7,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -105,7 +104,7 @@ func (m *Map) constraintRemedy(r *Spec, places []Place) string {
 // pathTie returns where a task's directories and kept volumes are.
 func (m *Map) pathTie(r *Spec, t *state.Task) pathTie {
 	s := m.services[t.ServiceID]
-	if s == nil || !feature.DataPaths.At(m.cluster.Level) || !m.waits(s.ID) {
+	if s == nil || !m.waits(s.ID) {
 		return pathTie{}
 	}
 	if len(r.binds) == 0 && !state.KeepsUnnamed(s.Spec.Labels) {

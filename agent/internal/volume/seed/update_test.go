@@ -70,10 +70,10 @@ func must(t fataler, errs ...error) {
 	}
 }
 
-func (files tree) archive(t fataler) []byte { return files.marked(t, marksOf05) }
+func (files tree) archive(t fataler) []byte { return files.marked(t, withoutOrigin) }
 
-// marksOf05 marks an entry as the command of 0.5 does.
-func marksOf05(name string) checkout.Marks { return checkout.Marks{NeverAdded: isIgnored(name)} }
+// withoutOrigin marks an entry as in the stored seeds that have no origins.
+func withoutOrigin(name string) checkout.Marks { return checkout.Marks{NeverAdded: isIgnored(name)} }
 
 func (files tree) marked(t fataler, marksOf func(name string) checkout.Marks) []byte {
 	var b bytes.Buffer
@@ -114,7 +114,7 @@ type volume struct {
 
 func newVolume(t fataler, dir string) *volume {
 	store := Store{filepath.Join(dir, "store"), slog.New(slog.DiscardHandler)}
-	v := &volume{t, filepath.Join(dir, "volume"), store, marksOf05}
+	v := &volume{t, filepath.Join(dir, "volume"), store, withoutOrigin}
 	must(t, os.Mkdir(v.dir, 0o755), v.store.SaveVersion(&Version{Volume: "v"}))
 	return v
 }

@@ -47,7 +47,7 @@ type Version struct {
 	// task has stopped without doing that.
 	ForData bool `json:"for_data,omitempty"`
 	Quiet   bool `json:"stops_quietly,omitempty"`
-	// AssumedQuiet is what 0.5 stored for Quiet. It is ignored, because 0.5 set it for every service with a site.
+	// AssumedQuiet occurs only in stored records. It is ignored, because 0.5 set it for every service with a site.
 	AssumedQuiet bool `json:"quiet,omitempty"`
 	// Named is set for an unnamed volume that a task has mounted by its name.
 	Named bool `json:"named,omitempty"`
