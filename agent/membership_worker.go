@@ -46,7 +46,6 @@ func (m *membership) buildExecutor() (err error) {
 		SwarmID:        m.member.identity.SwarmID(),
 		Hostname:       s.Hostname,
 		Renamed:        s.Name,
-		Level:          func() int { return datadir.StoredLevel(s.DataDir) },
 		RuntimeWhy:     cmp.Or(m.builtin, &builtin{}).runtime.Why,
 		Dir:            s.DataDir,
 		Networks:       m.assignments.Network,

@@ -33,8 +33,6 @@ type Config struct {
 	NodeID, SwarmID, Hostname string
 	// Renamed returns the node's current name, for templates. Optional: the default returns Hostname.
 	Renamed func() string
-	// Level returns the level that the swarm is known to have. Optional: the default returns 0.
-	Level func() int
 	// RuntimeWhy is state.Runtime.Why, for the built-in engine.
 	RuntimeWhy string
 	// Dir is the node's data directory. A sandbox and the node share the directory Dir/sandboxes/TASKID.
@@ -87,9 +85,6 @@ func (cfg Config) withDefaults() Config {
 	}
 	if cfg.Renamed == nil {
 		cfg.Renamed = func() string { return cfg.Hostname }
-	}
-	if cfg.Level == nil {
-		cfg.Level = func() int { return 0 }
 	}
 	if cfg.Answered == nil {
 		cfg.Answered = func(error) {}

@@ -45,7 +45,6 @@ type controller struct {
 	remover        *taskRemover
 	clusterVolumes ClusterVolumes
 	nodeName       func() string // Config.Renamed
-	level          func() int    // Config.Level
 	publishAddr    netip.Addr
 	healthy        *healthyServices
 
@@ -361,7 +360,7 @@ func (c *controller) Wait(ctx context.Context) error {
 		if err := c.sandbox.attach(ctx); err != nil {
 			return err
 		}
-		c.adoptUnnamed(ctx, found)
+		_ = c.adoptUnnamed(ctx, found) // the next round tries again
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -419,6 +418,9 @@ func exitError(st *container.State, cause error) error {
 
 // Shutdown implements task.Controller.
 func (c *controller) Shutdown(ctx context.Context) error {
+	if err := c.adoptStopped(ctx); err != nil {
+		return err
+	}
 	if err := c.stop(ctx); err != nil {
 		return err
 	}

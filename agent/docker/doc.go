@@ -55,7 +55,7 @@
 //	sandbox.go, etc_files.go                taskSandbox, and the hosts and resolv.conf that it writes
 //	task_volumes.go, cluster_volumes.go     taskVolumes; volumes of CSI plugins
 //	unnamed.go, project_volumes.go          unnamed volumes that a slot keeps; volumes for a project's directories
-//	unnamed_adopt.go                        unnamed volumes that tasks of 0.4 have, and would lose
+//	unnamed_adopt.go                        anonymous volumes of tasks that started before their slot kept them
 //	seeded.go, task_versions.go             volumes that start with a project's files; versions at a start and a stop
 //	volume_writers.go                       containers of Compose and Swarm that write to a task's volumes
 //

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/swarm"
@@ -101,7 +100,7 @@ func (ec *engineClient) builtinPlugins(info Engine) []swarm.PluginDescription {
 		name = state.GVisor
 	}
 	out := state.Runtime{Name: name, Why: ec.runtimeWhy, CanGVisor: info.hasGVisor()}.Plugins()
-	out = append(out, state.SharedLocks(strings.Fields(info.Runtimes[gVisorRuntime].Status[state.OldLocksStatus]))...)
+	out = append(out, state.SharedLocks(nil)...)                            // without it, a leader of 0.6 stops gVisor tasks first
 	out = append(out, state.MaxUlimits(usage.MaxUlimits(os.DirFS("/")))...) // the engine is in this process
 	ec.mu.Lock()
 	defer ec.mu.Unlock()

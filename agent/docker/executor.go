@@ -154,7 +154,7 @@ func (e *Executor) controller(t state.AssignedTask) *controller {
 		owner: e.owner, engine: e.engine, containers: e.containers, events: e.events, images: e.images,
 		content: e.content, secretEnv: e.secretEnv, engineVolumes: e.engineVolumes, versions: e.versions,
 		remover: e.remover, clusterVolumes: e.cfg.ClusterVolumes,
-		nodeName: e.cfg.Renamed, level: e.cfg.Level, publishAddr: e.cfg.PublishAddr, healthy: e.healthy,
+		nodeName: e.cfg.Renamed, publishAddr: e.cfg.PublishAddr, healthy: e.healthy,
 		id: t.Task.ID, task: t, name: t.Task.Name(), log: log,
 		reprieve: reprieve{lag: lag.Process, giveUps: e.giveUps},
 		checks:   podmanChecks{lag: lag.Process},

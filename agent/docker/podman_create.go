@@ -15,7 +15,6 @@ import (
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/versions"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -34,7 +33,7 @@ func (c *controller) createAdapted(
 	if err != nil {
 		return made, wrap("read the image's health check", err)
 	}
-	if err := setPodmanCheck(cfg, image.Healthcheck, feature.PodmanChecks.At(c.level())); err != nil {
+	if err := setPodmanCheck(cfg, image.Healthcheck); err != nil {
 		return made, err
 	}
 	if !versions.LessThan(info.ServerVersion, "4.3") { // older ones may refuse the option

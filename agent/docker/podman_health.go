@@ -59,9 +59,8 @@ func mergedCheck(own, inherited *container.HealthConfig) *container.HealthConfig
 	return &h
 }
 
-// setPodmanCheck replaces a container's health check with the one for Podman, and records its real times. With
-// stopsTimer, only a node of 0.6 or later would run it.
-func setPodmanCheck(cfg *container.Config, inherited *container.HealthConfig, stopsTimer bool) error {
+// setPodmanCheck replaces a container's health check with the one for Podman, and records its real times.
+func setPodmanCheck(cfg *container.Config, inherited *container.HealthConfig) error {
 	h := mergedCheck(cfg.Healthcheck, inherited)
 	if h == nil {
 		if cfg.Healthcheck != nil {
@@ -78,9 +77,7 @@ func setPodmanCheck(cfg *container.Config, inherited *container.HealthConfig, st
 	cfg.Labels[labelHealthTimes] = string(times)
 	h.StartInterval = 0
 	h.StartPeriod = max(h.StartPeriod, h.Interval) // the timer also runs a check at the start, which must not count
-	if stopsTimer {
-		h.Interval = idleTimer
-	}
+	h.Interval = idleTimer
 	cfg.Healthcheck = h
 	return nil
 }
@@ -105,7 +102,7 @@ func asJSON(h container.HealthConfig) *container.HealthConfig {
 // checkTimes returns the times of a container's health check, with the defaults.
 func checkTimes(cfg *container.Config) container.HealthConfig {
 	var h container.HealthConfig
-	if json.Unmarshal([]byte(cfg.Labels[labelHealthTimes]), &h) != nil { // a node before 0.6 has created it
+	if json.Unmarshal([]byte(cfg.Labels[labelHealthTimes]), &h) != nil { // containers of 0.5 keep running, and lack it
 		h = *cfg.Healthcheck
 	}
 	h.Interval = cmp.Or(h.Interval, defaultHealthInterval)

@@ -20,7 +20,6 @@ func TestSetPodmanCheck(t *testing.T) {
 	inherited := &check{Test: image, Interval: time.Hour, Retries: 7}
 	for name, tt := range map[string]struct {
 		own, inherited, want *check
-		keepsTimer           bool
 	}{
 		"none":               {},
 		"times and no check": {own: &check{StartInterval: 1}, want: &check{Test: []string{"NONE"}}},
@@ -30,11 +29,11 @@ func TestSetPodmanCheck(t *testing.T) {
 			want: &check{Test: image, Interval: idleTimer, StartPeriod: time.Hour, Retries: 7}},
 		"the image's at another interval": {own: &check{Interval: 5, StartPeriod: 9, StartInterval: 1},
 			inherited: inherited, want: &check{Test: image, Interval: idleTimer, StartPeriod: 9, Retries: 7}},
-		"an older node may return": {own: &check{Test: own}, inherited: inherited, keepsTimer: true,
-			want: &check{Test: own, Interval: time.Hour, StartPeriod: time.Hour, Retries: 7}},
+		"its own": {own: &check{Test: own}, inherited: inherited,
+			want: &check{Test: own, Interval: idleTimer, StartPeriod: time.Hour, Retries: 7}},
 	} {
 		cfg := &container.Config{Healthcheck: tt.own, Labels: map[string]string{}}
-		err := setPodmanCheck(cfg, tt.inherited, !tt.keepsTimer)
+		err := setPodmanCheck(cfg, tt.inherited)
 		if diff := cmp.Diff(tt.want, cfg.Healthcheck); err != nil || diff != "" {
 			t.Errorf("%s: %v\n%s", name, err, diff)
 		}
@@ -45,8 +44,7 @@ func TestSetPodmanCheck(t *testing.T) {
 func checkedContainer(t *testing.T, check container.HealthConfig) *container.InspectResponse {
 	check.Test = []string{"CMD", "true"}
 	cfg := &container.Config{Healthcheck: &check, Labels: map[string]string{}}
-	const stopsTimer = true
-	if err := setPodmanCheck(cfg, nil, stopsTimer); err != nil {
+	if err := setPodmanCheck(cfg, nil); err != nil {
 		t.Fatal(err)
 	}
 	return &container.InspectResponse{Config: cfg, ContainerJSONBase: &container.ContainerJSONBase{

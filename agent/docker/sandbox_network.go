@@ -48,11 +48,7 @@ func (sn *sandboxNetwork) removeDevice(
 	ctx context.Context, t state.AssignedTask, networkID string, release func() error,
 ) error {
 	id := t.Task.ID
-	err := sandbox.RemoveDevice(ctx, sn.dirs.of(id), "") // sandboxes of 0.2 refuse that
-	if err == nil {
-		err = release()
-	}
-	if err != nil {
+	if err := release(); err != nil {
 		return fmt.Errorf("%w: stop the container, disconnect it, and start it again", err)
 	}
 	sn.removedDevices.Store(taskDevice{id, networkID}, true)

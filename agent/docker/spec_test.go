@@ -276,7 +276,7 @@ func TestGraceOf(t *testing.T) {
 	}
 }
 
-// The built-in engine is not asked for options that 0.2 ignored.
+// The built-in engine is not asked for options that it lacks, and that stored services may have.
 func TestIgnoredOptions(t *testing.T) {
 	var last container.CreateRequest
 	api := podmanAPI(t, map[string]http.HandlerFunc{

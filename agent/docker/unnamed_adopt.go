@@ -2,23 +2,46 @@ package docker
 
 import (
 	"context"
+	"errors"
+	"os"
 	"slices"
 
 	"github.com/docker/docker/api/types/container"
 
+	"github.com/meshswarm/meshswarm/agent/internal/tasklog"
 	"github.com/meshswarm/meshswarm/agent/internal/volume/seed"
+	"github.com/meshswarm/meshswarm/agent/task"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Version 0.4 did not keep an unnamed volume if the image had anything at its path, even an empty directory. A task
-// that 0.4 started may thus have its only data in an anonymous volume of the engine, which is removed with the
-// container. The node adopts that volume while the task runs, and saves its files in a kept volume when the task has
-// ended.
+// A task may have its only data in an anonymous volume of the engine, which is removed with the container: it started
+// before its service kept unnamed volumes, or 0.4 started it, which kept none where the image had even an empty
+// directory. The node adopts that volume, and saves its files in a kept volume when the task has ended.
 
-// adoptUnnamed adopts those unnamed volumes of a running task that its slot would keep today.
-func (c *controller) adoptUnnamed(ctx context.Context, found *container.InspectResponse) {
+// adoptStopped adopts the unnamed volumes of a task of 0.4 that was stopped before this process saw it run, by a reboot
+// or by agent/internal/migrate. It reads stored data: such a container stays in the engine.
+func (c *controller) adoptStopped(ctx context.Context) error {
 	if c.adopted || !keepsUnnamed(&c.task) {
-		return
+		return nil
+	}
+	if _, err := os.Stat(c.sandbox.dirs.of(c.id)); err != nil {
+		return nil // the node has seen the task end, and a later task may have newer data
+	}
+
+	found, err := c.inspect(ctx)
+	if found == nil || found.Config.Labels[tasklog.Label] != "" {
+		return err
+	}
+	if err := c.adoptUnnamed(ctx, found); errors.Is(err, task.ErrTemporary) {
+		return err // this is the last chance, so the node tries again
+	}
+	return context.Cause(ctx)
+}
+
+// adoptUnnamed adopts those unnamed volumes of a task that its slot would keep today. It logs its error.
+func (c *controller) adoptUnnamed(ctx context.Context, found *container.InspectResponse) error {
+	if c.adopted || !keepsUnnamed(&c.task) {
+		return nil
 	}
 	tv := c.volumesOf(found)
 	for _, m := range found.Mounts {
@@ -30,10 +53,11 @@ func (c *controller) adoptUnnamed(ctx context.Context, found *container.InspectR
 			if ctx.Err() == nil {
 				c.log.Warn("keep an unnamed volume for the next task", "path", m.Destination, "err", err)
 			}
-			return
+			return err
 		}
 	}
 	c.adopted = true
+	return nil
 }
 
 func (tv *taskVolumes) adopt(ctx context.Context, found *container.InspectResponse, m container.MountPoint) error {

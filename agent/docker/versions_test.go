@@ -391,7 +391,7 @@ func TestReplicasShareKeptVolumeByName(t *testing.T) {
 	}
 }
 
-// A task of 0.4 has the engine's own volume where its image has only directories.
+// A task has the engine's own volume if its service began to keep unnamed volumes after its start.
 func TestUnnamedVolumeIsAdopted(t *testing.T) {
 	s := newStage(t, nil)
 	var assigned state.AssignedTask

@@ -154,17 +154,6 @@ func Check(dir, runtime string) error {
 	return check(runtime, ids, err)
 }
 
-// CheckMachine returns why this process could not start containers, with gVisor or with crun or runc.
-func CheckMachine(gVisor bool) error {
-	if gVisor {
-		return Check("", "")
-	}
-	return Check("", "crun")
-}
-
-// CheckNative returns why this process could not start containers with the native runtime.
-func CheckNative() error { return Check("", NativeRuntime) }
-
 // check tries what a runtime needs of the machine. noUsers is the error of usersOf.
 func check(runtime string, ids userns.IDs, noUsers error) error {
 	if IsPlain(runtime) {

@@ -49,10 +49,11 @@ type record struct {
 	// Stopped is set if the last exit was requested.
 	Stopped  bool `json:"stopped,omitempty"`
 	Restarts int  `json:"restarts,omitempty"`
-	// IDs identifies the user IDs that it was last started with (userns.IDs.Key); empty for version 0.2.
+	// IDs identifies the user IDs that it was last started with (userns.IDs.Key). Records stored by 0.2
+	// have none.
 	IDs string `json:"ids,omitempty"`
-	// SharedLocks is set if its file locks are visible on the machine, even from gVisor. It is unset after a start by
-	// version 0.3 or earlier.
+	// SharedLocks is set at every start. Without it, 0.6 and agent/internal/migrate take a running container for one of
+	// 0.3 or earlier, whose file locks held only inside gVisor.
 	SharedLocks bool `json:"shared_locks,omitempty"`
 	guesses
 	// Secrets is the owner that the node has given to the files in a sandbox's volume, if that is not root.

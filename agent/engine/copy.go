@@ -184,7 +184,7 @@ func (cf *containerFiles) runProgram(
 	if first := cf.table.nativePid(c); first != 0 {
 		r.Root = fmt.Sprintf("/proc/%d/root", first)
 		r.Namespace = fmt.Sprintf("/proc/%d/ns/mnt", first)
-		if s, err := shim.ReadSpec(c.dir); err == nil && (s.Supervisor.Users || s.Native.SingleUser) {
+		if s, err := shim.ReadSpec(c.dir); err == nil && s.Supervisor.Users {
 			r.Owner = &archive.Owner{UID: s.UID, GID: s.GID} // there is no other
 		}
 	}

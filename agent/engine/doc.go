@@ -33,7 +33,7 @@
 //	                  devices.go: devices by path and through CDI
 //	                  limits.go: limits, and the memory guard; control groups are in agent/engine/internal/systemd
 //	runtimes          runtime.go: which one runs a container; check.go: why a machine allows none
-//	                  format.go: whether version 0.2 must still be able to read the directory
+//	                  format.go: whether its files belong to a range of user IDs
 //	execs             exec.go: docker exec
 //	console           attach.go: docker attach and run; logs.go: docker logs, with agent/engine/internal/logs
 //	inspector         list.go: docker inspect and ps; stats.go: docker stats and top

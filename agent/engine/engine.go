@@ -128,7 +128,7 @@ func (e *Engine) assemble() {
 	e.containerFiles = &containerFiles{table: table, runtimes: rt, images: store, launcher: launcher}
 	e.inspector = &inspector{table: table, runtimes: rt, images: store}
 	runner := &runner{
-		runtimes: rt, images: store, launcher: launcher, files: e.containerFiles, outside: e.cfg.Egress, log: log,
+		runtimes: rt, images: store, launcher: launcher, files: e.containerFiles, egress: e.cfg.Egress, log: log,
 		public: e.cfg.Public,
 	}
 	builds := build.Config{

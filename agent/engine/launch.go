@@ -80,10 +80,9 @@ func (l *launcher) startShim(ctx context.Context, c *ctr, spec shim.Spec) (pid i
 			return 0, err
 		}
 		// The other container's shim starts this shim, from its own binary and with its own user IDs.
-		users := l.table.current(other).IDs
-		if users != l.ids.Key() && !l.canJoinOldShim(spec, users) {
+		if l.table.current(other).IDs != l.ids.Key() {
 			return 0, errdefs.Conflict(fmt.Errorf("container %s, whose network this one joins, is from before the "+
-				"node's upgrade or change of users: start it again", other.Name))
+				"node's change of users: start it again", other.Name))
 		}
 		if pid, err = other.shim().Spawn(ctx, c.dir); err != nil {
 			return 0, errdefs.Conflict(fmt.Errorf("join the namespaces of container %s: %w", other.Name, err))
@@ -91,13 +90,6 @@ func (l *launcher) startShim(ctx context.Context, c *ctr, spec shim.Spec) (pid i
 		return pid, nil
 	}
 	return shim.Start(c.dir, namespaces(!c.HostConfig.NetworkMode.IsHost()), &l.ids)
-}
-
-// canJoinOldShim reports whether a shim that runs with other user IDs than the engine (users, from record.IDs) can
-// still start a container. Only a shim of version 0.2 can, and only if the container needs nothing newer.
-func (l *launcher) canJoinOldShim(spec shim.Spec, users string) bool {
-	needsNewShim := spec.Native != nil || len(spec.Subpaths) > 0
-	return !needsNewShim && users == "" && !l.runtimes.hasRange()
 }
 
 // attend follows a container that the engine does not list, and returns when it runs. stop kills it, and returns how it

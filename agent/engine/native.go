@@ -69,9 +69,6 @@ func (l *launcher) configureNative(c *ctr, n *Native, s *shim.Spec, o *specs.Spe
 
 // adaptProcess adapts a process to the way in which its container runs.
 func adaptProcess(s shim.Spec, p *specs.Process) {
-	if s.Native != nil && s.Native.SingleUser { // started by version 0.2
-		p.User.AdditionalGids = nil
-	}
 	if c := p.Capabilities; s.Supervisor.Users { // an emulated root keeps its capabilities only in this way
 		c.Inheritable, c.Ambient = c.Permitted, c.Permitted
 	}

@@ -20,9 +20,6 @@ const (
 	UnconfinedRuntime = "gvisor-unconfined"
 )
 
-// ErrNoLandlock is wrapped by the error of CheckPlain if only UnconfinedRuntime can run.
-var ErrNoLandlock = confine.ErrNoLandlock
-
 // IsPlain reports whether a runtime is one of those that need no namespaces.
 func IsPlain(runtime string) bool { return runtime == LandlockRuntime || runtime == UnconfinedRuntime }
 

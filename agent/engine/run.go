@@ -56,7 +56,7 @@ type runner struct {
 	images    *imageStore
 	launcher  *launcher
 	files     *containerFiles
-	outside   func(context.Context, *sandbox.Handover, *slog.Logger) error
+	egress    func(context.Context, *sandbox.Handover, *slog.Logger) error
 	public    PublicNetwork
 	log       *slog.Logger
 	noOverlay atomic.Bool
@@ -200,7 +200,7 @@ func (s *step) execute(ctx context.Context) (err error) {
 	if err := s.planMounts(ctx); err != nil {
 		return err
 	}
-	online := !s.NoNetwork && s.r.outside != nil
+	online := !s.NoNetwork && s.r.egress != nil
 	if online && s.r.runtimes.plain() { // its kernel gets the network when it starts
 		if err := s.connect(ctx, g); err != nil {
 			return err
@@ -311,7 +311,7 @@ func (s *step) connect(ctx context.Context, g *errgroup.Group) (err error) {
 	if err != nil {
 		return err
 	}
-	serve := s.r.outside
+	serve := s.r.egress
 	if s.PublicOnly {
 		serve = s.r.public.Serve
 	}

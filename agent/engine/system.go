@@ -27,7 +27,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/node/usage"
 	"github.com/meshswarm/meshswarm/agent/userns"
 	"github.com/meshswarm/meshswarm/internal/hostdevices"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // Name is what `docker info` shows as the engine's version, so that users see which one it is.
@@ -67,7 +66,7 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 		i.Runtimes[e.runtimes.name()] = system.RuntimeWithStatus{}
 	}
 	if !e.runtimes.plain() && runsc.Check() == nil {
-		i.Runtimes[BuiltinRuntime] = system.RuntimeWithStatus{Status: e.table.oldLocks()}
+		i.Runtimes[BuiltinRuntime] = system.RuntimeWithStatus{}
 	}
 	e.table.mu.Lock()
 	defer e.table.mu.Unlock()
@@ -83,24 +82,6 @@ func (e *Engine) SystemInfo(context.Context) (*system.Info, error) {
 		}
 	}
 	return i, nil
-}
-
-// oldLocks returns the status that names the tasks whose gVisor is too old to share its file locks, or nil.
-func (t *containerTable) oldLocks() map[string]string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	var tasks []string
-	for _, c := range t.all {
-		id := c.Config.Labels[state.LabelTask]
-		isRunningTask := id != "" && c.Running && !c.Direct
-		if isRunningTask && !c.SharedLocks && t.runtimes.of(c) == nil {
-			tasks = append(tasks, id)
-		}
-	}
-	if len(tasks) == 0 {
-		return nil
-	}
-	return map[string]string{state.OldLocksStatus: strings.Join(tasks, " ")}
 }
 
 // version is the engine's as users see it, with the runtime that they have chosen.

@@ -146,8 +146,8 @@ func (l *launcher) adopt(dir string, users []string, to owner) error {
 
 // recordOwner records the owner of a new file of the account, with the mode that it has. name is in the directory root.
 //
-// In the gVisor of 0.3, root's secrets and root's files in a new volume seemed to be the task's own. Services may
-// rely on that, so these get a record only in the runtimes without namespaces, which 0.3 did not have.
+// Root's secrets and root's files in a new volume get a record only in the runtimes without namespaces. In the others
+// they seem to be the task's own, which services rely on.
 func (rt *runtimes) recordOwner(root *os.File, name string, uid, gid int) error {
 	if uid == 0 && !rt.plain() {
 		return nil

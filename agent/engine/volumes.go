@@ -58,8 +58,8 @@ type volumeRecord struct {
 	Labels    map[string]string `json:"labels,omitempty"`
 	Options   map[string]string `json:"options,omitempty"`
 	Anonymous bool              `json:"anonymous,omitempty"`
-	// Filled: the volume has had a container in version 0.3 or earlier. Its services may rely on its owner and mode, so
-	// an empty directory of an image does not change those.
+	// Filled is in stored records of 0.3 or earlier, if the volume had a container. Its services may rely on its owner
+	// and mode, so an empty directory of an image does not change those.
 	Filled bool `json:"filled,omitempty"`
 	// Filling: files are being copied from an image. If that was interrupted, they are removed at the next start.
 	Filling bool `json:"filling,omitempty"`
@@ -322,7 +322,7 @@ func (v *volumes) noteOwner(mounts []container.MountPoint, who owner) (err error
 }
 
 // endFillingLocked removes half a copy of an image's files. It keeps the files of a volume that has a container, which
-// may have written them: version 0.3 did not wait for the disk when it cleared Filling.
+// may have written them: in a record stored by 0.3, Filling can be stale after a loss of power.
 func (v *volumes) endFillingLocked(x *vol) error {
 	if !x.Filling {
 		return nil

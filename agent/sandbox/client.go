@@ -77,8 +77,7 @@ func Sockets(ctx context.Context, dir string) ([]Socket, error) {
 	}
 }
 
-// ReadTraffic returns the state of the task's connections. Some kernels, and sandboxes of older versions, do not
-// support it.
+// ReadTraffic returns the state of the task's connections. Some kernels do not support it.
 func ReadTraffic(ctx context.Context, dir string) (Traffic, error) {
 	r, err := ask(ctx, dir, request{Version: protocolVersion, Want: wantTraffic})
 	if err != nil {
@@ -90,7 +89,7 @@ func ReadTraffic(ctx context.Context, dir string) (Traffic, error) {
 	return *r.Traffic, nil
 }
 
-// Listeners returns where the task listens for TCP, from its socket table. A sandbox of 0.3 refuses that.
+// Listeners returns where the task listens for TCP, from its socket table.
 func Listeners(ctx context.Context, dir string) ([]netip.AddrPort, error) {
 	r, err := ask(ctx, dir, request{Version: protocolVersion, Want: wantListeners})
 	return r.Listeners, err

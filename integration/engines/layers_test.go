@@ -13,7 +13,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/images"
 	"github.com/meshswarm/meshswarm/integration/internal/lab"
-	"github.com/meshswarm/meshswarm/integration/internal/releases"
 	"github.com/meshswarm/meshswarm/internal/lib/skiptest"
 )
 
@@ -93,17 +92,10 @@ func (s *layersSwarm) deploy(t *testing.T, builder layersNode, base string) stri
 	return builder.Do(t, "service", "inspect", "--format", "{{.Spec.TaskTemplate.ContainerSpec.Image}}", "layers_web")
 }
 
+// TestLayers: two services have the same build, and run on nodes of all kinds. Each node gets the first version once,
+// and of the next ones only the changed layer, whichever engine has built them.
 func TestLayers(t *testing.T) {
 	lab.AsRoot(t, "start nodes of several accounts and engines")
-	t.Run("only new ones", testOnlyNewLayers)
-	if !skiptest.Once() {
-		t.Run("version 0.4", testWholeArchives)
-	}
-}
-
-// testOnlyNewLayers: two services have the same build, and run on nodes of all kinds. Each node gets the first version
-// once, and of the next ones only the changed layer, whichever engine has built them.
-func testOnlyNewLayers(t *testing.T) {
 	l, s := &lab.Lab{Binary: lab.Binary(t)}, &layersSwarm{}
 	s.add(t, "native", lab.NewSoleNode(t, l), "--runtime=builtin")
 	s.add(t, "account", lab.NewAccountNode(t, l), "--runtime=builtin", "--oci-runtime=gvisor")
@@ -136,14 +128,6 @@ func testOnlyNewLayers(t *testing.T) {
 			}
 		}
 	}
-}
-
-// testWholeArchives: a node that knows no single layers sends and receives images.
-func testWholeArchives(t *testing.T) {
-	s := &layersSwarm{}
-	s.add(t, "old", lab.NewSoleNode(t, &lab.Lab{Binary: releases.Program(t, "3a576ced")}), "--runtime=builtin")
-	s.add(t, "new", lab.NewSoleNode(t, &lab.Lab{Binary: lab.Binary(t)}), "--runtime=builtin")
-	s.deploy(t, s.nodes[1], s.deploy(t, s.nodes[0], "base:1"))
 }
 
 // startRootPodman starts a Podman with its own, empty store.

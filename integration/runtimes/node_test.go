@@ -23,11 +23,11 @@ type kind string
 
 const (
 	docker   kind = "docker"
-	native   kind = "native"    // as root, so with real users
-	emulated kind = "pretended" // the native runtime, as an account without a range of user IDs
-	ranged   kind = "ranged"    // the native runtime, as an account with a range and the umask 077
-	gvisor   kind = "gvisor"    // as such an account
-	plain    kind = "plain"     // gVisor without namespaces, as such an account
+	native   kind = "native"   // as root, so with real users
+	emulated kind = "emulated" // the native runtime, as an account without a range of user IDs
+	ranged   kind = "ranged"   // the native runtime, as an account with a range and the umask 077
+	gvisor   kind = "gvisor"   // as such an account
+	plain    kind = "plain"    // gVisor without namespaces, as such an account
 )
 
 // patience is the time for a step that takes a second on an idle machine.

@@ -38,7 +38,7 @@ func (d difference) is(got string) bool {
 	return got == d.result || (open && strings.HasPrefix(got, start))
 }
 
-var kinds = flag.String("kinds", "docker,native,pretended,ranged,gvisor,plain", "the runtimes of TestProbes")
+var kinds = flag.String("kinds", "docker,native,emulated,ranged,gvisor,plain", "the runtimes of TestProbes")
 
 // TestProbes runs each probe on each runtime. A difference that has gone fails, too, so that the table stays true.
 func TestProbes(t *testing.T) {

@@ -12,7 +12,7 @@ const (
 	ownKernel    = "each container has a kernel of its own, which knows only what happens in that container"
 	oneOwner     = "the account has one user ID, so all files have one owner"
 	noAttributes = "gVisor reads no extended attributes from an image"
-	asBefore     = "services of version 0.2 may rely on that"
+	asBefore     = "services may rely on that"
 	oneUser      = "the kernel checks permissions for the account's only user ID, not for the emulated one"
 )
 
@@ -37,7 +37,7 @@ var mountProbes = []probe{
 		run: run("-v VOLUME:/data -v HOSTDIR/a.conf:/data/a.conf {probe} read:/data/a.conf write:/data/b")},
 	{name: "file before its volume", want: "content; written",
 		run: run("-v HOSTDIR/a.conf:/data/a.conf -v VOLUME:/data {probe} read:/data/a.conf write:/data/b")},
-	{name: "folder in the image's volume", want: "content; written",
+	{name: "directory in the image's volume", want: "content; written",
 		run: run("-v HOSTDIR:/data/conf {volume} read:/data/conf/a.conf write:/data/b")},
 	{name: "config in a volume", want: "content",
 		run: service("--config src=CONFIG,target=/data/a.conf --mount src=VOLUME,dst=/data {probe} read:/data/a.conf")},
@@ -57,7 +57,7 @@ var mountProbes = []probe{
 		run: run("--read-only {workdir} cwd write:a")},
 	{name: "read-only mount", want: "content; write: read-only file system",
 		run: run("-v HOSTDIR:/data:ro {probe} read:/data/a.conf write:/data/b")},
-	{name: "root folder with mode 0700", want: "written", run: run("--user 1000 {private} write:/tmp/a")},
+	{name: "root directory with mode 0700", want: "written", run: run("--user 1000 {private} write:/tmp/a")},
 }
 
 var userProbes = []probe{
@@ -85,7 +85,7 @@ var userProbes = []probe{
 	{name: "two owners", want: "7:7 700; 8:8 700",
 		run:     run("{probe} mkdir:/a mkdir:/b chown:/a:7 chown:/b:8 owner:/a owner:/b"),
 		differs: map[kind]difference{emulated: {"0:0 700; 0:0 700", oneOwner}}},
-	{name: "a folder of another user", want: "write: permission denied",
+	{name: "a directory of another user", want: "write: permission denied",
 		run:     run("{probe} mkdir:/a become:1000 write:/a/b"),
 		differs: map[kind]difference{emulated: {"written", oneUser}}},
 	{name: "owner by label", want: "1000:1000 700; written",

@@ -45,7 +45,7 @@ type Request struct {
 	// Root is the directory that the process uses as /, where no runtime has put it into the container.
 	Root string `json:"root,omitempty"`
 	// Namespace is the file of a mount namespace, whose root is used instead: the process that Root belongs to may have
-	// changed its own. Version 0.2 knows only Root.
+	// changed its own.
 	Namespace string `json:"namespace,omitempty"`
 	// Beneath: the process has no right to change its root, and only works beneath Root. That is for Stat, Read,
 	// Write and Size, in a directory that no container can change meanwhile.

@@ -40,7 +40,7 @@ type checkpoint struct {
 
 // checkpointTable is at the beginning of a root file system, in the bytes that EROFS leaves to boot loaders.
 type checkpointTable struct {
-	// Owner is the file's own chain. Version 0.4 copies the table into the files that it derives, where it is wrong.
+	// Owner is the file's own chain. Files stored by 0.4 may have another file's table, which is wrong for them.
 	Owner chainID
 	List  [maxCheckpoints]checkpoint
 }

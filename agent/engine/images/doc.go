@@ -6,15 +6,14 @@
 //	lock            locked by the process that owns the store
 //	images.json     the images with their names; an image exists when it is here
 //	blobs/sha256/…  manifests, configurations and layers as they came, each named after its digest
-//	rootfs/…        an EROFS file for each list of layers; also as a directory (Tree), for crun before level 3
+//	rootfs/…        an EROFS file for each list of layers; an earlier version may have stored directories, too
 //	layers/…        a directory for each unpacked layer, named after the layers up to it and its files' owners
 //	tmp/…           what operations are working on; removed when the store is opened
 //
 // Everything is stored once for all images that have it, and is removed with the last of them. An image has one of two
 // forms:
 //
-//   - Open is for gVisor, and for directories that version 0.2 must be able to read. An image has its layers as they
-//     came, and a root file system of its own.
+//   - Open is for gVisor. An image has its layers as they came, and a root file system of its own.
 //   - OpenShared is for runtimes in the machine's kernel. Layers are lower directories of overlays, and their blobs are
 //     removed. Each keeps its archive's headers, so the archive can be made again with its digest, and a list of its
 //     files with the owners that the image gives them. An image's top layer is the store's own, with the mount points.

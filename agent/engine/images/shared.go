@@ -38,13 +38,13 @@ const topPrefix = "top-"
 type Sharing struct {
 	// IDs are whom the files belong to.
 	IDs userns.IDs
-	// InUse reports whether a container still has a directory that Tree or LayerDirs has returned before the image was
-	// converted. It must not call the store.
+	// InUse reports whether a container still has a directory from before its image was converted.
+	// It must not call the store.
 	InUse func(dir string) bool
 }
 
 // OpenShared is Open for a runtime in the machine's kernel: the store keeps layers unpacked, and not as they came.
-// Version 0.2 cannot read them. Images in another form are converted in the background, or when they are needed.
+// Images in another form are converted in the background, or when they are needed.
 func OpenShared(dir string, log *slog.Logger, sharing Sharing) (*Store, error) {
 	if err := os.MkdirAll(filepath.Join(dir, layersDir), 0o700); err != nil {
 		return nil, fmt.Errorf("open the image store: %w", err)

@@ -350,12 +350,11 @@ func TestSpace(t *testing.T) {
 		if each, all := s.Usage(); s.sharing != nil && (all > size*11/10 || all-each[ids[0]].Size > 3*150<<10) {
 			t.Errorf("four images take %d bytes, one %d", all, each[ids[0]].Size)
 		}
-		_, err := s.RootFS(ids[0])
-		if s.sharing == nil && err == nil {
-			_, err = s.Tree(ids[0], userns.Own())
-		}
-		if err != nil {
+		if _, err := s.RootFS(ids[0]); err != nil {
 			t.Fatal(err)
+		}
+		if s.sharing == nil {
+			storedTree(t, s, ids[0])
 		}
 		each, total := s.Usage()
 		first := each[ids[0]]
@@ -380,10 +379,7 @@ func TestConvert(t *testing.T) {
 	s := openIn(t, dir, nil)
 	loaded(t, s, i, "shop:1")
 	want := copied(t, s, i.id())
-	tree, err := s.Tree(i.id(), userns.Own())
-	if err != nil {
-		t.Fatal(err)
-	}
+	tree := storedTree(t, s, i.id())
 	file, _ := s.RootFS(i.id())
 	reopen := func(sharing *Sharing) {
 		t.Helper()

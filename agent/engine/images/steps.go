@@ -40,7 +40,7 @@ type Step struct {
 	Layer func(io.Writer) error
 }
 
-// cached is what the index has about the result of a step. Version 0.2 sees an image without a name.
+// cached is what the index has about the result of a step.
 type cached struct {
 	// Step: only builds have asked for the image.
 	Step bool      `json:"step,omitempty"`

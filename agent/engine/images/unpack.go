@@ -1,7 +1,6 @@
 package images
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,46 +11,14 @@ import (
 	"time"
 
 	"github.com/erofs/go-erofs"
-	"github.com/opencontainers/go-digest"
 	"golang.org/x/sys/unix"
 
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
-const (
-	// treeSuffix ends the names of root file systems that are directories. Before it come the name of the EROFS file
-	// that the directory was made from, and the key of the IDs that own its files.
-	treeSuffix = ".tree"
-	// treeFiles is the subdirectory that holds the image's files. They are one level down because moving a directory
-	// needs write permission for it, which an image's root may not grant.
-	treeFiles = "files"
-)
-
-// Tree returns a directory with the image's root file system, for OCI runtimes that cannot read EROFS. Its files belong
-// to the given IDs. It is made at the first call, and removed with the image.
-func (s *Store) Tree(id digest.Digest, ids userns.IDs) (string, error) {
-	root, err := s.RootFS(id)
-	if err != nil {
-		return "", err
-	}
-	path := root + "." + ids.Key() + treeSuffix
-	o := s.begin()
-	defer o.end()
-	o.hold(root, path)
-	_, err = s.once(context.Background(), path, func(*job) {}, func(*job) error {
-		return s.produceDir(path, func(dir string) error {
-			files := filepath.Join(dir, treeFiles)
-			if err := os.Mkdir(files, 0o755); err != nil {
-				return err
-			}
-			if err := Unpack(root, ".", files, ids); err != nil {
-				return fmt.Errorf("unpack the image: %w", err)
-			}
-			return syncDisk(dir)
-		})
-	})
-	return filepath.Join(path, treeFiles), err
-}
+// treeFiles is the subdirectory that holds a layer's files. They are one level down because moving a directory needs
+// write permission for it, which an image's root may not grant.
+const treeFiles = "files"
 
 // syncDisk syncs the whole file system that a directory is on, which is faster than syncing each file.
 func syncDisk(dir string) error {

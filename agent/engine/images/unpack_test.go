@@ -1,6 +1,7 @@
 package images
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -9,10 +10,27 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/meshswarm/meshswarm/agent/userns"
 )
 
-// A tree has the image's files with their permissions, times and links, and goes with the image.
+// storedTree unpacks an image beside its root file system, as versions up to 0.6 could for crun.
+func storedTree(t *testing.T, s *Store, id digest.Digest) string {
+	t.Helper()
+	root, err := s.RootFS(id)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	dir := filepath.Join(root+"."+userns.Own().Key()+".tree", treeFiles)
+	if err := errors.Join(os.MkdirAll(dir, 0o755), Unpack(root, ".", dir, userns.Own())); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// An unpacked image has its files with their permissions, times and links. A stored tree goes with its image.
 func TestTree(t *testing.T) {
 	s := open(t)
 	i := built(t, runtime.GOARCH, []file{
@@ -24,13 +42,7 @@ func TestTree(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, err := s.Tree(image.ID, userns.Own())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if again, err := s.Tree(image.ID, userns.Own()); err != nil || again != dir {
-		t.Errorf("a second time: %s, %v", again, err)
-	}
+	dir := storedTree(t, s, image.ID)
 	for name, want := range map[string]fs.FileMode{
 		"closed": fs.ModeDir | 0o555, "closed/su": fs.ModeSetuid | 0o755, "closed/same": fs.ModeSetuid | 0o755,
 		"away": fs.ModeSymlink | 0o777, "tmp": fs.ModeDir | fs.ModeSticky | 0o777,

@@ -65,7 +65,7 @@ func (c Client) Follow(ctx context.Context, started func(pid int)) (Exit, error)
 }
 
 // Watch is like Follow, and calls oom whenever the container loses a process other than its first to its memory limit.
-// It calls unmet for the first program that emulated users cannot satisfy. A shim of 0.3 reports no such program.
+// It calls unmet for the first program that emulated users cannot satisfy.
 func (c Client) Watch(ctx context.Context, started func(pid int), oom func(), unmet func(string)) (Exit, error) {
 	conn, err := c.dial(ctx)
 	for began := time.Now(); err != nil; conn, err = c.dial(ctx) {

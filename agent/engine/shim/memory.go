@@ -43,9 +43,8 @@ type Usage struct {
 	file string
 	// native: the container's processes are the machine's.
 	native bool
-	// tmpfs are the paths of its file systems in memory, each ended by a zero byte. A slice would make Usage
-	// incomparable.
-	tmpfs string
+	// tmpfs are the paths of its file systems in memory.
+	tmpfs []string
 }
 
 // Read returns the usage in bytes. A result of at most enough may be a cheap overestimate; 0 asks for an exact one.
@@ -99,14 +98,12 @@ func (u *Usage) find() error {
 	return errNoUsage // the sentry has not made it yet
 }
 
-var _ map[Usage]bool // programs for 0.2 may compare it
-
 // findTmpfs looks for the file systems in memory of the container with this directory.
 func (u *Usage) findTmpfs(dir string) {
 	if bundle, err := ReadBundle(dir); dir != "" && err == nil {
 		for _, m := range bundle.Mounts {
 			if m.Type == "tmpfs" {
-				u.tmpfs += m.Destination + "\x00"
+				u.tmpfs = append(u.tmpfs, m.Destination)
 			}
 		}
 	}
@@ -119,7 +116,7 @@ func (u *Usage) files() (total int64) {
 		return 0
 	}
 	defer root.Close()
-	for path := range strings.FieldsFuncSeq(u.tmpfs, func(r rune) bool { return r == 0 }) {
+	for _, path := range u.tmpfs {
 		fd, err := native.Root(root.Fd()).Open(path, unix.O_PATH)
 		if st := (unix.Statfs_t{}); err == nil && unix.Fstatfs(fd, &st) == nil && st.Type == unix.TMPFS_MAGIC {
 			total += int64(st.Blocks-st.Bfree) * st.Bsize

@@ -47,7 +47,7 @@ type Spec struct {
 	Runtime []string `json:"runtime,omitempty"`
 	Args    []string `json:"args,omitempty"`
 	// Sandbox is the shared directory of the sandbox that this container is. The shim then runs no program, but sets
-	// the network up itself. A shim of 0.5 or older runs Args instead.
+	// the network up itself.
 	Sandbox string `json:"sandbox,omitempty"`
 	// TakesOver is the directory of the sandbox's container, for the container of a task. Once that runs, its shim
 	// serves the sandbox, too, and the sandbox's own shim ends.
@@ -63,8 +63,7 @@ type Spec struct {
 	// Supervisor says which system calls the shim answers. Filters are the compiled seccomp filters that it installs.
 	Supervisor supervisor.Config `json:"supervisor,omitzero"`
 	Filters    [][]byte          `json:"filters,omitempty"`
-	// Corrections is a filter that is installed before them. It has its own field so that a shim of version 0.3, which
-	// an old sandbox may still start, ignores it: that shim would refuse the calls that this filter stops.
+	// Corrections is a filter that is installed before them.
 	Corrections []byte `json:"corrections,omitempty"`
 	// Build: the container is part of a build. It has a low priority, its files need not reach the disk, and it is
 	// killed when the engine stops following it.

@@ -155,13 +155,13 @@ func claim(dir string) (*net.UnixListener, error) {
 // CancelStart reports whether no shim has served the last start of a container. In that case none can until Clean,
 // because a plain file takes the socket's place. It may be called again.
 func CancelStart(dir string) (cancelled bool) {
-	if Alive(dir) { // it is about to serve, and one of 0.5 or older would remove the file
+	if Alive(dir) { // it is about to serve
 		return false
 	}
 	if err := os.WriteFile(filepath.Join(dir, socketFile), nil, 0o600); err != nil { // a socket cannot be opened
 		return false
 	}
-	_, err := ReadExit(dir) // a shim of 0.5 or older removes its socket when it ends
+	_, err := ReadExit(dir) // a shim that fails early has no socket, but records why
 	return errors.Is(err, os.ErrNotExist)
 }
 

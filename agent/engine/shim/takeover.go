@@ -15,7 +15,7 @@ import (
 
 // A task needs only one process beside it, because its shim takes the sandbox over:
 //
-//  1. The task's shim asks the sandbox's for doYield. One of 0.5 or older refuses, and both go on as they are.
+//  1. The task's shim asks the sandbox's for doYield.
 //  2. The sandbox's shim stops serving, and sends a yielded with all descriptors. Clients wait in the sockets' queues.
 //  3. The task's shim confirms with one byte, and serves. The sandbox's shim ends, or without that byte serves again.
 

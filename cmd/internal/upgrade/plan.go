@@ -75,7 +75,12 @@ func (u upgrade) plan(
 			return ctx.Err()
 		})
 	}
-	return steps, g.Wait()
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+
+	u.findOldTasks(ctx, steps)
+	return steps, ctx.Err()
 }
 
 // findNodes returns a step for each node that is named, or for all, in the order of the upgrade.

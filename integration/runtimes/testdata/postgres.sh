@@ -1,5 +1,5 @@
 #!/bin/sh
-# Changes its user with gosu. PostgreSQL refuses to run as root, and checks who owns its folder.
+# Changes its user with gosu. PostgreSQL refuses to run as root, and checks who owns its directory.
 set -e
 sql() { psql -h 127.0.0.1 -U postgres -v ON_ERROR_STOP=1 -qAt -c "create table if not exists t (n int)" -c "$1"; }
 case $1 in

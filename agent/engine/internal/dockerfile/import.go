@@ -28,7 +28,7 @@ func ImportConfig(changes []string) (dockerspec.DockerOCIImageConfig, error) {
 }
 
 // oneAssignment matches an ENV or LABEL whose value may have spaces without quotes. A Dockerfile has no such form, but
-// 0.5 accepted it.
+// `import --change` accepts it.
 var oneAssignment = regexp.MustCompile(`(?i)^(\s*(?:ENV|LABEL)\s+[^\s=]+=)([^'\n]*)$`)
 
 // change applies the instructions of one change.

@@ -78,8 +78,8 @@ func TestTailOfHugeLog(t *testing.T) {
 	}
 }
 
-// TestLogOfOldShim: the shim of 0.2 empties its only file, and with several it may rotate twice between two looks.
-func TestLogOfOldShim(t *testing.T) {
+// A user may empty a log, and a shim may rotate it twice between two looks.
+func TestLogChangesBetweenLooks(t *testing.T) {
 	dir := t.TempDir()
 	r := reader{path: filepath.Join(dir, shim.LogFile), buffer: make([]byte, logChunk)}
 	defer func() { closeAll(r.files) }()

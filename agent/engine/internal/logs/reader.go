@@ -33,8 +33,8 @@ type reader struct {
 	// files are those that are not finished, the oldest first. at is the position in the first one.
 	files []*os.File
 	at    int64
-	// mark holds the bytes just before that position. If they change, the file has been truncated, which is how a shim
-	// of version 0.2 rotates.
+	// mark holds the bytes just before that position. If they change, the file has been truncated, as users do to
+	// free space.
 	mark []byte
 }
 
