@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"testing"
-
 )
 
 // upload sends a snapshot of a set with what its holder is granted.
