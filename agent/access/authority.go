@@ -45,7 +45,7 @@ func NewAuthority(now time.Time) (certPEM, keyPEM []byte, err error) {
 		return nil, nil, err
 	}
 	template := &x509.Certificate{
-		Subject:               pkix.Name{CommonName: "meshswarm people"}, // as in released versions
+		Subject:               pkix.Name{CommonName: "meshswarm people"}, // as in stored authorities
 		NotBefore:             now.Add(-backdate),
 		NotAfter:              now.Add(authorityValidity),
 		KeyUsage:              x509.KeyUsageCertSign,

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
 
 // newFile returns a new authority, and a user's file of it.
@@ -86,9 +88,9 @@ func TestRequestCheck(t *testing.T) {
 		"up to 64":        func(r *Request) { r.Name = strings.Repeat("a", 65) },
 		"invalid role":    func(r *Request) { r.Role = "Admin" },
 		"from a minute":   func(r *Request) { r.Validity = -time.Hour },
-		"to ten years":    func(r *Request) { r.Validity = MaxValidity + 1 },
+		"to ten years":    func(r *Request) { r.Validity = ownapi.MaxValidity + 1 },
 		"invalid address": func(r *Request) { r.Hosts = []string{"*.example"} },
-		"at most 9":       func(r *Request) { r.Hosts = make([]string, MaxHosts+1) },
+		"at most 9":       func(r *Request) { r.Hosts = make([]string, ownapi.MaxHosts+1) },
 	} {
 		r := Request{Rights: Rights{Name: "ada", Role: Viewer}, Validity: time.Hour}
 		change(&r)

@@ -5,20 +5,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// The routes that list users, grant a user access, and return the caller's Rights.
-const (
-	PathList   = ownapi.PathUsers
-	PathCreate = ownapi.PathAddUser
-	PathSelf   = ownapi.PathSelf
-)
-
-// Defaults and limits of a Request.
+// Defaults of a Request.
 const (
 	DefaultPort     = ownapi.DefaultAccessPort
 	DefaultValidity = ownapi.DefaultValidity
-	MinValidity     = ownapi.MinValidity
-	MaxValidity     = ownapi.MaxValidity
-	MaxHosts        = ownapi.MaxHosts
 )
 
 // The roles of users. An admin may do everything that a manager's own account may do. A viewer may use only the routes

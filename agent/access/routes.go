@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/meshswarm/meshswarm/internal/logs"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/ownapi/allowlist"
 )
 
@@ -46,7 +47,7 @@ var rules = sync.OnceValue(func() map[string]*Rule {
 		"GET /volumes/{name}":    object(allowlist.Volume, ""),
 		"GET /meshswarm/volumes": object(allowlist.Volumes, "filters node size"),
 		"GET /meshswarm/machine": object(allowlist.Machine, ""),
-		"GET " + PathSelf:        object(allowlist.Rights, ""),
+		"GET " + ownapi.PathSelf: object(allowlist.Rights, ""),
 
 		"GET /meshswarm/services/{id}/explain": object(allowlist.Explanation, ""),
 		"GET /meshswarm/runs":                  object(allowlist.Runs, ""),

@@ -162,14 +162,6 @@ func (rule *Rule) Reduce(answer []byte) ([]byte, error) {
 // Hidden replaces the end of a text that a viewer may see only in part.
 const Hidden = allowlist.Hidden
 
-// Text returns the part of an unmarked message, as older releases write them, that a viewer may see.
-func Text(message string) string { return allowlist.Text(message) }
-
-// ErrorText is ErrorMessage for an unmarked message, as older releases write them.
-func (rule *Rule) ErrorText(message string) string {
-	return rule.ErrorMessage(reason.FromText(message))
-}
-
 // ErrorMessage returns the part of an error's message that a viewer may see on this route.
 func (rule *Rule) ErrorMessage(m reason.Message) string {
 	if rule.needs == needsExec { // about its own command, in a container that it may look into

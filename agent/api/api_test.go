@@ -131,7 +131,7 @@ func (c *fakeCluster) Propose(_ context.Context, b state.Batch) (uint64, error) 
 	if !c.IsLeader() {
 		return 0, state.ErrNotLeader
 	}
-	data, err := b.Encode(1)
+	data, err := b.Encode(state.Oldest)
 	if err != nil {
 		return 0, err
 	}

@@ -99,7 +99,7 @@ func (s *Server) appendAudit(e access.Entry) {
 // changesNothing are the actions that are not recorded: they only read, or are part of another, recorded action.
 var changesNothing = []string{
 	"dry-run", "auth", "session", "secret compare", "container wait", "container resize", "exec resize", "exec start",
-	"task resize", "task start", "task attach", "command start", "stack outcome", "stack check", "node check",
+	"task resize", "task start", "task attach", "command start", "stack check", "node check",
 	"image plan", "image bases",
 }
 

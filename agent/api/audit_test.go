@@ -14,7 +14,6 @@ func TestAuditOfDeploy(t *testing.T) {
 	t.Parallel()
 	fc := newFakeCluster(t)
 	n, log := usersNode(t, fc), access.AuditLog{Dir: t.TempDir()}
-	setLevel(t, fc, state.Level)
 	_, c := start(t, Config{Node: n, DataDir: log.Dir, Engine: startEngine(t, endlessEngine())})
 	ada := addUser(t, socketOf(c), n, access.Rights{Name: "ada", Role: access.Admin})
 	request, _ := json.Marshal(deployWithLogin(spec("shop_web", withLabel(state.LabelStack, "shop")), ""))

@@ -344,18 +344,3 @@ func TestAttachedContainerWithoutMember(t *testing.T) {
 		t.Errorf("%v; the engine was asked to %v", err, e.asked)
 	}
 }
-
-// A Config with the fields of 0.2 describes the member.
-func TestMemberOfReleasedConfig(t *testing.T) {
-	e, f := &containerEngine{}, &fakeAttacher{}
-	l := &fakeNode{status: control.Status{State: swarm.LocalNodeStateActive, NodeID: testWorker}}
-	member := func() (Member, bool) { return Member{Attacher: f}, true }
-	_, c := start(t, Config{Node: l, Engine: e.start(t), Member: member})
-	shopContainer(t, c, false)
-	err := c.ContainerStart(t.Context(), "one", container.StartOptions{})
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if err != nil || len(f.attached) != 1 {
-		t.Errorf("%v; %d containers are attached", err, len(f.attached))
-	}
-}

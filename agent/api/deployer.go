@@ -71,8 +71,7 @@ func (s *Server) confine(d deployerRoute) httputils.APIFunc {
 // backendFor returns the backend as the caller of a request may use it.
 func (s *Server) backendFor(r *http.Request) *control.Backend { return s.backend.For(scopeOf(r)) }
 
-// deployerHeader carries a deployer's rights, as JSON, in a request that a manager forwards to the leader. Every
-// manager understands it, because deployers exist only with feature.Deployers.
+// deployerHeader carries a deployer's rights, as JSON, in a request that a manager forwards to the leader.
 const deployerHeader = "X-Meshswarm-Deployer"
 
 // nameDeployer sets deployerHeader in a request for the leader, if the caller is a deployer.

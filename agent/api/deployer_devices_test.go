@@ -1,14 +1,12 @@
 package api
 
 import (
-	"encoding/json"
 	"testing"
 
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/devices"
-	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -41,14 +39,12 @@ var deviceWays = map[string]struct {
 func TestDeployerGetsNoDevice(t *testing.T) {
 	t.Parallel()
 	sw := startStacks(t)
-	setLevel(t, sw.leader, state.Level)
 	index := sw.leader.store.Index()
 	asJob := withMode(swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{}})
 	for name, way := range deviceWays {
 		fresh, web := stackSpec("shop", "new", way.edit), stackSpec("shop", "web", way.edit)
 		job := stackSpec("shop", "once", way.edit, asJob)
 		forRun := stackSpec("shop", "tool", way.edit, addLabel(state.LabelTemporary, "true"))
-		text, _ := json.Marshal(fresh)
 		for _, c := range []struct {
 			request string
 			body    any
@@ -57,7 +53,6 @@ func TestDeployerGetsNoDevice(t *testing.T) {
 			{"POST /services/create", job},
 			{"POST /services/create", forRun},
 			{sw.updatePath("shop_web"), web},
-			{"POST /meshswarm/services/x/restore", ownapi.Change{Do: "create", Kind: "service", Spec: text}},
 			{"POST /meshswarm/stacks/shop/submit", deployOf(web)},
 			{"POST /meshswarm/stacks/shop/submit", deployOf(job)},
 		} {

@@ -78,10 +78,6 @@ func TestDeployerNamesImages(t *testing.T) {
 			request := deployWithLogin(withImage(stack, "web", image), login)
 			return s.send(t, "POST "+ownapi.Path(ownapi.PathSubmitDeploy, stack), request, "")
 		},
-		"history": func(stack, image, _ string) string {
-			entry := state.Deploy{Services: []state.DeployedService{{Spec: withImage(stack, "web", image)}}}
-			return s.send(t, "POST "+ownapi.Path(ownapi.PathDeploy, stack), entry, "")
-		},
 	}
 	stacks := 0
 	for _, c := range []struct {
@@ -115,9 +111,8 @@ func TestDeployerNamesImages(t *testing.T) {
 		for way, send := range ways {
 			stacks++
 			stack := fmt.Sprint("preview-", stacks)
-			allowed := c.allowed && (c.login == "" || way != "history")
 			refusal := send(stack, strings.ReplaceAll(c.image, "STACK", stack), c.login)
-			if allowed != (refusal == "") || (!allowed && !strings.Contains(refusal, ": the image ")) {
+			if c.allowed != (refusal == "") || (!c.allowed && !strings.Contains(refusal, ": the image ")) {
 				t.Errorf("%s in a %s: %q", c.image, way, refusal)
 			}
 		}

@@ -20,7 +20,6 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshswarm/meshswarm/internal/checkout"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func idOf(letter string) string { return "sha256:" + strings.Repeat(letter, 64) }
@@ -133,7 +132,6 @@ func newImageSwarm(t *testing.T) imageSwarm {
 	_, c := start(t, Config{
 		Node: n, Engine: engine, StackBuilder: s.imageEngine, Member: memberWith(Member{DescribeImage: describe}),
 	})
-	setLevel(t, s.cluster, state.StackLevel)
 	s.socket = socketOf(c)
 	s.ci = addUser(t, s.socket, n, deployerOf("shop", "preview-*"))
 	return s

@@ -68,7 +68,7 @@ func (s *Server) checkOwnData(
 	setBody(r, body)
 	r.Header.Del("Accept-Encoding")
 	answer := &listen.Buffer{}
-	ask := s.onNode(ownapi.PathNodeCheck, "it cannot say what it has", "check a stack")
+	ask := s.onNode(ownapi.PathNodeCheck, "it cannot say what it has")
 	if err := ask(ctx, answer, r, vars); err != nil {
 		return err
 	}

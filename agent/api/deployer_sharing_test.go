@@ -16,8 +16,6 @@ func TestDeployerUsesWhatIsShared(t *testing.T) {
 		code, _, text := raw(t, socketOf(sw.admin), "POST", "/meshswarm/"+path+"/share", `{"Stacks":[`+stacks+`]}`)
 		return code, text
 	}
-	wantAnswer(t, "below the level", 501, "0.6")(share("networks/shop_eu_net", `"shop"`))
-	setLevel(t, sw.leader, state.Level)
 	token, err := sw.admin.SecretCreate(t.Context(),
 		swarm.SecretSpec{Annotations: swarm.Annotations{Name: "token"}, Data: []byte("x")})
 	if err != nil {

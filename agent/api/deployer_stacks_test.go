@@ -159,11 +159,11 @@ func startStacks(t *testing.T) stacks {
 		Stats: func() StatsSource { return stacksStats{store: follower.store} },
 	})})
 	cluster := sw.leader.store.View().Cluster().Clone()
-	cluster.Level, cluster.Spec.Labels = state.StackLevel, map[string]string{"team": hidden}
+	cluster.Spec.Labels = map[string]string{"team": hidden}
 	cluster.SiteAuthority = &state.SiteAuthority{Cert: []byte("PEM"), Key: []byte(hidden)}
 	sw.leader.change(t, cluster)
 	worker := sw.leader.store.View().Node(testWorker).Clone()
-	state.SetProgram(&worker.Description, state.Program{Version: "0.5.0", Level: state.Level})
+	state.SetProgram(&worker.Description, state.Program{Version: "0.6.0", Level: state.Level})
 	sw.leader.change(t, worker)
 	sw.leader.onLogs(func(context.Context, string, string, container.LogsOptions) (io.ReadCloser, bool, error) {
 		return io.NopCloser(bytes.NewReader(engineLog("out:hello"))), false, nil
@@ -308,9 +308,7 @@ func TestDeployerSpecsPassOneGuard(t *testing.T) {
 		}{
 			"POST /services/create":              {fresh, 403},
 			sw.updatePath("shop_web"):            {web, 403},
-			"POST /meshswarm/services/x/restore": {change, 403},
 			"POST /meshswarm/stacks/shop/submit": {deployOf(web), 403},
-			"POST /meshswarm/stacks/shop/deploy": {deployOf(web), 403},
 			"POST /meshswarm/dry-run":            {ownapi.DryRunRequest{Changes: []ownapi.Change{change}}, 200},
 			"POST /meshswarm/stacks/shop/check":  {ownapi.StackCheck{Services: []swarm.ServiceSpec{web}}, 200},
 		} {

@@ -7,8 +7,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // deployerRow is a request that deployers may send. Words in angle brackets stand for the objects of a stack.
@@ -90,7 +88,6 @@ var deployerTable = []deployerRow{
 	{"POST /secrets/<secret>/update?version=<secret version>", `{"Name":"<stack>_key",` + ownLabel + `}`, 200, ""},
 	{"POST /configs/<config>/update?version=<config version>", `{"Name":"<stack>_conf",` + ownLabel + `}`, 200, ""},
 	{"POST /services/<service>/update?version=<version>", webSpec, 200, ""},
-	{"POST /meshswarm/services/x/restore", `{"ID":"<service>","Version":<version>,"Spec":` + webSpec + `}`, 200, ""},
 	{"GET /meshswarm/services/<service>/egress", "", 200, "{}"},
 	{"POST /services/create", newSpec, 201, "ID"},
 	{"POST /secrets/create", `{"Name":"<stack>_new","Data":"eA==",` + ownLabel + `}`, 201, "ID"},
@@ -98,8 +95,6 @@ var deployerTable = []deployerRow{
 	{"POST /networks/create", `{"Name":"<stack>_new","Driver":"overlay",` + ownLabel + `}`, 201, "Id"},
 	{"POST /meshswarm/dry-run", `{"Stack":"shop_eu","Changes":[{"Do":"update","Kind":"service","Spec":{"Name":` +
 		`"shop_eu_web"}},{"Do":"remove","Kind":"service","ID":"shop_eu_web"}]}`, 200, `"Change":0`},
-	{"POST /meshswarm/stacks/<stack>/deploy", `{"Services":[{"Spec":` + webSpec + `}]}`, 201, `"Number":2`},
-	{"POST /meshswarm/stacks/<stack>/outcome", `{"Number":2,"Applied":true}`, 204, ""},
 	{"POST /meshswarm/stacks/<stack>/stop?force=1", "", 204, ""},
 	{"POST /meshswarm/stacks/<stack>/start", "", 204, ""},
 	{"DELETE /secrets/<secret>", "", 204, ""},
@@ -155,7 +150,6 @@ var othersData = regexp.MustCompile(hidden + `|aGlkZGVu|shop_eu|eu\.test|SWMTKN`
 func TestDeployerTable(t *testing.T) {
 	t.Parallel()
 	sw := startStacks(t)
-	setLevel(t, sw.leader, state.Level)
 	decided := map[*route]bool{}
 	send := func(row deployerRow, words *strings.Replacer) (int, string) {
 		method, target, _ := strings.Cut(words.Replace(row.request), " ")

@@ -13,17 +13,13 @@ func deployerOf(stacks ...string) access.Rights {
 	return access.Rights{Name: "ci", Role: ownapi.RoleDeployer, Scope: &state.Scope{Stacks: stacks}}
 }
 
-func TestDeployerNeedsLevel(t *testing.T) {
+func TestDeployerRights(t *testing.T) {
 	t.Parallel()
 	fc := newFakeCluster(t)
 	n := usersNode(t, fc)
 	_, c := start(t, Config{Node: n})
-	if _, code, answer := askForAccess(t, socketOf(c), access.Request{Rights: deployerOf("shop")}); code != 503 {
-		t.Errorf("below the level: %d %s", code, answer)
-	}
-	setLevel(t, fc, state.StackLevel)
 	ci := addUser(t, socketOf(c), n, deployerOf("shop"))
-	ci.want(t, "GET "+access.PathSelf, 200, `"Role":"deployer","Logs":true,"Exec":true,"Scope":{"Stacks":["shop"]}`)
+	ci.want(t, "GET "+ownapi.PathSelf, 200, `"Role":"deployer","Logs":true,"Exec":true,"Scope":{"Stacks":["shop"]}`)
 	ci.want(t, "GET /v1.47/info", 200, `"ControlAvailable":true`)
 	ci.want(t, "GET /_ping?new=1", 403, "the parameter new is for admins")
 	ci.want(t, "GET /containers/json", 403, "ci may only deploy and operate shop, and this is for admins")

@@ -1,101 +1,93 @@
 package api
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
 	"testing"
-	"time"
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/internal/control"
+	"github.com/meshswarm/meshswarm/internal/lib/polltest"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// storeHistory gives a stack a history with these outcomes.
+func storeHistory(t *testing.T, fc *fakeCluster, stack string, outcomes ...state.Outcome) {
+	t.Helper()
+	for i, outcome := range outcomes {
+		d := &state.Deploy{Stack: stack, Number: i + 1, Outcome: outcome}
+		fc.apply(t, state.Op{Action: state.Create, Object: d})
+	}
+}
+
 func TestHistoryOfAStack(t *testing.T) {
 	fc, c := startManager(t)
 	ctx, api := t.Context(), ownapi.New(c)
-	web := spec("shop_web", withLabel(state.LabelStack, "shop"))
-	entry := ownapi.DeploySpec{Services: []state.DeployedService{{Spec: web}}}
-	setLevel(t, fc, 3)
-	if _, err := api.CreateDeploy(ctx, "shop", entry); !ownapi.NoHistory(err) {
-		t.Fatalf("beside nodes of 0.3: %v", err)
-	}
-	setLevel(t, fc, state.DeployLevel)
-	_, err := api.CreateDeploy(ctx, "shop2", entry)
-	wantText(t, err, "is not a service of stack shop2")
-	deploy := func(end ownapi.DeployEnd) {
-		t.Helper()
-		if end.Number, err = api.CreateDeploy(ctx, "shop", entry); err == nil {
-			err = api.EndDeploy(ctx, "shop", end)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	want := func(outcomes string) {
+	want := func(outcomes string) []state.Deploy {
 		t.Helper()
 		history, err := api.Deploys(ctx, "shop")
 		got := ""
 		for _, d := range history {
 			got += fmt.Sprintf("%d:%.4s ", d.Number, d.Outcome)
 		}
-		if err != nil || got != outcomes || (len(history) > 0 && history[0].User == "") {
-			t.Errorf("%s%v, want %s", got, err, outcomes)
+		if err != nil || got != outcomes {
+			t.Fatalf("the history is %q (%v), want %q", got, err, outcomes)
 		}
-	}
-	status := func(is swarm.UpdateState) {
-		s := fc.store.View().ServiceByName("shop_web").Clone()
-		history := fc.store.View().Deploys("shop")
-		s.UpdateStatus = &swarm.UpdateStatus{State: is, StartedAt: &history[len(history)-1].Applied}
-		fc.change(t, s)
+		return history
 	}
 
-	deploy(ownapi.DeployEnd{Applied: true})
-	want("1:succ ") // its service has been removed
-	create(t, c, web)
-	status(swarm.UpdateStateUpdating)
-	want("1:in p ")
-	status(swarm.UpdateStateCompleted)
-	deploy(ownapi.DeployEnd{Applied: true})
-	status(swarm.UpdateStatePaused)
-	if s := inspect(t, c, "shop_web"); s.UpdateStatus != nil { // which an update resets
-		if _, err := c.ServiceUpdate(ctx, s.ID, s.Version, s.Spec, swarm.ServiceUpdateOptions{}); err != nil {
-			t.Fatal(err)
-		}
+	request := deployOf(stackSpec("shop", "web"))
+	_, err := api.SubmitDeploy(ctx, "shop2", request)
+	wantText(t, err, "is not a service of stack shop2")
+
+	const notMigrated = ""
+	failures := slices.Repeat([]state.Outcome{state.DeployFailed}, state.MaxDeploys-2)
+	storeHistory(t, fc, "shop",
+		slices.Concat([]state.Outcome{state.DeploySucceeded}, failures, []state.Outcome{notMigrated})...)
+	want("1:succ 2:fail 3:fail 4:fail 5:fail 6:fail 7:fail 8:fail 9:fail 10:unfi ")
+
+	if _, err := api.SubmitDeploy(ctx, "shop", request); err != nil {
+		t.Fatal(err)
 	}
-	deploy(ownapi.DeployEnd{})
-	want("1:succ 2:fail 3:unfi ")
-	for range 9 {
-		deploy(ownapi.DeployEnd{Error: "no luck"})
+	history := want("1:succ 3:fail 4:fail 5:fail 6:fail 7:fail 8:fail 9:fail 10:unfi 11:in p ")
+	if history[len(history)-1].User == "" {
+		t.Error("the deploy does not name its user")
 	}
-	want("1:succ 4:fail 5:fail 6:fail 7:fail 8:fail 9:fail 10:fail 11:fail 12:fail ")
+
+	polltest.Until(t, "the deploy's service", func() bool { return fc.store.View().ServiceByName("shop_web") != nil })
 	if err := api.RemoveDeploys(ctx, "shop"); err != nil {
 		t.Fatal(err)
 	}
 	want("")
 }
 
-func TestRestoreRunsNoHook(t *testing.T) {
+func TestRollbackRunsNoHook(t *testing.T) {
 	fc, c := startManager(t)
-	setLevel(t, fc, state.DeployLevel)
-	hooked := spec("web", withLabel(state.LabelPreStart, "migrate"))
-	s := inspect(t, c, create(t, c, hooked))
+	hook := addLabel(state.LabelPreStart, "migrate")
+	s := inspect(t, c, create(t, c, stackSpec("new", "web", hook)))
 	if s.UpdateStatus == nil || s.UpdateStatus.Message != state.PreStartRuns {
 		t.Errorf("a new service with a hook has the status %+v", s.UpdateStatus)
 	}
-	hooked.TaskTemplate.ContainerSpec.Args = []string{"older"}
-	for name, change := range map[string]ownapi.Change{"web": {ID: s.ID, Version: s.Version.Index}, "gone": {}} {
-		hooked.Name = name
-		change.Spec, _ = json.Marshal(hooked)
-		if _, err := ownapi.New(c).RestoreService(t.Context(), name, change, ""); err != nil {
+
+	create(t, c, stackSpec("shop", "web"))
+	for _, stack := range []string{"shop", "gone"} {
+		storeHistory(t, fc, stack, state.DeploySucceeded)
+		request := deployOf(stackSpec(stack, "web", hook))
+		request.Services[0].Spec.TaskTemplate.ContainerSpec.Args = []string{"earlier"}
+		request.Restores = 1
+		if _, err := ownapi.New(c).SubmitDeploy(t.Context(), stack, request); err != nil {
 			t.Fatal(err)
 		}
-		if got := fc.store.View().ServiceByName(name); got.PreStart != nil || got.UpdateStatus != nil {
-			t.Errorf("%s waits for %+v", name, got.PreStart)
+
+		var got *state.Service
+		polltest.Until(t, "the rollback of "+stack, func() bool {
+			got = fc.store.View().ServiceByName(stack + "_web")
+			return got != nil && len(got.Spec.TaskTemplate.ContainerSpec.Args) > 0
+		})
+		if got.PreStart != nil {
+			t.Errorf("%s waits for %+v", got.Spec.Name, got.PreStart)
 		}
 	}
 }
@@ -131,11 +123,7 @@ func TestOneOffCommand(t *testing.T) {
 	fc, c := startManager(t)
 	ctx, api, id := t.Context(), ownapi.New(c), create(t, c, spec("web"))
 	command := ownapi.OneOffSpec{Hook: state.Hook{Command: []string{"sh"}, Image: "other"}}
-	setLevel(t, fc, 3)
-	_, err := api.CreateOneOff(ctx, "web", command)
-	wantText(t, err, "needs meshswarm 0.4 on all nodes")
-	setLevel(t, fc, state.DeployLevel)
-	_, err = api.CreateOneOff(ctx, "web", ownapi.OneOffSpec{})
+	_, err := api.CreateOneOff(ctx, "web", ownapi.OneOffSpec{})
 	wantText(t, err, "needs a command line")
 	var last ownapi.OneOff
 	for range 16 {
@@ -164,8 +152,7 @@ func TestOneOffCommand(t *testing.T) {
 
 // TestOneOffLogDriver: the output of a command is not sent to the service's log collector.
 func TestOneOffLogDriver(t *testing.T) {
-	fc, c := startManager(t)
-	setLevel(t, fc, state.DeployLevel)
+	_, c := startManager(t)
 	for driver, want := range map[string]string{"local": "local", "none": "none", "syslog": ""} {
 		s := spec(driver)
 		s.TaskTemplate.LogDriver = &swarm.Driver{Name: driver}
@@ -179,41 +166,5 @@ func TestOneOffLogDriver(t *testing.T) {
 			task.Spec.LogDriver.Name != want {
 			t.Errorf("%s: %+v, %v", driver, task.Spec.LogDriver, err)
 		}
-	}
-}
-
-func TestInterruptedDeployIsNamed(t *testing.T) {
-	fc, c := startManager(t)
-	setLevel(t, fc, state.DeployLevel)
-	var entry ownapi.DeploySpec
-	for _, name := range []string{"web", "worker"} {
-		s := spec(name, withLabel(state.LabelStack, "shop"))
-		create(t, c, s)
-		entry.Services = append(entry.Services, state.DeployedService{Spec: s})
-	}
-	entry.Services[1].Spec.TaskTemplate.ContainerSpec.Image = "next"
-	if _, err := ownapi.New(c).CreateDeploy(t.Context(), "shop", entry); err != nil {
-		t.Fatal(err)
-	}
-	v := fc.store.View()
-	began := v.Deploys("shop")[0].CreatedAt
-	for after, want := range map[time.Duration]string{time.Second: "map[]", time.Hour: "map[shop:[worker]]"} {
-		if got := fmt.Sprint(control.LeftBehind(v, began.Add(after))); got != want {
-			t.Errorf("after %s: %s, want %s", after, got, want)
-		}
-	}
-}
-
-// TestLargeEntryOfOlderCommand: the command of 0.5 carries out a large deploy itself, and only records it.
-func TestLargeEntryOfOlderCommand(t *testing.T) {
-	fc, c := startManager(t)
-	setLevel(t, fc, state.Level)
-	var entry state.DeployedService
-	entry.Spec.Name = "shop_web"
-	entry.Spec.Labels = map[string]string{state.LabelStack: "shop", "text": strings.Repeat("x", maxSwarmBody)}
-	entry.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Image: "app"}
-	spec := ownapi.DeploySpec{Services: []state.DeployedService{entry}}
-	if number, err := ownapi.New(c).CreateDeploy(t.Context(), "shop", spec); number != 1 || err != nil {
-		t.Errorf("got entry %d, %v", number, err)
 	}
 }

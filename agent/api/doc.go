@@ -26,6 +26,7 @@
 //	                     swarm
 //	API versions         engine_version.go lowers a request's version to the engine's, and rejects options that it
 //	                     lacks; engine_old_clients.go raises it; newer_fields.go translates or refuses newer fields
+//	other releases       old_commands.go refuses old commands; features.go: routes that need a newer swarm
 //	remote users         users_server.go, users_request.go: their port, open while any user has access; viewer.go
 //	                     applies the rules of agent/access; audit.go logs changes
 //	deployers            deployer.go applies the rules of deployer_routes.go; deployer_swarm.go and deployer_nodes.go

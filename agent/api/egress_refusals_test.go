@@ -10,14 +10,12 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func TestRefusalsAreForThoseWhoReadLogs(t *testing.T) {
 	t.Parallel()
 	fc := newFakeCluster(t)
 	n := usersNode(t, fc)
-	setLevel(t, fc, state.Level)
 	refused := ownapi.RefusedDestination{Host: "a.example", Port: 443, Protocol: "tcp", Count: 2, Last: time.Unix(9, 0)}
 	_, c := start(t, Config{Node: n, Member: memberWith(Member{
 		Refusals: func(string) []ownapi.RefusedDestination { return []ownapi.RefusedDestination{refused} },

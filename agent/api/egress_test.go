@@ -30,7 +30,7 @@ func inOwnNetwork(name string) func(*swarm.ServiceSpec) {
 }
 
 func TestEgressListIsChecked(t *testing.T) {
-	fc, _, c := startVolumes(t)
+	_, _, c := startVolumes(t)
 	onContainer := func(s *swarm.ServiceSpec) {
 		s.TaskTemplate.ContainerSpec.Labels = map[string]string{egresslist.Label: "public"}
 	}
@@ -45,18 +45,16 @@ func TestEgressListIsChecked(t *testing.T) {
 	refused(spec("web", withEgress("public"), inOwnNetwork("bridge")), `enforced in the network "bridge"`)
 	refused(spec("web", onContainer), "no effect on a container")
 	create(t, c, spec("alone", withEgress("none"), inOwnNetwork("none")))
-	setLevel(t, fc.fakeCluster, state.StackLevel)
-	refused(spec("web", withEgress("none")), "needs meshswarm 0.6 on all nodes")
 }
 
-// TestOlderClientsKeepTheEgressList: a raw request of a user has no User-Agent of ours, and ownapi's requests do.
-func TestOlderClientsKeepTheEgressList(t *testing.T) {
+// TestOtherClientsKeepTheEgressList: a raw request of a user has no User-Agent of ours, and ownapi's requests do.
+func TestOtherClientsKeepTheEgressList(t *testing.T) {
 	fc, n, c := startVolumes(t)
 	const kept = "keeps its egress list"
 	hook := addLabel(state.LabelPreStart, `[{"command":["true"]}]`)
 	web, lone := create(t, c, stackSpec("shop", "web", withEgress("none"))), create(t, c, spec("a", withEgress("none")))
 	hooked := create(t, c, stackSpec("bank", "web", hook))
-	older := addUser(t, socketOf(c), n, deployerOf("shop"))
+	other := addUser(t, socketOf(c), n, deployerOf("shop"))
 	service := func(id string) *state.Service { return fc.store.View().Service(id) }
 	want := func(list string) {
 		t.Helper()
@@ -73,7 +71,7 @@ func TestOlderClientsKeepTheEgressList(t *testing.T) {
 	}
 	send := func(request, body, answer, list string) {
 		t.Helper()
-		if code, got := older.do(t, request, body); code/100 != 2 || !strings.Contains(got, answer) {
+		if code, got := other.do(t, request, body); code/100 != 2 || !strings.Contains(got, answer) {
 			t.Fatalf("%s: %d %s", request, code, got)
 		}
 		want(list)
@@ -81,8 +79,6 @@ func TestOlderClientsKeepTheEgressList(t *testing.T) {
 	send(update(), text(), kept, "none")
 	send(update(), text(withEgress("public")), "", "public")
 	send(update()+"&rollback=previous", text(), "", "none")
-	restore := fmt.Sprintf(`{"ID":%q,"Version":%d,"Spec":%s}`, web, service(web).Version.Index, text())
-	send("POST /meshswarm/services/x/restore", restore, kept, "none")
 	send("POST /meshswarm/stacks/shop/submit",
 		`{"Listed":[{"Name":"shop_web"}],"Services":[{"Spec":`+text(addLabel("new", "1"))+`}]}`, kept, "none")
 	polltest.Until(t, "the deploy", func() bool { return service(web).Spec.Labels["new"] == "1" })

@@ -14,7 +14,6 @@ import (
 func TestFilesTaskFindsItsReplica(t *testing.T) {
 	fc, c := startManager(t)
 	ctx, api := t.Context(), ownapi.New(c)
-	setLevel(t, fc, state.Level)
 	web, idle := create(t, c, spec("web")), spec("idle")
 	create(t, c, idle)
 	addTask(t, fc, web, "next", 2, swarm.TaskStateReady, swarm.TaskStateReady)
@@ -40,7 +39,6 @@ func TestFilesTaskFindsItsReplica(t *testing.T) {
 
 func TestStopFirstIsKnownBeforehand(t *testing.T) {
 	fc, c := startManager(t)
-	setLevel(t, fc, state.Level)
 	auto := withLabel(state.LabelUpdateOrder, state.OrderAuto)
 	untried, quiet := create(t, c, spec("untried", auto)), create(t, c, spec("quiet", auto))
 	addTask(t, fc, untried, "a", 1, swarm.TaskStateRunning, swarm.TaskStateRunning)

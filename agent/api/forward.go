@@ -222,7 +222,7 @@ func (f *forwarder) forward(
 		f.catchUp(ctx, c, resp.Header.Get(ownapi.IndexHeader))
 		noteIndex(w, resp.Header.Get(ownapi.IndexHeader))
 	}
-	w.Header()[reason.Header] = resp.Header[reason.Header] // nil if the leader is older
+	w.Header()[reason.Header] = resp.Header[reason.Header]
 	copyResponse(w, resp)
 	return true, nil
 }

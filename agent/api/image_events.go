@@ -16,7 +16,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/image"
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
 	"github.com/meshswarm/meshswarm/internal/checkout"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/stackimage"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -27,14 +26,13 @@ import (
 // maxEngineMessage limits a line of an engine's progress that is looked at. Longer ones are the output of builds.
 const maxEngineMessage = 64 << 10
 
-// imageRecords returns this manager's view of the store, if the swarm keeps records of images.
+// imageRecords returns this manager's view of the store, which has the records of images. It is false on a worker.
 func (s *Server) imageRecords() (state.View, bool) {
 	c, manager := s.cfg.Node.Cluster()
 	if !manager {
 		return state.View{}, false
 	}
-	v := c.Store().View()
-	return v, feature.ImageRecords.At(v.Level())
+	return c.Store().View(), true
 }
 
 // recordImage has the leader store an event, and waits until this manager's store has it.

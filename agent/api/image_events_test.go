@@ -99,7 +99,6 @@ func newRecordingSwarm(t *testing.T) *recordingSwarm {
 			return d, nil
 		},
 	})})
-	setLevel(t, s.cluster, state.Level)
 	return s
 }
 
@@ -252,7 +251,6 @@ func TestPlanBuild(t *testing.T) {
 // A deployer cannot name, take or look for images outside its stacks.
 func TestDeployerBuildsStayInStack(t *testing.T) {
 	s := newImageSwarm(t)
-	setLevel(t, s.cluster, state.Level)
 	const own = "meshswarm.alt/shop/web.alt:1"
 	for _, tt := range []struct {
 		id, stack, tag string

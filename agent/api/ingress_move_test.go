@@ -14,7 +14,7 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// A swarm of 0.2 on machines in 10.0.0.0/24 moves its ingress network.
+// A swarm on machines in 10.0.0.0/24 moves its ingress network.
 func TestMoveIngress(t *testing.T) {
 	fc := newFakeCluster(t)
 	_, c := start(t, Config{Node: managerNode(fc)})
@@ -50,10 +50,6 @@ func TestMoveIngress(t *testing.T) {
 			t.Errorf("to %q: %d %s, want %d %s", subnet, code, text, status, says)
 		}
 	}
-	move("", 409, "upgrade them first")
-	cluster := fc.store.View().Cluster().Clone()
-	cluster.Level = 3
-	fc.change(t, cluster)
 	move("fd00::/64", 400, "not an IPv4 subnet")
 	move("10.0.1.0/24", 403, "of network ingress")
 	move("10.232.0.0/20", 409, "a route of node node2")

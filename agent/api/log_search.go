@@ -30,9 +30,6 @@ func (s *Server) searchLogs(ctx context.Context, w http.ResponseWriter, r *http.
 		return err
 	}
 	search := logsearch.Search{Query: q, View: c.Store().View, Confirm: s.leader.confirm, Ask: s.askForLogs}
-	if err := search.Check(); err != nil {
-		return err
-	}
 	return streamLogs(w, func(out *logs.Writer) error { return search.Run(ctx, out) })
 }
 

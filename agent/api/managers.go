@@ -64,9 +64,6 @@ func probeManager(ctx context.Context, via http.RoundTripper, m state.Member) ow
 		return silent
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusNotFound { // 0.5 lacks the route
-		return ownapi.ManagerProbe{ID: m.ID, Answers: true}
-	}
 	var probe ownapi.ManagerProbe
 	err = json.NewDecoder(io.LimitReader(resp.Body, maxManagerProbe)).Decode(&probe)
 	if err != nil || probe.ID != m.ID { // another manager may have its address now

@@ -11,7 +11,6 @@ import (
 	"github.com/docker/docker/api/server/httputils"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 )
@@ -39,7 +38,7 @@ func (p networkProxy) resolve(_ context.Context, w http.ResponseWriter, r *http.
 	case n.Ingress || n.Driver != "overlay":
 		return apierr.Invalid("services have no names in network %s: choose one of your overlay networks", n.Name)
 	case m.Resolve == nil:
-		return feature.NetworkProxy.Refusal()
+		return apierr.Unavailable("this node is in no swarm")
 	}
 	targets := []ownapi.Target{}
 	if name := r.FormValue("name"); name != "" {

@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/docker/docker/api/types/network"
-
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -76,18 +74,11 @@ func TestProxiedAddress(t *testing.T) {
 	}
 }
 
-// TestProxyWaitsForLevel: nodes of 0.2 cannot connect.
-func TestProxyWaitsForLevel(t *testing.T) {
+func TestResolveInUnknownNetwork(t *testing.T) {
 	fc := newFakeCluster(t)
 	_, c := start(t, Config{Node: managerNode(fc), Member: memberWith(Member{
 		Resolve: func(state.View, string, string) ([]ownapi.Target, bool) { return nil, true },
 	})})
-	if _, err := c.NetworkCreate(t.Context(), "app", network.CreateOptions{Driver: "overlay"}); err != nil {
-		t.Fatal(err)
-	}
-	_, err := ownapi.New(c).Resolve(t.Context(), "app", "")
-	wantText(t, err, "upgrade them first")
-	setLevel(t, fc, state.Level)
-	_, err = ownapi.New(c).Resolve(t.Context(), "none", "")
+	_, err := ownapi.New(c).Resolve(t.Context(), "none", "")
 	wantText(t, err, "no network none")
 }

@@ -47,9 +47,6 @@ func TestSwapFields(t *testing.T) {
 			t.Errorf("the service has %v; its tasks (-want +got):\n%s", got.Spec.Labels, diff)
 		}
 	}
-	setLevel(t, fc, 3)
-	post("/services/create", limit+`"SwapBytes":0`, "needs meshswarm 0.4")
-	setLevel(t, fc, 4)
 	post("/services/create", `"SwapBytes":0`, "needs a memory limit")
 	post("/services/create", limit+`"SwapBytes":-2`, "must be a size")
 	post("/services/create", limit+`"SwapBytes":"x"`, "invalid JSON")

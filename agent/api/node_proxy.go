@@ -104,8 +104,8 @@ func (s *Server) serveDoctor(ctx context.Context, w http.ResponseWriter, _ *http
 }
 
 // onNode returns a handler that passes a request for path to the node {id}. The ID "self" needs no manager and no
-// swarm. ifDown ends the error for a node that is down, and ifOld completes "the node's program is too old to".
-func (s *Server) onNode(path, ifDown, ifOld string) httputils.APIFunc {
+// swarm. ifDown ends the error for a node that is down.
+func (s *Server) onNode(path, ifDown string) httputils.APIFunc {
 	return func(ctx context.Context, w http.ResponseWriter, r *http.Request, vars map[string]string) error {
 		if vars["id"] == "self" {
 			return s.nodeHandler(path)(ctx, w, r)
@@ -118,6 +118,7 @@ func (s *Server) onNode(path, ifDown, ifOld string) httputils.APIFunc {
 			return err
 		}
 		m, _ := s.cfg.Member()
+		needed := feature.OfNodeRoute(r.Method, path)
 		switch n, err := control.FindWorkingNode(v, vars["id"]); {
 		case err != nil:
 			return err
@@ -125,9 +126,9 @@ func (s *Server) onNode(path, ifDown, ifOld string) httputils.APIFunc {
 			return s.nodeHandler(path)(ctx, w, r)
 		case n.Status.State == swarm.NodeStateDown || m.Dialer == nil:
 			return apierr.Unavailable("node %s is down: %s", n.Name(), ifDown)
-		case state.ProgramOf(n.Description).Version == "",
-			!feature.OfNodeRoute(r.Method, path).At(state.ProgramOf(n.Description).Level):
-			return apierr.NotSupported("the node's program is too old to %s", ifOld)
+		case needed != feature.Base && !needed.At(state.ProgramOf(n.Description).Level):
+			return apierr.NotSupported("%s needs %s on node %s: run `meshswarm upgrade`", needed, needed.Release(),
+				n.Name())
 		default:
 			return proxyToNode(w, r, m.Dialer, n, strings.TrimPrefix(path, ownapi.PathNode))
 		}

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/docker/docker/api/types/swarm"
@@ -11,27 +10,14 @@ import (
 )
 
 func TestProbeLabel(t *testing.T) {
-	fc, c := startManager(t)
-	for _, tt := range []struct {
-		level       int
-		value, want string
-	}{
-		{state.RunLevel - 1, "true", "needs meshswarm 0.5 on all nodes"},
-		{state.RunLevel, "yes", `must be "true" or "false"`},
-	} {
-		setLevel(t, fc, tt.level)
-		s := spec("x", withLabel(state.LabelProbe, tt.value))
-		if _, err := c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{}); err == nil ||
-			!strings.Contains(err.Error(), tt.want) {
-			t.Errorf("%v, want %q", err, tt.want)
-		}
-	}
+	_, c := startManager(t)
+	_, err := c.ServiceCreate(t.Context(), spec("x", withLabel(state.LabelProbe, "yes")), swarm.ServiceCreateOptions{})
+	wantText(t, err, `must be "true" or "false"`)
 }
 
 // With probes, a change of only a site's port is an update from its first moment, and the task says what it lacks.
 func TestSiteKeepsItsPort(t *testing.T) {
 	fc, c := startManager(t)
-	setLevel(t, fc, state.RunLevel)
 	id := create(t, c, spec("web", withLabel(state.LabelWeb, "a.test:80")))
 	addTask(t, fc, id, "web1task", 1, swarm.TaskStateRunning, swarm.TaskStateRunning)
 	s := inspect(t, c, id)

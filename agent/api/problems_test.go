@@ -24,12 +24,6 @@ type measured struct{ StatsSource }
 
 func (measured) Stats() ownapi.Stats { return ownapi.Stats{Time: time.Now()} }
 
-func raiseLevel(t *testing.T, fc *fakeCluster) {
-	c := fc.store.View().Cluster().Clone()
-	c.Level = state.Level
-	fc.change(t, c)
-}
-
 func TestWebhooks(t *testing.T) {
 	fc := newFakeCluster(t)
 	s, c := start(t, Config{
@@ -47,8 +41,6 @@ func TestWebhooks(t *testing.T) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
-	refused(add("ops", address), "upgrade them first")
-	raiseLevel(t, fc)
 	refused(add("ops", "token"), "does not begin with")
 	for i := range state.MaxWebhooks {
 		if err := add(fmt.Sprint("ops", i), address); err != nil {
@@ -83,7 +75,6 @@ func TestWebhookTestIsRecorded(t *testing.T) {
 	_, c := start(t, Config{Node: managerNode(fc), Member: memberWith(Member{
 		TestWebhook: func(context.Context, state.View, state.Webhook) error { return <-outcomes },
 	})})
-	raiseLevel(t, fc)
 	own := ownapi.New(c)
 	spec := ownapi.WebhookSpec{Name: "ops", URL: "https://example.com/token", Type: state.WebhookJSON}
 	if _, err := own.CreateWebhook(t.Context(), spec); err != nil {
@@ -104,7 +95,7 @@ func TestWebhookTestIsRecorded(t *testing.T) {
 }
 
 func TestSecretVariablesRefused(t *testing.T) {
-	fc, c := startManager(t)
+	_, c := startManager(t)
 	made, err := c.SecretCreate(t.Context(), secretSpec("binary", "a\x00b"))
 	if err != nil {
 		t.Fatal(err)
@@ -120,8 +111,6 @@ func TestSecretVariablesRefused(t *testing.T) {
 		}), swarm.ServiceCreateOptions{})
 		wantError(t, err, cerrdefs.IsInvalidArgument, want)
 	}
-	refused("A=file", "upgrade them first")
-	raiseLevel(t, fc)
 	refused("A=file", "NUL")
 	refused("A=binary", "NUL")
 	refused("A=other", "a secret that the service does not have")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -11,6 +12,16 @@ import (
 
 	"github.com/meshswarm/meshswarm/integration/releasedtest"
 )
+
+// removedRoutes are the released routes that are gone on purpose. Only commands before 0.6 called them.
+var removedRoutes = map[string]struct{ replacement, auditAction string }{
+	"POST /meshswarm/stacks/{name}/deploy":  {"POST /meshswarm/stacks/{name}/submit", "stack deploy"},
+	"POST /meshswarm/stacks/{name}/outcome": {"GET /meshswarm/stacks/{name}/progress", ""},
+	"POST /meshswarm/services/{id}/restore": {"POST /meshswarm/stacks/{name}/submit", "service restore"},
+}
+
+// isRecording reports whether the tests write the lists of a new release, which must not have removedRoutes.
+func isRecording() bool { return os.Getenv("UPDATE_RELEASED") != "" }
 
 // TestReleasedRoutes: the socket has all routes of a released version, and supports its versions of Docker's API.
 func TestReleasedRoutes(t *testing.T) {
@@ -24,6 +35,17 @@ func TestReleasedRoutes(t *testing.T) {
 	}
 	if s.fallback("GET", "/images/json").path == "engine" {
 		routes["any other path"] = "the engine answers"
+	}
+	for removed, r := range removedRoutes {
+		if _, exists := routes[removed]; exists {
+			t.Errorf("%s is listed as removed, but exists", removed)
+		}
+		if _, exists := routes[r.replacement]; !exists {
+			t.Errorf("%s replaces %s, but does not exist", r.replacement, removed)
+		}
+		if !isRecording() {
+			routes[removed] = ""
+		}
 	}
 	releasedtest.Check(t, "routes", routes, nil)
 
@@ -54,6 +76,11 @@ func TestReleasedAuditActions(t *testing.T) {
 		kind, verb, _ := describeChange(httptest.NewRequest(r.method, path, nil), path)
 		if action := strings.TrimSpace(kind + " " + verb); !slices.Contains(changesNothing, action) {
 			today[r.method+" "+r.path] = action
+		}
+	}
+	for removed, r := range removedRoutes {
+		if !isRecording() {
+			today[removed] = r.auditAction
 		}
 	}
 	// These names were those of other actions. The upgrade guide lists them.

@@ -55,7 +55,7 @@ var swarmRoots = map[string]bool{
 var publishing = map[string]bool{"/services/create": true, "/services/{id}/update": true, ownapi.PathSubmitDeploy: true}
 
 // recordsUser are the routes that store who has called them.
-var recordsUser = map[string]bool{ownapi.PathDeploy: true, ownapi.PathSubmitDeploy: true, ownapi.PathAddUser: true}
+var recordsUser = map[string]bool{ownapi.PathSubmitDeploy: true, ownapi.PathAddUser: true}
 
 func (s *Server) allRoutes() []route {
 	var out []route
@@ -106,7 +106,7 @@ func (s *Server) allRoutes() []route {
 	add(http.MethodGet, ownapi.PathMetrics, byNode, s.swarmMetrics)
 	add(http.MethodGet, ownapi.PathLogs, byNode, s.leader.caughtUp(s.searchLogs))
 	add(http.MethodGet, ownapi.PathStackLogs, byNode, s.leader.caughtUp(s.searchLogs))
-	addNodeRoutes(func(method, path, ifDown, ifOld string) { add(method, path, byNode, s.onNode(path, ifDown, ifOld)) })
+	addNodeRoutes(func(method, path, ifDown string) { add(method, path, byNode, s.onNode(path, ifDown)) })
 	add(http.MethodGet, ownapi.PathSelf, byNode, s.describeCaller)
 	add(http.MethodGet, ownapi.PathAuthority, byNode, s.probeCA)
 	add(http.MethodGet, ownapi.PathEngine, byNode, s.engineAddr)
@@ -126,24 +126,22 @@ func (s *Server) allRoutes() []route {
 	return out
 }
 
-// addNodeRoutes passes the routes that a manager hands on to any node to onNode, with the texts for Server.onNode.
-func addNodeRoutes(onNode func(method, path, ifDown, ifOld string)) {
-	const ifDown, ifOld = "upgrade it when it is back", "be upgraded while it runs"
-	onNode(http.MethodGet, ownapi.PathNodeLog, `its log is the file "log" in its data directory`, "send its log")
+// addNodeRoutes passes the routes that a manager hands on to any node to onNode, with the text for Server.onNode.
+func addNodeRoutes(onNode func(method, path, ifDown string)) {
+	const upgradeLater = "upgrade it when it is back"
+	onNode(http.MethodGet, ownapi.PathNodeLog, `its log is the file "log" in its data directory`)
 	onNode(http.MethodGet, ownapi.PathNodeAudit,
-		"its entries are in the file "+access.AuditFile+" in its data directory",
-		"keep an audit log")
+		"its entries are in the file "+access.AuditFile+" in its data directory")
 	for _, method := range []string{http.MethodGet, http.MethodPut, http.MethodDelete} {
-		onNode(method, ownapi.PathNodeProgram, ifDown, ifOld)
+		onNode(method, ownapi.PathNodeProgram, upgradeLater)
 	}
-	onNode(http.MethodPost, ownapi.PathNodeUpgrade, ifDown, ifOld)
-	onNode(http.MethodPost, ownapi.PathNodeExport, "its volumes cannot be read", "export volumes")
-	onNode(http.MethodPut, ownapi.PathNodeImport, "choose another one with --node", "import volumes")
-	onNode(http.MethodPost, ownapi.PathNodeCheck, "it cannot say what it has", "check a stack")
-	onNode(http.MethodGet, ownapi.PathNodeDoctor, "it cannot check its machine", "check its machine for another node")
-	onNode(http.MethodGet, ownapi.PathNodeDF, "it cannot measure its disk", "measure its disk: run `meshswarm upgrade`")
-	onNode(http.MethodPost, ownapi.PathNodePrune, "nothing can be removed there",
-		"free its disk: run `meshswarm upgrade`, or `docker builder prune` on its socket")
+	onNode(http.MethodPost, ownapi.PathNodeUpgrade, upgradeLater)
+	onNode(http.MethodPost, ownapi.PathNodeExport, "its volumes cannot be read")
+	onNode(http.MethodPut, ownapi.PathNodeImport, "choose another one with --node")
+	onNode(http.MethodPost, ownapi.PathNodeCheck, "it cannot say what it has")
+	onNode(http.MethodGet, ownapi.PathNodeDoctor, "it cannot check its machine")
+	onNode(http.MethodGet, ownapi.PathNodeDF, "it cannot measure its disk")
+	onNode(http.MethodPost, ownapi.PathNodePrune, "nothing can be removed there")
 }
 
 // segments keeps the empty segment after a trailing slash, because Docker's clients distinguish these paths.
@@ -287,7 +285,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, version string, r
 		defer linger(w, r)()
 	}
 	rw.Header().Set("Docker-Experimental", "false")
-	if err := s.withVersion(s.withNewerFields(rt, handler))(r.Context(), rw, r, vars); err != nil {
+	handler = refuseOldCommands(s.withVersion(s.withNewerFields(rt, handler)))
+	if err := handler(r.Context(), rw, r, vars); err != nil {
 		s.writeError(rw, r, version, err)
 	}
 	if rw.code == 0 {
@@ -318,7 +317,7 @@ func (s *Server) withVersion(next httputils.APIFunc) httputils.APIFunc {
 
 // maxBody returns the limit for the body of a request about the swarm.
 func (r *route) maxBody() int64 {
-	if r.path == ownapi.PathSubmitDeploy || r.path == ownapi.PathDeploy {
+	if r.path == ownapi.PathSubmitDeploy {
 		return ownapi.MaxDeployRequest
 	}
 	return maxSwarmBody

@@ -3,7 +3,6 @@ package api
 import (
 	"testing"
 
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/internal/ownapi"
@@ -12,23 +11,9 @@ import (
 
 func asJob(s *swarm.ServiceSpec) { s.Mode = swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{}} }
 
-// TestSchedulesAndHooksWaitForLevel: a leader of 0.2 would run a scheduled job at once, and leave out the hooks.
-func TestSchedulesAndHooksWaitForLevel(t *testing.T) {
-	fc, c := startManager(t)
-	setLevel(t, fc, 2)
-	for _, s := range []swarm.ServiceSpec{
-		spec("x", asJob, withLabel(state.LabelSchedule, "@daily")), spec("x", withLabel(state.LabelPreStart, "a")),
-		spec("x", withLabel(state.LabelPostStart, "a")), spec("x", withLabel(state.LabelPreStop, "a")),
-	} {
-		_, err := c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
-		wantError(t, err, cerrdefs.IsInvalidArgument, "upgrade them first")
-	}
-}
-
 // TestRunOnRequest: only a job that allows it gets a run, and only one at a time.
 func TestRunOnRequest(t *testing.T) {
-	fc, c := startManager(t)
-	setLevel(t, fc, 3)
+	_, c := startManager(t)
 	daily := withLabel(state.LabelSchedule, "@daily")
 	strict := func(s *swarm.ServiceSpec) { s.Labels[state.LabelManual] = "false" }
 	for want, s := range map[string]swarm.ServiceSpec{

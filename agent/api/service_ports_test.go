@@ -8,17 +8,9 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 )
 
-func setLevel(t *testing.T, fc *fakeCluster, level int) {
-	t.Helper()
-	c := fc.store.View().Cluster().Clone()
-	c.Level = level
-	fc.change(t, c)
-}
-
-// A label binds a published port to addresses. A label that would have no effect, or that some node would ignore, is
-// rejected.
+// A label binds a published port to addresses. A label that would have no effect is rejected.
 func TestPublishAt(t *testing.T) {
-	fc, c := startManager(t)
+	_, c := startManager(t)
 	const label = "meshswarm.publish.8080/tcp"
 	type edits = []func(*swarm.ServiceSpec)
 	onHost := func(s *swarm.ServiceSpec) {
@@ -26,28 +18,24 @@ func TestPublishAt(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name  string
-		level int
 		edits edits
 		want  string
 	}{
-		{"older nodes", 1, edits{publish(8080, ""), withLabel(label, "127.0.0.1")},
-			"needs meshswarm 0.2 on all nodes"},
-		{"on all nodes", 2, edits{publish(8080, ""), withLabel(label, "127.0.0.1,::1")}, ""},
-		{"on the task's node", 2, edits{publish(8080, "host"), withLabel(label, "127.0.0.1")}, ""},
-		{"no address", 2, edits{publish(8080, ""), withLabel(label, "localhost")},
+		{"on all nodes", edits{publish(8080, ""), withLabel(label, "127.0.0.1,::1")}, ""},
+		{"on the task's node", edits{publish(8080, "host"), withLabel(label, "127.0.0.1")}, ""},
+		{"no address", edits{publish(8080, ""), withLabel(label, "localhost")},
 			`invalid label meshswarm.publish.8080/tcp="localhost": "localhost" is not an IP address`},
-		{"another protocol", 2, edits{publish(8080, ""), withLabel("meshswarm.publish.8080/udp", "127.0.0.1")},
+		{"another protocol", edits{publish(8080, ""), withLabel("meshswarm.publish.8080/udp", "127.0.0.1")},
 			"the service does not publish port 8080/udp"},
-		{"no protocol", 2, edits{publish(8080, ""), withLabel("meshswarm.publish.8080", "127.0.0.1")},
+		{"no protocol", edits{publish(8080, ""), withLabel("meshswarm.publish.8080", "127.0.0.1")},
 			"does not publish port 8080: name one that it does, such as meshswarm.publish.8080/tcp"},
-		{"a port without a number", 2, edits{publish(0, ""), withLabel("meshswarm.publish.0/tcp", "127.0.0.1")},
+		{"a port without a number", edits{publish(0, ""), withLabel("meshswarm.publish.0/tcp", "127.0.0.1")},
 			"does not publish port 0/tcp"},
-		{"the machine's network", 2,
+		{"the machine's network",
 			edits{publish(80, "host"), onHost, withLabel("meshswarm.publish.80/tcp", "127.0.0.1")},
 			`port 80 cannot be bound to 127.0.0.1: with network "host" the program itself chooses`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			setLevel(t, fc, tt.level)
 			_, err := c.ServiceCreate(t.Context(), spec("x", tt.edits...), swarm.ServiceCreateOptions{})
 			if (err != nil) != (tt.want != "") || (err != nil && !strings.Contains(err.Error(), tt.want)) {
 				t.Errorf("%v, want %q", err, tt.want)
@@ -63,8 +51,7 @@ func TestPublishAt(t *testing.T) {
 
 // A client that does not know the label can remove the port, and change other things later.
 func TestPublishAtIsLeftOver(t *testing.T) {
-	fc, c := startManager(t)
-	setLevel(t, fc, 2)
+	_, c := startManager(t)
 	id := create(t, c, spec("db", publish(5432, ""), withLabel("meshswarm.publish.5432/tcp", "127.0.0.1")))
 	for _, change := range []func(*swarm.ServiceSpec){
 		func(s *swarm.ServiceSpec) { s.EndpointSpec.Ports = nil },
@@ -81,7 +68,6 @@ func TestPublishAtIsLeftOver(t *testing.T) {
 // If no node can open a service's port, the tasks of the service show the error.
 func TestPublishedNowhere(t *testing.T) {
 	fc, c := startManager(t)
-	setLevel(t, fc, 2)
 	id := create(t, c, spec("db", publish(5432, ""), withLabel("meshswarm.publish.5432/tcp", "10.9.9.9")))
 	s := fc.store.View().Service(id).Clone()
 	s.Endpoint.Ports = s.Spec.EndpointSpec.Ports

@@ -32,7 +32,6 @@ func TestSnapshotsOfRemovedVolume(t *testing.T) {
 	_, c := start(t, Config{Node: managerNode(fc), Member: memberWith(Member{
 		Snapshots: func(string, string) (snapshot.Source, error) { return repo, nil },
 	})})
-	fc.setLevel(t, 3)
 	offSite := []state.VolumeCopy{{Node: state.OffSite, Snapshot: "s"}}
 	fc.apply(t,
 		state.Op{Action: state.Create, Object: &state.VolumeSet{ID: "set", Volumes: []string{"new"}, Holder: testNode}},
@@ -86,7 +85,6 @@ func TestRemovalSparesSnapshots(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fc, client := startManager(t)
-			fc.setLevel(t, 3)
 			fc.apply(t, state.Op{Action: state.Create, Object: &state.VolumeSet{
 				ID: "set", Volumes: c.volumes, Holder: testNode,
 				Copies: []state.VolumeCopy{{Node: c.keeper, Snapshot: "s"}},

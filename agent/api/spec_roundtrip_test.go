@@ -12,7 +12,7 @@ import (
 	"github.com/meshswarm/meshswarm/sched"
 )
 
-// A policy is stored as it came, as by 0.2, and shown as by Docker.
+// A policy is stored as it came, and shown as by Docker.
 func TestRestartPolicySentBack(t *testing.T) {
 	fc, c := startManager(t)
 	id := create(t, c, spec("web", func(s *swarm.ServiceSpec) {
@@ -58,7 +58,7 @@ func TestConstraintThatNoNodeMeets(t *testing.T) {
 }
 
 func TestUpwardTarget(t *testing.T) {
-	fc, c := startManager(t)
+	_, c := startManager(t)
 	secret, err := c.SecretCreate(t.Context(), secretSpec("s", "a"))
 	if err != nil {
 		t.Fatal(err)
@@ -68,10 +68,6 @@ func TestUpwardTarget(t *testing.T) {
 			{SecretID: secret.ID, SecretName: "s", File: &swarm.SecretReferenceFileTarget{Name: "../secret"}},
 		}
 	})
-	setLevel(t, fc, 2)
-	_, err = c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
-	wantError(t, err, cerrdefs.IsInvalidArgument, "needs meshswarm 0.3")
-	setLevel(t, fc, 3)
 	made, err := c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
 	if err != nil || strings.Join(made.Warnings, "") != "the target ../secret is the file /run/secret" {
 		t.Errorf("%+v, %v", made, err)

@@ -73,7 +73,6 @@ func startVolumes(t *testing.T) (volumesCluster, *fakeNode, *client.Client) {
 	fc := volumesCluster{newFakeCluster(t), map[string][]state.EngineVolume{}}
 	n := usersNode(t, fc.fakeCluster)
 	n.cluster = fc
-	setLevel(t, fc.fakeCluster, state.Level)
 	_, c := start(t, Config{Node: n})
 	return fc, n, c
 }

@@ -81,7 +81,6 @@ func (s *Server) addServiceFacts(out *ownapi.Stats, v state.View) {
 		}
 	}
 	out.Reasons = reason.TableOf(causes...)
-	out.LeftBehind = control.LeftBehind(v, s.cfg.Now())
 	out.FailedDeploys = control.FailedDeploys(v)
 	out.OlderDefaults = control.OlderDefaults(v)
 	if c := v.Cluster(); c != nil && c.Backups != nil {

@@ -29,7 +29,7 @@ type fakeDialer struct {
 }
 
 func (r fakeDialer) DialNode(ctx context.Context, id string) (net.Conn, error) {
-	if id != testWorker {
+	if id != testWorker || r.node == nil {
 		return nil, fmt.Errorf("asked for node %s", id)
 	}
 	return r.node(ctx)

@@ -27,17 +27,15 @@ import (
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/internal/node/listen"
 	"github.com/meshswarm/meshswarm/internal/lib/polltest"
+	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 var lastUsersAddr atomic.Uint32
 
-// usersNode is a manager of a swarm at level 2, with an address that no other test has.
+// usersNode is a manager with an address that no other test has.
 func usersNode(t *testing.T, fc *fakeCluster) *fakeNode {
 	t.Helper()
-	c := fc.store.View().Cluster().Clone()
-	c.Level = 2
-	fc.change(t, c)
 	n := managerNode(fc)
 	n.status.ListenAddr = netip.AddrFrom4([4]byte{127, 78, byte(os.Getpid()), byte(lastUsersAddr.Add(1)%250 + 1)})
 	n.status.NodeID, n.status.NodeAddr = fc.self, n.status.ListenAddr.String()
@@ -45,7 +43,7 @@ func usersNode(t *testing.T, fc *fakeCluster) *fakeNode {
 }
 
 func usersAddr(n *fakeNode) string {
-	return fmt.Sprintf("%s:%d", n.status.NodeAddr, access.DefaultPort)
+	return fmt.Sprintf("%s:%d", n.status.NodeAddr, ownapi.DefaultAccessPort)
 }
 
 func listens(addr string) bool {
@@ -76,7 +74,7 @@ func askForAccess(t *testing.T, socket string, req access.Request) (key []byte, 
 	}
 	req.Validity = time.Hour
 	body, _ := json.Marshal(req)
-	code, _, answer = raw(t, socket, http.MethodPost, access.PathCreate, string(body))
+	code, _, answer = raw(t, socket, http.MethodPost, ownapi.PathAddUser, string(body))
 	return key, code, answer
 }
 
@@ -94,7 +92,7 @@ func addUser(t *testing.T, socket string, n *fakeNode, rights access.Rights) use
 	}
 	p := userClient{addr: usersAddr(n), secure: secure}
 	polltest.Until(t, "the port for users", func() bool {
-		code, _ := p.do(t, "GET "+access.PathSelf, "")
+		code, _ := p.do(t, "GET "+ownapi.PathSelf, "")
 		return code == http.StatusOK
 	})
 	return p
@@ -177,17 +175,18 @@ func TestPortForUsers(t *testing.T) {
 		t.Error("the port is open before anybody has access")
 	}
 	ada := addUser(t, socketOf(c), n, access.Rights{Name: "ada", Role: access.Admin})
-	ada.want(t, "GET "+access.PathSelf, 200, `{"Name":"ada","Role":"admin","Logs":true,"Exec":true,"Expires":"2`)
+	ada.want(t, "GET "+ownapi.PathSelf, 200, `{"Name":"ada","Role":"admin","Logs":true,"Exec":true,"Expires":"2`)
 	ada.want(t, "GET /v1.41/swarm", 200, "SWMTKN")
 	ada.want(t, "GET /v1.41/swarm", 403, "web pages", "Origin: https://example.org")
 	ada.want(t, "POST /v1.41/swarm/leave?force=1", 403, "only at its socket")
 	ada.want(t, "POST /meshswarm/down", 403, "only at its socket")
-	for _, path := range []string{access.PathList, "/swarm", "/info"} {
+	for _, path := range []string{ownapi.PathUsers, "/swarm", "/info"} {
 		if _, text := ada.do(t, "GET "+path, ""); strings.Contains(text, "PRIVATE") || strings.Contains(text, `"Key"`) {
 			t.Errorf("%s has a key: %s", path, text)
 		}
 	}
-	_, err := c.ServiceCreate(t.Context(), spec("web", publish(access.DefaultPort, "")), swarm.ServiceCreateOptions{})
+	web := spec("web", publish(ownapi.DefaultAccessPort, ""))
+	_, err := c.ServiceCreate(t.Context(), web, swarm.ServiceCreateOptions{})
 	wantError(t, err, cerrdefs.IsInvalidArgument, "for users who have access")
 
 	// Whoever has had the authority's key, like a former manager, still cannot make a user.
@@ -227,8 +226,6 @@ func TestAccessRefused(t *testing.T) {
 		}
 	}
 	ada := access.Rights{Name: "ada", Role: access.Viewer}
-	refused("needs meshswarm 0.2", access.Request{Rights: ada})
-	usersNode(t, fc)
 	create(t, c, spec("web", publish(8080, "")))
 	refused("invalid name", access.Request{})
 	refused("bad certificate request", access.Request{Rights: ada, CSR: "x"})
@@ -349,7 +346,7 @@ func TestAudit(t *testing.T) {
 	_ = c.ContainerKill(t.Context(), "db", "")
 	_, _ = c.ContainerExecCreate(t.Context(), "db", container.ExecOptions{Cmd: []string{hidden}})
 	ada.do(t, "DELETE /v1.41/services/"+id, "")
-	ada.do(t, "POST /meshswarm/stacks/shop/submit", `{"Restores":1}`)
+	ada.do(t, "POST /meshswarm/stacks/shop/submit", `{"Restores":1,"Listed":[{}]}`)
 
 	me := accountOfTest(t)
 	want := []string{
@@ -357,7 +354,7 @@ func TestAudit(t *testing.T) {
 		"ada access service rollback web 400", "ada access build  200",
 		"ada access task port-forward 5432 web.1.task1 0", "ada access image remove reg.example/web:1 200",
 		me + " socket container kill db 200", me + " socket container exec db 200", "ada access service remove web 200",
-		"ada access stack rollback shop 501",
+		"ada access stack rollback shop 400",
 	}
 	var entries []access.Entry
 	var text string

@@ -32,7 +32,6 @@ func TestRenewalOutlivesTheCertificate(t *testing.T) {
 	t.Parallel()
 	fc := newFakeCluster(t)
 	n := usersNode(t, fc)
-	setLevel(t, fc, state.Level)
 	var behind atomic.Int64
 	behind.Store(int64(3 * time.Hour)) // the certificates, which last an hour, have expired by TLS's clock
 	_, c := start(t, Config{Node: n, Now: func() time.Time { return time.Now().Add(-time.Duration(behind.Load())) }})
@@ -52,7 +51,6 @@ func TestLostRightsEndStreams(t *testing.T) {
 	t.Parallel()
 	fc := newFakeCluster(t)
 	n := usersNode(t, fc)
-	setLevel(t, fc, state.Level)
 	_, c := start(t, Config{Node: n, Engine: startEngine(t, endlessEngine())})
 	stream := addUser(t, socketOf(c), n, access.Rights{Name: "ci", Role: access.Viewer, Logs: true}).
 		connection(t, "/events")
@@ -101,21 +99,6 @@ func TestUserUpdatesRefused(t *testing.T) {
 	updateUser(t, c, ownapi.AccessUpdate{Domains: adding("a.test")}) // what was accepted once needs no force
 }
 
-func TestNewRightsWaitForTheirLevel(t *testing.T) {
-	fc, _, c := startVolumes(t)
-	setLevel(t, fc.fakeCluster, state.StackLevel)
-	for _, s := range []state.Scope{
-		{RemoveVolumes: true}, {Confinement: state.Confinement{Memory: 1 << 30}},
-		{Confinement: state.Confinement{PublicOnly: true}},
-	} {
-		rights := deployerOf("shop")
-		s.Stacks, rights.Scope = rights.Scope.Stacks, &s
-		if _, code, text := askForAccess(t, socketOf(c), access.Request{Rights: rights}); code < 500 {
-			t.Errorf("%+v: %d %s", s, code, text)
-		}
-	}
-}
-
 // TestConfinementHoldsOnEachRoute: tasks follow revisions, and no request creates one without the limits.
 func TestConfinementHoldsOnEachRoute(t *testing.T) {
 	fc, n, c := startVolumes(t)
@@ -158,8 +141,7 @@ func TestConfinementHoldsOnEachRoute(t *testing.T) {
 	send("POST /services/create", text(stackSpec("shop", "job2", asJob)), "")
 	send(fmt.Sprintf(update, version()), text(stackSpec("shop", "web", greedy)), "reserves no memory")
 	send(fmt.Sprintf(update+"&rollback=previous", version()), plain, "")
-	send("POST /meshswarm/services/x/restore", fmt.Sprintf(`{"ID":%q,"Version":%d,"Spec":%s}`, web, version(),
-		text(stackSpec("shop", "web", greedy))), "")
+	send(fmt.Sprintf(update, version()), text(stackSpec("shop", "web", greedy)), "")
 	send("POST /meshswarm/services/shop_web/command", `{"command":["sh"]}`, "TaskID")
 	hooked := stackSpec("shop", "hooked", addLabel(state.LabelPreStart, `[{"command":["true"]}]`))
 	send("POST /meshswarm/stacks/shop/submit",

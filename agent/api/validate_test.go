@@ -11,8 +11,6 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/swarm"
-
-	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // minusOne is -1 as clients send it in an unsigned field.
@@ -308,7 +306,6 @@ func TestServiceSpecs(t *testing.T) {
 			`invalid tmpfs option "exec=1": it does not take a value`},
 		{"two tmpfs options in one", edits{withTmpfs("uid", "1,exec")}, 400,
 			`invalid tmpfs option "uid=1,exec": write each option separately`},
-		{"tmpfs option before all nodes know it", edits{withTmpfs("exec")}, 503, "needs meshswarm 0.2"},
 		{"mount type", edits{withMount(mount.Mount{Type: "nfs", Source: "a", Target: "/b"})}, 400,
 			`invalid MountType: "nfs"`},
 		{"mount propagation", edits{withMount(mount.Mount{Type: mount.TypeBind, Source: "/a", Target: "/b",
@@ -421,26 +418,8 @@ func TestMountDefaults(t *testing.T) {
 	}
 }
 
-// TestTmpfsOptionsStay: a service keeps its options from 0.1. Others may use them when all nodes run a
-// later version.
-func TestTmpfsOptionsStay(t *testing.T) {
-	fc, c := startManager(t)
-	with := spec("web", withTmpfs("exec"))
-	fc.apply(t, state.Op{Action: state.Create, Object: &state.Service{ID: state.NewID(), Spec: with, SpecVersion: 1}})
-	s, _, err := c.ServiceInspectWithRaw(t.Context(), "web", swarm.ServiceInspectOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.ServiceUpdate(t.Context(), s.ID, s.Version, with, swarm.ServiceUpdateOptions{}); err != nil {
-		t.Errorf("an update of a service that has them: %v", err)
-	}
-	fc.change(t, func() *state.Cluster {
-		next := *fc.store.View().Cluster()
-		next.Level = 2
-		return &next
-	}())
-	if _, err := c.ServiceCreate(t.Context(), spec("db", withTmpfs("uid", "7")),
-		swarm.ServiceCreateOptions{}); err != nil {
-		t.Errorf("when every node knows them: %v", err)
-	}
+func TestTmpfsOptions(t *testing.T) {
+	_, c := startManager(t)
+	create(t, c, spec("web", withTmpfs("exec")))
+	create(t, c, spec("db", withTmpfs("uid", "7")))
 }

@@ -110,11 +110,11 @@ POST /meshswarm/dry-run  GET /meshswarm/state  POST /meshswarm/services/web/reba
 POST /meshswarm/services/web/run  GET /meshswarm/networks/app/resolve
 POST /meshswarm/services/web/command  POST /meshswarm/commands/t/start  POST /meshswarm/commands/t/stop
 DELETE /meshswarm/commands/t  POST /meshswarm/services/web/files
-DELETE /meshswarm/stacks/shop/history  POST /meshswarm/stacks/shop/deploy  POST /meshswarm/stacks/shop/outcome
+DELETE /meshswarm/stacks/shop/history
 POST /meshswarm/stacks/shop/submit  GET /meshswarm/stacks/shop/progress  POST /meshswarm/stacks/shop/check
 POST /meshswarm/stacks/shop/stop  POST /meshswarm/stacks/shop/start
 GET /meshswarm/stacks/shop/volumes  POST /meshswarm/stacks/shop/discard  POST /meshswarm/access/ada/update
-POST /meshswarm/services/web/restore  PUT /meshswarm/tasks/t/engine/containers/task/archive
+  PUT /meshswarm/tasks/t/engine/containers/task/archive
 GET /meshswarm/tasks/t/engine/containers/task/archive  POST /meshswarm/tasks/t/engine/containers/task/attach
 POST /meshswarm/services/web/login  POST /meshswarm/ingress/move  POST /meshswarm/sites/shop.test/retry
 GET /meshswarm/nodes/self/log  GET /meshswarm/nodes/self/audit  POST /meshswarm/nodes/self/upgrade
@@ -225,7 +225,6 @@ func viewerSwarm(t *testing.T, asked *atomic.Int32) (*Server, map[string]userCli
 	service.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStatePaused, Message: hidden}
 	fc.change(t, service)
 	cluster := fc.store.View().Cluster().Clone()
-	cluster.Level = state.DeployLevel
 	cluster.SiteAuthority = &state.SiteAuthority{Cert: []byte("PEM"), Key: []byte(hidden)}
 	fc.change(t, cluster)
 	fc.apply(t, state.Op{Action: state.Create, Object: &state.Certificate{

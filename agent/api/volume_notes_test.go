@@ -71,41 +71,30 @@ func TestVolumeWarnings(t *testing.T) {
 	}
 }
 
-// A removed node's volumes are recorded from level 3 on, until a user gives them up.
+// A removed node's volumes are recorded until a user gives them up.
 func TestLostVolumes(t *testing.T) {
-	for _, level := range []int{2, 3} {
-		fc, c := startManager(t)
-		cluster := fc.store.View().Cluster().Clone()
-		cluster.Level = level
-		fc.change(t, cluster)
-		create(t, c, spec("db", withMount(mount.Mount{Type: mount.TypeVolume, Source: "pg", Target: "/v"})))
-		n := fc.store.View().Node(testWorker).Clone()
-		n.Volumes = []state.Volume{{Name: "pg", Created: time.Unix(1000, 0).UTC()}, {Name: "unused"}}
-		fc.change(t, n)
-		if err := c.NodeRemove(t.Context(), testWorker, swarm.NodeRemoveOptions{Force: true}); err != nil {
-			t.Fatal(err)
-		}
-		lost := fc.store.View().Cluster().LostVolumes
-		if level == 2 {
-			if len(lost) > 0 {
-				t.Errorf("stored at level 2: %+v", lost)
-			}
-			continue
-		}
-		if len(lost) != 1 || lost[0].Name != "pg" || lost[0].Service != "db" || lost[0].Node != "node2" {
-			t.Fatalf("lost: %+v", lost)
-		}
-		// The volume that a user names counts, however old it is.
-		volumeCall(t, c, "POST", "/create", url.Values{"node": {"node1"}}, `{"Name":"pg"}`)
-		named := &state.Node{ID: testNode, Volumes: []state.Volume{{Name: "pg"}}}
-		other := &state.Node{ID: "other", Volumes: named.Volumes}
-		if now := fc.store.View().Cluster().LostVolumes[0]; lost[0].ReplacedBy(named) || !now.ReplacedBy(named) ||
-			now.ReplacedBy(other) {
-			t.Errorf("after volume create: %+v", fc.store.View().Cluster().LostVolumes)
-		}
-		_, code, text := volumeCall(t, c, "DELETE", "/pg", url.Values{"force": {"1"}}, "")
-		if lost := fc.store.View().Cluster().LostVolumes; code != 204 || len(lost) > 0 {
-			t.Errorf("volume rm --force: %d %s, %+v", code, text, lost)
-		}
+	fc, c := startManager(t)
+	create(t, c, spec("db", withMount(mount.Mount{Type: mount.TypeVolume, Source: "pg", Target: "/v"})))
+	n := fc.store.View().Node(testWorker).Clone()
+	n.Volumes = []state.Volume{{Name: "pg", Created: time.Unix(1000, 0).UTC()}, {Name: "unused"}}
+	fc.change(t, n)
+	if err := c.NodeRemove(t.Context(), testWorker, swarm.NodeRemoveOptions{Force: true}); err != nil {
+		t.Fatal(err)
+	}
+	lost := fc.store.View().Cluster().LostVolumes
+	if len(lost) != 1 || lost[0].Name != "pg" || lost[0].Service != "db" || lost[0].Node != "node2" {
+		t.Fatalf("lost: %+v", lost)
+	}
+	// The volume that a user names counts, however old it is.
+	volumeCall(t, c, "POST", "/create", url.Values{"node": {"node1"}}, `{"Name":"pg"}`)
+	named := &state.Node{ID: testNode, Volumes: []state.Volume{{Name: "pg"}}}
+	other := &state.Node{ID: "other", Volumes: named.Volumes}
+	if now := fc.store.View().Cluster().LostVolumes[0]; lost[0].ReplacedBy(named) || !now.ReplacedBy(named) ||
+		now.ReplacedBy(other) {
+		t.Errorf("after volume create: %+v", fc.store.View().Cluster().LostVolumes)
+	}
+	_, code, text := volumeCall(t, c, "DELETE", "/pg", url.Values{"force": {"1"}}, "")
+	if lost := fc.store.View().Cluster().LostVolumes; code != 204 || len(lost) > 0 {
+		t.Errorf("volume rm --force: %d %s, %+v", code, text, lost)
 	}
 }

@@ -19,12 +19,6 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-func (fc *fakeCluster) setLevel(t *testing.T, level int) {
-	cluster := fc.store.View().Cluster().Clone()
-	cluster.Level = level
-	fc.change(t, cluster)
-}
-
 func wantText(t *testing.T, err error, text string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), text) {
@@ -44,11 +38,7 @@ func TestServiceWithCopies(t *testing.T) {
 	try := func() (swarm.ServiceCreateResponse, error) {
 		return c.ServiceCreate(t.Context(), s, swarm.ServiceCreateOptions{})
 	}
-	fc.setLevel(t, 2)
 	_, err := try()
-	wantText(t, err, "upgrade them first")
-	fc.setLevel(t, 3)
-	_, err = try()
 	wantText(t, err, "there is no secret store")
 	secret := swarm.SecretSpec{Annotations: swarm.Annotations{Name: "store"}, Data: []byte("hunter2")}
 	if _, err := c.SecretCreate(t.Context(), secret); err != nil {
@@ -81,11 +71,7 @@ func TestMoveAndRestoreRoutes(t *testing.T) {
 	n := fc.store.View().Node(testWorker).Clone()
 	n.Volumes = []state.Volume{{Name: "pg"}}
 	fc.change(t, n)
-	fc.setLevel(t, 2)
-	_, err := own.MoveVolume(ctx, "pg", "node1")
-	wantText(t, err, "upgrade them first")
-	fc.setLevel(t, 3)
-	if _, err = own.MoveVolume(ctx, "none", "node1"); ownapi.StatusOf(err) != 404 {
+	if _, err := own.MoveVolume(ctx, "none", "node1"); ownapi.StatusOf(err) != 404 {
 		t.Errorf("an unknown volume: %v", err)
 	}
 	wantText(t, own.CancelMove(ctx, "pg"), "is not moving")
@@ -141,7 +127,6 @@ func TestMoveAndRestoreRoutes(t *testing.T) {
 // TestMoveAfterCreate: the node reports a new volume a moment after it has answered, and the next request needs that.
 func TestMoveAfterCreate(t *testing.T) {
 	fc, c := startManager(t)
-	fc.setLevel(t, 3)
 	own, moved := ownapi.New(c), make(chan error)
 	go func() {
 		_, err := own.CreateVolume(t.Context(), testWorker, volume.CreateOptions{Name: "pg", Driver: "local"})

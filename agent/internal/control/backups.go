@@ -11,7 +11,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/internal/backup"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -31,12 +30,6 @@ func (r request) keepBackups() (any, error) {
 	var s ownapi.BackupSetting
 	if err := httputils.ReadJSON(r.Request, &s); err != nil {
 		return nil, err
-	}
-	if s.Volumes != nil && *s.Volumes && !feature.VolumeBackups.At(r.view.Level()) {
-		return nil, feature.VolumeBackups.Refusal()
-	}
-	if s.Images != nil && *s.Images && !feature.ImageBackups.At(r.view.Level()) {
-		return nil, feature.ImageBackups.Refusal()
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), firstBackupTime)
 	defer cancel()
@@ -94,8 +87,7 @@ func replacedKeys(before *state.Backups, s ownapi.BackupSetting) (outcome ownapi
 // withSetting returns the swarm's backup configuration with s applied. Only a first setup includes volumes by default,
 // and images unless it is without volumes.
 func withSetting(c *state.Cluster, s ownapi.BackupSetting) *state.Backups {
-	b := state.Backups{Volumes: feature.VolumeBackups.At(c.Level)}
-	b.Images = feature.ImageBackups.At(c.Level) && (s.Volumes == nil || *s.Volumes)
+	b := state.Backups{Volumes: true, Images: s.Volumes == nil || *s.Volumes}
 	if c.Backups != nil {
 		b = *c.Backups
 	}

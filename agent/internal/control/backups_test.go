@@ -5,30 +5,26 @@ import (
 	"testing"
 
 	"github.com/meshswarm/meshswarm/internal/backup"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 func TestBackupSetting(t *testing.T) {
-	const level = state.BackupLevel
 	stateOnly, whole := &state.Backups{Store: []byte("old")}, &state.Backups{Store: []byte("old"), Volumes: true}
 	rotate, without := ownapi.BackupSetting{Store: "new"}, ownapi.BackupSetting{Store: "new", Volumes: new(false)}
 	for name, c := range map[string]struct {
-		level   int
 		before  *state.Backups
 		request ownapi.BackupSetting
 		store   string
 		volumes bool
 	}{
-		"a new setup":                 {level, nil, rotate, "new", true},
-		"a new setup beside 0.4":      {level - 1, nil, rotate, "new", false},
-		"a new setup without volumes": {level, nil, without, "new", false},
-		"new credentials for 0.4's":   {level, stateOnly, rotate, "new", false},
-		"new credentials":             {level, whole, rotate, "new", true},
-		"volumes are added":           {level, stateOnly, ownapi.BackupSetting{Volumes: new(true)}, "old", true},
+		"a new setup":                 {nil, rotate, "new", true},
+		"a new setup without volumes": {nil, without, "new", false},
+		"new credentials, no volumes": {stateOnly, rotate, "new", false},
+		"new credentials":             {whole, rotate, "new", true},
+		"volumes are added":           {stateOnly, ownapi.BackupSetting{Volumes: new(true)}, "old", true},
 	} {
-		got := withSetting(&state.Cluster{Level: c.level, Backups: c.before}, c.request)
+		got := withSetting(&state.Cluster{Backups: c.before}, c.request)
 		if string(got.Store) != c.store || got.Volumes != c.volumes {
 			t.Errorf("%s: store %s, volumes %t", name, got.Store, got.Volumes)
 		}
@@ -37,24 +33,22 @@ func TestBackupSetting(t *testing.T) {
 
 func TestBackupSettingOfImages(t *testing.T) {
 	type setting = ownapi.BackupSetting
-	level, older := feature.ImageBackups.Level(), &state.Backups{Store: []byte("old"), Volumes: true}
+	noImages := &state.Backups{Store: []byte("old"), Volumes: true}
 	whole := &state.Backups{Images: true, NamedImages: map[string]state.BackupImage{"a": {ID: "1", Stored: true}}}
 	for name, c := range map[string]struct {
-		level          int
 		before         *state.Backups
 		request        setting
 		images, stored bool
 	}{
-		"a new setup":               {level, nil, setting{Store: "new"}, true, false},
-		"a new setup beside 0.5":    {level - 1, nil, setting{Store: "new"}, false, false},
-		"a setup for the state":     {level, nil, setting{Store: "new", Volumes: new(false)}, false, false},
-		"new credentials for 0.5's": {level, older, setting{Store: "new"}, false, false},
-		"images are added":          {level, older, setting{Images: new(true)}, true, false},
-		"another bucket":            {level, whole, setting{Store: "new"}, true, false},
-		"volumes are left out":      {level, whole, setting{Volumes: new(false)}, true, true},
-		"images are left out":       {level, whole, setting{Images: new(false)}, false, false},
+		"a new setup":                {nil, setting{Store: "new"}, true, false},
+		"a setup for the state":      {nil, setting{Store: "new", Volumes: new(false)}, false, false},
+		"new credentials, no images": {noImages, setting{Store: "new"}, false, false},
+		"images are added":           {noImages, setting{Images: new(true)}, true, false},
+		"another bucket":             {whole, setting{Store: "new"}, true, false},
+		"volumes are left out":       {whole, setting{Volumes: new(false)}, true, true},
+		"images are left out":        {whole, setting{Images: new(false)}, false, false},
 	} {
-		got := withSetting(&state.Cluster{Level: c.level, Backups: c.before}, c.request)
+		got := withSetting(&state.Cluster{Backups: c.before}, c.request)
 		if got.Images != c.images || got.NamedImages["a"].Stored != c.stored {
 			t.Errorf("%s: %+v", name, got)
 		}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/scope"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 	"github.com/meshswarm/meshswarm/sched"
 )
@@ -47,19 +46,12 @@ func confinementWarnings(s *state.Service) (warnings []string) {
 	return warnings
 }
 
-// checkScopeFeatures refuses a scope, which may be nil, that the swarm cannot store or enforce.
-func checkScopeFeatures(v state.View, s *state.Scope) error {
+// checkScopeConstraints refuses a scope, which may be nil, with constraints that the scheduler cannot use.
+func checkScopeConstraints(s *state.Scope) error {
 	if s == nil {
 		return nil
 	}
-	c := s.Confinement
-	switch {
-	case s.RemoveVolumes && !feature.StackVolumes.At(v.Level()):
-		return feature.StackVolumes.Refusal()
-	case !state.SameJSON(c, state.Confinement{}) && !feature.Confinement.At(v.Level()):
-		return feature.Confinement.Refusal()
-	}
-	if err := sched.CheckConstraints(c.Constraints); err != nil {
+	if err := sched.CheckConstraints(s.Confinement.Constraints); err != nil {
 		return apierr.Invalid("%w", err)
 	}
 	return nil

@@ -10,7 +10,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/wakeup"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -23,9 +22,8 @@ func (r request) listDeploys() (any, error) {
 	all := []*state.Deploy{}
 	for _, d := range r.view.Deploys(r.object) {
 		shown := *d
-		outcome, why := outcomeOf(r.view, d, r.Now())
-		shown.SetOutcome(outcome, why) // nothing is stored
-		if run := d.Run; run != nil {  // without logins, earlier specs and logs
+		shown.Outcome = outcomeOf(d)
+		if run := d.Run; run != nil { // without logins, earlier specs and logs
 			shown.Run = &state.DeployRun{
 				Phase: run.Phase, Began: run.Began, Previous: run.Previous, Undone: run.Undone, Stayed: run.Stayed,
 			}
@@ -37,6 +35,18 @@ func (r request) listDeploys() (any, error) {
 		all = append(all, &shown)
 	}
 	return all, nil
+}
+
+// outcomeOf returns the outcome that clients see. A stored entry without Run and Outcome is one of 0.4 or 0.5 that the
+// leader has yet to migrate.
+func outcomeOf(d *state.Deploy) state.Outcome {
+	switch {
+	case d.Outcome != "":
+		return d.Outcome
+	case d.Run != nil:
+		return state.DeployInProgress
+	}
+	return state.DeployUnfinished
 }
 
 // submitDeploy puts a deploy into the queue of its stack.
@@ -56,14 +66,14 @@ func (r request) submitDeploy() (any, error) {
 // needless request adds no entry. A first deploy that changes existing services is preceded by an entry that records
 // them as they were found.
 func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (p ownapi.DeployProgress, err error) {
-	if err := cmp.Or(checkRequest(stack, req), checkRecord(req.Record, b.level())); err != nil {
+	if err := cmp.Or(checkRequest(stack, req), checkRecord(req.Record)); err != nil {
 		return p, err
 	}
 	req.Origin = state.Clip(req.Origin, 64)
 	withdraw := func() {}
 	dropEntryReasons(req.Services)
 	for i := range req.Services {
-		sortPorts(&req.Services[i].Spec, b.level())
+		sortPorts(&req.Services[i].Spec)
 	}
 	err = b.transaction(func(_ Cluster, v state.View) (ops []state.Op, _ error) {
 		req := req
@@ -74,9 +84,6 @@ func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (
 		history := v.Deploys(stack)
 		sw := b.stackView(v, stack)
 		d.User, d.Run.Scope = by.who, b.scope
-		if err := checkFitsEntry(v, d, sw); err != nil {
-			return nil, err
-		}
 		planned := req.Deploy(stack)
 		planned.Services = slices.Clone(planned.Services)
 		if err := deploy.Plan(planned, sw); err != nil {
@@ -93,7 +100,7 @@ func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (
 			case last.Unfinished() && last.Outcome == "" && repeats(last, d):
 				p = deploy.Progress(last, nil, 0)
 				return amendRecord(history, req.Record), nil
-			case isNeedless(v, last, planned, sw):
+			case isNeedless(last, planned, sw):
 				planned.Outcome = state.DeploySucceeded
 				planned.Applied = sw.Now
 				planned.Run.Phase = state.PhaseEnded
@@ -119,17 +126,6 @@ func (b *Backend) submit(stack string, by submitter, req ownapi.DeployRequest) (
 	return p, err
 }
 
-// checkFitsEntry refuses a deploy that exceeds a log entry, in a swarm that cannot store it in parts.
-func checkFitsEntry(v state.View, d *state.Deploy, sw *deploy.Swarm) error {
-	if feature.LargeDeploys.At(v.Level()) {
-		return nil
-	}
-	if size := deploy.Size(d, sw); size > deploy.MaxBytes {
-		return apierr.Invalid("the deploy takes %d bytes, and the leader can keep %d", size, deploy.MaxBytes)
-	}
-	return nil
-}
-
 // repeats reports whether d repeats the request behind the unfinished deploy last, as a retry after a lost answer does.
 func repeats(last, d *state.Deploy) bool {
 	options := func(d *state.Deploy) any {
@@ -141,9 +137,8 @@ func repeats(last, d *state.Deploy) bool {
 
 // isNeedless reports whether a planned deploy needs no entry in the history: it repeats the last, successful deploy, it
 // changes nothing, and the stack's services work.
-func isNeedless(v state.View, last, planned *state.Deploy, sw *deploy.Swarm) bool {
-	outcome, _ := outcomeOf(v, last, sw.Now)
-	if outcome != state.DeploySucceeded || last.Unfinished() {
+func isNeedless(last, planned *state.Deploy, sw *deploy.Swarm) bool {
+	if last.Outcome != state.DeploySucceeded || last.Unfinished() {
 		return false
 	}
 	repeatsLast := last.Safe == planned.Safe && deploy.SameServices(last.Services, planned.Services)
@@ -204,24 +199,14 @@ func checkEntry(stack string, services []state.DeployedService) error {
 func (b *Backend) appendDeploy(v state.View, history []*state.Deploy, d *state.Deploy) []state.Op {
 	noteSecrets(v, d)
 	for i := range d.Services {
-		sortPorts(&d.Services[i].Spec, v.Level())
+		sortPorts(&d.Services[i].Spec)
 	}
 	ops := orphanedDeploys(v, d.Stack, b.Now())
 	d.Record = nextRecord(history, d.Record)
-	d.StackID = nextStackID(v, history)
+	d.StackID = nextStackID(history)
 	d.Number = 1
 	if len(history) > 0 {
-		last := history[len(history)-1]
-		d.Number = last.Number + 1
-		if last.Run == nil && last.Outcome == "" {
-			last = last.Clone()
-			outcome, why := outcomeOf(v, last, b.Now())
-			last.SetOutcome(outcome, why)
-			if last.Outcome == state.DeployInProgress {
-				last.Outcome = state.DeploySuperseded
-			}
-			history[len(history)-1], ops = last, append(ops, updateOp(last))
-		}
+		d.Number = history[len(history)-1].Number + 1
 	}
 	ops = append(ops, makeRoom(history, d)...)
 	return append(ops, state.Op{Action: state.Create, Object: d})

@@ -7,7 +7,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -49,13 +48,13 @@ func (b *Backend) checkHookGoesOn(v state.View, s, old *state.Service) error {
 		return nil
 	}
 	return apierr.Conflict("a deploy of stack %s is running the pre_start hook of service %s, which this update would "+
-		"stop halfway: try again when it has ended, or use `meshswarm deploy` 0.5 or later, which waits for it. To "+
-		"stop the hook, run `meshswarm service rollback %[2]s`", stack, old.Spec.Name)
+		"stop halfway: try again when it has ended, or use `meshswarm deploy`, which waits for it. To stop the "+
+		"hook, run `meshswarm service rollback %[2]s`", stack, old.Spec.Name)
 }
 
-// olderCommandWarning warns if a manual update drops state.LabelProbe from a stack's service. Older commands do not
-// know that label, and so turn probes off by accident.
-func (b *Backend) olderCommandWarning(s, old *state.Service) []string {
+// lostProbesWarning warns if a manual update drops state.LabelProbe from a stack's service. `docker stack deploy` does
+// not know that label, and so turns probes off by accident.
+func (b *Backend) lostProbesWarning(s, old *state.Service) []string {
 	_, kept := s.Spec.Labels[state.LabelProbe]
 	losesProbes := !kept && state.Probes(old.Spec.Labels)
 	inStack := old.Spec.Labels[state.LabelStack] != ""
@@ -63,6 +62,6 @@ func (b *Backend) olderCommandWarning(s, old *state.Service) []string {
 		return nil
 	}
 	return warnings("warning: service " + s.Spec.Name + " loses the label " + state.LabelProbe + ", so a broken " +
-		"version can replace a working one, and nothing undoes this update. If an older command has sent it, " +
-		"upgrade that to " + feature.LeaderDeploys.Release() + " or later")
+		"version can replace a working one, and nothing undoes this update. If `docker stack deploy` has sent " +
+		"it, use `meshswarm deploy` instead")
 }

@@ -5,10 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	cerrdefs "github.com/containerd/errdefs"
-
 	"github.com/meshswarm/meshswarm/internal/deploy"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -56,22 +53,6 @@ func TestLargeDeploy(t *testing.T) {
 			})
 		})
 	}
-}
-
-// A swarm with nodes of 0.5 takes several steps for what its limit allows, and stores no parts.
-func TestLargeDeployInOlderSwarm(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		level := feature.LargeDeploys.Level() - 1
-		edit(w, func(v state.View) *state.Node { return v.Node("n1") }, func(n *state.Node) {
-			state.SetProgram(&n.Description, state.Program{Version: "older", Level: level})
-		})
-		w.setLevel(level)
-		w.wantUndone(30, padding(10<<10))
-		_, err := w.submit(manyServices(100, "app:2"+padding(10<<10)))
-		if !cerrdefs.IsInvalidArgument(err) || w.countParts() > 0 {
-			t.Errorf("a deploy that the leader cannot keep leaves %d parts: %v", w.countParts(), err)
-		}
-	})
 }
 
 func TestAbandonedPartsAreCollected(t *testing.T) {

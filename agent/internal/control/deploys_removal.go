@@ -34,7 +34,7 @@ func (b *Backend) endHistory(removed *swarm.ServiceSpec) error {
 	}
 	err := b.transaction(func(_ Cluster, v state.View) ([]state.Op, error) {
 		history := v.Deploys(stack)
-		if len(history) == 0 || hasServices(v, stack) || isRemoving(history[len(history)-1], removed.Name) {
+		if len(history) == 0 || hasServices(v, stack) {
 			return nil, nil
 		}
 		return deleteDeploys(history), nil
@@ -50,13 +50,6 @@ func hasServices(v state.View, stack string) bool {
 	return slices.ContainsFunc(v.Services(), func(s *state.Service) bool {
 		return visibleService(s) && s.Spec.Labels[state.LabelStack] == stack
 	})
-}
-
-// isRemoving reports whether d is a client-driven deploy or rollback that is still sending its changes, and removes the
-// service. Such an entry lists every service that stays.
-func isRemoving(d *state.Deploy, service string) bool {
-	stays := slices.ContainsFunc(d.Services, func(s state.DeployedService) bool { return s.Spec.Name == service })
-	return isSending(d) && !stays
 }
 
 // orphanedDeploys deletes one history whose stack has long been without services, as after a failed deploy.

@@ -5,12 +5,11 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-func dnsView(t *testing.T, level int, provider string, more ...state.Object) state.View {
-	cluster := &state.Cluster{ID: "c", Level: level}
+func dnsView(t *testing.T, provider string, more ...state.Object) state.View {
+	cluster := &state.Cluster{ID: "c"}
 	cluster.Spec.Labels = map[string]string{state.LabelDNSProvider: provider}
 	secret := &state.Secret{ID: "s", Spec: swarm.SecretSpec{Data: []byte("0123456789012345678901234567890123456789\n")}}
 	secret.Spec.Name = "token"
@@ -25,7 +24,7 @@ func dnsView(t *testing.T, level int, provider string, more ...state.Object) sta
 }
 
 func TestDNSProvider(t *testing.T) {
-	v, shop := dnsView(t, 4, ""), siteService("shop", "shop.test:80,dns")
+	v, shop := dnsView(t, ""), siteService("shop", "shop.test:80,dns")
 	for text, want := range map[string]string{
 		"":                          "",
 		"cloudflare:token":          "",
@@ -41,12 +40,10 @@ func TestDNSProvider(t *testing.T) {
 	} {
 		wantRefusal(t, text, checkDNSProvider(v, map[string]string{state.LabelDNSProvider: text}), want)
 	}
-	wantRefusal(t, "level 3", validate.SwarmFeatures(dnsView(t, 3, ""),
-		map[string]string{state.LabelDNSProvider: "cloudflare:token"}), "0.4 on all nodes")
 	wantRefusal(t, "no provider", checkSites(v, shop, false), "--dns-provider")
 	wantRefusal(t, "unused secret", contentInUse(v, v.SecretByName("token")), "")
 
-	v = dnsView(t, 4, "cloudflare:token", shop)
+	v = dnsView(t, "cloudflare:token", shop)
 	wantRefusal(t, "site", checkSites(v, shop, false), "")
 	wantRefusal(t, "removal", checkDNSProvider(v, nil), "remove its option dns")
 	wantRefusal(t, "secret", contentInUse(v, v.SecretByName("token")), "DNS provider")

@@ -9,9 +9,8 @@
 //	                  check a spec against the swarm; service_reasons.go: who gets the label with reason codes
 //	tasks             tasks.go, task_view.go; one_off.go: meshswarm run; runs.go: scheduled jobs; logs.go, log_*.go
 //	stacks            deploys.go: the history and the queue; deploy_runner.go carries deploys out, on stack_view.go;
-//	                  deploys_parts.go: large ones; deploys_hand.go: changes beside them; deploys_older_commands.go:
-//	                  those of older commands; deploys_audit.go: their entries in the audit log; dry_run.go;
-//	                  stack_volumes.go, discards.go: their volumes
+//	                  deploys_parts.go: large ones; deploys_hand.go: changes beside them; deploys_audit.go: their
+//	                  entries in the audit log; dry_run.go; stack_volumes.go, discards.go: their volumes
 //	egress lists      egress.go guards them; egress_refusals.go asks the nodes what they have refused
 //	nodes, the swarm  nodes.go, swarm.go, ca.go; users.go, users_update.go; backups.go; webhooks.go
 //	networks          network_create.go, network_view.go, network_endpoints.go, ingress_move.go

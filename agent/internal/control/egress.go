@@ -12,7 +12,6 @@ import (
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/egresslist"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -38,7 +37,7 @@ func (b *Backend) keepEgress(next *swarm.ServiceSpec, present map[string]string)
 	maps.Copy(labels, next.Labels)
 	next.Labels = labels
 	return warnings(fmt.Sprintf("warning: service %s keeps its egress list, because this client ignores x-egress. To "+
-		"change or remove the list, use %s or later", next.Name, feature.Egress.Release()))
+		"change or remove the list, use `meshswarm deploy`", next.Name))
 }
 
 // keepStackEgress is keepEgress for a submitted deploy. A list that a queued deploy is about to set counts as present.

@@ -18,6 +18,9 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
+// refusalMargin is how long before a deploy a refusal may have happened, and still be named in its failure.
+const refusalMargin = time.Minute
+
 const (
 	// refusalsWait limits the time for all nodes to answer.
 	refusalsWait = 5 * time.Second
@@ -153,7 +156,7 @@ func (b *Backend) noteRefusals(ctx context.Context, v state.View, d *state.Deplo
 	var texts []string
 	for _, r := range b.egressOf(ctx, v, s).Refused {
 		text := cmp.Or(r.Entry, r.Host)
-		if !r.Last.Before(d.CreatedAt.Add(-updateLag)) && !slices.Contains(texts, text) {
+		if !r.Last.Before(d.CreatedAt.Add(-refusalMargin)) && !slices.Contains(texts, text) {
 			texts = append(texts, text)
 		}
 	}

@@ -8,20 +8,19 @@ import (
 
 	"github.com/docker/docker/api/types/backend"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // detailOptions are the options of log drivers that add details to each line.
 var detailOptions = []string{"env", "env-regex", "labels", "labels-regex", "tag"}
 
-// hasDetails reports whether the lines of a task have details, and its node can send them.
+// hasDetails reports whether the lines of a task have details.
 func hasDetails(v state.View, t *state.Task) bool {
 	driver := t.LogDriver
 	if r := v.Revision(t.ServiceID, t.SpecVersion); r != nil && r.Spec.LogDriver != nil {
 		driver = r.Spec.LogDriver
 	}
-	return driver != nil && feature.LogDetails.At(v.Level()) &&
+	return driver != nil &&
 		slices.ContainsFunc(detailOptions, func(o string) bool { return driver.Options[o] != "" })
 }
 

@@ -3,7 +3,6 @@ package control
 import (
 	"slices"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -73,12 +72,9 @@ func LogsGoOn(q logs.Query) func(state.View) bool {
 
 // nextStackID returns Deploy.StackID for the next entry of a history. A stack gets its ID with its first deploy, and
 // never later, because the logs of its earlier deploys would then seem to be another stack's.
-func nextStackID(v state.View, history []*state.Deploy) string {
+func nextStackID(history []*state.Deploy) string {
 	if len(history) > 0 && !history[len(history)-1].Found {
 		return history[len(history)-1].StackID
-	}
-	if !feature.StackIDs.At(v.Level()) {
-		return ""
 	}
 	return state.NewID()
 }

@@ -145,9 +145,8 @@ func resolveSelector(v state.View, sel *backend.LogSelector) (services, tasks []
 }
 
 // logStream is one request to Docker's log route. It reads from the tasks' engines, not from the kept logs, because
-// only the engines have the details of log drivers and the output of one-off commands, and because every release can
-// be asked that way. Package logs parses, merges, tails and resumes the lines, as it does for a search. run owns all
-// goroutines, which have ended when out is closed.
+// only the engines have the details of log drivers and the output of one-off commands. Package logs parses, merges,
+// tails and resumes the lines, as it does for a search. run owns all goroutines, which have ended when out is closed.
 type logStream struct {
 	cluster         Cluster
 	opts            container.LogsOptions

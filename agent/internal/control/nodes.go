@@ -15,7 +15,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/oversize"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -297,9 +296,7 @@ func (b *Backend) RemoveNode(id string, force bool) error {
 		ops := []state.Op{{Action: state.Delete, Object: n, Expected: n.Modified}}
 		if old := v.Cluster(); old != nil {
 			next := addRemovedNode(old.Clone(), n, b.Now())
-			if feature.LostVolumes.At(v.Level()) {
-				next.LostVolumes = state.LostWith(v, n.ID, b.Now())
-			}
+			next.LostVolumes = state.LostWith(v, n.ID, b.Now())
 			ops = append(ops, updateOp(next))
 		}
 		return ops, nil

@@ -113,7 +113,7 @@ func (b *Backend) RemoveSecret(id string) error {
 
 // compareSecret reports whether a secret has the content that the client sends, so that a deploy can be planned without
 // changes. It reveals no more than UpdateSecret does. With the fingerprint of an off-site store, it compares that
-// instead. A difference is then a conflict, so that clients can tell it from the answer of an older manager.
+// instead. A difference is then a conflict.
 func (r request) compareSecret() (any, error) {
 	isSwarmStore := r.view.Cluster() != nil && r.object != "" && r.object == r.view.Cluster().Backups.StoreID()
 	if c := r.view.Cluster(); isSwarmStore && r.scope == nil {

@@ -14,11 +14,10 @@ import (
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
-// Only `meshswarm deploy` of 0.4 and later turns a project's directories into volumes, and keeps unnamed volumes. Any
-// other client that deploys the same file would give the tasks empty directories in their place.
+// Only `meshswarm deploy` turns a project's directories into volumes, and keeps unnamed volumes. Any other client that
+// deploys the same file would give the tasks empty directories in their place.
 
-const textOlderClient = "`docker stack deploy` and meshswarm 0.3 or older do that by accident: upgrade the meshswarm " +
-	"command on this machine, and deploy with it"
+const textOtherClient = "`docker stack deploy` does that by accident: use `meshswarm deploy` instead"
 
 // checkDataStays refuses an update that would replace a service's data with a bind mount or an empty volume, unless
 // state.LabelReplaceVolume confirms that. A rollback returns to a spec that has run, so it only causes warnings.
@@ -42,13 +41,13 @@ func checkDataStays(v state.View, s, old *state.Service, rollback bool) (warning
 	case lost != "":
 		return nil, apierr.Invalid("service %s would get a directory of the node, which may be empty, %s. %s. If you "+
 			"do want the directory, give the service the label %s=%s (under deploy.labels, or with --label-add)",
-			s.Spec.Name, lost, textOlderClient, state.LabelReplaceVolume, strings.Join(targets, ","))
+			s.Spec.Name, lost, textOtherClient, state.LabelReplaceVolume, strings.Join(targets, ","))
 	}
 	if p, found := droppedUnnamed(v, &s.Spec, &old.Spec); found {
 		return nil, apierr.Invalid("service %s would get an empty directory at %s in place of volume %s, because the "+
 			"update drops the label %s. %s. Or give the service that label (under deploy.labels, or with "+
 			"--label-add): true keeps the files, and false starts without them",
-			s.Spec.Name, p.Path, p.Volume, state.LabelKeepUnnamed, textOlderClient)
+			s.Spec.Name, p.Path, p.Volume, state.LabelKeepUnnamed, textOtherClient)
 	}
 	return nil, nil
 }

@@ -72,8 +72,8 @@ func TestDataStays(t *testing.T) {
 	}
 }
 
-// TestUpdateOfAnOlderClient: such a client sends the file as it is written, without its volume and its site.
-func TestUpdateOfAnOlderClient(t *testing.T) {
+// TestUpdateOfAnotherClient: Docker's client sends the file as it is written, without its volume and its site.
+func TestUpdateOfAnotherClient(t *testing.T) {
 	store, old := state.New(), dataService(projectVolume(), state.LabelWeb+"=notes.test:80")
 	if err := store.Apply(1, state.Batch{Ops: []state.Op{
 		{Action: state.Create, Object: &state.Cluster{ID: "swarm", Level: state.Level}},
@@ -87,7 +87,7 @@ func TestUpdateOfAnOlderClient(t *testing.T) {
 		return b.UpdateService("db", version, s.Spec, swarm.ServiceUpdateOptions{}, false)
 	}
 	_, err := update(dataService(bindAt("/pg")))
-	wantRefusal(t, "by accident", err, "upgrade the meshswarm command")
+	wantRefusal(t, "by accident", err, "use `meshswarm deploy` instead")
 	done, err := update(dataService(bindAt("/pg"), state.LabelReplaceVolume+"=/pg"))
 	if err != nil || !strings.Contains(strings.Join(done.Warnings, "\n"), "no longer has the site notes.test") {
 		t.Errorf("on purpose: %+v, %v", done, err)
@@ -96,7 +96,7 @@ func TestUpdateOfAnOlderClient(t *testing.T) {
 
 func TestRemovedSitesAreNoted(t *testing.T) {
 	old := siteService("a", "a.test:80 a.test/api:81 moved.test:80 spare.test:80,standby")
-	v := siteView(t, 4, old, siteService("b", "moved.test:80,standby"))
+	v := siteView(t, old, siteService("b", "moved.test:80,standby"))
 	for sites, want := range map[string]string{
 		"a.test:90 a.test/api:81,standby": "",
 		"a.test:80":                       "no longer has the site a.test/api;",

@@ -14,7 +14,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -78,10 +77,8 @@ func (b *Backend) UpdateService(
 		changeWarnings = slices.Concat(kept, dataWarnings, b.updateWarnings(v, s, old, rollback))
 		stackWarnings := b.followStack(v, s, old)
 		changeWarnings = append(changeWarnings, stackWarnings...)
-		if feature.Readiness.At(v.Level()) {
-			s.KeepPorts(old, revisionsOf(v, old))
-		}
-		ops := append(b.serviceUpdate(s, old, rollback), keepFailure(v, old, b.Now())...)
+		s.KeepPorts(old, revisionsOf(v, old))
+		ops := b.serviceUpdate(s, old, rollback)
 		if rollback {
 			return ops, nil
 		}
@@ -101,7 +98,6 @@ func (b *Backend) updateWarnings(v state.View, s, old *state.Service, rollback b
 		removed = removedSites(v, s, old)
 	}
 	return slices.Concat(
-		stopsFirstWarning(v, s, old, rollback),
 		removed,
 		volumeWarnings(v, s, old),
 		siteWarnings(v, s, old),
@@ -110,7 +106,7 @@ func (b *Backend) updateWarnings(v state.View, s, old *state.Service, rollback b
 		confinementWarnings(s),
 		confinedEgressWarning(s),
 		lostEgressWarning(s, old, rollback),
-		b.olderCommandWarning(s, old),
+		b.lostProbesWarning(s, old),
 		b.deployerWarnings(v, s),
 	)
 }
@@ -267,42 +263,6 @@ func (b *Backend) serviceUpdate(s, old *state.Service, rollback bool) []state.Op
 		}
 	}
 	return append([]state.Op{specUpdateOp(s)}, newRevision...)
-}
-
-// stopsFirstWarning warns if an update or rollback asks for start-first, but some old tasks must stop first.
-func stopsFirstWarning(v state.View, s, old *state.Service, rollback bool) []string {
-	config, next := s.Spec.UpdateConfig, state.TaskSpecOf(&s.Spec)
-	if rollback {
-		config = s.Spec.RollbackConfig
-	}
-	if config == nil || config.Order != swarm.UpdateOrderStartFirst {
-		return nil
-	}
-	stops := slices.ContainsFunc(v.TasksByService(old.ID), func(t *state.Task) bool {
-		r, n := v.Revision(t.ServiceID, t.SpecVersion), v.Node(t.NodeID)
-		if r == nil || n == nil || state.Terminal(t.Status.State) {
-			return false
-		}
-		if !state.TaskStopsFirst(t.ID, &r.Spec, &next, &n.Description) {
-			return false
-		}
-		sameTask := state.SameJSON(state.Ordered(r.Spec), state.Ordered(next))
-		return !sameTask || !state.SameJSON(r.Endpoint, s.Spec.EndpointSpec)
-	})
-	if !stops {
-		return nil
-	}
-	return warnings("service " + s.Spec.Name + " asks for start-first, but " + state.WhyStopsFirst +
-		"; that ends with the tasks that version 0.3 or earlier has started")
-}
-
-// level returns the swarm's level, or 0 on a node that is no manager.
-func (b *Backend) level() int {
-	c, err := b.Manager()
-	if err != nil {
-		return 0
-	}
-	return c.Store().View().Level()
 }
 
 // planHooks calls state.Service.PlanHooks. If a pre_start hook is due, it sets the update status at once, so that no

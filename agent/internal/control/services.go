@@ -138,7 +138,7 @@ func (b *Backend) checkService(v state.View, s, old *state.Service) error {
 	if err := cmp.Or(validate.ServiceInSwarm(v, s, old), checkOptions(v, s, old), checkEgress(s)); err != nil {
 		return err
 	}
-	sortPorts(&s.Spec, v.Level())
+	sortPorts(&s.Spec)
 	if err := checkAssigned(v, s, old); err != nil {
 		return err
 	}
@@ -176,7 +176,7 @@ func (b *Backend) RemoveService(id string) error {
 	err := change(b, FindService, id, func(v state.View, old *state.Service) ([]state.Op, error) {
 		removed = old.Clone()
 		removed.PendingDelete = true
-		if opSize(updateOp(removed), v.Level()) > state.MaxBatch-1<<10 { // the leader adds little
+		if opSize(updateOp(removed)) > state.MaxBatch-1<<10 { // the leader adds little
 			shrink(removed)
 		}
 		return []state.Op{updateOp(removed)}, nil
@@ -257,7 +257,7 @@ func toTaskSpec(t swarm.TaskSpec) swarm.TaskSpec {
 	}
 	c := *t.ContainerSpec
 	c.Isolation = cmp.Or(c.Isolation, container.IsolationDefault)
-	// Older versions accepted name servers that are not IP addresses.
+	// Stored services may have name servers that are not IP addresses.
 	if d := c.DNSConfig; d != nil && slices.ContainsFunc(d.Nameservers,
 		func(s string) bool { return !validate.IsAddr(s) }) {
 		valid := *d

@@ -11,7 +11,7 @@ import (
 )
 
 func TestOneDefaultHost(t *testing.T) {
-	v := siteView(t, 4, siteService("shop", "shop.test:80,default"))
+	v := siteView(t, siteService("shop", "shop.test:80,default"))
 	for _, c := range []struct{ service, sites, want string }{
 		{"next", "a.test:80,default", "because site shop.test of service shop has it"},
 		{"next", "shop.test/api:80,default a.test:80", ""},
@@ -24,7 +24,7 @@ func TestOneDefaultHost(t *testing.T) {
 	giver.Spec.Labels[state.LabelStack] = "one"
 	for stack, want := range map[string]string{"one": "", "two": "only one host"} {
 		taker.Spec.Labels[state.LabelStack] = stack
-		wantRefusal(t, stack, checkSites(siteView(t, 4, giver), taker, true), want)
+		wantRefusal(t, stack, checkSites(siteView(t, giver), taker, true), want)
 	}
 }
 
@@ -44,7 +44,7 @@ func TestKeyWarnings(t *testing.T) {
 		"one node":       {"a.test:80", []state.Object{boss}, false},
 		"two holders":    {"a.test:80", []state.Object{boss, worker, node("vice", swarm.NodeRoleManager)}, false},
 	} {
-		got := fmt.Sprint(keyWarnings(siteView(t, 3, c.swarm...), siteService("a", c.sites)))
+		got := fmt.Sprint(keyWarnings(siteView(t, c.swarm...), siteService("a", c.sites)))
 		if strings.Contains(got, "only boss has the sites' TLS keys") != c.warns {
 			t.Errorf("%s: %s", name, got)
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/oversize"
 	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -39,31 +38,22 @@ func (tooLargeError) InvalidParameter() {}
 
 // checkSizes returns an error that names what is too large about a change, if anything is.
 func checkSizes(v state.View, ops []state.Op) error {
-	if feature.LargeDeploys.At(v.Level()) { // propose stores them in parts
-		isDeploy := func(op state.Op) bool { return op.Object.Kind() == state.KindDeploy }
-		ops = slices.DeleteFunc(slices.Clone(ops), isDeploy)
-	}
-	if hasRoom(v, ops, v.Level()) {
+	isDeploy := func(op state.Op) bool { return op.Object.Kind() == state.KindDeploy }
+	ops = slices.DeleteFunc(slices.Clone(ops), isDeploy) // propose stores them in parts
+	if hasRoom(v, ops) {
 		return nil
 	}
-	o := slices.MaxFunc(ops, func(a, b state.Op) int {
-		return cmp.Compare(opSize(a, v.Level()), opSize(b, v.Level()))
-	}).Object
-	if !feature.PortRanges.At(v.Level()) && hasRoom(v, withSortedPorts(ops), feature.PortRanges.Level()) {
-		return tooLargeError{feature.PortRanges.Refusal()}
-	}
+
+	o := slices.MaxFunc(ops, func(a, b state.Op) int { return cmp.Compare(opSize(a), opSize(b)) }).Object
 	const text = "%s is too large to be stored: %s. A change may take %d KiB, including %s"
 	including := "room for what the swarm adds"
-	switch o.Kind() {
-	case state.KindService:
+	if o.Kind() == state.KindService {
 		including = "a copy for its tasks, and the spec before an update. So keep the spec below 500 KiB"
-	case state.KindDeploy:
-		including = "all services of the stack"
 	}
 	if n := countOf(ops, o.Kind()); n > 1 && o.Kind() == state.KindService {
 		including = fmt.Sprintf("all %d services that it concerns", n)
 	}
-	return tooLargeError{fmt.Errorf(text, nameOf(o), largestPart(o, v.Level()), state.MaxBatch>>10, including)}
+	return tooLargeError{fmt.Errorf(text, nameOf(o), largestPart(o), state.MaxBatch>>10, including)}
 }
 
 func countOf(ops []state.Op, k state.Kind) (n int) {
@@ -75,9 +65,9 @@ func countOf(ops []state.Op, k state.Kind) (n int) {
 	return n
 }
 
-// hasRoom reports whether a change fits into the log at a level, and its objects will with the leader's additions.
-func hasRoom(v state.View, ops []state.Op, level int) bool {
-	if entrySize(ops, level) > state.MaxBatch {
+// hasRoom reports whether a change fits into the log, and its objects will with the leader's additions.
+func hasRoom(v state.View, ops []state.Op) bool {
+	if entrySize(ops) > state.MaxBatch {
 		return false
 	}
 	for _, op := range ops {
@@ -87,7 +77,7 @@ func hasRoom(v state.View, ops []state.Op, level int) bool {
 		limit := state.MaxBatch - leaderRoom
 		switch o := op.Object.(type) {
 		case *state.Service:
-			// Earlier releases have kept no room, and what they have accepted must go on working.
+			// A service that 0.5 or older has stored may leave no room, and must go on working.
 			if old := v.Service(o.ID); old != nil {
 				if len(newPorts(o, old)) == 0 {
 					continue
@@ -95,10 +85,10 @@ func hasRoom(v state.View, ops []state.Op, level int) bool {
 				limit = state.MaxBatch
 			}
 			op.Object = withEndpoint(o)
-		case *state.Revision, *state.Deploy, *state.Task:
+		case *state.Revision, *state.Task:
 			continue
 		}
-		if opSize(op, level) > limit && !wasAsLarge(v, op.Object, limit) {
+		if opSize(op) > limit && !wasAsLarge(v, op.Object, limit) {
 			return false
 		}
 	}
@@ -112,7 +102,7 @@ func wasAsLarge(v state.View, o state.Object, limit int) bool {
 		return false
 	}
 	return slices.ContainsFunc(v.ByIDPrefix(o.Kind(), o.Key(), 1), func(old state.Object) bool {
-		return old.Key() == o.Key() && opSize(updateOp(old), v.Level()) > limit
+		return old.Key() == o.Key() && opSize(updateOp(old)) > limit
 	})
 }
 
@@ -125,31 +115,8 @@ func withEndpoint(s *state.Service) *state.Service {
 	return &c
 }
 
-// withSortedPorts returns a change as it would be with feature.PortRanges.
-func withSortedPorts(ops []state.Op) []state.Op {
-	ops = slices.Clone(ops)
-	for i, op := range ops {
-		switch o := op.Object.(type) {
-		case *state.Service:
-			s := *o
-			s.Spec.EndpointSpec = portrange.Sort(s.Spec.EndpointSpec)
-			ops[i].Object = &s
-		case *state.Revision:
-			r := *o
-			r.Endpoint = portrange.Sort(r.Endpoint)
-			ops[i].Object = &r
-		}
-	}
-	return ops
-}
-
-// sortPorts puts the ports of a spec into the order in which they take the least room. Without feature.PortRanges that
-// saves nothing, and would make an update of a stored service larger.
-func sortPorts(spec *swarm.ServiceSpec, level int) {
-	if feature.PortRanges.At(level) {
-		spec.EndpointSpec = portrange.Sort(spec.EndpointSpec)
-	}
-}
+// sortPorts puts the ports of a spec into the order in which they take the least room.
+func sortPorts(spec *swarm.ServiceSpec) { spec.EndpointSpec = portrange.Sort(spec.EndpointSpec) }
 
 // shrink drops what a removed service no longer needs, so that even one that fills an entry can be removed.
 func shrink(removed *state.Service) {
@@ -161,15 +128,15 @@ func shrink(removed *state.Service) {
 }
 
 // entrySize returns the size of a change in the log, or more than state.MaxBatch. The proposal reports other errors.
-func entrySize(ops []state.Op, level int) int {
-	data, err := state.Batch{Ops: ops}.Encode(level)
+func entrySize(ops []state.Op) int {
+	data, err := state.Batch{Ops: ops}.Encode(state.Oldest)
 	if errors.Is(err, state.ErrTooLarge) {
 		return state.MaxBatch + 1
 	}
 	return len(data)
 }
 
-func opSize(op state.Op, level int) int { return entrySize([]state.Op{op}, level) }
+func opSize(op state.Op) int { return entrySize([]state.Op{op}) }
 
 func jsonSize(value any) int {
 	text, _ := json.Marshal(value) // plain data
@@ -181,8 +148,6 @@ func nameOf(o state.Object) string {
 	switch o := o.(type) {
 	case *state.Cluster:
 		return "the swarm's spec"
-	case *state.Deploy:
-		return "the deploy of stack " + o.Stack
 	case *state.Node:
 		return "node " + o.Name()
 	}
@@ -214,15 +179,11 @@ type part struct {
 }
 
 // largestPart says what takes the most room in an object: "its labels take 900 KiB".
-func largestPart(o state.Object, level int) string {
+func largestPart(o state.Object) string {
 	parts := []part{{"its labels", jsonSize(annotationsOf(o).Labels)}}
 	switch o := o.(type) {
 	case *state.Service:
-		parts = specParts(&o.Spec, level)
-	case *state.Deploy:
-		for _, s := range o.Services {
-			parts = append(parts, part{"the settings of service " + s.Spec.Name, specSize(&s.Spec, level)})
-		}
+		parts = specParts(&o.Spec)
 	default:
 		parts = append(parts, part{"its options and content", jsonSize(o) - parts[0].bytes})
 	}
@@ -231,18 +192,15 @@ func largestPart(o state.Object, level int) string {
 }
 
 // specSize returns how many bytes a service's spec takes in the log.
-func specSize(s *swarm.ServiceSpec, level int) int {
-	if feature.PortRanges.At(level) {
-		s = portrange.Convert(portrange.Pack).Spec(s)
-	}
-	return jsonSize(s)
+func specSize(s *swarm.ServiceSpec) int {
+	return jsonSize(portrange.Convert(portrange.Pack).Spec(s))
 }
 
-func specParts(s *swarm.ServiceSpec, level int) []part {
+func specParts(s *swarm.ServiceSpec) []part {
 	c := cmp.Or(s.TaskTemplate.ContainerSpec, &swarm.ContainerSpec{})
 	parts := []part{
 		{"its labels", jsonSize(s.Labels)},
-		{"its published ports", specSize(&swarm.ServiceSpec{EndpointSpec: s.EndpointSpec}, level)},
+		{"its published ports", specSize(&swarm.ServiceSpec{EndpointSpec: s.EndpointSpec})},
 		{"its environment variables", jsonSize(c.Env)},
 		{"its container labels", jsonSize(c.Labels)},
 		{"its command and arguments", jsonSize(c.Command) + jsonSize(c.Args)},
@@ -252,7 +210,7 @@ func specParts(s *swarm.ServiceSpec, level int) []part {
 		{"its networks and aliases", jsonSize(s.TaskTemplate.Networks)},
 		{"its placement rules", jsonSize(s.TaskTemplate.Placement)},
 	}
-	rest := specSize(s, level)
+	rest := specSize(s)
 	for _, p := range parts {
 		rest -= p.bytes
 	}
@@ -272,7 +230,7 @@ func checkAssigned(v state.View, s, old *state.Service) error {
 		}
 	}
 	return apierr.Invalid("%s is too large for so many replicas: %s, and a node gets a copy for each of its %d "+
-		"tasks. Together they may take %d MiB", nameOf(s), largestPart(s, v.Level()), perNode, maxAssigned>>20)
+		"tasks. Together they may take %d MiB", nameOf(s), largestPart(s), perNode, maxAssigned>>20)
 }
 
 // assignedSize returns the bytes that a node gets for each task of a service, and how many tasks it gets on average.
@@ -286,7 +244,7 @@ func assignedSize(v state.View, s *state.Service) (each, perNode uint64) {
 	if tasks == nil || *tasks <= maxAssigned/state.MaxBatch {
 		return 0, 0
 	}
-	return uint64(specSize(&s.Spec, v.Level())), min(*tasks, maxAssigned) / uint64(max(len(v.Nodes()), 1))
+	return uint64(specSize(&s.Spec)), min(*tasks, maxAssigned) / uint64(max(len(v.Nodes()), 1))
 }
 
 // shownUpdate returns the status of a service's update. If the leader has set the service aside, it could not store

@@ -14,7 +14,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/oversize"
 	"github.com/meshswarm/meshswarm/internal/portrange"
 	"github.com/meshswarm/meshswarm/internal/portrange/portrangetest"
@@ -32,10 +31,6 @@ func edit[T state.Object](w *world, get func(state.View) T, change func(T)) {
 	o := get(w.store.View()).CloneObject().(T)
 	change(o)
 	w.must(w.propose(updateOp(o)))
-}
-
-func (w *world) setLevel(level int) {
-	edit(w, state.View.Cluster, func(c *state.Cluster) { c.Level = level })
 }
 
 func (w *world) create(name string, change func(*swarm.ServiceSpec)) error {
@@ -122,19 +117,19 @@ func TestTooLargeIsRefused(t *testing.T) {
 	})
 }
 
-func TestRangesAcrossAnUpgrade(t *testing.T) {
+func TestStoredPortsAreSortedWithoutRestart(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		w.setLevel(feature.PortRanges.Level() - 1)
-		err := w.create("turn", shuffled(portrangetest.Ports("udp", "ingress", 20000, 26999)))
-		wantInvalid(t, err, "needs meshswarm 0.6 on all nodes")
 		ports := portrangetest.Ports("udp", "ingress", 10000, 14299)
 		w.must(w.create("old", shuffled(ports)))
-		if !slices.Equal(w.store.View().ServiceByName("old").Spec.EndpointSpec.Ports, ports) {
-			t.Error("the ports are sorted, which would add a revision to each first update of a service of 0.5")
-		}
 		first := w.running("old")
-		w.must(w.byHand("old", scaleTo(2)))
-		w.setLevel(feature.PortRanges.Level())
+
+		// 0.5 stored the ports in the order in which they came.
+		edit(w, func(v state.View) *state.Service { return v.ServiceByName("old") }, func(s *state.Service) {
+			s.Spec.EndpointSpec.Ports = slices.Clone(ports)
+		})
+		edit(w, func(v state.View) *state.Revision { return v.Revision(first[0].ServiceID, 1) },
+			func(r *state.Revision) { r.Endpoint.Ports = slices.Clone(ports) })
+
 		w.must(w.byHand("old", scaleTo(3)))
 		tasks := w.running("old")
 		if len(tasks) != 3 || !slices.ContainsFunc(tasks, func(t swarm.Task) bool { return t.ID == first[0].ID }) {
@@ -180,7 +175,7 @@ func TestFullService(t *testing.T) {
 		s.Spec.TaskTemplate.ContainerSpec.Image = "app:2"
 		s.Spec.Labels = map[string]string{"text": ""}
 		const forTime = 14 // less than a removal adds
-		s.Spec.Labels["text"] = strings.Repeat("x", state.MaxBatch-opSize(specUpdateOp(s), state.Level)-forTime)
+		s.Spec.Labels["text"] = strings.Repeat("x", state.MaxBatch-opSize(specUpdateOp(s))-forTime)
 		w.endTerm() // or its reaper would take the revision away
 		w.must(w.propose(state.Op{Action: state.Create, Object: s.Revision()}))
 		w.must(w.propose(specUpdateOp(s)))

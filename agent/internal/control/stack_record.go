@@ -7,28 +7,25 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
 	"github.com/meshswarm/meshswarm/internal/defaults"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
 // checkRecord refuses a stack's record that the swarm cannot store. record may be nil.
-func checkRecord(record *state.StackRecord, level int) error {
+func checkRecord(record *state.StackRecord) error {
 	switch {
 	case record == nil:
 		return nil
-	case !feature.StackDefaults.At(level):
-		return feature.StackDefaults.Refusal()
-	case record.Defaults < 1 || record.Defaults > level:
-		return apierr.Invalid("the defaults of a stack must be a level from 1 to %d", level)
+	case record.Defaults < 1 || record.Defaults > defaults.Today:
+		return apierr.Invalid("the defaults of a stack must be a number from 1 to %d", defaults.Today)
 	case len(record.Noted) > ownapi.MaxNoted:
 		return apierr.Invalid("a stack's record has at most %d notes", ownapi.MaxNoted)
 	}
 	return nil
 }
 
-// nextRecord returns a stack's record after a deploy. A deploy cannot undo the record: not if its command is too old to
-// send one, and not if it was planned before another deploy has adopted newer defaults.
+// nextRecord returns a stack's record after a deploy. A deploy cannot undo the record: not if its client sends none,
+// and not if it was planned before another deploy has adopted newer defaults.
 func nextRecord(history []*state.Deploy, sent *state.StackRecord) *state.StackRecord {
 	stored := defaults.RecordOf(history)
 	if sent == nil || (stored != nil && sent.Defaults < stored.Defaults) {
@@ -52,9 +49,6 @@ func amendRecord(history []*state.Deploy, sent *state.StackRecord) []state.Op {
 // Docker's command has deployed, and cannot know what only the files say: the paths of a project, and whether they
 // have chosen a site's stop-first order.
 func OlderDefaults(v state.View) map[string][]string {
-	if !feature.StackDefaults.At(v.Level()) {
-		return nil
-	}
 	older := map[string][]string{}
 	for _, history := range histories(v) {
 		last := history[len(history)-1]

@@ -6,6 +6,7 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/meshswarm/meshswarm/internal/defaults"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
 
@@ -16,7 +17,7 @@ func TestRecordIsNotUndone(t *testing.T) {
 		"the first record":          {nil, older, older},
 		"an adoption":               {older, today, today},
 		"a new note":                {today, noted, noted},
-		"an older command":          {today, nil, today},
+		"a client without records":  {today, nil, today},
 		"planned before adopting":   {today, older, today},
 		"nothing new, and no write": {today, today, today},
 	} {
@@ -28,8 +29,9 @@ func TestRecordIsNotUndone(t *testing.T) {
 			t.Errorf("%s: a deploy without an entry stores the record: %t", name, writes)
 		}
 	}
-	if checkRecord(older, 5) == nil || checkRecord(&state.StackRecord{Defaults: 7}, 6) == nil {
-		t.Error("a record is accepted that the swarm's level does not have")
+	future := &state.StackRecord{Defaults: defaults.Today + 1}
+	if checkRecord(&state.StackRecord{}) == nil || checkRecord(future) == nil {
+		t.Error("a record with unknown defaults is accepted")
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/oversize"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -164,7 +163,7 @@ func (v *taskView) notListening(t *state.Task) reason.Message {
 			return m.With(reason.Reason{Code: reason.PortsStay, Port: why.Port})
 		}
 	}
-	if s := v.Service(t.ServiceID); s != nil && v.sitesChanged(s) && v.upToDate(s, t) {
+	if s := v.Service(t.ServiceID); s != nil && sitesChanged(s) && v.upToDate(s, t) {
 		before := state.SitesOf(s.PreviousSpec.Labels)
 		for _, site := range s.Sites() {
 			existed := slices.ContainsFunc(before, func(o state.Site) bool {
@@ -198,10 +197,9 @@ func listensElsewhere(t *state.Task) reason.Message {
 	return reason.Message{}
 }
 
-// sitesChanged reports whether the last update of a service changed its sites. It is always false without
-// feature.Readiness.
-func (v *taskView) sitesChanged(s *state.Service) bool {
-	if s.PreviousSpec == nil || !feature.Readiness.At(v.Level()) {
+// sitesChanged reports whether the last update of a service changed its sites.
+func sitesChanged(s *state.Service) bool {
+	if s.PreviousSpec == nil {
 		return false
 	}
 	return s.Spec.Labels[state.LabelWeb] != s.PreviousSpec.Labels[state.LabelWeb]

@@ -15,7 +15,6 @@ import (
 
 	"github.com/meshswarm/meshswarm/agent/access"
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -36,10 +35,8 @@ func managersAt(v state.View, port uint16) []access.Manager {
 func checkNewUser(v state.View, req *access.Request) error {
 	a := v.Access()
 	switch {
-	case req.Scope != nil && !feature.Deployers.At(v.Level()):
-		return feature.Deployers.Refusal()
 	case a == nil:
-		return checkAccessPort(v, cmp.Or(req.Port, access.DefaultPort))
+		return checkAccessPort(v, cmp.Or(req.Port, ownapi.DefaultAccessPort))
 	case slices.ContainsFunc(a.Users, func(p state.User) bool { return p.Name == req.Name }):
 		return apierr.Conflict("%s has access already: renew or change it with `meshswarm access update %[1]s`; for a "+
 			"new file, first run `meshswarm access rm %[1]s`", req.Name)
@@ -78,7 +75,7 @@ func checkAccessPort(v state.View, port uint16) error {
 // grantAccess adds a user to c, and the authority before the first one.
 func grantAccess(c *state.Cluster, req *access.Request, creator string, now time.Time) (g access.Grant, err error) {
 	if c.Access == nil {
-		c.Access = &state.Access{Port: cmp.Or(req.Port, access.DefaultPort)}
+		c.Access = &state.Access{Port: cmp.Or(req.Port, ownapi.DefaultAccessPort)}
 		if c.Access.Cert, c.Access.Key, err = access.NewAuthority(now); err != nil {
 			return g, err
 		}
@@ -119,7 +116,7 @@ func (r request) addUser() (any, error) {
 	var grant access.Grant
 	engines := r.askEnginesOnce()
 	err := r.transaction(func(_ Cluster, v state.View) (ops []state.Op, err error) {
-		if err := cmp.Or(checkNewUser(v, &req), checkScopeFeatures(v, req.Scope)); err != nil {
+		if err := cmp.Or(checkNewUser(v, &req), checkScopeConstraints(req.Scope)); err != nil {
 			return nil, err
 		}
 		c := v.Cluster().Clone()
@@ -129,10 +126,7 @@ func (r request) addUser() (any, error) {
 				return nil, err
 			}
 		}
-		creator := ""
-		if feature.Deployers.At(v.Level()) {
-			creator = state.Clip(r.URL.Query().Get(ownapi.ParamUser), 64)
-		}
+		creator := state.Clip(r.URL.Query().Get(ownapi.ParamUser), 64)
 		if grant, err = grantAccess(c, &req, creator, r.Now().Truncate(time.Second)); err != nil {
 			return nil, err
 		}

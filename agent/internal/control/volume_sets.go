@@ -14,7 +14,6 @@ import (
 	"github.com/docker/docker/api/types/volume"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
@@ -54,19 +53,17 @@ func (r request) failOver() (any, error) {
 		if err != nil {
 			return op, err
 		}
-		return op, replayUntil(p.View, op, f.Until)
+		return op, replayUntil(op, f.Until)
 	})
 }
 
 // replayUntil makes the failover or restore in op replay its snapshot's write-ahead log (WAL) up to until. It does
 // nothing if until is zero.
-func replayUntil(v state.View, op state.Op, until time.Time) error {
+func replayUntil(op state.Op, until time.Time) error {
 	change := op.Object.(*state.VolumeSet).Change
 	switch {
 	case until.IsZero():
 		return nil
-	case !feature.PointInTime.At(v.Level()):
-		return feature.PointInTime.Refusal()
 	case change.Snapshot == "":
 		return errors.New("a restore to a point in time needs the ID of its snapshot")
 	}
@@ -92,7 +89,7 @@ func (r request) restoreInPlace() (any, error) {
 		if err != nil {
 			return op, err
 		}
-		return op, replayUntil(p.View, op, until)
+		return op, replayUntil(op, until)
 	})
 }
 

@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
-	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/agent/internal/web/cert"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -32,9 +30,7 @@ func ListSites(v state.View, now time.Time) []ownapi.Site {
 			Status: site.Status, MaxBody: site.MaxBody, Rate: site.Rate,
 		}
 		var problem, dnsProblem reason.Message
-		if !feature.Sites.At(v.Level()) { // a manager of 0.2 accepts any label
-			out.State, problem = ownapi.SiteFailed, reason.Public(validate.SiteFeatures(v, site).Error())
-		} else if !site.HTTP {
+		if !site.HTTP {
 			c := cert.Of(v, site.Host, now)
 			problem = describeCertificate(&out, c, allClosed, now)
 			if !out.Retry.IsZero() {

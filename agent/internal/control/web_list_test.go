@@ -7,7 +7,6 @@ import (
 
 	"github.com/docker/docker/api/types/swarm"
 
-	"github.com/meshswarm/meshswarm/agent/internal/control/validate"
 	"github.com/meshswarm/meshswarm/internal/ownapi"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -30,7 +29,7 @@ func TestListSites(t *testing.T) {
 		"own, has ended": {state.Certificate{Secrets: "id", NotAfter: past, RenewAt: past}, ownapi.SiteFailed},
 	} {
 		c.stored.Host = "a.test"
-		got := ListSites(siteView(t, 3, siteService("a", "a.test/plain:80,http a.test:80"), &c.stored), now)
+		got := ListSites(siteView(t, siteService("a", "a.test/plain:80,http a.test:80"), &c.stored), now)
 		if len(got) != 2 || got[0].State != c.want || got[1].State != ownapi.SiteReady {
 			t.Errorf("%s: got %+v, want %s", name, got, c.want)
 		}
@@ -63,32 +62,27 @@ func TestListCoveredSites(t *testing.T) {
 		if c.own != nil {
 			objects = append(objects, c.own)
 		}
-		s := ListSites(siteView(t, 5, objects...), now)[0]
+		s := ListSites(siteView(t, objects...), now)[0]
 		if got := [3]string{s.State, s.Issuer, s.Wildcard}; got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-// TestSitesThatWait: for the upgrade of a node, or for a port.
-func TestSitesThatWait(t *testing.T) {
+func TestSiteWaitsForAPort(t *testing.T) {
 	service, closed := siteService("a", "shop.example.org:80"), &state.Node{ID: "closed"}
 	closed.Status.State, closed.PortErrors = swarm.NodeStateReady, map[string]string{"80/tcp": "no", "443/tcp": "no"}
-	for want, v := range map[string]state.View{
-		"upgrade them first":      siteView(t, 2, service),
-		"no node can open a port": siteView(t, 3, service, closed, &state.Certificate{Host: "shop.example.org"}),
-	} {
-		if got := ListSites(v, time.Now())[0]; got.State != ownapi.SiteFailed || !strings.Contains(got.Problem, want) {
-			t.Errorf("got %+v, want %q", got, want)
-		}
+	v := siteView(t, service, closed, &state.Certificate{Host: "shop.example.org"})
+
+	const want = "no node can open a port"
+	if got := ListSites(v, time.Now())[0]; got.State != ownapi.SiteFailed || !strings.Contains(got.Problem, want) {
+		t.Errorf("got %+v, want %q", got, want)
 	}
 }
 
 func TestCheckCertificateSettings(t *testing.T) {
-	v, email := siteView(t, 3), map[string]string{state.LabelACMEEmail: "ops@example.org"}
+	v, email := siteView(t), map[string]string{state.LabelACMEEmail: "ops@example.org"}
 	wantRefusal(t, "email", checkACME(v, email), "")
-	wantRefusal(t, "level 2", validate.SwarmFeatures(siteView(t, 2), email), "0.3 on all nodes")
-	wantRefusal(t, "level 2, unchanged", validate.SwarmFeatures(siteView(t, 2), nil), "")
 	wantRefusal(t, "binding", checkACME(v, map[string]string{state.LabelACMEBinding: "id:plain"}), "")
 	wantRefusal(t, "no secret", checkACME(v, map[string]string{state.LabelACMEBinding: "id:none"}), "does not exist")
 	wantRefusal(t, "no certificate", checkSites(v, siteService("a", "a.test:80,cert=plain"), false),
@@ -103,7 +97,7 @@ func TestSiteProblemMarks(t *testing.T) {
 	records.SetProblem(reason.Sprintf("no records for %s", private), reason.Message{})
 	store, batch := state.New(), state.Batch{}
 	for _, o := range []state.Object{
-		&state.Cluster{ID: "swarm", Level: state.ReasonLevel, Records: map[string]state.HostRecords{"a.test": records}},
+		&state.Cluster{ID: "swarm", Records: map[string]state.HostRecords{"a.test": records}},
 		&state.Certificate{Host: "a.test", Failure: failure},
 		siteService("a", "a.test:80,dns,auth-url=https://private.test/path"),
 	} {

@@ -79,8 +79,5 @@ func TestWhenBackupsAreMade(t *testing.T) {
 			(step.err == nil && status.Err != "") || (step.err != nil && status.Err != step.err.Error()) {
 			t.Errorf("%s: %d backups, and %+v", step.name, written-before, status)
 		}
-		if status.Reasons != "" {
-			t.Errorf("%s: a swarm below ReasonLevel stores %q", step.name, status.Reasons)
-		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/meshswarm/meshswarm/agent/internal/storewait"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/reason"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -77,7 +76,7 @@ func (u *uploader) run(ctx context.Context) {
 // step makes a round if one is due. The round ends early if the manager stops leading, or the setup changes.
 func (u *uploader) step(ctx context.Context, now time.Time) {
 	v := u.Cluster.Store().View()
-	if !u.leads(v) || !feature.ImageBackups.At(v.Level()) {
+	if !u.leads(v) {
 		u.next, u.begun = time.Time{}, nil
 		return
 	}

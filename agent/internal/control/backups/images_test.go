@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/snapshot"
 	"github.com/meshswarm/meshswarm/raft/state"
 )
@@ -72,7 +71,7 @@ func TestImagesFollowTheBackups(t *testing.T) {
 	store, err := snapshot.ParseOffSite(file)
 	check(errors.Join(err, os.Mkdir(dir, 0o700)))
 	propose(state.Create, &state.Cluster{
-		ID: "c", Level: feature.ImageBackups.Level(), Backups: &state.Backups{Store: file, Images: true},
+		ID: "c", Backups: &state.Backups{Store: file, Images: true},
 	})
 	for _, step := range []struct {
 		name           string

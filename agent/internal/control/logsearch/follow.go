@@ -31,7 +31,7 @@ func (f *follower) run(ctx context.Context) error {
 	goesOn := control.LogsGoOn(f.Query)
 	for !f.timeIsOver() && !f.hasEnded(following, goesOn) {
 		for _, n := range f.View().Nodes() {
-			if started[n.ID] || isDown(n) || !keepsLogs(n) {
+			if started[n.ID] || isDown(n) {
 				continue
 			}
 			if f.answers[n.ID] == nil {

@@ -4,7 +4,6 @@
 package logsearch
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -16,8 +15,6 @@ import (
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/agent/internal/control"
-	"github.com/meshswarm/meshswarm/agent/internal/control/apierr"
-	"github.com/meshswarm/meshswarm/internal/feature"
 	"github.com/meshswarm/meshswarm/internal/lib/ctxtime"
 	"github.com/meshswarm/meshswarm/internal/logs"
 	"github.com/meshswarm/meshswarm/raft/state"
@@ -41,21 +38,7 @@ type Search struct {
 	Ask func(ctx context.Context, n *state.Node, q logs.Query) (io.ReadCloser, error)
 }
 
-func keepsLogs(n *state.Node) bool { return feature.KeptLogs.At(state.ProgramOf(n.Description).Level) }
-
 func isDown(n *state.Node) bool { return n == nil || n.Status.State == swarm.NodeStateDown }
-
-// Check refuses a search if a node of 0.4 has some of its tasks. Only Docker's route reads their logs.
-func (s *Search) Check() error {
-	v := s.View()
-	for _, t := range control.SearchedTasks(v, s.Query) {
-		if n := v.Node(t.NodeID); !isDown(n) && !keepsLogs(n) {
-			return apierr.NotSupported("node %s cannot search logs before it is upgraded to %s", n.Name(),
-				feature.KeptLogs.Release())
-		}
-	}
-	return nil
-}
 
 // Run writes the matching lines to out, between heartbeats. A node that does not answer causes a warning, not an error.
 func (s *Search) Run(ctx context.Context, out *logs.Writer) error {
@@ -109,7 +92,7 @@ func (s *Search) askAll(ctx context.Context, v state.View, q logs.Query) (map[st
 	var parts []logs.Part
 	var asking sync.WaitGroup
 	for _, n := range v.Nodes() {
-		if !isDown(n) && keepsLogs(n) {
+		if !isDown(n) {
 			a := newAnswer(n, q, began)
 			answers[n.ID], parts = a, append(parts, logs.Part{Lines: logs.ReaderFunc(a.nextExisting)})
 			asking.Go(func() { s.open(ctx, a, q) })
@@ -131,7 +114,7 @@ func closeAll(answers map[string]*answer) {
 func (s *Search) latestStackID(ctx context.Context) *string {
 	v := s.View()
 	isAboutOneStack := s.Query.Stack != "" || s.Query.Service != ""
-	if !isAboutOneStack || s.Query.Task != "" || !feature.StackIDs.At(v.Level()) {
+	if !isAboutOneStack || s.Query.Task != "" {
 		return nil
 	}
 	if id, exists := v.StackID(s.Query.Stack); exists {
@@ -156,8 +139,6 @@ func (s *Search) missing(v state.View, answers map[string]*answer) logs.Reader {
 		switch a := answers[n.ID]; {
 		case isDown(n):
 			reasons = append(reasons, n.Name()+" is down")
-		case a == nil && s.Query.Kind != logs.Tasks && n.Status.State == swarm.NodeStateReady:
-			reasons = append(reasons, n.Name()+" needs an upgrade")
 		case a != nil && a.failed:
 			reasons = append(reasons, n.Name()+" does not answer")
 		}
@@ -210,11 +191,6 @@ func newAnswer(n *state.Node, q logs.Query, began time.Time) *answer {
 	return a
 }
 
-// grepsWrongly reports whether a node runs 0.5, which takes color codes for text and knows no context.
-func grepsWrongly(n *state.Node, q logs.Query) bool {
-	return q.Kind == logs.Tasks && q.Grep != "" && !feature.LogContext.At(state.ProgramOf(n.Description).Level)
-}
-
 // open asks a node. The stream breaks off if the node goes down, because nothing else would end it then.
 func (s *Search) open(ctx context.Context, a *answer, q logs.Query) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -226,12 +202,7 @@ func (s *Search) open(ctx context.Context, a *answer, q logs.Query) {
 			}
 		}
 	})
-	q = q.OnNode(a.node.ID)
-	var grep *logs.Grep
-	if grepsWrongly(cmp.Or(s.View().Node(a.node.ID), a.node), q) {
-		grep, q = logs.NewGrep(q), q.Unfiltered()
-	}
-	body, err := s.Ask(ctx, a.node, q)
+	body, err := s.Ask(ctx, a.node, q.OnNode(a.node.ID))
 	if err != nil {
 		cancel()
 		watching.Wait()
@@ -249,9 +220,6 @@ func (s *Search) open(ctx context.Context, a *answer, q logs.Query) {
 	decoder := logs.NewDecoder(body)
 	decoder.Complete = func(source *logs.Source) { source.Node, source.NodeID = a.node.Name(), a.node.ID }
 	a.lines = decoder
-	if grep != nil {
-		a.lines = grep.Filter(decoder)
-	}
 }
 
 func (a *answer) close() {

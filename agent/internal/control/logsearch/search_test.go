@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/swarm"
 
 	"github.com/meshswarm/meshswarm/integration/bubbletest"
@@ -40,7 +39,7 @@ func newSwarm(t *testing.T, nodes ...string) *swarmOf {
 		Name: "shop_web", Labels: map[string]string{state.LabelStack: "shop"},
 	}}})
 	for _, name := range nodes {
-		s.addNode(name, state.Level)
+		s.addNode(name)
 	}
 	return s
 }
@@ -53,10 +52,9 @@ func (s *swarmOf) apply(action state.Action, o state.Object) {
 	}
 }
 
-func (s *swarmOf) addNode(name string, level int) {
+func (s *swarmOf) addNode(name string) {
 	n := &state.Node{ID: name, Status: swarm.NodeStatus{State: swarm.NodeStateReady}}
 	n.Description.Hostname = name
-	state.SetProgram(&n.Description, state.Program{Version: "test", Level: level})
 	s.apply(state.Create, n)
 }
 
@@ -101,9 +99,6 @@ func (s *swarmOf) look(node string, q logs.Query) (lines []logs.Line, fault stri
 }
 
 func (s *swarmOf) ask(ctx context.Context, n *state.Node, q logs.Query) (io.ReadCloser, error) {
-	if q.Grep != "" && state.ProgramOf(n.Description).Level < state.Level {
-		s.t.Errorf("an older node is asked for %v", q.Values())
-	}
 	sent, fault := s.look(n.ID, q)
 	if fault == "refuse" {
 		return nil, errors.New("refused")
@@ -192,7 +187,7 @@ func TestMergeAndWarning(t *testing.T) {
 		"replaced": {before: func(s *swarmOf) { s.addTask("gone") }, want: "1|2|3|4" + missing + "a node was removed"},
 		"many are down": {before: func(s *swarmOf) {
 			for i := range 5 {
-				s.addNode(fmt.Sprint("n", i), state.Level)
+				s.addNode(fmt.Sprint("n", i))
 				s.setDown(fmt.Sprint("n", i))
 			}
 		}, want: "1|2|3|4" + missing + "n0 is down, n1 is down, n2 is down, and 2 more"},
@@ -228,19 +223,6 @@ func TestRemovedNodeAndForgottenDeploy(t *testing.T) {
 	})
 }
 
-func TestOldNode(t *testing.T) {
-	s := newSwarm(t)
-	s.addNode("old", 4)
-	check := func(stack string) error {
-		return (&Search{Query: logs.Query{Stack: stack}, View: s.store.View}).Check()
-	}
-	idle := check("shop")
-	s.addTask("old")
-	if idle != nil || check("blog") != nil || !cerrdefs.IsNotImplemented(check("shop")) {
-		t.Errorf("without tasks: %v; another stack: %v; its stack: %v", idle, check("blog"), check("shop"))
-	}
-}
-
 // TestFollow: a node restarts between lines with the same time, another joins, and the service is removed.
 func TestFollow(t *testing.T) {
 	bubbletest.Test(t, func(t *testing.T) {
@@ -258,7 +240,7 @@ func TestFollow(t *testing.T) {
 			<-time.After(2 * patience)
 			s.setFault("a", "")
 			s.write("a", "5")
-			s.addNode("b", state.Level)
+			s.addNode("b")
 			s.write("b", "6")
 			s.setFault("b", "refuse")
 			s.write("b", "7")
@@ -287,24 +269,6 @@ func TestDeployOfOneStack(t *testing.T) {
 		s.lines["a"][2].Source.StackID, s.lines["a"][3].Source.StackID = "third", "second"
 		if got := s.search(first, func() {}); got != "present" {
 			t.Errorf("with a new stack: %q", got)
-		}
-	})
-}
-
-// TestGrepOnAnOlderNode: the manager does for a node of 0.5 what that cannot do.
-func TestGrepOnAnOlderNode(t *testing.T) {
-	bubbletest.Test(t, func(t *testing.T) {
-		s := newSwarm(t)
-		s.addNode("old", 5)
-		const colored = "\x1b[31mERROR\x1b[0m x"
-		s.write("old", "1", "2", colored, "3", "4")
-		q := logs.Query{Stack: "shop", Grep: "ERROR x", Before: 1, After: 1, Tail: new(3), Follow: true}
-		got := s.search(q, func() {
-			s.write("old", "5", "ERROR x", "6", "7")
-			s.apply(state.Delete, s.store.View().Service("web"))
-		})
-		if want := "2|" + colored + "|3|5|ERROR x|6"; got != want {
-			t.Errorf("got %q, want %q", got, want)
 		}
 	})
 }

@@ -56,7 +56,7 @@ type ledger struct {
 func newLedger(grace time.Duration, told []state.ReportedProblem) *ledger {
 	l := &ledger{grace: grace, told: map[string]state.ReportedProblem{}, tried: map[string]state.ReportedProblem{}}
 	for _, p := range told {
-		p.Text = allowlist.Unquoted(p.Text) // a leader of 0.4 has stored it whole, and its end repeats it
+		p.Text = allowlist.Unquoted(p.Text) // stored data of 0.4 has it whole, and its end repeats it
 		l.told[p.Key] = p
 	}
 	return l

@@ -57,7 +57,7 @@ func attaches(target, aliases string) string {
 // testSwarm has the stacks shop and shop_eu, what a removed stack shop_old has left, and further objects.
 func testSwarm(t *testing.T, more ...state.Object) state.View {
 	t.Helper()
-	cluster := &state.Cluster{Level: state.StackLevel, DataPathPort: 4789, Spec: swarm.Spec{
+	cluster := &state.Cluster{DataPathPort: 4789, Spec: swarm.Spec{
 		Annotations: swarm.Annotations{Labels: map[string]string{
 			state.LabelWebHTTPPort: "8000", state.LabelMetrics: "9323", state.LabelACMEBinding: "id:shop_eab",
 		}},

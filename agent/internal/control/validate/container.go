@@ -221,12 +221,6 @@ func validateTmpfs(o *mount.TmpfsOptions) error {
 	return nil
 }
 
-func hasTmpfsOptions(s *swarm.ServiceSpec) bool {
-	return slices.ContainsFunc(s.TaskTemplate.ContainerSpec.Mounts, func(m mount.Mount) bool {
-		return m.TmpfsOptions != nil && len(m.TmpfsOptions.Options) > 0
-	})
-}
-
 // checkVolumeName rejects a name that every node would reject. Other drivers have their own rules, and templates are
 // expanded later.
 func checkVolumeName(m mount.Mount) error {

@@ -84,8 +84,8 @@ func validateCount(n, limit uint64, negative, what string) error {
 	return nil
 }
 
-// checkTaskCount rejects more than maxTasks tasks at once. A service that got more from an earlier version may keep
-// them, and roll back to them. old is nil for a new service.
+// checkTaskCount rejects more than maxTasks tasks at once. A stored service that has more may keep them, and roll
+// back to them. old is nil for a new service.
 func checkTaskCount(s, old *state.Service) error {
 	limit := uint64(maxTasks)
 	if old != nil {
