@@ -87,8 +87,6 @@ type Spec struct {
 	// DeviceEnv and DeviceGroups are the variables and groups that CDI devices give to each process of the container.
 	DeviceEnv    []string `json:"device_env,omitempty"`
 	DeviceGroups []uint32 `json:"device_groups,omitempty"`
-	// Program is not used any more: a container that runs this program has it mounted.
-	Program bool `json:"program,omitempty"`
 	// MemoryLimit is how many bytes the container may use, and PidsLimit how many processes and threads it may have,
 	// where the shim has to see to that; zero: no limit.
 	MemoryLimit int64 `json:"memory_limit,omitempty"`

@@ -25,8 +25,6 @@ type Native struct {
 	// HideCgroups hides /sys/fs/cgroup from the runtime. crun refuses to run where both versions of control groups are
 	// in use.
 	HideCgroups bool `json:"hide_cgroups,omitempty"`
-	// SingleUser: the container's processes have one user.
-	SingleUser bool `json:"single_user,omitempty"`
 }
 
 // The directories that hold a container's files.

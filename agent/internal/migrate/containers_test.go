@@ -117,7 +117,8 @@ func (n *fakeNode) task(minor int, service, network string) {
 }
 
 func TestWhichTasksAreOld(t *testing.T) {
-	for kind, want := range map[string]string{onDocker: "v2, v3, v4", onBuiltin: "v2, v3, v4, v5", onPlain: "v2, v3, v4"} {
+	old := map[string]string{onDocker: "v2, v3, v4", onBuiltin: "v2, v3, v4, v5", onPlain: "v2, v3, v4"}
+	for kind, want := range old {
 		n := newFakeNode(t, kind)
 		for minor := 6; minor >= 2; minor-- {
 			n.task(minor, fmt.Sprint("v", minor), fmt.Sprint("container:box-v", minor))

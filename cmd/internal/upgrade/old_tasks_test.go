@@ -36,7 +36,8 @@ func TestFindOldTasks(t *testing.T) {
 			fmt.Fprintf(w, "["+strings.Repeat(running, 2)+ended+"]", "new", "gone")
 		}
 	})
-	mux.HandleFunc("/meshswarm/tasks/{id}/engine/{v}/containers/task/json", func(w http.ResponseWriter, r *http.Request) {
+	const inspect = "/meshswarm/tasks/{id}/engine/{v}/containers/task/json"
+	mux.HandleFunc(inspect, func(w http.ResponseWriter, r *http.Request) {
 		found, ok := labels[r.PathValue("id")]
 		if !ok {
 			http.NotFound(w, r)
@@ -58,7 +59,8 @@ func TestFindOldTasks(t *testing.T) {
 	for _, s := range steps {
 		got = append(got, s.obstacle)
 	}
-	const refusal = "an old version started the tasks of %s: replace them with `meshswarm service update --force SERVICE`"
+	const refusal = "an old version started the tasks of %s: " +
+		"replace them with `meshswarm service update --force SERVICE`"
 	want := []string{fmt.Sprintf(refusal, "api, db"), "", "", fmt.Sprintf(refusal, "db")}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("obstacles (-want +got):\n%s", diff)
